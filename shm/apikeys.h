@@ -2,13 +2,13 @@
  *
  *   apikeys      sha256(32)                      -> scope(16) created_ms(8) index(8) [more] name
  *   key_order    created_ms(8) scope(16) id(12)  -> nothing    the id is 0 for a scope without keys
- *   scope_apikeys   scope(16) [parent(12)] id(12)   -> nothing    so aliases follow their key
+ *   scope_keys   scope(16) [parent(12)] id(12)   -> nothing    so aliases follow their key
  *   key_expiry   deadline_ms(8) id(12)           -> nothing
  *   keyless      scope(16)                       -> as apikeys: the scope's last key
  *
  *   more: withheld(4) prefix_len(4) deadline_ms(8) expires_ms(8) used_ms(8) parent(12) prefix
  *
- * The top bit of `index` says that a record has `more`. Below level 2 no record has, and the other
+ * The top bit of `index` means that a record has `more`. Below level 2 no record has, and the other
  * four databases are empty. Storage fills them in steps when the cluster reaches that level.
  *
  * Functions return 0, E_IO or E_CORRUPT, and those that find one thing also E_NOT_FOUND.
@@ -24,7 +24,7 @@
 struct apikey_view {
     struct scope scope;
     uint64_t created_ms, index;
-    struct slice name, prefix; /* borrowed */
+    struct slice name, prefix; /* borrowed from the map */
     uint32_t withheld;         /* the rights that it lacks: enum token_right */
     uint64_t deadline_ms;      /* in cluster time; 0: it never expires */
     uint64_t expires_ms;       /* the same as a date */

@@ -7,8 +7,8 @@
  * stopped during a write, a reader gives up after a few tries (E_BUSY) and asks raft instead.
  *
  * Unknown values. Every start of insid makes a new board, on which nothing is known yet. Each
- * function that reads a field says what it returns until then. A caller must not take that for an
- * answer: it waits, or refuses with 503. The exceptions say what protects them instead.
+ * function that reads a field states what it returns until then. A caller must not take that for an
+ * answer: it waits, or refuses with 503. The exceptions state what protects them instead.
  *
  * Applied index. A worker only learns of entries that concern it, and of others now and then. So
  * raft writes a range (from, to] for each worker: the log has no entry for the worker in it. If the
@@ -139,12 +139,12 @@ void board_write_cluster_limit(struct board *board, uint64_t limit_bytes);
 /* Only state workers call the following functions. */
 
 void board_write_applied(struct board *board, enum proc worker, uint64_t index);
-/* The same, unless it has a higher index. */
+/* Like board_write_applied, but never lowers the index. */
 void board_raise_applied(struct board *board, enum proc worker, uint64_t index);
 /* The worker is about to replace its map's files. Resets the applied index. Until the generation
  * is raised, nobody may open the map, because data and lock file may be of different maps. */
 void board_withdraw_map(struct board *board, enum proc worker);
-/* The same, before the worker removes its map or begins an empty one. */
+/* Like board_withdraw_map, before the worker removes its map or begins an empty one. */
 void board_lose_map(struct board *board, enum proc worker);
 /* The worker rebuilds its map because readers found damage: see board_may_repair. */
 void board_count_repair(struct board *board, enum proc worker);
@@ -165,7 +165,7 @@ void board_write_copying(struct board *board, enum proc worker, uint64_t index, 
 /* The worker is about to show a transaction that it shares with the sibling. To be called before
  * the commit. A lower index than before changes nothing. */
 void board_raise_shared(struct board *board, enum proc worker, enum proc sibling, uint64_t index);
-/* The worker's map did not belong to this log. */
+/* Clears the indexes of board_raise_shared, because the map did not belong to this log. */
 void board_clear_shared(struct board *board, enum proc worker);
 /* For cacheq: the size of the cache that this node allows. */
 void board_write_node_limit(struct board *board, uint64_t limit_bytes);
@@ -208,7 +208,7 @@ bool board_knows_level(const struct board *board);
 bool board_has_cluster_time(const struct board *board);
 int64_t board_clock_offset_ms(const struct board *board);
 uint64_t board_read_data(const struct board *board, enum proc worker); /* 0: unknown yet */
-/* The next two only make a request fail sooner. Until they are set, it waits for the worker. */
+/* The next two only let a request fail sooner. While they are unknown, it waits for the worker. */
 uint32_t board_broken(const struct board *board);
 enum board_lack board_read_lack(const struct board *board, enum proc worker);
 /* What the worker copies for entries after applied_index. */

@@ -19,7 +19,7 @@
 #define CHANGES_MAX_BYTES (CHANGES_TAIL_BYTES + CHANGES_RECORD_BYTES + CHANGE_MOST_BYTES)
 #define CHANGES_SLACK_PART 16 /* of the retention */
 #define CHANGES_ENTRY_PART 8  /* of the retention, for the values of one entry */
-#define CHANGE_SHORT_BYTES 32 /* such a value is stored even beyond that */
+#define CHANGE_SHORT_BYTES 32 /* a value this short is stored even beyond that part */
 
 #define CHANGE_HEAD_BYTES 9
 #define CHANGE_MOST_BYTES                                                                          \
@@ -48,7 +48,7 @@ static int changes_find_tail(const struct map *map, MDB_txn *txn, MDB_val *out)
     return found == MDB_NOTFOUND ? 0 : map_error_unless_done("get", found);
 }
 
-/* *tail: empty if nothing is retained. */
+/* Reads the range of retained changes. *tail: their record in "meta"; empty if there are none. */
 static int changes_read_range(const struct map *map, MDB_txn *txn, uint64_t *from, uint64_t *to,
                               MDB_val *tail)
 {
@@ -151,7 +151,7 @@ static int changes_visit_record(const MDB_val *key, const MDB_val *stored, uint6
     return error;
 }
 
-/* Finds the last record that begins at or before `after`, because it may end behind it, or else the
+/* Finds the last record that begins at or before `after`, because it may end after it, or else the
  * first one. Returns what LMDB does. */
 static int changes_seek(MDB_cursor *cursor, uint64_t after, MDB_val *key, MDB_val *stored)
 {
@@ -211,7 +211,7 @@ int changes_visit(const struct map *map, MDB_txn *txn, uint64_t after, change_vi
 
 /* ---- the worker ---- */
 
-/* The pending record lies in its buffer as in "meta". */
+/* Empties the pending record. Its buffer has the layout of the record in "meta". */
 
 static void changes_empty(struct changes *changes)
 {
@@ -237,7 +237,7 @@ static size_t changes_pending_bytes(const struct changes *changes)
     return changes->pending.len - CHANGES_TAIL_BYTES;
 }
 
-/* Continues the record of an earlier life of this process. */
+/* Continues the pending record that the previous process left in "meta". */
 static int changes_resume(struct changes *changes)
 {
     const MDB_val key = changes_pending_key(changes), stored = changes_pending_record(changes);
@@ -378,7 +378,7 @@ int changes_add(struct changes *changes, MDB_txn *txn, const struct change *chan
 
 /* ---- removing old changes ---- */
 
-/* Removes the first record if it is useless, or if there is too much. *removed_bytes: 0 if not. */
+/* Removes the first record if it is before `from`, or is_too_much. Else *removed_bytes is 0. */
 static int changes_remove_first(struct changes *changes, MDB_cursor *cursor, bool is_too_much,
                                 uint64_t *removed_bytes)
 {
@@ -400,8 +400,8 @@ static int changes_remove_first(struct changes *changes, MDB_cursor *cursor, boo
     return map_delete_at(cursor);
 }
 
-/* When there is too much, some more than that is removed, so that most commits change no page at
- * the front. */
+/* Beyond the retention, it removes a little extra, so that most commits change no page at the
+ * front. */
 static int changes_remove_old(struct changes *changes, MDB_txn *txn, MDB_stat *stat)
 {
     const uint64_t most_bytes = 2 * changes->added_bytes + CHANGES_STEP_BYTES;

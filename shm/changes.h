@@ -1,4 +1,4 @@
-/* changes.h - what the log has changed lately: the source of everything that watches
+/* changes.h - what the log has changed lately: the source of all watches
  * (GET /watch, GET /get with `after`).
  *
  * A state worker adds every change of a value, an atomic or a cache entry to its map, in the
@@ -22,7 +22,7 @@
  * next one. A release that does not know changes may have written to the map, or compacted it, and
  * left this as it was. Then `to` is not the applied index, or the number of records is wrong.
  *
- * A value of more than CHANGE_VALUE_BYTES is not stored twice. Its change says CHANGE_VALUE_IN_MAP,
+ * A value of more than CHANGE_VALUE_BYTES is not stored twice. Its change is CHANGE_VALUE_IN_MAP,
  * and the reader finds the value under its key, unless a later change has replaced it. The same
  * holds for most values of an entry that has taken an eighth of the retention already. Otherwise
  * one transaction could push out the changes of all other scopes.
@@ -66,7 +66,7 @@ int changes_retained(const struct map *map, MDB_txn *txn, uint64_t *from, uint64
 
 /* Visits the changes with an index above `after`, in the order of the log, until visit returns
  * something other than 0. Returns that; for E_CLOSED it returns 0. Also returns E_IO or E_CORRUPT.
- * Changes of one index come in a row, but a transaction of LMDB shows all of them or none. */
+ * Changes of one index are adjacent, and a transaction of LMDB shows all of them or none. */
 typedef int change_visit_fn(const struct change *change, void *arg);
 int changes_visit(const struct map *map, MDB_txn *txn, uint64_t after, change_visit_fn *visit,
                   void *arg);
@@ -75,7 +75,7 @@ int changes_visit(const struct map *map, MDB_txn *txn, uint64_t after, change_vi
 
 struct changes { /* embedded, zeroed before changes_load */
     const struct map *map;
-    uint64_t retention_bytes; /* the owner's to set, at any time */
+    uint64_t retention_bytes; /* the owner may change it at any time */
     uint64_t from;            /* as in "meta" */
     struct buf pending;       /* the record in "meta" */
     uint64_t pending_index;   /* of its first change */
@@ -87,7 +87,7 @@ struct changes { /* embedded, zeroed before changes_load */
     bool has_more;              /* records may be left that the last commits should have removed */
 };
 
-/* When the map is opened, and before anything is applied. If the map lacks the changes up to its
+/* Call when the map is opened, before anything is applied. If the map lacks the changes up to its
  * applied index (it came from a snapshot, or an older release wrote to it), it retains none. */
 int changes_load(struct changes *changes, const struct map *map, MDB_txn *txn);
 void changes_free(struct changes *changes);

@@ -1,12 +1,12 @@
-/* eras.c - tells apart the ids of leases from before and after a restore. */
+/* eras.c - makes the ids of leases from before and after a restore differ. */
 #include "shm/eras.h"
 
 #include "base/bytes.h"
 
 #define ERAS_RECORD_BYTES (8 + 16 * ERAS_KEPT)
 #define ERAS_HANDS (UINT32_MAX / ERAS_KEPT + 1) /* values of hand for each era */
-/* For each index between two eras, which stands for a microsecond. No queue numbers as many items
- * in that time, so their numbers cannot overlap. */
+/* Numbers of items for each index between two eras. Such an index stands for a microsecond, and no
+ * queue numbers as many items in that time. So the numbers of two eras cannot overlap. */
 #define ERAS_NUMBERS 1024
 
 static const char eras_meta[] = "eras";

@@ -22,7 +22,7 @@
 struct eras {
     uint64_t count;
     struct era {
-        uint64_t old_index; /* the last one of the log before */
+        uint64_t old_index; /* the last index of the previous log */
         uint64_t new_index; /* the log of this era continues from it */
     } places[ERAS_KEPT];
 };

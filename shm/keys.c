@@ -110,7 +110,7 @@ static void key_range_bounds(const struct key_range *range, const struct scope *
         key_bound_set(low, scope, first);
     }
 
-    key_bound_set(high, scope, range->prefix); /* becomes the least text above all that begin so */
+    key_bound_set(high, scope, range->prefix); /* raised below to follow all keys with the prefix */
     while (high->len > 0 && high->bytes[high->len - 1] == UINT8_MAX)
         high->len--;
     if (high->len > 0)

@@ -11,8 +11,7 @@
 struct load {
     struct load_of {
         uint64_t per_second;
-        /* Half of them, and 99 of 100, were answered within this time. LOAD_UNKNOWN: there was no
-         * request. */
+        /* The median and the 99th percentile of latency. LOAD_UNKNOWN: there was no request. */
         uint64_t p50_us, p99_us;
     } reads, writes;
     uint64_t memory_bytes; /* of its workers, with their files on tmpfs */

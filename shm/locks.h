@@ -38,7 +38,7 @@ struct lock_view {
 struct lock_holder {
     uint64_t fence; /* the index of the entry that gave it the lock */
     uint64_t deadline_ms;
-    uint32_t limit; /* it shares the lock with fewer others than this */
+    uint32_t limit; /* the most holders that it allows, itself included */
     struct slice owner;
     struct slice
         idempotency; /* hashes of an idempotency key and of its body; empty: there was none */

@@ -86,8 +86,8 @@ void metrics_count_service(enum recent_service service, uint64_t now_ns)
 
 /* ---- scopes ---- */
 
-/* The slot is free, and this scope may take it, unless METRICS_SCOPES have one. Returns whose it is
- * now; 0: nobody's. */
+/* Takes a free slot for a scope, unless METRICS_SCOPES have one. Returns the first word of the
+ * slot's owner, or 0 if it stays free. */
 static uint64_t metrics_claim(struct metrics_page *page, metric_word *slot, uint64_t first)
 {
     uint64_t owner = 0;

@@ -118,7 +118,7 @@ static int queue_find_delayed(const struct map *map, MDB_txn *txn, const struct 
     return timer.kind == QUEUE_TIMER_ITEM ? 0 : E_NOT_FOUND;
 }
 
-/* Whichever item is at the place that the id names. */
+/* Finds the item at the place that the id names. The caller checks whether it is that job. */
 static int queue_find_first_place(const struct map *map, MDB_txn *txn,
                                   const struct queue_view *queue, const struct job_id *id,
                                   struct queue_job *out)

@@ -21,7 +21,7 @@ struct queue_job {
     uint64_t until_ms; /* of its lease or delay, and it may have passed; 0: it is ready */
 };
 
-/* What clients are shown of an item. A dead letter has the attempts that it died of, until it is
+/* What clients are shown of an item. A dead letter shows the attempts of its old queue until it is
  * handed out. The error is empty if none is known. */
 uint32_t queue_item_attempts(const struct queue_item *item);
 struct slice queue_item_error(const struct queue_item *item);
@@ -52,7 +52,7 @@ struct queue_place {
 typedef bool queue_job_fn(const struct queue_job *job, void *arg);
 
 /* Visits the items in this state from *place on, in the order in which they will come. Afterwards,
- * *place is behind the last one that visit has taken, and *has_more says whether to continue there.
+ * *place is after the last one that visit has taken, and *has_more shows whether to continue there.
  * Below level 3, item.job.queue is 0.
  *
  * Leases and nacks from below level 3 share one line. After QUEUE_SCAN_SKIPS of the other state the

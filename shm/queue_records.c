@@ -116,7 +116,7 @@ static void record_write(uint8_t *out, const struct queue_item *item, uint64_t r
     record_put_bytes(out, item->data);
 }
 
-/* Completes an item that has what its key says. Unless it has moved, that is also its job. */
+/* Reads the rest of an item whose key was decoded. Unless it has moved, the key is its job. */
 static int record_read(struct slice rest, size_t hash_len, struct queue_item *item)
 {
     uint64_t dead_attempts = 0;

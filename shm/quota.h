@@ -19,8 +19,8 @@ enum quota_kind {               /* the order is that of maps and of the log */
                   QUOTA_QUEUES,
                   QUOTA_BLOBS,
                   QUOTA_EVENTS,
-                  QUOTA_REQUESTS,    /* gateways count these ... */
-                  QUOTA_SUBSCRIBERS, /* ... and these, so their use is 0 in the maps */
+                  QUOTA_REQUESTS,    /* gateways count this and the next one, */
+                  QUOTA_SUBSCRIBERS, /* so their use is 0 in the maps */
                   QUOTA_KINDS
 };
 

@@ -170,7 +170,7 @@ static int ring_drop_some(struct ring *ring, MDB_cursor *cursor, uint64_t limit_
         MDB_val key, stored;
         int found = mdb_cursor_get(cursor, &key, &stored, MDB_FIRST);
         if (found == MDB_NOTFOUND)
-            return E_CORRUPT; /* ring->bytes says that there are events */
+            return E_CORRUPT; /* ring->bytes shows that there are events */
         int error = found != 0 ? map_error_unless_done("cursor", found)
                                : ring_event_of(ring, &key, &stored, &event);
         if (error != 0)
@@ -223,7 +223,7 @@ static void ring_shift_dates(struct ring *ring, const struct ring_shift *shift, 
     }
 }
 
-/* The bytes leave the map before they come back, because writing moves pages. */
+/* Copies the event out of the map before it is written again, because writing moves pages. */
 static int ring_shift_one(struct ring *ring, MDB_txn *txn, MDB_cursor *cursor,
                           const struct ring_event *event, const MDB_val *stored,
                           struct ring_shift *shift)

@@ -86,9 +86,9 @@ int ring_scan(const struct ring *ring, MDB_txn *txn, struct position after, ring
 int ring_drop(struct ring *ring, MDB_txn *txn, uint64_t limit_bytes, uint64_t last_index,
               unsigned limit_events, ring_visit_fn *visit, void *arg);
 
-/* Gives the events higher indexes, so that they continue another log (procs/raft/recovery/).
- * Whoever has an earlier position then gets a gap. Events of the last RING_SHIFT_SPAN entries keep
- * their distance from the end of the log. Older ones move closer together, because the indexes
+/* Gives the events higher indexes, so that they continue another log (procs/raft/recovery/). A
+ * subscriber with an earlier position then gets a gap. Events of the last RING_SHIFT_SPAN entries
+ * keep their distance from the end of the log. Older ones move closer together, because the indexes
  * further back may belong to a cluster that was restored from the same backup a moment ago. */
 #define RING_SHIFT_SPAN (1u << 16)
 struct ring_shift {

@@ -13,7 +13,7 @@
 #define SEQUENCE_TRIES 200
 
 /* Makes the sequence odd and returns it. If it is already odd, its writer has died. The next odd
- * number then tells readers that the record has changed. */
+ * number then shows readers that the record has changed. */
 static inline uint64_t sequence_lock(_Atomic uint64_t *word)
 {
     uint64_t sequence = (atomic_load_explicit(word, memory_order_relaxed) + 1) | 1;

@@ -1,5 +1,4 @@
-/* standing.h - says why a node has no leader, in the same words for its clients and its operator.
- */
+/* standing.h - describes why a node has no leader, in the same words for clients and operators. */
 #ifndef INSI_SHM_STANDING_H
 #define INSI_SHM_STANDING_H
 

@@ -28,6 +28,6 @@ void subscriber_count_give_back(struct subscriber_count *counts);
 
 uint64_t subscriber_count_taken(const struct subscriber_count *counts); /* by living processes */
 bool subscriber_count_is_in_use(const struct subscriber_count *counts,
-                                unsigned index); /* that process lives, and has any */
+                                unsigned index); /* that process lives and has subscribers */
 
 #endif

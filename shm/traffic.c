@@ -37,7 +37,7 @@ struct traffic {
     unsigned index;
 };
 
-/* Scopes are random, so one half chooses the cells, and the other half tells scopes apart. */
+/* Scopes are random, so one half chooses the cells, and the other half is the tag. */
 static size_t traffic_cell(const struct scope *scope, unsigned probe, size_t cells)
 {
     return (bytes_get_u64(scope->id) + probe) % cells;

@@ -6,7 +6,7 @@
 
 #define QUEUE_MORE_BYTES 40         /* of a long record, before `dead` */
 #define QUEUE_PAUSED (1ull << 63)   /* in the number of waiters */
-#define QUEUE_HAS_LINE (1ull << 62) /* likewise */
+#define QUEUE_HAS_LINE (1ull << 62) /* in the number of waiters */
 
 /* ---- cache ---- */
 

@@ -42,10 +42,10 @@
  * Deadlines are in cluster time. The due of an entry is its deadline (48 bits), followed by the
  * last 16 bits of the index of the write that set it. So entries with the same deadline are in the
  * order of the log, and LMDB fills its pages when deadlines arrive in order. The due need not be
- * unique, because the whole key follows it. In "cache" alone, the highest bit of the due says that
+ * unique, because the whole key follows it. In "cache" alone, the highest bit of the due means that
  * the entry is evictable.
  *
- * The highest bit of attempts says that a nack has given the last attempt back.
+ * The highest bit of attempts means that a nack has given the last attempt back.
  *
  * The id of a queue is the index of the entry that created or purged it, or somewhat higher if the
  * entry did so to several. tail is the number of the next item, and tail - head is how many are
@@ -80,7 +80,7 @@ int cache_scan(MDB_txn *txn, MDB_dbi cache, const struct scope *scope,
                cache_gone_fn *on_gone, void *arg);
 
 struct queue_view {
-    struct slice key; /* borrowed from whoever has asked for it */
+    struct slice key; /* borrowed from the caller of queue_get */
     uint64_t id;
     uint64_t head, tail; /* its length is tail - head */
     uint64_t waiters, next_waiter;

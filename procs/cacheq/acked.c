@@ -4,9 +4,9 @@
  * soon after each other. So an ack takes about 12 bytes. A block is forgotten as a whole, at a time
  * that is rounded up, so that a busy queue seldom wakes the worker.
  *
- * A block that was begun from level 4 on is *listed* in "acked_order", and can give way. Its timer
- * is always at its until_ms, so that it can be found without the queue. The timer of an older block
- * may be earlier.
+ * A block that was begun from level 4 on is *listed* in "acked_order", and can be evicted. Its
+ * timer is always at its until_ms, so that it can be found without the queue. The timer of an older
+ * block may be earlier.
  */
 #include "procs/cacheq/acked.h"
 
@@ -22,11 +22,11 @@
 #define ACKED_ITEMS 32 /* per block */
 #define ACKED_HEAD_BYTES 8
 #define ACKED_ONE_BYTES 9
-#define ACKED_INDEX_MASK ((1ull << 48) - 1) /* what a record keeps of an index */
+#define ACKED_INDEX_MASK ((1ull << 48) - 1) /* the stored bits of an index */
 #define ACKED_ROUND_MS 10000
 #define ACKED_RECORD_BYTES (ACKED_HEAD_BYTES + ACKED_ITEMS * ACKED_ONE_BYTES)
-#define ACKED_NUMBER                                                                               \
-    (1ull << 63) /* in "later", numbers of blocks must differ from those of items */
+/* Set in the numbers of blocks in "later", so that they differ from those of items. */
+#define ACKED_NUMBER (1ull << 63)
 #define ACKED_INDEX_BYTES 6
 #define ACKED_ORDER_BYTES (ACKED_INDEX_BYTES + QUEUE_PART_BYTES)
 
@@ -88,7 +88,7 @@ static int acked_drop_timer(const struct cacheq *cacheq, MDB_txn *txn, uint64_t 
     return map_delete_any(txn, cacheq->timers, &key);
 }
 
-/* A record ends with the index of its last ack, whose bytes a key needs in reverse. */
+/* A record ends with the index of its last ack, little-endian. The key needs it big-endian. */
 static MDB_val acked_order_key(uint8_t bytes[ACKED_ORDER_BYTES], const MDB_val *key,
                                const MDB_val *stored)
 {

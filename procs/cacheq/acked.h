@@ -1,5 +1,5 @@
 /* acked.h - acks of the last ten minutes, so that a client may repeat one. From level 4 on, they
- * are forgotten earlier if data needs their space (eviction.h). */
+ * are evicted earlier if data needs their space (eviction.h). */
 #ifndef INSI_PROCS_CACHEQ_ACKED_H
 #define INSI_PROCS_CACHEQ_ACKED_H
 
@@ -9,10 +9,10 @@ int acked_add(struct cacheq *cacheq, const struct apply_context *context, struct
               const struct lease_id *lease);
 int acked_find(const struct cacheq *cacheq, const struct apply_context *context,
                const struct lease_id *lease, uint64_t *index); /* E_NOT_FOUND */
-/* The time of QUEUE_TIMER_FORGET has come: forgets the block, unless a later ack is in it. */
+/* Handles a QUEUE_TIMER_FORGET that is due: removes the block, unless it has a later ack. */
 int acked_forget(struct cacheq *cacheq, const struct apply_context *context,
                  struct queue_view *queue, uint64_t number);
-/* Forgets the block whose last ack is the oldest. Returns E_NOT_FOUND if acked_bytes is 0. */
+/* Evicts the block whose last ack is the oldest. Returns E_NOT_FOUND if acked_bytes is 0. */
 int acked_forget_oldest(struct cacheq *cacheq, MDB_txn *txn);
 /* Call before a record of "acked" is removed. It writes only to other databases. */
 int acked_leave(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, const MDB_val *stored);

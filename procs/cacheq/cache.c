@@ -20,10 +20,10 @@
 /* A search for expired entries among those of one scope. */
 struct cache_search {
     uint64_t now_ms;
-    unsigned left; /* entries that it may still read */
+    unsigned left; /* entries left to read */
     bool has_found;
     size_t key_len;
-    uint8_t key[LIMIT_KEY_BYTES]; /* that it found last */
+    uint8_t key[LIMIT_KEY_BYTES]; /* of the last entry found */
 };
 
 static int cache_search_visit(struct slice key, const MDB_val *stored, void *arg)
@@ -95,14 +95,14 @@ static int cache_free_quota(struct cacheq *cacheq, const struct apply_context *c
 
 struct cache_plan {
     struct entries_record old;
-    bool is_evictable;   /* the new entry */
+    bool is_evictable;   /* of the new entry */
     uint64_t cost;       /* of the new entry */
-    uint64_t own_need;   /* what the scope has to evict for its quota */
-    uint64_t limit_need; /* what has to give way for the limit */
+    uint64_t own_need;   /* bytes that the scope must evict for its quota */
+    uint64_t limit_need; /* bytes to evict for the limit of the cache */
 };
 
-/* A write that adds nothing always fits, because a limit may have been lowered. `surcharge` is what
- * an evictable entry with this key counts in addition; for a quota, that is 0. */
+/* Returns the bytes that the write adds. 0 always fits, even if a limit was lowered. `surcharge` is
+ * what an evictable entry with this key counts in addition; for a quota, that is 0. */
 static uint64_t cache_added(const struct cache_plan *plan, uint64_t surcharge)
 {
     const uint64_t bytes = plan->cost + (plan->is_evictable ? surcharge : 0);
@@ -111,7 +111,7 @@ static uint64_t cache_added(const struct cache_plan *plan, uint64_t surcharge)
     return bytes > old_bytes ? bytes - old_bytes : 0;
 }
 
-/* Whether these bytes suffice without the old entry, which the write replaces anyway. */
+/* Whether `need` bytes can be evicted without counting the old entry, which the write replaces. */
 static bool cache_can_free(const struct cache_plan *plan, uint64_t surcharge, uint64_t need,
                            uint64_t spare_bytes)
 {
@@ -145,7 +145,7 @@ static int cache_plan_quota(struct cacheq *cacheq, const struct apply_context *c
     return 0;
 }
 
-/* The same for the limit of the cache. */
+/* Refuses the write unless it fits the limit of the cache, or enough can be evicted. */
 static int cache_plan_limit(struct cacheq *cacheq, const struct apply_context *context,
                             const struct command *command, const MDB_val *key,
                             struct cache_plan *plan, struct worker_result *result)

@@ -16,7 +16,7 @@
 
 static const char cacheq_meta_used[] = "used_bytes";
 
-/* Numbers that "meta" gets only when they change, so a map has none before its level. */
+/* Optional numbers in "meta". Each is written only when it changes, so older maps lack it. */
 static const struct {
     const char *name;
     size_t place; /* in struct cacheq */
@@ -106,7 +106,7 @@ static uint64_t cacheq_count(MDB_txn *txn, MDB_dbi database)
     return stat.ms_entries;
 }
 
-/* Everything in "later" is a leased item, a delayed one, or a block of acks (shm/volatile.h). */
+/* Sets the metrics. Each record in "later" is a leased item, a delayed one, or a block of acks. */
 static void cacheq_show(const struct cacheq *cacheq, MDB_txn *txn)
 {
     uint64_t others = cacheq->leased_count + cacheq_count(txn, cacheq->acked);

@@ -9,7 +9,7 @@
 #include "procs/worker/worker.h"
 #include "shm/board.h"
 
-#define CACHEQ_LATE_MS 1000 /* expired data may stay this long, so that much goes at a time */
+#define CACHEQ_LATE_MS 1000 /* expiry waits this long, to remove many entries at once */
 #define CACHEQ_SWEEP_PAUSE_MS 5
 #define CACHEQ_WAKE_PAUSE_MS 2
 
@@ -36,7 +36,7 @@ static uint64_t cacheq_next_expiry(const void *state, struct command *command)
     return due_ms < UINT64_MAX ? due_ms + CACHEQ_LATE_MS : UINT64_MAX;
 }
 
-/* At the very time at which leases or delays of items end, because a pop may wait for one. */
+/* QUEUE_WAKE is due exactly when a lease or delay ends, because a pop may wait for the item. */
 static uint64_t cacheq_next_wake(const void *state, struct command *command)
 {
     const struct cacheq *of = state;
@@ -53,8 +53,8 @@ static void cacheq_configured(void *arg, const struct config *config)
         (struct tmpfs_retention){config->events.retention_bytes, config->watch.retention_bytes};
 }
 
-/* Shows how much cache and queues may hold on this node. An operator may resize the tmpfs or the
- * memory at any time, and even a refused write is a commit. */
+/* Publishes this node's limit of the cache. An operator may resize the tmpfs or the memory at any
+ * time, so this runs after every commit, even that of a refused write. */
 static void cacheq_on_committed(void *arg, struct worker *worker)
 {
     const struct tmpfs_budget *budget = tmpfs_gauge_read(&gauge);

@@ -56,8 +56,8 @@ int entries_load(struct cacheq *cacheq, MDB_txn *txn)
     return error == E_NOT_FOUND ? 0 : error;
 }
 
-/* Most entries of a cache have the same TTL, so their deadlines arrive in order. MDB_APPEND tells
- * LMDB so, which then fills its pages instead of leaving them half empty. */
+/* Most entries of a cache have the same TTL, so their deadlines arrive in order. With MDB_APPEND,
+ * LMDB then fills its pages instead of leaving them half empty. */
 static int expiry_add(struct cacheq *cacheq, MDB_txn *txn, uint64_t due, const MDB_val *key)
 {
     uint8_t bytes[EXPIRY_KEY_BYTES];
@@ -262,7 +262,7 @@ static int expiry_remove_first(struct cacheq *cacheq, const struct apply_context
                : entries_changed(context, CHANGE_EXPIRED, &key, slice_of(NULL, 0), entry_due);
 }
 
-/* earliest_ms shows without a read that nothing is due. */
+/* Thanks to earliest_ms, this reads nothing if no entry is due. */
 int entries_expire(struct cacheq *cacheq, const struct apply_context *context, unsigned limit,
                    uint64_t enough_bytes, unsigned *removed)
 {

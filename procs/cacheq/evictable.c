@@ -123,7 +123,7 @@ int evictable_drop(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint
 int evictable_first(const struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope,
                     uint8_t bytes[KEY_SCOPED_BYTES], MDB_val *key)
 {
-    uint8_t start[EVICTABLE_HEAD_BYTES] = {0}; /* follows the scope's sum */
+    uint8_t start[EVICTABLE_HEAD_BYTES] = {0}; /* sorts after the scope's sum */
     MDB_val record = {sizeof(start), start}, nothing;
     struct scope largest;
 

@@ -8,13 +8,13 @@
 
 #include "procs/cacheq/state.h"
 
-#define EVICTABLE_FREE_KEY_BYTES 24 /* whose copies CACHE_ENTRY_BYTES covers */
+#define EVICTABLE_FREE_KEY_BYTES 24 /* CACHE_ENTRY_BYTES pays for a key this long */
 
 /* What an evictable entry adds to used_bytes besides its cost. Its key is stored three times, and a
  * cache that evicts is always full. Quotas and the sums of scopes leave this out. */
 uint64_t evictable_surcharge(size_t key_len);
 
-/* These also count the surcharge. */
+/* Both also update used_bytes by the surcharge. */
 int evictable_add(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint64_t due,
                   uint64_t cost);
 int evictable_drop(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint64_t due,

@@ -1,4 +1,4 @@
-/* eviction.c - chooses what gives way. entries.c and acked.c remove it. */
+/* eviction.c - chooses what to evict. entries.c and acked.c remove it. */
 #include "procs/cacheq/eviction.h"
 
 #include <sys/param.h>
@@ -16,7 +16,7 @@ uint64_t eviction_need(const struct cacheq *cacheq, uint64_t bytes, uint64_t lim
     return after > limit_bytes ? MIN(bytes, after - limit_bytes) : 0;
 }
 
-/* From level 4 on, the bound is so high that no live entry goes for lack of expired ones. */
+/* From level 4 on, the bound is so high that all expired entries go before any live one. */
 int eviction_expire(struct cacheq *cacheq, const struct apply_context *context, uint64_t bytes,
                     uint64_t limit_bytes)
 {

@@ -1,4 +1,4 @@
-/* eviction.h - what gives way when cache and queues reach their limit, in this order:
+/* eviction.h - what is evicted when cache and queues reach their limit, in this order:
  *
  *   1. expired entries, the earliest first;
  *   2. remembered acks, the oldest first, while they take more than 1/EVICTION_ACKS_PART of the
@@ -7,7 +7,7 @@
  *   4. the other acks.
  *
  * Acks keep a part of the limit because a cache that evicts is always full. Below level 4, only
- * expired entries give way. A command frees no more than it adds, so its work is bounded by its
+ * expired entries are removed. A command frees no more than it adds, so its work is bounded by its
  * size even after the limit was lowered.
  */
 #ifndef INSI_PROCS_CACHEQ_EVICTION_H
@@ -31,7 +31,7 @@ int eviction_settle(struct cacheq *cacheq, const struct apply_context *context,
 /* Removes expired entries until `bytes` more fit. */
 int eviction_expire(struct cacheq *cacheq, const struct apply_context *context, uint64_t bytes,
                     uint64_t limit_bytes);
-/* How much has to give way before a write adds `bytes`. */
+/* Returns how many bytes must be evicted before a write adds `bytes`. */
 uint64_t eviction_need(const struct cacheq *cacheq, uint64_t bytes, uint64_t limit_bytes);
 /* Removes acks and evictable entries until used_bytes is at most enough_bytes, or none is left. */
 int eviction_free(struct cacheq *cacheq, const struct apply_context *context, uint64_t enough_bytes,

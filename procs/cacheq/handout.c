@@ -52,7 +52,7 @@ int handout_complete(struct cacheq *cacheq, const struct apply_context *context,
         return 0;
     }
     memcpy(leased.idempotency_hash, params->idempotency_hash, IDEMPOTENCY_HASH_BYTES);
-    int error = leased_put(cacheq, context, queue, &leased); /* before the detail moves its data */
+    int error = leased_put(cacheq, context, queue, &leased); /* first: popped_end moves the data */
     if (context->level >= JOB_ID_LEVEL)
         popped.job = item->job;
     CHECK(popped_end(&result->detail, place, &popped) == 0);

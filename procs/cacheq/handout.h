@@ -14,8 +14,7 @@ struct take_params handout_params(const struct command *command);
 /* The id that clients know. After a restore, its number is not that of the item (shm/eras.h). */
 struct lease_id handout_id(const struct cacheq *cacheq, uint64_t queue_id, uint64_t number,
                            uint32_t hand);
-/* The reverse: the id with the number of its item. If another cluster has handed it out, no item
- * has that number. */
+/* The inverse of handout_id. An id from another cluster resolves to a number that no item has. */
 struct lease_id handout_resolve(const struct cacheq *cacheq, struct lease_id id);
 
 /* Hands out an item that is in no database: adds it to the result, and leases it. */

@@ -11,8 +11,8 @@
 
 /* ---- sizes ---- */
 
-/* Every delayed item moves, and nobody can refuse that. So it pays from its push on, unless that
- * was below level 3. Such an item was accepted at its old size, and from level 4 on it keeps it. */
+/* A delayed item is charged for its record in "jobs" from its push on, because no limit can refuse
+ * the end of a delay. An item from below level 3 was not, and from level 4 on it keeps its cost. */
 uint64_t items_cost(const struct queue_item *item)
 {
     const bool moves =
@@ -115,8 +115,8 @@ void items_keep(struct cacheq *cacheq, const struct apply_context *context, stru
 
 /* ---- ready items ---- */
 
-/* The newest item of the newest queue with items is the last record of the database. MDB_APPEND
- * tells LMDB so, which then fills its pages. Other items lie between those of other queues. */
+/* The newest item of the newest queue with items is the last record of the database. With
+ * MDB_APPEND, LMDB then fills its pages. Other items lie between those of other queues. */
 int items_put(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
               const struct queue_item *item)
 {

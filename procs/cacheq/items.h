@@ -1,5 +1,5 @@
-/* items.h - items that are ready, in the order of their numbers, and what holds for an item in any
- * state. An item that comes back keeps its number, and with it its place.
+/* items.h - items that are ready, in the order of their numbers, and the costs and numbers of items
+ * in any state. An item that comes back keeps its number, and with it its place.
  *
  * An item that is passed in to be stored borrows nothing from the map.
  */
@@ -11,22 +11,21 @@
 uint64_t items_cost(const struct queue_item *item);       /* as a part of used_bytes */
 uint64_t items_quota_cost(const struct queue_item *item); /* of queue_bytes, while it is ready */
 /* Whether an item that is in no database is within the limit of the cache and its scope's quota.
- * What can give way does not count, because eviction_settle follows the command. */
+ * Evictable data does not count, because eviction_settle follows the command. */
 int items_fit(const struct cacheq *cacheq, const struct apply_context *context,
               const struct scope *scope, const struct queue_item *item, bool *fits);
 
-/* The number of a new item, which is in no database yet. */
+/* Takes the next number of the queue for a new item, which is in no database yet. */
 uint64_t items_number(struct queue_view *queue);
-/* The item that got the last number is not kept. Release 0.1.0 needs numbers without gaps. It also
- * gives none to an item that a waiting pop gets at once. Nodes of both releases must agree, because
- * numbers are a part of ids of leases. */
+/* Takes back the last number, whose item is not stored. Release 0.1.0 needs numbers without gaps.
+ * It also gives none to an item that a waiting pop gets at once. Nodes of both releases must agree,
+ * because numbers are a part of ids of leases. */
 void items_undo_number(struct queue_view *queue);
 /* Gives an item that is in no database the last place of a queue, and no attempts. */
 void items_renumber(const struct apply_context *context, struct queue_view *queue,
                     struct queue_item *item);
 
-/* Call whenever an item enters or leaves "items" or "held". They count its bytes, and let its job
- * find it. */
+/* Call when an item enters or leaves "items" or "held". They update used_bytes and "jobs". */
 int items_enter(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
                 const struct queue_item *item);
 int items_leave(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
@@ -34,8 +33,8 @@ int items_leave(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
 
 int items_put(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
               const struct queue_item *item);
-/* Moves a ready item to the end of a buffer: the one that came back from this lease, or for NULL
- * the first one. If `to` is NULL, it stays where it is. Returns E_NOT_FOUND if there is none. */
+/* Removes the ready item that returned from this lease (NULL: the first item), and appends its data
+ * to `to`. If `to` is NULL, it only finds the item. Returns E_NOT_FOUND if there is none. */
 int items_take(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
                const struct lease_id *lease, struct buf *to, struct queue_item *out);
 /* Removes a ready item that was read before. */
@@ -46,7 +45,7 @@ int items_drop(struct cacheq *cacheq, const struct apply_context *context, struc
  * rest in cacheq, until the next call. */
 void items_copy(struct cacheq *cacheq, const struct apply_context *context, struct buf *to,
                 struct queue_item *item);
-/* The same with cacheq->item, which has nothing else then. */
+/* Like items_copy, into cacheq->item, which it empties first. */
 void items_keep(struct cacheq *cacheq, const struct apply_context *context,
                 struct queue_item *item);
 

@@ -62,9 +62,9 @@ struct jobs_plan {
     const struct cacheq *cacheq;
     const struct apply_context *context;
     const struct command *command;
-    struct worker_result *result; /* its error refuses the move */
+    struct worker_result *result; /* an error here refuses the move */
     int error;                    /* of the map */
-    struct slice checked;         /* the last target that was found good */
+    struct slice checked;         /* the last target that was checked */
     unsigned queues_read;         /* to check targets */
     uint64_t bytes;
     bool has_more;
@@ -213,7 +213,7 @@ static int jobs_move(struct cacheq *cacheq, const struct apply_context *context,
             return error;
         moved += error == 0;
     }
-    /* A client that only repeats the call then gets the refusal, which names a skipped job. */
+    /* After skips, a client that repeats the call gets a refusal, which names a skipped job. */
     const uint8_t has_more = plan.has_more || plan.skipped > 0;
     worker_result_add_u64(result, moved);
     worker_result_add(result, slice_of(&has_more, 1));

@@ -10,7 +10,7 @@
 
 _Static_assert(QUEUE_HASH_BYTES == IDEMPOTENCY_HASH_BYTES, "the record has the command's hash");
 
-/* Besides that of its item. */
+/* What a record in "held" adds to used_bytes, besides the cost of its item. */
 static uint64_t leased_cost(const struct leased_item *leased)
 {
     return QUEUE_LEASED_BYTES + (leased->is_idempotent ? QUEUE_TAKEN_BYTES : 0);
@@ -21,7 +21,7 @@ static uint64_t *leased_count(struct queue_view *queue, const struct leased_item
     return leased->is_delayed ? &queue->delayed : &queue->leased;
 }
 
-/* Writes the record, and the one that ends it. */
+/* Writes the record in "held", and its timer. */
 static int leased_write(struct cacheq *cacheq, const struct apply_context *context,
                         struct queue_view *queue, struct leased_item *leased)
 {

@@ -5,7 +5,7 @@
 
 #include "procs/cacheq/items.h"
 
-/* Keeps an item until a time. Then it comes back. */
+/* Stores an item in "held", with a timer that returns it at leased->until_ms. */
 int leased_put(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
                struct leased_item *leased);
 /* The item is borrowed from the map. */
@@ -13,13 +13,13 @@ int leased_get(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_vie
                uint64_t number, struct leased_item *out); /* E_NOT_FOUND */
 int leased_drop(struct cacheq *cacheq, const struct apply_context *context,
                 struct queue_view *queue, const struct leased_item *leased);
-/* Removes it, and keeps a copy (items_keep). */
+/* Like leased_drop, but first copies the item (items_keep). */
 int leased_take(struct cacheq *cacheq, const struct apply_context *context,
                 struct queue_view *queue, struct leased_item *leased);
-/* Lets a lease end at another time. */
+/* Moves the end of a lease to until_ms. */
 int leased_extend(struct cacheq *cacheq, const struct apply_context *context,
                   struct queue_view *queue, struct leased_item *leased, uint64_t until_ms);
-/* Removes everything about it but its own record, and that in "later". */
+/* Like leased_drop, but leaves the records in "held" and "later" to the caller. */
 int leased_forget(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
                   const struct leased_item *leased);
 

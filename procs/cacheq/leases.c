@@ -11,13 +11,13 @@
 #include "procs/cacheq/repeats.h"
 #include "procs/cacheq/state.h"
 
-/* Does the command to one lease, whose id is resolved. Returns E_NOT_FOUND if it is lost. *index:
- * when it was done. */
+/* Applies the command to one resolved id. E_NOT_FOUND: the lease is lost. An ack that was applied
+ * before sets *index to the index of that entry. */
 typedef int lease_fn(struct cacheq *cacheq, const struct apply_context *context,
                      const struct command *command, struct queue_view *queue,
                      const struct lease_id *lease, uint64_t *index);
 
-/* Returns E_NOT_FOUND if the item is not leased since this lease. Then it may have come back. */
+/* E_NOT_FOUND: "held" does not have the item under this lease. It may be ready again. */
 static int leases_find_leased(const struct cacheq *cacheq, const struct apply_context *context,
                               const struct queue_view *queue, const struct lease_id *lease,
                               struct leased_item *leased)
@@ -70,7 +70,7 @@ static int leases_note_error(const struct cacheq *cacheq, const struct apply_con
     return error;
 }
 
-/* The attempt of an item that is in no database has failed. */
+/* Delays, requeues or buries an item whose attempt has failed. The item is in no database. */
 static int leases_fail(struct cacheq *cacheq, const struct apply_context *context,
                        const struct command *command, struct queue_view *queue,
                        struct leased_item *leased)
@@ -85,9 +85,8 @@ static int leases_fail(struct cacheq *cacheq, const struct apply_context *contex
     return leased_put(cacheq, context, queue, leased);
 }
 
-/* An item that came back already, or is delayed by an earlier nack, only takes a new delay or
- * error. One that a gateway returns because its client has left stays, if that client has asked
- * again. */
+/* If the item is ready again, or delayed by an earlier nack, this only sets a new delay or error. A
+ * gateway's nack for a client that has left does nothing if the client has repeated its pop. */
 static int lease_nack(struct cacheq *cacheq, const struct apply_context *context,
                       const struct command *command, struct queue_view *queue,
                       const struct lease_id *lease, uint64_t *index)

@@ -12,7 +12,7 @@
 #include "procs/cacheq/repeats.h"
 #include "procs/cacheq/waiters.h"
 
-/* A pop has found no item: lets it wait, if it may. Stores the queue's record. */
+/* Lets a pop that found no item wait, if it may. Stores the queue's record. */
 static int pops_wait(struct cacheq *cacheq, const struct apply_context *context,
                      const struct command *command, struct queue_view *queue,
                      struct worker_result *result)
@@ -20,7 +20,7 @@ static int pops_wait(struct cacheq *cacheq, const struct apply_context *context,
     bool is_fed;
     int error = 0;
 
-    /* Nobody could receive the result of a pop without a session later. */
+    /* A pop without a session cannot wait, because nobody would receive its result. */
     if (command->wait_ms == 0 || context->session == 0) {
         result->error = E_QUEUE_EMPTY;
         return queues_save(cacheq, context, command, queue);
@@ -98,9 +98,9 @@ static int pops_replay(struct cacheq *cacheq, const struct apply_context *contex
     return error;
 }
 
-/* Sets the result's error if the pop repeats one whose leases last, or may not be applied at
- * all. *is_waiting: it repeats one that waits. Then it takes that one's place, even if a queue that
- * was just resumed has items, because one key must not get items twice. */
+/* Sets the result's error if the pop repeats one whose items are still leased, or is invalid.
+ * *is_waiting: it repeats a pop that waits. It then replaces that waiter, even if a queue that was
+ * just resumed has items, because one key must not get items twice. */
 static int pops_repeat(struct cacheq *cacheq, const struct apply_context *context,
                        const struct command *command, const struct queue_view *queue,
                        struct worker_result *result, bool *is_waiting)
@@ -161,8 +161,8 @@ static int pops_take(struct cacheq *cacheq, const struct apply_context *context,
     return queues_put(cacheq, context->txn, &command->scope, command->key, &queue);
 }
 
-/* A gateway asks again after a restart of this process, for example. An item that is no longer
- * leased may have been handed out again. */
+/* A gateway asks for a result again after a restart of this process, for example. Items that are no
+ * longer leased are left out, because another pop may have them. */
 int pops_recall(void *arg, MDB_txn *txn, struct slice brief, struct worker_result *result)
 {
     struct cacheq *cacheq = arg;

@@ -4,7 +4,7 @@
 
 #include "procs/cacheq/state.h"
 
-/* Implements the hook recall: the leases of a QUEUE_TAKE that last, with their items. */
+/* Implements the hook recall: returns the items of a QUEUE_TAKE that are still leased. */
 int pops_recall(void *arg, MDB_txn *txn, struct slice brief, struct worker_result *result);
 
 #endif

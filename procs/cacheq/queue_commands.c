@@ -174,7 +174,7 @@ static int queues_admit_item(const struct apply_context *context, const struct s
     return usage_admit(context, scope, QUOTA_QUEUES, bytes, result);
 }
 
-/* The item of a push, with the timer that it has if it is delayed. It has the next number. */
+/* Builds the item of a push, with the queue's next number, and the timer for its delay. */
 static struct queue_timer queues_make_item(const struct apply_context *context,
                                            const struct command *command,
                                            const struct queue_view *queue, bool is_delayed)
@@ -191,8 +191,7 @@ static struct queue_timer queues_make_item(const struct apply_context *context,
     return (struct queue_timer){QUEUE_TIMER_ITEM, QUEUE_LINE_DELAYS, due_ms, item.number, item};
 }
 
-/* If delayed items are still due, more than this command could move, the item gets in line after
- * them. */
+/* If ready_catch_up has left delayed items that are due, the item is delayed to follow them. */
 static int queues_push_item(struct cacheq *cacheq, const struct apply_context *context,
                             const struct command *command, struct queue_view *queue,
                             struct worker_result *result, struct job_id *job)

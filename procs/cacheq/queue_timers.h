@@ -1,10 +1,10 @@
-/* queue_timers.h - what happens to a queue at a time: leases and delays end, and acks are
+/* queue_timers.h - the timers of a queue: leases and delays end, and acks are
  * forgotten. This module keeps the records, and ready.h acts on them.
  *
  * Each queue has its timers in lines, each in the order of time. The queues themselves are in the
  * order of the time at which they have something to do (queue_view.wake_ms). That time may be too
- * early, because the item of the earliest lease is mostly acked before the lease ends: then there
- * was nothing to do, and the queue gets its next time.
+ * early, because the item of the earliest lease is mostly acked before the lease ends: then
+ * QUEUE_WAKE only finds the queue's next time.
  */
 #ifndef INSI_PROCS_CACHEQ_QUEUE_TIMERS_H
 #define INSI_PROCS_CACHEQ_QUEUE_TIMERS_H
@@ -12,10 +12,10 @@
 #include "procs/cacheq/items.h"
 
 int queue_timers_load(struct cacheq *cacheq, MDB_txn *txn);
-/* Call when the queue's record is written. */
+/* Updates the queue's record in "wakes". Call when the queue's own record is written. */
 int queue_timers_wake(struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
                       const MDB_val *key);
-/* Call when the queue gives up its id: none of its timers will come. */
+/* Removes the queue from "wakes", so that none of its timers runs. Call when it loses its id. */
 int queue_timers_stop(const struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue);
 
 /* The item of a QUEUE_TIMER_ITEM is counted as delayed. */
@@ -33,7 +33,7 @@ int queue_timers_drop_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_vie
 
 uint64_t queue_timers_quota_cost(const struct queue_timer *timer); /* of its scope's queue_bytes */
 
-/* The queue has something to do at this time. */
+/* Makes sure that QUEUE_WAKE visits the queue at time_ms or earlier. */
 static inline void queue_timers_wake_by(struct queue_view *queue, uint64_t time_ms)
 {
     if (queue->next_ms == 0 || time_ms < queue->next_ms)

@@ -63,8 +63,8 @@ int queues_load(struct cacheq *cacheq, const struct map *map, MDB_txn *txn)
     return error != 0 ? error : queues_load_newest(cacheq, txn);
 }
 
-/* An id that no other queue has, not even one that the same entry created. Only then it differs
- * from the index, and has to be remembered. */
+/* Returns an id that no other queue has. It is the entry's index, unless that is taken because one
+ * entry created several queues. Only then is the id stored in "meta". */
 static int queues_new_id(struct cacheq *cacheq, const struct apply_context *context, uint64_t *id)
 {
     bool is_first = context->index > cacheq->last_queue;
@@ -95,7 +95,7 @@ int queues_create(struct cacheq *cacheq, const struct apply_context *context,
     return error != 0 ? error : usage_add_queue(context, queue->id, scope);
 }
 
-/* Gives up the id of a queue. Everything with it is left to QUEUE_SWEEP. */
+/* Adds the id of a queue to "deleted". QUEUE_SWEEP then removes all records with that id. */
 static int queues_abandon(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
                           uint64_t line)
 {

@@ -9,7 +9,7 @@ int queues_load(struct cacheq *cacheq, const struct map *map, MDB_txn *txn);
 int queues_open(const struct cacheq *cacheq, const struct apply_context *context,
                 const struct command *command, struct queue_view *queue,
                 struct worker_result *result, bool *found);
-/* Writes the queue's record, and the one that says when it needs a QUEUE_WAKE. */
+/* Writes the queue's record, and its record in "wakes". */
 int queues_put(struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope, struct slice key,
                const struct queue_view *queue);
 /* The same for the queue of a command. */
@@ -26,7 +26,7 @@ int queues_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key)
 int queues_empty(struct cacheq *cacheq, const struct apply_context *context,
                  const struct scope *scope, struct queue_view *queue);
 
-#define QUEUES_NO_LINE 0 /* no waiter is in it */
+#define QUEUES_NO_LINE 0 /* a line that never has a waiter */
 
 uint64_t queues_cost(size_t key_len, const struct queue_view *queue); /* as a part of used_bytes */
 uint64_t queues_quota_cost(size_t key_len, const struct queue_view *queue); /* of queue_bytes */

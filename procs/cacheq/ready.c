@@ -13,7 +13,7 @@
 #include "procs/cacheq/waiters.h"
 
 struct ready_step {
-    unsigned parts; /* left to do */
+    unsigned parts; /* timers and waiters left to handle */
     uint64_t bytes; /* of items; the last one may exceed it */
 };
 
@@ -37,8 +37,8 @@ int ready_offer(struct cacheq *cacheq, const struct apply_context *context,
     return error != 0 || is_fed ? error : items_put(cacheq, context, queue, item);
 }
 
-/* Tells a dead letter where it came from, if there is space. A retry needs that more than it needs
- * the error. */
+/* Stores in a dead letter the queue that it came from, if that fits. A retry needs the origin more
+ * than the error, so the error is dropped first. */
 static int ready_note_origin(const struct cacheq *cacheq, const struct apply_context *context,
                              const struct scope *scope, struct slice from, struct queue_item *item)
 {
@@ -58,7 +58,7 @@ static int ready_note_origin(const struct cacheq *cacheq, const struct apply_con
     return error;
 }
 
-/* Moves an item to the queue for dead ones. It needs no space. */
+/* Moves an item to the queue for dead items. No limit can refuse that. */
 static int ready_bury(struct cacheq *cacheq, const struct apply_context *context,
                       const struct scope *scope, const struct queue_view *queue,
                       const struct queue_item *item)
@@ -137,7 +137,7 @@ static bool ready_owes_waiters(const struct queue_view *queue)
     return queue->waiters > 0 && queue_can_pop(queue);
 }
 
-/* Gives the first item to the first waiter. It stays if no waiter is left that takes it. */
+/* Gives the first item to the first live waiter. Without one, the item stays ready. */
 static int ready_serve(struct cacheq *cacheq, const struct apply_context *context,
                        struct queue_view *queue, uint64_t *bytes)
 {
@@ -165,8 +165,8 @@ int ready_has_due_delays(const struct cacheq *cacheq, const struct apply_context
     return error;
 }
 
-/* Does the first thing that is due in the queue. Returns E_NOT_FOUND, with the queue's next time,
- * if there is none. */
+/* Serves one waiter, or runs the first timer that is due. If nothing is due, it updates
+ * queue->next_ms and returns E_NOT_FOUND. */
 static int ready_do_first(struct cacheq *cacheq, const struct apply_context *context,
                           const struct scope *scope, struct queue_view *queue, uint64_t *bytes)
 {
@@ -210,8 +210,8 @@ static int ready_run(struct cacheq *cacheq, const struct apply_context *context,
     return error == E_NOT_FOUND ? 0 : error;
 }
 
-/* If more is due, the queue keeps its turn among the others. Otherwise the turns of a few large
- * queues would come first as long as clients use them. */
+/* If more is due, the queue keeps its place in "wakes". Otherwise a few large queues would stay at
+ * the front for as long as clients use them. */
 int ready_catch_up(struct cacheq *cacheq, const struct apply_context *context,
                    const struct scope *scope, struct queue_view *queue)
 {
@@ -276,7 +276,7 @@ static int ready_wake(struct cacheq *cacheq, const struct apply_context *context
                       struct command *command, struct worker_result *result)
 {
     struct ready_step step = {.parts = WAKE_STEP_PARTS};
-    unsigned visits = 0; /* of queues, which may have nothing to do */
+    unsigned visits = 0; /* queues visited, even if nothing was due */
     int error = 0;
 
     (void)command;

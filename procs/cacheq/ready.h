@@ -1,4 +1,4 @@
-/* ready.h - how an item becomes ready: it arrives, it comes back, or its time has come.
+/* ready.h - how an item becomes ready: it is pushed, its lease ends, or its delay ends.
  *
  * QUEUE_WAKE does what is due in all queues, in steps, and takes turns between them. A push or pop
  * first does some of what is due in its own queue. So it finds the items in their order, however
@@ -16,26 +16,26 @@
 
 #include "procs/cacheq/items.h"
 
-/* Gives an item that is in no database to a waiter, if it is the next one to be popped. */
+/* Gives an item that is in no database to a waiter, unless the queue is paused or has items. */
 int ready_feed(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
                const struct queue_item *item, bool *is_fed);
-/* The same, and otherwise makes it ready. */
+/* Like ready_feed, but stores the item as ready if no waiter takes it. */
 int ready_offer(struct cacheq *cacheq, const struct apply_context *context,
                 struct queue_view *queue, const struct queue_item *item);
-/* Whether an item whose attempt has failed had as many as it may have. */
+/* Whether an item whose attempt has failed must move to the queue for dead items. */
 bool ready_must_bury(const struct queue_view *queue, const struct queue_item *item);
-/* An item comes back to its queue; after max_attempts it goes to the queue for dead items. */
+/* Returns an item to its queue, or after max_attempts moves it to the queue for dead items. */
 int ready_take_back(struct cacheq *cacheq, const struct apply_context *context,
                     const struct scope *scope, struct queue_view *queue,
                     const struct queue_item *item);
 
-/* Does some of what is due in a queue, before a push, a pop or a read. */
+/* Runs some of the queue's timers that are due. Call before a push, a pop or a read. */
 int ready_catch_up(struct cacheq *cacheq, const struct apply_context *context,
                    const struct scope *scope, struct queue_view *queue);
 /* Resumes a queue, and serves its first waiters. QUEUE_WAKE serves the others. */
 int ready_resume(struct cacheq *cacheq, const struct apply_context *context,
                  const struct scope *scope, struct queue_view *queue);
-/* Whether a delayed item is due that catching up has not reached yet. */
+/* Sets *is_due if a delayed item is due that ready_catch_up has not made ready yet. */
 int ready_has_due_delays(const struct cacheq *cacheq, const struct apply_context *context,
                          const struct queue_view *queue, bool *is_due);
 

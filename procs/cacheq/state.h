@@ -32,25 +32,25 @@
 #define QUEUE_BYTES 128             /* size of a queue in addition to its key */
 #define QUEUE_ITEM_BYTES 64         /* size of an item in addition to its bytes */
 #define CACHE_WRITE_EXPIRES 4       /* expired entries that each write removes */
-#define CACHE_FULL_EXPIRES 4096     /* the same for a write that exceeds the limit, until it fits */
+#define CACHE_FULL_EXPIRES 4096     /* at most, for a write that exceeds the limit */
 #define EXPIRE_STEP_ENTRIES 512     /* per CACHE_EXPIRE */
 #define EXPIRE_STEP_WAITERS 256     /* per CACHE_EXPIRE */
 #define SWEEP_STEP_PARTS 1024       /* items and waiters per QUEUE_SWEEP */
 #define SWEEP_STEP_BYTES (1u << 20) /* of items per QUEUE_SWEEP; the last item may exceed it */
 #define QUEUE_LEASED_BYTES 64       /* size of a leased item in addition to that of an item */
-#define QUEUE_JOB_BYTES 64          /* the same for an item that has moved, or is going to */
+#define QUEUE_JOB_BYTES 64          /* the same for an item with a record in "jobs" */
 #define QUEUE_TAKEN_BYTES 128       /* the same for a lease by a pop with an idempotency key */
 #define QUEUE_ACKED_BYTES 128       /* size of a block of remembered acks in addition to them */
 #define QUEUE_ACKED_MS 600000       /* how long an ack is remembered, if there is space */
 #define QUEUE_TAKE_BYTES (4u << 20) /* of items per pop; the last item may exceed it */
 #define QUEUE_MOVE_BYTES (4u << 20) /* the same per QUEUE_MOVE */
-#define QUEUE_MOVE_CHECKS 1024 /* queues that it reads for a prefix; the last chain may exceed it */
-#define QUEUE_MOVED_BYTES 1024 /* of a transaction that moving an item takes, besides its own */
-#define QUEUE_DUE_PARTS 16     /* what is due in a queue and each push or pop does first */
-#define WAKE_STEP_PARTS 256    /* the same per QUEUE_WAKE, of all queues ... */
-#define WAKE_STEP_BYTES (1u << 20)    /* ... unless it moved items of this size ... */
-#define WAKE_TURN_PARTS 64            /* ... and of one queue before it is the next one's turn */
-#define QUEUE_WAITERS 8192            /* per queue; further pops do not wait: E_QUEUE_EMPTY */
+#define QUEUE_MOVE_CHECKS 1024      /* queues that a move checks; the last chain may exceed it */
+#define QUEUE_MOVED_BYTES 1024      /* work that is counted for moving an item, besides its bytes */
+#define QUEUE_DUE_PARTS 16          /* due timers that a push or pop runs first */
+#define WAKE_STEP_PARTS 256         /* due timers that a QUEUE_WAKE runs */
+#define WAKE_STEP_BYTES (1u << 20)  /* of items per QUEUE_WAKE */
+#define WAKE_TURN_PARTS 64          /* timers of one queue before the next one's turn */
+#define QUEUE_WAITERS 8192          /* per queue; further pops do not wait: E_QUEUE_EMPTY */
 #define CACHEQ_KEEP_BYTES (64u << 10) /* of cacheq.item, for reuse */
 #define CACHEQ_NUMBERS 4
 
@@ -62,22 +62,22 @@ struct cacheq {
     struct deleted_scopes deleted_scopes;
     struct eras eras;
     uint64_t used_bytes; /* size of entries, queues and items; "used_bytes" in "meta" */
-    /* The parts of used_bytes that can give way (eviction.h), under the same names in "meta". */
+    /* The parts of used_bytes that can be evicted (eviction.h), under the same names in "meta". */
     uint64_t evictable_bytes, acked_bytes;
-    /* The last limit that a command has carried from level 3 on, for those that carry none. 0: none
-     * has yet. It is "limit_bytes" in "meta". */
+    /* The last limit that a command has carried from level 3 on, or 0. Commands without a limit use
+     * it. It is "limit_bytes" in "meta". */
     uint64_t limit_bytes;
     uint64_t earliest_ms;  /* no deadline is earlier; UINT64_MAX: there is none */
     uint64_t latest_due;   /* no entry has a later due (shm/volatile.h) */
     uint64_t leased_count; /* items of all queues; "leased" in "meta" */
-    uint64_t newest_queue; /* with items */
+    uint64_t newest_queue; /* the highest id of a queue with items */
     uint64_t last_queue;   /* the highest id, if an entry created several queues */
     uint64_t wake_ms;      /* no queue has something to do earlier; UINT64_MAX: there is none */
     uint64_t deleted_count;
-    struct waiting waiting;                       /* pops */
+    struct waiting waiting;                       /* pops that wait */
     uint64_t purges, sweeps, expiries, wakings;   /* applied commands of each sweeper job */
-    uint64_t dead_items, evictions, dropped_acks; /* since the last commit, which counts them */
-    uint64_t stored_numbers[CACHEQ_NUMBERS];      /* what "meta" has (cacheq.c) */
+    uint64_t dead_items, evictions, dropped_acks; /* not yet added to the metrics */
+    uint64_t stored_numbers[CACHEQ_NUMBERS];      /* their values in "meta" (cacheq.c) */
 
     struct buf item; /* an item or a value on its way from one record to another */
     uint8_t item_error[LIMIT_QUEUE_ERROR_BYTES], item_from[LIMIT_KEY_BYTES]; /* of that item */
@@ -102,7 +102,7 @@ static inline struct buf *cacheq_empty_item(struct cacheq *cacheq)
     return &cacheq->item;
 }
 
-/* The part of used_bytes that gives way to other data. */
+/* The part of used_bytes that can be evicted for other data. */
 static inline uint64_t cacheq_spare_bytes(const struct cacheq *cacheq)
 {
     return cacheq->evictable_bytes + cacheq->acked_bytes;

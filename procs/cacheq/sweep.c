@@ -3,8 +3,8 @@
  *
  * From SWEEP_TURNS_LEVEL on, scopes take turns, and a step continues with the next queue. A queue
  * that its own command could not remove gets a key in "deleted" that begins with its *owner*: the
- * first bytes of its scope, with the highest bit set. Plain ids, from an earlier level or of deleted
- * scopes, sort before these, and have one turn together. */
+ * first bytes of its scope, with the highest bit set. Plain ids, from an earlier level or of
+ * deleted scopes, sort before these, and have one turn together. */
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/version.h"
@@ -20,7 +20,7 @@
 #define SWEEP_OWNER_BIT (1ull << 63)
 #define SWEEP_NO_OWNER (SWEEP_OWNER_BIT - 1)
 
-static const char sweep_meta_owner[] = "swept"; /* who had the last turn */
+static const char sweep_meta_owner[] = "swept"; /* in "meta": the owner that had the last turn */
 
 struct sweep_queue { /* a record of "deleted" */
     uint64_t owner, id, line;
@@ -36,7 +36,7 @@ static bool sweep_is_over(const struct sweep_work *work)
     return work->removed >= SWEEP_STEP_PARTS || work->bytes >= SWEEP_STEP_BYTES;
 }
 
-/* ---- the line ---- */
+/* ---- the database "deleted" ---- */
 
 static MDB_val sweep_key(uint8_t bytes[2 * sizeof(uint64_t)], const struct sweep_queue *queue)
 {
@@ -71,7 +71,7 @@ static int sweep_find(const struct cacheq *cacheq, MDB_txn *txn, uint64_t owner,
     return 0;
 }
 
-/* Moves a queue that was just abandoned to the others of its scope. */
+/* Stores the record of a queue that was just abandoned again, under the owner of its scope. */
 static int sweep_give_owner(const struct cacheq *cacheq, MDB_txn *txn, struct sweep_queue queue,
                             const struct scope *scope)
 {
@@ -85,7 +85,7 @@ static int sweep_give_owner(const struct cacheq *cacheq, MDB_txn *txn, struct sw
     return error != 0 ? error : map_put(txn, cacheq->deleted, &key, &stored, 0);
 }
 
-/* Nothing is left of the queue. */
+/* Removes a queue from "deleted", after its last record was removed. */
 static int sweep_end(struct cacheq *cacheq, const struct apply_context *context,
                      const struct sweep_queue *queue)
 {
@@ -99,7 +99,7 @@ static int sweep_end(struct cacheq *cacheq, const struct apply_context *context,
 
 /* ---- the records of a queue ---- */
 
-/* Before a record is removed: does what else that takes. It writes only to other databases. */
+/* Updates the counts and indexes of a record that is about to be removed from this database. */
 static int sweep_forget(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, const MDB_val *key,
                         const MDB_val *stored)
 {
@@ -177,8 +177,8 @@ static int sweep_part(struct cacheq *cacheq, const struct apply_context *context
 
 /* ---- commands ---- */
 
-/* A transaction leaves even the first part to QUEUE_SWEEP, because it may have a thousand calls. But
- * an empty queue counts for no limit, so it must not stay in line. */
+/* Sweeps the first part of a queue at once. A transaction leaves even that to QUEUE_SWEEP, because
+ * it may have a thousand calls. But it does remove an empty queue, which counts for no limit. */
 static int sweep_first_part(struct cacheq *cacheq, const struct apply_context *context,
                             const struct scope *scope, uint64_t id, uint64_t line)
 {
@@ -233,7 +233,7 @@ static int sweep_purge(struct cacheq *cacheq, const struct apply_context *contex
                       : sweep_first_part(cacheq, context, &command->scope, old_id, QUEUES_NO_LINE);
 }
 
-/* Finds the queue with which this step begins, and notes whose turn that is. E_NOT_FOUND. */
+/* Finds the first queue of the next owner, and stores that owner. E_NOT_FOUND: there is none. */
 static int sweep_begin_turn(const struct cacheq *cacheq, const struct apply_context *context,
                             struct sweep_queue *queue)
 {

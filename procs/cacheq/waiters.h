@@ -4,7 +4,7 @@
 
 #include "procs/cacheq/items.h"
 
-/* Makes the pop of this turn wait. */
+/* Adds the current pop to the line of its queue. */
 int waiters_add(struct cacheq *cacheq, const struct apply_context *context,
                 const struct command *command, struct queue_view *queue);
 /* Gives the item to the first live waiter of the queue, with a lease if it wants one, and drops the

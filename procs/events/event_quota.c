@@ -102,7 +102,7 @@ int event_quota_load(struct event_quota *quotas, const struct map *map, MDB_txn 
 
 /* ---- counting ---- */
 
-/* Moves the indexes to the front, and leaves room for half as many again. */
+/* Moves the indexes to the front, and sets the capacity to 1.5 times their number. */
 static void account_resize(struct event_account *account)
 {
     const size_t count = account->end - account->first;
@@ -213,7 +213,7 @@ int event_quota_trim(struct event_quota *quotas, MDB_txn *txn, ring_visit_fn *vi
     return error;
 }
 
-/* A account that is still above its limit gets in line again. */
+/* Stores the first account that is due. If it is still above its limit, it becomes due again. */
 static int event_quota_store_first(struct event_quota *quotas, MDB_txn *txn)
 {
     struct event_account *account = STAILQ_FIRST(&quotas->due);

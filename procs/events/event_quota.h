@@ -16,8 +16,8 @@
 #include "base/table.h"
 #include "shm/ring.h"
 
-#define EVENT_QUOTA_STEP_EVENTS                                                                    \
-    8192 /* that a transaction reads, or drops, beyond those that it adds */
+/* Events that a transaction reads or drops, beyond those that it adds. */
+#define EVENT_QUOTA_STEP_EVENTS 8192
 
 struct event_account;
 
@@ -46,7 +46,7 @@ bool event_quota_have_work(const struct event_quota *quotas); /* for another tra
 /* Call before the oldest event of a scope leaves the ring for another reason. */
 void event_quota_on_remove(struct event_quota *quotas, const struct ring_event *event);
 void event_quota_on_limit(struct event_quota *quotas,
-                          const struct scope *scope); /* it may have changed */
+                          const struct scope *scope); /* its limit may have changed */
 /* Call when a deleted scope has no more events. */
 int event_quota_forget(struct event_quota *quotas, MDB_txn *txn, const struct scope *scope);
 

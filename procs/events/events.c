@@ -188,7 +188,7 @@ static int events_publish(struct events *events, const struct apply_context *con
     int error = deleted_scopes_admit(&events->deleted_scopes, context, command, result);
     if (error != 0 || result->error != 0)
         return error;
-    /* The later events of a transaction bring no date, so they get that of the first. */
+    /* Only the first event of a transaction sets the date. The later ones get the same. */
     uint64_t date_ms = context->index == events->ring.appended_index ? 0 : command->created_ms;
     event.emitted_ms =
         event_dates_next(&events->ring.dates, context->index, context->stamp_ms, date_ms);

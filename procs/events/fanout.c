@@ -86,8 +86,8 @@ static bool fanout_has_window(const struct fanout_subscriber *subscriber)
     return subscriber->unpaid < subscriber->window;
 }
 
-/* Lets a subscriber that is behind read on. It joins the current sweep if that has not passed its
- * position, and otherwise waits for the next one. */
+/* Adds a subscriber that is behind to the current sweep, if that has not passed its position.
+ * Otherwise the subscriber waits for the next sweep. */
 static void fanout_join_sweep(struct fanout *fanout, struct fanout_subscriber *subscriber)
 {
     bool may_join =
@@ -343,7 +343,7 @@ static bool fanout_send(struct fanout *fanout, const struct ring_event *event,
 
 struct fanout_run {
     struct fanout *fanout;
-    struct position end; /* later events are not committed yet, or not for a sweep */
+    struct position end; /* where the run stops */
     unsigned events;     /* events that may still be read */
     bool is_done;        /* everything up to the end was sent */
 };

@@ -7,15 +7,15 @@
  * Subscribers that are behind read the ring together, in a sweep. It goes from the lowest of their
  * positions to fanout->live. There, all subscribers that are still in the sweep become live, and no
  * event is lost in between. A subscriber that arrives during a sweep with a position that the sweep
- * has passed waits for the next one. A subscriber without window is parked until its gateway pays.
- * Each turn advances a sweep by a bounded number of events, and a sweep ends when no subscriber is
- * left in it. So the ring is read once however many subscribers are behind, and a single slow
- * subscriber costs no more than the events that it gets.
+ * has passed waits for the next one. A subscriber without window is parked until its gateway sends
+ * credit. Each turn advances a sweep by a bounded number of events, and a sweep ends when no
+ * subscriber is left in it. So the ring is read once however many subscribers are behind, and a
+ * single slow subscriber costs no more than the events that it gets.
  *
  * If the link has no window, unsent events stay in the ring. Before the ring drops an event, it is
  * passed to fanout_on_drop: subscribers that still had to get the event are outrun, and no others.
  *
- * This module never writes to the map. If the link accepts no more although the windows have room,
+ * This module never writes to the map. If the link accepts no more although the windows are open,
  * its gateway violates the protocol. The fanout is then broken until there is a new link.
  */
 #ifndef INSI_PROCS_EVENTS_FANOUT_H
@@ -39,7 +39,7 @@ struct fanout {
     struct position live;   /* live subscribers have been sent everything up to it */
     struct position sweep;  /* subscribers in the sweep have been sent everything up to it */
     uint64_t reached_index; /* index of the last EVENT_REACHED */
-    uint64_t unpaid;        /* unpaid bytes of the link */
+    uint64_t unpaid;        /* bytes sent on the link and not yet credited */
     struct fanout_subscriber_queue reading, waiting, parked;
     struct fanout_subscriber_list found; /* kept to reuse its memory, like the two below */
     struct fanout_subscriber_list getting;
@@ -61,7 +61,7 @@ void fanout_credit(struct fanout *fanout, uint64_t number, uint64_t bytes);
 /* Ends the subscriptions of this owner, and returns their number. */
 unsigned fanout_dismiss(struct fanout *fanout, uint64_t owner);
 
-/* Return whether the next two functions can send anything now. */
+/* Whether fanout_run_live or fanout_run_sweep can send anything now. */
 bool fanout_has_unsent(const struct fanout *fanout, uint64_t applied_index);
 bool fanout_has_sweep(const struct fanout *fanout);
 

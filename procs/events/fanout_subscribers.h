@@ -21,10 +21,9 @@ enum fanout_subscriber_state {
 
 struct fanout_subscriber {
     struct table_entry entry;
-    uint64_t number; /* chosen by the gateway */
-    uint64_t owner;  /* see event_owner */
-    struct position
-        position; /* it has been sent at least everything up to this; see fanout_place */
+    uint64_t number;          /* chosen by the gateway */
+    uint64_t owner;           /* see event_owner */
+    struct position position; /* it was sent at least all events up to here; see fanout_place */
     struct scope scope;
     uint64_t window, unpaid;
     enum fanout_subscriber_state state;

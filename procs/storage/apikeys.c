@@ -34,7 +34,7 @@ static bool apikeys_have_indexes(const struct apply_context *context)
     return context->level >= command_level(COMMAND_APIKEY_INDEX);
 }
 
-/* ---- what a command names ---- */
+/* ---- finding the target of a command ---- */
 
 static int apikeys_check_alive(struct storage *storage, const struct apply_context *context,
                                const struct scope *scope)
@@ -193,7 +193,7 @@ static int apikeys_delete_key(struct storage *storage, const struct apply_contex
     MDB_val where = {SHA256_BYTES, key->hash};
     unsigned removed = 0;
 
-    key->name = slice_text(""); /* it would not survive the next write, and nobody will see it */
+    key->name = slice_text(""); /* the next write invalidates the borrowed name; nobody needs it */
     int error = apikeys_delete_scope(storage, context, command, &key->scope, &key->id);
     if (error != 0)
         return error;

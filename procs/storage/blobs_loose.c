@@ -140,8 +140,8 @@ static int loose_remove_pieces(const struct storage *storage, MDB_txn *txn,
     return error;
 }
 
-/* Adds what the scope has loose to *bytes, until that exceeds most_bytes. A content counts as at
- * least one piece, so that this reads few records. */
+/* Adds the size of the scope's loose contents to *bytes, until that exceeds most_bytes. A content
+ * counts as at least one piece, so that this reads few records. */
 static int loose_count_scope(const struct storage *storage, MDB_txn *txn, const struct scope *scope,
                              uint64_t most_bytes, uint64_t *bytes)
 {

@@ -12,8 +12,8 @@
 #include "procs/storage/state.h"
 #include "shm/blobs.h"
 
-/* A replaced content stays for its downloads. No scope is charged for it, so all of them together
- * share a bound (base/share.h). Both numbers are part of the log's format. */
+/* A replaced content is kept for downloads in progress. No scope is charged for it, so all of them
+ * together share a bound (base/share.h). Both numbers are part of the log's format. */
 #define LOOSE_KEPT_MS 60000
 #define LOOSE_KEPT_BYTES (2ull << 30)
 
@@ -27,7 +27,7 @@ struct loose {
     uint64_t charged_bytes; /* to its scope, for an upload */
 };
 
-/* Fills in the rest of loose->content's record. Also E_NOT_FOUND. */
+/* Reads the record of loose->content into the other members. Also returns E_NOT_FOUND. */
 int loose_get(const struct storage *storage, MDB_txn *txn, struct loose *loose);
 int loose_add(struct storage *storage, MDB_txn *txn, const struct loose *loose);
 /* Removes only the record, which must be as it was stored. */
@@ -35,10 +35,10 @@ int loose_forget(struct storage *storage, MDB_txn *txn, const struct loose *loos
 /* Turns an upload or a kept content into garbage. */
 int loose_discard(struct storage *storage, const struct apply_context *context,
                   struct loose *loose);
-/* Takes the content of a blob that was replaced or deleted. */
+/* Makes the content of a blob that was replaced or deleted loose: kept, or garbage. */
 int loose_adopt(struct storage *storage, const struct apply_context *context,
                 const struct blob_content *content, uint64_t bytes, bool is_replaced);
-/* Removes as much of what is due as one step of a purge may. */
+/* Removes the pieces of contents that are due, within the bounds of one purge step. */
 int loose_sweep(struct storage *storage, const struct apply_context *context);
 /* Sets storage->blob_due_ms. */
 int loose_find_due(struct storage *storage, MDB_txn *txn);

@@ -12,9 +12,9 @@
 
 struct keyring {
     MDB_dbi apikeys, order, scope_apikeys, expiry, keyless;
-    /* What the leader has to propose. No outcome depends on these. */
-    bool is_indexed;                    /* every key is */
-    uint8_t indexed_hash[SHA256_BYTES]; /* otherwise the next step begins after this one */
+    /* These decide which sweep the leader must propose. No result depends on them. */
+    bool is_indexed;                    /* every key is in the indexes */
+    uint8_t indexed_hash[SHA256_BYTES]; /* if not, the next step begins after this hash */
     uint64_t deadline_ms;               /* the earliest; UINT64_MAX: no key expires */
     uint64_t sweeps;                    /* how many APIKEY_INDEX and APIKEY_EXPIRE were applied */
 };
@@ -26,7 +26,7 @@ int keyring_add(const struct keyring *ring, MDB_txn *txn,
                 const struct apikey_view *key); /* E_EXISTS */
 /* Adds a key of an earlier level to the indexes. It does no harm if the key is in them. */
 int keyring_index(const struct keyring *ring, MDB_txn *txn, const struct apikey_view *key);
-/* Writes the record again. Nothing that the indexes have may differ. */
+/* Writes the record again. The fields that the indexes use must not have changed. */
 int keyring_update(const struct keyring *ring, MDB_txn *txn, const struct apikey_view *key);
 
 /* Removes a key and its aliases, and adds their number to *removed. If it was the last key of its

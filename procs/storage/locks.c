@@ -2,7 +2,7 @@
  *
  * All times are stamps of the log, so every node decides alike when a lock ends. A fence is the
  * index of the entry that gave somebody the lock. So an entry gives a lock to one waiter at most;
- * if there is room for another one, the lock is due at once, and a LOCK_WAKE follows.
+ * if it can have another holder, the lock is due at once, and a LOCK_WAKE follows.
  *
  * Waiters are served in order (procs/worker/waiting.h). An acquisition that does not wait comes
  * after them, too.
@@ -96,7 +96,7 @@ static int locks_read_params(const uint8_t *params, size_t len, struct lock_para
     return 0;
 }
 
-/* The record that finds a waiter by its idempotency key. It comes after all lines. */
+/* Returns the key of the record that finds a waiter by its idempotency key. It sorts last. */
 static MDB_val locks_idempotency_key(uint8_t bytes[LOCKS_IDEMPOTENCY_KEY_BYTES], uint64_t line,
                                      const struct lock_params *params)
 {
@@ -129,7 +129,7 @@ static void locks_give(struct storage *storage, const struct apply_context *cont
     lock->is_given = true;
 }
 
-/* Gives the lock to the first live waiter, if there is room, and drops those before it. */
+/* Gives the lock to the first live waiter, if it has capacity, and drops the dead ones before. */
 static int locks_serve(struct storage *storage, const struct apply_context *context,
                        struct lock *lock)
 {
@@ -166,7 +166,7 @@ static int locks_serve(struct storage *storage, const struct apply_context *cont
     return 0;
 }
 
-/* number: its place in the line */
+/* Adds the current acquisition to the lock's line, at this number. */
 static int locks_wait(struct storage *storage, const struct apply_context *context,
                       const struct command *command, const struct lock *lock, uint64_t number)
 {
@@ -329,7 +329,7 @@ static int locks_enter(struct storage *storage, const struct apply_context *cont
     result->error = E_WAITING;
     if (lock->view.waiters++ == 0) {
         lock->view.line = context->index;
-        lock->is_due = locks_has_capacity(storage, params.limit); /* the entry served another one */
+        lock->is_due = locks_has_capacity(storage, params.limit); /* another waiter was served */
     }
     return locks_wait(storage, context, command, lock, context->index);
 }
@@ -368,8 +368,8 @@ static int locks_renew(struct storage *storage, const struct apply_context *cont
     bytes_put_u64(storage->record.data + at + sizeof(holder.fence),
                   context->stamp_ms + command->ttl_ms);
     error = locks_serve(storage, context, &lock);
-    /* Earlier releases answer with the time of a waiter that they served, and the state hash has
-     * it. */
+    /* Below level 3, the result is the time of a waiter that this entry served, if there is one.
+     * That is a bug of earlier releases, but the state hash covers it. */
     const bool is_own = context->level >= LOCKS_OWN_TTL_LEVEL || lock.served_ms == 0;
     worker_result_add_u64(result, is_own ? command->ttl_ms : lock.served_ms);
     return error != 0 ? error : locks_save(storage, context, &lock);
@@ -479,7 +479,7 @@ static int locks_wake_some(struct storage *storage, const struct apply_context *
     return error == E_NOT_FOUND ? 0 : error;
 }
 
-/* First the locks that somebody waits for, then those that only have to be removed. */
+/* Handles the locks that have waiters first, then those that only have to be removed. */
 static int locks_wake(struct storage *storage, const struct apply_context *context,
                       struct command *command, struct worker_result *result)
 {

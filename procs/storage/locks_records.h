@@ -7,15 +7,14 @@
 
 #define LOCKS_WAKE_BYTES 8 /* of the keys of lock_wakes, before scope and key */
 
-/* A lock while a command changes it. Its holders are in storage->record, after the room for the
- * head. */
+/* A lock while a command changes it. Its holders are in storage->record, after the head. */
 struct lock {
     const struct scope *scope;
     struct slice key;
     struct lock_view view;   /* without holders */
     uint64_t stored_wake_ms; /* 0: it has no record */
-    bool is_given;           /* by this entry */
-    bool is_due;             /* the next waiter can have it, too */
+    bool is_given;           /* this entry has given the lock to somebody */
+    bool is_due;             /* the next waiter can have the lock, too */
     uint64_t served_ms; /* the time in the result of the last waiter that was served; 0: none */
 };
 
@@ -33,7 +32,7 @@ int locks_load_wake(struct storage *storage, MDB_txn *txn);
 /* The functions below are about the lock that was opened last. */
 
 struct slice locks_holders(const struct storage *storage); /* for lock_holder_next */
-/* Whether one more holder with this limit fits below every limit. */
+/* Whether one more holder stays within this limit, and within that of every current holder. */
 bool locks_has_capacity(const struct storage *storage, uint64_t limit);
 /* Finds a holder by its fence, and the place of its record in storage->record. */
 bool locks_find_holder(const struct storage *storage, uint64_t fence, size_t *at,

@@ -56,7 +56,7 @@ void storage_free(struct storage *storage)
     *storage = (struct storage){0};
 }
 
-/* The result says how much was removed, so that the state hash tells nodes that differ. */
+/* The result is the number of removed keys, so that the state hash shows if nodes differ. */
 static int storage_purge(struct storage *storage, const struct apply_context *context,
                          struct command *command, struct worker_result *result)
 {

@@ -10,12 +10,12 @@
 #define STORAGE_APIKEYS_PAUSE_MS 5
 #define STORAGE_WAKE_PAUSE_MS 1
 #define STORAGE_SWEEP_PAUSE_MS 2
-#define STORAGE_LEASE_LATE_MS 1000 /* a new leader may be late, and renewals with it */
+#define STORAGE_LEASE_LATE_MS 1000 /* allows for renewals that a change of leader delays */
 
 static struct storage storage;
 
-/* At the very time at which locks end, because somebody may wait for one. Also when waiters have to
- * leave, because their gateway has died. */
+/* LOCK_WAKE is due exactly when a lock ends, because somebody may wait for it. It is also due when
+ * the session of a waiter has lost its lease, because the gateway has died. */
 static uint64_t storage_next_wake(const void *state, struct command *command)
 {
     const struct storage *of = state;
@@ -35,7 +35,7 @@ static uint64_t storage_next_sweep(const void *state, struct command *command)
 }
 
 static const struct sweeper_job storage_sweepers[] = {
-    /* Its first step tells the other workers that a scope was deleted. */
+    /* Its first step notifies the other workers that a scope was deleted. */
     {deleted_scopes_next_step, &storage.deleted_scopes, &storage.purge_steps, .is_for_all = true},
     {apikeys_next_sweep, &storage.keyring, &storage.keyring.sweeps,
      .pause_ms = STORAGE_APIKEYS_PAUSE_MS},

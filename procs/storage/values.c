@@ -70,7 +70,7 @@ static int values_delete(struct storage *storage, const struct apply_context *co
 /* ---- batches ---- */
 
 struct batch_item {
-    struct slice key; /* in the command, so the address tells which item comes later */
+    struct slice key; /* points into the command, so a later item has a higher address */
     uint64_t bytes;
 };
 
@@ -91,7 +91,7 @@ static int batch_compare(const void *first, const void *second)
                       : (one->key.data < other->key.data) - (one->key.data > other->key.data);
 }
 
-/* How much the items add to the scope's use, given the values that they replace. */
+/* Sets *out to the bytes that the items add to the scope's usage, less the values they replace. */
 static int batch_growth(const struct storage *storage, MDB_txn *txn, const struct command *command,
                         struct batch_item *items, uint64_t *out)
 {
@@ -112,7 +112,7 @@ static int batch_growth(const struct storage *storage, MDB_txn *txn, const struc
     return 0;
 }
 
-/* Refuses a batch unless the quota allows what it leaves in the end. */
+/* Refuses a batch unless the scope's usage after all of its items is within the quota. */
 static int batch_admit(const struct storage *storage, const struct apply_context *context,
                        const struct command *command, struct worker_result *result)
 {
@@ -136,7 +136,7 @@ static int batch_admit(const struct storage *storage, const struct apply_context
     return error;
 }
 
-/* One after the other, so the last of several values for one key stays. */
+/* Sets the items in order, so the last of several values for one key wins. */
 static int values_batch_set(struct storage *storage, const struct apply_context *context,
                             struct command *command, struct worker_result *result)
 {
@@ -203,7 +203,7 @@ static int values_cas(struct storage *storage, const struct apply_context *conte
     return error != 0 ? error : values_write(storage, context, command, command->value, result);
 }
 
-/* An absent value counts as 0. Whatever cannot be done leaves the value as it is. */
+/* An absent value counts as 0. A refused bump leaves the value unchanged. */
 static int values_bump(struct storage *storage, const struct apply_context *context,
                        struct command *command, struct worker_result *result)
 {
@@ -226,8 +226,7 @@ static int values_bump(struct storage *storage, const struct apply_context *cont
     return values_write(storage, context, command, sum, result);
 }
 
-/* An absent value counts as empty. What is written must not lie in the map, so it is joined
- * outside. */
+/* An absent value counts as empty. LMDB cannot write bytes from the map, so this copies them. */
 static int values_append(struct storage *storage, const struct apply_context *context,
                          struct command *command, struct worker_result *result)
 {

@@ -21,7 +21,7 @@ static const char applier_meta_level[] = MAP_META_LEVEL;
 
 /* ---- opening ---- */
 
-/* The state hash covers all entries up to index, and none after it. */
+/* Updates the checkpoint. Call when the state hash covers exactly the entries up to index. */
 static void applier_pass(struct applier *applier, uint64_t index)
 {
     uint64_t checkpoint = index - index % RAFT_CHECKPOINT;
@@ -178,7 +178,7 @@ static void applier_fold(struct applier *applier, const struct msg_apply *entry,
     applier_fold_deferred(applier);
 }
 
-/* The result for those who ask again. */
+/* Expands a remembered brief (E_BRIEF) to the full result, for a gateway that asks again. */
 static int applier_complete(struct applier *applier, MDB_txn *txn, struct session_result *result)
 {
     if (result->error != E_BRIEF)
@@ -225,7 +225,7 @@ static int applier_run(struct applier *applier, const struct msg_apply *entry,
     return error;
 }
 
-/* E_VERSION: raft passed on a raise that this release does not know. */
+/* Raises the level. E_VERSION: this release does not know the new one. */
 static int applier_raise(struct applier *applier, uint32_t level, uint64_t stamp_ms)
 {
     if (level > INSI_LEVEL)
@@ -242,20 +242,20 @@ static int applier_raise(struct applier *applier, uint32_t level, uint64_t stamp
     return usage_count(&applier->usage, applier->txn);
 }
 
-/* Only a raise of the level may come before its own level. */
+/* Whether the command exists at the current level. LEVEL_RAISE always does. */
 static bool applier_knows(const struct applier *applier, const struct command *command)
 {
     return command->operation == COMMAND_LEVEL_RAISE ||
            command_level((int)command->operation) <= applier->level;
 }
 
-/* The command that pieces make, or that came with a key, can be any of this kind of worker. */
+/* Whether a command may be inside a wrapper or in pieces: any that the applier does not handle. */
 static bool applier_is_for_kind(const struct command *command)
 {
     return command_row((int)command->operation)->runs != COMMAND_RUNS_OUTER;
 }
 
-/* Applies the command as if the entry had nothing else. */
+/* Applies a command from a wrapper or from pieces, as if the entry held it directly. */
 static int applier_run_inner(struct applier *applier, const struct msg_apply *entry,
                              struct slice bytes, struct session_result *result)
 {
@@ -300,8 +300,8 @@ static int applier_run_pieces(struct applier *applier, const struct msg_apply *e
     return applier_run_inner(applier, entry, bytes, result);
 }
 
-/* Applies a command that is new to its session. NULL: it cannot be decoded, or does not exist yet
- * at this level. Every release finds the same. */
+/* Applies a command that is new to its session. command is NULL if it cannot be decoded, or does
+ * not exist yet at this level; all releases agree on that. */
 static int applier_perform(struct applier *applier, const struct msg_apply *entry,
                            struct command *command, struct session_result *result)
 {
@@ -376,7 +376,7 @@ static int applier_begin(struct applier *applier)
     return map_write_begin(applier->map, &applier->txn);
 }
 
-/* Leaves the calls of a refused part in the map. */
+/* Applies an entry. If its part is refused, the caller must roll back the calls that have run. */
 static int applier_try(struct applier *applier, const struct msg_apply *entry,
                        struct session_result *result)
 {
@@ -500,7 +500,7 @@ static int applier_undo(struct applier *applier)
     return error;
 }
 
-/* Only a transaction that began with a part keeps copies, so plain writes alone pay nothing. */
+/* Copies the entry for applier_undo. Only a transaction that began with a part does that. */
 static void applier_keep_copy(struct applier *applier, const struct msg_apply *entry)
 {
     const bool begins = applier->entries == 1 && applier->part.state == PART_ACCEPTED;

@@ -46,7 +46,7 @@
 
 struct board;
 
-struct applier_mark { /* the applier when the open transaction began */
+struct applier_mark { /* the state when the open transaction began, for a rollback */
     uint64_t last_index, last_stamp_ms, state_hash;
     uint64_t checkpoint_index, checkpoint_hash;
     unsigned piece_commands;
@@ -78,9 +78,9 @@ struct applier {
     unsigned entries; /* in the open transaction */
     uint64_t began_ns;
     struct applier_mark began;
-    struct backlog redo; /* all entries of the open transaction, or none */
+    struct backlog redo; /* copies of all entries of the open transaction, or none */
     size_t bytes;
-    struct board *board; /* NULL: nobody waits for this applier */
+    struct board *board; /* may be NULL */
 };
 
 int applier_open(struct applier *applier, struct map *map, const struct worker_kind *kind);
@@ -115,7 +115,7 @@ void applier_show_shared(const struct applier *applier);
 void applier_deferred(const struct applier *applier, unsigned number, uint64_t *session,
                       uint64_t *sequence, struct session_result *result);
 
-/* Raft has sent all entries of this worker up to index. */
+/* Moves last_index forward, when raft has sent all entries of this worker up to index. */
 void applier_advance(struct applier *applier, uint64_t index);
 
 /* Whether to commit the open transaction before a command of this weight (command.h) is applied. */
@@ -127,10 +127,10 @@ int applier_commit(struct applier *applier);
 
 /* Commits, and stores last_index in any case. */
 int applier_settle(struct applier *applier);
-/* The same. If there is nothing to store, it still calls the kind's store in a transaction. */
+/* Like applier_settle, but commits even if nothing has changed, so that the hook store runs. */
 int applier_touch(struct applier *applier);
 
-/* The log that the state comes from. The next transaction stores it. */
+/* Sets the id of the log that the state comes from. The next transaction stores it. */
 void applier_set_lineage(struct applier *applier, const uint8_t lineage[RAFT_LINEAGE_BYTES]);
 
 /* A remembered result, or E_NOT_FOUND. No transaction may be open. */

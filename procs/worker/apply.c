@@ -12,12 +12,12 @@
 #include "shm/board.h"
 #include "shm/map/map_ahead.h"
 
-#define APPLY_KEEP_BYTES (64u << 10) /* of a buffer, for reuse */
+#define APPLY_KEEP_BYTES (64u << 10) /* capacity that a buffer keeps for reuse */
 #define APPLY_DEFERRED_FIRST 16
 
 static void apply_clear_buf(struct buf *buf)
 {
-    if (buf->len == 0) /* as after most commands */
+    if (buf->len == 0) /* true after most commands */
         return;
     buf_clear(buf);
     buf_shrink(buf, APPLY_KEEP_BYTES);
@@ -174,8 +174,8 @@ int apply_finish_with(const struct apply_context *context, uint64_t session, uin
 
 /* ---- rows ---- */
 
-/* Returns the column that the command has not kept to, or NULL. A command that is refused may have
- * served waiters before it came to ask the quota. */
+/* Returns the name of the column that the command has violated, or NULL. A refused command may add
+ * usage without asking the quota, because it may have served waiters first. */
 static const char *apply_find_breach(const struct command_row *row, const struct apply_tally *tally,
                                      bool is_refused)
 {

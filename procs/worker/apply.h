@@ -1,12 +1,12 @@
-/* apply.h - the entry that is being applied: what a command gets, and what it owes.
+/* apply.h - the entry that is being applied: what a command gets, and what it must report.
  *
- * A command writes to the map in the turn's transaction, and builds its result. What it writes may
- * depend only on the turn, the command and the map (I2).
+ * A command writes to the map in context->txn, and builds its result. What it writes may
+ * depend only on the context, the command and the map (I2).
  *
- * apply_command holds each command against its row (ipc/command_list.h): it has asked the quota
+ * apply_command checks each command against its row (ipc/command_list.h): it has asked the quota
  * before it added to a scope's usage, reported each write that watchers must see, and copies stored
- * data only if its row says so. A breach is logged, and every test that meets one fails. It does
- * not end the process, because the same entry would end it on all nodes, again and again.
+ * data only if its row allows that. A breach is logged, and every test that meets one fails. It
+ * does not end the process, because the same entry would end it on all nodes, again and again.
  */
 #ifndef INSI_PROCS_WORKER_APPLY_H
 #define INSI_PROCS_WORKER_APPLY_H
@@ -25,8 +25,8 @@ struct usage;
 struct worker_result {
     int error; /* 0, or a code of base/error.h that may be stored */
     struct buf detail;
-    /* What sessions remember instead of a detail whose bytes are in the map anyway. Only with error
-     * 0. Empty: the detail itself. */
+    /* A short form of the detail, which sessions remember if the rest is in the map anyway. It
+     * requires error 0. If it is empty, they remember the detail. */
     struct buf brief;
 };
 
@@ -42,7 +42,7 @@ void worker_result_add_text(struct worker_result *result, int64_t number); /* as
 struct session_result worker_result_shorten(const struct session_result *result,
                                             struct slice brief);
 
-/* ---- turns ---- */
+/* ---- the context ---- */
 
 /* The result that an entry gives to an earlier command, which has waited for it. */
 struct apply_deferred {
@@ -51,7 +51,7 @@ struct apply_deferred {
     size_t detail_at, detail_len; /* in deferred_details */
 };
 
-struct apply_tally { /* what one command has done, to be held against its row */
+struct apply_tally { /* what one command has done, to be checked against its row */
     unsigned watched_writes, changes;
     bool has_asked_quota, has_added_usage, has_copied;
 };
@@ -62,12 +62,12 @@ struct apply_effects {
     struct apply_deferred *deferred;
     unsigned deferred_count, deferred_capacity;
     struct buf deferred_details;
-    size_t kept_bytes;   /* that were stored before, and are written again */
+    size_t kept_bytes;   /* stored bytes that are written again */
     size_t change_bytes; /* reported for watchers */
 
     struct apply_tally tally;
-    uint64_t copying_bytes; /* as on the board */
-    unsigned breaches;      /* of rows, since the map was opened */
+    uint64_t copying_bytes; /* see board_write_copying */
+    unsigned breaches;      /* commands that broke their rows, since the map was opened */
 };
 
 void apply_effects_init(struct apply_effects *effects);
@@ -87,7 +87,7 @@ struct apply_context {
     struct changes *changes;
     struct usage *usage;
     struct apply_effects *effects;
-    struct board *board; /* NULL: nobody waits for this worker */
+    struct board *board; /* may be NULL */
     enum proc proc;
 };
 
@@ -96,7 +96,7 @@ struct apply_context {
 typedef int worker_apply_fn(void *arg, const struct apply_context *context, struct command *command,
                             struct worker_result *result);
 
-/* Empties the result, calls apply, and holds what it did against the command's row. */
+/* Empties the result, calls apply, and checks what it did against the command's row. */
 int apply_command(const struct apply_context *context, worker_apply_fn *apply, void *arg,
                   struct command *command, struct worker_result *result);
 
@@ -116,7 +116,7 @@ void apply_copies(const struct apply_context *context, uint64_t bytes);
  * so the numbers are a part of the log's format. */
 void apply_keeps(const struct apply_context *context, size_t bytes);
 
-/* The result of a condition that needs a key which does not exist, at the turn's level. */
+/* Returns the error for a condition on a missing key, which depends on context->level. */
 int apply_missing(const struct apply_context *context);
 
 /* A command with the result E_WAITING waits until another command gives it its deferred

@@ -10,7 +10,7 @@
 #include "procs/worker/worker.h"
 
 #define WORKER_SWEEP_NS NS_PER_S
-/* By then the kernel, which waits 30 s, has begun to write. */
+/* After this time the kernel, which waits 30 s, has begun to write the changed pages. */
 #define WORKER_WRITTEN_NS (60 * NS_PER_S)
 #define WORKER_LARGE_LOG_NS (60 * NS_PER_S)
 
@@ -116,7 +116,7 @@ static void worker_set_sweep(struct worker *worker)
         loop_timer_set(worker->loop, &worker->written_timer, now_ns + WORKER_WRITTEN_NS);
 }
 
-/* The transaction may have changed large records that a copy for a snapshot needs. */
+/* Sets the timer of a snapshot's copy, if the transaction changed large records that it needs. */
 static void worker_continue_copy(struct worker *worker)
 {
     struct worker_making *making = &worker->making;
@@ -128,8 +128,8 @@ static void worker_continue_copy(struct worker *worker)
 
 /* ---- committing ---- */
 
-/* LMDB uses the pages that a transaction has freed again in the next but one. If those were many,
- * the next command may need them, because a tmpfs can be small. So there is one in between. */
+/* LMDB reuses the pages that a transaction frees only two commits later. On a small tmpfs, the next
+ * command may need them. So an empty commit follows a large one. */
 static int worker_commit_twice(struct worker *worker)
 {
     struct applier *applier = &worker->applier;

@@ -1,5 +1,5 @@
-/* commit.h - applies entries in a running worker, commits them, and tells all who wait for that:
- * the board, gateways, raft and the sweepers. */
+/* commit.h - applies entries in a running worker, commits them, and notifies the board, gateways,
+ * raft and the sweepers. */
 #ifndef INSI_PROCS_WORKER_COMMIT_H
 #define INSI_PROCS_WORKER_COMMIT_H
 
@@ -9,7 +9,7 @@ void worker_apply(struct worker *worker, const struct msg_apply *entry, bool is_
 /* Commits the open transaction, and reports it to raft and gateways. */
 void worker_commit(struct worker *worker);
 /* Puts the applied index on the board, and sends it to the gateways that wait for it. The board may
- * have a higher index from an earlier life of this process, which moved past other workers' entries
+ * have a higher index from the worker's previous process, which moved past other workers' entries
  * and was not stored. That index is still true, so it is not taken back. */
 void worker_publish(struct worker *worker);
 
@@ -20,7 +20,7 @@ bool worker_housekeep(struct worker *worker);
 /* Sends APPLIED to raft now. */
 void worker_report(struct worker *worker);
 
-/* The pieces of large commands need space before they are joined. Shows whether it is lacking. */
+/* Checks for space to join the pieces of large commands, and shows a lack on the board. */
 void worker_check_pieces(struct worker *worker);
 /* Sets the timer that drops idle pieces, if there are any. */
 void worker_watch_pieces(struct worker *worker);

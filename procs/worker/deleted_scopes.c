@@ -179,7 +179,7 @@ int deleted_scopes_add(struct deleted_scopes *scopes, MDB_txn *txn, const struct
     scopes->has_checked = false;
     int error = scopes_get(scopes, txn, scope, &old);
     if (error != E_NOT_FOUND)
-        return error; /* another key to the scope was deleted before: nothing was written since */
+        return error; /* the tombstone exists, and nothing was written since */
     error = scopes_put(scopes, txn, scope, &fresh);
     if (error == 0)
         scopes_push(scopes, scope, 0);

@@ -1,6 +1,6 @@
 /* deleted_scopes.h - scopes whose API key was deleted, in the map of one worker.
  *
- * Deleting a key leaves a tombstone for its scope, for good. A command that was on its way is then
+ * Deleting a key leaves a tombstone for its scope forever. A command that was on its way is then
  * refused with E_SCOPE_GONE, so nothing can be written to the scope after its removal.
  *
  * Purge steps remove what the scope holds. They come through the log like any command, and each is

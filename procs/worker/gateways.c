@@ -78,7 +78,7 @@ static void gateways_on_recall(struct worker_gateway *gateway, struct unpack *bo
     if (msg_recall_decode(&msg, body) != 0)
         return;
     if (link_queued_bytes(gateway->link) > RECALL_QUEUED_BYTES)
-        return; /* a large result may be on its way; for another one, it asks again */
+        return; /* a large result may be queued; the gateway asks again if needed */
     worker_commit(worker);
     results_recall(gateway, msg.session, msg.sequence);
 }

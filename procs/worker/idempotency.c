@@ -38,8 +38,8 @@ static struct idempotency_result *idempotency_at(const struct idempotency *idemp
     return &idempotency->results[number & (idempotency->capacity - 1)];
 }
 
-/* The upper half of a bucket: it tells most other keys apart without a look at their results. The
- * hash is one of SHA-256, so any of its bytes will do. */
+/* Returns the upper half of a bucket, which rules out most other keys without reading their
+ * results. The hash is a part of a SHA-256, so any of its bytes will do. */
 static uint64_t idempotency_tag(const uint8_t hash[IDEMPOTENCY_HASH_BYTES])
 {
     return bytes_get_u64(hash) >> 32 << 32;
@@ -178,7 +178,7 @@ static const struct idempotency_result *idempotency_find(const struct idempotenc
     return NULL;
 }
 
-/* After a rollback, the stamp may be earlier than that of the last call. */
+/* Expired keys stop counting. After a rollback the stamp may go back, and they count again. */
 struct remembered_uses idempotency_uses(struct idempotency *idempotency, uint32_t holder,
                                         uint64_t stamp_ms)
 {
@@ -212,7 +212,7 @@ static int idempotency_read_begin(struct idempotency_reader *reader, const MDB_v
     return 0;
 }
 
-/* False: after the last result, or if the record is corrupt. unpack_end tells which. */
+/* Returns false after the last result, or if the record is corrupt; then unpack_end fails. */
 static bool idempotency_read_next(struct idempotency_reader *reader,
                                   struct idempotency_result *result)
 {
@@ -439,7 +439,7 @@ int idempotency_store(struct idempotency *idempotency, MDB_txn *txn, uint64_t st
     mdb_cursor_close(cursor);
     if (idempotency->capacity > IDEMPOTENCY_FIRST_CAPACITY &&
         idempotency->next - idempotency->first <
-            idempotency->capacity / 8) /* far from growing again */
+            idempotency->capacity / 8) /* so that it does not grow again at once */
         idempotency_resize(idempotency, idempotency->capacity / 2);
     return error == E_NOT_FOUND ? 0 : error;
 }

@@ -23,7 +23,7 @@
 #include "procs/worker/remembered.h"
 #include "shm/map/map.h"
 
-#define IDEMPOTENCY_LATE_MS 1000       /* then records are removed, so that many go at a time */
+#define IDEMPOTENCY_LATE_MS 1000       /* records are removed this late, many at a time */
 #define IDEMPOTENCY_STEP_RECORDS 64    /* of the map, for each commit */
 #define IDEMPOTENCY_RECORD_BYTES 1024u /* a record of the map is complete at this size */
 
@@ -34,7 +34,7 @@ struct idempotency {
     struct idempotency_result *results; /* number n is at n & (capacity - 1) */
     uint64_t first, next;               /* numbers of the oldest result and of the next one */
     uint64_t capacity;                  /* a power of two, or 0 */
-    uint64_t *buckets; /* 2 * capacity, by hash: its tag, place in results + 1; or 0 */
+    uint64_t *buckets; /* 2 * capacity, by hash: tag | (place in results + 1), or 0 */
     uint64_t counted;  /* the results from this number on count in use and holders */
     struct remembered_use use;
     struct table holders;

@@ -20,15 +20,14 @@ void map_reserve_open(
 
 /* Whether there is space to begin a transaction. Tries to refill the disk reserve. */
 bool map_reserve_has_space(void);
-/* The open transaction took blocks from the disk reserve, so it should end soon. */
+/* Whether the open transaction took blocks from the disk reserve. Then it should end soon. */
 bool map_reserve_was_used(void);
-/* Now and then: refills the disk reserve if there is space again. */
+/* Refills the disk reserve if there is space again. Call it periodically. */
 void map_reserve_refill(void);
 
-/* In the handler of SIGBUS. True: the page can be written now. */
+/* For the handler of SIGBUS: frees blocks of the reserve. True: the page can be written now. */
 bool map_reserve_give(void);
-/* In the handler of SIGBUS: whether the disk is full. Then the fault does not mean that the map is
- * damaged. */
+/* For the handler of SIGBUS: if the disk is full, the fault does not mean a damaged map. */
 bool map_reserve_disk_is_full(void);
 
 #endif

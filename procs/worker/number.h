@@ -14,7 +14,7 @@
 
 #define NUMBER_TEXT_BYTES DECIMAL_BYTES /* of the longest number, with its sign */
 
-/* Returns E_NOT_A_NUMBER, or E_OVERFLOW if the text looks like a number but does not fit. */
+/* Returns E_NOT_A_NUMBER, or E_OVERFLOW if the number is out of range. */
 int number_parse(struct slice text, int64_t *out);
 
 /* Returns the text, which is a part of `out` and has no NUL. */

@@ -25,7 +25,7 @@ static bool once_has_scope(const struct once *once)
     return once->wrapper->operation != COMMAND_IDEMPOTENT;
 }
 
-/* Every key stores this, so it is short. Two scopes with the same hash only have one share. */
+/* Returns a short hash of the scope, which every key stores. Scopes that collide have one share. */
 static uint32_t once_holder(const struct once *once)
 {
     return once_has_scope(once) ? (uint32_t)hash_crc64(0, once->wrapper->scope.id, SCOPE_BYTES) : 0;
@@ -46,7 +46,7 @@ static struct slice once_leases(const struct once *once)
     return command_decode(&inner, once->wrapper->inner) == 0 ? inner.leases : slice_of(NULL, 0);
 }
 
-/* The lost ids follow in the order of the command's. */
+/* Replaces the lost ids in the detail by a bit for each id. They are in the command's order. */
 static struct slice once_shorten(struct slice ids, struct slice detail,
                                  uint8_t brief[ONCE_BRIEF_BYTES])
 {
@@ -169,13 +169,13 @@ static int once_admit_bytes(const struct once *once, uint64_t limit_bytes, uint6
     return 0;
 }
 
-/* Makes *kept what the table gets of a large result: the same, a brief, or a refusal. */
+/* Decides how a large result is remembered: whole, as a brief in *kept, or as *refusal. */
 static int once_fit(const struct once *once, const struct part *part, struct session_result *kept,
                     uint8_t brief[ONCE_BRIEF_BYTES], int *refusal)
 {
     struct command inner;
 
-    CHECK(command_decode(&inner, once->wrapper->inner) == 0); /* it has run */
+    CHECK(command_decode(&inner, once->wrapper->inner) == 0); /* it was decoded before */
     if (!once_has_scope(once))
         return part->state == PART_ACCEPTED
                    ? once_admit_bytes(once, inner.limit_bytes, kept->detail.len, refusal)

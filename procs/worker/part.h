@@ -32,7 +32,7 @@ int part_apply(struct part *part, const struct worker_kind *kind,
                const struct apply_context *context, const struct command *command);
 /* Refuses the part as a whole, after its calls have run. */
 void part_refuse(struct part *part, int error);
-/* A sibling has refused its part. The worker's own refusal, if it has one, stays the result. */
+/* Refuses the part because a sibling has refused its own. An earlier refusal stays the result. */
 void part_veto(struct part *part);
 
 struct part_found {

@@ -122,8 +122,8 @@ int pieces_drop(struct pieces *pieces, MDB_txn *txn, uint64_t id, uint64_t stamp
     return error;
 }
 
-/* There is room for a command if twice its size is free. The missing pieces need their size once.
- * An eighth more is for other writes that come before the command is applied. */
+/* worker_may_write needs twice the size of a command free. The missing pieces need their size only
+ * once. An eighth more is for other writes that come before the command is applied. */
 uint64_t pieces_needed_bytes(const struct pieces *pieces)
 {
     uint64_t largest = 0, missing = 0;
@@ -145,7 +145,7 @@ static bool pieces_is_whole(const struct command *piece)
            piece->value.len == (rest < COMMAND_PIECE_BYTES ? rest : COMMAND_PIECE_BYTES);
 }
 
-/* Rules 1 and 4. NULL: there is no room. */
+/* Rules 1 and 4. *out is NULL if the command would exceed a bound. */
 static int pieces_begin(struct pieces *pieces, MDB_txn *txn, const struct command *piece,
                         uint64_t stamp_ms, struct pieces_command **out)
 {

@@ -5,8 +5,8 @@
  * others can stand between them. Then one short entry applies the command that they make
  * (PIECE_RUN). Until then the pieces are a part of the replicated state, and are kept in the map:
  *
- *   1. The first piece to arrive, whichever it is, begins a command and reserves room for all of
- *      it. There is room for PIECES_COMMANDS commands and PIECES_BYTES. Without room the piece gets
+ *   1. The first piece to arrive, whichever it is, begins a command and reserves space for all of
+ *      it. The bounds are PIECES_COMMANDS commands and PIECES_BYTES. Beyond them the piece gets
  *      E_BUSY, and nothing is kept. So every command that has begun can be completed.
  *   2. Pieces arrive in any order, each once: they have a sequence in their session like any
  *      command.
@@ -61,7 +61,7 @@ void pieces_free(struct pieces *pieces);
 int pieces_put(struct pieces *pieces, MDB_txn *txn, const struct command *piece, uint64_t stamp_ms,
                int *outcome);
 
-/* How large a command there must be room for (worker_may_write), so that each command that has
+/* Returns the size of command for which worker_may_write must hold, so that every command that has
  * begun can be completed and applied. 0: none has begun. */
 uint64_t pieces_needed_bytes(const struct pieces *pieces);
 

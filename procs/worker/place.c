@@ -148,8 +148,8 @@ static bool place_disk_takes(const struct worker *worker, uint64_t bytes)
            free_bytes >= bytes + PLACE_RESERVE_BYTES;
 }
 
-/* Some loads need many free pages, which a move sheds. Such a map would move to and fro every
- * minute if only its used pages had to fit. */
+/* Some workloads need many free pages, which a move drops. Such a map would move back and forth
+ * every minute if only its used pages had to fit. */
 void place_leave_memory(struct worker *worker, uint64_t bytes, const char *reason)
 {
     struct worker_place *place = &worker->place;
@@ -187,8 +187,8 @@ void place_stay(struct worker *worker)
     worker->place.fits_since_ns = 0;
 }
 
-/* A map that crashes the process which only wants to copy it is rebuilt instead: without its token,
- * the next process distrusts it. A full tmpfs has no space to count crashes (store.h). */
+/* If the process crashes while it moves the map, this clears the token, so the next process
+ * rebuilds the map. A full tmpfs has no space to count crashes (store.h). */
 bool place_on_fault(void *arg, int signal_number)
 {
     struct worker *worker = arg;

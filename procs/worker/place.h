@@ -22,18 +22,18 @@ void place_open(struct worker *worker);
 const char *place_folder(const struct worker *worker, bool is_on_disk);
 /* Makes the folder ready for a new map. */
 void place_prepare(struct worker *worker, bool is_on_disk);
-/* The map is now in this place, and the board shows it as withdrawn (shm/board.h). */
+/* Records the new place of the map. The board must show the map as withdrawn (shm/board.h). */
 void place_set(struct worker *worker, bool is_on_disk);
-/* After readers were shown the map: reports a change of place, and removes the old map. */
+/* Call after readers can see the map: logs a change of place, and removes the old map. */
 void place_settle(struct worker *worker);
 
-/* The map belongs in memory, but is on the disk. */
+/* Whether the map belongs in memory, but is on the disk. */
 bool place_is_displaced(const struct worker *worker);
 bool place_has_displaced_sibling(const struct worker *worker);
 
 /* Whether tmpfs and memory have this many bytes free. */
 bool place_has_memory(struct worker *worker, uint64_t bytes);
-/* Whether they have space for a copy of a map with this many bytes in use, and a quarter more. */
+/* Whether tmpfs and memory can hold a copy of a map of this size, with a quarter to spare. */
 bool place_fits_memory(struct worker *worker, uint64_t map_bytes);
 /* To be called about once a second while the map is displaced. True: it is time to return. */
 bool place_may_return(struct worker *worker, uint64_t map_bytes);
@@ -41,10 +41,10 @@ bool place_may_return(struct worker *worker, uint64_t map_bytes);
 /* Begins the move to the disk, if that has space for the map and this many more bytes. No
  * transaction may be open. */
 void place_leave_memory(struct worker *worker, uint64_t bytes, const char *reason);
-/* Continues what place_open has found necessary, once the loop exists. */
+/* Begins the move to the disk if place_open found it necessary. Call once the loop exists. */
 void place_start(struct worker *worker);
-/* A compaction has failed. If it was the move to the disk, the next move waits for a second, and
- * the worker applies nothing meanwhile. */
+/* Call when a compaction has failed. If it was the move to the disk, the next move waits for a
+ * second, and the worker applies nothing meanwhile. */
 void place_stay(struct worker *worker);
 
 /* For store_options.faulted. */

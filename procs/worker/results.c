@@ -11,7 +11,7 @@
 #define REPLIES_FIRST 64
 #define DETAILS_KEEP_BYTES (64u << 10)
 
-/* Its position; session_count: the gateway has not named it. */
+/* Returns the position of the session, or session_count if the gateway has not named it. */
 static unsigned gateway_find_session(const struct worker_gateway *gateway, uint64_t session)
 {
     unsigned at = 0;
@@ -26,7 +26,7 @@ static bool gateway_has_session(const struct worker_gateway *gateway, uint64_t s
     return gateway_find_session(gateway, session) < gateway->session_count;
 }
 
-/* Adds the session as the newest one. If there is no room, the oldest one is dropped. */
+/* Adds the session as the newest one. If the array is full, the oldest one is dropped. */
 static void gateway_learn_session(struct worker_gateway *gateway, uint64_t session)
 {
     unsigned at = gateway_find_session(gateway, session);
@@ -49,8 +49,8 @@ static struct worker_gateway *results_find_gateway(struct worker *worker, uint64
     return NULL;
 }
 
-/* If a gateway does not read for this long, its clients have stopped waiting: they were told that
- * the outcome is unknown. */
+/* Drops the result if the link is full. The gateway has then not read for so long that its clients
+ * have got "outcome unknown". */
 static void gateway_send_result(struct worker_gateway *gateway, const struct msg_result *msg)
 {
     int error = msg_result_send(gateway->link, msg);
@@ -210,7 +210,7 @@ void results_recall(struct worker_gateway *gateway, uint64_t session, uint64_t s
         gateway_learn_session(gateway, session);
     int error = applier_recall(&gateway->worker->applier, session, sequence, &result);
     if (error == E_NOT_FOUND)
-        return; /* it follows in time, or the command is proposed again */
+        return; /* not applied yet; the result follows, or the gateway proposes again */
     if (error != 0)
         worker_fail(gateway->worker, "recall", error);
     results_on_remembered(&recall, sequence, &result);

@@ -16,10 +16,10 @@ bool results_are_idle(struct worker *worker);
 
 /* These answer one gateway. Everything that was applied must be committed. */
 
-/* From now on it gets the results of this session, beginning with those that are remembered. */
+/* Sends the remembered results of this session to the gateway, and from now on the new ones. */
 void results_add_session(struct worker_gateway *gateway, uint64_t session);
 void results_recall(struct worker_gateway *gateway, uint64_t session, uint64_t sequence);
-/* It gets the applied index now, or after each commit until that reaches this one. */
+/* Sends the applied index to the gateway: now, or after each commit until it reaches this one. */
 void results_await(struct worker_gateway *gateway, uint64_t index);
 
 static inline unsigned results_gateway_index(const struct worker_gateway *gateway)

@@ -28,8 +28,8 @@
 #include "procs/worker/worker_state.h"
 #include "procs/worker/writeback.h"
 
-#define WORKER_SPACE_POLL_MS 1000             /* between two looks for space to make a map */
-#define WORKER_STOP_POLL_NS NS_PER_MS         /* between two looks at the links */
+#define WORKER_SPACE_POLL_MS 1000             /* between two checks for space to make a map */
+#define WORKER_STOP_POLL_NS NS_PER_MS         /* between two checks of the links */
 #define WORKER_STOP_WAIT_NS (300 * NS_PER_MS) /* for gateways that do not read */
 
 /* ---- stop ---- */
@@ -64,7 +64,7 @@ static void worker_finish(struct worker *worker)
     process_exit(&worker->process, 0);
 }
 
-/* Results are remembered, so those that do not leave in time are only late. */
+/* Ends the process when the links are idle, or at the deadline: results are remembered anyway. */
 static void worker_on_stop_timer(void *arg)
 {
     struct worker *worker = arg;
@@ -109,8 +109,7 @@ static void worker_on_sweep_timer(void *arg)
     worker_compaction_consider(worker);
 }
 
-/* Long after the last commit: by now the kernel has tried to write everything from before the last
- * sweep. */
+/* Runs a minute after the last commits, when the kernel has tried to write their pages. */
 static void worker_on_written_timer(void *arg)
 {
     worker_check_written(arg);
@@ -140,7 +139,7 @@ static void worker_on_turn_end(void *arg)
         worker->kind->turn_ended(worker->kind->arg, worker);
 }
 
-/* The map has lasted long enough not to be the reason if this process crashes (store.h). */
+/* The map has been open for STORE_CRASH_S, so a later crash does not count against it (store.h). */
 static void worker_on_stable_timer(void *arg)
 {
     struct worker *worker = arg;
@@ -269,7 +268,7 @@ static void worker_open_links(struct worker *worker)
     place_start(worker);
     /* Before the links' own runners, so that results leave in the turn of their commit. */
     CHECK(loop_add_runner(worker->loop, worker_on_turn_end, worker) == 0);
-    worker_check_pieces(worker); /* of an earlier life of this process */
+    worker_check_pieces(worker); /* pieces that the previous process received */
     int error = siblings_open(worker);
     if (error == 0)
         error = gateways_open(worker);

@@ -162,7 +162,7 @@ static bool session_in_window(const struct session *session, uint64_t sequence)
     return sequence >= session->floor && sequence - session->floor < LIMIT_SESSION_WIDE_WINDOW;
 }
 
-/* Makes room in the ring for a sequence of the window, and returns its slot. */
+/* Grows the ring if needed for a sequence of the window, and returns its slot. */
 static uint64_t *session_slot_for(struct session *session, uint64_t sequence)
 {
     CHECK(session_in_window(session, sequence));
@@ -243,7 +243,7 @@ static void group_read_begin(struct group_reader *reader, struct slice bytes, ui
     reader->first_index = first_index;
 }
 
-/* False: after the last result, or if the record is corrupt. unpack_end tells which. */
+/* Returns false after the last result, or if the record is corrupt; then unpack_end fails. */
 static bool group_read_next(struct group_reader *reader, uint64_t *sequence,
                             struct session_result *result)
 {

@@ -1,6 +1,6 @@
 /* sessions.h - decides which commands are applied, and remembers their results (I5).
  *
- * A session is one life of a gateway process anywhere in the cluster. Its id is the start id of
+ * A session is one gateway process anywhere in the cluster. Its id is the start id of
  * that process. It is opened through the log (SESSION_OPEN), and its commands are numbered. All of
  * this is replicated state: it depends only on the log, and is kept in the map and in memory.
  *
@@ -13,7 +13,7 @@
  *      E_OUTCOME_UNKNOWN, for which nobody waits.
  *   4. Sequences at LIMIT_SESSION_WINDOW_AT or more above the floor are refused with E_BAD_COMMAND.
  *      A gateway never names such a sequence.
- *   5. There is room for LIMIT_SESSIONS. Opening one more forgets the session whose last entry is
+ *   5. At most LIMIT_SESSIONS are known. Opening one more forgets the session whose last entry is
  *      the oldest in the log.
  *   6. Opening a session that exists only counts as its use.
  *   7. The result E_WAITING is provisional: a later entry replaces it by the deferred result,
@@ -42,8 +42,8 @@
 #include "base/limits.h"
 #include "shm/map/map.h"
 
-/* The results of one transaction. It ends after an entry that gave clients large items, but this
- * entry may have given two of the largest ones: to a pop that waited, and to its own client. */
+/* Bounds the results of one transaction. That ends after an entry with large results, but one entry
+ * can give out two of the largest items: to a pop that waited, and to its own client. */
 #define SESSIONS_RESULTS_BYTES (2ul * LIMIT_MESSAGE_BYTES)
 
 struct sessions;

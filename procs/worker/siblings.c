@@ -8,7 +8,7 @@
 #include "procs/worker/commit.h"
 #include "procs/worker/worker.h"
 
-/* While this much waits for a sibling, the next message stays owed. */
+/* While this much is queued for a sibling, the next message is postponed. */
 #define SIBLINGS_QUEUED_BYTES (1u << 20)
 
 static unsigned siblings_slot(const struct worker_sibling *sibling)

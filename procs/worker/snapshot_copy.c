@@ -16,8 +16,8 @@
 
 /* One transaction reads this much, in a millisecond or less. The thread then pauses. */
 #define COPY_STEP_BYTES (256u << 10)
-#define COPY_WAIT_NS NS_PER_MS     /* for a large record that the worker is still keeping */
-#define COPY_SUM_SPEED (64u << 20) /* bytes a second, at least: the file is in memory as a rule */
+#define COPY_WAIT_NS NS_PER_MS     /* while the worker still copies a large old record */
+#define COPY_SUM_SPEED (64u << 20) /* bytes a second, at least; the file is usually cached */
 
 /* Raft logs once that there is no space. If the folder is missing, the snapshot was abandoned in
  * the meantime. */
@@ -113,7 +113,7 @@ static int copy_flush(struct snapshot_copy *copy)
     return atomic_load(&copy->is_cancelled) ? E_CLOSED : 0;
 }
 
-/* There was nothing to read: the worker is still keeping the next record. */
+/* Pauses while the worker is still saving the old version of the next record. */
 static int copy_wait(const struct snapshot_copy *copy)
 {
     const struct timespec wait = {.tv_nsec = COPY_WAIT_NS};
@@ -153,7 +153,7 @@ static int copy_finish(struct snapshot_copy *copy)
     return error != 0 ? copy_failed(copy, "sync", error) : 0;
 }
 
-/* Most of the file is still in the page cache, where nobody needs it afterwards. */
+/* Computes the checksum, and drops the file from the page cache, where nobody needs it. */
 static int copy_sum(struct snapshot_copy *copy)
 {
     uint8_t *bytes = mem_alloc(COPY_STEP_BYTES);

@@ -191,9 +191,7 @@ int store_remove(const char *folder)
     return path_remove_tree(folder) == 0 ? 0 : store_failed("map_discard_failed", folder);
 }
 
-/* ---- crashes ----------------------------------------------------------------------------------
- *
- * A signal handler can use only these variables. */
+/* The state of rule 5. The signal handler can use only these variables. */
 
 static struct {
     int fd; /* of the file "crashes"; -1: faults are not counted */

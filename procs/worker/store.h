@@ -4,14 +4,14 @@
  * page cache has lost pages of it: after a crash of the operating system, after a write error, or
  * when its file system was shut down and mounted again. A killed worker loses no pages, and the
  * insid that restarts it has kept the file system mounted. Therefore the folder has a mark. It
- * names the run during which the map was opened, and says whether the map has been synced and
+ * names the run during which the map was opened, and shows whether the map has been synced and
  * closed since. A run is named by a random token, which the worker keeps on the board. It ends with
  * the board, that is with insid, or when the worker gives the map up. These are the rules:
  *
  *   1. If the mark names this run, the map is used. Otherwise it is used only if it was closed
  *      cleanly. Without a readable mark, it is not used.
  *   2. Before anything is written to a map that is used, the device has a mark that names this run
- *      and is not clean. A new map has no mark until readers have been told that it is another one.
+ *      and is not clean. A new map has no mark until readers have been notified of it.
  *   3. A map is removed with a warning and made again if it is not used, or if it cannot be used
  *      because it is corrupt, or of another format or kind. Raft then sends everything again. If a
  *      map cannot be opened for other reasons (permissions, disk), it is left alone: E_IO.
@@ -22,7 +22,7 @@
  *      processes in a row that ended by a fault of their own (a signal such as SIGSEGV, SIGBUS or
  *      SIGABRT, not a kill from outside) within STORE_CRASH_S seconds of opening the map. After
  *      STORE_CRASHES of them the map is removed, as in rule 3.
- *   6. If the disk did not store all of a map, the map is corrupt, although it may look complete
+ *   6. If the disk did not store all of a map, the map is corrupt, although it may seem complete
  *      while the page cache has it. map_check_written checks this when the map is opened, while it
  *      is used, before a copy of it counts as a snapshot, and when it is synced at the end.
  *   7. A compact map (shm/map/map_compaction.h) has the same content as this one when it replaces
@@ -63,7 +63,7 @@ struct store_options {
     void *arg;
 };
 /* E_IO. E_STORAGE_FULL, not logged: there is no space to make a map. A new map (map_is_fresh) is
- * used after a restart only if store_accept was called. Readers must be told before that. */
+ * used after a restart only if store_accept was called. Readers must be notified before that. */
 int store_open(struct map **out, const struct store_options *options);
 int store_accept(const char *folder, uint64_t token);
 
@@ -89,7 +89,7 @@ int store_open_compact(struct map **out, const char *folder, enum map_kind kind)
 /* Puts the compact map in place, while this process has the old one open. E_IO: the process has to
  * end, and the next opening repairs this. */
 int store_place_compact(struct map *compact, const char *folder);
-/* Removes what is staged, after readers were told of the new file, or if the staged map is no
+/* Removes what is staged, after readers were notified of the new file, or if the staged map is no
  * longer wanted. E_IO. */
 int store_clear_staging(const char *folder);
 

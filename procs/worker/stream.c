@@ -14,7 +14,7 @@
 #include "procs/worker/worker_snapshots.h"
 
 #define STREAM_HOLD_NS NS_PER_S
-#define STREAM_TURN_ITEMS 1024 /* of the backlog; then results and reports leave */
+#define STREAM_TURN_ITEMS 1024 /* items of the backlog per turn, so that results can leave */
 
 static void stream_set_leader(struct worker *worker, bool is_leader)
 {
@@ -29,7 +29,7 @@ static void stream_on_up(void *arg, const struct link_peer *peer)
     (void)peer;
     if (worker->stream == STREAM_ENDED)
         return;
-    worker_commit(worker);                     /* of an earlier connection */
+    worker_commit(worker);                     /* entries of the previous connection */
     if (!worker_snapshots_are_loading(worker)) /* otherwise after the loading */
         worker_resume(worker);
 }
@@ -258,7 +258,7 @@ int stream_open(struct worker *worker)
         .arg = worker,
     };
 
-    worker_show_lack(worker); /* an earlier life of this process may have ended while it waited */
+    worker_show_lack(worker); /* the previous process may have ended while it lacked space */
     worker->hold_timer.fire = stream_on_hold_over;
     worker->hold_timer.arg = worker;
     worker->report_timer = (struct loop_timer){.fire = stream_on_report_timer, .arg = worker};

@@ -26,7 +26,7 @@ static const struct usage_source {
     enum quota_kind kind;
     bool has_index;
     bool is_by_queue; /* keys begin with the id of a queue instead of a scope */
-    bool is_watched;  /* each write needs a apply_report_change */
+    bool is_watched;  /* each write needs an apply_report_change */
 } usage_sources[] = {
     {MAP_VALUES_DB, MAP_VALUES, QUOTA_VALUES, .is_watched = true},
     {MAP_ATOMICS, MAP_VALUES, QUOTA_VALUES, .is_watched = true},

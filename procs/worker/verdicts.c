@@ -22,14 +22,14 @@ void verdicts_resume(struct verdicts *verdicts)
         verdicts->siblings[i].is_owed = true;
 }
 
-/* With this index, the sibling's first message looks as if it had gone back, and is answered. */
+/* With UINT64_MAX, the sibling's first message counts as going back, and is answered. */
 void verdicts_on_link_up(struct verdicts *verdicts, unsigned sibling)
 {
     verdicts->siblings[sibling] =
         (struct verdicts_sibling){.received.applied_index = UINT64_MAX, .is_owed = true};
 }
 
-/* ---- what the siblings say ---- */
+/* ---- the verdicts of siblings ---- */
 
 static bool verdicts_shares(const struct verdicts *verdicts, const struct msg_apply *entry,
                             unsigned sibling)
@@ -51,7 +51,7 @@ static bool verdicts_is_refused(const struct msg_verdicts *msg, uint64_t index)
     return false;
 }
 
-/* The sibling may not know yet that an earlier entry of its run was refused. */
+/* Whether the sibling accepts the entry. Its run is void if it has missed an earlier refusal. */
 static bool verdicts_accepts(const struct verdicts *verdicts, unsigned sibling, uint64_t index)
 {
     const struct msg_verdicts *msg = &verdicts->siblings[sibling].received;
@@ -82,8 +82,8 @@ static enum verdicts_step verdicts_count(const struct verdicts *verdicts,
 
 /* ---- rehearsals (rule 3) ---- */
 
-/* Returns the index of the run's last shared entry. A sibling can tell whether a run holds only if
- * it learns all outcomes in it. So an entry of other workers ends the run. */
+/* Returns the index of the run's last shared entry. A sibling knows whether a run holds only if it
+ * learns all outcomes in it. So an entry of other workers ends the run. */
 static uint64_t verdicts_run_end(const struct verdicts *verdicts, const struct backlog_item *first)
 {
     uint64_t end_index = first->apply.index;

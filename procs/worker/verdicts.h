@@ -9,7 +9,7 @@
  *   1. A sibling has passed the entry, and has sent the outcome. The worker follows it.
  *   2. All siblings accept the entry. The worker applies it, and its own verdict is the outcome.
  *   3. The worker *rehearses*: it applies the entry and rolls the map back. If it refuses its part,
- *      that is the outcome. Otherwise it tells its siblings, and waits for 1 or 2.
+ *      that is the outcome. Otherwise it notifies its siblings, and waits for 1 or 2.
  *
  * A rehearsal covers a *run*: the following entries of the same workers too, and the plain writes
  * between them. So one exchange serves many entries. A refusal voids the rest of the run, because
@@ -37,7 +37,7 @@ enum verdicts_step {
 struct verdicts_sibling {
     struct msg_verdicts received; /* its last message */
     bool is_owed;
-    bool is_cut_short; /* the last message to it */
+    bool is_cut_short; /* the last message to it lacked some refusals */
 };
 
 struct verdicts {
@@ -48,9 +48,8 @@ struct verdicts {
 };
 
 void verdicts_init(struct verdicts *verdicts, struct applier *applier);
-/* The worker stream begins again, perhaps with another map. */
+/* Call when the worker stream begins again, perhaps with another map. */
 void verdicts_resume(struct verdicts *verdicts);
-/* The link to this sibling is new. */
 void verdicts_on_link_up(struct verdicts *verdicts, unsigned sibling);
 
 /* Finds what to do with the first item of the backlog, which is a shared entry. If it will

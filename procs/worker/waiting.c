@@ -141,7 +141,7 @@ bool waiting_is_live(const struct waiting *waiting, const struct apply_context *
            apply_waits(context, waiter->session, waiter->sequence);
 }
 
-/* Stores the command of this turn as a waiter, with the place, deadline and params of this one. */
+/* Stores the current command as a waiter, with the place, deadline and params of this one. */
 static int waiting_put(struct waiting *waiting, const struct apply_context *context,
                        const struct waiter *waiter, const struct scope *scope, struct slice key)
 {

@@ -40,7 +40,7 @@ struct waiter {
     uint8_t params[WAITING_PARAMS_BYTES];
 };
 
-/* Where a waiter stood that is no longer in its line. */
+/* A waiter that was taken out of its line, and the key that it waited for. */
 struct waiting_place {
     struct waiter waiter;
     struct scope scope;
@@ -52,7 +52,7 @@ struct waiting_place {
 int waiting_load(struct waiting *waiting, const struct map *map, MDB_txn *txn);
 void waiting_free(struct waiting *waiting);
 
-/* Adds the command of this turn to a line. Numbers grow within a line. */
+/* Adds the current command to a line. Numbers grow within a line. */
 int waiting_add(struct waiting *waiting, const struct apply_context *context,
                 const struct command *command, uint64_t line, uint64_t number, struct slice params);
 
@@ -66,19 +66,19 @@ bool waiting_is_live(const struct waiting *waiting, const struct apply_context *
 /* Takes a waiter out of its line. The caller gives it its deferred result. */
 int waiting_remove(struct waiting *waiting, MDB_txn *txn, const struct waiter *waiter);
 
-/* A command of the same session cancels another one, by command->sequence. If that one waited, it
- * is taken out of its line, and *has_left is true: the caller gives it its deferred result. If it
- * was not applied yet, it will not be. If it has a deferred result, that becomes E_NOT_FOUND. */
+/* Cancels the command of the same session with command->sequence. If that one waits, it leaves its
+ * line, and *has_left is true: the caller gives it its deferred result. If it was not applied yet,
+ * it will not be. If it already has its result, the cancel results in E_NOT_FOUND. */
 int waiting_cancel(struct waiting *waiting, const struct apply_context *context,
                    const struct command *command, struct worker_result *result,
                    struct waiting_place *place, bool *has_left);
 
-/* The command of this turn takes the place of the one with command->sequence, and results in
- * E_WAITING; *out is the waiter then. It results in E_NOT_FOUND if that one does not wait. */
+/* The current command takes the place of the one with command->sequence, and results in E_WAITING;
+ * *out is the waiter then. It results in E_NOT_FOUND if that one does not wait. */
 int waiting_carry(struct waiting *waiting, const struct apply_context *context,
                   const struct command *command, struct worker_result *result, struct waiter *out);
 
-/* The commands of this turn's session wait on. */
+/* Renews the lease of the current session, so that its commands continue to wait. */
 int waiting_renew(struct waiting *waiting, const struct apply_context *context,
                   struct worker_result *result);
 

@@ -19,8 +19,8 @@
 
 /* ---- how a worker ends ---- */
 
-/* A failing disk may keep the map and its mark, and reports a write error only once. Without the
- * token, the next process distrusts the map all the same. */
+/* A failing disk may keep the map and its mark, and reports a write error only once. So this also
+ * clears the token, without which the next process does not use the map. */
 static void worker_give_up_map(struct worker *worker, const char *reason)
 {
     board_write_map_token(worker->board, worker->kind->proc, 0);
@@ -49,8 +49,8 @@ void worker_restart_empty(struct worker *worker, const char *reason)
     process_exit(&worker->process, 1);
 }
 
-/* An empty state cannot be discarded. The log does not reach back to its beginning, so a restart
- * would end here again and again. */
+/* If the state is already empty, the log does not reach back far enough to rebuild it. A restart
+ * would end here again and again, so the node stops. */
 void worker_rebuild(struct worker *worker, const char *reason)
 {
     LOG_ERROR("rebuild_ordered", LOG_STR("reason", reason),

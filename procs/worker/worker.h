@@ -8,7 +8,6 @@
 
 struct loop *worker_loop(struct worker *worker);
 struct link *worker_gateway_link(struct worker *worker, unsigned gateway);
-/* The paths of this node. */
 struct board *worker_board(struct worker *worker);
 
 /* All entries up to this index have been applied. */
@@ -20,7 +19,7 @@ uint64_t worker_applied_index(const struct worker *worker);
 MDB_txn *worker_read_begin(struct worker *worker);
 void worker_read_end(struct worker *worker);
 
-/* How much the changes that the map retains for watchers may take. */
+/* Sets how many bytes of changes the map retains for watchers. */
 void worker_set_retention(struct worker *worker, uint64_t bytes);
 
 /* To be called after a failed call on the map. After E_CORRUPT the map is removed. */

@@ -21,10 +21,10 @@
 #include "procs/worker/worker.h"
 
 #define COMPACTION_STEP_NS NS_PER_MS
-#define COMPACTION_STEP_PARTS 2     /* the duty cycle of the steps of one compaction */
-#define COMPACTION_PARTS 10         /* the duty cycle of all compactions */
-#define COMPACTION_POLL_NS NS_PER_S /* between two looks for space, while it waits for a copy */
-#define COMPACTION_WAIT_NS (5 * NS_PER_MS) /* of a move, for helpers that are about to end */
+#define COMPACTION_STEP_PARTS 2            /* the duty cycle of the steps of one compaction */
+#define COMPACTION_PARTS 10                /* the duty cycle of all compactions */
+#define COMPACTION_POLL_NS NS_PER_S        /* between two checks while it waits */
+#define COMPACTION_WAIT_NS (5 * NS_PER_MS) /* before a move, for helpers that are about to end */
 #define COMPACTION_RETRY_NS (10 * NS_PER_S)
 #define COMPACTION_RESERVE_BYTES (288ull << 20) /* of a disk: the most that raft keeps free */
 
@@ -104,7 +104,7 @@ static void compaction_help(struct worker *worker, struct map *closes)
     helper_give(compaction->helper, &compaction->job);
 }
 
-/* In the helper, because it takes time to unmap a large map. */
+/* Closes the map in the helper's thread, because it takes time to unmap a large map. */
 static void compaction_leave(struct worker *worker, struct map *map)
 {
     struct worker_compaction *compaction = &worker->compaction;
@@ -384,7 +384,7 @@ void worker_compaction_on_copied(struct worker *worker)
         loop_timer_set(worker->loop, &compaction->timer, loop_now_ns(worker->loop));
 }
 
-/* The old map is being copied, and has to stay until that is over. */
+/* Postpones the switch to the new map, because a snapshot is still copying the old one. */
 static void compaction_wait(struct worker *worker)
 {
     struct worker_compaction *compaction = &worker->compaction;

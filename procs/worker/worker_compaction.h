@@ -9,9 +9,9 @@
 void worker_compaction_init(struct worker *worker);
 /* Begins a compaction if the map has grown far beyond its data, and if nothing else is running. */
 void worker_compaction_consider(struct worker *worker);
-/* A copy of the map was made. */
+/* Call when the copy for a snapshot has ended. */
 void worker_compaction_on_copied(struct worker *worker);
-/* The map was replaced, perhaps by one in the other place. */
+/* Call when the map was replaced, perhaps by one in the other place. */
 void worker_compaction_on_placed(struct worker *worker);
 /* Abandons the compaction or move, if there is one. */
 void worker_compaction_give_up(struct worker *worker);

@@ -40,8 +40,8 @@ struct worker_kind {
     int (*rewind)(void *arg, const struct map *map, MDB_txn *txn);
     worker_apply_fn *apply; /* for each command that is not OUTER (ipc/command_list.h) */
     const struct sweeper_job *sweepers; /* ends with next NULL; may be NULL */
-    /* Makes a result of a brief, as of now, for somebody who asks for it again. May be NULL if no
-     * command has one. */
+    /* Expands a brief to a result, as of now, for a gateway that asks for it again. May be NULL if
+     * no command has a brief. */
     int (*recall)(void *arg, MDB_txn *txn, struct slice brief, struct worker_result *result);
     /* Before each commit: stores what load reads and the worker has kept in memory. May be NULL. */
     int (*store)(void *arg, const struct map *map, MDB_txn *txn);

@@ -16,7 +16,7 @@
 #include "procs/worker/worker.h"
 #include "procs/worker/worker_compaction.h"
 
-#define LOADING_WAIT_NS NS_PER_S /* between two looks for space */
+#define LOADING_WAIT_NS NS_PER_S /* between two checks for space */
 
 static void loading_finish(struct worker *worker);
 
@@ -54,7 +54,7 @@ static void making_finish(struct worker *worker)
     snapshot_copy_end(&making->copy);
     if (making->copy.error == E_CORRUPT)
         worker_fail(worker, "copy", E_CORRUPT);
-    /* Otherwise the copy may contain other data that the disk returned. */
+    /* After a write error, the copy may contain wrong data that the disk returned. */
     worker_check_written(worker);
     FAILPOINT("part_made");
     if (making->index != 0)
@@ -67,8 +67,8 @@ static void making_finish(struct worker *worker)
     worker_compaction_on_copied(worker);
 }
 
-/* Returns whether there is more to do with the old records that were kept. Without space, a later
- * commit removes them, and a map that is about to be replaced may keep them. */
+/* Saves or removes some old records for the copy, and returns whether more are left. Without space,
+ * a later commit removes them, and a map that is about to be replaced may keep them. */
 static bool making_step(struct worker *worker)
 {
     struct worker_making *making = &worker->making;
@@ -81,7 +81,7 @@ static bool making_step(struct worker *worker)
     return map_copy_missing_bytes(making->copy.state) > 0;
 }
 
-/* Pauses for as long as it took, like a compaction. */
+/* Does a step, and then pauses for as long as the step took, like a compaction. */
 static void making_on_timer(void *arg)
 {
     struct worker *worker = arg;
@@ -238,7 +238,7 @@ static bool loading_fits_memory(struct worker *worker)
            place_has_memory(worker, worker->loading.next.bytes + 2ull * PLACE_RESERVE_BYTES);
 }
 
-/* The old map takes its space until the new one is complete. */
+/* Loads into memory only if the snapshot fits there beside the old map. */
 static void loading_begin(struct worker *worker)
 {
     worker->loading.has_tried_other = false;
@@ -272,7 +272,7 @@ static void worker_replace_map(struct worker *worker, struct map *staged)
     map_close(&worker->map);
     worker->map = staged;
     board_withdraw_map(worker->board, proc);
-    board_write_data(worker->board, proc, 0); /* not known until the next look */
+    board_write_data(worker->board, proc, 0); /* unknown until it is measured again */
     if (store_place(staged, loading_folder(worker)) != 0)
         process_exit(&worker->process, 1);
     place_set(worker, worker->loading.is_to_disk);

@@ -60,7 +60,7 @@ struct worker_place { /* of the map (place.h) */
     uint64_t retry_ns;      /* no move to the disk begins earlier */
     uint64_t fits_since_ns; /* a displaced map has fitted into memory since then; 0: it does not */
     uint64_t return_ns;     /* for this long, before it returns */
-    /* A map that leaves again before this time returns only if its free pages fit, too. */
+    /* A map that leaves memory again before this time returns only if its free pages fit, too. */
     uint64_t probation_until_ns;
     uint64_t free_page_bytes;
 };
@@ -101,7 +101,7 @@ struct worker_compaction { /* replaces the map by one without free pages */
     struct helper_job job;
     struct worker *worker;
     struct helper *helper;          /* created when it is first needed */
-    struct loop_timer timer;        /* for the next step, or the next look */
+    struct loop_timer timer;        /* for the next step or check */
     struct loop_timer return_timer; /* runs while the map is displaced */
     uint64_t paused_until_ns;       /* no compaction begins earlier */
     struct map_compaction *walk;    /* NULL: there is no compaction */
@@ -110,12 +110,12 @@ struct worker_compaction { /* replaces the map by one without free pages */
     struct map *left;               /* no longer needed: the helper will close it */
     bool is_over;                   /* complete, but the old map is being copied */
     struct map_usage before;        /* of the old map */
-    uint64_t begun_ns, worked_ns;   /* worked: in steps, since the last pause */
+    uint64_t begun_ns, worked_ns;   /* worked_ns: in steps, since the last pause */
 
-    bool is_helped;     /* the helper has the fields below */
+    bool is_helped;     /* the helper's thread owns the fields below */
     struct map *closes; /* NULL: the helper only writes to the disk what the steps have added */
     struct spool spool;
-    uint64_t end; /* the end of that, in the file */
+    uint64_t end; /* in the file: how far the helper writes */
 };
 
 struct worker_writeback { /* writes the changed pages of the map to the disk */
@@ -123,7 +123,7 @@ struct worker_writeback { /* writes the changed pages of the map to the disk */
     struct worker *worker;
     struct helper *helper; /* created when it is first needed */
     bool is_due;           /* another walk follows the running one */
-    bool is_running;       /* the helper has the fields below */
+    bool is_running;       /* the helper's thread owns the fields below */
     int fd;
     uint64_t end; /* of the map, in its file */
     int failure;  /* errno of a write; 0: none has failed */
@@ -157,7 +157,7 @@ struct worker {
     struct {              /* since the last APPLIED */
         unsigned batches;
         size_t bytes;
-        uint64_t checkpoint_index; /* that it had */
+        uint64_t checkpoint_index; /* of the last APPLIED */
     } unreported;
     struct loop_timer report_timer;
     uint64_t held_bytes; /* STREAM_HELD: size of the command that waits for space */

@@ -12,7 +12,7 @@
 #include "procs/worker/worker.h"
 #include "shm/map/map_error.h"
 
-/* The kernel does not say where the changed pages are. Random writes spread them evenly, so equal
+/* The kernel does not show where the changed pages are. Random writes spread them evenly, so equal
  * parts of the file hold equal parts of a second's writes, whatever its size. */
 #define WRITEBACK_STEPS 512
 #define WRITEBACK_SYNC_STEPS 32     /* if each one is a sync, which also flushes the device */
@@ -38,7 +38,7 @@ static void writeback_run(struct helper_job *job)
     for (uint64_t at = 0; at < walk->end; at += step_bytes) {
         if (spool_write_back(walk->fd, at, at + step_bytes) != 0) {
             walk->failure = errno;
-            /* A later opening would not hear of the failure. So if this process is killed before it
+            /* A later opening would not report the failure. So if this process is killed before it
              * gives up the map, the next one must distrust it (store.h). */
             board_write_map_token(walk->worker->board, walk->worker->kind->proc, 0);
             break;

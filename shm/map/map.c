@@ -222,7 +222,7 @@ static int map_open_database(struct map *map, MDB_txn *txn, unsigned database)
     return 0;
 }
 
-/* A map of an earlier program lacks what came later: its writer makes that. */
+/* Opens the databases. The writer creates those that a map of an earlier release lacks. */
 static int map_open_databases(struct map *map, MDB_txn *txn)
 {
     int error = 0;
@@ -400,11 +400,11 @@ MDB_dbi map_database(const struct map *map, enum map_database database)
 
 /* ---- readers ---- */
 
-/* A reader that is stopped between number and roots can copy roots that the writer, two commits
- * later, is just overwriting. When the newest committed number is still ours afterwards, no such
- * writer can have begun. A writer that was killed between its meta page and the number for readers
- * leaves us one behind until the next writer mends that: nobody writes meanwhile, so after many
- * tries that is accepted. */
+/* A reader takes the transaction number first, and then copies the roots. If it is stopped in
+ * between, it can copy roots that the writer is overwriting two commits later. That cannot have
+ * happened if the newest number is still the reader's afterwards. If the writer was killed between
+ * its meta page and the number for readers, readers stay one behind until the next writer repairs
+ * that. Nobody writes meanwhile, so the last try accepts it. */
 int map_renew(const struct map *map, MDB_txn *txn)
 {
     MDB_envinfo info;
@@ -515,7 +515,7 @@ int map_sync(struct map *map)
     return map_error(map, "env_sync", mdb_env_sync(map->env, 1));
 }
 
-/* Waits for the two meta pages alone, but tells of errors anywhere in the file. */
+/* Waits for the two meta pages alone, but reports errors anywhere in the file. */
 int map_check_written(const struct map *map)
 {
     MDB_stat stat;

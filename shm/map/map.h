@@ -47,7 +47,7 @@ int map_open_writer(struct map **out, const char *folder, enum map_kind kind);
 int map_open_reader(struct map **out, const char *folder, enum map_kind kind);
 void map_close(struct map **map);
 bool map_exists(const char *folder, enum map_kind kind); /* whatever its state */
-/* The path of the map's file. E_TOO_LARGE: it is longer than room. */
+/* The path of the map's file. E_TOO_LARGE: it is longer than capacity. */
 int map_file(char *out, size_t capacity, const char *folder, enum map_kind kind);
 const char *map_folder(const struct map *map);
 enum map_kind map_kind(const struct map *map);

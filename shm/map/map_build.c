@@ -104,7 +104,7 @@ int map_build_flush(struct map_build *build, uint64_t *end)
     return error != 0 ? error : build_error(mdb_txn_begin(build->env, NULL, 0, &build->txn));
 }
 
-/* A last page that is free was never written: the file gets the length that its head names. */
+/* LMDB does not write a last page that is free, so this extends the file to its declared length. */
 int map_build_finish(struct map_build *build, uint64_t *bytes)
 {
     int fd;

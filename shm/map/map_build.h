@@ -1,6 +1,6 @@
 /* map_build.h - a new map's file, from records in the order of databases and keys.
  *
- * The result is an ordinary map with full pages and next to no free ones. It is written from front
+ * The result is an ordinary map with full pages and hardly any free ones. It is written from front
  * to back by transactions of the caller's size. Belongs to one thread; blocks on the disk only in
  * map_build_flush and map_build_finish. Errors are E_STORAGE_FULL and E_IO, with errno; none is
  * logged.
@@ -20,6 +20,6 @@ int map_build_add(struct map_build *build, enum map_database database, const MDB
 int map_build_flush(struct map_build *build, uint64_t *end);
 /* The file is complete, though not yet on the disk. */
 int map_build_finish(struct map_build *build, uint64_t *bytes);
-void map_build_close(struct map_build **build); /* at any time; takes a NULL */
+void map_build_close(struct map_build **build); /* at any time; accepts NULL */
 
 #endif

@@ -93,7 +93,7 @@ int map_usage(struct map *map, struct map_usage *out)
     *out = (struct map_usage){.changed = map->changed};
     int error = map_space(map, &out->file_bytes, &free_bytes);
     if (error == 0)
-        error = map_write_begin(map, &txn); /* reads */
+        error = map_write_begin(map, &txn); /* only to read */
     if (error != 0)
         return error;
     error = map_data_size(map, txn, &out->page_bytes, &out->records);
@@ -116,7 +116,7 @@ uint64_t map_compaction_new_bytes(const struct map_usage *usage)
     return map_used_bytes(usage) / 2 * 3;
 }
 
-/* A large value gets its room, and the next steps copy it. */
+/* Puts a record into the new map. A large value only gets its pages; the next steps copy it. */
 static int map_compaction_put(struct map_compaction *compaction, MDB_txn *into, unsigned database,
                               MDB_val *key, const MDB_val *data, unsigned flags)
 {
@@ -216,7 +216,7 @@ static int map_compaction_on_commit(struct map_observer *super, MDB_txn *from,
     return error;
 }
 
-/* ---- life ---- */
+/* ---- begin and end ---- */
 
 void map_compaction_begin(struct map_compaction **out, struct map *map, struct map *to)
 {
@@ -276,8 +276,8 @@ struct compaction_step {
     uint64_t end_ns;
 };
 
-/* LMDB begins a new page for a record that does not fit. A filler of that size takes the record's
- * place for a moment. */
+/* Makes LMDB begin a new page, by appending a filler that does not fit the current one. The caller
+ * then overwrites the filler with the record. */
 static int map_compaction_begin_page(const struct compaction_step *step, MDB_dbi database,
                                      MDB_val *key)
 {
@@ -330,7 +330,7 @@ static bool map_compaction_has_time(const struct compaction_step *step)
     return step->bytes < COMPACTION_STEP_BYTES && clock_boot_ns() < step->end_ns;
 }
 
-/* From the place on, as far as the step goes. */
+/* Walks the current database from compaction->place on, until the step is over. */
 static int map_compaction_walk_database(struct compaction_step *step)
 {
     struct map_compaction *compaction = step->compaction;
@@ -386,7 +386,7 @@ int map_compaction_step(struct map_compaction *compaction, uint64_t limit_ns, bo
     struct compaction_step step = {.compaction = compaction, .end_ns = clock_boot_ns() + limit_ns};
     struct map *map = compaction->map, *to = compaction->to;
 
-    int error = map_write_begin(map, &step.from); /* reads */
+    int error = map_write_begin(map, &step.from); /* only to read */
     if (error != 0)
         return error;
     if (to != NULL)
@@ -404,7 +404,7 @@ int map_compaction_step(struct map_compaction *compaction, uint64_t limit_ns, bo
     return error;
 }
 
-/* ---- taking its place ---- */
+/* ---- switching to the new map ---- */
 
 void map_exchange(struct map *map, struct map *to)
 {

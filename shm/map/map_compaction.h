@@ -39,11 +39,11 @@ void map_compaction_begin(struct map_compaction **out, struct map *map, struct m
  * do so, until the owner's commits change a large value, which takes further steps. */
 int map_compaction_step(struct map_compaction *compaction, uint64_t limit_ns, bool *is_over);
 bool map_compaction_is_over(const struct map_compaction *compaction);
-/* For these bytes of large values, the new map has pages, but the next steps write them. */
+/* Returns the bytes of large values that have pages in the new map, but are not copied yet. */
 uint64_t map_compaction_missing_bytes(const struct map_compaction *compaction);
 /* What the records that the walk has passed take in full pages. */
 uint64_t map_compaction_data_bytes(const struct map_compaction *compaction);
-/* At any point. Takes a NULL. */
+/* May be called at any point. Accepts NULL. */
 void map_compaction_end(struct map_compaction **compaction);
 
 /* After a compaction that is over and has ended, and before the next transaction: the map becomes

@@ -17,11 +17,11 @@
 #include "shm/map/map_private.h"
 #include "shm/map/map_walk.h"
 
-#define COPY_HEAD_BYTES 16  /* what LMDB adds to a record, roughly */
-#define COPY_SWEEP_FIRST 16 /* records that a transaction removes, and two for each that it keeps */
-#define COPY_SWEEP_NS NS_PER_MS      /* or, when the copy has been read, for this long */
-#define COPY_CHECK_BYTES (1u << 20)  /* kept between two looks for space */
-#define COPY_LEAVES_BYTES (4u << 20) /* of the file system, for the writer's own pages */
+#define COPY_HEAD_BYTES 16           /* what LMDB adds to a record, roughly */
+#define COPY_SWEEP_FIRST 16          /* records that a commit removes, plus two for each one kept */
+#define COPY_SWEEP_NS NS_PER_MS      /* per commit, once the copy has been read */
+#define COPY_CHECK_BYTES (1u << 20)  /* bytes kept between two checks for space */
+#define COPY_LEAVES_BYTES (4u << 20) /* must stay free for the writer's own pages */
 
 struct copy_database { /* as it was at the beginning */
     uint64_t missing;  /* records that have not been read yet */
@@ -33,16 +33,16 @@ struct map_copy {
     struct map_observer super;
     struct map *map;
     struct copy_database databases[MAP_DATABASE_COUNT];
-    struct map_place place; /* the reader's */
+    struct map_place place; /* how far the reader is; only it uses this */
     pthread_mutex_t mutex;
-    struct map_place passed; /* the same for the writer, told when a step has ended */
-    MDB_txn *txn;            /* the reader's, like the next two; reset between its steps */
+    struct map_place passed; /* a copy of `place` after each step, under the mutex */
+    MDB_txn *txn;            /* reset between steps; only the reader uses this and the next two */
     uint64_t read_bytes;
     struct map_ahead ahead;
-    struct map_place known; /* the writer's, like the next four: `passed` when it last looked */
+    struct map_place known; /* the writer's copy of `passed`; the next four are the writer's too */
     uint64_t kept_bytes;
     unsigned to_sweep;      /* in this transaction */
-    uint64_t checked_bytes; /* kept_bytes at the last look for space */
+    uint64_t checked_bytes; /* kept_bytes at the last check for space */
     struct map_pinned pinned;
     bool is_released; /* nobody reads any more */
     bool has_kept;
@@ -67,8 +67,8 @@ static bool copy_has_passed(struct map_copy *copy, unsigned database, const MDB_
     return map_place_has_passed(&copy->known, database, key);
 }
 
-/* The writer looks for space for its own pages only, and without space a write to the map would end
- * the process. */
+/* The worker's own check for space does not cover old records, and a write to the map without space
+ * would end the process. */
 static bool copy_has_space(struct map_copy *copy, uint64_t bytes)
 {
     if (copy->kept_bytes - copy->checked_bytes + bytes < COPY_CHECK_BYTES)
@@ -150,7 +150,7 @@ void map_copy_continue(struct map_copy *copy)
         map_pinned_step(&copy->pinned);
 }
 
-/* LMDB removes all records at once without looking at them, unless some have pages of their own. */
+/* Drops all of "before" if no record has pages of its own: then LMDB does not read them. */
 static int copy_drop_small(struct map_copy *copy, MDB_txn *txn)
 {
     const struct map *map = copy->map;
@@ -169,8 +169,8 @@ static bool copy_should_sweep(const struct map_copy *copy, unsigned removed, uin
            (copy->is_released && clock_boot_ns() < end_ns);
 }
 
-/* What the walk has passed lies at the front. The pages of large records may have to come from the
- * disk. */
+/* Removes old records that the walk has passed, which are at the front. It removes only some,
+ * because the pages of large records may have to come from the disk. */
 static int copy_sweep_passed(struct map_copy *copy, MDB_txn *txn)
 {
     const uint64_t end_ns = clock_boot_ns() + COPY_SWEEP_NS;
@@ -324,8 +324,8 @@ struct copy_step {
     void *arg;
 };
 
-/* Takes the record at LMDB's cursor. A record that was kept has the database in front of its key.
- * One after the last key of the beginning is new. */
+/* Takes the record at LMDB's cursor. The key of an old record begins with its database. A current
+ * record after last_key was added since the copy began, and is left out. */
 static int copy_read_cursor(struct copy_step *step, struct copy_source *source, int found)
 {
     const struct copy_database *database = &step->copy->databases[step->database];
@@ -370,7 +370,7 @@ static int copy_start(struct copy_step *step, struct copy_source *source)
         step, source, mdb_cursor_get(source->cursor, &source->key, &source->data, MDB_SET_RANGE));
 }
 
-/* "meta" also tells which changes are retained (changes.h). */
+/* The record about retained changes (changes.h) is in "meta", but is not part of the state. */
 static bool copy_is_state(const struct copy_step *step, const MDB_val *key)
 {
     return step->database != MAP_META ||
@@ -399,14 +399,13 @@ static int copy_visit(struct copy_step *step, const struct copy_source *source)
     return step->visit((enum map_database)step->database, &source->key, &data, step->arg);
 }
 
-/* The writer has not copied all of the old record yet. */
+/* Whether the writer is still saving this old record. */
 static bool copy_has_to_wait(const struct copy_source *before)
 {
     return before->data.mv_size > MAP_GAP_BYTES && !map_pinned_is_whole(before->data.mv_data);
 }
 
-/* The record with the lower key, and of two with one key that which was kept. The place is then
- * right behind it. */
+/* Visits the record with the lower key, or the old one if the keys are equal, and moves past it. */
 static int copy_take(struct copy_step *step)
 {
     struct copy_source *now = &step->now, *before = &step->before;
@@ -429,7 +428,7 @@ static int copy_take(struct copy_step *step)
     return error;
 }
 
-/* From the place on, as far as the step goes. */
+/* Reads the current database from copy->place on, until the step is over. */
 static int copy_read_database(struct copy_step *step)
 {
     struct map_copy *copy = step->copy;

@@ -18,28 +18,27 @@
 
 struct map_copy;
 
-/* The owner, with no transaction open: what is committed now is what will be read. One at a time.
- * E_IO, E_CORRUPT. */
+/* For the owner, with no transaction open: begins a copy of the committed state. A map can have one
+ * copy at a time. E_IO, E_CORRUPT. */
 int map_copy_begin(struct map_copy **out, struct map *map);
-/* The owner, when nobody reads any more, with no transaction open. From now on each commit removes
- * records that were kept, for about a millisecond, until map_copy_has_kept returns false. */
+/* For the owner, when reading has ended and no transaction is open. Each later commit removes old
+ * records for about a millisecond, until map_copy_has_kept returns false. */
 void map_copy_release(struct map_copy *copy);
 bool map_copy_has_kept(const struct map_copy *copy);
-/* The owner, when nobody reads any more, at any point. The next commit removes what is still kept,
- * however long that takes. Takes a NULL. */
+/* For the owner, at any point when nobody reads any more. The next commit removes what is still
+ * kept, however long that takes. Accepts NULL. */
 void map_copy_end(struct map_copy **copy);
 
-/* The owner: when it has changed large records that the copy needs as they were, this many bytes of
- * them are still to be kept. map_copy_continue copies 256 KiB of these, with no transaction open.
- */
+/* For the owner: returns the bytes of large old records that still have to be saved for the copy.
+ * map_copy_continue saves 256 KiB of them, with no transaction open. */
 uint64_t map_copy_missing_bytes(const struct map_copy *copy);
 void map_copy_continue(struct map_copy *copy);
 
-/* The next records, about `bytes` of them, in the order of databases and keys. visit borrows key
- * and data, must not block, and ends the walk with an error of its own. is_over: these were the
+/* Reads the next records, about `bytes` of them, in the order of databases and keys. visit borrows
+ * key and data, must not block, and ends the walk with an error of its own. is_over: these were the
  * last ones. There may be none, while the next one is still to be kept (map_copy_missing_bytes).
- * E_IO; E_CORRUPT, also when a database has not as many records as it had. E_BUSY: the writer had
- * no space to keep an old record, and the copy has to end. */
+ * E_IO; E_CORRUPT, also when a database has a different number of records than it had. E_BUSY: the
+ * writer had no space to keep an old record, and the copy has to end. */
 typedef int map_copy_visit_fn(enum map_database database, const MDB_val *key, const MDB_val *data,
                               void *arg);
 int map_copy_read(struct map_copy *copy, uint64_t bytes, map_copy_visit_fn *visit, void *arg,

@@ -1,4 +1,4 @@
-/* map_error.h - what LMDB's result codes are to us, in one place. */
+/* map_error.h - translates LMDB's result codes to those of base/error.h. */
 #ifndef INSI_SHM_MAP_ERROR_H
 #define INSI_SHM_MAP_ERROR_H
 
@@ -6,12 +6,12 @@
  * Logs nothing. */
 int map_error_of(int lmdb_error);
 
-/* The log line of an error, map_corrupt or map_failed, with what LMDB says of it. call: "put";
- * folder: of the map, NULL where the process says it. */
+/* Logs map_corrupt or map_failed, with LMDB's text. call: such as "put". folder: of the map; may be
+ * NULL in a process that has only one. */
 void map_error_log(const char *folder, const char *call, int lmdb_error);
 
-/* map_error_of for calls that find what they look for, or the map lacks what it must have: that is
- * E_CORRUPT, too. Errors are logged. */
+/* Like map_error_of, for calls that must find their record: "not found" becomes E_CORRUPT. Errors
+ * are logged. */
 int map_error_unless_done(const char *call, int lmdb_error);
 
 #endif

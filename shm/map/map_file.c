@@ -57,7 +57,7 @@ int map_data_size(const struct map *map, MDB_txn *txn, uint64_t *bytes, uint64_t
         *bytes += map_stat_bytes(&stat);
         *records += stat.ms_entries;
     }
-    *bytes += (uint64_t)MAP_DATABASE_COUNT * stat.ms_psize; /* what names the databases */
+    *bytes += (uint64_t)MAP_DATABASE_COUNT * stat.ms_psize; /* LMDB's records of the databases */
     return 0;
 }
 
@@ -72,7 +72,7 @@ uint64_t map_end(const struct map *map)
 
 /* ---- moves ---- */
 
-/* The lock file first. is_begun: what is missing has been moved. */
+/* Moves the lock file first. is_begun: this resumes a move, so a missing file was moved before. */
 static int map_move_files(const char *from_folder, const char *to_folder, enum map_kind kind,
                           bool is_begun)
 {

@@ -16,7 +16,7 @@
 
 #include <lmdb.h>
 
-enum map_kept { /* the first byte of a record in "before": what there was */
+enum map_kept { /* the first byte of a record in "before" */
                 MAP_KEPT_RECORD,
                 MAP_KEPT_NOTHING,
                 MAP_KEPT_MISSING /* a record that is not completely copied yet */
@@ -46,7 +46,7 @@ void map_pinned_drop(struct map_pinned *pinned, const uint8_t *into);
 void map_pinned_settle(struct map_pinned *pinned, bool is_committed);
 /* Copies the next MAP_GAP_BYTES, if there are any. */
 void map_pinned_step(struct map_pinned *pinned);
-void map_pinned_free(struct map_pinned *pinned); /* with no transaction open, at any point */
+void map_pinned_free(struct map_pinned *pinned); /* at any point, with no transaction open */
 
 /* In any thread: whether the value at `into` is complete. */
 bool map_pinned_is_whole(const uint8_t *into);

@@ -48,8 +48,8 @@ bool map_persists(enum map_kind kind, unsigned database);
 uint64_t map_stat_bytes(const MDB_stat *stat); /* of the pages of a database */
 /* Logs E_CORRUPT and E_IO; the others are for the caller to judge. */
 int map_error(const struct map *map, const char *what, int lmdb_error);
-/* LMDB takes a reader's transaction number first and copies the roots after it; this finds out
- * whether both belong together, and begins again until they do. E_IO, E_CORRUPT. */
+/* Renews a read transaction, and repeats that until its number and its roots belong together. LMDB
+ * reads them one after the other. E_IO, E_CORRUPT. */
 int map_renew(const struct map *map, MDB_txn *txn);
 
 #endif

@@ -18,7 +18,7 @@ int map_key_order(const MDB_val *a, const void *b, size_t b_len)
     return order != 0 ? order : (a->mv_size > b_len) - (a->mv_size < b_len);
 }
 
-/* No key comes before one zero byte. */
+/* A single zero byte is the lowest possible key. */
 void map_place_enter(struct map_place *place, unsigned database)
 {
     *place = (struct map_place){.database = database, .len = 1};

@@ -53,7 +53,7 @@ struct map_gaps { /* zeros: none */
 
 void map_gaps_free(struct map_gaps *gaps);
 void map_gaps_add(struct map_gaps *gaps, unsigned database, const MDB_val *key, size_t value_bytes);
-/* The record changes. It may have no gap. */
+/* Call when a record changes: removes its gap, if it has one. */
 void map_gaps_remove(struct map_gaps *gaps, unsigned database, const MDB_val *key);
 /* Copies the next piece of the first gap's value. E_CORRUPT: the two values have other sizes than
  * the gap. */

@@ -1,4 +1,4 @@
-/* map_write.c - changes records, after it has told the meter and the observers. */
+/* map_write.c - notifies the meter and the observers, and then changes a record. */
 #include "shm/map/map_write.h"
 
 #include <string.h>

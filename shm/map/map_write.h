@@ -29,7 +29,7 @@ int map_put(MDB_txn *txn, MDB_dbi database, MDB_val *key, MDB_val *data, unsigne
 
 int map_delete(MDB_txn *txn, MDB_dbi database, MDB_val *key); /* a missing one is E_CORRUPT; E_IO */
 int map_delete_any(MDB_txn *txn, MDB_dbi database, MDB_val *key); /* a missing one does no harm */
-/* The same, and tells whether there was one. */
+/* Like map_delete_any, and sets *existed. */
 int map_delete_found(MDB_txn *txn, MDB_dbi database, MDB_val *key, bool *existed);
 int map_delete_at(MDB_cursor *cursor); /* the record under the cursor; E_IO, E_CORRUPT */
 

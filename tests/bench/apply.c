@@ -18,14 +18,14 @@
 #include "procs/worker/applier.h"
 
 #define SESSION 0x1234567890abcdefull
-#define WINDOW 64 /* how far the floor follows behind, as with so many clients */
+#define WINDOW 64 /* how far the floor lags, as with this many clients */
 #define VALUE_BYTES 64
 
 /* ---- allocations, counted ---- */
 
 static uint64_t allocation_count;
 
-/* Of this process and its libraries, on glibc's own names. */
+/* Counts the allocations of this process and its libraries, by wrapping glibc's own functions. */
 // NOLINTBEGIN(readability-inconsistent-declaration-parameter-name)
 void *__libc_malloc(size_t size);
 void *__libc_calloc(size_t count, size_t size);

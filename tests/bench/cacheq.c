@@ -21,7 +21,7 @@
 #include "procs/worker/applier.h"
 
 #define SESSION 0x1234567890abcdefull
-#define WINDOW 64 /* how far the floor follows behind, as with so many clients */
+#define WINDOW 64 /* how far the floor lags, as with this many clients */
 #define VALUE_BYTES 100
 #define BATCH 64
 
@@ -79,8 +79,7 @@ static void queue(enum command_operation operation, const char *key)
     apply(&command);
 }
 
-/* Of this thread on a processor: nothing here waits, and a machine that is shared would otherwise
- * be measured along. */
+/* Processor time of this thread. Nothing here waits, and other programs must not be measured. */
 static uint64_t now_ns(void)
 {
     struct timespec time;
@@ -142,7 +141,7 @@ static void run_fill(uint64_t entries, bool is_one_ttl)
     commit();
 }
 
-/* All of them are due: the steps that the leader would propose. */
+/* Applies the steps of expiry that the leader would propose when all entries are due. */
 static void run_expiry(uint64_t entries)
 {
     uint64_t steps = 0, start_ns = now_ns();

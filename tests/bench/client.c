@@ -113,7 +113,7 @@ bool stamp_find(struct slice data, uint64_t *ns_out)
     return true;
 }
 
-/* Slots are numbers of HISTOGRAM_STEPS * 2 at most, shifted: below that, one for each. */
+/* Below HISTOGRAM_STEPS * 2 each number has a slot. Larger ones are shifted into that range. */
 static unsigned slot_of(uint64_t ns)
 {
     unsigned shift = 0;

@@ -25,8 +25,7 @@ bool client_parse_ports(struct client_ports *ports, const char *text); /* "8001,
 /* A connected socket that does not block, TCP_NODELAY; the program ends when there is none. */
 int client_connect(const struct client_ports *ports, unsigned number);
 
-/* Sends it all, at once: these are small requests on sockets that have room. False: the other side
- * has gone. */
+/* Sends all bytes at once, which works for small requests. False: the peer has closed. */
 bool client_send(int fd, struct slice bytes);
 
 void client_allow_files(unsigned count); /* raises RLIMIT_NOFILE as far as that goes */

@@ -1,6 +1,6 @@
-/* publishers.c - so many publishes in flight, each on a connection of its own: the next is sent
- * when the last was answered or, at a given rate, when it is due. An event's data carries the stamp
- * of that moment (client.h).
+/* publishers.c - a fixed number of publishes in flight, each on a connection of its own: the next
+ * is sent when the last was answered or, at a given rate, when it is due. An event's data carries
+ * the stamp of that moment (client.h).
  *
  * Arguments: protocol (insi, redis, nats), ports (connections take them in turn), connections,
  * bytes of an event's data, events a second (0: as fast as answers come), topic, token, and perhaps
@@ -263,7 +263,7 @@ static void run(struct bench *bench)
     }
 }
 
-/* A JSON string of so many bytes, with room for a stamp. */
+/* A JSON string of this length, with space for a stamp. */
 static char *make_data(size_t len)
 {
     char *data = mem_alloc(len + 1);

@@ -3,8 +3,8 @@
  *
  * Arguments: protocol (insi, redis, nats), ports (8001,8002,...: connections take them in turn),
  * subscribers, topic ("name/#": a topic of its own for each, with its number), token. Prints
- * "ready" when all have subscribed. Then commands on standard input: "start" counts anew, "report"
- * prints one line of JSON; the end of the input ends it.
+ * "ready" when all have subscribed. Then commands on standard input: "start" resets the counts,
+ * "report" prints one line of JSON; the end of the input ends it.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -88,7 +88,7 @@ static void close_one(struct bench *bench, struct subscriber *subscriber, struct
                 (int)(last.len < 300 ? last.len : 300), (const char *)last.data);
     close(subscriber->fd);
     subscriber->fd = -1;
-    if (bench->ready < bench->count) /* it cannot become as many as were asked for */
+    if (bench->ready < bench->count) /* the requested number cannot be reached */
         exit(1);
 }
 

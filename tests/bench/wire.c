@@ -72,7 +72,7 @@ static void insi_ask(struct buf *out, const char *call, const struct wire_words 
                      call, words->topic, words->token) == 0);
 }
 
-/* data: the rest of the body, but for its last brace. */
+/* data: the rest of the body, except its last brace. */
 static void insi_post(struct buf *out, const char *path, const char *token, const char *body,
                       struct slice data)
 {
@@ -257,7 +257,7 @@ static void redis_publish(struct buf *out, const struct wire_words *words, struc
     CHECK(buf_append(out, data.data, data.len) == 0 && buf_append(out, "\r\n", 2) == 0);
 }
 
-/* One element of an array, a bulk string or a number: what it holds in *value. False: a part. */
+/* Reads one element of an array (a bulk string or a number). False: it is incomplete. */
 static bool redis_element(struct slice bytes, size_t *at, struct slice *value)
 {
     struct slice rest = slice_of(text_of(bytes) + *at, bytes.len - *at);

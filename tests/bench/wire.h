@@ -1,4 +1,4 @@
-/* wire.h - what a subscriber and a publisher say to INSI, Redis, NATS and etcd, for the benches of
+/* wire.h - what a subscriber and a publisher send to INSI, Redis, NATS and etcd, for the benches of
  * events and of watchers.
  *
  * Each protocol is four small functions over bytes; sockets and counting belong to the programs.
@@ -19,7 +19,7 @@ enum wire_unit {
     WIRE_OTHER,   /* nothing to count */
     WIRE_READY,   /* the subscription is in place, or the publisher was greeted */
     WIRE_EVENT,   /* an event was delivered */
-    WIRE_ALIVE,   /* the server wants to hear `pong` */
+    WIRE_ALIVE,   /* the server expects `pong` */
     WIRE_DONE,    /* a publish was answered */
     WIRE_BUSY,    /* a publish was answered with 429 or 503 */
     WIRE_REFUSED, /* all else: an error, or the end of the connection */

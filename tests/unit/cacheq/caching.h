@@ -1,5 +1,5 @@
 /* caching.h - what the tests of cacheq share: commands applied to a map of their own, as the
- * worker's library would, at the cluster time that the test says. */
+ * worker's library would, at the cluster time that the test sets. */
 #ifndef INSI_TESTS_UNIT_CACHEQ_CACHING_H
 #define INSI_TESTS_UNIT_CACHEQ_CACHING_H
 
@@ -18,7 +18,7 @@ void caching_init(void); /* also swallows the log; sessions A and B are open; be
 void caching_fini(void);
 void caching_restart(void); /* what was not committed is lost */
 void caching_commit(void);
-void caching_move(void); /* goes on with a copy of the map, as of a snapshot */
+void caching_move(void); /* continues with a copy of the map, as after a snapshot */
 
 #define SESSION_A 0xa000
 #define SESSION_B 0xb000
@@ -26,7 +26,7 @@ void caching_move(void); /* goes on with a copy of the map, as of a snapshot */
 
 extern const struct scope scope, other_scope;
 
-/* What came of the last command; its detail is copied. */
+/* The result of the last command; its detail is copied. */
 extern char last_detail[256];
 extern uint64_t last_index;
 
@@ -74,7 +74,7 @@ int purge_scope(const struct scope *where, uint64_t step);
 int64_t length(const char *key);
 const char *peek(const char *key); /* NULL: empty */
 
-/* The final results that the last command gave to others: "session:sequence=detail" or "!ERROR",
+/* The deferred results that the last command gave to others: "session:sequence=detail" or "!ERROR",
  * joined by commas; sessions as a and b. */
 const char *finals(void);
 /* What is remembered of a command. */

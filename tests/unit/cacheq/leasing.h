@@ -22,7 +22,7 @@ const char *take_once(const char *once, uint64_t body_hash, const char *key, uin
 extern int last_error;
 uint64_t wait_once(uint64_t session, const char *once, const char *key, uint64_t lease_ms);
 uint64_t wait_to_take(uint64_t session, const char *key, uint64_t wait_ms, uint64_t lease_ms);
-/* The items of the final result that the last command gave, as take says them. */
+/* The items of the deferred result that the last command gave, formatted as by take. */
 const char *given(void);
 /* The same for a result that is remembered. */
 const char *recalled(uint64_t session, uint64_t sequence);

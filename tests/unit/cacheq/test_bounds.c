@@ -1,5 +1,5 @@
-/* One entry does a bounded amount of work, and what it gives to clients has room, however much is
- * due, and however large the items are. */
+/* One entry does a bounded amount of work, and its results fit their buffers, however much is due,
+ * and however large the items are. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -33,7 +33,7 @@ Test(bounds, a_push_may_give_the_two_largest_items_to_one_session)
     free(largest);
 }
 
-/* The dead item goes to who waits for dead ones, and the other one to this pop. */
+/* The dead item goes to a waiter of the queue for dead items, and the other one to this pop. */
 Test(bounds, a_pop_may_bury_the_largest_item_and_get_another)
 {
     const struct command take_one = {.operation = COMMAND_QUEUE_TAKE,

@@ -233,8 +233,8 @@ Test(cache, deadlines_that_come_in_no_order_are_kept_in_order)
     cr_assert_eq(count(cacheq.cache), 0);
 }
 
-/* The index of deadlines is keyed by the whole entry key; its order within a millisecond by the low
- * bits of the log's index alone, which come around. */
+/* Entries with one deadline are ordered by the low bits of the log's index, which wrap around. The
+ * whole key follows, so that records of the index stay unique. */
 Test(cache, entries_with_one_deadline_and_the_longest_keys_are_distinguished)
 {
     char key[LIMIT_KEY_BYTES + 1];
@@ -243,7 +243,7 @@ Test(cache, entries_with_one_deadline_and_the_longest_keys_are_distinguished)
     for (unsigned i = 0; i < 40; i++) {
         key[LIMIT_KEY_BYTES - 1] = (char)('A' + i % 20);
         if (i == 20)
-            next_index += (1 << 16) - 25; /* the next ones stand before some that are there */
+            next_index += (1 << 16) - 25; /* the next ones sort before existing ones */
         cr_assert_eq(set(key, "v", 1000), 0);
     }
     cr_assert_eq(count(cacheq.cache), 20);

@@ -1,4 +1,4 @@
-/* What cacheq tells those who watch the cache. */
+/* The changes that cacheq reports to watchers of the cache. */
 #include <stdio.h>
 #include <string.h>
 

@@ -151,7 +151,7 @@ Test(delays, delayed_items_count_for_the_limit)
     cr_assert_str_eq(lengths("q"), "0 0 1");
 }
 
-/* Maps of commit 6150ef6 have everything in the order of time. */
+/* The oldest maps have all timers in one line, in the order of time. */
 Test(delays, what_earlier_maps_have_for_later_is_done)
 {
     uint8_t bytes[24], record[16];
@@ -227,7 +227,7 @@ Test(delays, queues_of_released_clusters_continue)
     cr_assert_str_eq(lengths("old"), "0 0 0");
 }
 
-/* An older release can go on with them until the level is raised, and it makes no difference for
+/* An older release can continue with them until the level is raised, and it makes no difference for
  * queues that use nothing new. */
 Test(delays, plain_queues_are_stored_as_ever)
 {

@@ -75,7 +75,7 @@ static bool takes(const struct command *command)
            command->operation == COMMAND_QUEUE_TAKE_IDEMPOTENT;
 }
 
-/* A KEYED command has no pop in it (delivery_take), nor do commands that no client sends. */
+/* Pops and commands that no client sends never come in an idempotent wrapper. */
 static void give_key(struct step *step)
 {
     const enum command_operation operation = step->command.operation;
@@ -208,7 +208,7 @@ static void note_acked(const struct step *step)
 {
     const uint8_t *lost = applier.result.detail.data + 8,
                   *end = applier.result.detail.data + applier.result.detail.len;
-    /* Otherwise one of them was acked before, and this cannot tell which. */
+    /* Otherwise one of them was acked before, and the result does not show which. */
     bool is_first = bytes_get_u64(applier.result.detail.data) == last_index;
     for (unsigned i = 0; i < 3; i++) {
         const uint8_t *id = step->leases + (size_t)i * LEASE_ID_BYTES;
@@ -434,7 +434,7 @@ Test(determinism, no_item_is_lost)
     }
 }
 
-/* What a record counts for, as docs/internals/cacheq.md says. */
+/* What a record counts for, by docs/internals/cacheq.md. */
 static uint64_t size_of(MDB_dbi database, const MDB_val *key, const MDB_val *stored)
 {
     const uint8_t *record = stored->mv_data;
@@ -473,7 +473,7 @@ static uint64_t recount_used(void)
     return size;
 }
 
-/* What the databases say of each other. */
+/* The databases must be consistent with each other. */
 Test(determinism, the_records_agree_at_every_step)
 {
     make_log(20);

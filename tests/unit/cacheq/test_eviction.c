@@ -1,4 +1,4 @@
-/* What gives way in a full cache, and in which order. test_eviction_model.c has random writes. */
+/* What is evicted from a full cache, and in which order. See test_eviction_model.c too. */
 #include <inttypes.h>
 #include <stdio.h>
 

@@ -475,7 +475,7 @@ static void compare_queue(unsigned number)
     end_reading();
 }
 
-/* What a job counts for, as docs/internals/cacheq.md says. */
+/* What a job counts for, by docs/internals/cacheq.md. */
 static uint64_t size_of(const struct job *job)
 {
     const bool has_text = job->error != NULL && job->error != lease_ended;

@@ -155,7 +155,7 @@ Test(leases, an_item_that_failed_too_often_moves_to_the_dead)
     cr_assert_str_eq(take("q", QUEUE_LEASE_KEPT, 3), "c/2");
 }
 
-/* They may come from any number of queues in one entry, and there may be no room. */
+/* Dead items may come from any number of queues in one entry, and the cache may be full. */
 Test(leases, queues_for_the_dead_are_created_again_when_missing)
 {
     char name[8], dead[8];

@@ -1,4 +1,4 @@
-/* The ledger against a recount of the map: during and after the census, and across rollbacks. */
+/* The accounts against a recount: during and after the backfill, and across rollbacks. */
 #include <stdio.h>
 
 #include "base/bytes.h"

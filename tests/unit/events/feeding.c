@@ -42,7 +42,7 @@ static void swallow_log(enum log_level level, const char *line, void *arg)
     (void)arg;
 }
 
-/* ---- life ---- */
+/* ---- setup ---- */
 
 static void open_map(void)
 {
@@ -396,9 +396,9 @@ const char *heard(uint64_t subscriber)
     return heard_by(0, subscriber);
 }
 
-/* ---- what gateways say ---- */
+/* ---- messages from gateways ---- */
 
-/* By way of a link of its own, so that what is decoded is what would have travelled. */
+/* Messages pass through this link, so that the worker decodes what a gateway would have sent. */
 static struct link sender;
 
 static void send_begin(void)

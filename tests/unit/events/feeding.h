@@ -16,7 +16,7 @@
 struct client {
     uint64_t events, last_index; /* of the last event */
     struct position position;
-    char *text; /* what it was sent since `heard`, see there; NULL: nothing */
+    char *text; /* what it was sent since the last call of `heard`; NULL: nothing */
 };
 
 struct gateway {
@@ -25,7 +25,7 @@ struct gateway {
     uint64_t deliveries;
     uint64_t owed;    /* their event_message_cost */
     uint64_t reached; /* index of the last EVENT_REACHED */
-    bool pays;        /* the link's window, each time it reads; at first: yes */
+    bool pays;        /* it credits the link's window after each read; true at first */
     size_t entries_of_largest_list;
 };
 
@@ -38,7 +38,7 @@ extern uint64_t last_index; /* of the log */
 void feeding_init(void); /* also swallows the log; both links are up */
 void feeding_fini(void);
 void feeding_restart(void); /* of the worker: what is not committed is lost, links are new */
-void feeding_move(void);    /* goes on with a copy of the map as of a snapshot; the links stay */
+void feeding_move(void); /* continues with a copy of the map, as after a snapshot; the links stay */
 void feeding_reconnect(unsigned gateway);
 
 /* ---- the log ---- */
@@ -55,19 +55,19 @@ int purge(const struct scope *where, uint64_t step);
 extern int last_error; /* of the last one that was applied */
 void commit(void);     /* and what follows a commit: live connections are sent what is new */
 
-/* ---- gateway 0 says, and takes what comes of it ---- */
+/* ---- messages from gateway 0, and their effects ---- */
 
 void subscribe(uint64_t subscriber, const char *topic); /* from now, in scope, with WINDOW */
 void subscribe_after(uint64_t subscriber, const char *topic, uint64_t after);
-int subscribe_as(unsigned gateway, const struct msg_subscribe *msg); /* unpack_end's */
+int subscribe_as(unsigned gateway, const struct msg_subscribe *msg); /* the result of unpack_end */
 void unsubscribe(uint64_t subscriber);
 void credit(uint64_t subscriber, uint64_t bytes);
 void credit_as(unsigned gateway, uint64_t subscriber, uint64_t bytes);
 
-/* The end of a turn: live, a step of the sweeps, and what was sent is read. True: there is more. */
+/* Ends a turn: sends live events and a step of the sweeps, and reads them. True: there is more. */
 bool turn(void);
 void turns(void);        /* until there is no more */
-void send_reached(void); /* the timer */
+void send_reached(void); /* as the worker's timer does */
 
 /* What a subscriber of gateway 0 was sent since the last time: "+5 e6 e7 g1-4 l4 b7 o7", for
  * SUBSCRIBED, EVENT, EVENT_GAP, EVENT_CAUGHT_UP, EVENT_BEHIND, EVENT_OUTRUN; "!" and the error of

@@ -1,5 +1,5 @@
-/* Windows: a slow subscriber holds up nobody, and is told when it has missed the boat; a slow
- * gateway costs no memory. */
+/* Windows: a slow subscriber holds up nobody, and is notified when it is outrun; a slow gateway
+ * costs no memory. */
 #include <string.h>
 
 #include "feeding.h"

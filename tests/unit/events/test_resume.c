@@ -1,5 +1,5 @@
-/* Resuming: what is retained comes, then what is new, without a hole or a double; and what is not
- * retained is told as a gap. */
+/* Resuming: what is retained comes, then what is new, each event once; events that are not retained
+ * are reported as a gap. */
 #include "feeding.h"
 
 #include <stdlib.h>
@@ -191,7 +191,7 @@ Test(resume, who_comes_behind_a_sweep_waits_for_the_next_one)
     cr_assert_eq(gateways[0].clients[2].events, last_index - 10);
 }
 
-/* The worker and the gateway's link begin anew; the ring is there, and so is what it remembers. */
+/* The worker and the gateway's link restart. The ring and its numbers survive. */
 Test(resume, a_restarted_worker_continues_from_its_ring)
 {
     subscribe(1, "t");
@@ -227,7 +227,7 @@ Test(resume, a_snapshot_takes_the_ring_along)
     cr_assert_str_eq(heard(1), "+8 e9 e10 l10");
 }
 
-/* As if another node had applied them: nobody here is told, not even of what is dropped. */
+/* Publishes as if another node had applied the events: no subscriber here is notified. */
 static void publish_elsewhere(unsigned count)
 {
     struct link *link = events.fanouts[0].link;
@@ -307,9 +307,9 @@ Test(resume, purging_continues_after_a_restart)
     cr_assert_eq(last_error, E_SCOPE_GONE);
 }
 
-/* Connections that come and go at random, with windows that fill and are paid at random, while the
- * ring drops: each gets what is of its topic behind its beginning, all of it and in order, until it
- * is outrun. (That each comes once and in order is looked at by feeding.c.) */
+/* Subscribers come and go, and their windows fill and are credited at random, while the ring drops
+ * events. Each gets all events of its topic after its start, until it is outrun. feeding.c checks
+ * that they come once and in order. */
 Test(resume, whatever_happens_nothing_is_missed)
 {
     enum { CONNECTIONS = 40, ROUNDS = 3000 };

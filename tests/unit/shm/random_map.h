@@ -24,7 +24,7 @@ void random_write_some(unsigned count); /* in a transaction */
 
 /* Writes a value with a commit of its own, and copies nothing. */
 void random_put_large(const char *name, size_t bytes, char content);
-/* What the map's file has got since the last call. Its pages take room when they are written. */
+/* How much the map's file has grown since the last call. Pages take space when they are written. */
 uint64_t random_growth(const struct map *map);
 
 /* All records of the state, in the order of databases and keys. */

@@ -367,7 +367,7 @@ Test(board, cluster_time_stands_still_rather_than_go_back)
     board_close(&board);
 }
 
-/* ---- what is no board ---- */
+/* ---- invalid files ---- */
 
 Test(board, files_that_are_no_board_of_this_version_are_refused)
 {
@@ -404,6 +404,6 @@ Test(board, what_a_killed_supervisor_left_behind_does_not_hinder_the_next)
 Test(board, who_mapped_it_for_reading_cannot_write, .signal = SIGABRT)
 {
     struct board *board = open_board(false);
-    remove_board(); /* nobody does after the abort */
+    remove_board(); /* the abort below skips the cleanup */
     board_write_applied(board, PROC_STORAGE, 1);
 }

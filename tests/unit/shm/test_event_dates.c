@@ -9,7 +9,7 @@
 
 static struct event_dates dates;
 
-/* The next event, so many ms after T in cluster time, with the date of this moment. */
+/* The next event, after_ms after T in cluster time, with the date of this moment. */
 static uint64_t next(uint64_t index, uint64_t after_ms, uint64_t date_ms)
 {
     return event_dates_next(&dates, index, T + after_ms, date_ms);

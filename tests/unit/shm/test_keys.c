@@ -170,7 +170,7 @@ Test(keys, after_names_the_last_key_that_was_had)
     cr_assert_str_eq(scan("a", "abd", 100), "");
     cr_assert_str_eq(scan("ab", "a", 100), "ab abc abd "); /* before the prefix begins */
     cr_assert_str_eq(scan("ab", "ab", 100), "abc abd ");
-    cr_assert_str_eq(scan("ab", "b", 100), ""); /* behind its end */
+    cr_assert_str_eq(scan("ab", "b", 100), ""); /* after its end */
     cr_assert_str_eq(scan("", "c", 100), "");
 }
 

@@ -90,7 +90,7 @@ static uint64_t read_one(struct map *map, const char *key)
     return value;
 }
 
-/* ---- processes: a child is forked before this process opens a map, and told when to go on ---- */
+/* ---- processes: a child is forked before this process opens a map, and waits for a byte ---- */
 
 struct child {
     pid_t pid;
@@ -226,7 +226,7 @@ Test(map, an_applied_index_that_goes_back_is_a_bug, .signal = SIGABRT)
     MDB_txn *txn;
     commit_one(map, "key", 1, 10);
     cr_assert_eq(map_write_begin(map, &txn), 0);
-    remove_folder(); /* nobody does after the abort */
+    remove_folder(); /* the abort below skips the cleanup */
     map_write_commit(map, 9);
 }
 
@@ -303,7 +303,7 @@ Test(map, a_map_of_another_lmdb_is_of_another_version)
     uint32_t version = 999;
     struct map *map = open_writer(MAP_VALUES);
     map_close(&map);
-    for (off_t page = 0; page < 2; page++) /* behind the page's head and the magic number */
+    for (off_t page = 0; page < 2; page++) /* after the page's head and the magic number */
         write_at("values.mdb", page * sysconf(_SC_PAGESIZE) + 20, &version, sizeof(version));
     cr_assert_eq(map_open_writer(&map, folder, MAP_VALUES), E_VERSION);
 }

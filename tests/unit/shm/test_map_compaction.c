@@ -150,7 +150,7 @@ static int put_large(void)
     return map_write_commit(random_map, map_applied_index(random_map) + 1);
 }
 
-/* The transaction that was to remove what a copy had kept fails: the new map has no room. */
+/* The transaction that removes a copy's old records fails, because the new map has no space. */
 Test(map_compaction, a_failed_commit_leaves_nothing_that_a_later_copy_takes_for_its_own)
 {
     struct map_compaction *compaction;

@@ -143,7 +143,7 @@ Test(map_copy, does_not_wait_for_the_disk_at_each_page)
     map_copy_end(&copy);
 }
 
-/* Whoever writes waits for each commit. */
+/* Each commit must be short, because writers wait for it. */
 Test(map_copy, removes_what_was_kept_in_short_steps_when_it_has_been_read)
 {
     enum { RECORDS = 30000, BYTES = 3000 /* a page of its own */ };
@@ -173,7 +173,7 @@ Test(map_copy, removes_what_was_kept_in_short_steps_when_it_has_been_read)
 #define LARGE_BYTES (24ul << 20)
 #define STEP_BYTES (1ul << 20) /* far more than a step writes, and far less than a large value */
 
-/* Whoever writes waits for the commit, and for each of the steps that follow. */
+/* The commit and each later step must be short, because writers wait for them. */
 Test(map_copy, a_large_record_that_changes_is_kept_in_short_steps)
 {
     struct map_copy *copy;

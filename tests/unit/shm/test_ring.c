@@ -1,4 +1,4 @@
-/* The ring of retained events: order, what is dropped and when, and records that cannot be. */
+/* The ring of retained events: order, what is dropped and when, and corrupt records. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

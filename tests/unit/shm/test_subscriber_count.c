@@ -80,7 +80,7 @@ Test(counts, a_process_that_was_killed_gives_back_what_it_had)
     kill(pid, SIGKILL);
     waitpid(pid, NULL, 0);
     cr_assert_eq(subscriber_count_taken(counts), 0);
-    cr_assert(subscriber_count_take(counts, 1)); /* also before it was started anew */
+    cr_assert(subscriber_count_take(counts, 1)); /* even before its restart */
     cr_assert_eq(subscriber_count_open(&again, path, 1), 0);
     cr_assert_eq(subscriber_count_taken(again), 1);
     subscriber_count_close(&counts);

@@ -1,4 +1,4 @@
-/* Reading cache entries and queues, and records that cannot be. */
+/* Reading cache entries and queues, and corrupt records. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>
@@ -81,7 +81,7 @@ Test(volatile_map, what_is_due_at_the_same_time_is_in_the_order_of_the_log)
     cr_assert_lt(cache_due(1000, 7), cache_due(1000, 8));
     cr_assert_lt(cache_due(1000, 8), cache_due(1001, 7));
     cr_assert_eq(cache_due_deadline_ms(cache_due(1000, UINT64_MAX)), 1000);
-    /* beyond all time there is none later */
+    /* a deadline beyond the maximum is clamped */
     cr_assert_eq(cache_due_deadline_ms(cache_due(UINT64_MAX, 0)), UINT64_MAX >> 17);
 }
 

@@ -141,7 +141,7 @@ void rig_stream_part(uint64_t last_index)
         send_entry(++rig.sent_index);
 }
 
-/* The rig sends only so much ahead of what the worker has applied, as raft does. */
+/* Like raft, the rig sends at most this much beyond what the worker has applied. */
 #define WINDOW_BYTES (64u << 10)
 
 static bool has_window(void)
@@ -453,7 +453,7 @@ unsigned rig_count_keys(const struct scope *scope)
     return count;
 }
 
-/* ---- life ---- */
+/* ---- setup ---- */
 
 static void on_config_error(const char *message, void *arg)
 {

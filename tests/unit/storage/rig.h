@@ -66,7 +66,7 @@ struct rig {
     struct msg_snapshot_made made; /* the last one; its sum is made_sum */
     uint8_t made_sum[SHA256_BYTES];
     struct msg_snapshot_loaded loaded;
-    uint64_t loaded_data; /* what the board said of the worker's data then */
+    uint64_t loaded_data; /* board_read_data at that time */
 
     /* gateway */
     struct link *gateway;
@@ -74,7 +74,7 @@ struct rig {
     unsigned result_count;
     unsigned other_results; /* of RIG_OTHER_SESSION, however often */
     uint64_t next_sequence;
-    bool is_anonymous;         /* it says no SESSION when it comes up */
+    bool is_anonymous;         /* it sends no SESSION when it connects */
     unsigned applied_at_count; /* APPLIED_ATs */
     uint64_t applied_at_index; /* of the last one */
     /* what else it is sent; NULL: nothing else may come */
@@ -91,7 +91,7 @@ void rig_start(void); /* the process; returns when it is ready */
 void rig_spawn(void); /* does not wait */
 void rig_kill(int signal_number);
 int rig_wait_exit(void);                  /* and for the end of its links; waitpid's status */
-void rig_send_control(char control_byte); /* as the supervisor */
+void rig_send_control(char control_byte); /* sends a byte as the supervisor */
 
 void rig_open_raft(void);
 void rig_close_raft(void);
@@ -111,7 +111,7 @@ void rig_send_session(uint64_t session);
 void rig_recall(uint64_t sequence);
 void rig_wait_applied(uint64_t index);
 
-/* One turn of everything, of at most so long. */
+/* Runs one turn of the loop, for at most timeout_ms. */
 void rig_turn(unsigned timeout_ms);
 
 #define RIG_WAIT_FOR(condition)                                                                    \

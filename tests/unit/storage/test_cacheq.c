@@ -1,5 +1,5 @@
 /* insi-cacheq as its neighbours see it: pops that wait get two results, whatever is killed in
- * between, and a leader's process has removed what nobody needs. */
+ * between, and on the leader it proposes the removal of expired data. */
 #include <stdio.h>
 
 #include "rig.h"

@@ -1,4 +1,4 @@
-/* What storage tells those who watch values and atomics. */
+/* The changes that storage reports to watchers of values and atomics. */
 #include <stdio.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* insi-events as its neighbours see it: whatever is killed in between, a subscriber that goes on
+/* insi-events as its neighbours see it: whatever is killed in between, a subscriber that resumes
  * from where it was gets every event once, and in order. */
 #include <stdio.h>
 

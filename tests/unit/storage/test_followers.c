@@ -1,4 +1,4 @@
-/* cacheq and events: they follow the stream on tmpfs, and say clearly when they cannot. */
+/* cacheq and events: they follow the stream on tmpfs, and log clearly when they cannot. */
 #include <errno.h>
 #include <fcntl.h>
 #include <sched.h>
@@ -91,7 +91,7 @@ static int fill_tmpfs(const char *where, off_t leave)
         }                                                                                          \
     } while (0)
 
-/* It answers the supervisor meanwhile, and stops when it is told to. */
+/* It answers the supervisor meanwhile, and stops on request. */
 Test(followers, a_start_waits_for_space_if_tmpfs_and_disk_are_full)
 {
     char where[64];

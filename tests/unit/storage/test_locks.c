@@ -102,7 +102,7 @@ static int wake(void)
     return apply_as(0, &(struct command){.operation = COMMAND_LOCK_WAKE});
 }
 
-/* What a waiter was told at last: its fence; 0 if it waits; or its error, negative. */
+/* The last result of a waiter: its fence; 0 if it waits; or its error, negative. */
 static int64_t result_of(uint64_t session, uint64_t sequence)
 {
     struct session_result result;
@@ -208,7 +208,7 @@ Test(locks, a_waiter_does_not_wait_for_the_removal_of_other_locks)
     cr_assert_eq(apply_as(SESSION, &(struct command){.operation = COMMAND_LOCK_WAIT_RENEW}), 0);
     cr_assert_eq(wake(), 0);
     cr_assert_eq(result_of(SESSION, waiter), (int64_t)next_index - 1);
-    cr_assert_leq(storage.lock_wake_ms, now_ms); /* it goes on */
+    cr_assert_leq(storage.lock_wake_ms, now_ms); /* more is due */
     for (unsigned i = 0; i < 4; i++)
         cr_assert_eq(wake(), 0);
     cr_assert_eq(count(storage.locks), 1);
@@ -483,7 +483,7 @@ static void check_holders(const char *key)
     map_write_abort(applier.map);
 }
 
-/* When no LOCK_WAKE is due, nobody waits for a lock that he could have. */
+/* When no LOCK_WAKE is due, the first waiter cannot have the lock. */
 static void check_first_waiter(const char *key)
 {
     struct apply_context context = {.stamp_ms = now_ms, .sessions = applier.sessions};

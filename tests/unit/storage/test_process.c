@@ -176,7 +176,7 @@ Test(process, entries_that_come_twice_are_applied_once)
                                     .key = slice_text("key"),
                                     .delta = 1}); /* proposed again */
     wait_until_all_is_applied();
-    RIG_WAIT_FOR(rig.results[2].count == 2); /* with the first index: the rig looks */
+    RIG_WAIT_FOR(rig.results[2].count == 2); /* the rig checks that it has the first index */
     rig.sent_index = 0;                      /* a raft that forgot what was applied */
     wait_until_all_is_applied();
     expect_value("key", 1);
@@ -228,7 +228,7 @@ Test(process, a_gateway_may_have_several_sessions_and_gets_the_results_of_all)
     start_with_session();
     rig_append_as(RIG_OTHER_SESSION, 1, 1, &open);
     wait_until_all_is_applied();
-    rig_send_session(RIG_OTHER_SESSION); /* of before */
+    rig_send_session(RIG_OTHER_SESSION); /* an earlier one */
     RIG_WAIT_FOR(rig.other_results == 1);
     rig_append_as(RIG_OTHER_SESSION, 1, 1, &open);
     uint64_t sequence = rig.next_sequence;
@@ -297,7 +297,7 @@ Test(process, a_gateway_that_waits_for_an_index_is_notified_when_it_is_applied)
         rig_bump("key");
     wait_until_all_is_applied();
     RIG_WAIT_FOR(link_is_up(rig.gateway));
-    rig_wait_applied(10); /* it is already */
+    rig_wait_applied(10); /* already applied */
     RIG_WAIT_FOR(rig.applied_at_count == 1);
     cr_assert_eq(rig.applied_at_index, 10);
     rig_wait_applied(30);

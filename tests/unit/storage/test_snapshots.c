@@ -1,5 +1,5 @@
 /* A worker's part in snapshots, as raft sees it, and compactions of a map for which there is little
- * room, or which is being copied. */
+ * space, or which is being copied. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -98,7 +98,7 @@ static void start_on_tmpfs(void)
     rig_open_session();
 }
 
-/* The same; it is held where the failpoint says. */
+/* Starts the worker, which pauses at this failpoint. */
 static void start_held(const char *failpoint)
 {
     char variable[160];
@@ -142,7 +142,7 @@ Test(snapshots, a_compact_map_gives_way_when_tmpfs_fills_up_while_the_old_one_is
     end();
 }
 
-/* The compaction is held before it comes to a value that has room no more. */
+/* The compaction pauses before a value for which there is no space any more. */
 Test(snapshots, a_compaction_ends_before_a_value_that_does_not_fit_on_tmpfs, .timeout = 120)
 {
     start_held("compact_half");

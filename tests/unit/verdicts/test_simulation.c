@@ -1,5 +1,5 @@
 /* Random transactions, some with keys or slots, on a node whose workers are delayed and killed at
- * random. A model says what must come of each. INSI_TEST_SEEDS sets the number of seeds. */
+ * random. A model predicts each result. INSI_TEST_SEEDS sets the number of seeds. */
 #include <stdlib.h>
 
 #include "base/rng.h"
@@ -127,7 +127,7 @@ static bool slot_passes(struct slot *slot, uint64_t number, unsigned worker)
     return passes;
 }
 
-/* The client goes on with or without an answer, and attempts arrive late, again, or never. So a
+/* The client continues with or without an answer, and attempts arrive late, again, or never. So a
  * later write may have reached only some of the workers of an earlier one. */
 static void add_slot_attempt(void)
 {
@@ -160,7 +160,7 @@ static void random_step(void)
         trio_end_turn(worker);
 }
 
-/* NULL: the node has done what the model says. */
+/* Returns NULL if the node matches the model. */
 static const char *find_fault(void)
 {
     if (!trio_settle())

@@ -20,7 +20,7 @@ enum { STORAGE, CACHEQ, EVENTS }; /* PROC_WORKER_SLOT */
 struct trio_entry {
     uint64_t session, sequence, floor;
     struct slice parts[PROC_WORKER_COUNT]; /* empty: none */
-    /* What came of it last. */
+    /* the results of its last application */
     int errors[PROC_WORKER_COUNT];
     bool is_accepted[PROC_WORKER_COUNT];
 };

@@ -14,8 +14,8 @@ extern struct applier applier;
 /* How often the kind's apply was called since applying_init. VALUE_SET does nothing; VALUE_BUMP
  * answers with a detail of |delta| bytes, and with E_CONFLICT when delta is below zero. */
 extern unsigned applied_count;
-extern unsigned stored_count;  /* likewise, its store */
-extern uint32_t applied_level; /* that the last one was told */
+extern unsigned stored_count;  /* the same for its store */
+extern uint32_t applied_level; /* context->level of the last command */
 extern uint32_t applied_crc;   /* of the last command's key and value */
 extern uint64_t next_stamp_ms;
 

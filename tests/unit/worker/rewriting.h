@@ -8,7 +8,7 @@
 
 #define REWRITING_STATE_BYTES (256u << 20)
 
-/* From now on rewriting_step does something: what, depends on the seed. */
+/* Enables rewriting_step. The seed decides what it does. */
 void rewriting_begin(uint64_t seed);
 /* Begins, continues, abandons or finishes a copy and a compaction; only reads while a transaction
  * is open. Fails the test if a copy is not the state of its beginning. */

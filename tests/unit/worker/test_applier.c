@@ -68,7 +68,7 @@ static void play(unsigned i)
                 entry_command(&entries[i]));
 }
 
-/* Plays the log into a fresh map, in transactions of so many entries (0: of random lengths), with
+/* Plays the log into a fresh map, in transactions of `batch` entries (0: of random lengths), with
  * restarts now and then, and returns the state hash at the end. */
 static uint64_t hash_of_log(unsigned batch, unsigned restart_every)
 {
@@ -146,8 +146,8 @@ Test(applier, the_state_hash_of_known_entries_is_a_known_number)
 
 /* ---- checkpoints ---- */
 
-/* Applies entries at every third index, the others are other workers', and commits in such steps.
- * Restarts end before the last round index, for none of before a restart is known. */
+/* Applies an entry at every third index, and commits in steps of this size. Restarts end before the
+ * last checkpoint, because a restart forgets the earlier ones. */
 static void run_to(uint64_t last_index, uint64_t step, bool restarts)
 {
     for (uint64_t index = 1; index <= last_index; index++) {

@@ -1,4 +1,4 @@
-/* Results that come in two steps: a command waits, and a later one gives it its final result. */
+/* Results that come in two steps: a command waits, and a later one gives it its deferred result. */
 #include "applying.h"
 
 #include <stdlib.h>
@@ -8,7 +8,7 @@
 #define OTHER 78
 
 /* What the kind's apply does: VALUE_SET waits; VALUE_DELETE finishes number 2 of SESSION with its
- * key as the detail, and says in its own result what came of that. */
+ * key as the detail, and returns the error of that as its own result. */
 static int apply_or_finish(void *arg, const struct apply_context *context, struct command *command,
                            struct worker_result *result)
 {

@@ -50,7 +50,7 @@ static void put_all(uint64_t id, struct slice whole)
         expect_here(put(id, whole, offset), 0);
 }
 
-/* A SET whose value has so many bytes of this kind; the caller frees it. */
+/* A SET whose value has value_bytes bytes of this kind; the caller frees it. */
 static struct buf large_set(size_t value_bytes, uint8_t kind, uint32_t *crc)
 {
     struct buf bytes;
@@ -193,7 +193,7 @@ Test(pieces, those_that_do_not_fit_together_are_refused)
     expect_here(submit(&command), E_BAD_COMMAND); /* would overlap */
     command.offset = 0;
     command.pieces = 0;
-    expect_here(submit(&command), E_BAD_COMMAND); /* of nothing */
+    expect_here(submit(&command), E_BAD_COMMAND); /* of no command */
     expect_here(put(5, whole, 0), 0);
     expect_here(put(5, whole, 0), E_BAD_COMMAND); /* there already */
     expect_here(put(5, longer, PIECE), E_BAD_COMMAND);
@@ -218,9 +218,9 @@ Test(pieces, what_is_no_command_for_a_worker_comes_to_that)
     buf_fini(&bytes);
 }
 
-/* ---- room ---- */
+/* ---- bounds ---- */
 
-/* The first piece of a command of so many bytes. */
+/* Puts the first piece of a command of this size. */
 static struct session_result begin_large(uint64_t id, uint64_t total_bytes)
 {
     static const uint8_t zeros[COMMAND_PIECE_BYTES];

@@ -1,5 +1,5 @@
-/* A map copied while its writer goes on, and a copy taken back: what it holds, and what damage, a
- * full disk and impatience come to. */
+/* Copying a map while its writer continues, and loading the copy: its content, damage, a full disk,
+ * and cancellation. */
 #include <criterion/criterion.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -49,7 +49,7 @@ static void stop(void)
 
 TestSuite(snapshot, .init = start, .fini = stop, .timeout = 120);
 
-/* Every key says at which index it was written last. */
+/* Every key stores the index of its last write. */
 static void put(struct map *to, unsigned first, unsigned count, size_t bytes)
 {
     MDB_txn *txn;
@@ -185,7 +185,7 @@ Test(snapshot, a_file_that_is_there_already_is_left_alone)
     cr_assert_eq(access(file, F_OK), 0);
 }
 
-/* ---- taking it back ---- */
+/* ---- loading ---- */
 
 static struct snapshot_load load;
 

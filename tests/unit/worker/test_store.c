@@ -88,7 +88,7 @@ static void stop_cleanly(uint64_t index)
     cr_assert_eq(store_mark_clean(folder, MAP_VALUES), 0);
 }
 
-/* What an opening finds: the applied index, 0 for a map made anew. */
+/* Opens the store, and returns its applied index; 0 for a map that was recreated. */
 static uint64_t open_and_read(void)
 {
     struct map *map;
@@ -259,7 +259,7 @@ Test(store, a_map_that_cannot_be_reached_is_left_alone)
     struct stat status;
     struct map *map;
     snprintf(path, sizeof(path), "%s/values.mdb/data", folder);
-    cr_assert_eq(path_make_folder(path), 0); /* a folder in its place: open says EISDIR */
+    cr_assert_eq(path_make_folder(path), 0); /* a folder in its place: open fails with EISDIR */
     write_file("mark", "insi-map 1\nboot " BOOT_A "\nclean 1\n");
     cr_assert_eq(open_store(&map, folder, MAP_VALUES, NEEDED_BYTES), E_IO);
     cr_assert_null(map);
@@ -312,7 +312,7 @@ Test(store, a_discarded_map_is_gone_also_while_it_is_open)
     cr_assert_str_eq(warned, "", "there was nothing to throw away");
 }
 
-/* ---- what readers go by ---- */
+/* ---- notifying readers ---- */
 
 Test(store, readers_lose_what_they_know_before_a_map_is_lost_and_only_then)
 {
@@ -330,7 +330,7 @@ Test(store, readers_lose_what_they_know_before_a_map_is_lost_and_only_then)
     cr_assert_geq(losses, 1);
 }
 
-/* Whoever made it may have died before it told the readers. */
+/* The process that made the map may have died before it notified the readers. */
 Test(store, a_map_that_was_made_counts_only_once_readers_were_notified)
 {
     const struct store_options options = {.folder = folder,
@@ -350,8 +350,8 @@ Test(store, a_map_that_was_made_counts_only_once_readers_were_notified)
 
 /* ---- a map from elsewhere ---- */
 
-/* What a process does that is killed at the place of this name, or not at all. Places a map with
- * index 9 where one with index 5 was. */
+/* Replaces a map at index 5 by one at index 9, in a process that is killed at this failpoint, if
+ * any. */
 static void place_in_a_process(const char *failpoint)
 {
     char variable[160], path[STORE_PATH_BYTES];
@@ -404,7 +404,7 @@ Test(store, what_was_staged_and_not_placed_is_forgotten)
     cr_assert_neq(access(path, F_OK), 0);
 }
 
-/* A process that has the old map open goes on with it, and one that opens the place finds the new
+/* A process that has the old map open continues with it, and one that opens the place finds the new
  * one with a lock file of its own. */
 Test(store, readers_of_the_old_map_do_not_disturb_the_new_one)
 {
