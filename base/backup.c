@@ -79,8 +79,9 @@ void backup_check_begin(struct backup_check *check)
     *check = (struct backup_check){.sum = hash_sum_begin()};
 }
 
-/* Takes what belongs to the next part of the backup, which ends at `end`. */
-static size_t backup_check_share(const struct backup_check *check, uint64_t end, struct slice bytes)
+/* Returns how many of the bytes belong to the part of the backup that ends at `end`. */
+static size_t backup_check_part_len(const struct backup_check *check, uint64_t end,
+                                    struct slice bytes)
 {
     uint64_t rest = end - check->taken;
     return rest < bytes.len ? (size_t)rest : bytes.len;
@@ -90,12 +91,12 @@ static int backup_check_piece(struct backup_check *check, struct slice bytes, si
 {
     uint64_t sum_at = check->bytes - SHA256_BYTES;
     if (check->bytes == 0) {
-        *used = backup_check_share(check, BACKUP_HEAD_BYTES, bytes);
+        *used = backup_check_part_len(check, BACKUP_HEAD_BYTES, bytes);
         memcpy(check->edge + check->taken, bytes.data, *used);
     } else if (check->taken < sum_at) {
-        *used = backup_check_share(check, sum_at, bytes);
+        *used = backup_check_part_len(check, sum_at, bytes);
     } else {
-        *used = backup_check_share(check, check->bytes, bytes);
+        *used = backup_check_part_len(check, check->bytes, bytes);
         memcpy(check->edge + (check->taken - sum_at), bytes.data, *used);
         check->taken += *used;
         return *used > 0 ? 0 : E_CORRUPT;
@@ -139,20 +140,20 @@ int backup_check_file(struct backup_check *check, int fd,
 int backup_check_rest(struct backup_check *check, int fd,
                       void (*progress)(void *arg, const struct backup_check *check), void *arg)
 {
-    uint8_t *room = mem_alloc(BACKUP_READ_BYTES);
+    uint8_t *buffer = mem_alloc(BACKUP_READ_BYTES);
     ssize_t got = 1;
     int error = 0;
     while (error == 0 && got != 0) {
-        got = read(fd, room, BACKUP_READ_BYTES);
+        got = read(fd, buffer, BACKUP_READ_BYTES);
         if (got < 0 && errno == EINTR)
             continue;
-        error = got < 0 ? E_IO : backup_check_add(check, slice_of(room, (size_t)got));
+        error = got < 0 ? E_IO : backup_check_add(check, slice_of(buffer, (size_t)got));
         if (progress)
             progress(arg, check);
     }
     int saved = errno;
     int end = backup_check_end(check);
-    free(room);
+    free(buffer);
     errno = saved;
     return error != 0 ? error : end;
 }

@@ -42,7 +42,7 @@ uint64_t backup_bytes(const struct backup_head *head); /* of the whole backup */
 struct backup_check {
     struct hash_sum *sum;
     uint8_t edge[BACKUP_HEAD_BYTES]; /* the head, and later the checksum, as far as it arrived */
-    uint64_t taken, bytes;           /* so far; of the whole backup: 0 until the head is read */
+    uint64_t taken, bytes; /* bytes so far; size of the backup, 0 until the head is read */
     struct backup_head head;
 };
 
@@ -60,7 +60,7 @@ int backup_check_file(struct backup_check *check, int fd,
 /* The same for a check that has begun: reads the rest of the file, and ends the check. */
 int backup_check_rest(struct backup_check *check, int fd,
                       void (*progress)(void *arg, const struct backup_check *check), void *arg);
-/* Tells people what is wrong with the file, in words such as "is incomplete". */
+/* Describes what is wrong with the file, in words such as "is incomplete". */
 const char *backup_fault(const struct backup_check *check, int error);
 
 #endif

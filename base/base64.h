@@ -9,7 +9,7 @@
 /* How many characters stand for this many bytes. */
 #define BASE64_LEN(bytes) (((size_t)(bytes) + 2) / 3 * 4)
 
-/* Needs room for one byte more than it appends. Pieces can follow each other if all but the last
+/* Needs space for one byte more than it appends. Pieces can follow each other if all but the last
  * have a multiple of 3 bytes. E_TOO_LARGE. */
 int base64_append(struct buf *out, struct slice bytes);
 

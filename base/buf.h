@@ -2,7 +2,7 @@
  *
  * A buffer owns its memory and doubles it when it grows. It never exceeds its maximum: an operation
  * that would do so returns E_TOO_LARGE and leaves the bytes unchanged. The buffer remembers that,
- * so a row of appends needs only one check. The process aborts if it is out of memory.
+ * so a series of appends needs only one check. The process aborts if it is out of memory.
  */
 #ifndef INSI_BASE_BUF_H
 #define INSI_BASE_BUF_H
@@ -29,8 +29,8 @@ int buf_append_text(struct buf *buf, const char *text);
 int buf_append_byte(struct buf *buf, uint8_t byte);
 int buf_printf(struct buf *buf, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
-/* Makes room for len more bytes and returns a pointer to it; the caller adds the bytes that it has
- * written to buf->len. Returns NULL if this would exceed the maximum. */
+/* Reserves space for len more bytes and returns a pointer to it; the caller adds the bytes that it
+ * has written to buf->len. Returns NULL if this would exceed the maximum. */
 uint8_t *buf_reserve(struct buf *buf, size_t len);
 
 /* Removes len bytes from the front. */

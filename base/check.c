@@ -44,11 +44,11 @@ void *mem_resize(void *old, unsigned long size)
     return memory;
 }
 
-void *mem_grow(void *items, unsigned *room, unsigned long item_bytes, unsigned first)
+void *mem_grow(void *items, unsigned *capacity, unsigned long item_bytes, unsigned first)
 {
-    CHECK(first > 0 && *room <= UINT_MAX / 2);
-    *room = *room > 0 ? 2 * *room : first;
-    return mem_resize(items, *room * item_bytes);
+    CHECK(first > 0 && *capacity <= UINT_MAX / 2);
+    *capacity = *capacity > 0 ? 2 * *capacity : first;
+    return mem_resize(items, *capacity * item_bytes);
 }
 
 char *mem_copy_string(const char *text)

@@ -15,9 +15,9 @@ _Noreturn void check_failed(const char *file, int line, const char *function, co
  * restarts it. */
 void *mem_alloc(unsigned long size);             /* zeroed */
 void *mem_resize(void *old, unsigned long size); /* like realloc; new bytes are not zeroed */
-/* Enlarges a full array: to twice *room items, or to first items if it has none yet. Existing items
+/* Grows a full array to twice *capacity items, or to first items if it has none yet. Existing items
  * keep their values; new items are uninitialised. */
-void *mem_grow(void *items, unsigned *room, unsigned long item_bytes, unsigned first);
+void *mem_grow(void *items, unsigned *capacity, unsigned long item_bytes, unsigned first);
 char *mem_copy_string(const char *text); /* like strdup */
 void *mem_copy(const void *data, unsigned long size);
 

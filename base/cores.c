@@ -48,7 +48,7 @@ unsigned cores_quota(const char *root)
     return v1 < v2 ? v1 : v2;
 }
 
-static unsigned cores_look(void)
+static unsigned cores_measure(void)
 {
     cpu_set_t set; /* too small for machines with more than 1024 cores */
     long allowed = sched_getaffinity(0, sizeof(set), &set) == 0 ? CPU_COUNT(&set)
@@ -63,13 +63,13 @@ unsigned cores_count(void)
     const char *text = getenv(CORES_ENV);
     unsigned long fixed = text ? strtoul(text, NULL, 10) : 0;
 
-    return fixed > 0 && fixed <= UINT_MAX ? (unsigned)fixed : cores_look();
+    return fixed > 0 && fixed <= UINT_MAX ? (unsigned)fixed : cores_measure();
 }
 
 void cores_fix(void)
 {
     char text[16];
 
-    snprintf(text, sizeof(text), "%u", cores_look());
+    snprintf(text, sizeof(text), "%u", cores_measure());
     CHECK(setenv(CORES_ENV, text, 1) == 0);
 }

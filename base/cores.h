@@ -8,14 +8,14 @@
 
 #define CORES_ENV "INSI_CORES"
 
-/* At least 1. */
+/* Returns at least 1. */
 unsigned cores_count(void);
 
 /* Fixes the count for this process and its descendants, through CORES_ENV. The processes of a node
  * must agree on it, even if one of them restarts after the quota has changed. */
 void cores_fix(void);
 
-/* The quota alone; UINT_MAX: none. root: as for cgroup_find. */
+/* Returns only the CPU quota, in cores; UINT_MAX: none. root: as for cgroup_find. */
 unsigned cores_quota(const char *root);
 
 #endif

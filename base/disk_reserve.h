@@ -20,7 +20,7 @@ int disk_reserve_open(const char *path);
 
 /* Returns the size of the reserve; 0 for a descriptor of -1. */
 uint64_t disk_reserve_held(int fd);
-/* Refills the reserve, as long as the disk has one more piece than that free. */
+/* Refills the reserve, but always leaves DISK_RESERVE_PIECE_BYTES of the disk free. */
 void disk_reserve_fill(int fd);
 
 /* Frees this many bytes, or what is left. Returns false if the reserve is empty. Safe in signal

@@ -10,7 +10,7 @@
 #define DUTY_CYCLE_IOPRIO_NONE 0
 #define DUTY_CYCLE_IOPRIO_IDLE (3 << 13)
 
-/* A system that does not grant this is only less smooth. */
+/* Errors are ignored: the priority only affects the latency of others. */
 void duty_cycle_yield_disk(bool yields)
 {
     (void)syscall(SYS_ioprio_set, DUTY_CYCLE_IOPRIO_THREAD, 0,

@@ -1,5 +1,4 @@
-/* duty_cycle.h - work that is not urgent takes one part in N of the time, and pauses for the
- * others.
+/* duty_cycle.h - background work runs for 1/N of the time, and pauses for the rest.
  *
  * The pauses follow from the time that the work took, so they suit any disk and processor. Work in
  * a loop computes its pause and sets a timer. A thread that may block uses struct duty_cycle.
@@ -28,12 +27,12 @@ static inline uint64_t duty_cycle_work_ns(uint64_t pause_ns, unsigned parts)
     return pause_ns / (parts - 1);
 }
 
-/* A thread that takes one part in DUTY_CYCLE_PARTS, while the disk serves everyone else first. A
- * busy machine may leave it less. If it falls behind its least speed, it does not pause, and the
- * disk serves it like everyone else, until it has caught up. */
+/* Paces a thread to 1/DUTY_CYCLE_PARTS of the time, at idle I/O priority. A busy machine may give
+ * it less. If it falls below its minimum speed, it runs without pauses and at normal I/O priority
+ * until it has caught up. */
 struct duty_cycle {
-    uint64_t least_speed; /* bytes a second; 0: it is never behind */
-    uint64_t begun_ns;    /* boot time, like the next one */
+    uint64_t least_speed; /* bytes a second; 0: no minimum */
+    uint64_t begun_ns;    /* boot time at which the work began */
     uint64_t step_ns;     /* when the current step began */
     uint64_t bytes;       /* done since the beginning */
     bool is_behind;
@@ -47,7 +46,7 @@ void duty_cycle_end_step(struct duty_cycle *cycle, uint64_t bytes);
 
 /* Sleeps for this long, but at most DUTY_CYCLE_SLEEP_NS. */
 void duty_cycle_sleep(uint64_t pause_ns);
-/* Whether the disk serves everyone else before this thread. */
+/* Sets the I/O priority of this thread to idle, or back to normal. */
 void duty_cycle_yield_disk(bool yields);
 
 #endif

@@ -15,7 +15,7 @@
 #include "base/log.h"
 
 #define FAILPOINT_TEXT_BYTES 512
-#define FAILPOINT_LOOK_NS (5 * NS_PER_MS) /* between two checks of the file */
+#define FAILPOINT_POLL_NS (5 * NS_PER_MS) /* between two checks of the file */
 
 static struct {
     char text[FAILPOINT_TEXT_BYTES];
@@ -46,7 +46,7 @@ static void failpoint_read(void)
 
 static void failpoint_hold(void)
 {
-    const struct timespec pause = {.tv_nsec = FAILPOINT_LOOK_NS};
+    const struct timespec pause = {.tv_nsec = FAILPOINT_POLL_NS};
     struct stat info;
     while (stat(failpoint.file, &info) == 0 && info.st_size == 0)
         nanosleep(&pause, NULL);

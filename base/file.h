@@ -12,8 +12,8 @@
 int file_read(struct buf *out, const char *path);
 int file_read_from(struct buf *out, int fd);
 
-/* Whether a name that a user gave stands for this descriptor: it is "-", or leads to the same file,
- * as /dev/stdout does. */
+/* Whether a name that a user gave refers to this descriptor: it is "-", or names the same file, as
+ * /dev/stdout does. */
 bool file_leads_to(const char *path, int fd);
 
 /* Opens a file that a user named, for reading; "-" is stdin. Returns a new descriptor, or -1 with

@@ -23,7 +23,7 @@ static void hash_find_algorithm(void)
     CHECK(hash_algorithm != NULL);
 }
 
-/* OpenSSL's SHA256() looks for the algorithm in each call, which takes longer than the digest of a
+/* OpenSSL's SHA256() looks up the algorithm in each call, which takes longer than the digest of a
  * token. */
 void hash_sha256(struct slice data, uint8_t out[SHA256_BYTES])
 {

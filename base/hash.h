@@ -16,7 +16,7 @@ void hash_sha256(struct slice data, uint8_t out[SHA256_BYTES]);
 /* SHA-256 of data that arrives in pieces. hash_sum_end frees it; out may be NULL. */
 struct hash_sum;
 struct hash_sum *hash_sum_begin(void);
-/* The same with MD5, which only finds accidents, and fills MD5_BYTES. NULL: OpenSSL lacks it. */
+/* The same with MD5 (MD5_BYTES), which detects only accidental damage. NULL: OpenSSL lacks it. */
 struct hash_sum *hash_sum_begin_md5(void);
 void hash_sum_add(struct hash_sum *sum, const void *data, size_t len);
 void hash_sum_end(struct hash_sum **sum, uint8_t out[SHA256_BYTES]);
@@ -40,7 +40,7 @@ bool hash_equal_constant_time(struct slice a, struct slice b);
 
 /* Writes lower-case hex; out holds 2 * len + 1 bytes. */
 void hash_hex(const void *data, size_t len, char *out);
-/* The reverse. False: the text is not 2 * len such digits. */
+/* Parses what hash_hex writes. False: the text is not 2 * len such digits. */
 bool hash_parse_hex(struct slice text, void *out, size_t len);
 
 #endif

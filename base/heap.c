@@ -5,7 +5,7 @@
 
 #include "base/check.h"
 
-#define HEAP_FIRST_ROOM 16
+#define HEAP_FIRST_CAPACITY 16
 
 static void heap_put(struct heap *heap, unsigned at, struct heap_entry entry)
 {
@@ -34,9 +34,9 @@ static void heap_sift(struct heap *heap, unsigned at, struct heap_entry entry)
 void heap_set(struct heap *heap, void *item, unsigned *slot, uint64_t key)
 {
     if (*slot == 0) {
-        if (heap->count == heap->room)
-            heap->entries =
-                mem_grow(heap->entries, &heap->room, sizeof(heap->entries[0]), HEAP_FIRST_ROOM);
+        if (heap->count == heap->capacity)
+            heap->entries = mem_grow(heap->entries, &heap->capacity, sizeof(heap->entries[0]),
+                                     HEAP_FIRST_CAPACITY);
         *slot = ++heap->count;
     }
     heap_sift(heap, *slot - 1, (struct heap_entry){key, item, slot});

@@ -17,7 +17,7 @@ struct heap_entry {
 
 struct heap { /* zeroed before first use */
     struct heap_entry *entries;
-    unsigned count, room;
+    unsigned count, capacity;
 };
 
 /* Returns the entry with the lowest key, valid until the next change. NULL: the heap is empty. */

@@ -1,8 +1,8 @@
-/* job_id.h - the name of an item of a queue, for its whole life.
+/* job_id.h - the id that an item of a queue keeps for its whole life.
  *
- * It says where the item was put first. So an item that is still there needs no record by which to
- * find it, and items of releases before level 3 have one, too. No two items have the same: a queue
- * never uses a number twice, and the index tells apart the clusters that come from one backup.
+ * The id names the item's first queue and place. So an item that has not moved needs no index
+ * record, and items from before level 3 have an id, too. Ids are unique: a queue never uses a
+ * number twice, and the log index differs between clusters that were restored from one backup.
  *
  * In the log and in maps it is the lengths of its four numbers, in half a byte each, and then the
  * numbers, big-endian and without leading zeros. Clients get "j" and these bytes in hex.

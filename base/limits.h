@@ -22,7 +22,7 @@
 
 #define LIMIT_BODY_MAX (64u << 20) /* largest valid limits.maxBody */
 #define LIMIT_NODES 64             /* nodes in a configuration, and members of a cluster */
-#define LIMIT_NODE_ID_BYTES 64     /* with the NUL; like the three above: exit status 2 */
+#define LIMIT_NODE_ID_BYTES 64     /* with the NUL; for these three: exit status 2 */
 #define LIMIT_GATEWAYS 64          /* gateway processes per node */
 
 #define LIMIT_BLOB_MAX (64ull << 30)   /* largest valid limits.maxBlob */

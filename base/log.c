@@ -92,12 +92,12 @@ static void log_print(struct line *line, const char *format, ...)
 
 /* Quotes and escapes a value; text and JSON use the same rules. Bytes beyond ASCII are escaped too,
  * so that a log line does not depend on the encoding of data from outside. */
-static void log_quote(struct line *line, const char *text, size_t room)
+static void log_quote(struct line *line, const char *text, size_t capacity)
 {
     log_put(line, "\"", 1);
     for (const char *at = text; *at; at++) {
         unsigned char byte = (unsigned char)*at;
-        if (line->len + 16 > room) {
+        if (line->len + 16 > capacity) {
             log_put(line, "...", 3);
             break;
         }
@@ -123,11 +123,11 @@ static bool log_is_plain(const char *text)
 
 static void log_text_value(struct line *line, const char *text)
 {
-    size_t room = sizeof(line->text) - LOG_END_BYTES;
-    if (log_is_plain(text) && strlen(text) + line->len + 16 < room)
+    size_t capacity = sizeof(line->text) - LOG_END_BYTES;
+    if (log_is_plain(text) && strlen(text) + line->len + 16 < capacity)
         log_put(line, text, strlen(text));
     else
-        log_quote(line, text, room);
+        log_quote(line, text, capacity);
 }
 
 static void log_json_key(struct line *line, const char *key)

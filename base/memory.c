@@ -66,7 +66,7 @@ static void memory_note(struct memory *out, uint64_t limit, uint64_t used, const
 
 /* Above memory.high the kernel slows processes down. It cannot reclaim files on tmpfs, so the
  * processes would come to a standstill. That makes memory.high a limit like memory.max. */
-static void memory_look_at(const char *folder, bool v2, struct memory *out)
+static void memory_read_cgroup(const char *folder, bool v2, struct memory *out)
 {
     uint64_t limit = memory_number_in(folder, v2 ? "memory.max" : "memory.limit_in_bytes");
     uint64_t high = v2 ? memory_number_in(folder, "memory.high") : MEMORY_NONE;
@@ -89,7 +89,7 @@ static void memory_look_up(const struct cgroup_tree *tree, bool v2, struct memor
     char folder[PATH_BYTES];
 
     for (bool more = cgroup_first(tree, folder); more; more = cgroup_parent(tree, folder))
-        memory_look_at(folder, v2, out);
+        memory_read_cgroup(folder, v2, out);
 }
 
 void memory_measure(const struct memory_places *places, struct memory *out)

@@ -46,7 +46,7 @@ uint64_t memory_of_process(uint64_t pid);
  * LIMIT_MAP_BYTES, or less if the kernel's addresses are short. The same in all processes of a
  * node. INSI_TEST_MAP_BYTES overrides it. */
 uint64_t memory_map_bytes(void);
-/* The same for a process whose stack is at this address, just below the end of its space. */
+/* The same for a process whose stack is at this address, near the top of its address space. */
 uint64_t memory_map_bytes_below(uint64_t stack_address);
 
 #endif

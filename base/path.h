@@ -60,7 +60,7 @@ struct node_paths {
 #define PATH_SOCKET_BYTES 104
 int path_of_node(struct node_paths *out, const struct config *config, const char *node_id);
 
-/* The folder of a state worker's map, on the disk or on tmpfs. The board says which one has it. */
+/* The folder of a state worker's map, on the disk or on tmpfs. The board says which is in use. */
 const char *path_of_map(const struct node_paths *paths, enum proc worker, bool is_on_disk);
 
 /* Creates a folder and its parents with mode 0700; existing folders do not change. Returns E_IO

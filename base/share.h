@@ -1,4 +1,4 @@
-/* share.h - the one rule for a table, a line or a budget that all scopes share.
+/* share.h - the one rule for a table, a waiting line or a budget that all scopes share.
  *
  * One scope alone may use all of the limit. Beyond it there is a spare part, which only scopes that
  * hold little may use. So a scope that holds little is still served when others have used up the
@@ -38,11 +38,10 @@ static inline bool share_admits(struct share share, uint64_t of_all, uint64_t of
     return of_all <= share.limit + (of_scope <= share.little ? share.spare : 0);
 }
 
-/* ---- a ledger: who holds how much, for what a process has in its own memory ----
- *
- * The scope NULL stands for the process itself, which counts as one more scope.
- */
+/* ---- the ledger ---- */
 
+/* Counts what each scope holds in the memory of one process. The scope NULL stands for the process
+ * itself, which counts as one more scope. */
 struct share_ledger { /* zeroed before first use */
     uint64_t of_all;
     struct table accounts; /* of the scopes that hold something */
@@ -59,7 +58,7 @@ bool share_ledger_admits(const struct share_ledger *ledger, struct share share,
 uint64_t share_ledger_held(const struct share_ledger *ledger, const struct scope *scope);
 void share_ledger_free(struct share_ledger *ledger); /* and all claims, which must not be used */
 
-/* Books an amount, whether or not the ledger admits it. */
+/* Records an amount, whether or not the ledger admits it. */
 struct share_claim share_take(struct share_ledger *ledger, const struct scope *scope,
                               uint64_t amount);
 void share_give_back(struct share_claim *claim); /* may be called if it holds nothing */

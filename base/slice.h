@@ -41,7 +41,7 @@ static inline struct slice slice_cut(struct slice *from, size_t len)
     return front;
 }
 
-/* Whether a byte is a control character of ASCII. */
+/* Whether any byte is an ASCII control character. */
 static inline bool slice_has_control(struct slice text)
 {
     const unsigned char *bytes = text.data;

@@ -1,4 +1,4 @@
-/* slice_set.h - finds repetitions in a row of texts, in constant time for each. The hash has a
+/* slice_set.h - finds duplicates in a series of texts, in constant time for each. The hash has a
  * random seed, so that clients cannot choose texts that collide. For one thread of a process. */
 #ifndef INSI_BASE_SLICE_SET_H
 #define INSI_BASE_SLICE_SET_H

@@ -1,4 +1,4 @@
-/* spool.c - starts the disk with sync_file_range, one step ahead of what it waits for. */
+/* spool.c - starts writeback with sync_file_range, one step ahead of the step that it waits for. */
 #include "base/spool.h"
 
 #include <errno.h>
@@ -18,7 +18,7 @@ static int spool_error(void)
     return errno == ENOSPC || errno == EDQUOT ? E_STORAGE_FULL : E_IO;
 }
 
-static int spool_judge_room(uint64_t free_bytes, uint64_t bytes, uint64_t reserve_bytes)
+static int spool_compare_space(uint64_t free_bytes, uint64_t bytes, uint64_t reserve_bytes)
 {
     if (free_bytes >= reserve_bytes && free_bytes - reserve_bytes >= bytes)
         return 0;
@@ -30,12 +30,12 @@ int spool_check_room(const char *folder, uint64_t bytes, uint64_t reserve_bytes)
 {
     uint64_t free_bytes;
     int error = path_space(folder, &free_bytes, NULL);
-    return error != 0 ? error : spool_judge_room(free_bytes, bytes, reserve_bytes);
+    return error != 0 ? error : spool_compare_space(free_bytes, bytes, reserve_bytes);
 }
 
 /* Allocates space in advance. If the file system cannot do that, it allocates space when the file
  * is written. */
-static int spool_take_room(const struct spool *spool, uint64_t bytes)
+static int spool_preallocate(const struct spool *spool, uint64_t bytes)
 {
     if (bytes == 0 || fallocate(spool->fd, FALLOC_FL_KEEP_SIZE, 0, (off_t)bytes) == 0)
         return 0;
@@ -57,9 +57,9 @@ int spool_open(struct spool *spool, const struct spool_options *options)
     if (fstat(spool->fd, &info) != 0)
         return E_IO;
     if (!options->follows)
-        spool->end = spool->begun = spool->finished = spool->looked_at = (uint64_t)info.st_size;
-    spool->has_room = options->room_bytes > 0;
-    return spool_take_room(spool, options->room_bytes);
+        spool->end = spool->begun = spool->finished = spool->checked_at = (uint64_t)info.st_size;
+    spool->is_preallocated = options->room_bytes > 0;
+    return spool_preallocate(spool, options->room_bytes);
 }
 
 /* Without flags, the call only checks its arguments. */
@@ -139,22 +139,22 @@ static int spool_steps(struct spool *spool)
     return error;
 }
 
-static int spool_look(struct spool *spool)
+static int spool_check_reserve(struct spool *spool)
 {
     struct statvfs info;
-    if (spool->reserve_bytes == 0 || spool->end - spool->looked_at < SPOOL_LOOK_BYTES)
+    if (spool->reserve_bytes == 0 || spool->end - spool->checked_at < SPOOL_CHECK_BYTES)
         return 0;
-    spool->looked_at = spool->end;
+    spool->checked_at = spool->end;
     if (fstatvfs(spool->fd, &info) != 0)
         return E_IO;
-    return spool_judge_room((uint64_t)info.f_bavail * info.f_frsize, 0, spool->reserve_bytes);
+    return spool_compare_space((uint64_t)info.f_bavail * info.f_frsize, 0, spool->reserve_bytes);
 }
 
 int spool_follow(struct spool *spool, uint64_t end)
 {
     spool->end = end;
     int error = spool_steps(spool);
-    return error != 0 ? error : spool_look(spool);
+    return error != 0 ? error : spool_check_reserve(spool);
 }
 
 /* The kernel may cache the bytes of one write as one large folio, which it can only write back as a
@@ -183,7 +183,7 @@ int spool_sync(struct spool *spool)
 {
     int error = spool_step(spool, spool->end);
     error = error != 0 ? error : spool_step(spool, spool->end);
-    if (error == 0 && spool->has_room && ftruncate(spool->fd, (off_t)spool->end) != 0)
+    if (error == 0 && spool->is_preallocated && ftruncate(spool->fd, (off_t)spool->end) != 0)
         error = E_IO;
     if (error == 0 && fsync(spool->fd) != 0)
         error = spool_error();

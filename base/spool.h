@@ -23,7 +23,7 @@
 #include "base/duty_cycle.h"
 
 #define SPOOL_STEP_BYTES (1u << 20)
-#define SPOOL_LOOK_BYTES (16u << 20) /* between two checks of the free space */
+#define SPOOL_CHECK_BYTES (16u << 20) /* between two checks of the free space */
 #define SPOOL_BACKGROUND_BYTES (256u << 10)
 #define SPOOL_LEAST_SPEED (16u << 20) /* bytes a second, of a file that is not urgent */
 
@@ -46,11 +46,11 @@ struct spool {
     bool is_background;
     struct duty_cycle cycle;
     uint64_t reserve_bytes;
-    bool has_room;      /* more space is allocated than the file may need */
-    uint64_t end;       /* bytes written */
-    uint64_t begun;     /* the disk was told to write up to here */
-    uint64_t finished;  /* the disk has written up to here */
-    uint64_t looked_at; /* value of end at the last check of the free space */
+    bool is_preallocated; /* more space is allocated than the file may need */
+    uint64_t end;         /* bytes written */
+    uint64_t begun;       /* writeback was started up to here */
+    uint64_t finished;    /* the disk has written up to here */
+    uint64_t checked_at;  /* value of end at the last check of the free space */
 };
 
 int spool_open(struct spool *spool, const struct spool_options *options);
@@ -64,7 +64,7 @@ void spool_close(struct spool *spool);
  * succeeds without effect. */
 bool spool_has_ranges(int fd);
 /* Writes the changed pages of this range to the disk, and waits for that. It is no substitute for
- * fsync. Without spool_has_ranges, each call costs as much as one. */
+ * fsync. Without spool_has_ranges, each call costs as much as an fsync. */
 int spool_write_back(int fd, uint64_t from, uint64_t to);
 
 /* Returns E_STORAGE_FULL unless the folder's file system has space for bytes and reserve_bytes, or

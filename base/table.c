@@ -1,4 +1,4 @@
-/* table.c - chains of entries, and their growth. */
+/* table.c - a hash table with chaining, which doubles when it is full. */
 #include "base/table.h"
 
 #include <stdlib.h>
@@ -9,7 +9,7 @@
 
 static struct table_entry **table_chain(const struct table *table, uint64_t hash)
 {
-    return &table->chains[hash & (table->room - 1)];
+    return &table->chains[hash & (table->capacity - 1)];
 }
 
 static void table_link(struct table_entry *entry, void *arg)
@@ -24,15 +24,15 @@ static void table_grow(struct table *table)
 {
     struct table old = *table;
 
-    table->room = old.room > 0 ? 2 * old.room : TABLE_FIRST;
-    table->chains = mem_alloc(table->room * sizeof(struct table_entry *));
+    table->capacity = old.capacity > 0 ? 2 * old.capacity : TABLE_FIRST;
+    table->chains = mem_alloc(table->capacity * sizeof(struct table_entry *));
     table_visit(&old, table_link, table);
     table_free(&old);
 }
 
 void table_add(struct table *table, struct table_entry *entry, uint64_t hash)
 {
-    if (table->count == table->room)
+    if (table->count == table->capacity)
         table_grow(table);
     entry->hash = hash;
     table_link(entry, table);
@@ -51,7 +51,7 @@ void table_remove(struct table *table, struct table_entry *entry)
 
 void table_visit(const struct table *table, table_visit_fn *visit, void *arg)
 {
-    for (unsigned i = 0; i < table->room; i++) {
+    for (unsigned i = 0; i < table->capacity; i++) {
         for (struct table_entry *at = table->chains[i], *next; at != NULL; at = next) {
             next = at->next;
             visit(at, arg);

@@ -1,7 +1,7 @@
 /* table.h - hash tables of structs whose first member is a table_entry.
  *
  * A table only links its entries. Their owner allocates and frees them, and compares keys, because
- * different keys may have the same hash. The low bits of a hash choose the chain. The room doubles
+ * different keys may have the same hash. The low bits of a hash choose the chain. The table doubles
  * when there are as many entries as chains.
  */
 #ifndef INSI_BASE_TABLE_H
@@ -17,7 +17,7 @@ struct table_entry {
 
 struct table { /* zeroed before first use */
     struct table_entry **chains;
-    unsigned room, count; /* room: a power of two, or 0 */
+    unsigned capacity, count; /* capacity: a power of two, or 0 */
 };
 
 /* Spreads numbers that differ in a few bits only. Different numbers have different hashes. */
@@ -37,7 +37,8 @@ static inline struct table_entry *table_find_from(struct table_entry *at, uint64
 /* The first entry with this hash, and the next one with the same. NULL: there is none. */
 static inline struct table_entry *table_first(const struct table *table, uint64_t hash)
 {
-    return table->room > 0 ? table_find_from(table->chains[hash & (table->room - 1)], hash) : NULL;
+    return table->capacity > 0 ? table_find_from(table->chains[hash & (table->capacity - 1)], hash)
+                               : NULL;
 }
 
 static inline struct table_entry *table_next(const struct table_entry *entry)

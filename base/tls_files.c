@@ -150,7 +150,7 @@ static void tls_fault_begin(struct tls_fault *fault, const struct tls_files *fil
     ERR_clear_error();
 }
 
-/* The certificates that follow the first one. Their end is the only error that is expected. */
+/* Adds the certificates after the first one. The end of the file is the only expected error. */
 static bool tls_use_chain(SSL_CTX *context, BIO *bio)
 {
     X509 *certificate;

@@ -5,7 +5,7 @@
  *
  *   reserve       for pages that hold no data: those of a transaction, of a reader, of a copy
  *   events        enough for events.retention, but at most a quarter of the whole
- *   changes       for those who watch the cache: an eighth of watch.retention
+ *   changes       for watchers of the cache: an eighth of watch.retention
  *   cache, queues the rest. Logical bytes may be TMPFS_FILL_PERCENT of it, because pages are
  *                 not full
  *
@@ -22,16 +22,16 @@
 #include "base/memory.h"
 
 #define TMPFS_PROCESSES_BYTES (40u << 20) /* per idle node */
-#define TMPFS_WORK_PART 8                 /* the part of the memory for requests in progress ... */
+#define TMPFS_WORK_PART 8                 /* 1/8 of the memory is for requests in progress ... */
 #define TMPFS_WORK_MAX (512u << 20)       /* ... but no more than this */
-#define TMPFS_RESERVE_PART 8              /* of the total, within these bounds */
+#define TMPFS_RESERVE_PART 8              /* 1/8 of the total, within the next two bounds */
 #define TMPFS_RESERVE_MIN (8u << 20)
 #define TMPFS_RESERVE_MAX (32u << 20)
 #define TMPFS_EVENTS_PART 4
 #define TMPFS_EVENTS_COST 2 /* an event of a little over 2 KiB takes twice its size */
 #define TMPFS_EVENTS_LEAST (1u << 20)
-#define TMPFS_CHANGES_PART 8   /* of watch.retention, ... */
-#define TMPFS_CHANGES_LEAST 32 /* ... but no more than this part of the total */
+#define TMPFS_CHANGES_PART 8   /* 1/8 of watch.retention ... */
+#define TMPFS_CHANGES_LEAST 32 /* ... but at most 1/32 of the total */
 #define TMPFS_FILL_PERCENT 60
 #define TMPFS_GAUGE_MS 100
 

@@ -28,7 +28,7 @@ struct token_id {
 };
 
 struct token_id token_id_of(const void *hash);
-struct token_id token_id_named(struct slice text); /* by an id, or else by the key itself */
+struct token_id token_id_named(struct slice text); /* takes an id, or the key itself */
 bool token_id_parse(struct slice text, struct token_id *out);
 void token_id_format(struct token_id id, char out[TOKEN_ID_TEXT_BYTES]);
 bool token_id_equal(const struct token_id *a, const struct token_id *b);
@@ -42,7 +42,7 @@ enum token_right {
     TOKEN_SUBSCRIBE = 8,
     TOKEN_ALL_RIGHTS = 15
 };
-const char *token_right_name(unsigned rights); /* of the first one: "read" */
+const char *token_right_name(unsigned rights); /* of the lowest bit: "read" */
 
 /* Fills out with random bytes from the kernel; aborts if the kernel cannot provide them. */
 void token_random(void *out, size_t len);

@@ -1,4 +1,4 @@
-/* utf8.h - tells UTF-8 text from other bytes. */
+/* utf8.h - validates UTF-8. */
 #ifndef INSI_BASE_UTF8_H
 #define INSI_BASE_UTF8_H
 
@@ -35,7 +35,7 @@ bool utf8_is_valid(struct slice text);
  * it is valid exactly if both parts are. */
 size_t utf8_boundary(struct slice text, size_t place);
 
-/* Converts text in ISO 8859-1. `out` has room for twice its length, and the result is in it. */
+/* Converts ISO 8859-1 text to UTF-8 in `out`, which must hold twice its length. */
 struct slice utf8_of_latin1(struct slice text, uint8_t *out);
 
 #endif

@@ -15,8 +15,8 @@
 /* Release 0.2.0 */
 #define IDEMPOTENCY_KEYS_LEVEL 1 /* a write can have an Idempotency-Key */
 #define ITEM_NUMBERS_LEVEL 1     /* an item that goes straight to a waiting pop uses up a number */
-#define PEER_REPORTS_LEVEL 1 /* a peer knows RELEASE, FIGURES, LIMITS, ROOM and the verdict OLD */
-#define PEER_TIME_LEVEL 1    /* a peer knows TIME, which replaces CLOCK_ANSWER */
+#define PEER_REPORTS_LEVEL 1     /* peers report release, figures, cache limit and disk space */
+#define PEER_TIME_LEVEL 1        /* a peer knows TIME, which replaces CLOCK_ANSWER */
 
 /* Release 0.3.0 */
 #define BINARY_VALUES_LEVEL 2 /* values need not be UTF-8; older gateways would send invalid JSON */

@@ -1,4 +1,4 @@
-/* window.c - grows the window by half of each quick piece, and halves it when pieces queue. */
+/* window.c - grows the window while pieces are quick, and halves it when they queue. */
 #include "base/window.h"
 
 #include "base/clock.h"

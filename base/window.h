@@ -27,7 +27,7 @@ struct window {
 struct window_piece {
     size_t bytes;
     uint64_t sent_ns;
-    uint64_t slack_ns; /* if it takes this much longer than the quickest, it is still quick */
+    uint64_t slack_ns; /* a piece may exceed the quickest time by this, and still be quick */
 };
 
 void window_init(struct window *window, size_t least, size_t most);

@@ -36,7 +36,7 @@ unsigned arguments_most(const char *usage)
     return count;
 }
 
-/* Where the usage text names the flag that a word is ("--wait", "--wait=5s"); NULL: no flag. */
+/* Finds the flag of a word ("--wait", "--wait=5s") in the usage text; NULL: it is not a flag. */
 static const char *arguments_find_flag(const char *usage, const char *word)
 {
     size_t len = strcspn(word, "=");
@@ -49,7 +49,7 @@ static const char *arguments_find_flag(const char *usage, const char *word)
     return NULL;
 }
 
-/* The last one counts. */
+/* If a flag is given several times, the last one counts. */
 static const struct arguments_flag *arguments_given(const struct arguments *arguments,
                                                     struct slice name)
 {

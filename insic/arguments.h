@@ -41,7 +41,7 @@ void arguments_fini(struct arguments *arguments);
  * key and "--", which are a command without "--", or unknown flags. */
 int arguments_check_command(const struct arguments *arguments, const char *name);
 
-/* Returns E_USAGE after reporting an argument that looks like a flag, among those from `from` up to
+/* Returns E_USAGE after reporting an argument that resembles a flag, among those from `from` up to
  * `to`. name is that of the command. */
 int arguments_refuse_flags(const struct arguments *arguments, const char *name, unsigned from,
                            unsigned to);
@@ -50,7 +50,7 @@ int arguments_refuse_flags(const struct arguments *arguments, const char *name, 
 int arguments_texts(const struct arguments *arguments, const char *name, unsigned from, unsigned to,
                     json_t **out);
 
-/* Reports the arguments before "--" that look like flags, for a command that has taken them. */
+/* Warns of arguments before "--" that resemble flags, for a command that has accepted them. */
 void arguments_warn_of_flags(const struct arguments *arguments, const char *name);
 
 /* The value of a flag such as "--wait"; NULL if it is not given. */

@@ -25,7 +25,7 @@
 #define CHILD_KILL_MS 5000
 #define CHILD_POLL_MS 10 /* only the end of a direct child sends a signal */
 #define CHILD_PATH_BYTES 64
-#define CHILD_WAKE SIGALRM /* of the timer, of child_wake, and of the guard's death */
+#define CHILD_WAKE SIGALRM /* sent by the timer, by child_wake, and when the guard dies */
 
 /* From the guard of a pool to its keepers. Only the guard counts signals, because a service manager
  * may send its SIGTERM to every process. */
@@ -166,7 +166,7 @@ static bool child_signal_all(int signal, bool with_daemons, bool of_terminal)
 
 /* ---- signals ---- */
 
-/* A keeper that Ctrl-Z stops would not end the processes that keep running. */
+/* Also blocks Ctrl-Z, because a stopped keeper could not end the processes that keep running. */
 static void child_block(void)
 {
     sigset_t blocked = child_self.awaited;
@@ -406,7 +406,7 @@ void child_wait(struct child *child)
         (void)child_keep_deadline(child);
         return;
     }
-    /* After SIGINT and after the deadline, the rest has had its signal. */
+    /* After SIGINT or the deadline, the remaining processes have already got their signal. */
     if (child->is_signalled || child->is_cut)
         child_end_rest(child, child->is_cut || child->signal == SIGINT ? 0 : child->signal, true);
     else if (!child->leaves_rest)
@@ -499,7 +499,7 @@ static void child_drop_echo(int signal)
     (void)sigtimedwait(&echo, NULL, &(struct timespec){.tv_nsec = CHILD_ECHO_MS * NS_PER_MS});
 }
 
-/* result: the exit status so far. */
+/* result: the exit status of the keepers that have ended so far. */
 _Noreturn static void child_guard_pool(int result)
 {
     bool was_signalled = false, has_orphans = false;

@@ -49,7 +49,7 @@ struct child { /* zeroed before first use */
     int signal;  /* the last one that insic got and does not ignore; 0: none */
     bool is_cut; /* insic ended it: at the deadline, in a pool, or because the guard was killed */
 
-    /* of child.c */
+    /* private to child.c */
     pid_t pid;
     bool is_signalled;
 };
@@ -80,7 +80,7 @@ bool child_guard_is_gone(void);
  * not read them. ends_line: add a newline unless they end with one. The caller closes the file. */
 int child_open_input(struct slice bytes, bool ends_line);
 
-/* Looks for the program of a command without running it. Returns what child_start would, except
+/* Searches for the program of a command without running it. Returns what child_start would, except
  * for failures that only the start shows. */
 int child_find(const char *program);
 

@@ -139,7 +139,7 @@ static int client_code_of(const struct http_answer *answer, const char *type)
     }
 }
 
-/* What follows the subject of a conflict; NULL: the reason is not about it. */
+/* Returns the words that follow call->subject in the message; NULL: the reason is not about it. */
 static const char *client_explain(const struct call *call, const char *reason)
 {
     bool has_index = json_object_get(call->conditions, "index");
@@ -209,8 +209,8 @@ static bool client_is_write(const struct call *call)
 }
 
 /* Reports a response that no INSI server sends. A proxy may still have passed a write on. */
-static int client_report_stranger(const struct call *call, const struct target *target,
-                                  const struct http_answer *answer)
+static int client_report_foreign(const struct call *call, const struct target *target,
+                                 const struct http_answer *answer)
 {
     bool unknown = client_is_write(call) && answer->status >= 500;
     print_error("Error", "HTTP %ld from %s did not come from an INSI server%s", answer->status,
@@ -229,7 +229,7 @@ static int client_take_answer(struct client *client, const struct call *call,
     int error = 0;
     if (!(is_text ? json_is_string(json) : json_is_object(json)) ||
         (!good && !client_text_of(json, "error_type")[0])) {
-        error = client_report_stranger(call, target, answer);
+        error = client_report_foreign(call, target, answer);
     } else {
         if (client->options->json && !is_text && !(good && call->keep_quiet))
             print_json_line(stdout, buf_slice(&answer->body));
@@ -369,7 +369,7 @@ static void client_note_problem(struct client *client, const struct client_attem
                  attempt->target->url);
 }
 
-/* The same as the reports, without reporting. */
+/* Handles the outcome of a call that has `refusal`: it stores errors instead of printing them. */
 static int client_take_quietly(struct client *client, const struct call *call,
                                const struct failover_round *round, json_t **out)
 {

@@ -15,7 +15,7 @@
 
 struct client_level { /* of the cluster, as one server has reported it */
     bool is_known;
-    bool is_checked_there; /* it is not known, but the server refuses what the level forbids */
+    bool is_checked_there; /* unknown, but the server refuses what its level forbids */
     json_int_t number;
 };
 
@@ -38,7 +38,7 @@ struct client {
     struct client_level levels[LIMIT_NODES]; /* by target */
     bool has_called; /* so the next call may get a connection that has died since */
     bool has_keys;   /* the cluster knows idempotency keys */
-    bool has_slots;  /* the cluster knows them */
+    bool has_slots;  /* the cluster knows slots */
     struct client_slot slot;
     /* What went wrong with the last call that had `refusal` and failed, for the caller's report. */
     char problem[CLIENT_PROBLEM_BYTES];
@@ -59,7 +59,7 @@ struct call {
     const struct buf *text;     /* of a POST, as JSON text; if NULL too: a GET */
     json_t *conditions;         /* of body or text (condition.h); the call frees it. NULL: none */
     json_int_t level;           /* of a write with fields that a lower level lacks; 0: any */
-    const char *method;         /* "DELETE", with an empty text; NULL: as said here */
+    const char *method;         /* "DELETE", with an empty text; NULL: GET, POST or PUT */
     const char *header;         /* one more, such as "If-Match: *"; NULL: none */
     struct http_upload *upload; /* of a PUT; --timeout then limits each pause */
     const char *token;          /* NULL: the client's */
@@ -74,7 +74,7 @@ struct call {
     uint64_t line_ms;
     bool is_urgent; /* the caller soon tries again, so the call waits for nothing but responses */
     bool is_read;   /* it writes nothing although it has a body, so any server may get it again */
-    bool needs_strict; /* older servers would ignore a part of it, so they are passed over */
+    bool needs_strict; /* skip older servers, which would ignore a part of it */
     bool is_by_user;   /* the user wrote the text, so report a field that the server ignores */
     bool is_leased;    /* a pop with a lease, which takes an idempotency key */
     bool raw;          /* print the member without a newline */

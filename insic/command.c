@@ -458,7 +458,7 @@ void command_print_help(FILE *out, const struct insic_command *command)
             fprintf(out, "  %s\n", command_conditions[i].help);
 }
 
-/* No command has both. */
+/* Returns the conditions or the further flags; no command has both. */
 static const char *command_more_usage(const struct insic_command *command)
 {
     if (command->conditions)

@@ -23,7 +23,7 @@
 #define BLOB_URL_BYTES_MAX (1u << 20)
 #define BLOB_IF_ABSENT "If-None-Match: *"
 #define BLOB_HEADER_BYTES 64
-#define BLOB_AHEAD_BYTES (4u << 20)  /* enough to earn the longest pause that a node allows */
+#define BLOB_AHEAD_BYTES (4u << 20)  /* sent at once, so that a node allows its longest pause */
 #define BLOB_DIGEST_BYTES (64 << 20) /* a larger file is not read twice */
 
 /* Returns the key as the end of a path, in `out`; the caller calls buf_fini. */
@@ -40,8 +40,8 @@ static int blob_read_ahead(struct http_upload *upload)
 {
     struct buf *ahead = &upload->ahead;
     while (upload->length < 0 && ahead->len < ahead->max) {
-        size_t room = ahead->max - ahead->len;
-        ssize_t got = read(upload->fd, buf_reserve(ahead, room), room);
+        size_t space = ahead->max - ahead->len;
+        ssize_t got = read(upload->fd, buf_reserve(ahead, space), space);
         if (got < 0)
             return print_file_error("read", upload->name);
         ahead->len += (size_t)got;
@@ -212,8 +212,8 @@ static int blob_print_stat(const struct client *client, const char *key, json_t 
     return 0;
 }
 
-/* A key is the first in the list of which it is the prefix. Unlike HEAD, a list explains its
- * refusals, and tells a stored Cache-Control from the default. */
+/* Lists with the key as the prefix: the key itself comes first. Unlike HEAD, a list explains its
+ * refusals, and distinguishes a stored Cache-Control from the default. */
 int command_blob_stat(struct client *client, struct arguments *arguments)
 {
     const char *key = arguments->list[0];

@@ -149,8 +149,8 @@ static int call_body(const struct insic_command *command, struct arguments *argu
     return error;
 }
 
-/* An entry without the mark is safe, so a lower level is no error. A node that does not know the
- * level yet refuses the mark itself. */
+/* A lower level is not an error, because an entry that is not evictable is safe. A node that does
+ * not know the level yet refuses "evict" itself. */
 static int call_mark_evictable(struct client *client, struct call *call)
 {
     struct client_level level;

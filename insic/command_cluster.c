@@ -47,8 +47,8 @@ int command_join(struct client *client, struct arguments *arguments)
     return client_call_ok(client, &call);
 }
 
-/* Nodes of release 0.1.0 report neither. For other nodes they are unknown before the first
- * contact. */
+/* Nodes of release 0.1.0 report neither level nor version. For other nodes, both are unknown before
+ * the first contact. */
 static void cluster_name_unknown(const json_t *list)
 {
     static const char *const names[] = {"level", "version"};
@@ -203,7 +203,7 @@ static int cluster_print_load(const json_t *answer, bool is_first)
     return 0;
 }
 
-static int cluster_look(struct client *client, bool is_first)
+static int cluster_poll(struct client *client, bool is_first)
 {
     json_t *answer = NULL;
     const struct call call = {.path = "/admin/cluster"};
@@ -214,13 +214,13 @@ static int cluster_look(struct client *client, bool is_first)
     return error;
 }
 
-/* Nodes may be down for a while, but what the first node refuses will not change. */
+/* Nodes may be down for a while, so only the first call's error and a refused token end insic. */
 static int cluster_watch(struct client *client)
 {
     uint64_t next_ms = clock_boot_ms();
     print_end_on_signals();
     for (bool is_first = true;; is_first = false) {
-        int error = cluster_look(client, is_first);
+        int error = cluster_poll(client, is_first);
         if (error != 0 && (is_first || error == E_DENIED))
             return error;
         if (print_finish() != 0)

@@ -5,7 +5,7 @@
 
 #include "insic/command.h"
 
-#define GUESS_BYTES_MAX 32 /* longer words are no misspelt command */
+#define GUESS_BYTES_MAX 32 /* a longer word is not a misspelt command */
 
 static unsigned guess_least(unsigned a, unsigned b)
 {

@@ -91,7 +91,7 @@ static bool lock_release(struct lock *lock)
         int error = client_call(lock->client, &call, &answer);
         json_decref(answer);
         now_ms = clock_boot_ms() + LOCK_PAUSE_MS;
-        bool stays = error && error != E_CONFLICT;
+        bool stays = error != 0 && error != E_CONFLICT;
         bool is_over = now_ms >= until_ms || now_ms >= atomic_load(&lock->lease.end_ms) ||
                        !lock_may_ask_again(error, refusal);
         if (refusal) {
@@ -122,8 +122,8 @@ static int lock_get(struct client *client, const char *key, json_t **refusal, js
     return error;
 }
 
-/* Releases the lock if it was given to this run, but the response was lost. Its fence is of no use,
- * because the server releases the lock itself when it notices that nobody got the response. */
+/* Releases the lock if this run got it, but the response was lost. insic cannot use that lock,
+ * because the server releases it when it notices that nobody got the response. */
 static void lock_release_lost(struct lock *lock)
 {
     json_t *answer = NULL, *refusal = NULL, *holder;
@@ -177,7 +177,7 @@ static int lock_acquire(struct lock *lock, uint64_t wait_ms)
             lock_release_lost(lock);
         /* insic itself ends a long wait, so one more request has to find out who holds the lock. */
         bool is_over = left_ms <= LOCK_WAIT_MAX_MS && clock_boot_ms() + LOCK_PAUSE_MS >= until_ms;
-        bool ends = error && (is_over || !lock_may_ask_again(error, refusal));
+        bool ends = error != 0 && (is_over || !lock_may_ask_again(error, refusal));
         if (ends)
             lock_report(lock, error, refusal);
         json_decref(refusal);

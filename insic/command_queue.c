@@ -144,8 +144,8 @@ int command_queue_push(struct client *client, struct arguments *arguments)
 
 /* ---- ack, nack, extend ---- */
 
-/* Adds the key, and the ids from the second argument up to `end`, to the body of the call, and
- * makes it. Its level applies to several ids. A lost one is a conflict, as it is alone. */
+/* Adds the key and the ids (from the second argument up to `end`) to the body, and makes the call.
+ * call.level applies only if there are several ids. A lost lease is then a conflict, too. */
 static int queue_send_ids(struct client *client, const struct arguments *arguments,
                           const char *name, unsigned end, struct call call)
 {
@@ -285,7 +285,7 @@ int command_queue_pop(struct client *client, struct arguments *arguments)
 
 /* ---- list ---- */
 
-/* Turns the members of a row into text, and removes those that say nothing. */
+/* Turns the members of a row into text, and removes those without information. */
 static void queue_describe(json_t *row)
 {
     double lease = json_number_value(json_object_get(row, "lease"));

@@ -1,8 +1,8 @@
 /* command_reconcile.c - makes the members of the cluster those of the configuration.
  *
- * Each round looks at the cluster and makes what change it can, so any round may fail or be
- * repeated. Nodes join before any member is removed, and a member is only removed while all nodes
- * that stay are voters that answer. So the cluster can lose a node right afterwards.
+ * Each round reads the state of the cluster and makes what change it can, so any round may fail or
+ * be repeated. Nodes join before any member is removed, and a member is only removed while all
+ * nodes that stay are voters that answer. So the cluster can lose a node right afterwards.
  */
 #include <poll.h>
 #include <stdarg.h>
@@ -234,7 +234,7 @@ static int reconcile_round(struct reconcile *reconcile)
 }
 
 /* A cluster counts as off only if every round until the deadline finds it so. In a new pod, name
- * lookups and network policies may fail at first, which looks the same. */
+ * lookups and network policies may fail at first, with the same symptoms. */
 static int reconcile_run(struct reconcile *reconcile, uint64_t deadline_ms)
 {
     for (bool stays_off = true;;) {

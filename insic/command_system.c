@@ -46,7 +46,7 @@ static json_t *api_split_rights(const char *text)
     return rights;
 }
 
-/* A flag that is left out in silence would give the key more than it should have. */
+/* Reports a flag that cannot be used: without it, the key would get more rights than intended. */
 static int api_add_flag(const struct arguments *arguments, const char *flag, json_t *body,
                         json_t *(*parse)(const char *text))
 {
@@ -67,8 +67,8 @@ static int api_add_flags(const struct arguments *arguments, json_t *body)
     return error != 0 ? error : command_add_duration(arguments, "--expires-in", body, "expires_in");
 }
 
-/* A release without ids has ignored the flags. Nobody gets to see the key that it made. */
-static int api_take_back(struct client *client, const char *key)
+/* A release without ids has ignored the flags, so this deletes the key that it made, unseen. */
+static int api_undo_add(struct client *client, const char *key)
 {
     json_t *answer = NULL;
     const struct call call = {
@@ -87,7 +87,7 @@ static int api_print_key(struct client *client, const json_t *answer, bool has_f
     if (!name || !key)
         return client_refuse_answer();
     if (has_flags && !id)
-        return api_take_back(client, key);
+        return api_undo_add(client, key);
     if (client->options->json) {
         print_json_value(stdout, answer);
         putchar('\n');
@@ -116,7 +116,7 @@ int command_api_add(struct client *client, struct arguments *arguments)
     return error;
 }
 
-/* The form of the argument says what it is. */
+/* Returns the field for the argument, whose form shows whether it is a key, an id or a scope. */
 static const char *api_field_of(const char *argument)
 {
     struct token_id id;

@@ -15,7 +15,7 @@
 
 /* ---- calls ---- */
 
-/* Otherwise the argument names a file. */
+/* Whether the argument is JSON; otherwise it names a file. */
 static bool transaction_is_json(const char *argument)
 {
     char first = argument[strspn(argument, " \t\r\n")];

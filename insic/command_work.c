@@ -55,7 +55,7 @@ struct work { /* one slot */
 
 /* ---- calls that fail ---- */
 
-/* Doubles with each failure. Chance keeps workers from acting all at once. */
+/* The delay doubles with each failure. Random jitter keeps workers from acting all at once. */
 static uint64_t work_backoff_ms(uint64_t failures, uint64_t first_ms, uint64_t most_ms)
 {
     uint64_t ms = first_ms, random;
@@ -162,7 +162,7 @@ static int work_await_job(struct work *work)
         json_t *refusal = NULL;
         uint64_t begin_ms = clock_boot_ms();
         int error = work_pop(work, &refusal);
-        bool has_failed = error && !client_refusal_is(refusal, "QUEUE_EMPTY");
+        bool has_failed = error != 0 && !client_refusal_is(refusal, "QUEUE_EMPTY");
         bool continues = has_failed ? work_report(work, error, refusal) : error != 0;
         json_decref(refusal);
         if (!has_failed)
@@ -255,7 +255,7 @@ static int work_settle(struct work *work, const char *path, json_t *body)
         bool counts_now =
             client_refusal_is(refusal, "UPGRADE_PENDING") && json_object_del(body, "counts") == 0;
         bool continues =
-            counts_now || (error && error != E_CONFLICT && work_report(work, error, refusal));
+            counts_now || (error != 0 && error != E_CONFLICT && work_report(work, error, refusal));
         json_decref(answer);
         json_decref(refusal);
         if (!child_is_stopping())
@@ -283,7 +283,7 @@ static int work_give_back(struct work *work)
     return work_settle(work, "/queue/nack", json_pack("{s:b}", "counts", false));
 }
 
-/* ending: how the command ended, the error of one that wrote nothing to stderr. */
+/* ending: how the command ended. It serves as the error if the command wrote nothing to stderr. */
 static int work_nack(struct work *work, json_t *error, const char *ending)
 {
     json_int_t attempt = json_integer_value(json_object_get(work->job, "attempt"));

@@ -77,7 +77,7 @@ int condition_take(struct arguments *arguments, const char *path, json_t **out)
 
 /* ---- as a transaction ---- */
 
-/* Appends a text before the call, and the call, which it takes. */
+/* Appends a text and then the call. Takes the reference of the call. */
 static void condition_append(struct buf *out, const char *before, json_t *call, const char *after)
 {
     CHECK(call);

@@ -38,7 +38,7 @@ static int download_on_bytes(void *arg, struct slice bytes)
     return download->error;
 }
 
-/* Reports why the file is not complete. 0: it is. */
+/* Returns 0 if the file is complete, and otherwise reports why it is not. */
 static int download_judge(const struct download *download, const struct client_attempt *attempt)
 {
     const struct download_params *params = download->params;

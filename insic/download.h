@@ -12,7 +12,7 @@ struct download_params {
     const char *type;         /* the Content-Type of a good response; "": any */
     const char *file;         /* "-": stdout */
     mode_t mode;
-    uint64_t begin_ms, silence_ms; /* for the response to begin, and to bring more */
+    uint64_t begin_ms, silence_ms; /* time limits: until the response begins, between bytes */
     /* Checks of the content, which may be NULL: for each piece, and after the last one. They return
      * 0, or an error that they have reported. E_TRUNCATED from check_end is reported here. */
     int (*check_bytes)(void *arg, const struct target *from, struct slice bytes);

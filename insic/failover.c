@@ -15,8 +15,8 @@
 #include "insic/print.h"
 #include "insic/value.h"
 
-#define FAILOVER_SHORT_BYTES 65536u /* of a body, which takes no time to send */
-#define FAILOVER_BYTES_PER_MS 256   /* the slowest link that a longer one allows for */
+#define FAILOVER_SHORT_BYTES 65536u /* a body up to this size takes no time to send */
+#define FAILOVER_BYTES_PER_MS 256   /* the slowest link that longer bodies allow for */
 #define FAILOVER_PAUSE_MS 100       /* before a write is repeated */
 #define FAILOVER_PROBE_MS 1000      /* a node that works answers /healthz and /readyz sooner */
 
@@ -34,8 +34,8 @@ struct failover {
     char slot[2 * CLIENT_NAME_BYTES + 22]; /* "<name>:<number>"; "": the call takes none */
     bool has_chosen;                       /* whether it takes a slot */
     uint64_t timeout_ms, deadline_ms;
-    bool doubts_connection; /* to the only server, so time has to be left for a new one */
-    bool is_repeated;       /* the write may have happened, so its request must stay the same */
+    bool may_be_disconnected; /* to the only server, so time has to be left for a new one */
+    bool is_repeated;         /* the write may have happened, so its request must stay the same */
 };
 
 static bool failover_writes_body(const struct failover *failover)
@@ -87,7 +87,7 @@ bool failover_lacks_path(const struct http_answer *answer)
 
 /* ---- before a write ---- */
 
-/* Silent servers must leave the first share to the one that works. */
+/* The probe is short, so that silent servers leave FAILOVER_FIRST_SHARE to one that works. */
 static void failover_probe(const struct failover *failover, const char *path,
                            struct client_attempt *attempt, unsigned left)
 {
@@ -248,10 +248,10 @@ static void failover_set_times(const struct failover *failover, struct http_requ
                request->body->len <= FAILOVER_SHORT_BYTES && call->hold_ms == 0) {
         bool is_first = !failover->is_repeated && !call->is_urgent;
         request->timeout_ms = is_first ? failover_least(request->timeout_ms, first_ms) : share_ms;
-    } else if (failover->doubts_connection && request->key && request->body) {
+    } else if (failover->may_be_disconnected && request->key && request->body) {
         request->timeout_ms = failover_least(request->timeout_ms,
                                              first_ms + request->body->len / FAILOVER_BYTES_PER_MS);
-    } else if (failover->doubts_connection && !failover_writes_body(failover)) {
+    } else if (failover->may_be_disconnected && !failover_writes_body(failover)) {
         request->stall_ms = first_ms;
     }
 }
@@ -389,7 +389,7 @@ static bool failover_is_unknown(const struct client_attempt *attempt)
 }
 
 /* Whether the response to a repeated write shows what has become of the first one. Other refusals
- * come from servers that did not look. */
+ * come from servers that did not check the idempotency key. */
 static bool failover_is_decided(const struct client_attempt *attempt)
 {
     return attempt && attempt->error == 0 && attempt->answer.status < 500 &&
@@ -429,9 +429,9 @@ static void failover_run(struct failover *failover, struct failover_round *round
     uint64_t until_ms =
         failover_least(failover->deadline_ms, clock_boot_ms() + failover->timeout_ms);
     failover_try_all(failover, round);
-    bool was_silent = failover->doubts_connection && !round->counts &&
+    bool was_silent = failover->may_be_disconnected && !round->counts &&
                       round->attempts[0].error == E_TIMEOUT && clock_boot_ms() < until_ms;
-    failover->doubts_connection = false;
+    failover->may_be_disconnected = false;
     if (was_silent) {
         failover_round_fini(round);
         failover_try_all(failover, round);
@@ -460,7 +460,7 @@ void failover_send(struct client *client, const struct call *call, const struct 
     bool has_one_connection = client->targets.count == 1 && client->has_called;
     if (has_one_connection && call->is_urgent)
         http_disconnect(client->http);
-    failover.doubts_connection = has_one_connection && !call->is_urgent && call->hold_ms == 0;
+    failover.may_be_disconnected = has_one_connection && !call->is_urgent && call->hold_ms == 0;
     client->has_called = true;
     failover_run(&failover, round);
     if (failover_slot_is_refused(&failover, round->counts)) { /* no attempt was in doubt */

@@ -134,8 +134,7 @@ static bool following_try(struct following *following, struct client_attempt *at
 
 /* ---- all of them ---- */
 
-/* Reports why several attempts failed. A refusal is worth more than a server that did not respond.
- * */
+/* Reports why several attempts failed. It prefers a refusal to a missing response. */
 static int following_report(const struct following *following,
                             const struct client_attempt *attempts, unsigned made)
 {
@@ -189,7 +188,7 @@ static int following_pause(const struct following *following)
 }
 
 /* Makes one more attempt. */
-static int following_go_on(struct following *following)
+static int following_reconnect(struct following *following)
 {
     struct client_attempt attempt;
     int error = following_pause(following);
@@ -207,7 +206,7 @@ int following_run(struct following *following)
     sse_init(&following->sse, FOLLOWING_FRAME_BYTES_MAX, following->on_event, following->arg);
     int error = following_open(following);
     while (error == 0)
-        error = following_go_on(following);
+        error = following_reconnect(following);
     sse_fini(&following->sse);
     return error;
 }

@@ -26,7 +26,7 @@ struct following { /* zeroed before first use */
     bool resumes;   /* else it begins as the query says */
     bool has_moved; /* set by the caller: this stream has brought something new */
 
-    /* of following.c */
+    /* private to following.c */
     struct sse sse;
     unsigned next;               /* the target to ask next */
     unsigned failed;             /* attempts since the last stream that worked */

@@ -362,7 +362,7 @@ static void repeat_take_results(CURLM *multi)
 }
 
 /* Returns the copy that decides. While the next copy is under way, a 409 to the present one means
- * that it was replaced. A next copy that the server has not looked at changes nothing. */
+ * that it was replaced. A next copy that the server has not handled changes nothing. */
 static struct repeat *repeat_run(struct repeat copies[2], CURLM *multi, struct insic_http *http,
                                  const struct http_request *request)
 {

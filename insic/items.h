@@ -20,7 +20,7 @@ struct items {
     uint64_t count; /* of the items that were read */
     uint64_t bytes; /* that were read */
 
-    /* of items.c */
+    /* private to items.c */
     enum items_kind kind;
     const char *name;
     FILE *file;

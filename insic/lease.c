@@ -10,10 +10,10 @@
 
 #define LEASE_PAUSE_MS 200 /* after a renewal that failed */
 
-/* Shares of the time to live. */
+/* Fractions of the time to live: after the last renewal, and before the end of the lease. */
 #define LEASE_RENEWS_AFTER(ttl_ms) ((ttl_ms) / 3)
-#define LEASE_TERM_BEFORE(ttl_ms) ((ttl_ms) / 4)  /* the end: asks the command to end */
-#define LEASE_KILL_BEFORE(ttl_ms) ((ttl_ms) / 10) /* the end: kills it */
+#define LEASE_TERM_BEFORE(ttl_ms) ((ttl_ms) / 4)  /* SIGTERM to the command */
+#define LEASE_KILL_BEFORE(ttl_ms) ((ttl_ms) / 10) /* SIGKILL */
 
 void lease_begin(struct lease *lease, uint64_t sent_ms, json_t *renewal)
 {
@@ -30,8 +30,7 @@ void lease_fini(struct lease *lease)
     lease->renewal = NULL;
 }
 
-/* If no node responds, the command can end meanwhile, so this takes no longer than any other
- * call. */
+/* A renewal takes at most --timeout, because the command may end while no node responds. */
 static int lease_renew(struct lease *lease, bool is_urgent)
 {
     uint64_t sent_ms = clock_boot_ms(), most_ms = lease->client->options->timeout_ms;
@@ -59,7 +58,7 @@ bool lease_is_fresh(struct lease *lease)
            lease_renew(lease, false) == 0;
 }
 
-/* Waits for lease_stop_renewals. False: it has not been called. */
+/* Waits up to wait_ms for lease_stop_renewals. Returns whether it was called. */
 static bool lease_is_stopped(struct lease *lease, uint64_t wait_ms)
 {
     struct timespec until;
@@ -71,7 +70,7 @@ static bool lease_is_stopped(struct lease *lease, uint64_t wait_ms)
     return sem_clockwait(&lease->stop, CLOCK_MONOTONIC, &until) == 0;
 }
 
-/* Until the next renewal. The last one that succeeded may have been sent some time ago. */
+/* Returns the time until the next renewal, counted from when the last successful one was sent. */
 static uint64_t lease_pause_ms(struct lease *lease)
 {
     uint64_t next_ms =

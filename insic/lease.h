@@ -27,7 +27,7 @@ struct lease { /* zeroed before first use */
     _Atomic bool is_lost;    /* a server has refused a renewal for good */
     int error;               /* of the last renewal; the client has its `problem` */
 
-    /* of lease.c */
+    /* private to lease.c */
     json_t *renewal;
     pthread_t thread;
     sem_t stop;

@@ -33,7 +33,7 @@ void print_progress(uint64_t keys);
 void print_progress_bytes(uint64_t done, uint64_t all); /* all: 0 if it is not known */
 void print_progress_end(void);
 
-/* Text of others, with '?' for each control character and each byte that is not UTF-8. */
+/* Prints untrusted text, with '?' for each control character and each byte that is not UTF-8. */
 void print_printable(FILE *out, struct slice text);
 
 /* Bytes as they are, and a newline. */

@@ -14,8 +14,8 @@
  * pthread_create. Call it once. */
 int relay_start(int *out);
 
-/* Passes on what has been written so far. Returns the end of it since the last call, and then the
- * last line unless that is NULL, as relay_error makes it. */
+/* Passes on what has been written so far. Returns the end of the output since the last call,
+ * followed by last_line unless that is NULL, in the form of relay_error. */
 json_t *relay_take(const char *last_line);
 
 /* The end of these bytes as a new string that a nack takes as "error": UTF-8 of limited length,

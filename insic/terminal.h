@@ -1,4 +1,4 @@
-/* terminal.h - keeps the control characters of other people's text from a terminal.
+/* terminal.h - keeps control characters in untrusted text from reaching a terminal.
  *
  * A terminal obeys them, so a key or a value could hide lines, or fill the clipboard. Streams that
  * lead to a terminal therefore show them as JSON does, "\u001b", and bytes that are not UTF-8 as

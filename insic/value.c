@@ -72,7 +72,7 @@ bool value_decode(json_t *object)
     return true;
 }
 
-/* No string can look like this, because its quotes would be escaped. */
+/* No JSON string can contain this text, because its quotes would be escaped. */
 bool value_is_encoded_in(struct slice json)
 {
     static const char member[] = "\"encoding\":\"base64\"";

@@ -6,14 +6,14 @@
 #include "base/clock.h"
 #include "base/config/config.h"
 
-/* When the first certificate expires, of those that the files name and those that signed them. An
- * operator should know some time before: two weeks, or the last quarter of its life if that is
- * less. Wall time; zeros: there is no tls section. */
+/* The earliest expiry among the certificates and their signers. Warnings begin two weeks before it,
+ * or in the last quarter of the certificate's life if that is shorter. Wall time; zeros: there is
+ * no tls section. */
 struct certificates_end {
     uint64_t warn_ms, end_ms;
 };
 
-/* Whether an operator should know now. Then text is the time at which the certificate expires. */
+/* Returns whether a warning is due. If so, text gets the time at which the certificate expires. */
 bool certificates_expire(const struct certificates_end *end, char text[CLOCK_RFC3339_BYTES]);
 
 /* Loads the files into the configuration, and checks them as the workers do. Returns E_INVALID

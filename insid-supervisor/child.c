@@ -18,8 +18,8 @@
 #include "base/packet.h"
 #include "insid-supervisor/spawn.h"
 
-#define CHILD_ARGUMENTS 7  /* that every worker gets, with its name */
-#define CHILD_WORDS_MAX 64 /* per turn, so that one worker cannot block the others */
+#define CHILD_ARGUMENTS 7    /* that every worker gets, including argv[0] */
+#define CHILD_PACKETS_MAX 64 /* per turn, so that one worker cannot block the others */
 
 void child_init(struct child *child, enum proc proc, unsigned index)
 {
@@ -62,7 +62,7 @@ int child_start(struct child *child, const struct node *node, const struct confi
 {
     int pair[2];
     child->started_ms = clock_boot_ms();
-    child->beat_open = child->served = child->late = child->babbles = child->asked = false;
+    child->beat_open = child->served = child->late = child->is_garbled = child->asked = false;
     int config = config_file_share(file);
     if (config < 0)
         return E_IO;
@@ -72,7 +72,7 @@ int child_start(struct child *child, const struct node *node, const struct confi
         errno = saved;
         return E_IO;
     }
-    node_make_room(node);
+    node_free_disk_space(node);
     pid_t pid = child_spawn(child, node, file, workers, (const int[]){pair[1], config});
     int saved = errno;
     close(config);
@@ -107,7 +107,7 @@ static bool child_decode(char byte, enum child_event *out)
     }
 }
 
-int child_tell(struct child *child, enum proc_control what, int fd)
+int child_send(struct child *child, enum proc_control what, int fd)
 {
     uint8_t bytes[1 + sizeof(uint64_t)] = {(uint8_t)what};
     bytes_put_u64(bytes + 1, child->deadline_ms);
@@ -119,9 +119,9 @@ int child_tell(struct child *child, enum proc_control what, int fd)
                        slice_of(bytes, what == PROC_CONTROL_STOP ? sizeof(bytes) : 1), fd);
 }
 
-bool child_hear(struct child *child, enum child_event *out)
+bool child_receive(struct child *child, enum child_event *out)
 {
-    for (unsigned i = 0; child->control_fd >= 0 && i < CHILD_WORDS_MAX; i++) {
+    for (unsigned i = 0; child->control_fd >= 0 && i < CHILD_PACKETS_MAX; i++) {
         char text[1 + PROC_REASON_BYTES] = "", byte;
         ssize_t got = recv(child->control_fd, text, sizeof(text) - 1, MSG_DONTWAIT);
         /* The kernel reports once that the worker exited without reading everything. What it has
@@ -142,10 +142,10 @@ bool child_hear(struct child *child, enum child_event *out)
             snprintf(child->reason, sizeof(child->reason), "%s", text + 1);
             continue;
         }
-        if (!child->babbles)
+        if (!child->is_garbled)
             LOG_WARN("control_not_understood", LOG_STR("child", child->name),
                      LOG_U64("byte", (unsigned char)byte));
-        child->babbles = true;
+        child->is_garbled = true;
     }
     return false;
 }

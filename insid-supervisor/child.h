@@ -25,7 +25,7 @@ struct child {
     bool beat_open;         /* a heartbeat is unanswered */
     bool served;            /* the current process has reported READY */
     bool late;              /* the log already has a warning about the slow start */
-    bool babbles;           /* the log already has a warning about unknown control messages */
+    bool is_garbled;        /* the log already has a warning about unknown control messages */
     bool asked;             /* an operator requested a restart: no delay before it */
     unsigned failures;      /* consecutive ends that count for the restart delay */
     unsigned starts;        /* processes started so far */
@@ -41,11 +41,11 @@ int child_start(struct child *child, const struct node *node, const struct confi
                 const char *workers);
 
 /* Sends one control message, with a descriptor if fd is not -1. Returns E_IO with errno. */
-int child_tell(struct child *child, enum proc_control what, int fd);
+int child_send(struct child *child, enum proc_control what, int fd);
 
 /* Reads the worker's next message as an event: READY, ANSWER, YIELDED or HANGUP. Returns false if
  * there is nothing to read. */
-bool child_hear(struct child *child, enum child_event *out);
+bool child_receive(struct child *child, enum child_event *out);
 
 /* The process ended with this status of waitpid before it served. Keeps the reason that it sent, or
  * derives one from the status. */

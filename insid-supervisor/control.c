@@ -51,7 +51,7 @@ static void control_drop(struct control_client *client)
     client->fd = -1;
 }
 
-/* The socket's buffer has room for the one packet. If the client has disconnected, nobody needs the
+/* The socket's buffer can hold the one packet. If the client has disconnected, nobody needs the
  * answer. */
 static void control_send(const struct control_client *client, struct slice text)
 {
@@ -169,7 +169,7 @@ static void control_refuse_worker(struct control_client *client)
     buf_fini(&names);
 }
 
-static void control_look_at_restart(struct control_client *client)
+static void control_check_restart(struct control_client *client)
 {
     const struct child *child = &client->control->options.children[client->child];
     if (client->control->is_stopping)
@@ -273,7 +273,7 @@ void control_drain(struct control *control)
     }
 }
 
-void control_look(struct control *control, bool is_stopping)
+void control_poll(struct control *control, bool is_stopping)
 {
     uint64_t now_ms = clock_boot_ms();
     control->is_stopping = is_stopping;
@@ -282,7 +282,7 @@ void control_look(struct control *control, bool is_stopping)
         if (client->fd < 0)
             continue;
         if (client->request == CONTROL_RESTART)
-            control_look_at_restart(client);
+            control_check_restart(client);
         else if (client->request == CONTROL_SILENT && now_ms >= client->silent_until_ms)
             control_drop(client);
     }

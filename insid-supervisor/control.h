@@ -48,8 +48,8 @@ int control_fd(const struct control *control); /* readable when control_drain ha
 void control_drain(struct control *control);
 
 /* Call after every turn: answers clients whose worker serves again, and drops silent clients. */
-void control_look(struct control *control, bool is_stopping);
-uint64_t control_due_ms(const struct control *control); /* of control_look; 0: none */
+void control_poll(struct control *control, bool is_stopping);
+uint64_t control_due_ms(const struct control *control); /* of control_poll; 0: none */
 
 void control_stopped(struct control *control, bool failed); /* call when all workers have exited */
 

@@ -20,7 +20,7 @@
 
 #define INIT_DATA "node0" /* the folder of the node in CONFIG_TEMPLATE_SINGLE */
 
-/* If that cannot be told, the file must not be replaced. */
+/* Any other error counts as "exists", so that the file is never replaced. */
 static bool init_is_missing(const char *path)
 {
     struct stat info;
@@ -61,7 +61,7 @@ static int init_create(const char *path, char *text)
     return error;
 }
 
-/* A container that is made again would keep the data, and lose its secrets. */
+/* Warns if a recreated container would keep the data but lose its secrets. */
 static void init_check_volume(const char *path)
 {
     struct stat config, data;

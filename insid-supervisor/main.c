@@ -40,7 +40,7 @@ static const char *main_host_name(void)
     return machine.nodename;
 }
 
-/* The node that has the name of this host, or else that of its first label. */
+/* Returns the node whose id is the name of this host, or else the first label of that name. */
 static const char *main_node_of_host(const struct config *config)
 {
     static char label[sizeof(((struct utsname *)0)->nodename)];
@@ -250,7 +250,7 @@ static int main_run_node(struct insid_options *options)
     return status;
 }
 
-/* Says whether to ask the running nodes. */
+/* Returns whether insid ctl knows enough to contact the running nodes. */
 static bool main_find_nodes(struct config_file *file, const struct insid_options *options)
 {
     if (main_read_config(file, options, CONFIG_FOR_CTL) == 0)
@@ -384,7 +384,7 @@ int main(int argc, char **argv)
         main_stop_early(0);
         return main_run_host(&options);
     case INSID_AS:
-        main_stop_early(options.exits ? MAIN_FAILED : 0); /* there, 0 means restored */
+        main_stop_early(options.exits ? MAIN_FAILED : 0); /* with --exit, 0 means restored */
         return main_run_node(&options);
     case INSID_NEW_CONFIG:
         return main_new_config(&options);

@@ -273,7 +273,7 @@ static int node_write_pid(const struct node *node)
     return 0;
 }
 
-void node_make_room(const struct node *node)
+void node_free_disk_space(const struct node *node)
 {
     char path[PATH_BYTES + 16];
     uint64_t free_bytes;
@@ -296,7 +296,8 @@ static rlim_t node_raise_limit(int resource)
     return limit.rlim_max;
 }
 
-/* With less than this no worker could open its map, and LMDB's errors do not name the limit. */
+/* With limits that are too low, no worker could open its map, and LMDB's errors do not name the
+ * limit. */
 static int node_raise_limits(void)
 {
     const struct {
@@ -332,7 +333,8 @@ static int node_open_sockets(struct node *node)
     return error;
 }
 
-/* These files last for one run only. A killed insid leaves them behind. */
+/* Removes the maps and shared files that moved from tmpfs to the disk. They are valid for one run
+ * only, but a killed insid leaves them behind. */
 static void node_remove_displaced(const struct node *node)
 {
     const char *folders[] = {path_of_map(&node->paths, PROC_CACHEQ, true),

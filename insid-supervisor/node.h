@@ -52,7 +52,7 @@ int node_prepare_folder(const struct node *node);
 void node_unlock(struct node *node);
 
 /* Call before a worker starts: on a full disk it frees space for the worker's sockets. */
-void node_make_room(const struct node *node);
+void node_free_disk_space(const struct node *node);
 
 /* Returns whether the board's file still exists. If not, something has emptied shmDir while the
  * node was running, as logind's RemoveIPC does. Running workers keep their mappings, but no new

@@ -6,8 +6,8 @@
 /* All workers serve: `systemctl start` returns. */
 void notify_ready(void);
 
-/* The event loop turns. Call it in every beat: if the unit has WatchdogSec, systemd restarts a node
- * that has been silent for this long. */
+/* Reports that the event loop is running. Call it with every heartbeat: if the unit has
+ * WatchdogSec, systemd restarts a node that has been silent for that long. */
 void notify_alive(void);
 
 #endif

@@ -20,7 +20,7 @@
 
 #define SUPERVISE_REMIND_NS (24ull * 3600 * NS_PER_S)
 
-/* If the node began to stop in the same turn, control_look tells the client at the end of the
+/* If the node began to stop in the same turn, control_poll tells the client at the end of the
  * turn. */
 static void supervise_on_restart(void *arg, unsigned number)
 {
@@ -49,7 +49,7 @@ int supervise_reload(struct supervisor *supervisor, struct buf *errors)
     int fd = config_file_share(supervisor->options.file);
     for (unsigned i = 0; i < supervisor->child_count; i++) {
         struct child *child = &supervisor->children[i];
-        if (child->control_fd >= 0 && (fd < 0 || child_tell(child, PROC_CONTROL_RELOAD, fd) != 0))
+        if (child->control_fd >= 0 && (fd < 0 || child_send(child, PROC_CONTROL_RELOAD, fd) != 0))
             LOG_WARN("config_handover_failed", LOG_STR("child", child->name), LOG_ERRNO(errno));
     }
     if (fd >= 0)

@@ -1,4 +1,4 @@
-/* operator.h - what operators ask of a node: by signals, and by insid ctl (control.h). */
+/* operator.h - handles an operator's requests to a node: signals, and insid ctl (control.h). */
 #ifndef INSI_INSID_SUPERVISOR_OPERATOR_H
 #define INSI_INSID_SUPERVISOR_OPERATOR_H
 

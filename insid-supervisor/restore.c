@@ -44,8 +44,8 @@ bool restore_has_files(const char *folder)
     return !is_empty;
 }
 
-/* An attempt that was interrupted leaves files, but no log. Its mark tells it from a damaged node,
- * whose maps may be all that is left of its data. */
+/* An attempt that was interrupted leaves files, but no log. Its mark distinguishes it from a
+ * damaged node, whose maps may be all that is left of its data. */
 bool restore_folder_is_free(const struct node_paths *paths)
 {
     bool has_begun = access(paths->restoring, F_OK) == 0 && !restore_has_files(paths->log) &&

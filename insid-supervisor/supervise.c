@@ -5,7 +5,7 @@
  *
  * Each turn handles messages before deadlines. If this process or the machine was paused, all
  * deadlines move by the same time: a pause of the supervisor says nothing about its workers. A
- * pause can begin anywhere in a turn, so every reading of the clock looks for one.
+ * pause can begin anywhere in a turn, so every reading of the clock checks for one.
  */
 #include "insid-supervisor/supervise.h"
 
@@ -118,7 +118,7 @@ static void supervise_turn(struct supervisor *supervisor)
         if (events[i].data.ptr == supervisor)
             control_drain(supervisor->control);
         else if (events[i].data.ptr)
-            supervise_hear(supervisor, events[i].data.ptr);
+            supervise_receive(supervisor, events[i].data.ptr);
         else
             supervise_on_signals(supervisor);
     }
@@ -126,7 +126,7 @@ static void supervise_turn(struct supervisor *supervisor)
     supervise_timers(supervisor);
     supervise_continue_stop(supervisor);
     if (supervisor->control)
-        control_look(supervisor->control, supervisor->stopping);
+        control_poll(supervisor->control, supervisor->stopping);
 }
 
 /* ---- start and end ---- */

@@ -15,8 +15,8 @@
 #include "shm/board.h"
 #include "shm/metrics.h"
 
-#define SUPERVISE_BROKEN_STARTS 3 /* failed starts in a row before clients are told */
-#define SUPERVISE_WORDS_MAX 16    /* control messages per worker and turn */
+#define SUPERVISE_BROKEN_STARTS 3 /* failed starts in a row before gateways report it */
+#define SUPERVISE_MESSAGES_MAX 16 /* control messages per worker and turn */
 
 static void supervise_forgive_pause(struct supervisor *supervisor, uint64_t late_ms)
 {
@@ -58,7 +58,7 @@ static void supervise_show_broken(struct supervisor *supervisor)
     supervisor->broken = broken;
 }
 
-/* A worker that served once is always started again: what stops it may pass. */
+/* A worker that has served once is always restarted, because the fault may be temporary. */
 static bool supervise_is_hopeless(const struct supervisor *supervisor, const struct child *child)
 {
     return !child->has_served && child->failed_starts >= supervisor->options.limits->starts_max;
@@ -123,7 +123,7 @@ static void supervise_send_beat(struct supervisor *supervisor, struct child *chi
 {
     if (child->beat_open)
         return;
-    child->beat_open = child_tell(child, PROC_CONTROL_HEARTBEAT, -1) == 0;
+    child->beat_open = child_send(child, PROC_CONTROL_HEARTBEAT, -1) == 0;
     if (child->state == CHILD_STATE_READY && (child->beat_open || child->deadline_ms == 0))
         child->deadline_ms = supervise_now_ms(supervisor) + supervisor->options.limits->answer_ms;
 }
@@ -156,7 +156,7 @@ static void supervise_back_off(struct supervisor *supervisor, struct child *chil
 static void supervise_ask(struct child *child)
 {
     child->asked = true;
-    if (child_tell(child, PROC_CONTROL_STOP, -1) != 0)
+    if (child_send(child, PROC_CONTROL_STOP, -1) != 0)
         child_signal(child, SIGTERM); /* has the same meaning */
 }
 
@@ -167,7 +167,7 @@ static void supervise_end_by(struct child *child, int number)
     child_signal(child, number);
 }
 
-/* The worker gets all the time that the other rounds leave of the node's stop. */
+/* The worker may use whatever is left of the time for the node's stop. */
 static void supervise_pass_over(struct supervisor *supervisor, struct child *child)
 {
     LOG_WARN("child_overdue", LOG_STR("child", child->name),
@@ -230,7 +230,8 @@ static void supervise_act(struct supervisor *supervisor, struct child *child,
     }
 }
 
-/* 0: none. In a stop of the node, the time that raft took to yield counts for the first round. */
+/* Returns 0 for no deadline. When the node stops, the time that raft took to yield counts toward
+ * the first round. */
 static uint64_t supervise_deadline_ms(struct supervisor *supervisor, const struct child *child)
 {
     const uint64_t limit = children_limit_ms(supervisor->options.limits, child->state, child->proc);
@@ -295,7 +296,7 @@ void supervise_stop(struct supervisor *supervisor)
     LOG_INFO("node_stopping");
     supervisor->stopping = true;
     supervisor->stop_began_ms = supervise_now_ms(supervisor);
-    if (raft->state == CHILD_STATE_READY && child_tell(raft, PROC_CONTROL_YIELD, -1) == 0)
+    if (raft->state == CHILD_STATE_READY && child_send(raft, PROC_CONTROL_YIELD, -1) == 0)
         supervisor->yield_until_ms =
             supervisor->stop_began_ms + supervisor->options.limits->yield_ms;
     else
@@ -355,10 +356,10 @@ void supervise_continue_stop(struct supervisor *supervisor)
 
 /* ---- messages and ends of workers ---- */
 
-void supervise_hear(struct supervisor *supervisor, struct child *child)
+void supervise_receive(struct supervisor *supervisor, struct child *child)
 {
     enum child_event event;
-    for (unsigned i = 0; i < SUPERVISE_WORDS_MAX && child_hear(child, &event); i++) {
+    for (unsigned i = 0; i < SUPERVISE_MESSAGES_MAX && child_receive(child, &event); i++) {
         supervise_event(supervisor, child, event);
         if (event == CHILD_EVENT_YIELDED)
             supervise_on_yielded(supervisor, child);
@@ -371,7 +372,7 @@ void supervise_ended(struct supervisor *supervisor, struct child *child, int sta
 {
     bool clean = WIFEXITED(status) && WEXITSTATUS(status) == 0;
     bool gave_up = WIFEXITED(status) && WEXITSTATUS(status) == PROC_EXIT_STOP_NODE;
-    supervise_hear(supervisor, child); /* reads the last messages, for example READY */
+    supervise_receive(supervisor, child); /* reads the last messages, for example READY */
     child_close(child);
     LOG_AT(clean || supervisor->stopping ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "child_exited",
            LOG_STR("child", child->name), LOG_U64("child_pid", (uint64_t)child->pid),

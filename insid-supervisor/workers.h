@@ -26,8 +26,8 @@ struct supervisor {
     struct control *control;       /* NULL if it could not be opened */
     uint64_t beat_ms;              /* next heartbeat, shared by all workers to save wake-ups */
     uint64_t expected_ms;          /* the last reading of the clock, or the planned end of a wait */
-    uint32_t broken;               /* as on the board */
-    struct log_limit certificates; /* of log lines about a certificate that expires */
+    uint32_t broken;               /* workers that cannot start, as on the board */
+    struct log_limit certificates; /* limits warnings about an expiring certificate */
     bool stopping, announced, failed;
     bool is_asked_to_stop; /* by a signal or by insid ctl */
     /* State of the stop. */
@@ -42,7 +42,7 @@ struct supervisor {
 uint64_t supervise_now_ms(struct supervisor *supervisor);
 
 void supervise_event(struct supervisor *supervisor, struct child *child, enum child_event event);
-void supervise_hear(struct supervisor *supervisor, struct child *child); /* reads its messages */
+void supervise_receive(struct supervisor *supervisor, struct child *child); /* reads its messages */
 /* The process ended with this status of waitpid. */
 void supervise_ended(struct supervisor *supervisor, struct child *child, int status);
 

@@ -281,7 +281,7 @@ void command_batch_item(struct pack *pack, enum command_operation operation, str
 
 /* ---- decoding ---- */
 
-/* Each entry comes here several times, so the usual beginning is read directly: msgpack's short
+/* This runs several times for each entry, so it reads the usual beginning directly: a short msgpack
  * array, and a number of one byte. */
 int command_operation(struct slice bytes)
 {

@@ -27,13 +27,14 @@
  * Below level 3 that is E_CONFLICT, as for another value.
  *
  * From level 3 on, a nack or an extend is refused with E_TRANSACTION_TOO_LARGE if its items,
- * without the largest one, have more than QUEUE_SETTLE_BYTES. Those of one pop never have.
+ * without the largest one, have more than QUEUE_SETTLE_BYTES. The items of one pop never exceed
+ * that.
  *
  * A QUEUE_MOVE that is refused moves nothing:
  *   - E_QUEUE_NOT_FOUND: if it is a target that is missing, the detail is its name;
  *   - E_NO_ORIGIN: the command has no `to`, and an item has no `from`. From level 4 on a command
- *     without `jobs` skips such items, and is refused only if it finds no other. Whenever a command
- *     has met some, the detail then ends with their number (8) and the first one's job;
+ *     without `jobs` skips such items, and is refused only if it finds no other. If a command has
+ *     skipped any, the detail then ends with their number (8) and the first one's job;
  *   - E_OUTSIDE_PREFIX: a target lacks the prefix, or queue_check_chain (shm/volatile.h) refuses
  *     it;
  *   - E_BAD_COMMAND: `to` is the key.
@@ -53,7 +54,7 @@
  * LOCK_ACQUIRE waits in the same way, with LOCK_CANCEL, LOCK_WAIT_CARRY and LOCK_WAIT_RENEW. A lock
  * that is held results in E_CONFLICT, or in E_WAIT_OVER after a wait.
  *
- * A command of more than COMMAND_PIECE_BYTES may be sent in pieces, so that others' entries stand
+ * A command of more than COMMAND_PIECE_BYTES may be sent in pieces, so that other entries can come
  * between them in the log (procs/worker/pieces.h): PIECE_PUT for each, in any order, and when all
  * are applied PIECE_RUN, whose result is that of the command.
  *
@@ -66,7 +67,7 @@
  *   - E_KEYS_FULL: the worker cannot remember more. After these two, nothing was applied.
  *
  * QUEUE_TAKE_IDEMPOTENT is a QUEUE_TAKE with an idempotency key. It is not wrapped, because
- * only leases tell whether it may be repeated. While a lease of the first one lasts, a repeated one
+ * only leases show whether it may be repeated. While a lease of the first one lasts, a repeated one
  * results in E_REPLAYED, with the same items. While the first one waits, a repeated one takes its
  * place, and the first one ends with E_CONFLICT. Otherwise it is a new pop. LOCK_ACQUIRE_IDEMPOTENT
  * does the same for locks.
@@ -85,7 +86,7 @@
 #include "ipc/pack.h"
 
 #define COMMAND_LEVEL_MAX 100             /* the version of an entry stays one byte */
-#define COMMAND_PIECE_BYTES (256ul << 10) /* of the log's format: all but the last have as many */
+#define COMMAND_PIECE_BYTES (256ul << 10) /* log format: the size of all pieces but the last */
 #define QUEUE_WAIT_LEASE_MS 2000          /* also of acquisitions that wait for a lock */
 #define LOCK_OWNER_BYTES 256
 #define COMMAND_LIMITS_BYTES 56 /* 8 for each quota_kind (shm/quota.h), little-endian */
@@ -94,7 +95,7 @@
 #define QUEUE_SETTLE_BYTES (16u << 20)
 #define IDEMPOTENCY_HASH_BYTES 16
 #define SLOT_NUMBER_MAX (1ull << 53)
-#define CACHE_TTL_MAX_MS (1ull << 53) /* a bound that adding to a stamp does not overflow */
+#define CACHE_TTL_MAX_MS (1ull << 53) /* so that stamp + ttl cannot overflow */
 
 enum command_operation {
 #define X(name, number, ...) COMMAND_##name = number,
@@ -127,10 +128,10 @@ struct command {
      * may be configured differently, and applying must depend on the log alone. In a wrapper, it
      * bounds the large results that are remembered. */
     uint64_t limit_bytes;
-    bool overwrite;  /* a counter that exists begins again */
-    bool is_exact;   /* not an operand: it tells the gateway to choose a ..._EXACT command */
+    bool overwrite;  /* reset a counter that exists */
+    bool is_exact;   /* not an operand: makes the gateway choose a ..._EXACT command */
     bool evicts;     /* the same for a ..._EVICTABLE command */
-    bool uncounted;  /* QUEUE_NACK by a gateway, whose client has left */
+    bool uncounted;  /* a gateway's QUEUE_NACK for a client that has left */
     bool refunds;    /* QUEUE_NACK_ERROR gives the attempt back, as QUEUE_NACK_REFUND does */
     bool must_exist; /* QUEUE_CONFIGURE does not create its queue: E_QUEUE_NOT_FOUND */
     bool is_forced;  /* a scope is deleted even if it has other API keys */
@@ -163,9 +164,9 @@ struct command {
     struct slice dead;     /* the queue for items that had max_attempts; empty: as it is */
     uint64_t pause;        /* enum command_pause */
     struct slice error;    /* why the attempt has failed */
-    struct slice jobs; /* ids in a row (base/job_id.h); empty in a move: the first ready items */
-    struct slice to;   /* the target of a move; empty: the `from` of each item */
-    uint64_t sequence; /* of this session's waiting command, which is cancelled */
+    struct slice jobs;     /* ids (base/job_id.h); empty in a move: the first ready items */
+    struct slice to;       /* the target of a move; empty: the `from` of each item */
+    uint64_t sequence;     /* of this session's waiting command, which is cancelled */
     struct slice owner;
     uint64_t fence;
 
@@ -181,8 +182,8 @@ struct command {
     uint64_t step;        /* of a purge: how many went before it */
 
     /* Pieces and blobs */
-    /* Their id. A command's is random. A blob's is the index of its BLOB_BEGIN, or 0 if it has only
-     * one piece. */
+    /* The id of the upload. That of a large command is random. That of a blob is the index of its
+     * BLOB_BEGIN, or 0 if it has only one piece. */
     uint64_t pieces;
     uint64_t total_bytes; /* of the command that the pieces make */
     uint64_t offset;      /* of a piece in it */
@@ -231,7 +232,7 @@ bool command_is_wrapper(int operation);
 
 /* ---- encoded commands ---- */
 
-/* The operation of an encoded command, or 0 if it is not one. Looks at its beginning only. */
+/* The operation of an encoded command, or 0 if it is not one. Reads only its beginning. */
 int command_operation(struct slice bytes);
 /* How many bytes applying it may write: its own, or those of the command that pieces make. */
 uint64_t command_weight(struct slice bytes);
@@ -242,8 +243,8 @@ struct slice command_inner(struct slice bytes);
 /* The level of an encoded command, including the one in it. */
 uint32_t command_level_of(struct slice bytes);
 
-/* Everything but batches. Appends; E_TOO_LARGE. pack: the result says whether it fits. After a
- * wrapper, the caller encodes the command that belongs in it. */
+/* Appends any command except a batch; E_TOO_LARGE. command_pack writes to a pack instead. After a
+ * wrapper, the caller encodes the wrapped command. */
 int command_encode(struct buf *out, const struct command *command);
 int command_pack(struct pack *pack, const struct command *command);
 
@@ -257,8 +258,8 @@ void command_batch_item(struct pack *pack, enum command_operation operation, str
  * wrapper. E_BAD_COMMAND. */
 int command_decode(struct command *command, struct slice bytes);
 
-/* Walks the items of a decoded batch: false after the last. Works on the command's own cursor, so
- * once per decode. */
+/* Returns the next item of a decoded batch, or false after the last. It moves the command's own
+ * cursor, so the items can be read once per decode. */
 bool command_item(struct command *command, struct slice *key, struct slice *value);
 
 /* The first result of an idempotent command: the detail of E_REPLAYED. */
@@ -266,7 +267,7 @@ struct replay {
     uint64_t index;
     int error;
     struct slice detail;
-    uint64_t age_ms; /* of times in the detail, which began when it was applied; 0: they are new */
+    uint64_t age_ms; /* to subtract from the times in the detail; 0: they are current */
 };
 void replay_encode(struct buf *out, const struct replay *replay); /* appends */
 int replay_decode(struct replay *replay, struct slice bytes); /* borrows; E_INVALID and others */

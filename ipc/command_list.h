@@ -24,11 +24,11 @@
  * copies    VALUE, ENTRY, ITEM  it copies the value, the cache entry or the first item of its key,
  *                  so gateways bound how many such commands are under way
  *           STEP   it copies or rewrites stored data, within a bound of its own
- *           NO     it writes only what it brings
+ *           NO     it writes only its own operands
  * operands  Rows of COMMAND_OPERANDS (command.c), named after members of struct command. A batch
  *           has the one operand KEYS or PAIRS.
  *
- * The worker holds each command that it applies against quota, watch and copies
+ * The worker checks each command that it applies against the columns quota, watch and copies
  * (procs/worker/apply.h). command.h describes the results.
  */
 #ifndef INSI_IPC_COMMAND_LIST_H

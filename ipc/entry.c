@@ -12,12 +12,12 @@
 _Static_assert(INSI_LEVEL <= COMMAND_LEVEL_MAX, "an entry can name every level");
 
 /* The first bytes of every entry: an array of six, the version, and the mark of a 64-bit number.
- * The stamp behind them can therefore be patched without decoding. */
+ * The stamp after them can therefore be patched without decoding. */
 #define ENTRY_ELEMENTS 6
 #define ENTRY_STAMP_OFFSET 3
 #define ENTRY_STAMP_END (ENTRY_STAMP_OFFSET + 8)
 
-/* 0, E_VERSION: a later release made it; E_INVALID: it is no entry. */
+/* Returns 0, E_VERSION if a later release made it, or E_INVALID if it is not an entry. */
 static int entry_check_head(const uint8_t *bytes, size_t len)
 {
     if (len < ENTRY_STAMP_END || bytes[0] != (0x90 | ENTRY_ELEMENTS) || bytes[2] != 0xcf ||

@@ -37,7 +37,7 @@ struct entry {
     struct entry_part parts[LIMIT_ENTRY_PARTS];
 };
 
-/* An entry of a level that this release does not know is E_VERSION to all of them. */
+/* Decoding an entry of a level that this release does not know returns E_VERSION. */
 int entry_encode(struct buf *out, const struct entry *entry);      /* appends; E_TOO_LARGE */
 int entry_decode(struct entry *entry, struct slice bytes);         /* parts borrow from bytes */
 int entry_patch_stamp(void *bytes, size_t len, uint64_t stamp_ms); /* E_INVALID if not an entry */

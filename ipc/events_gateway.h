@@ -40,8 +40,8 @@
  * have been sent everything up to this index. The worker sends it a few times a second while the
  * index grows.
  *
- * The window of a subscriber. Each EVENT costs each recipient event_cost. The gateway pays this
- * back with EVENT_CREDIT after it has written the bytes; it waits until a quarter of the window is
+ * The window of a subscriber. Each EVENT costs each recipient event_cost. The gateway returns this
+ * cost with EVENT_CREDIT after it has written the bytes; it waits until a quarter of the window is
  * due. A subscriber gets an EVENT only while it owes less than `window`, so one event may exceed
  * the window, whatever its size. `unpaid` is what it owes at SUBSCRIBE, for events from before the
  * link was lost that still wait in the gateway. A subscriber with a full window is behind. If the
@@ -118,7 +118,7 @@ int msg_unsubscribe_decode(struct msg_unsubscribe *msg, struct unpack *body);
 
 struct msg_event_credit {
     uint64_t subscriber; /* 0: the link */
-    uint64_t bytes;      /* more than is owed pays everything */
+    uint64_t bytes;      /* an excess clears the debt, and is ignored */
 };
 int msg_event_credit_send(struct link *link, const struct msg_event_credit *msg);
 int msg_event_credit_decode(struct msg_event_credit *msg, struct unpack *body);

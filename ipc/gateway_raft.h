@@ -100,13 +100,13 @@ struct msg_cluster_member {
 /* The fields of one member, also in messages between nodes. */
 void msg_cluster_member_fields(const struct fields *fields, struct msg_cluster_member *member);
 
-struct msg_cluster_release { /* the release that a member runs, as it has told this node */
+struct msg_cluster_release { /* the release that a member runs, as reported to this node */
     bool is_known;
     uint64_t level;       /* the highest that it knows (docs/internals/architecture.md) */
     struct slice version; /* empty: unknown; releases of level 0 do not report it */
 };
 
-/* Figures of a member, as it has told the leader. They travel in this order, also between nodes. A
+/* Figures of a member, as reported to the leader. They travel in this order, also between nodes. A
  * new one goes to the end, because nodes ignore those that they do not know. /admin/cluster shows
  * each by its name. */
 #define MSG_FIGURE_LIST(X)                                                                         \

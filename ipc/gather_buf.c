@@ -1,4 +1,4 @@
-/* gather_buf.c - notes the borrowed strings, and reads them between the own bytes. */
+/* gather_buf.c - records the borrowed strings, and interleaves them with the buffer's own bytes. */
 #include "ipc/gather_buf.h"
 
 #include <stdlib.h>
@@ -7,7 +7,7 @@
 #include "base/check.h"
 #include "base/error.h"
 
-#define GATHER_BUF_ROOM_MIN 4
+#define GATHER_BUF_CAPACITY_MIN 4
 
 void gather_buf_init(struct gather_buf *gather_buf, size_t max)
 {
@@ -32,9 +32,9 @@ void gather_buf_clear(struct gather_buf *gather_buf, size_t keep)
 
 void gather_buf_lend(struct gather_buf *gather_buf, struct slice bytes)
 {
-    if (gather_buf->count == gather_buf->room)
-        gather_buf->list = mem_grow(gather_buf->list, &gather_buf->room,
-                                    sizeof(gather_buf->list[0]), GATHER_BUF_ROOM_MIN);
+    if (gather_buf->count == gather_buf->capacity)
+        gather_buf->list = mem_grow(gather_buf->list, &gather_buf->capacity,
+                                    sizeof(gather_buf->list[0]), GATHER_BUF_CAPACITY_MIN);
     gather_buf->list[gather_buf->count++] = (struct gather_part){gather_buf->own.len, bytes};
     gather_buf->borrowed_bytes += bytes.len;
 }

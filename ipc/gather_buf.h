@@ -19,7 +19,7 @@ struct gather_part {
 struct gather_buf {
     struct buf own;
     struct gather_part *list; /* ascending */
-    unsigned count, room;
+    unsigned count, capacity;
     size_t borrowed_bytes;
 };
 
@@ -34,10 +34,10 @@ int gather_buf_append(struct gather_buf *gather_buf, const struct gather_buf *mo
 
 size_t gather_buf_len(const struct gather_buf *gather_buf); /* own and lent */
 
-/* Copies len bytes from the offset on; there are as many. */
+/* Copies len bytes, beginning at the offset. They must exist. */
 void gather_buf_read(const struct gather_buf *gather_buf, size_t offset, void *out, size_t len);
 
-/* Copies what is lent: own then has all. E_TOO_LARGE, and nothing has changed. */
+/* Copies all borrowed strings into `own`. After E_TOO_LARGE nothing has changed. */
 int gather_buf_settle(struct gather_buf *gather_buf);
 
 #endif

@@ -1,9 +1,9 @@
-/* growth.h - whose data an entry may make larger.
+/* growth.h - finds the workers whose data an entry may make larger.
  *
  * When a node runs out of space, the leader refuses the entries that may make data larger long
- * before the others: what keeps an earlier promise (a renewal, a cancel, a session) and what frees
- * space (a delete, a pop, expiry) is taken as long as there is any space. Each command has its
- * class in its row (ipc/command_list.h); an entry has those of its parts.
+ * before the others. While there is any space, it accepts entries that keep an earlier promise (a
+ * renewal, a cancel, a session) or free space (a delete, a pop, expiry). Each command has its class
+ * in its row (ipc/command_list.h); an entry has those of its parts.
  */
 #ifndef INSI_IPC_GROWTH_H
 #define INSI_IPC_GROWTH_H

@@ -2,7 +2,7 @@
  *
  *   [HELLO, version, process, index, node, start id]
  *
- * The version is read before anything else is believed, so a later protocol may change the rest.
+ * The version is read before anything else, so a later protocol may change the rest.
  */
 #ifndef INSI_IPC_HELLO_H
 #define INSI_IPC_HELLO_H
@@ -23,11 +23,11 @@ struct hello {
 
 void hello_pack(struct pack *pack, const struct hello *hello); /* the whole array */
 
-/* body: the whole array. E_VERSION (version is set then), E_INVALID, E_TRUNCATED, E_TRAILING. */
+/* body: the whole array. Returns E_VERSION (and sets version), E_INVALID, E_TRUNCATED or
+ * E_TRAILING. */
 int hello_decode(struct hello *hello, struct slice body);
 
-/* 0, or why the peer is not the one that is expected: E_VERSION or E_FOREIGN; what names the field.
- */
+/* Returns E_VERSION or E_FOREIGN if this is not the expected peer; `what` names the field. */
 int hello_compare(const struct hello *got, const struct hello *expected, const char **what);
 
 #endif

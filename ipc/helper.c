@@ -16,8 +16,8 @@
 
 #define HELPER_NICE 10
 
-/* Jobs on their way to the other thread, the newest first. A lock would let the loop wait for a
- * helper that stands back, and on a busy machine that may take seconds. */
+/* Jobs on their way to the other thread, the newest first. With a lock, the loop could wait for a
+ * helper of low priority, and on a busy machine that may take seconds. */
 typedef _Atomic(struct helper_job *) helper_stack;
 
 struct helper {
@@ -52,7 +52,7 @@ static struct helper_job *helper_take_all(helper_stack *stack)
     return oldest;
 }
 
-/* NULL: the end. */
+/* Waits for the next job. Returns NULL when the thread is to end. */
 static struct helper_job *helper_next(struct helper *helper)
 {
     while (sem_wait(&helper->work) != 0)
@@ -125,7 +125,7 @@ void helper_give(struct helper *helper, struct helper_job *job)
     CHECK(sem_post(&helper->work) == 0);
 }
 
-/* A system that does not grant this is only less smooth. Linux has a priority per thread. */
+/* Linux has a priority per thread. Errors are ignored: they only affect the latency of others. */
 void helper_stand_back(void)
 {
     (void)setpriority(PRIO_PROCESS, (id_t)syscall(SYS_gettid), HELPER_NICE);

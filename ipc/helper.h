@@ -1,8 +1,8 @@
-/* helper.h - a thread beside a loop, for work that blocks: files.
+/* helper.h - a thread beside a loop, for work that blocks, such as file I/O.
  *
- * Jobs run one at a time in the order in which they were given. When a job has run, its done is
- * called in the loop's thread. A job belongs to its owner, who leaves it alone from helper_give
- * until done; run touches nothing else that the loop's thread uses.
+ * Jobs run one at a time, in the order of helper_give. After a job's `run`, the loop's thread calls
+ * its `done`. The owner must not touch the job from helper_give until `done`, and `run` must touch
+ * nothing else that the loop's thread uses.
  */
 #ifndef INSI_IPC_HELPER_H
 #define INSI_IPC_HELPER_H
@@ -21,13 +21,12 @@ struct helper;
 
 struct helper *helper_new(struct loop *loop);
 
-/* Waits for the job that is running; the done of no job is called any more. Not from within a done.
- */
+/* Waits for the running job, and calls no `done` any more. Do not call it from a `done`. */
 void helper_free(struct helper **helper);
 
 void helper_give(struct helper *helper, struct helper_job *job);
 
-/* For a job: from now on this thread takes processor and disk only when others leave them. */
+/* For a job: from now on, this thread gets processor and disk only when they are idle. */
 void helper_stand_back(void);
 
 #endif

@@ -26,7 +26,7 @@
 #define LINK_DIAL_MAX_MS 250
 #define LINK_LISTEN_MIN_MS 250
 #define LINK_LISTEN_MAX_MS 2000
-#define LINK_HELLO_MS 5000          /* a dialer that says nothing keeps others waiting */
+#define LINK_HELLO_MS 5000          /* a silent dialer keeps others waiting */
 #define LINK_REFUSED_MS 1000        /* from refusing a peer to the next connection */
 #define LINK_READ_BYTES (64u << 10) /* read at a time, unless a batch is larger */
 
@@ -95,7 +95,7 @@ static void link_wait(struct link *link)
 {
     uint64_t min_ms = link->stream.listens ? LINK_LISTEN_MIN_MS : LINK_DIAL_MIN_MS;
     uint64_t max_ms = link->stream.listens ? LINK_LISTEN_MAX_MS : LINK_DIAL_MAX_MS;
-    uint64_t wait_ms = (clock_boot_ms() - link->apart_since_ms) / 8;
+    uint64_t wait_ms = (clock_boot_ms() - link->down_since_ms) / 8;
     wait_ms = wait_ms < min_ms ? min_ms : wait_ms;
     link_set_timer(link, wait_ms < max_ms ? wait_ms : max_ms);
 }
@@ -123,7 +123,7 @@ static void link_go_down(struct link *link)
     link_disconnect(link);
     if (!was_up)
         return;
-    link->apart_since_ms = clock_boot_ms();
+    link->down_since_ms = clock_boot_ms();
     if (link->options.handlers.on_down != NULL)
         link->options.handlers.on_down(link->options.arg);
 }
@@ -150,8 +150,8 @@ static void link_on_timer(struct link *link)
         link_lose(link);
 }
 
-/* The pause keeps a peer that is broken for good from taking our time. */
-static void link_shun(struct link *link)
+/* Disconnects and pauses, so that a permanently broken peer does not keep this process busy. */
+static void link_back_off(struct link *link)
 {
     link_go_down(link);
     link_set_timer(link, LINK_REFUSED_MS);
@@ -164,15 +164,15 @@ static void link_malformed(struct link *link, uint64_t type, const char *why)
     LOG_ERROR("message_malformed", LOG_STR("peer", proc_name(link->options.peer)),
               LOG_STR("type", type <= INT32_MAX ? msg_name((int)type) : "?"),
               LOG_U64("number", type), LOG_STR("reason", why));
-    link_shun(link);
+    link_back_off(link);
 }
 
 /* ---- hello ---- */
 
 /* A hello is its length, a number, a zero and the message (hello.h). The number is that of the
- * bell, which the listener draws and the dialer repeats. Earlier releases had two numbers there,
- * too, so they can read the version in the message. */
-static void link_say_hello(struct link *link, uint64_t number)
+ * bell, which the listener chooses at random and the dialer repeats. Earlier releases had two
+ * numbers there, too, so they can read the version in the message. */
+static void link_send_hello(struct link *link, uint64_t number)
 {
     const struct hello hello = {.version = LINK_PROTOCOL_VERSION,
                                 .proc = (uint64_t)link->options.self,
@@ -211,14 +211,14 @@ static void link_on_connected(struct link *link)
     if (!link->stream.listens)
         return; /* the listener begins */
     if (link_bell_listen(&link->bell) == 0)
-        link_say_hello(link, link->bell.number);
+        link_send_hello(link, link->bell.number);
     else
         link_fail(link);
 }
 
 static void link_refuse(struct link *link, const struct hello *hello, const char *what, int error)
 {
-    link_shun(link);
+    link_back_off(link);
     if (link->refused_what == what && link->refused_start_id == hello->start_id)
         return;
     link->refused_what = what;
@@ -266,7 +266,7 @@ static void link_finish_as_listener(struct link *link, uint64_t number, uint64_t
 static void link_finish_as_dialer(struct link *link, uint64_t number, uint64_t start_id)
 {
     if (link_bell_connect(&link->bell, number) == 0) {
-        link_say_hello(link, number);
+        link_send_hello(link, number);
         link_go_up(link, start_id);
     } else if (errno == ENOENT) {
         link_lose(link); /* the listener has given up the connection */
@@ -297,7 +297,7 @@ static void link_on_hello(struct link *link, struct slice bytes)
         error = hello_compare(&hello, &expected, &what);
     if (error != 0) {
         if (!link->stream.listens)
-            link_say_hello(link, number); /* so that the listener can log it too */
+            link_send_hello(link, number); /* so that the listener can log it too */
         link_refuse(link, &hello, what, error);
     } else if (link->stream.listens) {
         link_finish_as_listener(link, number, hello.start_id);
@@ -407,8 +407,8 @@ static bool link_receive(struct link *link)
     while (link->announced_bytes > 0) {
         if (received->cap - received->len < LINK_READ_BYTES / 2)
             CHECK(buf_reserve(received, LINK_READ_BYTES) != NULL);
-        size_t room = received->cap - received->len, got;
-        size_t len = link->announced_bytes < room ? (size_t)link->announced_bytes : room;
+        size_t space = received->cap - received->len, got;
+        size_t len = link->announced_bytes < space ? (size_t)link->announced_bytes : space;
         if (link_stream_receive(&link->stream, received->data + received->len, len, &got) != 0) {
             link_lose(link);
             break;
@@ -423,7 +423,7 @@ static bool link_receive(struct link *link)
     return has_received;
 }
 
-/* Batches come first. While there are any, whatever else happened keeps the descriptor readable. */
+/* Handles batches first. While there are any, all other events keep the descriptor readable. */
 void link_drain(struct link *link)
 {
     if (link->is_up && link_receive(link))
@@ -457,7 +457,7 @@ static int link_start(struct link *link, bool listens)
     }
     int error = link_stream_init(&link->stream, link->url, listens, link->wake_fd);
     if (error == 0) {
-        link->apart_since_ms = clock_boot_ms();
+        link->down_since_ms = clock_boot_ms();
         link_seek(link);
     }
     return error;

@@ -10,8 +10,8 @@
  * link up. If a hello does not match, both sides log it once and close the connection.
  *
  * Messages in flight are lost when a peer dies: always the last ones, never some in the middle.
- * Users ask again in on_up. To keep that true, a message that does not decode ends the connection
- * for a second.
+ * Users repeat their requests in on_up. To keep that true, a message that does not decode ends the
+ * connection for a second.
  *
  * Every callback below runs in the owner's loop, from link_drain. A link has one peer: an extra
  * dialer waits until that one has ended. Bounds: LINK_QUEUE_BYTES not yet sent, then link_begin
@@ -36,7 +36,7 @@ struct link;
 struct link_peer {
     enum proc proc;
     unsigned index;
-    uint64_t start_id; /* random per process start: tells a restarted peer from the old one */
+    uint64_t start_id; /* random per start: distinguishes a restarted peer from the old one */
 };
 
 /* The handlers may queue messages on any link. None may close this link. */
@@ -54,7 +54,7 @@ struct link_handlers {
 struct link_options {
     const char *run_dir;
     const char *node;     /* must be equal on both sides */
-    enum proc self, peer; /* who listens follows from proc.h's list */
+    enum proc self, peer; /* the one that comes first in PROC_LIST listens */
     unsigned self_index, peer_index;
     uint64_t start_id; /* of this process */
     struct link_handlers handlers;
@@ -81,14 +81,14 @@ size_t link_queued_bytes(const struct link *link);
 int link_begin(struct link *link, enum msg type, struct pack **pack);
 int link_end(struct link *link);
 
-/* Sends this turn's batch; while the one before is on its way, it is kept and keeps growing. */
+/* Sends this turn's batch. If the previous one is not yet sent, this one waits and keeps
+ * growing. */
 void link_flush(struct link *link);
 
-/* True when all that was queued has been handed to the kernel (used before a planned exit: ask
- * again after a moment). */
+/* Whether the kernel has taken everything that was queued. Poll it before a planned exit. */
 bool link_is_idle(const struct link *link);
 
-/* Puts fd and flush into a loop.c loop. */
+/* Makes a loop (loop.h) drain the link, and flush it after each turn. */
 int link_attach(struct link *link, struct loop *loop);
 
 #endif

@@ -10,7 +10,7 @@
  * operation that waits. Each connection of the link has a new bell:
  *
  *   1. The listener listens at <link>.bell (mode 0600), and names a random number in its hello.
- *   2. The dialer connects, sends this number with each eventfd, and says hello.
+ *   2. The dialer connects, sends this number with each eventfd, and sends its hello.
  *   3. The listener accepts the wire that has the number, and removes the file.
  *
  * Functions that return an int return 0, or E_IO with errno. After an error, close the bell.
@@ -34,7 +34,7 @@ struct link_bell {
 void link_bell_init(struct link_bell *bell, const char *url); /* url: the link's */
 void link_bell_close(struct link_bell *bell);                 /* nothing if it is closed */
 
-int link_bell_listen(struct link_bell *bell);                   /* draws bell->number */
+int link_bell_listen(struct link_bell *bell);                   /* chooses bell->number */
 int link_bell_connect(struct link_bell *bell, uint64_t number); /* ENOENT: nobody listens */
 int link_bell_accept(struct link_bell *bell);                   /* EAGAIN: nobody has connected */
 

@@ -17,9 +17,9 @@ struct link {
     struct link_options options;
     char node[LIMIT_NODE_ID_BYTES];
     char url[PROC_LINK_BYTES];
-    struct loop *loop; /* NULL when another loop hosts us */
+    struct loop *loop; /* NULL if h2o's loop hosts the link */
 
-    /* The host watches one descriptor, which stands for all that may have something to do. */
+    /* The host watches only watch_fd, which contains all other descriptors of the link. */
     int watch_fd; /* an epoll instance */
     int wake_fd;  /* an eventfd: link_stream.h has something new */
     int timer_fd; /* until the next attempt to connect, or the time limit of a hello */
@@ -29,7 +29,7 @@ struct link {
     struct link_stream stream;
     struct link_bell bell;
     bool is_up;
-    uint64_t apart_since_ms;   /* when it was last up, or the link was opened */
+    uint64_t down_since_ms;    /* when it was last up, or the link was opened */
     uint64_t refused_start_id; /* of the last refusal that was logged */
     const char *refused_what;
     struct buf received;      /* nothing, or the beginning of a hello or batch */

@@ -49,7 +49,8 @@ static bool operation_take_end(struct link_operation *operation)
     return true;
 }
 
-/* After what it works on was closed, which ends it. Returns whether it had been under way. */
+/* Call it after closing the operation's stream, listener or dialer, which ends the operation.
+ * Returns whether it had been under way. */
 static bool operation_wait(struct link_operation *operation)
 {
     nng_aio_wait(operation->aio);
@@ -76,7 +77,7 @@ static int stream_listen(struct link_stream *stream)
         nng_stream_listener_free(listener);
         return stream_fail(stream, rv);
     }
-    (void)stat(stream_path(stream), &status); /* gone already: seen at the next look */
+    (void)stat(stream_path(stream), &status); /* if it is gone, the next check notices */
     stream->device = status.st_dev;
     stream->inode = status.st_ino;
     stream->listener = listener;
@@ -112,7 +113,7 @@ void link_stream_ask(struct link_stream *stream)
     if (stream->listens && !stream_has_its_file(stream)) {
         stream_stop(stream);
         if (stream_listen(stream) != 0)
-            return; /* until the next time */
+            return; /* the next call tries again */
     }
     if (stream->connecting.is_under_way)
         return;
@@ -164,7 +165,7 @@ static int direction_result(nng_aio *aio, size_t *moved)
     return *moved > 0 ? 0 : E_PEER_DOWN;
 }
 
-/* NNG has no transfer that fails instead of waiting, but this is one: cancelling cannot undo an
+/* NNG has no non-blocking transfer, so this begins one and cancels it. Cancelling cannot undo an
  * operation that has ended, and one that waits has not moved any byte. */
 static void direction_attempt(const struct link_direction *direction, nng_stream *connection,
                               nng_iov iov)

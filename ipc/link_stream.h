@@ -22,7 +22,7 @@
 
 #include "base/slice.h"
 
-struct link_operation { /* run by NNG's threads; at most one at a time */
+struct link_operation { /* NNG's threads run it; at most one at a time */
     nng_aio *aio;
     int wake_fd;
     bool is_under_way; /* begun, and its end not yet taken by the owner */

@@ -183,7 +183,7 @@ void loop_timer_set(struct loop *loop, struct loop_timer *timer, uint64_t due_ns
     heap_set(&loop->timers, timer, &timer->heap_slot, due_ns);
 }
 
-/* Fires what is due now; what is set meanwhile, even for now, waits for the next turn. */
+/* Fires the timers that are due. Timers that they set wait for the next turn, even if due now. */
 static void loop_fire_timers(struct loop *loop)
 {
     for (unsigned left = loop->timers.count; left > 0 && loop->timers.count > 0; left--) {
@@ -202,7 +202,7 @@ uint64_t loop_now_ns(const struct loop *loop)
     return loop->now_ns;
 }
 
-/* Milliseconds are all that older kernels know: rounded up, so that no timer is early. */
+/* Older kernels take only milliseconds. They are rounded up, so that no timer fires early. */
 static int loop_wait_coarsely(struct loop *loop, struct epoll_event *events,
                               const struct timespec *limit)
 {
@@ -230,7 +230,7 @@ static int loop_wait(struct loop *loop, struct epoll_event *events)
     struct timespec timeout = {0, 0};
     const struct timespec *limit = &timeout;
     if (loop->again) {
-        /* runners have more to do: only look */
+        /* runners have more to do: poll without waiting */
     } else if (loop->timers.count == 0) {
         limit = NULL;
     } else {

@@ -2,9 +2,9 @@
  *
  * One turn: wait until the next timer or event, dispatch every ready descriptor, fire due timers,
  * then call every runner in order of registration (links flush there: batching costs no timer).
- * Nothing polls: without events and timers the process sleeps. Single-threaded: whoever has
- * something to say from another thread writes to a descriptor of his own (ipc/helper.h).
- * The gateway runs h2o's loop instead and hosts link descriptors there.
+ * Nothing polls: without events and timers the process sleeps. Single-threaded: another thread
+ * wakes the loop through a descriptor of its own (ipc/helper.h). The gateway runs h2o's loop
+ * instead and hosts link descriptors there.
  */
 #ifndef INSI_IPC_LOOP_H
 #define INSI_IPC_LOOP_H
@@ -30,13 +30,13 @@ void loop_free(struct loop **loop);
 
 int loop_add_fd(struct loop *loop, int fd, loop_fd_fn *ready, void *arg); /* readable; E_IO */
 void loop_remove_fd(struct loop *loop, int fd); /* allowed from within any callback */
-/* Whether ready is to be called when the descriptor is writable, too. At first: no. */
+/* Sets whether `ready` is also called when the descriptor is writable. The default is no. */
 void loop_watch_write(struct loop *loop, int fd, bool wants);
 int loop_add_runner(struct loop *loop, loop_runner_fn *run, void *arg);     /* at most 96; E_BUSY */
 void loop_remove_runner(struct loop *loop, loop_runner_fn *run, void *arg); /* not from a runner */
 
-/* Has the runners called once more before the loop sleeps: for work that a runner made for another
- * one which had its turn already. */
+/* Calls the runners once more before the loop sleeps. A runner uses it after making work for
+ * another runner that has already run. */
 void loop_run_again(struct loop *loop);
 
 void loop_timer_set(struct loop *loop, struct loop_timer *timer, uint64_t due_ns);

@@ -71,7 +71,7 @@ const char *msg_name(int type); /* "PROPOSE"; "?" for an unknown number */
 /* How many elements follow the type; -1 for an unknown number. */
 int msg_elements(int type);
 
-/* Whether a process of one kind may say this to one of the other. */
+/* Whether a process of one kind may send this message to one of the other kind. */
 bool msg_may_travel(int type, enum proc from, enum proc to);
 
 #endif

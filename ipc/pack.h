@@ -1,12 +1,12 @@
 /* pack.h - writing msgpack into a bounded buffer, and reading it back strictly.
  *
- * Writing: errors stick; look once, at the end (pack_result). Shapes are arrays: the reader knows
- * what comes next. Built on msgpack-c's packer.
+ * Writing: the first error is kept, so check once, at the end (pack_result). Shapes are arrays: the
+ * reader knows what comes next. Built on msgpack-c's packer.
  *
- * Reading: a cursor over borrowed bytes. It copies nothing, allocates nothing, believes no length
- * that the bytes do not hold, and a decoder ends with unpack_end, which refuses what is left over.
+ * Reading: a cursor over borrowed bytes. It copies nothing, allocates nothing, trusts no length
+ * beyond the end of the input, and a decoder ends with unpack_end, which refuses what is left over.
  * (The object tree of msgpack-c reserves memory by the element count a header claims; this cursor
- * cannot.) Errors stick too: after the first one every getter returns zero or an empty slice.
+ * cannot.) After the first error, every getter returns zero or an empty slice.
  */
 #ifndef INSI_IPC_PACK_H
 #define INSI_IPC_PACK_H
@@ -54,7 +54,7 @@ struct slice unpack_text(struct unpack *unpack);   /* str only; borrowed from th
 bool unpack_nil(struct unpack *unpack);            /* consumes a nil when it is next */
 bool unpack_more(const struct unpack *unpack);     /* no error and bytes left */
 uint64_t unpack_error_code(struct unpack *unpack); /* a number that fits base/error.h's codes */
-void unpack_refuse(struct unpack *unpack); /* the caller's verdict on what it read: E_INVALID */
-int unpack_end(struct unpack *unpack);     /* the sticky error, or E_TRAILING, or 0 */
+void unpack_refuse(struct unpack *unpack);         /* the caller found a value invalid: E_INVALID */
+int unpack_end(struct unpack *unpack);             /* the sticky error, or E_TRAILING, or 0 */
 
 #endif

@@ -1,5 +1,4 @@
-/* popped.h - what a QUEUE_TAKE hands out: items, and the ids of their leases; and what a push
- * answers.
+/* popped.h - the results of QUEUE_TAKE (items, and the ids of their leases) and of pushes.
  *
  * The detail of a pop's result is one record for each item:
  *
@@ -25,7 +24,7 @@
 struct lease_id {
     uint64_t queue;  /* its id; another queue of the same name has another one */
     uint64_t number; /* of the item in the queue */
-    uint32_t hand;   /* from 1 */
+    uint32_t hand;   /* how often it was handed out, from 1 */
 };
 
 void lease_id_put(uint8_t out[LEASE_ID_BYTES], const struct lease_id *id);
@@ -33,7 +32,7 @@ struct lease_id lease_id_get(const uint8_t bytes[LEASE_ID_BYTES]);
 
 struct popped {
     struct lease_id id;
-    uint32_t attempt;   /* from 1; it doesn't count those whose client had left */
+    uint32_t attempt;   /* from 1; without the attempts whose client had left */
     uint64_t lease_ms;  /* 0: the item was deleted when it was handed out */
     struct job_id job;  /* job.queue is 0 if it has none */
     struct slice value; /* ignored by popped_end */

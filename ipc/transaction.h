@@ -5,8 +5,8 @@
  * command, it may be inside a wrapper and travel in pieces. An entry with several such
  * parts is *shared*: all its workers apply their parts, or none does (procs/worker/verdicts.h).
  *
- * The calls of a part, and their results, are lists: msgpack byte strings in a row (pack_bytes).
- * Each call is an encoded command of the part's scope that transaction_allows.
+ * The calls of a part, and their results, are lists: msgpack concatenated byte strings
+ * (pack_bytes). Each call is an encoded command of the part's scope that transaction_allows.
  *
  * Each worker sends a result of its own:
  *   - 0: the transaction was applied. The detail lists the detail of each call (ipc/command.h).

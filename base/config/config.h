@@ -110,7 +110,7 @@ struct config {
     } logging;
     struct config_node *nodes; /* in the order of the file */
     unsigned node_count;
-    char **notes; /* complete messages about a valid file that people should know */
+    char **notes; /* complete messages about a valid file that the operator should see */
     unsigned note_count;
     bool keeps_text;    /* see config_read */
     bool shows_secrets; /* the text contains a secret, and not only names of variables or files */
@@ -120,7 +120,7 @@ struct config {
 enum config_role {
     CONFIG_FOR_WORKER, /* reads what config_print has written */
     CONFIG_FOR_NODE,   /* insid starts a node, or checks the file */
-    CONFIG_FOR_CTL,    /* insid looks for a running node: folders only */
+    CONFIG_FOR_CTL,    /* insid finds a running node: folders only */
     CONFIG_FOR_CLIENT  /* insic: addresses and the root token */
 };
 
@@ -131,8 +131,7 @@ struct config_reading {
     bool is_found;    /* in CONFIG_SYSTEM_FILE: relative paths would depend on who reads it */
 };
 
-#define CONFIG_SYSTEM_FILE                                                                         \
-    "/etc/insi/cluster.yaml" /* read when no file is named and none is here */
+#define CONFIG_SYSTEM_FILE "/etc/insi/cluster.yaml" /* the last place that is searched */
 
 /* Receives one complete error message: "cluster.yaml:12: cache.maxTTL: must be a duration ...". */
 typedef void config_error_fn(const char *message, void *arg);
@@ -161,8 +160,8 @@ int config_load_certificates(struct config *config, config_error_fn *report, voi
 char *config_print(const struct config *config);
 
 /* For a text that config_parse refuses: fills in only dataDir, runDir, shmDir and the ids of the
- * nodes, as far as they can be found beside the errors. So an operator can ask a running node whose
- * file was damaged since. */
+ * nodes, as far as the errors allow. So an operator can still query a running node whose file has
+ * been damaged since its start. */
 void config_find_places(struct config *config, struct slice text);
 void config_fini(struct config *config);
 

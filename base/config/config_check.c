@@ -9,8 +9,8 @@
 
 #include "base/check.h"
 
-/* limits.maxBody by default: JSON may write each byte of a value as \u0041, in six, and something
- * has to stand around it. */
+/* The default limits.maxBody is this many times limits.maxValue: JSON may need six bytes for each
+ * byte of a value (\u0041), and the other fields need space too. */
 #define CONFIG_BODY_TIMES 8
 
 #define CHECK_NO_REACH                                                                             \
@@ -75,7 +75,7 @@ static void config_check_bindings(struct config_reader *reader, const struct con
             }
 }
 
-/* Two addresses that others shall connect to, or one that nobody can connect to. */
+/* Reports two nodes with the same address, and an address that nobody can connect to. */
 static void config_check_addresses(struct config_reader *reader, const struct config *config)
 {
     const unsigned raft = config_index_in(config_node_settings, "raftAddress");
@@ -105,8 +105,8 @@ static void config_check_addresses(struct config_reader *reader, const struct co
     }
 }
 
-/* The leader can found a new cluster only with --found: it does not find the other hidden node, and
- * that node does not find it. */
+/* A hidden node listens on all addresses and has no raftAddress. If the leader and another node are
+ * hidden, they cannot find each other, so founding a cluster needs --found. */
 static void config_note_hidden_leader(struct config_reader *reader, const struct config *config,
                                       const struct config_node *leader, unsigned line,
                                       const char *path)
@@ -142,7 +142,7 @@ static void config_check_reach(struct config_reader *reader, const struct config
         if (!config_is_any_host(node->raft_address.host))
             continue;
         if (hidden == config->node_count && reader->reading->node)
-            (void)config_object(reader, line, path, CHECK_NO_REACH, node->raft.host);
+            (void)config_refuse_text(reader, line, path, CHECK_NO_REACH, node->raft.host);
         else if (hidden == config->node_count)
             config_note(reader, line, path, "without raftAddress, only insid --host can run it",
                         "");
@@ -212,8 +212,8 @@ static void config_check_leader(struct config_reader *reader, const struct confi
                       "'%.64s' is not one of the nodes", config->default_leader);
 }
 
-/* Where others reach a node that does not say so: at its binding. A node that listens on all
- * addresses of this machine is reached through the loopback, if the others run here too. */
+/* A node without an explicit address is reached at its binding. If it listens on all addresses and
+ * the other nodes run on this machine too, they use the loopback. */
 static void config_settle_address(struct config_address *address,
                                   const struct config_address *binding, bool is_here)
 {
@@ -233,12 +233,12 @@ void config_settle(const struct config_reader *reader, struct config *config)
                                          &config->rate.atomics, &config->rate.queues,
                                          &config->rate.events,  &config->rate.system};
     uint64_t tenth_ms = config->raft.election_timeout_ms / 10;
-    uint64_t roomy_bytes = CONFIG_BODY_TIMES * config->limits.max_value_bytes;
+    uint64_t ample_bytes = CONFIG_BODY_TIMES * config->limits.max_value_bytes;
     if (!config_is_given(reader, "cache.defaultTTL") &&
         config->cache.default_ttl_ms > config->cache.max_ttl_ms)
         config->cache.default_ttl_ms = config->cache.max_ttl_ms;
-    if (!config_is_given(reader, "limits.maxBody") && config->limits.max_body_bytes < roomy_bytes)
-        config->limits.max_body_bytes = roomy_bytes < LIMIT_BODY_MAX ? roomy_bytes : LIMIT_BODY_MAX;
+    if (!config_is_given(reader, "limits.maxBody") && config->limits.max_body_bytes < ample_bytes)
+        config->limits.max_body_bytes = ample_bytes < LIMIT_BODY_MAX ? ample_bytes : LIMIT_BODY_MAX;
     if (!config_is_given(reader, "limits.maxValue") &&
         config->limits.max_value_bytes > config->limits.max_body_bytes)
         config->limits.max_value_bytes = config->limits.max_body_bytes;

@@ -1,4 +1,4 @@
-/* config_check.h - what can be decided only when all settings are read. */
+/* config_check.h - defaults and checks that need all settings to be read first. */
 #ifndef INSI_BASE_CONFIG_CONFIG_CHECK_H
 #define INSI_BASE_CONFIG_CONFIG_CHECK_H
 

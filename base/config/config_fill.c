@@ -1,4 +1,4 @@
-/* config_fill.c - placeholders, files of secrets, and texts that cannot be meant. */
+/* config_fill.c - replaces variables, reads files of secrets, and refuses placeholders. */
 #include "base/config/config_fill.h"
 
 #include <ctype.h>
@@ -22,17 +22,17 @@
 
 /* ---- objections ---- */
 
-/* ---- characters that look like others ---- */
+/* ---- characters that resemble others ---- */
 
 /* ---- placeholders ---- */
 
 struct variable {
     char name[128];
-    struct slice otherwise; /* data NULL: none */
+    struct slice otherwise; /* the default; data NULL: none */
     size_t len;             /* of the whole placeholder */
 };
 
-/* "${NAME}" or "${NAME:-default}" at the beginning of a text. */
+/* Finds "${NAME}" or "${NAME:-default}" at the beginning of a text. */
 static bool fill_find_variable(const char *text, struct variable *out)
 {
     if (strncmp(text, "${", 2) != 0 || isdigit((unsigned char)text[2]))
@@ -52,7 +52,7 @@ static bool fill_find_variable(const char *text, struct variable *out)
     return *at == '}';
 }
 
-/* False: it is not set, and has no default. */
+/* Returns false if the variable is not set and has no default. */
 static bool fill_append_variable(struct buf *out, const struct variable *variable)
 {
     const char *value = getenv(variable->name);
@@ -61,7 +61,7 @@ static bool fill_append_variable(struct buf *out, const struct variable *variabl
     return value && buf_append_text(out, value) == 0;
 }
 
-/* Replaces all variables; NULL with the name of one that is not set. */
+/* Replaces all variables. If one is not set, returns NULL with its name in `missing`. */
 static char *fill_variables(const char *text, char missing[sizeof(((struct variable *)0)->name)])
 {
     struct variable variable;
@@ -92,8 +92,8 @@ static bool fill_is_within(const char *text, const char *begin, const char *end)
            memcmp(text + len - tail, end, tail) == 0;
 }
 
-/* A secret may contain anything, but one that is a placeholder from its beginning to its end was
- * not filled in. */
+/* A secret may contain anything. But if all of it is a placeholder, a template was not filled
+ * in. */
 static bool fill_is_placeholder(const char *text)
 {
     return fill_is_within(text, "{{", "}}") || fill_is_within(text, "<%", "%>") ||
@@ -112,7 +112,7 @@ static bool fill_has_placeholder(const char *text)
     return false;
 }
 
-/* "~/data" as a shell reads it; NULL: nobody knows the home folder. */
+/* Expands "~/data" as a shell does. Returns NULL if the home folder is unknown. */
 static char *fill_home(const char *text)
 {
     const char *home = getenv("HOME");
@@ -132,14 +132,15 @@ static bool config_fill_path(struct config_reader *reader, unsigned line, const 
     char *whole = (*text)[0] == '~' && ((*text)[1] == '/' || !(*text)[1]) ? fill_home(*text) : NULL;
     if (whole) {
         if (reader->config->keeps_text)
-            (void)config_object(reader, line, path, "begins with ~");
+            (void)config_refuse_text(reader, line, path, "begins with ~");
         free(*text);
         *text = whole;
     } else if ((*text)[0] == '~' &&
-               config_object(reader, line, path, "begins with ~; write the whole path")) {
+               config_refuse_text(reader, line, path, "begins with ~; write the whole path")) {
         return false;
     }
-    if (fill_has_placeholder(*text) && config_object(reader, line, path, "contains" FILL_LEFT_OVER))
+    if (fill_has_placeholder(*text) &&
+        config_refuse_text(reader, line, path, "contains" FILL_LEFT_OVER))
         return false;
     bool is_reader = reader->reading->role == CONFIG_FOR_NODE || strstr(path, "Dir");
     if (reader->reading->is_found && is_reader && (*text)[0] && (*text)[0] != '/') {
@@ -149,14 +150,15 @@ static bool config_fill_path(struct config_reader *reader, unsigned line, const 
     return true;
 }
 
-/* Settings of which release 0.1.0 took any text. */
+/* Whether release 0.1.0 accepted any text for this setting. */
 static bool fill_is_text(const struct setting *setting)
 {
     return setting->kind == SETTING_SECRET || setting->kind == SETTING_PATH ||
            setting->kind == SETTING_ORIGINS;
 }
 
-/* NULL: refused. A reader that can do without the setting gets its text, or its default. */
+/* Handles a variable that is not set. Returns NULL after reporting an error. A reader that does not
+ * need the setting gets its literal text, or "" for its default. */
 static char *config_miss_variable(struct config_reader *reader, const struct setting *setting,
                                   unsigned line, const char *path, const char *text,
                                   const char *name)
@@ -164,7 +166,8 @@ static char *config_miss_variable(struct config_reader *reader, const struct set
     if (!fill_is_text(setting) && !setting->required && reader->reading->role != CONFIG_FOR_NODE)
         return mem_copy_string("");
     if (fill_is_text(setting))
-        return config_object(reader, line, path, "the environment variable %s is not set", name)
+        return config_refuse_text(reader, line, path, "the environment variable %s is not set",
+                                  name)
                    ? NULL
                    : mem_copy_string(text);
     config_report(reader, line, path, "the environment variable %s is not set", name);
@@ -190,13 +193,13 @@ char *config_fill(struct config_reader *reader, const struct setting *setting, u
     }
     const bool keeps = reader->config->keeps_text && fill_is_text(setting);
     const char *odd = config_odd_character(filled);
-    bool is_good = !odd || !config_object(reader, line, path, "contains %s", odd);
+    bool is_good = !odd || !config_refuse_text(reader, line, path, "contains %s", odd);
     if (is_good && keeps && strcmp(filled, text) != 0)
-        (void)config_object(reader, line, path, "contains a variable");
+        (void)config_refuse_text(reader, line, path, "contains a variable");
     if (is_good && setting->kind == SETTING_PATH)
         is_good = config_fill_path(reader, line, path, &filled);
     if (is_good && setting->kind == SETTING_SECRET && fill_is_placeholder(filled))
-        is_good = !config_object(reader, line, path, "is" FILL_LEFT_OVER);
+        is_good = !config_refuse_text(reader, line, path, "is" FILL_LEFT_OVER);
     if (is_good && !keeps)
         return filled;
     free(filled);
@@ -205,7 +208,7 @@ char *config_fill(struct config_reader *reader, const struct setting *setting, u
 
 /* ---- files of secrets ---- */
 
-/* Line ends and the mark that editors add do not belong to the secret. */
+/* Line ends and a byte order mark do not belong to the secret. */
 static char *fill_read_secret(const char *file, const char **what)
 {
     struct buf bytes;

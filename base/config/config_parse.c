@@ -233,8 +233,8 @@ static void config_walk(struct config_reader *reader, struct section *section,
     }
 }
 
-/* The secret that a file holds instead: <setting>File. Only the node itself reads its nodeSecret,
- * which other machines need not have. */
+/* Reads a secret from the file that <setting>File names. Only the node itself reads its nodeSecret,
+ * because other machines need not have that file. */
 static void config_complete_secret(struct config_reader *reader, struct section *section,
                                    unsigned index, unsigned line, const char *shown)
 {
@@ -422,7 +422,7 @@ static void config_ignore(const char *message, void *arg)
 
 enum data_age { DATA_NONE, DATA_OLD, DATA_NEW };
 
-/* Returns whether the data of a node on this machine was created by release 0.1.0. */
+/* Finds out whether the data of a node on this machine was created by release 0.1.0. */
 static enum data_age config_data_age(const struct config *config, const char *node)
 {
     struct node_paths paths;

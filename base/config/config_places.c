@@ -9,7 +9,7 @@
 #include "base/config/config_table.h"
 #include "base/config/config_yaml.h"
 
-#define PLACES_ERRORS_MAX 100 /* then the rest of the text is given up */
+#define PLACES_ERRORS_MAX 100 /* then the rest of the text is ignored */
 
 struct places {
     struct config *config;
@@ -54,14 +54,14 @@ static void places_take_setting(struct config *config, const char *key, const ch
     free(filled);
 }
 
-/* Its value has come or begins: the next scalar is a key. */
+/* The setting's value has begun, so the next scalar is a key. */
 static void places_end_setting(struct places *places)
 {
     free(places->key);
     places->key = NULL;
 }
 
-/* A key or a value of the file itself or of the section "nodes"; nothing else matters. */
+/* Only keys and values at the top level and in the section "nodes" matter. */
 static void places_on_scalar(struct places *places, const yaml_event_t *event)
 {
     const char *text = (const char *)event->data.scalar.value;
@@ -88,7 +88,7 @@ static void places_on_open(struct places *places)
     places_end_setting(places);
 }
 
-/* Until the end or the first error. */
+/* Reads until the end of the text, or the first error. */
 static bool places_read(struct places *places)
 {
     yaml_event_t event;
@@ -108,7 +108,7 @@ static bool places_read(struct places *places)
     return is_over;
 }
 
-/* The text from the next setting of the file on: a line below this one that is not indented. */
+/* Returns the text from the next top-level setting on: the next line that is not indented. */
 static struct slice places_skip_setting(struct slice text, size_t line)
 {
     const char *at = text.data, *end = at + text.len;

@@ -9,7 +9,7 @@
 #include "base/config/config.h"
 #include "base/config/config_table.h"
 
-#define PRINT_BYTES_MAX (32 << 20) /* six certificates, each character as two, and the file */
+#define PRINT_BYTES_MAX (32 << 20) /* six escaped certificates, and the file */
 
 struct printer {
     yaml_emitter_t emitter;
@@ -61,7 +61,7 @@ static void print_origins(struct printer *printer, const struct config_origins *
     print_event(printer, &event, yaml_sequence_end_event_initialize(&event));
 }
 
-/* The value as it would stand in a file. */
+/* Writes the value as it would appear in a file. */
 static void print_scalar(char *out, size_t size, const struct setting *setting, const void *at)
 {
     const struct config_address *address = at;
@@ -88,7 +88,7 @@ static void print_scalar(char *out, size_t size, const struct setting *setting, 
     }
 }
 
-/* Ends and begins sections until path stands in the open one ("rateLimiters.values."). */
+/* Closes and opens sections until the open one is that of path ("rateLimiters.values."). */
 static void print_enter(struct printer *printer, char open[64], const char *path)
 {
     size_t len;

@@ -1,4 +1,4 @@
-/* config_reader.c - reports errors and notes about the file, and judges its characters. */
+/* config_reader.c - reports errors and notes about the file, and finds confusing characters. */
 #include "base/config/config_reader.h"
 
 #include <ctype.h>
@@ -55,8 +55,8 @@ void config_note(struct config_reader *reader, unsigned line, const char *path, 
     config_make_printable(*note);
 }
 
-bool config_object(struct config_reader *reader, unsigned line, const char *path,
-                   const char *format, ...)
+bool config_refuse_text(struct config_reader *reader, unsigned line, const char *path,
+                        const char *format, ...)
 {
     enum config_role role = reader->reading->role;
     const bool is_folder = strstr(path, "Dir") != NULL; /* dataDir, runDir, shmDir */
@@ -97,7 +97,7 @@ const char *config_odd_character(const char *text)
 {
     static const struct {
         const char *bytes, *name;
-        bool is_quote; /* a text may contain it, but quotes around a text are meant as quotes */
+        bool is_quote; /* a typographic quote: odd only around a text, not within it */
     } odd[] = {{"\u00a0", "a no-break space (U+00A0)", false},
                {"\u202f", "a narrow no-break space (U+202F)", false},
                {"\u200b", "a zero-width space (U+200B)", false},

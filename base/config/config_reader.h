@@ -15,7 +15,7 @@ struct config_reader {
     const struct config_reading *reading;
     struct config *config; /* gets the notes */
     unsigned errors;
-    bool has_kept;                       /* config_object has kept a text */
+    bool has_kept;                       /* config_refuse_text has kept a text */
     unsigned lines[CONFIG_SETTINGS_MAX]; /* line of each of config_settings; 0: not given */
     bool wrong[CONFIG_SETTINGS_MAX];     /* given, but invalid */
     unsigned tls_line;                   /* line of the tls section; 0: none */
@@ -38,8 +38,8 @@ void config_note(struct config_reader *reader, unsigned line, const char *path, 
 /* Handles a text that cannot work, but that release 0.1.0 accepted. Returns true after reporting
  * it as an error. Returns false if this reader does not need the setting, or if the node keeps the
  * text. */
-bool config_object(struct config_reader *reader, unsigned line, const char *path,
-                   const char *format, ...) __attribute__((format(printf, 4, 5)));
+bool config_refuse_text(struct config_reader *reader, unsigned line, const char *path,
+                        const char *format, ...) __attribute__((format(printf, 4, 5)));
 
 /* Replaces control characters, because text from the file must not control the terminal. */
 void config_make_printable(char *text);

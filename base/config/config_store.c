@@ -38,7 +38,7 @@ static void config_skip_spaces(const char **at, const char *end)
         ++*at;
 }
 
-/* "5 min", "5min", "5m". Nobody means minutes by "5M". */
+/* Accepts "5 min", "5min" and "5m", but not "5M": nobody means minutes by that. */
 static const struct unit *config_unit(const struct unit *units, const char **at, const char *end)
 {
     char name[16];
@@ -244,7 +244,7 @@ static bool origin_begins_with(const char *text, const char *const *beginnings)
     return false;
 }
 
-/* "app.example.org:81", or with a first part that is any name: "*.example.org". */
+/* Accepts "app.example.org:81", and a wildcard as the first label: "*.example.org". */
 static bool origin_host_is_good(const char *host)
 {
     if (strncmp(host, "*.", 2) == 0)
@@ -283,9 +283,9 @@ static bool config_check_origin(struct config_reader *reader, unsigned line, con
     if (origin_is_good(text))
         return true;
     origin_correct(correct, sizeof(correct), text);
-    return !config_object(reader, line, path,
-                          "'%.200s' matches no page: write scheme and host, such as %s%s", text,
-                          correct, strchr(text, ',') ? ", and one item for each origin" : "");
+    return !config_refuse_text(
+        reader, line, path, "'%.200s' matches no page: write scheme and host, such as %s%s", text,
+        correct, strchr(text, ',') ? ", and one item for each origin" : "");
 }
 
 static bool config_store_origin(struct config_reader *reader, const struct setting *setting,

@@ -73,7 +73,7 @@ static const char config_template_settings[] =
     "  processes: 0              # HTTP processes; 0: half the cores, at least 1\n"
     "  http2: true               # used only with TLS\n";
 
-/* A development node runs on a terminal, where its log would push the first steps away. */
+/* A development node runs on a terminal, where its log would scroll the first steps away. */
 static const struct {
     const char *title, *data_dir, *http_host, *log_level;
     unsigned node_count;

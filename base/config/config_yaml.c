@@ -102,8 +102,8 @@ void config_report_yaml(struct config_reader *reader, const yaml_parser_t *parse
                   reason ? reason : "", reason ? ")" : "");
 }
 
-/* Windows programs save "Unicode" in UTF-16, with or without a byte order mark. A text of ours
- * begins with an ASCII character, of which UTF-16 makes one byte that is 0. */
+/* Windows programs save "Unicode" in UTF-16, with or without a byte order mark. A configuration
+ * begins with an ASCII character, which has one zero byte in UTF-16. */
 static const char *config_find_utf16(struct slice text)
 {
     const uint8_t *bytes = text.data;
@@ -121,12 +121,12 @@ struct slice config_decode(struct slice text, char **own)
     iconv_t iconv_fd = encoding ? iconv_open("UTF-8", encoding) : (iconv_t)-1;
     *own = NULL;
     if (iconv_fd != (iconv_t)-1) {
-        size_t in_left = text.len, room = 2 * text.len + 1, out_left = room;
-        char *in = (char *)text.data, *out = *own = mem_alloc(room + 1);
+        size_t in_left = text.len, capacity = 2 * text.len + 1, out_left = capacity;
+        char *in = (char *)text.data, *out = *own = mem_alloc(capacity + 1);
         (void)iconv(iconv_fd, &in, &in_left, &out, &out_left); /* stops where the text is broken */
         iconv_close(iconv_fd);
         if (in_left == 0)
-            text = slice_of(*own, room - out_left);
+            text = slice_of(*own, capacity - out_left);
     }
     if (text.len >= strlen(mark) && memcmp(text.data, mark, strlen(mark)) == 0)
         text = slice_of((const char *)text.data + strlen(mark), text.len - strlen(mark));

@@ -1,8 +1,9 @@
-/* process.c - what every worker does before its own work begins, and its talk with the supervisor.
+/* process.c - what every worker does before its own work begins, and its control channel.
  *
  * The control channel is read in the worker's own loop, so that a heartbeat is answered only by a
- * worker whose loop turns. The channel's end means that the supervisor has ended. Nobody is left
- * to restart this process or to keep the node's lock, so it exits at once, and sends nothing more.
+ * worker whose loop is running. The channel's end means that the supervisor has ended. Nobody is
+ * left to restart this process or to keep the node's lock, so it exits at once, and sends nothing
+ * more.
  */
 #include "procs/process/process.h"
 
@@ -39,7 +40,7 @@
 #define PROCESS_LARGE_BYTES (512 << 10)
 #define PROCESS_TRIM_BYTES (4 << 20)
 #define PROCESS_EXIT_USAGE 2  /* started by hand */
-#define PROCESS_GIVES_WAY 100 /* outweighs a tenth of the memory */
+#define PROCESS_OOM_SCORE 100 /* added to oom_score_adj: a tenth of the memory */
 
 /* ---- start ---- */
 
@@ -108,8 +109,8 @@ static void process_parse(struct process *process, int argc, char **argv)
     process->config_name = config_name;
 }
 
-/* Ends with the supervisor, also when that went away before we could ask for it. */
-static void process_bind_life(void)
+/* Makes this process end with the supervisor, even if the supervisor has already ended. */
+static void process_end_with_parent(void)
 {
     struct ucred maker = {0};
     socklen_t len = sizeof(maker);
@@ -119,17 +120,17 @@ static void process_bind_life(void)
         _exit(1);
 }
 
-/* When memory is short the kernel kills the largest process, and none is worse to lose than raft.
- * The score is on top of what insid was given, in thousandths of the memory. It can only be set as
- * long as the process counts as dumpable. */
-static void process_give_way(enum proc proc)
+/* When memory is short, the kernel kills the largest process. Raft is the worst one to lose, so all
+ * other workers raise their score above that of insid. The score is in thousandths of the memory,
+ * and can only be set while the process is dumpable. */
+static void process_raise_oom_score(enum proc proc)
 {
     char text[16] = "";
     int fd = proc != PROC_RAFT ? open("/proc/self/oom_score_adj", O_RDWR | O_CLOEXEC) : -1;
     if (fd < 0)
         return;
     if (read(fd, text, sizeof(text) - 1) > 0) {
-        long score = strtol(text, NULL, 10) + PROCESS_GIVES_WAY;
+        long score = strtol(text, NULL, 10) + PROCESS_OOM_SCORE;
         int len = snprintf(text, sizeof(text), "%ld", score < 1000 ? score : 1000);
         (void)!pwrite(fd, text, (size_t)len, 0); /* else size alone decides */
     }
@@ -194,8 +195,8 @@ static int process_parse_config(struct config *out, int fd, const char *name)
     return error;
 }
 
-/* Takes over what it was given once it is found to be usable. An insid that runs since before an
- * upgrade hands over only the paths of certificates and keys. */
+/* Adopts the configuration if it is usable. An insid that was started before an upgrade passes only
+ * the paths of certificates and keys. */
 static int process_use_config(struct process *process, struct config *config)
 {
     const struct config_node *self = config_find_node(config, process->node);
@@ -252,7 +253,7 @@ static void process_check_release(struct process *process)
     process_exit(process, 1);
 }
 
-/* An insid that runs since before an upgrade may have made another file, or none. */
+/* An insid that was started before an upgrade may have made another metrics file, or none. */
 static void process_join_metrics(const struct process *process)
 {
     int error = metrics_join(process->paths.metrics, process->proc, process->index);
@@ -266,8 +267,8 @@ void process_start(struct process *process, enum proc proc, int argc, char **arg
     memset(process, 0, sizeof(*process));
     process->proc = proc;
     process_parse(process, argc, argv);
-    process_bind_life();
-    process_give_way(proc);
+    process_end_with_parent();
+    process_raise_oom_score(proc);
     process_guard_memory();
     process_init_log(process, LOG_LEVEL_INFO, LOG_FORMAT_TEXT);
     process_keep_descriptors(process);
@@ -342,7 +343,7 @@ static void process_reload(struct process *process, int fd)
     LOG_INFO("config_reloaded");
 }
 
-/* One packet. False when there is none. */
+/* Handles one packet. Returns false if there is none. */
 static bool process_receive(struct process *process)
 {
     uint8_t bytes[1 + sizeof(uint64_t)] = {0};

@@ -27,7 +27,7 @@ struct process_hooks {
     /* process->config was replaced. The strings of the old one are freed when this returns, so keep
      * no pointers to them. May be NULL. */
     void (*on_reload)(void *arg);
-    void (*on_yield)(void *arg); /* called once: hand over what other nodes can do; may be NULL */
+    void (*on_yield)(void *arg); /* called once: hand over leadership; may be NULL */
     void *arg;
 };
 
@@ -50,7 +50,7 @@ struct process {
     const struct config_node *self; /* this node in config */
     struct node_paths paths;
     struct process_hooks hooks;
-    uint64_t killed_at_ms; /* boot time at which the supervisor ends its stop; 0: it does not */
+    uint64_t killed_at_ms; /* boot time at which a stop ends with SIGKILL; 0: never */
     int control_fd, signal_fd;
     bool stopping, yielding, has_served;
 };
@@ -60,12 +60,12 @@ struct process {
 void process_start(struct process *process, enum proc proc, int argc, char **argv);
 
 void process_set_hooks(struct process *process, const struct process_hooks *hooks);
-/* To be called when control_fd or signal_fd is readable. process_attach has a loop do so. */
+/* Call when control_fd or signal_fd is readable. After process_attach, the loop does that. */
 void process_drain_control(struct process *process);
 void process_drain_signals(struct process *process);
 void process_attach(struct process *process, struct loop *loop);
 
-/* Once: tells the supervisor that this worker serves. */
+/* Reports to the supervisor that this worker serves. Call it once. */
 void process_ready(struct process *process);
 
 /* Answers a YIELD, once, from on_yield or later. A worker that stops in the meantime need not

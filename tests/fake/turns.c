@@ -3,7 +3,7 @@
  * A turn is what the main thread does between two waits for events. Its processor time counts, so
  * that other programs on the machine change little. The folder in INSI_TEST_TURNS gets a file
  * <program>.<pid> of three numbers (64 bits, of this machine): turns, nanoseconds of the longest,
- * nanoseconds of all. Whoever writes zeros there begins anew.
+ * nanoseconds of all. Writing zeros there resets them.
  */
 #include <dlfcn.h>
 #include <errno.h>
@@ -20,7 +20,7 @@ struct turns {
     uint64_t count, longest_ns, total_ns;
 };
 
-static struct turns *turns; /* NULL: nobody wants to know */
+static struct turns *turns; /* NULL: nothing is recorded */
 static uint64_t turn_began_ns;
 
 static uint64_t turns_now_ns(void)
@@ -66,28 +66,28 @@ static void turn_begin(void)
 
 /* The gateway's loop is h2o's, which waits by this one ... */
 /* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name): the system's are __epfd */
-int epoll_wait(int epoll, struct epoll_event *events, int room, int timeout)
+int epoll_wait(int epoll, struct epoll_event *events, int capacity, int timeout)
 {
     static int (*real)(int, struct epoll_event *, int, int);
     if (real == NULL)
         real = (int (*)(int, struct epoll_event *, int, int))dlsym(RTLD_NEXT, "epoll_wait");
     turn_end();
-    int count = real(epoll, events, room, timeout);
+    int count = real(epoll, events, capacity, timeout);
     turn_begin();
     return count;
 }
 
 /* ... the others' is ours (ipc/loop.c). */
 /* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
-int epoll_pwait2(int epoll, struct epoll_event *events, int room, const struct timespec *timeout,
-                 const sigset_t *mask)
+int epoll_pwait2(int epoll, struct epoll_event *events, int capacity,
+                 const struct timespec *timeout, const sigset_t *mask)
 {
     static int (*real)(int, struct epoll_event *, int, const struct timespec *, const sigset_t *);
     if (real == NULL)
         real = (int (*)(int, struct epoll_event *, int, const struct timespec *,
                         const sigset_t *))dlsym(RTLD_NEXT, "epoll_pwait2");
     turn_end();
-    int count = real(epoll, events, room, timeout, mask);
+    int count = real(epoll, events, capacity, timeout, mask);
     turn_begin();
     return count;
 }

@@ -1,7 +1,7 @@
-/* worker.c - a worker process that does nothing but live with its supervisor, well or badly.
+/* worker.c - a fake worker that only talks to its supervisor, and misbehaves on request.
  *
  * Installed under the name of every worker program in build/tests/libexec. The folder that
- * $INSI_FAKE_DIR names holds what it is told and what it tells:
+ * $INSI_FAKE_DIR names holds its instructions and its reports:
  *
  *   <name>        behaviours, one word for each start ("crash crash serve"); the last one stays.
  *                 Without the file: serve. <name> is "raft", "gateway0" and so on.
@@ -9,18 +9,15 @@
  *   <name>.state  what the last start found: descriptors, signals, limits
  *   trace         a line "<boot ms> <name> <what>" for start, ready, yield, stop, reload, end
  *
- * serve  ready at once; ends when asked to, with 0     crash   ends with 1 before it is ready
- * late   the same, 150 ms after being asked            flash   ready, then ends with 1
- * hold   does not end when asked to                    quit    ready, then ends with 0
- * slow   its loop turns, but it never gets ready       giveup  ends with 3
- * mute   its loop never turns, nor is it ready         hangup  ready, then closes its channel
- * hang   ready, then its loop stops                    babble  sends bytes that mean nothing;
- * serves deaf   the same, and SIGABRT does not end it         clings  serves, and never answers a
- * YIELD tarry  serves, and answers a YIELD after 150 ms      bolts   serves, and ends instead of
- * answering
- *
- * doomed    logs two errors, and ends with 1 before it is ready
- * toolarge  ends by SIGXFSZ before it is ready
+ *   serve     ready at once; exits with 0 on STOP     crash     exits with 1 before it is ready
+ *   late      the same, 150 ms after the STOP         doomed    the same, and logs two errors
+ *   hold      ignores STOP                            toolarge  gets SIGXFSZ before it is ready
+ *   slow      its loop runs, but it is never ready    flash     ready, then exits with 1
+ *   mute      its loop never runs                     quit      ready, then exits with 0
+ *   hang      ready, then its loop stops              giveup    exits with 3
+ *   deaf      the same, and survives SIGABRT          hangup    ready, then closes its channel
+ *   clings    serves, and never answers a YIELD       babble    serves, and sends unknown bytes
+ *   tarry     serves, and answers it after 150 ms     bolts     serves, and exits on a YIELD
  *
  * SIGUSR1 makes it end with 3, SIGUSR2 makes it hang, from whatever it does.
  */
@@ -133,7 +130,7 @@ static void fake_report(void)
     fclose(out);
 }
 
-/* The word for this start. */
+/* Chooses the behaviour for this start. */
 static void fake_choose(void)
 {
     FILE *starts = fake_open(fake.name, ".starts", "ae");

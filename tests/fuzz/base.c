@@ -11,7 +11,7 @@ static void count_error(const char *message, void *arg)
     ++*(unsigned *)arg;
 }
 
-/* There is no encoder: what counts is that a configuration is good, or that its errors are told. */
+/* There is no encoder, so this checks that a configuration is valid or its errors are reported. */
 static void try_config(struct slice input)
 {
     struct config config;

@@ -1,7 +1,7 @@
 /* fuzz.h - tests of decoders with damaged input (docs/internals/testing.md).
  *
  * A target decodes one input. If that succeeds, it encodes the result, decodes that, and encodes it
- * again. Both encodings must be equal. Each other file here, but for mutate.c and libfuzzer.c, is a
+ * again. Both encodings must be equal. Each other file here, except mutate.c and libfuzzer.c, is a
  * program with the targets of one layer. mutate.c runs them with any compiler, libfuzzer.c with
  * clang.
  */

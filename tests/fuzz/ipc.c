@@ -117,7 +117,7 @@ static void try_command(struct slice input)
     buf_fini(&second);
 }
 
-/* Every command, with and without a scope: some want none. */
+/* Seeds every command with and without a scope, because some take none. */
 static void give_commands(void (*add)(struct slice seed))
 {
     static const enum command_operation operations[] = {

@@ -21,12 +21,12 @@
 /* ---- good inputs ---- */
 
 static struct slice *seeds;
-static unsigned seed_count, seed_room;
+static unsigned seed_count, seed_capacity;
 
 static void add_seed(struct slice seed)
 {
-    if (seed_count == seed_room)
-        seeds = mem_grow(seeds, &seed_room, sizeof(seeds[0]), 64);
+    if (seed_count == seed_capacity)
+        seeds = mem_grow(seeds, &seed_capacity, sizeof(seeds[0]), 64);
     seeds[seed_count++] = slice_of(mem_copy(seed.data, seed.len), seed.len);
 }
 
@@ -60,12 +60,12 @@ static struct slice piece_of(struct slice bytes)
 static void change(struct buf *input)
 {
     /* ends of ranges, and what begins the values of msgpack and JSON */
-    static const uint8_t telling[] = {0x00, 0x01, 0x7f, 0x80, 0x90, 0xa0, 0xc0, 0xc3, 0xc4, 0xc6,
+    static const uint8_t special[] = {0x00, 0x01, 0x7f, 0x80, 0x90, 0xa0, 0xc0, 0xc3, 0xc4, 0xc6,
                                       0xcc, 0xcf, 0xd3, 0xdb, 0xdd, 0xe0, 0xff, '"',  '\\', '{',
                                       '}',  '[',  ']',  ',',  ':',  '\n', ' ',  '%',  '&',  '-'};
     size_t at = rng_below(&rng, input->len + 1), left = input->len - at;
     uint8_t byte =
-        rng_below(&rng, 2) ? telling[rng_below(&rng, sizeof(telling))] : (uint8_t)rng_next(&rng);
+        rng_below(&rng, 2) ? special[rng_below(&rng, sizeof(special))] : (uint8_t)rng_next(&rng);
     switch (rng_below(&rng, 7)) {
     case 0:
         splice(input, at, left > 0, slice_of(&byte, 1));
@@ -94,14 +94,14 @@ static uint64_t base_seed = 1;
 static char replay_line[160]; /* of the present input */
 
 /* Signals and sanitizers call this at the end of the process. */
-static void tell_input(void)
+static void report_input(void)
 {
     (void)!write(STDERR_FILENO, replay_line, strlen(replay_line));
 }
 
 static void on_signal(int number)
 {
-    tell_input();
+    report_input();
     signal(number, SIG_DFL);
     raise(number);
 }
@@ -120,7 +120,7 @@ static void try_number(uint64_t number)
     for (uint64_t left = number < seed_count ? 0 : 1 + rng_below(&rng, CHANGES_MAX); left > 0;
          left--)
         change(&input);
-    /* a copy of its own, so that a sanitizer sees who reads beyond it */
+    /* an exact copy, so that a sanitizer detects reads beyond it */
     uint8_t *copy = malloc(input.len > 0 ? input.len : 1);
     CHECK(copy != NULL);
     memcpy(copy, input.len > 0 ? input.data : copy, input.len);
@@ -180,7 +180,7 @@ int main(int argc, char **argv)
     signal(SIGABRT, on_signal);
     signal(SIGSEGV, on_signal);
     if (__sanitizer_set_death_callback != NULL)
-        __sanitizer_set_death_callback(tell_input);
+        __sanitizer_set_death_callback(report_input);
     for (running = fuzz_targets; running->name != NULL; running++) {
         if (replay != NULL && strcmp(replay, running->name) != 0)
             continue;

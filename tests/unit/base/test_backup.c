@@ -1,4 +1,4 @@
-/* The format of backups, and what is said of one that was cut or changed. */
+/* The format of backups, and the errors for one that was cut or changed. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>
@@ -26,7 +26,7 @@ static void backup_make(void)
 
 TestSuite(backup, .init = backup_make);
 
-/* In pieces of this size. */
+/* Checks the backup in pieces of `step` bytes. */
 static int backup_check(size_t len, size_t step)
 {
     struct backup_check check;

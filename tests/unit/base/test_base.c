@@ -43,26 +43,26 @@ Test(buf, grows_to_its_bound_and_no_further)
 
 Test(mem, an_array_grows_by_doubling_and_keeps_its_items)
 {
-    unsigned room = 0;
+    unsigned capacity = 0;
     unsigned *items = NULL;
     for (unsigned count = 0; count < 100; count++) {
-        if (count == room)
-            items = mem_grow(items, &room, sizeof(*items), 3);
+        if (count == capacity)
+            items = mem_grow(items, &capacity, sizeof(*items), 3);
         items[count] = count;
     }
-    cr_assert_eq(room, 192);
+    cr_assert_eq(capacity, 192);
     for (unsigned i = 0; i < 100; i++)
         cr_assert_eq(items[i], i);
     free(items);
 }
 
-Test(mem, an_array_does_not_grow_beyond_what_its_room_can_say, .signal = SIGABRT)
+Test(mem, the_capacity_of_an_array_does_not_overflow, .signal = SIGABRT)
 {
-    unsigned room = UINT_MAX / 2 + 1;
-    mem_grow(NULL, &room, 1, 1);
+    unsigned capacity = UINT_MAX / 2 + 1;
+    mem_grow(NULL, &capacity, 1, 1);
 }
 
-Test(path, the_space_of_a_file_system_is_told_or_why_not)
+Test(path, returns_the_space_of_a_file_system_or_an_error)
 {
     uint64_t free_bytes, total_bytes;
     cr_assert_eq(path_space("/tmp", &free_bytes, &total_bytes), 0);

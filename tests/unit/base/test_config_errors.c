@@ -225,7 +225,7 @@ Test(config_errors, settings_that_do_not_fit_each_other)
          "f.yaml:7: rateLimiters.values.burst: requires a limit greater than 0\n"},
         {GOOD "rateLimiters:\n  queues:\n    limit: 0\n    burst: 5\n",
          "f.yaml:10: rateLimiters.queues.burst: requires a limit greater than 0\n"},
-        /* one that is wrong by itself is not measured against another */
+        /* an invalid setting is not also compared with another one */
         {GOOD "cache: {defaultTTL: 25h, maxTTL: 5}\n",
          "f.yaml:7: cache.maxTTL: must be a duration such as 250ms, 30s, 5m or 1h30m, not '5'\n"},
     };
@@ -292,7 +292,7 @@ Test(config_errors, all_errors_of_a_file_are_reported_in_one_run)
     EXPECT_ALL(cases);
 }
 
-Test(config_errors, no_message_tells_a_secret)
+Test(config_errors, no_message_contains_a_secret)
 {
     static struct messages messages;
     static const char *const texts[] = {
@@ -318,7 +318,7 @@ static char *repeated(const char *begin, const char *piece, size_t bytes)
     return (char *)text.data;
 }
 
-/* What grows with the square of the length takes minutes here, what does not milliseconds. */
+/* A parser with quadratic run time would take minutes here, a linear one milliseconds. */
 Test(config_errors, a_hostile_file_is_refused_in_no_time, .timeout = 120)
 {
     static const char *const pieces[] = {"[",    "{a: ", "- ", "a: 1\n", "? ",

@@ -180,7 +180,7 @@ Test(config_template, every_setting_and_its_default_are_described)
     free(text);
 }
 
-/* Cuts, repeats, overwrites and swaps pieces: what a file looks like after a bad edit. */
+/* Cuts, repeats, overwrites and swaps pieces, as a bad edit would. */
 static size_t mutate(struct rng *rng, char *text, size_t len, size_t max)
 {
     static const char bytes[] = "\n\t :{}[]&*!|>'\"%@`#-?,0a~$\x80\xff";
@@ -193,7 +193,7 @@ static size_t mutate(struct rng *rng, char *text, size_t len, size_t max)
         part = part < len - at ? part : len - at - 1;
         memmove(text + at, text + at + part, len - at - part);
         return len - part;
-    case 2: /* a piece stands twice */
+    case 2: /* a piece is repeated */
         part = part < len - at ? part : len - at;
         if (len + part > max)
             return len;

@@ -1,4 +1,4 @@
-/* The node's ballast: taken when there is room, given up piece by piece. */
+/* The node's disk reserve: filled when there is space, and freed piece by piece. */
 #include <criterion/criterion.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -29,7 +29,7 @@ static void disk_reserve_teardown(void)
 
 TestSuite(disk_reserve, .init = disk_reserve_setup, .fini = disk_reserve_teardown, .timeout = 30);
 
-Test(disk_reserve, holds_room_that_others_cannot_take)
+Test(disk_reserve, holds_space_that_others_cannot_take)
 {
     uint64_t before = small_disk_free();
     disk_reserve_fill(fd);
@@ -78,7 +78,7 @@ Test(disk_reserve, small_files_are_written_on_a_full_disk)
     cr_assert_eq(disk_reserve_held(fd), DISK_RESERVE_BYTES - DISK_RESERVE_CRUMB_BYTES);
 }
 
-Test(disk_reserve, helps_only_where_room_is_missing_on_its_own_disk)
+Test(disk_reserve, helps_only_if_its_own_disk_is_full)
 {
     char file[80];
     snprintf(file, sizeof(file), "%s/file", small_disk);

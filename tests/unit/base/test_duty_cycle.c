@@ -24,7 +24,7 @@ static uint64_t work(struct duty_cycle *cycle, uint64_t bytes)
     return clock_boot_ns() - start_ns;
 }
 
-/* Only the least is checked: a busy machine takes longer. */
+/* Only the lower bound is checked: a busy machine takes longer. */
 Test(duty_cycle, the_pause_is_three_times_as_long_as_the_step)
 {
     struct duty_cycle cycle;
@@ -38,7 +38,7 @@ Test(duty_cycle, the_pause_has_an_end)
 {
     struct duty_cycle cycle;
     duty_cycle_init(&cycle, 0);
-    cycle.step_ns = 0; /* of this alone it would pause for as long as the machine runs */
+    cycle.step_ns = 0; /* without a bound, the pause would now exceed the machine's uptime */
     cr_assert_geq(work(&cycle, 1), DUTY_CYCLE_SLEEP_NS);
 }
 

@@ -79,7 +79,7 @@ Test(file, more_than_the_buffer_may_hold_is_refused)
     cr_assert_eq(file_read(&out, path), E_TOO_LARGE);
 }
 
-Test(file, a_file_takes_its_room_once)
+Test(file, a_file_is_read_with_one_allocation)
 {
     make(50000);
     cr_assert_eq(file_read(&out, path), 0);
@@ -108,7 +108,7 @@ Test(file, a_pipe_is_read_to_its_end)
     close(ends[0]);
 }
 
-Test(file, what_cannot_be_read_says_why)
+Test(file, a_failed_read_returns_its_cause)
 {
     cr_assert_eq(file_read(&out, path), E_IO);
     cr_assert_eq(errno, ENOENT);

@@ -36,7 +36,7 @@ Test(log, text_has_time_level_node_process_event_and_fields)
     cr_assert_eq(line[23], 'Z');
 }
 
-Test(log, a_cause_is_what_the_system_said_or_else_the_code)
+Test(log, a_cause_is_errno_or_else_the_code)
 {
     start(LOG_FORMAT_TEXT);
     LOG_INFO("file_missed", LOG_CAUSE(E_IO, ENOENT));

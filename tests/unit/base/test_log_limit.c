@@ -1,9 +1,9 @@
-/* test_log_limit.c - what is said at most so often. */
+/* test_log_limit.c - limits how often a line is logged. */
 #include <criterion/criterion.h>
 
 #include "base/log_limit.h"
 
-Test(log_limit, first_is_said_at_once_and_the_next_when_the_wait_is_over)
+Test(log_limit, allows_the_first_at_once_and_the_next_after_the_wait)
 {
     struct log_limit log_limit = {0};
     cr_assert(log_limit_allows(&log_limit, 1000, 100));
@@ -12,7 +12,7 @@ Test(log_limit, first_is_said_at_once_and_the_next_when_the_wait_is_over)
     cr_assert(log_limit_allows(&log_limit, 1100, 100));
 }
 
-Test(log_limit, wait_counts_from_what_was_said_not_from_what_was_kept_back)
+Test(log_limit, the_wait_counts_from_the_last_line_that_was_allowed)
 {
     struct log_limit log_limit = {0};
     cr_assert(log_limit_allows(&log_limit, 1000, 100));

@@ -164,7 +164,7 @@ Test(memory, of_version_1_is_found_as_well)
 Test(memory, of_a_container_that_sees_only_its_own_cgroup)
 {
     machine(2048, 1500);
-    mounts_v1("/docker/1234"); /* mounted is what the host calls so */
+    mounts_v1("/docker/1234"); /* the mount has the host's name for the cgroup */
     put("proc/self/cgroup", "4:memory:/docker/1234\n");
     group_v1("", 128, 28, 0);
     expect(128, 100, "/memory");

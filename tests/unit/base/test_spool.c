@@ -116,7 +116,7 @@ Test(spool, a_file_that_is_not_urgent_is_written_in_small_steps_with_pauses)
     free(bytes);
 }
 
-Test(spool, a_file_goes_on_where_it_ended_when_asked_to_and_is_refused_else)
+Test(spool, an_existing_file_is_appended_to_on_request_and_otherwise_refused)
 {
     struct spool_options options = {.path = path};
     struct spool spool;
@@ -144,14 +144,14 @@ Test(spool, the_reserve_of_the_file_system_is_left_alone)
     cr_assert_eq(spool_check_room("/no/such/folder", 1, 0), E_IO);
     cr_assert_eq(spool_open(&spool, &options), 0);
     int error = 0;
-    for (unsigned i = 0; i <= SPOOL_LOOK_BYTES / SPOOL_STEP_BYTES && error == 0; i++)
+    for (unsigned i = 0; i <= SPOOL_CHECK_BYTES / SPOOL_STEP_BYTES && error == 0; i++)
         error = spool_write(&spool, bytes, SPOOL_STEP_BYTES);
     cr_assert_eq(error, E_STORAGE_FULL);
     spool_close(&spool);
     free(bytes);
 }
 
-Test(spool, a_full_disk_is_told_from_other_errors)
+Test(spool, a_full_disk_has_an_error_of_its_own)
 {
     const struct spool_options options = {.path = "/dev/full", .goes_on = true};
     struct spool spool;
@@ -212,7 +212,7 @@ Test(failpoint, one_process_is_struck_at_the_place_that_was_named_and_only_once)
     cr_assert_neq(access(path, F_OK), 0);
 }
 
-Test(failpoint, who_is_held_goes_on_when_the_file_is_written_to)
+Test(failpoint, a_held_thread_continues_when_the_file_is_written_to)
 {
     char variable[128], file[96];
     int status;

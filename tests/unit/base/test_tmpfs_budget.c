@@ -4,7 +4,7 @@
 #include "base/tmpfs_budget.h"
 
 #define MIB (1ull << 20)
-#define ROOMY (1ull << 40)
+#define AMPLE (1ull << 40)
 
 static const struct tmpfs_retention defaults = {64 * MIB, 64 * MIB};
 
@@ -77,7 +77,7 @@ Test(budget, is_unknown_until_it_could_be_measured)
 
 Test(budget, for_events_is_what_their_setting_takes_or_a_quarter)
 {
-    const struct tmpfs_budget large = {.total_bytes = ROOMY}, small = {.total_bytes = 64 * MIB};
+    const struct tmpfs_budget large = {.total_bytes = AMPLE}, small = {.total_bytes = 64 * MIB};
     cr_assert_eq(tmpfs_events_bytes(&large, 64 * MIB), 129 * MIB);
     cr_assert_eq(tmpfs_events_bytes(&small, 64 * MIB), 16 * MIB);
     cr_assert_eq(tmpfs_max_retention_bytes(&small), 8 * MIB);

@@ -70,7 +70,7 @@ Test(window, fills_a_narrow_link_and_keeps_its_queue_short_for_minutes)
     cr_assert_leq(longest_ns, 5 * way.link_ns);
 }
 
-/* After a stall of the disk, other writes would have to wait for all that it had let through. */
+/* Otherwise other writes would wait for all that the window lets through after a disk stall. */
 Test(window, does_not_grow_while_the_sender_holds_back)
 {
     upload((struct way){NS_PER_MS / 10, NS_PER_MS / 2, 3 * NS_PER_MS}, 5);

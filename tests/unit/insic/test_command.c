@@ -1,4 +1,4 @@
-/* The table of commands: names are found whole, and what it says of itself fits together. */
+/* The table of commands: names are matched as a whole, and its rows are consistent. */
 #include <criterion/criterion.h>
 #include <ctype.h>
 #include <stdlib.h>
@@ -46,7 +46,7 @@ static const struct insic_command *named(const char *name)
     return command;
 }
 
-Test(command, the_usage_says_how_many_arguments_there_are)
+Test(command, the_usage_defines_the_number_of_arguments)
 {
     static const struct {
         const char *name;

@@ -5,7 +5,7 @@
 #include "base/check.h"
 #include "insic/json_text.h"
 
-/* The member's text, "-" when there is none; in a place of its own for the sanitizer's sake. */
+/* expected: the member's text, or "-" for none. The object is copied for the sanitizer's sake. */
 static void expect_member(const char *object, size_t len, const char *name, const char *expected)
 {
     struct slice found = {"-", 1};

@@ -44,7 +44,7 @@ static void close_log(struct log *log, struct sse *sse)
     sse_fini(sse);
 }
 
-/* Bytes in a place of their own, so that a sanitizer sees who reads beside them. */
+/* Feeds an exact copy, so that a sanitizer detects reads outside of it. */
 static int feed(struct sse *sse, const char *bytes, size_t len)
 {
     char *exact = mem_copy(bytes, len);
@@ -103,7 +103,7 @@ Test(sse, lines_end_with_lf_cr_or_both)
     EXPECT("\r\n\r\ndata: a\n\n", "message||a;");
 }
 
-/* A parser that looks for a line feed from each line would take minutes. */
+/* A parser that searches for a line feed from each line would take minutes. */
 Test(sse, many_lines_that_end_with_cr_alone_take_no_longer, .timeout = 20)
 {
     static const char event[] = "data: a\r\r";

@@ -1,4 +1,4 @@
-/* Who is asked, under which name and at which address, and with which token. */
+/* Which servers insic asks, under which name and address, and with which token. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>

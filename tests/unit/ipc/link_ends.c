@@ -224,7 +224,7 @@ struct sockaddr_un raw_address(void)
 }
 
 /* Returns the number in the end's hello, which arrives in one piece; 0: not yet. */
-static uint64_t raw_hear(const struct raw *raw)
+static uint64_t raw_receive_hello(const struct raw *raw)
 {
     uint8_t bytes[LINK_HELLO_BYTES];
     struct unpack unpack;
@@ -247,7 +247,7 @@ void raw_dial(struct raw *raw)
     cr_assert_geq(raw->fd, 0);
     raw->is_open = true;
     cr_assert_eq(connect(raw->fd, (const struct sockaddr *)&address, sizeof(address)), 0);
-    WAIT_FOR((raw->number = raw_hear(raw)) != 0);
+    WAIT_FOR((raw->number = raw_receive_hello(raw)) != 0);
     link_bell_init(&raw->bell, url);
 }
 
@@ -276,14 +276,14 @@ static struct slice raw_with_length(uint8_t out[4096], struct slice bytes)
     return slice_of(out, 4 + bytes.len);
 }
 
-void raw_say(struct raw *raw, struct slice hello)
+void raw_send_first(struct raw *raw, struct slice hello)
 {
-    uint8_t room[4096];
-    struct slice bytes = raw_with_length(room, hello);
+    uint8_t buffer[4096];
+    struct slice bytes = raw_with_length(buffer, hello);
     cr_assert_eq(send(raw->fd, bytes.data, bytes.len, MSG_NOSIGNAL), (ssize_t)bytes.len);
 }
 
-void raw_say_hello(struct raw *raw, const struct raw_hello *hello)
+void raw_send_hello(struct raw *raw, const struct raw_hello *hello)
 {
     struct buf message, bytes;
     struct pack pack;
@@ -301,7 +301,7 @@ void raw_say_hello(struct raw *raw, const struct raw_hello *hello)
     pack_u64_fixed(&pack, raw->number);
     pack_u64_fixed(&pack, 0);
     pack_bytes(&pack, buf_slice(&message));
-    raw_say(raw, buf_slice(&bytes));
+    raw_send_first(raw, buf_slice(&bytes));
     buf_fini(&message);
     buf_fini(&bytes);
 }
@@ -311,7 +311,7 @@ void raw_meet(struct raw *raw, struct end *end)
     unsigned ups = end->ups;
     raw_connect(raw);
     struct raw_hello hello = raw_good_hello();
-    raw_say_hello(raw, &hello);
+    raw_send_hello(raw, &hello);
     WAIT_FOR(end->ups == ups + 1);
 }
 
@@ -323,8 +323,8 @@ void raw_send_bytes(struct raw *raw, struct slice bytes)
 
 void raw_send(struct raw *raw, struct slice batch)
 {
-    uint8_t room[4096];
-    raw_send_bytes(raw, raw_with_length(room, batch));
+    uint8_t buffer[4096];
+    raw_send_bytes(raw, raw_with_length(buffer, batch));
 }
 
 void raw_send_frames(struct raw *raw, struct slice first, struct slice second)

@@ -1,5 +1,5 @@
 /* link_ends.h - what the tests of links share: real ends that count what happens to them, driven by
- * hand (no loop, so a test decides who takes a turn), and a raw peer that can say anything. */
+ * hand (no loop, so a test decides who takes a turn), and a raw peer that can send anything. */
 #ifndef INSI_TESTS_UNIT_IPC_LINK_ENDS_H
 #define INSI_TESTS_UNIT_IPC_LINK_ENDS_H
 
@@ -26,7 +26,7 @@ struct end {
     bool has_gap;         /* since the last up */
     uint64_t entry_bytes; /* of the last PROPOSE */
     uint8_t entry_sum;
-    unsigned echoes; /* answer so many READ_INDEX with a REFUSE of the same number */
+    unsigned echoes; /* answer this many READ_INDEX with a REFUSE of the same number */
 };
 
 /* A folder for the sockets, its path in ends_dir; removed with what the test left open by
@@ -65,7 +65,7 @@ struct raw {
     uint64_t number; /* of the bell, from the end's hello */
 };
 
-struct raw_hello { /* what raw_good_hello fills in right */
+struct raw_hello { /* raw_good_hello fills in valid values */
     uint64_t version, proc, index;
     const char *node;
     uint64_t start_id;
@@ -79,9 +79,9 @@ struct sockaddr_un raw_address(void);
 void raw_dial(struct raw *raw);    /* and waits for the end's hello */
 void raw_connect(struct raw *raw); /* dials, and connects the bell */
 void raw_close(struct raw *raw);
-void raw_say(struct raw *raw, struct slice hello); /* on the connection, behind its length */
-void raw_say_hello(struct raw *raw, const struct raw_hello *hello);
-/* connect and a good hello, up to the end's being up */
+void raw_send_first(struct raw *raw, struct slice hello); /* on the connection, after its length */
+void raw_send_hello(struct raw *raw, const struct raw_hello *hello);
+/* Connects, sends a valid hello, and waits until the end is up. */
 void raw_meet(struct raw *raw, struct end *end);
 
 /* Each sends and rings: plain bytes; a batch after its length; READ_INDEX; one or two frames. */

@@ -114,7 +114,7 @@ Test(entry, an_entry_over_the_limit_is_too_large)
     free(large);
 }
 
-/* An entry written element by element, to say what entry_encode would not. */
+/* Writes an entry element by element, to get values that entry_encode would refuse. */
 static int decode_of(uint64_t version, uint64_t worker, uint32_t part_count, bool with_tail)
 {
     struct pack pack;

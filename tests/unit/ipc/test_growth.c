@@ -1,4 +1,4 @@
-/* Which entries are refused first when room is scarce. */
+/* Which entries are refused first when space is short. */
 #include <criterion/criterion.h>
 
 #include "ipc/command.h"
@@ -73,7 +73,7 @@ Test(growth, an_entry_grows_what_any_of_its_parts_grows)
     cr_assert_eq(growth_found(), GROWTH_OF(PROC_CACHEQ) | GROWTH_OF(PROC_EVENTS));
 }
 
-/* A promise that was made before is kept, and room is made, as long as there is any. */
+/* While there is any space, commands that keep an earlier promise or free space are accepted. */
 Test(growth, only_these_commands_grow)
 {
     static const enum command_operation growing[] = {

@@ -1,4 +1,4 @@
-/* The first message of a connection: who says it, and in which version. */
+/* The first message of a connection: its sender and its version. */
 #include <criterion/criterion.h>
 #include <string.h>
 
@@ -72,7 +72,7 @@ Test(hello, a_hello_of_another_process_names_the_difference)
     cr_assert_str_eq(what, "node");
 }
 
-/* A later release may say more, or say it differently: its version is what we report. */
+/* A later release may send more or other fields, so the error must name its version. */
 Test(hello, the_version_of_a_hello_is_read_before_anything_else_is_believed)
 {
     static const uint8_t later[] = {0x93, MSG_HELLO, LINK_PROTOCOL_VERSION + 1, 0xc0};

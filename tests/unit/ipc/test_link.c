@@ -223,7 +223,7 @@ Test(link, a_peer_that_does_not_read_fills_its_bounds_and_then_sending_is_refuse
     WAIT_FOR(link_is_idle(gateway.link));
 }
 
-Test(link, nngs_threads_move_no_bytes_while_the_socket_has_room)
+Test(link, nngs_threads_move_no_bytes_while_the_socket_has_space)
 {
     open_both();
     raft.echoes = 100;
@@ -289,7 +289,7 @@ Test(link, the_largest_entry_passes_and_its_memory_is_given_back)
     struct msg_propose propose = {slice_of(bytes, LIMIT_ENTRY_BYTES + 1)};
     cr_assert_eq(msg_propose_send(gateway.link, &propose), E_TOO_LARGE);
     cr_assert_eq(ends_logged("message_too_large"), 1);
-    /* Behind a batch that is just below its limit, too: the worst case of one batch. */
+    /* The worst case of one batch: it follows messages that are just below the limit. */
     propose.entry.len = LIMIT_BATCH_BYTES - 100;
     cr_assert_eq(msg_propose_send(gateway.link, &propose), 0);
     propose.entry.len = LIMIT_ENTRY_BYTES;
@@ -339,7 +339,7 @@ Test(link, a_second_dialer_is_turned_away_and_the_first_does_not_notice)
     cr_assert_eq(raft.downs + gateway.downs, 0);
     end_close(&gateway);
     WAIT_FOR(extra.ups > 0 && raft.ups > 1 &&
-             link_is_up(raft.link)); /* and takes over once there is room */
+             link_is_up(raft.link)); /* and takes over once the first has left */
     cr_assert_eq(raft.peer.start_id, 300);
 }
 

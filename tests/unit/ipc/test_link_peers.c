@@ -240,7 +240,7 @@ Test(link_peers, a_bell_that_cannot_be_made_is_logged_and_tried_again)
     WAIT_FOR(both_are_up());
 }
 
-Test(link_peers, a_dialer_that_says_nothing_does_not_keep_others_waiting_for_ever)
+Test(link_peers, a_silent_dialer_does_not_keep_others_waiting_for_ever)
 {
     const struct sockaddr_un address = raw_address();
     end_open(&raft, PROC_RAFT, 100);

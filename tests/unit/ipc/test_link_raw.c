@@ -1,4 +1,4 @@
-/* A link whose peer says what no sound peer would: stale batches, wrong hellos, broken bytes. */
+/* A link whose peer sends what no sound peer would: stale batches, wrong hellos, broken bytes. */
 #include <dirent.h>
 #include <poll.h>
 #include <stdio.h>
@@ -76,7 +76,7 @@ Test(link_raw, a_batch_may_follow_the_hello_at_once)
 {
     struct raw_hello hello = raw_good_hello();
     raw_connect(&raw);
-    raw_say_hello(&raw, &hello);
+    raw_send_hello(&raw, &hello);
     raw_send_number(&raw, 1);
     WAIT_FOR(raft.ups == 1 && raft.count == 1);
 }
@@ -112,7 +112,7 @@ Test(link_raw, the_bell_of_an_earlier_connection_is_passed_over)
     struct link_bell late = raw.bell;
     cr_assert_eq(link_bell_connect(&late, ~raw.number), 0);
     cr_assert_eq(link_bell_connect(&raw.bell, raw.number), 0);
-    raw_say_hello(&raw, &hello);
+    raw_send_hello(&raw, &hello);
     raw_send_number(&raw, 1);
     WAIT_FOR(raft.count == 1);
     cr_assert(link_bell_has_ended(&late));
@@ -123,7 +123,7 @@ Test(link_raw, a_hello_without_a_bell_is_refused)
 {
     struct raw_hello hello = raw_good_hello();
     raw_dial(&raw);
-    raw_say_hello(&raw, &hello);
+    raw_send_hello(&raw, &hello);
     WAIT_FOR(ends_logged("no bell") == 1);
     cr_assert_eq(raft.ups, 0);
     leave();
@@ -135,7 +135,7 @@ Test(link_raw, a_hello_may_arrive_in_pieces_and_must_name_the_bell)
     struct raw_hello hello = raw_good_hello();
     raw_connect(&raw);
     raw.number++;
-    raw_say_hello(&raw, &hello);
+    raw_send_hello(&raw, &hello);
     WAIT_FOR(ends_logged("message_malformed") == 1);
     cr_assert_eq(raft.ups, 0);
     leave();
@@ -146,7 +146,7 @@ Test(link_raw, a_hello_may_arrive_in_pieces_and_must_name_the_bell)
     cr_assert_eq(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair), 0);
     int fd = raw.fd;
     raw.fd = pair[0]; /* to get its bytes */
-    raw_say_hello(&raw, &hello);
+    raw_send_hello(&raw, &hello);
     ssize_t len = recv(pair[1], bytes, sizeof(bytes), 0);
     cr_assert_gt(len, 20);
     raw.fd = fd;
@@ -165,7 +165,7 @@ static void expect_refusal(const struct raw_hello *hello, const char *field)
     unsigned logged = ends_logged("link_refused");
     raw_connect(&raw);
     raw.number++; /* other versions do not know what it means */
-    raw_say_hello(&raw, hello);
+    raw_send_hello(&raw, hello);
     raw_send_number(&raw, 1);
     WAIT_FOR(ends_logged("link_refused") == logged + 1);
     cr_assert_geq(ends_logged(field), 1);
@@ -203,7 +203,7 @@ Test(link_raw, after_a_refusal_the_next_dialer_waits_for_a_second)
     struct raw_hello hello = raw_good_hello();
     hello.node = "elsewhere";
     raw_connect(&raw);
-    raw_say_hello(&raw, &hello);
+    raw_send_hello(&raw, &hello);
     uint64_t start_ms = clock_boot_ms();
     WAIT_FOR(!end_is_connected(&raft));
     raw_close(&raw);
@@ -220,7 +220,7 @@ Test(link_raw, a_message_that_does_not_decode_ends_the_connection_and_nothing_be
         "\x91\x0c",                      /* READ_INDEX without its element */
         "\x93\x0c\x01\x02",              /* with one too many */
         "\x92\x0c\xa1x",                 /* with a text instead of a number */
-        "\x92\x0c\x01\x05",              /* and with something behind it */
+        "\x92\x0c\x01\x05",              /* and with trailing bytes */
         "\x93\x1f\x01\x02",              /* RECALL: not for raft */
         "\x96\x01\x01\x05\x01\xa1n\x01", /* a hello in mid conversation */
     };
@@ -259,14 +259,14 @@ Test(link_raw, a_hello_that_is_broken_is_no_hello)
 {
     unsigned lines = 0;
     static const char *bad[] = {
-        "\x00\x00\xc4\x00",         /* a number that nobody draws */
+        "\x00\x00\xc4\x00",         /* a number that no bell has */
         "\x01\x00\x05",             /* no bytes */
-        "\x01\x00\xc4\x01\xc0\xc4", /* and something behind it */
+        "\x01\x00\xc4\x01\xc0\xc4", /* and trailing bytes */
     };
     static const size_t lens[] = {4, 3, 6};
     for (unsigned i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
         raw_connect(&raw);
-        raw_say(&raw, slice_of(bad[i], lens[i]));
+        raw_send_first(&raw, slice_of(bad[i], lens[i]));
         lines++;
         WAIT_FOR(ends_logged("message_malformed") == lines);
         leave();
@@ -337,7 +337,7 @@ Test(link_raw, batches_are_understood_however_their_bytes_are_cut)
 }
 
 /* Every cut and a random change of a good batch. A broken batch costs a reconnect, so the raw peer
- * only connects anew when it was thrown out. */
+ * only reconnects when it was thrown out. */
 Test(link_raw, cut_and_changed_batches_never_do_harm)
 {
     struct buf good;

@@ -13,7 +13,7 @@ static int send(enum msg type, const union message *message)
     return sample_of(type)->send(message);
 }
 
-/* Sends the message, and decodes what travels: what the decoder says. */
+/* Sends the message, decodes it, and returns the decoder's result. */
 static int decode_sent(enum msg type, const union message *message)
 {
     union message got;

@@ -24,7 +24,7 @@ Test(messages, every_message_comes_back_as_it_was_sent)
         memset(&got, 0xee, sizeof(got));
         cr_assert_eq(samples[i].decode(&got, &body), 0, "%s", msg_name((int)samples[i].type));
         cr_assert_eq(body.at, body.end);
-        /* what was understood, said again */
+        /* encode the decoded message again */
         buf_clear(&link_.batch);
         cr_assert_eq(samples[i].send(&got), 0);
         cr_assert(slice_equal(only_frame(), slice_of(sent, body.end - sent)), "%s",

@@ -1,4 +1,4 @@
-/* The list of messages: numbers, names, and who may say what to whom. */
+/* The list of messages: numbers, names, and which process may send which. */
 #include <criterion/criterion.h>
 
 #include "ipc/msg.h"

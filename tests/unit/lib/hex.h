@@ -1,10 +1,10 @@
-/* hex.h - bytes beside what they are to be. */
+/* hex.h - compares bytes with their expected hex. */
 #ifndef INSI_TESTS_UNIT_LIB_HEX_H
 #define INSI_TESTS_UNIT_LIB_HEX_H
 
 #include "base/slice.h"
 
-/* Fails the test unless the bytes are those that hex says; name: what they are. */
+/* Fails the test unless the bytes equal the hex. name is for the message. */
 void expect_hex(struct slice bytes, const char *hex, const char *name);
 
 #endif

@@ -1,11 +1,11 @@
-/* ports.h - TCP ports of the loopback that nobody has. */
+/* ports.h - finds free TCP ports on the loopback. */
 #ifndef INSI_TESTS_UNIT_LIB_PORTS_H
 #define INSI_TESTS_UNIT_LIB_PORTS_H
 
 #include <stdbool.h>
 
-/* keep: its descriptor stays open, so that nobody else is given the port before the test ends; for
- * those who listen with SO_REUSEADDR. */
+/* keep: the socket stays open, so that no other process gets the port before the test ends. The
+ * test must then listen with SO_REUSEADDR. */
 unsigned port_find(bool keep);
 
 #endif

@@ -1,8 +1,8 @@
 /* sanitizer.c - in a sanitized build, a leak fails the test that it was found in.
  *
- * Criterion runs each test in a process of its own, and takes no notice of the status with which a
- * process ends once its test has passed; but it does of a signal. Criterion's first process, which
- * runs no code of ours, keeps some bytes of its own until its end: there nobody looks for leaks.
+ * Criterion runs each test in a process of its own, and ignores its exit status once the test has
+ * passed, but not a signal. Criterion's first process, which runs no code of ours, never frees some
+ * of its memory, so it is not checked for leaks.
  */
 #ifdef __SANITIZE_ADDRESS__
 #include <sanitizer/common_interface_defs.h>

@@ -10,8 +10,8 @@ extern char small_disk[64]; /* its folder */
 void small_disk_open(unsigned mib);
 void small_disk_close(void);
 
-void small_disk_fill(uint64_t leave_bytes); /* everything free but so much */
-void small_disk_empty(void);                /* gives that back */
+void small_disk_fill(uint64_t leave_bytes); /* takes all free space except leave_bytes */
+void small_disk_empty(void);                /* frees that space again */
 uint64_t small_disk_free(void);
 
 #endif

@@ -140,7 +140,7 @@ void fakes_fini(void)
     path_remove_tree(fakes_folder);
 }
 
-void fakes_tell(const char *name, const char *behaviours)
+void fakes_script(const char *name, const char *behaviours)
 {
     char path[256];
     fakes_path(path, name);

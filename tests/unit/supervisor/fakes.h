@@ -15,18 +15,18 @@
 
 extern char fakes_folder[64];
 extern char fakes_config[96]; /* the file's path */
-/* Time for what is not to happen, however busy the machine is; a test that wants it to happen sets
- * a short limit before the start. */
+/* These limits are long enough never to expire, however busy the machine is. A test of a timeout
+ * sets a short one before the start. */
 extern struct child_limits fakes_limits;
 
 void fakes_init(void); /* folder, configuration */
 void fakes_fini(void); /* kills what still runs, removes the folder */
 
-/* Writes the configuration anew with so many gateways and this in its limits section. */
+/* Rewrites the configuration with this number of gateways and this limits section. */
 void fakes_write_config(unsigned gateways, const char *limits, const char *more);
 
-/* What a worker is to do at its next starts: "crash crash serve". */
-void fakes_tell(const char *name, const char *behaviours);
+/* Sets a worker's behaviours for its next starts: "crash crash serve". */
+void fakes_script(const char *name, const char *behaviours);
 
 /* Removes a worker's program from the node's libexec, and puts it back. */
 void fakes_uninstall(enum proc proc);
@@ -38,12 +38,12 @@ int fakes_wait(void);    /* for its end; the exit status */
 void fakes_forget(void); /* it was waited for already */
 
 pid_t fakes_worker(const char *name);                       /* the pid of its last start */
-unsigned fakes_traced(const char *name, const char *what);  /* so often */
+unsigned fakes_traced(const char *name, const char *what);  /* how often it happened */
 unsigned fakes_logged(const char *event, const char *more); /* lines with both; event may be "" */
 uint64_t fakes_traced_ms(const char *name, const char *what, unsigned which); /* boot time */
 bool fakes_is_alive(pid_t pid);
 bool fakes_state_has(const char *name, const char *line);    /* of its last start */
-uint64_t fakes_state_hex(const char *name, const char *key); /* the number behind "SigIgn:" */
+uint64_t fakes_state_hex(const char *name, const char *key); /* the number after "SigIgn:" */
 
 #define FAKES_WAIT_FOR(condition)                                                                  \
     do {                                                                                           \

@@ -5,7 +5,7 @@
 
 #define DAY_MS (24ull * 3600 * 1000)
 
-Test(certificates, an_end_is_told_from_the_warning_on)
+Test(certificates, an_expiry_is_reported_once_its_warning_is_due)
 {
     char text[CLOCK_RFC3339_BYTES] = "", expected[CLOCK_RFC3339_BYTES];
     uint64_t now_ms = clock_wall_ms();

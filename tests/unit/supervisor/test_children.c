@@ -174,7 +174,7 @@ Test(children, the_stop_goes_from_the_clients_to_the_log_and_fits_into_ten_secon
                children_limit_ms(&children_limits, CHILD_STATE_ENDING, of_round[round]);
     cr_expect_leq(sum, children_limits.stop_total_ms);
     cr_expect_lt(children_limits.stop_total_ms, 10000);
-    /* what raft takes to hand over is the gateways', who keep some of it */
+    /* raft's time to yield counts toward that of the gateways, which must keep some */
     cr_expect_leq(children_limits.yield_ms + 1500, children_limits.stop_gateway_ms);
 }
 

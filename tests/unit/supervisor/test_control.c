@@ -41,7 +41,7 @@ static int dial(void)
     return fd;
 }
 
-static int say(const char *text)
+static int send_request(const char *text)
 {
     int fd = dial();
     cr_assert_eq(send(fd, text, strlen(text), MSG_NOSIGNAL), (ssize_t)strlen(text));
@@ -49,7 +49,7 @@ static int say(const char *text)
 }
 
 /* The answer, within some seconds; "" at the connection's end. */
-static const char *hear(int fd)
+static const char *receive(int fd)
 {
     const struct timeval limit = {15, 0};
     cr_assert_eq(setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit)), 0);
@@ -64,13 +64,13 @@ static const char *hear(int fd)
 
 static const char *ask(const char *text)
 {
-    int fd = say(text);
-    hear(fd);
+    int fd = send_request(text);
+    receive(fd);
     close(fd);
     return answer;
 }
 
-/* The answer's line about a process; the uptime is not looked at. */
+/* Checks the answer's line about a process, except for the uptime. */
 static bool answered_line(const char *name, pid_t pid, const char *state, unsigned restarts)
 {
     char begin[32], words[4][32], expected_pid[32] = "-", expected_restarts[32];
@@ -108,8 +108,8 @@ Test(control, status_names_every_process_with_pid_state_uptime_and_restarts)
 Test(control, status_shows_what_is_not_well)
 {
     fakes_limits.delay_first_ms = fakes_limits.delay_max_ms = 60000;
-    fakes_tell("cacheq", "crash");
-    fakes_tell("raft", "slow");
+    fakes_script("cacheq", "crash");
+    fakes_script("raft", "slow");
     fakes_start();
     FAKES_WAIT_FOR(fakes_logged("child_restarting", "child=cacheq delay_ms=60000 ") == 1 &&
                    fakes_traced("raft", "start") == 1);
@@ -123,7 +123,7 @@ Test(control, status_shows_what_is_not_well)
 
 Test(control, a_restart_is_graceful_and_answered_when_the_worker_serves_again)
 {
-    fakes_tell("storage", "late late serve");
+    fakes_script("storage", "late late serve");
     start_ready();
     pid_t before = fakes_worker("storage");
     cr_assert_str_eq(ask("restart storage"), "+storage restarted\n");
@@ -136,10 +136,10 @@ Test(control, a_restart_is_graceful_and_answered_when_the_worker_serves_again)
     stop();
 }
 
-Test(control, a_worker_that_does_not_end_is_killed_and_started_anew)
+Test(control, a_worker_that_does_not_end_is_killed_and_restarted)
 {
     fakes_limits.stop_ms = 300;
-    fakes_tell("events", "hold serve");
+    fakes_script("events", "hold serve");
     start_ready();
     cr_assert_str_eq(ask("restart events"), "+events restarted\n");
     cr_assert_eq(fakes_logged("child_killed", "child=events "), 1);
@@ -167,19 +167,19 @@ Test(control, gateways_are_restarted_one_after_the_other)
 Test(control, a_worker_that_waits_for_its_restart_is_started_at_once)
 {
     fakes_limits.delay_first_ms = fakes_limits.delay_max_ms = 60000;
-    fakes_tell("cacheq", "crash crash serve");
+    fakes_script("cacheq", "crash crash serve");
     fakes_start();
     FAKES_WAIT_FOR(fakes_logged("child_restarting", "child=cacheq delay_ms=60000 ") == 1);
     cr_assert_str_eq(ask("restart cacheq"), "+cacheq restarted\n");
     stop();
 }
 
-/* While it ends of itself: the node has not seen that yet, or it takes its time. */
+/* The restart arrives while the worker exits by itself: unnoticed so far, or slowly. */
 Test(control, a_worker_that_is_ending_is_started_at_once_when_it_has_ended)
 {
     fakes_limits.delay_first_ms = fakes_limits.delay_max_ms = fakes_limits.leave_ms = 60000;
-    fakes_tell("cacheq", "crash slow serve");
-    fakes_tell("events", "crash hangup serve");
+    fakes_script("cacheq", "crash slow serve");
+    fakes_script("events", "crash hangup serve");
     fakes_start();
     FAKES_WAIT_FOR(fakes_traced("cacheq", "start") == 2 && fakes_traced("events", "ready") == 1);
     FAKES_WAIT_FOR(ask("status") && answered_line("events", fakes_worker("events"), "leaving", 1));
@@ -188,12 +188,12 @@ Test(control, a_worker_that_is_ending_is_started_at_once_when_it_has_ended)
     for (unsigned i = 0; i < 2; i++) {
         char text[64];
         snprintf(text, sizeof(text), "restart %s", names[i]);
-        int fd = say(text);
+        int fd = send_request(text);
         snprintf(text, sizeof(text), "child=%s ", names[i]);
         FAKES_WAIT_FOR(fakes_logged("restart_asked_for", text) == 1);
         kill(fakes_worker(names[i]), SIGKILL);
         snprintf(text, sizeof(text), "+%s restarted\n", names[i]);
-        cr_assert_str_eq(hear(fd), text);
+        cr_assert_str_eq(receive(fd), text);
         close(fd);
     }
     stop();
@@ -201,11 +201,11 @@ Test(control, a_worker_that_is_ending_is_started_at_once_when_it_has_ended)
 
 Test(control, a_restart_that_is_wanted_while_another_is_under_way_is_the_same_one)
 {
-    fakes_tell("storage", "late serve");
+    fakes_script("storage", "late serve");
     start_ready();
-    int first = say("restart storage"), second = say("restart storage");
-    cr_assert_str_eq(hear(first), "+storage restarted\n");
-    cr_assert_str_eq(hear(second), "+storage restarted\n");
+    int first = send_request("restart storage"), second = send_request("restart storage");
+    cr_assert_str_eq(receive(first), "+storage restarted\n");
+    cr_assert_str_eq(receive(second), "+storage restarted\n");
     close(first);
     close(second);
     cr_assert_leq(fakes_traced("storage", "start"), 3);
@@ -226,7 +226,7 @@ Test(control, an_unknown_worker_is_refused_with_those_there_are)
 Test(control, an_operator_who_does_not_wait_gets_the_restart_all_the_same)
 {
     start_ready();
-    close(say("restart events"));
+    close(send_request("restart events"));
     FAKES_WAIT_FOR(fakes_traced("events", "ready") == 2);
     ask("status");
     cr_assert_eq(answer[0], '+');
@@ -238,9 +238,9 @@ Test(control, an_operator_who_does_not_wait_gets_the_restart_all_the_same)
 Test(control, a_stop_is_answered_at_the_end_and_the_connection_lasts_until_then)
 {
     start_ready();
-    int fd = say("stop");
-    cr_assert_str_eq(hear(fd), "+stopped\n");
-    cr_assert_str_eq(hear(fd), ""); /* its end */
+    int fd = send_request("stop");
+    cr_assert_str_eq(receive(fd), "+stopped\n");
+    cr_assert_str_eq(receive(fd), ""); /* its end */
     close(fd);
     cr_assert_eq(fakes_wait(), 0);
     for (unsigned i = 0; i < 4; i++) {
@@ -251,26 +251,26 @@ Test(control, a_stop_is_answered_at_the_end_and_the_connection_lasts_until_then)
 
 Test(control, while_the_node_stops_nothing_is_restarted)
 {
-    fakes_tell("raft", "clings");
+    fakes_script("raft", "clings");
     fakes_limits.yield_ms = 60000;
     start_ready();
-    int restart, waiting = say("stop");
+    int restart, waiting = send_request("stop");
     FAKES_WAIT_FOR(fakes_logged("node_stopping", "") == 1);
-    restart = say("restart storage");
-    cr_assert_str_eq(hear(restart), "!the node is stopping");
+    restart = send_request("restart storage");
+    cr_assert_str_eq(receive(restart), "!the node is stopping");
     close(restart);
     ask("status");
     cr_assert_not_null(strstr(answer, ", stopping\n"), "%s", answer);
     kill(fakes_worker("raft"), SIGKILL); /* which was waited for */
-    cr_assert_str_eq(hear(waiting), "+stopped\n");
+    cr_assert_str_eq(receive(waiting), "+stopped\n");
     close(waiting);
     cr_assert_eq(fakes_wait(), 0);
 }
 
-/* Without a raft to wait for the gateway is told to stop before the other request is heard. */
+/* With no raft to wait for, the gateway gets STOP before the other request is read. */
 Test(control, a_restart_that_comes_in_the_same_turn_as_the_stop_is_refused)
 {
-    fakes_tell("raft", "slow");
+    fakes_script("raft", "slow");
     fakes_start();
     FAKES_WAIT_FOR(fakes_logged("child_ready", "child=gateway0 ") == 1 &&
                    fakes_traced("raft", "start") == 1);
@@ -282,22 +282,22 @@ Test(control, a_restart_that_comes_in_the_same_turn_as_the_stop_is_refused)
     cr_assert_eq(send(stopping, "stop", 4, MSG_NOSIGNAL), 4);
     cr_assert_eq(send(restart, "restart gateway0", 16, MSG_NOSIGNAL), 16);
     kill(fakes_pid(), SIGCONT);
-    cr_assert_str_eq(hear(restart), "!the node is stopping");
-    cr_assert_str_eq(hear(stopping), "+stopped\n");
+    cr_assert_str_eq(receive(restart), "!the node is stopping");
+    cr_assert_str_eq(receive(stopping), "+stopped\n");
     close(restart);
     close(stopping);
     cr_assert_eq(fakes_wait(), 0);
 }
 
-Test(control, who_waits_for_a_restart_is_told_when_the_node_stops)
+Test(control, a_client_that_waits_for_a_restart_is_notified_of_a_stop)
 {
     fakes_limits.stop_ms = 60000;
-    fakes_tell("storage", "hold serve");
+    fakes_script("storage", "hold serve");
     start_ready();
-    int fd = say("restart storage");
+    int fd = send_request("restart storage");
     FAKES_WAIT_FOR(fakes_traced("storage", "stop") == 1);
     kill(fakes_pid(), SIGTERM);
-    cr_assert_str_eq(hear(fd), "!the node is stopping");
+    cr_assert_str_eq(receive(fd), "!the node is stopping");
     close(fd);
     kill(fakes_worker("storage"), SIGKILL);
     cr_assert_eq(fakes_wait(), 0);
@@ -332,21 +332,21 @@ Test(control, what_makes_no_sense_is_refused)
     stop();
 }
 
-Test(control, connections_are_few_and_those_that_say_nothing_end)
+Test(control, connections_are_limited_and_silent_ones_are_closed)
 {
     int fds[CONTROL_CLIENTS_MAX];
     start_ready();
     for (unsigned i = 0; i < CONTROL_CLIENTS_MAX; i++)
         fds[i] = dial();
     int extra = dial();
-    cr_assert_str_eq(hear(extra), "!too many concurrent requests");
+    cr_assert_str_eq(receive(extra), "!too many concurrent requests");
     close(extra);
     cr_assert_eq(shutdown(fds[0], SHUT_WR), 0);
-    cr_assert_str_eq(hear(fds[0]), "");
+    cr_assert_str_eq(receive(fds[0]), "");
     close(fds[0]);
     cr_assert_eq(ask("status")[0], '+');
     uint64_t start_ms = clock_boot_ms();
-    cr_assert_str_eq(hear(fds[1]), "");
+    cr_assert_str_eq(receive(fds[1]), "");
     timing_expect_below(clock_boot_ms() - start_ms, CONTROL_SILENT_MS + 1000);
     for (unsigned i = 1; i < CONTROL_CLIENTS_MAX; i++)
         close(fds[i]);

@@ -24,7 +24,7 @@ Test(fit, the_defaults_are_right_for_a_machine_of_two_gigabytes)
     cr_assert_eq(judge(1000, 2000), 0);
 }
 
-Test(fit, what_a_small_machine_has_no_room_for_is_named_with_what_would_fit)
+Test(fit, a_setting_that_is_too_large_is_named_with_what_would_fit)
 {
     cr_assert_eq(judge(64, 2000), 2); /* a container's /dev/shm */
     cr_assert_str_eq(settings[0].name, "cache.maxBytes");
@@ -38,7 +38,7 @@ Test(fit, what_a_small_machine_has_no_room_for_is_named_with_what_would_fit)
     cr_assert_str_eq(settings[2].name, "limits.maxBody");
 }
 
-Test(fit, sizes_are_told_as_a_file_has_them)
+Test(fit, sizes_are_formatted_as_in_a_configuration)
 {
     char text[FIT_SIZE_BYTES];
     fit_size(64 * MIB, text);

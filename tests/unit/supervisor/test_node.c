@@ -459,7 +459,7 @@ Test(node, a_word_that_does_not_fit_is_refused)
 
 /* ---- insid --restore ---- */
 
-/* It may have had no room, or the machine lost power. */
+/* The disk may have been full, or the machine lost power. */
 Test(node, a_restore_that_did_not_end_can_be_repeated)
 {
     struct node_paths paths;

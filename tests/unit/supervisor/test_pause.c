@@ -18,7 +18,7 @@ Test(pause, a_pause_between_messages_and_deadlines_is_not_held_against_the_worke
     snprintf(failpoint, sizeof(failpoint), "supervisor_heard:stop:%s/stopped", fakes_folder);
     setenv("INSI_TEST_FAIL", failpoint, 1);
     fakes_limits.start_ms = START_MS;
-    fakes_tell("events", "slow");
+    fakes_script("events", "slow");
     fakes_start();
     cr_assert_eq(waitpid(fakes_pid(), &status, WUNTRACED), fakes_pid());
     cr_assert(WIFSTOPPED(status));

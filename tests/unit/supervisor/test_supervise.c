@@ -15,7 +15,7 @@
 
 TestSuite(supervise, .init = fakes_init, .fini = fakes_fini, .timeout = 60);
 
-#define STOP_MS 2500 /* what is well ends within it on a busy machine, too */
+#define STOP_MS 2500 /* a healthy worker stops in this time, even on a busy machine */
 #define LEAVE_MS 150 /* for a worker that does not end without SIGKILL */
 
 #define WORKERS 5
@@ -73,7 +73,7 @@ Test(supervise, all_workers_are_started_and_stopped_in_order_and_nothing_is_left
 
 Test(supervise, before_a_stop_raft_hands_over_while_everything_serves)
 {
-    fakes_tell("raft", "tarry");
+    fakes_script("raft", "tarry");
     start_ready();
     cr_assert_eq(stop(), 0);
     cr_assert_eq(fakes_traced("raft", "yield"), 1);
@@ -88,8 +88,8 @@ Test(supervise, a_raft_that_does_not_hand_over_holds_up_the_stop_for_a_bounded_t
 {
     fakes_limits.yield_ms = 600;
     fakes_limits.stop_gateway_ms = 2500;
-    fakes_tell("raft", "clings");
-    fakes_tell("gateway0", "hold");
+    fakes_script("raft", "clings");
+    fakes_script("gateway0", "hold");
     start_ready();
     uint64_t start_ms = clock_boot_ms();
     cr_assert_eq(stop(), 0);
@@ -97,7 +97,7 @@ Test(supervise, a_raft_that_does_not_hand_over_holds_up_the_stop_for_a_bounded_t
     cr_assert_geq(took_ms, fakes_limits.yield_ms - 1);
     timing_expect_below(took_ms, fakes_limits.yield_ms + 500);
     cr_assert_eq(fakes_logged("yield_not_answered", ""), 1);
-    /* it is part of the time that the gateways have */
+    /* the time to yield counts toward the gateways' time to stop */
     took_ms = fakes_traced_ms("storage", "stop", 0) - start_ms;
     cr_assert_geq(took_ms, fakes_limits.stop_gateway_ms - 1);
     timing_expect_below(took_ms, fakes_limits.stop_gateway_ms + 500);
@@ -106,7 +106,7 @@ Test(supervise, a_raft_that_does_not_hand_over_holds_up_the_stop_for_a_bounded_t
 
 Test(supervise, a_raft_that_ends_instead_of_handing_over_is_not_waited_for)
 {
-    fakes_tell("raft", "bolts");
+    fakes_script("raft", "bolts");
     start_ready();
     uint64_t start_ms = clock_boot_ms();
     cr_assert_eq(stop(), 0);
@@ -117,7 +117,7 @@ Test(supervise, a_raft_that_ends_instead_of_handing_over_is_not_waited_for)
 
 Test(supervise, a_raft_that_is_not_ready_has_nothing_to_hand_over)
 {
-    fakes_tell("raft", "slow");
+    fakes_script("raft", "slow");
     fakes_start();
     FAKES_WAIT_FOR(fakes_traced("raft", "start") == 1 && fakes_traced("gateway0", "ready") == 1);
     uint64_t start_ms = clock_boot_ms();
@@ -129,7 +129,7 @@ Test(supervise, a_raft_that_is_not_ready_has_nothing_to_hand_over)
 Test(supervise, several_gateways_get_a_socket_each_and_the_first_round_is_theirs)
 {
     fakes_write_config(3, "", "");
-    fakes_tell("gateway1", "late");
+    fakes_script("gateway1", "late");
     start_ready();
     cr_assert_eq(stop(), 0);
     for (unsigned i = 1; i <= 3; i++)
@@ -170,8 +170,8 @@ Test(supervise, a_worker_that_does_not_stop_is_killed_and_the_rest_still_stops)
 {
     fakes_limits.stop_gateway_ms = 1000;
     fakes_limits.stop_ms = STOP_MS;
-    fakes_tell("gateway0", "hold");
-    fakes_tell("storage", "hold");
+    fakes_script("gateway0", "hold");
+    fakes_script("storage", "hold");
     start_ready();
     uint64_t start_ms = clock_boot_ms();
     cr_assert_eq(stop(), 0);
@@ -189,8 +189,8 @@ static void require_root(void)
         cr_skip_test("only root can trace a worker");
 }
 
-/* As one that waits for its disk: SIGKILL does not end it, as far as insid can see, before the test
- * lets go of it. */
+/* Simulates a worker that waits for its disk: insid does not see it end after SIGKILL until the
+ * test releases it. */
 static void hold_fast(const char *name)
 {
     cr_assert_eq(ptrace(PTRACE_SEIZE, fakes_worker(name), NULL, NULL), 0, "%s", strerror(errno));
@@ -206,7 +206,7 @@ Test(supervise, a_killed_worker_that_takes_its_time_to_end_holds_up_nobody_and_i
     require_root();
     fakes_limits.stop_ms = STOP_MS;
     fakes_limits.end_ms = 300;
-    fakes_tell("storage", "hold");
+    fakes_script("storage", "hold");
     start_ready();
     hold_fast("storage");
     cr_assert_eq(kill(fakes_pid(), SIGTERM), 0);
@@ -226,7 +226,7 @@ Test(supervise, a_killed_worker_that_does_not_end_is_abandoned_when_the_stop_too
     fakes_limits.stop_ms = 600;
     fakes_limits.end_ms = 300;
     fakes_limits.stop_total_ms = 2500;
-    fakes_tell("raft", "hold");
+    fakes_script("raft", "hold");
     start_ready();
     hold_fast("raft");
     uint64_t start_ms = clock_boot_ms();
@@ -240,7 +240,7 @@ Test(supervise, a_killed_worker_that_does_not_end_is_abandoned_when_the_stop_too
 
 Test(supervise, a_worker_that_is_slow_to_stop_but_in_time_is_left_alone)
 {
-    fakes_tell("events", "late");
+    fakes_script("events", "late");
     start_ready();
     cr_assert_eq(stop(), 0);
     cr_assert_eq(fakes_logged("child_killed", ""), 0);
@@ -250,8 +250,8 @@ Test(supervise, a_worker_that_is_slow_to_stop_but_in_time_is_left_alone)
 Test(supervise, a_stop_reaches_workers_that_are_not_ready_or_wait_for_their_restart)
 {
     fakes_limits.delay_first_ms = fakes_limits.delay_max_ms = 60000;
-    fakes_tell("raft", "slow");
-    fakes_tell("cacheq", "crash");
+    fakes_script("raft", "slow");
+    fakes_script("cacheq", "crash");
     fakes_start();
     FAKES_WAIT_FOR(fakes_logged("child_restarting", "child=cacheq delay_ms=60000 ") == 1 &&
                    fakes_traced("raft", "start") == 1 && fakes_traced("events", "ready") == 1 &&
@@ -262,7 +262,7 @@ Test(supervise, a_stop_reaches_workers_that_are_not_ready_or_wait_for_their_rest
     cr_assert_eq(fakes_logged("child_killed", ""), 0);
 }
 
-/* Before signals are held back it simply ends; afterwards it takes back what it has made. */
+/* Before insid blocks signals it simply exits; afterwards it removes what it has created. */
 Test(supervise, a_stop_that_comes_at_any_moment_of_the_start_leaves_nothing)
 {
     unsigned in_order = 0;
@@ -293,7 +293,7 @@ Test(supervise, a_stop_that_comes_at_any_moment_of_the_start_leaves_nothing)
 
 /* ---- restarts ---- */
 
-Test(supervise, a_killed_worker_is_started_anew_at_once_and_the_others_do_not_notice)
+Test(supervise, a_killed_worker_is_restarted_at_once_and_the_others_do_not_notice)
 {
     start_ready();
     for (unsigned i = 0; i < WORKERS; i++) {
@@ -310,7 +310,7 @@ Test(supervise, a_killed_worker_is_started_anew_at_once_and_the_others_do_not_no
 
 Test(supervise, a_crash_loop_backs_off_and_never_makes_the_healthy_ones_restart)
 {
-    fakes_tell("storage", "crash crash crash crash crash crash serve");
+    fakes_script("storage", "crash crash crash crash crash crash serve");
     start_ready();
     cr_assert_eq(fakes_traced("storage", "start"), 7);
     expect_others_untouched("storage");
@@ -327,7 +327,7 @@ Test(supervise, a_crash_loop_backs_off_and_never_makes_the_healthy_ones_restart)
 Test(supervise, a_worker_that_crashes_as_soon_as_it_is_ready_backs_off_too)
 {
     fakes_limits.operator_ms = 10000;
-    fakes_tell("events", "flash quit flash serve");
+    fakes_script("events", "flash quit flash serve");
     fakes_start();
     FAKES_WAIT_FOR(fakes_traced("events", "ready") == 4);
     cr_assert_eq(fakes_logged("child_restarting", "child=events delay_ms=0 "), 1);
@@ -366,9 +366,9 @@ Test(supervise, a_program_that_cannot_be_started_is_tried_until_it_can)
 
 /* ---- workers that cannot start ---- */
 
-Test(supervise, a_worker_that_never_serves_ends_the_node_and_says_why)
+Test(supervise, a_worker_that_never_serves_ends_the_node_with_its_reason)
 {
-    fakes_tell("storage", "doomed");
+    fakes_script("storage", "doomed");
     fakes_start();
     cr_assert_eq(fakes_wait(), 1);
     cr_expect_eq(fakes_traced("storage", "start"), fakes_limits.starts_max);
@@ -379,7 +379,7 @@ Test(supervise, a_worker_that_never_serves_ends_the_node_and_says_why)
 
 Test(supervise, so_does_one_that_a_signal_ends)
 {
-    fakes_tell("events", "toolarge");
+    fakes_script("events", "toolarge");
     fakes_start();
     cr_assert_eq(fakes_wait(), 1);
     cr_expect_eq(fakes_logged("child_gave_up", "it was killed by signal 25 (File size limit"), 1);
@@ -403,11 +403,11 @@ static uint32_t broken(void)
 Test(supervise, one_that_served_before_is_tried_for_ever_and_gateways_know)
 {
     start_ready();
-    fakes_tell("cacheq", "doomed");
+    fakes_script("cacheq", "doomed");
     kill(fakes_worker("cacheq"), SIGKILL);
     FAKES_WAIT_FOR(fakes_traced("cacheq", "start") > fakes_limits.starts_max + 1);
     cr_expect_eq(broken(), 1u << PROC_CACHEQ);
-    fakes_tell("cacheq", "serve");
+    fakes_script("cacheq", "serve");
     FAKES_WAIT_FOR(broken() == 0);
     expect_others_untouched("cacheq");
     cr_assert_eq(stop(), 0);
@@ -415,13 +415,13 @@ Test(supervise, one_that_served_before_is_tried_for_ever_and_gateways_know)
 
 /* ---- hangs ---- */
 
-#define HANG_MS 1500  /* what is well answers within it on a busy machine, too */
+#define HANG_MS 1500  /* a healthy worker answers in this time, even on a busy machine */
 #define START_MS 3000 /* and starts within this */
 
 Test(supervise, a_hung_worker_is_found_by_its_silence_and_aborted)
 {
     fakes_limits.answer_ms = HANG_MS;
-    fakes_tell("storage", "hang serve");
+    fakes_script("storage", "hang serve");
     start_ready();
     FAKES_WAIT_FOR(fakes_traced("storage", "ready") == 2);
     uint64_t took = fakes_traced_ms("storage", "start", 1) - fakes_traced_ms("storage", "ready", 0);
@@ -437,7 +437,7 @@ Test(supervise, a_hung_worker_that_an_abort_does_not_end_is_killed)
 {
     fakes_limits.answer_ms = HANG_MS;
     fakes_limits.leave_ms = LEAVE_MS;
-    fakes_tell("raft", "deaf serve");
+    fakes_script("raft", "deaf serve");
     start_ready();
     FAKES_WAIT_FOR(fakes_traced("raft", "ready") == 2);
     cr_assert_eq(fakes_logged("child_hung", "child=raft "), 1);
@@ -462,7 +462,7 @@ Test(supervise, a_worker_that_was_stopped_by_a_signal_is_killed_in_the_end)
 Test(supervise, a_worker_that_starts_without_a_sign_of_life_is_aborted)
 {
     fakes_limits.start_ms = START_MS;
-    fakes_tell("gateway0", "mute serve");
+    fakes_script("gateway0", "mute serve");
     start_ready();
     cr_assert_eq(fakes_logged("child_hung", "child=gateway0 "), 1);
     uint64_t took =
@@ -476,7 +476,7 @@ Test(supervise, a_worker_that_starts_without_a_sign_of_life_is_aborted)
 Test(supervise, a_worker_that_starts_slowly_but_lives_is_left_alone_and_talked_about)
 {
     fakes_limits.start_ms = START_MS;
-    fakes_tell("cacheq", "slow");
+    fakes_script("cacheq", "slow");
     fakes_start();
     FAKES_WAIT_FOR(fakes_logged("child_not_ready", "child=cacheq ") == 1);
     cr_assert_eq(fakes_traced("cacheq", "start"), 1);
@@ -489,7 +489,7 @@ Test(supervise, a_worker_that_starts_slowly_but_lives_is_left_alone_and_talked_a
 Test(supervise, a_worker_that_closes_its_channel_is_replaced)
 {
     fakes_limits.leave_ms = LEAVE_MS;
-    fakes_tell("storage", "hangup serve");
+    fakes_script("storage", "hangup serve");
     start_ready();
     FAKES_WAIT_FOR(fakes_traced("storage", "ready") == 2);
     cr_assert_eq(fakes_logged("child_exited", "child=storage "), 1);
@@ -499,7 +499,7 @@ Test(supervise, a_worker_that_closes_its_channel_is_replaced)
 
 Test(supervise, a_worker_that_babbles_is_logged_once_and_served)
 {
-    fakes_tell("events", "babble");
+    fakes_script("events", "babble");
     start_ready();
     cr_assert_eq(fakes_logged("control_not_understood", "child=events "), 1);
     expect_others_untouched("");
@@ -537,7 +537,7 @@ Test(supervise, a_worker_that_no_restart_can_help_stops_the_node_with_1)
 
 Test(supervise, so_does_one_that_gives_up_before_it_is_ready)
 {
-    fakes_tell("raft", "giveup");
+    fakes_script("raft", "giveup");
     fakes_start();
     cr_assert_eq(fakes_wait(), 1);
     cr_assert_eq(fakes_traced("raft", "start"), 1);
@@ -562,7 +562,7 @@ Test(supervise, workers_die_with_a_killed_supervisor_and_a_new_one_waits_for_tha
     cr_assert_eq(stop(), 0);
 }
 
-Test(supervise, a_second_supervisor_is_refused_and_told_by_whom)
+Test(supervise, a_second_supervisor_is_refused_with_the_pid_of_the_first)
 {
     char pid[32];
     start_ready();
