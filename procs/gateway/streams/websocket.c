@@ -14,10 +14,9 @@
 #include "procs/gateway/http/tcp.h"
 #include "procs/gateway/json/write.h"
 
-/* wslay reads this much at a time, because its answers take memory until they are discarded. */
-/* h2o reads all that the kernel holds into memory, and a client has little to send. */
+/* The loop reads all that the kernel holds into memory, and a client has little to send. */
 #define WEBSOCKET_UNREAD_BYTES (256 << 10)
-
+/* wslay reads this much at a time, because its answers take memory until they are discarded. */
 #define WEBSOCKET_TAKE_BYTES (16u << 10)
 #define WEBSOCKET_MASK_BYTES 4
 #define WEBSOCKET_HEAD_BYTES (2 + WEBSOCKET_MASK_BYTES) /* the shortest head of a frame */
