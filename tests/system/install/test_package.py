@@ -41,7 +41,7 @@ def raise_version(package, result):
     subprocess.run(["dpkg-deb", "-Znone", "-b", unpacked, result], check=True, capture_output=True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_a_package_is_installed_upgraded_removed_and_purged(machine, tmp_path):
     make("deb", f"DEB={tmp_path}")
