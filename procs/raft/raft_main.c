@@ -62,7 +62,7 @@ int main(int argc, char **argv)
                   LOG_CAUSE(error, errno));
         process_exit(process, 1);
     }
-    /* Before anything else (I7): this ends the lease of an earlier life of this process. */
+    /* Before anything else (I7): this ends the lease of an earlier run of this process. */
     uint64_t epoch = board_raise_epoch(raft.board);
     raft.loop = loop_new();
     raft.replica = replica_start(process, raft.loop, raft.board, epoch);

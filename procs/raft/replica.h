@@ -25,8 +25,7 @@ void replica_yield(struct replica *replica);
 /* The configuration was replaced: new connections to peers use its certificates. */
 void replica_reload(struct replica *replica);
 
-/* A planned stop: makes everything that was accepted durable, has it applied, and ends the
- * process. */
+/* A planned stop: syncs all accepted entries, has them applied, and ends the process. */
 void replica_stop(struct replica *replica);
 
 #endif

@@ -1,5 +1,4 @@
-/* replica_load.c - reads log and snapshots at a start, and makes the core. Also founds a
- * cluster. */
+/* replica_load.c - reads log and snapshots at a start, makes the core, and founds a cluster. */
 #include <errno.h>
 #include <libgen.h>
 #include <stdio.h>
@@ -20,7 +19,7 @@
 #include "procs/raft/recovery/seal.h"
 #include "procs/raft/replica_state.h"
 
-#define REPLICA_LOAD_BYTES (4u << 20) /* between two looks at the supervisor's messages */
+#define REPLICA_LOAD_BYTES (4u << 20) /* between two checks for the supervisor's messages */
 
 /* ---- the log ---- */
 
@@ -143,7 +142,7 @@ static void replica_reset_log(struct replica *replica, struct wal_state *state,
 
 /* The crash may have lost term and vote of the update that contained the install. No message that
  * depends on them has left. */
-static void replica_mend_term(struct wal_state *state)
+static void replica_repair_term(struct wal_state *state)
 {
     if (state->term >= state->base_term)
         return;
@@ -188,7 +187,7 @@ static void replica_find_base(struct replica *replica, struct wal_state *state,
     if (newest && newest->index >= state->base_index &&
         replica_log_term(replica, state, newest->index) != newest->term)
         replica_reset_log(replica, state, newest);
-    replica_mend_term(state);
+    replica_repair_term(state);
     *base = (struct replica_base){.index = state->base_index, .term = state->base_term};
     if (newest && newest->index >= state->base_index)
         base->snapshot_index = newest->index;

@@ -1,5 +1,4 @@
-/* replica_metrics.c - what only the replica can count, for metrics (shm/metrics.h) and
- * operators. */
+/* replica_metrics.c - the replica's own metrics (shm/metrics.h) and figures for operators. */
 #include "procs/raft/replica_state.h"
 
 #include <stdio.h>
@@ -29,8 +28,7 @@ void replica_time_commit(struct replica *replica, const struct raft_update *upda
     }
 }
 
-/* A term has one leader at most. The board knows the last term from before a restart of this
- * process. */
+/* A term has at most one leader. The board remembers the last term over a restart of raft. */
 void replica_count_leader(struct replica *replica, const struct raft_update *update)
 {
     if (update->leader == RAFT_NONE || update->term == replica->led_term)
@@ -86,7 +84,7 @@ void replica_on_metrics_timer(void *arg)
         replica_show_metrics_soon(replica);
 }
 
-/* An idle node of its own does not wake up for this. */
+/* An idle node without peers does not wake up for this. */
 void replica_show_metrics_soon(struct replica *replica)
 {
     if (replica->metrics_timer.due_ns == 0)
@@ -94,7 +92,7 @@ void replica_show_metrics_soon(struct replica *replica)
                        loop_now_ns(replica->loop) + REPLICA_METRICS_NS);
 }
 
-/* ---- at a glance (admin/figures.h) ---- */
+/* ---- figures (admin/figures.h) ---- */
 
 uint64_t replica_data_bytes(const struct replica *replica)
 {

@@ -22,7 +22,7 @@ static void replica_enter(void *arg, const uint8_t cluster[WAL_CLUSTER_BYTES])
     worker_streams_set_lineage(&replica->streams, cluster);
 }
 
-static void replica_stand(void *arg, enum board_standing standing, uint64_t missing)
+static void replica_set_standing(void *arg, enum board_standing standing, uint64_t missing)
 {
     struct replica *replica = arg;
     replica_publish_absent(replica);
@@ -35,21 +35,20 @@ static void replica_stand(void *arg, enum board_standing standing, uint64_t miss
     board_write_lease(replica->board, &replica->lease);
 }
 
-/* The raft process continues, so that what it accepted before is still committed. It accepts
- * nothing new. */
-static void replica_part(void *arg)
+/* The raft process continues, to commit what it has accepted. It accepts nothing new. */
+static void replica_stand_apart(void *arg)
 {
     struct replica *replica = arg;
     replica->group.is_apart = true;
     board_drop_lease(replica->board);
     replica->lease.lease_end_ns = 0;
-    forwarding_tell(&replica->forwarding);
+    forwarding_notify(&replica->forwarding);
 }
 
 static void replica_end_cluster(void *arg, const uint8_t by[WAL_CLUSTER_BYTES], const char *peer)
 {
     struct replica *replica = arg;
-    replica_part(replica);
+    replica_stand_apart(replica);
     replaced_note(&replica->process->paths, replica->group.cluster, by, peer);
 }
 
@@ -83,8 +82,8 @@ static void replica_make_joining(struct replica *replica, bool has_log)
                                             .is_replaced = is_replaced,
                                             .hooks = {.found = replica_found,
                                                       .enter = replica_enter,
-                                                      .stand = replica_stand,
-                                                      .part = replica_part,
+                                                      .set_standing = replica_set_standing,
+                                                      .stand_apart = replica_stand_apart,
                                                       .end = replica_end_cluster,
                                                       .discard = replica_want_discard,
                                                       .arg = replica}};
@@ -104,7 +103,7 @@ static void replica_make_survivors(struct replica *replica, bool has_log)
                                               .peers = replica->peers,
                                               .loop = replica->loop,
                                               .has_log = has_log,
-                                              .go = replica_restart,
+                                              .restart = replica_restart,
                                               .arg = replica};
     survivors_init(&replica->survivors, &options);
 }
@@ -184,14 +183,14 @@ void replica_make_parts(struct replica *replica, bool has_log)
                                               .gateways = &replica->gateways,
                                               .take = replica_take_forwarded,
                                               .arg = replica};
-    disk_room_init(&replica->room,
-                   &(struct disk_room_options){.folder = replica->process->paths.data,
-                                               .group = &replica->group,
-                                               .wal = replica->wal,
-                                               .board = replica->board,
-                                               .loop = replica->loop,
-                                               .needs = replica_snapshot_needs,
-                                               .arg = replica});
+    cluster_space_init(&replica->space,
+                       &(struct cluster_space_options){.folder = replica->process->paths.data,
+                                                       .group = &replica->group,
+                                                       .wal = replica->wal,
+                                                       .board = replica->board,
+                                                       .loop = replica->loop,
+                                                       .needs = replica_snapshot_needs,
+                                                       .arg = replica});
     cache_limits_init(&replica->limits, &replica->group, replica->board,
                       replica->process->config.cache.max_bytes);
     const struct level_options level = {.group = &replica->group,

@@ -64,9 +64,9 @@ static void replica_on_peer_message(void *arg, struct peer *from, enum peer_mess
     case PEER_FORWARD_AGAIN:
         forwarding_on_message(&replica->forwarding, from, number, body);
         break;
-    case PEER_ROOM:
+    case PEER_SPACE:
     case PEER_DISK:
-        disk_room_on_message(&replica->room, from, number, body);
+        cluster_space_on_message(&replica->space, from, number, body);
         break;
     case PEER_LIMITS:
         cache_limits_on_message(&replica->limits, from, body);
@@ -111,7 +111,7 @@ static void replica_on_peer_message(void *arg, struct peer *from, enum peer_mess
 
 /* ---- connections ---- */
 
-static void replica_tell_core(struct replica *replica, const struct peer *peer, bool up)
+static void replica_report_link(struct replica *replica, const struct peer *peer, bool up)
 {
     struct raft_event event = {.kind = RAFT_EVENT_PEER};
     event.peer.id = peer_info(peer)->id;
@@ -130,24 +130,24 @@ void replica_publish_absent(struct replica *replica)
 static void replica_on_peer_up(void *arg, struct peer *peer)
 {
     struct replica *replica = arg;
-    handover_note_life(&replica->handover, peer);
-    replica_tell_core(replica, peer, true);
+    handover_note_process(&replica->handover, peer);
+    replica_report_link(replica, peer, true);
     replica_publish_absent(replica);
-    forwarding_tell(&replica->forwarding);
+    forwarding_notify(&replica->forwarding);
     joining_on_up(&replica->joining, peer);
-    level_look_again(&replica->level);
+    level_recheck(&replica->level);
     cluster_time_on_peer(&replica->time, peer);
-    cache_limits_say(&replica->limits, replica->peers);
+    cache_limits_send(&replica->limits, replica->peers);
     if (peer_info(peer)->level >= PEER_REPORTS_LEVEL)
-        (void)peer_say_release(peer, slice_text(INSI_VERSION));
+        (void)peer_send_release(peer, slice_text(INSI_VERSION));
 }
 
 static void replica_on_peer_down(void *arg, struct peer *peer)
 {
     struct replica *replica = arg;
-    replica_tell_core(replica, peer, false);
+    replica_report_link(replica, peer, false);
     replica_publish_absent(replica);
-    forwarding_tell(&replica->forwarding);
+    forwarding_notify(&replica->forwarding);
     admin_changes_lose_peer(&replica->changes, peer);
     snapshot_recipients_on_peer_gone(&replica->recipients, peer_info(peer)->id);
 }
@@ -156,14 +156,14 @@ static void replica_on_peer_down(void *arg, struct peer *peer)
 static void replica_on_peer_heard(void *arg, struct peer *peer)
 {
     struct replica *replica = arg;
-    handover_note_life(&replica->handover, peer);
+    handover_note_process(&replica->handover, peer);
     joining_on_heard(&replica->joining, peer);
     cluster_time_on_peer(&replica->time, peer);
-    disk_room_on_heard(&replica->room, peer);
+    cluster_space_on_heard(&replica->space, peer);
     snapshot_intake_on_peer_gone(&replica->intake, peer_info(peer)->id);
     admin_changes_lose_peer(&replica->changes, peer);
     if (peer_info(peer)->id == replica->group.leader)
-        forwarding_tell_again(&replica->forwarding);
+        forwarding_notify_loss(&replica->forwarding);
 }
 
 /* A follower reports to its leader. The leader checks whether members have other addresses, and
@@ -174,13 +174,13 @@ void replica_on_tick_timer(void *arg)
     struct peer *leader = peers_by_id(replica->peers, replica->group.leader);
     if (leader) {
         cluster_time_ask(&replica->time, leader);
-        disk_room_say(&replica->room, leader);
-        figures_say_own(&replica->figures, leader);
+        cluster_space_send(&replica->space, leader);
+        figures_send_own(&replica->figures, leader);
     }
-    cache_limits_say(&replica->limits, replica->peers);
+    cache_limits_send(&replica->limits, replica->peers);
     if (group_leads(&replica->group))
         admission_renew_addresses(&replica->admission);
-    absent_look(&replica->absent, &replica->group, clock_boot_ns());
+    absent_check(&replica->absent, &replica->group, clock_boot_ns());
     replica_publish_absent(replica);
     if (replica->group.leader != RAFT_NONE && replica->group.members.count > 1)
         loop_timer_set(replica->loop, &replica->tick_timer,

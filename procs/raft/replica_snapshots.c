@@ -45,7 +45,7 @@ static bool replica_may_keep_more(struct replica *replica)
     uint64_t extra = replica->process->config.raft.snapshot_log_bytes;
     if (newest && snapshot_bytes(newest) > extra)
         extra = snapshot_bytes(newest);
-    return replica->room.guard.state == DISK_HAS_ROOM &&
+    return replica->space.guard.state == DISK_HAS_SPACE &&
            wal_kept_bytes(replica->wal) < 2 * period + extra;
 }
 
@@ -110,21 +110,21 @@ void replica_hook_snapshots(struct replica *replica, struct snapshots_hooks *hoo
                                       .arg = replica};
 }
 
-/* ---- when, and the space for it ---- */
+/* ---- when to make one, and the space for it ---- */
 
 void replica_consider_snapshot(struct replica *replica)
 {
-    const struct disk_guard *disk = &replica->room.guard;
-    struct snapshots_room room = {.free_bytes = UINT64_MAX,
-                                  .data_bytes = replica_data_bytes(replica)};
+    const struct disk_guard *disk = &replica->space.guard;
+    struct snapshots_space space = {.free_bytes = UINT64_MAX,
+                                    .data_bytes = replica_data_bytes(replica)};
     if (replica->group.is_stopping)
         return;
-    if (disk->state != DISK_HAS_ROOM) {
-        room.free_bytes = disk->free_bytes;
-        room.log_bytes = wal_kept_bytes(replica->wal);
-        room.is_full = disk->state == DISK_FULL;
+    if (disk->state != DISK_HAS_SPACE) {
+        space.free_bytes = disk->free_bytes;
+        space.log_bytes = wal_kept_bytes(replica->wal);
+        space.is_full = disk->state == DISK_FULL;
     }
-    snapshots_consider(&replica->snapshots, &room);
+    snapshots_consider(&replica->snapshots, &space);
 }
 
 struct disk_needs replica_snapshot_needs(void *arg)
@@ -313,7 +313,7 @@ static void replica_on_snapshot_turn(void *arg)
 {
     struct replica *replica = arg;
     state_watch_turn(&replica->watch);
-    snapshot_recipients_go_on(&replica->recipients);
+    snapshot_recipients_resume(&replica->recipients);
 }
 
 void replica_open_snapshot_transfer(struct replica *replica)

@@ -40,7 +40,7 @@
 #include "procs/raft/snapshots/snapshots.h"
 #include "procs/raft/snapshots/state_watch.h"
 #include "procs/raft/space/cache_limits.h"
-#include "procs/raft/space/disk_room.h"
+#include "procs/raft/space/cluster_space.h"
 #include "procs/raft/wal/wal.h"
 #include "procs/raft/workers/worker_streams.h"
 
@@ -61,13 +61,13 @@ struct replica {
     struct worker_streams streams;
     struct snapshots snapshots;
 
-    /* the parts */
+    /* The parts. */
     struct joining joining;
     struct survivors survivors;
     struct admission admission;
     struct absent absent;
     struct forwarding forwarding;
-    struct disk_room room;
+    struct cluster_space space;
     struct cache_limits limits;
     struct level level;
     struct cluster_time time;
@@ -172,7 +172,7 @@ void replica_on_tick_timer(void *arg); /* once a second, while the group has oth
 
 void replica_hook_snapshots(struct replica *replica, struct snapshots_hooks *hooks);
 void replica_consider_snapshot(struct replica *replica); /* at the end of a turn */
-struct disk_needs replica_snapshot_needs(void *arg);     /* for disk_room.h */
+struct disk_needs replica_snapshot_needs(void *arg);     /* for cluster_space.h */
 bool replica_on_worker_lacks(void *arg, enum proc worker, uint64_t applied_index,
                              struct msg_snapshot_load *load);
 void replica_on_worker_loaded(void *arg, enum proc worker, uint64_t index, int error);

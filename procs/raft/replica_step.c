@@ -246,7 +246,7 @@ static void replica_install(struct replica *replica, const struct raft_update *u
     wal_flush(replica->wal);
 }
 
-static void replica_tell_role(struct replica *replica, const struct raft_update *update)
+static void replica_note_role(struct replica *replica, const struct raft_update *update)
 {
     if (replica->group.role == update->role && replica->group.term == update->term &&
         replica->group.leader == update->leader)
@@ -259,17 +259,17 @@ static void replica_tell_role(struct replica *replica, const struct raft_update 
     replica->group.role = update->role;
     replica->group.term = update->term;
     replica->group.leader = update->leader;
-    forwarding_tell(&replica->forwarding);
+    forwarding_notify(&replica->forwarding);
     joining_on_leader(&replica->joining);
     cluster_time_on_leader(&replica->time);
-    disk_room_on_leader(&replica->room);
-    level_look_again(&replica->level);
+    cluster_space_on_leader(&replica->space);
+    level_recheck(&replica->level);
     loop_timer_set(replica->loop, &replica->tick_timer, loop_now_ns(replica->loop));
     handover_on_role(&replica->handover);
 }
 
 /* The other members learn of a commit when the leader's workers have applied it. */
-static void replica_tell_workers(struct replica *replica, const struct raft_update *update)
+static void replica_notify_workers(struct replica *replica, const struct raft_update *update)
 {
     const struct msg_role role = {.is_leader = update->role == RAFT_LEADER,
                                   .term = update->term,
@@ -310,8 +310,8 @@ static void replica_carry_out(struct replica *replica, const struct raft_update 
     for (uint32_t i = 0; i < update->read_count; i++)
         replica_answer_reads(replica, update->reads[i].id,
                              update->reads[i].refused ? E_NO_LEADER : 0, update->reads[i].index);
-    replica_tell_workers(replica, update);
-    replica_tell_role(replica, update);
+    replica_notify_workers(replica, update);
+    replica_note_role(replica, update);
     replica->may_stop = update->may_stop;
     replica->group.is_transferring &= update->transfer == RAFT_TRANSFER_NONE;
     if (replica->is_yielding && update->may_stop) {

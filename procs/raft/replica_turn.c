@@ -1,5 +1,4 @@
-/* replica_turn.c - collects what gateways and workers ask for during a turn; the end of a turn; the
- * stop. */
+/* replica_turn.c - collects the requests of a turn, ends the turn, and stops the process. */
 #include "procs/raft/replica_state.h"
 
 #include <malloc.h>
@@ -13,7 +12,7 @@
 
 #define REPLICA_TRIM_BYTES (1u << 20)
 #define REPLICA_TRIM_QUIET_NS NS_PER_S
-#define REPLICA_STOP_LOOK_NS NS_PER_MS      /* between two looks at what is still unsent */
+#define REPLICA_STOP_POLL_NS NS_PER_MS      /* between two checks for unsent messages */
 #define REPLICA_STOP_WAIT_NS (NS_PER_S / 2) /* for workers that do not apply */
 
 /* ---- proposals ---- */
@@ -74,7 +73,7 @@ void replica_take_proposal(struct replica *replica, const struct proposal_origin
 {
     if (replica->group.is_stopping || replica->group.is_apart)
         forwarding_refuse(&replica->forwarding, origin, E_NO_LEADER);
-    else if (disk_room_refuses(&replica->room, entry))
+    else if (cluster_space_refuses(&replica->space, entry))
         forwarding_refuse(&replica->forwarding, origin, E_STORAGE_FULL);
     else
         replica_add_proposal(replica, origin, entry);
@@ -95,7 +94,7 @@ void replica_propose_own(void *arg, struct slice entry)
     struct replica *replica = arg;
     static const struct proposal_origin origin = {.gateway = PROPOSAL_OF_WORKER};
     if (group_leads(&replica->group) && !replica->group.is_stopping && !replica->group.is_sealed &&
-        !disk_room_refuses_all(&replica->room, entry.len))
+        !cluster_space_refuses_all(&replica->space, entry.len))
         replica_add_proposal(replica, &origin, entry);
 }
 
@@ -244,13 +243,13 @@ static _Noreturn void replica_discard_log(struct replica *replica)
     process_exit(replica->process, 1); /* the supervisor restarts it */
 }
 
-static void replica_tell_room(struct replica *replica)
+static void replica_report_space(struct replica *replica)
 {
-    if (group_leads(&replica->group) || !disk_room_has_news(&replica->room))
+    if (group_leads(&replica->group) || !cluster_space_has_news(&replica->space))
         return;
     struct peer *leader = peers_by_id(replica->peers, replica->group.leader);
     if (leader)
-        disk_room_say(&replica->room, leader);
+        cluster_space_send(&replica->space, leader);
 }
 
 /* A new leader's commit index proves nothing until it includes an entry of the leader's term. */
@@ -277,12 +276,12 @@ void replica_on_turn_end(void *arg)
     replica_propose(replica);
     wal_flush(replica->wal);
     replica_ask(replica);
-    cluster_time_look(&replica->time);
+    cluster_time_check(&replica->time);
     admin_changes_serve(&replica->changes);
     replica_update_peers(replica);
-    replica_tell_room(replica);
+    replica_report_space(replica);
     if (cache_limits_have_news(&replica->limits))
-        cache_limits_say(&replica->limits, replica->peers);
+        cache_limits_send(&replica->limits, replica->peers);
     peers_flush(replica->peers);
     if (replica->discards_log)
         replica_discard_log(replica);
@@ -315,7 +314,7 @@ void replica_on_stop_timer(void *arg)
                 gateways_are_idle(&replica->gateways) && peers_are_idle(replica->peers);
     if (done || now_ns >= replica->stop_deadline_ns)
         replica_finish(replica); /* wal_close still writes what is queued */
-    loop_timer_set(replica->loop, &replica->stop_timer, now_ns + REPLICA_STOP_LOOK_NS);
+    loop_timer_set(replica->loop, &replica->stop_timer, now_ns + REPLICA_STOP_POLL_NS);
 }
 
 void replica_finish_work(struct replica *replica)
@@ -326,7 +325,7 @@ void replica_finish_work(struct replica *replica)
     replica->group.is_stopping = true;
     snapshots_drop(&replica->snapshots);
     replica->stop_deadline_ns = clock_boot_ns() + REPLICA_STOP_WAIT_NS;
-    forwarding_tell(&replica->forwarding);
+    forwarding_notify(&replica->forwarding);
     replica_step(replica, &event);
     replica_on_stop_timer(replica);
 }

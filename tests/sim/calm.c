@@ -1,6 +1,6 @@
-/* calm.c - the end of a seed: faults are over for a set of nodes that can do without the others,
- * and those must now elect a leader and do all that is open. What stays in trouble may not hold
- * them up: machines without power, nodes that hear nobody, or that nobody hears. */
+/* calm.c - the end of a seed. Faults end for a set of nodes that is enough to work, the "core". It
+ * must now elect a leader and complete all open requests. Nodes that stay broken must not block it:
+ * machines without power, and nodes that cannot send or receive. */
 #include <string.h>
 
 #include "base/check.h"
@@ -10,7 +10,7 @@
 #define CALM_LEADER_TIMEOUTS 10
 #define CALM_DONE_TIMEOUTS 40
 
-/* ---- who must do without whom ---- */
+/* ---- choosing the nodes that stay broken ---- */
 
 bool sim_calm_is_learner(const struct sim_world *world, uint64_t id)
 {
@@ -33,8 +33,8 @@ static bool sim_calm_has_majority(struct sim_world *world, const struct raft_con
     return voters == 0 || core > voters / 2;
 }
 
-/* Whatever config any log leads to, also when it loses what is not on its disk yet, the core has a
- * majority of the voters. */
+/* Whether the core has a majority of the voters in every config that any log can lead to, also
+ * after losing its unsynced entries. */
 static bool sim_calm_is_enough(struct sim_world *world)
 {
     for (uint32_t i = 0; i < world->node_count; i++) {
@@ -64,8 +64,8 @@ static bool sim_calm_votes(const struct sim_node *voter, const struct sim_node *
     return b_term > a_term || (b_term == a_term && sim_log_last(b) >= sim_log_last(a));
 }
 
-/* Is there one in the core that the others would elect? A learner that it does not know to be a
- * voter may have a newer log than all of them, from a leader that is missing. */
+/* Whether the core has a node that the others would elect. A learner that does not know of its
+ * promotion may have a newer log than all of them, from a leader that is missing. */
 static bool sim_calm_can_elect(struct sim_world *world)
 {
     for (uint32_t i = 0; i < world->node_count; i++) {
@@ -84,7 +84,7 @@ static bool sim_calm_can_elect(struct sim_world *world)
     return false;
 }
 
-/* Can it do without this node, too? */
+/* Whether the core can do without this node, too. */
 bool sim_calm_can_spare(struct sim_world *world, uint32_t number)
 {
     world->core[number] = false;
@@ -110,11 +110,11 @@ static void sim_calm_choose(struct sim_world *world)
 enum calm_trouble {
     CALM_DEAD,
     CALM_CUT_OFF,
-    CALM_MUTE,      /* is heard by nobody */
-    CALM_DEAF,      /* hears nobody */
-    CALM_NO_DISK,   /* nothing that it writes is ever done: it must not lead (E8) */
+    CALM_MUTE,      /* its messages are lost */
+    CALM_DEAF,      /* messages to it are lost */
+    CALM_NO_DISK,   /* its writes never complete: it must not lead (E8) */
     CALM_FULL_DISK, /* it takes a few more entries, then nothing */
-    CALM_NO_WORKER, /* nor may one that cannot apply */
+    CALM_NO_WORKER, /* it cannot apply, so it must not lead either */
     CALM_TROUBLES
 };
 
@@ -133,7 +133,7 @@ static void sim_calm_break(struct sim_world *world, uint32_t number)
         node->disk.stalled_until = SIM_NEVER;
     if (trouble == CALM_FULL_DISK) {
         node->disk.full_until = SIM_NEVER;
-        node->disk.room_left = (uint32_t)sim_below(world, 4);
+        node->disk.entries_left = (uint32_t)sim_below(world, 4);
     }
     node->never_whole = trouble == CALM_NO_WORKER;
     if (trouble == CALM_NO_WORKER)
@@ -153,7 +153,7 @@ static void sim_calm_mend(struct sim_world *world, uint32_t number)
     struct sim_node *node = &world->nodes[number];
     uint64_t until[] = {node->paused_until, node->raft_paused_until, node->disk.stalled_until,
                         node->disk.full_until};
-    for (uint32_t i = 0; i < 4; i++) /* what is over already is in the past */
+    for (uint32_t i = 0; i < 4; i++) /* faults that have ended keep their time */
         if (world->calm_ns < until[i])
             world->calm_ns = until[i];
     for (uint32_t i = 0; i < SIM_WORKERS; i++)
@@ -186,7 +186,7 @@ void sim_calm_begin(struct sim_world *world)
             sim_calm_break(world, i);
 }
 
-/* ---- is all well? ---- */
+/* ---- liveness ---- */
 
 /* The leader of the newest term in the core. */
 static struct sim_node *sim_calm_leader(struct sim_world *world)
@@ -208,7 +208,7 @@ static bool sim_calm_is_member(const struct sim_node *leader, uint64_t id)
     return false;
 }
 
-/* One who leads without a disk or a worker shows it when there is something to do. */
+/* A leader without a disk or a worker shows that only when it has work. */
 static void sim_calm_keep_busy(struct sim_world *world)
 {
     uint64_t timeout = world->profile.election_ns;
@@ -220,7 +220,7 @@ static void sim_calm_keep_busy(struct sim_world *world)
             sim_gateway_write(world, &world->nodes[i]);
 }
 
-/* A write and a read at each node that belongs to it: do they still serve? */
+/* Sends a write and a read to each node of the core, to check that it still serves. */
 static void sim_calm_ask(struct sim_world *world, const struct sim_node *leader)
 {
     for (uint32_t i = 0; i < world->node_count; i++) {

@@ -91,9 +91,9 @@ static uint32_t sim_carry_fitting(struct sim_world *world, struct sim_disk *disk
         return disk->queued;
     for (; count < disk->queued && !disk->queue[count].snapshot; count++) {
         uint64_t wanted = disk->queue[count].count + disk->queue[count].hard_state;
-        if (wanted > disk->room_left)
+        if (wanted > disk->entries_left)
             break;
-        disk->room_left -= (uint32_t)wanted;
+        disk->entries_left -= (uint32_t)wanted;
     }
     if (count < disk->queued)
         SIM_MARK(world, disk_full);
@@ -126,7 +126,7 @@ void sim_carry_sync(struct sim_world *world, struct sim_node *node)
                                        .only_in = node->incarnation});
 }
 
-/* ---- what others see ---- */
+/* ---- board and messages ---- */
 
 static void sim_carry_marks(struct sim_world *world, const struct sim_node *node,
                             const struct raft_update *update)
@@ -218,7 +218,7 @@ static void sim_carry_timer(struct sim_world *world, struct sim_node *node, uint
         return;
     uint64_t at = deadline == RAFT_NEVER ? SIM_NEVER : sim_node_world_time(world, node, deadline);
     if (at == SIM_NEVER || (node->timer_ns != 0 && node->timer_ns <= at))
-        return; /* one that comes too early brings a new one */
+        return; /* a timer that fires too early sets a new one */
     node->timer_ns = at;
     sim_push(world, (struct sim_event){.time = at,
                                        .kind = SIM_TIMER,
@@ -227,7 +227,7 @@ static void sim_carry_timer(struct sim_world *world, struct sim_node *node, uint
                                        .a = ++node->timer});
 }
 
-/* ---- all of it ---- */
+/* ---- the whole update ---- */
 
 static void sim_carry_mix(struct sim_world *world, const struct raft_update *update)
 {

@@ -1,21 +1,21 @@
-/* commands.c - what a script can ask for, but for messages (wire.c). Times are in milliseconds; the
- * election timeout is 1000 of them, a heartbeat 100. Each node has a clock of its own.
+/* commands.c - a script's commands, except those for messages (wire.c). Times are in milliseconds;
+ * the election timeout is 1000 of them, a heartbeat 100. Each node has a clock of its own.
  *
  *     cluster N [learner=ID] [reads=index] [manual=1] [append=N] [window=N] [lag=N] [first=TERM]
  *     node ID                       one that joins: no member yet
  *     wait MS                       time passes for all; nobody notices
- *     tick ID MS                    time passes for this node alone, and it looks at its clock
+ *     tick ID MS                    time passes for this node alone, and it checks its clock
  *     timeout ID                    ... until it has something to do: a heartbeat, an election
  *     expire ID                     ... until its promise to a leader is over; it does not notice
  *     lead ID                       makes it leader, settles everything
- *     elect ID with=IDS             makes it leader by these votes; it is heard by nobody else
+ *     elect ID with=IDS             makes it leader by these votes; no other node learns of it
  *     settle [IDS]                  delivers, syncs and applies until nothing is left, among these
  *     propose ID [N] [term=T]       N entries
  *     sync ID [N]                   the first N queued writes are on the disk, or all
  *     apply ID [INDEX]              its workers have applied so far, or all that is decided
  *     rebuild ID                    its workers lost their maps, and begin with the snapshot
  *     workers ID ok|down
- *     read ID NUMBER                a read index, please
+ *     read ID NUMBER                asks for a read index
  *     transfer ID TO | change ID add|promote|remove|renew MEMBER | stop ID
  *     peer ID PEER up|down
  *     snapshot ID [cut=INDEX]       makes one of what is applied; the log is cut there
@@ -101,7 +101,7 @@ static bool sim_script_apply(struct sim_world *world, struct sim_node *node, uin
         sim_worker_apply(world, node, i, index);
     if (sim_worker_applied(node) == before && index == UINT64_MAX)
         return false;
-    sim_worker_tell(world, node);
+    sim_worker_report(world, node);
     return true;
 }
 
@@ -114,7 +114,7 @@ static bool sim_script_apply_among(struct sim_world *world, uint64_t group)
     return any;
 }
 
-/* Until nothing is left to do among these. */
+/* Runs until these nodes have nothing left to do. */
 static bool sim_script_settle(struct sim_world *world, uint64_t group)
 {
     for (uint32_t i = 0; i < COMMANDS_SETTLE_MAX; i++) {
@@ -149,7 +149,7 @@ static bool sim_script_lead(struct sim_world *world, struct sim_node *node)
     return sim_script_settle(world, UINT64_MAX) && node->role == RAFT_LEADER;
 }
 
-/* Only the voters named hear of it; what it sends as a leader is lost. */
+/* Only the named voters get the request. The new leader's messages are lost. */
 static bool sim_script_elect(struct sim_world *world, struct sim_node *node,
                              const struct script_line *line)
 {
@@ -216,11 +216,11 @@ static bool sim_script_start(struct sim_world *world, struct sim_node *node)
         sim_node_start_raft(world, node);
     else
         sim_node_start_machine(world, node);
-    sim_worker_tell(world, node);
+    sim_worker_report(world, node);
     return true;
 }
 
-/* What must not happen: a disk that forgets. */
+/* A fault that Raft does not tolerate: a disk loses synced entries. */
 static bool sim_script_amnesia(struct sim_world *world, struct sim_node *node, uint64_t lost)
 {
     sim_node_kill_machine(world, node);
@@ -275,7 +275,7 @@ static bool sim_script_snapshot(struct sim_world *world, struct sim_node *node,
         snapshot->machines[i] = node->workers[i].machine;
     uint64_t cut = sim_script_number(line, "cut", snapshot->index);
     node->disk.newest = *snapshot;
-    if (cut == snapshot->index) /* a second one of the same index, so that all may go */
+    if (cut == snapshot->index) /* a second one of this index allows cutting the whole log */
         node->disk.floor = *snapshot;
     struct raft_event event = {.kind = RAFT_EVENT_SNAPSHOT_MADE,
                                .snapshot_made = {snapshot->index, cut}};
@@ -410,7 +410,7 @@ static bool sim_script_of_node(struct sim_world *world, const struct script_line
     } else if (strcmp(verb, "rebuild") == 0) {
         for (uint32_t i = 0; i < SIM_WORKERS; i++)
             sim_worker_start(world, node, i, true);
-        sim_worker_tell(world, node);
+        sim_worker_report(world, node);
     } else {
         return sim_script_one_step(world, node, line);
     }

@@ -21,14 +21,14 @@ const struct sim_entry *sim_log_at(const struct sim_log *log, uint64_t index)
     return &log->entries[index - log->base - 1];
 }
 
-/* At index, overriding it and what follows. */
+/* Stores the entry at index, overriding that entry and all later ones. */
 void sim_log_append(struct sim_log *log, uint64_t index, const struct sim_entry *entry)
 {
     CHECK(index > log->base && index <= sim_log_last(log) + 1);
     log->count = index - log->base - 1;
-    if (log->count == log->room) {
-        log->room = log->room ? log->room * 2 : 64;
-        log->entries = mem_resize(log->entries, log->room * sizeof(log->entries[0]));
+    if (log->count == log->capacity) {
+        log->capacity = log->capacity ? log->capacity * 2 : 64;
+        log->entries = mem_resize(log->entries, log->capacity * sizeof(log->entries[0]));
     }
     log->entries[log->count++] = *entry;
 }
@@ -54,17 +54,17 @@ void sim_log_reset(struct sim_log *log, uint64_t base)
 
 struct sim_write *sim_disk_queue(struct sim_disk *disk, uint64_t number)
 {
-    if (disk->queued == disk->room) {
-        disk->room = disk->room ? disk->room * 2 : 16;
-        disk->queue = mem_resize(disk->queue, disk->room * sizeof(disk->queue[0]));
+    if (disk->queued == disk->capacity) {
+        disk->capacity = disk->capacity ? disk->capacity * 2 : 16;
+        disk->queue = mem_resize(disk->queue, disk->capacity * sizeof(disk->queue[0]));
     }
     struct sim_write *write = &disk->queue[disk->queued++];
     *write = (struct sim_write){.number = number};
     return write;
 }
 
-/* The first parts of a write: term and vote, then entries one by one; of an install the snapshot's
- * place, then the log. */
+/* Stores the first parts of a write: term and vote, then entries one by one. For an install: the
+ * snapshot, then the log. */
 static void sim_disk_store(struct sim_disk *disk, const struct sim_write *write, uint64_t parts)
 {
     if (write->snapshot) {
@@ -153,8 +153,8 @@ static bool sim_disk_log_holds(const struct sim_disk *disk, const struct sim_sna
     return snapshot->index == disk->log.base || (entry && entry->term == snapshot->term);
 }
 
-/* What a start does before anything else: an install that was cut short goes on, for its snapshot
- * is in place, and the log does not lead to it (N2, N3). */
+/* The first step of a start: completes an interrupted install, whose snapshot is in place although
+ * the log does not lead to it (N2, N3). */
 void sim_disk_recover(struct sim_world *world, struct sim_disk *disk)
 {
     if (!sim_disk_log_holds(disk, &disk->newest)) {

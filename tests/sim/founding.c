@@ -25,11 +25,11 @@
 #define FOUNDING_DISK_NS (5 * NS_PER_S) /* nobody replaces a disk faster */
 #define FOUNDING_TROUBLE_NS (25 * NS_PER_S)
 #define FOUNDING_END_NS (50 * NS_PER_S)
-#define FOUNDING_LETTERS 256
+#define FOUNDING_MESSAGES 256
 
 enum founding_letter_kind { LETTER_UP, LETTER_DOWN, LETTER_ASK, LETTER_ANSWER };
 
-struct founding_letter {
+struct founding_message {
     enum founding_letter_kind kind;
     uint64_t at_ns;
     uint32_t from, to;
@@ -42,7 +42,7 @@ struct peer {
     struct peer_info info;
 };
 
-struct peers { /* as one node knows the others; its own place is empty */
+struct peers { /* one node's view of the others; its own slot is empty */
     struct peer list[FOUNDERS_MAX];
     uint32_t count, self;
 };
@@ -64,10 +64,10 @@ struct founding_world {
     struct config config;
     bool is_forced; /* some nodes are started with --found */
     uint64_t now_ns, delay_ns;
-    uint8_t clusters; /* that were ever founded */
+    uint8_t clusters; /* how many were ever founded */
     struct founder list[FOUNDERS_MAX];
     uint64_t cut_until[FOUNDERS_MAX][FOUNDERS_MAX], link_ns[FOUNDERS_MAX][FOUNDERS_MAX];
-    struct founding_letter letters[FOUNDING_LETTERS]; /* on their way */
+    struct founding_message messages[FOUNDING_MESSAGES]; /* in flight */
     uint32_t letter_count;
 };
 
@@ -98,19 +98,19 @@ bool group_is_cluster(const uint8_t cluster[WAL_CLUSTER_BYTES])
     return cluster[0] != 0;
 }
 
-/* ---- letters ---- */
+/* ---- messages ---- */
 
-static void founding_send(struct founding_world *world, struct founding_letter letter)
+static void founding_send(struct founding_world *world, struct founding_message message)
 {
-    uint64_t *link_ns = &world->link_ns[letter.from][letter.to];
-    if (world->cut_until[letter.from][letter.to] > world->now_ns)
+    uint64_t *link_ns = &world->link_ns[message.from][message.to];
+    if (world->cut_until[message.from][message.to] > world->now_ns)
         return;
-    letter.at_ns = world->now_ns + rng_below(&world->rng, world->delay_ns + 1);
-    letter.at_ns = letter.at_ns <= *link_ns ? *link_ns + 1 : letter.at_ns;
-    *link_ns = letter.at_ns;
-    letter.cluster = world->list[letter.from].cluster;
-    CHECK(world->letter_count < FOUNDING_LETTERS);
-    world->letters[world->letter_count++] = letter;
+    message.at_ns = world->now_ns + rng_below(&world->rng, world->delay_ns + 1);
+    message.at_ns = message.at_ns <= *link_ns ? *link_ns + 1 : message.at_ns;
+    *link_ns = message.at_ns;
+    message.cluster = world->list[message.from].cluster;
+    CHECK(world->letter_count < FOUNDING_MESSAGES);
+    world->messages[world->letter_count++] = message;
 }
 
 static void founding_send_all(struct founding_world *world, uint32_t from,
@@ -118,40 +118,40 @@ static void founding_send_all(struct founding_world *world, uint32_t from,
 {
     for (uint32_t to = 0; to < world->config.node_count; to++)
         if (to != from)
-            founding_send(world, (struct founding_letter){.kind = kind, .from = from, .to = to});
+            founding_send(world, (struct founding_message){.kind = kind, .from = from, .to = to});
 }
 
-static void founding_answer_ask(struct founding_world *world, const struct founding_letter *ask)
+static void founding_answer_ask(struct founding_world *world, const struct founding_message *ask)
 {
     const struct founder *node = &world->list[ask->to];
     struct peer_join_answer answer = {.verdict = PEER_VERDICT_ACCEPTED};
     if (node->cluster == 0)
         founding_answer(&node->founding, &answer);
-    founding_send(world, (struct founding_letter){.kind = LETTER_ANSWER,
-                                                  .from = ask->to,
-                                                  .to = ask->from,
-                                                  .verdict = answer.verdict,
-                                                  .founder = answer.leader});
+    founding_send(world, (struct founding_message){.kind = LETTER_ANSWER,
+                                                   .from = ask->to,
+                                                   .to = ask->from,
+                                                   .verdict = answer.verdict,
+                                                   .founder = answer.leader});
 }
 
-static void founding_receive(struct founding_world *world, const struct founding_letter *letter)
+static void founding_receive(struct founding_world *world, const struct founding_message *message)
 {
-    struct founder *node = &world->list[letter->to];
-    struct peer *from = &node->peers.list[letter->from];
+    struct founder *node = &world->list[message->to];
+    struct peer *from = &node->peers.list[message->from];
     if (!node->is_up)
         return;
-    from->info.is_up = letter->kind != LETTER_DOWN;
-    from->info.cluster[0] = letter->cluster;
-    if (letter->kind == LETTER_ASK)
-        founding_answer_ask(world, letter);
-    if (letter->kind != LETTER_ANSWER || node->cluster != 0)
+    from->info.is_up = message->kind != LETTER_DOWN;
+    from->info.cluster[0] = message->cluster;
+    if (message->kind == LETTER_ASK)
+        founding_answer_ask(world, message);
+    if (message->kind != LETTER_ANSWER || node->cluster != 0)
         return;
-    struct peer_join_answer answer = {.verdict = letter->verdict, .leader = letter->founder};
-    answer.cluster[0] = letter->cluster;
+    struct peer_join_answer answer = {.verdict = message->verdict, .leader = message->founder};
+    answer.cluster[0] = message->cluster;
     founding_note(&node->founding, from, &answer, world->now_ns);
-    if (letter->cluster == 0 || node->joins != 0)
+    if (message->cluster == 0 || node->joins != 0)
         return;
-    node->joins = letter->cluster;
+    node->joins = message->cluster;
     node->join_ns = world->now_ns + rng_below(&world->rng, FOUNDING_JOIN_NS);
 }
 
@@ -239,24 +239,24 @@ static void founding_disturb(struct founding_world *world)
 
 /* ---- a seed ---- */
 
-/* The next one that has arrived; NULL: none. */
-static struct founding_letter *founding_next(struct founding_world *world)
+/* The next message that has arrived; NULL: none. */
+static struct founding_message *founding_next(struct founding_world *world)
 {
-    struct founding_letter *next = NULL;
+    struct founding_message *next = NULL;
     for (uint32_t i = 0; i < world->letter_count; i++) {
-        struct founding_letter *letter = &world->letters[i];
-        if (letter->at_ns <= world->now_ns && (!next || letter->at_ns < next->at_ns))
-            next = letter;
+        struct founding_message *message = &world->messages[i];
+        if (message->at_ns <= world->now_ns && (!next || message->at_ns < next->at_ns))
+            next = message;
     }
     return next;
 }
 
 static void founding_tick(struct founding_world *world)
 {
-    for (struct founding_letter *next; (next = founding_next(world));) {
-        struct founding_letter letter = *next;
-        *next = world->letters[--world->letter_count];
-        founding_receive(world, &letter);
+    for (struct founding_message *next; (next = founding_next(world));) {
+        struct founding_message message = *next;
+        *next = world->messages[--world->letter_count];
+        founding_receive(world, &message);
     }
     for (uint32_t i = 0; i < world->config.node_count; i++)
         founding_turn(world, i);
@@ -269,7 +269,7 @@ void sim_founding_run(struct sim_world *world)
     static struct founding_world founders;
     founders = (struct founding_world){.sim = world, .config.nodes = nodes};
     rng_init(&founders.rng, ~world->seed);
-    log_set_level(LOG_LEVEL_ERROR); /* not what founding.c warns of */
+    log_set_level(LOG_LEVEL_ERROR); /* hides the warnings of founding.c */
     for (uint32_t i = 0; i < FOUNDERS_MAX; i++) {
         snprintf(names[i], sizeof(names[i]), "node%u", i);
         nodes[i].id = names[i];

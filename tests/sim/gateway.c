@@ -3,8 +3,8 @@
  *   A write stays open until this node's own worker has applied it. It is proposed at once, again
  *   whenever the leader changes, and again after a while; a follower passes it on to the leader,
  *   with the term that it knows (M6).
- *   A read looks at the board; with a lease, and a map that shows all that was announced and all
- *   that its worker ever showed, it reads the map and looks again (I6): the rule of the product's
+ *   A read checks the board; with a lease, and a map that shows all that was announced and all
+ *   that its worker ever showed, it reads the map and checks again (I6): the rule of the product's
  *   procs/gateway/cluster/reads.h. Else it asks for a read index and waits for it to be applied.
  *   Between any two steps the gateway may be stopped for longer than a lease.
  */
@@ -19,8 +19,8 @@
 static uint32_t sim_gateway_open(struct sim_world *world, struct sim_node *node,
                                  enum sim_op_state state)
 {
-    uint32_t room = world->calm ? SIM_OPS_MAX : SIM_OPS_MAX - GATEWAY_CALM_OPS;
-    if (world->op_count + 1 >= room || node->open_count == SIM_OPEN_MAX)
+    uint32_t limit = world->calm ? SIM_OPS_MAX : SIM_OPS_MAX - GATEWAY_CALM_OPS;
+    if (world->op_count + 1 >= limit || node->open_count == SIM_OPEN_MAX)
         return 0;
     uint32_t number = ++world->op_count;
     struct sim_op *op = &world->ops[number];
@@ -44,7 +44,7 @@ static void sim_gateway_close(struct sim_node *node, uint32_t number)
     CHECK(false);
 }
 
-/* The gateways die: nobody will hear the answers. */
+/* The gateways die, so their open requests get no answer. */
 void sim_gateway_kill(struct sim_world *world, struct sim_node *node)
 {
     for (uint32_t i = 0; i < node->open_count; i++) {
@@ -68,8 +68,8 @@ static void sim_gateway_send(struct sim_world *world, const struct sim_node *nod
                                        .pointer = mem_copy(batch, sizeof(*batch))});
 }
 
-/* One timer a node: open writes are proposed again at the latest when it rings, less and less
- * often while the leader stays the same. */
+/* Each node has one timer that proposes open writes again, with growing pauses while the leader
+ * stays the same. */
 static void sim_gateway_set_timer(struct sim_world *world, struct sim_node *node)
 {
     uint64_t timeout = world->profile.election_ns;
@@ -129,7 +129,7 @@ static void sim_gateway_keep(struct sim_world *world, const struct sim_node *nod
                                            .pointer = mem_copy(&rest, sizeof(rest))});
 }
 
-/* At a raft process. */
+/* A proposal arrives at a raft process. */
 void sim_gateway_take(struct sim_world *world, struct sim_node *node, const struct sim_batch *batch)
 {
     if (node->role != RAFT_LEADER && batch->term == 0 && node->leader != RAFT_NONE) {
@@ -162,7 +162,7 @@ void sim_gateway_take(struct sim_world *world, struct sim_node *node, const stru
         SIM_MARK(world, proposal_refused);
 }
 
-/* This node's own worker has done it. */
+/* This node's own worker has applied the write. */
 void sim_gateway_write_done(struct sim_world *world, struct sim_node *node, uint32_t command,
                             uint64_t index)
 {
@@ -187,8 +187,8 @@ void sim_gateway_results(struct sim_world *world, struct sim_node *node, uint32_
 
 /* ---- reads ---- */
 
-static void sim_gateway_go_on(struct sim_world *world, const struct sim_node *node, uint32_t number,
-                              enum sim_op_state state, uint64_t wait)
+static void sim_gateway_schedule(struct sim_world *world, const struct sim_node *node,
+                                 uint32_t number, enum sim_op_state state, uint64_t wait)
 {
     world->ops[number].state = state;
     sim_push(world, (struct sim_event){.time = world->now_ns + wait,
@@ -208,13 +208,13 @@ static uint64_t sim_gateway_pause(struct sim_world *world)
 
 void sim_gateway_read(struct sim_world *world, struct sim_node *node)
 {
-    uint32_t number = sim_gateway_open(world, node, SIM_OP_LOOK);
+    uint32_t number = sim_gateway_open(world, node, SIM_OP_CHECK);
     if (number != 0)
-        sim_gateway_go_on(world, node, number, SIM_OP_LOOK, 0);
+        sim_gateway_schedule(world, node, number, SIM_OP_CHECK, 0);
 }
 
-/* Reads the map, if it shows enough. A map that was lost and is being made anew shows less than was
- * there when the lease was looked at. (The product has the index from the board, with the map's
+/* Reads the map, if it shows enough. A map that was lost and is being rebuilt shows less than it
+ * did when the lease was checked. (The product has the index from the board, with the map's
  * generation before and after it; here map and index are one.) */
 static bool sim_gateway_load(struct sim_world *world, const struct sim_node *node, uint32_t number)
 {
@@ -243,10 +243,11 @@ static void sim_gateway_ask(struct sim_world *world, const struct sim_node *node
                                        .node = sim_node_number(world, node),
                                        .only_in = node->incarnation,
                                        .a = (uint64_t)number << GATEWAY_TRY_SHIFT | op->try});
-    sim_gateway_go_on(world, node, number, SIM_OP_ASK, 2 * world->profile.election_ns);
+    sim_gateway_schedule(world, node, number, SIM_OP_ASK, 2 * world->profile.election_ns);
 }
 
-static void sim_gateway_look(struct sim_world *world, const struct sim_node *node, uint32_t number)
+static void sim_gateway_check_lease(struct sim_world *world, const struct sim_node *node,
+                                    uint32_t number)
 {
     struct sim_op *op = &world->ops[number];
     if (!sim_node_has_lease(world, node)) {
@@ -258,7 +259,7 @@ static void sim_gateway_look(struct sim_world *world, const struct sim_node *nod
         op->index = node->board.shown[op->worker];
     op->epoch = node->board.epoch;
     op->term = node->board.term;
-    sim_gateway_go_on(world, node, number, SIM_OP_LOAD, sim_gateway_pause(world));
+    sim_gateway_schedule(world, node, number, SIM_OP_LOAD, sim_gateway_pause(world));
 }
 
 static void sim_gateway_again(struct sim_world *world, struct sim_node *node, uint32_t number)
@@ -281,12 +282,12 @@ void sim_gateway_read_on(struct sim_world *world, struct sim_node *node, uint32_
     if (op->try != try)
         return;
     switch (op->state) {
-    case SIM_OP_LOOK:
-        sim_gateway_look(world, node, number);
+    case SIM_OP_CHECK:
+        sim_gateway_check_lease(world, node, number);
         break;
     case SIM_OP_LOAD:
         if (sim_gateway_load(world, node, number)) {
-            sim_gateway_go_on(world, node, number, SIM_OP_AGAIN, sim_gateway_pause(world));
+            sim_gateway_schedule(world, node, number, SIM_OP_AGAIN, sim_gateway_pause(world));
             break;
         }
         SIM_MARK(world, read_map_behind);
@@ -299,7 +300,7 @@ void sim_gateway_read_on(struct sim_world *world, struct sim_node *node, uint32_
     case SIM_OP_WAIT:
         SIM_MARK(world, read_retried);
         op->try++;
-        sim_gateway_look(world, node, number);
+        sim_gateway_check_lease(world, node, number);
         break;
     case SIM_OP_WRITE:
     case SIM_OP_DONE:
@@ -313,11 +314,11 @@ static void sim_gateway_ask_again(struct sim_world *world, const struct sim_node
 {
     SIM_MARK(world, read_refused);
     world->ops[number].try++;
-    sim_gateway_go_on(world, node, number, SIM_OP_LOOK,
-                      1 + sim_below(world, world->profile.election_ns));
+    sim_gateway_schedule(world, node, number, SIM_OP_CHECK,
+                         1 + sim_below(world, world->profile.election_ns));
 }
 
-/* At the raft process. */
+/* A read-index request arrives at the raft process. */
 void sim_gateway_question(struct sim_world *world, struct sim_node *node, uint64_t read_id)
 {
     uint32_t number = (uint32_t)(read_id >> GATEWAY_TRY_SHIFT);
@@ -352,7 +353,7 @@ void sim_gateway_answer(struct sim_world *world, struct sim_node *node,
     sim_gateway_applied(world, node, op->worker);
 }
 
-/* A worker's map shows more, or another one is in its place: whose read waited for it? */
+/* A worker's map has advanced or was replaced: completes the reads that waited for it. */
 void sim_gateway_applied(struct sim_world *world, struct sim_node *node, uint32_t worker)
 {
     for (uint32_t i = 0; i < node->open_count;) {

@@ -24,7 +24,7 @@ static void sim_links_cut_both(struct sim_world *world, uint32_t a, uint32_t b, 
     sim_links_cut(world, b, a, until);
 }
 
-/* One node hears nobody, or nobody hears it, or both. */
+/* Drops the messages to one node, or from it, or both. */
 void sim_links_isolate(struct sim_world *world, uint32_t victim, bool deaf, bool mute,
                        uint64_t until)
 {
@@ -50,7 +50,7 @@ static void sim_links_split(struct sim_world *world, uint64_t until)
     sim_trace(world, "a split");
 }
 
-/* A link that breaks and comes again: the replicas notice, what was under way is lost or not. */
+/* A link breaks and reconnects. The replicas notice, and messages in flight may be lost. */
 static void sim_links_reset(struct sim_world *world)
 {
     uint32_t a = sim_links_any(world), b = sim_links_any(world);

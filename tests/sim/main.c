@@ -12,7 +12,7 @@
 #include "tests/sim/script.h"
 #include "tests/sim/seed.h"
 
-#define MAIN_MARKS_SEEDS 2000 /* so many must show everything that marks.h lists */
+#define MAIN_MARKS_SEEDS 2000 /* this many must hit everything that marks.h lists */
 
 struct sim_arguments {
     uint64_t seeds, from, seed;

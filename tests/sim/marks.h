@@ -1,5 +1,5 @@
-/* marks.h - how often each rare thing happened. Over the standard seeds every one of them must
- * have, else the generator is too tame (main.c). */
+/* marks.h - counts rare events. The standard seeds must hit every one of them, or the generator is
+ * too tame (main.c). */
 #ifndef INSI_TESTS_SIM_MARKS_H
 #define INSI_TESTS_SIM_MARKS_H
 

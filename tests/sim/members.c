@@ -4,7 +4,7 @@
 #include "base/check.h"
 #include "tests/sim/sim.h"
 
-/* Without the nodes that are gone, and without one member, is there a majority? */
+/* Whether a majority is left without the lost nodes and without this member. */
 static bool sim_members_live(struct sim_world *world, const struct raft_config *config,
                              uint64_t removed)
 {
@@ -73,7 +73,7 @@ static void sim_members_add(struct sim_world *world, struct sim_node *leader)
         sim_members_change(world, leader, RAFT_CHANGE_ADD, spare->id);
 }
 
-/* Those that are gone first. */
+/* Removes a member; lost nodes come first. */
 static void sim_members_remove(struct sim_world *world, struct sim_node *leader)
 {
     const struct raft_config *config = leader->config;

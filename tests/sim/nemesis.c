@@ -13,7 +13,7 @@ struct sim_node *sim_nemesis_pick(struct sim_world *world)
     return NULL;
 }
 
-/* Short most of the time, long enough for elections sometimes. */
+/* A fault's duration: usually short, sometimes long enough for elections. */
 static uint64_t sim_nemesis_span(struct sim_world *world)
 {
     uint64_t timeout = world->profile.election_ns;
@@ -53,9 +53,10 @@ static void sim_nemesis_worker(struct sim_world *world, struct sim_node *node, e
     uint32_t number = (uint32_t)sim_below(world, SIM_WORKERS);
     if (fault == SIM_FAULT_stall_worker) {
         node->workers[number].stalled_until = until;
-        sim_worker_tell_soon(world, node);
-        sim_push(world, (struct sim_event){
-                            .time = until, .kind = SIM_TELL, .node = sim_node_number(world, node)});
+        sim_worker_report_soon(world, node);
+        sim_push(world, (struct sim_event){.time = until,
+                                           .kind = SIM_REPORT,
+                                           .node = sim_node_number(world, node)});
         return;
     }
     if (!node->workers[number].running)
@@ -105,7 +106,7 @@ static void sim_nemesis_node(struct sim_world *world, struct sim_node *node, enu
     case SIM_FAULT_fill_disk:
         sim_trace(world, "%lu has a full disk for a while", node->id);
         node->disk.full_until = until;
-        node->disk.room_left = (uint32_t)sim_below(world, 20);
+        node->disk.entries_left = (uint32_t)sim_below(world, 20);
         break;
     case SIM_FAULT_set_clock:
         sim_time_set_wall(world, node);
@@ -123,7 +124,7 @@ static void sim_nemesis_node(struct sim_world *world, struct sim_node *node, enu
     case SIM_FAULT_flood:
         for (uint64_t i = sim_below(world, 30); i > 0; i--)
             sim_gateway_write(world, node);
-        if (sim_chance(world, 500)) /* what it took nobody else will have */
+        if (sim_chance(world, 500)) /* no other node gets the entries that it accepts */
             sim_links_isolate(world, sim_node_number(world, node), true, true, until);
         break;
     case SIM_FAULT_stop:
@@ -146,7 +147,7 @@ static enum sim_fault sim_nemesis_choose(struct sim_world *world)
     return (enum sim_fault)fault;
 }
 
-/* Leaders are hit more often than by chance: that is where it hurts. */
+/* Leaders are hit more often than by chance, because their faults matter most. */
 static struct sim_node *sim_nemesis_victim(struct sim_world *world)
 {
     struct sim_node *node = sim_nemesis_pick(world);
@@ -158,7 +159,7 @@ static struct sim_node *sim_nemesis_victim(struct sim_world *world)
     return node;
 }
 
-/* Trouble seldom comes alone: some faults follow right behind another event. */
+/* Schedules some faults right after another event. */
 void sim_nemesis_chase(struct sim_world *world)
 {
     static const enum sim_fault chasers[] = {
@@ -177,7 +178,7 @@ void sim_nemesis_chase(struct sim_world *world)
                                        .a = 1 + chasers[which]});
 }
 
-/* chosen: one more than the fault; 0: any. */
+/* chosen: the fault's number plus 1; 0: any. */
 void sim_nemesis_act(struct sim_world *world, uint64_t chosen)
 {
     uint64_t gap = sim_below(world, 2 * world->profile.nemesis_gap_ns);

@@ -25,7 +25,6 @@ uint64_t sim_net_delay(struct sim_world *world)
     return delay;
 }
 
-/* Another one like it. */
 struct sim_message *sim_message_copy(const struct sim_message *message)
 {
     struct sim_message *copy = mem_copy(message, sizeof(*message));
@@ -36,7 +35,7 @@ struct sim_message *sim_message_copy(const struct sim_message *message)
     return copy;
 }
 
-/* With the payloads that the log holds now, as the replica attaches them. */
+/* Copies the message with the payloads that the log holds now, as the replica does. */
 static struct sim_message *sim_net_copy(struct sim_world *world, const struct sim_node *from,
                                         const struct raft_message *message)
 {
@@ -59,7 +58,7 @@ static struct sim_message *sim_net_copy(struct sim_world *world, const struct si
     return copy;
 }
 
-/* When what leaves now, behind all that is under way, has been sent. */
+/* When a message that leaves now has been sent, after all that are in flight. */
 static uint64_t sim_net_transmit(struct sim_world *world, uint32_t from, uint32_t to,
                                  uint32_t entries)
 {
@@ -70,7 +69,7 @@ static uint64_t sim_net_transmit(struct sim_world *world, uint32_t from, uint32_
     return *busy;
 }
 
-/* When what leaves now arrives; 0: never. */
+/* When a message that leaves now arrives; 0: never. */
 uint64_t sim_net_arrival(struct sim_world *world, uint32_t from, uint32_t to, uint32_t entries)
 {
     const struct sim_profile *profile = &world->profile;

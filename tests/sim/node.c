@@ -12,7 +12,7 @@ bool sim_node_leads(const struct sim_node *node)
     return node->raft && node->role == RAFT_LEADER;
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 void sim_node_init(struct sim_world *world, uint64_t id, const struct raft_config *genesis)
 {
@@ -86,9 +86,9 @@ void sim_node_start_raft(struct sim_world *world, struct sim_node *node)
     node->exists = true;
     node->started_ns = world->now_ns;
     node->timer_ns = 0;
-    node->may_stop = node->stopping = node->installing = node->tell_pending = false;
+    node->may_stop = node->stopping = node->installing = node->report_pending = false;
     node->asked_transfer = false;
-    node->workers_told = true;
+    node->reported_ok = true;
     node->applied_high = 0;
     node->commit = node->disk.floor.index;
     node->role = RAFT_FOLLOWER;
@@ -106,7 +106,7 @@ void sim_node_start_raft(struct sim_world *world, struct sim_node *node)
               sim_log_last(&node->log));
     sim_time_start(world, node);
     sim_node_happen(world, node, RAFT_EVENT_START);
-    sim_worker_tell_soon(world, node);
+    sim_worker_report_soon(world, node);
 }
 
 /* After a power loss the maps, which are caches, begin with the newest snapshot. */
@@ -217,7 +217,7 @@ void sim_node_time(struct sim_world *world, struct sim_node *node)
     sim_node_happen(world, node, RAFT_EVENT_TIME);
 }
 
-/* So many queued writes are on the disk. */
+/* This many queued writes have reached the disk. */
 void sim_node_synced(struct sim_world *world, struct sim_node *node, uint32_t writes)
 {
     bool installed;
@@ -232,7 +232,7 @@ void sim_node_synced(struct sim_world *world, struct sim_node *node, uint32_t wr
         for (uint32_t i = 0; i < SIM_WORKERS; i++)
             if (node->workers[i].running)
                 sim_worker_load(world, node, i);
-        sim_worker_tell_soon(world, node);
+        sim_worker_report_soon(world, node);
     }
     if (number > 0) {
         struct raft_event event = {.kind = RAFT_EVENT_PERSISTED, .write = number};

@@ -2,7 +2,7 @@
  *
  *   election safety      one leader a term; a vote a term from each disk; the new leader's log
  *                        holds all that is committed, and nobody else has a lease (oracle_lead.c)
- *   durability           what a message says is on the disk of who sends it (oracle_message.c)
+ *   durability           what a message says is on its sender's disk (oracle_message.c)
  *   log matching         (index, term) is the same entry everywhere, with the same one before it
  *   commit               decided is what a majority of the voters in effect has on disk, up to an
  *                        entry of the leader's own term; it never changes (oracle_log.c)
@@ -18,7 +18,7 @@
 
 #include "tests/sim/sim.h"
 
-struct sim_slot { /* what (index, term) is, whoever has it */
+struct sim_slot { /* the entry of an (index, term), in any log */
     uint64_t index, term, prev_term, command;
     const struct raft_config *config;
 };
@@ -33,15 +33,15 @@ struct sim_vote { /* a real vote that has left a node */
 
 struct sim_oracle {
     struct sim_entry *committed; /* [0] is index 1 */
-    uint64_t committed_count, committed_room;
-    uint64_t announced; /* the highest that a leader announced rightly */
-    uint64_t decided;   /* by the voters before the last change, though not yet said by anybody */
+    uint64_t committed_count, committed_capacity;
+    uint64_t announced;         /* the highest that a leader announced rightly */
+    uint64_t decided;           /* by the voters before the last change, but not yet reported */
     struct sim_leader *leaders; /* one a term, the newest last */
-    uint32_t leader_count, leader_room;
+    uint32_t leader_count, leader_capacity;
     struct sim_vote *votes;
-    uint32_t vote_count, vote_room;
+    uint32_t vote_count, vote_capacity;
     struct sim_slot *slots; /* open hash table */
-    uint64_t slot_count, slot_room;
+    uint64_t slot_count, slot_capacity;
     uint32_t effect[SIM_OPS_MAX];          /* by command: where it took effect */
     uint64_t known[SIM_WORKERS][SIM_KEYS]; /* the index of the newest write a client knows of */
     uint64_t acked_high;                   /* the highest index a client knows of */

@@ -1,4 +1,4 @@
-/* oracle_client.c - what clients are told, by witness: every reply carries its log index, so the
+/* oracle_client.c - checks the replies to clients: every reply carries its log index, so the
  * order of the log must respect real time, and a value must be the one that the log says.
  *
  *   A write returns its index: higher than any that a client knew of when it was called.

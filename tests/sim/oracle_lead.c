@@ -28,7 +28,7 @@ static void sim_check_no_other_lease(struct sim_world *world, const struct sim_n
     }
 }
 
-/* It just became leader: the only one of its term, with all that is decided, and no lease is left
+/* A new leader must be the only one of its term and have all decided entries. No lease may be left
  * that could serve older state. */
 static void sim_check_new_leader(struct sim_world *world, const struct sim_node *node,
                                  uint64_t term)
@@ -38,10 +38,10 @@ static void sim_check_new_leader(struct sim_world *world, const struct sim_node 
     if (other)
         sim_fail(world, "election safety", "nodes %lu and %lu lead in term %lu", other->id,
                  node->id, term);
-    if (oracle->leader_count == oracle->leader_room) {
-        oracle->leader_room = oracle->leader_room ? oracle->leader_room * 2 : 64;
+    if (oracle->leader_count == oracle->leader_capacity) {
+        oracle->leader_capacity = oracle->leader_capacity ? oracle->leader_capacity * 2 : 64;
         oracle->leaders =
-            mem_resize(oracle->leaders, oracle->leader_room * sizeof(oracle->leaders[0]));
+            mem_resize(oracle->leaders, oracle->leader_capacity * sizeof(oracle->leaders[0]));
     }
     oracle->leaders[oracle->leader_count++] = (struct sim_leader){term, node->id};
     uint64_t last = oracle->committed_count;

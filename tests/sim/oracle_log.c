@@ -28,21 +28,21 @@ static struct sim_slot *sim_slot_find(struct sim_oracle *oracle, uint64_t index,
 {
     uint64_t at = (index * 0x9e3779b97f4a7c15ull ^ term * 0xc2b2ae3d27d4eb4full) >> 20;
     for (;; at++) {
-        struct sim_slot *slot = &oracle->slots[at & (oracle->slot_room - 1)];
+        struct sim_slot *slot = &oracle->slots[at & (oracle->slot_capacity - 1)];
         if (slot->index == 0 || (slot->index == index && slot->term == term))
             return slot;
     }
 }
 
-static void sim_slot_make_room(struct sim_oracle *oracle)
+static void sim_slot_reserve(struct sim_oracle *oracle)
 {
-    if (oracle->slot_count < oracle->slot_room / 2)
+    if (oracle->slot_count < oracle->slot_capacity / 2)
         return;
     struct sim_slot *old = oracle->slots;
-    uint64_t old_room = oracle->slot_room;
-    oracle->slot_room = old_room ? old_room * 2 : 1024;
-    oracle->slots = mem_alloc(oracle->slot_room * sizeof(oracle->slots[0]));
-    for (uint64_t i = 0; i < old_room; i++)
+    uint64_t old_capacity = oracle->slot_capacity;
+    oracle->slot_capacity = old_capacity ? old_capacity * 2 : 1024;
+    oracle->slots = mem_alloc(oracle->slot_capacity * sizeof(oracle->slots[0]));
+    for (uint64_t i = 0; i < old_capacity; i++)
         if (old[i].index != 0)
             *sim_slot_find(oracle, old[i].index, old[i].term) = old[i];
     free(old);
@@ -54,7 +54,7 @@ void sim_check_entry(struct sim_world *world, const struct sim_node *node, uint6
     struct sim_oracle *oracle = world->oracle;
     const struct sim_entry *entry = sim_log_at(&node->log, index);
     uint64_t prev_term = raft_term_at(node->raft, index - 1);
-    sim_slot_make_room(oracle);
+    sim_slot_reserve(oracle);
     struct sim_slot *slot = sim_slot_find(oracle, index, entry->term);
     if (slot->index == 0) {
         oracle->slot_count++;
@@ -87,7 +87,7 @@ static uint64_t sim_oracle_match(const struct sim_node *leader, const struct sim
     return index;
 }
 
-/* Up to where is this node's log on the disks of a majority? */
+/* The highest index up to which a majority's disks have this node's log. */
 static uint64_t sim_oracle_everywhere(struct sim_world *world, const struct sim_node *leader,
                                       const struct raft_config *config)
 {
@@ -105,8 +105,8 @@ static uint64_t sim_oracle_everywhere(struct sim_world *world, const struct sim_
     return voters > 0 ? matches[voters / 2] : 0;
 }
 
-/* Is the entry at index, in this node's log, on a majority's disks, and under an entry of this term
- * that is, too (G3)? Term 0: any. */
+/* Whether a majority's disks have this node's entry at index, and also a later or equal one of this
+ * term (G3). Term 0: any. */
 static bool sim_oracle_decides(struct sim_world *world, const struct sim_node *leader,
                                const struct raft_config *config, uint64_t term, uint64_t index)
 {
@@ -118,10 +118,11 @@ static void sim_oracle_commit(struct sim_world *world, const struct sim_node *no
 {
     struct sim_oracle *oracle = world->oracle;
     while (oracle->committed_count < index) {
-        if (oracle->committed_count == oracle->committed_room) {
-            oracle->committed_room = oracle->committed_room ? oracle->committed_room * 2 : 256;
-            oracle->committed = mem_resize(oracle->committed,
-                                           oracle->committed_room * sizeof(oracle->committed[0]));
+        if (oracle->committed_count == oracle->committed_capacity) {
+            oracle->committed_capacity =
+                oracle->committed_capacity ? oracle->committed_capacity * 2 : 256;
+            oracle->committed = mem_resize(oracle->committed, oracle->committed_capacity *
+                                                                  sizeof(oracle->committed[0]));
         }
         const struct sim_entry *entry = sim_log_at(&node->log, oracle->committed_count + 1);
         if (!entry)
@@ -133,7 +134,7 @@ static void sim_oracle_commit(struct sim_world *world, const struct sim_node *no
     }
 }
 
-/* What this node says is decided. */
+/* Checks the commit index that this node reports. */
 void sim_check_commit(struct sim_world *world, const struct sim_node *node,
                       const struct raft_update *update)
 {
@@ -150,7 +151,7 @@ void sim_check_commit(struct sim_world *world, const struct sim_node *node,
         sim_fail(world, "durability", "node %lu says %lu may be applied, its disk ends at %lu",
                  node->id, commit, sim_log_last(&node->disk.log));
     if (commit > oracle->committed_count) {
-        /* one that led knows what it could not say while its own disk was behind */
+        /* A former leader may know of commits that its slow disk kept it from reporting. */
         uint64_t term = update->role == RAFT_LEADER ? update->term : 0;
         if (commit > oracle->decided &&
             !sim_oracle_decides(world, node, node->config, term, commit) &&
@@ -207,7 +208,7 @@ void sim_check_config(struct sim_world *world, const struct sim_node *node, uint
     const struct raft_config *before = node->config, *after = sim_log_at(&node->log, index)->config;
     world->changed_ns = world->now_ns;
     if (node->config_index == 0 && before == after)
-        return; /* the first of all */
+        return; /* the cluster's first config */
     struct sim_oracle *oracle = world->oracle;
     if (sim_config_voters_missing(before, after) + sim_config_voters_missing(after, before) > 1)
         sim_fail(world, "membership", "node %lu changes more than one voter at %lu", node->id,
@@ -221,7 +222,7 @@ void sim_check_config(struct sim_world *world, const struct sim_node *node, uint
                  node->id, index, node->config_index);
     uint64_t everywhere = sim_oracle_everywhere(world, node, before);
     if (everywhere > oracle->decided && raft_term_at(node->raft, everywhere) == node->term)
-        oracle->decided = everywhere; /* those who counted so far have decided it */
+        oracle->decided = everywhere; /* the previous voters have decided it */
     sim_config_marks(world, node, before, after);
 }
 

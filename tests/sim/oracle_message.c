@@ -1,4 +1,4 @@
-/* oracle_message.c - what a message says must be on the disk of who sends it (P1), and hold. */
+/* oracle_message.c - what a message claims must be true, and on its sender's disk (P1). */
 #include "base/check.h"
 #include "tests/sim/oracle.h"
 
@@ -20,9 +20,9 @@ static void sim_check_one_vote(struct sim_world *world, const struct sim_node *f
                      from->id, vote->candidate, candidate, term);
         return;
     }
-    if (oracle->vote_count == oracle->vote_room) {
-        oracle->vote_room = oracle->vote_room ? oracle->vote_room * 2 : 64;
-        oracle->votes = mem_resize(oracle->votes, oracle->vote_room * sizeof(oracle->votes[0]));
+    if (oracle->vote_count == oracle->vote_capacity) {
+        oracle->vote_capacity = oracle->vote_capacity ? oracle->vote_capacity * 2 : 64;
+        oracle->votes = mem_resize(oracle->votes, oracle->vote_capacity * sizeof(oracle->votes[0]));
     }
     oracle->votes[oracle->vote_count++] = (struct sim_vote){from->id, term, candidate};
 }
@@ -65,7 +65,7 @@ static void sim_check_append(struct sim_world *world, const struct sim_node *fro
     oracle->announced = message->append.commit;
 }
 
-/* What it acknowledges is on its disk, and equal to the leader's log. */
+/* The acknowledged entries are on the sender's disk, and equal to the leader's log. */
 static void sim_check_append_reply(struct sim_world *world, const struct sim_node *from,
                                    const struct raft_message *message)
 {
@@ -116,6 +116,6 @@ void sim_check_message(struct sim_world *world, const struct sim_node *from,
         break;
     case RAFT_MESSAGE_READ:
     case RAFT_MESSAGE_READ_REPLY:
-        break; /* oracle_client.c looks at what comes of them */
+        break; /* oracle_client.c checks their results */
     }
 }

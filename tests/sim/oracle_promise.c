@@ -1,11 +1,10 @@
 /* oracle_promise.c - what leases and read rounds rest on (thesis 6.4).
  *
- *   Who processes an APPEND promises its leader: no vote for anybody else within an election
- *   timeout, by its own clock, also if its process starts anew. The leader itself calls promises
- *   back by TIMEOUT_NOW, those to rounds up to the one that it names.
- *   A lease must not outlast the promises of a majority of the voters, made to rounds behind the
- *   last TIMEOUT_NOW. A read index without a lease must have been confirmed by a majority's
- *   processing of APPENDs sent after the question.
+ *   A node that processes an APPEND promises its leader: no vote for anybody else within an
+ *   election timeout, by its own clock, also if its process restarts. The leader itself revokes
+ *   promises by TIMEOUT_NOW, up to the round that it names. A lease must not outlast the promises
+ *   of a majority of the voters, made to rounds after the last TIMEOUT_NOW. A read index without a
+ *   lease must have been confirmed by a majority's processing of APPENDs sent after the question.
  */
 #include <string.h>
 
@@ -54,8 +53,8 @@ static uint32_t sim_config_voters(const struct raft_config *config)
     return voters;
 }
 
-/* Is there nothing left that the promise holds up? Its leader has called it back, or there is a
- * newer one, which could not have been elected under a lease that this one supports. */
+/* Whether no lease rests on the promise any more: its leader has revoked it, or a newer leader
+ * exists, which could not have been elected under such a lease. */
 static bool sim_promise_is_void(struct sim_world *world, const struct sim_promise *promise)
 {
     const struct sim_node *leader = sim_node_by_id(world, promise->to);
@@ -67,7 +66,7 @@ static bool sim_promise_is_void(struct sim_world *world, const struct sim_promis
            leader->timeout_now.round >= promise->floor;
 }
 
-/* It votes; node still is as before the step. */
+/* The node votes. It still has its state from before the step. */
 void sim_check_promise(struct sim_world *world, const struct sim_node *node,
                        const struct raft_update *update)
 {
@@ -103,7 +102,7 @@ void sim_check_backed(struct sim_world *world, const struct sim_node *node)
         const struct sim_promise *promise = sim_promise_to(world, config->members[i].id, node);
         if (!promise ||
             (node->timeout_now.term == node->term && promise->floor <= node->timeout_now.round))
-            continue; /* or called back */
+            continue; /* or revoked */
         backed += promise->until_world >= end;
     }
     if (!sim_config_is_voter(config, node->id) || backed <= voters / 2)

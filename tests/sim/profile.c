@@ -1,5 +1,5 @@
 /* profile.c - what a seed decides: swarm style. Each seed draws its own rates, and many of them are
- * nothing, so that rare combinations are not drowned by everything else going wrong, too. */
+ * zero, so that rare combinations are not drowned by everything else going wrong, too. */
 #include "tests/sim/sim.h"
 
 static uint64_t sim_draw(struct sim_world *world, uint64_t low, uint64_t high)
@@ -7,7 +7,7 @@ static uint64_t sim_draw(struct sim_world *world, uint64_t low, uint64_t high)
     return rng_between(&world->rng, low, high);
 }
 
-/* Nothing in permille of the seeds, else between low and high. */
+/* Returns 0 in permille of the seeds, otherwise a value between low and high. */
 static uint64_t sim_draw_some(struct sim_world *world, uint32_t nothing, uint64_t low,
                               uint64_t high)
 {
@@ -48,7 +48,7 @@ static void sim_profile_machine(struct sim_world *world)
     profile->gateway_pause_permille = (uint32_t)sim_draw_some(world, 300, 10, 300);
     static const uint32_t spreads[] = {0, 100, 10000, 52000}; /* 52000 / 2^20 is just below 5 % */
     profile->clock_spread = spreads[sim_below(world, 4)];
-    if (sim_chance(world, 60)) { /* beyond any margin: whatever needs no clock must hold */
+    if (sim_chance(world, 60)) { /* beyond any margin: rules that need no clock must hold */
         profile->clock_spread = 300000;
         profile->reads = RAFT_READS_INDEX;
     }

@@ -43,7 +43,7 @@ static struct script_line sim_script_split(char *text)
     return line;
 }
 
-/* Whether it was understood, and broke no rule. */
+/* Whether the command was understood, and broke no rule. */
 static bool sim_script_try(struct sim_world *world, const struct script_line *line)
 {
     static jmp_buf failed;
@@ -69,7 +69,7 @@ static bool sim_script_line(struct sim_world *world, const char *text, FILE *out
     return false;
 }
 
-/* The file again, with what its commands give now. */
+/* Returns the file's text with the current output of its commands. */
 static char *sim_script_output(FILE *in, bool *failed)
 {
     static struct sim_world world; /* large */
@@ -83,7 +83,7 @@ static char *sim_script_output(FILE *in, bool *failed)
     *failed = false;
     while (fgets(text, sizeof(text), in)) {
         if (text[0] == ' ')
-            continue; /* what they gave before */
+            continue; /* the recorded output */
         fputs(text, out);
         if (!*failed && (text[0] == '>' || text[0] == '~'))
             *failed = !sim_script_line(&world, text, out);

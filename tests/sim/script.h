@@ -1,4 +1,4 @@
-/* script.h - scenarios as text: commands in, what must come of them below each.
+/* script.h - scenarios as text: commands in, the expected output below each.
  *
  *     # A comment; blank lines are kept, too.
  *     > cluster 3
@@ -9,7 +9,7 @@
  *
  * Nothing happens by itself: messages stay on the wire until they are delivered or dropped, writes
  * in the queue until they are synced, entries unapplied. The rules are checked all the same. A file
- * passes when its commands give exactly the text that it holds; --rewrite records it anew, to be
+ * passes when its commands give exactly the text that it holds; --rewrite records it again, to be
  * reviewed as a diff. docs/internals/testing.md lists the commands.
  */
 #ifndef INSI_TESTS_SIM_SCRIPT_H
@@ -39,7 +39,7 @@ bool sim_script_repeat(struct sim_world *world, const struct script_line *line);
 bool sim_script_hold(struct sim_world *world, const struct script_line *line);
 bool sim_script_release(struct sim_world *world);
 bool sim_script_wire(struct sim_world *world, const struct script_line *line);
-/* All between members of a group of ids, as bits; the others are lost. Whether there were any. */
+/* Delivers messages within a group of ids (bits), drops the rest. Returns whether any existed. */
 bool sim_script_deliver_among(struct sim_world *world, uint64_t group);
 
 /* The value of name=value among the words; the default when it is not there. */

@@ -22,7 +22,7 @@ void sim_seed_run(uint64_t seed, struct sim_marks *marks, FILE *trace, FILE *err
  * failed; each is printed with what replays it. */
 uint32_t sim_seeds_run(uint64_t first, uint64_t count, uint32_t jobs, struct sim_marks *marks);
 
-/* count seeds, each twice: is everything determined by the seed? Returns how many were not. */
+/* Runs count seeds twice each. Returns how many were not deterministic. */
 uint32_t sim_seeds_repeat(uint64_t first, uint64_t count);
 
 #endif

@@ -2,10 +2,10 @@
  *
  * A world holds machines, the network between them, virtual time and an oracle that knows
  * everything. Everything happens by events in one queue, ordered by time; everything random comes
- * from the seed. A node is a machine with four kinds of processes on it, which die and stop apart:
- * the raft process (what procs/raft is around the core: it carries out updates on a simulated
- * disk), three state workers, gateways, and the board that outlives them. After every step the
- * oracle checks the rules (oracle.h).
+ * from the seed. A node is a machine with four kinds of processes on it, which die and stop
+ * independently: the raft process (what procs/raft is around the core: it carries out updates on a
+ * simulated disk), three state workers, gateways, and the board that outlives them. After every
+ * step the oracle checks the rules (oracle.h).
  *
  * The same nodes serve scripted scenarios (script.h): there nothing happens by itself; messages,
  * writes and applying wait until the script lets them go.
@@ -46,7 +46,7 @@ struct sim_entry {
 
 struct sim_log { /* entries base + 1 ... */
     struct sim_entry *entries;
-    uint64_t base, count, room;
+    uint64_t base, count, capacity;
 };
 
 struct sim_machine { /* a worker's state; a function of the entries alone */
@@ -76,19 +76,19 @@ struct sim_write {   /* queued, perhaps not on the disk yet */
     uint64_t term, vote;
     uint64_t first, count; /* entries first ... override what is there */
     struct sim_entry *entries;
-    struct sim_snapshot *snapshot; /* install: put in place, then the log begins anew behind it */
+    struct sim_snapshot *snapshot; /* install: put in place, then the log restarts after it */
 };
 
 struct sim_disk {
     uint64_t term, vote;
     struct sim_log log;
-    struct sim_snapshot newest, floor; /* two are kept; the log begins behind the older one */
+    struct sim_snapshot newest, floor; /* two are kept; the log begins after the older one */
     struct sim_write *queue;
-    uint32_t queued, room;
-    uint32_t syncing; /* the first so many are in the sync that runs */
+    uint32_t queued, capacity;
+    uint32_t syncing; /* how many of them are in the running sync */
     uint64_t stalled_until;
-    uint64_t full_until; /* there is room for so many more entries until then */
-    uint32_t room_left;
+    uint64_t full_until; /* until then, only entries_left more entries fit */
+    uint32_t entries_left;
     struct sim_clock_file clock;
 };
 
@@ -108,7 +108,7 @@ struct sim_board { /* shm/board.h: it outlives every process but not the machine
     uint64_t shown[SIM_WORKERS]; /* the highest that each worker ever showed: never lowered */
 };
 
-struct sim_promise { /* what a node has promised by hearing a leader; it outlives the process */
+struct sim_promise { /* a node's promise to a leader; it outlives the process */
     uint64_t to, term, floor;
     uint64_t sent_ns;     /* of the newest APPEND, by the leader's clock */
     uint64_t until_world; /* no vote for others before */
@@ -129,16 +129,16 @@ struct sim_making {                /* a snapshot whose parts are being collected
 
 struct sim_node {
     uint64_t id;
-    bool exists;         /* it was started once */
-    bool up;             /* the machine runs */
-    bool never_whole;    /* its first worker does not come back */
-    bool gone;           /* and never will again: its disk is lost, its id not used any more */
-    uint64_t started_ns; /* the raft process, this time */
-    uint64_t boot, incarnation;        /* how often machine and raft process were started */
-    uint64_t paused_until;             /* the whole machine's processes */
-    uint64_t raft_paused_until;        /* the raft process alone */
+    bool exists;                /* it was started once */
+    bool up;                    /* the machine runs */
+    bool never_whole;           /* its first worker does not come back */
+    bool gone;                  /* for good: its disk is lost, and its id is not used again */
+    uint64_t started_ns;        /* the raft process, this time */
+    uint64_t boot, incarnation; /* how often machine and raft process were started */
+    uint64_t paused_until;      /* the whole machine's processes */
+    uint64_t raft_paused_until; /* the raft process alone */
     uint64_t clock_offset, clock_rate; /* its boot clock: world time times rate / 2^20 + offset */
-    int64_t wall_ahead_ms;             /* by so much its wall clock is wrong */
+    int64_t wall_ahead_ms;             /* the error of its wall clock */
     const struct raft_config *genesis;
 
     struct raft *raft; /* NULL: the process does not run */
@@ -149,14 +149,14 @@ struct sim_node {
     struct sim_log log; /* what the core has, durable or not */
     struct sim_time time;
     bool installing;
-    bool tell_pending;
-    bool workers_told; /* what the core was told about the workers last */
+    bool report_pending;
+    bool reported_ok; /* the last report to the core about the workers */
     struct sim_making making;
-    /* during a step: what the event brought */
+    /* During a step: the event's data. */
     const struct sim_message *receiving;
     const uint32_t *proposing;
     const struct sim_snapshot *arriving;
-    /* what the last update said */
+    /* From the last update. */
     enum raft_role role;
     uint64_t term, leader, commit;
     const struct raft_config *config; /* also when down: that of its disk */
@@ -165,8 +165,8 @@ struct sim_node {
     bool may_stop;
     bool asked_transfer;   /* by an operator or a planned stop */
     bool removed;          /* once; ids are not used again */
-    uint64_t term_high;    /* that others have heard, from all its incarnations */
-    uint64_t applied_high; /* that raft was told in this incarnation */
+    uint64_t term_high;    /* the highest that it has sent, in any incarnation */
+    uint64_t applied_high; /* reported to raft in this incarnation */
 
     struct sim_promise promises[SIM_PROMISES]; /* to the last few leaders, the newest first */
     struct {
@@ -196,11 +196,11 @@ struct sim_batch { /* commands on their way to a leader */
 /* ---- events ---- */
 
 enum sim_event_kind {
-    /* for a raft process: they wait while it is stopped; those with an incarnation die with it */
+    /* For a raft process. They wait while it is stopped; those with an incarnation die with it. */
     SIM_MESSAGE,          /* pointer: sim_message */
     SIM_SYNCED,           /* the sync that runs has ended */
     SIM_TIMER,            /* a: its number */
-    SIM_TELL,             /* what the workers have applied */
+    SIM_REPORT,           /* what the workers have applied */
     SIM_PROPOSE,          /* pointer: sim_batch */
     SIM_QUESTION,         /* a: read id */
     SIM_PEER,             /* a: peer's id, b: up */
@@ -211,16 +211,16 @@ enum sim_event_kind {
     SIM_CLOCK,            /* a: number of the timer for cluster time */
     SIM_CLOCK_ASK,        /* a: node that asks, b: its boot time, c: its incarnation */
     SIM_CLOCK_ANSWER,     /* pointer: clock_answer */
-    /* for a machine's other processes; die with it */
+    /* For a machine's other processes. They die with it. */
     SIM_WORKER,       /* a: number; it has time to apply */
     SIM_WORKER_START, /* a: number, b: its map is lost */
     SIM_RAFT_START,
     SIM_READ,  /* a: op, b: its try */
     SIM_RETRY, /* open writes once more */
-    /* for the world */
+    /* For the world. */
     SIM_MACHINE_START,
     SIM_CLIENT,
-    SIM_NEMESIS, /* a: a certain fault, more 1 */
+    SIM_NEMESIS, /* a: the fault's number plus 1; 0: any */
     SIM_HEAL,    /* a, b: the link; node: unused */
     SIM_CALM
 };
@@ -280,7 +280,7 @@ struct sim_profile {
     enum raft_reads reads;
     uint32_t loss_permille, duplicate_permille;
     uint64_t delay_ns, delay_tail_ns;
-    uint64_t entry_way_ns; /* a link is busy with each entry for so long */
+    uint64_t entry_way_ns; /* how long each entry keeps a link busy */
     uint32_t tail_permille;
     bool reorder;
     uint64_t fsync_ns;
@@ -294,7 +294,7 @@ struct sim_profile {
     uint64_t uncommitted_bytes;
     bool manual_promotion;
     uint32_t weights[SIM_FAULTS], weight_sum;
-    uint32_t chase_permille; /* another fault right behind a change, a transfer, a snapshot */
+    uint32_t chase_permille; /* another fault right after a change, transfer or snapshot */
     uint64_t chaos_ns;
     bool leave_some_broken; /* in the end, when faults are over for the others */
 };
@@ -303,9 +303,9 @@ struct sim_profile {
 
 enum sim_op_state {
     SIM_OP_WRITE,
-    SIM_OP_LOOK,  /* a read: looks at the lease */
+    SIM_OP_CHECK, /* a read: checks the lease */
     SIM_OP_LOAD,  /* ... has seen one: reads the map */
-    SIM_OP_AGAIN, /* ... has read: looks at the lease again */
+    SIM_OP_AGAIN, /* ... has read: checks the lease again */
     SIM_OP_ASK,   /* ... without a lease: waits for a read index */
     SIM_OP_WAIT,  /* ... has one: waits until the worker has applied it */
     SIM_OP_DONE,
@@ -318,10 +318,10 @@ struct sim_op {
     uint64_t floor;       /* what this key had for sure when the client asked */
     uint64_t try;         /* of a read */
     uint64_t asked_high;  /* the highest acknowledged index when this try asked for a read index */
-    uint64_t asked_ns;    /* ... by this node's clock, when its raft process heard of it */
-    uint64_t epoch, term; /* LOOK saw */
+    uint64_t asked_ns;    /* ... by this node's clock, when its raft process got it */
+    uint64_t epoch, term; /* as CHECK saw them */
     uint64_t index;       /* LOAD, WAIT: what the map must show */
-    uint32_t found_command, found_at; /* LOAD saw */
+    uint32_t found_command, found_at; /* as LOAD saw them */
 };
 
 /* ---- the world ---- */
@@ -334,16 +334,16 @@ struct sim_world {
     struct rng rng;
     uint64_t now_ns, order;
     struct sim_event *heap;
-    uint32_t heap_count, heap_room;
+    uint32_t heap_count, heap_capacity;
     struct sim_node nodes[SIM_NODES_MAX];
     uint32_t node_count;
     uint64_t cut_until[SIM_NODES_MAX][SIM_NODES_MAX]; /* from, to */
     uint64_t clog_until[SIM_NODES_MAX][SIM_NODES_MAX];
     uint64_t link_free_ns[SIM_NODES_MAX][SIM_NODES_MAX];
     uint64_t link_busy_ns[SIM_NODES_MAX][SIM_NODES_MAX];
-    bool clock_set_back;      /* a wall clock was, and cluster time may follow it */
-    bool calm;                /* faults are over: liveness is asked for ... */
-    bool core[SIM_NODES_MAX]; /* ... of these */
+    bool clock_set_back;      /* a wall clock was set back, and cluster time may follow it */
+    bool calm;                /* faults are over: liveness is required ... */
+    bool core[SIM_NODES_MAX]; /* ... of these nodes */
     uint64_t calm_ns, leader_ns, busy_ns;
     uint64_t changed_ns;            /* when a leader last put a config into its log */
     struct sim_op ops[SIM_OPS_MAX]; /* [0] is not used; a write's number is its command */
@@ -352,7 +352,7 @@ struct sim_world {
     struct sim_marks *marks;
     uint64_t steps, hash;
     struct raft_config **configs; /* owned; entries point to them */
-    uint32_t config_count, config_room;
+    uint32_t config_count, config_capacity;
     FILE *trace;   /* NULL: none */
     bool scripted; /* nothing happens by itself: sends, syncs, timers wait for the script */
     struct sim_message *wire; /* scripted: what is under way, in order */
@@ -440,8 +440,8 @@ void sim_disk_fini(struct sim_disk *disk);
 void sim_worker_wake(struct sim_world *world, struct sim_node *node);
 void sim_worker_apply(struct sim_world *world, struct sim_node *node, uint32_t number,
                       uint64_t up_to);
-void sim_worker_tell_soon(struct sim_world *world, struct sim_node *node);
-void sim_worker_tell(struct sim_world *world, struct sim_node *node);
+void sim_worker_report_soon(struct sim_world *world, struct sim_node *node);
+void sim_worker_report(struct sim_world *world, struct sim_node *node);
 void sim_worker_load(struct sim_world *world, struct sim_node *node, uint32_t number);
 void sim_worker_kill(struct sim_world *world, struct sim_node *node, uint32_t number);
 void sim_worker_start(struct sim_world *world, struct sim_node *node, uint32_t number, bool lost);

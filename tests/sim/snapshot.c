@@ -69,7 +69,7 @@ void sim_snapshot_begin(struct sim_world *world, struct sim_node *node)
         sim_snapshot_collect(world, node, i);
 }
 
-/* The log is cut behind the older snapshot, but a leader leaves what a living peer still lacks,
+/* The log is cut up to the older snapshot, but a leader keeps what a living peer still lacks,
  * within bounds: else the log runs away from a peer that is being sent a snapshot, again and again
  * (N5). */
 static uint64_t sim_snapshot_cut(const struct sim_world *world, const struct sim_node *node)
@@ -91,7 +91,7 @@ void sim_snapshot_written(struct sim_world *world, struct sim_node *node,
 {
     node->making.writing = false;
     if (node->installing || snapshot->index <= node->disk.newest.index)
-        return; /* another one came from outside meanwhile */
+        return; /* another node's snapshot has arrived meanwhile */
     if (node->disk.full_until > world->now_ns) {
         SIM_MARK(world, snapshot_lost);
         return;
@@ -146,7 +146,7 @@ void sim_snapshot_send(struct sim_world *world, struct sim_node *node, uint64_t 
                                        .c = arrives});
 }
 
-/* One that comes unasked: an old stream that was thought lost, or asked for twice. */
+/* A snapshot arrives unasked: an old stream that was thought lost, or was requested twice. */
 void sim_snapshot_stray(struct sim_world *world, const struct sim_node *from)
 {
     uint32_t to = (uint32_t)sim_below(world, world->node_count);

@@ -14,7 +14,7 @@
 
 #define TIME_ASK_MIN_NS (10 * SIM_MS)
 #define TIME_ASK_MAX_NS (100 * SIM_MS)
-#define TIME_LOOK_NS (1000 * SIM_MS)
+#define TIME_CHECK_NS (1000 * SIM_MS)
 #define TIME_EPOCH_MS 1700000000000l /* wall time when the world begins */
 /* Drift, late answers and stopped machines stay below this; clocks are set by hours. */
 #define TIME_SLACK_MS 120000l
@@ -193,7 +193,7 @@ void sim_time_fire(struct sim_world *world, struct sim_node *node)
         sim_time_keep(world, node);
         if (!sim_node_leads(node) && node->leader != RAFT_NONE)
             sim_time_ask(world, node, node->leader);
-        sim_time_wait(world, node, TIME_LOOK_NS);
+        sim_time_wait(world, node, TIME_CHECK_NS);
         return;
     }
     sim_time_ask_all(world, node);
@@ -226,7 +226,7 @@ void sim_time_note(struct sim_world *world, struct sim_node *node, uint64_t stam
 
 /* ---- stamps ---- */
 
-/* The newest in the node's log, or in the snapshot before it. */
+/* The newest stamp in the node's log, or in the snapshot before it. */
 static uint64_t sim_time_last_ms(const struct sim_node *node)
 {
     for (uint64_t i = node->log.count; i > 0; i--)

@@ -23,7 +23,7 @@ static const char *sim_wire_kind(const struct raft_message *message)
 struct wire_filter {
     uint64_t from, to; /* 0: any */
     const char *kind;  /* NULL: any */
-    uint64_t count;    /* the first so many */
+    uint64_t count;    /* only the first N */
     bool last;         /* the newest alone */
 };
 
@@ -51,7 +51,7 @@ static bool sim_wire_matches(const struct wire_filter *filter, const struct sim_
            (!filter->kind || strcmp(filter->kind, sim_wire_kind(&message->raft)) == 0);
 }
 
-/* Takes those that match off the wire, or copies of them; returns how many. */
+/* Takes the matching messages off the wire, or copies them. Returns how many. */
 static uint32_t sim_wire_take(struct sim_world *world, const struct wire_filter *filter, bool copy,
                               struct sim_message *taken[WIRE_MAX])
 {

@@ -97,11 +97,11 @@ void sim_worker_apply(struct sim_world *world, struct sim_node *node, uint32_t n
         sim_worker_run(world, node, number, machine->applied + 1);
     sim_snapshot_collect(world, node, number);
     sim_worker_publish(world, node, number);
-    sim_worker_tell_soon(world, node);
+    sim_worker_report_soon(world, node);
     sim_worker_schedule(world, node, number);
 }
 
-/* The snapshot, where it is ahead; with it come the results of writes (A3). */
+/* Loads the snapshot if it is ahead of the map. It includes the results of writes (A3). */
 void sim_worker_load(struct sim_world *world, struct sim_node *node, uint32_t number)
 {
     struct sim_machine *machine = &node->workers[number].machine;
@@ -113,28 +113,28 @@ void sim_worker_load(struct sim_world *world, struct sim_node *node, uint32_t nu
     sim_worker_publish(world, node, number);
 }
 
-/* ---- what raft hears ---- */
+/* ---- reports to raft ---- */
 
-void sim_worker_tell_soon(struct sim_world *world, struct sim_node *node)
+void sim_worker_report_soon(struct sim_world *world, struct sim_node *node)
 {
-    if (world->scripted || node->tell_pending || !node->raft)
+    if (world->scripted || node->report_pending || !node->raft)
         return;
-    node->tell_pending = true;
+    node->report_pending = true;
     sim_push(world, (struct sim_event){.time = world->now_ns,
-                                       .kind = SIM_TELL,
+                                       .kind = SIM_REPORT,
                                        .node = sim_node_number(world, node),
                                        .only_in = node->incarnation});
 }
 
-void sim_worker_tell(struct sim_world *world, struct sim_node *node)
+void sim_worker_report(struct sim_world *world, struct sim_node *node)
 {
-    node->tell_pending = false;
+    node->report_pending = false;
     struct raft_update update;
     bool fine = true;
     for (uint32_t i = 0; i < SIM_WORKERS; i++)
         fine &= node->workers[i].running && node->workers[i].stalled_until <= world->now_ns;
-    if (fine != node->workers_told) {
-        node->workers_told = fine;
+    if (fine != node->reported_ok) {
+        node->reported_ok = fine;
         struct raft_event workers = {.kind = RAFT_EVENT_WORKERS, .workers_ok = fine};
         sim_node_step(world, node, &workers, &update);
     }
@@ -148,7 +148,7 @@ void sim_worker_tell(struct sim_world *world, struct sim_node *node)
     sim_snapshot_begin(world, node);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 void sim_worker_kill(struct sim_world *world, struct sim_node *node, uint32_t number)
 {
@@ -158,7 +158,7 @@ void sim_worker_kill(struct sim_world *world, struct sim_node *node, uint32_t nu
     if (node->making.snapshot)
         SIM_MARK(world, snapshot_lost);
     sim_snapshot_abandon(node);
-    sim_worker_tell_soon(world, node);
+    sim_worker_report_soon(world, node);
 }
 
 void sim_worker_start(struct sim_world *world, struct sim_node *node, uint32_t number, bool lost)
@@ -176,5 +176,5 @@ void sim_worker_start(struct sim_world *world, struct sim_node *node, uint32_t n
     if (worker->machine.applied < node->log.base && !node->installing)
         sim_worker_load(world, node, number);
     sim_worker_schedule(world, node, number);
-    sim_worker_tell_soon(world, node);
+    sim_worker_report_soon(world, node);
 }

@@ -52,9 +52,9 @@ static bool sim_event_before(const struct sim_event *a, const struct sim_event *
 void sim_push(struct sim_world *world, struct sim_event event)
 {
     CHECK(event.time >= world->now_ns);
-    if (world->heap_count == world->heap_room) {
-        world->heap_room = world->heap_room ? world->heap_room * 2 : 256;
-        world->heap = mem_resize(world->heap, world->heap_room * sizeof(world->heap[0]));
+    if (world->heap_count == world->heap_capacity) {
+        world->heap_capacity = world->heap_capacity ? world->heap_capacity * 2 : 256;
+        world->heap = mem_resize(world->heap, world->heap_capacity * sizeof(world->heap[0]));
     }
     event.order = ++world->order;
     uint32_t at = world->heap_count++;
@@ -112,8 +112,8 @@ static void sim_dispatch_raft(struct sim_world *world, struct sim_node *node,
         if (event->a == node->timer)
             sim_node_time(world, node);
         break;
-    case SIM_TELL:
-        sim_worker_tell(world, node);
+    case SIM_REPORT:
+        sim_worker_report(world, node);
         break;
     case SIM_PROPOSE:
         sim_gateway_take(world, node, event->pointer);
@@ -201,7 +201,7 @@ static void sim_client_act(struct sim_world *world)
     }
 }
 
-/* What goes on in the world, outside of any node. Returns whether the seed is through. */
+/* Handles an event outside of any node. Returns whether the seed is finished. */
 static bool sim_dispatch_world(struct sim_world *world, struct sim_node *node,
                                const struct sim_event *event)
 {
@@ -230,7 +230,7 @@ static bool sim_dispatch_world(struct sim_world *world, struct sim_node *node,
     return false;
 }
 
-/* When it can be handled: a stopped process hears things later. */
+/* Returns until when the event must wait, because its process is stopped. */
 static uint64_t sim_event_waits(const struct sim_node *node, const struct sim_event *event)
 {
     uint64_t until = event->kind < SIM_MACHINE_START ? node->paused_until : 0;
@@ -295,7 +295,7 @@ void sim_run(struct sim_world *world)
     }
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 static bool sim_config_equal(const struct raft_config *a, const struct raft_config *b)
 {
@@ -312,10 +312,10 @@ const struct raft_config *sim_keep_config(struct sim_world *world, const struct 
     for (uint32_t i = 0; i < world->config_count; i++)
         if (sim_config_equal(world->configs[i], config))
             return world->configs[i];
-    if (world->config_count == world->config_room) {
-        world->config_room = world->config_room ? world->config_room * 2 : 16;
+    if (world->config_count == world->config_capacity) {
+        world->config_capacity = world->config_capacity ? world->config_capacity * 2 : 16;
         world->configs =
-            mem_resize(world->configs, world->config_room * sizeof(struct raft_config *));
+            mem_resize(world->configs, world->config_capacity * sizeof(struct raft_config *));
     }
     struct raft_config *copy = mem_copy(config, sizeof(*config));
     world->configs[world->config_count++] = copy;

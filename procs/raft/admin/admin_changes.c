@@ -10,7 +10,7 @@
 #include "base/log.h"
 #include "procs/raft/peers/peer_address.h"
 
-#define CHANGE_LOOK_NS (NS_PER_S / 10)
+#define CHANGE_POLL_NS (NS_PER_S / 10)
 #define CHANGE_INVITE_NS (NS_PER_S / 2)
 #define CHANGE_WAIT_NS (RAFT_CHANGE_WAIT_MS * NS_PER_MS)
 
@@ -26,9 +26,8 @@ static void admin_changes_answer(struct admin_changes *changes,
         gateways_answer_change(changes->options.gateways, &to, &answer);
         return;
     }
-    /* If the peer is not connected, it gives up when the connection breaks, or after its
-     * timeout. */
-    (void)peer_say_change_answer(peers_by_id(changes->options.peers, origin->node), &answer);
+    /* A peer that misses this answer gives up when the connection breaks, or at its timeout. */
+    (void)peer_send_change_answer(peers_by_id(changes->options.peers, origin->node), &answer);
 }
 
 __attribute__((format(printf, 4, 5))) static void admin_changes_end(struct admin_changes *changes,
@@ -61,7 +60,7 @@ static void admin_changes_invite(struct admin_changes *changes, struct admin_cha
                                  struct peer *guest)
 {
     uint64_t now_ns = loop_now_ns(changes->options.loop);
-    if (now_ns < change->next_ns || peer_say_invite(guest) != 0)
+    if (now_ns < change->next_ns || peer_send_invite(guest) != 0)
         return;
     change->next_ns = now_ns + CHANGE_INVITE_NS;
     if (!change->is_met)
@@ -188,7 +187,7 @@ static void admin_changes_begin_transfer(struct admin_changes *changes, struct a
     change->target = member->id;
     if (group_is_active(changes->options.group, member->id) && member->voter &&
         !hooks->can_take_over(hooks->arg, member->id))
-        return; /* it has started only a moment ago: wait */
+        return; /* it started only a moment ago: wait */
     if (!admin_changes_is_refused(changes, change, hooks->transfer(hooks->arg, member->id)))
         change->stage = ADMIN_CHANGE_HANDING_OVER;
 }
@@ -297,13 +296,13 @@ void admin_changes_serve(struct admin_changes *changes)
     }
     if (any && changes->timer.due_ns == 0)
         loop_timer_set(changes->options.loop, &changes->timer,
-                       loop_now_ns(changes->options.loop) + CHANGE_LOOK_NS);
+                       loop_now_ns(changes->options.loop) + CHANGE_POLL_NS);
     changes->is_any = any;
 }
 
 static void admin_changes_on_timer(void *arg)
 {
-    (void)arg; /* the end of each turn looks at the requests */
+    (void)arg; /* the end of each turn checks the requests */
 }
 
 static int admin_changes_pass_on(struct admin_changes *changes, struct admin_change *change)
@@ -313,7 +312,7 @@ static int admin_changes_pass_on(struct admin_changes *changes, struct admin_cha
                              .kind = change->kind,
                              .name = slice_text(change->name),
                              .raft_address = slice_text(change->address)};
-    if (peer_say_change(leader, &msg) != 0)
+    if (peer_send_change(leader, &msg) != 0)
         return E_NO_LEADER;
     change->passed_id = msg.id;
     change->target = changes->options.group->leader;

@@ -5,7 +5,7 @@
  * Each request is answered once, at the latest after its timeout. ADMIN_CHANGES requests can be
  * open; a further one is answered with E_BUSY.
  *
- * The end of each turn looks at all open requests, so no other part has to report progress. Only
+ * The end of each turn checks all open requests, so no other part has to report progress. Only
  * new requests, answers of peers and lost peers come through functions of their own. Everything in
  * the options is borrowed for life.
  */
@@ -65,7 +65,7 @@ struct admin_change {
     uint64_t passed_id;
     bool is_met; /* INVITING: a connection to the node existed */
     uint64_t next_ns;
-    enum peer_invited invited; /* its last answer */
+    enum peer_invited invited; /* the node's last answer */
 };
 
 struct admin_changes {

@@ -167,7 +167,7 @@ static bool admin_status_ask_leader(struct admin_status *admin, const struct req
 {
     struct peer *leader = peers_by_id(admin->options.peers, admin->options.group->leader);
     struct admin_status_ask *ask = admin_status_find_ask(admin, 0);
-    if (!ask || peer_say_status_ask(leader, admin->last_id + 1) != 0)
+    if (!ask || peer_send_status_ask(leader, admin->last_id + 1) != 0)
         return false;
     *ask = (struct admin_status_ask){.id = ++admin->last_id,
                                      .due_ns = loop_now_ns(admin->options.loop) + STATUS_WAIT_NS,
@@ -210,8 +210,8 @@ static void admin_status_on_ask(struct admin_status *admin, struct peer *from, s
     if (peer_id_decode(&status.id, body) != 0 || !group_leads(admin->options.group))
         return;
     admin_status_show_members(admin, &status);
-    figures_say_all(admin->options.figures, from);
-    (void)peer_say_status_answer(from, &status);
+    figures_send_all(admin->options.figures, from);
+    (void)peer_send_status_answer(from, &status);
 }
 
 static void admin_status_on_answer(struct admin_status *admin, struct unpack *body)

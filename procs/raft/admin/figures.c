@@ -3,9 +3,9 @@
 
 #include "base/version.h"
 
-/* ---- what is known ---- */
+/* ---- known figures ---- */
 
-/* Also makes room for new members. */
+/* Also frees slots for new members. */
 static void figures_forget_old(struct figures *figures)
 {
     struct peer_figures *known = &figures->known;
@@ -19,16 +19,16 @@ static void figures_forget_old(struct figures *figures)
     }
 }
 
-static void figures_note(struct figures *figures, const struct peer_figures_of *told)
+static void figures_note(struct figures *figures, const struct peer_figures_of *received)
 {
     struct peer_figures *known = &figures->known;
     uint32_t at = 0;
-    while (at < known->count && known->list[at].id != told->id)
+    while (at < known->count && known->list[at].id != received->id)
         at++;
     if (at == RAFT_MEMBERS_MAX)
         return;
     known->count += at == known->count;
-    known->list[at] = *told;
+    known->list[at] = *received;
     figures->known_ns[at] = loop_now_ns(figures->loop);
 }
 
@@ -49,20 +49,20 @@ void figures_read(struct figures *figures, struct slice name, struct msg_figures
 
 /* ---- messages ---- */
 
-static void figures_say(const struct peer_figures *what, struct peer *peer)
+static void figures_send(const struct peer_figures *what, struct peer *peer)
 {
     if (peer_info(peer)->level >= PEER_REPORTS_LEVEL)
-        (void)peer_say_figures(peer, what); /* without them they are unknown for a moment */
+        (void)peer_send_figures(peer, what); /* if this is lost, the next report repeats them */
 }
 
-void figures_say_own(const struct figures *figures, struct peer *leader)
+void figures_send_own(const struct figures *figures, struct peer *leader)
 {
     struct peer_figures own = {.count = 1, .list = {{.id = figures->group->raft_id}}};
     figures->read_own(figures->arg, &own.list[0].figures);
-    figures_say(&own, leader);
+    figures_send(&own, leader);
 }
 
-void figures_say_all(struct figures *figures, struct peer *peer)
+void figures_send_all(struct figures *figures, struct peer *peer)
 {
     figures_forget_old(figures);
     struct peer_figures all = figures->known;
@@ -71,16 +71,16 @@ void figures_say_all(struct figures *figures, struct peer *peer)
     struct peer_figures_of *own = &all.list[all.count++];
     own->id = figures->group->raft_id;
     figures->read_own(figures->arg, &own->figures);
-    figures_say(&all, peer);
+    figures_send(&all, peer);
 }
 
 void figures_on_message(struct figures *figures, struct unpack *body)
 {
-    struct peer_figures told;
-    if (peer_figures_decode(&told, body) != 0)
+    struct peer_figures received;
+    if (peer_figures_decode(&received, body) != 0)
         return;
     figures_forget_old(figures);
-    for (uint32_t i = 0; i < told.count; i++)
-        if (told.list[i].id != figures->group->raft_id)
-            figures_note(figures, &told.list[i]);
+    for (uint32_t i = 0; i < received.count; i++)
+        if (received.list[i].id != figures->group->raft_id)
+            figures_note(figures, &received.list[i]);
 }

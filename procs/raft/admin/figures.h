@@ -28,9 +28,9 @@ struct figures {
     uint64_t known_ns[RAFT_MEMBERS_MAX];
 };
 
-void figures_say_own(const struct figures *figures, struct peer *leader);
+void figures_send_own(const struct figures *figures, struct peer *leader);
 /* At the leader: sends this peer the figures of all members. */
-void figures_say_all(struct figures *figures, struct peer *peer);
+void figures_send_all(struct figures *figures, struct peer *peer);
 /* FIGURES. The body is consumed or refused. */
 void figures_on_message(struct figures *figures, struct unpack *body);
 /* The figures of the member of this name. */

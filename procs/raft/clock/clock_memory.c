@@ -81,10 +81,10 @@ static void clock_memory_done(struct helper_job *job)
     const struct clock_memory_job *storing = (struct clock_memory_job *)job;
     struct clock_memory *memory = storing->memory;
     memory->is_storing = false;
-    if (storing->error != 0 && !memory->is_told)
+    if (storing->error != 0 && !memory->is_logged)
         LOG_WARN("clock_not_stored", LOG_STR("file", memory->path),
                  LOG_CAUSE(storing->error, storing->cause));
-    memory->is_told = storing->error != 0;
+    memory->is_logged = storing->error != 0;
 }
 
 void clock_memory_open(struct clock_memory *memory, const char *folder, struct loop *loop)
@@ -125,7 +125,8 @@ void clock_memory_keep(struct clock_memory *memory, int64_t boot_offset_ms)
     int64_t change_ms = clock_record_distance_ms(&now, &memory->record);
     uint64_t boot_ms = clock_boot_ms();
     bool is_fresh = memory->stored_ms != 0 && boot_ms - memory->stored_ms < CLOCK_MEMORY_PAUSE_MS;
-    bool is_news = change_ms >= CLOCK_MEMORY_BLUR_MS || memory->is_told; /* is_told: try again */
+    bool is_news =
+        change_ms >= CLOCK_MEMORY_TOLERANCE_MS || memory->is_logged; /* retry a failure */
     if (memory->is_storing || !is_news || (change_ms < CLOCK_MEMORY_STEP_MS && is_fresh))
         return;
     if (!memory->helper)

@@ -13,9 +13,9 @@
 #include "ipc/helper.h"
 #include "procs/raft/clock/clock_poll.h"
 
-#define CLOCK_MEMORY_BLUR_MS 20     /* smaller changes are not worth a write */
-#define CLOCK_MEMORY_STEP_MS 1000   /* a change by this much is written at once, */
-#define CLOCK_MEMORY_PAUSE_MS 60000 /* any other after this pause */
+#define CLOCK_MEMORY_TOLERANCE_MS 20 /* smaller changes are not worth a write */
+#define CLOCK_MEMORY_STEP_MS 1000    /* a change by this much is written at once, */
+#define CLOCK_MEMORY_PAUSE_MS 60000  /* any other after this pause */
 
 struct clock_record {                  /* the content of the file */
     char boot_id[CLOCK_BOOT_ID_BYTES]; /* "": nothing is known */
@@ -44,10 +44,10 @@ struct clock_memory {
         struct clock_record record;
         int error, cause;
     } job;
-    bool is_storing, is_told; /* is_told: the error was logged */
+    bool is_storing, is_logged; /* is_logged: the last store failed, and that was logged */
 };
 
-/* folder: the log's. */
+/* folder: the folder of the log. */
 void clock_memory_open(struct clock_memory *memory, const char *folder, struct loop *loop);
 void clock_memory_close(struct clock_memory *memory); /* blocks until the last record is stored */
 

@@ -26,7 +26,7 @@
 struct clock_report {
     uint64_t id; /* raft id of the node */
     enum clock_source source;
-    uint64_t trip_ns;  /* of the request and its answer; the offset may be that far behind */
+    uint64_t trip_ns;  /* round trip; the offset may be this far behind */
     int64_t offset_ns; /* cluster time - boot time here */
 };
 
@@ -38,14 +38,13 @@ struct clock_poll { /* zeroed before first use */
 struct clock_voter { /* another voter */
     uint64_t id;
     bool can_answer; /* it is connected, and of level 1 or higher */
-    bool is_mute;    /* it is connected, and of level 0 */
+    bool is_mute;    /* connected, but of level 0: it answers only while it leads */
 };
 
 /* Keeps the best report of each node. */
 void clock_poll_note(struct clock_poll *poll, const struct clock_report *report);
 
-/* own: this node's own report. is_late: the moment of rule 4 has passed. False: wait for more
- * reports. */
+/* own: this node's report. is_late: the wait of rule 4 is over. False: wait for more reports. */
 bool clock_poll_decide(const struct clock_poll *poll, const struct clock_report *own,
                        const struct clock_voter *others, uint32_t count, bool is_late,
                        int64_t *offset_ns);

@@ -86,9 +86,9 @@ int64_t clock_sync_offset_ms(const struct clock_sync *sync, uint64_t now_ns, boo
     CHECK(best);
     int64_t offset_ns = is_shown ? best->offset_ns : clock_sample_first_ns(best);
     int64_t offset_ms = offset_ns / ms - (offset_ns % ms < 0);
-    int64_t doubt_ms = (int64_t)(best->trip_ns / 2) / ms;
+    int64_t error_ms = (int64_t)(best->trip_ns / 2) / ms;
     if (is_shown)
-        offset_ms = clock_sync_nearest(shown_ms, offset_ms - doubt_ms, offset_ms + doubt_ms);
+        offset_ms = clock_sync_nearest(shown_ms, offset_ms - error_ms, offset_ms + error_ms);
     if (!is_shown || offset_ms >= shown_ms || shown_ms - offset_ms <= CLOCK_SYNC_BACK_MS)
         return offset_ms;
     return shown_ms - CLOCK_SYNC_BACK_MS;

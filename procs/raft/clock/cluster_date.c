@@ -46,8 +46,8 @@ void cluster_date_lead(struct cluster_date *date)
 bool cluster_date_is_news(struct cluster_date *date)
 {
     int64_t shift_ms = board_date_shift_ms(date->board);
-    bool is_news = group_leads(date->group) && shift_ms != date->said_shift_ms;
-    date->said_shift_ms = shift_ms;
+    bool is_news = group_leads(date->group) && shift_ms != date->sent_shift_ms;
+    date->sent_shift_ms = shift_ms;
     return is_news;
 }
 
@@ -58,30 +58,30 @@ static void cluster_date_judge_time(struct cluster_date *date)
 {
     int64_t shift_ms = board_date_shift_ms(date->board);
     bool is_wrong = group_leads(date->group) && llabs(shift_ms) >= CLUSTER_DATE_WRONG_MS;
-    if (is_wrong && !date->is_told)
+    if (is_wrong && !date->is_logged)
         LOG_WARN("cluster_time_differs", LOG_I64("ahead_ms", -shift_ms),
                  LOG_STR("reason",
                          "the machines' clocks were wrong when the cluster was founded, or were "
                          "changed since; TTLs are not affected, and dates are corrected"));
-    date->is_told |= is_wrong;
+    date->is_logged |= is_wrong;
 }
 
 static void cluster_date_judge_clock(struct cluster_date *date)
 {
     int64_t ahead_ms = (int64_t)clock_wall_ms() - (int64_t)board_date_ms(date->board);
-    if (date->is_told_own && llabs(ahead_ms) < CLUSTER_DATE_WRONG_MS / 2) {
-        date->is_told_own = false;
+    if (date->is_logged_own && llabs(ahead_ms) < CLUSTER_DATE_WRONG_MS / 2) {
+        date->is_logged_own = false;
         LOG_INFO("clock_agrees", LOG_I64("ahead_ms", ahead_ms));
     }
-    date->wrong_looks = llabs(ahead_ms) >= CLUSTER_DATE_WRONG_MS ? date->wrong_looks + 1 : 0;
-    if (date->wrong_looks < CLUSTER_DATE_LOOKS || date->is_told_own)
+    date->wrong_checks = llabs(ahead_ms) >= CLUSTER_DATE_WRONG_MS ? date->wrong_checks + 1 : 0;
+    if (date->wrong_checks < CLUSTER_DATE_CHECKS || date->is_logged_own)
         return;
-    date->is_told_own = true;
+    date->is_logged_own = true;
     LOG_WARN("clock_differs", LOG_I64("ahead_ms", ahead_ms),
              LOG_STR("reason", "this machine's clock differs from those of the other members"));
 }
 
-void cluster_date_look(struct cluster_date *date)
+void cluster_date_check(struct cluster_date *date)
 {
     if (group_leads(date->group))
         cluster_date_make(date);

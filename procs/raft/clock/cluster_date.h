@@ -12,16 +12,16 @@
 #include "shm/board.h"
 
 #define CLUSTER_DATE_WRONG_MS 60000 /* a difference of this much is logged */
-#define CLUSTER_DATE_LOOKS 3        /* looks before that: the date may have to settle first */
+#define CLUSTER_DATE_CHECKS 3       /* checks before that: the date may have to settle first */
 
 struct cluster_date {
     const struct group *group;
     struct board *board;
-    struct wall_clocks walls;  /* at the leader, and at any node that does not know cluster time */
-    bool is_early;             /* there, walls are compared with boot time instead */
-    unsigned wrong_looks;      /* for how many looks this node's wall clock has been wrong */
-    bool is_told, is_told_own; /* logged: cluster time is wrong, or this node's clock */
-    int64_t said_shift_ms;     /* the last one sent to the followers */
+    struct wall_clocks walls; /* at the leader, and at any node that does not know cluster time */
+    bool is_early;            /* walls holds differences from boot time, not cluster time */
+    unsigned wrong_checks;    /* checks that found this node's wall clock wrong */
+    bool is_logged, is_logged_own; /* logged: cluster time is wrong, or this node's clock */
+    int64_t sent_shift_ms;         /* the last one sent to the followers */
 };
 
 void cluster_date_init(struct cluster_date *date, const struct group *group, struct board *board);
@@ -29,7 +29,7 @@ void cluster_date_init(struct cluster_date *date, const struct group *group, str
 /* This node begins to lead, and knows cluster time. */
 void cluster_date_lead(struct cluster_date *date);
 /* Once a second, while cluster time is known. */
-void cluster_date_look(struct cluster_date *date);
+void cluster_date_check(struct cluster_date *date);
 
 /* This node leads, and has to send the others a new date. */
 bool cluster_date_is_news(struct cluster_date *date);

@@ -6,7 +6,7 @@
 #include "base/log.h"
 #include "base/version.h"
 
-#define TIME_LOOK_NS NS_PER_S
+#define TIME_CHECK_NS NS_PER_S
 
 static void cluster_time_on_timer(void *arg);
 
@@ -53,13 +53,12 @@ static bool cluster_time_is_ours(const struct cluster_time *time, const struct p
     return group_has_cluster(time->group) && group_is_of(time->group, peer_info(peer)->cluster);
 }
 
-/* A node of level 0 answers only while it leads. A node that is not connected is asked when it
- * is. */
+/* Nodes of level 0 answer only while they lead. Disconnected nodes are asked when they connect. */
 static void cluster_time_ask_peer(const struct cluster_time *time, struct peer *peer)
 {
     if (cluster_time_is_ours(time, peer) &&
         (cluster_time_understands(peer) || peer_info(peer)->id == time->group->leader))
-        (void)peer_say_clock_ask(peer, clock_boot_ns());
+        (void)peer_send_clock_ask(peer, clock_boot_ns());
 }
 
 static void cluster_time_set_timer(struct cluster_time *time)
@@ -78,7 +77,7 @@ static void cluster_time_ask_all(struct cluster_time *time)
 static void cluster_time_report(struct cluster_time *time, struct peer *to, uint64_t asked_ns);
 
 /* Events that are published at other nodes need the new date at once. */
-static void cluster_time_tell_date(struct cluster_time *time)
+static void cluster_time_send_date(struct cluster_time *time)
 {
     if (!cluster_date_is_news(&time->date))
         return;
@@ -99,15 +98,15 @@ static void cluster_time_show(struct cluster_time *time)
     loop_timer_clear(time->options.loop, &time->timer);
 }
 
-void cluster_time_look(struct cluster_time *time)
+void cluster_time_check(struct cluster_time *time)
 {
     uint64_t now_ns = loop_now_ns(time->options.loop);
-    if (now_ns < time->look_ns || !cluster_time_is_known(time))
+    if (now_ns < time->check_ns || !cluster_time_is_known(time))
         return;
-    time->look_ns = now_ns + TIME_LOOK_NS;
+    time->check_ns = now_ns + TIME_CHECK_NS;
     clock_memory_keep(&time->memory, time->clock.offset_ms);
-    cluster_date_look(&time->date);
-    cluster_time_tell_date(time);
+    cluster_date_check(&time->date);
+    cluster_time_send_date(time);
 }
 
 /* ---- at the leader ---- */
@@ -182,7 +181,7 @@ static void cluster_time_decide(struct cluster_time *time)
     time->options.on_known(time->options.arg);
 }
 
-/* ---- while it is unknown ---- */
+/* ---- while cluster time is unknown ---- */
 
 static void cluster_time_on_timer(void *arg)
 {
@@ -231,7 +230,7 @@ static void cluster_time_report(struct cluster_time *time, struct peer *to, uint
     }
     report.cluster_ns = now_ns > 0 ? (uint64_t)now_ns : 0;
     report.date_ms = cluster_date_report_ms(&time->date, report.cluster_ns);
-    (void)peer_say_time(to, &report);
+    (void)peer_send_time(to, &report);
 }
 
 static void cluster_time_on_ask(struct cluster_time *time, struct peer *from, struct unpack *body)
@@ -243,13 +242,13 @@ static void cluster_time_on_ask(struct cluster_time *time, struct peer *from, st
         cluster_time_report(time, from, clock.asked_ns);
     } else if (group_leads(time->group) && cluster_time_is_known(time)) {
         clock.cluster_ns = (uint64_t)cluster_time_now_ns(time);
-        (void)peer_say_clock_answer(from, &clock);
+        (void)peer_send_clock_answer(from, &clock);
     }
 }
 
 void cluster_time_ask(struct cluster_time *time, struct peer *leader)
 {
-    (void)peer_say_clock_ask(leader, clock_boot_ns());
+    (void)peer_send_clock_ask(leader, clock_boot_ns());
     if (cluster_time_understands(leader) && cluster_time_is_known(time))
         cluster_time_report(time, leader, 0);
 }
@@ -257,12 +256,12 @@ void cluster_time_ask(struct cluster_time *time, struct peer *leader)
 static void cluster_time_on_answer(struct cluster_time *time, struct peer *from,
                                    const struct clock_answer *answer, struct unpack *body)
 {
-    bool admin_rpc_again;
-    if (!node_clock_hear(&time->clock, answer, clock_boot_ns(), &admin_rpc_again)) {
+    bool ask_again;
+    if (!node_clock_hear(&time->clock, answer, clock_boot_ns(), &ask_again)) {
         unpack_refuse(body);
         return;
     }
-    if (admin_rpc_again)
+    if (ask_again)
         cluster_time_ask_peer(time, from);
     if (group_leads(time->group) && !cluster_time_is_known(time))
         cluster_time_decide(time);
@@ -287,7 +286,7 @@ static void cluster_time_on_time(struct cluster_time *time, struct peer *from, s
         return;
     if (report.source == CLOCK_FOLLOWED) {
         cluster_date_hear(&time->date, peer_info(from)->id, &report);
-        cluster_time_tell_date(time);
+        cluster_time_send_date(time);
     } else {
         cluster_date_hear_wall(&time->date, peer_info(from)->id, report.date_ms);
     }

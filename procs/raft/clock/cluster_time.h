@@ -16,7 +16,7 @@
 #include "procs/raft/peers/peers.h"
 #include "shm/board.h"
 
-#define CLUSTER_TIME_ASK_MIN_MS 10 /* between two requests while it is unknown: from this to */
+#define CLUSTER_TIME_ASK_MIN_MS 10 /* while the time is unknown, requests pause from this to */
 #define CLUSTER_TIME_ASK_MAX_MS 100
 
 struct cluster_time_options {
@@ -36,7 +36,7 @@ struct cluster_time {
     struct clock_memory memory;
     struct loop_timer timer; /* for the next request */
     uint64_t ask_ms;         /* the current pause between requests */
-    uint64_t look_ns;        /* when to look at the wall clock next */
+    uint64_t check_ns;       /* when to check the wall clock next */
 };
 
 void cluster_time_init(struct cluster_time *time, const struct group *group, struct board *board);
@@ -48,8 +48,7 @@ void cluster_time_close(struct cluster_time *time);
 void cluster_time_note(struct cluster_time *time, uint64_t stamp_ms);
 uint64_t cluster_time_last_ms(const struct cluster_time *time);
 
-/* This node begins to lead. cluster_time_stamp is the stamp for new entries, if cluster time is
- * known. */
+/* This node begins to lead. cluster_time_stamp stamps new entries, once cluster time is known. */
 void cluster_time_lead(struct cluster_time *time);
 bool cluster_time_is_known(const struct cluster_time *time);
 uint64_t cluster_time_stamp(struct cluster_time *time);
@@ -61,7 +60,7 @@ void cluster_time_on_peer(struct cluster_time *time, struct peer *peer);
 /* At a follower, once a second: asks the leader, and reports this node's wall clock. */
 void cluster_time_ask(struct cluster_time *time, struct peer *leader);
 /* At the end of each turn. Works only once a second. */
-void cluster_time_look(struct cluster_time *time);
+void cluster_time_check(struct cluster_time *time);
 /* CLOCK_ASK, CLOCK_ANSWER or TIME. The body is consumed or refused. */
 void cluster_time_on_message(struct cluster_time *time, struct peer *from, enum peer_message number,
                              struct unpack *body);

@@ -95,22 +95,22 @@ void node_clock_lead(struct node_clock *clock, uint64_t now_ns,
 
 /* An answer of a node that knows cluster time, if it counts (rule 2). */
 static void node_clock_take(struct node_clock *clock, const struct clock_sample *sample,
-                            uint64_t now_ns, bool *admin_rpc_again)
+                            uint64_t now_ns, bool *ask_again)
 {
     clock_sync_note(&clock->sync, sample);
-    *admin_rpc_again = !clock->is_known && !clock_sync_is_good(&clock->sync, now_ns);
-    if (!*admin_rpc_again)
+    *ask_again = !clock->is_known && !clock_sync_is_good(&clock->sync, now_ns);
+    if (!*ask_again)
         node_clock_set(
             clock, clock_sync_offset_ms(&clock->sync, now_ns, clock->is_known, clock->offset_ms));
 }
 
 bool node_clock_hear(struct node_clock *clock, const struct clock_answer *answer, uint64_t now_ns,
-                     bool *admin_rpc_again)
+                     bool *ask_again)
 {
     struct clock_sample sample;
     bool is_leaders = clock->leader != 0 && answer->id == clock->leader;
-    bool will_do = clock->leader == 0 && !clock->is_known;
-    *admin_rpc_again = false;
+    bool accepts_any = clock->leader == 0 && !clock->is_known;
+    *ask_again = false;
     if (!clock_sample_make(&sample, answer->asked_ns, now_ns, answer->cluster_ns))
         return false;
     if (!clock->is_known) {
@@ -118,7 +118,7 @@ bool node_clock_hear(struct node_clock *clock, const struct clock_answer *answer
                                             clock_sample_first_ns(&sample)};
         clock_poll_note(&clock->poll, &report);
     }
-    if (!clock->leads && answer->source == CLOCK_FOLLOWED && (is_leaders || will_do))
-        node_clock_take(clock, &sample, now_ns, admin_rpc_again);
+    if (!clock->leads && answer->source == CLOCK_FOLLOWED && (is_leaders || accepts_any))
+        node_clock_take(clock, &sample, now_ns, ask_again);
     return true;
 }

@@ -46,7 +46,7 @@ uint64_t cluster_clock_stamp(struct cluster_clock *clock, uint64_t boot_ms);
 
 /* ---- at every node ---- */
 
-#define NODE_CLOCK_TIMEOUT_NS 100000000ull /* a new leader's: rule 4 of clock_poll.h */
+#define NODE_CLOCK_TIMEOUT_NS 100000000ull /* the moment of rule 4 in clock_poll.h */
 
 struct node_clock { /* zeroed before first use */
     bool is_known;
@@ -89,8 +89,8 @@ void node_clock_lead(struct node_clock *clock, uint64_t now_ns,
 bool node_clock_decide(struct node_clock *clock, uint64_t now_ns,
                        const struct clock_electorate *electorate);
 
-/* False: the answer is impossible. admin_rpc_again: ask this node once more, at once. */
+/* False: the answer is impossible. ask_again: ask this node once more, at once. */
 bool node_clock_hear(struct node_clock *clock, const struct clock_answer *answer, uint64_t now_ns,
-                     bool *admin_rpc_again);
+                     bool *ask_again);
 
 #endif

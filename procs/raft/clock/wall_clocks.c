@@ -53,9 +53,9 @@ bool wall_clocks_settle(struct wall_clocks *clocks, uint32_t voters, uint64_t no
     qsort(ahead_ms, count, sizeof(*ahead_ms), wall_clocks_compare);
     int64_t least_ms = ahead_ms[(count - 1) / 2], most_ms = ahead_ms[count / 2];
     int64_t shift_ms = clocks->shift_ms;
-    if (!clocks->has_shift || shift_ms < least_ms - WALL_CLOCKS_BLUR_MS)
+    if (!clocks->has_shift || shift_ms < least_ms - WALL_CLOCKS_TOLERANCE_MS)
         shift_ms = least_ms;
-    else if (shift_ms > most_ms + WALL_CLOCKS_BLUR_MS)
+    else if (shift_ms > most_ms + WALL_CLOCKS_TOLERANCE_MS)
         shift_ms = most_ms;
     bool is_new = !clocks->has_shift || shift_ms != clocks->shift_ms;
     clocks->has_shift = true;

@@ -8,8 +8,8 @@
  *      So one clock changes nothing, except in a cluster of one.
  *   2. If two clocks are in the middle, the shift changes only if both prove it wrong, and only as
  *      far as the nearer one.
- *   3. Differences below WALL_CLOCKS_BLUR_MS are ignored, because reports are not more exact than
- *      that.
+ *   3. Differences below WALL_CLOCKS_TOLERANCE_MS are ignored, because reports are not more exact
+ *      than that.
  *
  * Pure: times are passed in.
  */
@@ -22,7 +22,7 @@
 #include "base/limits.h"
 
 #define WALL_CLOCKS_KEEP_NS 5000000000ull
-#define WALL_CLOCKS_BLUR_MS 50
+#define WALL_CLOCKS_TOLERANCE_MS 50
 
 struct wall_clock {
     uint64_t id;       /* raft id of the member */

@@ -54,7 +54,7 @@ static void raft_append_send(struct raft *raft, struct raft_peer *peer, uint64_t
     message.append.sent_ns = raft->now_ns;
     raft_send(raft, &message, RAFT_NONE);
     peer->must_send = false;
-    peer->told_index = raft->announced_index;
+    peer->sent_commit = raft->announced_index;
     if (count == 0)
         raft_peer_time_begin(raft, peer);
 }
@@ -64,7 +64,7 @@ static void raft_append_announce(struct raft *raft, struct raft_peer *peer)
 {
     struct raft_message message = raft_append_message(raft, peer, peer->next - 1, 0);
     raft_send(raft, &message, RAFT_NONE);
-    peer->told_index = raft->announced_index;
+    peer->sent_commit = raft->announced_index;
 }
 
 /* Sends the next entries, as many as fit into one message. */
@@ -92,7 +92,7 @@ static void raft_append_flush_entries(struct raft *raft, struct raft_peer *peer)
     if (peer->state == RAFT_PEER_PROBE && !peer->probe_sent && peer->next <= raft->log.last_index)
         raft_append_send_entries(raft, peer);
     while (peer->state == RAFT_PEER_REPLICATE && peer->next <= raft->log.last_index &&
-           raft_peer_has_room(raft, peer))
+           raft_peer_window_is_open(raft, peer))
         raft_append_send_entries(raft, peer);
 }
 
@@ -113,7 +113,7 @@ static void raft_append_flush_peer(struct raft *raft, struct raft_peer *peer)
         raft_append_flush_snapshot(raft, peer);
     else
         raft_append_flush_entries(raft, peer);
-    bool has_news = peer->told_index != raft->announced_index;
+    bool has_news = peer->sent_commit != raft->announced_index;
     bool cut_off = peer->next <= base || peer->state == RAFT_PEER_SNAPSHOT;
     if (peer->must_send || (has_news && peer->state != RAFT_PEER_REPLICATE))
         raft_append_send(raft, peer, cut_off ? base : peer->next - 1, 0);
@@ -219,8 +219,8 @@ static void raft_append_on_reject(struct raft *raft, struct raft_peer *peer,
     if (peer->state == RAFT_PEER_SNAPSHOT || prev <= peer->match)
         return; /* nothing new, or out of order */
     if (message->append_reply.round <= peer->reset_round)
-        /* It answers an APPEND from before next was reduced. If it counted, each lost or late
-         * APPEND would cause all that follow it to be sent again, once for each refusal. */
+        /* The refusal answers an APPEND from before next was reduced. If it counted, each lost or
+         * late APPEND would cause all that follow it to be sent again, once for each refusal. */
         return;
     if (peer->state == RAFT_PEER_PROBE && prev != peer->next - 1)
         return;

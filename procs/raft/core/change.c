@@ -120,7 +120,7 @@ static void raft_change_promote(struct raft *raft)
     }
 }
 
-/* Its last duty was to announce the config that removes it. */
+/* The removed leader steps down. Its last duty was to announce the config that removes it. */
 static void raft_change_leave(struct raft *raft)
 {
     if (raft->announced_index < raft_conf(raft)->index || raft->transfer.to != RAFT_NONE)

@@ -10,7 +10,7 @@
 #include "procs/raft/core/mutation.h"
 #include "procs/raft/core/state.h"
 
-#define CONF_ROOM_MIN 4
+#define CONF_CAPACITY_MIN 4
 
 const struct raft_conf *raft_conf(const struct raft *raft)
 {
@@ -77,9 +77,9 @@ bool raft_conf_is_valid(const struct raft_config *config)
 void raft_conf_append(struct raft *raft, uint64_t index, const struct raft_config *config)
 {
     CHECK(raft->conf_count == 0 || index > raft_conf(raft)->index);
-    if (raft->conf_count == raft->conf_room)
+    if (raft->conf_count == raft->conf_capacity)
         raft->confs =
-            mem_grow(raft->confs, &raft->conf_room, sizeof(raft->confs[0]), CONF_ROOM_MIN);
+            mem_grow(raft->confs, &raft->conf_capacity, sizeof(raft->confs[0]), CONF_CAPACITY_MIN);
     struct raft_conf *conf = &raft->confs[raft->conf_count++];
     conf->index = index;
     conf->config = *config;

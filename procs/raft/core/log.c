@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 
-#define LOG_ROOM_MIN 64
+#define LOG_CAPACITY_MIN 64
 
 void raft_log_init(struct raft_log *log, uint64_t base_index, uint64_t base_term)
 {
@@ -77,12 +77,12 @@ uint64_t raft_log_find_term_at_most(const struct raft_log *log, uint64_t limit, 
     return log->runs[run].first_index - 1;
 }
 
-/* Makes room for one more size. If half of the array is before the base, it moves the others to the
- * front. Otherwise it enlarges the array. */
-static void raft_log_make_room(struct raft_log *log)
+/* Reserves a slot for one more size. If half of the array is before the base, it moves the others
+ * to the front. Otherwise it enlarges the array. */
+static void raft_log_reserve(struct raft_log *log)
 {
     uint64_t used = log->last_index + 1 - log->bytes_first;
-    if (used < log->bytes_room)
+    if (used < log->bytes_capacity)
         return;
     uint64_t dead = log->base_index + 1 - log->bytes_first;
     if (dead > used / 2) {
@@ -90,20 +90,20 @@ static void raft_log_make_room(struct raft_log *log)
         log->bytes_first += dead;
         return;
     }
-    log->bytes_room = log->bytes_room ? log->bytes_room * 2 : LOG_ROOM_MIN;
-    log->bytes = mem_resize(log->bytes, log->bytes_room * sizeof(log->bytes[0]));
+    log->bytes_capacity = log->bytes_capacity ? log->bytes_capacity * 2 : LOG_CAPACITY_MIN;
+    log->bytes = mem_resize(log->bytes, log->bytes_capacity * sizeof(log->bytes[0]));
 }
 
 void raft_log_append(struct raft_log *log, uint64_t term, uint32_t bytes)
 {
     CHECK(term > 0 && term >= raft_log_last_term(log));
-    raft_log_make_room(log);
+    raft_log_reserve(log);
     log->last_index++;
     log->bytes[log->last_index - log->bytes_first] = bytes;
     if (log->run_count > 0 && log->runs[log->run_count - 1].term == term)
         return;
-    if (log->run_count == log->run_room)
-        log->runs = mem_grow(log->runs, &log->run_room, sizeof(log->runs[0]), LOG_ROOM_MIN);
+    if (log->run_count == log->run_capacity)
+        log->runs = mem_grow(log->runs, &log->run_capacity, sizeof(log->runs[0]), LOG_CAPACITY_MIN);
     log->runs[log->run_count++] = (struct raft_run){log->last_index, term};
 }
 

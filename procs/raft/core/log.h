@@ -18,9 +18,9 @@ struct raft_log {
     uint64_t base_index, base_term;
     uint64_t last_index;
     struct raft_run *runs;
-    uint32_t run_count, run_room;
+    uint32_t run_count, run_capacity;
     uint32_t *bytes; /* of entry bytes_first + i */
-    uint64_t bytes_first, bytes_room;
+    uint64_t bytes_first, bytes_capacity;
 };
 
 void raft_log_init(struct raft_log *log, uint64_t base_index, uint64_t base_term);

@@ -35,8 +35,8 @@ static void raft_peer_remove(struct raft *raft, uint32_t at)
             (raft->peer_count - at) * sizeof(raft->peers[0]));
 }
 
-/* There is room for all members and as many removed nodes. The removed ones give way. */
-static void raft_peer_make_room(struct raft *raft)
+/* The array holds all members and as many removed nodes. If full, it drops a removed one. */
+static void raft_peer_free_slot(struct raft *raft)
 {
     for (uint32_t i = 0; i < raft->peer_count && raft->peer_count == RAFT_PEERS_MAX; i++)
         if (raft->peers[i].leaving)
@@ -46,7 +46,7 @@ static void raft_peer_make_room(struct raft *raft)
 
 static void raft_peer_add(struct raft *raft, uint64_t id)
 {
-    raft_peer_make_room(raft);
+    raft_peer_free_slot(raft);
     struct raft_peer *peer = &raft->peers[raft->peer_count++];
     *peer = (struct raft_peer){
         .id = id,
@@ -113,9 +113,9 @@ void raft_peer_replicate(struct raft_peer *peer)
 
 void raft_peer_flight_add(struct raft *raft, struct raft_peer *peer, uint64_t last, uint32_t bytes)
 {
-    uint32_t room = raft->options.window_messages;
-    CHECK(peer->window_count < room);
-    peer->window[(peer->window_head + peer->window_count++) % room] =
+    uint32_t capacity = raft->options.window_messages;
+    CHECK(peer->window_count < capacity);
+    peer->window[(peer->window_head + peer->window_count++) % capacity] =
         (struct raft_flight){.last_index = last, .bytes = bytes};
     peer->window_bytes += bytes;
 }
@@ -129,7 +129,7 @@ void raft_peer_flight_done(struct raft *raft, struct raft_peer *peer, uint64_t m
     }
 }
 
-bool raft_peer_has_room(const struct raft *raft, const struct raft_peer *peer)
+bool raft_peer_window_is_open(const struct raft *raft, const struct raft_peer *peer)
 {
     return peer->window_count < raft->options.window_messages &&
            (peer->window_count == 0 || peer->window_bytes < peer->window_limit);
@@ -141,7 +141,7 @@ void raft_peer_time_begin(const struct raft *raft, struct raft_peer *peer)
         peer->timed_round = raft->round;
 }
 
-/* An answer to a later round shows that this one's was lost. */
+/* An answer to a later round shows that the answer to the timed round was lost. */
 void raft_peer_time_end(const struct raft *raft, struct raft_peer *peer, uint64_t round,
                         uint64_t sent_ns)
 {

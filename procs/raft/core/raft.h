@@ -80,7 +80,7 @@ struct raft_options {
     bool first_start;      /* this node has never run, so it cannot have promised anything (L5) */
     bool manual_promotion; /* learners are promoted only by CHANGE_PROMOTE */
 
-    /* bounds; 0 means the default in parentheses */
+    /* Bounds; 0 means the default in parentheses. */
     uint32_t append_entries;    /* of one APPEND (1024) */
     uint32_t append_bytes;      /* of one APPEND; a single larger entry is allowed (1 MiB) */
     uint32_t window_messages;   /* unanswered APPENDs per peer (64) */
@@ -88,7 +88,7 @@ struct raft_options {
     uint64_t uncommitted_bytes; /* of proposals; more get RAFT_REFUSED_BUSY (64 MiB) */
     uint32_t promote_lag;       /* entries that a caught-up learner may lack (256) */
 
-    /* what is on the disk */
+    /* The state on the disk. */
     uint64_t term, vote;
     uint64_t base_index, base_term; /* the log begins after it: 0, 0 or a snapshot's */
     uint64_t snapshot_index;        /* of the newest snapshot, at or above base_index */

@@ -99,8 +99,7 @@ static void raft_read_expire(struct raft *raft)
     raft->request_count = kept;
 }
 
-/* Requests without a round join the round that this step begins, unless another one is under
- * way. */
+/* Requests without a round join the one that this step begins, unless another is under way. */
 static void raft_read_join_round(struct raft *raft, uint64_t confirmed)
 {
     bool waiting = false;

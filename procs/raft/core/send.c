@@ -11,13 +11,13 @@
 #include "procs/raft/core/mutation.h"
 #include "procs/raft/core/state.h"
 
-#define SEND_ROOM_MIN 16
+#define SEND_CAPACITY_MIN 16
 
 static void raft_send_now(struct raft *raft, const struct raft_message *message)
 {
-    if (raft->message_count == raft->message_room)
-        raft->messages =
-            mem_grow(raft->messages, &raft->message_room, sizeof(raft->messages[0]), SEND_ROOM_MIN);
+    if (raft->message_count == raft->message_capacity)
+        raft->messages = mem_grow(raft->messages, &raft->message_capacity,
+                                  sizeof(raft->messages[0]), SEND_CAPACITY_MIN);
     raft->messages[raft->message_count++] = *message;
 }
 
@@ -25,9 +25,9 @@ static void raft_send_park(struct raft *raft, const struct raft_message *message
 {
     if (raft->parked_count == RAFT_PARKED_MAX)
         return; /* dropped, as any message may be */
-    if (raft->parked_count == raft->parked_room)
-        raft->parked =
-            mem_grow(raft->parked, &raft->parked_room, sizeof(raft->parked[0]), SEND_ROOM_MIN);
+    if (raft->parked_count == raft->parked_capacity)
+        raft->parked = mem_grow(raft->parked, &raft->parked_capacity, sizeof(raft->parked[0]),
+                                SEND_CAPACITY_MIN);
     raft->parked[raft->parked_count++] = (struct raft_parked){.write = write, .message = *message};
 }
 

@@ -40,7 +40,7 @@ struct raft_peer { /* what a leader knows of another node */
     bool probe_sent;            /* PROBE: waits for an answer, or for the length of a heartbeat */
     uint64_t reset_round;       /* when next was last reduced; earlier refusals are ignored */
     bool must_send;             /* it has to answer an APPEND of this step */
-    uint64_t told_index;        /* the announced index in the last APPEND to it */
+    uint64_t sent_commit;       /* the announced index in the last APPEND to it */
     uint64_t heard_ns;          /* its last answer in this term */
     uint64_t acked_round;       /* the newest round that it answered ... */
     uint64_t acked_sent_ns;     /* ... and when that was sent */
@@ -106,18 +106,18 @@ struct raft {
     uint64_t uncommitted_bytes;
 
     struct raft_write *writes; /* in order; the first writes_head are complete */
-    uint32_t writes_head, writes_count, writes_room;
+    uint32_t writes_head, writes_count, writes_capacity;
     uint64_t write_last, write_durable;
     uint64_t write_bytes; /* of this step's write */
     uint64_t term_write;  /* the write that holds term and vote */
 
     struct raft_message *messages;
-    uint32_t message_count, message_room;
+    uint32_t message_count, message_capacity;
     struct raft_parked *parked;
-    uint32_t parked_count, parked_room;
+    uint32_t parked_count, parked_capacity;
 
     struct raft_conf *confs; /* ascending; the first is the base's, the last is in effect */
-    uint32_t conf_count, conf_room;
+    uint32_t conf_count, conf_capacity;
     uint64_t conf_changes; /* how often another config came into effect */
 
     uint64_t election_deadline_ns;
@@ -230,7 +230,7 @@ void raft_peer_probe(const struct raft *raft, struct raft_peer *peer, uint64_t n
 void raft_peer_replicate(struct raft_peer *peer);
 void raft_peer_flight_add(struct raft *raft, struct raft_peer *peer, uint64_t last, uint32_t bytes);
 void raft_peer_flight_done(struct raft *raft, struct raft_peer *peer, uint64_t match);
-bool raft_peer_has_room(const struct raft *raft, const struct raft_peer *peer);
+bool raft_peer_window_is_open(const struct raft *raft, const struct raft_peer *peer);
 void raft_peer_catch_up(struct raft *raft, struct raft_peer *peer);
 /* An APPEND without entries is sent in this round; a reply to such an APPEND has arrived. */
 void raft_peer_time_begin(const struct raft *raft, struct raft_peer *peer);

@@ -15,7 +15,7 @@
 enum raft_mutation raft_mutation;
 #endif
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 static void raft_step_default(uint32_t *option, uint32_t value)
 {
@@ -50,7 +50,7 @@ struct raft *raft_new(const struct raft_options *options)
     raft->commit_index = raft->apply_index = options->base_index;
     raft->announced_index = raft->durable_index = options->base_index;
     rng_init(&raft->rng, options->seed);
-    /* An answer may belong to an earlier life of this process. */
+    /* An answer may belong to an earlier run of this process. */
     if (!RAFT_MUTANT(READ_NONCE_REUSED))
         raft->read_nonce = rng_next(&raft->rng) >> 1;
     raft_log_init(&raft->log, options->base_index, options->base_term);

@@ -16,7 +16,7 @@
 #include "procs/raft/core/mutation.h"
 #include "procs/raft/core/state.h"
 
-#define WRITES_ROOM_MIN 64
+#define WRITES_CAPACITY_MIN 64
 #define WRITE_LARGE_BYTES (1u << 20)
 #define WRITE_NS_PER_BYTE 40 /* for large writes: 25 MB/s */
 
@@ -88,7 +88,7 @@ void raft_write_received(struct raft *raft, uint64_t first, const struct raft_en
     raft->update->append_last = raft->log.last_index;
 }
 
-/* It starts when the previous one should be complete. */
+/* A write starts when the previous one should be complete. */
 static uint64_t raft_write_since(const struct raft *raft)
 {
     uint64_t since_ns = raft->now_ns;
@@ -107,15 +107,15 @@ void raft_write_end(struct raft *raft)
         return;
     update->write = ++raft->write_last;
     uint64_t since_ns = raft_write_since(raft);
-    if (raft->writes_count == raft->writes_room && raft->writes_head > raft->writes_count / 2) {
+    if (raft->writes_count == raft->writes_capacity && raft->writes_head > raft->writes_count / 2) {
         raft->writes_count -= raft->writes_head;
         memmove(raft->writes, raft->writes + raft->writes_head,
                 raft->writes_count * sizeof(raft->writes[0]));
         raft->writes_head = 0;
     }
-    if (raft->writes_count == raft->writes_room)
-        raft->writes =
-            mem_grow(raft->writes, &raft->writes_room, sizeof(raft->writes[0]), WRITES_ROOM_MIN);
+    if (raft->writes_count == raft->writes_capacity)
+        raft->writes = mem_grow(raft->writes, &raft->writes_capacity, sizeof(raft->writes[0]),
+                                WRITES_CAPACITY_MIN);
     raft->writes[raft->writes_count++] =
         (struct raft_write){.number = raft->write_last,
                             .last_index = appended ? raft->log.last_index : 0,

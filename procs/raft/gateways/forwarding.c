@@ -17,16 +17,16 @@ static bool forwarding_reaches_leader(const struct forwarding *forwarding)
     return peer && peer_info(peer)->is_up;
 }
 
-void forwarding_tell(const struct forwarding *forwarding)
+void forwarding_notify(const struct forwarding *forwarding)
 {
     gateways_set_leader(forwarding->gateways, forwarding->group->term,
                         forwarding_reaches_leader(forwarding));
 }
 
-void forwarding_tell_again(const struct forwarding *forwarding)
+void forwarding_notify_loss(const struct forwarding *forwarding)
 {
     gateways_set_leader(forwarding->gateways, forwarding->group->term, false);
-    forwarding_tell(forwarding);
+    forwarding_notify(forwarding);
 }
 
 /* ---- at a follower ---- */
@@ -36,7 +36,7 @@ void forwarding_pass_on(const struct forwarding *forwarding, const struct propos
 {
     const struct peer_forward forward = {forwarding->group->term, entry};
     struct peer *leader = peers_by_id(forwarding->peers, forwarding->group->leader);
-    int error = peer_say_forward(leader, &forward);
+    int error = peer_send_forward(leader, &forward);
     if (error != 0)
         gateways_refuse(forwarding->gateways, origin, error == E_BUSY ? E_BUSY : E_NO_LEADER);
 }
@@ -57,9 +57,8 @@ static void forwarding_refuse_peer(const struct forwarding *forwarding,
 {
     const struct peer_forward_refused refused = {origin->session, origin->sequence,
                                                  (uint64_t)error};
-    /* If the node is not connected, its gateways repeat the proposal when the connection is
-     * back. */
-    (void)peer_say_forward_refused(peers_by_id(forwarding->peers, origin->node), &refused);
+    /* If the node is not connected, its gateways repeat the proposal when it reconnects. */
+    (void)peer_send_forward_refused(peers_by_id(forwarding->peers, origin->node), &refused);
 }
 
 void forwarding_refuse(const struct forwarding *forwarding, const struct proposal_origin *origin,
@@ -95,16 +94,16 @@ static void forwarding_on_forward(const struct forwarding *forwarding, const str
 void forwarding_lead_on(const struct forwarding *forwarding)
 {
     const struct members *members = &forwarding->group->members;
-    forwarding_tell_again(forwarding);
+    forwarding_notify_loss(forwarding);
     for (uint32_t i = 0; i < members->count; i++)
-        (void)peer_say_forward_again(peers_by_id(forwarding->peers, members->list[i].id));
+        (void)peer_send_forward_again(peers_by_id(forwarding->peers, members->list[i].id));
 }
 
 static void forwarding_on_again(const struct forwarding *forwarding, const struct peer *from,
                                 struct unpack *body)
 {
     if (unpack_end(body) == 0 && peer_info(from)->id == forwarding->group->leader)
-        forwarding_tell_again(forwarding);
+        forwarding_notify_loss(forwarding);
 }
 
 void forwarding_on_message(const struct forwarding *forwarding, struct peer *from,

@@ -37,10 +37,10 @@ void forwarding_refuse(const struct forwarding *forwarding, const struct proposa
 void forwarding_on_message(const struct forwarding *forwarding, struct peer *from,
                            enum peer_message number, struct unpack *body);
 
-/* Tells the gateways of this node whether their proposals reach a leader. The second function also
- * tells them that everything that is open may have been lost. */
-void forwarding_tell(const struct forwarding *forwarding);
-void forwarding_tell_again(const struct forwarding *forwarding);
+/* Notifies this node's gateways whether their proposals reach a leader. The second function also
+ * reports that all open proposals may have been lost. */
+void forwarding_notify(const struct forwarding *forwarding);
+void forwarding_notify_loss(const struct forwarding *forwarding);
 /* This node still leads after it refused proposals for a while, for example because a handover
  * failed. Tells the gateways of all nodes to propose again. */
 void forwarding_lead_on(const struct forwarding *forwarding);

@@ -40,8 +40,7 @@ static void gateways_on_propose(struct gateways_link *from, struct unpack *body)
                                            .connection = from->connection,
                                            .session = entry.session,
                                            .sequence = entry.sequence};
-    /* Nobody could recognise a repeated entry without a session. Only the leader raises the
-     * level. */
+    /* Without a session, a repeat would go unnoticed. Only the leader raises the level. */
     if (error == 0 && entry.session != 0 && entry.level == 0) {
         gateways_note_session(from, entry.session);
         gateways->hooks.propose(gateways->hooks.arg, &origin, propose.entry);
@@ -131,7 +130,7 @@ static void gateways_check_sent(int error)
     CHECK(error == 0 || error == E_PEER_DOWN || error == E_BUSY);
 }
 
-static void gateways_tell_leader(const struct gateways_link *to)
+static void gateways_send_leader(const struct gateways_link *to)
 {
     const struct msg_leader leader = {to->gateways->term, to->gateways->leader_is_known};
     gateways_check_sent(msg_leader_send(to->link, &leader));
@@ -143,7 +142,7 @@ static void gateways_on_up(void *arg, const struct link_peer *peer)
     (void)peer;
     from->connection++;
     memset(from->sessions, 0, sizeof(from->sessions));
-    gateways_tell_leader(from);
+    gateways_send_leader(from);
 }
 
 void gateways_set_leader(struct gateways *gateways, uint64_t term, bool is_known)
@@ -154,7 +153,7 @@ void gateways_set_leader(struct gateways *gateways, uint64_t term, bool is_known
     gateways->leader_is_known = is_known;
     for (unsigned i = 0; i < gateways->count; i++)
         if (gateways->links[i].link && link_is_up(gateways->links[i].link))
-            gateways_tell_leader(&gateways->links[i]);
+            gateways_send_leader(&gateways->links[i]);
 }
 
 /* The link of this connection; NULL: the connection has ended. */

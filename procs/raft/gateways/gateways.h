@@ -53,7 +53,7 @@ int gateways_open(struct gateways *gateways, const struct gateways_options *opti
                   struct loop *loop);
 void gateways_close(struct gateways *gateways);
 
-/* Tells all gateways if this has changed. */
+/* Notifies all gateways if term or reachability have changed. */
 void gateways_set_leader(struct gateways *gateways, uint64_t term, bool is_known);
 
 void gateways_refuse(struct gateways *gateways, const struct proposal_origin *origin, int error);

@@ -6,8 +6,8 @@
 
 #include "base/check.h"
 
-#define READ_REQUESTS_ROOM_MIN 64
-#define READ_REQUESTS_ROOM_KEEP 1024
+#define READ_REQUESTS_CAPACITY_MIN 64
+#define READ_REQUESTS_CAPACITY_KEEP 1024
 
 struct read_request {
     struct request_origin origin;
@@ -18,9 +18,9 @@ bool read_requests_add(struct read_requests *requests, const struct request_orig
 {
     if (requests->count == READ_REQUESTS_MAX)
         return false;
-    if (requests->count == requests->room)
-        requests->list = mem_grow(requests->list, &requests->room, sizeof(struct read_request),
-                                  READ_REQUESTS_ROOM_MIN);
+    if (requests->count == requests->capacity)
+        requests->list = mem_grow(requests->list, &requests->capacity, sizeof(struct read_request),
+                                  READ_REQUESTS_CAPACITY_MIN);
     requests->list[requests->count++] = (struct read_request){.origin = *origin};
     return true;
 }
@@ -50,10 +50,10 @@ void read_requests_answer(struct read_requests *requests, uint64_t read_id,
             (requests->count - end) * sizeof(struct read_request));
     requests->count -= end - first;
     requests->asked -= end - first;
-    if (requests->count == 0 && requests->room > READ_REQUESTS_ROOM_KEEP) {
+    if (requests->count == 0 && requests->capacity > READ_REQUESTS_CAPACITY_KEEP) {
         free(requests->list);
         requests->list = NULL;
-        requests->room = 0;
+        requests->capacity = 0;
     }
 }
 

@@ -21,7 +21,7 @@ struct request_origin {  /* where the answer goes */
 struct read_requests {
     struct read_request *list; /* by read_id, ascending; requests without one come last */
     size_t count;
-    unsigned room;
+    unsigned capacity;
     size_t asked;     /* how many have a read_id */
     uint64_t read_id; /* the last one given */
 };

@@ -16,12 +16,12 @@ struct absent {
     uint32_t count;
     struct absent_member {
         uint64_t id, since_ns;
-        bool is_told;
+        bool is_logged;
     } list[RAFT_MEMBERS_MAX]; /* members that do not answer now */
 };
 
 /* Call this once a second. now_ns: boot time. */
-void absent_look(struct absent *absent, const struct group *group, uint64_t now_ns);
+void absent_check(struct absent *absent, const struct group *group, uint64_t now_ns);
 
 /* Lists the voters that this node cannot reach, by name, and those that have sent nothing since
  * due_ns (boot time; 0: no answer is due). Returns whether the others are a majority. */

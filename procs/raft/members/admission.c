@@ -74,7 +74,7 @@ static enum peer_verdict admission_judge(const struct admission *admission, cons
     if (members_find(&admission->group->members, info->id))
         return PEER_VERDICT_ACCEPTED;
     /* A node that has a log may still be a member. And a cluster that has nothing on a disk yet may
-     * not survive a crash, so no node may join it before. */
+     * not survive a crash, so no node may join it until then. */
     if (admission->group->is_stopping || !admission->group->config_committed)
         return PEER_VERDICT_WAIT;
     return has_log ? PEER_VERDICT_REMOVED : admission_judge_new(admission, info);
@@ -138,10 +138,9 @@ void admission_on_join(const struct admission *admission, struct peer *from, str
     answer.leader_address = slice_text(admission_leader_address(admission));
     if (answer.verdict == PEER_VERDICT_NO_CLUSTER)
         founding_answer(admission->founding, &answer);
-    if (peer_say_join_answer(from, &answer) != 0)
+    if (peer_send_join_answer(from, &answer) != 0)
         return; /* the node asks again */
-    /* Only now, because the answer names the cluster, and has to arrive before the cluster's
-     * log. */
+    /* Admit last: the answer names the cluster, and must arrive before the cluster's log. */
     if (answer.verdict == PEER_VERDICT_ACCEPTED &&
         !members_find(&admission->group->members, from_id))
         admission_admit(admission, peer_info(from));

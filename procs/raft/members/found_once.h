@@ -1,4 +1,4 @@
-/* found_once.h - makes --found found one cluster only.
+/* found_once.h - ensures that --found creates at most one cluster.
  *
  * The flag may be kept in the command that starts the node. If the node then loses its disk and
  * starts while no other node runs, nothing that is left in its folder says that a cluster exists.
@@ -13,8 +13,7 @@
 
 #include "procs/process/process.h"
 
-/* Whether this node has founded a cluster by --found before. Logs it, with the place of the mark.
- */
+/* Whether this node has founded a cluster by --found before. Logs where it found the mark. */
 bool found_once_is_over(const struct process *process);
 /* This node founds a cluster by --found. cluster: the id as text. Logs if the mark cannot be left
  * at the configuration file, because then it may be lost with the data. */

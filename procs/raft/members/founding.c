@@ -8,7 +8,7 @@
 #include "procs/raft/core/mutation.h"
 #include "procs/raft/members/group.h"
 
-#define FOUNDING_TELL_NS (60 * NS_PER_S)
+#define FOUNDING_LOG_NS (60 * NS_PER_S)
 
 /* ---- answers ---- */
 
@@ -23,7 +23,7 @@ static void founding_log_dispute(struct founding *founding, const struct peer *f
                                  const struct peer_join_answer *answer, uint64_t now_ns)
 {
     char founder[LIMIT_NODE_ID_BYTES];
-    if (!log_limit_allows(&founding->dispute_log_limit, now_ns, FOUNDING_TELL_NS))
+    if (!log_limit_allows(&founding->dispute_log_limit, now_ns, FOUNDING_LOG_NS))
         return;
     snprintf(founder, sizeof(founder), "%.*s", (int)answer->leader.len,
              (const char *)answer->leader.data);
@@ -69,10 +69,10 @@ const struct peer *founding_member(const struct founding *founding)
     return peer;
 }
 
-static bool founding_is_fresh(uint64_t said_ns, uint64_t now_ns)
+static bool founding_is_fresh(uint64_t answered_ns, uint64_t now_ns)
 {
-    return said_ns != 0 &&
-           (now_ns - said_ns < FOUNDING_FRESH_NS || RAFT_MUTANT(FOUND_BY_OLD_ANSWERS));
+    return answered_ns != 0 &&
+           (now_ns - answered_ns < FOUNDING_FRESH_NS || RAFT_MUTANT(FOUND_BY_OLD_ANSWERS));
 }
 
 uint64_t founding_missing(const struct founding *founding, uint64_t now_ns)

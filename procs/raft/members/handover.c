@@ -4,39 +4,39 @@
 #include "base/clock.h"
 
 #define HANDOVER_WAIT_NS (NS_PER_S * 13 / 10) /* the supervisor waits 1.9 s */
-#define HANDOVER_LOOK_NS (20 * NS_PER_MS)
+#define HANDOVER_POLL_NS (20 * NS_PER_MS)
 #define HANDOVER_DRIFT_PERCENT 15 /* more than the core's 10: this node saw the start later */
 
 /* ---- who can take over ---- */
 
-static struct handover_life *handover_find_life(struct handover *handover, uint64_t id)
+static struct handover_process *handover_find_process(struct handover *handover, uint64_t id)
 {
-    struct handover_life *oldest = &handover->lives[0];
+    struct handover_process *oldest = &handover->processes[0];
     for (unsigned i = 0; i < RAFT_MEMBERS_MAX; i++) {
-        struct handover_life *life = &handover->lives[i];
-        if (life->id == id)
-            return life;
-        if (life->since_ns < oldest->since_ns)
-            oldest = life;
+        struct handover_process *process = &handover->processes[i];
+        if (process->id == id)
+            return process;
+        if (process->since_ns < oldest->since_ns)
+            oldest = process;
     }
     return oldest;
 }
 
-void handover_note_life(struct handover *handover, const struct peer *peer)
+void handover_note_process(struct handover *handover, const struct peer *peer)
 {
     const struct peer_info *info = peer_info(peer);
-    struct handover_life *life = handover_find_life(handover, info->id);
-    if (life->id == info->id && life->start_id == info->start_id)
+    struct handover_process *process = handover_find_process(handover, info->id);
+    if (process->id == info->id && process->start_id == info->start_id)
         return;
-    *life = (struct handover_life){info->id, info->start_id, clock_boot_ns()};
+    *process = (struct handover_process){info->id, info->start_id, clock_boot_ns()};
 }
 
 static bool handover_has_lived(struct handover *handover, uint64_t id)
 {
-    const struct handover_life *life = handover_find_life(handover, id);
+    const struct handover_process *process = handover_find_process(handover, id);
     uint64_t timeout_ms = handover->options.config->raft.election_timeout_ms;
     uint64_t grace_ns = timeout_ms * NS_PER_MS / 100 * (100 + HANDOVER_DRIFT_PERCENT);
-    return life->id == id && clock_boot_ns() >= life->since_ns + grace_ns;
+    return process->id == id && clock_boot_ns() >= process->since_ns + grace_ns;
 }
 
 bool handover_can_take_over(struct handover *handover, uint64_t id)
@@ -46,10 +46,10 @@ bool handover_can_take_over(struct handover *handover, uint64_t id)
 
 /* The voter with the longest log; RAFT_NONE: none can lead now. any: one will be able to lead
  * soon. */
-static uint64_t handover_find_heir(struct handover *handover, bool *any)
+static uint64_t handover_find_target(struct handover *handover, bool *any)
 {
     struct raft_peer_status peers[RAFT_MEMBERS_MAX];
-    uint64_t heir = RAFT_NONE, match = 0;
+    uint64_t target = RAFT_NONE, match = 0;
     uint32_t count = raft_peers(handover->options.group->core, clock_boot_ns(), peers);
     *any = false;
     for (uint32_t i = 0; i < count; i++) {
@@ -57,11 +57,11 @@ static uint64_t handover_find_heir(struct handover *handover, bool *any)
             continue;
         *any = true;
         if (peers[i].match_index >= match && handover_has_lived(handover, peers[i].id)) {
-            heir = peers[i].id;
+            target = peers[i].id;
             match = peers[i].match_index;
         }
     }
-    return heir;
+    return target;
 }
 
 /* ---- handing over ---- */
@@ -76,15 +76,15 @@ static void handover_on_timer(void *arg)
 {
     struct handover *handover = arg;
     bool any = false;
-    uint64_t heir =
-        group_leads(handover->options.group) ? handover_find_heir(handover, &any) : RAFT_NONE;
+    uint64_t target =
+        group_leads(handover->options.group) ? handover_find_target(handover, &any) : RAFT_NONE;
     if (!any || clock_boot_ns() >= handover->due_ns) {
         handover_end(handover);
         return;
     }
-    if (heir != RAFT_NONE && !handover->options.group->is_transferring)
-        (void)handover->options.hooks.transfer(handover->options.hooks.arg, heir);
-    loop_timer_set(handover->options.loop, &handover->timer, clock_boot_ns() + HANDOVER_LOOK_NS);
+    if (target != RAFT_NONE && !handover->options.group->is_transferring)
+        (void)handover->options.hooks.transfer(handover->options.hooks.arg, target);
+    loop_timer_set(handover->options.loop, &handover->timer, clock_boot_ns() + HANDOVER_POLL_NS);
 }
 
 void handover_on_role(struct handover *handover)

@@ -30,7 +30,7 @@ struct handover_options {
     struct handover_hooks hooks;
 };
 
-struct handover_life { /* since when another node's raft process is known */
+struct handover_process { /* when another node's raft process was first seen */
     uint64_t id, start_id, since_ns;
 };
 
@@ -39,7 +39,7 @@ struct handover {
     bool is_wanted, then_stop;
     uint64_t due_ns;
     struct loop_timer timer;
-    struct handover_life lives[RAFT_MEMBERS_MAX];
+    struct handover_process processes[RAFT_MEMBERS_MAX];
 };
 
 void handover_init(struct handover *handover, const struct handover_options *options);
@@ -49,7 +49,7 @@ void handover_begin(struct handover *handover, bool then_stop);
 /* Role, term or leader have changed. */
 void handover_on_role(struct handover *handover);
 /* A peer is connected. It may be another process than before. */
-void handover_note_life(struct handover *handover, const struct peer *peer);
+void handover_note_process(struct handover *handover, const struct peer *peer);
 /* At the leader: whether this member answers and has run for long enough to lead. */
 bool handover_can_take_over(struct handover *handover, uint64_t id);
 

@@ -14,13 +14,13 @@
 #define JOINING_ASK_NEW_NS (NS_PER_S / 4)
 #define JOINING_ASK_NS NS_PER_S
 #define JOINING_SILENCE_NS (3 * JOINING_ASK_NS)
-#define JOINING_TELL_NS (60 * NS_PER_S) /* between two equal log lines */
+#define JOINING_LOG_NS (60 * NS_PER_S) /* between two equal log lines */
 /* Before a log line about missing nodes: most starts need none. */
 #define JOINING_WAIT_NS (3 * NS_PER_S)
 #define JOINING_NEWS_NS (10 * NS_PER_S) /* between two different log lines */
 #define JOINING_MEET_MS 10000           /* for a leader that another node named */
 
-/* ---- what this node is ---- */
+/* ---- this node's standing ---- */
 
 static bool joining_is_new(const struct joining *joining)
 {
@@ -58,7 +58,7 @@ static void joining_log_minority(struct joining *joining, const char *absent)
         joining->minority.since_ms = clock_wall_ms();
     }
     if (now_ns - joining->minority.since_ns < JOINING_WAIT_NS ||
-        !log_limit_allows(&joining->minority.log_limit, now_ns, JOINING_TELL_NS))
+        !log_limit_allows(&joining->minority.log_limit, now_ns, JOINING_LOG_NS))
         return;
     missing_describe_members(text, joining->options.node, absent, joining->minority.since_ms);
     LOG_WARN("majority_lost", LOG_STR("reason", text));
@@ -75,9 +75,9 @@ static void joining_stand(struct joining *joining)
         standing = BOARD_STANDING_FOREIGN;
     else if (joining->options.group->leader != RAFT_NONE)
         standing = BOARD_STANDING_MEMBER;
-    else if (joining->said == PEER_VERDICT_REMOVED)
+    else if (joining->refusal == PEER_VERDICT_REMOVED)
         standing = BOARD_STANDING_REMOVED;
-    else if (joining->said == PEER_VERDICT_FOREIGN)
+    else if (joining->refusal == PEER_VERDICT_FOREIGN)
         standing = BOARD_STANDING_FOREIGN;
     else if (!group_is_member(joining->options.group))
         standing = BOARD_STANDING_WAITING;
@@ -85,7 +85,7 @@ static void joining_stand(struct joining *joining)
         standing = BOARD_STANDING_MINORITY;
     if (standing == BOARD_STANDING_WAITING)
         missing = joining_missing(joining);
-    joining->options.hooks.stand(joining->options.hooks.arg, standing, missing);
+    joining->options.hooks.set_standing(joining->options.hooks.arg, standing, missing);
     joining_log_minority(joining, standing == BOARD_STANDING_MINORITY ? absent : NULL);
 }
 
@@ -127,7 +127,7 @@ static void joining_log_foreign(struct joining *joining, const struct peer *peer
 {
     struct peer_join_answer answer = {.verdict = PEER_VERDICT_FOREIGN};
     if (!log_limit_allows(&joining->foreign_log_limit, loop_now_ns(joining->options.loop),
-                          JOINING_TELL_NS))
+                          JOINING_LOG_NS))
         return;
     memcpy(answer.cluster, peer_info(peer)->cluster, sizeof(answer.cluster));
     joining_log_verdict(joining, peer, &answer);
@@ -159,7 +159,7 @@ static void joining_be_replaced(struct joining *joining, const struct peer_info 
 static void joining_log_old_member(struct joining *joining, const struct peer_info *info)
 {
     if (log_limit_allows(&joining->foreign_log_limit, loop_now_ns(joining->options.loop),
-                         JOINING_TELL_NS))
+                         JOINING_LOG_NS))
         LOG_WARN("old_member_kept_out", LOG_STR("peer", info->name),
                  LOG_STR("reason",
                          "the peer has data of the cluster that this one replaces, maybe "
@@ -189,24 +189,24 @@ void joining_on_heard(struct joining *joining, const struct peer *peer)
     LOG_WARN("node_stands_apart", LOG_STR("peer", info->name),
              LOG_STR("reason", "most nodes of the configuration belong to the peer's cluster; "
                                "this node refuses requests until it is restarted"));
-    joining->options.hooks.part(joining->options.hooks.arg);
+    joining->options.hooks.stand_apart(joining->options.hooks.arg);
     joining_stand(joining);
 }
 
 static void joining_hear_verdict(struct joining *joining, const struct peer *from,
                                  const struct peer_join_answer *answer)
 {
-    if (joining->said != answer->verdict)
-        joining->said_log_limit = (struct log_limit){0};
-    if (log_limit_allows(&joining->said_log_limit, loop_now_ns(joining->options.loop),
-                         JOINING_TELL_NS))
+    if (joining->refusal != answer->verdict)
+        joining->refusal_log_limit = (struct log_limit){0};
+    if (log_limit_allows(&joining->refusal_log_limit, loop_now_ns(joining->options.loop),
+                         JOINING_LOG_NS))
         joining_log_verdict(joining, from, answer);
-    joining->said = answer->verdict;
+    joining->refusal = answer->verdict;
 }
 
 /* ---- founding ---- */
 
-/* Once, until that node is met without a cluster. */
+/* Logs that a cluster exists: once, until that node is met without a cluster. */
 static void joining_log_cluster(struct joining *joining)
 {
     const struct peer *member = founding_member(&joining->founding);
@@ -228,13 +228,13 @@ static void joining_log_missing(struct joining *joining)
 {
     char text[MISSING_TEXT_BYTES];
     uint64_t now_ns = loop_now_ns(joining->options.loop), missing = joining_missing(joining);
-    uint64_t pause_ns = joining->told_missing == 0         ? JOINING_WAIT_NS
-                        : joining->told_missing != missing ? JOINING_NEWS_NS
-                                                           : JOINING_TELL_NS;
-    if (missing == 0 || joining->founding.is_forced || now_ns - joining->told_ns < pause_ns)
+    uint64_t pause_ns = joining->logged_missing == 0         ? JOINING_WAIT_NS
+                        : joining->logged_missing != missing ? JOINING_NEWS_NS
+                                                             : JOINING_LOG_NS;
+    if (missing == 0 || joining->founding.is_forced || now_ns - joining->logged_ns < pause_ns)
         return;
-    joining->told_ns = now_ns;
-    joining->told_missing = missing;
+    joining->logged_ns = now_ns;
+    joining->logged_missing = missing;
     missing_describe(text, joining->options.config, missing);
     LOG_WARN("founding_waits", LOG_STR("reason", text));
 }
@@ -256,7 +256,7 @@ static bool joining_found(struct joining *joining)
 /* A node that is not connected is asked when it is. */
 static void joining_ask(const struct joining *joining, struct peer *peer)
 {
-    (void)peer_say_join(peer, joining->was_member);
+    (void)peer_send_join(peer, joining->was_member);
 }
 
 /* The random part keeps nodes that stopped together from asking at the same moments. */
@@ -289,7 +289,7 @@ void joining_on_leader(struct joining *joining)
     if (joining->options.group->leader != RAFT_NONE) {
         joining->seeks = false;
         joining->asks_since_ns = 0;
-        joining->said = PEER_VERDICT_NO_CLUSTER;
+        joining->refusal = PEER_VERDICT_NO_CLUSTER;
         loop_timer_clear(joining->options.loop, &joining->timer);
     } else if (joining->timer.due_ns == 0) { /* a failed election must not postpone the question */
         joining_ask_later(joining, joining->was_member ? 2 * timeout_ns : JOINING_ASK_NEW_NS);
@@ -330,9 +330,9 @@ static void joining_on_answer(struct joining *joining, const struct peer *from, 
     founding_note(&joining->founding, from, &answer, loop_now_ns(joining->options.loop));
     if (joining_found(joining))
         return;
-    if (joining->said == PEER_VERDICT_FOREIGN &&
+    if (joining->refusal == PEER_VERDICT_FOREIGN &&
         group_is_of(joining->options.group, answer.cluster))
-        joining->said = PEER_VERDICT_NO_CLUSTER;
+        joining->refusal = PEER_VERDICT_NO_CLUSTER;
     switch (answer.verdict) {
     case PEER_VERDICT_ASK_LEADER:
         joining_meet_leader(joining, &answer);
@@ -340,7 +340,7 @@ static void joining_on_answer(struct joining *joining, const struct peer *from, 
     case PEER_VERDICT_ACCEPTED:
         if (!group_has_cluster(joining->options.group) && group_is_cluster(answer.cluster))
             joining->options.hooks.enter(joining->options.hooks.arg, answer.cluster);
-        joining->said = PEER_VERDICT_NO_CLUSTER;
+        joining->refusal = PEER_VERDICT_NO_CLUSTER;
         break;
     case PEER_VERDICT_REMOVED:
     case PEER_VERDICT_FOREIGN:
@@ -358,7 +358,7 @@ static void joining_on_answer(struct joining *joining, const struct peer *from, 
 /* ---- invitations ---- */
 
 /* An operator has invited this node, through the leader. A removed node begins as a new one. A node
- * that believes to be a member first learns what it is. */
+ * that believes it is a member first learns that it is not. */
 static enum peer_invited joining_be_invited(struct joining *joining, struct peer *from)
 {
     if (group_has_cluster(joining->options.group) &&
@@ -366,7 +366,7 @@ static enum peer_invited joining_be_invited(struct joining *joining, struct peer
         return PEER_INVITED_FOREIGN;
     if (joining->options.group->leader != RAFT_NONE)
         return PEER_INVITED_MEMBER;
-    if (joining->was_member && joining->said == PEER_VERDICT_REMOVED) {
+    if (joining->was_member && joining->refusal == PEER_VERDICT_REMOVED) {
         joining->options.hooks.discard(joining->options.hooks.arg);
         return PEER_INVITED_STARTS;
     }
@@ -380,7 +380,7 @@ static void joining_on_invite(struct joining *joining, struct peer *from, struct
         return;
     LOG_INFO("node_invited", LOG_STR("peer", peer_info(from)->name));
     /* If the connection is lost, the leader asks again. */
-    (void)peer_say_invite_answer(from, joining_be_invited(joining, from));
+    (void)peer_send_invite_answer(from, joining_be_invited(joining, from));
 }
 
 /* ---- messages ---- */
@@ -396,7 +396,7 @@ void joining_on_message(struct joining *joining, struct peer *from, enum peer_me
 
 bool joining_is_left_out(const struct joining *joining)
 {
-    return joining->is_replaced || joining->said == PEER_VERDICT_REMOVED;
+    return joining->is_replaced || joining->refusal == PEER_VERDICT_REMOVED;
 }
 
 void joining_note_member(struct joining *joining)
@@ -420,7 +420,7 @@ void joining_init(struct joining *joining, const struct joining_options *options
 
 void joining_begin(struct joining *joining)
 {
-    joining->founding.since_ns = joining->told_ns = loop_now_ns(joining->options.loop);
+    joining->founding.since_ns = joining->logged_ns = loop_now_ns(joining->options.loop);
     joining->seeks = !joining->was_member;
     if (joining->options.group->leader == RAFT_NONE)
         joining_on_leader(joining);

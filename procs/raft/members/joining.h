@@ -36,9 +36,9 @@ struct joining_hooks {
     /* This node was let into this cluster. */
     void (*enter)(void *arg, const uint8_t cluster[WAL_CLUSTER_BYTES]);
     /* The state that gateways report while there is no leader. missing: see struct board_lease. */
-    void (*stand)(void *arg, enum board_standing standing, uint64_t missing);
+    void (*set_standing)(void *arg, enum board_standing standing, uint64_t missing);
     /* Rule 3: serve nobody. */
-    void (*part)(void *arg);
+    void (*stand_apart)(void *arg);
     /* Rule 5: never serve anybody again. by: the new cluster. */
     void (*end)(void *arg, const uint8_t by[WAL_CLUSTER_BYTES], const char *peer);
     /* Discard the log at the end of this turn, and restart as a new node. */
@@ -66,15 +66,15 @@ struct joining_minority {        /* zeros: most members answer */
 struct joining {
     struct joining_options options;
     struct loop_timer timer;
-    bool is_replaced;                /* rule 5 */
-    bool seeks;                      /* the replica should connect to all configured nodes */
-    struct founding founding;        /* for nodes that belong to no cluster */
-    uint64_t asks_since_ns;          /* it asks all peers while it has no leader; 0: not yet */
-    bool knows_cluster;              /* it has logged that a cluster exists */
-    uint64_t told_missing, told_ns;  /* of the last log line about missing nodes */
-    bool was_member;                 /* a config with this node was committed, or may have been */
-    enum peer_verdict said;          /* the last REMOVED, FOREIGN, NAME_TAKEN, FULL or OLD */
-    struct log_limit said_log_limit; /* of log lines about that */
+    bool is_replaced;                   /* rule 5 */
+    bool seeks;                         /* the replica should connect to all configured nodes */
+    struct founding founding;           /* for nodes that belong to no cluster */
+    uint64_t asks_since_ns;             /* it asks all peers while it has no leader; 0: not yet */
+    bool knows_cluster;                 /* it has logged that a cluster exists */
+    uint64_t logged_missing, logged_ns; /* of the last log line about missing nodes */
+    bool was_member;           /* a config with this node was committed, or may have been */
+    enum peer_verdict refusal; /* the last REMOVED, FOREIGN, NAME_TAKEN, FULL or OLD */
+    struct log_limit refusal_log_limit; /* of log lines about that */
     struct log_limit foreign_log_limit; /* of log lines about peers of another cluster */
     struct joining_minority minority;
 };

@@ -7,7 +7,7 @@
 #include "base/log.h"
 #include "ipc/entry.h"
 
-#define LEVEL_LOOK_NS NS_PER_S
+#define LEVEL_CHECK_NS NS_PER_S
 /* A node that connected this recently may still join. */
 #define LEVEL_JOIN_NS (PEERS_LINGER_MS * NS_PER_MS)
 
@@ -75,16 +75,16 @@ static uint32_t level_lead(struct level *level)
     if (at == INSI_LEVEL || level->timer.due_ns != 0)
         return at;
     loop_timer_set(level->options.loop, &level->timer,
-                   loop_now_ns(level->options.loop) + LEVEL_LOOK_NS);
+                   loop_now_ns(level->options.loop) + LEVEL_CHECK_NS);
     uint32_t to = level_of_members(level);
     if (to <= at)
         return at;
     struct buf entry;
     buf_init(&entry, LIMIT_KEY_BYTES);
     entry_encode_raise(&entry, to);
-    if (level->told != to) /* without space in the log, it is proposed again every second */
+    if (level->logged_level != to) /* without space in the log, it is proposed again every second */
         LOG_INFO("level_proposed", LOG_U64("level", to), LOG_U64("from", at));
-    level->told = to;
+    level->logged_level = to;
     level->options.propose(level->options.arg, buf_slice(&entry));
     buf_fini(&entry);
     return to;
@@ -92,12 +92,12 @@ static uint32_t level_lead(struct level *level)
 
 static void level_on_timer(void *arg)
 {
-    (void)arg; /* the turn in which it fires looks again */
+    (void)arg; /* the turn in which it fires checks again */
 }
 
-void level_look_again(struct level *level)
+void level_recheck(struct level *level)
 {
-    level->told = 0;
+    level->logged_level = 0;
     loop_timer_clear(level->options.loop, &level->timer);
     loop_run_again(level->options.loop);
 }

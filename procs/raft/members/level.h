@@ -34,10 +34,10 @@ struct level_options {
 
 struct level { /* zeroed before first use */
     struct level_options options;
-    struct loop_timer timer;            /* runs while the leader's last look is recent */
+    struct loop_timer timer;            /* runs while the leader's last check is recent */
     uint64_t raised_at[INSI_LEVEL + 1]; /* where each level began; 0: the log is not at it */
     uint32_t known;                     /* the cluster's level */
-    uint32_t told;                      /* of the last proposal in the log file */
+    uint32_t logged_level;              /* the last proposed level that was logged */
 };
 
 /* ---- rule 1: every change of the log, from its loading on ---- */
@@ -55,6 +55,6 @@ void level_start(struct level *level, const struct level_options *options, bool 
 /* At the end of each turn, before entries are sent anywhere. */
 void level_turn(struct level *level, uint64_t commit_index);
 /* The leader, the members or their releases may have changed. The next turn checks them. */
-void level_look_again(struct level *level);
+void level_recheck(struct level *level);
 
 #endif

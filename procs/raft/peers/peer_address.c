@@ -39,7 +39,7 @@ int peer_address_split(const char *address, char host[PEER_HOST_BYTES], char por
     return 0;
 }
 
-static int peer_address_look_up(const char *address, int flags, struct peer_sockaddrs *out)
+static int peer_address_lookup(const char *address, int flags, struct peer_sockaddrs *out)
 {
     const struct addrinfo hints = {
         .ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM, .ai_flags = flags};
@@ -65,12 +65,12 @@ static int peer_address_look_up(const char *address, int flags, struct peer_sock
 
 int peer_address_resolve(const char *address, bool passive, struct peer_sockaddrs *out)
 {
-    return peer_address_look_up(address, passive ? AI_PASSIVE : 0, out);
+    return peer_address_lookup(address, passive ? AI_PASSIVE : 0, out);
 }
 
 int peer_address_read(const char *address, struct peer_sockaddrs *out)
 {
-    int error = peer_address_look_up(address, AI_NUMERICHOST | AI_NUMERICSERV, out);
+    int error = peer_address_lookup(address, AI_NUMERICHOST | AI_NUMERICSERV, out);
     return error == E_NOT_FOUND ? E_BUSY : error;
 }
 

@@ -8,7 +8,7 @@
 #include "base/limits.h"
 #include "ipc/entry.h"
 
-#define APPEND_ROOM_MIN 64
+#define APPEND_CAPACITY_MIN 64
 
 /* ---- fields ---- */
 
@@ -73,24 +73,24 @@ int peer_append_pack(struct pack *pack, const struct raft_message *message, stru
 
 /* ---- unpacking ---- */
 
-static void peer_append_make_room(struct peer_append *append, uint32_t count)
+static void peer_append_reserve(struct peer_append *append, uint32_t count)
 {
-    if (count <= append->room)
+    if (count <= append->capacity)
         return;
-    uint32_t room = append->room ? append->room : APPEND_ROOM_MIN;
-    while (room < count)
-        room *= 2;
-    append->entries = mem_resize(append->entries, room * sizeof(append->entries[0]));
-    append->payloads = mem_resize(append->payloads, room * sizeof(append->payloads[0]));
-    append->room = room;
+    uint32_t capacity = append->capacity ? append->capacity : APPEND_CAPACITY_MIN;
+    while (capacity < count)
+        capacity *= 2;
+    append->entries = mem_resize(append->entries, capacity * sizeof(append->entries[0]));
+    append->payloads = mem_resize(append->payloads, capacity * sizeof(append->payloads[0]));
+    append->capacity = capacity;
 }
 
 /* Returns E_INVALID or another error unless the payload is a list of members. */
 static int peer_append_take_config(struct peer_append *append, struct slice payload)
 {
-    if (append->config_count == append->config_room)
+    if (append->config_count == append->config_capacity)
         append->configs =
-            mem_grow(append->configs, &append->config_room, sizeof(append->configs[0]), 1);
+            mem_grow(append->configs, &append->config_capacity, sizeof(append->configs[0]), 1);
     struct members *members = mem_alloc(sizeof(*members));
     int error = members_decode(members, payload);
     if (error == 0)
@@ -152,7 +152,7 @@ int peer_append_decode(struct peer_append *append, struct unpack *body)
     if (body->error != 0)
         return body->error;
     uint32_t count = message->append.count;
-    peer_append_make_room(append, count);
+    peer_append_reserve(append, count);
     message->append.entries = append->entries;
     for (uint32_t i = 0; i < count; i++) {
         int error = peer_append_take_entry(append, body, i);

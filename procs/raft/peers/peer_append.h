@@ -26,12 +26,11 @@ struct peer_append { /* zeroed before first use; its arrays are reused */
     /* Kind and payload of the same entries, borrowed from the frame. */
     struct wal_entry *payloads;
     struct raft_config *configs; /* of those that are configs */
-    uint32_t room, config_count, config_room;
+    uint32_t capacity, config_count, config_capacity;
     uint64_t last_stamp_ms; /* the newest stamp of the commands; 0: there are none */
 };
 
-/* Everything is checked but what the core checks: E_INVALID, E_TRUNCATED, E_TRAILING, E_TOO_LARGE.
- */
+/* Leaves only the core's checks undone. E_INVALID, E_TRUNCATED, E_TRAILING, E_TOO_LARGE. */
 int peer_append_decode(struct peer_append *append, struct unpack *body);
 void peer_append_fini(struct peer_append *append);
 

@@ -3,7 +3,7 @@
 
 #include "procs/raft/peers/peers.h"
 
-static int peer_say_bare(struct peer *peer, enum peer_message number)
+static int peer_send_bare(struct peer *peer, enum peer_message number)
 {
     struct pack *pack;
     int error = peer_begin(peer, number, &pack);
@@ -18,7 +18,7 @@ FIELDS_HOT peer_forward_fields(const struct fields *fields, struct peer_forward 
     field_bytes(fields, &forward->entry, 1, LIMIT_ENTRY_BYTES);
 }
 FIELDS_BOTH_WAYS(peer_forward, struct peer_forward, forward)
-PEER_SAY(forward, PEER_FORWARD, peer_forward_pack, const struct peer_forward *, forward)
+PEER_SEND(forward, PEER_FORWARD, peer_forward_pack, const struct peer_forward *, forward)
 
 static void peer_forward_refused_fields(const struct fields *fields,
                                         struct peer_forward_refused *refused)
@@ -29,29 +29,29 @@ static void peer_forward_refused_fields(const struct fields *fields,
     fields_refuse_unless(fields, refused->error != 0);
 }
 FIELDS_BOTH_WAYS(peer_forward_refused, struct peer_forward_refused, refused)
-PEER_SAY(forward_refused, PEER_FORWARD_REFUSED, peer_forward_refused_pack,
-         const struct peer_forward_refused *, refused)
+PEER_SEND(forward_refused, PEER_FORWARD_REFUSED, peer_forward_refused_pack,
+          const struct peer_forward_refused *, refused)
 
-int peer_say_forward_again(struct peer *peer)
+int peer_send_forward_again(struct peer *peer)
 {
-    return peer_say_bare(peer, PEER_FORWARD_AGAIN);
+    return peer_send_bare(peer, PEER_FORWARD_AGAIN);
 }
 
-static void peer_room_fields(const struct fields *fields, uint32_t *lacks)
+static void peer_space_fields(const struct fields *fields, uint32_t *lacks)
 {
     uint64_t all = *lacks;
     field_u64(fields, &all);
     *lacks = (uint32_t)all; /* ignores bits that later releases add */
 }
-FIELDS_OF_VALUE(peer_room, uint32_t, lacks)
-PEER_SAY(room, PEER_ROOM, peer_room_pack, uint32_t, lacks)
+FIELDS_OF_VALUE(peer_space, uint32_t, lacks)
+PEER_SEND(space, PEER_SPACE, peer_space_pack, uint32_t, lacks)
 
 static void peer_disk_fields(const struct fields *fields, bool *is_full)
 {
     field_bool(fields, is_full);
 }
 FIELDS_OF_VALUE(peer_disk, bool, is_full)
-PEER_SAY(disk, PEER_DISK, peer_disk_pack, bool, is_full)
+PEER_SEND(disk, PEER_DISK, peer_disk_pack, bool, is_full)
 
 static void peer_limits_fields(const struct fields *fields, struct peer_limits *limits)
 {
@@ -62,7 +62,7 @@ static void peer_limits_fields(const struct fields *fields, struct peer_limits *
     }
 }
 FIELDS_BOTH_WAYS(peer_limits, struct peer_limits, limits)
-PEER_SAY(limits, PEER_LIMITS, peer_limits_pack, const struct peer_limits *, limits)
+PEER_SEND(limits, PEER_LIMITS, peer_limits_pack, const struct peer_limits *, limits)
 
 /* ---- joining ---- */
 
@@ -71,7 +71,7 @@ static void peer_join_fields(const struct fields *fields, bool *has_log)
     field_bool(fields, has_log);
 }
 FIELDS_OF_VALUE(peer_join, bool, has_log)
-PEER_SAY(join, PEER_JOIN, peer_join_pack, bool, has_log)
+PEER_SEND(join, PEER_JOIN, peer_join_pack, bool, has_log)
 
 static void peer_join_answer_fields(const struct fields *fields, struct peer_join_answer *answer)
 {
@@ -81,12 +81,12 @@ static void peer_join_answer_fields(const struct fields *fields, struct peer_joi
     field_text(fields, &answer->leader_address, 0, MEMBER_ADDRESS_BYTES - 1);
 }
 FIELDS_BOTH_WAYS(peer_join_answer, struct peer_join_answer, answer)
-PEER_SAY(join_answer, PEER_JOIN_ANSWER, peer_join_answer_pack, const struct peer_join_answer *,
-         answer)
+PEER_SEND(join_answer, PEER_JOIN_ANSWER, peer_join_answer_pack, const struct peer_join_answer *,
+          answer)
 
-int peer_say_invite(struct peer *peer)
+int peer_send_invite(struct peer *peer)
 {
-    return peer_say_bare(peer, PEER_INVITE);
+    return peer_send_bare(peer, PEER_INVITE);
 }
 
 static void peer_invite_answer_fields(const struct fields *fields, enum peer_invited *answer)
@@ -94,7 +94,7 @@ static void peer_invite_answer_fields(const struct fields *fields, enum peer_inv
     field_enum(fields, answer, PEER_INVITED_ANSWERS);
 }
 FIELDS_OF_VALUE(peer_invite_answer, enum peer_invited, answer)
-PEER_SAY(invite_answer, PEER_INVITE_ANSWER, peer_invite_answer_pack, enum peer_invited, answer)
+PEER_SEND(invite_answer, PEER_INVITE_ANSWER, peer_invite_answer_pack, enum peer_invited, answer)
 
 /* ---- operators ---- */
 
@@ -103,7 +103,7 @@ static void peer_id_fields(const struct fields *fields, uint64_t *id)
     field_u64(fields, id);
 }
 FIELDS_OF_VALUE(peer_id, uint64_t, id)
-PEER_SAY(status_ask, PEER_STATUS_ASK, peer_id_pack, uint64_t, id)
+PEER_SEND(status_ask, PEER_STATUS_ASK, peer_id_pack, uint64_t, id)
 
 static void peer_status_fields(const struct fields *fields, struct peer_status *status)
 {
@@ -115,29 +115,29 @@ static void peer_status_fields(const struct fields *fields, struct peer_status *
         msg_cluster_member_fields(fields, &status->members[i]);
 }
 FIELDS_BOTH_WAYS(peer_status, struct peer_status, status)
-PEER_SAY(status_answer, PEER_STATUS_ANSWER, peer_status_pack, const struct peer_status *, status)
+PEER_SEND(status_answer, PEER_STATUS_ANSWER, peer_status_pack, const struct peer_status *, status)
 
 static void peer_change_fields(const struct fields *fields, struct msg_change *change)
 {
     msg_change_fields(fields, change);
 }
 FIELDS_BOTH_WAYS(peer_change, struct msg_change, change)
-PEER_SAY(change, PEER_CHANGE, peer_change_pack, const struct msg_change *, change)
+PEER_SEND(change, PEER_CHANGE, peer_change_pack, const struct msg_change *, change)
 
 static void peer_change_answer_fields(const struct fields *fields, struct msg_change_answer *answer)
 {
     msg_change_answer_fields(fields, answer);
 }
 FIELDS_BOTH_WAYS(peer_change_answer, struct msg_change_answer, answer)
-PEER_SAY(change_answer, PEER_CHANGE_ANSWER, peer_change_answer_pack,
-         const struct msg_change_answer *, answer)
+PEER_SEND(change_answer, PEER_CHANGE_ANSWER, peer_change_answer_pack,
+          const struct msg_change_answer *, answer)
 
 static void peer_release_fields(const struct fields *fields, struct slice *release)
 {
     field_text(fields, release, 0, MSG_RELEASE_BYTES - 1);
 }
 FIELDS_OF_VALUE(peer_release, struct slice, release)
-PEER_SAY(release, PEER_RELEASE, peer_release_pack, struct slice, release)
+PEER_SEND(release, PEER_RELEASE, peer_release_pack, struct slice, release)
 
 static void peer_figures_fields(const struct fields *fields, struct peer_figures *figures)
 {
@@ -148,7 +148,7 @@ static void peer_figures_fields(const struct fields *fields, struct peer_figures
     }
 }
 FIELDS_BOTH_WAYS(peer_figures, struct peer_figures, figures)
-PEER_SAY(figures, PEER_FIGURES, peer_figures_pack, const struct peer_figures *, figures)
+PEER_SEND(figures, PEER_FIGURES, peer_figures_pack, const struct peer_figures *, figures)
 
 /* ---- the cluster clock ---- */
 
@@ -158,8 +158,8 @@ static void peer_clock_answer_fields(const struct fields *fields, struct peer_cl
     field_u64(fields, &clock->cluster_ns);
 }
 FIELDS_BOTH_WAYS(peer_clock_answer, struct peer_clock, clock)
-PEER_SAY(clock_ask, PEER_CLOCK_ASK, peer_id_pack, uint64_t, asked_ns)
-PEER_SAY(clock_answer, PEER_CLOCK_ANSWER, peer_clock_answer_pack, const struct peer_clock *, clock)
+PEER_SEND(clock_ask, PEER_CLOCK_ASK, peer_id_pack, uint64_t, asked_ns)
+PEER_SEND(clock_answer, PEER_CLOCK_ANSWER, peer_clock_answer_pack, const struct peer_clock *, clock)
 
 static void peer_time_fields(const struct fields *fields, struct peer_time *time)
 {
@@ -169,4 +169,4 @@ static void peer_time_fields(const struct fields *fields, struct peer_time *time
     field_u64(fields, &time->date_ms);
 }
 FIELDS_BOTH_WAYS(peer_time, struct peer_time, time)
-PEER_SAY(time, PEER_TIME, peer_time_pack, const struct peer_time *, time)
+PEER_SEND(time, PEER_TIME, peer_time_pack, const struct peer_time *, time)

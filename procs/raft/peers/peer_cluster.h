@@ -1,7 +1,7 @@
 /* peer_cluster.h - messages about the cluster: forwarded proposals, joining, requests of operators,
  * and cluster time.
  *
- * Each message has pack, decode and peer_say_<message>, which sends it. That sends the whole
+ * Each message has pack, decode and peer_send_<message>, which sends it. That sends the whole
  * message or nothing: E_PEER_DOWN (also if the peer is NULL, which means unknown), E_BUSY.
  */
 #ifndef INSI_RAFT_PEER_CLUSTER_H
@@ -20,27 +20,26 @@ struct peer_forward {
 };
 void peer_forward_pack(struct pack *pack, const struct peer_forward *forward);
 int peer_forward_decode(struct peer_forward *forward, struct unpack *body);
-int peer_say_forward(struct peer *peer, const struct peer_forward *forward);
+int peer_send_forward(struct peer *peer, const struct peer_forward *forward);
 
 struct peer_forward_refused { /* like REFUSE in gateway_raft.h */
     uint64_t session, sequence, error;
 };
 void peer_forward_refused_pack(struct pack *pack, const struct peer_forward_refused *refused);
 int peer_forward_refused_decode(struct peer_forward_refused *refused, struct unpack *body);
-int peer_say_forward_refused(struct peer *peer, const struct peer_forward_refused *refused);
+int peer_send_forward_refused(struct peer *peer, const struct peer_forward_refused *refused);
 
-/* FORWARD_AGAIN has no elements. The leader refused proposals because of a handover, and still
- * leads. */
-int peer_say_forward_again(struct peer *peer);
+/* FORWARD_AGAIN has no elements. The leader refused proposals for a handover, but still leads. */
+int peer_send_forward_again(struct peer *peer);
 
-/* What a follower has no space for (enum room_lack of disk_room.h). The leader refuses that in the
- * meantime. A leader of level 0 knows only DISK, and then accepts no proposals at all. */
-void peer_room_pack(struct pack *pack, uint32_t lacks);
-int peer_room_decode(uint32_t *lacks, struct unpack *body);
-int peer_say_room(struct peer *peer, uint32_t lacks);
+/* What a follower has no space for (enum space_lack of cluster_space.h). The leader refuses that in
+ * the meantime. A leader of level 0 knows only DISK, and then accepts no proposals at all. */
+void peer_space_pack(struct pack *pack, uint32_t lacks);
+int peer_space_decode(uint32_t *lacks, struct unpack *body);
+int peer_send_space(struct peer *peer, uint32_t lacks);
 void peer_disk_pack(struct pack *pack, bool is_full);
 int peer_disk_decode(bool *is_full, struct unpack *body);
-int peer_say_disk(struct peer *peer, bool is_full);
+int peer_send_disk(struct peer *peer, bool is_full);
 
 /* The limit of cache and queues for each member (cache_limits.h). */
 struct peer_limits {
@@ -52,14 +51,14 @@ struct peer_limits {
 };
 void peer_limits_pack(struct pack *pack, const struct peer_limits *limits);
 int peer_limits_decode(struct peer_limits *limits, struct unpack *body);
-int peer_say_limits(struct peer *peer, const struct peer_limits *limits);
+int peer_send_limits(struct peer *peer, const struct peer_limits *limits);
 
 /* ---- joining ---- */
 
-/* "I belong to no cluster", or "I have a log but no leader": what am I? */
+/* JOIN asks for the sender's standing. It has no cluster, or it has a log but no leader. */
 void peer_join_pack(struct pack *pack, bool has_log);
 int peer_join_decode(bool *has_log, struct unpack *body);
-int peer_say_join(struct peer *peer, bool has_log);
+int peer_send_join(struct peer *peer, bool has_log);
 
 enum peer_verdict {
     /* I belong to none either. leader: the node that should found one, or "". */
@@ -84,28 +83,28 @@ struct peer_join_answer {
 };
 void peer_join_answer_pack(struct pack *pack, const struct peer_join_answer *answer);
 int peer_join_answer_decode(struct peer_join_answer *answer, struct unpack *body);
-int peer_say_join_answer(struct peer *peer, const struct peer_join_answer *answer);
+int peer_send_join_answer(struct peer *peer, const struct peer_join_answer *answer);
 
 /* INVITE has no elements. An operator wants the node to join. */
-int peer_say_invite(struct peer *peer);
+int peer_send_invite(struct peer *peer);
 
 enum peer_invited {
     PEER_INVITED_COMES,  /* it asks to join, now */
     PEER_INVITED_STARTS, /* it discards its old log and restarts: invite it again */
-    PEER_INVITED_MEMBER, /* it believes to be a member, and will learn that it is not */
+    PEER_INVITED_MEMBER, /* it believes it is a member, and will learn that it is not */
     PEER_INVITED_FOREIGN /* it belongs to another cluster */
 };
 #define PEER_INVITED_ANSWERS 4
 
 void peer_invite_answer_pack(struct pack *pack, enum peer_invited answer);
 int peer_invite_answer_decode(enum peer_invited *answer, struct unpack *body);
-int peer_say_invite_answer(struct peer *peer, enum peer_invited answer);
+int peer_send_invite_answer(struct peer *peer, enum peer_invited answer);
 
 /* ---- requests of operators that arrived at a follower ---- */
 
 void peer_id_pack(struct pack *pack, uint64_t id); /* STATUS_ASK */
 int peer_id_decode(uint64_t *id, struct unpack *body);
-int peer_say_status_ask(struct peer *peer, uint64_t id);
+int peer_send_status_ask(struct peer *peer, uint64_t id);
 
 struct peer_status { /* what the leader knows of the members */
     uint64_t id;
@@ -116,19 +115,19 @@ struct peer_status { /* what the leader knows of the members */
 };
 void peer_status_pack(struct pack *pack, const struct peer_status *status);
 int peer_status_decode(struct peer_status *status, struct unpack *body);
-int peer_say_status_answer(struct peer *peer, const struct peer_status *status);
+int peer_send_status_answer(struct peer *peer, const struct peer_status *status);
 
 void peer_change_pack(struct pack *pack, const struct msg_change *change);
 int peer_change_decode(struct msg_change *change, struct unpack *body);
-int peer_say_change(struct peer *peer, const struct msg_change *change);
+int peer_send_change(struct peer *peer, const struct msg_change *change);
 void peer_change_answer_pack(struct pack *pack, const struct msg_change_answer *answer);
 int peer_change_answer_decode(struct msg_change_answer *answer, struct unpack *body);
-int peer_say_change_answer(struct peer *peer, const struct msg_change_answer *answer);
+int peer_send_change_answer(struct peer *peer, const struct msg_change_answer *answer);
 
 /* The release that a node runs. Sent when it has connected to a peer. */
 void peer_release_pack(struct pack *pack, struct slice release);
 int peer_release_decode(struct slice *release, struct unpack *body);
-int peer_say_release(struct peer *peer, struct slice release);
+int peer_send_release(struct peer *peer, struct slice release);
 
 /* Figures of members: a follower sends the leader its own, and the leader sends all that it knows
  * before a STATUS_ANSWER (figures.h). */
@@ -141,7 +140,7 @@ struct peer_figures {
 };
 void peer_figures_pack(struct pack *pack, const struct peer_figures *figures);
 int peer_figures_decode(struct peer_figures *figures, struct unpack *body);
-int peer_say_figures(struct peer *peer, const struct peer_figures *figures);
+int peer_send_figures(struct peer *peer, const struct peer_figures *figures);
 
 /* ---- the cluster clock ---- */
 
@@ -151,11 +150,11 @@ struct peer_clock {
 };
 void peer_clock_answer_pack(struct pack *pack, const struct peer_clock *clock);
 int peer_clock_answer_decode(struct peer_clock *clock, struct unpack *body);
-int peer_say_clock_answer(struct peer *peer, const struct peer_clock *clock);
+int peer_send_clock_answer(struct peer *peer, const struct peer_clock *clock);
 /* CLOCK_ASK has only asked_ns: peer_id_pack, peer_id_decode. A leader of level 0 answers with
  * CLOCK_ANSWER, any node of a higher level with TIME. Nodes of level 0 get CLOCK_ANSWER, and only
  * from their leader. */
-int peer_say_clock_ask(struct peer *peer, uint64_t asked_ns);
+int peer_send_clock_ask(struct peer *peer, uint64_t asked_ns);
 
 /* How well a node knows cluster time, in ascending order. The numbers travel between nodes. */
 enum clock_source { CLOCK_GUESSED, CLOCK_REMEMBERED, CLOCK_FOLLOWED };
@@ -171,6 +170,6 @@ struct peer_time {
 };
 void peer_time_pack(struct pack *pack, const struct peer_time *time);
 int peer_time_decode(struct peer_time *time, struct unpack *body);
-int peer_say_time(struct peer *peer, const struct peer_time *time);
+int peer_send_time(struct peer *peer, const struct peer_time *time);
 
 #endif

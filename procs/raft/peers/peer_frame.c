@@ -84,9 +84,9 @@ int peer_decode_greeting(const uint8_t bytes[PEER_GREETING_BYTES], uint8_t nonce
 void peer_frame_begin(struct buf *out)
 {
     CHECK(out->len == 0);
-    uint8_t *room = buf_reserve(out, PEER_BEFORE_BYTES);
-    CHECK(room);
-    memset(room, 0, PEER_BEFORE_BYTES);
+    uint8_t *front = buf_reserve(out, PEER_BEFORE_BYTES);
+    CHECK(front);
+    memset(front, 0, PEER_BEFORE_BYTES);
     out->len = PEER_BEFORE_BYTES;
 }
 

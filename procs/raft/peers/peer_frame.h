@@ -50,7 +50,7 @@ void peer_encode_greeting(uint8_t out[PEER_GREETING_BYTES], const uint8_t nonce[
 int peer_decode_greeting(const uint8_t bytes[PEER_GREETING_BYTES], uint8_t nonce[PEER_NONCE_BYTES],
                          uint32_t *version);
 
-/* A frame is built in place: begin reserves room for the head, then messages follow, then seal. */
+/* A frame is built in place: begin reserves the head, then messages follow, then seal. */
 void peer_frame_begin(struct buf *out); /* out is empty */
 void peer_frame_seal(struct buf *out, struct hash_key *key, const struct peer_head *head);
 

@@ -1,8 +1,8 @@
 /* peer_in.c - the connections of nodes that dial this one: listening, strangers, frames.
  *
  * Any error in what a connection sends ends it. A stranger costs a descriptor and
- * PEER_STRANGER_BYTES. If there are too many strangers, the oldest one is disconnected. So there is
- * always room for a node that can prove who it is.
+ * PEER_STRANGER_BYTES. If there are too many strangers, the oldest one is disconnected. So a node
+ * that can prove who it is always gets in.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -93,7 +93,7 @@ void peer_in_close_all(struct peers *peers)
     loop_timer_clear(peers->loop, &peers->listen_timer);
 }
 
-static void peer_in_make_room(struct peers *peers)
+static void peer_in_drop_oldest_stranger(struct peers *peers)
 {
     struct inbound *oldest = NULL;
     for (struct inbound *in = peers->inbounds; in; in = in->next)
@@ -153,7 +153,7 @@ static void peer_in_on_messages(struct inbound *in, const struct peer_head *head
     memcpy(peer->info.cluster, head->cluster, WAL_CLUSTER_BYTES);
     if (!peer->is_member)
         peer->wanted_until_ns = peer->info.heard_ns + PEERS_LINGER_MS * NS_PER_MS;
-    if (peer->out.line == PEER_LINE_IDLE)
+    if (peer->out.phase == PEER_PHASE_IDLE)
         peer_out_dial(peer);
     unpack_init(&frame, messages);
     while (unpack_more(&frame)) {
@@ -167,7 +167,7 @@ static void peer_in_on_messages(struct inbound *in, const struct peer_head *head
 
 /* ---- strangers ---- */
 
-/* Short enough that an empty socket always takes all of it. */
+/* The answer is so short that an empty socket always takes all of it. */
 static bool peer_in_answer(struct inbound *in, const void *data, size_t len)
 {
     size_t done;
@@ -329,8 +329,8 @@ static bool peer_in_parse(struct inbound *in)
 
 /* ---- the socket ---- */
 
-/* Room for the rest of the current frame, or for the next read. */
-static size_t peer_in_room(const struct inbound *in)
+/* Bytes to read: the rest of the current frame, or at least one full read. */
+static size_t peer_in_read_size(const struct inbound *in)
 {
     uint32_t length;
     if (!in->peer)
@@ -345,21 +345,21 @@ static size_t peer_in_room(const struct inbound *in)
  * connection has ended. */
 static bool peer_in_read(struct inbound *in, size_t *bytes)
 {
-    size_t done, room = peer_in_room(in);
-    if (room > in->in.max - in->in.len)
-        room = in->in.max - in->in.len;
-    uint8_t *to = buf_reserve(&in->in, room);
-    CHECK(to && room > 0); /* a complete frame would have been removed */
-    if (room > IN_TURN_BYTES)
-        room = IN_TURN_BYTES;
-    int error = peer_socket_read(&in->socket, to, room, &done);
+    size_t done, wanted = peer_in_read_size(in);
+    if (wanted > in->in.max - in->in.len)
+        wanted = in->in.max - in->in.len;
+    uint8_t *to = buf_reserve(&in->in, wanted);
+    CHECK(to && wanted > 0); /* a complete frame would have been removed */
+    if (wanted > IN_TURN_BYTES)
+        wanted = IN_TURN_BYTES;
+    int error = peer_socket_read(&in->socket, to, wanted, &done);
     if (error != 0) {
         peer_in_close(in);
         return false;
     }
     in->in.len += done;
     *bytes += done;
-    return peer_in_parse(in) && done == room;
+    return peer_in_parse(in) && done == wanted;
 }
 
 /* A plain socket is not read again after a read that emptied its buffer. */
@@ -367,19 +367,19 @@ static void peer_in_take(struct inbound *in)
 {
     size_t bytes = 0;
     in->has_more = false;
-    bool goes_on = true;
-    while (goes_on && !in->is_over && bytes < IN_TURN_BYTES)
-        goes_on = peer_in_read(in, &bytes) || (!in->is_over && peer_socket_has_more(&in->socket));
+    bool has_more = true;
+    while (has_more && !in->is_over && bytes < IN_TURN_BYTES)
+        has_more = peer_in_read(in, &bytes) || (!in->is_over && peer_socket_has_more(&in->socket));
     if (in->is_over || !peer_socket_has_more(&in->socket))
         return; /* the descriptor will announce more */
     in->has_more = in->peers->has_more = true;
     loop_run_again(in->peers->loop);
 }
 
-static void peer_in_shake(struct inbound *in)
+static void peer_in_handshake(struct inbound *in)
 {
     char reason[PEER_TLS_REASON_BYTES];
-    int error = peer_socket_shake(&in->socket);
+    int error = peer_socket_handshake(&in->socket);
     if (error == E_BUSY) {
         loop_watch_write(in->peers->loop, in->socket.fd, in->socket.wants_write);
         return;
@@ -399,8 +399,8 @@ static void peer_in_on_ready(void *arg)
 {
     struct inbound *in = arg;
     in->is_used = true;
-    if (in->socket.is_shaking)
-        peer_in_shake(in);
+    if (in->socket.in_handshake)
+        peer_in_handshake(in);
     else
         peer_in_take(in);
     in->is_used = false;
@@ -418,7 +418,7 @@ static struct inbound *peer_in_next_due(const struct peers *peers)
 }
 
 /* Visits each connection once. A message of one may end another one. */
-void peer_in_go_on(struct peers *peers)
+void peer_in_resume(struct peers *peers)
 {
     peers->has_more = false;
     for (struct inbound *in = peers->inbounds; in; in = in->next)
@@ -474,7 +474,7 @@ static void peer_in_on_shortage(struct peers_listener *listener)
     struct peers *peers = listener->peers;
     peers_note_fault(peers, PEER_FAULT_CROWD, peers->binding, "no free file descriptors");
     if (peers->strangers > 0) {
-        peer_in_make_room(peers);
+        peer_in_drop_oldest_stranger(peers);
         return;
     }
     loop_remove_fd(peers->loop, listener->fd);
@@ -483,7 +483,7 @@ static void peer_in_on_shortage(struct peers_listener *listener)
     peer_in_rest(peers);
 }
 
-static void peer_in_on_knock(void *arg)
+static void peer_in_on_listener(void *arg)
 {
     struct peers_listener *listener = arg;
     struct peers *peers = listener->peers;
@@ -495,10 +495,10 @@ static void peer_in_on_knock(void *arg)
         if (fd < 0) {
             if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM)
                 peer_in_on_shortage(listener);
-            return; /* no connection, or one that has ended again */
+            return; /* no connection, or one that has already ended */
         }
         if (peers->strangers >= PEERS_STRANGERS)
-            peer_in_make_room(peers);
+            peer_in_drop_oldest_stranger(peers);
         peer_in_add(peers, fd, &from);
     }
 }
@@ -510,7 +510,7 @@ static int peer_in_listen_at(struct peers *peers, const struct peer_sockaddr *at
     int error = peer_socket_listen(at, &listener->fd);
     if (error != 0)
         return error;
-    CHECK(loop_add_fd(peers->loop, listener->fd, peer_in_on_knock, listener) == 0);
+    CHECK(loop_add_fd(peers->loop, listener->fd, peer_in_on_listener, listener) == 0);
     return 0;
 }
 
@@ -533,12 +533,12 @@ void peer_in_listen(struct peers *peers)
     }
     if (error == 0) {
         LOG_INFO("peers_listening", LOG_STR("address", peers->binding));
-        peers->is_told = false;
+        peers->is_logged = false;
         return;
     }
-    if (!peers->is_told)
+    if (!peers->is_logged)
         LOG_ERROR("peers_not_listening", LOG_STR("address", peers->binding), LOG_ERRNO(errno));
-    peers->is_told = true;
+    peers->is_logged = true;
     peer_in_stop_listening(peers);
     peer_in_rest(peers);
 }

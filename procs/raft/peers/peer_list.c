@@ -116,20 +116,20 @@ void peers_fill_head(const struct peers *peers, struct peer_head *head)
     memcpy(head->cluster, peers->cluster, WAL_CLUSTER_BYTES);
 }
 
-static void peer_copy_text(char *out, size_t room, struct slice text)
+static void peer_copy_text(char *out, size_t capacity, struct slice text)
 {
-    CHECK(text.len < room);
+    CHECK(text.len < capacity);
     memcpy(out, text.data, text.len);
     out[text.len] = '\0';
 }
 
 /* The address that the node reports. If it listens at all addresses, the host that its connection
  * comes from. */
-static void peer_note_place(char out[MEMBER_ADDRESS_BYTES], struct slice said,
+static void peer_note_place(char out[MEMBER_ADDRESS_BYTES], struct slice reported,
                             const struct sockaddr_storage *from)
 {
     char address[MEMBER_ADDRESS_BYTES];
-    peer_copy_text(address, sizeof(address), said);
+    peer_copy_text(address, sizeof(address), reported);
     if (!peer_address_is_any(address) || peer_address_replace_host(out, from, address) != 0)
         snprintf(out, MEMBER_ADDRESS_BYTES, "%s", address);
 }

@@ -31,7 +31,7 @@
     X(FORWARD_REFUSED, 21, 3, MEMBER)                                                              \
     X(DISK, 22, 1, MEMBER)                                                                         \
     X(FORWARD_AGAIN, 23, 0, MEMBER)                                                                \
-    X(ROOM, 24, 1, MEMBER)   /* to peers of level 1 */                                             \
+    X(SPACE, 24, 1, MEMBER)  /* to peers of level 1 */                                             \
     X(LIMITS, 25, 1, MEMBER) /* to peers of level 1 */                                             \
     X(JOIN, 30, 1, ANYBODY)                                                                        \
     X(JOIN_ANSWER, 31, 4, ANYBODY)                                                                 \

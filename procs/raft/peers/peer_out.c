@@ -23,7 +23,7 @@
 static void peer_out_on_ready(void *arg);
 static void peer_out_on_timer(void *arg);
 
-/* ---- lines ---- */
+/* ---- phases ---- */
 
 static void peer_out_init(struct peer *peer)
 {
@@ -40,9 +40,9 @@ static uint64_t peer_out_now(const struct peer *peer)
     return loop_now_ns(peer->peers->loop);
 }
 
-static void peer_out_set_line(struct peer *peer, enum peer_line line)
+static void peer_out_set_phase(struct peer *peer, enum peer_phase phase)
 {
-    peer->out.line = line;
+    peer->out.phase = phase;
     peer->out.since_ns = peer_out_now(peer);
 }
 
@@ -52,19 +52,19 @@ static uint64_t peer_out_dial_ns(const struct peer_out *out)
     return ((uint64_t)OUT_DIAL_MIN_MS << doublings) * NS_PER_MS;
 }
 
-/* Sets the timer to the end of what this line waits for. */
+/* Sets the timer to the timeout of this phase. */
 static void peer_out_set_timer(struct peer *peer)
 {
     struct peer_out *out = &peer->out;
     uint64_t due_ns = 0;
-    if (out->line == PEER_LINE_DIALING)
+    if (out->phase == PEER_PHASE_DIALING)
         due_ns = out->since_ns + peer_out_dial_ns(out);
-    else if (out->line == PEER_LINE_SHAKING || out->line == PEER_LINE_GREETED ||
-             out->line == PEER_LINE_WELCOMED)
+    else if (out->phase == PEER_PHASE_HANDSHAKE || out->phase == PEER_PHASE_AWAITS_GREETING ||
+             out->phase == PEER_PHASE_AWAITS_WELCOME)
         due_ns = out->since_ns + PEERS_HELLO_MS * NS_PER_MS;
-    else if (out->line == PEER_LINE_OPEN && out->blocked_ns != 0)
+    else if (out->phase == PEER_PHASE_OPEN && out->blocked_ns != 0)
         due_ns = out->blocked_ns + PEER_SILENCE_MS * NS_PER_MS;
-    else if (out->line == PEER_LINE_OPEN && !peer->is_member && peer->wanted_until_ns != 0)
+    else if (out->phase == PEER_PHASE_OPEN && !peer->is_member && peer->wanted_until_ns != 0)
         due_ns = peer->wanted_until_ns;
     if (due_ns)
         loop_timer_set(peer->peers->loop, &out->timer, due_ns);
@@ -102,12 +102,11 @@ static void peer_out_disconnect(struct peer *peer)
         loop_remove_fd(peer->peers->loop, out->socket.fd);
     peer_socket_close(&out->socket);
     peer_out_forget(peer);
-    peer_out_set_line(peer, PEER_LINE_IDLE);
+    peer_out_set_phase(peer, PEER_PHASE_IDLE);
     loop_timer_clear(peer->peers->loop, &out->timer);
 }
 
-/* The delay varies by half, so that peers that stopped together do not come back at the same
- * moment. */
+/* The delay varies by half, so that peers that stopped together do not all dial at once. */
 static void peer_out_retry_later(struct peer *peer)
 {
     struct peer_out *out = &peer->out;
@@ -122,12 +121,12 @@ static void peer_out_hang_up(struct peer *peer, const char *reason)
     bool was_up = peer->info.is_up;
     bool was_steady = was_up && peer_out_now(peer) - out->since_ns >= OUT_STEADY_NS;
     CHECK(!out->in_message);
-    if (out->line == PEER_LINE_IDLE)
+    if (out->phase == PEER_PHASE_IDLE)
         return;
-    if (was_up || !out->is_told)
+    if (was_up || !out->is_logged)
         LOG_INFO(was_up ? "peer_down" : "peer_not_reached", LOG_STR("peer", peer->info.name),
                  LOG_STR("address", out->address), LOG_STR("reason", reason));
-    out->is_told = true;
+    out->is_logged = true;
     peer_out_disconnect(peer);
     peer->info.is_up = false;
     if (was_steady)
@@ -144,7 +143,7 @@ static void peer_out_hang_up(struct peer *peer, const char *reason)
 void peer_out_flush(struct peer *peer)
 {
     const struct peer_out *out = &peer->out;
-    if (out->line < PEER_LINE_WELCOMED || (!out->first && out->open.len == 0))
+    if (out->phase < PEER_PHASE_AWAITS_WELCOME || (!out->first && out->open.len == 0))
         return;
     if (peer_out_write_all(peer) != 0)
         peer_out_hang_up(peer, "the connection was lost");
@@ -161,7 +160,7 @@ static void peer_out_fault(struct peer *peer, enum peer_fault fault, const char 
 
 /* ---- dialing ---- */
 
-/* The peer's places in turn, each with all addresses of its name. NULL: no place is known. */
+/* Chooses the next address to dial: the peer's places in turn. NULL: no place is known. */
 static const char *peer_out_place(const struct peer *peer)
 {
     const char *places[PEER_PLACES] = {NULL};
@@ -185,7 +184,7 @@ static void peer_out_connect(struct peer *peer)
         peer_out_hang_up(peer, log_errno_text(errno));
         return;
     }
-    peer_out_set_line(peer, PEER_LINE_DIALING);
+    peer_out_set_phase(peer, PEER_PHASE_DIALING);
     if (loop_add_fd(peer->peers->loop, out->socket.fd, peer_out_on_ready, peer) != 0) {
         peer_out_hang_up(peer, "no free file descriptors");
         return;
@@ -195,7 +194,7 @@ static void peer_out_connect(struct peer *peer)
 
 static void peer_out_resolve(struct peer *peer);
 
-static void peer_out_look_up(struct helper_job *job)
+static void peer_out_lookup(struct helper_job *job)
 {
     struct peer_lookup *lookup = (struct peer_lookup *)job;
     lookup->error = peer_address_resolve(lookup->address, false, &lookup->found);
@@ -210,7 +209,7 @@ static void peer_out_on_found(struct helper_job *job)
     peer->out.lookup = NULL;
     peer->out.found = lookup->found;
     free(lookup);
-    if (peer->out.line != PEER_LINE_RESOLVING)
+    if (peer->out.phase != PEER_PHASE_RESOLVING)
         return;
     if (!is_right)
         peer_out_resolve(peer);
@@ -223,11 +222,11 @@ static void peer_out_on_found(struct helper_job *job)
 static void peer_out_resolve(struct peer *peer)
 {
     struct peers *peers = peer->peers;
-    peer_out_set_line(peer, PEER_LINE_RESOLVING);
+    peer_out_set_phase(peer, PEER_PHASE_RESOLVING);
     if (peer->out.lookup)
-        return; /* it continues when that one is done */
+        return; /* dialing continues when that lookup is done */
     struct peer_lookup *lookup = mem_alloc(sizeof(*lookup));
-    lookup->job.run = peer_out_look_up;
+    lookup->job.run = peer_out_lookup;
     lookup->job.done = peer_out_on_found;
     lookup->peer = peer;
     memcpy(lookup->address, peer->out.address, sizeof(lookup->address));
@@ -241,7 +240,7 @@ void peer_out_dial(struct peer *peer)
 {
     struct peer_out *out = &peer->out;
     const char *place = peer_out_place(peer);
-    if (out->line != PEER_LINE_IDLE || !place)
+    if (out->phase != PEER_PHASE_IDLE || !place)
         return;
     loop_timer_clear(peer->peers->loop, &out->timer);
     snprintf(out->address, sizeof(out->address), "%s", place);
@@ -249,7 +248,7 @@ void peer_out_dial(struct peer *peer)
     if (error == E_BUSY) {
         peer_out_resolve(peer);
     } else if (error != 0) {
-        peer_out_set_line(peer, PEER_LINE_RESOLVING);
+        peer_out_set_phase(peer, PEER_PHASE_RESOLVING);
         peer_out_hang_up(peer, error_text(error));
     } else {
         peer_out_connect(peer);
@@ -259,14 +258,14 @@ void peer_out_dial(struct peer *peer)
 void peer_out_on_heard(struct peer *peer, uint64_t trip_ns)
 {
     struct peer_out *out = &peer->out;
-    if (out->line == PEER_LINE_DIALING &&
+    if (out->phase == PEER_PHASE_DIALING &&
         peer_out_now(peer) - out->since_ns >= 2 * trip_ns + OUT_DIAL_LEAST_NS)
         peer_out_disconnect(peer);
-    if (out->line == PEER_LINE_IDLE)
+    if (out->phase == PEER_PHASE_IDLE)
         peer_out_dial(peer);
 }
 
-/* ---- whom to dial ---- */
+/* ---- which peers to dial ---- */
 
 struct peer *peers_add(struct peers *peers, struct slice name)
 {
@@ -286,11 +285,11 @@ struct peer *peers_add(struct peers *peers, struct slice name)
 void peer_reconsider(struct peer *peer)
 {
     bool is_wanted = peer_is_wanted(peer);
-    if (is_wanted && peer->out.line == PEER_LINE_IDLE && peer->out.timer.due_ns == 0)
+    if (is_wanted && peer->out.phase == PEER_PHASE_IDLE && peer->out.timer.due_ns == 0)
         peer_out_dial(peer);
-    else if (!is_wanted && peer->out.line != PEER_LINE_IDLE)
+    else if (!is_wanted && peer->out.phase != PEER_PHASE_IDLE)
         peer_out_hang_up(peer, "not wanted");
-    else if (peer->out.line == PEER_LINE_OPEN)
+    else if (peer->out.phase == PEER_PHASE_OPEN)
         peer_out_set_timer(peer);
 }
 
@@ -348,7 +347,7 @@ static void peer_out_greet(struct peer *peer)
     out->number = 0;
     peer_hello_pack(peer_out_start(peer, PEER_HELLO), &hello);
     CHECK(peer_end(peer) == 0);
-    peer_out_set_line(peer, PEER_LINE_WELCOMED);
+    peer_out_set_phase(peer, PEER_PHASE_AWAITS_WELCOME);
     peer_out_flush(peer);
 }
 
@@ -407,8 +406,8 @@ static void peer_out_open(struct peer *peer, const struct peer_head *head,
     }
     LOG_INFO("peer_up", LOG_STR("peer", peer->info.name), LOG_STR("address", out->address),
              LOG_U64("raft_id", peer->info.id));
-    peer_out_set_line(peer, PEER_LINE_OPEN);
-    out->is_told = false;
+    peer_out_set_phase(peer, PEER_PHASE_OPEN);
+    out->is_logged = false;
     out->tries = 0;
     peer->info.is_up = true;
     peer->info.knows_successor = head->receiver != RAFT_NONE && head->receiver != peers->raft_id;
@@ -440,15 +439,14 @@ static void peer_out_on_welcome(struct peer *peer, struct slice frame)
     peer_out_open(peer, &head, &hello);
 }
 
-/* Reads the answers. After the greeting and one frame, the peer must send nothing on this
- * connection. */
+/* Reads the greeting and WELCOME. After them, the peer must send nothing on this connection. */
 static void peer_out_on_input(struct peer *peer)
 {
     struct peer_out *out = &peer->out;
     uint32_t length;
-    if (out->line == PEER_LINE_GREETED && out->in.len >= PEER_GREETING_BYTES)
+    if (out->phase == PEER_PHASE_AWAITS_GREETING && out->in.len >= PEER_GREETING_BYTES)
         peer_out_on_greeting(peer);
-    if (out->line != PEER_LINE_WELCOMED || out->in.len < PEER_LENGTH_BYTES)
+    if (out->phase != PEER_PHASE_AWAITS_WELCOME || out->in.len < PEER_LENGTH_BYTES)
         return;
     if (peer_frame_length(out->in.data, &length) != 0 || length > PEER_STRANGER_BYTES) {
         peer_out_fault(peer, PEER_FAULT_LENGTH, "frame too long");
@@ -463,11 +461,11 @@ static void peer_out_on_input(struct peer *peer)
 static void peer_out_read(struct peer *peer)
 {
     struct peer_out *out = &peer->out;
-    size_t done, room = out->in.max - out->in.len;
+    size_t done, wanted = out->in.max - out->in.len;
     uint8_t spare[16];
-    uint8_t *to = out->line == PEER_LINE_OPEN ? spare : buf_reserve(&out->in, room);
+    uint8_t *to = out->phase == PEER_PHASE_OPEN ? spare : buf_reserve(&out->in, wanted);
     int error = peer_socket_read(&out->socket, to,
-                                 out->line == PEER_LINE_OPEN ? sizeof(spare) : room, &done);
+                                 out->phase == PEER_PHASE_OPEN ? sizeof(spare) : wanted, &done);
     if (error == E_IO && out->socket.session && peer_tls_is_refused()) {
         char reason[PEER_TLS_REASON_BYTES];
         peer_tls_reason(out->socket.session, reason);
@@ -481,7 +479,7 @@ static void peer_out_read(struct peer *peer)
     }
     if (done == 0)
         return;
-    if (out->line == PEER_LINE_OPEN) {
+    if (out->phase == PEER_PHASE_OPEN) {
         peer_out_fault(peer, PEER_FAULT_MALFORMED, "unexpected data from the peer");
         return;
     }
@@ -491,11 +489,11 @@ static void peer_out_read(struct peer *peer)
 
 /* ---- the socket ---- */
 
-static void peer_out_shake(struct peer *peer)
+static void peer_out_handshake(struct peer *peer)
 {
     struct peer_out *out = &peer->out;
     char reason[PEER_TLS_REASON_BYTES], host[PEER_HOST_BYTES] = "", port[PEER_PORT_BYTES];
-    int error = peer_socket_shake(&out->socket);
+    int error = peer_socket_handshake(&out->socket);
     if (error == E_BUSY) {
         peer_out_watch(peer);
         return;
@@ -510,7 +508,7 @@ static void peer_out_shake(struct peer *peer)
         peer_out_fault(peer, PEER_FAULT_TLS, "its certificate is not valid for this host");
         return;
     }
-    peer_out_set_line(peer, PEER_LINE_GREETED);
+    peer_out_set_phase(peer, PEER_PHASE_AWAITS_GREETING);
     peer_out_watch(peer);
     peer_out_read(peer); /* data may have arrived with the handshake */
 }
@@ -524,30 +522,30 @@ static void peer_out_on_dialed(struct peer *peer)
     }
     if (peer->peers->tls) {
         peer_socket_secure(&out->socket, peer_tls_begin(peer->peers->tls, out->socket.fd, true));
-        peer_out_set_line(peer, PEER_LINE_SHAKING);
-        peer_out_shake(peer);
+        peer_out_set_phase(peer, PEER_PHASE_HANDSHAKE);
+        peer_out_handshake(peer);
         return;
     }
-    peer_out_set_line(peer, PEER_LINE_GREETED);
+    peer_out_set_phase(peer, PEER_PHASE_AWAITS_GREETING);
     peer_out_watch(peer);
 }
 
 static void peer_out_on_ready(void *arg)
 {
     struct peer *peer = arg;
-    switch (peer->out.line) {
-    case PEER_LINE_DIALING:
+    switch (peer->out.phase) {
+    case PEER_PHASE_DIALING:
         peer_out_on_dialed(peer);
         break;
-    case PEER_LINE_SHAKING:
-        peer_out_shake(peer);
+    case PEER_PHASE_HANDSHAKE:
+        peer_out_handshake(peer);
         break;
-    case PEER_LINE_GREETED:
-    case PEER_LINE_WELCOMED:
-    case PEER_LINE_OPEN:
+    case PEER_PHASE_AWAITS_GREETING:
+    case PEER_PHASE_AWAITS_WELCOME:
+    case PEER_PHASE_OPEN:
         if (peer->out.socket.wants_write)
             peer_out_flush(peer);
-        if (peer->out.line >= PEER_LINE_GREETED)
+        if (peer->out.phase >= PEER_PHASE_AWAITS_GREETING)
             peer_out_read(peer);
         break;
     default:
@@ -559,17 +557,17 @@ static void peer_out_on_timer(void *arg)
 {
     struct peer *peer = arg;
     struct peer_out *out = &peer->out;
-    switch (out->line) {
-    case PEER_LINE_IDLE:
+    switch (out->phase) {
+    case PEER_PHASE_IDLE:
         if (peer_is_wanted(peer))
             peer_out_dial(peer);
         else
             peer->peers->sweeps = true;
         break;
-    case PEER_LINE_DIALING:
+    case PEER_PHASE_DIALING:
         peer_out_hang_up(peer, "no answer");
         break;
-    case PEER_LINE_OPEN:
+    case PEER_PHASE_OPEN:
         if (out->blocked_ns != 0)
             peer_out_hang_up(peer, "it has stopped reading");
         else

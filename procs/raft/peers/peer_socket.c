@@ -20,7 +20,7 @@ void peer_socket_init(struct peer_socket *socket)
     *socket = (struct peer_socket){.fd = -1};
 }
 
-/* Ignores errors: a connection that has already ended refuses. */
+/* Ignores errors: they mean that the connection has already ended. */
 static void peer_socket_set(int fd, int level, int name, int value)
 {
     (void)setsockopt(fd, level, name, &value, sizeof(value));
@@ -42,8 +42,7 @@ int peer_socket_dial(struct peer_socket *socket_, const struct peer_sockaddr *to
     if (fd < 0)
         return E_IO;
     peer_socket_tune(fd);
-    /* Only the side that sends needs this: on the other side, nothing waits for an
-     * acknowledgement. */
+    /* Only the sender needs this: the receiver never waits for an acknowledgement. */
     peer_socket_set(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, PEER_SILENCE_MS);
     if (connect(fd, (const struct sockaddr *)&to->storage, to->len) != 0 && errno != EINPROGRESS) {
         int saved = errno;
@@ -75,7 +74,7 @@ void peer_socket_adopt(struct peer_socket *socket, int fd)
 void peer_socket_secure(struct peer_socket *socket, SSL *session)
 {
     socket->session = session;
-    socket->is_shaking = true;
+    socket->in_handshake = true;
 }
 
 /* Why a call of OpenSSL did not complete. 0: it would block. */
@@ -92,31 +91,31 @@ static int peer_socket_verdict(const struct peer_socket *socket, int returned)
     }
 }
 
-int peer_socket_shake(struct peer_socket *socket)
+int peer_socket_handshake(struct peer_socket *socket)
 {
-    CHECK(socket->is_shaking);
+    CHECK(socket->in_handshake);
     ERR_clear_error();
     int returned = SSL_do_handshake(socket->session);
     socket->wants_write = SSL_want_write(socket->session);
     if (returned == 1) {
-        socket->is_shaking = false;
+        socket->in_handshake = false;
         return 0;
     }
     return peer_socket_verdict(socket, returned) == 0 ? E_BUSY : E_DENIED;
 }
 
-int peer_socket_read(struct peer_socket *socket, void *out, size_t room, size_t *done)
+int peer_socket_read(struct peer_socket *socket, void *out, size_t capacity, size_t *done)
 {
     *done = 0;
     if (socket->session) {
         ERR_clear_error();
-        int returned = SSL_read(socket->session, out, room > INT_MAX ? INT_MAX : (int)room);
+        int returned = SSL_read(socket->session, out, capacity > INT_MAX ? INT_MAX : (int)capacity);
         if (returned <= 0)
             return peer_socket_verdict(socket, returned);
         *done = (size_t)returned;
         return 0;
     }
-    ssize_t got = recv(socket->fd, out, room, 0);
+    ssize_t got = recv(socket->fd, out, capacity, 0);
     if (got > 0)
         *done = (size_t)got;
     if (got == 0)
@@ -155,7 +154,7 @@ bool peer_socket_has_more(const struct peer_socket *socket)
 
 void peer_socket_close(struct peer_socket *socket)
 {
-    if (socket->session && !socket->is_shaking) {
+    if (socket->session && !socket->in_handshake) {
         ERR_clear_error();
         (void)SSL_shutdown(socket->session); /* it does not matter whether the peer receives it */
     }

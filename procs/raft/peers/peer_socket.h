@@ -13,10 +13,10 @@
 #define PEER_SILENCE_MS 3000
 
 struct peer_socket {
-    int fd;           /* -1: closed */
-    SSL *session;     /* NULL: no TLS */
-    bool is_shaking;  /* the handshake is not complete */
-    bool wants_write; /* the last call could continue when the descriptor is writable */
+    int fd;            /* -1: closed */
+    SSL *session;      /* NULL: no TLS */
+    bool in_handshake; /* the handshake is not complete */
+    bool wants_write;  /* the last call could continue when the descriptor is writable */
 };
 
 void peer_socket_init(struct peer_socket *socket);
@@ -28,13 +28,12 @@ void peer_socket_adopt(struct peer_socket *socket, int fd);        /* an accepte
 void peer_socket_secure(struct peer_socket *socket, SSL *session); /* takes ownership */
 /* Continues the handshake. 0: it is complete. E_BUSY: not yet. E_DENIED: it failed; see
  * peer_tls_reason. */
-int peer_socket_shake(struct peer_socket *socket);
+int peer_socket_handshake(struct peer_socket *socket);
 
 /* 0 with *done bytes; 0 bytes if it would block. E_CLOSED, E_IO: the connection is over. */
-int peer_socket_read(struct peer_socket *socket, void *out, size_t room, size_t *done);
+int peer_socket_read(struct peer_socket *socket, void *out, size_t capacity, size_t *done);
 int peer_socket_write(struct peer_socket *socket, const void *data, size_t len, size_t *done);
-/* Whether the next read returns bytes that the descriptor does not announce, because they are
- * already buffered. */
+/* Whether bytes are already buffered, so that the descriptor does not announce them. */
 bool peer_socket_has_more(const struct peer_socket *socket);
 
 void peer_socket_close(struct peer_socket *socket);

@@ -57,7 +57,7 @@ static int peer_tls_fill(SSL_CTX *context, const struct tls_files *files)
     CHECK(SSL_CTX_set_num_tickets(context, 0) == 1);
     SSL_CTX_set_mode(context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
                                   SSL_MODE_RELEASE_BUFFERS);
-    /* Otherwise whole records wait unseen: see peer_socket_has_more. */
+    /* Otherwise OpenSSL buffers whole records unnoticed: see peer_socket_has_more. */
     SSL_CTX_set_read_ahead(context, 0);
     peer_tls_set_trust(context);
     if (tls_files_use_pair(context, files, &fault) == 0 &&

@@ -19,15 +19,13 @@ struct peer_tls;
 int peer_tls_new(struct peer_tls **out, const struct tls_files *files);
 void peer_tls_free(struct peer_tls **tls);
 
-/* Creates a session on a connected descriptor. The caller frees it. It keeps what it needs of
- * tls. */
+/* Creates a session on a connected descriptor. The caller frees it. It may outlive tls. */
 SSL *peer_tls_begin(const struct peer_tls *tls, int fd, bool dials);
 
 /* For a node that dialed, after the handshake. domain: "" if there is none. */
 bool peer_tls_fits(SSL *session, const char *host, const char *domain);
 
-/* With TLS 1.3, a dialer learns only from its first read that the other end has refused its
- * certificate. */
+/* With TLS 1.3, a dialer learns only from its first read that its certificate was refused. */
 bool peer_tls_is_refused(void);
 
 /* Why the handshake of this session failed. Clears OpenSSL's errors of this thread. */

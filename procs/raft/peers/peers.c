@@ -31,7 +31,7 @@ static void peers_sweep(struct peers *peers)
     peers->sweeps = false;
     for (struct peer *peer = peers->list, *next; peer; peer = next) {
         next = peer->next;
-        bool is_idle = peer->out.line == PEER_LINE_IDLE && !peer->out.lookup && !peer->in;
+        bool is_idle = peer->out.phase == PEER_PHASE_IDLE && !peer->out.lookup && !peer->in;
         if (is_idle && !peer->is_configured && !peer_is_wanted(peer))
             peers_drop(peer);
     }
@@ -94,7 +94,7 @@ void peers_set_cluster(struct peers *peers, const uint8_t cluster[WAL_CLUSTER_BY
 void peers_flush(struct peers *peers)
 {
     if (peers->has_more)
-        peer_in_go_on(peers);
+        peer_in_resume(peers);
     if (peers->sweeps)
         peers_sweep(peers);
     for (struct peer *peer = peers->list; peer; peer = peer->next)
@@ -110,7 +110,7 @@ bool peers_are_idle(const struct peers *peers)
     return idle;
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 static int peers_load_tls(struct peer_tls **out, const struct config *config)
 {

@@ -145,9 +145,9 @@ bool peer_is_cut_off(const struct peer *peer);                  /* by peers_set_
 int peer_begin(struct peer *peer, enum peer_message number, struct pack **pack);
 int peer_end(struct peer *peer);
 void peer_cancel(struct peer *peer);
-/* Defines peer_say_<message>, which does all of the above with the message's pack function. */
-#define PEER_SAY(message, number, pack_message, type, what)                                        \
-    int peer_say_##message(struct peer *peer, type what)                                           \
+/* Defines peer_send_<message>, which does all of the above with the message's pack function. */
+#define PEER_SEND(message, number, pack_message, type, what)                                       \
+    int peer_send_##message(struct peer *peer, type what)                                          \
     {                                                                                              \
         struct pack *pack;                                                                         \
         int error = peer_begin(peer, number, &pack);                                               \
@@ -159,7 +159,7 @@ void peer_cancel(struct peer *peer);
 
 size_t peer_queued_bytes(const struct peer *peer);
 
-/* ---- what was counted ---- */
+/* ---- counters ---- */
 
 const char *peer_fault_name(enum peer_fault fault);
 uint64_t peers_faults(const struct peers *peers, enum peer_fault fault);

@@ -18,14 +18,14 @@
 
 #define PEER_PLACES 3 /* as the node reported, as configured, as in the list of members */
 
-enum peer_line {
-    PEER_LINE_IDLE,      /* not connected; the timer dials again */
-    PEER_LINE_RESOLVING, /* the helper resolves its name */
-    PEER_LINE_DIALING,
-    PEER_LINE_SHAKING,
-    PEER_LINE_GREETED,  /* waits for the greeting */
-    PEER_LINE_WELCOMED, /* HELLO was sent, waits for WELCOME */
-    PEER_LINE_OPEN
+enum peer_phase {
+    PEER_PHASE_IDLE,      /* not connected; the timer dials again */
+    PEER_PHASE_RESOLVING, /* the helper resolves its name */
+    PEER_PHASE_DIALING,
+    PEER_PHASE_HANDSHAKE,
+    PEER_PHASE_AWAITS_GREETING, /* waits for the greeting */
+    PEER_PHASE_AWAITS_WELCOME,  /* HELLO was sent, waits for WELCOME */
+    PEER_PHASE_OPEN
 };
 
 struct peer_chunk { /* sealed frames that are being sent */
@@ -43,15 +43,15 @@ struct peer_lookup { /* of a host name */
 };
 
 struct peer_out {
-    enum peer_line line;
+    enum peer_phase phase;
     struct peer_socket socket;
     struct loop_timer timer;
     char address[MEMBER_ADDRESS_BYTES]; /* the address that is dialed */
     struct peer_sockaddrs found;
     unsigned tries; /* in this outage; chooses the place and its address */
     unsigned delay_ms;
-    uint64_t since_ns; /* of this line */
-    bool is_told;      /* this outage was logged */
+    uint64_t since_ns; /* when this phase began */
+    bool is_logged;    /* this outage was logged */
     struct peer_lookup *lookup;
     uint8_t own_nonce[PEER_NONCE_BYTES], nonce[PEER_NONCE_BYTES]; /* nonce: the listener's */
     uint64_t number;                                              /* of the last frame */
@@ -123,10 +123,10 @@ struct peers {
     struct peers_listener listeners[PEER_SOCKADDRS];
     unsigned listener_count;
     struct loop_timer listen_timer; /* to listen or accept again */
-    bool is_told;                   /* an error to listen was logged */
+    bool is_logged;                 /* a failure to listen was logged */
     struct inbound *inbounds;       /* newest first */
     unsigned strangers;
-    bool has_more; /* of an inbound connection */
+    bool has_more; /* an inbound connection has buffered input */
     struct {
         uint64_t count, logged_count;
         struct log_limit log_limit; /* of log lines */
@@ -139,7 +139,7 @@ bool peer_is_wanted(const struct peer *peer);
 /* who: a name or an address. */
 void peers_note_fault(struct peers *peers, enum peer_fault fault, const char *who,
                       const char *detail);
-/* Takes over what the peer has said of itself. */
+/* Stores what the peer has reported about itself. */
 void peer_note_hello(struct peer *peer, const struct peer_head *head,
                      const struct peer_hello *hello, const struct sockaddr_storage *from);
 void peers_fill_hello(const struct peers *peers, struct peer_hello *hello);
@@ -169,6 +169,6 @@ bool peer_out_is_idle(const struct peer *peer);
 void peer_in_listen(struct peers *peers);
 void peer_in_close_all(struct peers *peers);
 void peer_in_close(struct inbound *inbound);
-void peer_in_go_on(struct peers *peers); /* inbound connections with has_more */
+void peer_in_resume(struct peers *peers); /* inbound connections with has_more */
 
 #endif

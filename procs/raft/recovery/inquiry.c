@@ -16,7 +16,7 @@
 #include "procs/raft/recovery/survivors.h"
 
 #define INQUIRY_ASK_NS (NS_PER_S / 10)
-#define INQUIRY_TELL_NS (60 * NS_PER_S) /* between two log lines about a missing node */
+#define INQUIRY_LOG_NS (60 * NS_PER_S) /* between two log lines about a missing node */
 
 struct inquirer {
     const struct config *config;
@@ -27,7 +27,7 @@ struct inquirer {
     bool waits_for_all;
     struct log_limit wait_log_limit;
     uint64_t begin_ns;
-    uint64_t answered; /* bit i: config->nodes[i] has said that it knows no leader */
+    uint64_t answered; /* bit i: config->nodes[i] has answered that it knows no leader */
 };
 
 /* 0 for a node that the file does not name. */
@@ -71,7 +71,7 @@ static void inquiry_on_message(void *arg, struct peer *from, enum peer_message n
 static void inquiry_on_peer(void *arg, struct peer *peer)
 {
     (void)arg;
-    (void)peer; /* the timer looks at all peers */
+    (void)peer; /* the timer checks all peers */
 }
 
 /* Returns for how long a node that cannot be reached is waited for. */
@@ -81,7 +81,7 @@ static uint64_t inquiry_miss(struct inquirer *inquirer, const struct peer_info *
     if (!inquirer->waits_for_all)
         return INQUIRY_REACH_NS;
     if (now_ns - inquirer->begin_ns >= INQUIRY_REACH_NS &&
-        log_limit_allows(&inquirer->wait_log_limit, now_ns, INQUIRY_TELL_NS))
+        log_limit_allows(&inquirer->wait_log_limit, now_ns, INQUIRY_LOG_NS))
         LOG_WARN("restore_waits", LOG_STR("peer", info->name),
                  LOG_STR("reason", "cannot reach this node, which may have data; start it"));
     return UINT64_MAX;
@@ -96,7 +96,7 @@ static uint64_t inquiry_ask(struct inquirer *inquirer)
     peers_seek(inquirer->peers, true);
     for (struct peer *peer = NULL; (peer = peers_next(inquirer->peers, peer));) {
         const struct peer_info *info = peer_info(peer);
-        (void)peer_say_join(peer, true);
+        (void)peer_send_join(peer, true);
         if (group_is_cluster(info->cluster))
             wait_ns = survivors_wait_ns(inquirer->config);
         else if (!info->is_up && wait_ns == 0)

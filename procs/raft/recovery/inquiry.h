@@ -3,7 +3,7 @@
  *
  * It sends JOIN as a node that has a log and belongs to no cluster, under a random raft id. Every
  * release answers that with its cluster and its leader, and none makes a member of the sender. It
- * answers no requests itself, so no cluster is founded on its word.
+ * answers no requests itself, so no node founds a cluster because of it.
  *
  * The inquiry ends with the first leader. A node that cannot be reached is waited for
  * INQUIRY_REACH_NS, and then named in a warning. A node that has a cluster but no leader may be in

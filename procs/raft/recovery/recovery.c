@@ -19,7 +19,7 @@
 
 #define RECOVERY_FOLDER "anew"
 #define RECOVERY_WHOLE RECOVERY_FOLDER "/whole"
-#define RECOVERY_WAIT_MS 100                  /* between two looks at the supervisor's messages */
+#define RECOVERY_WAIT_MS 100                  /* between two checks for the supervisor's messages */
 #define RECOVERY_EARLIEST_MS 1577836800000ull /* 2020: a clock before it was never set */
 #define RECOVERY_LATEST_MS 7258118400000ull   /* 2200: leaves 2^50 indexes */
 #define RECOVERY_JUMP_LEAST (1ull << 40)
@@ -54,7 +54,7 @@ int recovery_read_cluster(const struct process *process, uint8_t cluster[WAL_CLU
     return error;
 }
 
-/* ---- putting it in place ---- */
+/* ---- installing the new log ---- */
 
 static int recovery_replace(const struct node_paths *paths, const char *from, const char *to)
 {
@@ -67,7 +67,7 @@ static int recovery_replace(const struct node_paths *paths, const char *from, co
     return path_sync_folder(paths->data) == 0 ? 0 : recovery_failed(paths->data, E_IO);
 }
 
-/* The mark goes first, because it must not outlive what it vouches for. */
+/* Removes the mark first, because it claims that the other files are complete. */
 static int recovery_remove(const struct node_paths *paths)
 {
     char folder[PATH_BYTES], whole[PATH_BYTES];
@@ -115,7 +115,7 @@ static int recovery_mark_whole(const struct node_paths *paths)
     return error;
 }
 
-/* ---- making it ---- */
+/* ---- making the new log ---- */
 
 void recovery_progress(void *arg)
 {

@@ -3,7 +3,7 @@
  *
  *   1. Everything is made in <dataDir>/<node>/anew/. Until it is complete, the node's own log and
  *      snapshots stay as they are, and a start without the request removes the folder.
- *   2. The file anew/whole says that it is complete. From then on, every start finishes the
+ *   2. The file anew/whole records that it is complete. From then on, every start finishes the
  *      replacement of log and snapshots.
  *   3. The new log begins at the wall clock in microseconds. No cluster writes a million entries a
  *      second, so that is after every index of every earlier cluster, also of one that was restored
@@ -49,8 +49,7 @@ int recovery_begin_log(struct recovery *recovery, uint64_t term);
  * Otherwise removes it. Returns error, or its own. */
 int recovery_end(struct recovery *recovery, int error);
 
-/* Reads which cluster the node's log belongs to; zeros: none. E_CORRUPT, E_FOREIGN, E_VERSION,
- * E_IO. */
+/* Reads the cluster of the node's log; zeros: none. E_CORRUPT, E_FOREIGN, E_VERSION, E_IO. */
 int recovery_read_cluster(const struct process *process, uint8_t cluster[WAL_CLUSTER_BYTES]);
 
 /* Also at every start. Puts what is complete in the place of the node's log and snapshots, and

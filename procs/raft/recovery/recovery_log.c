@@ -129,9 +129,9 @@ static int recovery_log_make(const struct recovery_log *old, struct recovery *re
     return error;
 }
 
-/* ---- the whole ---- */
+/* ---- the founding ---- */
 
-static void recovery_log_tell(const struct recovery_log *old, const struct recovery *recovery)
+static void recovery_log_report(const struct recovery_log *old, const struct recovery *recovery)
 {
     char id[2 * WAL_CLUSTER_BYTES + 1], replaced[2 * WAL_CLUSTER_BYTES + 1];
     char last_write[CLOCK_RFC3339_BYTES];
@@ -158,7 +158,7 @@ static int recovery_log_replace(struct recovery_log *old,
     error = error != 0 ? error : survivors_note_used(old->process, successor);
     error = recovery_end(recovery, error);
     if (error == 0)
-        recovery_log_tell(old, recovery);
+        recovery_log_report(old, recovery);
     free(recovery);
     return error != 0 ? error : recovery_finish(&old->process->paths);
 }

@@ -12,8 +12,8 @@
 #include "base/hash.h"
 #include "base/log.h"
 
-#define SURVIVORS_LOOK_NS (NS_PER_S / 4)
-#define SURVIVORS_TELL_NS (10 * NS_PER_S)
+#define SURVIVORS_POLL_NS (NS_PER_S / 4)
+#define SURVIVORS_LOG_NS (10 * NS_PER_S)
 #define SURVIVORS_PATH_BYTES (PATH_BYTES + 32)
 #define SURVIVORS_WANTED "anew-wanted"
 #define SURVIVORS_USED "found-anew-used"
@@ -145,7 +145,7 @@ static void survivors_decide(struct survivors *survivors)
                          "--found-anew");
     } else if (survivors_write(options->process, SURVIVORS_WANTED, "") == 0) {
         survivors->is_asked = false;
-        options->go(options->arg);
+        options->restart(options->arg);
     }
 }
 
@@ -163,12 +163,12 @@ static void survivors_on_timer(void *arg)
         return;
     }
     if (silent && now_ns >= survivors->due_ns &&
-        log_limit_allows(&survivors->wait_log_limit, now_ns, SURVIVORS_TELL_NS))
+        log_limit_allows(&survivors->wait_log_limit, now_ns, SURVIVORS_LOG_NS))
         LOG_WARN("founding_anew_waits", LOG_STR("peer", silent->name),
                  LOG_STR("reason",
                          "that node has not said how new its log is; if one of the two was "
                          "removed from the cluster, stop it"));
-    loop_timer_set(survivors->options.loop, &survivors->timer, now_ns + SURVIVORS_LOOK_NS);
+    loop_timer_set(survivors->options.loop, &survivors->timer, now_ns + SURVIVORS_POLL_NS);
 }
 
 void survivors_on_vote(struct survivors *survivors, const struct raft_message *message)
@@ -205,5 +205,5 @@ void survivors_init(struct survivors *survivors, const struct survivors_options 
     survivors->is_asked = true;
     survivors->due_ns = loop_now_ns(options->loop) + survivors_wait_ns(&options->process->config);
     loop_timer_set(options->loop, &survivors->timer,
-                   loop_now_ns(options->loop) + SURVIVORS_LOOK_NS);
+                   loop_now_ns(options->loop) + SURVIVORS_POLL_NS);
 }

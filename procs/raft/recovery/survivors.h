@@ -36,11 +36,11 @@ struct survivors_options {
     const struct peers *peers;
     struct loop *loop;
     bool has_log;
-    void (*go)(void *arg); /* restart this process */
+    void (*restart)(void *arg); /* restarts this process */
     void *arg;
 };
 
-struct survivor { /* the log of another member, as it last said */
+struct survivor { /* the log of another member, as it last reported */
     uint64_t id, last_index, last_term;
 };
 

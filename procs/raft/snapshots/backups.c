@@ -4,7 +4,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 
-#define BACKUPS_LOOK_NS NS_PER_S
+#define BACKUPS_POLL_NS NS_PER_S
 
 static void backups_answer(const struct backups *backups, const struct request_origin *origin,
                            int error)
@@ -19,10 +19,10 @@ static bool backups_have(const struct backups *backups, uint64_t index)
     return newest && newest->index >= index;
 }
 
-/* Answers those that can have an answer, and asks for a snapshot if others are left. */
+/* Answers the gateways for which the newest snapshot will do, and asks for another for the rest. */
 static void backups_serve(struct backups *backups)
 {
-    int error = snapshots_lack_room(backups->snapshots) ? E_STORAGE_FULL : 0;
+    int error = snapshots_lack_space(backups->snapshots) ? E_STORAGE_FULL : 0;
     unsigned left = 0;
     for (unsigned i = 0; i < backups->count; i++) {
         const struct backup_params params = backups->waiting[i];
@@ -37,7 +37,7 @@ static void backups_serve(struct backups *backups)
     if (left == 0)
         return;
     snapshots_want(backups->snapshots);
-    loop_timer_set(backups->loop, &backups->timer, loop_now_ns(backups->loop) + BACKUPS_LOOK_NS);
+    loop_timer_set(backups->loop, &backups->timer, loop_now_ns(backups->loop) + BACKUPS_POLL_NS);
 }
 
 static void backups_on_timer(void *arg)

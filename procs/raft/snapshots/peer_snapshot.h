@@ -12,7 +12,7 @@
  * order of the workers. A chunk lies within one file. Chunks have no checksum: frames are
  * authenticated, and the manifest has a SHA-256 of each file.
  *
- * Each message has pack, decode and peer_say_<message>, as in peer_cluster.h.
+ * Each message has pack, decode and peer_send_<message>, as in peer_cluster.h.
  */
 #ifndef INSI_RAFT_PEER_SNAPSHOT_H
 #define INSI_RAFT_PEER_SNAPSHOT_H
@@ -31,7 +31,7 @@ struct peer_snapshot_offer {
 };
 void peer_snapshot_offer_pack(struct pack *pack, const struct peer_snapshot_offer *offer);
 int peer_snapshot_offer_decode(struct peer_snapshot_offer *offer, struct unpack *body);
-int peer_say_snapshot_offer(struct peer *peer, const struct peer_snapshot_offer *offer);
+int peer_send_snapshot_offer(struct peer *peer, const struct peer_snapshot_offer *offer);
 
 struct peer_snapshot_chunk {
     uint64_t transfer;
@@ -40,7 +40,7 @@ struct peer_snapshot_chunk {
 };
 void peer_snapshot_chunk_pack(struct pack *pack, const struct peer_snapshot_chunk *chunk);
 int peer_snapshot_chunk_decode(struct peer_snapshot_chunk *chunk, struct unpack *body);
-int peer_say_snapshot_chunk(struct peer *peer, const struct peer_snapshot_chunk *chunk);
+int peer_send_snapshot_chunk(struct peer *peer, const struct peer_snapshot_chunk *chunk);
 
 struct peer_snapshot_ack {
     uint64_t transfer;
@@ -48,7 +48,7 @@ struct peer_snapshot_ack {
 };
 void peer_snapshot_ack_pack(struct pack *pack, const struct peer_snapshot_ack *ack);
 int peer_snapshot_ack_decode(struct peer_snapshot_ack *ack, struct unpack *body);
-int peer_say_snapshot_ack(struct peer *peer, const struct peer_snapshot_ack *ack);
+int peer_send_snapshot_ack(struct peer *peer, const struct peer_snapshot_ack *ack);
 
 struct peer_snapshot_abort {
     uint64_t transfer;
@@ -56,12 +56,12 @@ struct peer_snapshot_abort {
 };
 void peer_snapshot_abort_pack(struct pack *pack, const struct peer_snapshot_abort *abort);
 int peer_snapshot_abort_decode(struct peer_snapshot_abort *abort, struct unpack *body);
-int peer_say_snapshot_abort(struct peer *peer, const struct peer_snapshot_abort *abort);
+int peer_send_snapshot_abort(struct peer *peer, const struct peer_snapshot_abort *abort);
 
-/* "I have no snapshot that reaches the beginning of my log: send me one of this index or later." */
+/* WANTED: no snapshot reaches the sender's log. It asks for one of this index or later. */
 void peer_snapshot_wanted_pack(struct pack *pack, uint64_t index);
 int peer_snapshot_wanted_decode(uint64_t *index, struct unpack *body);
-int peer_say_snapshot_wanted(struct peer *peer, uint64_t index);
+int peer_send_snapshot_wanted(struct peer *peer, uint64_t index);
 
 /* STATE_HASH: a follower reports a worker's hash at a checkpoint to the leader. STATE_DIFFERS: the
  * leader answers with the majority's hash, which is another one. */
@@ -72,7 +72,7 @@ struct peer_state_hash {
 };
 void peer_state_hash_pack(struct pack *pack, const struct peer_state_hash *state);
 int peer_state_hash_decode(struct peer_state_hash *state, struct unpack *body);
-int peer_say_state_hash(struct peer *peer, const struct peer_state_hash *state);
-int peer_say_state_differs(struct peer *peer, const struct peer_state_hash *state);
+int peer_send_state_hash(struct peer *peer, const struct peer_state_hash *state);
+int peer_send_state_differs(struct peer *peer, const struct peer_state_hash *state);
 
 #endif

@@ -172,9 +172,9 @@ static int incoming_write_manifest(const struct incoming *incoming)
 int incoming_begin(struct incoming *incoming, struct slice manifest,
                    const struct snapshot *snapshot, uint64_t reserve_bytes)
 {
-    bool goes_on = incoming->snapshot && incoming->manifest.len == manifest.len &&
+    bool is_same = incoming->snapshot && incoming->manifest.len == manifest.len &&
                    memcmp(incoming->manifest.data, manifest.data, manifest.len) == 0;
-    if (goes_on) /* only the connection was lost */
+    if (is_same) /* only the connection was lost */
         return 0;
     incoming_forget(incoming);
     incoming->snapshot = mem_copy(snapshot, sizeof(*snapshot));

@@ -12,14 +12,14 @@
 static void intake_on_acks(void *arg, uint64_t to, const struct peer_snapshot_ack *ack)
 {
     struct snapshot_intake *intake = arg;
-    if (peer_say_snapshot_ack(peers_by_id(intake->options.peers, to), ack) == 0)
+    if (peer_send_snapshot_ack(peers_by_id(intake->options.peers, to), ack) == 0)
         loop_run_again(intake->options.loop);
 }
 
 static void intake_on_aborts(void *arg, uint64_t to, const struct peer_snapshot_abort *abort)
 {
     struct snapshot_intake *intake = arg;
-    (void)peer_say_snapshot_abort(peers_by_id(intake->options.peers, to), abort);
+    (void)peer_send_snapshot_abort(peers_by_id(intake->options.peers, to), abort);
     loop_run_again(intake->options.loop);
 }
 
@@ -52,7 +52,7 @@ static int intake_judge(void *arg, uint64_t from, uint64_t term, const struct sn
     if (snapshot->index > intake->options.streams->commit_index)
         return 0;
     if (!worker_streams_lacks_snapshot(intake->options.streams))
-        return E_EXISTS; /* this node has even more */
+        return E_EXISTS; /* this node already has later entries */
     return snapshot->index >= raft_base_index(intake->options.group->core) ? 0 : E_NOT_FOUND;
 }
 
@@ -92,13 +92,13 @@ static void intake_on_received(void *arg, uint64_t from, uint64_t term, struct s
     snapshots_give_up_one(intake->options.snapshots, index);
 }
 
-/* The files of the log may have entries that the core has given up. It would find no use for a
- * snapshot among them. */
+/* The log's files may have entries that the core has dropped. The core could not use a snapshot at
+ * one of these. */
 void snapshot_intake_ask(struct snapshot_intake *intake)
 {
     struct peer *leader = peers_by_id(intake->options.peers, intake->options.group->leader);
     if (group_leads(intake->options.group) || snapshot_receive_is_busy(&intake->receive) ||
-        peer_say_snapshot_wanted(leader, raft_base_index(intake->options.group->core)) != 0)
+        peer_send_snapshot_wanted(leader, raft_base_index(intake->options.group->core)) != 0)
         return; /* asked again in a second */
     loop_run_again(intake->options.loop);
 }
@@ -134,7 +134,7 @@ void snapshot_intake_on_peer_gone(struct snapshot_intake *intake, uint64_t id)
     snapshot_receive_on_peer_gone(&intake->receive, id);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 void snapshot_intake_init(struct snapshot_intake *intake,
                           const struct snapshot_intake_options *options)

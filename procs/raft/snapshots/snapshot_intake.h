@@ -16,7 +16,7 @@
 #include "procs/raft/snapshots/snapshots.h"
 
 struct snapshot_intake_hooks {
-    /* The snapshot is in place. The core is told. True: the log will be reset to begin after it. */
+    /* Reports a received snapshot to the core. True: the log will be reset to begin after it. */
     bool (*received)(void *arg, uint64_t from, uint64_t term, const struct snapshot *snapshot);
     /* Whether the log is being reset to an earlier snapshot. */
     bool (*is_installing)(void *arg);

@@ -13,12 +13,12 @@ struct receive_job { /* belongs to the helper while it runs; freed afterwards */
     struct helper_job job;
     struct receive_job *next;
     struct snapshot_receive *receive;
-    uint64_t life, from, term;
+    uint64_t generation, from, term;
     struct snapshot *snapshot; /* to begin with; later NULL, or the complete snapshot */
     uint64_t position;         /* of the chunk; later: how much is written */
     int error;
     struct slice bytes; /* of the chunk, or the manifest */
-    uint8_t room[];
+    uint8_t storage[];
 };
 
 static void receive_on_timer(void *arg);
@@ -32,7 +32,7 @@ static void receive_forget(struct snapshot_receive *receive)
     free(receive->snapshot);
     receive->snapshot = NULL;
     receive->is_prepared = false;
-    receive->life++;
+    receive->generation++;
 }
 
 static void receive_end(struct snapshot_receive *receive, int error)
@@ -69,12 +69,12 @@ static struct receive_job *receive_job_new(struct snapshot_receive *receive, str
 {
     struct receive_job *step = mem_alloc(sizeof(*step) + bytes.len);
     step->receive = receive;
-    step->life = receive->life;
+    step->generation = receive->generation;
     step->from = receive->from;
     step->term = receive->term;
     if (bytes.len > 0)
-        memcpy(step->room, bytes.data, bytes.len);
-    step->bytes = slice_of(step->room, bytes.len);
+        memcpy(step->storage, bytes.data, bytes.len);
+    step->bytes = slice_of(step->storage, bytes.len);
     return step;
 }
 
@@ -162,9 +162,9 @@ static bool receive_is_superfluous(const struct snapshot_receive *receive,
 }
 
 /* Whether the job belongs to the current transfer, and that continues. */
-static bool receive_goes_on(struct snapshot_receive *receive, struct receive_job *step)
+static bool receive_is_current(struct snapshot_receive *receive, struct receive_job *step)
 {
-    bool is_wanted = receive->snapshot && step->life == receive->life;
+    bool is_wanted = receive->snapshot && step->generation == receive->generation;
     if (is_wanted && receive_is_superfluous(receive, step)) {
         receive_ack(receive, snapshot_bytes(receive->snapshot));
         receive_forget(receive);
@@ -183,7 +183,7 @@ static void receive_on_written(struct helper_job *job)
         receive_take(receive, step);
         return;
     }
-    if (receive_goes_on(receive, step)) {
+    if (receive_is_current(receive, step)) {
         receive->written = step->position;
         receive_ack(receive, receive->written);
     }
@@ -198,7 +198,7 @@ static void receive_on_begun(struct helper_job *job)
         receive_take(receive, step);
         return;
     }
-    if (receive_goes_on(receive, step)) {
+    if (receive_is_current(receive, step)) {
         receive->is_prepared = true;
         receive->written = receive->expected = receive->begin_position = step->position;
         receive->heard_ns = loop_now_ns(receive->loop);
@@ -228,7 +228,7 @@ static bool receive_gives_way(struct snapshot_receive *receive, uint64_t from, u
 static void receive_begin(struct snapshot_receive *receive, uint64_t from,
                           const struct peer_snapshot_offer *offer, struct snapshot *snapshot)
 {
-    receive->life++;
+    receive->generation++;
     receive->snapshot = snapshot;
     receive->from = from;
     receive->transfer = offer->transfer;
@@ -337,7 +337,7 @@ void snapshot_receive_clean(struct snapshot_receive *receive)
     receive_give(receive, step, receive_run_clean, receive_on_cleaned);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 bool snapshot_receive_is_busy(const struct snapshot_receive *receive)
 {

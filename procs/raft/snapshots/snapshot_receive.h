@@ -37,7 +37,7 @@ struct snapshot_receive {
     struct incoming incoming; /* used only by the helper */
 
     struct snapshot *snapshot; /* NULL: there is no transfer */
-    uint64_t life;             /* number of this transfer; jobs of earlier ones are ignored */
+    uint64_t generation;       /* number of this transfer; jobs of earlier ones are ignored */
     uint64_t from, transfer, term;
     bool is_prepared;         /* the sender knows where to continue */
     uint64_t expected;        /* the position of the next chunk */

@@ -31,7 +31,7 @@ static struct snapshot_recipient *recipients_make(struct snapshot_recipients *re
         recipient = recipients_find(recipients, RAFT_NONE);
     for (unsigned i = 0; !recipient && i < RAFT_MEMBERS_MAX; i++)
         if (recipients->list[i].state == RECIPIENT_NONE)
-            recipient = &recipients->list[i]; /* it only remembers failures */
+            recipient = &recipients->list[i]; /* this entry only records failures */
     if (recipient && recipient->to != id)
         *recipient = (struct snapshot_recipient){.recipients = recipients, .to = id};
     return recipient;
@@ -89,13 +89,13 @@ static struct peer *recipient_peer(const struct snapshot_recipient *recipient)
 
 static int recipient_offer(void *arg, const struct peer_snapshot_offer *offer)
 {
-    return peer_say_snapshot_offer(recipient_peer(arg), offer);
+    return peer_send_snapshot_offer(recipient_peer(arg), offer);
 }
 
 static int recipient_chunk(void *arg, const struct peer_snapshot_chunk *chunk)
 {
     struct snapshot_recipient *recipient = arg;
-    int error = peer_say_snapshot_chunk(recipient_peer(recipient), chunk);
+    int error = peer_send_snapshot_chunk(recipient_peer(recipient), chunk);
     if (error == 0)
         recipient->recipients->bytes += chunk->bytes.len;
     return error;
@@ -103,12 +103,12 @@ static int recipient_chunk(void *arg, const struct peer_snapshot_chunk *chunk)
 
 static int recipient_abort(void *arg, const struct peer_snapshot_abort *abort)
 {
-    return peer_say_snapshot_abort(recipient_peer(arg), abort);
+    return peer_send_snapshot_abort(recipient_peer(arg), abort);
 }
 
 /* ---- sending ---- */
 
-struct recipients_doubt { /* whether the files are damaged here, or only at the recipient */
+struct recipients_verify_job { /* finds out whether the files are damaged here, too */
     struct helper_job job;
     struct snapshot_recipients *recipients;
     struct snapshot *snapshot;
@@ -116,39 +116,38 @@ struct recipients_doubt { /* whether the files are damaged here, or only at the 
     int error;
 };
 
-static void recipients_run_doubt(struct helper_job *job)
+static void recipients_run_verify(struct helper_job *job)
 {
-    struct recipients_doubt *doubt = (struct recipients_doubt *)job;
+    struct recipients_verify_job *verify = (struct recipients_verify_job *)job;
     helper_stand_back();
-    for (unsigned i = 0; i < PROC_WORKER_COUNT && doubt->error == 0; i++)
-        doubt->error =
-            snapshot_store_verify(doubt->folder, NULL, doubt->snapshot, SNAPSHOT_PROC(i));
+    for (unsigned i = 0; i < PROC_WORKER_COUNT && verify->error == 0; i++)
+        verify->error =
+            snapshot_store_verify(verify->folder, NULL, verify->snapshot, SNAPSHOT_PROC(i));
 }
 
-static void recipients_on_doubt_settled(struct helper_job *job)
+static void recipients_on_verified(struct helper_job *job)
 {
-    struct recipients_doubt *doubt = (struct recipients_doubt *)job;
-    struct snapshot_recipients *recipients = doubt->recipients;
-    if (doubt->error == E_CORRUPT)
-        snapshots_set_damaged(recipients->options.snapshots, doubt->snapshot->index);
-    recipients->doubts = false;
-    free(doubt->snapshot);
-    free(doubt);
+    struct recipients_verify_job *verify = (struct recipients_verify_job *)job;
+    struct snapshot_recipients *recipients = verify->recipients;
+    if (verify->error == E_CORRUPT)
+        snapshots_set_damaged(recipients->options.snapshots, verify->snapshot->index);
+    recipients->is_verifying = false;
+    free(verify->snapshot);
+    free(verify);
 }
 
-static void recipients_doubt_snapshot(struct snapshot_recipients *recipients, uint64_t index)
+static void recipients_verify_snapshot(struct snapshot_recipients *recipients, uint64_t index)
 {
     const struct snapshot *snapshot = snapshots_find(recipients->options.snapshots, index);
-    if (!snapshot || recipients->doubts)
+    if (!snapshot || recipients->is_verifying)
         return;
-    struct recipients_doubt *doubt = mem_alloc(sizeof(*doubt));
-    doubt->job =
-        (struct helper_job){.run = recipients_run_doubt, .done = recipients_on_doubt_settled};
-    doubt->recipients = recipients;
-    doubt->snapshot = mem_copy(snapshot, sizeof(*snapshot));
-    doubt->folder = recipients->options.folder;
-    recipients->doubts = true;
-    helper_give(recipients->helper, &doubt->job);
+    struct recipients_verify_job *verify = mem_alloc(sizeof(*verify));
+    verify->job = (struct helper_job){.run = recipients_run_verify, .done = recipients_on_verified};
+    verify->recipients = recipients;
+    verify->snapshot = mem_copy(snapshot, sizeof(*snapshot));
+    verify->folder = recipients->options.folder;
+    recipients->is_verifying = true;
+    helper_give(recipients->helper, &verify->job);
 }
 
 static void recipient_on_ended(void *arg, int error)
@@ -156,7 +155,7 @@ static void recipient_on_ended(void *arg, int error)
     struct snapshot_recipient *recipient = arg;
     recipient->index = snapshot_send_index(recipient->send);
     if (error == E_CORRUPT)
-        recipients_doubt_snapshot(recipient->recipients, recipient->index);
+        recipients_verify_snapshot(recipient->recipients, recipient->index);
     recipient_end(recipient, error);
 }
 
@@ -250,7 +249,7 @@ static void recipients_stop(struct snapshot_recipients *recipients)
     }
 }
 
-void snapshot_recipients_go_on(struct snapshot_recipients *recipients)
+void snapshot_recipients_resume(struct snapshot_recipients *recipients)
 {
     uint64_t term = group_leads(recipients->options.group) ? recipients->options.group->term : 0;
     if (term != recipients->term)
@@ -258,7 +257,7 @@ void snapshot_recipients_go_on(struct snapshot_recipients *recipients)
     recipients->term = term;
     for (unsigned i = 0; term != 0 && i < RAFT_MEMBERS_MAX; i++)
         if (recipients->list[i].send)
-            snapshot_send_go_on(recipients->list[i].send);
+            snapshot_send_resume(recipients->list[i].send);
 }
 
 /* ---- messages of recipients ---- */
@@ -301,7 +300,7 @@ void snapshot_recipients_on_peer_gone(struct snapshot_recipients *recipients, ui
         recipient_end(recipient, E_PEER_DOWN);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 void snapshot_recipients_init(struct snapshot_recipients *recipients,
                               const struct snapshot_recipients_options *options)

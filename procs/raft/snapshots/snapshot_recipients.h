@@ -35,14 +35,14 @@ enum recipient_state {
     RECIPIENT_NONE,
     RECIPIENT_WAITS, /* for its turn */
     RECIPIENT_RUNS,
-    RECIPIENT_ENDED /* until the core is told */
+    RECIPIENT_ENDED /* until that is reported to the core */
 };
 
 struct snapshot_recipient {
     struct snapshot_recipients *recipients;
     uint64_t to; /* raft id; RAFT_NONE: this entry is free */
     enum recipient_state state;
-    bool for_core;     /* the core asked for the transfer, and is told how it ended */
+    bool for_core;     /* the core asked for the transfer, and gets its result */
     unsigned failures; /* in a row */
     struct snapshot_send *send;
     uint64_t index, due_ns;
@@ -54,10 +54,10 @@ struct snapshot_recipients {
     struct helper *helper; /* reads the files; created when it is first needed */
     struct snapshot_recipient list[RAFT_MEMBERS_MAX];
     struct loop_timer timer;
-    uint64_t last;  /* number of the last transfer */
-    uint64_t term;  /* of all transfers; 0: this node does not lead */
-    uint64_t bytes; /* sent, since the start */
-    bool doubts;    /* a recipient found damage, and this node verifies its own files */
+    uint64_t last;     /* number of the last transfer */
+    uint64_t term;     /* of all transfers; 0: this node does not lead */
+    uint64_t bytes;    /* sent, since the start */
+    bool is_verifying; /* a recipient found damage, and this node verifies its own files */
 };
 
 void snapshot_recipients_init(struct snapshot_recipients *recipients,
@@ -70,9 +70,8 @@ void snapshot_recipients_close(struct snapshot_recipients *recipients);
 void snapshot_recipients_add(struct snapshot_recipients *recipients, uint64_t id, bool for_core);
 /* There is a newer snapshot. */
 void snapshot_recipients_on_newest(struct snapshot_recipients *recipients);
-/* In each turn, before messages leave: continues transfers that found a connection's buffer
- * full. */
-void snapshot_recipients_go_on(struct snapshot_recipients *recipients);
+/* In each turn, before messages leave: continues transfers whose connection's buffer was full. */
+void snapshot_recipients_resume(struct snapshot_recipients *recipients);
 
 /* Messages of other nodes. WANTED asks for a snapshot of this index or later.
  * E_INVALID: the ACK names a position that was not sent. */

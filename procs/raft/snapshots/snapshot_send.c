@@ -41,7 +41,7 @@ struct snapshot_send {
     struct send_job step;
     bool is_reading, has_chunk; /* step.bytes is being filled; step.bytes has to be sent */
     uint64_t next;              /* the next position to read */
-    uint64_t said, acked;
+    uint64_t sent, acked;
 
     uint64_t window;
     uint64_t timed_position, timed_ns; /* when this position was sent; 0: nothing is being timed */
@@ -142,7 +142,7 @@ static void send_run_read(struct helper_job *job)
     }
 }
 
-static void send_say_chunk(struct snapshot_send *send);
+static void send_try_chunk(struct snapshot_send *send);
 
 static void send_on_read(struct helper_job *job)
 {
@@ -154,7 +154,7 @@ static void send_on_read(struct helper_job *job)
         return;
     }
     send->has_chunk = true;
-    send_say_chunk(send);
+    send_try_chunk(send);
 }
 
 static void send_read(struct snapshot_send *send)
@@ -169,7 +169,7 @@ static void send_read(struct snapshot_send *send)
 
 /* ---- sending ---- */
 
-static void send_say_chunk(struct snapshot_send *send)
+static void send_try_chunk(struct snapshot_send *send)
 {
     const struct snapshot_send_hooks *hooks = &send->options.hooks;
     const struct peer_snapshot_chunk chunk = {.transfer = send->options.transfer,
@@ -183,15 +183,15 @@ static void send_say_chunk(struct snapshot_send *send)
         return;
     }
     send->has_chunk = false;
-    send->next = send->said = send->step.position + send->step.len;
+    send->next = send->sent = send->step.position + send->step.len;
     if (send->timed_ns == 0) {
-        send->timed_position = send->said;
+        send->timed_position = send->sent;
         send->timed_ns = loop_now_ns(send->options.loop);
     }
     send_read(send);
 }
 
-static void send_say_offer(struct snapshot_send *send)
+static void send_try_offer(struct snapshot_send *send)
 {
     const struct snapshot_send_hooks *hooks = &send->options.hooks;
     const struct peer_snapshot_offer offer = {.transfer = send->options.transfer,
@@ -204,12 +204,12 @@ static void send_say_offer(struct snapshot_send *send)
         send_end(send, error);
 }
 
-void snapshot_send_go_on(struct snapshot_send *send)
+void snapshot_send_resume(struct snapshot_send *send)
 {
     if (send->state == SEND_OFFERING)
-        send_say_offer(send);
+        send_try_offer(send);
     else if (send->state == SEND_FLOWING && send->has_chunk)
-        send_say_chunk(send);
+        send_try_chunk(send);
 }
 
 /* ---- answers ---- */
@@ -229,7 +229,7 @@ static void send_measure(struct snapshot_send *send)
 static void send_begin_flow(struct snapshot_send *send, uint64_t position)
 {
     send->state = SEND_FLOWING;
-    send->next = send->said = send->acked = send->begin_position = position;
+    send->next = send->sent = send->acked = send->begin_position = position;
     loop_timer_set(send->options.loop, &send->silence,
                    send->heard_ns + SNAPSHOT_SEND_SILENCE_MS * NS_PER_MS);
     LOG_INFO("snapshot_send_begun", LOG_U64("index", send->snapshot->index),
@@ -243,7 +243,7 @@ int snapshot_send_on_ack(struct snapshot_send *send, const struct peer_snapshot_
     if (ack->transfer != send->options.transfer || !is_heard)
         return 0;
     if (ack->position > send->total_bytes ||
-        (send->state == SEND_FLOWING && ack->position > send->said))
+        (send->state == SEND_FLOWING && ack->position > send->sent))
         return E_INVALID;
     send->heard_ns = loop_now_ns(send->options.loop);
     if (ack->position == send->total_bytes) {
@@ -320,7 +320,7 @@ static void send_on_opened(struct helper_job *job)
     send->state = SEND_OFFERING;
     send->heard_ns = loop_now_ns(send->options.loop);
     send_on_silence(send);
-    send_say_offer(send);
+    send_try_offer(send);
 }
 
 struct snapshot_send *snapshot_send_new(const struct snapshot_send_options *options)

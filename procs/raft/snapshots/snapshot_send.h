@@ -1,7 +1,7 @@
 /* snapshot_send.h - sends one snapshot to one other node. peer_snapshot.h has the messages.
  *
  * The files are opened at the beginning, so they can be sent even if their folder is removed. A
- * helper's thread reads them. At most one chunk waits until the connection has room.
+ * helper's thread reads them. At most one chunk waits until the connection accepts it.
  *
  * A window limits the bytes that were sent but that the receiver has not written yet. Heartbeats
  * queue after them on the same connection and must not wait for long, so the window grows and
@@ -23,7 +23,7 @@
 #define SNAPSHOT_SEND_TIMEOUT_MS 600000 /* ... after it has checksummed what it already has */
 
 struct snapshot_send_hooks {
-    /* Messages to the receiver. 0, E_PEER_DOWN, or E_BUSY: snapshot_send_go_on repeats the
+    /* Messages to the receiver. 0, E_PEER_DOWN, or E_BUSY: snapshot_send_resume repeats the
      * message. */
     int (*offer)(void *arg, const struct peer_snapshot_offer *offer);
     int (*chunk)(void *arg, const struct peer_snapshot_chunk *chunk);
@@ -54,8 +54,8 @@ void snapshot_send_cancel(struct snapshot_send **send);
 /* The same after the helper was freed, when no job will be completed. */
 void snapshot_send_free(struct snapshot_send **send);
 
-/* At the end of a turn: continues if the connection had no room before. */
-void snapshot_send_go_on(struct snapshot_send *send);
+/* At the end of a turn: continues if the connection's buffer was full. */
+void snapshot_send_resume(struct snapshot_send *send);
 
 /* Messages of the receiver. Those of other transfers are ignored. E_INVALID: the message is
  * impossible. */

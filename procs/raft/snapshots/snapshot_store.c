@@ -56,8 +56,8 @@ static int snapshot_store_read_manifest(const char *path, struct buf *out, uint6
         return E_CORRUPT;
     if (fstat(fd, &info) == 0 && info.st_mtim.tv_sec > 0)
         *written_ms = (uint64_t)info.st_mtim.tv_sec * 1000;
-    uint8_t *room = buf_reserve(out, SNAPSHOT_MANIFEST_BYTES);
-    ssize_t got = read(fd, room, SNAPSHOT_MANIFEST_BYTES);
+    uint8_t *buffer = buf_reserve(out, SNAPSHOT_MANIFEST_BYTES);
+    ssize_t got = read(fd, buffer, SNAPSHOT_MANIFEST_BYTES);
     close(fd);
     if (got <= 0)
         return E_CORRUPT;
@@ -249,18 +249,18 @@ int snapshot_store_sum(int fd, uint64_t *bytes, uint8_t out[SHA256_BYTES],
                        void (*progress)(void *arg), void *arg)
 {
     struct hash_sum *sum = hash_sum_begin();
-    uint8_t *room = mem_alloc(STORE_READ_BYTES);
+    uint8_t *buffer = mem_alloc(STORE_READ_BYTES);
     ssize_t got;
     *bytes = 0;
-    while ((got = read(fd, room, STORE_READ_BYTES)) > 0 || (got < 0 && errno == EINTR)) {
+    while ((got = read(fd, buffer, STORE_READ_BYTES)) > 0 || (got < 0 && errno == EINTR)) {
         if (got < 0)
             continue;
-        hash_sum_add(sum, room, (size_t)got);
+        hash_sum_add(sum, buffer, (size_t)got);
         *bytes += (uint64_t)got;
         if (progress)
             progress(arg);
     }
-    free(room);
+    free(buffer);
     hash_sum_end(&sum, out);
     return got == 0 ? 0 : E_IO;
 }

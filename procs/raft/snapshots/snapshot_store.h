@@ -2,7 +2,7 @@
  * interrupt at any point (docs/internals/snapshots.md).
  *
  *     <folder>/<index>/            a snapshot: storage.mdb, cacheq.mdb, events.mdb, manifest
- *     <folder>/<index>.damaged/    a damaged one, kept for a person to look at
+ *     <folder>/<index>.damaged/    a damaged one, kept for an operator
  *     <folder>/making/             this node is making it
  *     <folder>/incoming/           another node is sending it (snapshot_incoming.h)
  *     <folder>/removed/            it is being removed

@@ -1,5 +1,4 @@
-/* snapshots.c - the list of snapshots, the steps of making one, and when one is due, also on a
- * nearly full disk. */
+/* snapshots.c - keeps the list of snapshots, decides when one is due, and makes it. */
 #include "procs/raft/snapshots/snapshots.h"
 
 #include <stdlib.h>
@@ -12,15 +11,14 @@
 #include "procs/raft/space/disk_guard.h"
 
 #define SNAPSHOTS_RESERVE_BYTES (8ull << 20) /* stays free even if space is short */
-/* If space is short, one part in this many is for the log between two snapshots. */
-#define SNAPSHOTS_ROOM_PART 4
+/* If space is short, the log may take 1/N of it between two snapshots. */
+#define SNAPSHOTS_LOG_PART 4
 #define SNAPSHOTS_WORTH_BYTES                                                                      \
     (2ull * WAL_SEGMENT_BYTES) /* verifying is not worth it for less log */
 #define SNAPSHOTS_FULL_TRIES 4
-/* The pause between two snapshots on a nearly full disk. It doubles while snapshots do not become
- * smaller. */
-#define SNAPSHOTS_HOPE_MIN_NS (4000000000ull)
-#define SNAPSHOTS_HOPE_MAX_NS (600000000000ull)
+/* The pause between two snapshots on a nearly full disk. It doubles while they do not shrink. */
+#define SNAPSHOTS_SHRINK_MIN_NS (4000000000ull)
+#define SNAPSHOTS_SHRINK_MAX_NS (600000000000ull)
 
 /* ---- the list ---- */
 
@@ -222,9 +220,9 @@ static uint64_t snapshots_still_needed(uint64_t bytes, uint64_t taken)
     return bytes > taken ? bytes - taken : 0;
 }
 
-bool snapshots_lack_room(const struct snapshots *snapshots)
+bool snapshots_lack_space(const struct snapshots *snapshots)
 {
-    return snapshots->full_tries > 1; /* after the first attempt, the newest one counts alone */
+    return snapshots->full_tries > 1; /* the first failure only drops the older one */
 }
 
 /* The next snapshot will hardly be larger than the newest one, which stays until then. */
@@ -236,27 +234,27 @@ struct disk_needs snapshots_needs(const struct snapshots *snapshots)
         taken = snapshot_store_taken(snapshots->options.folder, SNAPSHOT_MAKING);
     return (struct disk_needs){.aside_bytes = snapshots_still_needed(snapshots->aside_bytes, taken),
                                .next_bytes = snapshots_still_needed(next, taken),
-                               .lacks_snapshot = snapshots_lack_room(snapshots)};
+                               .lacks_snapshot = snapshots_lack_space(snapshots)};
 }
 
-/* ---- hope: deletes may have made the data smaller ---- */
+/* ---- snapshots after deletes, which may shrink the data ---- */
 
-static void snapshots_watch_room(struct snapshots *snapshots, const struct snapshots_room *room)
+static void snapshots_watch_space(struct snapshots *snapshots, const struct snapshots_space *space)
 {
-    if (room->free_bytes == UINT64_MAX) {
-        loop_timer_clear(snapshots->loop, &snapshots->hope.timer);
-        snapshots->hope.is_due = false;
-        snapshots->hope.wait_ns = SNAPSHOTS_HOPE_MIN_NS;
-    } else if (snapshots->hope.timer.due_ns == 0 && !snapshots->hope.is_due) {
-        loop_timer_set(snapshots->loop, &snapshots->hope.timer,
-                       loop_now_ns(snapshots->loop) + snapshots->hope.wait_ns);
+    if (space->free_bytes == UINT64_MAX) {
+        loop_timer_clear(snapshots->loop, &snapshots->shrink.timer);
+        snapshots->shrink.is_due = false;
+        snapshots->shrink.wait_ns = SNAPSHOTS_SHRINK_MIN_NS;
+    } else if (snapshots->shrink.timer.due_ns == 0 && !snapshots->shrink.is_due) {
+        loop_timer_set(snapshots->loop, &snapshots->shrink.timer,
+                       loop_now_ns(snapshots->loop) + snapshots->shrink.wait_ns);
     }
 }
 
-static void snapshots_on_hope(void *arg)
+static void snapshots_on_shrink_timer(void *arg)
 {
     struct snapshots *snapshots = arg;
-    snapshots->hope.is_due = true;
+    snapshots->shrink.is_due = true;
     loop_run_again(snapshots->loop);
 }
 
@@ -265,9 +263,10 @@ static void snapshots_note_made(struct snapshots *snapshots, const struct snapsh
 {
     const struct snapshot *before = snapshots_newest(snapshots);
     bool is_smaller = before && snapshot_bytes(made) < snapshot_bytes(before) / 16 * 15;
-    uint64_t wait_ns = is_smaller ? SNAPSHOTS_HOPE_MIN_NS : snapshots->hope.wait_ns * 2;
-    snapshots->hope.wait_ns = wait_ns < SNAPSHOTS_HOPE_MAX_NS ? wait_ns : SNAPSHOTS_HOPE_MAX_NS;
-    snapshots->hope.is_due = false;
+    uint64_t wait_ns = is_smaller ? SNAPSHOTS_SHRINK_MIN_NS : snapshots->shrink.wait_ns * 2;
+    snapshots->shrink.wait_ns =
+        wait_ns < SNAPSHOTS_SHRINK_MAX_NS ? wait_ns : SNAPSHOTS_SHRINK_MAX_NS;
+    snapshots->shrink.is_due = false;
 }
 
 /* ---- making one ---- */
@@ -275,7 +274,7 @@ static void snapshots_note_made(struct snapshots *snapshots, const struct snapsh
 static void snapshots_set_retry(struct snapshots *snapshots)
 {
     uint64_t wait_ns = snapshots->retry_wait_ns * 2;
-    uint64_t max_ns = snapshots->full_tries > 0 ? SNAPSHOTS_RETRY_ROOM_NS : SNAPSHOTS_RETRY_MAX_NS;
+    uint64_t max_ns = snapshots->full_tries > 0 ? SNAPSHOTS_RETRY_FULL_NS : SNAPSHOTS_RETRY_MAX_NS;
     if (wait_ns < SNAPSHOTS_RETRY_MIN_NS)
         wait_ns = SNAPSHOTS_RETRY_MIN_NS;
     if (wait_ns > max_ns)
@@ -293,7 +292,7 @@ static void snapshots_on_forgotten(struct helper_job *job)
 /* Removes the unfinished files. Another attempt follows later. */
 static void snapshots_give_up(struct snapshots *snapshots, int error)
 {
-    bool is_news = error != E_STORAGE_FULL || !snapshots_lack_room(snapshots);
+    bool is_news = error != E_STORAGE_FULL || !snapshots_lack_space(snapshots);
     if (error == E_STORAGE_FULL)
         snapshots_note_full(snapshots);
     if (!snapshots->is_dropped && is_news)
@@ -317,7 +316,7 @@ static void snapshots_on_finished(struct helper_job *job)
         return;
     }
     struct snapshot *made = snapshots->making;
-    if (snapshots->is_dropped) { /* just too late */
+    if (snapshots->is_dropped) { /* it was dropped while it was being finished */
         snapshots_remove(snapshots, made->index);
         snapshots_give_up(snapshots, E_CLOSED);
         return;
@@ -390,7 +389,7 @@ static void snapshots_on_prepared(struct helper_job *job)
         snapshots_give_up(snapshots, E_BUSY);
         return;
     }
-    if (!snapshots_lack_room(snapshots)) /* otherwise it is only another attempt */
+    if (!snapshots_lack_space(snapshots)) /* otherwise it is only another attempt */
         LOG_INFO("snapshot_begun", LOG_U64("index", making->index), LOG_U64("term", making->term));
     snapshots->kept_bytes = snapshots->grown_bytes;
     snapshots->missing = PROC_WORKER_COUNT;
@@ -480,7 +479,7 @@ static void snapshots_verify(struct snapshots *snapshots)
     snapshots_give(snapshots, &snapshots->step, snapshots_run_verify, snapshots_on_verified);
 }
 
-/* ---- when ---- */
+/* ---- when one is due ---- */
 
 uint64_t snapshots_period_bytes(const struct snapshots *snapshots)
 {
@@ -489,74 +488,74 @@ uint64_t snapshots_period_bytes(const struct snapshots *snapshots)
     return half > snapshots->options.log_bytes ? half : snapshots->options.log_bytes;
 }
 
-/* A good part of its data has been deleted since. */
+/* Whether much of the snapshot's data has been deleted since it was made. */
 static bool snapshots_is_outdated(const struct snapshots *snapshots,
                                   const struct snapshot *snapshot,
-                                  const struct snapshots_room *room)
+                                  const struct snapshots_space *space)
 {
-    return room->data_bytes > 0 &&
-           snapshot_bytes(snapshot) > room->data_bytes / 4 * 5 + snapshots->options.log_bytes / 2;
+    return space->data_bytes > 0 &&
+           snapshot_bytes(snapshot) > space->data_bytes / 4 * 5 + snapshots->options.log_bytes / 2;
 }
 
 static bool snapshots_only_oldest_is_outdated(const struct snapshots *snapshots,
-                                              const struct snapshots_room *room)
+                                              const struct snapshots_space *space)
 {
     const struct snapshot_list *list = &snapshots->list;
     return list->count > 1 &&
-           snapshots_is_outdated(snapshots, list->items[list->count - 1], room) &&
-           !snapshots_is_outdated(snapshots, list->items[0], room);
+           snapshots_is_outdated(snapshots, list->items[list->count - 1], space) &&
+           !snapshots_is_outdated(snapshots, list->items[0], space);
 }
 
 /* The node has to rely on the newest snapshot in three cases: the next one needs space, the log has
  * to be cut although the cluster accepts nothing that a new snapshot could include, or the space of
  * deleted data is needed. */
 static bool snapshots_must_rely(const struct snapshots *snapshots,
-                                const struct snapshots_room *room)
+                                const struct snapshots_space *space)
 {
-    bool is_needed = snapshots->full_tries > 0 || room->is_full;
-    bool frees_log = room->free_bytes != UINT64_MAX &&
-                     room->log_bytes >= snapshots->grown_bytes + SNAPSHOTS_WORTH_BYTES;
+    bool is_needed = snapshots->full_tries > 0 || space->is_full;
+    bool frees_log = space->free_bytes != UINT64_MAX &&
+                     space->log_bytes >= snapshots->grown_bytes + SNAPSHOTS_WORTH_BYTES;
     return snapshots->list.count > 0 && !snapshots->relies &&
-           (is_needed || frees_log || snapshots_only_oldest_is_outdated(snapshots, room));
+           (is_needed || frees_log || snapshots_only_oldest_is_outdated(snapshots, space));
 }
 
 /* The newest may be larger than the data is now. */
 static uint64_t snapshots_current_period_bytes(const struct snapshots *snapshots,
-                                               const struct snapshots_room *room)
+                                               const struct snapshots_space *space)
 {
     uint64_t period = snapshots_period_bytes(snapshots), least = snapshots->options.log_bytes;
-    uint64_t half = room->data_bytes / 2 > least ? room->data_bytes / 2 : least;
-    return room->data_bytes > 0 && half < period ? half : period;
+    uint64_t half = space->data_bytes / 2 > least ? space->data_bytes / 2 : least;
+    return space->data_bytes > 0 && half < period ? half : period;
 }
 
 /* When there is space again, a second snapshot is made at once. */
-static bool snapshots_is_due(const struct snapshots *snapshots, const struct snapshots_room *room)
+static bool snapshots_is_due(const struct snapshots *snapshots, const struct snapshots_space *space)
 {
     const struct snapshot *newest = snapshots_newest(snapshots);
-    uint64_t period = snapshots_current_period_bytes(snapshots, room);
-    bool is_alone = snapshots->relies && room->free_bytes == UINT64_MAX;
-    if (period > room->free_bytes / SNAPSHOTS_ROOM_PART)
-        period = room->free_bytes / SNAPSHOTS_ROOM_PART;
+    uint64_t period = snapshots_current_period_bytes(snapshots, space);
+    bool is_alone = snapshots->relies && space->free_bytes == UINT64_MAX;
+    if (period > space->free_bytes / SNAPSHOTS_LOG_PART)
+        period = space->free_bytes / SNAPSHOTS_LOG_PART;
     return (!newest || newest->index < snapshots->streams->commit_index) &&
-           (snapshots->is_wanted || is_alone || room->is_full || snapshots->hope.is_due ||
+           (snapshots->is_wanted || is_alone || space->is_full || snapshots->shrink.is_due ||
             snapshots->grown_bytes >= period ||
-            (newest && snapshots_is_outdated(snapshots, newest, room)));
+            (newest && snapshots_is_outdated(snapshots, newest, space)));
 }
 
-void snapshots_consider(struct snapshots *snapshots, const struct snapshots_room *room)
+void snapshots_consider(struct snapshots *snapshots, const struct snapshots_space *space)
 {
-    snapshots_watch_room(snapshots, room);
+    snapshots_watch_space(snapshots, space);
     if (snapshots->state != SNAPSHOTS_IDLE || snapshots->retry.due_ns != 0)
         return;
-    if (snapshots_must_rely(snapshots, room))
+    if (snapshots_must_rely(snapshots, space))
         snapshots_verify(snapshots);
-    else if (snapshots_is_due(snapshots, room))
+    else if (snapshots_is_due(snapshots, space))
         snapshots_begin(snapshots);
-    else if (room->is_full)
+    else if (space->is_full)
         snapshots->aside_bytes = 0; /* a new snapshot cannot help, but deletes can */
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 static void snapshots_on_retry(void *arg)
 {
@@ -579,8 +578,9 @@ void snapshots_start(struct snapshots *snapshots, struct loop *loop, struct work
     snapshots->streams = streams;
     snapshots->helper = helper_new(loop);
     snapshots->retry = (struct loop_timer){.fire = snapshots_on_retry, .arg = snapshots};
-    snapshots->hope.wait_ns = SNAPSHOTS_HOPE_MIN_NS;
-    snapshots->hope.timer = (struct loop_timer){.fire = snapshots_on_hope, .arg = snapshots};
+    snapshots->shrink.wait_ns = SNAPSHOTS_SHRINK_MIN_NS;
+    snapshots->shrink.timer =
+        (struct loop_timer){.fire = snapshots_on_shrink_timer, .arg = snapshots};
     snapshots_keep_few(snapshots);
 }
 
@@ -589,7 +589,7 @@ void snapshots_close(struct snapshots *snapshots)
     loop_timer_clear(snapshots->loop, &snapshots->retry);
     helper_free(&snapshots->helper);
     free(snapshots->making);
-    loop_timer_clear(snapshots->loop, &snapshots->hope.timer);
+    loop_timer_clear(snapshots->loop, &snapshots->shrink.timer);
     free(snapshots->step.verified);
     snapshot_list_fini(&snapshots->list);
 }

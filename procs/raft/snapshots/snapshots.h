@@ -28,14 +28,14 @@
 
 #define SNAPSHOTS_RETRY_MIN_NS (1000000000ull)
 #define SNAPSHOTS_RETRY_MAX_NS (64000000000ull)
-#define SNAPSHOTS_RETRY_ROOM_NS (4000000000ull) /* the longest pause while there is no space */
+#define SNAPSHOTS_RETRY_FULL_NS (4000000000ull) /* the longest pause while there is no space */
 
 struct snapshots_hooks {
     /* A snapshot is about to be made. Fills out, except the parts. False: not now. */
     bool (*begin)(void *arg, struct snapshot *out);
     /* The new snapshot is on the disk. */
     void (*made)(void *arg);
-    /* The newest snapshot counts alone: the log before it can be cut. */
+    /* The node relies on the newest snapshot alone: the log before it can be cut. */
     void (*relied)(void *arg);
     void *arg;
 };
@@ -81,7 +81,7 @@ struct snapshots {
         struct loop_timer timer;
         uint64_t wait_ns;
         bool is_due; /* a new one may free space */
-    } hope;
+    } shrink;
 
     enum snapshots_state state;
     bool is_dropped; /* the current one is no longer wanted */
@@ -114,18 +114,18 @@ const struct snapshot *snapshots_leading_to(const struct snapshots *snapshots,
 void snapshots_note_log(struct snapshots *snapshots, uint64_t bytes);
 /* A snapshot is needed, even if the log has hardly grown. */
 void snapshots_want(struct snapshots *snapshots);
-struct snapshots_room {
+struct snapshots_space {
     uint64_t free_bytes; /* of a disk that is nearly full; otherwise UINT64_MAX */
     uint64_t log_bytes;  /* of the log, if the disk is nearly full */
     bool is_full;        /* nothing is written any more, not even what frees space */
     uint64_t data_bytes; /* what the workers' data takes now; 0: not known */
 };
 /* At the end of a turn: begins a snapshot if one is due. */
-void snapshots_consider(struct snapshots *snapshots, const struct snapshots_room *room);
-/* The free space that snapshots need. Looks at files. */
+void snapshots_consider(struct snapshots *snapshots, const struct snapshots_space *space);
+/* The free space that snapshots need. Reads the sizes of files. */
 struct disk_needs snapshots_needs(const struct snapshots *snapshots);
 /* There is no space for a snapshot, and nothing can free enough. */
-bool snapshots_lack_room(const struct snapshots *snapshots);
+bool snapshots_lack_space(const struct snapshots *snapshots);
 void snapshots_drop(struct snapshots *snapshots); /* abandons the one that is being made */
 
 /* A worker has completed its part, or failed. */
@@ -142,7 +142,7 @@ void snapshots_give_up_one(struct snapshots *snapshots, uint64_t index); /* remo
 void snapshots_remove_below(struct snapshots *snapshots, uint64_t index);
 /* This snapshot is damaged: it is renamed and no longer used. */
 void snapshots_set_damaged(struct snapshots *snapshots, uint64_t index);
-/* The state was wrong that the snapshots were made from: the same for all of them. */
+/* The snapshots were made from a wrong state: marks all of them as damaged. */
 void snapshots_distrust(struct snapshots *snapshots);
 
 /* How much the log may grow between two snapshots. */

@@ -8,7 +8,7 @@
 
 struct state_check_report {
     uint64_t id, hash;
-    bool told; /* the difference was reported */
+    bool is_reported; /* the difference was reported */
 };
 
 struct state_check_point {
@@ -130,9 +130,9 @@ static void state_check_judge(struct state_check *check, struct state_check_poin
     point->is_closed = true;
     for (uint32_t i = 0; i < point->count; i++) {
         struct state_check_report *report = &point->reports[i];
-        if (report->hash == right.hash || report->told)
+        if (report->hash == right.hash || report->is_reported)
             continue;
-        report->told = true;
+        report->is_reported = true;
         hooks->differs(hooks->arg, report->id, &right);
     }
 }

@@ -4,7 +4,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 
-#define STATE_TELL_NS (60 * NS_PER_S) /* between two log lines about states that differ */
+#define STATE_LOG_NS (60 * NS_PER_S) /* between two log lines about states that differ */
 
 static void state_watch_rebuild(struct state_watch *watch, const struct peer_state_hash *right)
 {
@@ -27,14 +27,14 @@ static void state_watch_on_differs(void *arg, uint64_t id, const struct peer_sta
         return;
     }
     /* If the node is not connected, the next checkpoint will differ too. */
-    (void)peer_say_state_differs(peers_by_id(watch->options.peers, id), right);
+    (void)peer_send_state_differs(peers_by_id(watch->options.peers, id), right);
 }
 
 static void state_watch_on_open(void *arg, const struct peer_state_hash *one,
                                 const struct peer_state_hash *other)
 {
     struct state_watch *watch = arg;
-    if (!log_limit_allows(&watch->log_limit, loop_now_ns(watch->options.loop), STATE_TELL_NS))
+    if (!log_limit_allows(&watch->log_limit, loop_now_ns(watch->options.loop), STATE_LOG_NS))
         return;
     LOG_ERROR("states_differ", LOG_STR("worker", proc_name(one->worker)),
               LOG_U64("index", one->index), LOG_U64("hash", one->hash),
@@ -50,7 +50,7 @@ void state_watch_on_checkpoint(struct state_watch *watch, enum proc worker, uint
     if (group_leads(group))
         state_check_note(watch->check, &group->members, group->raft_id, &state);
     else /* if it is not connected, the next report is enough */
-        (void)peer_say_state_hash(peers_by_id(watch->options.peers, group->leader), &state);
+        (void)peer_send_state_hash(peers_by_id(watch->options.peers, group->leader), &state);
 }
 
 void state_watch_on_message(struct state_watch *watch, struct peer *from, enum peer_message number,

@@ -14,7 +14,7 @@ void cache_limits_init(struct cache_limits *limits, const struct group *group, s
                                     .logged_bytes = max_bytes};
 }
 
-/* ---- what is known ---- */
+/* ---- known limits ---- */
 
 static struct peer_limit *cache_limits_find(struct peer_limits *known, uint64_t id)
 {
@@ -78,10 +78,10 @@ static void cache_limits_log(struct cache_limits *limits, const struct peer_limi
 
 /* ---- messages ---- */
 
-static void cache_limits_tell(struct peer *peer, const struct peer_limits *what)
+static void cache_limits_send_to(struct peer *peer, const struct peer_limits *what)
 {
     if (peer && peer_info(peer)->level >= PEER_REPORTS_LEVEL)
-        (void)peer_say_limits(peer, what); /* repeated in a second */
+        (void)peer_send_limits(peer, what); /* repeated in a second */
 }
 
 bool cache_limits_have_news(const struct cache_limits *limits)
@@ -90,7 +90,7 @@ bool cache_limits_have_news(const struct cache_limits *limits)
            cache_limits_is_notable(board_node_limit(limits->board), limits->sent_bytes);
 }
 
-void cache_limits_say(struct cache_limits *limits, struct peers *peers)
+void cache_limits_send(struct cache_limits *limits, struct peers *peers)
 {
     const struct group *group = limits->group;
     const struct peer_limit own = {group->raft_id, board_node_limit(limits->board)};
@@ -101,24 +101,24 @@ void cache_limits_say(struct cache_limits *limits, struct peers *peers)
     const struct peer_limit least = cache_limits_least(&all);
     limits->sent_bytes = least.bytes;
     if (!group_leads(group)) {
-        cache_limits_tell(peers_by_id(peers, group->leader), &all);
+        cache_limits_send_to(peers_by_id(peers, group->leader), &all);
         return;
     }
     cache_limits_log(limits, &least, peers);
     for (uint32_t i = 0; i < group->members.count; i++)
-        cache_limits_tell(peers_by_id(peers, group->members.list[i].id), &all);
+        cache_limits_send_to(peers_by_id(peers, group->members.list[i].id), &all);
 }
 
 void cache_limits_on_message(struct cache_limits *limits, const struct peer *from,
                              struct unpack *body)
 {
-    struct peer_limits told;
+    struct peer_limits received;
     uint64_t id = peer_info(from)->id;
-    if (peer_limits_decode(&told, body) != 0)
+    if (peer_limits_decode(&received, body) != 0)
         return;
     limits->has_heard = true;
-    for (uint32_t i = 0; i < told.count; i++) {
-        const struct peer_limit *limit = &told.list[i];
+    for (uint32_t i = 0; i < received.count; i++) {
+        const struct peer_limit *limit = &received.list[i];
         bool is_better = limit->id == id || id == limits->group->leader ||
                          !cache_limits_find(&limits->known, limit->id);
         if (is_better && limit->id != limits->group->raft_id)

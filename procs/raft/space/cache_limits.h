@@ -34,10 +34,10 @@ struct cache_limits {
 void cache_limits_init(struct cache_limits *limits, const struct group *group, struct board *board,
                        uint64_t max_bytes);
 
-/* Whether the smallest limit has shrunk notably since cache_limits_say. */
+/* Whether the smallest limit has shrunk notably since cache_limits_send. */
 bool cache_limits_have_news(const struct cache_limits *limits);
 /* Sends what this node knows to the leader, or to the followers. */
-void cache_limits_say(struct cache_limits *limits, struct peers *peers);
+void cache_limits_send(struct cache_limits *limits, struct peers *peers);
 /* LIMITS. The body is consumed or refused. */
 void cache_limits_on_message(struct cache_limits *limits, const struct peer *from,
                              struct unpack *body);

@@ -6,7 +6,7 @@
 #include "base/memory.h"
 #include "base/path.h"
 
-static int disk_guard_look(const char *folder, struct disk_space *out)
+static int disk_guard_measure(const char *folder, struct disk_space *out)
 {
     return path_space(folder, &out->free_bytes, &out->total_bytes);
 }
@@ -15,7 +15,7 @@ void disk_guard_init(struct disk_guard *guard, const char *folder)
 {
     const uint64_t map_bytes = memory_map_bytes();
     *guard = (struct disk_guard){.folder = folder,
-                                 .look = disk_guard_look,
+                                 .measure = disk_guard_measure,
                                  .data_max_bytes = map_bytes - map_bytes / GUARD_MAP_PART};
 }
 
@@ -28,7 +28,7 @@ static uint64_t disk_guard_floor(const struct disk_space *space)
 }
 
 /* The state improves only when there is an eighth more than the floor, so that it does not flap. */
-static uint64_t disk_guard_way_back(uint64_t floor, bool was_passed)
+static uint64_t disk_guard_threshold(uint64_t floor, bool was_passed)
 {
     return was_passed ? floor + floor / 8 : floor;
 }
@@ -36,8 +36,8 @@ static uint64_t disk_guard_way_back(uint64_t floor, bool was_passed)
 uint64_t disk_guard_reserve(const char *folder)
 {
     struct disk_space space = {0};
-    (void)disk_guard_look(folder, &space); /* on an error, the smallest floor counts */
-    return disk_guard_way_back(disk_guard_floor(&space), true);
+    (void)disk_guard_measure(folder, &space); /* on an error, the smallest floor counts */
+    return disk_guard_threshold(disk_guard_floor(&space), true);
 }
 
 static uint64_t disk_guard_without(uint64_t free_bytes, uint64_t bytes)
@@ -48,9 +48,9 @@ static uint64_t disk_guard_without(uint64_t free_bytes, uint64_t bytes)
 static bool disk_guard_is_low(const struct disk_guard *guard, const struct disk_space *space,
                               const struct disk_needs *needs)
 {
-    bool was_low = guard->state != DISK_HAS_ROOM;
+    bool was_low = guard->state != DISK_HAS_SPACE;
     return disk_guard_without(space->free_bytes, needs->next_bytes) <
-           disk_guard_way_back(disk_guard_floor(space), was_low);
+           disk_guard_threshold(disk_guard_floor(space), was_low);
 }
 
 static enum disk_state disk_guard_judge(const struct disk_guard *guard,
@@ -58,11 +58,11 @@ static enum disk_state disk_guard_judge(const struct disk_guard *guard,
                                         const struct disk_needs *needs)
 {
     if (disk_guard_without(space->free_bytes, needs->aside_bytes) <
-        disk_guard_way_back(GUARD_LAST_BYTES, guard->state == DISK_FULL))
+        disk_guard_threshold(GUARD_LAST_BYTES, guard->state == DISK_FULL))
         return DISK_FULL;
     if (needs->lacks_snapshot || guard->data_bytes > guard->data_max_bytes)
         return DISK_NEARLY_FULL;
-    return disk_guard_is_low(guard, space, needs) ? DISK_NEARLY_FULL : DISK_HAS_ROOM;
+    return disk_guard_is_low(guard, space, needs) ? DISK_NEARLY_FULL : DISK_HAS_SPACE;
 }
 
 static void disk_guard_log(const struct disk_guard *guard, enum disk_state state,
@@ -77,7 +77,7 @@ static void disk_guard_log(const struct disk_guard *guard, enum disk_state state
         reason = "the disk has no room for a snapshot";
     else if (guard->data_bytes > guard->data_max_bytes)
         reason = "the data nearly fills the largest map that this machine can address";
-    if (state == DISK_HAS_ROOM)
+    if (state == DISK_HAS_SPACE)
         LOG_INFO("writes_taken_again", folder, bytes);
     else if (state < guard->state)
         LOG_INFO("deletes_taken_again", folder, bytes);
@@ -86,11 +86,11 @@ static void disk_guard_log(const struct disk_guard *guard, enum disk_state state
                  LOG_STR("refused", state == DISK_FULL ? "all" : "growing"), folder, bytes);
 }
 
-static void disk_guard_look_again(struct disk_guard *guard)
+static void disk_guard_update(struct disk_guard *guard)
 {
     struct disk_needs needs = {0};
     struct disk_space space;
-    if (guard->look(guard->folder, &space) != 0)
+    if (guard->measure(guard->folder, &space) != 0)
         return;
     if (guard->needs)
         needs = guard->needs(guard->arg);
@@ -104,12 +104,12 @@ static void disk_guard_look_again(struct disk_guard *guard)
 enum disk_state disk_guard_state(struct disk_guard *guard, uint64_t now_ns, size_t bytes)
 {
     guard->bytes += bytes;
-    guard->looked = guard->looked_ns == 0 ||
-                    now_ns >= guard->looked_ns + GUARD_LOOK_MS * NS_PER_MS ||
-                    guard->bytes >= GUARD_LOOK_BYTES;
-    if (guard->looked) {
-        disk_guard_look_again(guard);
-        guard->looked_ns = now_ns;
+    guard->measured = guard->measured_ns == 0 ||
+                      now_ns >= guard->measured_ns + GUARD_MEASURE_MS * NS_PER_MS ||
+                      guard->bytes >= GUARD_MEASURE_BYTES;
+    if (guard->measured) {
+        disk_guard_update(guard);
+        guard->measured_ns = now_ns;
         guard->bytes = 0;
     }
     return guard->state;

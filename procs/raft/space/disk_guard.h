@@ -3,8 +3,8 @@
  * A full disk would stop the log, and a map that grows would get a SIGBUS. So the node refuses
  * writes before that: below the first floor those that make the data larger, below the second floor
  * all of them (ipc/growth.h). Writes that were accepted earlier still have space. The guard has no
- * timer. It looks at the disk when a write is proposed, at most every GUARD_LOOK_MS or
- * GUARD_LOOK_BYTES.
+ * timer. It measures the disk when a write is proposed, at most every GUARD_MEASURE_MS or
+ * GUARD_MEASURE_BYTES.
  */
 #ifndef INSI_RAFT_DISK_GUARD_H
 #define INSI_RAFT_DISK_GUARD_H
@@ -13,18 +13,18 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define GUARD_LOOK_MS 100
-#define GUARD_LOOK_BYTES (4u << 20)
+#define GUARD_MEASURE_MS 100
+#define GUARD_MEASURE_BYTES (4u << 20)
 /* The first floor is a sixteenth of the file system, within these bounds. */
 #define GUARD_FLOOR_MIN (64ull << 20)
 #define GUARD_FLOOR_MAX (256ull << 20)
 /* The second floor has space for the log's next two segments. The maps have the disk reserve
  * (base/disk_reserve.h). */
 #define GUARD_LAST_BYTES (16ull << 20)
-/* This part of a map stays free, for deletes, for changes and for writes that are under way. */
+/* 1/N of a map stays free, for deletes, for changes and for writes that are under way. */
 #define GUARD_MAP_PART 8
 
-enum disk_state { DISK_HAS_ROOM, DISK_NEARLY_FULL, DISK_FULL };
+enum disk_state { DISK_HAS_SPACE, DISK_NEARLY_FULL, DISK_FULL };
 
 struct disk_space {
     uint64_t total_bytes, free_bytes; /* free: for this user */
@@ -38,16 +38,16 @@ struct disk_needs {
 };
 
 struct disk_guard {
-    const char *folder;                                      /* borrowed for life */
-    int (*look)(const char *folder, struct disk_space *out); /* E_IO: the state stays as it is */
-    struct disk_needs (*needs)(void *arg);                   /* may be NULL */
+    const char *folder;                                         /* borrowed for life */
+    int (*measure)(const char *folder, struct disk_space *out); /* E_IO: the state stays as it is */
+    struct disk_needs (*needs)(void *arg);                      /* may be NULL */
     void *arg;
     uint64_t data_bytes;     /* in the map of storage; the caller keeps it up to date */
     uint64_t data_max_bytes; /* more counts as a nearly full disk, because a map cannot grow */
     enum disk_state state;
-    uint64_t free_bytes; /* at the last look, less aside_bytes */
-    bool looked;         /* the last disk_guard_state looked at the disk */
-    uint64_t looked_ns;
+    uint64_t free_bytes; /* at the last measurement, less aside_bytes */
+    bool measured;       /* the last disk_guard_state measured the disk */
+    uint64_t measured_ns;
     size_t bytes; /* of writes since then */
 };
 
@@ -57,8 +57,7 @@ void disk_guard_init(struct disk_guard *guard, const char *folder);
  * leave it free. Blocks no longer than statvfs. */
 uint64_t disk_guard_reserve(const char *folder);
 
-/* A write of this many bytes is proposed. Returns whether there is space, and logs a change of the
- * state. */
+/* Returns whether the disk has space for a write of this size. Logs a change of the state. */
 enum disk_state disk_guard_state(struct disk_guard *guard, uint64_t now_ns, size_t bytes);
 
 #endif

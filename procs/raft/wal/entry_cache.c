@@ -10,7 +10,7 @@
 
 struct entry_chunk {
     struct entry_chunk *next; /* the next newer one */
-    size_t room, used;
+    size_t capacity, used;
     size_t live;         /* entries that are still in it */
     uint64_t last_write; /* of the newest entry that was ever in it */
     uint8_t bytes[];
@@ -49,12 +49,12 @@ void entry_cache_fini(struct entry_cache *cache)
 static struct entry_chunk *entry_cache_new_chunk(struct entry_cache *cache, size_t bytes)
 {
     struct entry_chunk *chunk = cache->spare;
-    size_t room = bytes > ENTRY_CACHE_CHUNK_BYTES ? bytes : ENTRY_CACHE_CHUNK_BYTES;
-    if (chunk && room == chunk->room) {
+    size_t capacity = bytes > ENTRY_CACHE_CHUNK_BYTES ? bytes : ENTRY_CACHE_CHUNK_BYTES;
+    if (chunk && capacity == chunk->capacity) {
         cache->spare = NULL;
     } else {
-        chunk = mem_resize(NULL, sizeof(*chunk) + room);
-        chunk->room = room;
+        chunk = mem_resize(NULL, sizeof(*chunk) + capacity);
+        chunk->capacity = capacity;
     }
     chunk->next = NULL;
     chunk->used = chunk->live = 0;
@@ -63,7 +63,7 @@ static struct entry_chunk *entry_cache_new_chunk(struct entry_cache *cache, size
     else
         cache->oldest = chunk;
     cache->newest = chunk;
-    cache->chunk_bytes += chunk->room;
+    cache->chunk_bytes += chunk->capacity;
     return chunk;
 }
 
@@ -73,8 +73,8 @@ static void entry_cache_drop_oldest(struct entry_cache *cache)
     cache->oldest = chunk->next;
     if (!cache->oldest)
         cache->newest = NULL;
-    cache->chunk_bytes -= chunk->room;
-    if (!cache->spare && chunk->room == ENTRY_CACHE_CHUNK_BYTES)
+    cache->chunk_bytes -= chunk->capacity;
+    if (!cache->spare && chunk->capacity == ENTRY_CACHE_CHUNK_BYTES)
         cache->spare = chunk;
     else
         free(chunk);
@@ -84,17 +84,17 @@ static void entry_cache_drop_oldest(struct entry_cache *cache)
 
 static struct entry_slot *entry_cache_slot(const struct entry_cache *cache, size_t number)
 {
-    return &cache->slots[(cache->head + number) & (cache->room - 1)];
+    return &cache->slots[(cache->head + number) & (cache->capacity - 1)];
 }
 
-static void entry_cache_resize(struct entry_cache *cache, size_t room)
+static void entry_cache_resize(struct entry_cache *cache, size_t capacity)
 {
-    struct entry_slot *slots = mem_resize(NULL, room * sizeof(*slots));
+    struct entry_slot *slots = mem_resize(NULL, capacity * sizeof(*slots));
     for (size_t i = 0; i < cache->count; i++)
         slots[i] = *entry_cache_slot(cache, i);
     free(cache->slots);
     cache->slots = slots;
-    cache->room = room;
+    cache->capacity = capacity;
     cache->head = 0;
 }
 
@@ -125,10 +125,10 @@ void entry_cache_add(struct entry_cache *cache, const struct wal_entry *entry, u
     CHECK(len <= UINT32_MAX);
     if (cache->count == 0 || entry->index != cache->first_index + cache->count)
         entry_cache_override(cache, entry->index);
-    if (cache->count == cache->room)
-        entry_cache_resize(cache, cache->room ? cache->room * 2 : SLOTS_MIN);
+    if (cache->count == cache->capacity)
+        entry_cache_resize(cache, cache->capacity ? cache->capacity * 2 : SLOTS_MIN);
     struct entry_chunk *chunk = cache->newest;
-    if (!chunk || chunk->room - chunk->used < len)
+    if (!chunk || chunk->capacity - chunk->used < len)
         chunk = entry_cache_new_chunk(cache, len);
     if (len > 0)
         memcpy(chunk->bytes + chunk->used, entry->payload.data, len);
@@ -161,13 +161,13 @@ void entry_cache_trim(struct entry_cache *cache, uint64_t durable_write)
 {
     while (entry_cache_may_drop(cache, durable_write)) {
         struct entry_chunk *chunk = cache->oldest;
-        cache->head = (cache->head + chunk->live) & (cache->room - 1);
+        cache->head = (cache->head + chunk->live) & (cache->capacity - 1);
         cache->first_index += chunk->live;
         cache->count -= chunk->live;
         entry_cache_drop_oldest(cache);
     }
-    if (cache->room > SLOTS_MIN && cache->count < cache->room / 8)
-        entry_cache_resize(cache, cache->room / 4);
+    if (cache->capacity > SLOTS_MIN && cache->count < cache->capacity / 8)
+        entry_cache_resize(cache, cache->capacity / 4);
 }
 
 bool entry_cache_get(const struct entry_cache *cache, uint64_t index, struct wal_entry *entry)

@@ -19,7 +19,7 @@ struct entry_slot;
 
 struct entry_cache {
     struct entry_slot *slots; /* ring; a power of two */
-    size_t room, head;
+    size_t capacity, head;
     uint64_t first_index; /* the index of the oldest entry */
     size_t count;
     struct entry_chunk *oldest, *newest, *spare;

@@ -44,10 +44,10 @@ int members_encode(struct buf *out, const struct members *members)
 }
 
 /* Takes a text without NUL that fits into out. */
-static void members_take_text(struct unpack *unpack, char *out, size_t room)
+static void members_take_text(struct unpack *unpack, char *out, size_t capacity)
 {
     struct slice text = unpack_text(unpack);
-    if (text.len == 0 || text.len >= room || memchr(text.data, '\0', text.len)) {
+    if (text.len == 0 || text.len >= capacity || memchr(text.data, '\0', text.len)) {
         unpack_refuse(unpack);
         return;
     }

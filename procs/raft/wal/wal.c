@@ -1,5 +1,4 @@
-/* wal.c - the owner's side of the log: opens it, queues writes, reads entries back and removes
- * them. */
+/* wal.c - the owner's side of the log: opens it, queues writes, reads and removes entries. */
 #include "procs/raft/wal/wal.h"
 
 #include <errno.h>
@@ -87,7 +86,7 @@ static int wal_begin(struct wal *wal)
     return wal_store_floor(wal->folder, wal->identity.raft_id, &wal->floor);
 }
 
-static int wal_go_on(struct wal *wal, const struct wal_recovered *recovered)
+static int wal_resume(struct wal *wal, const struct wal_recovered *recovered)
 {
     char name[WAL_NAME_BYTES];
     wal->sequence = recovered->sequence;
@@ -130,7 +129,7 @@ static int wal_recover_into(struct wal *wal, const struct wal_options *options,
                                 .last_index = recovered.last_index,
                                 .last_term = recovered.last_term,
                                 .torn_bytes = recovered.torn_bytes};
-    return state->is_new ? wal_begin(wal) : wal_go_on(wal, &recovered);
+    return state->is_new ? wal_begin(wal) : wal_resume(wal, &recovered);
 }
 
 int wal_open(struct wal **out, const struct wal_options *options, struct wal_state *state)
@@ -274,8 +273,7 @@ void wal_want(struct wal *wal, uint64_t first)
     entry_cache_trim(&wal->cache, wal->durable_write);
 }
 
-/* Reads from the segments, up to the cache, or to an entry that the index finds in another
- * place. */
+/* Reads from the segments, up to the cache or to an entry that is in another place. */
 static int wal_read_segments(struct wal *wal, struct wal_read_range *range, wal_visit_fn *visit,
                              void *arg)
 {

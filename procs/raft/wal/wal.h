@@ -62,9 +62,9 @@ void wal_close(struct wal **wal);
 /* Stores the node's cluster durably. New segments name it. E_IO. */
 int wal_set_cluster(struct wal *wal, const uint8_t cluster[WAL_CLUSTER_BYTES], bool founder);
 
-/* ---- writing ----------------------------------------------------------------------------------
- *
- * A write has everything that one step of the core wants on the disk: its number, then its records.
+/* ---- writing ---- */
+
+/* A write has everything that one step of the core wants on the disk: its number, then its records.
  * It becomes durable as a whole, after all earlier writes. An entry at or below the last index
  * overrides the entries from that index on. No entry may leave a gap. */
 void wal_begin_write(struct wal *wal, uint64_t number); /* numbers ascend */
@@ -82,9 +82,9 @@ struct wal_durable {
 int wal_fd(const struct wal *wal); /* readable when something has become durable */
 struct wal_durable wal_take_durable(struct wal *wal);
 
-/* ---- reading ----------------------------------------------------------------------------------
- *
- * Calls visit for the entries from first on, including queued ones. Stops when visit returns false,
+/* ---- reading ---- */
+
+/* Calls visit for the entries from first on, including queued ones. Stops when visit returns false,
  * after about max_bytes of payload, or at the end of the log. E_NOT_FOUND: the log does not hold
  * first. E_CORRUPT, E_IO: logged; the log must not be used any more. */
 int wal_read(struct wal *wal, uint64_t first, size_t max_bytes, wal_visit_fn *visit, void *arg);

@@ -14,7 +14,7 @@
 #define WAL_BATCH_MAGIC 0x42574c49u              /* "ILWB" */
 #define WAL_SEAL_MAGIC 0x53574c49u               /* "ILWS" */
 #define WAL_HARD_STATE_BYTES 17
-#define WAL_SPAN_ROOM_MIN 64
+#define WAL_SPAN_CAPACITY_MIN 64
 
 enum wal_record_type { WAL_RECORD_ENTRY = 1, WAL_RECORD_HARD_STATE = 2 };
 
@@ -121,8 +121,8 @@ size_t wal_find_batch_header(struct wal_batch_header *header, uint64_t salt, con
                              size_t len, size_t offset)
 {
     while (offset + WAL_BATCH_HEADER_BYTES <= len) {
-        size_t room = len - WAL_BATCH_HEADER_BYTES + 1 - offset;
-        const uint8_t *at = memchr(data + offset, (uint8_t)WAL_BATCH_MAGIC, room);
+        size_t left = len - WAL_BATCH_HEADER_BYTES + 1 - offset;
+        const uint8_t *at = memchr(data + offset, (uint8_t)WAL_BATCH_MAGIC, left);
         if (!at)
             return len;
         if (wal_decode_batch_header(header, salt, at))
@@ -178,8 +178,9 @@ static int wal_span_add(struct wal_span *span, const struct wal_entry *entry)
     }
     if (span->count > 0 && entry->index != span->entries[span->count - 1].index + 1)
         return E_CORRUPT;
-    if (span->count == span->room)
-        span->entries = mem_grow(span->entries, &span->room, sizeof(*entry), WAL_SPAN_ROOM_MIN);
+    if (span->count == span->capacity)
+        span->entries =
+            mem_grow(span->entries, &span->capacity, sizeof(*entry), WAL_SPAN_CAPACITY_MIN);
     span->entries[span->count++] = *entry;
     return 0;
 }

@@ -41,7 +41,7 @@ struct wal_floor {           /* where the log begins */
 struct wal_segment_header {
     struct wal_identity identity; /* founder is not stored */
     uint64_t sequence;            /* 1, 2, 3, ... */
-    uint64_t salt;                /* random, so that bytes of an earlier life never parse */
+    uint64_t salt;                /* random, so that old bytes on the disk never parse */
     uint64_t term, vote;          /* term and vote when the segment was begun */
     uint64_t first_batch;         /* number of its first batch */
     uint64_t segment_bytes;       /* size of the file when it was begun; it never shrinks */
@@ -69,7 +69,7 @@ struct wal_entry {
 struct wal_span {
     struct wal_entry *entries; /* indexes have no gaps; payloads are borrowed from the batch */
     size_t count;
-    unsigned room;
+    unsigned capacity;
     bool has_hard_state;
     uint64_t term, vote; /* the last hard state */
 };

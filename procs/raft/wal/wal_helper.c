@@ -1,5 +1,4 @@
-/* wal_helper.c - the thread for slow work: makes the next segment, stores the floor, and removes
- * segments. */
+/* wal_helper.c - the thread for slow work: prepares and removes segments, stores the floor. */
 #include "procs/raft/wal/wal_private.h"
 
 #include <errno.h>
@@ -53,12 +52,12 @@ static void wal_helper_make_reserve(struct wal *wal)
     pthread_mutex_unlock(&wal->mutex);
 }
 
-void wal_wait_for_room(struct wal *wal)
+void wal_wait_for_space(struct wal *wal)
 {
     struct timespec until;
-    if (!wal->lacks_room)
+    if (!wal->lacks_space)
         LOG_ERROR("log_waits_for_room", LOG_STR("folder", wal->folder));
-    wal->lacks_room = true;
+    wal->lacks_space = true;
     CHECK(clock_gettime(CLOCK_MONOTONIC, &until) == 0);
     until.tv_sec++;
     if (!wal->stopping)
@@ -69,7 +68,7 @@ void wal_wait_for_room(struct wal *wal)
     pthread_exit(NULL);
 }
 
-/* Entries that were accepted must be written, and nobody was told yet that they are. So the writer
+/* Entries that were accepted must be written, and none of them was acknowledged yet. So the writer
  * waits until the disk has space. The core sees a disk that stalls, and hands over (E8). */
 void wal_take_reserve(struct wal *wal)
 {
@@ -79,14 +78,14 @@ void wal_take_reserve(struct wal *wal)
         atomic_store(&wal->reserve_is_awaited, true);
         if (wal->reserve == WAL_RESERVE_FAILED) {
             if (tried)
-                wal_wait_for_room(wal);
+                wal_wait_for_space(wal);
             tried = true;
             wal->reserve = WAL_RESERVE_WANTED;
             pthread_cond_signal(&wal->chores);
         }
         pthread_cond_wait(&wal->reserved, &wal->mutex);
     }
-    wal->lacks_room = false;
+    wal->lacks_space = false;
     atomic_store(&wal->reserve_is_awaited, false);
     pthread_mutex_unlock(&wal->mutex);
 }

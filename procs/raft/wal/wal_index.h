@@ -23,17 +23,16 @@ struct wal_place {
 struct wal_index {
     struct wal_place *places;
     size_t count;
-    unsigned room;
+    unsigned capacity;
     struct wal_place noted; /* the newest place, even if it was removed since */
     uint64_t last_index;    /* of the newest batch */
 };
 
-/* A batch with entries is on the disk: place->first_index to last_index. In the order of batches.
- */
+/* Notes a batch on the disk with the entries place->first_index to last_index. Call in order. */
 void wal_index_note(struct wal_index *index, const struct wal_place *place, uint64_t last_index);
 
-/* The place from which the entry is found, and the first index that is to be sought from another
- * place (UINT64_MAX: none). False when the entry is before the first place. */
+/* Returns the place to read the entry from, and the first index that belongs to another place
+ * (UINT64_MAX: none). False when the entry is before the first place. */
 bool wal_index_find(const struct wal_index *index, uint64_t entry, struct wal_place *place,
                     uint64_t *end);
 

@@ -43,8 +43,7 @@ int wal_store_identity(const char *folder, const struct wal_identity *identity)
     return wal_meta_store(folder, "identity", slice_of(bytes, sizeof(bytes)));
 }
 
-/* If a log has no identity, the file was lost. A new identity would not match the log's
- * segments. */
+/* A log without an identity has lost the file. A new one would not match its segments. */
 static int wal_make_identity(const char *folder, const char *path, struct wal_identity *identity)
 {
     char floor[WAL_NAME_BYTES];

@@ -15,7 +15,7 @@
 #define WAL_SPARE_BYTES (1u << 20) /* of each batch buffer, between batches */
 
 struct wal_batch {        /* records that will be written together */
-    struct buf bytes;     /* room for the header in front */
+    struct buf bytes;     /* begins with space for the header */
     uint64_t first_index; /* of the entries that it results in; 0: none */
     uint64_t last_index;
     bool has_hard_state;
@@ -38,14 +38,14 @@ struct wal {
     int wake_fd;
     pthread_t writer, helper;
 
-    /* used by the owner */
+    /* Used by the owner. */
     struct entry_cache cache;
     struct wal_reader reader;
     uint64_t base_index, last_index;
     uint64_t write;         /* number of the newest one */
     uint64_t durable_write; /* as last taken by the owner */
 
-    /* used by all threads, under the mutex */
+    /* Used by all threads, under the mutex. */
     pthread_mutex_t mutex;
     pthread_cond_t work;     /* wakes the writer */
     pthread_cond_t chores;   /* wakes the helper */
@@ -71,7 +71,7 @@ struct wal {
 
     pthread_mutex_t floor_mutex; /* whoever stores the floor holds it; taken before mutex */
 
-    /* used by the writer */
+    /* Used by the writer. */
     struct wal_batch writing;
     struct wal_tail tail;
     struct wal_tail unsealed; /* the previous segment, until it has its seal */
@@ -79,8 +79,8 @@ struct wal {
     size_t size;       /* of the segment */
     uint64_t begun_ns; /* when the segment was begun; 0: by another process */
     uint64_t term, vote;
-    bool is_marked;  /* a mark is written, or not needed */
-    bool lacks_room; /* it waits for the disk */
+    bool is_marked;   /* a mark is written, or not needed */
+    bool lacks_space; /* the writer waits for disk space */
 };
 
 /* wal_writer.c */
@@ -101,7 +101,7 @@ void *wal_helper_run(void *arg);
 void wal_take_reserve(struct wal *wal); /* at the writer: waits for one */
 /* At the writer, when the disk is full: waits for a second. Ends the thread if the log is being
  * closed: what it did not write was never acknowledged. The mutex is held. */
-void wal_wait_for_room(struct wal *wal);
+void wal_wait_for_space(struct wal *wal);
 /* Makes wal->floor durable unless it is, and then asks the helper to remove earlier segments. */
 void wal_store_wanted_floor(struct wal *wal);
 

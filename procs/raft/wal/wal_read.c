@@ -48,10 +48,10 @@ static int wal_reader_need(struct wal_reader *reader, size_t offset, size_t len)
     if (offset >= reader->window_offset &&
         offset + len <= reader->window_offset + reader->window_len)
         return 0;
-    if (reader->window_room < want) {
+    if (reader->window_capacity < want) {
         free(reader->window);
         reader->window = mem_resize(NULL, want);
-        reader->window_room = want;
+        reader->window_capacity = want;
     }
     reader->window_offset = offset;
     reader->window_len = 0;
@@ -188,10 +188,10 @@ int wal_reader_read(struct wal_reader *reader, struct wal_read_range *range, wal
     int error = wal_reader_follow(reader, range, visit, arg);
     if (error != 0)
         wal_reader_forget(reader);
-    if (reader->window_room > WAL_WINDOW_KEEP) {
+    if (reader->window_capacity > WAL_WINDOW_KEEP) {
         free(reader->window);
         reader->window = NULL;
-        reader->window_len = reader->window_room = 0;
+        reader->window_len = reader->window_capacity = 0;
     }
     return error;
 }

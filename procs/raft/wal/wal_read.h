@@ -19,7 +19,7 @@ struct wal_reader {
     uint64_t salt;
     char path[WAL_NAME_BYTES];
     uint8_t *window; /* the segment's bytes from window_offset on; valid during one call */
-    size_t window_offset, window_len, window_room;
+    size_t window_offset, window_len, window_capacity;
     struct wal_span span;
     struct { /* where the next read continues, if it begins with this index */
         uint64_t index;

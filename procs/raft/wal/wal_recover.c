@@ -216,7 +216,7 @@ static int recover_batches(struct recover *recover, bool is_last)
 
 /* Page cache and device disagree. Replaces the file by what the device has, so that later reads and
  * writes see that. */
-static int recover_mend_cache(struct recover *recover, bool *mended)
+static int recover_repair_cache(struct recover *recover, bool *mended)
 {
     struct wal_file cached;
     *mended = false;
@@ -255,7 +255,7 @@ static int recover_settle(struct recover *recover, bool is_last)
     const struct wal_file *file = &recover->file;
     size_t end = recover->out->end, torn = 0;
     bool mended;
-    int error = recover_mend_cache(recover, &mended);
+    int error = recover_repair_cache(recover, &mended);
     if (error != 0)
         return error;
     if (is_last && !recover->is_sealed)

@@ -17,7 +17,7 @@
 #include "base/spool.h"
 
 #define WAL_DIRECT_ALIGN 4096
-#define WAL_LIST_ROOM_MIN 64
+#define WAL_LIST_CAPACITY_MIN 64
 #define WAL_READ_BYTES (1u << 30) /* in one system call */
 #define WAL_FILL_BYTES (256u << 10)
 #define WAL_FILL_PAUSE_NS (5 * NS_PER_MS) /* at most: a writer may need the segment */
@@ -42,7 +42,7 @@ static int wal_compare_sequences(const void *a, const void *b)
 
 int wal_list_segments(const char *folder, uint64_t **out, size_t *count)
 {
-    unsigned room = 0;
+    unsigned capacity = 0;
     *out = NULL;
     *count = 0;
     DIR *dir = opendir(folder);
@@ -53,8 +53,8 @@ int wal_list_segments(const char *folder, uint64_t **out, size_t *count)
         uint64_t sequence = strtoull(entry->d_name, &end, 16);
         if (end != entry->d_name + 16 || strcmp(end, ".log") != 0)
             continue;
-        if (*count == room)
-            *out = mem_grow(*out, &room, sizeof(**out), WAL_LIST_ROOM_MIN);
+        if (*count == capacity)
+            *out = mem_grow(*out, &capacity, sizeof(**out), WAL_LIST_CAPACITY_MIN);
         (*out)[(*count)++] = sequence;
     }
     closedir(dir);
@@ -164,7 +164,7 @@ int wal_prepare_segment(const char *folder, size_t bytes, uint64_t spare_ns,
     if (wal_prepared_is_unused(folder, bytes))
         return 0;
     wal_prepared_name(name, folder);
-    unlink(name); /* a full disk needs its room for the new one */
+    unlink(name); /* a full disk needs its space for the new one */
     snprintf(fresh, sizeof(fresh), "%s.new", name);
     int fd = open(fresh, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0)
@@ -207,7 +207,7 @@ static int wal_read_all(int fd, uint8_t *data, size_t len)
     return 0;
 }
 
-/* A direct read must begin and end at whole blocks. The buffer has room for that after the file's
+/* A direct read must begin and end at whole blocks. The buffer extends far enough past the file's
  * end. */
 static bool wal_read_direct(struct wal_file *file, const char *path)
 {
@@ -216,7 +216,8 @@ static bool wal_read_direct(struct wal_file *file, const char *path)
         return false; /* this file system does not support it */
     size_t done = 0;
     while (done < file->len) {
-        size_t part = file->room - done > WAL_READ_BYTES ? WAL_READ_BYTES : file->room - done;
+        size_t part =
+            file->capacity - done > WAL_READ_BYTES ? WAL_READ_BYTES : file->capacity - done;
         ssize_t got = pread(fd, file->data + done, part, (off_t)done);
         if (got <= 0)
             break;
@@ -236,8 +237,8 @@ int wal_file_read(struct wal_file *file, const char *path, bool from_device)
     int error = fstat(fd, &info) == 0 ? 0 : E_IO;
     if (error == 0) {
         file->len = (size_t)info.st_size;
-        file->room = file->len / WAL_DIRECT_ALIGN * WAL_DIRECT_ALIGN + WAL_DIRECT_ALIGN;
-        file->data = mmap(NULL, file->room, PROT_READ | PROT_WRITE,
+        file->capacity = file->len / WAL_DIRECT_ALIGN * WAL_DIRECT_ALIGN + WAL_DIRECT_ALIGN;
+        file->data = mmap(NULL, file->capacity, PROT_READ | PROT_WRITE,
                           MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0);
         CHECK(file->data != MAP_FAILED);
         file->by_device = from_device && wal_read_direct(file, path);
@@ -255,6 +256,6 @@ int wal_file_read(struct wal_file *file, const char *path, bool from_device)
 void wal_file_free(struct wal_file *file)
 {
     if (file->data)
-        munmap(file->data, file->room);
+        munmap(file->data, file->capacity);
     *file = (struct wal_file){0};
 }

@@ -46,8 +46,8 @@ int wal_remove_segments(const char *folder, uint64_t first_sequence);
 struct wal_file { /* a file in memory of its own */
     uint8_t *data;
     size_t len;
-    size_t room;    /* mapped */
-    bool by_device; /* read past the page cache */
+    size_t capacity; /* mapped */
+    bool by_device;  /* read past the page cache */
 };
 
 /* Reads the whole file, from the device (O_DIRECT) when asked and where the file system can. E_IO

@@ -105,7 +105,7 @@ static void wal_writer_sync(const struct wal *wal, int fd)
     metric_time(&metrics->log_fsync_duration_seconds, clock_boot_ns() - before_ns);
 }
 
-/* Header and payload are in one buffer: bytes has room for the header in front. */
+/* Header and payload are in one buffer: bytes begins with space for the header. */
 static void wal_writer_put(const struct wal *wal, struct wal_tail *tail, enum wal_batch_kind kind,
                            uint8_t *bytes, size_t len)
 {
@@ -188,23 +188,23 @@ static void wal_writer_extend(struct wal *wal, size_t bytes)
     int error;
     while ((error = posix_fallocate(wal->tail.fd, 0, (off_t)bytes)) == ENOSPC || error == EDQUOT) {
         pthread_mutex_lock(&wal->mutex);
-        wal_wait_for_room(wal);
+        wal_wait_for_space(wal);
         pthread_mutex_unlock(&wal->mutex);
     }
-    wal->lacks_room = false;
+    wal->lacks_space = false;
 }
 
-/* Makes a batch of records durable, and returns its offset. A batch lies in one segment, with room
+/* Makes a batch of records durable, and returns its offset. A batch lies in one segment, with space
  * for the seal after it. A batch that is larger than a segment enlarges its segment. */
 static size_t wal_writer_append(struct wal *wal, uint8_t *bytes, size_t len)
 {
-    const size_t room = len + WAL_BATCH_HEADER_BYTES;
-    const bool is_full = wal->tail.end > WAL_HEADER_BYTES && wal->tail.end + room > wal->size;
+    const size_t needed = len + WAL_BATCH_HEADER_BYTES;
+    const bool is_full = wal->tail.end > WAL_HEADER_BYTES && wal->tail.end + needed > wal->size;
     if (is_full)
         wal_writer_open_segment(wal);
     const size_t offset = wal->tail.end;
-    if (offset + room > wal->size)
-        wal_writer_extend(wal, offset + room);
+    if (offset + needed > wal->size)
+        wal_writer_extend(wal, offset + needed);
     wal_writer_put(wal, &wal->tail, WAL_BATCH_RECORDS, bytes, len);
     if (is_full)
         wal_writer_link_segment(wal);

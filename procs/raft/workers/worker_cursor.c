@@ -18,8 +18,7 @@ static void worker_cursor_forget(struct worker_cursor *cursor)
     cursor->flying_heavy_bytes = 0;
 }
 
-/* Where a state of this index is, considering the entries that are known not to be for the worker.
- */
+/* Advances an applied index past the entries that are known not to be for the worker. */
 static uint64_t worker_cursor_pass(const struct worker_cursor *cursor, uint64_t index)
 {
     bool passes = index >= cursor->reported_index && index < cursor->applied_index;
@@ -54,7 +53,7 @@ enum worker_verdict worker_cursor_resume(struct worker_cursor *cursor,
     if (verdict == WORKER_FOREIGN)
         return verdict;
     cursor->applied_index = worker_cursor_pass(cursor, resume->applied_index);
-    cursor->reported_index = cursor->told_index = resume->applied_index;
+    cursor->reported_index = cursor->notified_index = resume->applied_index;
     cursor->next_index = cursor->applied_index + 1;
     cursor->is_flowing = verdict == WORKER_FITS;
     cursor->progress_ns = now_ns;
@@ -79,7 +78,7 @@ void worker_cursor_down(struct worker_cursor *cursor)
     worker_cursor_forget(cursor);
 }
 
-bool worker_cursor_has_room(const struct worker_cursor *cursor)
+bool worker_cursor_window_is_open(const struct worker_cursor *cursor)
 {
     return cursor->is_flowing && cursor->flying_bytes < RAFT_WORKER_WINDOW_BYTES &&
            cursor->count < WORKER_BATCHES_MAX;
@@ -105,7 +104,8 @@ void worker_cursor_sent(struct worker_cursor *cursor, const struct worker_batch 
                         uint64_t now_ns)
 {
     CHECK(cursor->is_flowing && cursor->count < WORKER_BATCHES_MAX);
-    CHECK(batch->last_index + 1 >= cursor->next_index && batch->last_index > cursor->told_index);
+    CHECK(batch->last_index + 1 >= cursor->next_index &&
+          batch->last_index > cursor->notified_index);
     if (cursor->count == 0)
         cursor->progress_ns = now_ns;
     uint32_t at = (cursor->head + cursor->count++) % WORKER_BATCHES_MAX;
@@ -114,14 +114,14 @@ void worker_cursor_sent(struct worker_cursor *cursor, const struct worker_batch 
     cursor->flying_bytes += batch->bytes;
     cursor->flying_heavy_bytes += batch->heavy_bytes;
     cursor->next_index = batch->last_index + 1;
-    cursor->told_index = batch->last_index;
+    cursor->notified_index = batch->last_index;
     if (batch->last_index > cursor->ceiling)
         cursor->ceiling = batch->last_index;
 }
 
 bool worker_cursor_applied(struct worker_cursor *cursor, uint64_t index, uint64_t now_ns)
 {
-    if (!cursor->is_flowing || index < cursor->reported_index || index > cursor->told_index)
+    if (!cursor->is_flowing || index < cursor->reported_index || index > cursor->notified_index)
         return false;
     while (cursor->count > 0 && cursor->batches[cursor->head].last_index <= index) {
         cursor->flying_bytes -= cursor->batches[cursor->head].bytes;

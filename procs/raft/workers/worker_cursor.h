@@ -1,6 +1,6 @@
 /* worker_cursor.h - keeps track of what one state worker was sent and has applied.
  *
- * Most entries are for one worker. The others are not told of each entry that they would skip, so
+ * Most entries are for one worker. The others are not sent each entry that they would skip, so
  * the cursor counts it as applied by them as soon as they have applied everything before it.
  *
  * The bytes that were sent but not yet applied are bounded (RAFT_WORKER_WINDOW_BYTES), so that a
@@ -27,14 +27,14 @@ struct worker_batch {
 };
 
 struct worker_cursor {
-    bool is_flowing;        /* the worker has resumed on this connection */
-    uint64_t next_index;    /* the next entry to send or skip */
-    uint64_t told_index;    /* the worker knows that everything up to here was sent or skipped */
-    uint64_t applied_index; /* all entries for it up to here; stays while the worker is down */
+    bool is_flowing;         /* the worker has resumed on this connection */
+    uint64_t next_index;     /* the next entry to send or skip */
+    uint64_t notified_index; /* the worker knows that everything up to here was sent or skipped */
+    uint64_t applied_index;  /* all entries for it up to here; stays while the worker is down */
     /* The index that the worker itself has last reported. No entry between this and applied_index
      * is for it. */
     uint64_t reported_index;
-    uint64_t ceiling; /* it was told nothing later, so it cannot report more */
+    uint64_t ceiling; /* it was sent nothing later, so it cannot report more */
     size_t flying_bytes;
     uint64_t flying_heavy_bytes;
     struct worker_batch batches[WORKER_BATCHES_MAX]; /* ring */
@@ -62,12 +62,11 @@ void worker_cursor_down(struct worker_cursor *cursor);
 /* The log was reset to begin after index. Workers cannot have applied more than that. */
 void worker_cursor_install(struct worker_cursor *cursor, uint64_t index);
 
-/* The worker is told to load a snapshot of this index, so it may have applied that much from now
- * on. */
+/* The worker is ordered to load a snapshot of this index, so it may report that index now. */
 void worker_cursor_load(struct worker_cursor *cursor, uint64_t index);
 
-bool worker_cursor_has_room(const struct worker_cursor *cursor);
-/* No entry from next_index to last_index is for the worker, and it is not told of them. */
+bool worker_cursor_window_is_open(const struct worker_cursor *cursor);
+/* No entry from next_index to last_index is for the worker, and it is not notified of them. */
 void worker_cursor_skipped(struct worker_cursor *cursor, uint64_t last_index);
 /* The batch may contain no entry: it then tells the worker how far the cursor is. */
 void worker_cursor_sent(struct worker_cursor *cursor, const struct worker_batch *batch,

@@ -21,7 +21,7 @@ static void worker_stream_check_sent(int error)
 
 /* ---- the state of all workers together ---- */
 
-/* Before the core knows of it: what it announces, the board must already show. */
+/* Updates the board before the core: the board must already show what the core announces. */
 static void worker_stream_show(struct worker_stream *stream)
 {
     const struct worker_cursor *cursor = &stream->cursor;
@@ -80,11 +80,10 @@ static bool worker_stream_is_done(const struct worker_stream *stream)
 {
     const struct worker_cursor *cursor = &stream->cursor;
     return cursor->count == 0 ||
-           board_read_applied(stream->owner->board, stream->worker) >= cursor->told_index;
+           board_read_applied(stream->owner->board, stream->worker) >= cursor->notified_index;
 }
 
-/* The timer is set while a worker has work, and checked only when it fires. So a batch costs
- * nothing. */
+/* The timer runs while a worker has work, and is checked only when it fires, not per batch. */
 static void worker_streams_watch(struct worker_streams *streams)
 {
     uint64_t due = 0;
@@ -276,7 +275,7 @@ void worker_streams_install(struct worker_streams *streams, uint64_t index)
 
 /* ---- messages of workers ---- */
 
-static void worker_stream_tell_role(const struct worker_stream *stream)
+static void worker_stream_send_role(const struct worker_stream *stream)
 {
     worker_stream_check_sent(msg_role_send(stream->link, &stream->owner->role));
 }
@@ -284,7 +283,7 @@ static void worker_stream_tell_role(const struct worker_stream *stream)
 /* The board already shows what the worker has applied. */
 static void worker_stream_want(struct worker_stream *stream, uint64_t index)
 {
-    bool wants_nothing = stream->cursor.told_index >= stream->wanted_last;
+    bool wants_nothing = stream->cursor.notified_index >= stream->wanted_last;
     if (stream->cursor.applied_index >= index)
         return;
     if (wants_nothing || index < stream->wanted_first)
@@ -298,7 +297,7 @@ static void worker_stream_accept(struct worker_stream *stream)
     struct msg_resume_ok answer;
     memcpy(answer.lineage, stream->owner->lineage, sizeof(answer.lineage));
     worker_stream_check_sent(msg_resume_ok_send(stream->link, &answer));
-    worker_stream_tell_role(stream);
+    worker_stream_send_role(stream);
     worker_stream_note_progress(stream);
     /* Gateways that wait for this worker may have got a read index up to here. */
     worker_stream_want(stream, stream->owner->commit_index);
@@ -331,8 +330,8 @@ static void worker_stream_resume(struct worker_stream *stream)
 }
 
 /* A node without a cluster cannot decide whether the state belongs to its log. It may get a cluster
- * at any time. If the worker was told to load a snapshot and has not answered, it sent this RESUME
- * earlier. */
+ * at any time. If the worker was ordered to load a snapshot and has not answered, it sent this
+ * RESUME earlier. */
 static void worker_stream_on_resume(struct worker_stream *stream, struct unpack *body)
 {
     static const uint8_t none[RAFT_LINEAGE_BYTES];
@@ -459,20 +458,20 @@ static bool worker_stream_visit(const struct wal_entry *from, void *arg)
                 worker_stream_send_part(stream, from, &entry, &entry.parts[i]);
     }
     stream->batch.last_index = from->index;
-    stream->untold_bytes += from->payload.len;
+    stream->unnotified_bytes += from->payload.len;
     return from->index < worker_stream_limit(stream) &&
            stream->cursor.flying_bytes + stream->batch.bytes < RAFT_WORKER_WINDOW_BYTES;
 }
 
-/* The reasons are those of ipc/raft_worker.h. */
-static bool worker_stream_has_to_tell(const struct worker_stream *stream)
+/* Whether the worker must learn how far the stream is. ipc/raft_worker.h lists the reasons. */
+static bool worker_stream_must_notify(const struct worker_stream *stream)
 {
     const struct worker_cursor *cursor = &stream->cursor;
     uint64_t index = cursor->next_index - 1;
-    return cursor->told_index == 0 ||
-           index / RAFT_CHECKPOINT > cursor->told_index / RAFT_CHECKPOINT ||
-           stream->untold_bytes >= RAFT_WORKER_UNTOLD_BYTES ||
-           (cursor->told_index < stream->wanted_last && index >= stream->wanted_first);
+    return cursor->notified_index == 0 ||
+           index / RAFT_CHECKPOINT > cursor->notified_index / RAFT_CHECKPOINT ||
+           stream->unnotified_bytes >= RAFT_WORKER_UNTOLD_BYTES ||
+           (cursor->notified_index < stream->wanted_last && index >= stream->wanted_first);
 }
 
 static void worker_stream_end_batch(struct worker_stream *stream)
@@ -480,14 +479,14 @@ static void worker_stream_end_batch(struct worker_stream *stream)
     const struct msg_apply_end end = {stream->batch.last_index};
     worker_stream_check_sent(msg_apply_end_send(stream->link, &end));
     stream->owner->sent_bytes += stream->batch.bytes;
-    stream->untold_bytes = 0;
+    stream->unnotified_bytes = 0;
     worker_cursor_sent(&stream->cursor, &stream->batch, loop_now_ns(stream->owner->loop));
 }
 
-static void worker_stream_tell(struct worker_stream *stream)
+static void worker_stream_notify(struct worker_stream *stream)
 {
     stream->batch = (struct worker_batch){.last_index = stream->cursor.next_index - 1};
-    if (stream->batch.last_index > stream->cursor.told_index)
+    if (stream->batch.last_index > stream->cursor.notified_index)
         worker_stream_end_batch(stream);
 }
 
@@ -496,9 +495,9 @@ static void worker_stream_ask_part(struct worker_stream *stream)
     const struct worker_streams *streams = stream->owner;
     const struct worker_cursor *cursor = &stream->cursor;
     if (stream->part != WORKER_PART_DUE || cursor->next_index <= streams->snapshot.index ||
-        !worker_cursor_has_room(cursor))
+        !worker_cursor_window_is_open(cursor))
         return;
-    worker_stream_tell(stream); /* the part is of exactly this index */
+    worker_stream_notify(stream); /* the part is of exactly this index */
     const char *path = streams->snapshot.paths[PROC_WORKER_SLOT(stream->worker)];
     const struct msg_snapshot_make make = {.index = streams->snapshot.index,
                                            .reserve_bytes = streams->snapshot.reserve_bytes,
@@ -529,7 +528,7 @@ static void worker_stream_pump(struct worker_stream *stream)
     struct worker_streams *streams = stream->owner;
     struct worker_cursor *cursor = &stream->cursor;
     worker_stream_ask_part(stream);
-    if (!worker_cursor_has_room(cursor))
+    if (!worker_cursor_window_is_open(cursor))
         return;
     if (cursor->next_index <= worker_stream_limit(stream)) {
         if (cursor->next_index < wal_first_index(streams->wal)) {
@@ -538,10 +537,10 @@ static void worker_stream_pump(struct worker_stream *stream)
         }
         worker_stream_read(stream);
     }
-    if (worker_cursor_has_room(cursor) && worker_stream_has_to_tell(stream))
-        worker_stream_tell(stream);
+    if (worker_cursor_window_is_open(cursor) && worker_stream_must_notify(stream))
+        worker_stream_notify(stream);
     worker_stream_ask_part(stream);
-    if (cursor->next_index <= streams->commit_index && worker_cursor_has_room(cursor))
+    if (cursor->next_index <= streams->commit_index && worker_cursor_window_is_open(cursor))
         loop_run_again(streams->loop);
 }
 
@@ -653,14 +652,14 @@ void worker_streams_truncated(struct worker_streams *streams, uint64_t last_inde
 
 void worker_streams_set_role(struct worker_streams *streams, const struct msg_role *role)
 {
-    const struct msg_role *told = &streams->role;
-    if (told->is_leader == role->is_leader && told->term == role->term &&
-        told->is_awaited == role->is_awaited)
+    const struct msg_role *sent = &streams->role;
+    if (sent->is_leader == role->is_leader && sent->term == role->term &&
+        sent->is_awaited == role->is_awaited)
         return;
     streams->role = *role;
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
         if (streams->list[i].cursor.is_flowing)
-            worker_stream_tell_role(&streams->list[i]);
+            worker_stream_send_role(&streams->list[i]);
 }
 
 bool worker_streams_is_settled(struct worker_streams *streams)

@@ -5,8 +5,8 @@
  * log's segments when the worker is far behind.
  *
  * A commit wakes only the workers that it concerns. The board shows how far the others are
- * (board_write_passed). ipc/raft_worker.h says when a worker is told of entries that are not for
- * it.
+ * (board_write_passed). ipc/raft_worker.h says when a worker is notified of entries that are not
+ * for it.
  *
  * A worker whose state ends before the log begins has to load a snapshot first. To make a snapshot,
  * every worker is asked for its part right after it was sent the entry of the snapshot's index.
@@ -77,11 +77,11 @@ struct worker_stream {
     bool waits_for_lineage; /* it sent `resume` before this node had a cluster */
     struct msg_resume resume;
     struct worker_batch batch; /* being sent */
-    /* Gateways may wait for indexes between these. Meanwhile the worker is told of each step of the
-     * stream, because new reads keep raising the last one. */
+    /* Gateways may wait for indexes between these. Meanwhile the worker is notified of each step of
+     * the stream, because new reads keep raising the last one. */
     uint64_t wanted_first, wanted_last;
     uint64_t shared_index;         /* of the last shared entry that it was sent */
-    uint64_t untold_bytes;         /* of the log, since it was told how far the stream is */
+    uint64_t unnotified_bytes;     /* of the log, since it learned how far the stream is */
     uint64_t shown_from, shown_to; /* as the board has them */
 
     uint64_t state_hash;       /* at cursor.applied_index */
@@ -89,7 +89,7 @@ struct worker_stream {
 
     enum worker_part part;
     bool lacks_snapshot;  /* it waits until `choose` finds a snapshot */
-    uint64_t loads_index; /* the snapshot that it was told to load; 0: none */
+    uint64_t loads_index; /* the snapshot that it was ordered to load; 0: none */
 };
 
 struct worker_streams {
@@ -102,7 +102,7 @@ struct worker_streams {
     uint8_t lineage[RAFT_LINEAGE_BYTES];
     uint64_t commit_index, applied_index; /* applied_index: by all workers, as last reported */
     bool is_ok;
-    struct msg_role role; /* as workers were told */
+    struct msg_role role; /* as last sent to the workers */
     uint64_t sent_bytes;  /* of commands, since the start */
     struct worker_streams_snapshot snapshot;
     struct worker_stream list[PROC_WORKER_COUNT];
@@ -134,11 +134,10 @@ void worker_streams_pump(struct worker_streams *streams);
 /* ---- snapshots ---- */
 bool worker_streams_begin_snapshot(struct worker_streams *streams,
                                    const struct worker_streams_snapshot *snapshot);
-/* The snapshot is complete or abandoned. Workers that have not answered yet are told to drop it. */
+/* The snapshot is complete or abandoned. Workers that have not answered yet must drop it. */
 void worker_streams_end_snapshot(struct worker_streams *streams);
 
-/* The log was reset to begin after index, and a snapshot of that index is in place. All workers
- * load it. */
+/* The log was reset to begin after index. All workers load the snapshot of that index. */
 void worker_streams_install(struct worker_streams *streams, uint64_t index);
 /* Calls choose again for the workers that wait for a snapshot. */
 void worker_streams_offer_snapshot(struct worker_streams *streams);

@@ -1,4 +1,4 @@
-/* main.c - has the simulator teeth? The core is built with its deliberate faults
+/* main.c - tests the simulator. The core is built with its deliberate faults
  * (procs/raft/core/mutation.h); each of them, switched on alone, must make a seed fail.
  *
  *     raft-mutants [--seeds N] [--jobs N] [--only NAME]
@@ -37,7 +37,7 @@ static const char *const mutant_texts[] = {"",
 #undef X
 };
 
-/* In a process of its own: a core that fails one of its checks takes it down, which counts. */
+/* Runs in a process of its own: a failed check of the core ends it, and counts as detection. */
 static void mutant_run(struct mutant *mutant, enum raft_mutation mutation, uint64_t seeds)
 {
     struct sim_marks marks = {0};

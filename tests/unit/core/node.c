@@ -220,7 +220,7 @@ struct raft_message node_vote(uint64_t from, uint64_t term, uint64_t last_index,
 
 void node_ack(struct node *node, uint64_t from, uint64_t match)
 {
-    /* what a heartbeat asks now is what the peer answers at once */
+    /* Triggers a heartbeat, so that the peer has a current round to answer. */
     node_wait(node, NODE_HEARTBEAT_NS);
     uint64_t round = 0;
     for (uint32_t i = 0; i < node->update.message_count; i++)

@@ -1,5 +1,4 @@
-/* node.h - one core under test, driven by hand: each call is one step; the update is node->update.
- */
+/* node.h - one core under test. Each call is one step, and its update is in node->update. */
 #ifndef INSI_TESTS_CORE_NODE_H
 #define INSI_TESTS_CORE_NODE_H
 
@@ -19,7 +18,7 @@ struct node {
 /* A node with id 1 of a group of voters 1..count; count 0: no member yet. Not started. */
 void node_new(struct node *node, uint32_t count);
 void node_free(struct node *node);
-/* Puts count entries of the term behind the log, before the start. */
+/* Appends count entries of the term to the log, before the start. */
 void node_load(struct node *node, uint64_t term, uint32_t count);
 
 void node_start(struct node *node);

@@ -90,7 +90,7 @@ Test(bounds, unanswered_bytes_are_so_many_and_one_message_always_goes)
     cr_assert_eq(entries_sent(2), 2);
 }
 
-/* The next heartbeat that leaves, in the last step perhaps, is answered after so long. */
+/* Answers the next heartbeat, which may have left in the last step, after this delay. */
 static void answer_heartbeat_after(uint64_t ns)
 {
     if (appends_sent(2) == 0)
@@ -113,7 +113,7 @@ static uint32_t entries_sent_of_many(void)
     return sent;
 }
 
-/* What queues behind the entries that are under way is late: fewer of them then. */
+/* Heartbeats queue after the entries in flight. If they are late, the window shrinks. */
 Test(bounds, unanswered_bytes_are_fewer_on_a_slow_way)
 {
     node.options.append_entries = 1;
@@ -136,7 +136,7 @@ Test(bounds, unanswered_bytes_are_fewer_on_a_slow_way)
     cr_assert_eq(entries_sent_of_many(), 16);
 }
 
-/* A heartbeat goes whatever the window holds: the lease and the follower's timer hang on it. */
+/* A full window does not stop heartbeats: the lease and the follower's timer depend on them. */
 Test(bounds, heartbeats_ignore_the_window)
 {
     node.options.append_entries = 1;
@@ -182,7 +182,7 @@ Test(bounds, questions_die_with_the_leader_all_at_once)
         cr_assert(node.update.reads[i].refused);
 }
 
-/* A disk that stands still: answers pile up, and are then lost, as messages may be. */
+/* While the disk stalls, answers pile up, and are then dropped, as any message may be. */
 Test(bounds, answers_that_wait_for_the_disk_are_so_many)
 {
     node_start(&node);
@@ -211,7 +211,7 @@ Test(bounds, proposals_beyond_the_bound_are_refused_until_some_are_decided)
     cr_assert_eq(node.update.refusal, RAFT_TAKEN);
 }
 
-/* One that is larger than the bound is taken alone, or it would never be. */
+/* A proposal above the bound is accepted alone; otherwise it would never be. */
 Test(bounds, one_large_proposal_is_taken_alone)
 {
     node.options.uncommitted_bytes = 250;

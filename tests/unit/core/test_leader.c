@@ -156,7 +156,7 @@ Test(leader, renews_a_member_without_giving_up_its_lease)
     cr_assert_neq(node.update.lease_end_ns, 0);
 }
 
-/* It must learn that it is out, or it would ask for votes for ever. */
+/* A removed node must learn of its removal, or it would ask for votes for ever. */
 Test(leader, still_sends_to_one_that_was_removed_for_two_election_timeouts)
 {
     node_change(&node, RAFT_CHANGE_REMOVE, 3);
@@ -171,7 +171,7 @@ Test(leader, still_sends_to_one_that_was_removed_for_two_election_timeouts)
     cr_assert_eq(node.update.messages[0].to, 2);
 }
 
-Test(leader, tells_of_its_peers)
+Test(leader, reports_on_its_peers)
 {
     node_change(&node, RAFT_CHANGE_ADD, 9);
     node_persist(&node);
@@ -237,7 +237,7 @@ Test(leader, does_not_take_a_large_write_for_a_disk_that_stands_still)
     cr_assert_eq(node.update.role, RAFT_FOLLOWER, "now the disk does stand still");
 }
 
-/* It may be unfit in ways that do not show: cut off from the others, without a disk. */
+/* The target may be unfit in ways that do not show: cut off from the others, or without a disk. */
 Test(leader, picks_another_one_after_a_transfer_that_failed)
 {
     ack_all();
@@ -294,7 +294,7 @@ Test(leader, asks_for_a_snapshot_when_the_log_is_cut_off)
     cr_assert_eq(node_sent(&node, RAFT_MESSAGE_APPEND, 3)->append.count, 0, "only heartbeats");
 }
 
-Test(leader, goes_on_behind_a_snapshot_that_was_sent)
+Test(leader, continues_after_a_snapshot_that_was_sent)
 {
     leave_behind();
     uint64_t index = last();
@@ -407,7 +407,7 @@ Test(leader, gives_up_questions_after_an_election_timeout)
     node_lead(&node);
     struct raft_message reply = node_message(RAFT_MESSAGE_APPEND_REPLY, 2, node.update.term);
     node_read(&node, 5);
-    for (uint32_t i = 0; i < 10; i++) { /* heard, but no answer to the question's round */
+    for (uint32_t i = 0; i < 10; i++) { /* it answers, but not the round of the read */
         cr_assert_eq(node.update.read_count, 0);
         node_wait(&node, NODE_HEARTBEAT_NS - 1);
         node_receive(&node, &reply);

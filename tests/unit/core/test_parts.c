@@ -1,5 +1,4 @@
-/* The log of terms, majorities and configs, each against a slower and simpler way to say the same.
- */
+/* The log of terms, majorities and configs, each compared with a slower and simpler model. */
 #include <criterion/criterion.h>
 #include <string.h>
 
@@ -8,12 +7,12 @@
 #include "procs/raft/core/quorum.h"
 #include "tests/unit/core/node.h"
 
-#define PARTS_ROOM 4096
+#define PARTS_CAPACITY 4096
 
 static struct rng rng;
 static struct raft_log log_;
-static uint64_t terms[PARTS_ROOM]; /* of index i; 0: not there */
-static uint32_t sizes[PARTS_ROOM];
+static uint64_t terms[PARTS_CAPACITY]; /* of index i; 0: not there */
+static uint32_t sizes[PARTS_CAPACITY];
 static uint64_t base, last;
 
 static void parts_new(void)
@@ -70,7 +69,7 @@ Test(parts, log_is_what_an_array_of_terms_would_be)
     uint64_t term = 1;
     for (uint32_t step = 0; step < 600; step++) {
         uint64_t what = rng_below(&rng, 10);
-        if (what < 6 && last + 20 < PARTS_ROOM) {
+        if (what < 6 && last + 20 < PARTS_CAPACITY) {
             term += rng_below(&rng, 3);
             for (uint64_t i = rng_below(&rng, 20); i > 0; i--)
                 parts_append(term);
@@ -86,7 +85,7 @@ Test(parts, log_is_what_an_array_of_terms_would_be)
     }
 }
 
-Test(parts, log_begins_anew_behind_a_snapshot)
+Test(parts, log_begins_again_after_a_snapshot)
 {
     parts_append(1);
     parts_append(2);
@@ -106,7 +105,7 @@ Test(parts, log_forgets_the_sizes_of_what_was_cut_off)
         if (i % 100 == 0)
             raft_log_compact(&log_, i - 50);
     }
-    cr_assert_leq(log_.bytes_room, 1024);
+    cr_assert_leq(log_.bytes_capacity, 1024);
     cr_assert_eq(raft_log_bytes(&log_, 100000), 1);
 }
 

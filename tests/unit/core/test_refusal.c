@@ -1,4 +1,4 @@
-/* What comes from outside and makes no sense is dropped, and nothing is changed by it. */
+/* Invalid input from outside is dropped, and changes nothing. */
 #include <criterion/criterion.h>
 
 #include "base/error.h"
@@ -169,7 +169,7 @@ Test(refusal, of_snapshots_that_no_leader_makes)
     cr_assert(node.update.install);
 }
 
-/* The time passes also with a message that is dropped: what it brings must be carried out. */
+/* Time also passes with a dropped message, and the resulting update must be carried out. */
 Test(refusal, comes_with_what_the_time_has_brought)
 {
     struct raft_message message = node_append(2, 3, 4, 0, NULL, 0, 0);
@@ -179,8 +179,7 @@ Test(refusal, comes_with_what_the_time_has_brought)
     cr_assert_eq(node_count_sent(&node, RAFT_MESSAGE_VOTE), 2);
 }
 
-/* One of the two is wrong, and this node cannot tell which: it takes nothing, and counts no more.
- */
+/* Leader or follower is wrong, and this node cannot know which. It accepts and votes no more. */
 Test(refusal, of_a_leader_that_contradicts_what_is_decided)
 {
     struct raft_message message = node_append(2, 3, 4, 2, NULL, 0, 4);

@@ -67,8 +67,8 @@ void cable_lead_to(struct cable *cable, unsigned port)
 static void cable_take_from(int fd, struct buf *out)
 {
     while (fd >= 0 && out->len < out->max) {
-        uint8_t *room = buf_reserve(out, out->max - out->len);
-        ssize_t got = recv(fd, room, out->max - out->len, MSG_DONTWAIT);
+        uint8_t *buffer = buf_reserve(out, out->max - out->len);
+        ssize_t got = recv(fd, buffer, out->max - out->len, MSG_DONTWAIT);
         if (got <= 0)
             return;
         out->len += (size_t)got;

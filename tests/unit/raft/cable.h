@@ -12,7 +12,7 @@ struct cable {
 
 unsigned cable_init(struct cable *cable); /* its port */
 void cable_fini(struct cable *cable);
-/* Waits for the one that dials; leads to this port once somebody listens there. */
+/* Waits for the node that dials, and connects it to this port once a node listens there. */
 void cable_accept(struct cable *cable);
 void cable_lead_to(struct cable *cable, unsigned port);
 

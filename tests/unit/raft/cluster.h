@@ -19,7 +19,7 @@ void cluster_start_with_found(const char *extra);
 void cluster_follow_with(const char *extra);
 void cluster_follow(void); /* with RIG_PATIENT, so it never stands for election */
 
-/* Waits while the friend goes on to lead. */
+/* Waits while the friend continues to lead. */
 #define LEAD_WAIT(condition)                                                                       \
     do {                                                                                           \
         friend_lead(3, friend_node.log_index);                                                     \

@@ -12,7 +12,7 @@
 
 struct friend friend_node;
 
-/* ---- what it hears ---- */
+/* ---- receiving ---- */
 
 static void friend_answer_join(void)
 {
@@ -180,9 +180,9 @@ static void friend_on_message(void *arg, struct peer *from, enum peer_message nu
     case PEER_TIME:
         friend_on_clock(number, body);
         break;
-    case PEER_ROOM:
-        cr_assert_eq(peer_room_decode(&friend_node.lacks, body), 0);
-        friend_node.rooms++;
+    case PEER_SPACE:
+        cr_assert_eq(peer_space_decode(&friend_node.lacks, body), 0);
+        friend_node.space_reports++;
         break;
     case PEER_LIMITS:
         cr_assert_eq(peer_limits_decode(&friend_node.limits, body), 0);
@@ -215,7 +215,7 @@ static void friend_on_peer(void *arg, struct peer *peer)
     friend_node.node = peer;
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 void friend_open_as(uint8_t cluster, uint64_t raft_id)
 {
@@ -277,7 +277,7 @@ bool friend_is_up(void)
     return friend_node.node && peer_info(friend_node.node)->is_up;
 }
 
-/* ---- what it says ---- */
+/* ---- sending ---- */
 
 struct pack *friend_begin(enum peer_message number)
 {
@@ -291,7 +291,7 @@ void friend_end(void)
     peer_end(friend_node.node);
 }
 
-void friend_say_join(bool has_log)
+void friend_send_join(bool has_log)
 {
     peer_join_pack(friend_begin(PEER_JOIN), has_log);
     friend_end();
@@ -304,7 +304,7 @@ void friend_join(bool has_log)
     while (friend_node.join_answers == answers) {
         cr_assert_lt(clock_boot_ms(), end_ms, "nobody answers a JOIN");
         if (clock_boot_ms() >= next_ms && friend_is_up()) {
-            friend_say_join(has_log);
+            friend_send_join(has_log);
             next_ms = clock_boot_ms() + 250;
         }
         friend_turn();

@@ -15,9 +15,9 @@ struct friend
     struct loop *loop;
     struct peers *peers;
     struct peer *node; /* node0, once it was met */
-    bool is_old;       /* it runs a release of level 0: said before it is opened */
-    /* what it heard */
-    unsigned joins, invites, forwards, clock_asks, status_asks, changes, rooms, votes;
+    bool is_old;       /* it runs a release of level 0; set before friend_open */
+    /* What it has received. */
+    unsigned joins, invites, forwards, clock_asks, status_asks, changes, space_reports, votes;
     unsigned replies, appends, timeouts, join_answers;
     bool has_log; /* of the last JOIN */
     enum peer_verdict verdict;
@@ -25,24 +25,24 @@ struct friend
     uint64_t forward_term, forward_sequence;
     unsigned reads, forwards_refused, agains, clock_answers;
     uint64_t refused_error;
-    uint32_t lacks;              /* of the last ROOM */
+    uint32_t lacks;              /* of the last SPACE */
     struct peer_limits limits;   /* the last LIMITS */
     struct peer_figures figures; /* the last FIGURES */
     struct peer_clock clock;
     unsigned snapshots_wanted;
     uint64_t wanted_index; /* the last one */
-    unsigned times;        /* what node0 reported of the time: answers, not by itself */
+    unsigned times;        /* TIME messages of node0 that answer a request */
     struct peer_time time; /* the last one */
     uint64_t status_id, change_id, asked_ns, read_id;
     struct raft_message reply, append; /* the last ones; append without entries */
-    uint64_t last_index;               /* that node0 has as a follower, says its last reply */
-    uint64_t log_index, log_term;      /* of the last entry that was told to it */
-    /* what it says by itself */
+    uint64_t last_index;               /* of node0 as a follower, from its last reply */
+    uint64_t log_index, log_term;      /* of the last entry that it was sent */
+    /* What it answers automatically. */
     bool answers_joins;
     struct peer_join_answer join_answer;
-    bool answers_appends; /* with all of it */
+    bool answers_appends; /* acknowledges all entries */
     bool grants_votes;
-    bool answers_clocks; /* with its boot clock and this */
+    bool answers_clocks; /* with its boot clock plus the offset */
     enum clock_source clock_source;
     int64_t clock_offset_ms;
 };
@@ -61,13 +61,12 @@ bool friend_is_up(void); /* it can speak to node0 */
 struct pack *friend_begin(enum peer_message number);
 void friend_end(void);
 
-void friend_say_join(bool has_log);
-/* As a node does that wants to join: again and again, until node0, which may not reach it yet, has
- * answered. */
+void friend_send_join(bool has_log);
+/* Sends JOIN until node0 answers. At first node0 may not be able to reach the friend. */
 void friend_join(bool has_log);
 /* As the leader of this term: a heartbeat that announces commit. */
 void friend_lead(uint64_t term, uint64_t commit);
-/* Likewise, with one more entry. */
+/* The same, with one more entry. */
 void friend_append(uint64_t term, enum wal_entry_kind kind, struct slice payload, uint64_t commit);
 void friend_answer_read(uint64_t term, uint64_t index); /* the last READ */
 /* An entry that says that node0 (with its id) and this node are the voters; without: only this. */

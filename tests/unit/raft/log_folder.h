@@ -40,13 +40,13 @@ void log_add_kind(struct log_folder *folder, uint64_t index, uint64_t term,
 void log_add_hard_state(struct log_folder *folder, uint64_t term, uint64_t vote);
 /* Until everything written so far is durable. */
 void log_sync(struct log_folder *folder);
-/* Likewise, for a reset. */
+/* Waits until a reset is durable. */
 void log_sync_reset(struct log_folder *folder, uint64_t index);
 
 /* Reads all entries from first on and checks their payloads; out gets "3.1 4.1 5.2" (index and
  * term) and is good until the next call. */
 const char *log_entries(struct log_folder *folder, uint64_t first);
-/* Likewise through the index of a recovery, without a log. */
+/* The same through the index of a recovery, without an open log. */
 const char *log_recovered_entries(const char *path, const struct wal_index *index,
                                   const struct wal_recovered *recovered);
 bool log_payload_is_right(const struct wal_entry *entry);

@@ -187,7 +187,7 @@ bool node_is_up(unsigned i, unsigned other)
     return peer_info(node_peer(i, other))->is_up;
 }
 
-void node_say(unsigned i, unsigned other, uint64_t value)
+void node_send(unsigned i, unsigned other, uint64_t value)
 {
     struct pack *pack;
     struct peer *peer = node_peer(i, other);
@@ -196,7 +196,7 @@ void node_say(unsigned i, unsigned other, uint64_t value)
     peer_end(peer);
 }
 
-void node_say_join(unsigned i, unsigned other, bool value)
+void node_send_join(unsigned i, unsigned other, bool value)
 {
     struct pack *pack;
     struct peer *peer = node_peer(i, other);
@@ -205,7 +205,7 @@ void node_say_join(unsigned i, unsigned other, bool value)
     peer_end(peer);
 }
 
-int node_say_bytes(unsigned i, unsigned other, size_t bytes)
+int node_send_bytes(unsigned i, unsigned other, size_t bytes)
 {
     struct pack *pack;
     struct peer *peer = node_peer(i, other);
@@ -226,7 +226,7 @@ void node_flood(unsigned i, unsigned other)
     do {
         int error;
         cr_assert_lt(clock_boot_ms(), end_ms, "the peer is not given up");
-        while ((error = node_say_bytes(i, other, 256 << 10)) == 0)
+        while ((error = node_send_bytes(i, other, 256 << 10)) == 0)
             cr_assert_leq(peer_queued_bytes(node_peer(i, other)), PEER_QUEUE_BYTES + (1 << 20));
         cr_assert_eq(error, E_BUSY);
         nodes_turn(1);

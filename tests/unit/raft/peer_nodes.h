@@ -1,5 +1,5 @@
-/* peer_nodes.h - several nodes' peers in one loop of one test process, and strangers who knock at
- * their doors with bytes of their own making. */
+/* peer_nodes.h - several nodes' peers in one loop of one test process, and strangers that connect
+ * to them and send arbitrary bytes. */
 #ifndef INSI_TESTS_UNIT_RAFT_PEER_NODES_H
 #define INSI_TESTS_UNIT_RAFT_PEER_NODES_H
 
@@ -28,7 +28,7 @@ struct node {
     unsigned ups, downs, heards;
     struct node_message messages[NODE_MESSAGES];
     unsigned message_count;
-    enum peer_message refuses; /* bodies of this number */
+    enum peer_message refuses; /* refuses the bodies of this message */
 };
 
 struct nodes {
@@ -40,7 +40,7 @@ struct nodes {
 
 extern struct nodes nodes;
 
-/* So many nodes in one configuration, with ports that are free. extra: more lines for it, NULL. */
+/* Configures this many nodes, with free ports. extra: more lines for it, NULL. */
 void nodes_init(unsigned count, const char *extra);
 void nodes_fini(void);
 
@@ -51,11 +51,11 @@ void node_open_as(unsigned i, const char *cluster, uint64_t raft_id, const char 
 void node_close(unsigned i);
 
 struct peer *node_peer(unsigned i, unsigned other);
-bool node_is_up(unsigned i, unsigned other);                  /* i can speak to other */
-void node_say(unsigned i, unsigned other, uint64_t value);    /* STATUS_ASK */
-void node_say_join(unsigned i, unsigned other, bool value);   /* JOIN */
-int node_say_bytes(unsigned i, unsigned other, size_t bytes); /* FORWARD */
-unsigned node_heard(unsigned i, uint64_t value);              /* STATUS_ASKs of this value */
+bool node_is_up(unsigned i, unsigned other);                   /* i can speak to other */
+void node_send(unsigned i, unsigned other, uint64_t value);    /* STATUS_ASK */
+void node_send_join(unsigned i, unsigned other, bool value);   /* JOIN */
+int node_send_bytes(unsigned i, unsigned other, size_t bytes); /* FORWARD */
+unsigned node_heard(unsigned i, uint64_t value);               /* STATUS_ASKs of this value */
 /* Keeps the queue full until the other node is given up, and checks the queue's bound. */
 void node_flood(unsigned i, unsigned other);
 

@@ -34,7 +34,7 @@
 MESSAGE(hello)
 MESSAGE(forward)
 MESSAGE(forward_refused)
-VALUE(room)
+VALUE(space)
 VALUE(disk)
 MESSAGE(limits)
 VALUE(join)
@@ -138,7 +138,7 @@ const struct peer_sample peer_samples[] = {
      {.forward_refused = {BIG, 7, E_NO_LEADER}}},
     {PEER_DISK, pack_disk, decode_disk, {.disk = true}},
     {PEER_FORWARD_AGAIN, pack_nothing, decode_nothing, {.id = 0}},
-    {PEER_ROOM, pack_room, decode_room, {.room = 5}},
+    {PEER_SPACE, pack_space, decode_space, {.space = 5}},
     {PEER_LIMITS, pack_limits, decode_limits, {.limits = {2, {{BIG, 1 << 30}, {7, BIG + 1}}}}},
     {PEER_JOIN, pack_join, decode_join, {.join = true}},
     {PEER_JOIN_ANSWER,

@@ -12,7 +12,7 @@ union peer_any {
     struct peer_hello hello;
     struct peer_forward forward;
     struct peer_forward_refused forward_refused;
-    uint32_t room;
+    uint32_t space;
     bool disk, join;
     struct peer_limits limits;
     struct peer_join_answer join_answer;

@@ -141,7 +141,7 @@ static bool rig_is_down(const struct link *link)
     return link == NULL || !link_is_up(link);
 }
 
-/* Who goes on before may still say something to the process that was. */
+/* Tests wait for this, so that no link still sends to the process that has ended. */
 static bool rig_is_alone(void)
 {
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)

@@ -31,22 +31,22 @@ struct rig_worker {
     struct link *link;
     bool is_silent;  /* does not ask to resume by itself */
     bool is_flowing; /* since RESUME_OK: what comes before belongs to an earlier stream */
-    bool holds;      /* takes what comes, and does not say that it applied */
+    bool holds;      /* receives entries, but does not report them as applied */
     bool wants_zero; /* resumes with a lineage of zeros whatever it has */
     uint8_t lineage[RAFT_LINEAGE_BYTES];
-    struct rig_applied *applied; /* by index, ascending */
-    size_t count, pending, room; /* pending: behind count, before the next APPLY_END */
+    struct rig_applied *applied;     /* by index, ascending */
+    size_t count, pending, capacity; /* pending: after count, before the next APPLY_END */
     uint64_t applied_index;
     unsigned resumed, rebuilt, roles, ends;
-    bool is_leader, is_awaited; /* as the last ROLE said */
+    bool is_leader, is_awaited; /* from the last ROLE */
     size_t held_bytes;          /* of commands that came while it holds */
     uint32_t level;             /* that the log has raised it to; such entries are not in applied */
 
-    /* snapshots: a file is what was applied, and how far */
+    /* Snapshots: a file holds the applied entries and index. */
     bool keeps_parts; /* is asked for a part, and does not answer */
     int part_error;   /* answers with this instead */
-    int load_error;   /* likewise */
-    bool keeps_loads; /* is told to load one, and does so only by rig_load */
+    int load_error;   /* answers SNAPSHOT_LOAD with this error */
+    bool keeps_loads; /* delays each SNAPSHOT_LOAD until rig_load */
     unsigned asked, loaded, dropped;
     uint64_t asked_index; /* of the last SNAPSHOT_MAKE */
     uint64_t load_index;  /* of the last SNAPSHOT_LOAD, whatever came of it */
@@ -68,7 +68,7 @@ struct rig_gateway {
     unsigned answered, unanswered;                             /* read indexes, errors */
     uint64_t answer_index;                                     /* the last one */
     unsigned shown, changed;           /* answers to CLUSTER_ASK and CHANGE */
-    struct msg_cluster_answer cluster; /* of its slices only the leader's name may be looked at */
+    struct msg_cluster_answer cluster; /* of its slices, only the leader's name stays valid */
     char cluster_leader[LIMIT_NODE_ID_BYTES];
     uint64_t backup_index; /* of the last answer to a BACKUP_ASK */
     uint64_t change_error;
@@ -89,7 +89,7 @@ struct rig {
     unsigned port, other_port; /* raftBinding of node0, and of node1 if there is one */
     struct rig_gateway gateway;
     struct rig_worker workers[PROC_WORKER_COUNT];
-    uint8_t lineage[RAFT_LINEAGE_BYTES]; /* as any of them was told */
+    uint8_t lineage[RAFT_LINEAGE_BYTES]; /* as last sent to any worker */
     uint64_t sequence;                   /* of the last proposal */
 };
 
@@ -101,7 +101,7 @@ void rig_init(const char *extra);
 void rig_fini(void); /* kills what runs */
 
 void rig_start(void);            /* insi-raft; returns when it is ready */
-void rig_launch(void);           /* likewise, without waiting */
+void rig_launch(void);           /* the same, without waiting */
 void rig_kill(void);             /* SIGKILL */
 void rig_yield(void);            /* the supervisor's YIELD */
 int rig_stop(int signal_number); /* SIGTERM, or 0: the supervisor's STOP; the exit status */
@@ -131,14 +131,14 @@ void rig_open_gateway(void);
 /* insi-raft, all workers and the gateway; returns when this node leads and all have applied. */
 void rig_start_all(void);
 
-/* Proposes one command for a worker under the next sequence. The command is text of so many bytes
+/* Proposes one command for a worker under the next sequence. The command is text of this many bytes
  * that names the sequence. */
 uint64_t rig_propose(enum proc worker, size_t bytes);
-uint64_t rig_propose_delete(void);            /* likewise, a real command that frees room */
+uint64_t rig_propose_delete(void);            /* proposes a real command that frees space */
 uint64_t rig_propose_large(enum proc worker); /* the last entry of a large command */
 void rig_propose_bytes(struct slice entry);
-/* So many small commands, a third of them for events, the others for storage; returns when they are
- * applied. The log is to hold nothing else but its beginning. */
+/* Proposes count small commands, a third of them for events, the others for storage; returns when
+ * they are applied. The log is to hold nothing else but its beginning. */
 void rig_fill(unsigned count);
 void rig_ask(uint64_t id);
 void rig_ask_cluster(uint64_t id);

@@ -21,7 +21,7 @@ static void rig_gateway_on_down(void *arg)
     gateway->leader_is_known = false;
 }
 
-/* Its slices are gone with the message. */
+/* Copies the name, because slices end with the message. */
 static void rig_keep_leader(struct rig_gateway *gateway)
 {
     struct msg_cluster_answer *cluster = &gateway->cluster;

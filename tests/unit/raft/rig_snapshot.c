@@ -9,7 +9,7 @@
 #include "base/hash.h"
 #include "tests/unit/raft/rig.h"
 
-/* Of the state, and of nothing else. */
+/* The hash depends only on the state. */
 uint64_t rig_state_hash(const struct rig_worker *worker)
 {
     uint64_t hash = 0;
@@ -95,7 +95,7 @@ static int rig_read_file(struct rig_worker *worker)
         size_t size = (size_t)info.st_size - sizeof(worker->applied_index);
         cr_assert_eq((uint64_t)info.st_size, worker->load.bytes);
         memcpy(&worker->applied_index, bytes, sizeof(worker->applied_index));
-        worker->count = worker->room = size / sizeof(worker->applied[0]);
+        worker->count = worker->capacity = size / sizeof(worker->applied[0]);
         free(worker->applied);
         worker->applied = mem_copy(bytes + sizeof(worker->applied_index), size + 1);
         cr_assert_eq(rig_state_hash(worker), worker->load.state_hash);

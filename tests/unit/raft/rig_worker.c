@@ -50,9 +50,10 @@ static void rig_worker_take(struct rig_worker *worker, const struct msg_apply *m
         worker->level = command.level;
         return;
     }
-    if (at == worker->room) {
-        worker->room = worker->room ? worker->room * 2 : 1024;
-        worker->applied = mem_resize(worker->applied, worker->room * sizeof(worker->applied[0]));
+    if (at == worker->capacity) {
+        worker->capacity = worker->capacity ? worker->capacity * 2 : 1024;
+        worker->applied =
+            mem_resize(worker->applied, worker->capacity * sizeof(worker->applied[0]));
     }
     worker->applied[at] =
         (struct rig_applied){.index = msg->index,

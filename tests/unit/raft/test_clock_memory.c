@@ -37,7 +37,7 @@ static void stop(void)
 
 TestSuite(clock_file, .init = start, .fini = stop, .timeout = 60);
 
-/* Keeps it, and waits for the helper. False: there was nothing to be stored. */
+/* Stores the offset, and waits for the helper. False: there was nothing to store. */
 static bool keep(int64_t offset_ms)
 {
     clock_memory_keep(&memory, offset_ms);
@@ -58,7 +58,7 @@ Test(clock_file, small_changes_are_not_worth_a_write)
 {
     cr_assert(keep(1000000));
     cr_assert_eq(stored_ms(), 1000000);
-    cr_assert_not(keep(1000000 + CLOCK_MEMORY_BLUR_MS / 2));
+    cr_assert_not(keep(1000000 + CLOCK_MEMORY_TOLERANCE_MS / 2));
     cr_assert(keep(1000000 + 2 * CLOCK_MEMORY_STEP_MS));
     cr_assert_eq(stored_ms(), 1000000 + 2 * CLOCK_MEMORY_STEP_MS);
 }

@@ -105,7 +105,7 @@ Test(clock_poll, learners_have_no_vote_on_the_time)
 
 /* ---- memory ---- */
 
-Test(clock_memory, survives_a_restart_and_says_what_boot_it_is_of)
+Test(clock_memory, survives_a_restart_and_names_its_boot)
 {
     char path[] = "/tmp/insi-clock-XXXXXX";
     const struct clock_record stored = {

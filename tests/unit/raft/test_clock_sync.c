@@ -47,7 +47,7 @@ Test(clock_sync, half_of_a_fast_round_trip_is_added)
 Test(clock_sync, the_fastest_answer_counts)
 {
     ask(10 * S, MS, MS, (int64_t)(1000 * S));
-    uint64_t now_ns = ask(11 * S, 300 * MS, 0, (int64_t)(1000 * S)); /* looks 150 ms later */
+    uint64_t now_ns = ask(11 * S, 300 * MS, 0, (int64_t)(1000 * S)); /* seems 150 ms later */
     cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, false, 0), 1000000);
 }
 
@@ -88,7 +88,7 @@ Test(clock_sync, it_is_shown_forward_at_once_and_back_in_steps)
 
 Test(clock_sync, a_slow_answer_moves_what_is_shown_only_as_far_as_it_proves_it_wrong)
 {
-    uint64_t now_ns = ask(10 * S, 3 * S, 0, (int64_t)(1000 * S)); /* looks 1.5 s later */
+    uint64_t now_ns = ask(10 * S, 3 * S, 0, (int64_t)(1000 * S)); /* seems 1.5 s later */
     cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, true, 1000000), 1000000);
     cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, true, 990000), 1000000);
     cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, true, 1004000), 1004000 - CLOCK_SYNC_BACK_MS);

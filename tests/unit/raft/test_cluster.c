@@ -7,7 +7,7 @@
 
 TestSuite(joining, .fini = cluster_teardown, .timeout = 120);
 TestSuite(following, .fini = cluster_teardown, .timeout = 120);
-TestSuite(outcast, .fini = cluster_teardown, .timeout = 120);
+TestSuite(not_member, .fini = cluster_teardown, .timeout = 120);
 
 /* ---- joining ---- */
 
@@ -33,7 +33,7 @@ Test(joining, a_new_node_asks_until_it_is_let_in_and_follows)
     FRIEND_WAIT(rig.gateway.term == 3);
 }
 
-Test(joining, what_others_say_before_it_is_let_in_does_not_count)
+Test(joining, messages_before_it_is_let_in_do_not_count)
 {
     cluster_start("defaultLeader: node1\n" QUICK);
     friend_open(CLUSTER);
@@ -200,7 +200,7 @@ Test(following, who_belongs_to_the_cluster_is_asked_at_the_leader)
     cr_assert_str_eq(rig.gateway.cluster_leader, "node1");
 }
 
-Test(following, the_leader_is_told_this_nodes_figures)
+Test(following, the_leader_gets_this_nodes_figures)
 {
     cluster_follow();
     board_write_data(rig.board, PROC_STORAGE, 1000);
@@ -252,7 +252,7 @@ static void cluster_lead_commands(uint64_t first, uint64_t last)
     LEAD_WAIT(rig_applied_index(PROC_STORAGE) == friend_node.log_index);
 }
 
-/* Large ones, of more than a segment of the log together. */
+/* Appends large entries, which together exceed a segment of the log. */
 static uint64_t cluster_outgrow_log(uint64_t sequence)
 {
     static char bytes[100000];
@@ -304,18 +304,18 @@ static void cluster_ask(uint64_t question, uint64_t index)
 }
 
 /* Gateways may wait for any worker until it has reached their read index. */
-Test(following, workers_are_told_when_they_reach_a_read_index)
+Test(following, workers_are_notified_when_they_reach_a_read_index)
 {
     cluster_follow();
     struct rig_worker *cacheq = rig_worker_of(PROC_CACHEQ);
     LEAD_WAIT(cacheq->applied_index == 1);
     cluster_lead_commands(1, 10);
-    uint64_t told_index = cacheq->applied_index, commit_index = friend_node.log_index;
-    cr_assert_lt(told_index, commit_index);
+    uint64_t notified_index = cacheq->applied_index, commit_index = friend_node.log_index;
+    cr_assert_lt(notified_index, commit_index);
     LEAD_WAIT(rig_applied_index(PROC_CACHEQ) == commit_index);
     cluster_ask(1, commit_index);
     cluster_ask(2, commit_index + 2);
-    cr_assert_eq(cacheq->applied_index, told_index, "the board already shows the first index");
+    cr_assert_eq(cacheq->applied_index, notified_index, "the board already shows the first index");
     cluster_ask(3, commit_index + 5);
     cluster_lead_commands(11, 13);
     LEAD_WAIT(cacheq->applied_index >= commit_index + 2); /* whatever later reads wait for */
@@ -361,18 +361,18 @@ Test(following, who_does_not_lead_yields_at_once_and_does_not_stand)
     cr_assert_eq(friend_node.votes, 0);
 }
 
-/* ---- outcasts ---- */
+/* ---- nodes that are not members ---- */
 
-static void cluster_become_outcast(enum peer_verdict verdict, uint8_t cluster)
+static void cluster_become_non_member(enum peer_verdict verdict, uint8_t cluster)
 {
     cluster_follow_with("defaultLeader: node1\n" QUICK);
     LEAD_WAIT(rig_applied_index(PROC_STORAGE) == 1);
     cluster_answer_joins(verdict, cluster);
 }
 
-Test(outcast, who_was_removed_while_away_is_told_so_and_stays_out)
+Test(not_member, a_node_that_was_removed_while_away_learns_of_it_and_stays_out)
 {
-    cluster_become_outcast(PEER_VERDICT_REMOVED, CLUSTER);
+    cluster_become_non_member(PEER_VERDICT_REMOVED, CLUSTER);
     FRIEND_WAIT(rig_lease().standing == BOARD_STANDING_REMOVED);
     cr_assert(friend_node.has_log);
     cr_assert_eq(rig_logged("event=node_removed"), 1);
@@ -380,13 +380,13 @@ Test(outcast, who_was_removed_while_away_is_told_so_and_stays_out)
     FRIEND_WAIT(friend_node.joins >= joins + 2);
     cr_assert_eq(rig_logged("event=node_removed"), 1, "not with every answer");
     cr_assert_eq(rig_logged("event=node_begins_anew"), 0);
-    /* a leader that counts it in is believed */
+    /* The node believes a leader that counts it as a member. */
     LEAD_WAIT(rig_lease().standing == BOARD_STANDING_MEMBER);
 }
 
-Test(outcast, who_was_removed_and_is_invited_begins_anew_under_another_id)
+Test(not_member, a_removed_node_that_is_invited_starts_over_under_another_id)
 {
-    cluster_become_outcast(PEER_VERDICT_REMOVED, CLUSTER);
+    cluster_become_non_member(PEER_VERDICT_REMOVED, CLUSTER);
     FRIEND_WAIT(rig_lease().standing == BOARD_STANDING_REMOVED);
     uint64_t old_id = peer_info(friend_node.node)->id;
     (void)friend_begin(PEER_INVITE);
@@ -403,7 +403,7 @@ Test(outcast, who_was_removed_and_is_invited_begins_anew_under_another_id)
     cr_assert_eq(rig_logged("event=log_discarded"), 1);
 }
 
-Test(outcast, a_member_does_not_throw_its_log_away_for_an_invitation)
+Test(not_member, a_member_does_not_throw_its_log_away_for_an_invitation)
 {
     cluster_follow();
     (void)friend_begin(PEER_INVITE);
@@ -412,13 +412,13 @@ Test(outcast, a_member_does_not_throw_its_log_away_for_an_invitation)
     cr_assert_eq(friend_node.invited, PEER_INVITED_MEMBER);
 }
 
-Test(outcast, data_of_another_cluster_keep_a_node_out)
+Test(not_member, data_of_another_cluster_keep_a_node_out)
 {
-    cluster_become_outcast(PEER_VERDICT_FOREIGN, 'd');
+    cluster_become_non_member(PEER_VERDICT_FOREIGN, 'd');
     FRIEND_WAIT(rig_lease().standing == BOARD_STANDING_FOREIGN);
     cr_assert_eq(rig_logged("event=cluster_differs"), 1);
     cr_assert_eq(rig_logged("peer_cluster=64646464646464646464646464646464"), 1);
-    /* somebody of the own cluster is there after all */
+    /* A node of its own cluster exists after all. */
     cluster_answer_joins(PEER_VERDICT_NO_LEADER, CLUSTER);
     FRIEND_WAIT(rig_lease().standing == BOARD_STANDING_MEMBER);
 }

@@ -74,7 +74,7 @@ Test(founding, a_default_leader_leaves_it_to_a_node_with_found)
     unsigned joins = friend_node.joins;
     FRIEND_WAIT(friend_node.joins >= joins + 5);
     cr_assert_eq(rig_logged("event=cluster_founded"), 0);
-    /* it was started again, without */
+    /* The friend has restarted without --found. */
     cluster_answer_joins(PEER_VERDICT_NO_CLUSTER, 0);
     friend_node.join_answer.leader = slice_text("node0");
     FRIEND_WAIT(rig_lease().role == BOARD_ROLE_LEADER);

@@ -90,12 +90,12 @@ Test(cluster_time, a_new_leader_asks_and_takes_no_command_before)
                 clock_boot_ms() >= until_ms);
     cr_assert_eq(rig.gateway.refused_error, E_NO_LEADER);
     cr_assert_not(board_has_cluster_time(rig.board));
-    unsigned told = rig.gateway.leaders;
+    unsigned before = rig.gateway.leaders;
     friend_node.clock_source = CLOCK_FOLLOWED;
     friend_node.answers_clocks = true;
     FRIEND_WAIT(board_has_cluster_time(rig.board));
     cr_assert_lt(llabs(time_error_ms()), 1000);
-    FRIEND_WAIT(rig.gateway.leaders > told); /* to propose again */
+    FRIEND_WAIT(rig.gateway.leaders > before); /* to propose again */
     uint64_t sequence = time_write();
     int64_t ahead_ms = (int64_t)(rig_find(PROC_STORAGE, sequence)->stamp_ms - clock_wall_ms());
     cr_assert_lt(llabs(ahead_ms - AHEAD_MS), 5000);
@@ -126,7 +126,7 @@ Test(cluster_time, is_guessed_where_nobody_knows_it)
     cr_assert_lt(llabs((int64_t)(board_date_ms(rig.board) - clock_wall_ms())), 1000);
 }
 
-/* The node alone, with a wall clock that is ahead by so much. */
+/* Runs the node alone, with a wall clock that is ahead by this much. */
 static void time_run(const char *boot_id, const char *wall_offset_ms)
 {
     setenv("INSI_TEST_BOOT_ID", boot_id, 1);
@@ -135,7 +135,7 @@ static void time_run(const char *boot_id, const char *wall_offset_ms)
     RIG_WAIT(time_leads() && board_has_cluster_time(rig.board));
 }
 
-Test(cluster_time, goes_on_over_restarts_whatever_is_done_to_the_wall_clock)
+Test(cluster_time, continues_over_restarts_whatever_is_done_to_the_wall_clock)
 {
     char path[PATH_BYTES + 16];
     rig_init(NULL);
@@ -145,7 +145,7 @@ Test(cluster_time, goes_on_over_restarts_whatever_is_done_to_the_wall_clock)
     int64_t offset_ms = board_clock_offset_ms(rig.board);
     rig_kill();
     rig_renew_board();
-    time_run("first", "3600000000"); /* set meanwhile: boot time tells */
+    time_run("first", "3600000000"); /* the wall clock was set meanwhile: boot time decides */
     cr_assert_lt(llabs(board_clock_offset_ms(rig.board) - offset_ms), 100);
     cr_assert_eq(rig_stop(SIGTERM), 0); /* it has noted how far the wall clock is ahead now */
     rig_renew_board();

@@ -10,16 +10,16 @@
 #define MIB (1ull << 20)
 
 static struct disk_space space;
-static unsigned looks;
-static int look_error;
+static unsigned measurements;
+static int measure_error;
 static struct disk_guard guard;
 
-static int guard_look(const char *folder, struct disk_space *out)
+static int guard_measure(const char *folder, struct disk_space *out)
 {
     (void)folder;
-    looks++;
+    measurements++;
     *out = space;
-    return look_error;
+    return measure_error;
 }
 
 static void guard_ignore_line(enum log_level level, const char *line, void *arg)
@@ -33,13 +33,13 @@ static void guard_setup(void)
 {
     log_set_hook(guard_ignore_line, NULL);
     disk_guard_init(&guard, "/tmp");
-    guard.look = guard_look;
+    guard.measure = guard_measure;
     space = (struct disk_space){1024 * MIB, 500 * MIB};
 }
 
 TestSuite(disk_guard, .init = guard_setup);
 
-/* What the guard finds with so much free, looking again. */
+/* The guard's state after it has measured this much free space. */
 static enum disk_state guard_find(uint64_t free_bytes)
 {
     static uint64_t now_ns;
@@ -47,37 +47,37 @@ static enum disk_state guard_find(uint64_t free_bytes)
     return disk_guard_state(&guard, now_ns += NS_PER_S, 100);
 }
 
-Test(disk_guard, looks_at_a_real_file_system)
+Test(disk_guard, measures_a_real_file_system)
 {
     disk_guard_init(&guard, "/tmp");
     disk_guard_state(&guard, 1, 1);
-    cr_assert(guard.looked);
+    cr_assert(guard.measured);
 }
 
 Test(disk_guard, two_floors_lead_down_and_back)
 {
-    cr_assert_eq(guard_find(500 * MIB), DISK_HAS_ROOM);
-    cr_assert_eq(guard_find(64 * MIB), DISK_HAS_ROOM);
+    cr_assert_eq(guard_find(500 * MIB), DISK_HAS_SPACE);
+    cr_assert_eq(guard_find(64 * MIB), DISK_HAS_SPACE);
     cr_assert_eq(guard_find(64 * MIB - 1), DISK_NEARLY_FULL);
     cr_assert_eq(guard_find(64 * MIB), DISK_NEARLY_FULL, "it must not flutter");
-    cr_assert_eq(guard_find(72 * MIB), DISK_HAS_ROOM);
+    cr_assert_eq(guard_find(72 * MIB), DISK_HAS_SPACE);
     cr_assert_eq(guard_find(GUARD_LAST_BYTES), DISK_NEARLY_FULL);
     cr_assert_eq(guard_find(GUARD_LAST_BYTES - 1), DISK_FULL);
     cr_assert_eq(guard_find(GUARD_LAST_BYTES), DISK_FULL, "it must not flutter");
     cr_assert_eq(guard_find(GUARD_LAST_BYTES * 9 / 8), DISK_NEARLY_FULL);
     cr_assert_eq(guard_find(0), DISK_FULL);
-    cr_assert_eq(guard_find(500 * MIB), DISK_HAS_ROOM);
+    cr_assert_eq(guard_find(500 * MIB), DISK_HAS_SPACE);
     cr_assert_eq(guard_find(0), DISK_FULL);
 }
 
 Test(disk_guard, the_first_floor_grows_with_the_file_system_up_to_a_limit)
 {
     space.total_bytes = 2048 * MIB;
-    cr_assert_eq(guard_find(128 * MIB), DISK_HAS_ROOM);
+    cr_assert_eq(guard_find(128 * MIB), DISK_HAS_SPACE);
     cr_assert_eq(guard_find(127 * MIB), DISK_NEARLY_FULL);
     guard_setup();
     space.total_bytes = 1048576 * MIB;
-    cr_assert_eq(guard_find(256 * MIB), DISK_HAS_ROOM);
+    cr_assert_eq(guard_find(256 * MIB), DISK_HAS_SPACE);
     cr_assert_eq(guard_find(255 * MIB), DISK_NEARLY_FULL);
 }
 
@@ -86,54 +86,54 @@ static struct disk_needs guard_needs(void *arg)
     return *(struct disk_needs *)arg;
 }
 
-Test(disk_guard, the_room_of_the_next_snapshot_is_not_for_others)
+Test(disk_guard, the_space_of_the_next_snapshot_is_not_for_others)
 {
     struct disk_needs needs = {.next_bytes = 100 * MIB};
     guard.needs = guard_needs;
     guard.arg = &needs;
-    cr_assert_eq(guard_find(164 * MIB), DISK_HAS_ROOM);
+    cr_assert_eq(guard_find(164 * MIB), DISK_HAS_SPACE);
     cr_assert_eq(guard_find(163 * MIB), DISK_NEARLY_FULL);
     cr_assert_eq(guard_find(50 * MIB), DISK_NEARLY_FULL, "deletes may have it");
     needs.aside_bytes = 40 * MIB;
     cr_assert_eq(guard_find(50 * MIB), DISK_FULL);
     cr_assert_eq(guard.free_bytes, 10 * MIB);
     needs = (struct disk_needs){0};
-    cr_assert_eq(guard_find(500 * MIB), DISK_HAS_ROOM);
+    cr_assert_eq(guard_find(500 * MIB), DISK_HAS_SPACE);
     needs.lacks_snapshot = true;
     cr_assert_eq(guard_find(500 * MIB), DISK_NEARLY_FULL);
 }
 
-Test(disk_guard, data_must_fit_into_the_map_although_the_disk_has_room)
+Test(disk_guard, data_must_fit_into_the_map_although_the_disk_has_space)
 {
     setenv("INSI_TEST_MAP_BYTES", "838860800", 1);
     guard_setup();
     guard.data_bytes = 700 * MIB;
-    cr_assert_eq(guard_find(500 * MIB), DISK_HAS_ROOM);
+    cr_assert_eq(guard_find(500 * MIB), DISK_HAS_SPACE);
     guard.data_bytes++;
     cr_assert_eq(guard_find(500 * MIB), DISK_NEARLY_FULL);
     guard.data_bytes = 600 * MIB;
-    cr_assert_eq(guard_find(500 * MIB), DISK_HAS_ROOM);
+    cr_assert_eq(guard_find(500 * MIB), DISK_HAS_SPACE);
 }
 
-Test(disk_guard, looks_seldom)
+Test(disk_guard, measures_seldom)
 {
-    looks = 0;
+    measurements = 0;
     for (uint64_t i = 0; i < 1000; i++)
         disk_guard_state(&guard, NS_PER_S + i * 1000000, 100); /* a second in all */
-    cr_assert_leq(looks, 11);
-    looks = 0;
+    cr_assert_leq(measurements, 11);
+    measurements = 0;
     for (uint64_t i = 0; i < 100; i++)
         disk_guard_state(&guard, 3 * NS_PER_S + i, 1 << 20); /* 100 MiB at once */
-    cr_assert_geq(looks, 25);
-    cr_assert_leq(looks, 27);
+    cr_assert_geq(measurements, 25);
+    cr_assert_leq(measurements, 27);
 }
 
-Test(disk_guard, stays_as_it_is_when_it_cannot_look)
+Test(disk_guard, stays_as_it_is_when_it_cannot_measure)
 {
-    look_error = E_IO;
-    cr_assert_eq(guard_find(0), DISK_HAS_ROOM);
-    look_error = 0;
+    measure_error = E_IO;
+    cr_assert_eq(guard_find(0), DISK_HAS_SPACE);
+    measure_error = 0;
     cr_assert_eq(guard_find(0), DISK_FULL);
-    look_error = E_IO;
+    measure_error = E_IO;
     cr_assert_eq(guard_find(900 * MIB), DISK_FULL);
 }

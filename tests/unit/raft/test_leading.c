@@ -5,7 +5,7 @@
 
 #include "base/error.h"
 #include "procs/raft/members/group.h"
-#include "procs/raft/space/disk_room.h"
+#include "procs/raft/space/cluster_space.h"
 #include "tests/unit/raft/friend.h"
 
 static void leading_teardown(void)
@@ -35,7 +35,7 @@ static void leading_start(void)
     FRIEND_WAIT(rig_applied_index(PROC_STORAGE) == RIG_BEGINNING && rig.gateway.leader_is_known);
 }
 
-/* The friend is let in, as a learner; acknowledges: it becomes a voter. */
+/* Lets the friend in as a learner. If it acknowledges, it becomes a voter. */
 static void leading_let_in(bool acknowledges)
 {
     leading_start();
@@ -46,7 +46,7 @@ static void leading_let_in(bool acknowledges)
     FRIEND_WAIT(friend_node.appends > 0);
 }
 
-static void leading_look(void)
+static void leading_ask_status(void)
 {
     unsigned shown = rig.gateway.shown;
     rig_ask_cluster(1);
@@ -56,7 +56,7 @@ static void leading_look(void)
 static void leading_have_voter(void)
 {
     leading_let_in(true);
-    /* who was added, who was promoted */
+    /* One entry adds the friend, and one promotes it. */
     FRIEND_WAIT(rig_applied_index(PROC_STORAGE) == RIG_BEGINNING + 2);
 }
 
@@ -64,7 +64,7 @@ Test(leading, a_new_node_is_let_in_and_becomes_a_voter)
 {
     leading_have_voter();
     FRIEND_WAIT(rig_worker_of(PROC_STORAGE)->is_awaited); /* the other node learns of commits */
-    leading_look();
+    leading_ask_status();
     cr_assert(rig.gateway.cluster.is_of_leader);
     cr_assert_eq(rig.gateway.cluster.member_count, 2);
     cr_assert(rig.gateway.cluster.members[0].is_voter && rig.gateway.cluster.members[1].is_voter);
@@ -73,16 +73,16 @@ Test(leading, a_new_node_is_let_in_and_becomes_a_voter)
 
 Test(leading, figures_of_members_are_shown_and_passed_on)
 {
-    const struct peer_figures told = {1, {{FRIEND_ID, {.data_bytes = 4096}}}};
+    const struct peer_figures reported = {1, {{FRIEND_ID, {.data_bytes = 4096}}}};
     leading_have_voter();
-    peer_figures_pack(friend_begin(PEER_FIGURES), &told);
+    peer_figures_pack(friend_begin(PEER_FIGURES), &reported);
     friend_end();
     peer_id_pack(friend_begin(PEER_STATUS_ASK), 1);
     friend_end();
     FRIEND_WAIT(friend_node.figures.count == 2);
     cr_assert_eq(friend_node.figures.list[0].id, FRIEND_ID);
     cr_assert_eq(friend_node.figures.list[0].figures.data_bytes, 4096);
-    leading_look();
+    leading_ask_status();
     cr_assert_eq(rig.gateway.cluster.figures[1].data_bytes, 4096);
 }
 
@@ -91,7 +91,7 @@ Test(leading, who_does_not_acknowledge_stays_a_learner_and_keeps_nobody_from_wri
     leading_let_in(false);
     uint64_t sequence = rig_propose(PROC_STORAGE, 10);
     FRIEND_WAIT(rig_has(PROC_STORAGE, sequence));
-    leading_look();
+    leading_ask_status();
     cr_assert_eq(rig.gateway.cluster.member_count, 2);
     cr_assert(rig.gateway.cluster.members[0].is_voter != rig.gateway.cluster.members[1].is_voter);
 }
@@ -135,7 +135,7 @@ static void leading_expect_refused(uint64_t sequence)
     cr_assert_eq(rig.gateway.refused_error, E_STORAGE_FULL);
 }
 
-/* Node0 has taken what the friend said before when it answers the next question. */
+/* When node0 answers the next request, it has processed the friend's earlier messages. */
 static void leading_be_heard(void)
 {
     unsigned answers = friend_node.times;
@@ -146,7 +146,7 @@ static void leading_be_heard(void)
 
 static void leading_friend_lacks(uint32_t lacks)
 {
-    peer_room_pack(friend_begin(PEER_ROOM), lacks);
+    peer_space_pack(friend_begin(PEER_SPACE), lacks);
     friend_end();
     leading_be_heard();
 }
@@ -154,18 +154,18 @@ static void leading_friend_lacks(uint32_t lacks)
 Test(leading, a_nearly_full_disk_of_a_voter_refuses_what_grows)
 {
     leading_have_voter();
-    leading_friend_lacks(ROOM_LACKS_GROWTH);
+    leading_friend_lacks(SPACE_LACKS_GROWTH);
     leading_expect_refused(rig_propose(PROC_STORAGE, 10));
     uint64_t sequence = rig_propose_delete();
     FRIEND_WAIT(rig_has(PROC_STORAGE, sequence));
-    leading_friend_lacks(ROOM_LACKS_GROWTH | ROOM_LACKS_LOG);
+    leading_friend_lacks(SPACE_LACKS_GROWTH | SPACE_LACKS_LOG);
     leading_expect_refused(rig_propose_delete());
     leading_friend_lacks(0);
     sequence = rig_propose(PROC_STORAGE, 10);
     FRIEND_WAIT(rig_has(PROC_STORAGE, sequence));
 }
 
-/* As a node of release 0.1.0 says it: how full the disk is remains unknown. */
+/* A node of release 0.1.0 does not report how full its disk is. */
 Test(leading, a_full_disk_of_an_old_voter_refuses_all)
 {
     leading_have_voter();
@@ -181,12 +181,12 @@ Test(leading, a_full_disk_of_an_old_voter_refuses_all)
     FRIEND_WAIT(rig_has(PROC_STORAGE, sequence));
 }
 
-/* The voter makes room while another node leads, and tells only that one. */
-Test(leading, a_node_that_leads_again_has_forgotten_who_lacked_room)
+/* The voter frees space while another node leads, and reports that only to that leader. */
+Test(leading, a_node_that_leads_again_has_forgotten_who_lacked_space)
 {
     leading_config = LEADING_TIMED;
     leading_have_voter();
-    leading_friend_lacks(ROOM_LACKS_GROWTH);
+    leading_friend_lacks(SPACE_LACKS_GROWTH);
     leading_expect_refused(rig_propose(PROC_STORAGE, 10));
     friend_node.log_index = 3;
     friend_node.log_term = rig_lease().term;
@@ -203,7 +203,7 @@ Test(leading, a_node_that_leads_again_has_forgotten_who_lacked_room)
 Test(leading, a_short_tmpfs_of_a_voter_refuses_what_grows_there)
 {
     leading_have_voter();
-    leading_friend_lacks(ROOM_LACKS_CACHE);
+    leading_friend_lacks(SPACE_LACKS_CACHE);
     leading_expect_refused(rig_propose(PROC_CACHEQ, 10));
     uint64_t sequence = rig_propose(PROC_STORAGE, 10);
     FRIEND_WAIT(rig_has(PROC_STORAGE, sequence));
@@ -222,10 +222,10 @@ Test(leading, a_cache_without_space_here_refuses_what_grows_there)
     FRIEND_WAIT(rig_has(PROC_CACHEQ, sequence));
 }
 
-Test(leading, a_voter_without_room_for_large_commands_refuses_only_these)
+Test(leading, a_voter_without_space_for_large_commands_refuses_only_these)
 {
     leading_have_voter();
-    leading_friend_lacks(ROOM_LACKS_LARGE << PROC_WORKER_SLOT(PROC_CACHEQ));
+    leading_friend_lacks(SPACE_LACKS_LARGE << PROC_WORKER_SLOT(PROC_CACHEQ));
     leading_expect_refused(rig_propose_large(PROC_CACHEQ));
     uint64_t sequence = rig_propose_large(PROC_STORAGE);
     FRIEND_WAIT(rig_has(PROC_STORAGE, sequence));
@@ -233,7 +233,7 @@ Test(leading, a_voter_without_room_for_large_commands_refuses_only_these)
     FRIEND_WAIT(rig_has(PROC_CACHEQ, sequence));
 }
 
-Test(leading, no_room_for_large_commands_here_refuses_only_these)
+Test(leading, no_space_for_large_commands_here_refuses_only_these)
 {
     leading_start();
     board_write_lack(rig.board, PROC_CACHEQ, BOARD_LACKS_LARGE);
@@ -270,7 +270,7 @@ Test(leading, the_smallest_limit_of_the_members_counts_until_that_one_is_removed
     FRIEND_WAIT(board_cluster_limit(rig.board) == UINT64_MAX);
 }
 
-Test(leading, cluster_time_is_told_to_those_who_ask)
+Test(leading, cluster_time_is_sent_to_nodes_that_ask)
 {
     leading_have_voter();
     peer_id_pack(friend_begin(PEER_CLOCK_ASK), 12345);
@@ -279,19 +279,19 @@ Test(leading, cluster_time_is_told_to_those_who_ask)
     cr_assert_eq(friend_node.time.asked_ns, 12345);
     cr_assert_eq(friend_node.time.source, CLOCK_FOLLOWED);
     uint64_t shown_ms = board_cluster_time_ms(rig.board);
-    uint64_t told_ms = friend_node.time.cluster_ns / NS_PER_MS;
-    cr_assert(told_ms <= shown_ms && told_ms + 5000 > shown_ms);
+    uint64_t reported_ms = friend_node.time.cluster_ns / NS_PER_MS;
+    cr_assert(reported_ms <= shown_ms && reported_ms + 5000 > shown_ms);
 }
 
 /* ---- operators ---- */
 
-Test(leading, a_member_can_be_removed_and_is_told_so)
+Test(leading, a_member_can_be_removed_and_learns_of_it)
 {
     leading_have_voter();
     rig_change(MSG_CHANGE_REMOVE, "node1", "");
     FRIEND_WAIT(rig.gateway.changed == 1);
     cr_assert_eq(rig.gateway.change_error, 0, "%s", rig.gateway.change_detail);
-    leading_look();
+    leading_ask_status();
     cr_assert_eq(rig.gateway.cluster.member_count, 1);
     friend_join(true);
     cr_assert_eq(friend_node.verdict, PEER_VERDICT_REMOVED);
@@ -299,7 +299,7 @@ Test(leading, a_member_can_be_removed_and_is_told_so)
     FRIEND_WAIT(rig_has(PROC_STORAGE, sequence));
 }
 
-Test(leading, what_cannot_be_removed_is_said)
+Test(leading, an_impossible_removal_gets_an_error)
 {
     leading_start();
     rig_change(MSG_CHANGE_REMOVE, "node7", "");
@@ -319,10 +319,10 @@ Test(leading, an_invited_node_is_waited_for)
     rig_change(MSG_CHANGE_JOIN, "node1", address);
     FRIEND_WAIT(friend_node.invites > 0);
     cr_assert_eq(rig.gateway.changed, 0);
-    friend_say_join(false);
+    friend_send_join(false);
     FRIEND_WAIT(rig.gateway.changed == 1);
     cr_assert_eq(rig.gateway.change_error, 0, "%s", rig.gateway.change_detail);
-    leading_look();
+    leading_ask_status();
     cr_assert_eq(rig.gateway.cluster.member_count, 2);
     rig_change(MSG_CHANGE_JOIN, "node1", address);
     FRIEND_WAIT(rig.gateway.changed == 2);
@@ -347,7 +347,7 @@ Test(leading, a_release_that_is_too_old_is_not_let_in)
     FRIEND_WAIT(rig.gateway.changed == 1);
     cr_assert_eq(rig.gateway.change_error, E_CONFLICT);
     cr_assert_eq(friend_node.invites, 0, "it would throw its data away for nothing");
-    leading_look();
+    leading_ask_status();
     cr_assert_eq(rig.gateway.cluster.member_count, 1);
 }
 
@@ -432,12 +432,12 @@ Test(leading, a_member_that_comes_back_as_another_takes_its_own_place)
     uint64_t asked_ms = 0;
     while (rig_logged("event=member_added member=node1") < 2) {
         if (clock_boot_ms() > asked_ms + 100) {
-            friend_say_join(false);
+            friend_send_join(false);
             asked_ms = clock_boot_ms();
         }
         friend_turn();
     }
     cr_assert_eq(rig_logged("event=member_replaced"), 1);
-    leading_look();
+    leading_ask_status();
     cr_assert_eq(rig.gateway.cluster.member_count, 2);
 }

@@ -81,10 +81,10 @@ static void have(unsigned i, uint32_t knows)
     NODES_WAIT(node_is_up(0, i) && node_is_up(i, 0));
 }
 
-/* The leader has looked, and will not before the next second. */
-static void look(void)
+/* The leader checks the level now, and then not for a second. */
+static void check_now(void)
 {
-    level_look_again(&level);
+    level_recheck(&level);
     nodes_turn(1);
 }
 
@@ -92,13 +92,13 @@ static void look(void)
 
 Test(level, the_leader_raises_it_when_every_member_knows_it)
 {
-    look();
+    check_now();
     cr_assert_eq(proposals, 0, "two members are missing");
     have(1, INSI_LEVEL);
-    look();
+    check_now();
     cr_assert_eq(proposals, 0, "the learner is missing");
     have(2, INSI_LEVEL);
-    look();
+    check_now();
     cr_assert_eq(proposals, 1);
     cr_assert_eq(proposed, INSI_LEVEL);
 }
@@ -107,11 +107,11 @@ Test(level, one_old_member_holds_it_back_until_it_is_upgraded)
 {
     have(1, INSI_LEVEL);
     have(2, 0);
-    look();
+    check_now();
     cr_assert_eq(proposals, 0);
     node_close(2);
     NODES_WAIT(!node_is_up(0, 2));
-    look();
+    check_now();
     cr_assert_eq(proposals, 0, "nobody knows what it comes back with");
     have(2, INSI_LEVEL);
     NODES_WAIT(proposals > 0); /* by itself, within a second */
@@ -122,11 +122,11 @@ Test(level, it_rises_step_by_step_with_the_oldest_member)
     have(1, INSI_LEVEL + 1);
     for (uint32_t to = 1; to <= INSI_LEVEL; to++) {
         have(2, to);
-        look();
+        check_now();
         cr_assert_eq(proposed, to);
         level_note(&level, 10 + to, to);
         proposals = 0;
-        look();
+        check_now();
         cr_assert_eq(proposals, 0);
         cr_assert_not(peer_is_cut_off(node_peer(0, 2)));
         node_close(2);
@@ -143,7 +143,7 @@ Test(level, a_follower_raises_nothing)
     group.role = RAFT_FOLLOWER;
     have(1, INSI_LEVEL);
     have(2, INSI_LEVEL);
-    look();
+    check_now();
     cr_assert_eq(proposals, 0);
 }
 
@@ -161,11 +161,11 @@ Test(level, an_old_node_that_is_about_to_join_holds_it_back)
     node_open(1, NULL);
     NODES_WAIT(node_is_up(0, 1) && node_is_up(1, 0));
     group.members.count = 1;
-    look();
+    check_now();
     cr_assert_eq(proposals, 0);
     node_close(1);
     NODES_WAIT(!node_is_up(0, 1));
-    look();
+    check_now();
     cr_assert_eq(proposals, 0, "its connection may have broken");
     nodes.list[1].level = INSI_LEVEL;
     node_open(1, NULL);
@@ -183,10 +183,10 @@ Test(level, a_new_leader_goes_by_what_its_log_holds)
     level_turn(&level, 10);
     cr_assert_eq(board_level(board), 0, "it is not committed");
     group.role = RAFT_LEADER;
-    look();
+    check_now();
     cr_assert_eq(proposals, 0, "it will be, with this leader's first entry");
     level_note_end(&level, 10); /* overridden by another leader, and then: */
-    look();
+    check_now();
     cr_assert_eq(proposals, 1);
 }
 
@@ -203,14 +203,14 @@ Test(level, the_cluster_is_at_it_when_the_raise_is_committed)
     cr_assert_eq(board_level(board), 0);
     level_turn(&level, 12);
     cr_assert_eq(board_level(board), INSI_LEVEL);
-    level_note_end(&level, 0); /* the log begins anew behind a snapshot */
+    level_note_end(&level, 0); /* the log restarts after a snapshot */
     level_note(&level, 500, INSI_LEVEL);
     cr_assert_eq(level_at(&level, 500), INSI_LEVEL);
     level_turn(&level, 500);
     cr_assert_eq(board_level(board), INSI_LEVEL);
 }
 
-Test(level, a_new_node_forgets_what_the_board_says_of_another_cluster)
+Test(level, a_new_node_forgets_what_the_board_has_of_another_cluster)
 {
     struct level_options options = level.options;
     board_raise_level(board, INSI_LEVEL);
@@ -244,19 +244,19 @@ Test(level, who_does_not_know_it_is_cut_off_but_for_joining)
 {
     have(1, INSI_LEVEL);
     have(2, 0);
-    node_say(0, 2, 7);
-    node_say(2, 0, 8);
+    node_send(0, 2, 7);
+    node_send(2, 0, 8);
     NODES_WAIT(node_heard(2, 7) == 1 && node_heard(0, 8) == 1);
     group.role = RAFT_FOLLOWER;
     level_note(&level, 11, INSI_LEVEL);
     level_turn(&level, 11);
     cr_assert(peer_is_cut_off(node_peer(0, 2)));
     cr_assert_not(peer_is_cut_off(node_peer(0, 1)));
-    cr_assert_eq(peer_say_status_ask(node_peer(0, 2), 9), E_PEER_DOWN);
-    cr_assert_eq(peer_say_join(node_peer(0, 2), true), 0);
-    node_say(2, 0, 10);
-    node_say_join(2, 0, true);
-    node_say(1, 0, 11);
+    cr_assert_eq(peer_send_status_ask(node_peer(0, 2), 9), E_PEER_DOWN);
+    cr_assert_eq(peer_send_join(node_peer(0, 2), true), 0);
+    node_send(2, 0, 10);
+    node_send_join(2, 0, true);
+    node_send(1, 0, 11);
     NODES_WAIT(node_heard(0, 11) == 1);
     NODES_WAIT(peers_faults(nodes.list[0].peers, PEER_FAULT_OLD) == 1);
     cr_assert_eq(node_heard(0, 10), 0);

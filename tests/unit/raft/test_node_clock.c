@@ -74,7 +74,7 @@ static struct clock_report own_report(const struct machine *machine)
                                wall_ms(machine));
 }
 
-/* What this node's readers see, less what they should. */
+/* The error of the time that this node's readers see. */
 static int64_t error_of(const struct machine *machine)
 {
     int64_t shown_ms = (int64_t)(boot_ns(machine) / NS_PER_MS) + machine->clock.offset_ms;
@@ -302,7 +302,7 @@ static void set_clock(struct machine *machine)
     machine->wall_ms = ((int64_t)rng_below(&world.rng, 9) - 4) * HOUR_MS;
 }
 
-/* Put right or wrong, while the node runs. */
+/* Sets a wall clock, right or wrong, while the node runs. */
 static void set_a_clock(void)
 {
     set_clock(&world.machines[any_node()]);

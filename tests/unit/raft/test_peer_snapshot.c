@@ -28,7 +28,7 @@ static struct unpack *read_back(size_t len)
     return &body;
 }
 
-static void begin_anew(void)
+static void begin_again(void)
 {
     buf_clear(&bytes);
     pack_init(&pack, &bytes);
@@ -38,7 +38,7 @@ static void begin_anew(void)
 static void pack_large(size_t len)
 {
     static uint8_t large[PEER_SNAPSHOT_CHUNK_BYTES + 1];
-    begin_anew();
+    begin_again();
     pack_u64(&pack, 1);
     pack_u64(&pack, 7);
     pack_bytes(&pack, slice_of(large, len));
@@ -67,7 +67,7 @@ Test(peer_snapshot, an_offer_without_a_manifest_or_a_term_or_with_too_much_is_re
                                                  {1, 7, slice_of(large, sizeof(large))}};
     struct peer_snapshot_offer read;
     for (unsigned i = 0; i < 2; i++) {
-        begin_anew();
+        begin_again();
         peer_snapshot_offer_pack(&pack, &offers[i]);
         cr_assert_eq(peer_snapshot_offer_decode(&read, read_back(bytes.len)), E_INVALID);
     }
@@ -87,13 +87,13 @@ Test(peer_snapshot, a_chunk_comes_back_as_it_was_and_is_neither_empty_nor_too_la
     cr_assert_eq(read.position, 1ull << 40);
     cr_assert_eq(read.bytes.len, sizeof(large) - 1);
     cr_assert_eq(peer_snapshot_chunk_decode(&read, read_back(bytes.len - 1)), E_TRUNCATED);
-    begin_anew();
+    begin_again();
     chunk.bytes.len++;
     peer_snapshot_chunk_pack(&pack, &chunk);
     cr_assert_eq(pack_result(&pack), E_TOO_LARGE);
     pack_large(sizeof(large));
     cr_assert_eq(peer_snapshot_chunk_decode(&read, read_back(bytes.len)), E_INVALID);
-    begin_anew();
+    begin_again();
     chunk.bytes.len = 0;
     peer_snapshot_chunk_pack(&pack, &chunk);
     cr_assert_eq(peer_snapshot_chunk_decode(&read, read_back(bytes.len)), E_INVALID);
@@ -110,12 +110,12 @@ Test(peer_snapshot, answers_come_back_as_they_were)
     cr_assert_eq(peer_snapshot_ack_decode(&ack_read, read_back(bytes.len)), 0);
     cr_assert_eq(ack_read.transfer, 9);
     cr_assert_eq(ack_read.position, 12345);
-    begin_anew();
+    begin_again();
     peer_snapshot_abort_pack(&pack, &abort);
     cr_assert_eq(peer_snapshot_abort_decode(&abort_read, read_back(bytes.len)), 0);
     cr_assert_eq(abort_read.transfer, 9);
     cr_assert_eq(abort_read.error, E_STORAGE_FULL);
-    begin_anew();
+    begin_again();
     peer_snapshot_wanted_pack(&pack, 77);
     cr_assert_eq(peer_snapshot_wanted_decode(&index, read_back(bytes.len)), 0);
     cr_assert_eq(index, 77);
@@ -127,7 +127,7 @@ Test(peer_snapshot, an_end_without_a_reason_is_refused)
     struct peer_snapshot_abort read;
     for (unsigned i = 0; i < 2; i++) {
         const struct peer_snapshot_abort abort = {9, errors[i]};
-        begin_anew();
+        begin_again();
         peer_snapshot_abort_pack(&pack, &abort);
         cr_assert_eq(peer_snapshot_abort_decode(&read, read_back(bytes.len)), E_INVALID);
     }
@@ -145,7 +145,7 @@ Test(peer_snapshot, a_state_is_of_a_worker_at_a_checkpoint)
         struct peer_state_hash bad = state;
         bad.worker = i == 0 ? PROC_LAST_WORKER + 1 : bad.worker;
         bad.index = i == 1 ? 0 : i == 2 ? bad.index + 1 : bad.index;
-        begin_anew();
+        begin_again();
         peer_state_hash_pack(&pack, &bad);
         cr_assert_eq(peer_state_hash_decode(&read, read_back(bytes.len)), E_INVALID, "%u", i);
     }

@@ -1,4 +1,4 @@
-/* Who knocks at a node's door without being one, or with damaged, recorded or foreign frames. */
+/* Connections of strangers, and damaged, recorded or foreign frames. */
 #include <stdio.h>
 #include <unistd.h>
 
@@ -155,7 +155,7 @@ Test(strangers, a_frame_for_another_node_ends_the_connection)
     close(fd);
 }
 
-/* Of a length that is too large, too, nothing more is awaited. */
+/* After a length that is too large, the node does not wait for more bytes either. */
 Test(strangers, one_inverted_bit_anywhere_ends_the_connection_at_once)
 {
     uint8_t nonce[PEER_NONCE_BYTES];
@@ -212,7 +212,7 @@ Test(strangers, what_is_no_frame_at_all_is_cut_off)
     close(fd);
 }
 
-Test(strangers, who_says_that_it_is_this_node_is_cut_off)
+Test(strangers, a_stranger_that_claims_to_be_this_node_is_cut_off)
 {
     uint8_t nonce[PEER_NONCE_BYTES];
     strangers_open();
@@ -238,7 +238,7 @@ Test(strangers, one_raft_id_is_one_node)
     close(second);
 }
 
-Test(strangers, who_says_nothing_is_cut_off_in_time)
+Test(strangers, a_silent_stranger_is_cut_off_in_time)
 {
     strangers_open();
     uint64_t begin_ms = clock_boot_ms();

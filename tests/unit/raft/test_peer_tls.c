@@ -44,7 +44,7 @@ static void pieces_open(void)
     cable_lead_to(&cable, port);
 }
 
-/* One turn; then all that either end said goes on, in pieces of so many bytes. */
+/* Runs one turn, then passes on what both ends have sent, in pieces of this many bytes. */
 static void pieces_pass(size_t bytes)
 {
     nodes_turn(0);
@@ -62,10 +62,10 @@ static bool pieces_is_open(void)
     return node_is_up(0, 1) && peer_info(node_peer(1, 0))->is_heard;
 }
 
-/* What node0 says next waits in the cable: the length of its record. */
-static size_t pieces_say(uint64_t value)
+/* Node0 sends a message, which waits in the cable. Returns the length of its record. */
+static size_t pieces_send(uint64_t value)
 {
-    node_say(0, 1, value);
+    node_send(0, 1, value);
     NODES_WAIT((cable_take(&cable), cable_record(&cable) > 0));
     return cable_record(&cable);
 }
@@ -74,7 +74,7 @@ Test(tls_pieces, a_handshake_in_single_bytes_opens_the_connection)
 {
     pieces_open();
     NODES_WAIT((pieces_pass(1), pieces_is_open()));
-    pieces_say(7);
+    pieces_send(7);
     NODES_WAIT((pieces_pass(1), node_heard(1, 7) == 1));
     for (int fault = 0; fault < PEER_FAULTS; fault++)
         cr_assert_eq(peers_faults(nodes.list[1].peers, (enum peer_fault)fault), 0);
@@ -84,7 +84,7 @@ Test(tls_pieces, a_record_may_be_split_anywhere)
 {
     pieces_open();
     NODES_WAIT((pieces_pass(SIZE_MAX), pieces_is_open()));
-    size_t len = pieces_say(1000);
+    size_t len = pieces_send(1000);
     for (size_t split = 1; split < len; split++) {
         cable_pass_to(&cable, split);
         pieces_turns = 0;
@@ -93,7 +93,7 @@ Test(tls_pieces, a_record_may_be_split_anywhere)
         cr_assert_eq(node_heard(1, 999 + split), 0);
         cable_pass_to(&cable, SIZE_MAX);
         NODES_WAIT(node_heard(1, 999 + split) == 1);
-        cr_assert_eq(pieces_say(1000 + split), len);
+        cr_assert_eq(pieces_send(1000 + split), len);
     }
 }
 
@@ -103,7 +103,7 @@ Test(tls_pieces, a_message_of_many_records_arrives_in_pieces_of_any_size)
     pieces_open();
     NODES_WAIT((pieces_pass(SIZE_MAX), pieces_is_open()));
     for (unsigned i = 0; i < sizeof(sizes) / sizeof(sizes[0]); i++) {
-        cr_assert_eq(node_say_bytes(0, 1, 3 << 20), 0);
+        cr_assert_eq(node_send_bytes(0, 1, 3 << 20), 0);
         NODES_WAIT((pieces_pass(sizes[i]), nodes.list[1].message_count == i + 1));
         cr_assert_eq(nodes.list[1].messages[i].bytes, 3 << 20);
     }
@@ -113,7 +113,7 @@ Test(tls_pieces, a_link_cut_within_a_record_costs_nothing_until_it_is_given_up)
 {
     pieces_open();
     NODES_WAIT((pieces_pass(SIZE_MAX), pieces_is_open()));
-    cable_pass_to(&cable, pieces_say(7) / 2);
+    cable_pass_to(&cable, pieces_send(7) / 2);
     pieces_turns = 0;
     nodes_turn(500);
     cr_assert_lt(pieces_turns, 20, "the loop turned %u times", pieces_turns);

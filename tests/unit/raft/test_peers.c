@@ -54,7 +54,7 @@ Test(peers, messages_of_a_turn_travel_as_one_frame_and_in_order)
     peers_connect();
     uint64_t frames = peers_frames_sent(nodes.list[0].peers);
     for (uint64_t value = 1; value <= 100; value++)
-        node_say(0, 1, value);
+        node_send(0, 1, value);
     NODES_WAIT(node_heard(1, 100) == 1);
     cr_assert_eq(peers_frames_sent(nodes.list[0].peers), frames + 1);
     cr_assert_eq(nodes.list[1].message_count, 100);
@@ -72,9 +72,9 @@ Test(peers, large_and_small_messages_follow_each_other)
     peers_connect();
     for (unsigned i = 0; i < count; i++) {
         NODES_WAIT(peer_queued_bytes(node_peer(0, 1)) < PEER_QUEUE_BYTES);
-        cr_assert_eq(node_say_bytes(0, 1, sizes[i]), 0);
+        cr_assert_eq(node_send_bytes(0, 1, sizes[i]), 0);
         NODES_WAIT(peer_queued_bytes(node_peer(0, 1)) < PEER_QUEUE_BYTES);
-        node_say(0, 1, i);
+        node_send(0, 1, i);
     }
     NODES_WAIT(nodes.list[1].message_count == 2 * count);
     for (unsigned i = 0; i < count; i++) {
@@ -98,7 +98,7 @@ Test(peers, whoever_comes_back_is_connected_again)
         node_open_as(1, "c", 101 + round, SECRET);
         peers_connect();
         cr_assert_eq(peer_info(node_peer(0, 1))->id, 101 + round, "a new raft id is noticed");
-        node_say(0, 1, round);
+        node_send(0, 1, round);
         NODES_WAIT(node_heard(1, round) == 1);
     }
 }
@@ -142,8 +142,8 @@ Test(peers, who_is_of_another_cluster_is_heard_about_joining_only)
     node_open(0, "c");
     node_open(1, "d");
     peers_connect();
-    node_say(0, 1, 7);
-    node_say_join(0, 1, true);
+    node_send(0, 1, 7);
+    node_send_join(0, 1, true);
     NODES_WAIT(nodes.list[1].message_count == 1);
     cr_assert_eq(nodes.list[1].messages[0].number, PEER_JOIN);
     cr_assert_eq(peers_faults(nodes.list[1].peers, PEER_FAULT_FOREIGN), 1);
@@ -158,14 +158,14 @@ Test(peers, who_is_of_no_cluster_is_heard_about_joining_only_until_it_is)
     node_open(0, NULL);
     node_open(1, "c");
     peers_connect();
-    node_say(0, 1, 7);
-    node_say(1, 0, 7);
-    node_say_join(0, 1, false);
-    node_say_join(1, 0, false);
+    node_send(0, 1, 7);
+    node_send(1, 0, 7);
+    node_send_join(0, 1, false);
+    node_send_join(1, 0, false);
     NODES_WAIT(nodes.list[1].message_count == 1 && nodes.list[0].message_count == 1);
     peers_set_cluster(nodes.list[0].peers, cluster);
-    node_say(0, 1, 8);
-    node_say(1, 0, 8);
+    node_send(0, 1, 8);
+    node_send(1, 0, 8);
     NODES_WAIT(node_heard(1, 8) == 1 && node_heard(0, 8) == 1);
 }
 
@@ -183,7 +183,7 @@ Test(peers, a_node_that_came_by_is_spoken_to_until_it_is_silent)
     cr_assert(node_is_up(0, 1), "for a while");
     node_open(2, "c");
     NODES_WAIT(node_is_up(2, 0) && node_is_up(0, 2));
-    node_say(0, 2, 9);
+    node_send(0, 2, 9);
     NODES_WAIT(node_heard(2, 9) == 1);
     cr_assert_eq(peers_next(nodes.list[0].peers, NULL) != NULL, true);
 }
@@ -194,12 +194,12 @@ Test(peers, what_a_handler_refuses_ends_the_connection_which_comes_back)
     peers_connect();
     nodes.list[1].refuses = PEER_STATUS_ASK;
     unsigned downs = nodes.list[0].downs;
-    node_say(0, 1, 1);
+    node_send(0, 1, 1);
     NODES_WAIT(nodes.list[0].downs == downs + 1);
     cr_assert_eq(peers_faults(nodes.list[1].peers, PEER_FAULT_MALFORMED), 1);
     nodes.list[1].refuses = PEER_HELLO;
     peers_connect();
-    node_say(0, 1, 2);
+    node_send(0, 1, 2);
     NODES_WAIT(node_heard(1, 2) == 1);
 }
 
@@ -211,11 +211,11 @@ Test(peers, a_message_may_be_given_up_while_it_is_made)
     cr_assert_eq(peer_begin(node_peer(0, 1), PEER_STATUS_ASK, &pack), 0);
     peer_cancel(node_peer(0, 1));
     cr_assert_eq(peer_queued_bytes(node_peer(0, 1)), 0);
-    node_say(0, 1, 1);
+    node_send(0, 1, 1);
     cr_assert_eq(peer_begin(node_peer(0, 1), PEER_STATUS_ASK, &pack), 0);
     peer_id_pack(pack, 99);
     peer_cancel(node_peer(0, 1));
-    node_say(0, 1, 2);
+    node_send(0, 1, 2);
     NODES_WAIT(node_heard(1, 2) == 1);
     cr_assert_eq(node_heard(1, 1), 1);
     cr_assert_eq(nodes.list[1].message_count, 2);
@@ -223,7 +223,7 @@ Test(peers, a_message_may_be_given_up_while_it_is_made)
 
 /* ---- slow and gone ---- */
 
-/* Accepts and says what a node says first, then nothing any more. */
+/* Accepts and sends the greeting, then stays silent. */
 static int peers_stuck_listener(unsigned i)
 {
     struct sockaddr_in at = {.sin_family = AF_INET,

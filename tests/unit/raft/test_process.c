@@ -50,7 +50,7 @@ Test(process, there_is_no_lease_before_all_workers_have_applied)
     RIG_WAIT(rig_applied_index(PROC_STORAGE) == RIG_BEGINNING &&
              rig_applied_index(PROC_CACHEQ) == RIG_BEGINNING);
     rig_ask(1);
-    RIG_WAIT(rig.gateway.answered == 1); /* a turn of its own behind APPLIED */
+    RIG_WAIT(rig.gateway.answered == 1); /* in a later turn than APPLIED */
     cr_assert_eq(rig_lease().lease_end_ns, 0);
     cr_assert_eq(rig_lease().commit_index, 0);
     rig_open_worker(PROC_EVENTS);
@@ -172,7 +172,7 @@ Test(process, what_is_no_entry_is_refused)
     rig_propose_bytes(slice_text("rubbish"));
     RIG_WAIT(rig.gateway.refused == 1);
     cr_assert_eq(rig.gateway.refused_error, E_BAD_COMMAND);
-    /* a whole head, and a part for nobody: the gateway learns which one it was */
+    /* A valid head, and a part for no worker: the gateway learns which proposal was refused. */
     struct buf out;
     struct entry entry = {.session = RIG_SESSION,
                           .sequence = 99,
@@ -254,13 +254,13 @@ Test(waiting, any_other_node_runs_without_a_leader)
     cr_assert_eq(rig_lease().role, BOARD_ROLE_FOLLOWER);
     cr_assert_eq(rig_lease().term, 0);
     cr_assert_eq(rig_lease().lease_end_ns, 0);
-    cr_assert_eq(rig_worker_of(PROC_STORAGE)->resumed, 0); /* of which cluster's log is not known */
+    cr_assert_eq(rig_worker_of(PROC_STORAGE)->resumed, 0); /* the log's cluster is not known yet */
     cr_assert_eq(rig_stop(SIGTERM), 0);
 }
 
 /* ---- resuming ---- */
 
-Test(process, a_worker_goes_on_from_any_index)
+Test(process, a_worker_continues_from_any_index)
 {
     rig_start_all();
     rig_fill(300);
@@ -281,7 +281,7 @@ Test(process, a_worker_goes_on_from_any_index)
     free(before);
 }
 
-Test(process, a_worker_goes_on_while_others_are_served)
+Test(process, a_worker_continues_while_others_are_served)
 {
     rig_start_all();
     rig_fill(30);
@@ -313,7 +313,7 @@ Test(process, a_worker_is_not_woken_by_entries_of_others)
     cr_assert_eq(cacheq->applied_index, 91 + RIG_BEGINNING);
 }
 
-Test(process, a_worker_is_told_of_each_checkpoint)
+Test(process, a_worker_is_notified_of_each_checkpoint)
 {
     rig_start_all();
     struct rig_worker *cacheq = rig_worker_of(PROC_CACHEQ);
@@ -321,7 +321,7 @@ Test(process, a_worker_is_told_of_each_checkpoint)
     RIG_WAIT(cacheq->applied_index >= RAFT_CHECKPOINT);
 }
 
-Test(process, a_worker_is_told_how_far_the_stream_is_after_some_bytes_of_log)
+Test(process, a_worker_learns_how_far_the_stream_is_after_some_bytes_of_log)
 {
     rig_start_all();
     struct rig_worker *cacheq = rig_worker_of(PROC_CACHEQ);
@@ -363,7 +363,7 @@ Test(process, a_worker_that_is_ahead_of_the_log_has_to_rebuild)
     cr_assert_eq(storage->count, 20);
 }
 
-/* By the time it asks the log may have grown past what it has: that does not make it this log's. */
+/* The log may have grown past the worker's index when it resumes. Its state is still foreign. */
 Test(process, a_worker_that_was_ahead_when_raft_started_has_to_rebuild)
 {
     rig_start_all();

@@ -1,4 +1,4 @@
-/* How insi-raft ends, by whatever ends it, and what it is like when nothing happens. */
+/* How insi-raft ends, for each cause, and how it behaves when idle. */
 #include <dirent.h>
 #include <fcntl.h>
 #include <sched.h>
@@ -47,7 +47,7 @@ Test(ending, what_was_applied_survives_kill_9_in_mid_stream)
     }
     uint64_t last = rig_propose(PROC_STORAGE, 10);
     RIG_WAIT(rig_has(PROC_STORAGE, last));
-    /* a worker that begins from nothing is given exactly what the old one has */
+    /* A worker that starts empty gets exactly what the old one has. */
     size_t count = storage->count;
     uint64_t applied = storage->applied_index;
     struct rig_applied *before = mem_copy(storage->applied, count * sizeof(*before));
@@ -135,7 +135,7 @@ static void ending_mount(unsigned mib, bool again)
     cr_assert_eq(mount("none", rig.paths.data, "tmpfs", again ? MS_REMOUNT : 0, size), 0);
 }
 
-Test(full, writes_are_refused_until_there_is_space_and_reads_go_on)
+Test(full, writes_are_refused_until_there_is_space_and_reads_continue)
 {
     rig_init(NULL);
     if (geteuid() != 0 || unshare(CLONE_NEWNS) != 0 ||
@@ -199,7 +199,7 @@ Test(ending, a_damaged_log_stops_the_node_and_names_the_place)
 
 #ifndef __SANITIZE_ADDRESS__
 
-/* The sum of the numbers behind a name, in a file of /proc. */
+/* The sum of the numbers after a name, in a file of /proc. */
 static uint64_t ending_sum(const char *path, const char *name)
 {
     char line[256];

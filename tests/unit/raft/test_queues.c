@@ -66,7 +66,7 @@ Test(read_requests, are_bounded)
         cr_assert(read_requests_add(&reads, &(struct request_origin){.id = i}));
     cr_assert_not(read_requests_add(&reads, &(struct request_origin){.id = 1}));
     read_requests_answer(&reads, read_requests_ask(&reads), requests_ignore, NULL);
-    cr_assert_eq(reads.room, 0, "memory is given back");
+    cr_assert_eq(reads.capacity, 0, "memory is given back");
     cr_assert(read_requests_add(&reads, &(struct request_origin){.id = 1}));
     read_requests_fini(&reads);
 }
@@ -210,7 +210,7 @@ Test(entry_cache, an_override_leaves_what_is_before_it)
     cache_check(&cache, 5, 3);
     cr_assert_not(entry_cache_get(&cache, 19, &entry));
     cr_assert_eq(cache.count, 1);
-    cache_add(&cache, 100, 3, 10, 3002); /* a log that begins anew */
+    cache_add(&cache, 100, 3, 10, 3002); /* a log that was reset */
     cache_check(&cache, 100, 3);
     cr_assert_eq(cache.count, 1);
     entry_cache_fini(&cache);

@@ -29,7 +29,7 @@ static void start_all(void)
     RIG_WAIT(rig.gateway.leader_is_known);
 }
 
-/* So much for each worker, one after the other. */
+/* Writes this many bytes for each worker, one after the other. */
 static void write_bytes(size_t bytes)
 {
     uint64_t last = 0;
@@ -66,8 +66,8 @@ static unsigned list_snapshots(uint64_t out[16])
     return count;
 }
 
-/* At least so many. The newest covers the whole log, so no other is being made or due, and the
- * folder holds only those that are kept. */
+/* Makes at least this many. The newest covers the whole log, so no other is being made or due, and
+ * the folder holds only those that are kept. */
 static void make_snapshots(unsigned count)
 {
     uint64_t kept[16];
@@ -185,7 +185,7 @@ Test(snapshot_process, a_worker_that_goes_away_meanwhile_means_another_try_later
     check_state();
 }
 
-Test(snapshot_process, applying_goes_on_while_a_part_is_being_made)
+Test(snapshot_process, applying_continues_while_a_part_is_being_made)
 {
     start_all();
     rig_worker_of(PROC_STORAGE)->keeps_parts = true;
@@ -198,7 +198,7 @@ Test(snapshot_process, applying_goes_on_while_a_part_is_being_made)
     cr_assert_eq(snapshots_made(), 0);
 }
 
-/* ---- without room ---- */
+/* ---- without space ---- */
 
 static void write_until_refused(void)
 {
@@ -219,8 +219,8 @@ static void write_until_taken(void)
     } while (!rig_has(PROC_STORAGE, sequence));
 }
 
-/* The older one gives up its place, then the data may not become larger until the next one fits. */
-Test(snapshot_process, the_newest_counts_alone_where_there_is_no_room_for_another)
+/* The older one is removed. Then the data may not grow until the next one fits. */
+Test(snapshot_process, the_newest_counts_alone_where_there_is_no_space_for_another)
 {
     uint64_t kept[16], left[16];
     start_all();
@@ -310,7 +310,7 @@ Test(snapshot_process, the_older_one_does_when_the_newest_is_damaged)
     cr_assert_eq(rig_worker_of(PROC_STORAGE)->loaded, 1);
     cr_assert_eq(rig_worker_of(PROC_STORAGE)->load_index, kept[0]);
     snprintf(path, sizeof(path), "%s/%lu.damaged", rig.paths.snapshots, kept[1]);
-    RIG_WAIT(rig_logged("kept_as=") == 1); /* for a person to look at */
+    RIG_WAIT(rig_logged("kept_as=") == 1); /* for an operator */
     RIG_WAIT(access(path, F_OK) != 0);     /* until there are two good ones again */
     RIG_WAIT(list_snapshots(kept) == 2);
     check_state();
@@ -333,7 +333,7 @@ Test(snapshot_process, one_whose_file_is_missing_is_damaged)
     check_state();
 }
 
-/* Here another worker found it damaged; it may also have been removed behind a newer one. */
+/* Here another worker found it damaged; it may also have been removed after a newer one. */
 Test(snapshot_process, one_that_is_gone_before_a_worker_opens_it_is_no_damage)
 {
     struct rig_worker *storage = rig_worker_of(PROC_STORAGE), *cacheq = rig_worker_of(PROC_CACHEQ);
@@ -374,7 +374,7 @@ Test(snapshot_process, a_node_alone_whose_snapshots_are_all_damaged_stops)
     cr_assert_eq(rig_logged("event=snapshot_missing"), 1);
 }
 
-Test(snapshot_process, a_worker_without_room_for_it_tries_again)
+Test(snapshot_process, a_worker_without_space_for_it_tries_again)
 {
     start_all();
     outgrow_log();

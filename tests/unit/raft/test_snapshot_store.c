@@ -38,7 +38,7 @@ static void teardown(void)
 
 TestSuite(snapshot_store, .init = setup, .fini = teardown, .timeout = 30);
 
-/* A new one each time: nothing in it depends on what was in memory. */
+/* Builds a new one each time, so that nothing in it depends on old memory. */
 static struct snapshot *snapshot_of(uint64_t index)
 {
     struct snapshot *snapshot = mem_alloc(sizeof(*snapshot));
@@ -98,7 +98,7 @@ static void path_in(char out[SNAPSHOT_PATH_BYTES], const char *name)
 
 /* ---- manifests ---- */
 
-Test(snapshot_store, a_manifest_says_what_was_written)
+Test(snapshot_store, a_manifest_decodes_to_what_was_written)
 {
     struct snapshot *written = snapshot_of(10), read;
     struct buf bytes;
@@ -146,7 +146,7 @@ Test(snapshot_store, a_manifest_cut_anywhere_or_with_any_bit_changed_is_refused)
     free(snapshot);
 }
 
-Test(snapshot_store, a_manifest_says_at_which_level_its_state_is)
+Test(snapshot_store, a_manifest_has_the_level_of_its_state)
 {
     struct snapshot *snapshot = snapshot_of(10), read;
     struct buf bytes;
@@ -165,7 +165,7 @@ Test(snapshot_store, a_manifest_says_at_which_level_its_state_is)
     free(snapshot);
 }
 
-Test(snapshot_store, a_manifest_of_a_later_version_is_told_from_a_damaged_one)
+Test(snapshot_store, a_manifest_of_a_later_version_does_not_count_as_damaged)
 {
     struct snapshot *snapshot = snapshot_of(10), read;
     struct buf bytes;
@@ -245,7 +245,7 @@ Test(snapshot_store, one_without_manifest_or_with_a_file_cut_is_kept_as_damaged)
     cr_assert_eq(unlink(path), 0);
     path_in(path, "20/cacheq.mdb");
     cr_assert_eq(truncate(path, 3), 0);
-    for (unsigned i = 0; i < 2; i++) { /* also when it is looked at again */
+    for (unsigned i = 0; i < 2; i++) { /* also when it is opened again */
         cr_assert_eq(reopen(), 0);
         cr_assert_eq(list.count, 1);
         cr_assert_eq(list.items[0]->index, 30);
@@ -326,7 +326,7 @@ Test(snapshot_store, names_that_are_no_indexes_are_left_alone)
         cr_assert(exists(names[i]));
 }
 
-Test(snapshot_store, there_must_be_room_for_it_and_for_the_reserve)
+Test(snapshot_store, there_must_be_space_for_it_and_for_the_reserve)
 {
     cr_assert_eq(snapshot_store_begin(folder, SNAPSHOT_MAKING, 1ull << 50, 0), E_STORAGE_FULL);
     cr_assert_eq(snapshot_store_begin(folder, SNAPSHOT_MAKING, 1, 1ull << 50), E_STORAGE_FULL);

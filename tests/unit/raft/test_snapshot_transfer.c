@@ -32,7 +32,7 @@ static void begin_and_hold_at(unsigned chunk)
     transfer.hold_at = 0;
 }
 
-/* So many chunks are written; then the connection is lost, and the receiver killed. */
+/* After this many chunks are written, the connection is lost and the receiver killed. */
 static void lose_at(unsigned chunk)
 {
     begin_and_hold_at(chunk);
@@ -63,7 +63,7 @@ Test(snapshot_transfer, what_arrives_is_what_was_sent)
     cr_assert_eq(transfer.aborts, 0);
 }
 
-Test(snapshot_transfer, a_sender_without_room_goes_on_when_there_is)
+Test(snapshot_transfer, a_sender_resumes_when_its_connection_accepts_more)
 {
     transfer.busy_every = 2;
     transfer_begin();
@@ -123,7 +123,7 @@ Test(snapshot_transfer, a_connection_lost_anywhere_costs_no_more_than_what_was_u
     cut_everywhere(false);
 }
 
-Test(snapshot_transfer, a_receiver_killed_anywhere_goes_on_with_the_files_that_it_has)
+Test(snapshot_transfer, a_receiver_killed_anywhere_continues_with_the_files_that_it_has)
 {
     cut_everywhere(true);
 }
@@ -146,7 +146,7 @@ Test(snapshot_transfer, a_damaged_chunk_is_found_and_all_is_sent_again)
 }
 
 /* Zeros where bytes should be, as after a power cut. */
-Test(snapshot_transfer, a_file_damaged_between_two_tries_is_begun_anew)
+Test(snapshot_transfer, a_file_damaged_between_two_tries_is_begun_again)
 {
     char path[SNAPSHOT_PATH_BYTES];
     lose_at(2);
@@ -162,7 +162,7 @@ Test(snapshot_transfer, a_file_damaged_between_two_tries_is_begun_anew)
     expect_received();
 }
 
-Test(snapshot_transfer, a_complete_file_damaged_between_two_tries_is_begun_anew)
+Test(snapshot_transfer, a_complete_file_damaged_between_two_tries_is_begun_again)
 {
     char path[SNAPSHOT_PATH_BYTES];
     lose_at(6);
@@ -176,7 +176,7 @@ Test(snapshot_transfer, a_complete_file_damaged_between_two_tries_is_begun_anew)
     cr_assert_eq(transfer.first_position, 0);
 }
 
-Test(snapshot_transfer, files_that_are_longer_than_they_should_be_are_begun_anew)
+Test(snapshot_transfer, files_that_are_longer_than_they_should_be_are_begun_again)
 {
     char path[SNAPSHOT_PATH_BYTES];
     lose_at(2);
@@ -266,7 +266,7 @@ Test(snapshot_transfer, what_belongs_to_a_transfer_that_has_ended_is_passed_over
     expect_received();
 }
 
-/* ---- who does not keep to the conversation ---- */
+/* ---- violations of the protocol ---- */
 
 Test(snapshot_transfer, chunks_out_of_order_end_it_and_what_was_written_stays)
 {
@@ -354,9 +354,9 @@ Test(snapshot_transfer, manifests_that_make_no_sense_are_refused)
     buf_fini(&manifest);
 }
 
-/* ---- no room, no file ---- */
+/* ---- no space, no file ---- */
 
-Test(snapshot_transfer, more_than_the_disk_has_room_for_is_refused_before_anything_is_sent)
+Test(snapshot_transfer, more_than_the_disk_has_space_for_is_refused_before_anything_is_sent)
 {
     struct buf manifest;
     buf_init(&manifest, SNAPSHOT_MANIFEST_BYTES);
@@ -410,7 +410,7 @@ Test(snapshot_transfer, no_more_than_the_window_is_under_way)
     expect_received();
 }
 
-Test(snapshot_transfer, a_cancelled_sender_says_so_and_can_be_begun_again)
+Test(snapshot_transfer, a_cancelled_sender_reports_it_and_can_be_begun_again)
 {
     begin_and_hold_at(1);
     snapshot_send_cancel(&transfer.send);

@@ -40,7 +40,7 @@ static void survivors_start(void)
     rig_start();
 }
 
-/* As a candidate does: again and again. What is said while the connection is being lost is lost. */
+/* Asks repeatedly, as a candidate does: messages on a connection that is breaking are lost. */
 static void survivors_ask_for_vote(uint64_t last_index, uint64_t last_term)
 {
     if (!friend_is_up())
@@ -102,7 +102,7 @@ Test(survivors, a_sealed_log_is_applied_without_peers_and_clients)
     cr_assert_eq(rig_logged("event=peer_up"), dialed);
 }
 
-/* This node may have been removed. Then a cluster that it does not know goes on without it. */
+/* This node may have been removed. Then a cluster that it does not know continues without it. */
 Test(survivors, a_node_that_joined_later_is_waited_for)
 {
     survivors_start();
@@ -148,7 +148,7 @@ Test(survivors, the_mark_of_a_restore_stays_until_the_node_has_a_log)
 
 /* ---- the ids ---- */
 
-Test(recovery_id, says_which_clusters_it_replaces)
+Test(recovery_id, names_the_clusters_that_it_replaces)
 {
     static const uint8_t first[WAL_CLUSTER_BYTES] = "a random id.....",
                          other[] = "b random id.....";

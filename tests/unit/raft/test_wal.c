@@ -46,7 +46,7 @@ static void wal_open_small(size_t segment_bytes)
     cr_assert_eq(log_open(&folder), 0);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 Test(wal, a_new_log_is_empty_and_of_no_cluster)
 {
@@ -240,7 +240,7 @@ Test(wal, entries_override_each_other_within_a_batch)
 }
 
 /* What any sequence of writes leaves, against a plain array. */
-Test(wal, random_overrides_leave_what_a_plain_array_says)
+Test(wal, random_overrides_match_a_plain_array)
 {
     uint64_t terms[2000] = {0}, last = 0, term = 1;
     unsigned short seed[3] = {1, 2, 3};
@@ -363,7 +363,7 @@ Test(wal, old_segments_leave_the_page_cache)
 
 /* ---- durability ---- */
 
-Test(wal, writes_become_durable_in_order_and_are_told_once_for_many)
+Test(wal, writes_become_durable_in_order_and_are_reported_once_for_many)
 {
     cr_assert_eq(log_open(&folder), 0);
     for (uint64_t i = 1; i <= 50; i++)
@@ -485,7 +485,7 @@ Test(wal, a_cut_can_leave_overridden_entries_at_the_front)
     cr_assert_str_eq(log_entries(&folder, 6), "6.2");
 }
 
-Test(wal, a_reset_begins_the_log_anew)
+Test(wal, a_reset_begins_the_log_again)
 {
     wal_open_small(2 * WAL_HEADER_BYTES);
     log_add_hard_state(&folder, 3, 8);

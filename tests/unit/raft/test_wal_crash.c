@@ -1,5 +1,5 @@
-/* Crashes between the steps of what changes several files of a log: the next start goes on with the
- * log from before or from behind the change. */
+/* Crashes between the steps of a change to several files of a log: the next start continues with
+ * the log from before or after the change. */
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -45,7 +45,7 @@ static uint64_t crash_make_two_segments(void)
     return last;
 }
 
-/* Leaves segment 2 with only so many batches. */
+/* Leaves segment 2 with only this many batches. */
 static void crash_keep_batches(unsigned count)
 {
     char name[WAL_NAME_BYTES];
@@ -119,7 +119,7 @@ Test(log_crash, a_segment_that_has_lost_its_name_keeps_its_batches)
 }
 
 /* The batch in `prepared` was not acknowledged. It must not come back when that file is used. */
-Test(log_crash, a_crash_before_the_seal_goes_on_in_the_old_segment)
+Test(log_crash, a_crash_before_the_seal_continues_in_the_old_segment)
 {
     uint64_t last = crash_make_two_segments() - 1;
     crash_keep_batches(1);
@@ -218,7 +218,7 @@ Test(log_crash, a_crash_in_the_first_start_leaves_a_folder_that_starts)
     uint64_t id = folder.state.identity.raft_id;
     log_close(&folder);
     snprintf(floor, sizeof(floor), "%s/floor", folder.path);
-    cr_assert_eq(unlink(floor), 0); /* as if it had not come to it */
+    cr_assert_eq(unlink(floor), 0); /* as if the crash had come before it */
     cr_assert_eq(log_open(&folder), 0);
     cr_assert(folder.state.is_new);
     cr_assert_eq(folder.state.identity.raft_id, id);
@@ -227,8 +227,7 @@ Test(log_crash, a_crash_in_the_first_start_leaves_a_folder_that_starts)
     cr_assert_eq(folder.state.last_index, 1);
 }
 
-/* The floor is stored before anything is removed: what a crash left is removed by the next start.
- */
+/* The floor is stored before any segment is removed, so the next start removes what is left. */
 Test(log_crash, segments_that_a_cut_did_not_get_to_remove_go_with_the_next_start)
 {
     char name[WAL_NAME_BYTES], kept[WAL_NAME_BYTES + 8];
@@ -270,7 +269,7 @@ static void crash_link_segments(uint64_t count, bool back)
     }
 }
 
-/* What lies behind a reset when the old segments, or the old floor too, are still there. */
+/* Resets the log, then brings back the old segments, and optionally the old floor. */
 static void crash_reset_and_undo(bool with_floor)
 {
     char floor[WAL_NAME_BYTES], kept[WAL_NAME_BYTES + 8];

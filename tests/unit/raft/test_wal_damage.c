@@ -145,7 +145,7 @@ static struct outcome small_try(const uint8_t *bytes, size_t len)
     return outcome;
 }
 
-/* The batch that holds the byte; 4: behind the last. */
+/* The batch that holds the byte; 4: after the last. */
 static unsigned small_batch_of(size_t offset)
 {
     unsigned batch = 0;
@@ -274,8 +274,8 @@ Test(damage, a_batch_written_twice_is_refused)
     cr_assert_eq(small_try(small.bytes, small.len).error, E_CORRUPT);
 }
 
-/* Torn, cut, and written on: the next start knows nothing of it. */
-Test(damage, the_log_goes_on_behind_a_torn_tail)
+/* A torn tail is cut, and writing continues. The next start finds no trace of it. */
+Test(damage, the_log_continues_after_a_torn_tail)
 {
     small_make(false);
     small.bytes[small.end - 3] ^= 0x10;
@@ -335,8 +335,8 @@ Test(damage, a_log_of_64_mib_is_open_and_read_within_two_seconds)
     timing_expect_below(ms + read_ms, 2000 * DAMAGE_SLOWER);
 }
 
-/* A torn batch full of what looks like headers: each place is looked at once. */
-Test(damage, looking_for_a_later_batch_takes_one_pass_whatever_the_bytes_are)
+/* A torn batch is full of bytes that resemble headers. Each offset is checked once. */
+Test(damage, the_search_for_a_later_batch_takes_one_pass_whatever_the_bytes_are)
 {
     char name[WAL_NAME_BYTES];
     uint8_t *bytes, *payload = mem_alloc(48u << 20);

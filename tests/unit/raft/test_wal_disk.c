@@ -74,7 +74,7 @@ static void disk_flip(off_t place)
     close(fd);
 }
 
-/* Offset of the last batch that holds records, and behind the last. */
+/* The offsets of the last batch that holds records, and of the end of all batches. */
 static size_t disk_last_batch(const char *path, size_t *end)
 {
     struct wal_segment_header header;
@@ -168,7 +168,7 @@ static void disk_wait_reserve(bool wanted)
     cr_assert_eq(wal_has_reserve(folder.wal), wanted);
 }
 
-Test(disk, a_full_disk_leaves_room_for_votes_and_a_cut_makes_some)
+Test(disk, a_full_disk_leaves_space_for_votes_and_a_cut_frees_some)
 {
     if (mount("none", folder.path, "tmpfs", 0, "size=3300k") != 0)
         cr_skip_test("needs tmpfs");
@@ -243,7 +243,7 @@ static void disk_remount(const char *size)
     cr_assert_eq(mount("none", folder.path, "tmpfs", MS_REMOUNT, size), 0);
 }
 
-/* More than the disk has room for, of which the end is not durable. */
+/* Writes more than the disk can hold, so the last entries are not durable. */
 static void disk_overfill(void)
 {
     if (mount("none", folder.path, "tmpfs", 0, "size=2300k") != 0)
@@ -259,7 +259,7 @@ static void disk_overfill(void)
     wal_flush(folder.wal);
 }
 
-Test(disk, what_finds_no_room_becomes_durable_when_there_is)
+Test(disk, what_finds_no_space_becomes_durable_when_there_is)
 {
     disk_overfill();
     uint64_t last = wal_last_index(folder.wal);
@@ -272,7 +272,7 @@ Test(disk, what_finds_no_room_becomes_durable_when_there_is)
     cr_assert_eq(folder.state.last_index, last);
 }
 
-Test(disk, a_log_that_waits_for_room_can_be_closed)
+Test(disk, a_log_that_waits_for_space_can_be_closed)
 {
     disk_overfill();
     uint64_t last = wal_last_index(folder.wal);

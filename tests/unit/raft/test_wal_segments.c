@@ -106,7 +106,7 @@ Test(segments, a_flipped_bit_in_an_older_segment_names_file_and_offset)
     cr_assert_eq(folder.state.last_index, 60);
 }
 
-/* Nothing valid lies behind it in its segment, but the next segment does. */
+/* Nothing valid follows the damage in its segment, but the next segment does. */
 Test(segments, a_damaged_end_of_an_older_segment_is_not_taken_for_a_torn_tail)
 {
     char name[WAL_NAME_BYTES];

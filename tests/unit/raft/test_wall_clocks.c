@@ -49,11 +49,11 @@ Test(wall_clocks, small_differences_are_left_alone)
 {
     hear(1, 100);
     wall_clocks_settle(&clocks, 1, now_ns);
-    hear(1, 100 + WALL_CLOCKS_BLUR_MS);
+    hear(1, 100 + WALL_CLOCKS_TOLERANCE_MS);
     cr_assert_not(wall_clocks_settle(&clocks, 1, now_ns));
-    hear(1, 100 + WALL_CLOCKS_BLUR_MS + 1);
+    hear(1, 100 + WALL_CLOCKS_TOLERANCE_MS + 1);
     cr_assert(wall_clocks_settle(&clocks, 1, now_ns));
-    cr_assert_eq(clocks.shift_ms, 100 + WALL_CLOCKS_BLUR_MS + 1);
+    cr_assert_eq(clocks.shift_ms, 100 + WALL_CLOCKS_TOLERANCE_MS + 1);
 }
 
 Test(wall_clocks, reports_of_long_ago_and_of_others_do_not_count)

@@ -37,7 +37,7 @@ Test(worker_cursor, an_empty_worker_begins_at_the_beginning)
     cr_assert_eq(cursor.applied_index, 0);
 }
 
-Test(worker_cursor, a_worker_goes_on_behind_what_it_has)
+Test(worker_cursor, a_worker_resumes_after_what_it_has)
 {
     cr_assert(cursor_resume(60, lineage, 1));
     cr_assert_eq(cursor.next_index, 61);
@@ -52,7 +52,7 @@ Test(worker_cursor, a_state_ahead_of_the_log_is_not_this_logs)
     cr_assert_not(cursor.is_flowing);
 }
 
-/* The log of a cluster that was founded anew continues from a snapshot with the worker's state. */
+/* The log after --found-anew continues from a snapshot with the worker's state. */
 Test(worker_cursor, a_state_of_the_replaced_cluster_is_loaded_again)
 {
     uint8_t next[RAFT_LINEAGE_BYTES];
@@ -63,7 +63,7 @@ Test(worker_cursor, a_state_of_the_replaced_cluster_is_loaded_again)
     cr_assert_eq(worker_cursor_resume(&cursor, &resume, next, 1, 5), WORKER_FOREIGN);
 }
 
-/* The log grows, but what the worker had before nobody here gave it. */
+/* The log grows, but a state that this process did not send stays foreign. */
 Test(worker_cursor, what_may_be_had_grows_only_with_what_was_sent)
 {
     cr_assert(cursor_resume(100, lineage, 1));
@@ -91,15 +91,15 @@ Test(worker_cursor, a_state_behind_the_logs_beginning_is_refused)
 Test(worker_cursor, bytes_in_flight_are_bounded)
 {
     cr_assert(cursor_resume(0, NULL, 1));
-    cr_assert(worker_cursor_has_room(&cursor));
+    cr_assert(worker_cursor_window_is_open(&cursor));
     sent(10, RAFT_WORKER_WINDOW_BYTES - 1, 6);
-    cr_assert(worker_cursor_has_room(&cursor));
+    cr_assert(worker_cursor_window_is_open(&cursor));
     sent(11, 1, 6);
-    cr_assert_not(worker_cursor_has_room(&cursor));
+    cr_assert_not(worker_cursor_window_is_open(&cursor));
     cr_assert(worker_cursor_applied(&cursor, 9, 7));
-    cr_assert_not(worker_cursor_has_room(&cursor), "the batch up to 10 is still under way");
+    cr_assert_not(worker_cursor_window_is_open(&cursor), "the batch up to 10 is still under way");
     cr_assert(worker_cursor_applied(&cursor, 10, 7));
-    cr_assert(worker_cursor_has_room(&cursor));
+    cr_assert(worker_cursor_window_is_open(&cursor));
     cr_assert_eq(cursor.flying_bytes, 1);
 }
 
@@ -107,12 +107,12 @@ Test(worker_cursor, batches_in_flight_are_bounded)
 {
     cr_assert(cursor_resume(0, NULL, 1));
     for (uint64_t i = 1; i <= WORKER_BATCHES_MAX; i++) {
-        cr_assert(worker_cursor_has_room(&cursor));
+        cr_assert(worker_cursor_window_is_open(&cursor));
         sent(i, 1, 6);
     }
-    cr_assert_not(worker_cursor_has_room(&cursor));
+    cr_assert_not(worker_cursor_window_is_open(&cursor));
     cr_assert(worker_cursor_applied(&cursor, 3, 7));
-    cr_assert(worker_cursor_has_room(&cursor));
+    cr_assert(worker_cursor_window_is_open(&cursor));
     cr_assert_eq(cursor.flying_bytes, WORKER_BATCHES_MAX - 3);
     for (uint64_t i = 1; i <= 3; i++)
         sent(WORKER_BATCHES_MAX + i, 1, 6);
@@ -141,13 +141,13 @@ Test(worker_cursor, what_was_under_way_is_forgotten_with_the_connection)
     worker_cursor_down(&cursor);
     cr_assert_eq(cursor.applied_index, 55, "its map still shows so much");
     cr_assert_eq(cursor.flying_bytes, 0);
-    cr_assert_not(worker_cursor_has_room(&cursor));
+    cr_assert_not(worker_cursor_window_is_open(&cursor));
     cr_assert(cursor_resume(52, lineage, 1), "some of it was only in memory");
     cr_assert_eq(cursor.next_index, 53);
     cr_assert_eq(cursor.applied_index, 52);
 }
 
-/* What a command of 60 MB may take is no standstill; how long others may take stays the same. */
+/* A command of 60 MB gets more time before the worker counts as stalled; others do not. */
 Test(worker_cursor, heavy_commands_have_more_time)
 {
     const struct worker_batch heavy = {.last_index = 60, .bytes = 100, .heavy_bytes = 60000000};
@@ -183,7 +183,7 @@ Test(worker_cursor, a_skipped_entry_is_applied_as_soon_as_everything_before_it_i
     worker_cursor_skipped(&cursor, 55);
     cr_assert_eq(cursor.applied_index, 55);
     cr_assert_eq(cursor.reported_index, 50);
-    cr_assert_eq(cursor.told_index, 50);
+    cr_assert_eq(cursor.notified_index, 50);
     sent(56, 10, 6);
     worker_cursor_skipped(&cursor, 60);
     sent(61, 10, 6);
@@ -196,7 +196,7 @@ Test(worker_cursor, a_skipped_entry_is_applied_as_soon_as_everything_before_it_i
     cr_assert_eq(cursor.reported_index, 61);
 }
 
-Test(worker_cursor, a_worker_cannot_report_more_than_it_was_told)
+Test(worker_cursor, a_worker_cannot_report_more_than_it_was_sent)
 {
     cr_assert(cursor_resume(50, lineage, 1));
     worker_cursor_skipped(&cursor, 60);
@@ -215,7 +215,7 @@ Test(worker_cursor, a_worker_that_returns_is_not_sent_through_entries_that_it_sk
     cr_assert(cursor_resume(50, lineage, 58), "the log may begin later than its own index");
     cr_assert_eq(cursor.next_index, 61);
     cr_assert_eq(cursor.applied_index, 60);
-    cr_assert_eq(cursor.told_index, 50);
+    cr_assert_eq(cursor.notified_index, 50);
     cr_assert(cursor_resume(49, lineage, 1), "it has lost entry 50, which may be its own");
     cr_assert_eq(cursor.next_index, 50);
     cr_assert_eq(cursor.applied_index, 49);

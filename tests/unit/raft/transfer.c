@@ -21,9 +21,9 @@ static void swallow_log(enum log_level level, const char *line, void *arg)
     (void)arg;
 }
 
-/* ---- the way ---- */
+/* ---- the connection ---- */
 
-static struct pack *say(bool to_receiver, enum peer_message number)
+static struct pack *begin_message(bool to_receiver, enum peer_message number)
 {
     static struct pack pack;
     cr_assert_lt(transfer.count, TRANSFER_QUEUE);
@@ -108,7 +108,7 @@ static void on_runner(void *arg)
 {
     (void)arg;
     if (transfer.send)
-        snapshot_send_go_on(transfer.send);
+        snapshot_send_resume(transfer.send);
     for (unsigned i = 0; i < 8 && transfer.count > 0 && !transfer.holds; i++) {
         if (++transfer.delivered == transfer.cut_at) {
             transfer_cut();
@@ -133,28 +133,28 @@ static bool is_busy(void)
     return transfer.busy_every > 0 && ++tries % transfer.busy_every == 0;
 }
 
-static int say_offer(void *arg, const struct peer_snapshot_offer *offer)
+static int send_offer(void *arg, const struct peer_snapshot_offer *offer)
 {
     (void)arg;
     if (is_busy())
         return E_BUSY;
-    peer_snapshot_offer_pack(say(true, PEER_SNAPSHOT_OFFER), offer);
+    peer_snapshot_offer_pack(begin_message(true, PEER_SNAPSHOT_OFFER), offer);
     return 0;
 }
 
-static int say_chunk(void *arg, const struct peer_snapshot_chunk *chunk)
+static int send_chunk(void *arg, const struct peer_snapshot_chunk *chunk)
 {
     (void)arg;
     if (is_busy())
         return E_BUSY;
-    peer_snapshot_chunk_pack(say(true, PEER_SNAPSHOT_CHUNK), chunk);
+    peer_snapshot_chunk_pack(begin_message(true, PEER_SNAPSHOT_CHUNK), chunk);
     return 0;
 }
 
-static int say_abort(void *arg, const struct peer_snapshot_abort *abort)
+static int send_abort(void *arg, const struct peer_snapshot_abort *abort)
 {
     (void)arg;
-    peer_snapshot_abort_pack(say(true, PEER_SNAPSHOT_ABORT), abort);
+    peer_snapshot_abort_pack(begin_message(true, PEER_SNAPSHOT_ABORT), abort);
     return 0;
 }
 
@@ -173,14 +173,14 @@ static void answer_ack(void *arg, uint64_t to, const struct peer_snapshot_ack *a
 {
     (void)arg;
     cr_assert_eq(to, TRANSFER_SENDER);
-    peer_snapshot_ack_pack(say(false, PEER_SNAPSHOT_ACK), ack);
+    peer_snapshot_ack_pack(begin_message(false, PEER_SNAPSHOT_ACK), ack);
 }
 
 static void answer_abort(void *arg, uint64_t to, const struct peer_snapshot_abort *abort)
 {
     (void)arg;
     cr_assert_eq(to, TRANSFER_SENDER);
-    peer_snapshot_abort_pack(say(false, PEER_SNAPSHOT_ABORT), abort);
+    peer_snapshot_abort_pack(begin_message(false, PEER_SNAPSHOT_ABORT), abort);
 }
 
 static int judge(void *arg, uint64_t from, uint64_t term, const struct snapshot *snapshot)
@@ -201,7 +201,7 @@ static void on_received(void *arg, uint64_t from, uint64_t term, struct snapshot
     free(snapshot);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 static void open_receiver(void)
 {
@@ -294,7 +294,7 @@ void transfer_begin(void)
         .term = transfer.term,
         .loop = transfer.loop,
         .helper = transfer.helper,
-        .hooks = {say_offer, say_chunk, say_abort, on_ended, NULL}};
+        .hooks = {send_offer, send_chunk, send_abort, on_ended, NULL}};
     cr_assert_null(transfer.send);
     transfer.chunk_bytes = 0;
     transfer.send = snapshot_send_new(&options);

@@ -35,9 +35,9 @@ struct transfer {
 
     /* faults */
     unsigned cut_at;     /* the connection is lost instead of this message, 1, 2, ...; 0: never */
-    unsigned damage_at;  /* a bit of this chunk is another one; 0: none */
-    unsigned busy_every; /* each n-th try of the sender finds no room; 0: none */
-    unsigned hold_at;    /* nothing is delivered behind this chunk; 0: all is */
+    unsigned damage_at;  /* a bit of this chunk is flipped; 0: none */
+    unsigned busy_every; /* each n-th try of the sender gets E_BUSY; 0: none */
+    unsigned hold_at;    /* nothing arrives after this chunk; 0: everything does */
     bool holds;          /* nothing is delivered */
     int judgement;       /* of the receiver about offers */
 
