@@ -400,8 +400,7 @@ static int changes_remove_first(struct changes *changes, MDB_cursor *cursor, boo
     return map_delete_at(cursor);
 }
 
-/* Beyond the retention, it removes a little extra, so that most commits change no page at the
- * front. */
+/* Removes a little more than the retention requires, so that most commits remove nothing. */
 static int changes_remove_old(struct changes *changes, MDB_txn *txn, MDB_stat *stat)
 {
     const uint64_t most_bytes = 2 * changes->added_bytes + CHANGES_STEP_BYTES;

@@ -38,8 +38,7 @@
 
 #define KEY_SCOPED_BYTES (SCOPE_BYTES + LIMIT_KEY_BYTES)
 
-/* Writes scope and key, and returns the length. The caller has checked that key.len <=
- * LIMIT_KEY_BYTES. */
+/* Writes scope and key, and returns the length. key.len must be at most LIMIT_KEY_BYTES. */
 size_t key_scoped(uint8_t out[KEY_SCOPED_BYTES], const struct scope *scope, struct slice key);
 
 /* Reads the record of a key in a scope; the key may have any length. Returns E_NOT_FOUND, E_IO or

@@ -71,8 +71,7 @@ static int cacheq_remove_some(void *arg, MDB_txn *txn, const struct scope *scope
     return cacheq_remove_keys(cacheq, txn, cacheq->queues, scope, step, is_empty);
 }
 
-/* The first step that arrives marks the scope as deleted here, whoever proposed it
- * (deleted_scopes.h). */
+/* The first step marks the scope as deleted here, whoever proposed it (deleted_scopes.h). */
 static int cacheq_purge(struct cacheq *cacheq, const struct apply_context *context,
                         struct command *command, struct worker_result *result)
 {

@@ -22,8 +22,7 @@ static MDB_val expiry_key(uint8_t bytes[EXPIRY_KEY_BYTES], uint64_t due, const M
     return (MDB_val){EXPIRY_DUE_BYTES + key->mv_size, bytes};
 }
 
-/* Reads due and key of the entry that an index record refers to. Returns E_CORRUPT if it is
- * invalid. */
+/* Reads the due and the entry's key from a record of "deadlines". E_CORRUPT: it is invalid. */
 static int expiry_read(const MDB_val *record, uint64_t *due, MDB_val *key)
 {
     if (record->mv_size <= EXPIRY_DUE_BYTES + SCOPE_BYTES || record->mv_size > EXPIRY_KEY_BYTES)

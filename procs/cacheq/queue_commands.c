@@ -91,8 +91,7 @@ static void queues_configure(const struct command *command, struct queue_view *q
     memcpy(queue->dead, command->dead.data, command->dead.len);
 }
 
-/* Refuses a QUEUE_SET unless its scope has quota for the settings, and for the queues it
- * creates. */
+/* Refuses a QUEUE_SET unless its scope has quota for the settings and for any new queues. */
 static int queues_admit_set(const struct cacheq *cacheq, const struct apply_context *context,
                             const struct command *command, const struct queue_view *queue,
                             bool is_new, struct worker_result *result)

@@ -1,5 +1,4 @@
-/* event_quota.c - an account for each scope that has events, and the dropping of its oldest
- * ones. */
+/* event_quota.c - counts the events of each scope, and drops the oldest beyond its limit. */
 #include "procs/events/event_quota.h"
 
 #include <stdlib.h>

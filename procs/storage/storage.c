@@ -1,5 +1,4 @@
-/* storage.c - loads the state, finds the function of each command, and applies those about
- * scopes. */
+/* storage.c - loads the state, dispatches commands, and applies those about scopes. */
 #include "procs/storage/storage.h"
 
 #include "base/error.h"

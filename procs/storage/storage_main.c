@@ -1,5 +1,4 @@
-/* storage_main.c - insi-storage: durable values, counters, locks, blobs and API keys, in
- * values.mdb. */
+/* storage_main.c - insi-storage: values, counters, locks, blobs and API keys in values.mdb. */
 #include <stddef.h>
 
 #include "procs/storage/apikeys.h"

@@ -121,8 +121,7 @@ void applier_advance(struct applier *applier, uint64_t index);
 /* Whether to commit the open transaction before a command of this weight (command.h) is applied. */
 bool applier_is_full(const struct applier *applier, uint64_t weight);
 
-/* Commits the open transaction. If none is open, it does nothing unless last_index has moved far
- * ahead. */
+/* Commits the open transaction. Without one, it stores last_index only if that is far ahead. */
 int applier_commit(struct applier *applier);
 
 /* Commits, and stores last_index in any case. */

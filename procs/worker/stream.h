@@ -1,5 +1,4 @@
-/* stream.h - a state worker's end of the worker stream: asks raft for it, and applies its
- * entries. */
+/* stream.h - a state worker's end of the worker stream: requests it, and applies its entries. */
 #ifndef INSI_PROCS_WORKER_STREAM_H
 #define INSI_PROCS_WORKER_STREAM_H
 

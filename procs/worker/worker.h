@@ -1,5 +1,4 @@
-/* worker.h - a running state worker: its map, its links, its space, and how it fails. run.h starts
- * one. */
+/* worker.h - a state worker that run.h has started: its map, links and space, and how it fails. */
 #ifndef INSI_PROCS_WORKER_WORKER_H
 #define INSI_PROCS_WORKER_WORKER_H
 

@@ -1,5 +1,4 @@
-/* map_compaction.c - walks a map into a new one, and follows the writer's changes behind the
- * walk. */
+/* map_compaction.c - copies a map into a new one, and repeats changes of copied records there. */
 #include "shm/map/map_compaction.h"
 
 #include <stdlib.h>

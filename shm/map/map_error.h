@@ -10,8 +10,7 @@ int map_error_of(int lmdb_error);
  * NULL in a process that has only one. */
 void map_error_log(const char *folder, const char *call, int lmdb_error);
 
-/* Like map_error_of, for calls that must find their record: "not found" becomes E_CORRUPT. Errors
- * are logged. */
+/* Like map_error_of, but logs errors, and a record that is not found is E_CORRUPT. */
 int map_error_unless_done(const char *call, int lmdb_error);
 
 #endif
