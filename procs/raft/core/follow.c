@@ -7,7 +7,7 @@
  *      or old (G1), and never at or below the commit index.
  *   3. commit = min(announced index, last entry that this message showed to be the leader's) (G5).
  *   4. An "ok" names what is on the disk. If there is nothing new to write, it leaves at once, so
- *      that a slow disk does not look like a dead node. A parked answer follows when entries that
+ *      that a slow disk is not taken for a dead node. A parked answer follows when entries that
  *      are still being written reach the disk.
  *   5. An APPEND of round 0 only announces a commit index. It gets no answer, unless its term is
  *      old.
@@ -132,8 +132,8 @@ static void raft_follow_append(struct raft *raft, const struct raft_message *mes
     raft_follow_answer(raft, message, matched, wrote);
 }
 
-/* Reports the new term to a former leader. It may lead that new term itself, so this must not look
- * like an answer to one of its rounds: it names no round, and nothing about the log. */
+/* Reports the new term to a former leader. It may lead that new term itself, so this must not pass
+ * for an answer to one of its rounds: it names no round, and nothing about the log. */
 static void raft_follow_on_old_term(struct raft *raft, const struct raft_message *message)
 {
     struct raft_message reply = raft_follow_reply(message);

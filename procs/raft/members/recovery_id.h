@@ -7,7 +7,7 @@
  *     5 bytes   the same as in the earlier cluster's id
  *     4 bytes   seconds since 1970 when it was founded, but at least 1 more than in the earlier id
  *     3 bytes   random
- *     4 bytes   CRC-32C of "insi anew" and the 12 bytes before it
+ *     4 bytes   CRC-32C of recovery_id_label and the 12 bytes before it
  *
  * Numbers are big-endian. The ids of all other clusters are random. Of two clusters that both
  * replace the same one, the later one also replaces the earlier. If both were founded in one

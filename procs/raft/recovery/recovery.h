@@ -1,9 +1,9 @@
 /* recovery.h - makes the log and the snapshot of a new cluster that continues with the data of an
  * earlier one (docs/operations/runbook.md). This node is its only member.
  *
- *   1. Everything is made in <dataDir>/<node>/anew/. Until it is complete, the node's own log and
+ *   1. Everything is made in the node's folder "anew". Until it is complete, its own log and
  *      snapshots stay as they are, and a start without the request removes the folder.
- *   2. The file anew/whole records that it is complete. From then on, every start finishes the
+ *   2. The file "whole" in it marks it as complete. From then on, every start finishes the
  *      replacement of log and snapshots.
  *   3. The new log begins at the wall clock in microseconds. No cluster writes a million entries a
  *      second, so that is after every index of every earlier cluster, also of one that was restored
@@ -24,7 +24,7 @@
 
 struct recovery {
     const struct process *process;
-    char log[PATH_BYTES], snapshots[PATH_BYTES]; /* in the folder anew/ */
+    char log[PATH_BYTES], snapshots[PATH_BYTES]; /* in the folder "anew" */
     struct wal *wal;
     uint64_t write;     /* number of the last write */
     struct snapshot to; /* what the new log continues from */

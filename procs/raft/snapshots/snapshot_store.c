@@ -305,7 +305,7 @@ int snapshot_store_forget(const char *folder, const char *name)
                                        : snapshot_store_failed("snapshot_not_removed", path, E_IO);
 }
 
-/* Renames the folder first: a snapshot with half of its files would look like a damaged one. */
+/* Renames the folder first: a snapshot with half of its files would count as a damaged one. */
 static int snapshot_store_remove_folder(const char *folder, const char *path)
 {
     char removed[SNAPSHOT_PATH_BYTES];

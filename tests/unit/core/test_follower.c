@@ -44,7 +44,7 @@ Test(follower, answers_when_term_and_entries_are_on_the_disk)
     cr_assert_eq(reply()->append_reply.match, 3);
 }
 
-/* A slow disk must not look like a dead node. */
+/* A slow disk must not be taken for a dead node. */
 Test(follower, answers_a_heartbeat_at_once_while_its_disk_is_busy)
 {
     follow();
