@@ -28,7 +28,7 @@
 
 struct gateway {
     struct process process;
-    h2o_loop_t *loop;
+    evloop_t *loop;
     struct timers timers;
     int alarm_fd;      /* a timerfd, which wakes the loop for the timers ... */
     uint64_t alarm_ns; /* ... at this time, or TIMER_NEVER */
@@ -41,7 +41,7 @@ struct gateway {
 
 /* ---- turns ---- */
 
-static void gateway_on_alarm(h2o_socket_t *socket, const char *error)
+static void gateway_on_alarm(socket_t *socket, const char *error)
 {
     struct gateway *gateway = socket->data;
     uint64_t count;
@@ -59,10 +59,7 @@ static void gateway_open_timers(struct gateway *gateway)
     gateway->alarm_ns = TIMER_NEVER;
     gateway->alarm_fd = timerfd_create(CLOCK_BOOTTIME, TFD_NONBLOCK | TFD_CLOEXEC);
     CHECK(gateway->alarm_fd >= 0);
-    h2o_socket_t *socket =
-        h2o_evloop_socket_create(gateway->loop, gateway->alarm_fd, H2O_SOCKET_FLAG_DONT_READ);
-    socket->data = gateway;
-    h2o_socket_read_start(socket, gateway_on_alarm);
+    socket_read_start(socket_new(gateway->loop, gateway->alarm_fd, gateway), gateway_on_alarm);
 }
 
 /* The alarm is only made earlier: to wake once in vain is cheaper than a system call in each
@@ -91,7 +88,7 @@ static void gateway_end_turn(struct gateway *gateway)
 
 /* ---- clients ---- */
 
-static void gateway_on_request(void *arg, h2o_req_t *http, enum http_port port)
+static void gateway_on_request(void *arg, http_request_t *http, enum http_port port)
 {
     struct gateway *gateway = arg;
     const char *allow;
@@ -137,13 +134,13 @@ static void gateway_on_reload(void *arg)
         subscribers_on_reload(gateway->shared.subscribers[i]);
 }
 
-static void gateway_on_control(h2o_socket_t *socket, const char *error)
+static void gateway_on_control(socket_t *socket, const char *error)
 {
     (void)error;
     process_drain_control(socket->data);
 }
 
-static void gateway_on_signal(h2o_socket_t *socket, const char *error)
+static void gateway_on_signal(socket_t *socket, const char *error)
 {
     (void)error;
     process_drain_signals(socket->data);
@@ -209,7 +206,7 @@ static void gateway_open_shared_memory(struct gateway *gateway)
 static void gateway_open_requests(struct gateway *gateway)
 {
     struct request_shared *shared = &gateway->shared;
-    shared->routes = routes_table;
+    shared->routes = &routes_all;
     shared->started_ns = gateway_node_start_ns();
     buf_init(&shared->answer, GATEWAY_ANSWER_BYTES);
     gather_buf_init(&shared->command, LIMIT_COMMAND_BYTES);
@@ -224,7 +221,7 @@ static void gateway_start(struct gateway *gateway, int argc, char **argv)
 {
     process_start(&gateway->process, PROC_GATEWAY, argc, argv);
     gateway->shared.process = &gateway->process;
-    gateway->loop = h2o_evloop_create();
+    gateway->loop = evloop_new();
     gateway_open_timers(gateway);
     gateway_open_shared_memory(gateway);
     links_open(&gateway->links, &gateway->shared, &gateway->process, gateway->loop);
@@ -243,7 +240,7 @@ void gateway_run(int argc, char **argv)
     gateway_start(gateway, argc, argv);
     gateway_end_turn(gateway);
     for (;;) {
-        h2o_evloop_run(gateway->loop, INT32_MAX); /* it returns -1 only after a signal */
+        evloop_run_turn(gateway->loop);
         gateway_end_turn(gateway);
     }
 }

@@ -7,13 +7,13 @@
  *   streams/         subscribers, their WebSockets and streams
  *   cluster/         reads of the maps, proposals, waiters and admin calls, until they have ended
  *   http/, json/     HTTP and TLS, and JSON, in and out
- *   loop/            timers, waits, and long work in steps
+ *   loop/            the event loop, timers, budgets, waits, and long work in steps
  *
- * There is one thread, which runs h2o's loop. In each turn, h2o_evloop_run dispatches sockets
+ * There is one thread, which runs the loop. In each turn, evloop_run_turn dispatches sockets
  * (clients, links, the supervisor, the timers) and calls handlers, which answer or leave a request
  * waiting. Then gateway_end_turn sends what the turn has collected: one question to raft for all
- * reads, and the batch of every link. Nothing may be sent to a client outside of h2o_evloop_run,
- * because h2o completes a write only in the run in which it began.
+ * reads, and the batch of every link. Nothing may be sent to a client outside of evloop_run_turn,
+ * because the loop completes a write only in the turn in which it began.
  */
 #ifndef INSI_GATEWAY_GATEWAY_H
 #define INSI_GATEWAY_GATEWAY_H

@@ -1,4 +1,4 @@
-/* links.c - what the gateway sends to raft and the workers, and who gets what they send. */
+/* links.c - what the gateway sends to raft and the workers, and the dispatch of their messages. */
 #include "procs/gateway/links.h"
 
 #include <fcntl.h>
@@ -9,7 +9,7 @@
 #include "base/log.h"
 #include "ipc/gateway_raft.h"
 #include "ipc/worker_gateway.h"
-#include "procs/gateway/request/delivery.h"
+#include "procs/gateway/request/take.h"
 #include "procs/gateway/watch/feed.h"
 #include "shm/map/map_crashes.h"
 
@@ -46,10 +46,10 @@ static void links_on_unclaimed(void *arg, const struct command *command,
                                const struct inflight_outcome *outcome)
 {
     const struct links *links = arg;
-    delivery_on_unclaimed(links->shared, command, outcome);
+    take_on_unclaimed(links->shared, command, outcome);
 }
 
-static void links_tell_session_to(const struct link_host *host, uint64_t session)
+static void links_report_session_to(const struct link_host *host, uint64_t session)
 {
     const struct msg_session msg = {session};
     int error = msg_session_send(host->link, &msg);
@@ -58,15 +58,15 @@ static void links_tell_session_to(const struct link_host *host, uint64_t session
     CHECK(error == 0 || error == E_PEER_DOWN || error == E_BUSY);
 }
 
-static void links_tell_sessions_to(const struct link_host *host)
+static void links_report_sessions_to(const struct link_host *host)
 {
     const struct request_shared *shared = host->links->shared;
-    links_tell_session_to(host, inflight_session(shared->inflight));
+    links_report_session_to(host, inflight_session(shared->inflight));
     for (unsigned kind = 0; kind < BLOCKING_WORKERS; kind++) {
         uint64_t sessions[BLOCKING_SESSIONS];
         unsigned count = blocking_sessions(shared->blocking[kind], sessions);
         for (unsigned i = 0; i < count; i++)
-            links_tell_session_to(host, sessions[i]);
+            links_report_session_to(host, sessions[i]);
     }
 }
 
@@ -75,7 +75,7 @@ static void links_on_session_begun(void *arg)
 {
     const struct links *links = arg;
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
-        links_tell_sessions_to(&links->workers[i]);
+        links_report_sessions_to(&links->workers[i]);
 }
 
 static uint64_t links_count_bulk(void *arg, size_t bytes)
@@ -280,7 +280,7 @@ static void links_on_dismissed(struct request_shared *shared, struct unpack *bod
                             &(struct admin_result){.count = msg.count});
 }
 
-/* False: it is no such message. */
+/* False: the message is of another type. */
 static bool links_on_events_message(struct request_shared *shared, enum msg type,
                                     struct unpack *body)
 {
@@ -331,7 +331,7 @@ static void links_on_worker_up(void *arg, const struct link_peer *peer)
     const struct link_host *host = arg;
     struct request_shared *shared = host->links->shared;
     LOG_INFO("link_up", LOG_STR("peer", proc_name(peer->proc)));
-    links_tell_sessions_to(host);
+    links_report_sessions_to(host);
     inflight_on_worker_up(shared->inflight, host->peer);
     for (unsigned i = 0; i < BLOCKING_WORKERS; i++)
         blocking_on_worker_up(shared->blocking[i], host->peer);
@@ -405,14 +405,13 @@ static void links_on_worker_batch_end(void *arg)
 
 /* ---- the links in the loop ---- */
 
-/* Watches a duplicate, because h2o closes its descriptor, and this one has another owner. */
-h2o_socket_t *links_watch(h2o_loop_t *loop, int fd, h2o_socket_cb ready, void *data)
+/* Watches a duplicate, because the loop closes its descriptor, and this one has another owner. */
+socket_t *links_watch(evloop_t *loop, int fd, socket_fn *ready, void *data)
 {
     int copy = fcntl(fd, F_DUPFD_CLOEXEC, 0);
     CHECK(copy >= 0);
-    h2o_socket_t *watch = h2o_evloop_socket_create(loop, copy, H2O_SOCKET_FLAG_DONT_READ);
-    watch->data = data;
-    h2o_socket_read_start(watch, ready);
+    socket_t *watch = socket_new(loop, copy, data);
+    socket_read_start(watch, ready);
     return watch;
 }
 
@@ -422,14 +421,14 @@ static bool links_must_pause(const struct link_host *host)
            subscribers_are_behind(request_subscribers(host->links->shared, PROC_EVENTS));
 }
 
-static void links_on_ready(h2o_socket_t *socket, const char *error)
+static void links_on_ready(socket_t *socket, const char *error)
 {
     struct link_host *host = socket->data;
     (void)error;
     link_drain(host->link);
     host->is_paused = links_must_pause(host);
     if (host->is_paused)
-        h2o_socket_read_stop(host->watch);
+        socket_read_stop(host->watch);
 }
 
 void links_resume_events(struct links *links)
@@ -438,7 +437,7 @@ void links_resume_events(struct links *links)
     if (!host->is_paused || links_must_pause(host))
         return;
     host->is_paused = false;
-    h2o_socket_read_start(host->watch, links_on_ready);
+    socket_read_start(host->watch, links_on_ready);
 }
 
 void links_flush(struct links *links)
@@ -452,7 +451,7 @@ void links_flush(struct links *links)
 
 /* ---- start ---- */
 
-static void links_open_one(struct link_host *host, struct process *process, h2o_loop_t *loop)
+static void links_open_one(struct link_host *host, struct process *process, evloop_t *loop)
 {
     const enum proc peer = host->peer;
     static const struct link_handlers of_raft = {.on_up = links_on_raft_up,
@@ -510,7 +509,7 @@ static void links_open_writes(struct links *links)
 }
 
 void links_open(struct links *links, struct request_shared *shared, struct process *process,
-                h2o_loop_t *loop)
+                evloop_t *loop)
 {
     const struct admin_rpc_wire calls = {links_send_call, links, shared->timers};
     links->shared = shared;

@@ -6,15 +6,14 @@
 #ifndef INSI_GATEWAY_LINKS_H
 #define INSI_GATEWAY_LINKS_H
 
-#include <h2o.h>
-
 #include "ipc/link.h"
+#include "procs/gateway/loop/evloop.h"
 #include "procs/gateway/request/shared.h"
 
-struct link_host { /* one link, and the h2o socket that watches its descriptor */
+struct link_host { /* one link, and the socket that watches its descriptor */
     struct links *links;
     struct link *link;
-    h2o_socket_t *watch;
+    socket_t *watch;
     enum proc peer;
     bool is_paused; /* the gateway reads nothing from it now */
 };
@@ -27,7 +26,7 @@ struct links {
 /* Begins to connect all links, and makes the members of shared that come from cluster/. Subscribers
  * and feeds must exist before the loop runs. Ends the process if a link cannot be created. */
 void links_open(struct links *links, struct request_shared *shared, struct process *process,
-                h2o_loop_t *loop);
+                evloop_t *loop);
 
 /* At the end of a turn: sends the questions of all reads, and the batch of every link. */
 void links_flush(struct links *links);
@@ -38,6 +37,6 @@ struct link *links_find(const struct links *links, enum proc peer);
 void links_resume_events(struct links *links);
 
 /* Calls ready whenever the descriptor is readable. The caller still owns the descriptor. */
-h2o_socket_t *links_watch(h2o_loop_t *loop, int fd, h2o_socket_cb ready, void *data);
+socket_t *links_watch(evloop_t *loop, int fd, socket_fn *ready, void *data);
 
 #endif

@@ -57,21 +57,21 @@ static void subscriber_source_on_probed(void *arg, int error, enum read_mode mod
     (void)mode;
     (void)index;
     if (error == 0)
-        source->doubted_ns = 0;
+        source->unverified_ns = 0;
 }
 
 static void subscriber_source_begin_probe(struct subscriber_source *source, struct reads *reads,
                                           uint64_t now_ns)
 {
-    if (read_now(reads, READ_LINEARIZABLE, 0, reads_look_at_nothing, NULL) == 0) {
-        source->doubted_ns = 0;
+    if (read_now(reads, READ_LINEARIZABLE, 0, reads_visit_nothing, NULL) == 0) {
+        source->unverified_ns = 0;
         return;
     }
-    if (source->doubted_ns == 0)
-        source->doubted_ns = now_ns;
+    if (source->unverified_ns == 0)
+        source->unverified_ns = now_ns;
     source->probe = (struct read_wait){
         .wake = subscriber_source_on_probed, .arg = source, .deadline_ns = TIMER_NEVER};
-    /* If too many reads wait, the doubt stays, and the next check tries again. */
+    /* If too many reads wait, the node stays unverified, and the next check tries again. */
     (void)read_wait_begin(reads, &source->probe, READ_LINEARIZABLE, 0);
 }
 
@@ -79,7 +79,7 @@ static void subscriber_source_check(struct subscriber_source *source, uint64_t n
 {
     const struct request_shared *shared = source->shared;
     struct reads *reads = request_reads(shared, source->worker);
-    const char *why = request_why_outcast(shared);
+    const char *why = request_why_not_member(shared);
     if (why != NULL) {
         subscriber_source_cut_off(source, true, "not_member", why);
         return;
@@ -93,12 +93,12 @@ static void subscriber_source_check(struct subscriber_source *source, uint64_t n
         MAX(SUBSCRIBER_SOURCE_TIMEOUT_MS, SUBSCRIBER_SOURCE_TIMEOUT_ELECTIONS *
                                               shared->process->config.raft.election_timeout_ms) *
         (is_behind ? SUBSCRIBER_SOURCE_BEHIND_FACTOR : 1);
-    if (source->doubted_ns != 0 && now_ns - source->doubted_ns >= timeout_ms * NS_PER_MS)
+    if (source->unverified_ns != 0 && now_ns - source->unverified_ns >= timeout_ms * NS_PER_MS)
         subscriber_source_cut_off(source, false, is_behind ? "behind" : "no_leader",
                                   read_wait_obstacle(reads, &source->probe));
 }
 
-/* Without clients nobody probes, and the next client begins without the doubts of earlier ones. */
+/* Probing stops without clients, and earlier failures do not count against the next client. */
 static void subscriber_source_on_probe_timer(void *arg)
 {
     struct subscriber_source *source = arg;
@@ -108,7 +108,7 @@ static void subscriber_source_on_probe_timer(void *arg)
         subscriber_source_check(source, timers_now(source->shared->timers));
     } else {
         wait_cancel(&source->probe.wait);
-        source->doubted_ns = 0;
+        source->unverified_ns = 0;
     }
 }
 

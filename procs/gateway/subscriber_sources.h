@@ -6,7 +6,7 @@
  * probes the node twice a second with a linearizable read of its worker's map. That read needs
  * everything that changes need: raft, a leader with a majority, and a worker that keeps up. If the
  * probe does not succeed in time, the node is cut off, and its clients are sent to another node.
- * Those with consistency=stale stay, unless the node is an outcast (request/answer.h).
+ * Those with consistency=stale stay, unless the node is not a member (request/answer.h).
  */
 #ifndef INSI_GATEWAY_SUBSCRIBER_SOURCES_H
 #define INSI_GATEWAY_SUBSCRIBER_SOURCES_H
@@ -20,7 +20,7 @@ struct subscriber_source {
     enum proc worker;
     struct apikeys_check apikeys_check;
     struct read_wait probe;
-    uint64_t doubted_ns; /* since when no probe has succeeded; 0: the last one has */
+    uint64_t unverified_ns; /* since when no probe has succeeded; 0: the last one has */
 };
 
 /* Makes the worker's subscribers, feed and probe timer in links->shared. count is borrowed. */

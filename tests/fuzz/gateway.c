@@ -23,16 +23,16 @@ static void give_texts(const char *const texts[], size_t count, void (*add)(stru
 
 /* ---- the JSON of a request ---- */
 
-static enum body_verdict parse(struct body *body, size_t piece)
+static enum json_verdict parse(struct json_parser *body, size_t piece)
 {
-    enum body_verdict verdict;
+    enum json_verdict verdict;
     do
-        verdict = body_parse(body, piece);
-    while (verdict == BODY_UNFINISHED);
+        verdict = json_parse(body, piece);
+    while (verdict == JSON_UNFINISHED);
     return verdict;
 }
 
-static void write_value(struct buf *out, const struct body_value *value);
+static void write_value(struct buf *out, const struct json_value *value);
 
 /* Names may need escapes here, so the text gets its commas and colons without the writer. */
 static void write_string(struct buf *out, struct slice text)
@@ -44,12 +44,12 @@ static void write_string(struct buf *out, struct slice text)
     buf_fini(&string);
 }
 
-static void write_items(struct buf *out, const struct body_value *value)
+static void write_items(struct buf *out, const struct json_value *value)
 {
-    const struct body_value *end = body_next(value);
-    bool is_object = value->kind == BODY_OBJECT;
+    const struct json_value *end = json_next(value);
+    bool is_object = value->kind == JSON_KIND_OBJECT;
     const char *mark = is_object ? "{" : "[";
-    for (const struct body_value *at = value + 1; at < end; at = body_next(at)) {
+    for (const struct json_value *at = value + 1; at < end; at = json_next(at)) {
         CHECK(buf_append_text(out, mark) == 0);
         write_value(out, at);
         mark = is_object && *mark != ':' ? ":" : ",";
@@ -59,25 +59,25 @@ static void write_items(struct buf *out, const struct body_value *value)
     CHECK(buf_append_text(out, is_object ? "}" : "]") == 0);
 }
 
-static void write_value(struct buf *out, const struct body_value *value)
+static void write_value(struct buf *out, const struct json_value *value)
 {
-    switch ((enum body_kind)value->kind) {
-    case BODY_NULL:
+    switch ((enum json_kind)value->kind) {
+    case JSON_KIND_NULL:
         CHECK(buf_append_text(out, "null") == 0);
         return;
-    case BODY_FALSE:
+    case JSON_KIND_FALSE:
         CHECK(buf_append_text(out, "false") == 0);
         return;
-    case BODY_TRUE:
+    case JSON_KIND_TRUE:
         CHECK(buf_append_text(out, "true") == 0);
         return;
-    case BODY_INTEGER:
+    case JSON_KIND_INTEGER:
         CHECK(buf_printf(out, "%ld", value->integer) == 0);
         return;
-    case BODY_REAL:
+    case JSON_KIND_REAL:
         CHECK(buf_printf(out, "%.17e", value->real) == 0);
         return;
-    case BODY_STRING:
+    case JSON_KIND_STRING:
         write_string(out, value->text);
         return;
     default:
@@ -88,17 +88,17 @@ static void write_value(struct buf *out, const struct body_value *value)
 /* What the text says, written anew. False: it is refused. */
 static bool rewrite_body(struct buf *out, struct slice text, size_t piece)
 {
-    struct body body;
+    struct json_parser body;
     h2o_mem_pool_t pool;
-    char reason[BODY_REASON_BYTES];
+    char reason[JSON_REASON_BYTES];
     char *copy = mem_copy(text.data, text.len);
     h2o_mem_init_pool(&pool);
-    body_begin(&body, &pool, copy, text.len);
-    bool is_good = parse(&body, piece) == BODY_OK;
+    json_parse_begin(&body, &pool, copy, text.len);
+    bool is_good = parse(&body, piece) == JSON_OK;
     if (is_good)
-        write_value(out, body_root(&body));
+        write_value(out, json_root(&body));
     else
-        body_reason(&body, reason);
+        json_reason(&body, reason);
     h2o_mem_clear_pool(&pool);
     free(copy);
     return is_good;
@@ -135,17 +135,17 @@ static void give_bodies(void (*add)(struct slice seed))
 
 static bool take_members(struct buf *out, struct slice text)
 {
-    struct body body;
+    struct json_parser body;
     h2o_mem_pool_t pool;
     char *copy = mem_copy(text.data, text.len);
     h2o_mem_init_pool(&pool);
-    body_begin(&body, &pool, copy, text.len);
-    body_keep_raw(&body, "data", 1);
-    bool is_good = parse(&body, 1 + text.len % 20) == BODY_OK;
-    const struct body_value *data = is_good ? body_find(body_root(&body), "data") : NULL;
+    json_parse_begin(&body, &pool, copy, text.len);
+    json_keep_raw(&body, "data", 1);
+    bool is_good = parse(&body, 1 + text.len % 20) == JSON_OK;
+    const struct json_value *data = is_good ? json_find(json_root(&body), "data") : NULL;
     CHECK(buf_append_text(out, data != NULL ? "{\"data\":" : "{") == 0);
     if (data != NULL)
-        CHECK(data->kind == BODY_RAW && buf_append(out, data->text.data, data->text.len) == 0);
+        CHECK(data->kind == JSON_KIND_RAW && buf_append(out, data->text.data, data->text.len) == 0);
     CHECK(buf_append_byte(out, '}') == 0);
     h2o_mem_clear_pool(&pool);
     free(copy);

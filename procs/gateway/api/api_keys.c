@@ -1,5 +1,5 @@
 /* api_keys.c - creates, lists and ends API keys and their aliases. A key is shown once, in the
- * answer that made it; what travels further and what is stored is its hash. */
+ * answer that made it; only its hash is proposed and stored. */
 #include "procs/gateway/api/api_keys.h"
 
 #include <limits.h>
@@ -20,12 +20,12 @@
 
 #define APIKEY_SORT_FIRST 16
 #define APIKEY_SORT_ROWS 64   /* rows that one call of apikey_sort_continue puts in their place */
-#define API_KEYS_LOOK_KEYS 64 /* between two looks at the clock */
+#define API_KEYS_SCAN_KEYS 64 /* that one call of api_keys_advance scans */
 #define API_KEYS_ROW_BYTES 8192u /* more than a row and the end of the answer take */
 
 /* ---- fields of requests ---- */
 
-/* These functions return false after a refusal. What they take is in the request's memory. */
+/* These functions return false after a refusal. Their results are in the request's memory. */
 
 static bool api_keys_refuse(struct request *request, const char *message)
 {
@@ -33,30 +33,30 @@ static bool api_keys_refuse(struct request *request, const char *message)
     return false;
 }
 
-static bool api_keys_parse_id(struct request *request, const struct body_value *value,
+static bool api_keys_parse_id(struct request *request, const struct json_value *value,
                               struct slice *out)
 {
-    struct token_id *id = h2o_mem_alloc_pool(&request->http->pool, sizeof(*id));
+    struct token_id *id = http_alloc(request->http, sizeof(*id));
     struct slice text;
     *out = slice_of(id, sizeof(*id));
-    return body_text(value, &text) && token_id_parse(text, id);
+    return json_text(value, &text) && token_id_parse(text, id);
 }
 
-static bool api_keys_parse_scope(struct request *request, const struct body_value *value,
+static bool api_keys_parse_scope(struct request *request, const struct json_value *value,
                                  struct slice *out)
 {
-    struct scope *scope = h2o_mem_alloc_pool(&request->http->pool, sizeof(*scope));
+    struct scope *scope = http_alloc(request->http, sizeof(*scope));
     struct slice text;
     *out = slice_of(scope, sizeof(*scope));
-    return body_text(value, &text) && hash_parse_hex(text, scope, sizeof(*scope));
+    return json_text(value, &text) && hash_parse_hex(text, scope, sizeof(*scope));
 }
 
-static bool api_keys_take_key(struct request *request, const struct body_value *value,
+static bool api_keys_take_key(struct request *request, const struct json_value *value,
                               struct command *command)
 {
-    uint8_t *hash = h2o_mem_alloc_pool(&request->http->pool, SHA256_BYTES);
+    uint8_t *hash = http_alloc(request->http, SHA256_BYTES);
     struct slice text;
-    if (!body_text(value, &text) || text.len == 0)
+    if (!json_text(value, &text) || text.len == 0)
         return api_keys_refuse(request, "'key' must be the API key, or 'id' its id");
     token_apikey_hash(text, hash);
     command->apikey_hash = slice_of(hash, SHA256_BYTES);
@@ -64,14 +64,14 @@ static bool api_keys_take_key(struct request *request, const struct body_value *
     return true;
 }
 
-/* A client may send back the whole answer that created the key, so "key" and "id" may agree.
- * Takes "key", "id" or, if it may be one, "scope" as the command's target. With "key", the
- * command has the whole hash, too. */
-static bool api_keys_take_target(struct request *request, const struct body_value *body,
+/* Takes "key", "id" or, where allowed, "scope" as the command's target. With "key", the command
+ * also gets the whole hash. Both may be given if they agree, so a client can send back the answer
+ * that created the key. */
+static bool api_keys_take_target(struct request *request, const struct json_value *body,
                                  bool may_be_scope, struct command *command)
 {
-    const struct body_value *key = body_find(body, "key"), *id = body_find(body, "id");
-    const struct body_value *scope = may_be_scope ? body_find(body, "scope") : NULL;
+    const struct json_value *key = json_find(body, "key"), *id = json_find(body, "id");
+    const struct json_value *scope = may_be_scope ? json_find(body, "scope") : NULL;
     if (key == NULL && id == NULL && scope != NULL)
         return api_keys_parse_scope(request, scope, &command->target) ||
                api_keys_refuse(request, "'scope' must be 32 hex digits, as in /admin/api/list");
@@ -86,10 +86,10 @@ static bool api_keys_take_target(struct request *request, const struct body_valu
            api_keys_refuse(request, "'key' and 'id' name different API keys");
 }
 
-static bool api_keys_take_name(struct request *request, const struct body_value *value,
+static bool api_keys_take_name(struct request *request, const struct json_value *value,
                                struct slice *name)
 {
-    if (!body_text(value, name) || name->len == 0)
+    if (!json_text(value, name) || name->len == 0)
         return api_keys_refuse(request, "'key_name' must be a string and not empty");
     if (name->len > LIMIT_APIKEY_NAME_BYTES)
         return api_keys_refuse(request, "'key_name' is longer than 128 bytes");
@@ -98,7 +98,7 @@ static bool api_keys_take_name(struct request *request, const struct body_value 
     return true;
 }
 
-bool api_keys_take_scope(struct request *request, const struct body_value *value,
+bool api_keys_take_scope(struct request *request, const struct json_value *value,
                          struct slice *target)
 {
     return value == NULL || api_keys_parse_id(request, value, target) ||
@@ -108,10 +108,10 @@ bool api_keys_take_scope(struct request *request, const struct body_value *value
 }
 
 /* 0: the item is not the name of a right. */
-static unsigned api_keys_parse_right(const struct body_value *item)
+static unsigned api_keys_parse_right(const struct json_value *item)
 {
     struct slice text;
-    if (!body_text(item, &text))
+    if (!json_text(item, &text))
         return 0;
     for (unsigned right = 1; right <= TOKEN_ALL_RIGHTS; right <<= 1) {
         if (slice_equal(text, slice_text(token_right_name(right))))
@@ -120,17 +120,17 @@ static unsigned api_keys_parse_right(const struct body_value *item)
     return 0;
 }
 
-static bool api_keys_take_rights(struct request *request, const struct body_value *body,
+static bool api_keys_take_rights(struct request *request, const struct json_value *body,
                                  uint64_t *withheld)
 {
-    if (body_find(body, "rights") == NULL)
+    if (json_find(body, "rights") == NULL)
         return true;
-    const struct body_value *array = params_array(request, body, "rights");
+    const struct json_value *array = params_array(request, body, "rights");
     if (array == NULL)
         return false;
     *withheld = TOKEN_ALL_RIGHTS;
-    const struct body_value *end = body_next(array);
-    for (const struct body_value *item = body_first(array); item < end; item = body_next(item)) {
+    const struct json_value *end = json_next(array);
+    for (const struct json_value *item = json_first(array); item < end; item = json_next(item)) {
         unsigned right = api_keys_parse_right(item);
         if (right == 0)
             return api_keys_refuse(
@@ -140,10 +140,10 @@ static bool api_keys_take_rights(struct request *request, const struct body_valu
     return true;
 }
 
-static bool api_keys_take_prefix(struct request *request, const struct body_value *body,
+static bool api_keys_take_prefix(struct request *request, const struct json_value *body,
                                  struct slice *prefix)
 {
-    if (body_find(body, "prefix") == NULL)
+    if (json_find(body, "prefix") == NULL)
         return true;
     if (!params_key(request, body, "prefix", prefix))
         return false;
@@ -151,25 +151,25 @@ static bool api_keys_take_prefix(struct request *request, const struct body_valu
            api_keys_refuse(request, "'prefix' is not a pattern: leave out the '*' at its end");
 }
 
-/* Takes "key_name", "scope", "rights", "prefix" and "expires_in". It refuses whatever looks like a
- * restriction and would have no effect: a misspelt field, null, or an empty prefix. */
-static bool api_keys_take_new(struct request *request, const struct body_value *body,
+/* Takes "key_name", "scope", "rights", "prefix" and "expires_in". It refuses restrictions that
+ * would have no effect: a misspelt field, null, or an empty prefix. */
+static bool api_keys_take_new(struct request *request, const struct json_value *body,
                               struct command *command)
 {
     const struct params_seconds life = {"expires_in", "the limit", 1, LIMIT_APIKEY_LIFE_MS,
                                         REPLY_BAD_REQUEST};
-    return api_keys_take_name(request, body_find(body, "key_name"), &command->name) &&
+    return api_keys_take_name(request, json_find(body, "key_name"), &command->name) &&
            unknown_fields_check_new_key(request, body) &&
-           api_keys_take_scope(request, body_find(body, "scope"), &command->target) &&
+           api_keys_take_scope(request, json_find(body, "scope"), &command->target) &&
            api_keys_take_rights(request, body, &command->withheld) &&
            api_keys_take_prefix(request, body, &command->prefix) &&
-           (body_find(body, life.name) == NULL ||
+           (json_find(body, life.name) == NULL ||
             params_seconds(request, body, &life, &command->lifetime_ms));
 }
 
 /* ---- new keys ---- */
 
-struct api_keys_new_key { /* between the request and its result */
+struct api_keys_new_key { /* kept until the result arrives */
     struct slice name;    /* in the body */
     char key[TOKEN_APIKEY_BYTES];
     uint8_t hash[SHA256_BYTES];
@@ -177,7 +177,7 @@ struct api_keys_new_key { /* between the request and its result */
 
 static void api_keys_propose_key(struct request *request, struct command *command)
 {
-    struct api_keys_new_key *fresh = h2o_mem_alloc_pool(&request->http->pool, sizeof(*fresh));
+    struct api_keys_new_key *fresh = http_alloc(request->http, sizeof(*fresh));
     token_apikey_new(fresh->key);
     token_apikey_hash(slice_text(fresh->key), fresh->hash);
     command->apikey_hash = slice_of(fresh->hash, SHA256_BYTES);
@@ -198,7 +198,7 @@ static void api_keys_show_key(struct request *request, struct buf *out, const ch
     json_put_uint(out, "index", index);
     json_put_text(out, "id", id);
     json_end(out);
-    request_reply(request);
+    response_ok(request);
     explicit_bzero(fresh->key, sizeof(fresh->key));
 }
 
@@ -206,7 +206,7 @@ static void api_keys_show_key(struct request *request, struct buf *out, const ch
 void call_api_keys_create(struct request *request)
 {
     struct command command = {0};
-    const struct body_value *body;
+    const struct json_value *body;
     if (!params_body(request, REPLY_BAD_REQUEST, &body) ||
         !api_keys_take_new(request, body, &command))
         return;
@@ -220,7 +220,7 @@ void call_api_keys_create(struct request *request)
 void call_api_keys_created(struct request *request, const struct inflight_outcome *outcome)
 {
     const struct api_keys_new_key *fresh = request->own;
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
     json_put_string(out, "key_name", fresh->name);
     api_keys_show_key(request, out, "key", outcome->index);
@@ -231,7 +231,7 @@ void call_api_keys_created(struct request *request, const struct inflight_outcom
 void call_api_keys_revoke(struct request *request)
 {
     struct command command = {.operation = COMMAND_APIKEY_REVOKE};
-    const struct body_value *body;
+    const struct json_value *body;
     if (params_body(request, REPLY_BAD_REQUEST, &body) &&
         api_keys_take_target(request, body, false, &command))
         write_propose(request, &command);
@@ -240,13 +240,13 @@ void call_api_keys_revoke(struct request *request)
 void call_api_keys_delete(struct request *request)
 {
     struct command command = {0};
-    const struct body_value *body;
+    const struct json_value *body;
     if (!params_body(request, REPLY_BAD_REQUEST, &body) ||
         !api_keys_take_target(request, body, true, &command))
         return;
-    if (body_find(body, "data") != NULL && !params_bool(request, body, "data", &command.is_forced))
+    if (json_find(body, "data") != NULL && !params_bool(request, body, "data", &command.is_forced))
         return;
-    if (body_is(body_find(body, "data"), BODY_FALSE)) {
+    if (json_is(json_find(body, "data"), JSON_KIND_FALSE)) {
         request_refuse(request, REPLY_BAD_REQUEST,
                        "'data' cannot be false: to keep the data, use /admin/api/revoke");
         return;
@@ -267,7 +267,7 @@ void call_alias_create(struct request *request)
 
 void call_alias_created(struct request *request, const struct inflight_outcome *outcome)
 {
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
     api_keys_show_key(request, out, "alias", outcome->index);
 }
@@ -291,21 +291,21 @@ int call_alias_list(struct request *request, struct map *map, MDB_txn *txn)
                                &aliases);
     if (error != 0)
         return error;
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
     api_keys_put_aliases(out, &aliases);
     json_end(out);
-    request_reply(request);
+    response_ok(request);
     return 0;
 }
 
 void call_alias_delete(struct request *request)
 {
-    const struct body_value *body;
+    const struct json_value *body;
     struct slice text;
     if (!params_body(request, REPLY_BAD_REQUEST, &body))
         return;
-    if (!body_text(body_find(body, "alias"), &text) || text.len == 0) {
+    if (!json_text(json_find(body, "alias"), &text) || text.len == 0) {
         request_refuse(request, REPLY_BAD_REQUEST, "'alias' must be an alias or its id");
         return;
     }
@@ -409,7 +409,7 @@ enum api_keys_stage {
 };
 
 struct api_keys_list {
-    unsigned steps; /* of the request: what is here was found in them, and counts */
+    unsigned steps; /* the value of request->steps for which this state is valid */
     enum api_keys_stage stage;
     bool is_indexed, has_more;
     struct apikey_place place; /* the last one that was passed */
@@ -421,7 +421,7 @@ struct api_keys_list {
     unsigned scanned, taken;
 };
 
-/* ---- the list: what is asked for ---- */
+/* ---- the list: its parameters ---- */
 
 /* "1795508130123-0d41...", as api_keys_put_next writes it. */
 static bool api_keys_parse_place(struct slice text, struct apikey_place *out)
@@ -468,8 +468,8 @@ static void api_keys_list_begin(struct api_keys_list *list, const struct request
     json_open_array(&list->out, "data");
 }
 
-/* NULL after a refusal. What a step has found that does not count is forgotten, and with it all
- * that was found before: that is rare. */
+/* NULL after a refusal. If the last step was not valid, which is rare, the list starts again from
+ * scratch. */
 static struct api_keys_list *api_keys_list_of(struct request *request)
 {
     struct api_keys_list *list = request->own;
@@ -482,7 +482,7 @@ static struct api_keys_list *api_keys_list_of(struct request *request)
     if (list != NULL)
         api_keys_list_fini(list);
     else
-        list = h2o_mem_alloc_shared(&request->http->pool, sizeof(*list), api_keys_list_fini);
+        list = http_alloc_with_fini(request->http, sizeof(*list), api_keys_list_fini);
     api_keys_list_begin(list, request, &after, (unsigned)limit);
     request->own = list;
     return list;
@@ -536,7 +536,7 @@ static void api_keys_put_next(struct buf *out, const struct apikey_place *last,
                               const struct board *board)
 {
     char scope[2 * SCOPE_BYTES + 1], id[2 * TOKEN_ID_BYTES + 1] = "";
-    char text[sizeof(H2O_UINT64_LONGEST_STR "-") + sizeof(scope) + sizeof(id)];
+    char text[sizeof("18446744073709551615-") + sizeof(scope) + sizeof(id)];
     hash_hex(&last->scope, SCOPE_BYTES, scope);
     if (!board_knows_level(board) || board_level(board) >= command_level(COMMAND_APIKEY_ADD))
         hash_hex(&last->id, TOKEN_ID_BYTES, id);
@@ -551,7 +551,7 @@ static bool api_keys_on_key(const uint8_t hash[SHA256_BYTES], const struct apike
 {
     struct api_keys_list *list = arg;
     apikey_sort_add(&list->keys, &(struct apikey_place){key->created_ms, key->scope, key->id});
-    if (++list->scanned % API_KEYS_LOOK_KEYS != 0)
+    if (++list->scanned % API_KEYS_SCAN_KEYS != 0)
         return true;
     memcpy(list->last, hash, SHA256_BYTES);
     list->stage = API_KEYS_SCANS;
@@ -646,6 +646,6 @@ int call_api_keys_list(struct request *request, struct map *map, MDB_txn *txn)
     if (list->has_more)
         api_keys_put_next(&list->out, &list->place, request->shared->board);
     json_end(&list->out);
-    request_reply_with(request, &list->out);
+    response_ok_with(request, &list->out);
     return 0;
 }

@@ -7,21 +7,21 @@
 
 /* Takes the id of an API key or of a scope, into the request's memory. If value is NULL, the target
  * stays as it is. False: it has built a refusal. */
-bool api_keys_take_scope(struct request *request, const struct body_value *value,
+bool api_keys_take_scope(struct request *request, const struct json_value *value,
                          struct slice *target);
 
 void api_keys_put_aliases(struct buf *out, const struct apikey_aliases *aliases); /* "aliases" */
 
 /* Puts API keys in the order of their creation, while the map has no index for that.
  *
- * The map has them by hash, so a list is made in three parts: every key is added, then they are put
- * in order, then they are taken from the first on. With a limit only that many are kept, the first
- * ones after the place given. Each part can be done in pieces.
+ * The map has them by hash, so a list is made in three phases: add every key, sort, and take them
+ * in order. With a limit, only the first keys after `after` are kept. Each phase can be done in
+ * steps.
  */
 struct apikey_sort {
-    struct apikey_place after; /* zero: from the first on */
+    struct apikey_place after; /* zero: start at the first key */
     unsigned limit;            /* 0: none */
-    /* its own */
+    /* private */
     struct apikey_place *places; /* a heap, the last one on top; then in order from `unsorted` on */
     unsigned count, capacity, unsorted;
     bool is_cut; /* there are more than the limit */
@@ -32,7 +32,7 @@ void apikey_sort_fini(struct apikey_sort *list);
 
 void apikey_sort_add(struct apikey_sort *list, const struct apikey_place *place);
 
-/* When all are added: puts some of them in their order. False: there are more to do. */
+/* Call after all keys were added: sorts some of them. False: call it again. */
 bool apikey_sort_continue(struct apikey_sort *list);
 
 #endif

@@ -33,7 +33,7 @@
 #define BACKUP_WAIT_NS (30ull * 60 * NS_PER_S) /* for a snapshot of much data on a busy disk */
 #define BACKUP_PIECE_BYTES (256u << 10)
 
-struct backup_source { /* the thread's, which frees it */
+struct backup_source { /* owned and freed by the thread */
     int files[BACKUP_FILES];
     int out;
     struct backup_head head;
@@ -74,7 +74,7 @@ static bool source_send_file(struct backup_source *source, unsigned number)
         hash_sum_add(source->sum, source->step, (size_t)got);
         duty_cycle_end_step(&cycle, (uint64_t)got);
         if (file_write(source->out, slice_of(source->step, (size_t)got)) != 0)
-            return false; /* nobody reads any more */
+            return false; /* the gateway has closed its end */
         left -= (uint64_t)got;
     }
     return true;
@@ -87,10 +87,10 @@ static void *source_run(void *arg)
     helper_stand_back();
     backup_encode_head(head, &source->head);
     hash_sum_add(source->sum, head, sizeof(head));
-    bool goes_on = file_write(source->out, slice_of(head, sizeof(head))) == 0;
-    for (unsigned i = 0; i < BACKUP_FILES && goes_on; i++)
-        goes_on = source_send_file(source, i);
-    if (goes_on) {
+    bool continues = file_write(source->out, slice_of(head, sizeof(head))) == 0;
+    for (unsigned i = 0; i < BACKUP_FILES && continues; i++)
+        continues = source_send_file(source, i);
+    if (continues) {
         hash_sum_end(&source->sum, sum);
         (void)file_write(source->out, slice_of(sum, sizeof(sum)));
     }
@@ -100,7 +100,7 @@ static void *source_run(void *arg)
 
 /* ---- opening ---- */
 
-/* All at once: a snapshot that is removed meanwhile can still be read to its end. */
+/* Opens all files first, so a snapshot that is removed meanwhile can be read to its end. */
 static int source_open_files(struct backup_source *source, const char *snapshots)
 {
     char path[PATH_BYTES + 64];
@@ -166,13 +166,13 @@ static int backup_source_open(const char *snapshots, uint64_t index, int *out, u
 struct backup_stream { /* in the request's memory, and freed with it */
     struct response_stream response;
     const char *mark; /* node_paths.backup */
-    h2o_socket_t *source;
+    socket_t *source;
     uint64_t left; /* bytes that the client still gets */
     uint8_t *piece;
 };
 
 /* The token and this node's state have just been checked by a linearizable read. So the workers of
- * this node have applied what anybody was told before. */
+ * this node have applied every acknowledged write. */
 static uint64_t backup_index(const struct board *board)
 {
     uint64_t index = 0;
@@ -189,20 +189,20 @@ static void backup_stream_on_gone(void *memory)
 {
     struct backup_stream *stream = memory;
     if (stream->source != NULL)
-        h2o_socket_close(stream->source); /* the thread notices that */
+        socket_close(stream->source); /* the thread notices that */
     stream->source = NULL;
 }
 
 static void backup_stream_next(void *arg);
 
-static void backup_stream_on_readable(h2o_socket_t *source, const char *error)
+static void backup_stream_on_readable(socket_t *source, const char *error)
 {
     (void)error;
-    h2o_socket_read_stop(source);
+    socket_read_stop(source);
     backup_stream_next(source->data);
 }
 
-/* Operators are told how old the last backup is. On a full disk the old time stays. */
+/* The file's time shows operators the age of the last backup. On a full disk the old time stays. */
 static void backup_note(const char *mark)
 {
     int fd = open(mark, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
@@ -216,10 +216,9 @@ static void backup_note(const char *mark)
 static void backup_stream_next(void *arg)
 {
     struct backup_stream *stream = arg;
-    ssize_t got =
-        recv(h2o_socket_get_fd(stream->source), stream->piece, BACKUP_PIECE_BYTES, MSG_DONTWAIT);
+    ssize_t got = recv(socket_fd(stream->source), stream->piece, BACKUP_PIECE_BYTES, MSG_DONTWAIT);
     if (got < 0 && (errno == EAGAIN || errno == EINTR)) {
-        h2o_socket_read_start(stream->source, backup_stream_on_readable);
+        socket_read_start(stream->source, backup_stream_on_readable);
         return;
     }
     if (got <= 0) {
@@ -233,27 +232,21 @@ static void backup_stream_next(void *arg)
                          stream->left == 0);
 }
 
-static void backup_stream_open(h2o_req_t *http, int source, uint64_t bytes, const char *mark)
+static void backup_stream_open(http_request_t *http, int source, uint64_t bytes, const char *mark)
 {
     struct backup_stream *stream =
-        h2o_mem_alloc_shared(&http->pool, sizeof(*stream), backup_stream_on_gone);
+        http_alloc_with_fini(http, sizeof(*stream), backup_stream_on_gone);
     *stream = (struct backup_stream){.mark = mark,
-                                     .source = h2o_evloop_socket_create(
-                                         http->conn->ctx->loop, source, H2O_SOCKET_FLAG_DONT_READ),
+                                     .source = socket_new(http->conn->ctx->loop, source, stream),
                                      .left = bytes,
-                                     .piece = h2o_mem_alloc_pool(&http->pool, BACKUP_PIECE_BYTES)};
-    stream->source->data = stream;
-    http->res.status = 200;
-    http->res.reason = "OK";
-    http->res.content_length = bytes;
-    h2o_add_header(&http->pool, &http->res.headers, H2O_TOKEN_CONTENT_TYPE, NULL,
-                   H2O_STRLIT("application/octet-stream"));
-    h2o_add_header(&http->pool, &http->res.headers, H2O_TOKEN_CACHE_CONTROL, NULL,
-                   H2O_STRLIT("no-store"));
+                                     .piece = http_alloc(http, BACKUP_PIECE_BYTES)};
+    http_set_status(http, 200, "OK", bytes);
+    http_add_header(http, "content-type", "application/octet-stream");
+    http_add_header(http, "cache-control", "no-store");
     http_vary(http, "Authorization");
     response_stream_begin(&stream->response, http, backup_stream_next, stream);
-    /* Not at once: the last write may free the request, which request_rpc still looks at. */
-    h2o_socket_read_start(stream->source, backup_stream_on_readable);
+    /* Send later: the last write may free the request, which request_rpc still uses. */
+    socket_read_start(stream->source, backup_stream_on_readable);
 }
 
 /* ---- raft's answer ---- */
@@ -293,7 +286,7 @@ static void backup_on_snapshot(struct request *request, const struct admin_resul
 
 void call_backup_begin(struct request *request)
 {
-    struct admin_call *call = h2o_mem_alloc_pool(&request->http->pool, sizeof(*call));
+    struct admin_call *call = http_alloc(request->http, sizeof(*call));
     *call = (struct admin_call){.kind = ADMIN_CALL_BACKUP,
                                 .index = backup_index(request->shared->board)};
     request->own = call;

@@ -1,6 +1,6 @@
 /* batchget.c - POST /batchget: many values, cache entries or counters, from one transaction.
  *
- * The body says which map has the keys. So the handler takes it first, and look() follows. */
+ * The body says which map has the keys. So the handler takes it first, and read() follows. */
 
 #include "base/error.h"
 #include "procs/gateway/api/handlers.h"
@@ -15,7 +15,7 @@
 
 struct batchget {
     enum change_of of;
-    const struct body_value *keys; /* an array of valid keys */
+    const struct json_value *keys; /* an array of valid keys */
 };
 
 struct batchget_item {
@@ -27,15 +27,15 @@ struct batchget_item {
 
 static bool batchget_take(struct request *request, struct batchget *batch)
 {
-    const struct body_value *body;
+    const struct json_value *body;
     if (!params_body(request, REPLY_BATCH_TOO_LARGE, &body) ||
         !params_body_of(request, body, &batch->of))
         return false;
     batch->keys = params_array(request, body, "keys");
     if (batch->keys == NULL)
         return false;
-    const struct body_value *end = body_next(batch->keys);
-    for (const struct body_value *at = body_first(batch->keys); at < end; at = body_next(at)) {
+    const struct json_value *end = json_next(batch->keys);
+    for (const struct json_value *at = json_first(batch->keys); at < end; at = json_next(at)) {
         struct slice key;
         if (!params_listed_key(request, at, "keys", &key))
             return false;
@@ -54,14 +54,14 @@ void call_batchget(struct request *request)
             admission_pass_limiter(request, RATE_VALUES, 1);
         return;
     }
-    const unsigned count = body_count(batch.keys);
+    const unsigned count = json_count(batch.keys);
     if (!admission_pass_scope_limiter(request, count, 1) ||
         !admission_pass_limiter(request, classes[batch.of], count))
         return;
-    request->own = h2o_mem_alloc_pool(&request->http->pool, sizeof(batch));
+    request->own = http_alloc(request->http, sizeof(batch));
     *(struct batchget *)request->own = batch;
     const bool is_of_cache = batch.of == CHANGE_OF_CACHE;
-    request_plan_look(request, is_of_cache ? PROC_CACHEQ : PROC_STORAGE, is_of_cache);
+    request_read_next(request, is_of_cache ? PROC_CACHEQ : PROC_STORAGE, is_of_cache);
 }
 
 static int batchget_find(const struct request *request, struct map *map, MDB_txn *txn,
@@ -115,11 +115,11 @@ static void batchget_put(struct request *request, struct buf *out, struct slice 
 }
 
 /* Finds all keys before it copies a value, so that a refusal is cheap. */
-int call_batchget_look(struct request *request, struct map *map, MDB_txn *txn)
+int call_batchget_read(struct request *request, struct map *map, MDB_txn *txn)
 {
     const struct batchget *batch = request->own;
-    const struct body_value *keys = body_first(batch->keys); /* strings take one place each */
-    const unsigned count = body_count(batch->keys);
+    const struct json_value *keys = json_first(batch->keys); /* strings take one place each */
+    const unsigned count = json_count(batch->keys);
     const uint64_t now_ms =
         request->read.needs_time ? board_cluster_time_ms(request->shared->board) : 0;
     struct batchget_item items[LIMIT_BATCH_ITEMS];
@@ -136,13 +136,13 @@ int call_batchget_look(struct request *request, struct map *map, MDB_txn *txn)
         return 0;
     }
     long_answer_begin(request);
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
     json_open_array(out, "data");
     for (unsigned i = 0; i < count; i++)
         batchget_put(request, out, keys[i].text, &items[i]);
     json_close_array(out);
     json_end(out);
-    request_reply(request);
+    response_ok(request);
     return 0;
 }

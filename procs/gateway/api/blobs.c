@@ -7,15 +7,14 @@
 #include "base/utf8.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
-#include "procs/gateway/api/routes.h"
 #include "procs/gateway/cluster/pieces.h"
 #include "procs/gateway/http/await.h"
 #include "procs/gateway/http/body_stream.h"
-#include "procs/gateway/http/conditions.h"
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/digests.h"
 #include "procs/gateway/http/form.h"
 #include "procs/gateway/http/http_request.h"
+#include "procs/gateway/http/preconditions.h"
 #include "procs/gateway/http/response_stream.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/apikeys.h"
@@ -29,8 +28,9 @@ static bool blobs_take_key(struct request *request, struct slice *key)
 {
     if (!route_has(request->route, ROUTE_KEY_IN_PATH))
         return params_query_key(request, "key", key);
-    struct slice text = routes_key_in_path(request->route, request->http);
-    if (query_decode_path(text, h2o_mem_alloc_pool(&request->http->pool, text.len + 1), key))
+    struct slice text = http_path(request->http);
+    slice_cut(&text, strlen(ROUTES_BASE) + strlen(request->route->path));
+    if (query_decode_path(text, http_alloc(request->http, text.len + 1), key))
         return params_check_key(request, "key", *key);
     request_refuse(request, REPLY_BAD_REQUEST,
                    "the key in the path must be percent-encoded UTF-8 without a NUL byte");
@@ -66,10 +66,9 @@ static bool blobs_take_header(struct request *request, const char *name, bool is
     for (ssize_t at = -1; http_next_header(request->http, name, &at, &line);) {
         const bool is_further = out->len > 0 && line.len > 0;
         if (is_further) {
-            const h2o_iovec_t joined =
-                h2o_concat(&request->http->pool, h2o_iovec_init(out->data, out->len),
-                           h2o_iovec_init(H2O_STRLIT(", ")), h2o_iovec_init(line.data, line.len));
-            *out = slice_of(joined.base, joined.len);
+            char *joined = http_alloc(request->http, out->len + 2 + line.len);
+            memcpy(mempcpy(mempcpy(joined, out->data, out->len), ", ", 2), line.data, line.len);
+            *out = slice_of(joined, out->len + 2 + line.len);
         } else if (line.len > 0) {
             *out = line;
         }
@@ -162,7 +161,7 @@ static bool blob_put_begin(struct request *request, const struct command *blob,
 static void blob_put_abandon(struct request *request)
 {
     wait_cancel(upload_wait(blob_put_upload(request)));
-    request_send(request);
+    response_send(request);
 }
 
 static bool blob_put_fits(struct request *request, uint64_t bytes)
@@ -247,7 +246,7 @@ static void blob_put_on_ready(void *arg)
         blob_put_abandon(request);
 }
 
-/* Such a body is not the content, and would be stored as if it were. */
+/* Refuses a body that is not the plain content, because it would be stored as it is. */
 static bool blob_put_is_plain(struct request *request)
 {
     struct slice encoding = http_header(request->http, "content-encoding");
@@ -262,7 +261,7 @@ static bool blob_put_is_plain(struct request *request)
 void call_blobs_put(struct request *request)
 {
     struct body_stream *body_stream = body_stream_of(request->http);
-    struct blob_put *put = h2o_mem_alloc_pool(&request->http->pool, sizeof(*put));
+    struct blob_put *put = http_alloc(request->http, sizeof(*put));
     struct command blob;
     *put = (struct blob_put){0};
     request->own = put;
@@ -282,14 +281,14 @@ void call_blobs_put(struct request *request)
 /* The field "key" may follow the content. So the upload begins with a provisional key, and gets the
  * real one before it is finished. Only its last entry in the log gives the content to a key. */
 
-#define BLOB_FORM_OTHER_BYTES (64u << 10) /* everything but the content */
+#define BLOB_FORM_OTHER_BYTES (64u << 10) /* everything except the content */
 
 enum blob_form_field { BLOB_FORM_IGNORED, BLOB_FORM_KEY, BLOB_FORM_BLOB };
 
 struct blob_form { /* request->own */
     struct blob_put put;
     struct form form;
-    enum blob_form_field field; /* that is arriving */
+    enum blob_form_field field; /* the field that is arriving */
     bool has_key, has_blob;
     size_t other_bytes;
     struct command blob;           /* its key and content_type */
@@ -311,7 +310,7 @@ static bool blob_form_begin_field(struct request *request, const struct form_ite
         return true;
     struct slice type = item->type;
     if (type.len > 0)
-        type.data = h2o_strdup(&request->http->pool, type.data, type.len).base;
+        type.data = http_copy(request->http, type);
     return blobs_take_type(request, type, &own->blob);
 }
 
@@ -333,7 +332,7 @@ static void blob_form_add_to_key(struct blob_form *own, struct slice bytes)
     own->blob.key.len += part.len;
 }
 
-/* Takes the next item, or a part of it. If *taken is 0, the client or the upload has to move. */
+/* Takes the next item, or a part of it. If *taken is 0, wait for the client or the upload. */
 static bool blob_form_take(struct request *request, struct slice input, size_t *taken, bool *is_dry)
 {
     struct blob_form *own = request->own;
@@ -407,7 +406,7 @@ void call_blobs_form(struct request *request)
                                         .scope = request->who.scope,
                                         .key = slice_text("?"),
                                         .content_type = slice_text("?")};
-    struct blob_form *own = h2o_mem_alloc_pool(&request->http->pool, sizeof(*own));
+    struct blob_form *own = http_alloc(request->http, sizeof(*own));
     *own = (struct blob_form){.blob.key = slice_of(own->key, 0)};
     request->own = own;
     if (blob_form_check_head(request, &own->form) &&
@@ -483,7 +482,7 @@ static void download_send(struct download *download)
                          download->offset == download->end);
 }
 
-static int download_look(struct map *map, MDB_txn *txn, void *arg)
+static int download_on_map(struct map *map, MDB_txn *txn, void *arg)
 {
     struct download *download = arg;
     download->len = 0;
@@ -498,7 +497,7 @@ static void download_on_step(void *arg)
     struct request *request = download->request;
     struct reads *reads = request_reads(request->shared, PROC_STORAGE);
     const uint64_t index = request->reply.etag;
-    int error = read_now(reads, READ_STALE, index, download_look, download);
+    int error = read_now(reads, READ_STALE, index, download_on_map, download);
     if (error == E_BUSY && read_wait_begin(reads, &download->read, READ_STALE, index) == 0) {
         request_await(request, &download->read.wait);
         return;
@@ -520,7 +519,7 @@ static void download_on_wake(void *arg, int error, enum read_mode mode, uint64_t
         download_on_step(download);
 }
 
-/* h2o would ask again and again while a fast client reads, so the download waits in line. */
+/* A fast client would ask for more many times in one turn, so the download waits in line. */
 static void download_join_line(void *arg)
 {
     struct download *download = arg;
@@ -560,35 +559,29 @@ static void download_on_more(void *arg)
     request_await(download->request, &download->pause);
 }
 
-static void download_add_header(h2o_req_t *http, const char *name, const char *value)
-{
-    h2o_add_header_by_str(&http->pool, &http->res.headers, name, strlen(name), 1, NULL, value,
-                          strlen(value));
-}
-
 static void download_begin(struct request *request)
 {
     struct download *download = request->own;
-    h2o_req_t *http = request->http;
+    http_request_t *http = request->http;
     request->reply.origin = cors_origin(&request->shared->process->config, http, false);
     request->reply.closes = request->shared->process->stopping;
     reply_describe(&request->reply, http);
-    download_add_header(http, "accept-ranges", "bytes");
-    download_add_header(http, "cache-control",
-                        download->cache_control != NULL ? download->cache_control
-                                                        : "private, no-cache");
-    /* A 304 has only what guides caches (RFC 9110, section 15.4.5). */
+    http_add_header(http, "accept-ranges", "bytes");
+    http_add_header(http, "cache-control",
+                    download->cache_control != NULL ? download->cache_control
+                                                    : "private, no-cache");
+    /* A 304 has only the headers that caches need (RFC 9110, section 15.4.5). */
     if (download->disposition != NULL && request->reply.status != 304)
-        download_add_header(http, "content-disposition", download->disposition);
+        http_add_header(http, "content-disposition", download->disposition);
     /* The copy that an <img> has got lacks the headers of CORS, so it must not serve a fetch. */
     if (request->reply.origin.len == 0 &&
         request->shared->process->config.cors.allowed_origins.count > 0)
         http_vary(http, "Origin");
     /* A page that a tenant has stored must not run with the origin of the console, or pass on its
      * address, which may have a token. */
-    download_add_header(http, "content-security-policy", "sandbox");
-    download_add_header(http, "x-content-type-options", "nosniff");
-    download_add_header(http, "referrer-policy", "no-referrer");
+    http_add_header(http, "content-security-policy", "sandbox");
+    http_add_header(http, "x-content-type-options", "nosniff");
+    http_add_header(http, "referrer-policy", "no-referrer");
     http_awaited(http, download->end - download->offset > HTTP_ONE_WRITE_BYTES);
     request_count(request, request->reply.status, download->end - download->offset);
     response_stream_begin(&download->stream, http, download_on_more, download);
@@ -596,11 +589,11 @@ static void download_begin(struct request *request)
 }
 
 /* Returns the Range header, unless If-Range names another version. */
-static struct slice download_wanted_range(const h2o_req_t *http, uint64_t index)
+static struct slice download_wanted_range(const http_request_t *http, uint64_t index)
 {
-    struct conditions_tags tags = {.len = 0};
+    struct preconditions_tags tags = {.len = 0};
     struct slice condition = http_header(http, "if-range");
-    if (condition.len > 0 && !(conditions_add_tags(&tags, condition, false) &&
+    if (condition.len > 0 && !(preconditions_add_tags(&tags, condition, false) &&
                                blob_tags_match(slice_of(tags.bytes, tags.len), index)))
         return slice_of(NULL, 0);
     return http_header(http, "range");
@@ -612,12 +605,12 @@ static bool download_select(struct download *download, const struct blob_view *b
     struct request *request = download->request;
     const unsigned long long bytes = blob->bytes;
     download->end = bytes;
-    enum conditions_range range =
-        conditions_range(download_wanted_range(request->http, blob->index), bytes,
-                         &download->offset, &download->end);
-    if (range == CONDITIONS_WHOLE)
+    enum preconditions_range range =
+        preconditions_range(download_wanted_range(request->http, blob->index), bytes,
+                            &download->offset, &download->end);
+    if (range == PRECONDITIONS_WHOLE)
         return true;
-    if (range == CONDITIONS_PART) {
+    if (range == PRECONDITIONS_PART) {
         snprintf(download->range, sizeof(download->range), "bytes %llu-%llu/%llu",
                  (unsigned long long)download->offset, (unsigned long long)download->end - 1,
                  bytes);
@@ -629,20 +622,20 @@ static bool download_select(struct download *download, const struct blob_view *b
                        "the range is outside the blob; see the Content-Range header");
     }
     request->reply.range = download->range;
-    return range == CONDITIONS_PART;
+    return range == PRECONDITIONS_PART;
 }
 
 /* Copies a header from the map into the request's memory. NULL: it is empty. */
-static const char *download_keep_header(h2o_req_t *http, struct slice value)
+static const char *download_keep_header(http_request_t *http, struct slice value)
 {
-    return value.len > 0 ? h2o_strdup(&http->pool, value.data, value.len).base : NULL;
+    return value.len > 0 ? http_copy(http, value) : NULL;
 }
 
 static int download_prepare(struct request *request, const struct blob_view *blob, bool is_cached,
                             const struct map *map, MDB_txn *txn)
 {
-    h2o_req_t *http = request->http;
-    struct download *download = h2o_mem_alloc_pool(&http->pool, sizeof(*download));
+    http_request_t *http = request->http;
+    struct download *download = http_alloc(http, sizeof(*download));
     *download = (struct download){.step = {.run = download_on_step, .arg = download},
                                   .request = request,
                                   .content = {request->who.scope, blob->content},
@@ -659,7 +652,7 @@ static int download_prepare(struct request *request, const struct blob_view *blo
     if (download->offset == download->end)
         return 0;
     download->ahead = download->offset;
-    download->bytes = h2o_mem_alloc_pool(&http->pool, download_next_len(download));
+    download->bytes = http_alloc(http, download_next_len(download));
     int error = download_copy(download, map, txn);
     return error == E_NOT_FOUND ? E_CORRUPT : error;
 }

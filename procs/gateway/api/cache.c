@@ -9,7 +9,7 @@
 
 static void cache_answer(struct request *request, const struct cache_view *entry, uint64_t now_ms)
 {
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
     /* Two writes may have the same due, but not within the time of a few steps. */
     if (!request_put_read(request, out, "data", entry->data, entry->due))
@@ -18,10 +18,10 @@ static void cache_answer(struct request *request, const struct cache_view *entry
     if (entry->is_evictable)
         json_put_bool(out, "evict", true);
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }
 
-int call_cache_look(struct request *request, struct map *map, MDB_txn *txn)
+int call_cache_get(struct request *request, struct map *map, MDB_txn *txn)
 {
     struct slice key;
     struct cache_view entry;
@@ -47,9 +47,9 @@ void call_cache_got(struct request *request, const struct inflight_outcome *outc
 }
 
 struct cache_list {
-    struct page page; /* first, so that the list is the argument of page_on_gone, too */
+    struct page page; /* first, so that the list is the argument of page_on_expired, too */
     uint64_t now_ms;
-    const struct cache_view *entry; /* that is being added */
+    const struct cache_view *entry; /* the entry that is being added */
 };
 
 static void cache_put_members(struct buf *out, const void *item)
@@ -80,12 +80,12 @@ int call_cache_iterate(struct request *request, struct map *map, MDB_txn *txn)
     if (!page_begin(&list.page, request))
         return 0;
     int error = cache_scan(txn, map_database(map, MAP_CACHE), &request->who.scope, &list.page.range,
-                           list.now_ms, cache_list_one, page_on_gone, &list);
+                           list.now_ms, cache_list_one, page_on_expired, &list);
     return page_end(&list.page, request, error);
 }
 
-/* Below the level, an entry that stays until its deadline keeps every promise of "evict". So only a
- * strict request insists, and gets 503 there. */
+/* Below the level of "evict", an entry that stays until its deadline is still correct. So only a
+ * strict request gets 503 there. */
 void call_cache_set(struct request *request)
 {
     struct command command;
@@ -104,11 +104,11 @@ void call_cache_bumped(struct request *request, const struct inflight_outcome *o
 {
     struct slice value;
     uint64_t ttl_ms = values_split_result(outcome->detail, &value);
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
-    write_say_index(request, out, outcome->index);
+    write_put_index(request, out, outcome->index);
     json_put_string(out, "value", value);
     json_put_seconds(out, "ttl", ttl_ms);
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }

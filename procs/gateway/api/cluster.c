@@ -1,5 +1,5 @@
-/* cluster.c - the cluster: who belongs to it, and changes of that. Raft knows and does both; this
- * file puts questions and answers into words. */
+/* cluster.c - the cluster: lists and changes its members. Raft does the work; this file converts
+ * between JSON and raft's messages. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -59,7 +59,7 @@ struct cluster_worker {
     uint64_t applied_index, state_hash;
 };
 
-static int cluster_look(struct map *map, MDB_txn *txn, void *arg)
+static int cluster_read_state(struct map *map, MDB_txn *txn, void *arg)
 {
     struct cluster_worker *worker = arg;
     int error = map_read_applied(map, txn, &worker->applied_index);
@@ -67,14 +67,14 @@ static int cluster_look(struct map *map, MDB_txn *txn, void *arg)
 }
 
 /* The hash is that of the state in the map. The board may show a higher index: the entries between
- * the two are of other workers, and change nothing. It is read first, so that the state is not
- * older than it. No hash: the map is not there yet. */
+ * the two are of other workers, and change nothing. That index is read first, so the state is not
+ * older. The hash is empty until the map exists. */
 static void cluster_put_worker(struct buf *out, const struct request_shared *shared, enum proc proc)
 {
     struct cluster_worker worker = {0};
     uint64_t shown = board_read_applied(shared->board, proc);
     bool is_there =
-        read_now(request_reads(shared, proc), READ_AT_INDEX, 0, cluster_look, &worker) == 0;
+        read_now(request_reads(shared, proc), READ_AT_INDEX, 0, cluster_read_state, &worker) == 0;
     char hash[2 * sizeof(worker.state_hash) + 1];
     snprintf(hash, sizeof(hash), "%016" PRIx64, worker.state_hash);
     json_open_object(out, proc_name(proc));
@@ -101,7 +101,7 @@ static void cluster_on_members(struct request *request, const struct admin_resul
 {
     const struct msg_cluster_answer *cluster = answer->cluster;
     const struct board *board = request->shared->board;
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     if (cluster == NULL) {
         request_refuse(request, REPLY_NO_LEADER, "this node's raft process does not answer");
         return;
@@ -118,7 +118,7 @@ static void cluster_on_members(struct request *request, const struct admin_resul
     const bool knows_level = board_knows_level(board);
     cluster_put_number(out, "level", knows_level, board_level(board));
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }
 
 void call_cluster_show(struct request *request)
@@ -169,11 +169,11 @@ static bool cluster_refuse_for_missing(struct request *request)
 static void cluster_on_changed(struct request *request, const struct admin_result *answer)
 {
     if (answer->error == 0) {
-        struct buf *out = request_answer(request);
+        struct buf *out = response_begin(request);
         json_begin(out);
         json_put_text(out, "status", "ok");
         json_end(out);
-        request_reply(request);
+        response_ok(request);
         return;
     }
     if (answer->error == E_NO_LEADER && cluster_refuse_for_missing(request))
@@ -197,15 +197,15 @@ static bool cluster_check_text(struct request *request, const char *name, struct
 }
 
 /* A text of 1 to max - 1 bytes without NUL, copied to the request's memory. */
-static bool cluster_take_text(struct request *request, const struct body_value *body,
+static bool cluster_take_text(struct request *request, const struct json_value *body,
                               const char *name, size_t max, struct slice *out)
 {
     struct slice text;
-    if (!body_text(body_find(body, name), &text))
+    if (!json_text(json_find(body, name), &text))
         text = slice_text("");
     if (!cluster_check_text(request, name, text, max))
         return false;
-    char *copy = h2o_mem_alloc_pool(&request->http->pool, text.len);
+    char *copy = http_alloc(request->http, text.len);
     memcpy(copy, text.data, text.len);
     *out = slice_of(copy, text.len);
     return true;
@@ -214,7 +214,7 @@ static bool cluster_take_text(struct request *request, const struct body_value *
 static void cluster_change(struct request *request, enum msg_change_kind kind)
 {
     struct admin_call call = {.kind = ADMIN_CALL_CHANGE, .change.kind = kind};
-    const struct body_value *body;
+    const struct json_value *body;
     if (params_body(request, REPLY_BAD_REQUEST, &body) &&
         cluster_take_text(request, body, "id", LIMIT_NODE_ID_BYTES, &call.change.name) &&
         (kind != MSG_CHANGE_JOIN ||
@@ -258,10 +258,10 @@ static void cluster_join_if_absent(struct request *request, const struct admin_r
 }
 
 /* Go clients expect 200 for a node that is a member already, and most nodes join by themselves. So
- * the first question is who the members are. */
+ * this first asks raft for the members. */
 void call_cluster_join_by_query(struct request *request)
 {
-    struct admin_call *join = h2o_mem_alloc_pool(&request->http->pool, sizeof(*join));
+    struct admin_call *join = http_alloc(request->http, sizeof(*join));
     struct msg_change *change = &join->change;
     *join = (struct admin_call){.kind = ADMIN_CALL_CHANGE, .change.kind = MSG_CHANGE_JOIN};
     request->own = join;

@@ -101,8 +101,8 @@ void call_console(struct request *request)
 {
     const struct console_file *file = console_find(http_path(request->http));
     CHECK(file != NULL);
-    buf_append_text(request_answer(request), file->text);
-    request_reply(request);
+    buf_append_text(response_begin(request), file->text);
+    response_ok(request);
     request->reply.type = file->type;
     request->reply.headers = console_headers;
 }

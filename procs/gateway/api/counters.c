@@ -1,4 +1,4 @@
-/* counters.c - counters, whose paths say "atomic": durable, apart from values, never below 0. */
+/* counters.c - counters (/atomic/...): durable, separate from values, never below 0. */
 
 #include "base/check.h"
 #include "base/error.h"
@@ -9,7 +9,7 @@
 
 static struct buf *counters_begin_answer(struct request *request, struct slice key, int64_t value)
 {
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
     json_put_string(out, "key", key);
     json_put_counter(out, value);
@@ -26,7 +26,7 @@ int call_counters_get(struct request *request, struct map *map, MDB_txn *txn)
     if (error != 0 && error != E_NOT_FOUND)
         return error;
     json_end(counters_begin_answer(request, key, error == 0 ? (int64_t)atomic.value : 0));
-    request_reply(request);
+    response_ok(request);
     return 0;
 }
 
@@ -36,11 +36,11 @@ void call_counters_got(struct request *request, const struct inflight_outcome *o
     struct slice text;
     int64_t value;
     uint64_t index = values_split_result(outcome->detail, &text);
-    CHECK(body_parse_integer(text, &value));
+    CHECK(json_parse_integer(text, &value));
     struct buf *out = counters_begin_answer(request, request->write.key, value);
     json_put_uint(out, "index", index);
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }
 
 struct counters_listed {

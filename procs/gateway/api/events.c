@@ -1,5 +1,4 @@
-/* events.c - events: publishing, and what a subscription asks for. What becomes of it is
- * subscribers.h's. */
+/* events.c - publishes events, and parses subscriptions, which subscribers.h then serves. */
 #include <sys/param.h>
 
 #include "base/error.h"
@@ -36,7 +35,7 @@ static void events_free_json(void *memory)
 /* An event is stored as the text that follows "data": in its frame. */
 static bool events_make_json(struct request *request, struct slice *data)
 {
-    struct buf *json = h2o_mem_alloc_shared(&request->http->pool, sizeof(*json), events_free_json);
+    struct buf *json = http_alloc_with_fini(request->http, sizeof(*json), events_free_json);
     buf_init(json, request->shared->process->config.limits.max_body_bytes);
     json_put_value(json, NULL, *data);
     if (json->error != 0) {
@@ -49,8 +48,8 @@ static bool events_make_json(struct request *request, struct slice *data)
 }
 
 /* Without an encoding, the data stays as the client wrote it. */
-static bool events_take_data(struct request *request, const struct body_value *value,
-                             const struct body_value *encoding, struct slice *data)
+static bool events_take_data(struct request *request, const struct json_value *value,
+                             const struct json_value *encoding, struct slice *data)
 {
     if (value == NULL) {
         request_refuse(request, REPLY_BAD_REQUEST,
@@ -61,23 +60,23 @@ static bool events_take_data(struct request *request, const struct body_value *v
         return false;
     *data = value->text;
     return params_check_value(request, "data", *data) &&
-           (value->kind == BODY_RAW || events_make_json(request, data));
+           (value->kind == JSON_KIND_RAW || events_make_json(request, data));
 }
 
 static bool events_take(struct request *request, struct slice *topic, struct slice *data)
 {
-    const struct body_value *body;
+    const struct json_value *body;
     if (!params_body(request, REPLY_BAD_REQUEST, &body))
         return false;
-    if (body_text(body_find(body, "topic"), topic))
+    if (json_text(json_find(body, "topic"), topic))
         return events_check_topic(request, *topic) &&
-               events_take_data(request, body_find(body, "data"),
-                                body_find(body, WRITE_ENCODING_FIELD), data);
+               events_take_data(request, json_find(body, "data"),
+                                json_find(body, WRITE_ENCODING_FIELD), data);
     request_refuse(request, REPLY_BAD_REQUEST, "'topic' must be a string");
     return false;
 }
 
-/* Nodes that know no date yet, and clusters that know no dated events, go by cluster time. */
+/* Cluster time stands in for the date while the node does not know it, or the level is too low. */
 static void events_date(const struct request *request, struct command *command)
 {
     const struct board *board = request->shared->board;
@@ -96,7 +95,7 @@ void call_events_publish(struct request *request)
     write_propose(request, &command);
 }
 
-/* ---- what a subscription asks for ---- */
+/* ---- the parameters of a subscription ---- */
 
 static bool events_narrow_pattern(struct request *request, struct slice *topic)
 {
@@ -105,7 +104,7 @@ static bool events_narrow_pattern(struct request *request, struct slice *topic)
     struct slice prefix = slice_of(topic->data, topic->len - 1);
     if (!params_narrow(request, "topic", &prefix))
         return false;
-    char *pattern = h2o_mem_alloc_pool(&request->http->pool, prefix.len + 1);
+    char *pattern = http_alloc(request->http, prefix.len + 1);
     memcpy(pattern, prefix.data, prefix.len);
     pattern[prefix.len] = '*';
     *topic = slice_of(pattern, prefix.len + 1);

@@ -20,10 +20,10 @@ void call_deleted_prefix(struct request *request, const struct inflight_outcome 
 
 /* batchget.c */
 void call_batchget(struct request *request);
-int call_batchget_look(struct request *request, struct map *map, MDB_txn *txn);
+int call_batchget_read(struct request *request, struct map *map, MDB_txn *txn);
 
 /* cache.c */
-int call_cache_look(struct request *request, struct map *map, MDB_txn *txn);
+int call_cache_get(struct request *request, struct map *map, MDB_txn *txn);
 void call_cache_got(struct request *request, const struct inflight_outcome *outcome);
 int call_cache_iterate(struct request *request, struct map *map, MDB_txn *txn);
 void call_cache_set(struct request *request); /* also /cache/setnx */
@@ -86,7 +86,7 @@ void call_events_stream(struct request *request);
 void call_transaction(struct request *request);
 bool call_transaction_of_one(struct request *request); /* a write with conditions */
 
-/* checks.c */
+/* conditions.c */
 void call_check_key(struct request *request);
 void call_check_failed(struct request *request, const struct inflight_outcome *outcome);
 void call_check_lock(struct request *request);

@@ -7,7 +7,7 @@
 #include "procs/gateway/json/write.h"
 
 /* Adds what the token may do. The name does not show that: an API key may be called "root". */
-static void health_say_access(struct buf *out, const struct identity *who)
+static void health_put_access(struct buf *out, const struct identity *who)
 {
     struct slice rights[2 * __builtin_popcount(TOKEN_ALL_RIGHTS)];
     unsigned count = 0;
@@ -27,7 +27,7 @@ void call_health_ping(struct request *request)
     const struct request_shared *shared = request->shared;
     char uptime[AMOUNT_BYTES];
     struct board_lease lease;
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     if (board_read_lease(shared->board, &lease) != 0)
         lease.leader[0] = '\0';
     amount_print_duration(uptime, (clock_boot_ns() - shared->started_ns) / NS_PER_S);
@@ -37,9 +37,9 @@ void call_health_ping(struct request *request)
     json_put_text(out, "node", shared->process->node);
     json_put_text(out, "leader", lease.leader);
     json_put_text(out, "uptime", uptime);
-    health_say_access(out, &request->who);
+    health_put_access(out, &request->who);
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }
 
 /* Names this node and the voters that it cannot reach, for `insic ready`. These are headers,
@@ -49,13 +49,13 @@ static void health_reply_with_names(struct request *request)
     struct {
         struct reply_header list[3];
         char absent[MISSING_LIST_BYTES];
-    } *headers = h2o_mem_alloc_pool(&request->http->pool, sizeof(*headers));
+    } *headers = http_alloc(request->http, sizeof(*headers));
     memset(headers->list, 0, sizeof(headers->list));
     headers->list[0] = (struct reply_header){"insi-node", request->shared->process->node};
     if (board_read_absent(request->shared->board, headers->absent) &&
         slice_is_printable(slice_text(headers->absent)))
         headers->list[1] = (struct reply_header){"insi-absent", headers->absent};
-    request_reply(request);
+    response_ok(request);
     request->reply.headers = headers->list;
 }
 
@@ -63,7 +63,7 @@ static void health_reply_with_names(struct request *request)
 void call_health_healthz(struct request *request)
 {
     const struct board *board = request->shared->board;
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
     json_put_text(out, "status", "ok");
     if (board_knows_level(board))
@@ -92,7 +92,7 @@ int call_health_readyz(struct request *request, struct map *map, MDB_txn *txn)
                              slice_text(proc_name(worker)), " process; see its log");
         return 0;
     }
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
     json_put_text(out, "status", "ok");
     json_end(out);

@@ -174,7 +174,7 @@ int call_jobs_list(struct request *request, struct map *map, MDB_txn *txn)
     if (request->verdict == REQUEST_UNFINISHED)
         return error;
     if (!list.has_value && request->long_answer != NULL)
-        long_answer_begin(request); /* an earlier step saw a large value, which has left since */
+        long_answer_begin(request); /* an earlier step saw a large value, which was removed since */
     return page_end(&list.page, request, error);
 }
 
@@ -182,18 +182,17 @@ int call_jobs_list(struct request *request, struct map *map, MDB_txn *txn)
 
 static bool jobs_take_ids(struct request *request, struct slice *out)
 {
-    const struct body_value *jobs = params_array(request, params_object(request), "jobs");
+    const struct json_value *jobs = params_array(request, params_object(request), "jobs");
     if (jobs == NULL)
         return false;
-    request->write.items = body_count(jobs);
-    uint8_t *ids =
-        h2o_mem_alloc_pool(&request->http->pool, (size_t)body_count(jobs) * JOB_ID_BYTES);
+    request->write.items = json_count(jobs);
+    uint8_t *ids = http_alloc(request->http, (size_t)json_count(jobs) * JOB_ID_BYTES);
     size_t len = 0;
-    for (const struct body_value *job = body_first(jobs); job < body_next(jobs);
-         job = body_next(job)) {
+    for (const struct json_value *job = json_first(jobs); job < json_next(jobs);
+         job = json_next(job)) {
         struct job_id id;
         struct slice text;
-        if (!body_text(job, &text) || !job_id_parse(text, &id)) {
+        if (!json_text(job, &text) || !job_id_parse(text, &id)) {
             request_refuse(request, REPLY_BAD_REQUEST,
                            "each of 'jobs' must be the 'job' of an item, not its 'id' or value");
             return false;
@@ -204,7 +203,7 @@ static bool jobs_take_ids(struct request *request, struct slice *out)
     return true;
 }
 
-/* Only the worker knows each item's `from`, so it holds the targets against the prefix. */
+/* Only the worker knows each item's `from`, so it compares the targets with the prefix. */
 void call_jobs_move(struct request *request)
 {
     struct command command;
@@ -214,7 +213,7 @@ void call_jobs_move(struct request *request)
         request_refuse(request, REPLY_BAD_REQUEST, "'to' must be another queue than 'key'");
         return;
     }
-    const bool names_jobs = body_find(params_object(request), "jobs") != NULL;
+    const bool names_jobs = json_find(params_object(request), "jobs") != NULL;
     command.prefix = auth_prefix(&request->who);
     request->write.items = LIMIT_BATCH_ITEMS;
     if (!names_jobs || jobs_take_ids(request, &command.jobs))
@@ -238,9 +237,9 @@ void call_jobs_moved(struct request *request, const struct inflight_outcome *out
     struct slice rest = outcome->detail;
     const uint8_t *step = slice_cut(&rest, sizeof(uint64_t) + 1).data;
     const uint64_t skipped = jobs_take_skipped(rest, first);
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
-    write_say_index(request, out, outcome->index);
+    write_put_index(request, out, outcome->index);
     json_put_uint(out, "moved", bytes_get_u64(step));
     json_put_bool(out, "more", step[sizeof(uint64_t)] != 0);
     if (skipped > 0) {
@@ -248,7 +247,7 @@ void call_jobs_moved(struct request *request, const struct inflight_outcome *out
         json_put_text(out, "first_skipped", first);
     }
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }
 
 /* A move concerns several queues, so the answer names the one that is missing. */
@@ -275,10 +274,10 @@ void call_jobs_remove(struct request *request)
 
 void call_jobs_removed(struct request *request, const struct inflight_outcome *outcome)
 {
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
-    write_say_index(request, out, outcome->index);
+    write_put_index(request, out, outcome->index);
     json_put_uint(out, "removed", bytes_get_u64(outcome->detail.data));
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }

@@ -1,4 +1,4 @@
-/* leases.c - what a consumer does with the items that it holds: ack, nack and extend. */
+/* leases.c - a consumer's calls for its leased items: ack, nack and extend. */
 #include "procs/gateway/api/leases.h"
 
 #include <inttypes.h>
@@ -23,11 +23,11 @@ void leases_put_id(struct buf *out, const char *name, const struct lease_id *id)
     json_put_text(out, name, text);
 }
 
-static bool leases_take_one(struct request *request, const struct body_value *value, uint8_t *out)
+static bool leases_take_one(struct request *request, const struct json_value *value, uint8_t *out)
 {
     uint64_t parts[LEASES_ID_PARTS];
     struct slice text;
-    if (body_text(value, &text) && params_parse_numbers(text, parts, LEASES_ID_PARTS) &&
+    if (json_text(value, &text) && params_parse_numbers(text, parts, LEASES_ID_PARTS) &&
         parts[2] >= 1 && parts[2] <= UINT32_MAX) {
         lease_id_put(out, &(struct lease_id){parts[0], parts[1], (uint32_t)parts[2]});
         return true;
@@ -39,8 +39,8 @@ static bool leases_take_one(struct request *request, const struct body_value *va
 /* The body has "id" or "ids". */
 static bool leases_take(struct request *request, struct slice *out)
 {
-    const struct body_value *body = params_object(request);
-    const struct body_value *one = body_find(body, "id"), *all = body_find(body, "ids");
+    const struct json_value *body = params_object(request);
+    const struct json_value *one = json_find(body, "id"), *all = json_find(body, "ids");
     if ((one != NULL) == (all != NULL)) {
         request_refuse(request, REPLY_BAD_REQUEST,
                        "send the id that a pop returned as 'id', or a list of them as 'ids'");
@@ -48,10 +48,10 @@ static bool leases_take(struct request *request, struct slice *out)
     }
     if (all != NULL && params_array(request, body, "ids") == NULL)
         return false;
-    const unsigned count = all != NULL ? body_count(all) : 1;
-    uint8_t *ids = h2o_mem_alloc_pool(&request->http->pool, (size_t)count * LEASE_ID_BYTES);
-    const struct body_value *value = all != NULL ? body_first(all) : one;
-    for (unsigned i = 0; i < count; i++, value = body_next(value)) {
+    const unsigned count = all != NULL ? json_count(all) : 1;
+    uint8_t *ids = http_alloc(request->http, (size_t)count * LEASE_ID_BYTES);
+    const struct json_value *value = all != NULL ? json_first(all) : one;
+    for (unsigned i = 0; i < count; i++, value = json_next(value)) {
         if (!leases_take_one(request, value, ids + (size_t)i * LEASE_ID_BYTES))
             return false;
     }
@@ -72,14 +72,15 @@ void call_leases_settle(struct request *request)
 
 static bool leases_take_error(struct request *request, struct slice *out)
 {
-    const struct body_value *error = body_find(params_object(request), "error");
-    if (error == NULL || (body_text(error, out) && out->len <= LIMIT_QUEUE_ERROR_BYTES))
+    const struct json_value *error = json_find(params_object(request), "error");
+    if (error == NULL || (json_text(error, out) && out->len <= LIMIT_QUEUE_ERROR_BYTES))
         return true;
     request_refuse(request, REPLY_BAD_REQUEST, "'error' must be a string of at most 1024 bytes");
     return false;
 }
 
-/* During an upgrade the error is left out, as one that does not fit: the item must still return. */
+/* During an upgrade the error text is left out, like one that does not fit, because the item must
+ * still return. */
 void call_leases_nack(struct request *request)
 {
     struct command command;
@@ -87,8 +88,8 @@ void call_leases_nack(struct request *request)
     if (!write_take(request, &command) || !leases_take(request, &command.leases) ||
         !leases_take_error(request, &command.error))
         return;
-    const struct body_value *body = params_object(request);
-    if (body_find(body, "counts") != NULL && !params_bool(request, body, "counts", &counts))
+    const struct json_value *body = params_object(request);
+    if (json_find(body, "counts") != NULL && !params_bool(request, body, "counts", &counts))
         return;
     command.refunds = !counts;
     if (command.error.len > 0 &&
@@ -108,9 +109,9 @@ void call_leases_settled(struct request *request, const struct inflight_outcome 
         request_refuse_outcome(request, E_LEASE_LOST);
         return;
     }
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
-    write_say_index(request, out, bytes_get_u64(outcome->detail.data));
+    write_put_index(request, out, bytes_get_u64(outcome->detail.data));
     if (is_list) {
         json_open_array(out, "lost");
         for (const uint8_t *at = lost; at < end; at += LEASE_ID_BYTES) {
@@ -120,5 +121,5 @@ void call_leases_settled(struct request *request, const struct inflight_outcome 
         json_close_array(out);
     }
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }

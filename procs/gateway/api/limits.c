@@ -21,7 +21,7 @@ struct limits_call {
 static struct limits_call *limits_begin(struct request *request)
 {
     if (request->own == NULL)
-        request->own = h2o_mem_alloc_pool(&request->http->pool, sizeof(struct limits_call));
+        request->own = http_alloc(request->http, sizeof(struct limits_call));
     struct limits_call *call = request->own;
     *call = (struct limits_call){.account.scope = request->who.scope};
     return call;
@@ -56,19 +56,19 @@ static const struct go_limit *go_limits_find(struct slice name)
     return NULL;
 }
 
-static bool go_limits_take_one(struct request *request, const struct body_value *name,
+static bool go_limits_take_one(struct request *request, const struct json_value *name,
                                uint8_t wanted[COMMAND_LIMITS_BYTES])
 {
     const struct go_limit *limit = go_limits_find(name->text);
-    const struct body_value *value = body_next(name);
+    const struct json_value *value = json_next(name);
     if (limit == NULL) {
         request_refuse(request, REPLY_BAD_REQUEST,
                        "'limits' has an unknown name; GET /limits shows them in 'max_limits'");
         return false;
     }
-    if (body_is(value, BODY_NULL))
+    if (json_is(value, JSON_KIND_NULL))
         return true;
-    if (!body_is(value, BODY_INTEGER) || value->integer < limit->least) {
+    if (!json_is(value, JSON_KIND_INTEGER) || value->integer < limit->least) {
         request_refuse_about(request, REPLY_BAD_REQUEST, "'", name->text,
                              limit->least > 0 ? "' must be a whole number from 1"
                                               : "' must be a whole number from 0");
@@ -80,18 +80,18 @@ static bool go_limits_take_one(struct request *request, const struct body_value 
     return true;
 }
 
-bool go_limits_take(struct request *request, const struct body_value *body,
+bool go_limits_take(struct request *request, const struct json_value *body,
                     uint8_t wanted[COMMAND_LIMITS_BYTES])
 {
-    const struct body_value *limits = body_find(body, "limits");
-    if (!body_is(limits, BODY_OBJECT)) {
+    const struct json_value *limits = json_find(body, "limits");
+    if (!json_is(limits, JSON_KIND_OBJECT)) {
         request_refuse(request, REPLY_BAD_REQUEST, "'limits' must be an object");
         return false;
     }
     for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++)
         bytes_put_u64(wanted + kind * sizeof(uint64_t), QUOTA_KEPT);
-    for (const struct body_value *name = body_first(limits); name < body_next(limits);
-         name = body_next(body_next(name))) {
+    for (const struct json_value *name = json_first(limits); name < json_next(limits);
+         name = json_next(json_next(name))) {
         if (!go_limits_take_one(request, name, wanted))
             return false;
     }
@@ -127,7 +127,7 @@ static void go_limits_put(struct buf *out, const struct quota *quota)
 
 /* ---- the scope ---- */
 
-/* E_NOT_FOUND: it does not exist. E_QUOTA_COUNTING: nobody can tell yet. */
+/* E_NOT_FOUND: it does not exist. E_QUOTA_COUNTING: the worker is still counting. */
 static int limits_check_scope(const struct map *map, MDB_txn *txn, const struct scope *scope)
 {
     const MDB_dbi scope_apikeys = map_database(map, MAP_SCOPE_APIKEYS);
@@ -170,17 +170,17 @@ int call_limits_find_scope(struct request *request, struct map *map, MDB_txn *tx
 
 /* ---- POST /admin/limits ---- */
 
-static bool limits_take_one(struct request *request, const struct body_value *body,
+static bool limits_take_one(struct request *request, const struct json_value *body,
                             enum quota_kind kind, uint64_t *out)
 {
-    const struct body_value *value = body_find(body, quota_name(kind));
+    const struct json_value *value = json_find(body, quota_name(kind));
     const int64_t least = kind == QUOTA_REQUESTS ? 1 : 0;
 
-    if (value == NULL || body_is(value, BODY_NULL)) {
+    if (value == NULL || json_is(value, JSON_KIND_NULL)) {
         *out = value == NULL ? QUOTA_KEPT : QUOTA_NONE;
         return true;
     }
-    if (body_is(value, BODY_INTEGER) && value->integer >= least) {
+    if (json_is(value, JSON_KIND_INTEGER) && value->integer >= least) {
         *out = (uint64_t)value->integer;
         return true;
     }
@@ -191,10 +191,10 @@ static bool limits_take_one(struct request *request, const struct body_value *bo
 }
 
 /* A misspelt limit that was ignored would leave the tenant without it. */
-static bool limits_check_names(struct request *request, const struct body_value *body)
+static bool limits_check_names(struct request *request, const struct json_value *body)
 {
-    for (const struct body_value *name = body_first(body); name < body_next(body);
-         name = body_next(body_next(name))) {
+    for (const struct json_value *name = json_first(body); name < json_next(body);
+         name = json_next(json_next(name))) {
         bool is_known = slice_equal(name->text, slice_text("scope"));
         for (enum quota_kind kind = 0; kind < QUOTA_KINDS && !is_known; kind++)
             is_known = slice_equal(name->text, slice_text(quota_name(kind)));
@@ -210,8 +210,8 @@ static bool limits_check_names(struct request *request, const struct body_value 
 
 static bool limits_take_body(struct request *request)
 {
-    const struct body_value *body;
-    const struct body_value missing = {.kind = BODY_NULL};
+    const struct json_value *body;
+    const struct json_value missing = {.kind = JSON_KIND_NULL};
     uint64_t limit;
 
     if (!params_body(request, REPLY_BAD_REQUEST, &body) || !limits_check_names(request, body))
@@ -222,7 +222,7 @@ static bool limits_take_body(struct request *request)
             return false;
         bytes_put_u64(call->wanted + kind * sizeof(limit), limit);
     }
-    const struct body_value *scope = body_find(body, "scope");
+    const struct json_value *scope = json_find(body, "scope");
     return api_keys_take_scope(request, scope != NULL ? scope : &missing, &call->target);
 }
 
@@ -300,18 +300,18 @@ void limits_put_account(struct buf *out, const struct request *request,
 
 void limits_answer(struct request *request, struct limits_account *account)
 {
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
 
     json_begin(out);
     limits_put_account(out, request, account);
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }
 
 static int limits_take_query(struct request *request, struct map *map, MDB_txn *txn)
 {
     struct limits_call *call = limits_begin(request);
-    struct body_value scope = {.kind = BODY_STRING};
+    struct json_value scope = {.kind = JSON_KIND_STRING};
 
     if (!query_find(&request->query, "scope", &scope.text))
         return 0;

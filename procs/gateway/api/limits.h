@@ -23,7 +23,7 @@ void limits_answer(struct request *request, struct limits_account *account);
 
 /* Reads the member "limits" of a Go client's body, as a QUOTA_SET needs it. False: it has built a
  * refusal. */
-bool go_limits_take(struct request *request, const struct body_value *body,
+bool go_limits_take(struct request *request, const struct json_value *body,
                     uint8_t wanted[COMMAND_LIMITS_BYTES]);
 
 /* Proposes the limits, and answers. wanted must stay as long as the request. */

@@ -6,13 +6,13 @@
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
 #include "procs/gateway/json/write.h"
-#include "procs/gateway/request/delivery.h"
 #include "procs/gateway/request/params.h"
+#include "procs/gateway/request/take.h"
 #include "shm/waiters.h"
 
 #define LOCKS_WAITERS_SHOWN 100
 
-/* ---- reads: the worker removes what has ended a moment later, so they leave it out ---- */
+/* ---- reads: they skip expired holders and waiters, which the worker removes later ---- */
 
 struct locks_reading {
     struct waiters_reader reader;
@@ -87,7 +87,7 @@ int call_locks_get(struct request *request, struct map *map, MDB_txn *txn)
     int error = lock_get(txn, map_database(map, MAP_LOCKS), &request->who.scope, key, &lock);
     if (error != 0 && error != E_NOT_FOUND)
         return error;
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
     json_put_string(out, "key", key);
     if (with_details) {
@@ -101,7 +101,7 @@ int call_locks_get(struct request *request, struct map *map, MDB_txn *txn)
         json_close_array(out);
     locks_put_members(out, &reading);
     json_end(out);
-    request_reply(request);
+    response_ok(request);
     return 0;
 }
 
@@ -135,7 +135,7 @@ int call_locks_list(struct request *request, struct map *map, MDB_txn *txn)
 
 /* ---- writes ---- */
 
-/* A process that is to end lets nobody wait. */
+/* A stopping process does not let the request wait. */
 void call_locks_acquire(struct request *request)
 {
     struct command command;
@@ -149,7 +149,7 @@ void call_locks_acquire(struct request *request)
     if (request->shared->process->stopping)
         command.wait_ms = 0;
     if (request->idempotency_key == NULL || may_wait) {
-        delivery_take(request, &command);
+        take_propose(request, &command);
         return;
     }
     /* The client can ask again, so the lock stays its own if it leaves. */
@@ -157,8 +157,8 @@ void call_locks_acquire(struct request *request)
 }
 
 /* Reads the time to live from the outcome. A repeated request gets the first outcome, so a part of
- * that time is over. Returns false after a refusal if nothing is left. A call gets 0
- * instead: a refusal would say that its transaction was not applied. */
+ * that time is over. Returns false after a refusal if nothing is left. A call gets 0 instead: a
+ * refusal would imply that its transaction was not applied. */
 static bool locks_take_ttl(struct request *request, const struct inflight_outcome *outcome,
                            uint64_t *ttl_ms)
 {
@@ -177,17 +177,17 @@ void call_locks_acquired(struct request *request, const struct inflight_outcome 
     uint64_t ttl_ms;
     if (!locks_take_ttl(request, outcome, &ttl_ms))
         return;
-    if (request->write.gives_back && !delivery_hand_over(request, outcome)) {
+    if (request->write.gives_back && !take_hand_over(request, outcome)) {
         request_refuse(request, REPLY_CONFLICT_HELD, "the client has left");
         return;
     }
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
     json_put_string(out, "key", request->write.key);
     json_put_uint(out, "fence", outcome->index);
     json_put_seconds(out, "ttl", ttl_ms);
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }
 
 /* There is no detail if a repeated request took its place, or if its wait was cancelled first. */
@@ -216,10 +216,10 @@ void call_locks_renewed(struct request *request, const struct inflight_outcome *
     uint64_t ttl_ms;
     if (!locks_take_ttl(request, outcome, &ttl_ms))
         return;
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
-    write_say_index(request, out, outcome->index);
+    write_put_index(request, out, outcome->index);
     json_put_seconds(out, "ttl", ttl_ms);
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }

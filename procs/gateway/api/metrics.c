@@ -14,7 +14,6 @@
 #include "base/version.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/queues.h"
-#include "procs/gateway/api/routes.h"
 #include "procs/gateway/request/write.h"
 #include "shm/metrics.h"
 
@@ -61,8 +60,7 @@ static void metrics_text_gauge(struct buf *out, const char *name, const char *he
 
 /* ---- histograms ---- */
 
-/* Prometheus wants each bucket to contain the ones before it. scale: what one unit is divided
- * by. */
+/* Prometheus wants cumulative buckets. scale: the divisor for bounds and sum. */
 static void metrics_text_histogram(struct buf *out, const char *name, const char *labels,
                                    const uint64_t *words, const uint64_t *bounds, double scale)
 {
@@ -205,20 +203,22 @@ static void metrics_print_refusals(struct buf *out, const struct metrics_page *p
 
 /* ---- requests ---- */
 
-static void metrics_route_labels(char out[METRICS_LABELS_BYTES], unsigned route)
+static void metrics_route_labels(char out[METRICS_LABELS_BYTES], const struct routes *routes,
+                                 unsigned route)
 {
     if (route == METRICS_NO_ROUTE)
         snprintf(out, METRICS_LABELS_BYTES, "route=\"other\"");
     else
         snprintf(out, METRICS_LABELS_BYTES, "method=\"%s\",route=\"%s\"",
-                 routes_table[route].method, routes_table[route].path);
+                 routes->table[route].method, routes->table[route].path);
 }
 
-static void metrics_print_statuses(struct buf *out, const struct metrics_page *page, unsigned route)
+static void metrics_print_statuses(struct buf *out, const struct metrics_page *page,
+                                   const struct routes *routes, unsigned route)
 {
     char labels[METRICS_LABELS_BYTES], status[16];
     uint64_t counts[METRICS_STATUSES];
-    metrics_route_labels(labels, route);
+    metrics_route_labels(labels, routes, route);
     size_t len = strlen(labels);
     metrics_sum_gateways(page, offsetof(struct metrics_gateway, routes[route].requests),
                          METRICS_STATUSES, counts);
@@ -232,7 +232,8 @@ static void metrics_print_statuses(struct buf *out, const struct metrics_page *p
     }
 }
 
-static void metrics_print_duration(struct buf *out, const struct metrics_page *page, unsigned route)
+static void metrics_print_duration(struct buf *out, const struct metrics_page *page,
+                                   const struct routes *routes, unsigned route)
 {
     char labels[METRICS_LABELS_BYTES];
     uint64_t words[METRICS_WORDS], sum = 0;
@@ -242,23 +243,24 @@ static void metrics_print_duration(struct buf *out, const struct metrics_page *p
         sum += words[i];
     if (sum == 0)
         return;
-    metrics_route_labels(labels, route);
+    metrics_route_labels(labels, routes, route);
     metrics_text_seconds(out, "http_request_duration_seconds", labels, words);
 }
 
 /* Calls that nobody has used have no lines. */
-static void metrics_print_requests(struct buf *out, const struct metrics_page *page)
+static void metrics_print_requests(struct buf *out, const struct metrics_page *page,
+                                   const struct routes *routes)
 {
     metrics_text_family(out, "http_requests_total", "counter",
                         "Requests by call and status of the response.");
-    for (unsigned i = 0; i < routes_count; i++)
-        metrics_print_statuses(out, page, i);
-    metrics_print_statuses(out, page, METRICS_NO_ROUTE);
+    for (unsigned i = 0; i < routes->count; i++)
+        metrics_print_statuses(out, page, routes, i);
+    metrics_print_statuses(out, page, routes, METRICS_NO_ROUTE);
     metrics_text_family(out, "http_request_duration_seconds", "histogram",
                         "Time from a complete request to the beginning of its response.");
-    for (unsigned i = 0; i < routes_count; i++)
-        metrics_print_duration(out, page, i);
-    metrics_print_duration(out, page, METRICS_NO_ROUTE);
+    for (unsigned i = 0; i < routes->count; i++)
+        metrics_print_duration(out, page, routes, i);
+    metrics_print_duration(out, page, routes, METRICS_NO_ROUTE);
 }
 
 /* ---- scopes ---- */
@@ -337,23 +339,23 @@ static const struct metrics_items {
     /* clang-format on */
 };
 
-struct metrics_look {
+struct metrics_scan {
     struct buf *out;
     enum proc worker;
 };
 
 static int metrics_print_items(struct map *map, MDB_txn *txn, void *arg)
 {
-    const struct metrics_look *look = arg;
+    const struct metrics_scan *scan = arg;
     for (unsigned i = 0; i < sizeof(metrics_items) / sizeof(metrics_items[0]); i++) {
         const struct metrics_items *items = &metrics_items[i];
         char labels[METRICS_LABELS_BYTES];
         MDB_stat stat;
-        if (items->worker != look->worker ||
+        if (items->worker != scan->worker ||
             mdb_stat(txn, map_database(map, items->database), &stat) != 0)
             continue;
         snprintf(labels, sizeof(labels), "kind=\"%s\"", items->kind);
-        metrics_text_line(look->out, "stored_items", labels, stat.ms_entries);
+        metrics_text_line(scan->out, "stored_items", labels, stat.ms_entries);
     }
     return 0;
 }
@@ -411,7 +413,7 @@ static void metrics_print_quotas(struct buf *out, const struct request_shared *s
 
 /* ---- queues ---- */
 
-/* The lines of a family must stand together. So one walk fills a buffer for each family. */
+/* The lines of a family must be adjacent. So one walk fills a buffer for each family. */
 enum metrics_queue_family {
     METRICS_QUEUE_ITEMS,
     METRICS_QUEUE_OLDEST,
@@ -609,8 +611,8 @@ static void metrics_print_data(struct buf *out, const struct request_shared *sha
                            (uint64_t)backup.st_mtime);
     metrics_text_family(out, "stored_items", "gauge", "Items in this node's data.");
     for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
-        struct metrics_look look = {out, worker};
-        (void)read_now(request_reads(shared, worker), READ_STALE, 0, metrics_print_items, &look);
+        struct metrics_scan scan = {out, worker};
+        (void)read_now(request_reads(shared, worker), READ_STALE, 0, metrics_print_items, &scan);
     }
 }
 
@@ -697,7 +699,7 @@ void call_metrics(struct request *request)
     const struct request_shared *shared = request->shared;
     struct metrics_page *page = metrics_page();
     const struct metrics *raft = metrics_of(page, PROC_RAFT, 0);
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     struct board_lease lease = {0};
     metrics_print_info(out, shared);
     if (board_read_lease(shared->board, &lease) == 0)
@@ -708,8 +710,8 @@ void call_metrics(struct request *request)
     metrics_print_data(out, shared);
     metrics_print_queues(out, shared);
     metrics_print_refusals(out, page);
-    metrics_print_requests(out, page);
+    metrics_print_requests(out, page, shared->routes);
     metrics_print_scopes(out, page, &shared->auth);
-    request_reply(request);
+    response_ok(request);
     request->reply.type = METRICS_TEXT_TYPE;
 }

@@ -15,7 +15,7 @@ __asm__(".pushsection .rodata\n"
 /* The call needs no token, so no request gets a copy of the text. */
 void call_openapi(struct request *request)
 {
-    request_answer(request);
-    request_reply(request);
-    request->reply.body = h2o_iovec_init(openapi_text, strlen(openapi_text));
+    response_begin(request);
+    response_ok(request);
+    request->reply.body = (http_bytes_t){(char *)openapi_text, strlen(openapi_text)};
 }

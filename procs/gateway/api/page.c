@@ -9,7 +9,7 @@
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/params.h"
 
-#define PAGE_BYTES (4u << 20) /* of keys and values; a page ends early beyond */
+#define PAGE_BYTES (4u << 20) /* of keys and values; above that, a page ends early */
 #define PAGE_LIMIT_OTHERWISE 100
 
 void page_note_last(struct page *page, struct slice key)
@@ -22,7 +22,7 @@ void page_note_last(struct page *page, struct slice key)
 static bool page_pass(struct page *page, struct slice key, uint64_t records)
 {
     page->seen += records;
-    if (page->seen < PAGE_LOOK_KEYS)
+    if (page->seen < PAGE_BATCH_KEYS)
         return true;
     page->seen = 0;
     if (clock_boot_ns() < page->until_ns)
@@ -44,7 +44,7 @@ bool page_count_records(struct page *page, struct slice key, uint64_t records)
     return false;
 }
 
-bool page_on_gone(struct slice key, void *arg)
+bool page_on_expired(struct slice key, void *arg)
 {
     return page_count_records(arg, key, 1);
 }
@@ -54,7 +54,7 @@ bool page_on_gone(struct slice key, void *arg)
 static bool page_waits_for_disk(struct page *page)
 {
     struct rusage usage;
-    if (page->count < LIMIT_SCAN_ITEMS || (page->count - LIMIT_SCAN_ITEMS) % PAGE_LOOK_KEYS != 0 ||
+    if (page->count < LIMIT_SCAN_ITEMS || (page->count - LIMIT_SCAN_ITEMS) % PAGE_BATCH_KEYS != 0 ||
         getrusage(RUSAGE_THREAD, &usage) != 0)
         return false;
     if (page->count == LIMIT_SCAN_ITEMS)
@@ -180,11 +180,11 @@ static bool page_take_query(struct page *page, struct request *request)
     return true;
 }
 
-/* Where the last step ended that counts, and where this one may note its end. */
+/* Returns two places: the end of the last valid step, and a spare one for this step's end. */
 static struct page_place *page_places(struct request *request)
 {
     if (request->own == NULL)
-        request->own = h2o_mem_alloc_pool(&request->http->pool, 2 * sizeof(struct page_place));
+        request->own = http_alloc(request->http, 2 * sizeof(struct page_place));
     return request->own;
 }
 
@@ -196,7 +196,7 @@ void page_resume(struct page *page, const struct page_place *place)
 
 static void page_open(struct page *page, struct request *request)
 {
-    *page = (struct page){.out = request_answer(request), .until_ns = clock_boot_ns() + STEP_NS};
+    *page = (struct page){.out = response_begin(request), .until_ns = clock_boot_ns() + STEP_NS};
     json_begin(page->out);
     json_open_array(page->out, "data");
 }
@@ -231,6 +231,6 @@ int page_end(struct page *page, struct request *request, int error)
     if (page->has_more)
         json_put_string(page->out, "next", slice_of(page->place.last, page->place.last_len));
     json_end(page->out);
-    request_reply(request);
+    response_ok(request);
     return 0;
 }

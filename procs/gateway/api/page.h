@@ -14,7 +14,7 @@
 #define PAGE_OFFSET_MAX 1000000 /* above that: 400. About 50 ms of work */
 #define PAGE_UNLISTED_MAX 20000 /* records that a page reads besides its items: about 1 ms */
 #define PAGE_DISK_READS_MAX 100 /* after its first LIMIT_SCAN_ITEMS items; then the page ends */
-#define PAGE_LOOK_KEYS 64       /* between two looks at the clock, or at the faults */
+#define PAGE_BATCH_KEYS 64      /* between two checks of the clock, or of page faults */
 
 struct page_place {  /* how far a walk has come */
     uint64_t passed; /* keys that count for the offset */
@@ -23,14 +23,14 @@ struct page_place {  /* how far a walk has come */
 };
 
 struct page {
-    struct buf *out; /* request_answer */
+    struct buf *out; /* response_begin */
     struct key_range range;
     uint64_t offset, limit;
     bool with_values, with_details;
     uint64_t until_ns; /* boot time: the step ends, unless the offset was reached */
     long faults;       /* the thread's major faults when the page had LIMIT_SCAN_ITEMS items */
     struct page_place place;
-    uint64_t seen, unlisted, count; /* since the last look at the clock; see above; items */
+    uint64_t seen, unlisted, count; /* keys in this batch; PAGE_UNLISTED_MAX; items */
     size_t left_out_bytes;          /* of a value that is not in `out` (long_answer.h) */
     bool has_more, is_unfinished;
     int error;
@@ -41,7 +41,7 @@ static inline bool page_has_objects(const struct page *page)
     return page->with_values || page->with_details;
 }
 
-/* What the query asks for, and the answer's beginning. False after a refusal. */
+/* Parses the query, and begins the answer. False after a refusal. */
 bool page_begin(struct page *page, struct request *request);
 
 /* Continues where a step ended. The place outlives the step that begins now. */
@@ -58,14 +58,14 @@ bool page_add(struct page *page, struct slice key, size_t value_bytes, page_memb
 bool page_on_key(struct slice key, const struct value_view *value, void *arg);
 
 /* This many records were read for the key, such as the waiters of a lock; page_add may have come
- * before. The page ends after PAGE_UNLISTED_MAX, and the next one continues after this key. It may
- * be that nothing more follows: then the next page is empty. False: the walk has to end. */
+ * before. The page ends after PAGE_UNLISTED_MAX, and the next one continues after this key. The
+ * next page may be empty. False: the walk has to end. */
 bool page_count_records(struct page *page, struct slice key, uint64_t records);
 
 /* The same for one expired entry, as a cache_gone_fn; arg: the page. */
-bool page_on_gone(struct slice key, void *arg);
+bool page_on_expired(struct slice key, void *arg);
 
-/* Builds the answer of a walk that came to error, or asks for its next step. 0, E_IO, E_CORRUPT. */
+/* Builds the answer, or asks for the next step. error: the walk's. Returns 0, E_IO or E_CORRUPT. */
 int page_end(struct page *page, struct request *request, int error);
 
 /* ---- a list whose items have no keys: the caller walks it, and writes each item ---- */

@@ -16,7 +16,7 @@ struct poll {         /* in the request's memory, and freed with it */
     struct feed_poll change;
     uint64_t after, end_ns;
     bool has_changed;    /* since `after`, or that is not known */
-    bool is_over;        /* the client gets what there is */
+    bool is_over;        /* the client gets the current value */
     const char *cut_off; /* why it is refused; NULL: it is not */
     struct share_claim place;
     struct poll_line *line;
@@ -104,7 +104,7 @@ static struct poll *poll_take(struct request *request, const struct poll_finding
         !params_query_seconds(request, &wanted, &wait_ms) || wait_ms == 0 ||
         !query_find(&request->query, "after", &text))
         return NULL;
-    struct poll *poll = h2o_mem_alloc_pool(&request->http->pool, sizeof(*poll));
+    struct poll *poll = http_alloc(request->http, sizeof(*poll));
     *poll = (struct poll){.polls = shared->polls,
                           .request = request,
                           .feed = shared->feeds[PROC_WORKER_SLOT(request->route->worker)],
@@ -135,14 +135,14 @@ bool poll_waits(struct request *request, const struct poll_finding *found)
     if (poll->is_over || request->shared->process->stopping || clock_boot_ns() >= poll->end_ns ||
         !poll_found_nothing_new(poll, found))
         return false;
-    if (request_is_of_outcast(request))
+    if (request_refuse_if_not_member(request))
         return true;
     if (!share_ledger_admits(&poll->polls->places, share_of(POLLS_MAX), &request->who.scope, 1)) {
         request_refuse_shared(request, METRICS_BOUND_WAITING_GETS,
                               "too many requests wait for changes");
         return true;
     }
-    /* This state has no newer value, so the feed need not look for one up to here. */
+    /* This state has no newer value, so the feed can skip the changes up to here. */
     poll->change.after = found->exists ? found->state_index : poll->after;
     poll->has_changed = false;
     request_pause(request, poll_begin);
@@ -169,19 +169,19 @@ unsigned polls_count(const struct polls *polls)
 
 static void poll_refuse_cut_off(struct request *request, const char *why)
 {
-    if (!request_is_of_outcast(request))
+    if (!request_refuse_if_not_member(request))
         request_refuse_about(request, REPLY_NO_LEADER,
                              "this node receives no changes: ", slice_text(why),
                              "; try another node");
-    request_send(request);
+    response_send(request);
 }
 
 static void polls_serve_woken(void *arg)
 {
     struct polls *polls = arg;
-    const uint64_t until_ns = clock_boot_ns() + POLLS_TURN_NS;
+    const struct budget budget = budget_begin(polls->turn_timer.timers, BUDGET_TURN_NS);
     struct poll *poll;
-    while ((poll = TAILQ_FIRST(&polls->woken)) != NULL && clock_boot_ns() < until_ns) {
+    while ((poll = TAILQ_FIRST(&polls->woken)) != NULL && budget_left_ns(&budget) > 0) {
         poll_leave(poll);
         if (poll->cut_off != NULL)
             poll_refuse_cut_off(poll->request, poll->cut_off);

@@ -2,7 +2,7 @@
  *
  * A read that finds nothing new begins a long wait (request/hold.h), which the feed (watch/feed.h)
  * ends when the key changes. Then the request reads again, with the token and the lease of that
- * moment. One change may wake thousands, so the loop serves them for POLLS_TURN_NS in each turn.
+ * moment. One change may wake thousands, so the loop serves them for BUDGET_TURN_NS in each turn.
  */
 #ifndef INSI_GATEWAY_POLLS_H
 #define INSI_GATEWAY_POLLS_H
@@ -11,16 +11,15 @@
 #include "procs/gateway/watch/feed.h"
 
 #define POLLS_MAX (1u << 16) /* scopes share them (base/share.h); above that: 429 */
-#define POLLS_TURN_NS 1000000ull
 
 struct polls *polls_new(struct timers *timers);
 
-/* ---- for a look(), whose request->own then belongs to the poll ---- */
+/* ---- for a read(), whose request->own then belongs to the poll ---- */
 
 /* Whether the request has any of the parameters of a long poll. */
 bool poll_is_wanted(const struct request *request);
 
-struct poll_finding { /* what the read has found under the key */
+struct poll_finding { /* the result of reading the key */
     enum change_of of;
     struct slice key; /* in the request's memory */
     bool exists;
@@ -28,8 +27,7 @@ struct poll_finding { /* what the read has found under the key */
     uint64_t state_index; /* of the state that was read */
 };
 
-/* Returns true if the look() is done with this: the request waits, or was refused. Otherwise it
- * answers with what it has found. */
+/* True: the request waits, or was refused. False: the caller answers with what it has found. */
 bool poll_waits(struct request *request, const struct poll_finding *found);
 
 /* ---- for all of them ---- */

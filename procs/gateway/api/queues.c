@@ -10,9 +10,9 @@
 #include "procs/gateway/api/leases.h"
 #include "procs/gateway/api/page.h"
 #include "procs/gateway/json/write.h"
-#include "procs/gateway/request/delivery.h"
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/params.h"
+#include "procs/gateway/request/take.h"
 #include "shm/queue_items.h"
 #include "shm/volatile.h"
 
@@ -87,12 +87,12 @@ static void queues_put_state(struct buf *out, const struct queues_state *state)
 static void queues_answer_length(struct request *request, struct slice key,
                                  const struct queues_state *state)
 {
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
     json_put_string(out, "key", key);
     queues_put_state(out, state);
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }
 
 int call_queues_length(struct request *request, struct map *map, MDB_txn *txn)
@@ -181,13 +181,13 @@ int call_queues_list(struct request *request, struct map *map, MDB_txn *txn)
 static void queues_answer_item(struct request *request, struct slice key, struct slice value,
                                uint64_t version)
 {
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
     json_put_string(out, "key", key);
     if (!request_put_read(request, out, "value", value, version))
         return;
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }
 
 static bool queues_take_first(const struct queue_job *job, void *arg)
@@ -229,20 +229,20 @@ void call_queues_peeked(struct request *request, const struct inflight_outcome *
 /* "paused" and "create" */
 static bool queues_take_flags(struct request *request, struct command *command)
 {
-    const struct body_value *body = params_object(request);
+    const struct json_value *body = params_object(request);
     bool is_paused, creates = true;
-    if (body_find(body, "paused") != NULL) {
+    if (json_find(body, "paused") != NULL) {
         if (!params_bool(request, body, "paused", &is_paused))
             return false;
         command->pause = is_paused ? COMMAND_PAUSE : COMMAND_RESUME;
     }
-    if (body_find(body, "create") != NULL && !params_bool(request, body, "create", &creates))
+    if (json_find(body, "create") != NULL && !params_bool(request, body, "create", &creates))
         return false;
     command->must_exist = !creates;
     return true;
 }
 
-/* It takes the oldest command that can say all of it, so that it works at the lowest level. */
+/* Uses the oldest command that has all the given fields, so that it needs the lowest level. */
 void call_queues_new(struct request *request)
 {
     struct command command;
@@ -288,40 +288,40 @@ void queues_put_job(struct buf *out, const struct job_id *job)
 void call_queues_pushed(struct request *request, const struct inflight_outcome *outcome)
 {
     struct job_id job;
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
     json_put_string(out, "key", request->write.key);
     json_put_raw(out, "new_length", pushed_split(outcome->detail, &job));
     queues_put_job(out, &job);
-    write_say_index(request, out, outcome->index);
+    write_put_index(request, out, outcome->index);
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }
 
-/* Clients that know no leases get one from a queue that has them, so QUEUE_POP is only for clusters
- * that know no leases either. A process that is to end lets nobody wait. */
+/* A queue with leases gives one to every pop, so QUEUE_POP is only for levels without leases. A
+ * stopping process does not let the request wait. */
 void call_queues_pop(struct request *request)
 {
     struct command command;
     if (!write_take(request, &command))
         return;
-    const struct body_value *body = params_object(request);
-    request->write.is_list = body_find(body, "count") != NULL;
+    const struct json_value *body = params_object(request);
+    request->write.is_list = json_find(body, "count") != NULL;
     bool is_new =
-        request->call != NULL || request->write.is_list || body_find(body, "lease") != NULL;
+        request->call != NULL || request->write.is_list || json_find(body, "lease") != NULL;
     if (!is_new && board_level(request->shared->board) < command_level(COMMAND_QUEUE_TAKE))
         command.operation = COMMAND_QUEUE_POP;
     if (request->shared->process->stopping)
         command.wait_ms = 0;
     request->write.items = (unsigned)command.count;
-    delivery_take(request, &command);
+    take_propose(request, &command);
 }
 
-static void queues_say_item(const struct request *request, struct buf *out,
+static void queues_put_item(const struct request *request, struct buf *out,
                             const struct popped *item, uint64_t index)
 {
     long_answer_put_value(request->long_answer, out, "value", item->value);
-    write_say_index(request, out, index);
+    write_put_index(request, out, index);
     if (item->lease_ms == 0)
         return;
     leases_put_id(out, "id", &item->id);
@@ -330,7 +330,7 @@ static void queues_say_item(const struct request *request, struct buf *out,
     json_put_seconds(out, "lease", item->lease_ms);
 }
 
-static void queues_say_items(const struct request *request, struct buf *out,
+static void queues_put_items(const struct request *request, struct buf *out,
                              const struct inflight_outcome *outcome)
 {
     struct slice rest = outcome->detail;
@@ -338,7 +338,7 @@ static void queues_say_items(const struct request *request, struct buf *out,
     json_open_array(out, "items");
     while (popped_next(&rest, &item)) {
         json_open_object(out, NULL);
-        queues_say_item(request, out, &item, outcome->index);
+        queues_put_item(request, out, &item, outcome->index);
         json_close_object(out);
     }
     json_close_array(out);
@@ -352,20 +352,20 @@ void call_queues_popped(struct request *request, const struct inflight_outcome *
         write_answer(request, outcome);
         return;
     }
-    if (request->write.gives_back && !delivery_hand_over(request, outcome)) {
+    if (request->write.gives_back && !take_hand_over(request, outcome)) {
         request_refuse(request, REPLY_QUEUE_EMPTY, "the client has left");
         return;
     }
     /* With "count":1 the answer has the item twice, which may be more than one buffer holds. */
     if (request->write.is_list && request->write.items == 1 && request->call == NULL)
         request->long_answer = long_answer_new(request->http, &request->shared->steps);
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
     json_put_string(out, "key", request->write.key);
     if (request->write.items == 1 && popped_next(&rest, &item))
-        queues_say_item(request, out, &item, outcome->index);
+        queues_put_item(request, out, &item, outcome->index);
     if (request->write.is_list)
-        queues_say_items(request, out, outcome);
+        queues_put_items(request, out, outcome);
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }

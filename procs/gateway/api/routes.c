@@ -3,16 +3,15 @@
 
 #include <string.h>
 
-#include "ipc/transaction.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/http/http_request.h"
+#include "shm/changes.h"
 #include "shm/metrics.h"
 
 /* For a change of the cluster, which may have to wait for a node that joins. It is less than the
  * timeout of insic, so that insic gets an answer. */
 #define ROUTES_CHANGE_MS 9000
 #define ROUTES_LOCK_MS 30000 /* "ttl" of a lock, if it is left out */
-#define ROUTES_BASE "/db/api/v1"
 
 /* The columns after the path: method, kind, right; then limiter and worker. */
 #define READS "GET", ROUTE_READ, ROUTE_MAY_READ
@@ -71,7 +70,7 @@
 #define KEEPS .flags = ROUTE_KEEPS_FOR_EVER
 
 /* The function reads all maps before each step of handle(). */
-#define FINDS(function) .flags = ROUTE_ALL_MAPS, .look = (function)
+#define FINDS(function) .flags = ROUTE_ALL_MAPS, .read = (function)
 
 /* Optional parameters of the query, and all other parameters and fields
  * (request/unknown_fields.h). */
@@ -81,11 +80,11 @@
     TAKES("prefix", "limit", "after", "offset", "values"), ALSO("from", "to", "reverse", "details")
 
 /* The JSON fields of the answer. By default it is the index. */
-#define ANSWER(...) .says = {__VA_ARGS__}
-#define ITS_INDEX {"index", WRITE_SAYS_INDEX}
-#define ITS_KEY {"key", WRITE_SAYS_KEY}
-#define NUMBER(name) {name, WRITE_SAYS_NUMBER}
-#define TEXT(name) {name, WRITE_SAYS_TEXT}
+#define ANSWER(...) .response = {__VA_ARGS__}
+#define ITS_INDEX {"index", WRITE_RESULT_INDEX}
+#define ITS_KEY {"key", WRITE_RESULT_KEY}
+#define NUMBER(name) {name, WRITE_RESULT_NUMBER}
+#define TEXT(name) {name, WRITE_RESULT_TEXT}
 
 /* What E_CONFLICT means. */
 #define CONFLICT(name, message) .conflict = {REPLY_CONFLICT_##name, (message)}
@@ -105,35 +104,36 @@
     [CHANGE_OF_CACHE] = KEY_CHECK(CACHE, COMMAND(CACHE_CHECK, KEY, IF_VALUE(name)))}
 /* clang-format on */
 
-const struct route routes_key_checks[] = KEY_CHECKS("value");
+static const struct route routes_key_checks[] = KEY_CHECKS("value");
 static const struct route routes_conditions[] = KEY_CHECKS("old_value");
-const struct route routes_lock_check = {"/check",
-                                        CHECKS,
-                                        VALUES,
-                                        COMMAND(LOCK_CHECK, FIELD("lock", WRITE_KEY, key), FENCE),
-                                        .handle = call_check_lock,
-                                        .flags = ROUTE_OWN_FIELDS};
-const struct route routes_tags_check = {"/check", CHECKS, VALUES, COMMAND(VALUE_MATCH, KEY)};
+static const struct route routes_lock_check = {
+    "/check",
+    CHECKS,
+    VALUES,
+    COMMAND(LOCK_CHECK, FIELD("lock", WRITE_KEY, key), FENCE),
+    .handle = call_check_lock,
+    .flags = ROUTE_OWN_FIELDS};
+static const struct route routes_tags_check = {"/check", CHECKS, VALUES, COMMAND(VALUE_MATCH, KEY)};
 
 /* clang-format off */
 #define DELETE_PREFIX(worker, name) \
     {"/delete/prefix", WRITES, RATE_VALUES, worker, .command = COMMAND_##name, \
      .handle = call_delete_prefix, .applied = call_deleted_prefix, ALSO("prefix", "of", "all")}
 /* clang-format on */
-const struct route routes_prefix_deletes[] = {
+static const struct route routes_prefix_deletes[] = {
     [CHANGE_OF_VALUES] = DELETE_PREFIX(PROC_STORAGE, VALUE_DELETE_PREFIX),
     [CHANGE_OF_ATOMICS] = DELETE_PREFIX(PROC_STORAGE, ATOMIC_DELETE_PREFIX),
     [CHANGE_OF_CACHE] = DELETE_PREFIX(PROC_CACHEQ, CACHE_DELETE_PREFIX)};
 
-const struct route routes_table[] = {
-    {"/get", READS, VALUES, .look = call_values_get, TAKES("after", "wait"),
+static const struct route routes_table[] = {
+    {"/get", READS, VALUES, .read = call_values_get, TAKES("after", "wait"),
      COMMAND(VALUE_GET, KEY, WAIT), .applied = call_values_got, ALSO("key")},
     {"/watch", "GET", ROUTE_SUBSCRIBE, ROUTE_MAY_READ, VALUES, .handle = call_watch,
      TAKES("prefix", "key", "of", "after", "values"), .worker_of = call_watch_worker,
      .flags = ROUTE_EVENT_STREAM, ALSO("ping")},
-    {"/iterate/prefix", READS, VALUES, .look = call_values_iterate, RANGES(0)},
+    {"/iterate/prefix", READS, VALUES, .read = call_values_iterate, RANGES(0)},
     {"/batchget", "POST", ROUTE_READ, ROUTE_MAY_READ, UNLIMITED, .flags = ROUTE_BODY_FIRST,
-     .handle = call_batchget, .look = call_batchget_look, ALSO("keys", "of")},
+     .handle = call_batchget, .read = call_batchget_read, ALSO("keys", "of")},
     {"/set", WRITES, VALUES, COMMAND(VALUE_SET, KEY, VALUE), KEEPS, IF_KEY(VALUES, TAGS)},
     {"/delete", WRITES, VALUES, COMMAND(VALUE_DELETE, KEY), IF_KEY(VALUES, TAGS)},
     DELETE_PREFIX(PROC_STORAGE, VALUE_DELETE_PREFIX),
@@ -150,9 +150,9 @@ const struct route routes_table[] = {
     {"/append", WRITES, VALUES, COMMAND(VALUE_APPEND, KEY, VALUE),
      ANSWER(ITS_INDEX, NUMBER("length")), KEEPS, IF_KEY(VALUES)},
 
-    {"/cache/get", READS, CACHE, .look = call_cache_look, .flags = ROUTE_NEEDS_TIME,
+    {"/cache/get", READS, CACHE, .read = call_cache_get, .flags = ROUTE_NEEDS_TIME,
      COMMAND(CACHE_GET, KEY), .applied = call_cache_got, ALSO("key")},
-    {"/cache/iterate/prefix", READS, CACHE, .look = call_cache_iterate, RANGES(ROUTE_NEEDS_TIME)},
+    {"/cache/iterate/prefix", READS, CACHE, .read = call_cache_iterate, RANGES(ROUTE_NEEDS_TIME)},
     {"/cache/set", WRITES, CACHE, COMMAND(CACHE_SET, KEY, VALUE, TTL, EVICT),
      .handle = call_cache_set, IF_KEY(CACHE)},
     {"/cache/delete", WRITES, CACHE, COMMAND(CACHE_DELETE, KEY), IF_KEY(CACHE)},
@@ -165,9 +165,9 @@ const struct route routes_table[] = {
     {"/cache/bump", WRITES, CACHE, COMMAND(CACHE_BUMP, KEY, CHANGE("value"), TTL, EXACT(ADDED)),
      .applied = call_cache_bumped, .handle = call_values_bump, BELOW_ZERO, IF_KEY(CACHE)},
 
-    {"/atomic/get", READS, ATOMICS, .look = call_counters_get, COMMAND(ATOMIC_GET, KEY),
+    {"/atomic/get", READS, ATOMICS, .read = call_counters_get, COMMAND(ATOMIC_GET, KEY),
      .applied = call_counters_got, ALSO("key")},
-    {"/atomic/iterate/prefix", READS, ATOMICS, .look = call_counters_iterate, RANGES(0)},
+    {"/atomic/iterate/prefix", READS, ATOMICS, .read = call_counters_iterate, RANGES(0)},
     {"/atomic/add", WRITES, ATOMICS, COMMAND(ATOMIC_ADD, KEY, CHANGE("delta"), EXACT()),
      ANSWER(ITS_KEY, NUMBER("new_value"), TEXT("text"), ITS_INDEX), KEEPS,
      .handle = call_values_bump, BELOW_ZERO, IF_KEY(ATOMICS)},
@@ -185,26 +185,26 @@ const struct route routes_table[] = {
     {"/lock/renew", WRITES, VALUES, COMMAND(LOCK_RENEW, KEY, FENCE, LOCK_TTL),
      .applied = call_locks_renewed},
     {"/lock/release", WRITES, VALUES, COMMAND(LOCK_RELEASE, KEY, FENCE)},
-    {"/lock/get", READS, VALUES, .look = call_locks_get, .flags = ROUTE_NEEDS_TIME,
+    {"/lock/get", READS, VALUES, .read = call_locks_get, .flags = ROUTE_NEEDS_TIME,
      ALSO("key", "details")},
-    {"/lock/list", READS, VALUES, .look = call_locks_list, .flags = ROUTE_NEEDS_TIME,
+    {"/lock/list", READS, VALUES, .read = call_locks_list, .flags = ROUTE_NEEDS_TIME,
      ALSO("prefix", "limit", "after", "offset")},
 
     {"/blobs/", READS, VALUES, .flags = ROUTE_KEY_IN_PATH | ROUTE_APIKEY_IN_QUERY,
-     .look = call_blobs_get},
+     .read = call_blobs_get},
     {"/blobs/", "PUT", ROUTE_WRITE, ROUTE_MAY_WRITE, VALUES,
      .flags = ROUTE_KEY_IN_PATH | ROUTE_STREAMS_BODY, .command = COMMAND_BLOB_PUT,
      .handle = call_blobs_put, .applied = call_blobs_stored, CONDITIONS(TAGS)},
     {"/blobs/", "DELETE", ROUTE_WRITE, ROUTE_MAY_WRITE, VALUES, .flags = ROUTE_KEY_IN_PATH,
      .command = COMMAND_BLOB_DELETE, .handle = call_blobs_delete, CONDITIONS(TAGS)},
-    {"/blobs", READS, VALUES, .look = call_blobs_list, TAKES("prefix", "limit", "after"),
+    {"/blobs", READS, VALUES, .read = call_blobs_list, TAKES("prefix", "limit", "after"),
      ALSO("offset")},
     {"/blob/set", WRITES, VALUES, .flags = ROUTE_STREAMS_BODY, .command = COMMAND_BLOB_PUT,
      .handle = call_blobs_form, .applied = call_blobs_stored},
-    {"/blob/get", READS, VALUES, .flags = ROUTE_APIKEY_IN_QUERY, .look = call_blobs_get,
+    {"/blob/get", READS, VALUES, .flags = ROUTE_APIKEY_IN_QUERY, .read = call_blobs_get,
      ALSO("key")},
     {"/blob/delete", WRITES, VALUES, COMMAND(BLOB_DELETE, KEY)},
-    {"/blob/iterate/prefix", READS, VALUES, .look = call_blobs_iterate, .flags = ROUTE_PAGES_AS_GO,
+    {"/blob/iterate/prefix", READS, VALUES, .read = call_blobs_iterate, .flags = ROUTE_PAGES_AS_GO,
      TAKES("prefix", "limit", "after", "offset")},
 
     {"/queue/push", WRITES, QUEUES, COMMAND(QUEUE_PUSH, KEY, VALUE, DELAY), KEEPS,
@@ -220,16 +220,16 @@ const struct route routes_table[] = {
      COMMAND(QUEUE_EXTEND, KEY,
              FIELD("lease", WRITE_SECONDS, lease_ms, false, 0, LIMIT_LEASE_MS, 1)),
      .handle = call_leases_settle, .applied = call_leases_settled, ALSO("id", "ids")},
-    {"/queue/length", READS, QUEUES, .look = call_queues_length, COMMAND(QUEUE_LENGTH, KEY),
+    {"/queue/length", READS, QUEUES, .read = call_queues_length, COMMAND(QUEUE_LENGTH, KEY),
      .applied = call_queues_measured, ALSO("key")},
-    {"/queue/peek", READS, QUEUES, .look = call_queues_peek, COMMAND(QUEUE_PEEK, KEY),
+    {"/queue/peek", READS, QUEUES, .read = call_queues_peek, COMMAND(QUEUE_PEEK, KEY),
      .applied = call_queues_peeked, ALSO("key")},
-    {"/queue/list", READS, QUEUES, .look = call_queues_list, TAKES("prefix", "limit", "after"),
+    {"/queue/list", READS, QUEUES, .read = call_queues_list, TAKES("prefix", "limit", "after"),
      ALSO("offset")},
     {"/queue/new", WRITES, QUEUES, COMMAND(QUEUE_NEW, KEY, LEASE, MAX_ATTEMPTS, DEAD),
      .handle = call_queues_new, ALSO("paused", "create")},
     {"/queue/delete", WRITES, QUEUES, COMMAND(QUEUE_DELETE, KEY)},
-    {"/queue/items", READS, QUEUES, .look = call_jobs_list, .flags = ROUTE_NEEDS_TIME,
+    {"/queue/items", READS, QUEUES, .read = call_jobs_list, .flags = ROUTE_NEEDS_TIME,
      ALSO("key", "state", "after", "limit", "values", "max_bytes", "job")},
     {"/queue/move", POPS, QUEUES, COMMAND(QUEUE_MOVE, KEY, OPTIONAL("to", WRITE_KEY, to, 0, ADDED)),
      .handle = call_jobs_move, .applied = call_jobs_moved, .refused = call_jobs_not_moved,
@@ -252,7 +252,7 @@ const struct route routes_table[] = {
     {"/alias/set", "GET", ROUTE_WRITE, ROUTE_MAIN_KEY, SYSTEM, .handle = call_alias_create,
      .applied = call_alias_created, .not_found = "this API key has just ended",
      CONFLICT(EXISTS, "this API key has 100 aliases; delete one first")},
-    {"/alias/list", "GET", ROUTE_READ, ROUTE_MAIN_KEY, SYSTEM, .look = call_alias_list},
+    {"/alias/list", "GET", ROUTE_READ, ROUTE_MAIN_KEY, SYSTEM, .read = call_alias_list},
     {"/alias/delete", "POST", ROUTE_WRITE, ROUTE_MAIN_KEY, SYSTEM, .handle = call_alias_delete,
      .flags = ROUTE_REVOKES, .not_found = "this API key has no such alias", ALSO("alias")},
     {"/admin/api/create", ROOT_WRITES, SYSTEM, .handle = call_api_keys_create,
@@ -265,11 +265,11 @@ const struct route routes_table[] = {
      CONFLICT(EXISTS, "other API keys use this scope: revoke a key to keep the data, or send "
                       "'data':true to delete the data and all its keys"),
      ALSO("id", "key", "scope", "data")},
-    {"/admin/api/list", ROOT_READS, SYSTEM, .look = call_api_keys_list, TAKES("limit", "after")},
-    {"/admin/limits", ROOT_WRITES, SYSTEM, .look = call_limits_find_scope,
+    {"/admin/api/list", ROOT_READS, SYSTEM, .read = call_api_keys_list, TAKES("limit", "after")},
+    {"/admin/limits", ROOT_WRITES, SYSTEM, .read = call_limits_find_scope,
      .handle = call_limits_set, .not_found = "no such API key or scope", .flags = ROUTE_OWN_FIELDS},
     {"/limits", "GET", ROUTE_READ, ROUTE_ANY_TOKEN, SYSTEM, .flags = ROUTE_ALL_MAPS,
-     .look = call_limits_get, TAKES("scope"), .not_found = "no such API key or scope"},
+     .read = call_limits_get, TAKES("scope"), .not_found = "no such API key or scope"},
     {"/admin/cluster", "GET", ROUTE_LOCAL, ROUTE_ROOT, SYSTEM, .handle = call_cluster_show},
     {"/admin/cluster/join", ROOT_WRITES, MEMBERS, .handle = call_cluster_join,
      ALSO("id", "raft_address")},
@@ -298,7 +298,7 @@ const struct route routes_table[] = {
     {"/healthz", "GET", ROUTE_LOCAL, ROUTE_ANYBODY, UNLIMITED, .handle = call_health_healthz,
      .flags = ROUTE_FOR_MACHINES},
     {"/readyz", "GET", ROUTE_READ, ROUTE_ANYBODY, UNLIMITED, 500,
-     .flags = ROUTE_BOTH_MAPS | ROUTE_FOR_MACHINES | ROUTE_NEEDS_TIME, .look = call_health_readyz},
+     .flags = ROUTE_BOTH_MAPS | ROUTE_FOR_MACHINES | ROUTE_NEEDS_TIME, .read = call_health_readyz},
     {"/metrics", "GET", ROUTE_LOCAL, ROUTE_ROOT_OR_ADMIN, UNLIMITED, .handle = call_metrics,
      .flags = ROUTE_FOR_MACHINES},
     {"/openapi.json", "GET", ROUTE_LOCAL, ROUTE_ANYBODY, UNLIMITED, .handle = call_openapi,
@@ -306,26 +306,18 @@ const struct route routes_table[] = {
     {"/console", "GET", ROUTE_LOCAL, ROUTE_ANYBODY, UNLIMITED, .handle = call_console,
      .flags = ROUTE_CONSOLE},
 };
-const unsigned routes_count = sizeof(routes_table) / sizeof(routes_table[0]);
-_Static_assert(sizeof(routes_table) / sizeof(routes_table[0]) <= METRICS_ROUTES,
-               "each call has counters of its own");
+#define ROUTES_COUNT (sizeof(routes_table) / sizeof(routes_table[0]))
+_Static_assert(ROUTES_COUNT <= METRICS_ROUTES, "each call has counters of its own");
 
-const struct route *routes_find_call(struct slice path)
-{
-    for (unsigned i = 0; i < routes_count; i++) {
-        const struct route *route = &routes_table[i];
-        if (slice_equal(path, slice_text(route->path)) && transaction_allows((int)route->command))
-            return route;
-    }
-    return NULL;
-}
+const struct routes routes_all = {routes_table,       ROUTES_COUNT,       routes_key_checks,
+                                  &routes_lock_check, &routes_tags_check, routes_prefix_deletes};
 
 bool routes_streams_body(struct slice method, struct slice target)
 {
     if (slice_equal(method, slice_text("GET")) ||
         !slice_equal(slice_cut(&target, sizeof(ROUTES_BASE) - 1), slice_text(ROUTES_BASE)))
         return false;
-    for (unsigned i = 0; i < routes_count; i++) {
+    for (unsigned i = 0; i < ROUTES_COUNT; i++) {
         const struct route *route = &routes_table[i];
         struct slice rest = target;
         if (route_has(route, ROUTE_STREAMS_BODY) &&
@@ -362,13 +354,6 @@ static bool routes_path_fits(const struct route *route, struct slice path)
                                                : slice_equal(path, own);
 }
 
-struct slice routes_key_in_path(const struct route *route, const h2o_req_t *http)
-{
-    const struct slice path = http_path(http);
-    const size_t before = strlen(ROUTES_BASE) + strlen(route->path);
-    return slice_of((const char *)path.data + before, path.len - before);
-}
-
 /* is_below: the path followed ROUTES_BASE. */
 static bool routes_serves(const struct route *route, struct slice path, bool is_below,
                           enum http_port port)
@@ -380,7 +365,7 @@ static bool routes_serves(const struct route *route, struct slice path, bool is_
             (port == HTTP_PUBLIC && (is_below || route_has(route, ROUTE_ALSO_AT_ROOT))));
 }
 
-const struct route *routes_find(const h2o_req_t *http, enum http_port port, const char **allow)
+const struct route *routes_find(const http_request_t *http, enum http_port port, const char **allow)
 {
     const size_t base = sizeof(ROUTES_BASE) - 1;
     const struct slice method = slice_of(http->input.method.base, http->input.method.len);
@@ -389,7 +374,7 @@ const struct route *routes_find(const h2o_req_t *http, enum http_port port, cons
     *allow = NULL;
     if (is_below)
         path = slice_of((const char *)path.data + base, path.len - base);
-    for (unsigned i = 0; i < routes_count; i++) {
+    for (unsigned i = 0; i < ROUTES_COUNT; i++) {
         const struct route *route = &routes_table[i];
         if (!routes_serves(route, path, is_below, port))
             continue;

@@ -20,7 +20,7 @@
 static bool subscribing_check_origin(struct request *request)
 {
     const struct config *config = &request->shared->process->config;
-    const h2o_iovec_t host = request->http->input.authority;
+    const http_bytes_t host = request->http->input.authority;
     struct slice origin = http_header(request->http, "origin");
     if (origin.len == 0 ||
         origin_is_allowed(origin, slice_of(host.base, host.len), &config->sessions.allowed_origins))
@@ -32,7 +32,7 @@ static bool subscribing_check_origin(struct request *request)
 
 bool subscribing_check_socket(struct request *request, const char *otherwise)
 {
-    switch (websocket_look(request->http)) {
+    switch (websocket_check_offer(request->http)) {
     case WEBSOCKET_OFFERED:
         return subscribing_check_origin(request);
     case WEBSOCKET_MALFORMED:
@@ -69,7 +69,7 @@ bool subscribing_take_ping(struct request *request, struct subscriber_params *pa
     return false;
 }
 
-/* A browser that comes again names the last event that it had, whatever the address says. */
+/* A browser that reconnects names its last event, which overrides the position in the query. */
 bool subscribing_take_last(struct request *request, bool is_of_events,
                            struct subscriber_params *params)
 {
@@ -94,7 +94,7 @@ struct subscribing {  /* until the worker or the feed knows the subscriber */
 static void subscribing_refuse_late(struct request *request)
 {
     const struct reads *reads = request_reads(request->shared, PROC_STORAGE);
-    if (request_is_of_outcast(request))
+    if (request_refuse_if_not_member(request))
         return;
     if (reads_leader_is_known(reads))
         request_refuse(request, REPLY_NO_LEADER,
@@ -132,13 +132,12 @@ static void subscribing_refuse(struct request *request, int error)
 }
 
 /* Older releases ignore `ping`. By this header a client knows that it can rely on its interval. */
-static void subscribing_describe_pings(h2o_req_t *http, const struct subscriber *subscriber)
+static void subscribing_describe_pings(http_request_t *http, const struct subscriber *subscriber)
 {
-    char *text = h2o_mem_alloc_pool(&http->pool, SUBSCRIBING_SECONDS_BYTES);
-    int len = snprintf(text, SUBSCRIBING_SECONDS_BYTES, "%.15g",
-                       (double)subscriber_ping_interval_ms(subscriber) / 1000);
-    h2o_add_header_by_str(&http->pool, &http->res.headers, H2O_STRLIT("ping-interval"), 0, NULL,
-                          text, (size_t)len);
+    char *text = http_alloc(http, SUBSCRIBING_SECONDS_BYTES);
+    snprintf(text, SUBSCRIBING_SECONDS_BYTES, "%.15g",
+             (double)subscriber_ping_interval_ms(subscriber) / 1000);
+    http_add_header(http, "ping-interval", text);
 }
 
 static void subscribing_on_placed(void *arg, int error)
@@ -149,7 +148,7 @@ static void subscribing_on_placed(void *arg, int error)
     wait_end(&subscribing->wait);
     if (error != 0) {
         subscribing_refuse(request, error);
-        request_send(request);
+        response_send(request);
         return;
     }
     http_awaited(request->http, true);
@@ -173,10 +172,9 @@ void subscribing_enter(struct request *request, enum proc worker, struct subscri
 {
     static const struct wait_kind kind = {.cancel = subscribing_cancel};
     struct request_shared *shared = request->shared;
-    if (request_is_of_outcast(request))
+    if (request_refuse_if_not_member(request))
         return;
-    struct subscribing *subscribing =
-        h2o_mem_alloc_pool(&request->http->pool, sizeof(*subscribing));
+    struct subscribing *subscribing = http_alloc(request->http, sizeof(*subscribing));
     *subscribing = (struct subscribing){.request = request};
     params->is_stale = request->is_stale;
     params->scope = request->who.scope;

@@ -1,4 +1,4 @@
-/* subscribing.h - what the calls have in common whose answers last: GET /events/subscribe,
+/* subscribing.h - the common parts of the calls with streamed answers: GET /events/subscribe,
  * /events/stream and /watch.
  */
 #ifndef INSI_GATEWAY_SUBSCRIBING_H

@@ -4,8 +4,8 @@
  * The handlers of each call's own row parse it and answer it (request_init_call). This file only
  * sorts the commands into a part for each worker, and the results back into the client's order.
  *
- * A write that comes alone and has conditions is a transaction of one call (checks.h). It keeps its
- * own row, and gets the answer of that call.
+ * A write that comes alone and has conditions is a transaction of one call (conditions.h). It keeps
+ * its own row, and gets the answer of that call.
  */
 #include <limits.h>
 
@@ -14,9 +14,8 @@
 #include "base/error.h"
 #include "base/version.h"
 #include "ipc/transaction.h"
-#include "procs/gateway/api/checks.h"
+#include "procs/gateway/api/conditions.h"
 #include "procs/gateway/api/handlers.h"
-#include "procs/gateway/api/routes.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/admission.h"
 #include "procs/gateway/request/idempotency_key.h"
@@ -28,14 +27,14 @@
 
 #define TRANSACTIONS_NO_CALL UINT_MAX
 #define TRANSACTIONS_ITEMS 5000
-#define TRANSACTIONS_MARKS (3 * BODY_VALUES_MAX) /* enough for the most calls and items together */
+#define TRANSACTIONS_MARKS (3 * JSON_VALUES_MAX) /* enough for the most calls and items together */
 #define TRANSACTIONS_CALL_DEPTH 3                /* {"do":[{ */
 #define TRANSACTIONS_PACKING_BYTES (1u << 20)    /* more than packing adds to all calls */
 
-/* What the answer needs of a call, or of the check for one of its conditions. */
+/* What the answer needs to know about a call, or of the check for one of its conditions. */
 struct transaction_command {
     const struct route *route;
-    const struct body_value *object;
+    const struct json_value *object;
     struct slice key;
     unsigned place; /* of the call in the client's list */
     unsigned items;
@@ -44,7 +43,7 @@ struct transaction_command {
 };
 
 struct transaction {                            /* request->own */
-    const struct body_value *next, *end;        /* the calls that are not packed yet */
+    const struct json_value *next, *end;        /* the calls that are not packed yet */
     struct gather_buf lists[PROC_WORKER_COUNT]; /* of packed commands, by PROC_WORKER_SLOT */
     unsigned lengths[PROC_WORKER_COUNT];        /* of those lists, in commands */
     unsigned workers;                           /* that get a part, as PROC_WORKER_BIT */
@@ -60,12 +59,12 @@ struct transaction {                            /* request->own */
 
 /* ---- which result counts ---- */
 
-/* What a worker says of its part. The first in this order decides the answer. */
+/* The outcome of a worker's part. The first in this order decides the answer. */
 enum part_rank {
     PART_KEY_REUSED, /* by the row's worker, which knows the key of every applied request */
-    PART_REPLAYED, /* a worker that aborted has not remembered the key, and may now say anything */
-    PART_FAILED,   /* as a whole */
-    PART_REFUSED,  /* because of one call */
+    PART_REPLAYED,   /* a worker that aborted has not remembered the key, and may report anything */
+    PART_FAILED,     /* as a whole */
+    PART_REFUSED,    /* because of one call */
     PART_ABORTED,
     PART_APPLIED,
     PART_NONE /* the worker had no part */
@@ -175,7 +174,7 @@ static int transactions_next_outcome(const struct transaction_command *command,
 }
 
 /* Appends the answer of the command at this place. A condition has none. */
-static int transactions_say_result(struct buf *out, const struct request *request, unsigned place,
+static int transactions_put_result(struct buf *out, const struct request *request, unsigned place,
                                    struct part_result *results)
 {
     const struct transaction *transaction = request->own;
@@ -195,8 +194,8 @@ static int transactions_say_result(struct buf *out, const struct request *reques
     return buf_append(out, call.reply.body.base, call.reply.body.len);
 }
 
-static void transactions_say_results(struct request *request, uint64_t index,
-                                     struct part_result *results)
+static void transactions_answer_results(struct request *request, uint64_t index,
+                                        struct part_result *results)
 {
     const struct transaction *transaction = request->own;
     struct buf out;
@@ -207,17 +206,17 @@ static void transactions_say_results(struct request *request, uint64_t index,
     json_put_uint(&out, "index", index);
     json_open_array(&out, "results");
     for (unsigned i = 0; i < transaction->count && error == 0; i++)
-        error = transactions_say_result(&out, request, i, results);
+        error = transactions_put_result(&out, request, i, results);
     json_close_array(&out);
     if (error == 0 && json_end(&out) == 0)
-        request_reply_with(request, &out);
+        response_ok_with(request, &out);
     else
         request_refuse_outcome(request, E_OUTCOME_UNKNOWN);
     buf_fini(&out);
 }
 
 /* The write follows its checks, and the request's own row answers it. */
-static void transactions_say_write(struct request *request, struct part_result *results)
+static void transactions_answer_write(struct request *request, struct part_result *results)
 {
     const struct transaction *transaction = request->own;
     struct inflight_outcome outcome;
@@ -260,9 +259,9 @@ static void transactions_answer(struct request *request, const struct inflight_o
     }
     request->write.age_ms = first->age_ms;
     if (first->outcome.error == 0 && transaction->is_one_write) {
-        transactions_say_write(request, results);
+        transactions_answer_write(request, results);
     } else if (first->outcome.error == 0) {
-        transactions_say_results(request, first->outcome.index, results);
+        transactions_answer_results(request, first->outcome.index, results);
     } else if (first->call != TRANSACTIONS_NO_CALL) {
         struct request call;
         transactions_answer_call(&call, request, first->call, &first->outcome);
@@ -289,13 +288,13 @@ static void transactions_on_gone(void *memory)
 }
 
 /* The calls are `count` values of the body, from first to end. */
-static struct transaction *transactions_new(struct request *request, const struct body_value *first,
-                                            const struct body_value *end, size_t count)
+static struct transaction *transactions_new(struct request *request, const struct json_value *first,
+                                            const struct json_value *end, size_t count)
 {
-    size_t bytes =
-        sizeof(struct transaction) + count * (1 + CHECKS_MAX) * sizeof(struct transaction_command);
+    size_t bytes = sizeof(struct transaction) +
+                   count * (1 + CONDITIONS_MAX) * sizeof(struct transaction_command);
     struct transaction *transaction =
-        h2o_mem_alloc_shared(&request->http->pool, bytes, transactions_on_gone);
+        http_alloc_with_fini(request->http, bytes, transactions_on_gone);
     *transaction = (struct transaction){.next = first, .end = end};
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
         gather_buf_init(&transaction->lists[i], LIMIT_COMMAND_BYTES);
@@ -305,25 +304,25 @@ static struct transaction *transactions_new(struct request *request, const struc
 /* NULL: the request is refused, or needs another step. */
 static struct transaction *transactions_parse(struct request *request)
 {
-    struct body *body = &request->body;
+    struct json_parser *body = &request->body;
     if (request->steps == 0) {
-        body_begin(body, &request->http->pool, request->http->entity.base,
-                   request->http->entity.len);
-        body_keep_raw(body, "data", TRANSACTIONS_CALL_DEPTH); /* of events */
+        json_parse_begin(body, &request->http->pool, request->http->entity.base,
+                         request->http->entity.len);
+        json_keep_raw(body, "data", TRANSACTIONS_CALL_DEPTH); /* of events */
         body->most_marks = TRANSACTIONS_MARKS;
     }
     if (!params_parse(request, REPLY_BATCH_TOO_LARGE)) {
         unsigned place;
-        if (body_is_wrong_in(body, "do", &place))
+        if (json_is_wrong_in(body, "do", &place))
             request_refuse_for_call(request, request, place);
         return NULL;
     }
-    if (!params_check_no_encoding(request, body_root(body), "do") ||
-        !unknown_fields_check_body(request, body_root(body)))
+    if (!params_check_no_encoding(request, json_root(body), "do") ||
+        !unknown_fields_check_body(request, json_root(body)))
         return NULL;
-    const struct body_value *calls = params_array(request, body_root(body), "do");
+    const struct json_value *calls = params_array(request, json_root(body), "do");
     return calls != NULL
-               ? transactions_new(request, body_first(calls), body_next(calls), body_count(calls))
+               ? transactions_new(request, json_first(calls), json_next(calls), json_count(calls))
                : NULL;
 }
 
@@ -331,20 +330,21 @@ static struct transaction *transactions_parse(struct request *request)
 
 static const struct route *transactions_find_check(struct request *call)
 {
-    const struct body_value *named = body_find(call->call, "of");
+    const struct json_value *named = json_find(call->call, "of");
     struct slice text = slice_of(NULL, 0);
     enum change_of of = CHANGE_OF_VALUES;
-    if (body_find(call->call, "lock") != NULL)
-        return &routes_lock_check;
-    body_text(named, &text);
-    return named == NULL || params_of(call, text, &of) ? &routes_key_checks[of] : NULL;
+    if (json_find(call->call, "lock") != NULL)
+        return call->shared->routes->lock_check;
+    json_text(named, &text);
+    return named == NULL || params_of(call, text, &of) ? &call->shared->routes->key_checks[of]
+                                                       : NULL;
 }
 
 /* NULL after a refusal. */
 static const struct route *transactions_find_route(struct request *call)
 {
     struct slice path;
-    if (!body_text(body_find(call->call, "call"), &path) || path.len > LIMIT_KEY_BYTES) {
+    if (!json_text(json_find(call->call, "call"), &path) || path.len > LIMIT_KEY_BYTES) {
         request_refuse(
             call, REPLY_BAD_REQUEST,
             "each item of 'do' must be an object whose 'call' is a path, such as '/set'");
@@ -352,11 +352,14 @@ static const struct route *transactions_find_route(struct request *call)
     }
     if (slice_equal(path, slice_text("/check")))
         return transactions_find_check(call);
-    const struct route *route = routes_find_call(path);
-    if (route == NULL)
-        request_refuse_about(call, REPLY_BAD_REQUEST, "'", path,
-                             "' is not a call that a transaction can have, such as '/set'");
-    return route;
+    const struct routes *routes = call->shared->routes;
+    for (const struct route *row = routes->table; row < routes->table + routes->count; row++) {
+        if (slice_equal(path, slice_text(row->path)) && transaction_allows((int)row->command))
+            return row;
+    }
+    request_refuse_about(call, REPLY_BAD_REQUEST, "'", path,
+                         "' is not a call that a transaction can have, such as '/set'");
+    return NULL;
 }
 
 /* Appends a packed command to the list of its worker. */
@@ -377,18 +380,18 @@ static void transactions_append(struct transaction *transaction, struct transact
 /* Adds a check for each condition of the call. False: it has a refusal, or needs another step. */
 static bool transactions_add_checks(struct transaction *transaction, struct request *call)
 {
-    struct checks checks;
-    if (!checks_take_all(call, &checks))
+    struct conditions conditions;
+    if (!conditions_take_all(call, &conditions))
         return false;
-    for (unsigned i = 0; i < checks.count; i++) {
-        const struct command *command = &checks.list[i].command;
+    for (unsigned i = 0; i < conditions.count; i++) {
+        const struct command *command = &conditions.list[i].command;
         struct gather_buf packed;
         struct pack pack;
         gather_buf_init(&packed, LIMIT_COMMAND_BYTES);
         pack_init_gather(&pack, &packed);
         CHECK(command_pack(&pack, command) == 0);
         request_need_level(call, command_level((int)command->operation));
-        const struct transaction_command check = {.route = checks.list[i].route,
+        const struct transaction_command check = {.route = conditions.list[i].route,
                                                   .object = call->call,
                                                   .key = command->key,
                                                   .is_condition = true};
@@ -448,7 +451,7 @@ static bool transactions_take_calls(struct request *request, struct transaction 
             return false;
         }
         request_need_level(request, call.write.level);
-        transaction->next = body_next(transaction->next);
+        transaction->next = json_next(transaction->next);
         if (transaction->next == transaction->end)
             return true;
     } while (clock_boot_ns() < until_ns);
@@ -546,13 +549,13 @@ void call_transaction(struct request *request)
 bool call_transaction_of_one(struct request *request)
 {
     struct transaction *transaction = request->own;
-    const struct body_value *body;
+    const struct json_value *body;
     if (!params_body(request, REPLY_BAD_REQUEST, &body))
         return true;
     if (transaction == NULL) {
-        if (!checks_are_named(request))
+        if (!conditions_are_named(request))
             return false;
-        request->own = transaction = transactions_new(request, body, body_next(body), 1);
+        request->own = transaction = transactions_new(request, body, json_next(body), 1);
         transaction->is_one_write = true;
     }
     if (transactions_take_calls(request, transaction) &&

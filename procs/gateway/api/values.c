@@ -8,7 +8,6 @@
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
 #include "procs/gateway/api/polls.h"
-#include "procs/gateway/api/routes.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
@@ -25,13 +24,13 @@ uint64_t values_split_result(struct slice detail, struct slice *value)
 
 static void values_answer(struct request *request, const struct value_view *value)
 {
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
     if (!request_put_read(request, out, "data", value->data, value->index))
         return;
     json_put_uint(out, "index", value->index);
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }
 
 /* The index is that of the state, so that the client can wait for a change after it. */
@@ -103,7 +102,7 @@ void call_values_bump(struct request *request)
 
 /* ---- batches: many values in one log entry ---- */
 
-static bool batch_item(struct request *request, const struct body_value *item,
+static bool batch_item(struct request *request, const struct json_value *item,
                        enum command_operation operation, struct slice *key, struct slice *value)
 {
     *value = slice_of(NULL, 0);
@@ -115,26 +114,26 @@ static bool batch_item(struct request *request, const struct body_value *item,
 }
 
 /* This may take several steps, and the command has to be packed within one. */
-static bool batch_decode_values(struct request *request, const struct body_value *array)
+static bool batch_decode_values(struct request *request, const struct json_value *array)
 {
-    const struct body_value *end = body_next(array);
-    for (const struct body_value *item = body_first(array); item < end; item = body_next(item)) {
+    const struct json_value *end = json_next(array);
+    for (const struct json_value *item = json_first(array); item < end; item = json_next(item)) {
         if (!params_decode_member(request, item, "value"))
             return false;
     }
     return params_check_no_encoding(request, params_object(request), "items");
 }
 
-static bool batch_encode(struct request *request, const struct body_value *array,
+static bool batch_encode(struct request *request, const struct json_value *array,
                          enum command_operation operation)
 {
     if (operation == COMMAND_VALUE_BATCH_SET && !batch_decode_values(request, array))
         return false;
     struct pack *pack = write_pack(request);
-    request->write.items = body_count(array);
+    request->write.items = json_count(array);
     command_batch_begin(pack, operation, &request->who.scope, request->write.items);
-    const struct body_value *end = body_next(array);
-    for (const struct body_value *item = body_first(array); item < end; item = body_next(item)) {
+    const struct json_value *end = json_next(array);
+    for (const struct json_value *item = json_first(array); item < end; item = json_next(item)) {
         struct slice key, value;
         if (!batch_item(request, item, operation, &key, &value))
             return false;
@@ -148,10 +147,10 @@ static bool batch_encode(struct request *request, const struct body_value *array
 
 static void batch_propose(struct request *request, const char *name)
 {
-    const struct body_value *body;
+    const struct json_value *body;
     if (!params_body(request, REPLY_BATCH_TOO_LARGE, &body))
         return;
-    const struct body_value *array = params_array(request, body, name);
+    const struct json_value *array = params_array(request, body, name);
     if (array != NULL && batch_encode(request, array, request->route->command))
         write_submit(request, PROC_STORAGE);
 }
@@ -168,15 +167,15 @@ void call_values_batchdelete(struct request *request)
 
 /* ---- by prefix ---- */
 
-static bool batch_take_prefix(struct request *request, const struct body_value *body,
+static bool batch_take_prefix(struct request *request, const struct json_value *body,
                               struct slice *prefix)
 {
     bool is_all = false;
-    if (body_find(body, "all") != NULL && !params_bool(request, body, "all", &is_all))
+    if (json_find(body, "all") != NULL && !params_bool(request, body, "all", &is_all))
         return false;
-    if (!body_text(body_find(body, "prefix"), prefix)) {
+    if (!json_text(json_find(body, "prefix"), prefix)) {
         request_refuse(request, REPLY_BAD_REQUEST,
-                       body_find(body, "prefix") == NULL ? "'prefix' is missing"
+                       json_find(body, "prefix") == NULL ? "'prefix' is missing"
                                                          : "'prefix' must be a string");
         return false;
     }
@@ -193,11 +192,11 @@ void call_delete_prefix(struct request *request)
 {
     struct command command = {.scope = request->who.scope};
     enum change_of of;
-    const struct body_value *body;
+    const struct json_value *body;
     if (!params_body(request, REPLY_BAD_REQUEST, &body) || !params_body_of(request, body, &of) ||
         !batch_take_prefix(request, body, &command.prefix))
         return;
-    const struct route *row = &routes_prefix_deletes[of];
+    const struct route *row = &request->shared->routes->prefix_deletes[of];
     if (request->call != NULL) /* a transaction gives each call to the worker of its row */
         request->route = row;
     command.operation = row->command;

@@ -1,4 +1,4 @@
-/* watch.c - GET /watch: what a watcher asks for. watch/feed.h says what it gets. */
+/* watch.c - GET /watch: parses a watcher's request. watch/feed.h serves it. */
 #include "procs/gateway/watch/feed.h"
 
 #include "procs/gateway/api/handlers.h"

@@ -16,7 +16,7 @@
 #include "base/share.h"
 
 #define BLOCKING_COMMAND_BYTES 1024
-#define BLOCKING_SPARE_PLACES 1 /* if no more are left, a session is relieved */
+#define BLOCKING_SPARE_PLACES 1 /* if no more are left, waiters are moved or carried */
 
 enum waiter_state {
     WAITER_PROPOSED,
@@ -57,7 +57,7 @@ struct session {
     uint64_t kept_bytes; /* ... the worker keeps these bytes of items */
     uint64_t carries_below; /* waiters with a lower sequence are carried */
     struct timer renewal_timer;
-    struct timer review_timer; /* cancels, moves and ends what cannot be done on the spot */
+    struct timer review_timer; /* does the cancels, moves and ends that were put off */
     bool is_renewing;
     bool is_broken;   /* the outcome of its waiters is unknown */
     bool is_emptying; /* its waiters move to another session */
@@ -154,7 +154,7 @@ static bool session_may_go(const struct session *session)
 }
 
 /* A timer removes it, because the caller may be inside a callback of its proposals. */
-static void session_go_if_unused(struct session *session)
+static void session_end_if_unused(struct session *session)
 {
     if (session_may_go(session))
         session_review_in(session, 0);
@@ -168,7 +168,7 @@ static void session_on_renewed(void *arg, const struct inflight_outcome *outcome
         session_break(session);
     else if (session->waiting_count > 0 && !timer_is_set(&session->renewal_timer))
         timer_set(&session->renewal_timer, 0); /* the next one is overdue */
-    session_go_if_unused(session);
+    session_end_if_unused(session);
 }
 
 static bool session_renew(struct session *session)
@@ -201,7 +201,7 @@ static void session_close(struct session *session)
 
 /* First sends one more renewal, whose floor is above all waiters of the session. The worker then
  * forgets their items. Otherwise it would keep them as long as it remembers the session. */
-static void session_go(struct session *session)
+static void session_end(struct session *session)
 {
     if (!session->is_ending && !session->is_broken && session->kept_bytes > 0 &&
         session_renew(session))
@@ -271,7 +271,7 @@ static void blocking_relieve_one(struct blocking *blocking)
     session_review_in(fewest, 0);
 }
 
-/* NULL: all are used up. May decide to relieve one. */
+/* NULL: all sessions are used up. May call blocking_relieve_one. */
 static struct session *blocking_choose_session(struct blocking *blocking)
 {
     unsigned usable, place = blocking_find_place(blocking, &usable);
@@ -283,7 +283,7 @@ static struct session *blocking_choose_session(struct blocking *blocking)
     if (blocking->sessions[place].inflight == NULL)
         session_open(blocking, &blocking->sessions[place]);
     blocking->current = place;
-    session_go_if_unused(before);
+    session_end_if_unused(before);
     return &blocking->sessions[place];
 }
 
@@ -299,7 +299,7 @@ static void waiter_set_state(struct waiter *waiter, enum waiter_state state)
 static void session_on_stale_cancel(void *arg, const struct inflight_outcome *outcome)
 {
     (void)outcome;
-    session_go_if_unused(arg);
+    session_end_if_unused(arg);
 }
 
 /* Its proposals have ended, or their outcome no longer matters. */
@@ -315,7 +315,7 @@ static void waiter_leave_session(struct waiter *waiter)
     TAILQ_REMOVE(&session->waiters, waiter, in_session);
     session->count--;
     waiter->session = NULL;
-    session_go_if_unused(session);
+    session_end_if_unused(session);
 }
 
 static void waiter_finish(struct waiter *waiter, const struct inflight_outcome *outcome)
@@ -432,7 +432,7 @@ static void waiter_on_carried(void *arg, const struct inflight_outcome *outcome)
     waiter_on_outcome(waiter, outcome);
 }
 
-/* False as for waiter_propose_cancel. */
+/* False: it was refused, and the session's review will try again. */
 static bool waiter_propose_carry(struct waiter *waiter)
 {
     struct session *session = waiter->session;
@@ -514,7 +514,7 @@ static void session_on_review_timer(void *arg)
             waiter_free_floor(waiter);
     }
     if (session_may_go(session))
-        session_go(session);
+        session_end(session);
 }
 
 /* ---- its wait ---- */

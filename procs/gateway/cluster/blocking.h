@@ -33,9 +33,8 @@
  *   E_QUEUE_EMPTY. If the wait is not over, the gateway proposes it again.
  *
  *   Broken sessions. If a renewal or a cancel cannot be applied within the request timeout, or the
- *   session was forgotten, nobody knows the outcome of its waiters. They end with
- *   E_OUTCOME_UNKNOWN. The gateway never renews that session again, so the worker ends whatever is
- *   left of them.
+ *   session was forgotten, the outcome of its waiters is unknown. They end with E_OUTCOME_UNKNOWN.
+ *   The gateway never renews that session again, so the worker ends whatever is left of them.
  *
  * Limits: BLOCKING_MAX waiters at a time, which scopes share (base/share.h), and BLOCKING_SESSIONS
  * sessions that are not used up; above that E_BUSY. So the worker keeps for a gateway at most

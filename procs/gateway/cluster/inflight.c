@@ -4,7 +4,7 @@
  * A slot counts the copies of its entry that may still be applied. `alive` copies were sent over
  * the current connection to raft and not refused. `is_lost` means that an earlier connection was
  * lost with copies under way, so nobody will report their outcome. If there are neither, the entry
- * can never be applied, and the client may be told so. */
+ * can never be applied, and the client gets a definite error. */
 #include "procs/gateway/cluster/inflight.h"
 
 #include <stdlib.h>
@@ -174,7 +174,7 @@ static void inflight_report_unclaimed(const struct inflight *inflight, struct sl
     inflight->wire.unclaimed(inflight->wire.arg, &command, outcome);
 }
 
-/* The slot is free before anybody is called, because callbacks may propose. */
+/* The slot is free before any callback runs, because callbacks may propose. */
 static void slot_finish(struct inflight *inflight, struct slot *slot, int error,
                         struct slice detail)
 {
@@ -386,7 +386,7 @@ static void inflight_open_session(struct inflight *inflight)
     inflight_on_opening_timer(inflight);
 }
 
-/* The opening was refused for good. So the proposals that wait for it are refused too, and were
+/* The opening was refused permanently. So the proposals that wait for it are refused too, and were
  * certainly not applied. */
 static void inflight_fail_waiting(struct inflight *inflight, int error)
 {

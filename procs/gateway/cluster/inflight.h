@@ -101,7 +101,7 @@ struct inflight_wire {
     uint32_t (*level)(void *arg); /* of the cluster, or INFLIGHT_LEVEL_UNKNOWN */
     /* A session was replaced or added. The owner reports its sessions to the workers (SESSION). */
     void (*session_begun)(void *arg);
-    /* A command that gives back has succeeded after its client has left. */
+    /* A command with gives_back has succeeded after its client has left. */
     void (*unclaimed)(void *arg, const struct command *command,
                       const struct inflight_outcome *outcome);
     void *arg;
@@ -111,8 +111,8 @@ struct inflight_wire {
 struct inflight_write {
     const struct entry_part *parts;
     uint32_t part_count;
-    uint32_t level;  /* that it needs, if that is more than its commands show; otherwise 0 */
-    uint64_t origin; /* the client's connection, or INFLIGHT_NO_ORIGIN */
+    uint32_t level;            /* the level it needs, if its commands need less; otherwise 0 */
+    uint64_t origin;           /* the client's connection, or INFLIGHT_NO_ORIGIN */
     const struct scope *scope; /* for whose share it counts; NULL: the gateway's own */
     uint64_t deadline_ns;
     bool may_wait;   /* E_WAITING is not final, and removes the deadline */
@@ -136,7 +136,7 @@ int inflight_add(struct inflight *inflight, const struct inflight_write *write, 
  * the write may still be applied. */
 struct wait *inflight_wait(struct inflight *inflight, uint64_t ticket);
 
-/* Somebody else takes the outcome. */
+/* Replaces the callback that gets the outcome. */
 void inflight_follow(struct inflight *inflight, uint64_t ticket, inflight_done_fn *done, void *arg);
 
 /* Ends a proposal without calling done, because its owner knows the outcome. */

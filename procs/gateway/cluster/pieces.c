@@ -1,5 +1,5 @@
-/* pieces.c - the turns of uploads, and their two sources. Outcomes and the owners' calls only
- * change the state of an upload. The next tick acts on it, and only a tick frees one. */
+/* pieces.c - schedules uploads from two sources: commands and blobs. Outcomes and the owners' calls
+ * only change the state of an upload. The next tick acts on it, and only a tick frees one. */
 #include "procs/gateway/cluster/pieces.h"
 
 #include <stdlib.h>
@@ -14,7 +14,7 @@ enum upload_step { UPLOAD_WAIT, UPLOAD_OPEN, UPLOAD_PIECE, UPLOAD_RENEW, UPLOAD_
 struct upload_source { /* has the bytes, and knows the commands */
     uint64_t slack_ns; /* of its pieces (base/window.h) */
     bool renews;       /* it needs UPLOAD_RENEW when it has sent nothing for its timeout */
-    /* What it could send now; never UPLOAD_RENEW. */
+    /* Returns the step that it could send now; never UPLOAD_RENEW. */
     enum upload_step (*next)(struct upload *upload);
     /* Sends that with upload_propose. After E_BUSY it is asked again. */
     int (*send)(struct upload *upload, enum upload_step step);
@@ -33,13 +33,13 @@ struct upload { /* the first member of its source's struct */
     struct upload_owner owner;
     uint32_t level; /* that the cluster needs, if the entries do not show it */
     struct share_claim claim;
-    /* of the sender */
+    /* private to the sender */
     struct wait wait;
     TAILQ_ENTRY(upload) line;
     unsigned flying;   /* entries that are under way */
     uint64_t sent_ns;  /* when the last entry was proposed; 0: none yet */
-    uint64_t busy_ns;  /* since when it has met only E_BUSY; 0: it has not */
-    uint64_t retry_ns; /* it sends nothing before */
+    uint64_t busy_ns;  /* start of its run of E_BUSY; 0: there is none */
+    uint64_t retry_ns; /* it sends nothing before this time */
 };
 
 struct upload_entry {
@@ -47,7 +47,7 @@ struct upload_entry {
     struct entry_part parts[PROC_WORKER_COUNT];
     unsigned part_count;
     size_t piece_bytes; /* that count for the window and for limits.bulkRate */
-    uint64_t extra_ms;  /* that it may take beyond the timeout */
+    uint64_t extra_ms;  /* time that it may take beyond the timeout */
 };
 
 struct upload_flight { /* an entry that is under way */
@@ -154,7 +154,7 @@ static struct entry_part upload_encode(struct upload *upload, enum proc worker,
     return (struct entry_part){worker, buf_slice(scratch)};
 }
 
-/* Without a flight, nobody gets the outcome. */
+/* If flight is NULL, the outcome is dropped. */
 static int upload_add(const struct upload *upload, const struct upload_entry *entry,
                       struct upload_flight *flight)
 {
@@ -206,7 +206,7 @@ static void upload_propose_drop(struct upload *upload, enum proc worker, const s
 
 /* ---- turns ---- */
 
-/* If the time has not come, there will be a tick when it has. */
+/* Whether due_ns has passed. If not, it schedules a tick for that time. */
 static bool piece_sender_has_reached(struct piece_sender *sender, uint64_t now_ns, uint64_t due_ns)
 {
     if (now_ns < due_ns)
@@ -214,8 +214,8 @@ static bool piece_sender_has_reached(struct piece_sender *sender, uint64_t now_n
     return now_ns >= due_ns;
 }
 
-/* What the upload may send now. An opening entry does not wait for the pieces of others, so that a
- * refusal comes in time. */
+/* Returns the step that the upload may send now. An opening entry does not wait for the pieces of
+ * others, so that a refusal comes in time. */
 static enum upload_step upload_choose(struct upload *upload, uint64_t now_ns)
 {
     struct piece_sender *sender = upload->sender;

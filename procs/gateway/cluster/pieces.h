@@ -65,13 +65,13 @@ struct upload_owner {
  * borrowed. It may still be committed if it had all its bytes. */
 struct wait *upload_wait(struct upload *upload);
 
-/* ---- a large command ----
- *
- * The worker collects the pieces (procs/worker/pieces.h). The first one opens the upload: it asks
+/* ---- a large command ---- */
+
+/* The worker collects the pieces (procs/worker/pieces.h). The first one opens the upload: it asks
  * the worker for space. PIECE_RUN commits it: it applies the command that the pieces make up.
  *
  * A transaction has a command for each of its workers. Those of more than one piece travel side by
- * side, so that no worker takes its pieces for abandoned. The small ones go with the last entry.
+ * side, so that no worker considers its pieces abandoned. The small ones go with the last entry.
  *
  * If the cluster's level has no pieces yet (docs/internals/architecture.md), the command goes as
  * one entry, or ends with E_UPGRADE_PENDING if it is too large for one.
@@ -98,9 +98,9 @@ struct command_upload_params {
 int command_upload_begin(struct piece_sender *sender, const struct command_upload_params *params,
                          struct upload **out);
 
-/* ---- a blob (procs/storage/blobs.c) ----
- *
- * The owner pushes the content as it arrives. The upload collects one piece, and takes no more
+/* ---- a blob (procs/storage/blobs.c) ---- */
+
+/* The owner pushes the content as it arrives. The upload collects one piece, and takes no more
  * until it has proposed that piece. BLOB_BEGIN opens it, and BLOB_PUT commits it and brings the
  * last piece. A blob of one piece needs only BLOB_PUT.
  *
@@ -130,7 +130,7 @@ int blob_upload_begin(struct piece_sender *sender, const struct blob_upload_para
 /* Whether the cluster checks conditions and limits before any content is needed. Then the owner
  * should wait for `ready` before it lets its client send. */
 bool blob_upload_asks_first(struct upload *upload);
-/* Whether its scope held little of BLOB_UPLOADS_MAX when it began. */
+/* Whether its scope had only a small share of BLOB_UPLOADS_MAX when it began. */
 bool blob_upload_is_one_of_few(struct upload *upload);
 /* Replaces the key and type of the params, before the upload is finished. They are borrowed. */
 void blob_upload_name(struct upload *upload, struct slice key, struct slice content_type);

@@ -1,5 +1,5 @@
 /* reads.c - opens a worker's map, applies the rule of reads.h, and keeps the reads that wait in one
- * list. Each of them has a state, which says what it lacks. */
+ * list. Each of them has a state, which names what it waits for. */
 #include "procs/gateway/cluster/reads.h"
 
 #include <stdio.h>
@@ -121,8 +121,8 @@ bool reads_are_rebuilding(const struct reads *reads)
 }
 
 /* The floor is loaded last, because a worker raises it before it begins a new map. */
-static int reads_look(struct reads *reads, enum read_mode mode, uint64_t index, read_look_fn *look,
-                      void *arg)
+static int reads_visit(struct reads *reads, enum read_mode mode, uint64_t index,
+                       read_visit_fn *visit, void *arg)
 {
     MDB_txn *txn = NULL;
     uint64_t applied_index;
@@ -133,7 +133,7 @@ static int reads_look(struct reads *reads, enum read_mode mode, uint64_t index, 
     map_crashes_set_reading(reads->folder);
     int error = map_read_begin(reads->map, &txn);
     if (error == 0) {
-        error = look(reads->map, txn, arg);
+        error = visit(reads->map, txn, arg);
         map_read_end(reads->map);
     }
     map_crashes_set_reading(NULL);
@@ -148,15 +148,16 @@ static bool reads_lease_holds(const struct reads *reads, const struct board_leas
            (lease->lease_end_ns != 0 && timers_now(reads->wire.timers) < lease->lease_end_ns);
 }
 
-static int reads_by_lease(struct reads *reads, uint64_t least_index, read_look_fn *look, void *arg)
+static int reads_by_lease(struct reads *reads, uint64_t least_index, read_visit_fn *visit,
+                          void *arg)
 {
     struct board_lease before, after;
     if (board_read_lease(reads->board, &before) != 0 || !reads_lease_holds(reads, &before))
         return E_BUSY;
     uint64_t shown_index = board_read_shown(reads->board, reads->worker);
     uint64_t index = before.commit_index > shown_index ? before.commit_index : shown_index;
-    int error =
-        reads_look(reads, READ_LINEARIZABLE, index > least_index ? index : least_index, look, arg);
+    int error = reads_visit(reads, READ_LINEARIZABLE, index > least_index ? index : least_index,
+                            visit, arg);
     if (error != 0)
         return error;
     if (board_read_lease(reads->board, &after) != 0 || after.epoch != before.epoch ||
@@ -165,12 +166,12 @@ static int reads_by_lease(struct reads *reads, uint64_t least_index, read_look_f
     return 0;
 }
 
-int read_now(struct reads *reads, enum read_mode mode, uint64_t index, read_look_fn *look,
+int read_now(struct reads *reads, enum read_mode mode, uint64_t index, read_visit_fn *visit,
              void *arg)
 {
     if (mode == READ_LINEARIZABLE)
-        return reads_by_lease(reads, index, look, arg);
-    return reads_look(reads, mode, index, look, arg);
+        return reads_by_lease(reads, index, visit, arg);
+    return reads_visit(reads, mode, index, visit, arg);
 }
 
 /* ---- waiting ---- */
@@ -253,7 +254,7 @@ static void reads_wake(struct reads *reads, bool (*ready)(struct reads *, struct
     }
 }
 
-int reads_look_at_nothing(struct map *map, MDB_txn *txn, void *arg)
+int reads_visit_nothing(struct map *map, MDB_txn *txn, void *arg)
 {
     (void)map;
     (void)txn;
@@ -298,11 +299,11 @@ static void reads_check_map(struct reads *reads)
 /* Whether this node has a lease, so that reads can be tried at once. */
 static bool reads_has_lease(struct reads *reads)
 {
-    return reads_by_lease(reads, 0, reads_look_at_nothing, NULL) == 0;
+    return reads_by_lease(reads, 0, reads_visit_nothing, NULL) == 0;
 }
 
-/* Raft has a worker told when it reaches the index of an answer. A new raft process does not know
- * these indexes. */
+/* Raft notifies a worker when the log reaches the index of an answer. A new raft process does not
+ * know these indexes. */
 static void reads_ask_again(struct reads *reads)
 {
     struct read_wait *read;
@@ -427,7 +428,7 @@ static void reads_await(struct reads *reads)
 /* ---- turns ---- */
 
 /* A file that was replaced takes its space until every gateway has closed it, and the next read may
- * be far away. */
+ * come much later. */
 static void reads_close_replaced(struct reads *reads)
 {
     if (board_read_generation(reads->board, reads->worker) == reads->generation)
@@ -460,7 +461,7 @@ unsigned reads_waiting(const struct reads *reads)
     return count;
 }
 
-/* ---- why nothing came of it ---- */
+/* ---- why a read could not be served ---- */
 
 const char *read_broken(const struct board *board, enum proc worker)
 {

@@ -17,8 +17,8 @@
  *        a process may be stopped for any time between two instructions).
  *
  *   Why this is linearizable: while the lease held, no other node led. So this node's workers had
- *   applied every write that anybody knew of before step 1: writes of its own term before anybody
- *   was told (I3), and earlier ones before the lease began (docs/internals/raft.md).
+ *   applied every write that anybody knew of before step 1: writes of its own term before they were
+ *   acknowledged (I3), and earlier ones before the lease began (docs/internals/raft.md).
  *
  *   Why step 3 compares indexes: a worker may discard its state and rebuild it. As long as its
  *   state only grows, step 3 adds nothing. L.commit_index alone would not be enough. Clients get
@@ -39,9 +39,9 @@
  * The map of events is exempt while that index is unknown: every reboot loses this map, and a node
  * without a leader still accepts stale subscribers.
  *
- * Damage. If a read finds the map corrupt, the worker is told to rebuild it, and all reads wait for
- * the next generation. When board_may_repair allows no more rebuilds, only that read ends, with
- * E_CORRUPT.
+ * Damage. If a read finds the map corrupt, the gateway asks the worker to rebuild it, and all reads
+ * wait for the next generation. When board_may_repair allows no more rebuilds, only that read ends,
+ * with E_CORRUPT.
  *
  * Transactions. Workers commit their parts one after the other, and nobody who has seen one part
  * may miss another. So a request for a client's data loads board_read_shared when it arrives, and
@@ -82,8 +82,8 @@ enum read_mode {
 
 /* Reads the map in a transaction that ends when this function returns. It must copy what it needs.
  * No client may get any of it before read_now has returned 0. Returns 0, E_IO or E_CORRUPT. */
-typedef int read_look_fn(struct map *map, MDB_txn *txn, void *arg);
-read_look_fn reads_look_at_nothing; /* for a read that only has to be possible */
+typedef int read_visit_fn(struct map *map, MDB_txn *txn, void *arg);
+read_visit_fn reads_visit_nothing; /* for a read that only has to be possible */
 
 /* Called once, unless the wait is cancelled first. 0: call read_now again, within this call, with
  * this mode and index. E_NO_LEADER: the deadline has passed. */
@@ -96,7 +96,7 @@ struct read_wait { /* embedded by its owner, zeroed before first use */
     struct scope owner; /* zeros: the gateway itself */
     bool needs_time;    /* cluster time must be known */
     bool needs_level;   /* the cluster's level must be known */
-    /* of reads.c */
+    /* private to reads.c */
     struct wait wait;
     struct reads *reads;
     struct share_claim place;
@@ -123,21 +123,21 @@ struct reads *reads_new(const struct board *board, const char *memory_folder,
                         const struct read_wire *wire);
 void reads_free(struct reads **reads); /* does not call wake */
 
-/* 0: look was called, and the client may get what it read. E_BUSY: not possible now; use
+/* 0: visit was called, and the client may get what it read. E_BUSY: not possible now; use
  * read_wait_begin. Also E_IO, E_CORRUPT. In every mode, the worker must have applied index. */
-int read_now(struct reads *reads, enum read_mode mode, uint64_t index, read_look_fn *look,
+int read_now(struct reads *reads, enum read_mode mode, uint64_t index, read_visit_fn *visit,
              void *arg);
 
-/* The caller sets the members up to the needs. mode: READ_STALE waits for the map to
- * exist and to reach index. READ_AT_INDEX is for a read that already has its index from the reads
- * of another worker. READ_LINEARIZABLE ignores index. E_BUSY: too many reads wait. */
+/* The caller sets the members that precede `wait`. mode: READ_STALE waits for the map to exist and
+ * to reach index. READ_AT_INDEX is for a read that already has its index from the reads of another
+ * worker. READ_LINEARIZABLE ignores index. E_BUSY: too many reads wait. */
 int read_wait_begin(struct reads *reads, struct read_wait *read, enum read_mode mode,
                     uint64_t index);
 
 /* Whether raft has answered, and only the worker has yet to catch up. */
 bool read_wait_has_index(const struct read_wait *read);
 
-/* What a failed wait has waited for last, as a text for people. */
+/* Returns a message that names what a failed wait last waited for. */
 const char *read_wait_obstacle(const struct reads *reads, const struct read_wait *read);
 /* The same for a write that waits now. */
 const char *reads_obstacle(const struct reads *reads);

@@ -11,8 +11,8 @@
 
 #define HTTP_DISCARD_BYTES 4096
 
-/* No request is answered after a lasting answer. Further input is discarded, because it would hide
- * that the client has closed the connection. */
+/* No further request is served after a streamed answer. Further input is discarded, because it
+ * would hide that the client has closed the connection. */
 static bool http_has_discarded(h2o_socket_t *socket)
 {
     char bytes[HTTP_DISCARD_BYTES];
@@ -40,7 +40,7 @@ static void http_on_ready_while_awaiting(h2o_socket_t *socket, const char *error
     if (connection->discards && http_has_discarded(socket))
         return;
     h2o_socket_read_stop(socket);
-    connection->is_deaf = true;
+    connection->ignores_input = true;
     if (connection->left != NULL && (connection->discards || http_socket_has_ended(socket)))
         connection->left(connection->left_arg);
 }
@@ -56,14 +56,14 @@ void http_await(h2o_req_t *request)
     if (!http_can_await(request))
         return;
     h2o_socket_t *socket = http_socket_of(request);
-    http_connection_of(request)->is_deaf = false;
+    http_connection_of(request)->ignores_input = false;
     h2o_socket_dont_read(socket, 1);
     h2o_socket_read_start(socket, http_on_ready_while_awaiting);
 }
 
 bool http_client_has_left(h2o_req_t *request)
 {
-    return !http_is_version_2(request) && http_connection_of(request)->is_deaf &&
+    return !http_is_version_2(request) && http_connection_of(request)->ignores_input &&
            http_socket_has_ended(http_socket_of(request));
 }
 
@@ -84,7 +84,7 @@ bool http_was_answered(h2o_req_t *request)
            (is_short || !http_socket_has(socket, 0)); /* POLLERR, POLLHUP */
 }
 
-void http_tell_left(h2o_req_t *request, http_left_fn *left, void *arg)
+void http_notify_left(h2o_req_t *request, http_left_fn *left, void *arg)
 {
     if (!http_can_await(request))
         return;
@@ -97,7 +97,7 @@ void http_watch(h2o_req_t *request, http_left_fn *left, void *arg)
 {
     if (http_is_version_2(request))
         return;
-    http_tell_left(request, left, arg);
+    http_notify_left(request, left, arg);
     http_connection_of(request)->discards = true;
     http_await(request);
 }

@@ -1,8 +1,8 @@
 /* body_memory.h - limits the memory of the requests that are arriving.
  *
- * h2o reads a body to its end before anybody can look at it, and keeps it until the request has
- * been answered. All requests of a gateway together may take http_memory_bytes; beyond that those
- * whose bodies are still arriving are refused with 429, the newest first. Small ones are let in a
+ * h2o reads a body to its end before a handler sees it, and keeps it until the request has been
+ * answered. All requests of a gateway together may take http_memory_bytes; beyond that those whose
+ * bodies are still arriving are refused with 429, the newest first. Small ones are admitted a
  * little longer. The gateway checks this after a turn of the loop, if that costs little.
  *
  * The buffer of a large body gets its final size as soon as it is seen: h2o doubles it as the body

@@ -109,7 +109,7 @@ static void body_stream_earn(struct body_stream *body_stream, size_t len)
 }
 
 /* Over HTTP/2, a window may arrive before the token has been checked. Such bytes have a limit of
- * their own, so that strangers cannot use up that of the uploads. */
+ * their own, so that unauthenticated clients cannot use up that of the uploads. */
 static bool body_stream_count_early(struct body_stream *body_stream, size_t len)
 {
     if (body_stream->http->early_bytes + len > BODY_STREAM_TOTAL_BYTES)

@@ -29,20 +29,21 @@
 
 #define BODY_STREAM_WINDOW_BYTES (512u << 10)
 #define BODY_STREAM_TOTAL_BYTES (32u << 20)
-#define BODY_STREAM_SPARE_BYTES (8u << 20) /* more, for clients that have used little */
+#define BODY_STREAM_SPARE_BYTES (8u << 20) /* extra, for scopes with few uploads */
 #define BODY_STREAM_PAUSE_MS 60000
 #define BODY_STREAM_UNKNOWN_LENGTH UINT64_MAX
 
 struct body_stream;
 
-struct body_stream_fault { /* what to refuse the request with */
+struct body_stream_fault { /* the refusal for the request */
     enum reply_error error;
     const char *message;
 };
 
 typedef void body_stream_fn(void *arg);
 
-/* The body of a request, which may be empty. It is in the request's memory, and goes with it. */
+/* The body of a request, which may be empty. It is in the request's memory, and is freed with
+ * it. */
 struct body_stream *body_stream_of(h2o_req_t *request);
 
 /* What the client has announced, or BODY_STREAM_UNKNOWN_LENGTH. The handler limits the size. */

@@ -32,7 +32,7 @@ struct http_linger {
     struct http *http;
     h2o_socket_t *socket;
     h2o_timeout_entry_t timeout;
-    unsigned rounds; /* that are left */
+    unsigned rounds; /* remaining */
     bool has_read;   /* in this round */
 };
 

@@ -7,7 +7,7 @@
  * closed after limits.idleTimeout. A request has HTTP_REQUEST_MS to arrive, and a second more for
  * each HTTP_BODY_BYTES_PER_S that it has brought; an answer has HTTP_ANSWER_MS to be taken, and a
  * second more for each HTTP_ANSWER_BYTES_PER_S of it. A connection that pipelines gets
- * HTTP_PIPELINE_TURN answers in a row, or HTTP_PIPELINE_NS, then the others have their turn.
+ * HTTP_PIPELINE_MAX answers in a row, or BUDGET_TURN_NS, then the others have their turn.
  */
 #ifndef INSI_GATEWAY_HTTP_CONNECTION_H
 #define INSI_GATEWAY_HTTP_CONNECTION_H
@@ -20,7 +20,7 @@
 #include "base/log_limit.h"
 #include "procs/gateway/http/framing.h"
 #include "procs/gateway/http/http_request.h"
-#include "procs/gateway/loop/timers.h"
+#include "procs/gateway/loop/budget.h"
 #include "procs/process/process.h"
 
 #define HTTP_LINGER_MS 3000
@@ -35,12 +35,11 @@
 #define HTTP_SWEEP_MS 1000
 #define HTTP_RESERVED_FDS 128u
 #define HTTP_REQUEST_FDS 1024u /* besides sessions.maxConnections: wanted for all other clients */
-#define HTTP_PIPELINE_TURN 64
-#define HTTP_PIPELINE_NS 1000000ull
+#define HTTP_PIPELINE_MAX 64
 #define HTTP_ONE_WRITE_BYTES (16u << 10) /* of an answer: a socket takes that much at once */
-#define HTTP_STOP_IDLE_MS 100   /* for connections that are idle when the process is to end */
-#define HTTP_STOP_MS 6000       /* for all, unless the supervisor allows less */
-#define HTTP_STOP_EXIT_MS 500   /* to exit, before the supervisor would kill the process */
+#define HTTP_STOP_IDLE_MS 100            /* for idle connections when the process stops */
+#define HTTP_STOP_MS 6000                /* for all, unless the supervisor allows less */
+#define HTTP_STOP_EXIT_MS 500            /* to exit, before the supervisor would kill the process */
 #define HTTP_STOP_ANSWER_MS 500 /* before that, to answer requests that wait for the cluster */
 
 struct http;
@@ -72,20 +71,20 @@ struct http {
     struct timers *timers;
     struct buf *answer; /* to build answers in, one at a time (reply.h) */
     struct http_hooks hooks;
-    /* of this folder */
+    /* private to http/ */
     h2o_globalconf_t config;
     h2o_context_t context;
     struct http_listener public, admin;
     struct timer sweep_timer, yield_timer, accept_timer, idle_timer, stop_timer;
     h2o_linklist_t yielded; /* requests that wait for their connection's next turn */
     uint64_t turn_connection;
-    unsigned turn_requests; /* in a row, of that connection */
-    uint64_t turn_until_ns; /* from the second of them on */
+    unsigned turn_requests;    /* consecutive requests of that connection */
+    struct budget turn_budget; /* begins with the second of them */
     unsigned connections, connections_max;
     uint64_t memory_due_ns; /* body_memory.c: no check before */
     uint64_t dropped;       /* requests that it refused, and has not logged yet */
     struct log_limit dropped_log_limit;
-    struct log_limit pause_log_limit; /* of lines that say that no more can be accepted */
+    struct log_limit pause_log_limit; /* of the log event accept_paused */
     h2o_timeout_t linger_timeout;     /* for http_linger */
     unsigned lingering;
     h2o_linklist_t answered;   /* http1.c: connections to watch again */
@@ -105,19 +104,19 @@ typedef void http_left_fn(void *arg);
 struct http_connection { /* a socket's on_close.data */
     struct http *http;
     h2o_socket_t *socket;
-    SSL_CTX *ssl; /* held: h2o looks at it only when a client begins to speak, which may be after a
+    SSL_CTX *ssl; /* referenced, because h2o uses it at the first bytes, which may come after a
                      reload; NULL: clear text */
-    http_left_fn *left; /* NULL: nobody wants to know */
+    http_left_fn *left; /* NULL: no callback */
     void *left_arg;
     bool discards;      /* nothing follows the present answer */
-    bool is_deaf;       /* input came while a request waits, so reading has stopped */
+    bool ignores_input; /* input came while a request waits, so reading has stopped */
     h2o_socket_cb read; /* h2o's, for HTTP/1; called with an error, it closes the connection */
     uint64_t idle_since_ns, idle_written; /* http1.c: when, and after how many bytes */
     struct timeval accepted_at;           /* of the TCP connection */
     h2o_timeout_entry_t handshake;        /* limits the handshake of TLS */
     h2o_linklist_t answered;              /* http1.c: in http->answered */
-    struct http_framing hidden;           /* http1.c: the body that h2o does not know of */
-    bool has_head;                        /* http1.c: it has looked at the present request */
+    struct http_framing hidden;           /* http1.c: the body that is hidden from h2o */
+    bool has_head;                        /* http1.c: the current head was inspected */
     h2o_linklist_t body_streams;          /* body_stream.c */
 };
 

@@ -19,7 +19,7 @@ struct slice cors_origin(const struct config *config, const h2o_req_t *http, boo
 
 bool cors_is_preflight(const h2o_req_t *http);
 
-/* Adds headers to the response. methods: what a preflight may be told, such as "GET, HEAD"; else
+/* Adds headers to the response. methods: for the answer to a preflight, such as "GET, HEAD"; else
  * NULL. Does nothing without an origin. */
 void cors_describe(h2o_req_t *http, struct slice origin, const char *methods);
 
@@ -29,17 +29,17 @@ void cors_describe(h2o_req_t *http, struct slice origin, const char *methods);
  *
  * Without sessions.allowedOrigins: a page of the same host, that is, one whose Origin names the
  * host and port of the request's Host header; a port that is not named is the one of the Origin's
- * scheme, for a proxy may have ended TLS before us. With it: exactly those listed, compared as
+ * scheme, because a proxy may have terminated TLS. With it: exactly those listed, compared as
  * scheme, host and port. "*.example.org" as the host allows every host below example.org, "*"
- * allows all pages, "null" pages without an origin. Programs send no Origin and are always
- * allowed: it protects people's browsers, not the server.
+ * allows all pages, "null" pages without an origin. Programs send no Origin and are always allowed:
+ * it protects people's browsers, not the server.
  */
 
 /* host: of the request, empty when there is none. */
 bool origin_is_allowed(struct slice origin, struct slice host,
                        const struct config_origins *allowed);
 
-/* Named by the list itself, for pages of other hosts. */
+/* Whether the list names the origin; unlike origin_is_allowed, it ignores the request's host. */
 bool origin_is_listed(struct slice origin, const struct config_origins *allowed);
 
 #endif

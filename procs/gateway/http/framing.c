@@ -1,5 +1,5 @@
-/* framing.c - reads the lengths in a head, and decodes chunks. h2o keeps the headers in question to
- * itself, but the head stays in the connection's buffer until the request has been answered. */
+/* framing.c - reads the lengths in a head, and decodes chunks. h2o does not expose these headers,
+ * but the head stays in the connection's buffer until the request has been answered. */
 #include "procs/gateway/http/framing.h"
 
 #include <string.h>
@@ -92,19 +92,19 @@ static void http_framing_zero(char *head, struct slice line, struct slice name)
 void http_framing_hide_body(char *head, size_t len, struct http_framing *out)
 {
     const struct http_fields fields = http_fields_of(slice_of(head, len));
-    const struct http_framing said = {.head_len = len,
-                                      .length = http_fields_length(&fields),
-                                      .is_chunked = http_text_is(fields.encoding.value, "chunked"),
-                                      .wants_continue =
-                                          http_text_is(fields.expect.value, "100-continue")};
+    const struct http_framing announced = {
+        .head_len = len,
+        .length = http_fields_length(&fields),
+        .is_chunked = http_text_is(fields.encoding.value, "chunked"),
+        .wants_continue = http_text_is(fields.expect.value, "100-continue")};
     if (fields.length.count + fields.encoding.count != 1 ||
-        (!said.is_chunked && said.length == SIZE_MAX) ||
-        fields.expect.count != (said.wants_continue ? 1 : 0))
+        (!announced.is_chunked && announced.length == SIZE_MAX) ||
+        fields.expect.count != (announced.wants_continue ? 1 : 0))
         return;
-    *out = said;
-    http_framing_zero(head, said.is_chunked ? fields.encoding.line : fields.length.line,
+    *out = announced;
+    http_framing_zero(head, announced.is_chunked ? fields.encoding.line : fields.length.line,
                       slice_text("content-length:"));
-    if (said.wants_continue)
+    if (announced.wants_continue)
         http_framing_zero(head, fields.expect.line, slice_text("x-expect:"));
 }
 

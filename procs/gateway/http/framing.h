@@ -1,9 +1,9 @@
 /* framing.h - where the head and the body of an HTTP/1 request end.
  *
- * h2o takes the first Content-Length of several, and Transfer-Encoding before any of them. Whoever
- * stands in front of us may choose otherwise, and would then take part of a body for a request of
- * somebody else's (request smuggling, RFC 9112 section 11.2). Such requests are refused, and their
- * connection is closed.
+ * h2o takes the first Content-Length of several, and Transfer-Encoding before any of them. A proxy
+ * may choose differently, and would then treat a part of a body as another client's request
+ * (request smuggling, RFC 9112 section 11.2). Such requests are refused, and their connection is
+ * closed.
  */
 #ifndef INSI_GATEWAY_HTTP_FRAMING_H
 #define INSI_GATEWAY_HTTP_FRAMING_H
@@ -15,16 +15,15 @@
 
 #include "base/slice.h"
 
-struct http_framing { /* what a head says about its body */
-    size_t head_len;  /* 0: this struct says nothing */
+struct http_framing { /* the body that a head announces */
+    size_t head_len;  /* 0: this struct is not set */
     uint64_t length;  /* unless it is chunked */
     bool is_chunked, wants_continue;
 };
 
 bool http_framing_is_clear(const h2o_req_t *request);
 
-/* How long a request over HTTP/1 says that it is, head and body, while it arrives: bytes are what
- * its connection has read. 0: it does not say. */
+/* The announced length of head and body, from the bytes that have arrived. 0: it is unknown. */
 size_t http_framing_length(const char *bytes, size_t len);
 
 /* The length of the head at the front of bytes, with its empty line. 0: it is not complete. */
@@ -34,7 +33,7 @@ size_t http_framing_head(const char *bytes, size_t len);
 bool http_framing_target(struct slice head, struct slice *method, struct slice *target);
 
 /* Rewrites a head in place, so that it announces an empty body and expects nothing. *out is what it
- * said before. A head without a body, or one that has to be refused, changes neither. */
+ * announced before. A head without a body, or one that has to be refused, changes neither. */
 void http_framing_hide_body(char *head, size_t len, struct http_framing *out);
 
 /* ---- chunks ---- */

@@ -1,4 +1,4 @@
-/* http1.c - looks at heads, reads streamed bodies, rewrites h2o's errors, and ends slow clients. */
+/* http1.c - inspects heads, reads streamed bodies, rewrites h2o's errors, and ends slow clients. */
 #include "procs/gateway/http/http1.h"
 
 #include <sys/socket.h>
@@ -20,7 +20,7 @@
 /* ---- heads ---- */
 
 /* bytes: what has arrived of the connection's next request. */
-static void http1_look(struct http_connection *connection, char *bytes, size_t len)
+static void http1_inspect(struct http_connection *connection, char *bytes, size_t len)
 {
     struct slice method, target;
     size_t head_len = http_framing_head(bytes, len);
@@ -34,7 +34,7 @@ static void http1_on_read(h2o_socket_t *socket, const char *error)
 {
     struct http_connection *connection = socket->on_close.data;
     if (error == NULL && !connection->has_head)
-        http1_look(connection, socket->input->bytes, socket->input->size);
+        http1_inspect(connection, socket->input->bytes, socket->input->size);
     connection->read(socket, error);
 }
 
@@ -71,9 +71,15 @@ static void http1_on_request_end(h2o_logger_t *logger, h2o_req_t *request)
     connection->hidden = (struct http_framing){0};
     connection->has_head = false;
     if (len < input->size)
-        http1_look(connection, input->bytes + len, input->size - len);
+        http1_inspect(connection, input->bytes + len, input->size - len);
     if (!h2o_linklist_is_linked(&connection->answered))
         h2o_linklist_insert(&connection->http->answered, &connection->answered);
+}
+
+void http1_upgrade(h2o_req_t *request,
+                   void (*done)(void *arg, socket_t *socket, size_t request_len), void *arg)
+{
+    h2o_http1_upgrade(request, NULL, 0, done, arg);
 }
 
 void http1_end_turn(struct http *http)
@@ -229,7 +235,7 @@ static void http1_body_invite(struct body_stream *body_stream)
 
 /* ---- the answer to a streamed body ---- */
 
-/* One of h2o's sockets has one write at a time. */
+/* Holds the answer back, because h2o allows one write at a time on a socket. */
 static void http1_body_hold(h2o_ostream_t *super, h2o_req_t *request, h2o_iovec_t *pieces,
                             size_t count, h2o_send_state_t state)
 {
@@ -275,7 +281,7 @@ void http1_body_open(h2o_req_t *request)
         (struct http1_body *)body_stream_new(request, &source, sizeof(*body), length);
     body->connection = connection;
     body->super.wants_continue = framing->wants_continue && request->version >= HTTP_VERSION_1_1;
-    connection->is_deaf = false;
+    connection->ignores_input = false;
 }
 
 /* ---- h2o's own errors ---- */
@@ -377,7 +383,7 @@ static bool http1_is_late(struct http *http, const h2o_req_t *request, uint64_t 
 static bool http1_is_not_taken(struct http *http, const h2o_req_t *request)
 {
     if (request->timestamps.response_start_at.tv_sec == 0)
-        return false; /* ours to answer, by its deadline */
+        return false; /* the handler has it, and its own deadline */
     /* An answer whose length is not known is a stream, and may last. */
     uint64_t bytes = request->res.status != 304 ? request->res.content_length : 0;
     return bytes != SIZE_MAX &&
@@ -389,8 +395,8 @@ static void http1_shut(const h2o_req_t *request, int how)
     shutdown(h2o_socket_get_fd(http_socket_of(request)), how);
 }
 
-/* Since the last answer, or for too long without any request. h2o's own timeout would run on while
- * the next request arrives. */
+/* Counts from the last answer, or from the accept. h2o's own timeout would keep running while the
+ * next request arrives. */
 static bool http1_is_idle_too_long(struct http *http, const h2o_req_t *request)
 {
     const h2o_socket_t *socket = http_socket_of(request);
@@ -426,7 +432,7 @@ void http1_sweep(struct http *http)
     http->config.http1.callbacks.foreach_request(&http->context, http1_sweep_one, http);
 }
 
-static int http1_let_go_one(h2o_req_t *request, void *arg)
+static int http1_close_if_idle(h2o_req_t *request, void *arg)
 {
     (void)arg;
     /* What has arrived meanwhile is still read and answered. */
@@ -435,7 +441,7 @@ static int http1_let_go_one(h2o_req_t *request, void *arg)
     return 0;
 }
 
-void http1_let_go(struct http *http)
+void http1_close_idle(struct http *http)
 {
-    http->config.http1.callbacks.foreach_request(&http->context, http1_let_go_one, http);
+    http->config.http1.callbacks.foreach_request(&http->context, http1_close_if_idle, http);
 }

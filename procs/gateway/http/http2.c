@@ -8,10 +8,10 @@
 #include "base/clock.h"
 #include "shm/rate.h"
 
-#define HTTP2_READ_BYTES (16u << 10)     /* nghttp2 gets no more before it has to send */
-#define HTTP2_BACKLOG_BYTES (256u << 10) /* of output; beyond, nothing is read */
+#define HTTP2_READ_BYTES (16u << 10)     /* of input, between two rounds of output */
+#define HTTP2_BACKLOG_BYTES (256u << 10) /* of output; above that, nothing is read */
 #define HTTP2_OUTPUT_BYTES (8u << 20)    /* the backlog, and the heads of all open streams */
-#define HTTP2_STOP_NOTICE_MS 1000        /* for the requests that cross our notice */
+#define HTTP2_STOP_NOTICE_MS 1000        /* for requests sent before our GOAWAY arrived */
 
 /* A larger field ends the connection in nghttp2. A proxy that knows this refuses only the request
  * that has one. */
@@ -361,7 +361,7 @@ void http2_sweep(struct http *http)
     }
 }
 
-void http2_let_go(struct http *http)
+void http2_drain(struct http *http)
 {
     const uint64_t now_ns = clock_boot_ns();
     for (h2o_linklist_t *at = http->sessions.next; at != &http->sessions; at = at->next) {

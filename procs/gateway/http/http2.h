@@ -28,9 +28,9 @@ void http2_accept(h2o_accept_ctx_t *accept, h2o_socket_t *socket);
 /* Call every HTTP_SWEEP_MS: ends streams that take too long, and idle connections. */
 void http2_sweep(struct http *http);
 
-/* Call repeatedly while the process stops. Clients are told to open no more streams, and each
+/* Call repeatedly while the process stops. Clients are asked to open no more streams, and each
  * connection ends with its last one. */
-void http2_let_go(struct http *http);
+void http2_drain(struct http *http);
 
 /* Visits all requests, those of the oldest connection first. `visit` must not free any. */
 void http2_each_request(struct http *http, void (*visit)(h2o_req_t *request, void *arg), void *arg);

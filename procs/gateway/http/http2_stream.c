@@ -228,7 +228,7 @@ static bool http2_head_allows_trailer(struct slice name)
  * handler is asked for more when the last of them was written.
  */
 
-/* Says how long the next frame is. http2_on_data_frame copies its bytes. */
+/* Returns the length of the next frame. http2_on_data_frame copies its bytes. */
 static ssize_t http2_measure_data(nghttp2_session *framing, int32_t id, uint8_t *unused,
                                   size_t max_len, uint32_t *flags, nghttp2_data_source *source,
                                   void *arg)
@@ -382,10 +382,10 @@ uint64_t http2_taken(h2o_req_t *request)
 /* ---- the request ---- */
 
 /* An ordinary body is collected here. If it is too large, or does not fit in memory, the rest is
- * dropped and the complete request gets its answer. Clients take an earlier reset for a passing
+ * dropped and the complete request gets its answer. Clients treat an earlier reset as a transient
  * fault, and send the body again. So the answer comes early only if the body is far too long, or if
- * the client waits for "100 Continue". Nobody has seen a token by then, so the bodies of a
- * connection are bounded together.
+ * the client waits for "100 Continue". No token was checked by then, so the bodies of a connection
+ * are bounded together.
  *
  * A streamed body (body_stream.h) goes to its handler, which starts after the head. The stream's
  * window is the back pressure, so the other streams of the connection are not held up.

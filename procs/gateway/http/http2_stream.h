@@ -40,7 +40,7 @@ struct http2_session {
     uint64_t arriving_bytes; /* in the incomplete bodies that are not streamed */
     _Atomic uint64_t resets; /* for rate_advance */
     uint64_t idle_ms;
-    uint64_t notice_ns; /* when the client was told that the process stops; 0: it was not */
+    uint64_t notice_ns; /* when the client was notified of the stop; 0: it was not */
     bool has_read, has_goaway;
 };
 

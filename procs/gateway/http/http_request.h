@@ -1,4 +1,5 @@
-/* http_request.h - small helpers that read one of h2o's requests, and take headers apart. */
+/* http_request.h - one of h2o's requests, as the other folders use it: its memory, its headers,
+ * and those of its response. Also helpers that take headers apart. */
 #ifndef INSI_GATEWAY_HTTP_HTTP_REQUEST_H
 #define INSI_GATEWAY_HTTP_HTTP_REQUEST_H
 
@@ -6,14 +7,29 @@
 #include <string.h>
 #include <strings.h>
 
-#include <h2o.h>
-
 #include "base/check.h"
 #include "base/slice.h"
+#include "procs/gateway/loop/evloop.h"
 
 /* As h2o numbers them: the major version above the minor one. */
 #define HTTP_VERSION_1_1 0x101
 #define HTTP_VERSION_2 0x200
+
+#define HTTP_WRITE_PIECES 160 /* of one write, at most */
+
+typedef h2o_req_t http_request_t;
+typedef h2o_iovec_t http_bytes_t; /* `base` and `len`; unlike a slice, its bytes may be changed */
+
+/* Memory that is freed with the request, and not zeroed. fini(memory) is called before that. */
+#define http_alloc(request, bytes) pool_alloc(&(request)->pool, bytes)
+#define http_alloc_with_fini(request, bytes, fini)                                                 \
+    h2o_mem_alloc_shared(&(request)->pool, bytes, fini)
+
+/* Copies the bytes into the request's memory, and appends a NUL. */
+static inline char *http_copy(h2o_req_t *request, struct slice bytes)
+{
+    return h2o_strdup(&request->pool, bytes.data, bytes.len).base;
+}
 
 static inline bool http_is_version_2(const h2o_req_t *request)
 {
@@ -47,11 +63,62 @@ static inline struct slice http_header(const h2o_req_t *request, const char *nam
                     request->headers.entries[at].value.len);
 }
 
+/* The header at this place, with its name in lower case; borrowed. False: there are no more. */
+static inline bool http_header_at(const h2o_req_t *request, size_t at, struct slice *name,
+                                  struct slice *value)
+{
+    if (at >= request->headers.size)
+        return false;
+    const h2o_header_t *header = &request->headers.entries[at];
+    *name = slice_of(header->name->base, header->name->len);
+    *value = slice_of(header->value.base, header->value.len);
+    return true;
+}
+
+/* Returns how many headers have this name, in lower case. *last: the value of the last one. */
+static inline unsigned http_count_headers(const h2o_req_t *request, const char *name,
+                                          struct slice *last)
+{
+    unsigned count = 0;
+    for (size_t i = 0; i < request->headers.size; i++) {
+        const h2o_header_t *header = &request->headers.entries[i];
+        if (!h2o_memis(header->name->base, header->name->len, name, strlen(name)))
+            continue;
+        *last = slice_of(header->value.base, header->value.len);
+        count++;
+    }
+    return count;
+}
+
+/* Whether a header with a list, such as Accept, has this element. */
+static inline bool http_list_has(struct slice list, const char *element)
+{
+    return list.len > 0 && h2o_contains_token(list.data, list.len, element, strlen(element), ',');
+}
+
 /* Whether it has the header If-Match or If-None-Match. */
 static inline bool http_has_tags(const h2o_req_t *request)
 {
     return h2o_find_header(&request->headers, H2O_TOKEN_IF_MATCH, -1) != -1 ||
            h2o_find_header(&request->headers, H2O_TOKEN_IF_NONE_MATCH, -1) != -1;
+}
+
+/* ---- the response ---- */
+
+/* length: of the body, or SIZE_MAX if that is not known. */
+static inline void http_set_status(h2o_req_t *request, int status, const char *reason,
+                                   size_t length)
+{
+    request->res.status = status;
+    request->res.reason = reason;
+    request->res.content_length = length;
+}
+
+/* The name is in lower case. Both strings must last as long as the request. */
+static inline void http_add_header(h2o_req_t *request, const char *name, const char *value)
+{
+    h2o_add_header_by_str(&request->pool, &request->res.headers, name, strlen(name), 1, NULL, value,
+                          strlen(value));
 }
 
 /* Tells caches that the response depends on this header of the request. Call it once for each name.
@@ -68,6 +135,15 @@ static inline void http_pieces(h2o_iovec_t *out, unsigned max, const struct slic
     CHECK(count <= max);
     for (unsigned i = 0; i < count; i++)
         out[i] = h2o_iovec_init(pieces[i].data, pieces[i].len);
+}
+
+/* Writes to a socket that http1_upgrade has handed over. The bytes must last until `written`. */
+static inline void http_socket_write(socket_t *socket, const struct slice *pieces, unsigned count,
+                                     socket_fn *written)
+{
+    h2o_iovec_t out[HTTP_WRITE_PIECES];
+    http_pieces(out, HTTP_WRITE_PIECES, pieces, count);
+    h2o_socket_write(socket, out, count, written);
 }
 
 /* ---- lines of headers ---- */

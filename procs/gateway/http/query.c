@@ -14,7 +14,7 @@ static int query_hex(char digit)
     return digit >= 'A' && digit <= 'F' ? digit - 'A' + 10 : -1;
 }
 
-/* Decodes one name or value to *space and moves it on. plus: what a '+' stands for. */
+/* Decodes one name or value to *space, and advances that pointer. plus: what a '+' stands for. */
 static const char *query_decode(const char *at, const char *end, char plus, char **space,
                                 struct slice *out)
 {

@@ -1,9 +1,9 @@
-/* query.h - the query of a request target, strictly.
+/* query.h - a strict parser for the query of a request.
  *
  * name=value pairs separated by '&', as HTML forms, curl --data-urlencode and every HTTP library
- * write them: '+' and %20 are a space, %2B is a plus. Decoded once. Refused are broken escapes,
- * NUL, invalid UTF-8, a name that comes twice, and more than QUERY_PARAMETERS_MAX pairs. A name
- * without '=' has an empty value. Names that nobody asks for are ignored.
+ * write them: '+' and %20 are a space, %2B is a plus. Decoded once. The parser refuses broken
+ * escapes, NUL, invalid UTF-8, a name that comes twice, and more than QUERY_PARAMETERS_MAX pairs. A
+ * name without '=' has an empty value. Names that nobody asks for are ignored.
  */
 #ifndef INSI_GATEWAY_QUERY_H
 #define INSI_GATEWAY_QUERY_H
@@ -24,8 +24,8 @@ struct query {
     struct query_parameter parameters[QUERY_PARAMETERS_MAX];
 };
 
-/* Decodes text (what stands behind the '?') into space, which holds text.len bytes and must outlive
- * the query. NULL, or what is wrong, as a static text. */
+/* Decodes text (what follows the '?') into space, which holds text.len bytes and must outlive the
+ * query. Returns NULL, or a static error message. */
 const char *query_parse(struct query *query, struct slice text, char *space);
 
 /* Decodes a part of a path by the same rules, except that '+' is a plus. False: it is refused. */

@@ -7,13 +7,13 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "procs/gateway/http/conditions.h"
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http_request.h"
+#include "procs/gateway/http/preconditions.h"
 #include "procs/gateway/http/response_stream.h"
 #include "procs/gateway/json/write.h"
 
-#define REPLY_COPY_BYTES (16u << 10) /* beyond, the buffer itself becomes the answer */
+#define REPLY_COPY_BYTES (16u << 10) /* a larger answer takes over the buffer */
 #define REPLY_PIECE_BYTES (1u << 20) /* of an answer that is sent at once */
 
 struct reply_cause {
@@ -147,15 +147,15 @@ static const char *reply_number(h2o_req_t *http, uint64_t number, const char *qu
 
 bool reply_apply_preference(h2o_req_t *http)
 {
-    enum conditions_handling handling = CONDITIONS_UNNAMED;
+    enum preconditions_handling handling = PRECONDITIONS_UNNAMED;
     struct slice text;
     for (ssize_t at = -1;
-         handling == CONDITIONS_UNNAMED && http_next_header(http, "prefer", &at, &text);)
-        handling = conditions_handling(text);
-    if (handling == CONDITIONS_STRICT)
+         handling == PRECONDITIONS_UNNAMED && http_next_header(http, "prefer", &at, &text);)
+        handling = preconditions_handling(text);
+    if (handling == PRECONDITIONS_STRICT)
         h2o_add_header_by_str(&http->pool, &http->res.headers, H2O_STRLIT("preference-applied"), 0,
                               NULL, H2O_STRLIT("handling=strict"));
-    return handling == CONDITIONS_STRICT;
+    return handling == PRECONDITIONS_STRICT;
 }
 
 void reply_describe(const struct reply *reply, h2o_req_t *http)
@@ -308,7 +308,7 @@ enum reply_error reply_of_outcome(int error, const char **message)
     case E_NOT_INDEXED:
         *message = "the cluster is still indexing its API keys after the upgrade; try again";
         return REPLY_UPGRADE_PENDING;
-    case E_LEASES_ONLY: /* a node asks so before it knows the cluster's level */
+    case E_LEASES_ONLY: /* the node did not know the cluster's level yet */
         *message = "this node has just started; try again";
         return REPLY_UPGRADE_PENDING;
     case E_BUSY:

@@ -1,7 +1,8 @@
 /* reply.h - answers: the one place where results become HTTP.
  *
  * An answer is built first (status and body, in the request's memory) and sent later, because what
- * was read under a lease may turn out not to be told. Building again replaces what was built.
+ * was read under a lease must not be sent if the lease has ended meanwhile. Building again replaces
+ * what was built.
  */
 #ifndef INSI_GATEWAY_REPLY_H
 #define INSI_GATEWAY_REPLY_H
@@ -90,7 +91,7 @@ struct reply {
     bool is_replay;           /* the answer to an earlier request with this idempotency key */
     bool has_level;           /* the header Insi-Level ... */
     uint32_t level;           /* ... with the cluster's level */
-    bool closes;              /* the connection, afterwards */
+    bool closes;              /* close the connection afterwards */
     bool is_stream;           /* the body is of Server-Sent Events, not JSON */
     const char *type;         /* Content-Type of any other body; NULL: JSON */
     struct slice origin;      /* of a page that may read the answer (cors.h); else empty */
@@ -100,7 +101,7 @@ struct reply {
 };
 
 /* Appends {"error_type":...,"message":...} to out, with "reason" if the error has one. The message
- * is before, about (may be empty) and after in a row. */
+ * joins `before`, `about` (may be empty) and `after`. */
 void reply_error_body(struct buf *out, enum reply_error error, const char *before,
                       struct slice about, const char *after);
 
@@ -111,12 +112,12 @@ void reply_seal(struct reply *reply, h2o_req_t *http, unsigned status, struct bu
  * Preference-Applied, and keeps it in reply_describe. */
 bool reply_apply_preference(h2o_req_t *http);
 
-/* Status, length and headers onto the response, in place of what it had. */
+/* Replaces the status, length and headers of the response. */
 void reply_describe(const struct reply *reply, h2o_req_t *http);
 
 void reply_send(struct reply *reply, h2o_req_t *http);
 
-/* What a write ends with, when not with success: which error, and which words. */
+/* Returns the error and the message for a write that failed. */
 enum reply_error reply_of_outcome(int error, const char **message);
 
 #endif

@@ -39,8 +39,8 @@ void response_stream_send(struct response_stream *stream, struct slice bytes, bo
 void response_stream_send_all(struct response_stream *stream, const struct slice *pieces,
                               unsigned count)
 {
-    h2o_iovec_t out[RESPONSE_STREAM_PIECES];
-    http_pieces(out, RESPONSE_STREAM_PIECES, pieces, count);
+    h2o_iovec_t out[HTTP_WRITE_PIECES];
+    http_pieces(out, HTTP_WRITE_PIECES, pieces, count);
     response_stream_write(stream, out, count, H2O_SEND_STATE_IN_PROGRESS);
 }
 

@@ -8,11 +8,7 @@
 
 #include <stdbool.h>
 
-#include <h2o.h>
-
-#include "base/slice.h"
-
-#define RESPONSE_STREAM_PIECES 160 /* of one write, at most */
+#include "procs/gateway/http/http_request.h"
 
 /* The client has taken the last write: send more, now or later. h2o may call this many times in one
  * turn of the loop, so long work should wait for its turn (loop/steps.h). */

@@ -31,7 +31,7 @@ struct http_handler {
 
 /* ---- requests ---- */
 
-struct http_yielded { /* in the request's memory; goes with it */
+struct http_yielded { /* in the request's memory, and freed with it */
     h2o_linklist_t link;
     struct http_handler *handler;
     h2o_req_t *request;
@@ -54,10 +54,9 @@ static bool http_must_yield(struct http *http, const h2o_req_t *request)
     }
     if (++http->turn_requests == 1)
         return false;
-    uint64_t now_ns = clock_boot_ns();
     if (http->turn_requests == 2)
-        http->turn_until_ns = now_ns + HTTP_PIPELINE_NS;
-    return http->turn_requests > HTTP_PIPELINE_TURN || now_ns >= http->turn_until_ns;
+        http->turn_budget = budget_begin(http->timers, BUDGET_TURN_NS);
+    return http->turn_requests > HTTP_PIPELINE_MAX || budget_left_ns(&http->turn_budget) == 0;
 }
 
 static int http_on_request(h2o_handler_t *super, h2o_req_t *request)
@@ -84,8 +83,8 @@ static void http_on_yield_timer(void *arg)
 {
     struct http *http = arg;
     h2o_linklist_t *line = &http->yielded;
-    uint64_t until_ns = clock_boot_ns() + HTTP_PIPELINE_NS;
-    while (!h2o_linklist_is_empty(line) && clock_boot_ns() < until_ns) {
+    const struct budget budget = budget_begin(http->timers, BUDGET_TURN_NS);
+    while (!h2o_linklist_is_empty(line) && budget_left_ns(&budget) > 0) {
         struct http_yielded *yielded =
             H2O_STRUCT_FROM_MEMBER(struct http_yielded, link, line->next);
         h2o_linklist_unlink(&yielded->link);
@@ -181,7 +180,7 @@ static void http_accept_on_timeout(h2o_timeout_entry_t *entry)
 }
 
 /* h2o_accept would use h2o's own HTTP/2. It would also parse a request that arrives with the end of
- * the handshake before http1.h can look at it. */
+ * the handshake before http1.h can inspect it. */
 static void http_accept(h2o_accept_ctx_t *accept, h2o_socket_t *socket)
 {
     struct http_connection *connection = socket->on_close.data;
@@ -298,9 +297,9 @@ static h2o_hostconf_t *http_host(struct http *http, const char *name, enum http_
 
 static void http_set_limits(struct http *http)
 {
-    /* Some calls may have two values, and h2o does not tell calls apart. So a body that is somewhat
-     * too large is read and refused by the handler. What is larger still is refused at once over
-     * HTTP/1, by h2o, and dropped over HTTP/2 (http2_stream.c). */
+    /* Some calls may have two values, and h2o has one limit for all calls. So a body that is
+     * somewhat too large is read and refused by the handler. What is larger still is refused at
+     * once over HTTP/1, by h2o, and dropped over HTTP/2 (http2_stream.c). */
     http->config.max_request_entity_size = http_body_max(http) + HTTP_BODY_SLACK_BYTES;
 }
 
@@ -309,7 +308,7 @@ static void http_configure(struct http *http)
     h2o_globalconf_t *config = &http->config;
     h2o_config_init(config);
     config->server_name = h2o_iovec_init(H2O_STRLIT("insi"));
-    config->http1.req_timeout = HTTP_NEVER_MS; /* it would count uploads: see http1_sweep */
+    config->http1.req_timeout = HTTP_NEVER_MS; /* it would end slow uploads: see http1_sweep */
     config->http1.upgrade_to_http2 = 0;
     http_set_limits(http);
     /* Bodies stay in memory: h2o would move large ones to a file in /tmp. */
@@ -338,7 +337,8 @@ static void http_listen(struct http *http, struct http_listener *listener, int f
     h2o_socket_read_start(listener->socket, http_on_accept);
 }
 
-/* As many as the limit for this process may be made, which is root's to raise. */
+/* Raises the limit of descriptors to `wanted`, or else to the hard limit, which only root can
+ * raise. */
 static void http_raise_descriptors(struct rlimit *limit, rlim_t wanted)
 {
     rlim_t hard = limit->rlim_max > wanted ? limit->rlim_max : wanted;
@@ -384,7 +384,7 @@ void http_open(struct http *http)
     h2o_linklist_init_anchor(&http->answered);
     h2o_linklist_init_anchor(&http->sessions);
     http_count_descriptors(http);
-    log_take_streams(); /* h2o prints its complaints */
+    log_take_streams(); /* h2o prints errors to stderr */
     http_configure(http);
     http_listen(http, &http->public, PROC_FD_HTTP, ssl);
     if (http->process->index == 0 && http->process->self->admin.host != NULL)
@@ -398,7 +398,7 @@ void http_reload(struct http *http)
     http_set_limits(http);
     http_count_descriptors(http);
     if (!http->process->config.tls.enabled || old == NULL)
-        return; /* whether there is TLS is settled at the start */
+        return; /* a reload cannot turn TLS on or off */
     if (http_make_tls(&fresh, &http->process->config) != 0)
         return;
     listener->accept.ssl_ctx = fresh;
@@ -423,17 +423,17 @@ void http_stop(struct http *http)
     http_close_listener(&http->public);
     http_close_listener(&http->admin);
     h2o_context_request_shutdown(&http->context);
-    http2_let_go(http);
+    http2_drain(http);
     timer_set_by(&http->idle_timer, now_ns + HTTP_STOP_IDLE_MS * NS_PER_MS);
     timer_set_by(&http->stop_timer, http->connections > 0 ? end_ns : 0);
 }
 
-/* Idle connections had a moment for the request that was on its way; they are let go now. */
+/* Closes idle connections, which have had time for a request that was already on its way. */
 static void http_on_idle_timer(void *arg)
 {
     struct http *http = arg;
-    http1_let_go(http);
-    http2_let_go(http);
+    http1_close_idle(http);
+    http2_drain(http);
     timer_set_by(&http->idle_timer, clock_boot_ns() + HTTP_STOP_IDLE_MS * NS_PER_MS);
 }
 

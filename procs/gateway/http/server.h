@@ -13,11 +13,10 @@
  * cannot be used. */
 void http_open(struct http *http);
 
-/* Limits and certificates of a new configuration; what cannot be used is logged and the old one
- * stays. */
+/* Applies new limits and certificates. An unusable certificate is logged, and the old one stays. */
 void http_reload(struct http *http);
 
-/* No new connections; the process ends (process_exit) when those there are have been served. */
+/* Stops accepting. The process ends (process_exit) when the open connections are served. */
 void http_stop(struct http *http);
 
 void http_end_turn(struct http *http);

@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-/* Bytes that the other machine has acknowledged so far; 0 when the kernel does not tell. */
+/* Bytes that the other machine has acknowledged so far; 0 if the kernel does not report it. */
 uint64_t tcp_acknowledged(int fd);
 
 /* Limits the bytes that wait in the kernel to be sent, not counting those under way. The others

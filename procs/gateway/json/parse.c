@@ -1,4 +1,4 @@
-/* parse.c - the JSON parser. What comes next depends on body->expected and the brackets that are
+/* parse.c - the JSON parser. What comes next depends on parser->expected and the brackets that are
  * open, so parsing can stop after any byte between two tokens, or within a string. */
 #include "procs/gateway/json/parse.h"
 
@@ -12,15 +12,15 @@
 #include "base/utf8.h"
 #include "procs/gateway/json/scan.h"
 
-#define BODY_HEX_DIGITS 4
-#define BODY_UTF8_BYTES 4 /* of one character at most */
+#define JSON_HEX_DIGITS 4
+#define JSON_UTF8_BYTES 4 /* of one character at most */
 
-#define BODY_FEW_NAMES 8
+#define JSON_FEW_NAMES 8
 
-#define BODY_GROWTH 4
+#define JSON_GROWTH 4
 
-enum body_expected {
-    EXPECT_BODY, /* all of it */
+enum json_expected {
+    EXPECT_BODY, /* the outermost object */
     EXPECT_VALUE,
     EXPECT_VALUE_OR_END, /* after '[' */
     EXPECT_NAME,
@@ -32,25 +32,25 @@ enum body_expected {
 };
 
 /* Returns false. The first failure counts. */
-static bool body_fail(struct body *body, const char *what)
+static bool json_fail(struct json_parser *parser, const char *what)
 {
-    if (body->wrong == NULL)
-        body->wrong = body->at >= body->end ? "ends too early" : what;
+    if (parser->wrong == NULL)
+        parser->wrong = parser->at >= parser->end ? "ends too early" : what;
     return false;
 }
 
-/* Moves the next bytes of the text to body->to. */
-static inline void body_move(struct body *body, size_t len)
+/* Moves the next bytes of the text to parser->to. */
+static inline void json_move(struct json_parser *parser, size_t len)
 {
-    if (body->to != body->at)
-        memmove(body->to, body->at, len);
-    body->to += len;
-    body->at += len;
+    if (parser->to != parser->at)
+        memmove(parser->to, parser->at, len);
+    parser->to += len;
+    parser->at += len;
 }
 
 /* ---- strings: escapes ---- */
 
-static int body_hex_digit(char digit)
+static int json_hex_digit(char digit)
 {
     if (digit >= '0' && digit <= '9')
         return digit - '0';
@@ -60,56 +60,56 @@ static int body_hex_digit(char digit)
 }
 
 /* The number of a \uXXXX, and the place after it; NULL after a failure. */
-static const char *body_scan_hex(struct body *body, const char *at, unsigned *out)
+static const char *json_scan_hex(struct json_parser *parser, const char *at, unsigned *out)
 {
     *out = 0;
-    if (body->end - at < 2 + BODY_HEX_DIGITS) {
-        body->at = body->end;
-        body_fail(body, "");
+    if (parser->end - at < 2 + JSON_HEX_DIGITS) {
+        parser->at = parser->end;
+        json_fail(parser, "");
         return NULL;
     }
-    for (unsigned i = 0; i < BODY_HEX_DIGITS; i++) {
-        int digit = body_hex_digit(at[2 + i]);
+    for (unsigned i = 0; i < JSON_HEX_DIGITS; i++) {
+        int digit = json_hex_digit(at[2 + i]);
         if (digit < 0) {
-            body_fail(body, "invalid escape");
+            json_fail(parser, "invalid escape");
             return NULL;
         }
         *out = *out * 16 + (unsigned)digit;
     }
-    return at + 2 + BODY_HEX_DIGITS;
+    return at + 2 + JSON_HEX_DIGITS;
 }
 
-static bool body_is_high(unsigned unit)
+static bool json_is_high(unsigned unit)
 {
     return unit >= 0xd800 && unit < 0xdc00;
 }
 
-static bool body_is_low(unsigned unit)
+static bool json_is_low(unsigned unit)
 {
     return unit >= 0xdc00 && unit < 0xe000;
 }
 
 /* The code point of a \uXXXX, or of two that belong together, and the place after it. */
-static const char *body_scan_unicode(struct body *body, unsigned *out)
+static const char *json_scan_unicode(struct json_parser *parser, unsigned *out)
 {
     unsigned low = 0;
-    const char *at = body_scan_hex(body, body->at, out);
-    if (at == NULL || !(body_is_high(*out) || body_is_low(*out)))
+    const char *at = json_scan_hex(parser, parser->at, out);
+    if (at == NULL || !(json_is_high(*out) || json_is_low(*out)))
         return at;
-    if (body_is_high(*out) && body->end - at >= 2 && at[0] == '\\' && at[1] == 'u') {
-        at = body_scan_hex(body, at, &low);
+    if (json_is_high(*out) && parser->end - at >= 2 && at[0] == '\\' && at[1] == 'u') {
+        at = json_scan_hex(parser, at, &low);
         if (at == NULL)
             return NULL;
     }
-    if (!body_is_low(low)) {
-        body_fail(body, "lone surrogate");
+    if (!json_is_low(low)) {
+        json_fail(parser, "lone surrogate");
         return NULL;
     }
     *out = 0x10000 + ((*out - 0xd800) << 10) + (low - 0xdc00);
     return at;
 }
 
-static unsigned body_put_utf8(char *to, unsigned point)
+static unsigned json_put_utf8(char *to, unsigned point)
 {
     if (point < 0x80) {
         to[0] = (char)point;
@@ -125,98 +125,98 @@ static unsigned body_put_utf8(char *to, unsigned point)
     return len;
 }
 
-static bool body_read_unicode(struct body *body, bool is_raw)
+static bool json_read_unicode(struct json_parser *parser, bool is_raw)
 {
     unsigned point;
-    const char *after = body_scan_unicode(body, &point);
+    const char *after = json_scan_unicode(parser, &point);
     if (after == NULL)
         return false;
     if (is_raw) {
-        body_move(body, (size_t)(after - body->at));
+        json_move(parser, (size_t)(after - parser->at));
         return true;
     }
-    if (point == 0 && body->is_name)
-        return body_fail(body, "NUL in a name");
-    body->to += body_put_utf8(body->to, point);
-    body->at += after - body->at;
+    if (point == 0 && parser->is_name)
+        return json_fail(parser, "NUL in a name");
+    parser->to += json_put_utf8(parser->to, point);
+    parser->at += after - parser->at;
     return true;
 }
 
-/* From the backslash. */
-static bool body_read_escape(struct body *body, bool is_raw)
+/* parser->at is at the backslash. */
+static bool json_read_escape(struct json_parser *parser, bool is_raw)
 {
-    static const char says[256] = {['"'] = '"',  ['\\'] = '\\', ['/'] = '/',  ['b'] = '\b',
-                                   ['f'] = '\f', ['n'] = '\n',  ['r'] = '\r', ['t'] = '\t'};
-    if (body->end - body->at < 2) {
-        body->at = body->end;
-        return body_fail(body, "");
+    static const char unescaped[256] = {['"'] = '"',  ['\\'] = '\\', ['/'] = '/',  ['b'] = '\b',
+                                        ['f'] = '\f', ['n'] = '\n',  ['r'] = '\r', ['t'] = '\t'};
+    if (parser->end - parser->at < 2) {
+        parser->at = parser->end;
+        return json_fail(parser, "");
     }
-    if (body->at[1] == 'u')
-        return body_read_unicode(body, is_raw);
-    char byte = says[(uint8_t)body->at[1]];
+    if (parser->at[1] == 'u')
+        return json_read_unicode(parser, is_raw);
+    char byte = unescaped[(uint8_t)parser->at[1]];
     if (byte == '\0')
-        return body_fail(body, "invalid escape");
+        return json_fail(parser, "invalid escape");
     if (is_raw) {
-        body_move(body, 2);
+        json_move(parser, 2);
         return true;
     }
-    *body->to++ = byte;
-    body->at += 2;
+    *parser->to++ = byte;
+    parser->at += 2;
     return true;
 }
 
 /* ---- strings: characters ---- */
 
-/* Characters beyond ASCII come in rows. */
-static bool body_read_foreign(struct body *body, const char *limit)
+/* Reads a whole run of non-ASCII characters, because they seldom come alone. */
+static bool json_read_non_ascii(struct json_parser *parser, const char *limit)
 {
-    const uint8_t *end = (const uint8_t *)body->end, *at = (const uint8_t *)body->at;
+    const uint8_t *end = (const uint8_t *)parser->end, *at = (const uint8_t *)parser->at;
     while (at < (const uint8_t *)limit && *at >= 0x80) {
         size_t len = utf8_sequence(at, (size_t)(end - at));
         if (len == 0)
-            return body_fail(body, "invalid UTF-8");
+            return json_fail(parser, "invalid UTF-8");
         at += len;
     }
-    body_move(body, (size_t)((const char *)at - body->at));
+    json_move(parser, (size_t)((const char *)at - parser->at));
     return true;
 }
 
-/* Reads from body->at, within a string, to its closing quote or to some place after `limit`. Writes
- * the text to body->to: unescaped, or with is_raw as it stands there, the quote included. True: the
- * quote was read. Otherwise there is more, or body->wrong says what is wrong. */
-static bool body_read_string(struct body *body, const char *limit, bool is_raw)
+/* Reads from parser->at, within a string, to its closing quote or to some place after `limit`.
+ * Writes the text to parser->to: unescaped, or with is_raw unchanged, the quote included. True: the
+ * quote was read. Otherwise there is more, or parser->wrong says what is wrong. */
+static bool json_read_string(struct json_parser *parser, const char *limit, bool is_raw)
 {
-    while (body->at < limit) {
-        uint8_t byte = (uint8_t)*body->at;
+    while (parser->at < limit) {
+        uint8_t byte = (uint8_t)*parser->at;
         if (byte == '"') {
             if (is_raw)
-                *body->to++ = '"';
-            body->at++;
+                *parser->to++ = '"';
+            parser->at++;
             return true;
         }
         if (byte < 0x20)
-            return body_fail(body, "control character in a string");
-        if (byte == '\\' ? !body_read_escape(body, is_raw)
-                         : byte >= 0x80 && !body_read_foreign(body, limit))
+            return json_fail(parser, "control character in a string");
+        if (byte == '\\' ? !json_read_escape(parser, is_raw)
+                         : byte >= 0x80 && !json_read_non_ascii(parser, limit))
             return false;
         if (byte < 0x80 && byte != '\\')
-            body_move(body, json_ascii_run(body->at, (size_t)(limit - body->at)));
+            json_move(parser, json_ascii_run(parser->at, (size_t)(limit - parser->at)));
     }
     return false;
 }
 
 /* ---- duplicate names ---- */
 
-/* The value is after its name, the next name after that. */
-static const struct body_value *body_next_name(const struct body_value *name)
+/* Skips a name and its value. */
+static const struct json_value *json_next_name(const struct json_value *name)
 {
-    return body_next(body_next(name));
+    return json_next(json_next(name));
 }
 
-static bool body_few_differ(const struct body_value *first, const struct body_value *end)
+static bool json_few_differ(const struct json_value *first, const struct json_value *end)
 {
-    for (const struct body_value *name = first; name < end; name = body_next_name(name)) {
-        for (const struct body_value *other = first; other < name; other = body_next_name(other)) {
+    for (const struct json_value *name = first; name < end; name = json_next_name(name)) {
+        for (const struct json_value *other = first; other < name; other = json_next_name(other)) {
             if (slice_equal(name->text, other->text))
                 return false;
         }
@@ -224,36 +224,36 @@ static bool body_few_differ(const struct body_value *first, const struct body_va
     return true;
 }
 
-static bool body_many_differ(const struct body_value *first, const struct body_value *end,
+static bool json_many_differ(const struct json_value *first, const struct json_value *end,
                              unsigned count)
 {
     struct slice_set names;
     bool differ = true;
     slice_set_init(&names, count);
-    for (const struct body_value *name = first; name < end && differ; name = body_next_name(name))
+    for (const struct json_value *name = first; name < end && differ; name = json_next_name(name))
         differ = slice_set_add(&names, name->text);
     slice_set_fini(&names);
     return differ;
 }
 
 /* Takes constant time for each name, however many there are and whoever chose them. */
-static bool body_names_differ(const struct body_value *object)
+static bool json_names_differ(const struct json_value *object)
 {
-    const struct body_value *first = body_first(object), *end = object + object->span;
+    const struct json_value *first = json_first(object), *end = object + object->span;
     unsigned count = 0;
-    for (const struct body_value *name = first; name < end; name = body_next_name(name))
+    for (const struct json_value *name = first; name < end; name = json_next_name(name))
         count++;
-    return count <= BODY_FEW_NAMES ? body_few_differ(first, end)
-                                   : body_many_differ(first, end, count);
+    return count <= JSON_FEW_NAMES ? json_few_differ(first, end)
+                                   : json_many_differ(first, end, count);
 }
 
 /* ---- the beginning ---- */
 
-/* Some editors and clients of Windows put one before the text; it means nothing in UTF-8. */
-static const char body_mark[] = {'\xef', '\xbb', '\xbf'};
+/* Some Windows programs put this before the text. It means nothing in UTF-8. */
+static const char json_byte_order_mark[] = {'\xef', '\xbb', '\xbf'};
 
-/* A byte order mark, or a bracket with the other half of its character. */
-static bool body_is_utf16(const char *text, size_t len)
+/* Recognizes UTF-16 by its byte order mark, or by the zero byte beside the first bracket. */
+static bool json_is_utf16(const char *text, size_t len)
 {
     static const char starts[][2] = {{'\xff', '\xfe'}, {'\xfe', '\xff'}, {'{', '\0'}, {'\0', '{'}};
     for (size_t i = 0; len >= 2 && i < sizeof(starts) / sizeof(starts[0]); i++) {
@@ -263,182 +263,183 @@ static bool body_is_utf16(const char *text, size_t len)
     return false;
 }
 
-void body_begin(struct body *body, h2o_mem_pool_t *pool, char *text, size_t len)
+void json_parse_begin(struct json_parser *parser, pool_t *pool, char *text, size_t len)
 {
-    memset(body, 0, offsetof(struct body, first));
-    body->pool = pool;
-    body->start = body->at = body->to = text;
-    body->end = text + len;
-    if (len >= sizeof(body_mark) && memcmp(text, body_mark, sizeof(body_mark)) == 0)
-        body->at = body->to = text + sizeof(body_mark);
-    if (body_is_utf16(text, len))
-        body_fail(body, "UTF-16 instead of UTF-8");
-    body->expected = EXPECT_BODY;
-    body->values = body->first;
-    body->capacity = BODY_VALUES_FIRST;
-    body->most_marks = BODY_VALUES_MAX;
+    memset(parser, 0, offsetof(struct json_parser, first));
+    parser->pool = pool;
+    parser->start = parser->at = parser->to = text;
+    parser->end = text + len;
+    if (len >= sizeof(json_byte_order_mark) &&
+        memcmp(text, json_byte_order_mark, sizeof(json_byte_order_mark)) == 0)
+        parser->at = parser->to = text + sizeof(json_byte_order_mark);
+    if (json_is_utf16(text, len))
+        json_fail(parser, "UTF-16 instead of UTF-8");
+    parser->expected = EXPECT_BODY;
+    parser->values = parser->first;
+    parser->capacity = JSON_VALUES_FIRST;
+    parser->most_marks = JSON_VALUES_MAX;
 }
 
-void body_keep_raw(struct body *body, const char *name, unsigned depth)
+void json_keep_raw(struct json_parser *parser, const char *name, unsigned depth)
 {
-    body->kept_name = name;
-    body->kept_depth = depth;
+    parser->kept_name = name;
+    parser->kept_depth = depth;
 }
 
 /* ---- values ---- */
 
 /* Whether what is read now stays as it was written: a value at raw_depth, and all that is in it. */
-static bool body_is_raw(const struct body *body)
+static bool json_is_raw(const struct json_parser *parser)
 {
-    return body->raw_depth != 0 &&
-           (body->depth > body->raw_depth || (body->depth == body->raw_depth && !body->is_name));
+    return parser->raw_depth != 0 && (parser->depth > parser->raw_depth ||
+                                      (parser->depth == parser->raw_depth && !parser->is_name));
 }
 
-static struct body_value *body_add(struct body *body, enum body_kind kind)
+static struct json_value *json_add(struct json_parser *parser, enum json_kind kind)
 {
-    if (body->count == body->capacity) {
-        struct body_value *old = body->values;
-        body->capacity *= BODY_GROWTH;
-        body->values = h2o_mem_alloc_pool(body->pool, body->capacity * sizeof(*old));
-        memcpy(body->values, old, body->count * sizeof(*old));
+    if (parser->count == parser->capacity) {
+        struct json_value *old = parser->values;
+        parser->capacity *= JSON_GROWTH;
+        parser->values = pool_alloc(parser->pool, parser->capacity * sizeof(*old));
+        memcpy(parser->values, old, parser->count * sizeof(*old));
     }
-    struct body_value *value = &body->values[body->count++];
-    *value = (struct body_value){.kind = (uint8_t)kind, .span = 1};
+    struct json_value *value = &parser->values[parser->count++];
+    *value = (struct json_value){.kind = (uint8_t)kind, .span = 1};
     return value;
 }
 
-static void body_begin_value(struct body *body)
+static void json_begin_value(struct json_parser *parser)
 {
-    if (body->depth != body->raw_depth)
+    if (parser->depth != parser->raw_depth)
         return;
-    body->to = body->at;
-    body_add(body, BODY_RAW)->text.data = body->to;
+    parser->to = parser->at;
+    json_add(parser, JSON_KIND_RAW)->text.data = parser->to;
 }
 
 /* The text of the last value ends here. */
-static void body_end_text(struct body *body)
+static void json_end_text(struct json_parser *parser)
 {
-    struct slice *text = &body->values[body->count - 1].text;
-    text->len = (size_t)(body->to - (const char *)text->data);
+    struct slice *text = &parser->values[parser->count - 1].text;
+    text->len = (size_t)(parser->to - (const char *)text->data);
 }
 
-static bool body_end_value(struct body *body)
+static bool json_end_value(struct json_parser *parser)
 {
-    body->expected = body->depth > 0 ? EXPECT_COMMA_OR_END : EXPECT_NOTHING;
-    if (body->raw_depth != 0 && body->depth == body->kept_depth) {
-        body_end_text(body);
-        body->raw_depth = 0;
+    parser->expected = parser->depth > 0 ? EXPECT_COMMA_OR_END : EXPECT_NOTHING;
+    if (parser->raw_depth != 0 && parser->depth == parser->kept_depth) {
+        json_end_text(parser);
+        parser->raw_depth = 0;
     }
     return true;
 }
 
 /* ---- brackets, commas and colons ---- */
 
-static bool body_take_mark(struct body *body, enum body_expected next)
+static bool json_take_mark(struct json_parser *parser, enum json_expected next)
 {
-    body->expected = (uint8_t)next;
-    if (body_is_raw(body)) {
-        body_move(body, 1);
+    parser->expected = (uint8_t)next;
+    if (json_is_raw(parser)) {
+        json_move(parser, 1);
         return true;
     }
-    body->at++;
-    if (++body->marks <= body->most_marks)
+    parser->at++;
+    if (++parser->marks <= parser->most_marks)
         return true;
-    body->is_too_much = true;
-    return body_fail(body, "too many values");
+    parser->is_too_much = true;
+    return json_fail(parser, "too many values");
 }
 
-static bool body_open(struct body *body, bool is_object)
+static bool json_open_bracket(struct json_parser *parser, bool is_object)
 {
-    if (body->depth == LIMIT_JSON_DEPTH)
-        return body_fail(body, "nested too deeply");
-    if (!body_is_raw(body)) {
-        body->open[body->depth] = body->count;
-        body_add(body, is_object ? BODY_OBJECT : BODY_ARRAY);
+    if (parser->depth == LIMIT_JSON_DEPTH)
+        return json_fail(parser, "nested too deeply");
+    if (!json_is_raw(parser)) {
+        parser->open[parser->depth] = parser->count;
+        json_add(parser, is_object ? JSON_KIND_OBJECT : JSON_KIND_ARRAY);
     }
-    if (!body_take_mark(body, is_object ? EXPECT_NAME_OR_END : EXPECT_VALUE_OR_END))
+    if (!json_take_mark(parser, is_object ? EXPECT_NAME_OR_END : EXPECT_VALUE_OR_END))
         return false;
-    if (++body->depth == 2)
-        body->place = 0;
-    body->objects = body->objects << 1 | is_object;
+    if (++parser->depth == 2)
+        parser->place = 0;
+    parser->objects = parser->objects << 1 | is_object;
     return true;
 }
 
-static bool body_is_in_object(const struct body *body)
+static bool json_is_in_object(const struct json_parser *parser)
 {
-    return (body->objects & 1) != 0;
+    return (parser->objects & 1) != 0;
 }
 
-static bool body_close(struct body *body)
+static bool json_close_bracket(struct json_parser *parser)
 {
-    bool is_object = body_is_in_object(body);
-    if (*body->at != (is_object ? '}' : ']'))
-        return body_fail(body, "invalid syntax");
-    body->depth--;
-    body->objects >>= 1;
-    if (body_is_raw(body)) {
-        body_move(body, 1);
-        return body_end_value(body);
+    bool is_object = json_is_in_object(parser);
+    if (*parser->at != (is_object ? '}' : ']'))
+        return json_fail(parser, "invalid syntax");
+    parser->depth--;
+    parser->objects >>= 1;
+    if (json_is_raw(parser)) {
+        json_move(parser, 1);
+        return json_end_value(parser);
     }
-    struct body_value *value = &body->values[body->open[body->depth]];
-    body->at++;
-    value->span = body->count - body->open[body->depth];
-    if (is_object && !body_names_differ(value))
-        return body_fail(body, "duplicate name");
-    return body_end_value(body);
+    struct json_value *value = &parser->values[parser->open[parser->depth]];
+    parser->at++;
+    value->span = parser->count - parser->open[parser->depth];
+    if (is_object && !json_names_differ(value))
+        return json_fail(parser, "duplicate name");
+    return json_end_value(parser);
 }
 
 /* ---- strings, numbers and words ---- */
 
-static bool body_begin_string(struct body *body)
+static bool json_begin_string(struct json_parser *parser)
 {
-    body->expected = EXPECT_REST_OF_STRING;
-    if (body_is_raw(body)) {
-        body_move(body, 1);
+    parser->expected = EXPECT_REST_OF_STRING;
+    if (json_is_raw(parser)) {
+        json_move(parser, 1);
         return true;
     }
-    body->to = ++body->at;
-    body_add(body, BODY_STRING)->text.data = body->to;
+    parser->to = ++parser->at;
+    json_add(parser, JSON_KIND_STRING)->text.data = parser->to;
     return true;
 }
 
-static bool body_go_on_in_string(struct body *body, const char *limit)
+static bool json_continue_string(struct json_parser *parser, const char *limit)
 {
-    bool is_raw = body_is_raw(body);
-    if (!body_read_string(body, limit, is_raw))
-        return body->wrong == NULL;
+    bool is_raw = json_is_raw(parser);
+    if (!json_read_string(parser, limit, is_raw))
+        return parser->wrong == NULL;
     if (!is_raw)
-        body_end_text(body);
-    if (!body->is_name)
-        return body_end_value(body);
-    body->expected = EXPECT_COLON;
-    body->is_name = false;
-    if (body->depth == body->kept_depth &&
-        slice_equal(body->values[body->count - 1].text, slice_text(body->kept_name)))
-        body->raw_depth = body->depth;
+        json_end_text(parser);
+    if (!parser->is_name)
+        return json_end_value(parser);
+    parser->expected = EXPECT_COLON;
+    parser->is_name = false;
+    if (parser->depth == parser->kept_depth &&
+        slice_equal(parser->values[parser->count - 1].text, slice_text(parser->kept_name)))
+        parser->raw_depth = parser->depth;
     return true;
 }
 
-static const char *body_skip_digits(const char *at, const char *end)
+static const char *json_skip_digits(const char *at, const char *end)
 {
     while (at < end && *at >= '0' && *at <= '9')
         at++;
     return at;
 }
 
-/* The end of the number at body->at; NULL when it is not one. */
-static const char *body_scan_number(const struct body *body, bool *is_integer)
+/* The end of the number at parser->at; NULL when it is not one. */
+static const char *json_scan_number(const struct json_parser *parser, bool *is_integer)
 {
-    const char *end = body->end, *at = body->at + (*body->at == '-');
+    const char *end = parser->end, *at = parser->at + (*parser->at == '-');
     const char *digits = at;
-    at = at < end && *at == '0' ? at + 1 : body_skip_digits(at, end);
+    at = at < end && *at == '0' ? at + 1 : json_skip_digits(at, end);
     if (at == digits)
         return NULL;
     *is_integer = true;
     if (at < end && *at == '.') {
         *is_integer = false;
         digits = ++at;
-        at = body_skip_digits(at, end);
+        at = json_skip_digits(at, end);
         if (at == digits)
             return NULL;
     }
@@ -447,206 +448,206 @@ static const char *body_scan_number(const struct body *body, bool *is_integer)
         at++;
         at += at < end && (*at == '+' || *at == '-');
         digits = at;
-        at = body_skip_digits(at, end);
+        at = json_skip_digits(at, end);
         if (at == digits)
             return NULL;
     }
     return at;
 }
 
-/* Something stands after the number, so strtod ends there. */
-static bool body_convert_number(struct body *body, struct slice text, bool is_integer)
+/* Another byte always follows the number, so strtod needs no NUL. */
+static bool json_convert_number(struct json_parser *parser, struct slice text, bool is_integer)
 {
-    struct body_value *value = body_add(body, is_integer ? BODY_INTEGER : BODY_REAL);
+    struct json_value *value = json_add(parser, is_integer ? JSON_KIND_INTEGER : JSON_KIND_REAL);
     if (is_integer)
-        return body_parse_integer(text, &value->integer);
+        return json_parse_integer(text, &value->integer);
     value->real = strtod(text.data, NULL);
     return isfinite(value->real);
 }
 
-static bool body_read_number(struct body *body)
+static bool json_read_number(struct json_parser *parser)
 {
     bool is_integer;
-    const char *after = body_scan_number(body, &is_integer);
-    if (after == NULL || after == body->end) {
-        body->at = after == NULL ? body->at : body->end;
-        return body_fail(body, "invalid syntax");
+    const char *after = json_scan_number(parser, &is_integer);
+    if (after == NULL || after == parser->end) {
+        parser->at = after == NULL ? parser->at : parser->end;
+        return json_fail(parser, "invalid syntax");
     }
-    size_t len = (size_t)(after - body->at);
-    if (body_is_raw(body)) {
-        body_move(body, len);
-        return body_end_value(body);
+    size_t len = (size_t)(after - parser->at);
+    if (json_is_raw(parser)) {
+        json_move(parser, len);
+        return json_end_value(parser);
     }
-    if (!body_convert_number(body, slice_of(body->at, len), is_integer))
-        return body_fail(body, "number out of range");
-    body->at += len;
-    return body_end_value(body);
+    if (!json_convert_number(parser, slice_of(parser->at, len), is_integer))
+        return json_fail(parser, "number out of range");
+    parser->at += len;
+    return json_end_value(parser);
 }
 
-static bool body_read_word(struct body *body, const char *word, enum body_kind kind)
+static bool json_read_word(struct json_parser *parser, const char *word, enum json_kind kind)
 {
     size_t len = strlen(word);
-    size_t left = (size_t)(body->end - body->at);
-    if (memcmp(body->at, word, left < len ? left : len) != 0)
-        return body_fail(body, "invalid syntax");
+    size_t left = (size_t)(parser->end - parser->at);
+    if (memcmp(parser->at, word, left < len ? left : len) != 0)
+        return json_fail(parser, "invalid syntax");
     if (left < len) {
-        body->at = body->end;
-        return body_fail(body, "");
+        parser->at = parser->end;
+        return json_fail(parser, "");
     }
-    if (body_is_raw(body)) {
-        body_move(body, len);
-        return body_end_value(body);
+    if (json_is_raw(parser)) {
+        json_move(parser, len);
+        return json_end_value(parser);
     }
-    body_add(body, kind);
-    body->at += len;
-    return body_end_value(body);
+    json_add(parser, kind);
+    parser->at += len;
+    return json_end_value(parser);
 }
 
 /* ---- the grammar ---- */
 
-static bool body_read_value(struct body *body)
+static bool json_read_value(struct json_parser *parser)
 {
-    body_begin_value(body);
-    switch (*body->at) {
+    json_begin_value(parser);
+    switch (*parser->at) {
     case '{':
-        return body_open(body, true);
+        return json_open_bracket(parser, true);
     case '[':
-        return body_open(body, false);
+        return json_open_bracket(parser, false);
     case '"':
-        return body_begin_string(body);
+        return json_begin_string(parser);
     case 't':
-        return body_read_word(body, "true", BODY_TRUE);
+        return json_read_word(parser, "true", JSON_KIND_TRUE);
     case 'f':
-        return body_read_word(body, "false", BODY_FALSE);
+        return json_read_word(parser, "false", JSON_KIND_FALSE);
     case 'n':
-        return body_read_word(body, "null", BODY_NULL);
+        return json_read_word(parser, "null", JSON_KIND_NULL);
     default:
-        return body_read_number(body);
+        return json_read_number(parser);
     }
 }
 
-static bool body_read_name(struct body *body)
+static bool json_read_name(struct json_parser *parser)
 {
-    if (*body->at != '"')
-        return body_fail(body, "invalid syntax");
-    body->is_name = true;
-    return body_begin_string(body);
+    if (*parser->at != '"')
+        return json_fail(parser, "invalid syntax");
+    parser->is_name = true;
+    return json_begin_string(parser);
 }
 
-static bool body_is_end(const struct body *body)
+static bool json_is_end(const struct json_parser *parser)
 {
-    return *body->at == '}' || *body->at == ']';
+    return *parser->at == '}' || *parser->at == ']';
 }
 
-/* What stands at body->at, which is no blank. */
-static bool body_read_token(struct body *body)
+/* Reads the token at parser->at, which is not a blank. */
+static bool json_read_token(struct json_parser *parser)
 {
-    switch ((enum body_expected)body->expected) {
+    switch ((enum json_expected)parser->expected) {
     case EXPECT_BODY:
-        return *body->at == '{' ? body_open(body, true)
-                                : body_fail(body, "the body must be an object");
+        return *parser->at == '{' ? json_open_bracket(parser, true)
+                                  : json_fail(parser, "the body must be an object");
     case EXPECT_VALUE_OR_END:
-        return body_is_end(body) ? body_close(body) : body_read_value(body);
+        return json_is_end(parser) ? json_close_bracket(parser) : json_read_value(parser);
     case EXPECT_VALUE:
-        return body_read_value(body);
+        return json_read_value(parser);
     case EXPECT_NAME_OR_END:
-        return body_is_end(body) ? body_close(body) : body_read_name(body);
+        return json_is_end(parser) ? json_close_bracket(parser) : json_read_name(parser);
     case EXPECT_NAME:
-        return body_read_name(body);
+        return json_read_name(parser);
     case EXPECT_COLON:
-        return *body->at == ':' ? body_take_mark(body, EXPECT_VALUE)
-                                : body_fail(body, "invalid syntax");
+        return *parser->at == ':' ? json_take_mark(parser, EXPECT_VALUE)
+                                  : json_fail(parser, "invalid syntax");
     case EXPECT_COMMA_OR_END:
-        if (*body->at != ',')
-            return body_close(body);
-        body->place += body->depth == 2;
-        return body_take_mark(body, body_is_in_object(body) ? EXPECT_NAME : EXPECT_VALUE);
+        if (*parser->at != ',')
+            return json_close_bracket(parser);
+        parser->place += parser->depth == 2;
+        return json_take_mark(parser, json_is_in_object(parser) ? EXPECT_NAME : EXPECT_VALUE);
     default:
-        return body_fail(body, "bytes after the end of the object");
+        return json_fail(parser, "bytes after the end of the object");
     }
 }
 
-static void body_skip_blanks(struct body *body, const char *limit)
+static void json_skip_blanks(struct json_parser *parser, const char *limit)
 {
-    while (body->at < limit &&
-           (*body->at == ' ' || *body->at == '\n' || *body->at == '\r' || *body->at == '\t'))
-        body->at++;
+    while (parser->at < limit && (*parser->at == ' ' || *parser->at == '\n' ||
+                                  *parser->at == '\r' || *parser->at == '\t'))
+        parser->at++;
 }
 
-enum body_verdict body_parse(struct body *body, size_t bytes)
+enum json_verdict json_parse(struct json_parser *parser, size_t bytes)
 {
     const char *limit =
-        bytes < (size_t)(body->end - body->at) ? body->at + bytes : (const char *)body->end;
-    bool is_right = body->wrong == NULL;
-    while (is_right && body->at < limit) {
-        if (body->expected == EXPECT_REST_OF_STRING) {
-            is_right = body_go_on_in_string(body, limit);
+        bytes < (size_t)(parser->end - parser->at) ? parser->at + bytes : (const char *)parser->end;
+    bool is_right = parser->wrong == NULL;
+    while (is_right && parser->at < limit) {
+        if (parser->expected == EXPECT_REST_OF_STRING) {
+            is_right = json_continue_string(parser, limit);
             continue;
         }
-        body_skip_blanks(body, limit);
-        is_right = body->at == limit || body_read_token(body);
+        json_skip_blanks(parser, limit);
+        is_right = parser->at == limit || json_read_token(parser);
     }
-    if (is_right && body->at < body->end)
-        return BODY_UNFINISHED;
-    if (is_right && body->expected != EXPECT_NOTHING)
-        is_right = body_fail(body, "");
-    return is_right ? BODY_OK : body->is_too_much ? BODY_TOO_MANY_VALUES : BODY_MALFORMED;
+    if (is_right && parser->at < parser->end)
+        return JSON_UNFINISHED;
+    if (is_right && parser->expected != EXPECT_NOTHING)
+        is_right = json_fail(parser, "");
+    return is_right ? JSON_OK : parser->is_too_much ? JSON_TOO_MANY_VALUES : JSON_MALFORMED;
 }
 
-void body_reason(const struct body *body, char out[BODY_REASON_BYTES])
+void json_reason(const struct json_parser *parser, char out[JSON_REASON_BYTES])
 {
-    snprintf(out, BODY_REASON_BYTES, "the body is not a valid JSON object: %s at byte %zu",
-             body->wrong, (size_t)(body->at - body->start));
+    snprintf(out, JSON_REASON_BYTES, "the body is not a valid JSON object: %s at byte %zu",
+             parser->wrong, (size_t)(parser->at - parser->start));
 }
 
-bool body_is_wrong_in(const struct body *body, const char *name, unsigned *place)
+bool json_is_wrong_in(const struct json_parser *parser, const char *name, unsigned *place)
 {
-    if (body->wrong == NULL || body->depth < 2)
+    if (parser->wrong == NULL || parser->depth < 2)
         return false;
-    const struct body_value *array = &body->values[body->open[1]];
-    *place = body->place;
-    return array->kind == BODY_ARRAY && slice_equal(array[-1].text, slice_text(name));
+    const struct json_value *array = &parser->values[parser->open[1]];
+    *place = parser->place;
+    return array->kind == JSON_KIND_ARRAY && slice_equal(array[-1].text, slice_text(name));
 }
 
-/* ---- what a body says ---- */
+/* ---- reading the parsed values ---- */
 
-const struct body_value *body_root(const struct body *body)
+const struct json_value *json_root(const struct json_parser *parser)
 {
-    return body->values;
+    return parser->values;
 }
 
-const struct body_value *body_find(const struct body_value *object, const char *name)
+const struct json_value *json_find(const struct json_value *object, const char *name)
 {
-    if (!body_is(object, BODY_OBJECT))
+    if (!json_is(object, JSON_KIND_OBJECT))
         return NULL;
     struct slice wanted = slice_text(name);
-    const struct body_value *end = object + object->span;
-    for (const struct body_value *at = body_first(object); at < end;
-         at = body_next(body_next(at))) {
+    const struct json_value *end = object + object->span;
+    for (const struct json_value *at = json_first(object); at < end;
+         at = json_next(json_next(at))) {
         if (slice_equal(at->text, wanted))
-            return body_next(at);
+            return json_next(at);
     }
     return NULL;
 }
 
-unsigned body_count(const struct body_value *array)
+unsigned json_count(const struct json_value *array)
 {
     unsigned count = 0;
-    const struct body_value *end = array + array->span;
-    for (const struct body_value *item = body_first(array); item < end; item = body_next(item))
+    const struct json_value *end = array + array->span;
+    for (const struct json_value *item = json_first(array); item < end; item = json_next(item))
         count++;
     return count;
 }
 
-bool body_text(const struct body_value *value, struct slice *out)
+bool json_text(const struct json_value *value, struct slice *out)
 {
-    if (!body_is(value, BODY_STRING))
+    if (!json_is(value, JSON_KIND_STRING))
         return false;
     *out = value->text;
     return true;
 }
 
-bool body_parse_integer(struct slice text, int64_t *out)
+bool json_parse_integer(struct slice text, int64_t *out)
 {
     const char *at = text.data;
     size_t len = text.len;
@@ -669,61 +670,62 @@ bool body_parse_integer(struct slice text, int64_t *out)
     return true;
 }
 
-bool body_integer_text(const struct body_value *value, int64_t *out)
+bool json_integer_text(const struct json_value *value, int64_t *out)
 {
     struct slice text;
-    if (body_is(value, BODY_INTEGER)) {
+    if (json_is(value, JSON_KIND_INTEGER)) {
         *out = value->integer;
         return true;
     }
-    return body_text(value, &text) && body_parse_integer(text, out);
+    return json_text(value, &text) && json_parse_integer(text, out);
 }
 
-bool body_number(const struct body_value *value, double *out)
+bool json_number(const struct json_value *value, double *out)
 {
-    if (body_is(value, BODY_INTEGER))
+    if (json_is(value, JSON_KIND_INTEGER))
         *out = (double)value->integer;
-    else if (body_is(value, BODY_REAL))
+    else if (json_is(value, JSON_KIND_REAL))
         *out = value->real;
     else
         return false;
     return true;
 }
 
-bool body_raw_text(struct slice raw, struct slice *out)
+bool json_raw_text(struct slice raw, struct slice *out)
 {
     char *start = (char *)raw.data;
     if (raw.len == 0 || *start != '"')
         return false;
-    struct body body = {.start = start, .at = start + 1, .to = start + 1, .end = start + raw.len};
-    body_read_string(&body, body.end, false);
-    *out = slice_of(start + 1, (size_t)(body.to - start - 1));
+    struct json_parser parser = {
+        .start = start, .at = start + 1, .to = start + 1, .end = start + raw.len};
+    json_read_string(&parser, parser.end, false);
+    *out = slice_of(start + 1, (size_t)(parser.to - start - 1));
     return true;
 }
 
-void body_unquote(const struct body_value *value)
+void json_unquote(const struct json_value *value)
 {
-    struct body_value *own = (struct body_value *)value;
-    if (body_is(own, BODY_RAW) && body_raw_text(own->text, &own->text))
-        own->kind = BODY_STRING;
+    struct json_value *own = (struct json_value *)value;
+    if (json_is(own, JSON_KIND_RAW) && json_raw_text(own->text, &own->text))
+        own->kind = JSON_KIND_STRING;
 }
 
-_Static_assert(LIMIT_COMMAND_BYTES / BODY_DECODE_BYTES < UINT16_MAX, "a value counts its pieces");
+_Static_assert(LIMIT_COMMAND_BYTES / JSON_DECODE_BYTES < UINT16_MAX, "a value counts its pieces");
 
-bool body_decode(const struct body_value *value)
+bool json_decode(const struct json_value *value)
 {
-    const size_t piece_len = BASE64_LEN(BODY_DECODE_BYTES);
-    struct body_value *own = (struct body_value *)value;
+    const size_t piece_len = BASE64_LEN(JSON_DECODE_BYTES);
+    struct json_value *own = (struct json_value *)value;
     uint8_t *start = (uint8_t *)own->text.data;
-    size_t from = own->pieces * piece_len, to = own->pieces * BODY_DECODE_BYTES, len;
+    size_t from = own->pieces * piece_len, to = own->pieces * JSON_DECODE_BYTES, len;
     size_t left = own->text.len - from;
     if (!base64_decode(slice_of(start + from, left < piece_len ? left : piece_len), start + to,
                        &len))
         return false;
     own->pieces++;
     if (left > piece_len)
-        return len == BODY_DECODE_BYTES; /* only the last piece may have padding */
-    own->kind = BODY_BYTES;
+        return len == JSON_DECODE_BYTES; /* only the last piece may have padding */
+    own->kind = JSON_KIND_BYTES;
     own->text.len = to + len;
     return true;
 }

@@ -5,10 +5,11 @@
  *
  * Numbers are converted and strings unescaped within the text, so a value costs a struct and no
  * copy. A name that comes twice in an object, a NUL in a name, a number beyond 64 bits and more
- * than BODY_VALUES_MAX values are refused, except in data that travels through (body_keep_raw).
+ * than JSON_VALUES_MAX values are refused, except in data that is passed on unchanged
+ * (json_keep_raw).
  *
  * The text is overwritten meanwhile, and must last as long as what was taken from it. Memory comes
- * from the request's pool and goes with it: nothing has to be freed.
+ * from the request's pool and is freed with it.
  */
 #ifndef INSI_GATEWAY_JSON_PARSE_H
 #define INSI_GATEWAY_JSON_PARSE_H
@@ -16,40 +17,39 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <h2o.h>
-
 #include "base/limits.h"
 #include "base/slice.h"
+#include "procs/gateway/loop/evloop.h"
 
-#define BODY_VALUES_MAX 16384                /* brackets, commas and colons of one body */
-#define BODY_VALUES_FIRST 16                 /* that need no allocation */
-#define BODY_DECODE_BYTES ((size_t)48 << 10) /* the result of one piece of base64 */
-#define BODY_REASON_BYTES 160
+#define JSON_VALUES_MAX 16384                /* brackets, commas and colons of one body */
+#define JSON_VALUES_FIRST 16                 /* values that need no allocation */
+#define JSON_DECODE_BYTES ((size_t)48 << 10) /* the result of one piece of base64 */
+#define JSON_REASON_BYTES 160
 
-enum body_verdict {
-    BODY_UNFINISHED, /* parse on */
-    BODY_OK,
-    BODY_MALFORMED,
-    BODY_TOO_MANY_VALUES
+enum json_verdict {
+    JSON_UNFINISHED, /* call json_parse again */
+    JSON_OK,
+    JSON_MALFORMED,
+    JSON_TOO_MANY_VALUES
 };
 
-enum body_kind {
-    BODY_NULL,
-    BODY_FALSE,
-    BODY_TRUE,
-    BODY_INTEGER,
-    BODY_REAL,
-    BODY_STRING,
-    BODY_ARRAY,
-    BODY_OBJECT,
-    BODY_BYTES, /* a string of base64, after body_decode */
-    BODY_RAW    /* any value, as text: body_keep_raw */
+enum json_kind {
+    JSON_KIND_NULL,
+    JSON_KIND_FALSE,
+    JSON_KIND_TRUE,
+    JSON_KIND_INTEGER,
+    JSON_KIND_REAL,
+    JSON_KIND_STRING,
+    JSON_KIND_ARRAY,
+    JSON_KIND_OBJECT,
+    JSON_KIND_BYTES, /* a string of base64, after json_decode */
+    JSON_KIND_RAW    /* any value, as text: json_keep_raw */
 };
 
-struct body_value {
+struct json_value {
     uint8_t kind;
-    uint16_t pieces; /* that body_decode has done */
-    uint32_t span;   /* itself and all that is in it: the next value is that far on */
+    uint16_t pieces; /* pieces that json_decode has finished */
+    uint32_t span;   /* the number of values in it, including itself */
     union {
         struct slice text;
         int64_t integer;
@@ -57,85 +57,85 @@ struct body_value {
     };
 };
 
-struct body {
-    h2o_mem_pool_t *pool;
+struct json_parser {
+    pool_t *pool;
     char *start, *at, *end;
-    char *to;          /* where the string or member that is being read goes: never beyond `at` */
-    const char *wrong; /* NULL: nothing so far */
-    uint8_t expected;  /* of parse.c: what comes next */
+    char *to;          /* where the current string or member is written; never beyond `at` */
+    const char *wrong; /* the first error; NULL: none */
+    uint8_t expected;  /* what may come next (parse.c) */
     bool is_name;      /* of the string that is being read */
     bool is_too_much;
     unsigned depth;   /* brackets that are open */
     uint64_t objects; /* which of them are objects: a bit each, the innermost lowest */
     uint32_t open[LIMIT_JSON_DEPTH]; /* their values */
-    unsigned marks;                  /* so far */
-    unsigned most_marks;             /* BODY_VALUES_MAX, unless the caller raises it */
+    unsigned marks;                  /* brackets, commas and colons so far */
+    unsigned most_marks;             /* JSON_VALUES_MAX, unless the caller raises it */
     unsigned raw_depth;              /* values at this depth stay as written now; 0: none */
-    unsigned kept_depth;             /* of body_keep_raw; 0: none */
+    unsigned kept_depth;             /* of json_keep_raw; 0: none */
     const char *kept_name;
     unsigned place;            /* of the item that is being read, within the second bracket */
-    struct body_value *values; /* in the order of the text: names stand before what they name */
+    struct json_value *values; /* in the order of the text: each name precedes its value */
     uint32_t count, capacity;
-    struct body_value first[BODY_VALUES_FIRST];
+    struct json_value first[JSON_VALUES_FIRST];
 };
 
-void body_begin(struct body *body, h2o_mem_pool_t *pool, char *text, size_t len);
+void json_parse_begin(struct json_parser *parser, pool_t *pool, char *text, size_t len);
 
-/* After body_begin: members with this name, within `depth` brackets, stay as they were written,
- * without the blanks between their parts. Each is one value of the kind BODY_RAW. It may have any
- * number of values, and numbers of any size. */
-void body_keep_raw(struct body *body, const char *name, unsigned depth);
+/* After json_parse_begin: members with this name, within `depth` brackets, stay as they were
+ * written, without the blanks between their parts. Each is one value of the kind JSON_KIND_RAW. It
+ * may have any number of values, and numbers of any size. */
+void json_keep_raw(struct json_parser *parser, const char *name, unsigned depth);
 
-/* Parses some `bytes` more of the text. */
-enum body_verdict body_parse(struct body *body, size_t bytes);
+/* Parses about `bytes` more of the text. */
+enum json_verdict json_parse(struct json_parser *parser, size_t bytes);
 
-/* What is wrong with a body that was refused, without repeating what the client sent. */
-void body_reason(const struct body *body, char out[BODY_REASON_BYTES]);
+/* Describes why a body was refused, without quoting the client's text. */
+void json_reason(const struct json_parser *parser, char out[JSON_REASON_BYTES]);
 
 /* Whether a body is wrong within the array `name` of the outermost object.
  * Then *place is that of the item, from 0. */
-bool body_is_wrong_in(const struct body *body, const char *name, unsigned *place);
+bool json_is_wrong_in(const struct json_parser *parser, const char *name, unsigned *place);
 
-/* ---- what a body says; value may be NULL, which is nothing of anything ---- */
+/* ---- reading the parsed values; a NULL value is of no kind ---- */
 
-const struct body_value *body_root(const struct body *body);
-const struct body_value *body_find(const struct body_value *object, const char *name);
-unsigned body_count(const struct body_value *array); /* items */
-static inline const struct body_value *body_first(const struct body_value *array)
+const struct json_value *json_root(const struct json_parser *parser);
+const struct json_value *json_find(const struct json_value *object, const char *name);
+unsigned json_count(const struct json_value *array); /* items */
+static inline const struct json_value *json_first(const struct json_value *array)
 {
     return array + 1;
 }
-static inline const struct body_value *body_next(const struct body_value *value)
+static inline const struct json_value *json_next(const struct json_value *value)
 {
     return value + value->span;
 }
 
-static inline bool body_is(const struct body_value *value, enum body_kind kind)
+static inline bool json_is(const struct json_value *value, enum json_kind kind)
 {
     return value != NULL && value->kind == kind;
 }
 
 /* False when it is not a string. */
-bool body_text(const struct body_value *value, struct slice *out);
+bool json_text(const struct json_value *value, struct slice *out);
 
 /* -?(0|[1-9][0-9]*) and within 64 bits. */
-bool body_parse_integer(struct slice text, int64_t *out);
+bool json_parse_integer(struct slice text, int64_t *out);
 
 /* "-3" or -3: an integer of 64 bits in decimal, without sign '+', blanks or leading zeros. */
-bool body_integer_text(const struct body_value *value, int64_t *out);
+bool json_integer_text(const struct json_value *value, int64_t *out);
 
-bool body_number(const struct body_value *value, double *out);
+bool json_number(const struct json_value *value, double *out);
 
-/* What the raw value of a member says, if it is a string, unescaped where it lies. */
-bool body_raw_text(struct slice raw, struct slice *out);
+/* If the raw value of a member is a string, unescapes it in place. Otherwise false. */
+bool json_raw_text(struct slice raw, struct slice *out);
 
-/* ---- these two change a value, and its text where it lies ---- */
+/* ---- these two change a value, and its text in place ---- */
 
-/* If the value is BODY_RAW and holds a string, it becomes a BODY_STRING. */
-void body_unquote(const struct body_value *value);
+/* If the value is JSON_KIND_RAW and holds a string, it becomes a JSON_KIND_STRING. */
+void json_unquote(const struct json_value *value);
 
-/* Decodes the next piece of a BODY_STRING of base64. After the last piece the value is BODY_BYTES.
- * False: it is not base64. */
-bool body_decode(const struct body_value *value);
+/* Decodes the next piece of a JSON_KIND_STRING of base64. After the last piece the value is
+ * JSON_KIND_BYTES. False: it is not base64. */
+bool json_decode(const struct json_value *value);
 
 #endif

@@ -1,5 +1,5 @@
-/* scan.h - finds the runs of a string that need no escapes, for the parser and the writer. It looks
- * at 64 bytes at a time, with the compiler's vectors. */
+/* scan.h - finds the runs of a string that need no escapes, for the parser and the writer. It
+ * checks 64 bytes at a time, with the compiler's vectors. */
 #ifndef INSI_GATEWAY_JSON_SCAN_H
 #define INSI_GATEWAY_JSON_SCAN_H
 
@@ -13,7 +13,7 @@
 typedef int8_t json_vector_t __attribute__((vector_size(JSON_VECTOR_BYTES)));
 
 /* Not zero where a byte has to be escaped: below 0x20, '"' or '\\'. Machines compare signed bytes;
- * with the high bit turned over, their order is that of unsigned ones. */
+ * with the high bit flipped, their order is that of unsigned ones. */
 static inline json_vector_t json_vector_escapes(const uint8_t *at)
 {
     json_vector_t bytes;
@@ -54,7 +54,7 @@ static inline size_t json_plain_run(const uint8_t *at, size_t left)
     return i;
 }
 
-/* Signed, what is beyond ASCII is below zero, and so below 0x20, too. */
+/* As signed bytes, non-ASCII ones are negative, so one comparison with 0x20 finds them too. */
 static inline json_vector_t json_vector_ends_ascii(const char *at)
 {
     json_vector_t bytes;

@@ -10,7 +10,7 @@
 #include "base/utf8.h"
 #include "procs/gateway/json/scan.h"
 
-#define JSON_ROW_MAX 256 /* escapes that are written at once */
+#define JSON_RUN_MAX 256 /* escapes that are written at once */
 #define JSON_NUMBER_BYTES 32
 #define JSON_MS_PER_S 1000.0
 #define JSON_PIECE_BYTES (48u << 10) /* a multiple of 3, for base64 */
@@ -39,11 +39,11 @@ static uint8_t *json_put_escape(uint8_t *to, uint8_t byte)
     return to + sizeof(rest);
 }
 
-/* Bytes that need escapes come in rows, too. Returns how many it took; 0: the buffer is full. */
+/* Escapes a whole run of bytes. Returns how many it took; 0: the buffer is full. */
 static size_t json_append_escapes(struct buf *out, const uint8_t *at, size_t left)
 {
     size_t count = 0, bytes = 0;
-    for (; count < left && count < JSON_ROW_MAX && json_byte_needs_escape(at[count]); count++)
+    for (; count < left && count < JSON_RUN_MAX && json_byte_needs_escape(at[count]); count++)
         bytes += json_escape_len(at[count]);
     uint8_t *to = buf_reserve(out, bytes);
     if (to == NULL)

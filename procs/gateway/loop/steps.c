@@ -38,21 +38,19 @@ int step_begin(struct steps *steps, struct step *step)
 static void steps_run(void *arg)
 {
     struct steps *steps = arg;
-    uint64_t begun_ns = timers_now(steps->timer.timers), now_ns = begun_ns;
-    uint64_t allowed_ns = duty_cycle_work_ns(begun_ns - steps->paused_ns, DUTY_CYCLE_PARTS);
-    if (allowed_ns > STEPS_TURN_NS)
-        allowed_ns = STEPS_TURN_NS;
+    const struct timers *timers = steps->timer.timers;
+    const uint64_t ns = duty_cycle_work_ns(timers_now(timers) - steps->paused_ns, DUTY_CYCLE_PARTS);
+    const struct budget budget = budget_begin(timers, ns < BUDGET_TURN_NS ? ns : BUDGET_TURN_NS);
     while (!TAILQ_EMPTY(&steps->line)) {
         struct step *step = TAILQ_FIRST(&steps->line);
         step_end(steps, step);
         steps->running = step;
         step->run(step->arg);
         steps->running = NULL;
-        now_ns = timers_now(steps->timer.timers);
-        if (now_ns - begun_ns + STEP_NS > allowed_ns)
+        if (budget_left_ns(&budget) < STEP_NS)
             break;
     }
-    steps->paused_ns = now_ns;
+    steps->paused_ns = timers_now(timers);
     timer_set(&steps->timer, TAILQ_EMPTY(&steps->line) ? TIMER_NEVER : 0);
 }
 

@@ -3,9 +3,9 @@
  * The rule: no request holds the loop for more than about 1 ms for each 256 KiB that it sends or
  * receives. Work that may take longer does a step of STEP_NS and waits in line for the next one.
  * Each turn of the loop does the first step of the line. It does more of them while all together
- * stay below STEPS_TURN_NS and within the usual duty cycle (base/duty_cycle.h). So all work in line
- * advances at the same rate, also when the loop is busy, and other requests wait for STEPS_TURN_NS
- * at most.
+ * stay below BUDGET_TURN_NS and within the usual duty cycle (base/duty_cycle.h). So all work in
+ * line advances at the same rate, also when the loop is busy, and other requests wait for
+ * BUDGET_TURN_NS at most.
  *
  * Only the loop's thread uses this module.
  */
@@ -18,11 +18,11 @@
 #include <sys/queue.h>
 
 #include "base/share.h"
+#include "procs/gateway/loop/budget.h"
 #include "procs/gateway/loop/wait.h"
 
 #define STEP_NS 250000ull /* how long a step may take; the step itself checks the clock */
-#define STEPS_TURN_NS 1000000ull
-#define STEPS_MAX 1024 /* in line; scopes share them (base/share.h) */
+#define STEPS_MAX 1024    /* in line; scopes share them (base/share.h) */
 
 typedef void step_fn(void *arg);
 
@@ -31,7 +31,7 @@ struct step {     /* embedded by its owner, zeroed before first use */
     void *arg;
     const struct scope *scope; /* NULL: the gateway's own work */
     struct wait wait;          /* open while it is in line */
-    /* of steps.c */
+    /* private to steps.c */
     TAILQ_ENTRY(step) line;
     struct steps *steps;
     struct share_claim place;

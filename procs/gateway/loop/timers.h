@@ -1,11 +1,11 @@
-/* timers.h - the gateway's clock, and the one heap of all its deadlines.
+/* timers.h - the gateway's clock, and the heap of its deadlines.
  *
  * A module embeds a timer for each thing that it has to do later, and sets it when that becomes
- * necessary. Nothing is polled: without a timer that is set, the process sleeps.
+ * necessary. While no timer is due, the process sleeps.
  *
- * Times are those of the boot clock, in ns. h2o's own timeouts follow the wall clock, so somebody
- * who sets that clock back would delay them all. This module knows no descriptors: gateway.c wakes
- * the loop at timers_next_ns, and tests pass in a clock of their own.
+ * Times are those of the boot clock, in ns. h2o's own timeouts follow the wall clock, so setting
+ * that clock back delays them. This module knows no descriptors: gateway.c wakes the loop at
+ * timers_next_ns, and tests pass in a clock of their own.
  */
 #ifndef INSI_GATEWAY_TIMERS_H
 #define INSI_GATEWAY_TIMERS_H
@@ -27,7 +27,7 @@ struct timer { /* embedded by its owner, which clears it before it moves or free
     uint64_t due_ns;           /* TIMER_NEVER: it is not set */
     unsigned slot;             /* in the heap; 0: it is not set, or ... */
     TAILQ_ENTRY(timer) firing; /* ... it fires in the run that is under way */
-    bool is_deadline;          /* timers_cut_deadlines concerns it */
+    bool is_deadline;          /* timers_cut_deadlines applies to it */
 };
 
 struct timers {

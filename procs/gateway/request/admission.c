@@ -27,14 +27,11 @@ static bool admission_has_token_in_query(struct request *request)
 
 static bool admission_has_token(struct request *request)
 {
-    const h2o_headers_t *headers = &request->http->headers;
-    ssize_t at = h2o_find_header(headers, H2O_TOKEN_AUTHORIZATION, -1);
-    if (at == -1)
+    struct slice value;
+    const unsigned count = http_count_headers(request->http, "authorization", &value);
+    if (count == 0)
         return admission_has_token_in_query(request);
-    if (h2o_find_header(headers, H2O_TOKEN_AUTHORIZATION, at) != -1)
-        return false;
-    h2o_iovec_t value = headers->entries[at].value;
-    return auth_hash_of_header(slice_of(value.base, value.len), request->token_hash);
+    return count == 1 && auth_hash_of_header(value, request->token_hash);
 }
 
 bool admission_take_token(struct request *request)
@@ -44,7 +41,7 @@ bool admission_take_token(struct request *request)
     if (!admission_has_token(request))
         request_refuse_token(request);
     else if (route_has(request->route, ROUTE_APIKEY_IN_QUERY) &&
-             h2o_find_header(&request->http->headers, H2O_TOKEN_AUTHORIZATION, -1) == -1 &&
+             http_count_headers(request->http, "authorization", &(struct slice){0}) == 0 &&
              auth_is_root(&request->shared->auth, request->token_hash))
         request_refuse(request, REPLY_AUTHENTICATION_FAILED,
                        "'token' must be an API key; the root token belongs in the header");
@@ -168,50 +165,50 @@ struct copying {
     struct share_claim bytes;
 };
 
-struct copying_look {
+struct copying_measure {
     const struct scope *scope;
     struct slice key;
     uint64_t bytes;
 };
 
-static int copying_look_at_value(struct map *map, MDB_txn *txn, void *arg)
+static int copying_measure_value(struct map *map, MDB_txn *txn, void *arg)
 {
-    struct copying_look *look = arg;
+    struct copying_measure *measure = arg;
     struct value_view value;
-    if (value_get(txn, map_database(map, MAP_VALUES_DB), look->scope, look->key, &value) == 0)
-        look->bytes = value.data.len;
+    if (value_get(txn, map_database(map, MAP_VALUES_DB), measure->scope, measure->key, &value) == 0)
+        measure->bytes = value.data.len;
     return 0;
 }
 
-static int copying_look_at_cache(struct map *map, MDB_txn *txn, void *arg)
+static int copying_measure_cache(struct map *map, MDB_txn *txn, void *arg)
 {
-    struct copying_look *look = arg;
+    struct copying_measure *measure = arg;
     struct cache_view entry;
-    if (cache_get(txn, map_database(map, MAP_CACHE), look->scope, look->key, 0, &entry) == 0)
-        look->bytes = entry.data.len;
+    if (cache_get(txn, map_database(map, MAP_CACHE), measure->scope, measure->key, 0, &entry) == 0)
+        measure->bytes = entry.data.len;
     return 0;
 }
 
-static int copying_look_at_queue(struct map *map, MDB_txn *txn, void *arg)
+static int copying_measure_queue(struct map *map, MDB_txn *txn, void *arg)
 {
-    struct copying_look *look = arg;
+    struct copying_measure *measure = arg;
     struct queue_view queue;
     struct value_view item;
-    if (queue_get(txn, map_database(map, MAP_QUEUES), look->scope, look->key, &queue) == 0 &&
+    if (queue_get(txn, map_database(map, MAP_QUEUES), measure->scope, measure->key, &queue) == 0 &&
         queue_peek(txn, map_database(map, MAP_ITEMS), &queue, &item) == 0)
-        look->bytes = item.data.len;
+        measure->bytes = item.data.len;
     return 0;
 }
 
-static read_look_fn *copying_look_for(enum command_operation operation)
+static read_visit_fn *copying_measure_for(enum command_operation operation)
 {
     switch (command_row((int)operation)->copies) {
     case COMMAND_COPIES_VALUE:
-        return copying_look_at_value;
+        return copying_measure_value;
     case COMMAND_COPIES_ENTRY:
-        return copying_look_at_cache;
+        return copying_measure_cache;
     case COMMAND_COPIES_ITEM:
-        return copying_look_at_queue;
+        return copying_measure_queue;
     default:
         return NULL;
     }
@@ -220,12 +217,12 @@ static read_look_fn *copying_look_for(enum command_operation operation)
 uint64_t copying_estimate(const struct request *request, enum command_operation operation,
                           struct slice key)
 {
-    struct copying_look look = {.scope = &request->who.scope, .key = key};
-    read_look_fn *look_at = copying_look_for(operation);
-    if (look_at != NULL)
-        (void)read_now(request_reads(request->shared, request->route->worker), READ_STALE, 0,
-                       look_at, &look);
-    return look.bytes;
+    struct copying_measure measure = {.scope = &request->who.scope, .key = key};
+    read_visit_fn *visit = copying_measure_for(operation);
+    if (visit != NULL)
+        (void)read_now(request_reads(request->shared, request->route->worker), READ_STALE, 0, visit,
+                       &measure);
+    return measure.bytes;
 }
 
 void copying_end(struct copying *copying)
@@ -251,7 +248,7 @@ bool copying_begin(struct request *request, uint64_t bytes, const char *message,
         request_refuse_shared(request, METRICS_BOUND_COPIES, message);
         return false;
     }
-    *out = h2o_mem_alloc_shared(&request->http->pool, sizeof(**out), copying_on_gone);
+    *out = http_alloc_with_fini(request->http, sizeof(**out), copying_on_gone);
     (*out)->bytes = share_take(&shared->copying, &request->who.scope, bytes);
     return true;
 }

@@ -11,7 +11,7 @@
 /* Takes the hash of the token out of the request, if its call needs one. */
 bool admission_take_token(struct request *request);
 
-/* Whether the request can do without a look-up in the map: it needs no token, or has root's. Sets
+/* Whether the request can do without a lookup in the map: it needs no token, or has root's. Sets
  * request->who for root. Builds no refusal. */
 bool admission_knows_token(struct request *request);
 
@@ -24,12 +24,12 @@ bool admission_pass_limiter(struct request *request, enum rate_class class, unsi
 /* The same for the limit of its scope, which has already counted some of the request's calls. */
 bool admission_pass_scope_limiter(struct request *request, unsigned calls, unsigned counted);
 
-/* ---- the limit on stored data that small requests make the workers copy ----
- *
- * An append of one byte makes storage write the whole value. A read in a transaction makes a worker
+/* ---- the limit on stored data that small requests make the workers copy ---- */
+
+/* An append of one byte makes storage write the whole value. A read in a transaction makes a worker
  * store the value again, as a result. A worker answers nobody while it applies what has arrived,
  * and thousands of such requests can arrive at once. They would all time out, and the supervisor
- * would take the worker for hung. So the gateway refuses those that are too many.
+ * would consider the worker hung. So the gateway refuses the excess.
  */
 
 /* A transaction's data counts this many times: it is also rehearsed, hashed and sent back. */

@@ -20,7 +20,7 @@
 
 #define ANSWER_RETRY_MS 5000ull /* for browsers whose subscription was refused */
 
-struct buf *request_answer(struct request *request)
+struct buf *response_begin(struct request *request)
 {
     buf_clear(&request->shared->answer);
     return &request->shared->answer;
@@ -32,18 +32,18 @@ static void request_seal(struct request *request, unsigned status)
     request->verdict = REQUEST_ANSWERED;
 }
 
-void request_reply(struct request *request)
+void response_ok(struct request *request)
 {
     request_seal(request, 200);
 }
 
-void request_reply_with(struct request *request, struct buf *built)
+void response_ok_with(struct request *request, struct buf *built)
 {
-    struct buf *answer = request_answer(request);
+    struct buf *answer = response_begin(request);
     struct buf unused = *answer;
     *answer = *built;
     *built = unused;
-    request_reply(request);
+    response_ok(request);
 }
 
 bool request_put_read(struct request *request, struct buf *out, const char *name,
@@ -61,7 +61,7 @@ bool request_put_read(struct request *request, struct buf *out, const char *name
 void request_refuse_about(struct request *request, enum reply_error error, const char *before,
                           struct slice about, const char *after)
 {
-    reply_error_body(request_answer(request), error, before, about, after);
+    reply_error_body(response_begin(request), error, before, about, after);
     request_seal(request, reply_error_status(error));
     request->reply.wants_authorization = error == REPLY_AUTHENTICATION_FAILED;
 }
@@ -78,7 +78,7 @@ void request_refuse_absent(struct request *request, struct slice key)
 
 struct buf *request_reopen_refusal(struct request *request)
 {
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     buf_append(out, request->reply.body.base, request->reply.body.len - 1); /* without the brace */
     return out;
 }
@@ -162,7 +162,7 @@ void request_refuse_outcome(struct request *request, int error)
         request_refuse(request, type, message);
 }
 
-const char *request_why_outcast(const struct request_shared *shared)
+const char *request_why_not_member(const struct request_shared *shared)
 {
     struct board_lease lease;
     if (reads_leader_is_known(request_reads(shared, PROC_STORAGE)) ||
@@ -177,9 +177,9 @@ const char *request_why_outcast(const struct request_shared *shared)
     return NULL;
 }
 
-bool request_is_of_outcast(struct request *request)
+bool request_refuse_if_not_member(struct request *request)
 {
-    const char *why = request_why_outcast(request->shared);
+    const char *why = request_why_not_member(request->shared);
     if (why != NULL)
         request_refuse(request, REPLY_NO_LEADER, why);
     return why != NULL;
@@ -215,7 +215,7 @@ void request_count(const struct request *request, unsigned status, uint64_t resp
     const struct route *route = request->route;
     uint64_t now_ns = clock_boot_ns();
     unsigned number =
-        route != NULL ? (unsigned)(route - request->shared->routes) : METRICS_NO_ROUTE;
+        route != NULL ? (unsigned)(route - request->shared->routes->table) : METRICS_NO_ROUTE;
     metrics_count_request(number, status, now_ns - request->began_ns);
     if (route != NULL)
         request_count_recent(request, now_ns);
@@ -235,13 +235,13 @@ bool request_is_for_stream(const struct request *request)
 }
 
 /* Browsers send Sec-Fetch-Mode only over TLS and to localhost. Elsewhere an EventSource is known by
- * what it accepts, and by a header that sets a browser apart from a program such as insic.
- * Every fetch() sends Sec-Fetch-Mode, also in Node.js, so it says that it can read an error. */
-static bool request_is_of_page(const h2o_req_t *http)
+ * what it accepts, and by a header that sets a browser apart from a program such as insic. Every
+ * fetch() sends Sec-Fetch-Mode, also in Node.js, so it accepts JSON to show that it can read an
+ * error. */
+static bool request_is_from_browser(const http_request_t *http)
 {
     struct slice accept = http_header(http, "accept");
-    if (accept.len > 0 &&
-        h2o_contains_token(accept.data, accept.len, H2O_STRLIT("application/json"), ','))
+    if (http_list_has(accept, "application/json"))
         return false;
     if (http_header(http, "sec-fetch-mode").len > 0)
         return true;
@@ -257,11 +257,11 @@ static void request_let_page_retry(struct request *request)
     unsigned status = request->reply.status;
     uint64_t wait_ms = request->reply.retry_after_s * 1000;
     if (!request_is_for_stream(request) || (status != 429 && status != 503) ||
-        !request_is_of_page(request->http))
+        !request_is_from_browser(request->http))
         return;
     wait_ms = wait_ms > ANSWER_RETRY_MS ? wait_ms : ANSWER_RETRY_MS;
-    buf_printf(request_answer(request), "retry: %llu\n\n", (unsigned long long)wait_ms);
-    request_reply(request);
+    buf_printf(response_begin(request), "retry: %llu\n\n", (unsigned long long)wait_ms);
+    response_ok(request);
     request->reply.is_stream = true;
 }
 
@@ -274,7 +274,7 @@ static void request_show_level(struct request *request)
     request->reply.level = board_level(board);
 }
 
-void request_send(struct request *request)
+void response_send(struct request *request)
 {
     request_let_page_retry(request);
     request_show_level(request);

@@ -1,6 +1,6 @@
 /* answer.h - builds the answer to a request, or a refusal, and sends it.
  *
- * Building and sending are separate, because what a look() has built may not leave before its lease
+ * Building and sending are separate, because what a read() has built may not leave before its lease
  * was checked again. A handler only builds. The callback that ends a wait also sends.
  */
 #ifndef INSI_GATEWAY_ANSWER_H
@@ -9,12 +9,12 @@
 #include "procs/gateway/request/request.h"
 #include "shm/metrics_bounds.h"
 
-/* An empty buffer to build an answer in, one at a time. Then call request_reply. */
-struct buf *request_answer(struct request *request);
-void request_reply(struct request *request);                         /* 200 with that buffer */
-void request_reply_with(struct request *request, struct buf *built); /* 200; takes the bytes */
+/* Returns the empty buffer in which all requests build their answers. Then call response_ok. */
+struct buf *response_begin(struct request *request);
+void response_ok(struct request *request);                         /* 200 with that buffer */
+void response_ok_with(struct request *request, struct buf *built); /* 200; takes the bytes */
 
-/* Like json_put_value, for the one value of a look(), or of a read in a transaction. A look()
+/* Like json_put_value, for the one value of a read(), or of a read in a transaction. A read()
  * copies a large value in several steps, which must all see the same write of it: `version` differs
  * for each write. False: the request needs another step, in which the handler builds its answer
  * again. */
@@ -41,15 +41,15 @@ void request_refuse_for_call(struct request *request, const struct request *call
 struct buf *request_reopen_refusal(struct request *request);
 void request_close_refusal(struct request *request);
 
-/* An outcast is a node that was removed or replaced, or belongs to another cluster. Waiting for a
- * leader or a change is useless there. Returns the cause as a text for people, or NULL. */
-const char *request_why_outcast(const struct request_shared *shared);
-bool request_is_of_outcast(struct request *request); /* true: it has built a refusal */
+/* Returns a message if this node was removed or replaced, or belongs to another cluster; else NULL.
+ * Waiting for a leader or a change is useless on such a node. */
+const char *request_why_not_member(const struct request_shared *shared);
+bool request_refuse_if_not_member(struct request *request); /* true: it has built a refusal */
 
 /* ---- sending ---- */
 
 /* Sends the answer that was built. The request may be freed before this returns. */
-void request_send(struct request *request);
+void response_send(struct request *request);
 
 /* Counts the request (shm/metrics.h). To be called just before its response begins, by handlers
  * that send it themselves. */

@@ -10,7 +10,6 @@
 #define APIKEYS_HOUR_MS 3600000
 #define APIKEYS_TIMEOUT_NS (1 * NS_PER_S) /* short, because a gateway that stops waits for it */
 #define APIKEYS_PAUSE_NS (5 * NS_PER_S)
-#define APIKEYS_PER_CLOCK 64 /* keys to check before it looks at the clock again */
 
 struct apikey_uses {
     struct inflight *inflight;
@@ -123,7 +122,7 @@ void apikeys_note_use(struct request *request)
 
 /* ---- API keys that have ended ---- */
 
-static int apikeys_look_for_token(struct map *map, MDB_txn *txn, void *arg)
+static int apikeys_find_token(struct map *map, MDB_txn *txn, void *arg)
 {
     const struct request *request = arg;
     struct identity who;
@@ -136,29 +135,27 @@ bool apikeys_has_ended(struct request *request)
     const struct request_shared *shared = request->shared;
     return !request->who.is_root && read_now(request_reads(shared, PROC_STORAGE), READ_STALE,
                                              board_read_shown(shared->board, PROC_STORAGE),
-                                             apikeys_look_for_token, request) == E_NOT_FOUND;
+                                             apikeys_find_token, request) == E_NOT_FOUND;
 }
 
-struct apikeys_look {
-    const struct board *board;
+struct apikeys_scan {
+    const struct request_shared *shared;
     struct apikey_refs *keys;
 };
 
 static int apikeys_find_ended(struct map *map, MDB_txn *txn, void *arg)
 {
-    const struct apikeys_look *look = arg;
-    struct apikey_refs *keys = look->keys;
+    const struct apikeys_scan *scan = arg;
+    struct apikey_refs *keys = scan->keys;
     struct apikey_ref *key;
-    uint64_t until_ns = clock_boot_ns() + STEP_NS;
-    for (unsigned i = 1; (key = apikey_refs_next(keys)) != NULL; i++) {
+    struct budget budget = budget_begin(scan->shared->timers, STEP_NS);
+    while (budget_allows_item(&budget) && (key = apikey_refs_next(keys)) != NULL) {
         struct identity who;
-        int error = auth_find_apikey(look->board, map, txn, key->hash, &who);
+        int error = auth_find_apikey(scan->shared->board, map, txn, key->hash, &who);
         if (error == E_NOT_FOUND)
             apikey_ref_set_gone(keys, key);
-        else if (error != 0 && error != E_BUSY) /* the log will say when such a key expires */
+        else if (error != 0 && error != E_BUSY) /* the log decides when such a key expires */
             return error;
-        if (i % APIKEYS_PER_CLOCK == 0 && clock_boot_ns() >= until_ns)
-            break;
     }
     return 0;
 }
@@ -170,16 +167,16 @@ bool apikeys_check(const struct request_shared *shared, struct apikeys_check *ch
 {
     uint64_t applied_index = board_read_applied(shared->board, PROC_STORAGE);
     uint64_t shown_index = board_read_shown(shared->board, PROC_STORAGE);
-    if (!keys->is_looking) {
+    if (!keys->is_in_round) {
         if (applied_index == check->index || applied_index < shown_index)
             return false;
         check->round_index = applied_index;
         apikey_refs_begin_round(keys);
     }
     if (read_now(request_reads(shared, PROC_STORAGE), READ_AT_INDEX, shown_index,
-                 apikeys_find_ended, &(struct apikeys_look){shared->board, keys}) != 0)
-        keys->is_looking = false; /* the next round checks all keys */
-    else if (!keys->is_looking)
+                 apikeys_find_ended, &(struct apikeys_scan){shared, keys}) != 0)
+        keys->is_in_round = false; /* the next round checks all keys */
+    else if (!keys->is_in_round)
         check->index = check->round_index;
-    return keys->is_looking;
+    return keys->is_in_round;
 }

@@ -1,4 +1,4 @@
-/* apikeys.h - API keys after their look-up: how the gateway notices that one has ended, and how it
+/* apikeys.h - API keys after their lookup: how the gateway notices that one has ended, and how it
  * records their last use.
  *
  * Trust. No worker refuses the writes of a revoked API key, because its scope lives on. So a node
@@ -28,7 +28,7 @@ static inline bool request_has_apikey(const struct request *request)
     return request->who.name_len > 0 && !request->who.is_root;
 }
 
-/* Whether a write that began with this request may rely on a stale look-up of its API key. */
+/* Whether a write that began with this request may rely on a stale lookup of its API key. */
 bool apikeys_are_trusted(const struct request *request);
 /* The reads of a request with an API key have succeeded. */
 void apikeys_note_use(struct request *request);

@@ -1,5 +1,5 @@
-/* hold.c - the hold is an object in the request's memory pool, and h2o calls its destructor when it
- * frees the request. That is the only place which learns that a waiting client has left. */
+/* hold.c - the hold is an object in the request's memory pool, and its destructor runs when the
+ * request is freed. Only there does the gateway learn that a waiting client has left. */
 #include "procs/gateway/request/hold.h"
 
 #include "base/check.h"
@@ -57,7 +57,7 @@ static void hold_begin_long_wait(struct hold *hold)
     }
     if (hold->apikey != NULL && !timer_is_set(&waits->check_timer))
         timer_set_in(&waits->check_timer, APIKEY_REFS_CHECK_MS);
-    http_tell_left(request->http, hold_interrupt, hold);
+    http_notify_left(request->http, hold_interrupt, hold);
     hold_interrupt_if_left(hold); /* during an earlier wait */
 }
 
@@ -130,7 +130,7 @@ void request_hold(struct request *request)
 {
     if (request->hold != NULL)
         return;
-    request->hold = h2o_mem_alloc_shared(&request->http->pool, sizeof(struct hold), hold_on_freed);
+    request->hold = http_alloc_with_fini(request->http, sizeof(struct hold), hold_on_freed);
     *request->hold = (struct hold){.request = request};
     http_await(request->http);
 }
@@ -161,14 +161,14 @@ static void hold_delay_expire(void *arg)
 {
     struct hold_delay *delay = arg;
     wait_end(&delay->wait);
-    request_send(delay->request);
+    response_send(delay->request);
 }
 
-void request_send_at(struct request *request, uint64_t due_ns)
+void response_send_at(struct request *request, uint64_t due_ns)
 {
     static const struct wait_kind kind = {
         .cancel = hold_delay_cancel, .expire = hold_delay_expire, .is_pause = true};
-    struct hold_delay *delay = h2o_mem_alloc_pool(&request->http->pool, sizeof(*delay));
+    struct hold_delay *delay = http_alloc(request->http, sizeof(*delay));
     delay->request = request;
     wait_begin(&delay->wait, &kind, delay, request->shared->timers, due_ns);
     request_await(request, &delay->wait);
@@ -187,7 +187,7 @@ static void hold_on_rpc_done(void *arg, const struct admin_result *result)
     struct request *request = rpc->request;
     rpc->done(request, result);
     if (request->verdict == REQUEST_ANSWERED)
-        request_send(request);
+        response_send(request);
 }
 
 void request_rpc(struct request *request, const struct admin_call *call, request_rpc_fn *done)
@@ -195,7 +195,7 @@ void request_rpc(struct request *request, const struct admin_call *call, request
     struct request_shared *shared = request->shared;
     struct admin_rpc *table =
         call->kind == ADMIN_CALL_DISMISS ? &shared->events_rpc : &shared->raft_rpc;
-    struct hold_rpc *rpc = h2o_mem_alloc_pool(&request->http->pool, sizeof(*rpc));
+    struct hold_rpc *rpc = http_alloc(request->http, sizeof(*rpc));
     struct wait *wait;
     *rpc = (struct hold_rpc){request, done};
     if (admin_rpc_begin(table, call, request->deadline_ns, hold_on_rpc_done, rpc, &wait) == 0)

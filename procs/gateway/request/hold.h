@@ -1,4 +1,4 @@
-/* hold.h - a request that waits, and what its client may do meanwhile.
+/* hold.h - keeps a request while it waits, and notices if its client leaves.
  *
  * A request holds one wait at a time (loop/wait.h). When its memory is freed, because the client
  * has left, that wait is cancelled.
@@ -12,14 +12,14 @@
 
 #include "procs/gateway/request/request.h"
 
-/* The answer comes later. Between this and request_send, the client's socket is watched. */
+/* The answer comes later. Between this and response_send, the client's socket is watched. */
 void request_hold(struct request *request);
 
 /* The same, until this open wait has ended. Its callback then continues the request. */
 void request_await(struct request *request, struct wait *wait);
 
 /* Sends the answer that was built, but not before this time. */
-void request_send_at(struct request *request, uint64_t due_ns);
+void response_send_at(struct request *request, uint64_t due_ns);
 
 /* Builds the answer, or begins a response or another wait. The request must outlive the call. */
 typedef void request_rpc_fn(struct request *request, const struct admin_result *result);

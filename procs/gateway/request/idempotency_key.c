@@ -27,16 +27,13 @@ static bool idempotency_key_is_valid(struct slice key)
 }
 
 /* The same body with another condition in a header is another write, too. */
-static uint64_t idempotency_key_hash_body(const h2o_req_t *http)
+static uint64_t idempotency_key_hash_body(const http_request_t *http)
 {
     uint64_t hash = hash_crc64(http->entity.len, http->entity.base, http->entity.len);
-    for (size_t i = 0; i < http->headers.size; i++) {
-        const h2o_header_t *header = &http->headers.entries[i];
-        if (header->name != &H2O_TOKEN_IF_MATCH->buf &&
-            header->name != &H2O_TOKEN_IF_NONE_MATCH->buf)
-            continue;
-        hash = hash_crc64(hash, header->name->base, header->name->len);
-        hash = hash_crc64(hash, header->value.base, header->value.len);
+    struct slice name, value;
+    for (size_t i = 0; http_header_at(http, i, &name, &value); i++) {
+        if (http_text_is(name, "if-match") || http_text_is(name, "if-none-match"))
+            hash = hash_crc64(hash_crc64(hash, name.data, name.len), value.data, value.len);
     }
     return hash;
 }
@@ -55,20 +52,6 @@ static bool idempotency_key_parse_slot(struct slice text, struct idempotency_key
            key->slot_number <= SLOT_NUMBER_MAX;
 }
 
-/* Returns how many headers have this name. *text: the value of the last one. */
-static unsigned idempotency_key_find(const h2o_req_t *http, const char *name, struct slice *text)
-{
-    unsigned count = 0;
-    for (size_t i = 0; i < http->headers.size; i++) {
-        const h2o_header_t *header = &http->headers.entries[i];
-        if (!h2o_memis(header->name->base, header->name->len, name, strlen(name)))
-            continue;
-        *text = slice_of(header->value.base, header->value.len);
-        count++;
-    }
-    return count;
-}
-
 bool idempotency_key_take(struct request *request)
 {
     struct idempotency_key key = {0};
@@ -76,8 +59,8 @@ bool idempotency_key_take(struct request *request)
     const char *wrong = NULL;
     if (!idempotency_key_is_taken_by(request->route))
         return true;
-    const unsigned keys = idempotency_key_find(request->http, IDEMPOTENCY_KEY_HEADER, &key.text);
-    const unsigned slots = idempotency_key_find(request->http, "idempotency-slot", &slot);
+    const unsigned keys = http_count_headers(request->http, IDEMPOTENCY_KEY_HEADER, &key.text);
+    const unsigned slots = http_count_headers(request->http, "idempotency-slot", &slot);
     if (keys == 0 && slots == 0)
         return true;
     if (keys == 0)
@@ -92,13 +75,13 @@ bool idempotency_key_take(struct request *request)
         return false;
     }
     key.body_hash = idempotency_key_hash_body(request->http);
-    request->idempotency_key = h2o_mem_alloc_pool(&request->http->pool, sizeof(key));
+    request->idempotency_key = http_alloc(request->http, sizeof(key));
     *request->idempotency_key = key;
     return true;
 }
 
-/* The hash covers scope and path, so the same key or slot is another one in another place. The
- * path ends with a NUL, so no path and key look like another pair.
+/* The hash covers scope and path, so the same key or slot is independent in each scope and path.
+ * The path ends with a NUL, so different paths and keys never give the same bytes.
  *
  * It also covers the restrictions of an API key. Only a checksum compares the bodies, so an API
  * key could otherwise get the answer to a request that it may not make. */

@@ -10,11 +10,11 @@
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/request.h"
 
-#define LONG_ANSWER_RESULT_BYTES (128u << 10) /* of many values, that are written at once */
+#define LONG_ANSWER_RESULT_BYTES (128u << 10) /* of a list's values; more are left out */
 #define LONG_ANSWER_PIECE_BYTES (256u << 10)  /* a step ends when it has this much to send */
-#define LONG_ANSWER_TRIES 4 /* then a value that others keep setting is copied at once */
+#define LONG_ANSWER_TRIES 4 /* after that, a value that keeps changing is copied at once */
 
-struct long_value { /* that was left out */
+struct long_value { /* a value that was left out of the body */
     TAILQ_ENTRY(long_value) link;
     size_t offset;           /* of its place in the body */
     struct json_pieces json; /* the measured bytes are copied */
@@ -33,9 +33,9 @@ struct long_answer {
     struct response_stream response;
     struct steps *steps;
     struct step step;
-    h2o_iovec_t body; /* without those values */
-    size_t sent;      /* bytes of that body */
-    struct buf piece; /* h2o uses it until it asks for the next one */
+    http_bytes_t body; /* without those values */
+    size_t sent;       /* bytes of that body */
+    struct buf piece;  /* being written, until the stream asks for the next one */
 };
 
 /* ---- building ---- */
@@ -63,10 +63,9 @@ static void long_answer_on_gone(void *memory)
     buf_fini(&answer->piece);
 }
 
-struct long_answer *long_answer_new(h2o_req_t *http, struct steps *steps)
+struct long_answer *long_answer_new(http_request_t *http, struct steps *steps)
 {
-    struct long_answer *answer =
-        h2o_mem_alloc_shared(&http->pool, sizeof(*answer), long_answer_on_gone);
+    struct long_answer *answer = http_alloc_with_fini(http, sizeof(*answer), long_answer_on_gone);
     *answer = (struct long_answer){.steps = steps};
     TAILQ_INIT(&answer->values);
     return answer;
@@ -93,7 +92,7 @@ static struct long_value *long_answer_add(struct long_answer *answer, size_t len
     return copy;
 }
 
-/* Copies some more of the value. When that was all, it leaves a place for it and returns true. */
+/* Copies some more of the value. True: the copy is complete, and has its place in the body. */
 static bool long_answer_copy(struct long_answer *answer, struct long_value *copy, struct buf *part,
                              const char *name, struct slice value, uint64_t until_ns)
 {
@@ -159,7 +158,7 @@ bool long_answer_put_read(struct request *request, struct buf *out, const char *
 
 /* ---- sending ---- */
 
-/* Adds the body up to the next value to the piece, and some of that value. True: that was all. */
+/* Adds the body up to the next value to the piece, and some of that value. True: the end. */
 static bool long_answer_continue(struct long_answer *answer)
 {
     struct long_value *value = TAILQ_FIRST(&answer->values);
@@ -215,7 +214,7 @@ size_t long_answer_bytes(const struct long_answer *answer, const struct reply *r
     return reply->body.len + (reply->status == 200 ? answer->extra_bytes : 0);
 }
 
-void long_answer_send(struct long_answer *answer, struct reply *reply, h2o_req_t *http)
+void long_answer_send(struct long_answer *answer, struct reply *reply, http_request_t *http)
 {
     const size_t bytes = long_answer_bytes(answer, reply);
     reply_describe(reply, http);

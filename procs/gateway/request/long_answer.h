@@ -7,6 +7,7 @@
 #ifndef INSI_GATEWAY_REQUEST_LONG_ANSWER_H
 #define INSI_GATEWAY_REQUEST_LONG_ANSWER_H
 
+#include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/reply.h"
 #include "procs/gateway/loop/steps.h"
 
@@ -21,12 +22,12 @@ struct request;
 bool long_answer_put_read(struct request *request, struct buf *out, const char *name,
                           struct slice value, uint64_t version);
 
-/* ---- for many values: of one look(), or the results of a write ---- */
+/* ---- for many values: of one read(), or the results of a write ---- */
 
-/* Gives the request an empty long answer. A look() may run again, if its lease has changed. */
+/* Gives the request an empty long answer. A read() may run again, if its lease has changed. */
 void long_answer_begin(struct request *request);
 
-struct long_answer *long_answer_new(h2o_req_t *http, struct steps *steps);
+struct long_answer *long_answer_new(http_request_t *http, struct steps *steps);
 
 /* The text that is built next, in a buffer of its own, will begin at this offset of the body. */
 void long_answer_begin_part(struct long_answer *answer, size_t offset);
@@ -42,6 +43,6 @@ void long_answer_put_value(struct long_answer *answer, struct buf *part, const c
 size_t long_answer_bytes(const struct long_answer *answer, const struct reply *reply);
 
 /* Like reply_send, for a reply that lacks such values. */
-void long_answer_send(struct long_answer *answer, struct reply *reply, h2o_req_t *http);
+void long_answer_send(struct long_answer *answer, struct reply *reply, http_request_t *http);
 
 #endif

@@ -9,36 +9,36 @@
 #include "base/limits.h"
 #include "base/utf8.h"
 #include "base/version.h"
-#include "procs/gateway/http/conditions.h"
+#include "procs/gateway/http/preconditions.h"
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/unknown_fields.h"
 #include "shm/volatile.h"
 
-#define PARAMS_PIECE_BYTES (64u << 10) /* of a body, between two looks at the clock */
+#define PARAMS_PIECE_BYTES (64u << 10) /* of a body, between two reads of the clock */
 #define PARAMS_MS_PER_S 1000.0
 #define PARAMS_MS_MAX 1e15     /* far beyond any limit, and exact as a double */
-#define PARAMS_MS_ROUNDED 1e-6 /* what 0.3 * 1000 may be beside 300 */
-#define PARAMS_DECODE_STEP_BYTES (4 * BODY_DECODE_BYTES) /* take about STEP_NS */
+#define PARAMS_MS_ROUNDED 1e-6 /* tolerance: 0.3 * 1000 is not exactly 300 */
+#define PARAMS_DECODE_STEP_BYTES (4 * JSON_DECODE_BYTES) /* take about STEP_NS */
 
 /* ---- the body ---- */
 
 /* Parses as much as a step may take. */
 bool params_parse(struct request *request, enum reply_error too_many)
 {
-    char reason[BODY_REASON_BYTES];
+    char reason[JSON_REASON_BYTES];
     uint64_t until_ns = 0;
     for (;;) {
-        switch (body_parse(&request->body, PARAMS_PIECE_BYTES)) {
-        case BODY_OK:
+        switch (json_parse(&request->body, PARAMS_PIECE_BYTES)) {
+        case JSON_OK:
             return true;
-        case BODY_UNFINISHED:
+        case JSON_UNFINISHED:
             break;
-        case BODY_TOO_MANY_VALUES:
-            body_reason(&request->body, reason);
+        case JSON_TOO_MANY_VALUES:
+            json_reason(&request->body, reason);
             request_refuse(request, too_many, reason);
             return false;
         default:
-            body_reason(&request->body, reason);
+            json_reason(&request->body, reason);
             request_refuse(request, REPLY_BAD_REQUEST, reason);
             return false;
         }
@@ -52,14 +52,14 @@ bool params_parse(struct request *request, enum reply_error too_many)
     }
 }
 
-bool params_body(struct request *request, enum reply_error too_many, const struct body_value **out)
+bool params_body(struct request *request, enum reply_error too_many, const struct json_value **out)
 {
-    const h2o_iovec_t *text = &request->http->entity;
+    const http_bytes_t *text = &request->http->entity;
     if (request->call == NULL && !request->has_body) {
         if (request->steps == 0) {
-            body_begin(&request->body, &request->http->pool, text->base, text->len);
+            json_parse_begin(&request->body, &request->http->pool, text->base, text->len);
             if (request->route->raw_field != NULL)
-                body_keep_raw(&request->body, request->route->raw_field, 1);
+                json_keep_raw(&request->body, request->route->raw_field, 1);
         }
         if (!params_parse(request, too_many))
             return false;
@@ -69,22 +69,22 @@ bool params_body(struct request *request, enum reply_error too_many, const struc
     return request->has_body;
 }
 
-const struct body_value *params_object(const struct request *request)
+const struct json_value *params_object(const struct request *request)
 {
-    return request->call != NULL ? request->call : body_root(&request->body);
+    return request->call != NULL ? request->call : json_root(&request->body);
 }
 
-const struct body_value *params_array(struct request *request, const struct body_value *object,
+const struct json_value *params_array(struct request *request, const struct json_value *object,
                                       const char *name)
 {
-    const struct body_value *array = body_find(object, name);
-    if (!body_is(array, BODY_ARRAY))
+    const struct json_value *array = json_find(object, name);
+    if (!json_is(array, JSON_KIND_ARRAY))
         request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
                              "' must be an array");
-    else if (body_count(array) == 0)
+    else if (json_count(array) == 0)
         request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
                              "' must not be empty");
-    else if (body_count(array) > LIMIT_BATCH_ITEMS)
+    else if (json_count(array) > LIMIT_BATCH_ITEMS)
         request_refuse_about(request, REPLY_BATCH_TOO_LARGE, "'", slice_text(name),
                              "' has more than 1000 items");
     else
@@ -106,12 +106,12 @@ bool params_of(struct request *request, struct slice text, enum change_of *out)
     return false;
 }
 
-bool params_body_of(struct request *request, const struct body_value *body, enum change_of *out)
+bool params_body_of(struct request *request, const struct json_value *body, enum change_of *out)
 {
-    const struct body_value *named = body_find(body, "of");
+    const struct json_value *named = json_find(body, "of");
     struct slice text = slice_of(NULL, 0);
     *out = CHANGE_OF_VALUES;
-    body_text(named, &text);
+    json_text(named, &text);
     return named == NULL || params_of(request, text, out);
 }
 
@@ -156,16 +156,16 @@ bool params_check_key(struct request *request, const char *name, struct slice ke
     return params_check_form(request, name, key) && params_check_reach(request, name, key);
 }
 
-static bool params_text(struct request *request, const struct body_value *object, const char *name,
+static bool params_text(struct request *request, const struct json_value *object, const char *name,
                         struct slice *out)
 {
-    if (body_text(body_find(object, name), out))
+    if (json_text(json_find(object, name), out))
         return true;
     request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name), "' must be a string");
     return false;
 }
 
-bool params_key(struct request *request, const struct body_value *object, const char *name,
+bool params_key(struct request *request, const struct json_value *object, const char *name,
                 struct slice *out)
 {
     return params_text(request, object, name, out) && params_check_key(request, name, *out);
@@ -180,10 +180,10 @@ bool params_query_key(struct request *request, const char *name, struct slice *o
     return false;
 }
 
-bool params_listed_key(struct request *request, const struct body_value *item, const char *name,
+bool params_listed_key(struct request *request, const struct json_value *item, const char *name,
                        struct slice *out)
 {
-    if (body_text(item, out))
+    if (json_text(item, out))
         return params_check_key(request, name, *out);
     request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
                          "' must contain only strings");
@@ -204,7 +204,7 @@ struct params_chain { /* of queues, each of which is the `dead` of the one befor
     const char *fault; /* follows the name of the first one in a refusal; NULL: none */
 };
 
-static int params_look_at_chain(struct map *map, MDB_txn *txn, void *arg)
+static int params_read_chain(struct map *map, MDB_txn *txn, void *arg)
 {
     struct params_chain *chain = arg;
     unsigned length = 0;
@@ -225,7 +225,7 @@ bool params_check_dead(struct request *request, struct slice key)
         return true;
     struct params_chain chain = {.who = &request->who, .first = key};
     int error = read_now(request_reads(request->shared, PROC_CACHEQ), READ_STALE, 0,
-                         params_look_at_chain, &chain);
+                         params_read_chain, &chain);
     if (error != 0)
         request_refuse(request, REPLY_NO_LEADER,
                        "this node cannot read its queues now; nothing was written");
@@ -238,10 +238,10 @@ bool params_check_dead(struct request *request, struct slice key)
 
 /* ---- durations and booleans ---- */
 
-bool params_refuse_quoted(struct request *request, const struct body_value *value, const char *name,
+bool params_refuse_quoted(struct request *request, const struct json_value *value, const char *name,
                           const char *type)
 {
-    if (!body_is(value, BODY_STRING))
+    if (!json_is(value, JSON_KIND_STRING))
         return false;
     char text[64];
     snprintf(text, sizeof(text), "' must be %s, without quotes", type);
@@ -266,7 +266,7 @@ static bool params_check_seconds(struct request *request, double seconds,
     double ms = seconds * PARAMS_MS_PER_S;
     if (ms >= 0) {
         *out = (uint64_t)(ms < PARAMS_MS_MAX ? ms : PARAMS_MS_MAX);
-        *out += ms - (double)*out > PARAMS_MS_ROUNDED; /* up: what is above 0 stays so */
+        *out += ms - (double)*out > PARAMS_MS_ROUNDED; /* round up, so it does not become 0 */
         if (*out > wanted->max_ms)
             return params_refuse_seconds(request, wanted->too_long, wanted, "is too long");
         if (*out >= wanted->least_ms)
@@ -277,14 +277,14 @@ static bool params_check_seconds(struct request *request, double seconds,
                                                       : "must be a number of seconds, 0 or more");
 }
 
-bool params_seconds(struct request *request, const struct body_value *object,
+bool params_seconds(struct request *request, const struct json_value *object,
                     const struct params_seconds *wanted, uint64_t *out)
 {
     double seconds = -1;
-    const struct body_value *value = body_find(object, wanted->name);
+    const struct json_value *value = json_find(object, wanted->name);
     if (params_refuse_quoted(request, value, wanted->name, "a number"))
         return false;
-    body_number(value, &seconds);
+    json_number(value, &seconds);
     return params_check_seconds(request, seconds, wanted, out);
 }
 
@@ -316,12 +316,12 @@ bool params_query_seconds(struct request *request, const struct params_seconds *
            params_check_seconds(request, params_parse_seconds(text), wanted, out);
 }
 
-bool params_bool(struct request *request, const struct body_value *object, const char *name,
+bool params_bool(struct request *request, const struct json_value *object, const char *name,
                  bool *out)
 {
-    const struct body_value *value = body_find(object, name);
-    *out = body_is(value, BODY_TRUE);
-    if (*out || body_is(value, BODY_FALSE))
+    const struct json_value *value = json_find(object, name);
+    *out = json_is(value, JSON_KIND_TRUE);
+    if (*out || json_is(value, JSON_KIND_FALSE))
         return true;
     if (params_refuse_quoted(request, value, name, "true or false"))
         return false;
@@ -332,22 +332,22 @@ bool params_bool(struct request *request, const struct body_value *object, const
 
 /* ---- values ---- */
 
-static bool params_has_encoding(const struct body_value *encoding)
+static bool params_has_encoding(const struct json_value *encoding)
 {
-    return encoding != NULL && encoding->kind != BODY_NULL;
+    return encoding != NULL && encoding->kind != JSON_KIND_NULL;
 }
 
-static bool params_check_encoding(struct request *request, const struct body_value *encoding)
+static bool params_check_encoding(struct request *request, const struct json_value *encoding)
 {
     struct slice name;
-    if (body_text(encoding, &name) && slice_equal(name, slice_text("base64")))
+    if (json_text(encoding, &name) && slice_equal(name, slice_text("base64")))
         return true;
     request_refuse(request, REPLY_BAD_REQUEST,
                    "'encoding' must be 'base64'; leave it out for text");
     return false;
 }
 
-static bool params_decode_piece(struct request *request, const struct body_value *value,
+static bool params_decode_piece(struct request *request, const struct json_value *value,
                                 const char *name)
 {
     if (request->write.decoded_bytes >= PARAMS_DECODE_STEP_BYTES) {
@@ -355,26 +355,26 @@ static bool params_decode_piece(struct request *request, const struct body_value
         request_again(request);
         return false;
     }
-    if (!body_is(value, BODY_STRING) || !body_decode(value)) {
+    if (!json_is(value, JSON_KIND_STRING) || !json_decode(value)) {
         request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
                              "' must be a string of base64: the standard alphabet, padded with "
                              "'=', without line breaks");
         return false;
     }
     request->write.decoded_bytes +=
-        value->text.len < BODY_DECODE_BYTES ? value->text.len : BODY_DECODE_BYTES;
+        value->text.len < JSON_DECODE_BYTES ? value->text.len : JSON_DECODE_BYTES;
     return true;
 }
 
-bool params_decode(struct request *request, const struct body_value *encoding,
-                   const struct body_value *value, const char *name)
+bool params_decode(struct request *request, const struct json_value *encoding,
+                   const struct json_value *value, const char *name)
 {
-    if (!params_has_encoding(encoding) || body_is(value, BODY_BYTES))
+    if (!params_has_encoding(encoding) || json_is(value, JSON_KIND_BYTES))
         return true;
     if (!params_check_encoding(request, encoding))
         return false;
-    body_unquote(value);
-    while (!body_is(value, BODY_BYTES)) {
+    json_unquote(value);
+    while (!json_is(value, JSON_KIND_BYTES)) {
         if (!params_decode_piece(request, value, name))
             return false;
     }
@@ -385,36 +385,36 @@ bool params_decode(struct request *request, const struct body_value *encoding,
     return true;
 }
 
-bool params_decode_member(struct request *request, const struct body_value *object,
+bool params_decode_member(struct request *request, const struct json_value *object,
                           const char *name)
 {
-    const struct body_value *encoding = body_find(object, WRITE_ENCODING_FIELD);
-    return encoding == NULL || params_decode(request, encoding, body_find(object, name), name);
+    const struct json_value *encoding = json_find(object, WRITE_ENCODING_FIELD);
+    return encoding == NULL || params_decode(request, encoding, json_find(object, name), name);
 }
 
-bool params_check_no_encoding(struct request *request, const struct body_value *body,
+bool params_check_no_encoding(struct request *request, const struct json_value *body,
                               const char *list)
 {
-    if (!params_has_encoding(body_find(body, WRITE_ENCODING_FIELD)))
+    if (!params_has_encoding(json_find(body, WRITE_ENCODING_FIELD)))
         return true;
     request_refuse_about(request, REPLY_BAD_REQUEST, "'encoding' belongs in each item of '",
                          slice_text(list), "', beside its value");
     return false;
 }
 
-bool params_value(struct request *request, const struct body_value *object, const char *name,
+bool params_value(struct request *request, const struct json_value *object, const char *name,
                   struct slice *out)
 {
-    const struct body_value *value = body_find(object, name);
+    const struct json_value *value = json_find(object, name);
     if (!params_decode_member(request, object, name))
         return false;
-    if (!body_is(value, BODY_BYTES))
+    if (!json_is(value, JSON_KIND_BYTES))
         return params_string(request, object, name, out);
     *out = value->text;
     return params_check_value(request, name, *out);
 }
 
-bool params_string(struct request *request, const struct body_value *object, const char *name,
+bool params_string(struct request *request, const struct json_value *object, const char *name,
                    struct slice *out)
 {
     return params_text(request, object, name, out) && params_check_value(request, name, *out);
@@ -505,26 +505,24 @@ bool params_flag(struct request *request, const char *name, bool *out)
     return false;
 }
 
-static bool params_take_tags(struct request *request, const h2o_token_t *name, struct slice *out)
+static bool params_take_tags(struct request *request, const char *name, struct slice *out)
 {
-    const h2o_headers_t *headers = &request->http->headers;
-    struct conditions_tags tags = {.len = 0};
-    for (ssize_t at = -1; (at = h2o_find_header(headers, name, at)) != -1;) {
-        const h2o_iovec_t text = headers->entries[at].value;
-        if (conditions_add_tags(&tags, slice_of(text.base, text.len),
-                                name == H2O_TOKEN_IF_NONE_MATCH))
+    const bool takes_weak = strcmp(name, "if-none-match") == 0;
+    struct slice found, text;
+    struct preconditions_tags tags = {.len = 0};
+    for (size_t i = 0; http_header_at(request->http, i, &found, &text); i++) {
+        if (!http_text_is(found, name) || preconditions_add_tags(&tags, text, takes_weak))
             continue;
-        request_refuse_about(request, REPLY_BAD_REQUEST, "the header ", slice_text(name->buf.base),
+        request_refuse_about(request, REPLY_BAD_REQUEST, "the header ", slice_text(name),
                              " must be * or up to 32 ETags, each with its quotes");
         return false;
     }
-    *out = slice_of(h2o_strdup(&request->http->pool, (const char *)tags.bytes, tags.len).base,
-                    tags.len);
+    *out = slice_of(http_copy(request->http, slice_of(tags.bytes, tags.len)), tags.len);
     return true;
 }
 
 bool params_tags(struct request *request, struct command *command)
 {
-    return params_take_tags(request, H2O_TOKEN_IF_MATCH, &command->if_match) &&
-           params_take_tags(request, H2O_TOKEN_IF_NONE_MATCH, &command->if_none_match);
+    return params_take_tags(request, "if-match", &command->if_match) &&
+           params_take_tags(request, "if-none-match", &command->if_none_match);
 }

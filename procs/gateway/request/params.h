@@ -1,4 +1,4 @@
-/* params.h - taking what a request says, with the answer to everything it says wrongly.
+/* params.h - takes the fields and parameters of a request, and refuses invalid ones.
  *
  * Each function returns false after it has built a refusal.
  */
@@ -9,25 +9,25 @@
 #include "procs/gateway/request/request.h"
 #include "shm/changes.h"
 
-/* The body as a JSON object. too_many: the answer to a body of more than BODY_VALUES_MAX values.
+/* The body as a JSON object. too_many: the answer to a body of more than JSON_VALUES_MAX values.
  * unknown_fields.h decides about fields that the call does not take. A large body takes several
  * steps: this returns false until the last of them, and the handler is called again. */
-bool params_body(struct request *request, enum reply_error too_many, const struct body_value **out);
+bool params_body(struct request *request, enum reply_error too_many, const struct json_value **out);
 
 /* Continues with request->body, which the handler has begun in its first step. */
 bool params_parse(struct request *request, enum reply_error too_many);
 
-/* What params_body has returned. */
-const struct body_value *params_object(const struct request *request);
+/* Returns the object that params_body has parsed. */
+const struct json_value *params_object(const struct request *request);
 
 /* A member that is an array of 1 to LIMIT_BATCH_ITEMS items. NULL after a refusal. */
-const struct body_value *params_array(struct request *request, const struct body_value *object,
+const struct json_value *params_array(struct request *request, const struct json_value *object,
                                       const char *name);
 
-/* Which data the text of "of" names. */
+/* Parses the text of "of": values, counters or the cache. */
 bool params_of(struct request *request, struct slice text, enum change_of *out);
 /* The same for the member of a body; values if it is missing. */
-bool params_body_of(struct request *request, const struct body_value *body, enum change_of *out);
+bool params_body_of(struct request *request, const struct json_value *body, enum change_of *out);
 
 /* Checks only the form of a key: 1 to LIMIT_KEY_BYTES bytes without NUL. name is the field's. This
  * is for text that gives access to nothing, such as the place at which a list resumes. */
@@ -43,12 +43,12 @@ bool params_narrow(struct request *request, const char *name, struct slice *pref
 /* A key: both its form and its reach are checked. Every key that a client names comes through one
  * of these four, so a handler needs to know nothing about prefixes. */
 bool params_check_key(struct request *request, const char *name, struct slice key);
-bool params_key(struct request *request, const struct body_value *object, const char *name,
+bool params_key(struct request *request, const struct json_value *object, const char *name,
                 struct slice *out);
 
 bool params_query_key(struct request *request, const char *name, struct slice *out);
 /* An item of the array `name`. */
-bool params_listed_key(struct request *request, const struct body_value *item, const char *name,
+bool params_listed_key(struct request *request, const struct json_value *item, const char *name,
                        struct slice *out);
 
 /* A write to a queue can move items to its `dead` queue, and from there to the next one. So the
@@ -59,54 +59,55 @@ bool params_check_dead(struct request *request, struct slice key);
 bool params_checks_dead(const struct request *request);
 
 /* Any string of at most limits.maxValue bytes. */
-bool params_string(struct request *request, const struct body_value *object, const char *name,
+bool params_string(struct request *request, const struct json_value *object, const char *name,
                    struct slice *out);
 
 /* A value: such a string, or as many bytes in base64. They may take several steps, as in
  * params_body. */
-bool params_value(struct request *request, const struct body_value *object, const char *name,
+bool params_value(struct request *request, const struct json_value *object, const char *name,
                   struct slice *out);
 bool params_check_value(struct request *request, const char *name, struct slice value);
 
-/* Makes the value BODY_BYTES, unless encoding is NULL or null. name is the value's, for messages.
- * False: it has built a refusal, or the handler is called again and has to repeat this call. */
-bool params_decode(struct request *request, const struct body_value *encoding,
-                   const struct body_value *value, const char *name);
+/* Makes the value JSON_KIND_BYTES, unless encoding is NULL or null. name is the value's, for
+ * messages. False: it has built a refusal, or the handler is called again and has to repeat this
+ * call. */
+bool params_decode(struct request *request, const struct json_value *encoding,
+                   const struct json_value *value, const char *name);
 
 /* The same for a member of an object. */
-bool params_decode_member(struct request *request, const struct body_value *object,
+bool params_decode_member(struct request *request, const struct json_value *object,
                           const char *name);
 
 /* For a body whose values are in the items of a list: refuses an encoding beside that list, which
  * would have no effect. */
-bool params_check_no_encoding(struct request *request, const struct body_value *body,
+bool params_check_no_encoding(struct request *request, const struct json_value *body,
                               const char *list);
 
 /* Refuses a string where `type`, such as "a number", is wanted. False: it is not a string. */
-bool params_refuse_quoted(struct request *request, const struct body_value *value, const char *name,
+bool params_refuse_quoted(struct request *request, const struct json_value *value, const char *name,
                           const char *type);
 
 /* A duration in a body, in seconds, fractions allowed: the milliseconds, rounded up. It must be a
- * number of at least least_ms. What is beyond max_ms is refused with too_long, naming the limit by
- * the words given. */
+ * number of at least least_ms. More than max_ms is refused with too_long, and the message names
+ * `limit`. */
 struct params_seconds {
     const char *name, *limit; /* "ttl", "cache.maxTTL" */
     uint64_t least_ms, max_ms;
     enum reply_error too_long;
 };
-bool params_seconds(struct request *request, const struct body_value *object,
+bool params_seconds(struct request *request, const struct json_value *object,
                     const struct params_seconds *wanted, uint64_t *out);
-/* The same of the query: 0 when it is not there. */
+/* The same for a parameter of the query; 0 if it is missing. */
 bool params_query_seconds(struct request *request, const struct params_seconds *wanted,
                           uint64_t *out);
 
-bool params_bool(struct request *request, const struct body_value *object, const char *name,
+bool params_bool(struct request *request, const struct json_value *object, const char *name,
                  bool *out);
 
 bool params_parse_number(struct slice text, uint64_t *out); /* decimal; refuses nothing by itself */
 bool params_parse_numbers(struct slice text, uint64_t *out, unsigned count); /* as "18-42-1" */
 
-/* A number of the query within [low, high]; otherwise when it is not there. */
+/* A number of the query within [low, high]; `otherwise` if it is missing. */
 bool params_number(struct request *request, const char *name, uint64_t otherwise, uint64_t low,
                    uint64_t high, uint64_t *out);
 
@@ -114,7 +115,7 @@ bool params_number(struct request *request, const char *name, uint64_t otherwise
  * row with ROUTE_RANGES. */
 bool params_limit(struct request *request, uint64_t otherwise, uint64_t *out);
 
-bool params_flag(struct request *request, const char *name, bool *out); /* true, false; not there */
+bool params_flag(struct request *request, const char *name, bool *out); /* false if it is missing */
 
 /* The headers If-Match and If-None-Match, as if_match and if_none_match in the request's memory. */
 bool params_tags(struct request *request, struct command *command);

@@ -1,14 +1,14 @@
 /* phases.c - the phases of a request, in their order.
  *
- *   1. CHECK    refuses what is wrong whoever sends it, and takes the token and the query.
- *   2. READ     looks up the token, admits the request, and lets the row's look() read the data.
+ *   1. CHECK    refuses malformed requests, and takes the token and the query.
+ *   2. READ     looks up the token, admits the request, and lets the row's read() read the data.
  *               If token and data are in one map, that is one transaction. A GET ends here.
  *   3. HANDLE   runs the row's handler, if there is no answer yet. A write proposes its command.
  *               A read with a body parses it here, and then returns to READ.
  *   4. WAIT     for a map that cannot be read now, or for the next step of long work. The request
  *               then starts again at READ, so nothing that was read before a wait is used after it.
  *               A handler may begin a wait of its own instead (hold.h), whose callback answers.
- *   5. SEND     request_send, in answer.c.
+ *   5. SEND     response_send, in answer.c.
  */
 #include "procs/gateway/request/phases.h"
 
@@ -41,10 +41,10 @@ static void phase_wait_for_step(struct request *request);
 
 static bool request_must_parse_body(const struct request *request)
 {
-    return route_has(request->route, ROUTE_BODY_FIRST) && !request->read.looks;
+    return route_has(request->route, ROUTE_BODY_FIRST) && !request->read.has_read_fn;
 }
 
-/* From READ on. */
+/* Runs the phases from READ to SEND. */
 static void request_run(struct request *request)
 {
     int error = phase_read(request);
@@ -59,14 +59,14 @@ static void request_run(struct request *request)
         LOG_ERROR("read_failed", LOG_STR("path", request->route->path),
                   LOG_STR("error", error_name(error)));
         request_refuse(request, REPLY_INTERNAL, "this node could not read its data; see its log");
-        request_send(request);
+        response_send(request);
     } else if (request->verdict == REQUEST_PAUSED) {
         request_hold(request);
         request->pause(request);
     } else {
         phase_handle(request);
         if (request->verdict == REQUEST_ANSWERED)
-            request_send(request);
+            response_send(request);
         else if (request->verdict == REQUEST_UNFINISHED)
             phase_wait_for_step(request);
         else
@@ -93,25 +93,25 @@ static void request_plan_worker(struct request *request, enum proc worker)
 static void request_plan_read(struct request *request)
 {
     const struct route *route = request->route;
-    const bool is_linearizable = route->look != NULL || route->kind == ROUTE_SUBSCRIBE;
+    const bool is_linearizable = route->read != NULL || route->kind == ROUTE_SUBSCRIBE;
     request->read.mode = is_linearizable && !request->is_stale ? READ_LINEARIZABLE : READ_STALE;
-    request->read.looks = route->look != NULL && !route_has(route, ROUTE_BODY_FIRST);
+    request->read.has_read_fn = route->read != NULL && !route_has(route, ROUTE_BODY_FIRST);
     request->read.needs_time = route_has(route, ROUTE_NEEDS_TIME);
     request_plan_worker(request,
                         route->worker_of != NULL ? route->worker_of(request) : route->worker);
 }
 
-void request_plan_look(struct request *request, enum proc worker, bool needs_time)
+void request_read_next(struct request *request, enum proc worker, bool needs_time)
 {
-    request->read.looks = true;
+    request->read.has_read_fn = true;
     request->read.needs_time = needs_time;
     request_plan_worker(request, worker);
 }
 
-void request_begin(struct request_shared *shared, h2o_req_t *http, enum http_port port,
+void request_begin(struct request_shared *shared, http_request_t *http, enum http_port port,
                    const struct route *route, const char *allow)
 {
-    struct request *request = h2o_mem_alloc_pool(&http->pool, sizeof(*request));
+    struct request *request = http_alloc(http, sizeof(*request));
     memset(request, 0, offsetof(struct request, query));
     request->shared = shared;
     request->http = http;
@@ -120,7 +120,7 @@ void request_begin(struct request_shared *shared, h2o_req_t *http, enum http_por
     request->began_ns = clock_boot_ns();
     request->is_strict = reply_apply_preference(http);
     if (!phase_check(request, allow)) {
-        request_send(request);
+        response_send(request);
         return;
     }
     request_set_deadline(request, request->began_ns);
@@ -130,7 +130,7 @@ void request_begin(struct request_shared *shared, h2o_req_t *http, enum http_por
 
 /* ---- 1. CHECK ---- */
 
-static bool request_headers_fit(const h2o_req_t *http)
+static bool request_headers_fit(const http_request_t *http)
 {
     size_t bytes = http->input.method.len + http->input.path.len;
     for (size_t i = 0; i < http->headers.size; i++)
@@ -141,12 +141,12 @@ static bool request_headers_fit(const h2o_req_t *http)
 /* Returns what is wrong with the query, or NULL. */
 static const char *request_parse_query(struct request *request)
 {
-    h2o_req_t *http = request->http;
+    http_request_t *http = request->http;
     struct slice text = slice_of(NULL, 0);
     if (http->input.query_at != SIZE_MAX)
         text = slice_of(http->input.path.base + http->input.query_at + 1,
                         http->input.path.len - http->input.query_at - 1);
-    return query_parse(&request->query, text, h2o_mem_alloc_pool(&http->pool, text.len + 1));
+    return query_parse(&request->query, text, http_alloc(http, text.len + 1));
 }
 
 /* For the calls that take no query: refuses a condition in it, and in a strict request anything. */
@@ -198,8 +198,8 @@ static void request_answer_unrouted(struct request *request, const char *allow)
         request_refuse(request, REPLY_NOT_FOUND_PATH, "no such path");
     } else if (cors_is_preflight(request->http) &&
                cors_origin(config, request->http, false).len > 0) {
-        buf_append_text(request_answer(request), "{}");
-        request_reply(request);
+        buf_append_text(response_begin(request), "{}");
+        response_ok(request);
         request->reply.methods = allow; /* what pages of this origin may send */
     } else {
         request_refuse(request, REPLY_METHOD_NOT_ALLOWED,
@@ -253,30 +253,30 @@ static bool request_proposes(const struct request *request)
     return request->route->kind == ROUTE_WRITE && !route_has(request->route, ROUTE_CHANGES_CLUSTER);
 }
 
-static bool request_looks_at_storage(const struct request *request)
+static bool request_reads_storage(const struct request *request)
 {
-    return request->read.looks && request->read.worker != PROC_CACHEQ;
+    return request->read.has_read_fn && request->read.worker != PROC_CACHEQ;
 }
 
-static bool request_looks_at_cacheq(const struct request *request)
+static bool request_reads_cacheq(const struct request *request)
 {
     const struct route *route = request->route;
-    return request->read.looks &&
+    return request->read.has_read_fn &&
            (request->read.worker == PROC_CACHEQ || route_has(route, ROUTE_BOTH_MAPS) ||
             route_has(route, ROUTE_ALL_MAPS));
 }
 
 /* Runs in a read transaction of a map that has data for the request. */
-static int request_look(struct map *map, MDB_txn *txn, void *arg)
+static int request_read_data(struct map *map, MDB_txn *txn, void *arg)
 {
     struct request *request = arg;
     if (request->read.needs_time && !board_has_cluster_time(request->shared->board))
         return E_BUSY;
-    return request->route->look(request, map, txn);
+    return request->route->read(request, map, txn);
 }
 
 /* Runs in a read transaction of storage's map, which has the API keys. */
-static int request_admit_and_look(struct map *map, MDB_txn *txn, void *arg)
+static int request_admit_and_read(struct map *map, MDB_txn *txn, void *arg)
 {
     struct request *request = arg;
     if (!admission_knows_token(request)) {
@@ -288,14 +288,14 @@ static int request_admit_and_look(struct map *map, MDB_txn *txn, void *arg)
             return error == E_NOT_FOUND ? 0 : error;
     }
     admission_decide(request);
-    if (request->verdict != REQUEST_ADMITTED || !request_looks_at_storage(request))
+    if (request->verdict != REQUEST_ADMITTED || !request_reads_storage(request))
         return 0;
-    return request_look(map, txn, request);
+    return request_read_data(map, txn, request);
 }
 
 /* A stale read waits for a map that is being rebuilt. If only a leader knows how far the map must
  * get, or if there is one to ask, the request becomes linearizable. */
-static int request_read_map(struct request *request, enum proc worker, read_look_fn *look)
+static int request_read_map(struct request *request, enum proc worker, read_visit_fn *visit)
 {
     struct reads *reads = request_reads(request->shared, worker);
     uint64_t index = request->read.index;
@@ -306,7 +306,7 @@ static int request_read_map(struct request *request, enum proc worker, read_look
     if (worker == request->read.worker && request->read.shared_index > index)
         index = request->read.shared_index;
     request->read.obstacle = worker;
-    return read_now(reads, request->read.mode, index, look, request);
+    return read_now(reads, request->read.mode, index, visit, request);
 }
 
 /* Level, cluster time and date decide which command a write becomes. A node that has just started
@@ -328,23 +328,23 @@ static int request_read_maps(struct request *request)
     const struct route *route = request->route;
     int error = 0;
     request->verdict = REQUEST_UNDECIDED;
-    if (request_looks_at_storage(request) || !admission_knows_token(request))
-        error = request_read_map(request, PROC_STORAGE, request_admit_and_look);
+    if (request_reads_storage(request) || !admission_knows_token(request))
+        error = request_read_map(request, PROC_STORAGE, request_admit_and_read);
     else
         admission_decide(request);
-    if (error == 0 && request_looks_at_cacheq(request) &&
+    if (error == 0 && request_reads_cacheq(request) &&
         (request->verdict == REQUEST_ADMITTED || route_has(route, ROUTE_BOTH_MAPS)))
-        error = request_read_map(request, PROC_CACHEQ, request_look);
+        error = request_read_map(request, PROC_CACHEQ, request_read_data);
     if (error == 0 && request->verdict == REQUEST_ADMITTED && route_has(route, ROUTE_ALL_MAPS))
-        error = request_read_map(request, PROC_EVENTS, request_look);
+        error = request_read_map(request, PROC_EVENTS, request_read_data);
     if (error != 0 || request->verdict != REQUEST_ADMITTED)
         return error;
 
-    /* What the handler will rely on has to be up to date. */
+    /* The maps that the handler relies on must be up to date. */
     if (route->kind == ROUTE_SUBSCRIBE)
-        error = request_read_map(request, request->read.worker, reads_look_at_nothing);
+        error = request_read_map(request, request->read.worker, reads_visit_nothing);
     else if (params_checks_dead(request))
-        error = request_read_map(request, PROC_CACHEQ, reads_look_at_nothing);
+        error = request_read_map(request, PROC_CACHEQ, reads_visit_nothing);
     return error != 0 ? error : request_check_informed(request);
 }
 
@@ -359,7 +359,7 @@ static bool request_may_miss_apikey(const struct request *request)
 }
 
 /* Whether a verdict that comes from a stale read needs a linearizable one. */
-static bool request_is_in_doubt(const struct request *request)
+static bool request_must_verify(const struct request *request)
 {
     if (request->read.mode != READ_STALE)
         return false;
@@ -377,7 +377,7 @@ static int phase_read(struct request *request)
     int error;
     for (unsigned tries = 0;; tries++) {
         error = request_read_maps(request);
-        if (error == 0 && request_is_in_doubt(request))
+        if (error == 0 && request_must_verify(request))
             request->read.mode = READ_LINEARIZABLE;
         else if (error != E_BUSY || tries >= PHASES_READ_TRIES)
             break;
@@ -401,7 +401,7 @@ static void phase_handle(struct request *request)
         request_refuse_token(request);
     if (request->verdict != REQUEST_ADMITTED)
         return;
-    CHECK(request->route->kind != ROUTE_READ); /* look() has answered, or asked for more */
+    CHECK(request->route->kind != ROUTE_READ); /* read() has answered, or asked for more */
     if (conditions->handle == NULL || !conditions->handle(request))
         request_run_handler(request);
 }
@@ -416,7 +416,7 @@ struct request_retry { /* the two waits after which a request starts again at RE
 static struct request_retry *request_retry(struct request *request)
 {
     if (request->retry == NULL) {
-        request->retry = h2o_mem_alloc_pool(&request->http->pool, sizeof(*request->retry));
+        request->retry = http_alloc(request->http, sizeof(*request->retry));
         *request->retry = (struct request_retry){0};
     }
     return request->retry;
@@ -427,11 +427,11 @@ static void request_on_readable(void *arg, int error, enum read_mode mode, uint6
     struct request *request = arg;
     if (error != 0) {
         const struct reads *reads = request_reads(request->shared, request->read.obstacle);
-        if (!request_is_of_outcast(request))
+        if (!request_refuse_if_not_member(request))
             request_refuse_no_leader(request, read_wait_obstacle(reads, &request->retry->read),
                                      request->route->kind == ROUTE_WRITE ? "; nothing was written"
                                                                          : "");
-        request_send(request);
+        response_send(request);
         return;
     }
     if (mode != READ_STALE) { /* a wait for the worker alone leaves the mode as it was */
@@ -446,8 +446,8 @@ static void request_on_readable(void *arg, int error, enum read_mode mode, uint6
 static void phase_wait_to_read(struct request *request)
 {
     const struct request_read *read = &request->read;
-    if (read->mode != READ_STALE && request_is_of_outcast(request)) {
-        request_send(request);
+    if (read->mode != READ_STALE && request_refuse_if_not_member(request)) {
+        response_send(request);
         return;
     }
     const bool needs_level = request->verdict == REQUEST_ADMITTED && request_proposes(request);
@@ -472,7 +472,7 @@ static void phase_wait_to_read(struct request *request)
     }
     request_refuse_shared(request, METRICS_BOUND_READS,
                           "too many requests are waiting for a leader");
-    request_send(request);
+    response_send(request);
 }
 
 void request_resume(struct request *request)
@@ -480,7 +480,7 @@ void request_resume(struct request *request)
     if (http_client_has_left(request->http)) {
         request_refuse(request, REPLY_BAD_REQUEST, "the client has closed its connection");
         request->reply.closes = true;
-        request_send(request);
+        response_send(request);
         return;
     }
     request_set_deadline(request, clock_boot_ns()); /* each step may wait for this long */
@@ -492,7 +492,7 @@ static void request_on_step(void *arg)
     request_resume(arg);
 }
 
-/* Each step of a look() is a read of its own: it checks the token, has a lease or a read index, and
+/* Each step of a read() is a read of its own: it checks the token, has a lease or a read index, and
  * uses a transaction that pins pages of the map for this step only. So the client gets nothing that
  * was read without a lease. The worker may replace the map between steps. And every step sees
  * everything that was acknowledged before the request was sent. */
@@ -507,13 +507,13 @@ static void phase_wait_for_step(struct request *request)
     }
     request_refuse_shared(request, METRICS_BOUND_LONG_REQUESTS,
                           "too many long requests are in progress");
-    request_send(request);
+    response_send(request);
 }
 
 /* ---- the calls of a transaction, which have only the phase HANDLE ---- */
 
 void request_init_call(struct request *call, const struct request *request,
-                       const struct route *route, const struct body_value *object)
+                       const struct route *route, const struct json_value *object)
 {
     memset(call, 0, offsetof(struct request, query));
     call->shared = request->shared;

@@ -6,20 +6,20 @@
 
 /* Answers, now or later. route: the row of the call. NULL: there is none, and allow names the
  * methods of the path, or is NULL if no such path exists. */
-void request_begin(struct request_shared *shared, h2o_req_t *http, enum http_port port,
+void request_begin(struct request_shared *shared, http_request_t *http, enum http_port port,
                    const struct route *route, const char *allow);
 
 /* Continues after a wait that request_pause has begun: the request reads again, with a new
  * deadline. Not from within the function that begins the wait. */
 void request_resume(struct request *request);
 
-/* Ends the handle() of a row with ROUTE_BODY_FIRST: its look() follows, in this worker's map. */
-void request_plan_look(struct request *request, enum proc worker, bool needs_time);
+/* Ends the handle() of a row with ROUTE_BODY_FIRST: its read() follows, in this worker's map. */
+void request_read_next(struct request *request, enum proc worker, bool needs_time);
 
 /* ---- the calls of a transaction ---- */
 
 void request_init_call(struct request *call, const struct request *request,
-                       const struct route *route, const struct body_value *object);
+                       const struct route *route, const struct json_value *object);
 /* Checks the token's right, and runs the row's handler, which leaves its command in
  * shared->command. False: the call has a refusal, or is REQUEST_UNFINISHED and has to be made again
  * in the next step. */

@@ -10,6 +10,7 @@
 #define INSI_GATEWAY_REQUEST_H
 
 #include "procs/gateway/http/connection.h"
+#include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/query.h"
 #include "procs/gateway/http/reply.h"
 #include "procs/gateway/json/parse.h"
@@ -21,7 +22,7 @@ enum request_verdict {
     REQUEST_UNKNOWN_TOKEN,
     REQUEST_ADMITTED,   /* the token is valid and the request was counted; no answer yet */
     REQUEST_UNFINISHED, /* the handler needs another step */
-    REQUEST_PAUSED,     /* look() has more to do when what it has read is valid */
+    REQUEST_PAUSED,     /* read() has more to do once its read is validated */
     REQUEST_ANSWERED    /* the answer is built */
 };
 
@@ -30,8 +31,8 @@ struct request_read { /* how the maps are read for it (cluster/reads.h) */
     uint64_t index;        /* of READ_AT_INDEX; otherwise 0 */
     enum proc worker;      /* whose data it reads */
     uint64_t shared_index; /* the last transaction that this data must show */
-    bool looks;            /* the row has a look(), and it is known which map that reads */
-    bool needs_time;       /* look() compares deadlines */
+    bool has_read_fn;      /* the row has a read(), and it is known which map that reads */
+    bool needs_time;       /* read() compares deadlines */
     enum proc obstacle;    /* whose map could not be read last time */
 };
 
@@ -39,7 +40,7 @@ struct request_write { /* what a write remembers between its body and its answer
     struct slice key;  /* the data key of the command; in the request's memory */
     unsigned items;    /* how many a batch, a list of ids or a pop asks for */
     bool is_list;      /* the answer has a list, even of one item */
-    bool gives_back;   /* what it takes goes back if the client leaves (delivery.h) */
+    bool gives_back;   /* what it takes goes back if the client leaves (take.h) */
     bool has_bytes;    /* a value is not UTF-8, and the cluster's level may be too low for that */
     uint32_t level;    /* that the cluster needs */
     size_t decoded_bytes;    /* from base64, in this step */
@@ -49,9 +50,9 @@ struct request_write { /* what a write remembers between its body and its answer
 
 struct request {
     struct request_shared *shared;
-    h2o_req_t *http;
+    http_request_t *http;
     const struct route *route;
-    const struct body_value *call; /* of a transaction: its JSON object; otherwise NULL */
+    const struct json_value *call; /* of a transaction: its JSON object; otherwise NULL */
     enum http_port port;
     uint64_t began_ns;    /* when it had arrived completely */
     uint64_t deadline_ns; /* of its waits for the cluster */
@@ -64,7 +65,7 @@ struct request {
     bool is_strict;          /* Prefer: handling=strict */
     bool has_body;           /* params_body has parsed and checked it */
     bool is_counted;         /* for the rate limit */
-    bool may_wait;           /* for its client, so its time says nothing about the node */
+    bool may_wait;           /* for its client, so its latency is not the node's */
     const char *query_fault; /* of a write that has ignored its malformed query; else NULL */
     struct request_read read;
     struct request_write write;
@@ -80,18 +81,18 @@ struct request {
     struct reply reply;
     /* These two are large, and not zeroed. */
     struct query query;
-    struct body body; /* of a write */
+    struct json_parser body; /* of a write */
 };
 
 /* Ends a step of a handler that needs another one. The handler is called again after the token was
- * looked up again, and look() gets a new transaction under the lease of that moment. Only then may
+ * looked up again, and read() gets a new transaction under the lease of that moment. Only then may
  * the handler rely on what this step has found, and request->steps includes it. */
 static inline void request_again(struct request *request)
 {
     request->verdict = REQUEST_UNFINISHED;
 }
 
-/* Ends a look() that has to wait, or sends its response itself. begin is called when what look()
+/* Ends a read() that has to wait, or sends its response itself. begin is called when what read()
  * has read is valid. It sends the response, or begins a wait that ends with request_resume. */
 static inline void request_pause(struct request *request, void (*begin)(struct request *request))
 {

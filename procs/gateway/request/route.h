@@ -1,4 +1,4 @@
-/* route.h - what a call is like: a row in the table of all calls (api/routes.c). */
+/* route.h - describes a call: a row in the table of all calls (api/routes.c). */
 #ifndef INSI_GATEWAY_ROUTE_H
 #define INSI_GATEWAY_ROUTE_H
 
@@ -17,7 +17,7 @@ typedef void route_outcome_fn(struct request *request, const struct inflight_out
 
 enum route_kind {
     ROUTE_LOCAL,    /* handle(); the map is read only for the token */
-    ROUTE_READ,     /* look(), in a linearizable (or stale) read of one worker's map */
+    ROUTE_READ,     /* read(), in a linearizable (or stale) read of one worker's map */
     ROUTE_WRITE,    /* handle(), which proposes a command */
     ROUTE_SUBSCRIBE /* handle(), when this node is up to date; the answer may last */
 };
@@ -51,8 +51,8 @@ enum route_flag {
     ROUTE_PAGES_AS_GO = 1 << 8,      /* a list ignores a limit of 0, and a '*' after its prefix */
     ROUTE_RANGES = 1 << 9,           /* a list takes "from", "to", "reverse" and "details" */
     ROUTE_APIKEY_IN_QUERY = 1 << 10, /* a read takes ?token=, but not the root token */
-    /* What look() reads. */
-    ROUTE_BODY_FIRST = 1 << 11, /* handle() runs before it, and says which map: request_plan_look */
+    /* What read() reads. */
+    ROUTE_BODY_FIRST = 1 << 11, /* handle() runs before it, and says which map: request_read_next */
     ROUTE_BOTH_MAPS = 1 << 12,  /* storage's and cacheq's, to show that both can be read now */
     ROUTE_ALL_MAPS = 1 << 13,   /* the map of each worker in turn, until it answers */
     ROUTE_NEEDS_TIME = 1 << 14, /* it compares deadlines */
@@ -85,15 +85,15 @@ struct write_field {
 };
 
 enum write_result {
-    WRITE_SAYS_INDEX,  /* of the log */
-    WRITE_SAYS_KEY,    /* of the command */
-    WRITE_SAYS_NUMBER, /* the detail of the result, which is a number in decimal */
-    WRITE_SAYS_TEXT    /* the detail as a value (json_put_value) */
+    WRITE_RESULT_INDEX,  /* of the log */
+    WRITE_RESULT_KEY,    /* of the command */
+    WRITE_RESULT_NUMBER, /* the detail of the result, which is a number in decimal */
+    WRITE_RESULT_TEXT    /* the detail as a value (json_put_value) */
 };
 
 struct write_answer_field {
     const char *name; /* NULL: there are no more */
-    enum write_result says;
+    enum write_result source;
 };
 
 #define WRITE_ENCODING_FIELD "encoding" /* "base64", beside a WRITE_VALUE */
@@ -101,8 +101,9 @@ struct write_answer_field {
 
 #define ROUTE_NAMES_MAX 8 /* with the NULL at the end */
 #define ROUTE_UNLIMITED (-1)
+#define ROUTES_BASE "/db/api/v1"
 
-struct route_conditions { /* that a write takes (api/checks.h) */
+struct route_conditions { /* that a write takes (api/conditions.h) */
     /* Runs in place of handle(), except for a call of a transaction. False: the request has no
      * conditions, so handle() follows. If it is set, the write takes "lock" and "fence". */
     bool (*handle)(struct request *request);
@@ -122,7 +123,7 @@ struct route {
 
     /* Builds the answer from the map. After E_IO or E_CORRUPT the caller answers. A write may have
      * one too: it reads storage's map before each step of handle(). */
-    int (*look)(struct request *request, struct map *map, MDB_txn *txn);
+    int (*read)(struct request *request, struct map *map, MDB_txn *txn);
     /* Builds the answer, or begins a wait. NULL for a write: write_call. */
     void (*handle)(struct request *request);
     /* Returns whose map is read, if that depends on the query. NULL: worker. */
@@ -134,7 +135,7 @@ struct route {
     struct write_field fields[WRITE_FIELDS_MAX];
     const char *raw_field; /* its JSON value stays as the client wrote it; NULL: none */
     const struct route_conditions *conditions; /* NULL: it takes none */
-    struct write_answer_field says[WRITE_FIELDS_MAX];
+    struct write_answer_field response[WRITE_FIELDS_MAX];
     /* Builds the answer to a write that was applied. NULL: write_answer. */
     route_outcome_fn *applied;
     /* Builds the answer to E_CONFLICT, E_KEY_MISSING, E_QUEUE_EMPTY, E_QUEUE_NOT_FOUND and
@@ -151,6 +152,16 @@ struct route {
     const char *parameters[ROUTE_NAMES_MAX];
     /* All other names that the call takes: in the body of a POST, otherwise in the query. */
     const char *other_names[ROUTE_NAMES_MAX];
+};
+
+struct routes {                /* all rows; handlers reach them through struct request_shared */
+    const struct route *table; /* the calls that clients can make */
+    unsigned count;
+    /* Checks exist only in transactions, so the table does not have their rows. */
+    const struct route *key_checks; /* by enum change_of */
+    const struct route *lock_check;
+    const struct route *tags_check;     /* If-Match and If-None-Match of a value */
+    const struct route *prefix_deletes; /* by enum change_of; the table has the first one */
 };
 
 static inline bool route_has(const struct route *route, enum route_flag flag)

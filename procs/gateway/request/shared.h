@@ -1,6 +1,6 @@
-/* shared.h - what all requests of a gateway share: its process, what the node shows in shared
- * memory, the modules at which requests wait, and the buffers in which they build answers and
- * commands. gateway.c owns it.
+/* shared.h - what all requests of a gateway share: its process, the node's shared memory, the
+ * modules at which requests wait, and the buffers in which they build answers and commands.
+ * gateway.c owns it.
  */
 #ifndef INSI_GATEWAY_SHARED_H
 #define INSI_GATEWAY_SHARED_H
@@ -19,8 +19,8 @@
 
 struct request_shared {
     const struct process *process;
-    const struct route *routes; /* the table of all calls */
-    uint64_t started_ns;        /* boot time at which the node was started */
+    const struct routes *routes;
+    uint64_t started_ns; /* boot time at which the node was started */
     struct timers *timers;
     struct steps steps;
 

@@ -29,7 +29,7 @@ static bool unknown_fields_is_ttl(struct slice name)
     return false;
 }
 
-/* Whatever the letter case: the same, or one letter is missing, added or changed. */
+/* Whether the names differ only in case, and in at most one missing, added or changed letter. */
 static bool unknown_fields_is_near(struct slice name, const char *wanted)
 {
     const char *text = name.data;
@@ -185,7 +185,7 @@ static const char *unknown_fields_selection_advice(const struct request *request
     case COMMAND_QUEUE_PURGE:
         return "'; it deletes all items of the queue, unlike /queue/remove";
     case COMMAND_QUEUE_MOVE:
-        return body_find(params_object(request), "jobs") == NULL
+        return json_find(params_object(request), "jobs") == NULL
                    ? "'; list the items to move in the field 'jobs'"
                    : NULL;
     default:
@@ -212,14 +212,14 @@ static bool unknown_fields_check_selection(struct request *call, const struct re
                                            const char *const *fields)
 {
     const char *advice = unknown_fields_selection_advice(call);
-    const struct body_value *object = params_object(request);
+    const struct json_value *object = params_object(request);
     struct unknown_fields_names taken = {0};
     if (advice == NULL)
         return true;
     unknown_fields_list_fields(request, &taken);
     unknown_fields_add(&taken, UNKNOWN_FIELDS_LIST("of")); /* in a body, it narrows no queue */
-    for (const struct body_value *name = body_first(object); name < body_next(object);
-         name = body_next(body_next(name))) {
+    for (const struct json_value *name = json_first(object); name < json_next(object);
+         name = json_next(json_next(name))) {
         if (unknown_fields_is_among(name->text, taken.names) ||
             !unknown_fields_is_spelt_as(name->text, fields))
             continue;
@@ -296,28 +296,28 @@ static bool unknown_fields_check_item_field(struct request *request, struct slic
     return false;
 }
 
-static bool unknown_fields_check_each(struct request *request, const struct body_value *object,
+static bool unknown_fields_check_each(struct request *request, const struct json_value *object,
                                       bool (*check)(struct request *request, struct slice name))
 {
-    if (!body_is(object, BODY_OBJECT))
+    if (!json_is(object, JSON_KIND_OBJECT))
         return true;
-    const struct body_value *end = body_next(object);
-    for (const struct body_value *name = body_first(object); name < end;
-         name = body_next(body_next(name))) {
+    const struct json_value *end = json_next(object);
+    for (const struct json_value *name = json_first(object); name < end;
+         name = json_next(json_next(name))) {
         if (!check(request, name->text))
             return false;
     }
     return true;
 }
 
-bool unknown_fields_check_body(struct request *request, const struct body_value *object)
+bool unknown_fields_check_body(struct request *request, const struct json_value *object)
 {
     return route_has(request->route, ROUTE_OWN_FIELDS) ||
            (unknown_fields_check_each(request, object, unknown_fields_check_field) &&
             unknown_fields_check_selection(request, request, unknown_fields_selections));
 }
 
-bool unknown_fields_check_item(struct request *request, const struct body_value *item)
+bool unknown_fields_check_item(struct request *request, const struct json_value *item)
 {
     return unknown_fields_check_each(request, item, unknown_fields_check_item_field);
 }
@@ -408,14 +408,14 @@ static bool unknown_fields_check_restriction(struct request *request, struct sli
     return false;
 }
 
-bool unknown_fields_check_new_key(struct request *request, const struct body_value *object)
+bool unknown_fields_check_new_key(struct request *request, const struct json_value *object)
 {
-    const struct body_value *end = body_next(object);
+    const struct json_value *end = json_next(object);
     bool is_strict = false;
     for (size_t i = 0; i < UNKNOWN_FIELDS_RESTRICTIONS; i++)
-        is_strict = is_strict || body_find(object, unknown_fields_restrictions[i].field) != NULL;
-    for (const struct body_value *name = body_first(object); name < end;
-         name = body_next(body_next(name))) {
+        is_strict = is_strict || json_find(object, unknown_fields_restrictions[i].field) != NULL;
+    for (const struct json_value *name = json_first(object); name < end;
+         name = json_next(json_next(name))) {
         if (!unknown_fields_check_restriction(request, name->text, is_strict))
             return false;
     }

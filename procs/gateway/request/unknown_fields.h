@@ -22,15 +22,15 @@
 
 #include "base/slice.h"
 
-struct body_value;
+struct json_value;
 struct request;
 
 /* False after a refusal that names the field or parameter. */
-bool unknown_fields_check_body(struct request *request, const struct body_value *object);
+bool unknown_fields_check_body(struct request *request, const struct json_value *object);
 bool unknown_fields_check_field(struct request *request,
                                 struct slice name); /* one field, as of a form */
 bool unknown_fields_check_item(struct request *request,
-                               const struct body_value *item); /* of /batchset */
+                               const struct json_value *item); /* of /batchset */
 bool unknown_fields_check_query(struct request *request);
 /* Refuses a call that takes all keys or items, if its transaction asks for a dry run, or has a
  * selection in its query. */
@@ -38,6 +38,6 @@ bool unknown_fields_check_transaction(struct request *call, const struct request
 
 /* A new API key with an ignored field could do more than it should. So this also refuses other
  * words for its restrictions, and any unknown field beside one of them. */
-bool unknown_fields_check_new_key(struct request *request, const struct body_value *object);
+bool unknown_fields_check_new_key(struct request *request, const struct json_value *object);
 
 #endif

@@ -23,9 +23,9 @@
 /* ---- from JSON to a command ---- */
 
 static bool write_take_integer(struct request *request, const char *name,
-                               const struct body_value *value, int64_t *out)
+                               const struct json_value *value, int64_t *out)
 {
-    if (body_integer_text(value, out))
+    if (json_integer_text(value, out))
         return true;
     request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
                          "' must be an integer of 64 bits, as a number or a string");
@@ -33,11 +33,11 @@ static bool write_take_integer(struct request *request, const char *name,
 }
 
 static bool write_take_count(struct request *request, const struct write_field *field,
-                             const struct body_value *body, uint64_t *out)
+                             const struct json_value *body, uint64_t *out)
 {
     char range[64];
-    const struct body_value *value = body_find(body, field->name);
-    *out = body_is(value, BODY_INTEGER) ? (uint64_t)value->integer : UINT64_MAX;
+    const struct json_value *value = json_find(body, field->name);
+    *out = json_is(value, JSON_KIND_INTEGER) ? (uint64_t)value->integer : UINT64_MAX;
     if (*out >= field->least && *out <= field->most)
         return true;
     if (params_refuse_quoted(request, value, field->name, "a number"))
@@ -49,7 +49,7 @@ static bool write_take_count(struct request *request, const struct write_field *
 }
 
 static bool write_take_seconds(struct request *request, const struct write_field *field,
-                               const struct body_value *body, uint64_t *out_ms)
+                               const struct json_value *body, uint64_t *out_ms)
 {
     const struct params_seconds wanted = {.name = field->name,
                                           .limit = "the limit",
@@ -60,7 +60,7 @@ static bool write_take_seconds(struct request *request, const struct write_field
 }
 
 static bool write_take_ttl(struct request *request, const struct write_field *field,
-                           const struct body_value *body, uint64_t *out_ms)
+                           const struct json_value *body, uint64_t *out_ms)
 {
     const struct params_seconds wanted = {.name = field->name,
                                           .limit = "cache.maxTTL",
@@ -71,7 +71,7 @@ static bool write_take_ttl(struct request *request, const struct write_field *fi
     return params_seconds(request, body, &wanted, out_ms);
 }
 
-/* What a missing field means. The command is all zero before. */
+/* Sets the default of a missing field. The command starts as zeros. */
 static void write_take_default(const struct request *request, const struct write_field *field,
                                void *out)
 {
@@ -92,9 +92,9 @@ static void write_take_default(const struct request *request, const struct write
 }
 
 static bool write_take_field(struct request *request, const struct write_field *field,
-                             const struct body_value *body, void *out)
+                             const struct json_value *body, void *out)
 {
-    if (body_find(body, field->name) == NULL) {
+    if (json_find(body, field->name) == NULL) {
         if (field->is_optional)
             write_take_default(request, field, out);
         else
@@ -110,7 +110,7 @@ static bool write_take_field(struct request *request, const struct write_field *
     case WRITE_VALUE:
         return params_value(request, body, field->name, out);
     case WRITE_INTEGER:
-        return write_take_integer(request, field->name, body_find(body, field->name), out);
+        return write_take_integer(request, field->name, json_find(body, field->name), out);
     case WRITE_FLAG:
         return params_bool(request, body, field->name, out);
     case WRITE_SECONDS:
@@ -143,7 +143,7 @@ uint64_t write_results_limit(const struct request_shared *shared, enum proc work
 
 bool write_take_fields(struct request *request, const struct route *route, struct command *command)
 {
-    const struct body_value *body = params_object(request);
+    const struct json_value *body = params_object(request);
     *command = (struct command){.operation = route->command, .scope = request->who.scope};
     command->limit_bytes = route->worker == PROC_CACHEQ
                                ? write_cache_limit(request->shared)
@@ -157,7 +157,7 @@ bool write_take_fields(struct request *request, const struct route *route, struc
 
 bool write_take(struct request *request, struct command *command)
 {
-    const struct body_value *body;
+    const struct json_value *body;
     if (!params_body(request, REPLY_BAD_REQUEST, &body) ||
         !write_take_fields(request, request->route, command) ||
         !params_check_dead(request, command->key) || !params_check_dead(request, command->dead))
@@ -186,7 +186,7 @@ bool write_is_possible(struct request *request, enum proc worker)
 {
     const struct board *board = request->shared->board;
     const char *broken = read_broken(board, worker);
-    if (request_is_of_outcast(request))
+    if (request_refuse_if_not_member(request))
         return false;
     if (broken != NULL)
         request_refuse_about(request, REPLY_NO_LEADER, "", slice_text(broken),
@@ -286,7 +286,7 @@ void write_call(struct request *request)
 
 /* ---- from the outcome to the answer ---- */
 
-void write_say_index(const struct request *request, struct buf *out, uint64_t index)
+void write_put_index(const struct request *request, struct buf *out, uint64_t index)
 {
     if (request->call == NULL)
         json_put_uint(out, "index", index);
@@ -296,35 +296,35 @@ void write_answer_step(struct request *request, const struct inflight_outcome *o
                        const char *count_name)
 {
     const uint8_t *detail = outcome->detail.data;
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
-    write_say_index(request, out, outcome->index);
+    write_put_index(request, out, outcome->index);
     json_put_uint(out, count_name, bytes_get_u64(detail));
     json_put_bool(out, "more", detail[sizeof(uint64_t)] != 0);
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }
 
 /* A detail is no longer than a body was, and an answer may be several times as long. */
 void write_answer(struct request *request, const struct inflight_outcome *outcome)
 {
-    static const struct write_answer_field index[] = {{"index", WRITE_SAYS_INDEX}, {0}};
-    const struct write_answer_field *first = request->route->says;
-    struct buf *out = request_answer(request);
+    static const struct write_answer_field index[] = {{"index", WRITE_RESULT_INDEX}, {0}};
+    const struct write_answer_field *first = request->route->response;
+    struct buf *out = response_begin(request);
     first = first->name != NULL ? first : index;
     json_begin(out);
     for (const struct write_answer_field *field = first; field->name != NULL; field++) {
-        if (field->says == WRITE_SAYS_INDEX)
-            write_say_index(request, out, outcome->index);
-        else if (field->says == WRITE_SAYS_KEY)
+        if (field->source == WRITE_RESULT_INDEX)
+            write_put_index(request, out, outcome->index);
+        else if (field->source == WRITE_RESULT_KEY)
             json_put_string(out, field->name, request->write.key);
-        else if (field->says == WRITE_SAYS_NUMBER)
+        else if (field->source == WRITE_RESULT_NUMBER)
             json_put_raw(out, field->name, outcome->detail);
         else
             json_put_value(out, field->name, outcome->detail);
     }
     CHECK(json_end(out) == 0);
-    request_reply(request);
+    response_ok(request);
 }
 
 static void write_refuse_quota(struct request *request, struct slice limit)
@@ -369,7 +369,7 @@ void write_on_outcome(void *arg, const struct inflight_outcome *outcome)
     }
     /* Also after a 404: another request may just have revoked the API key. */
     if (route_has(request->route, ROUTE_REVOKES))
-        request_send_at(request, clock_boot_ns() + APIKEYS_REVOCATION_NS);
+        response_send_at(request, clock_boot_ns() + APIKEYS_REVOCATION_NS);
     else
-        request_send(request);
+        response_send(request);
 }

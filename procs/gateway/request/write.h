@@ -1,7 +1,7 @@
 /* write.h - a write, from its JSON to the log and back.
  *
- * For most writes, the row in api/routes.c says everything: the command, the JSON fields that fill
- * it, and those of the answer. A call that needs more has a handler, which uses the parts.
+ * For most writes, the row in api/routes.c describes everything: the command, the JSON fields that
+ * fill it, and those of the answer. A call that needs more has a handler, which uses the parts.
  */
 #ifndef INSI_GATEWAY_WRITE_H
 #define INSI_GATEWAY_WRITE_H
@@ -62,6 +62,6 @@ void write_answer_step(struct request *request, const struct inflight_outcome *o
                        const char *count_name);
 
 /* Adds "index" to an open object, except for a call: its transaction has one index for all. */
-void write_say_index(const struct request *request, struct buf *out, uint64_t index);
+void write_put_index(const struct request *request, struct buf *out, uint64_t index);
 
 #endif

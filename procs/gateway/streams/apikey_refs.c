@@ -44,14 +44,14 @@ void apikey_ref_release(struct apikey_refs *keys, struct apikey_ref **key)
 void apikey_refs_begin_round(struct apikey_refs *keys)
 {
     keys->round++;
-    keys->is_looking = true;
+    keys->is_in_round = true;
 }
 
 struct apikey_ref *apikey_refs_next(struct apikey_refs *keys)
 {
     struct apikey_ref *key = TAILQ_FIRST(&keys->in_order);
-    keys->is_looking = key != NULL && key->round != keys->round;
-    if (!keys->is_looking)
+    keys->is_in_round = key != NULL && key->round != keys->round;
+    if (!keys->is_in_round)
         return NULL;
     key->round = keys->round;
     TAILQ_REMOVE(&keys->in_order, key, in_order);

@@ -1,5 +1,5 @@
-/* apikey_refs.h - the API keys of clients that stay, such as subscribers, each once. So the gateway
- * checks each key, and not each client, when it looks for deleted ones. */
+/* apikey_refs.h - the API keys of long-lived clients, such as subscribers. Each key is stored once,
+ * so a search for deleted keys checks each key, not each client. */
 #ifndef INSI_GATEWAY_STREAMS_APIKEY_REFS_H
 #define INSI_GATEWAY_STREAMS_APIKEY_REFS_H
 
@@ -31,7 +31,7 @@ struct apikey_refs { /* zeroed before first use */
     struct apikey_ref_list in_order; /* those that this round has not checked come first */
     struct apikey_ref_list gone;     /* deleted, and there are still subscribers */
     uint64_t round;
-    bool is_looking;
+    bool is_in_round;
 };
 
 /* Returns the entry of this hash, and counts one more user. */

@@ -4,11 +4,11 @@
  *
  *     id: <position>\ndata: |WebSocket header|{"topic":...,"data":...,"index":N,...}|\n\n
  *
- * A WebSocket gets the header and the JSON; a stream (Server-Sent Events) gets what stands before
- * and after the header. Servers do not mask their frames, so the bytes are the same for everybody.
- * The data is one line of JSON, so a stream needs one "data:" line. If another event of the same
- * index follows, the position is not the index (base/position.h), so the JSON names it, too.
- * U+0085, U+2028 and U+2029 are escaped, because the line readers of some libraries split there.
+ * A WebSocket gets the header and the JSON; a stream (Server-Sent Events) gets the bytes before and
+ * after the header. Servers do not mask their frames, so the bytes are the same for everybody. The
+ * data is one line of JSON, so a stream needs one "data:" line. If another event of the same index
+ * follows, the position is not the index (base/position.h), so the JSON names it, too. U+0085,
+ * U+2028 and U+2029 are escaped, because the line readers of some libraries split there.
  *
  * Frames are counted by reference and never changed. Each subscriber queues its own in an outbox.
  */
@@ -25,7 +25,7 @@ enum frame_opcode { FRAME_TEXT = 0x1, FRAME_CLOSE = 0x8, FRAME_PING = 0x9, FRAME
 
 struct frame;
 
-/* Each with one reference, the caller's. Slices are copied. */
+/* These return a frame with one reference, the caller's. Slices are copied. */
 struct frame *frame_of_event(const struct msg_event *event);
 struct frame *frame_of_gap(uint64_t from, uint64_t to);
 /* The gap of a subscriber whose position was ahead of the log: all of it, up to this index. */
@@ -39,14 +39,14 @@ enum frame_id {
     FRAME_ID_FORGOTTEN /* an empty id: the client would come back without one */
 };
 struct frame *frame_of_json(struct slice json, enum frame_id id, uint64_t index);
-struct frame *frame_of_control(enum frame_opcode opcode, struct slice payload); /* no stream's */
+struct frame *frame_of_control(enum frame_opcode opcode, struct slice payload); /* WebSocket only */
 
-struct frame *frame_ref(struct frame *frame); /* one more; the same frame */
+struct frame *frame_ref(struct frame *frame); /* adds a reference, and returns the frame */
 void frame_unref(struct frame **frame);       /* NULL is fine */
 
 bool frame_is_shared(const struct frame *frame);     /* it has several references */
 bool frame_forgets_index(const struct frame *frame); /* FRAME_ID_FORGOTTEN */
-uint64_t frame_cost(const struct frame *frame);      /* event_cost; 0 of all but events */
+uint64_t frame_cost(const struct frame *frame);      /* event_cost; 0 for other frames */
 struct slice frame_of_websocket(const struct frame *frame);
 void frame_of_stream(const struct frame *frame, struct slice out[FRAME_STREAM_PIECES]);
 
@@ -85,7 +85,7 @@ uint64_t outbox_take_credit(struct outbox *outbox, uint64_t window);
 /* Releases all frames that the socket does not have. */
 void outbox_drop(struct outbox *outbox);
 
-/* What the subscriber owes, as the worker counts it. */
+/* The part of the window that is in use, as the worker counts it. */
 static inline uint64_t outbox_unpaid(const struct outbox *outbox)
 {
     return outbox->queued + outbox->due;

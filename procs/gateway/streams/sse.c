@@ -22,19 +22,19 @@
 #define SSE_PING ": ping\n\n"
 #define SSE_NOTE_BYTES 64
 
-_Static_assert(SUBSCRIBER_WRITE_PIECES <= RESPONSE_STREAM_PIECES, "a write fits");
+_Static_assert(SUBSCRIBER_WRITE_PIECES <= HTTP_WRITE_PIECES, "a write fits");
 
 struct sse { /* in the request's memory, and freed with it */
     struct response_stream response;
     struct subscriber *subscriber; /* NULL: the subscriber has ended */
     bool is_open;                  /* the head of the answer was sent */
-    struct outbox cut;             /* the frames that h2o had when the subscriber ended */
+    struct outbox cut;             /* the frames being written when the subscriber ended */
     char note[SSE_NOTE_BYTES];     /* the first bytes, then the last ping */
 };
 
 /* ---- the end ---- */
 
-/* Bytes that h2o has cannot be taken back, so they are kept until the request is freed. */
+/* A write cannot be taken back, so its bytes are kept until the request is freed. */
 static void sse_cut(struct sse *stream)
 {
     struct response_stream *response = &stream->response;
@@ -109,7 +109,7 @@ static const struct subscriber_transport sse_transport = {.is_stream = true,
                                                           .abort = sse_abort,
                                                           .taken = sse_taken};
 
-/* ---- h2o's side ---- */
+/* ---- the response ---- */
 
 static void sse_on_written(void *arg)
 {
@@ -124,30 +124,25 @@ static void sse_on_written(void *arg)
     }
 }
 
-static void sse_describe(h2o_req_t *http, struct slice origin)
+static void sse_describe(http_request_t *http, struct slice origin)
 {
-    h2o_headers_t *headers = &http->res.headers;
-    http->res.status = 200;
-    http->res.reason = "OK";
-    http->res.content_length = SIZE_MAX;
-    h2o_add_header(&http->pool, headers, H2O_TOKEN_CONTENT_TYPE, NULL,
-                   H2O_STRLIT(REPLY_STREAM_TYPE));
-    h2o_add_header(&http->pool, headers, H2O_TOKEN_CACHE_CONTROL, NULL, H2O_STRLIT("no-store"));
+    http_set_status(http, 200, "OK", SIZE_MAX);
+    http_add_header(http, "content-type", REPLY_STREAM_TYPE);
+    http_add_header(http, "cache-control", "no-store");
     /* Tells proxies that support it to pass events on at once. */
-    h2o_add_header_by_str(&http->pool, headers, H2O_STRLIT("x-accel-buffering"), 0, NULL,
-                          H2O_STRLIT("no"));
+    http_add_header(http, "x-accel-buffering", "no");
     http_vary(http, "Authorization");
     cors_describe(http, origin, NULL);
 }
 
-void sse_open(h2o_req_t *http, struct subscriber *subscriber, struct slice origin)
+void sse_open(http_request_t *http, struct subscriber *subscriber, struct slice origin)
 {
-    struct sse *stream = h2o_mem_alloc_shared(&http->pool, sizeof(*stream), sse_on_gone);
+    struct sse *stream = http_alloc_with_fini(http, sizeof(*stream), sse_on_gone);
     *stream = (struct sse){.subscriber = subscriber};
     subscriber->transport = &sse_transport;
     subscriber->carrier = stream;
     if (!http_is_version_2(http))
-        tcp_limit_unsent(h2o_socket_get_fd(http_socket_of(http)), subscriber->window);
+        tcp_limit_unsent(socket_fd(http_socket_of(http)), subscriber->window);
     http_watch(http, sse_on_left, stream);
     sse_describe(http, origin);
     response_stream_begin(&stream->response, http, sse_on_written, stream);

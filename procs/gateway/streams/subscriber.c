@@ -14,7 +14,7 @@
 #include "shm/metrics.h"
 
 #define SUBSCRIBERS_FIRST_CAPACITY 16
-#define SUBSCRIBER_SLOW_TELL_S 60
+#define SUBSCRIBER_SLOW_LOG_S 60
 #define SUBSCRIBER_SHARE_BASE 4096 /* a higher limit has no more spare places than this one */
 
 static struct subscriber_list *subscriber_list_of(struct subscriber *subscriber)
@@ -37,7 +37,7 @@ static void subscriber_set_deadline(struct subscriber *subscriber, uint64_t ms)
 {
     struct subscribers *subscribers = subscriber->subscribers;
     subscriber->deadline_ns = subscribers_now(subscribers) + ms * NS_PER_MS;
-    subscribers_look_by(subscribers, &subscribers->late_ns, subscriber->deadline_ns);
+    subscribers_check_by(subscribers, &subscribers->late_ns, subscriber->deadline_ns);
 }
 
 /* ---- places and counts ---- */
@@ -176,11 +176,11 @@ static void subscriber_set_full(struct subscriber *subscriber, bool is_full)
     TAILQ_INSERT_TAIL(&subscribers->full, subscriber, full);
     subscriber->full_since_ns = now_ns;
     subscriber->taken_full = subscriber->transport->taken(subscriber);
-    subscribers_look_by(subscribers, &subscribers->stall_ns,
-                        now_ns + SUBSCRIBER_STALL_LOOK_MS * NS_PER_MS);
+    subscribers_check_by(subscribers, &subscribers->stall_ns,
+                         now_ns + SUBSCRIBER_STALL_CHECK_MS * NS_PER_MS);
 }
 
-void subscriber_look_full(struct subscriber *subscriber)
+void subscriber_update_full(struct subscriber *subscriber)
 {
     subscriber_set_full(subscriber, subscriber->state == SUBSCRIBER_OPEN &&
                                         outbox_unpaid(&subscriber->outbox) >= subscriber->window);
@@ -206,7 +206,7 @@ void subscriber_add(struct subscriber *subscriber, struct frame *frame)
         return;
     if (!subscriber->is_writing)
         subscriber_set_touched(subscriber, true);
-    subscriber_look_full(subscriber);
+    subscriber_update_full(subscriber);
 }
 
 static unsigned subscriber_put(const struct subscriber *subscriber, const struct frame *frame,
@@ -225,8 +225,8 @@ bool subscriber_has_index(const struct subscriber *subscriber)
     return subscriber->position.index > 0 || !subscriber->subscribers->wire.is_of_watchers;
 }
 
-/* The position includes what waits here, so the client is told only when nothing does. In the
- * middle of an index it is not told either: the last complete index would take it back. */
+/* The position includes what waits here, so a ping has it only when the outbox is empty. Nor does
+ * it in the middle of an index, because the last complete index would move the client back. */
 static struct slice subscriber_ping_bytes(struct subscriber *subscriber)
 {
     const struct subscriber_transport *transport = subscriber->transport;
@@ -268,8 +268,8 @@ void subscriber_pump(struct subscriber *subscriber)
         return;
     if (subscriber->state == SUBSCRIBER_OPEN) {
         subscriber_write(subscriber);
-    } else if (subscriber->state == SUBSCRIBER_CLOSING && !subscriber->has_said_goodbye) {
-        subscriber->has_said_goodbye = true;
+    } else if (subscriber->state == SUBSCRIBER_CLOSING && !subscriber->has_sent_goodbye) {
+        subscriber->has_sent_goodbye = true;
         subscriber->transport->close(subscriber, subscriber->code);
     }
 }
@@ -284,7 +284,7 @@ void subscriber_written(struct subscriber *subscriber)
                subscriber->outbox.gathered);
     outbox_written(&subscriber->outbox);
     subscriber_pay(subscriber);
-    subscriber_look_full(subscriber);
+    subscriber_update_full(subscriber);
     /* Others may be in line for their turn. */
     if (subscriber->subscribers->is_unfinished && !outbox_is_empty(&subscriber->outbox))
         subscriber_set_touched(subscriber, true);
@@ -359,10 +359,10 @@ int subscriber_begin(struct subscribers *subscribers, const struct subscriber_pa
     subscribers_take_place(subscribers, subscriber);
     TAILQ_INSERT_TAIL(&subscribers->passing, subscriber, all);
     subscribers_set_count(subscribers, subscribers->count + 1);
-    subscribers_look_by(subscribers, &subscribers->late_ns, subscriber->deadline_ns);
+    subscribers_check_by(subscribers, &subscribers->late_ns, subscriber->deadline_ns);
     if (subscriber->apikey != NULL)
-        subscribers_look_by(subscribers, &subscribers->apikeys_ns,
-                            subscribers_now(subscribers) + APIKEY_REFS_CHECK_MS * NS_PER_MS);
+        subscribers_check_by(subscribers, &subscribers->apikeys_ns,
+                             subscribers_now(subscribers) + APIKEY_REFS_CHECK_MS * NS_PER_MS);
     subscriber_subscribe(subscriber);
     *out = subscriber;
     return 0;
@@ -397,7 +397,7 @@ void subscriber_open(struct subscriber *subscriber)
         subscriber->pinged_ns = subscriber->checked_ns = subscribers_now(subscriber->subscribers);
         subscriber_plan_ping(subscriber);
         subscriber->taken = subscriber->transport->taken(subscriber);
-        subscriber_look_full(subscriber);
+        subscriber_update_full(subscriber);
     }
     subscriber->is_opened = true;
     subscriber_pump(subscriber);
@@ -411,8 +411,7 @@ static uint64_t subscriber_goodbye_ms(const struct subscriber *subscriber)
                                                     : SUBSCRIBER_GOODBYE_MS;
 }
 
-/* The subscriber is already closing. If the process is about to end, it waits less time for
- * that. */
+/* The subscriber is already closing. If the process is about to end, this shortens its deadline. */
 static void subscriber_hurry(struct subscriber *subscriber)
 {
     uint64_t last_ns =
@@ -421,14 +420,14 @@ static void subscriber_hurry(struct subscriber *subscriber)
         subscriber_set_deadline(subscriber, SUBSCRIBER_GOODBYE_STOP_MS);
 }
 
-static void subscriber_tell_slow(struct subscribers *subscribers)
+static void subscriber_log_slow(struct subscribers *subscribers)
 {
     subscribers->slow_count++;
     metric_add(subscribers->wire.is_of_watchers ? &metrics->watchers_closed_slow_total
                                                 : &metrics->subscribers_closed_slow_total,
                1);
     if (!log_limit_allows(&subscribers->slow_log_limit, subscribers_now(subscribers),
-                          SUBSCRIBER_SLOW_TELL_S * NS_PER_S))
+                          SUBSCRIBER_SLOW_LOG_S * NS_PER_S))
         return;
     LOG_WARN(subscribers->wire.is_of_watchers ? "watchers_too_slow" : "subscribers_too_slow",
              LOG_U64("count", subscribers->slow_count));
@@ -448,7 +447,7 @@ static bool subscriber_begin_to_close(struct subscriber *subscriber, unsigned co
     }
     subscriber->code = code;
     if (code == SUBSCRIBER_CODE_SLOW)
-        subscriber_tell_slow(subscriber->subscribers);
+        subscriber_log_slow(subscriber->subscribers);
     subscriber_unsubscribe(subscriber);
     subscriber_forget_apikey(subscriber);
     subscriber_set_full(subscriber, false);
@@ -502,7 +501,7 @@ void subscriber_abort(struct subscriber *subscriber)
 
 /* ---- signs of life ---- */
 
-void subscriber_heard(struct subscriber *subscriber)
+void subscriber_on_input(struct subscriber *subscriber)
 {
     subscriber->awaits_sign = false;
 }
@@ -533,8 +532,8 @@ void subscriber_plan_ping(struct subscriber *subscriber)
     timer_set_by(&subscribers->timer, due_ns);
 }
 
-/* If bytes wait for the client, it shows that it lives by taking them. A ping would only wait
- * behind them. */
+/* If bytes wait for the client, taking them is its sign of life. A ping would only queue after
+ * them. */
 void subscriber_ping(struct subscriber *subscriber, uint64_t now_ns)
 {
     uint64_t check_ms = subscriber->subscribers->config->sessions.ping_interval_ms;

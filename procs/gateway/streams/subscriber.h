@@ -14,8 +14,8 @@
  * takes nothing for SUBSCRIBER_STALL_MS, and one that was outrun (EVENT_OUTRUN), with
  * SUBSCRIBER_CODE_SLOW. It never skips an event.
  *
- * Positions. When nothing waits for a subscriber, its ping also says the index up to which it has
- * been sent everything. So a quiet client never falls behind what is retained.
+ * Positions. When nothing waits for a subscriber, its ping also carries the index up to which it
+ * has been sent everything. So a quiet client never falls behind what is retained.
  *
  * Dead clients. Each subscriber is pinged every sessions.pingInterval, or more often if it asks for
  * that. Once in each sessions.pingInterval, the gateway checks for a sign of life. It drops a
@@ -31,14 +31,14 @@
 #include "base/config/config.h"
 #include "base/heap.h"
 #include "base/log_limit.h"
-#include "procs/gateway/loop/timers.h"
+#include "procs/gateway/loop/budget.h"
 #include "procs/gateway/streams/apikey_refs.h"
 #include "procs/gateway/streams/frames.h"
 #include "shm/subscriber_count.h"
 #include "shm/traffic.h"
 
 #define SUBSCRIBER_STALL_MS 1000
-#define SUBSCRIBER_STALL_LOOK_MS 250
+#define SUBSCRIBER_STALL_CHECK_MS 250
 #define SUBSCRIBER_RETRY_MS 25 /* after the link did not accept a subscription, or its credit */
 /* For the socket to take the goodbye. A slow client has to read everything before it first. */
 #define SUBSCRIBER_GOODBYE_MS 5000
@@ -73,8 +73,8 @@ struct subscriber_transport {
     bool is_stream; /* takes frames as a stream does, else as a WebSocket */
     bool answers_pings;
     struct slice ping; /* the bytes of a ping */
-    /* Those of a ping that also says: the client has everything up to this index. They stay valid
-     * until they are written. NULL: it always sends `ping`. */
+    /* Returns the bytes of a ping that reports: the client has everything up to this index. They
+     * stay valid until they are written. NULL: it always sends `ping`. */
     struct slice (*ping_at)(struct subscriber *subscriber, uint64_t index);
     /* Writes. subscriber_written or subscriber_lost follows, but never from within this call. The
      * bytes stay valid until then, the array of pieces does not. */
@@ -102,7 +102,7 @@ struct subscriber_params {
     struct slice topic;
     bool from_now;
     uint64_t after, after_extra; /* as in struct position */
-    bool rewinds;         /* with from_now: `after` is not of this log, and a gap has to say so */
+    bool rewinds;         /* with from_now: `after` is not of this log, so a gap is reported */
     bool is_stale;        /* consistency=stale */
     uint64_t ping_ms;     /* 0, or more than sessions.pingInterval: that setting counts */
     bool wants_positions; /* a WebSocket gets its position as a text with each ping */
@@ -120,20 +120,20 @@ struct subscriber {
     const struct subscriber_transport *transport;
     void *carrier; /* the transport's own */
 
-    /* of this module */
+    /* private to this module */
     struct subscribers *subscribers;
     TAILQ_ENTRY(subscriber) all;     /* open, or passing */
     TAILQ_ENTRY(subscriber) touched; /* in this batch */
     TAILQ_ENTRY(subscriber) full;    /* its window is full */
     enum subscriber_state state;
     bool is_touched, is_full;
-    bool is_subscribed;           /* the worker was told, on this connection of the link */
+    bool is_subscribed;           /* it was sent to the worker on this connection of the link */
     bool is_known;                /* SUBSCRIBED has arrived once, so it resumes after `position` */
     bool is_live;                 /* as of ipc/events_gateway.h */
     bool is_opened;               /* the transport takes bytes */
     bool is_writing, was_writing; /* now; at the last check */
     bool wants_ping, awaits_sign; /* awaits_sign: since the last check */
-    bool has_said_goodbye;
+    bool has_sent_goodbye;
     unsigned code;
     unsigned place;  /* in the table */
     uint64_t number; /* on the link; 0: none */
@@ -152,8 +152,8 @@ struct subscriber {
     uint64_t deadline_ns;         /* in all states except OPEN */
     uint64_t ping_ms;             /* as in its params */
     unsigned ping_slot;           /* in the heap of pings */
-    uint64_t pinged_ns;           /* or opened */
-    uint64_t checked_ns;          /* for a sign of life; or opened */
+    uint64_t pinged_ns;           /* the last ping, or the opening */
+    uint64_t checked_ns;          /* the last check for a sign of life, or the opening */
     uint64_t taken, taken_full;   /* at the last check; when its window was last seen to move */
     uint64_t full_since_ns;
     subscriber_placed_fn *placed;
@@ -193,9 +193,8 @@ struct subscribers {                     /* what the subscribers of one worker's
     struct heap pings;         /* the OPEN ones, by the time of their next ping */
     uint64_t ping_interval_ms; /* the setting by which those times were planned */
     bool is_unfinished;        /* the last turn had no time for some touched subscribers */
-    uint64_t until_ns;         /* when this turn's time ends */
-    uint64_t paused_ns;        /* since when the loop does other work */
-    unsigned done;             /* subscribers served in this turn */
+    struct budget budget;      /* of this turn */
+    uint64_t paused_ns;        /* when the last unfinished turn ended */
     struct apikey_refs apikeys;
     uint64_t late_ns;                        /* no deadline is earlier */
     uint64_t stall_ns, apikeys_ns, retry_ns; /* when to check next; TIMER_NEVER: no need */
@@ -222,7 +221,7 @@ void subscriber_open(struct subscriber *subscriber);
 void subscriber_written(struct subscriber *subscriber);
 /* Whether the client has an index to resume from. Otherwise it would begin again with the state. */
 bool subscriber_has_index(const struct subscriber *subscriber);
-void subscriber_heard(struct subscriber *subscriber); /* the client has sent something */
+void subscriber_on_input(struct subscriber *subscriber); /* the client has sent something */
 /* The client has left; the carrier ends itself. */
 void subscriber_lost(struct subscriber *subscriber);
 /* To be called before the subscriber ends, by a transport that cannot stop its write: takes over
@@ -242,8 +241,8 @@ static inline uint64_t subscribers_now(const struct subscribers *subscribers)
 }
 
 /* Makes *when, which is one of the times of the struct, no later than due_ns. */
-static inline void subscribers_look_by(struct subscribers *subscribers, uint64_t *when,
-                                       uint64_t due_ns)
+static inline void subscribers_check_by(struct subscribers *subscribers, uint64_t *when,
+                                        uint64_t due_ns)
 {
     if (due_ns < *when)
         *when = due_ns;
@@ -253,8 +252,8 @@ static inline void subscribers_look_by(struct subscribers *subscribers, uint64_t
 /* The link was too busy for a message. */
 static inline void subscribers_retry_soon(struct subscribers *subscribers)
 {
-    subscribers_look_by(subscribers, &subscribers->retry_ns,
-                        subscribers_now(subscribers) + SUBSCRIBER_RETRY_MS * NS_PER_MS);
+    subscribers_check_by(subscribers, &subscribers->retry_ns,
+                         subscribers_now(subscribers) + SUBSCRIBER_RETRY_MS * NS_PER_MS);
 }
 
 /* Subscribes again, after the last position that it knows of. */
@@ -264,7 +263,7 @@ void subscriber_unsubscribe(struct subscriber *subscriber);
 void subscriber_add(struct subscriber *subscriber, struct frame *frame);
 void subscriber_pump(struct subscriber *subscriber); /* writes what waits; may free it */
 void subscriber_close_soon(struct subscriber *subscriber, unsigned code); /* in its turn */
-void subscriber_look_full(struct subscriber *subscriber); /* updates whether its window is full */
+void subscriber_update_full(struct subscriber *subscriber); /* updates whether its window is full */
 /* Answers its request; may free it. */
 void subscriber_placed(struct subscriber *subscriber, int error);
 void subscriber_plan_ping(struct subscriber *subscriber);             /* it is OPEN */

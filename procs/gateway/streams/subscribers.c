@@ -10,24 +10,16 @@
 #include "base/log.h"
 
 #define SUBSCRIBERS_WINDOW_PARTS 4
-#define SUBSCRIBERS_LOOK 16 /* subscribers to serve before it looks at the clock again */
 
 /* ---- turns ---- */
 
 static void subscribers_begin_turn(struct subscribers *subscribers)
 {
-    uint64_t now_ns = subscribers_now(subscribers), budget_ns = SUBSCRIBERS_TURN_NS;
-    if (subscribers->is_unfinished && now_ns - subscribers->paused_ns > budget_ns)
-        budget_ns = now_ns - subscribers->paused_ns;
-    subscribers->until_ns =
-        now_ns + (budget_ns < SUBSCRIBERS_TURN_MAX_NS ? budget_ns : SUBSCRIBERS_TURN_MAX_NS);
-    subscribers->done = 0;
-}
-
-static bool subscribers_have_time(struct subscribers *subscribers)
-{
-    return subscribers->done++ % SUBSCRIBERS_LOOK != 0 ||
-           subscribers_now(subscribers) < subscribers->until_ns;
+    uint64_t now_ns = subscribers_now(subscribers), ns = BUDGET_TURN_NS;
+    if (subscribers->is_unfinished && now_ns - subscribers->paused_ns > ns)
+        ns = now_ns - subscribers->paused_ns;
+    subscribers->budget = budget_begin(subscribers->timer.timers,
+                                       ns < SUBSCRIBERS_TURN_MAX_NS ? ns : SUBSCRIBERS_TURN_MAX_NS);
 }
 
 /* The worker may send nothing until it has this credit, so a refusal needs a timer. */
@@ -45,7 +37,7 @@ static void subscribers_pump(struct subscribers *subscribers)
 {
     struct subscriber *subscriber;
     while ((subscriber = TAILQ_FIRST(&subscribers->touched)) != NULL &&
-           subscribers_have_time(subscribers))
+           budget_allows_item(&subscribers->budget))
         subscriber_pump(subscriber);
     subscribers->is_unfinished = subscriber != NULL;
     if (subscribers->is_unfinished) {
@@ -136,7 +128,7 @@ static void subscriber_end_late(struct subscriber *subscriber)
     if (subscriber->state == SUBSCRIBER_OPEN)
         return;
     if (subscriber->deadline_ns > subscribers_now(subscribers))
-        subscribers_look_by(subscribers, &subscribers->late_ns, subscriber->deadline_ns);
+        subscribers_check_by(subscribers, &subscribers->late_ns, subscriber->deadline_ns);
     else if (subscriber->state == SUBSCRIBER_PLACING)
         subscriber_placed(subscriber, E_TIMEOUT);
     else
@@ -161,11 +153,11 @@ static void subscribers_ping(struct subscribers *subscribers, uint64_t now_ns)
         TAILQ_FOREACH (subscriber, &subscribers->open, all)
             subscriber_plan_ping(subscriber);
     }
-    while (subscribers_ping_due(subscribers) <= now_ns && subscribers_have_time(subscribers))
+    while (subscribers_ping_due(subscribers) <= now_ns && budget_allows_item(&subscribers->budget))
         subscriber_ping(heap_first(&subscribers->pings)->item, now_ns);
 }
 
-static void subscribers_look_at_stalls(struct subscribers *subscribers, uint64_t now_ns)
+static void subscribers_check_stalls(struct subscribers *subscribers, uint64_t now_ns)
 {
     for (struct subscriber *subscriber = TAILQ_FIRST(&subscribers->full), *next; subscriber != NULL;
          subscriber = next) {
@@ -180,7 +172,7 @@ static void subscribers_look_at_stalls(struct subscribers *subscribers, uint64_t
     }
     subscribers->stall_ns = TAILQ_EMPTY(&subscribers->full)
                                 ? TIMER_NEVER
-                                : now_ns + SUBSCRIBER_STALL_LOOK_MS * NS_PER_MS;
+                                : now_ns + SUBSCRIBER_STALL_CHECK_MS * NS_PER_MS;
 }
 
 static void subscribers_check_apikeys(struct subscribers *subscribers, uint64_t now_ns)
@@ -199,7 +191,7 @@ static void subscribers_close_revoked(struct subscribers *subscribers)
 {
     struct apikey_ref *key;
     while ((key = TAILQ_FIRST(&subscribers->apikeys.gone)) != NULL &&
-           subscribers_have_time(subscribers))
+           budget_allows_item(&subscribers->budget))
         subscriber_close_soon(TAILQ_FIRST(&key->subscribers), SUBSCRIBER_CODE_REVOKED);
 }
 
@@ -240,7 +232,7 @@ static void subscribers_on_timer(void *arg)
             subscribers_each(subscribers, subscriber_subscribe_if_not);
     }
     if (subscribers->stall_ns <= now_ns)
-        subscribers_look_at_stalls(subscribers, now_ns);
+        subscribers_check_stalls(subscribers, now_ns);
     if (subscribers->apikeys_ns <= now_ns)
         subscribers_check_apikeys(subscribers, now_ns);
     subscribers_begin_turn(subscribers);
@@ -332,7 +324,7 @@ static void subscribers_note_down(struct subscriber_list *list, uint64_t reached
             subscriber_raise_position(subscriber, reached);
         subscriber->is_subscribed = subscriber->is_live = false;
         subscriber->outbox.due = 0;
-        subscriber_look_full(subscriber);
+        subscriber_update_full(subscriber);
     }
 }
 

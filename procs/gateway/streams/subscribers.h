@@ -1,5 +1,5 @@
-/* subscribers.h - all subscribers of one worker's data in this gateway process (subscriber.h): what
- * the worker sends them, their turns and their times.
+/* subscribers.h - all subscribers of one worker's data in this gateway process (subscriber.h): the
+ * worker's messages, the order in which they are served, and their timers.
  *
  * Watchers (GET /watch) are subscribers of another instance of this module, whose wire leads to a
  * feed (procs/gateway/watch/feed.h) instead of the events worker.
@@ -7,30 +7,29 @@
  * Restart of the worker. A subscriber notices nothing. When the link is up again, the gateway
  * subscribes each one again, after the last position that it knows of.
  *
- * Many at once. An event, a deleted key or the time can give many subscribers something to do.
- * Some of them do it in each turn of the loop: for SUBSCRIBERS_TURN_NS, or for as long as
- * everything else took since, up to SUBSCRIBERS_TURN_MAX_NS. The others wait in line, and events
- * that arrive until their turn leave in the same write. So a lone event is never delayed, and the
- * more there are, the fewer writes each of them needs. When the first in line has a full write to
- * come (subscribers_are_behind), the gateway should take nothing more from the worker, so
- * publishers wait for their subscribers.
+ * Many at once. An event, a deleted key or a timer can concern many subscribers. Each turn of the
+ * loop serves them for BUDGET_TURN_NS, or for as long as other work took since, up to
+ * SUBSCRIBERS_TURN_MAX_NS. The others wait in line, and events that arrive until their turn leave
+ * in the same write. So a lone event is never delayed, and the more there are, the fewer writes
+ * each of them needs. When the first in line has a full write queued (subscribers_are_behind), the
+ * gateway should take nothing more from the worker, so publishers wait for their subscribers.
  *
- * Bounds: sessions.maxConnections on the node (shm/subscriber_count.h); E_BUSY beyond. One loop's
- * thread. Knows neither HTTP nor links: tests pass in their own wire, transport and clock.
+ * Bounds: sessions.maxConnections on the node (shm/subscriber_count.h); E_BUSY beyond. Only the
+ * loop's thread uses this module. It knows neither HTTP nor links: tests pass in their own wire,
+ * transport and clock.
  */
 #ifndef INSI_GATEWAY_STREAMS_SUBSCRIBERS_H
 #define INSI_GATEWAY_STREAMS_SUBSCRIBERS_H
 
 #include "procs/gateway/streams/subscriber.h"
 
-#define SUBSCRIBERS_TURN_NS 1000000ull
 #define SUBSCRIBERS_TURN_MAX_NS 5000000ull
 
 /* Copies the wire, and borrows the rest. */
 struct subscribers *subscribers_new(const struct config *config,
                                     struct subscriber_count *node_count, struct timers *timers,
                                     const struct subscribers_wire *wire);
-void subscribers_free(struct subscribers **subscribers); /* aborts all, calls nobody */
+void subscribers_free(struct subscribers **subscribers); /* aborts all, without callbacks */
 
 void subscribers_on_reload(struct subscribers *subscribers); /* the config has changed */
 
@@ -42,7 +41,7 @@ void subscribers_cut_off(struct subscribers *subscribers, bool with_stale, const
 unsigned subscribers_count(const struct subscribers *subscribers);
 bool subscribers_are_behind(const struct subscribers *subscribers);
 
-/* ---- what the worker says (ipc/events_gateway.h) ---- */
+/* ---- messages of the worker (ipc/events_gateway.h) ---- */
 
 void subscribers_on_up(struct subscribers *subscribers);
 void subscribers_on_down(struct subscribers *subscribers);
@@ -55,9 +54,9 @@ void subscribers_on_dismissed(struct subscribers *subscribers, const struct msg_
 void subscribers_on_caught_up(struct subscribers *subscribers, const struct msg_event_place *msg);
 void subscribers_on_behind(struct subscribers *subscribers, const struct msg_event_place *msg);
 
-/* ---- what a feed says (procs/gateway/watch/feed.h) ----
- *
- * A feed answers each feed_subscribe with subscribers_on_subscribed, but never from within it. It
+/* ---- calls of a feed (procs/gateway/watch/feed.h) ---- */
+
+/* A feed answers each feed_subscribe with subscribers_on_subscribed, but never from within it. It
  * also uses three calls from above. A watcher that has been sent everything so far is live, from
  * subscribers_on_caught_up until subscribers_on_behind. subscribers_on_reached raises the position
  * of all live watchers, after the frames up to that index. */

@@ -5,11 +5,11 @@
 #include <string.h>
 #include <sys/socket.h>
 
-#include <h2o/http1.h>
 #include <openssl/evp.h>
 #include <wslay/wslay.h>
 
 #include "base/check.h"
+#include "procs/gateway/http/http1.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/tcp.h"
 #include "procs/gateway/json/write.h"
@@ -34,10 +34,10 @@ struct websocket_in {
     uint64_t taken;            /* bytes that wslay has read since nothing was incomplete ... */
     uint64_t framed;           /* ... and those of them in complete frames */
     uint64_t frame_bytes;      /* of the current frame; 0: its head is not complete */
-    bool is_control, is_final; /* the current frame is */
+    bool is_control, is_final; /* of the current frame */
     bool is_in_message;        /* fragments have arrived, but not the last one */
     bool is_cut_close;         /* a close has only half a code */
-    bool is_close, is_whole;   /* the current frame is */
+    bool is_close, is_whole;   /* of the current frame */
     uint8_t code[WEBSOCKET_CODE_BYTES]; /* its first bytes: the code, if it is a close */
     unsigned code_len;
     uint8_t
@@ -209,7 +209,7 @@ static bool websocket_in_has_later_code(const struct websocket_in *in, unsigned 
            *code >= WEBSOCKET_LATER_CODE_FIRST && *code <= WEBSOCKET_LATER_CODE_LAST;
 }
 
-/* wslay reads no more. It has queued a close, whose code says what it found. The code is missing if
+/* wslay reads no more. It has queued a close, whose code names the error. The code is missing if
  * the head of a frame was invalid. */
 static void websocket_in_end(struct websocket_in *in, struct websocket_news *news)
 {
@@ -244,17 +244,17 @@ static bool websocket_in_take_some(struct websocket_in *in, struct slice bytes,
 
 void websocket_in_take(struct websocket_in **in, struct slice bytes, struct websocket_news *news)
 {
-    bool goes_on = true;
+    bool continues = true;
     *news = (struct websocket_news){0};
     if (*in == NULL)
         *in = websocket_in_new();
-    while (bytes.len > 0 && goes_on) {
+    while (bytes.len > 0 && continues) {
         size_t len = bytes.len < WEBSOCKET_TAKE_BYTES ? bytes.len : WEBSOCKET_TAKE_BYTES;
-        goes_on = websocket_in_take_some(*in, slice_of(bytes.data, len), news);
+        continues = websocket_in_take_some(*in, slice_of(bytes.data, len), news);
         bytes = slice_of((const uint8_t *)bytes.data + len, bytes.len - len);
     }
     bool is_between = (*in)->taken == (*in)->framed && (*in)->close_len == 0;
-    if (!goes_on || (is_between && !(*in)->is_in_message))
+    if (!continues || (is_between && !(*in)->is_in_message))
         websocket_in_free(in);
 }
 
@@ -264,13 +264,13 @@ void websocket_in_take(struct websocket_in **in, struct slice bytes, struct webs
 
 struct websocket {
     struct subscriber *subscriber; /* NULL: it ended before the handshake was answered */
-    h2o_socket_t *socket;          /* NULL: the handshake is not answered yet */
+    socket_t *socket;              /* NULL: the handshake is not answered yet */
     struct websocket_in *in;
     struct frame *goodbye; /* NULL: not sent yet */
     bool was_closed;       /* the client has sent its close */
-    bool is_deaf;          /* everything that arrives is discarded */
+    bool ignores_input;    /* everything that arrives is discarded */
     char *sealed;          /* the bytes that are being written with TLS, in one piece */
-    char *position;        /* the last ping that said one; NULL: none did */
+    char *position;        /* the last ping with a position; NULL: none */
 };
 
 /* ---- the handshake ---- */
@@ -284,13 +284,13 @@ static bool websocket_is_key(struct slice key)
            memcmp(text + WEBSOCKET_KEY_BYTES - 2, "==", 2) == 0;
 }
 
-bool websocket_is_wanted(const h2o_req_t *http)
+bool websocket_is_wanted(const http_request_t *http)
 {
     return http->upgrade.base != NULL &&
-           h2o_lcstris(http->upgrade.base, http->upgrade.len, H2O_STRLIT("websocket"));
+           http_text_is(slice_of(http->upgrade.base, http->upgrade.len), "websocket");
 }
 
-enum websocket_offer websocket_look(const h2o_req_t *http)
+enum websocket_offer websocket_check_offer(const http_request_t *http)
 {
     if (http->version != HTTP_VERSION_1_1 || !websocket_is_wanted(http))
         return WEBSOCKET_NOT_OFFERED;
@@ -306,11 +306,12 @@ static void websocket_accept_key(char out[WEBSOCKET_ACCEPT_BYTES], struct slice 
     static const char suffix[] = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
     char text[WEBSOCKET_KEY_BYTES + sizeof(suffix) - 1];
     uint8_t digest[EVP_MAX_MD_SIZE];
-    CHECK(key.len == WEBSOCKET_KEY_BYTES && key.data != NULL); /* websocket_look has checked it */
+    CHECK(key.len == WEBSOCKET_KEY_BYTES &&
+          key.data != NULL); /* websocket_check_offer has checked it */
     memcpy(text, key.data, WEBSOCKET_KEY_BYTES);
     memcpy(text + WEBSOCKET_KEY_BYTES, suffix, sizeof(suffix) - 1);
     CHECK(EVP_Digest(text, sizeof(text), digest, NULL, EVP_sha1(), NULL) == 1);
-    h2o_base64_encode(out, digest, WEBSOCKET_SHA1_BYTES, 0);
+    EVP_EncodeBlock((uint8_t *)out, digest, WEBSOCKET_SHA1_BYTES);
 }
 
 /* ---- the end ---- */
@@ -318,7 +319,7 @@ static void websocket_accept_key(char out[WEBSOCKET_ACCEPT_BYTES], struct slice 
 static void websocket_free(struct websocket *websocket)
 {
     if (websocket->socket != NULL)
-        h2o_socket_close(websocket->socket);
+        socket_close(websocket->socket);
     websocket_in_free(&websocket->in);
     frame_unref(&websocket->goodbye);
     free(websocket->sealed);
@@ -344,7 +345,7 @@ static void websocket_abort(struct subscriber *subscriber)
 
 /* ---- writing ---- */
 
-static void websocket_on_written(h2o_socket_t *socket, const char *error)
+static void websocket_on_written(socket_t *socket, const char *error)
 {
     struct websocket *websocket = socket->data;
     free(websocket->sealed);
@@ -356,7 +357,8 @@ static void websocket_on_written(h2o_socket_t *socket, const char *error)
 }
 
 /* With TLS, every piece would become a record, and would be copied in any case. */
-static unsigned websocket_seal(struct websocket *websocket, h2o_iovec_t *pieces, unsigned count)
+static struct slice websocket_seal(struct websocket *websocket, const struct slice *pieces,
+                                   unsigned count)
 {
     size_t len = 0;
     for (unsigned i = 0; i < count; i++)
@@ -364,28 +366,29 @@ static unsigned websocket_seal(struct websocket *websocket, h2o_iovec_t *pieces,
     websocket->sealed = mem_alloc(len);
     char *to = websocket->sealed;
     for (unsigned i = 0; i < count; i++) {
-        memcpy(to, pieces[i].base, pieces[i].len);
+        memcpy(to, pieces[i].data, pieces[i].len);
         to += pieces[i].len;
     }
-    pieces[0] = h2o_iovec_init(websocket->sealed, len);
-    return 1;
+    return slice_of(websocket->sealed, len);
 }
 
 static void websocket_write(struct subscriber *subscriber, const struct slice *pieces,
                             unsigned count)
 {
     struct websocket *websocket = subscriber->carrier;
-    h2o_iovec_t out[SUBSCRIBER_WRITE_PIECES];
-    http_pieces(out, SUBSCRIBER_WRITE_PIECES, pieces, count);
-    if (websocket->socket->ssl != NULL && count > 1)
-        count = websocket_seal(websocket, out, count);
-    h2o_socket_write(websocket->socket, out, count, websocket_on_written);
+    struct slice sealed;
+    if (socket_has_tls(websocket->socket) && count > 1) {
+        sealed = websocket_seal(websocket, pieces, count);
+        pieces = &sealed;
+        count = 1;
+    }
+    http_socket_write(websocket->socket, pieces, count, websocket_on_written);
 }
 
 static uint64_t websocket_taken(struct subscriber *subscriber)
 {
     const struct websocket *websocket = subscriber->carrier;
-    return websocket->socket != NULL ? tcp_acknowledged(h2o_socket_get_fd(websocket->socket)) : 0;
+    return websocket->socket != NULL ? tcp_acknowledged(socket_fd(websocket->socket)) : 0;
 }
 
 /* ---- the goodbye ---- */
@@ -393,15 +396,15 @@ static uint64_t websocket_taken(struct subscriber *subscriber)
 /* Tells the client that nothing follows. The server still reads what the client sends, and discards
  * it. If it closed the socket with unread bytes, the connection would be reset, and the client
  * could lose the goodbye. */
-static void websocket_on_goodbye_written(h2o_socket_t *socket, const char *error)
+static void websocket_on_goodbye_written(socket_t *socket, const char *error)
 {
     struct websocket *websocket = socket->data;
     if (error != NULL || websocket->was_closed) {
         websocket_end(websocket);
         return;
     }
-    if (socket->ssl == NULL)
-        shutdown(h2o_socket_get_fd(socket), SHUT_WR);
+    if (!socket_has_tls(socket))
+        shutdown(socket_fd(socket), SHUT_WR);
     subscriber_goodbye_sent(websocket->subscriber);
 }
 
@@ -412,39 +415,38 @@ static void websocket_close(struct subscriber *subscriber, unsigned code)
     websocket->goodbye =
         frame_of_control(FRAME_CLOSE, slice_of(payload, code != 0 ? sizeof(payload) : 0));
     struct slice bytes = frame_of_websocket(websocket->goodbye);
-    h2o_iovec_t out = h2o_iovec_init(bytes.data, bytes.len);
-    h2o_socket_write(websocket->socket, &out, 1, websocket_on_goodbye_written);
+    http_socket_write(websocket->socket, &bytes, 1, websocket_on_goodbye_written);
 }
 
 /* ---- reading ---- */
 
-static void websocket_hear(struct websocket *websocket, struct slice bytes)
+static void websocket_receive(struct websocket *websocket, struct slice bytes)
 {
     struct subscriber *subscriber = websocket->subscriber;
     struct websocket_news news;
     websocket_in_take(&websocket->in, bytes, &news);
-    subscriber_heard(subscriber);
+    subscriber_on_input(subscriber);
     if (!news.is_over) {
         if (news.has_ping && websocket->goodbye == NULL)
             subscriber_send_first(subscriber,
                                   frame_of_control(FRAME_PONG, slice_of(news.ping, news.ping_len)));
         return;
     }
-    websocket->is_deaf = true;
+    websocket->ignores_input = true;
     websocket->was_closed = news.was_closed;
     subscriber_close(subscriber, news.code);
 }
 
-static void websocket_on_read(h2o_socket_t *socket, const char *error)
+static void websocket_on_read(socket_t *socket, const char *error)
 {
     struct websocket *websocket = socket->data;
     bool is_over = false;
-    if (error == NULL && socket->input->size > 0) {
-        bool said_goodbye = websocket->goodbye != NULL && !h2o_socket_is_writing(socket);
-        if (!websocket->is_deaf)
-            websocket_hear(websocket, slice_of(socket->input->bytes, socket->input->size));
-        h2o_buffer_consume(&socket->input, socket->input->size);
-        is_over = said_goodbye && websocket->was_closed;
+    if (error == NULL && socket_input(socket).len > 0) {
+        bool sent_goodbye = websocket->goodbye != NULL && !socket_is_writing(socket);
+        if (!websocket->ignores_input)
+            websocket_receive(websocket, socket_input(socket));
+        socket_consume(socket, socket_input(socket).len);
+        is_over = sent_goodbye && websocket->was_closed;
     }
     if (error != NULL || is_over)
         websocket_end(websocket);
@@ -486,7 +488,7 @@ static const struct subscriber_transport websocket_transport = {.answers_pings =
                                                                 .abort = websocket_abort,
                                                                 .taken = websocket_taken};
 
-static void websocket_on_upgraded(void *arg, h2o_socket_t *socket, size_t request_len)
+static void websocket_on_upgraded(void *arg, socket_t *socket, size_t request_len)
 {
     struct websocket *websocket = arg;
     if (socket == NULL || websocket->subscriber == NULL) {
@@ -499,31 +501,27 @@ static void websocket_on_upgraded(void *arg, h2o_socket_t *socket, size_t reques
     }
     websocket->socket = socket;
     socket->data = websocket;
-    tcp_limit_unsent(h2o_socket_get_fd(socket), websocket->subscriber->window);
-    tcp_limit_unread(h2o_socket_get_fd(socket), WEBSOCKET_UNREAD_BYTES);
-    h2o_buffer_consume(&socket->input, request_len);
-    h2o_socket_read_start(socket, websocket_on_read);
+    tcp_limit_unsent(socket_fd(socket), websocket->subscriber->window);
+    tcp_limit_unread(socket_fd(socket), WEBSOCKET_UNREAD_BYTES);
+    socket_consume(socket, request_len);
+    socket_read_start(socket, websocket_on_read);
     subscriber_open(websocket->subscriber);
-    if (socket->input->size > 0)
+    if (socket_input(socket).len > 0)
         websocket_on_read(socket, NULL);
 }
 
-void websocket_open(h2o_req_t *http, struct subscriber *subscriber)
+void websocket_open(http_request_t *http, struct subscriber *subscriber)
 {
     struct slice key = http_header(http, "sec-websocket-key");
-    char *accept = h2o_mem_alloc_pool(&http->pool, WEBSOCKET_ACCEPT_BYTES);
+    char *accept = http_alloc(http, WEBSOCKET_ACCEPT_BYTES);
     struct websocket *websocket = mem_alloc(sizeof(*websocket));
     websocket->subscriber = subscriber;
     subscriber->transport = &websocket_transport;
     subscriber->carrier = websocket;
     websocket_accept_key(accept, key);
-    http->res.status = 101;
-    http->res.reason = "Switching Protocols";
-    http->res.content_length = SIZE_MAX;
-    h2o_add_header(&http->pool, &http->res.headers, H2O_TOKEN_UPGRADE, NULL,
-                   H2O_STRLIT("websocket"));
-    h2o_add_header_by_str(&http->pool, &http->res.headers, H2O_STRLIT("sec-websocket-accept"), 0,
-                          NULL, accept, WEBSOCKET_ACCEPT_BYTES - 1);
+    http_set_status(http, 101, "Switching Protocols", SIZE_MAX);
+    http_add_header(http, "upgrade", "websocket");
+    http_add_header(http, "sec-websocket-accept", accept);
     http_vary(http, "Authorization");
-    h2o_http1_upgrade(http, NULL, 0, websocket_on_upgraded, websocket);
+    http1_upgrade(http, websocket_on_upgraded, websocket);
 }

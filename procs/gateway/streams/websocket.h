@@ -1,6 +1,6 @@
 /* websocket.h - a subscriber with a WebSocket (RFC 6455), after an Upgrade of HTTP/1.1.
  *
- * h2o makes the handshake, hands over the socket, and frees its own memory of the connection.
+ * After the handshake, the HTTP server hands over the socket and frees its state of the connection.
  * This module writes whole frames, in the order in which the subscriber passes them on.
  *
  * The end. Both sides send a close, whoever begins. The server ends the connection when the
@@ -9,8 +9,7 @@
 #ifndef INSI_GATEWAY_STREAMS_WEBSOCKET_H
 #define INSI_GATEWAY_STREAMS_WEBSOCKET_H
 
-#include <h2o.h>
-
+#include "procs/gateway/http/http_request.h"
 #include "procs/gateway/streams/subscriber.h"
 
 enum websocket_offer {
@@ -21,13 +20,13 @@ enum websocket_offer {
 
 #define WEBSOCKET_VERSION "13"
 
-/* Whether the client asks for a WebSocket, perhaps in vain. */
-bool websocket_is_wanted(const h2o_req_t *http);
+/* Whether the client asks for a WebSocket, even if its handshake is invalid. */
+bool websocket_is_wanted(const http_request_t *http);
 /* Whether the request is a handshake. */
-enum websocket_offer websocket_look(const h2o_req_t *http);
+enum websocket_offer websocket_check_offer(const http_request_t *http);
 
 /* Answers the handshake; the request's memory ends with that. The subscriber is OPENING. */
-void websocket_open(h2o_req_t *http, struct subscriber *subscriber);
+void websocket_open(http_request_t *http, struct subscriber *subscriber);
 
 /* ---- what a client sends ---- */
 
@@ -45,12 +44,12 @@ void websocket_open(h2o_req_t *http, struct subscriber *subscriber);
 struct websocket_in;
 
 struct websocket_news {
-    bool has_ping; /* of several the last: the others need no answer (RFC 6455, 5.5.3) */
+    bool has_ping; /* the last one; earlier ones need no answer (RFC 6455, 5.5.3) */
     uint8_t ping[WEBSOCKET_PING_BYTES];
     uint8_t ping_len;
     bool is_over;    /* ignore everything that follows */
     bool was_closed; /* by the client's close; else it broke the protocol */
-    unsigned code;   /* what to close with; 0: a close without one */
+    unsigned code;   /* for our close; 0: send it without a code */
 };
 
 /* Takes all the bytes. *in is NULL before the first call, and whenever nothing is incomplete. */

@@ -86,7 +86,7 @@ int change_complete(const struct map *map, MDB_txn *txn, struct change *change)
 
 /* ---- JSON ---- */
 
-/* As /atomic/get, /get and /cache/get say it. */
+/* Writes the same members as /atomic/get, /get and /cache/get. */
 static int change_json_put_set(struct buf *out, const struct change *change, bool with_values,
                                uint64_t now_ms)
 {

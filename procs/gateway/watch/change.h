@@ -23,7 +23,7 @@ int change_complete(const struct map *map, MDB_txn *txn, struct change *change);
 
 /* ---- JSON ---- */
 
-/* Appends {"key":...}, after a comma unless it is the first in the buffer. The change is no
+/* Appends {"key":...}, after a comma unless it is the first in the buffer. The change must not be a
  * CHANGE_VALUE_IN_MAP. now_ms: cluster time, for the "ttl" of cache entries. E_TOO_LARGE. */
 int change_json_add(struct buf *out, const struct change *change, bool with_values,
                     uint64_t now_ms);

@@ -10,10 +10,8 @@
 #include "procs/gateway/watch/reader.h"
 #include "procs/gateway/watch/walk.h"
 
-#define START_LOOK 16 /* watchers to start before it looks at the clock again */
-
 #define FEED_RETRY_MS 1000      /* after an error */
-#define FEED_LOOK_NS 1000000ull /* between two looks at changes that concern nobody */
+#define FEED_POLL_NS 1000000ull /* between two reads of changes without watchers */
 #define FEED_KEEP_BYTES (64u << 10)
 
 /* ---- where watchers begin ---- */
@@ -21,7 +19,7 @@
 /* Like a linearizable read (reads.h), a watcher begins with everything that anybody knew of when it
  * asked. All that arrive while one question is under way share the next one. */
 
-static int feed_look_start(const struct feed_state *state, void *arg)
+static int feed_visit_start(const struct feed_state *state, void *arg)
 {
     uint64_t *index = arg;
     *index = state->index;
@@ -32,7 +30,7 @@ static void feed_on_start_known(void *arg, int error, enum read_mode mode, uint6
 {
     struct feed *feed = arg;
     if (error == 0)
-        error = feed_read(feed, mode, index, feed_look_start, &feed->start_index);
+        error = feed_read(feed, mode, index, feed_visit_start, &feed->start_index);
     feed->is_start_known = error == 0; /* else the next turn asks again */
     timer_set_by(&feed->timer, 0);
 }
@@ -49,7 +47,7 @@ static int feed_ask_for_start(struct feed *feed)
     int error = E_BUSY;
     feed_mark_asked(feed);
     if (!feed_is_of_cache(feed) || board_has_cluster_time(feed->board))
-        error = feed_read(feed, READ_LINEARIZABLE, 0, feed_look_start, &feed->start_index);
+        error = feed_read(feed, READ_LINEARIZABLE, 0, feed_visit_start, &feed->start_index);
     feed->is_start_known = error == 0;
     if (error != E_BUSY)
         return error;
@@ -64,7 +62,7 @@ struct feed_starting {
     uint64_t index, from;
 };
 
-static int feed_look_retained(const struct feed_state *state, void *arg)
+static int feed_visit_retained(const struct feed_state *state, void *arg)
 {
     struct feed_starting *starting = arg;
     *starting = (struct feed_starting){state->index, state->from};
@@ -85,21 +83,19 @@ static void feed_start_one(struct feed *feed, struct watcher *watcher, uint64_t 
     subscribers_on_subscribed(feed->subscribers, &answer);
 }
 
-/* Those that are left when the time is over start in the next turn. */
-static void feed_start_asked(struct feed *feed, uint64_t from, uint64_t until_ns)
+/* Watchers that the budget has no time for start in the next turn. */
+static void feed_start_asked(struct feed *feed, uint64_t from, struct budget budget)
 {
     struct watcher *watcher;
-    for (unsigned i = 1;
-         (watcher = TAILQ_FIRST(&feed->queues[WATCHER_STARTING])) != NULL && watcher->is_asked;
-         i++) {
-        feed_start_one(feed, watcher, from);
-        if (i % START_LOOK == 0 && feed_now(feed) >= until_ns)
+    while ((watcher = TAILQ_FIRST(&feed->queues[WATCHER_STARTING])) != NULL && watcher->is_asked) {
+        if (!budget_allows_item(&budget))
             return;
+        feed_start_one(feed, watcher, from);
     }
     feed->is_start_known = false;
 }
 
-static int feed_start(struct feed *feed, uint64_t until_ns)
+static int feed_start(struct feed *feed, struct budget budget)
 {
     struct feed_starting starting;
     int error = 0;
@@ -109,10 +105,10 @@ static int feed_start(struct feed *feed, uint64_t until_ns)
         error = feed_ask_for_start(feed);
     if (error != 0 || !feed->is_start_known)
         return error;
-    error = feed_read(feed, READ_STALE, 0, feed_look_retained, &starting);
+    error = feed_read(feed, READ_STALE, 0, feed_visit_retained, &starting);
     if (error != 0 || starting.index < feed->start_index)
         return error != 0 ? error : E_BUSY;
-    feed_start_asked(feed, starting.from, until_ns);
+    feed_start_asked(feed, starting.from, budget);
     return 0;
 }
 
@@ -151,7 +147,7 @@ static bool feed_can_start(const struct feed *feed)
 }
 
 /* Whether the worker has to be asked to report the next change. If there is one already, the feed
- * looks for itself. */
+ * reads it without asking. */
 static bool feed_must_await(const struct feed *feed)
 {
     const struct reader *live = &feed->readers[READER_LIVE];
@@ -177,7 +173,7 @@ static uint64_t feed_due_ns(const struct feed *feed)
         feed_has_walk(feed) || feed_must_await(feed))
         return 0;
     uint64_t due_ns = feed_expiry_ns(feed);
-    return feed_has_news(feed) && feed->look_ns < due_ns ? feed->look_ns : due_ns;
+    return feed_has_news(feed) && feed->poll_ns < due_ns ? feed->poll_ns : due_ns;
 }
 
 /* Call after everything that may give the feed more to do. */
@@ -191,30 +187,31 @@ static void feed_plan(struct feed *feed)
 /* One step of each kind. Returns an error as read_now does. */
 static int feed_do_steps(struct feed *feed, uint64_t now_ns)
 {
-    const uint64_t until_ns = now_ns + STEP_NS;
+    const struct timers *timers = feed->timer.timers;
+    const struct budget budget = budget_begin(timers, STEP_NS);
     int error = 0;
     if (feed_can_start(feed))
-        error = feed_start(feed, until_ns);
+        error = feed_start(feed, budget);
     if (error == 0 &&
-        (feed_has_expired(feed) || (feed_has_news(feed) && now_ns >= feed->look_ns))) {
+        (feed_has_expired(feed) || (feed_has_news(feed) && now_ns >= feed->poll_ns))) {
         feed->is_useful = false;
-        error = feed_read_live(feed, until_ns);
-        feed->look_ns = feed->is_useful ? 0 : now_ns + FEED_LOOK_NS;
+        error = feed_read_live(feed, budget);
+        feed->poll_ns = feed->is_useful ? 0 : now_ns + FEED_POLL_NS;
     }
     if (error == 0 && feed_has_sweep(feed))
-        error = feed_read_sweep(feed, feed_now(feed) + STEP_NS);
+        error = feed_read_sweep(feed, budget_begin(timers, STEP_NS));
     if (error == 0 && feed_has(feed, WATCHER_WALKING))
         error = feed_step_walk(feed, TAILQ_FIRST(&feed->queues[WATCHER_WALKING]),
-                               feed_now(feed) + STEP_NS);
+                               budget_begin(timers, STEP_NS));
     if (error == 0 && feed_has(feed, WATCHER_PASSING))
         error = feed_step_walk(feed, TAILQ_FIRST(&feed->queues[WATCHER_PASSING]),
-                               feed_now(feed) + STEP_NS);
+                               budget_begin(timers, STEP_NS));
     return error;
 }
 
 static bool feed_has_steps(const struct feed *feed, uint64_t now_ns)
 {
-    return feed_can_start(feed) || (feed_has_news(feed) && now_ns >= feed->look_ns) ||
+    return feed_can_start(feed) || (feed_has_news(feed) && now_ns >= feed->poll_ns) ||
            feed_has_expired(feed) || feed_has_sweep(feed) || feed_has_walk(feed);
 }
 
@@ -237,7 +234,7 @@ static void feed_await(struct feed *feed)
         feed_retry_later(feed, E_BUSY);
 }
 
-/* Returns what is left of the list, which is empty. */
+/* Frees an empty list if it is large. Returns the list, or NULL. */
 static void *feed_shrink_list(void *list, unsigned *capacity, size_t item_bytes)
 {
     if (*capacity * item_bytes <= FEED_KEEP_BYTES)
@@ -255,9 +252,9 @@ static void feed_shrink(struct feed *feed)
     feed->matches =
         feed_shrink_list(feed->matches, &feed->match_capacity, sizeof(feed->matches[0]));
     feed->merged = feed_shrink_list(feed->merged, &feed->merged_capacity, sizeof(feed->merged[0]));
-    feed->deliveries =
-        feed_shrink_list(feed->deliveries, &feed->delivery_capacity, sizeof(feed->deliveries[0]));
-    feed_look_at_first_step(feed);
+    feed->pending_frames = feed_shrink_list(feed->pending_frames, &feed->pending_capacity,
+                                            sizeof(feed->pending_frames[0]));
+    feed_release_first_step(feed);
     buf_clear(&feed->items);
     buf_shrink(&feed->items, FEED_KEEP_BYTES);
     buf_clear(&feed->json);
@@ -275,7 +272,7 @@ static void feed_call_polls(struct feed *feed)
     }
 }
 
-/* While the subscribers are behind, the feed lets them have the turn. */
+/* While the subscribers are behind, the feed does no steps. */
 static void feed_on_timer(void *arg)
 {
     struct feed *feed = arg;
@@ -297,7 +294,7 @@ static void feed_on_timer(void *arg)
     timer_set(&feed->timer, feed_due_ns(feed));
 }
 
-/* ---- what the worker says ---- */
+/* ---- messages of the worker ---- */
 
 void feed_on_worker_up(struct feed *feed)
 {
@@ -312,7 +309,7 @@ void feed_on_applied(struct feed *feed)
     feed->retry_ns = 0;
 }
 
-/* At once, and not when the timer fires, which would cost watchers a turn of the loop. */
+/* Runs due work at once, because waiting for the timer would cost watchers a turn of the loop. */
 void feed_wake(struct feed *feed)
 {
     if (feed_due_ns(feed) <= feed_now(feed))
@@ -360,7 +357,7 @@ void feed_credit(struct feed *feed, uint64_t number, uint64_t bytes)
         feed_settle(feed, watcher);
         feed_plan(feed);
     }
-    feed_look_at_first_step(feed);
+    feed_release_first_step(feed);
 }
 
 /* ---- long polls: watchers without a window, which the first change ends ---- */
@@ -434,7 +431,7 @@ void feed_free(struct feed **feed)
     free(old->changes);
     free(old->matches);
     free(old->merged);
-    free(old->deliveries);
+    free(old->pending_frames);
     buf_fini(&old->items);
     buf_fini(&old->json);
     timer_clear(&old->timer);

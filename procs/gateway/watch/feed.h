@@ -19,7 +19,7 @@
  * If a large value was replaced before the feed could read it, one frame brings several entries.
  *
  * The feed reads the map when its worker has applied more, which the worker reports (WAIT_APPLIED),
- * and only while somebody watches. One loop's thread.
+ * and only while somebody watches. Only the loop's thread uses this module.
  */
 #ifndef INSI_GATEWAY_FEED_H
 #define INSI_GATEWAY_FEED_H
@@ -60,13 +60,13 @@ struct feed_poll { /* embedded by its owner, zeroed before first use */
     struct scope scope;
     struct slice key; /* borrowed until the end */
     uint64_t after;
-    /* of the feed */
+    /* private to the feed */
     struct watcher *watcher; /* NULL: it is not open */
 };
 void feed_poll_begin(struct feed *feed, struct feed_poll *poll);
 void feed_poll_end(struct feed *feed, struct feed_poll *poll); /* may be called if it is not open */
 
-/* ---- what the worker says ---- */
+/* ---- messages of the worker ---- */
 
 void feed_on_worker_up(struct feed *feed);
 void feed_on_applied(struct feed *feed); /* it has applied more: APPLIED_AT */

@@ -12,9 +12,7 @@
 #include "shm/volatile.h"
 
 #define READING_FIRST 64
-#define READING_LOOK 16     /* indexes between two looks at the clock */
 #define MERGE_NS 5000000ull /* reading may take this much longer than a step */
-#define MERGE_LOOK 16       /* indexes between two looks at the clock */
 #define MERGE_FIRST 64
 #define MERGE_BYTES (16u << 20) /* a frame that is larger gets no further key */
 #define EXPIRY_DUE_BYTES 8
@@ -23,17 +21,16 @@ struct reading { /* a step of a reader */
     struct feed *feed;
     struct reader *reader;
     const struct feed_state *state;
-    uint64_t until_ns;
+    struct budget budget, merge_budget;
     uint64_t state_index; /* of the transaction */
     uint64_t index;       /* of the collected changes; FEED_NEVER: expirations */
     uint64_t done_index;  /* everything up to it was read */
-    uint64_t expired_due; /* of the reader, when the step counts */
-    bool has_expired;     /* that is everything that has expired by now */
+    uint64_t expired_due; /* the reader's next one, if the step succeeds */
+    bool has_expired;     /* the step has read all that has expired by now */
     uint64_t bytes;       /* of the frames */
     struct slice key;     /* for reading_on_group */
-    unsigned looks;
-    bool is_done;     /* what follows is read only for parts that are merging */
-    bool is_too_long; /* and that takes too long */
+    bool is_done;         /* what follows is read only for parts that are merging */
+    bool is_too_long;     /* that further reading has used up merge_budget */
 };
 
 /* ---- collecting ---- */
@@ -81,8 +78,7 @@ static void reading_add(struct reading *reading, const struct change *change)
 
 static bool reading_is_over(struct reading *reading)
 {
-    return reading->bytes >= FEED_STEP_BYTES ||
-           (++reading->looks % READING_LOOK == 0 && feed_now(reading->feed) >= reading->until_ns);
+    return reading->bytes >= FEED_STEP_BYTES || !budget_allows_item(&reading->budget);
 }
 
 static struct frame *reading_make_frame(struct feed *feed, enum change_json_head head,
@@ -93,43 +89,43 @@ static struct frame *reading_make_frame(struct feed *feed, enum change_json_head
     return frame_of_json(buf_slice(&feed->json), id, index);
 }
 
-static struct delivery *reading_add_delivery(struct feed *feed)
+static struct pending_frame *reading_add_pending(struct feed *feed)
 {
-    if (feed->delivery_count == feed->delivery_capacity)
-        feed->deliveries = mem_grow(feed->deliveries, &feed->delivery_capacity,
-                                    sizeof(feed->deliveries[0]), READING_FIRST);
-    return &feed->deliveries[feed->delivery_count++];
+    if (feed->pending_count == feed->pending_capacity)
+        feed->pending_frames = mem_grow(feed->pending_frames, &feed->pending_capacity,
+                                        sizeof(feed->pending_frames[0]), READING_FIRST);
+    return &feed->pending_frames[feed->pending_count++];
 }
 
-/* Makes a frame of feed->items and collects it. `after` and `index` as in a delivery. */
+/* Makes a frame of feed->items and collects it. `after` and `index` as in a pending_frame. */
 static void reading_collect(struct reading *reading, struct group_part *part, uint64_t after,
                             uint64_t index)
 {
     struct feed *feed = reading->feed;
-    struct delivery *delivery = reading_add_delivery(feed);
-    *delivery = (struct delivery){.part = part, .after = after, .index = index};
+    struct pending_frame *pending = reading_add_pending(feed);
+    *pending = (struct pending_frame){.part = part, .after = after, .index = index};
     if (feed->items.len == 0)
         return;
     if (index == FEED_NEVER)
-        delivery->frame = reading_make_frame(feed, CHANGE_JSON_PLAIN, FRAME_ID_KEPT, 0);
+        pending->frame = reading_make_frame(feed, CHANGE_JSON_PLAIN, FRAME_ID_KEPT, 0);
     else
-        delivery->frame = reading_make_frame(feed, CHANGE_JSON_INDEX, FRAME_ID_NEW, index);
+        pending->frame = reading_make_frame(feed, CHANGE_JSON_INDEX, FRAME_ID_NEW, index);
     if (part->walkers > 0 && index != FEED_NEVER)
-        delivery->bare = reading_make_frame(feed, CHANGE_JSON_PLAIN, FRAME_ID_FORGOTTEN, 0);
-    reading->bytes += delivery->frame != NULL ? frame_cost(delivery->frame) : 0;
+        pending->bare = reading_make_frame(feed, CHANGE_JSON_PLAIN, FRAME_ID_FORGOTTEN, 0);
+    reading->bytes += pending->frame != NULL ? frame_cost(pending->frame) : 0;
 }
 
 /* ---- merging ---- */
 
-/* A change may say CHANGE_VALUE_IN_MAP, while the map has a later value.
+/* A change may be CHANGE_VALUE_IN_MAP, while the map has a later value.
  *
  * The client's map can be right again only at the index of the state that the transaction sees. So
  * its group gets one frame for everything up to there: each key that has changed, as it is now. The
- * frame has that index. A client that loses its connection before has an index at which its map is
- * right, too.
+ * frame has that index. A client that loses its connection before that frame has an index at which
+ * its map is right, too.
  *
  * This concerns only the watchers that lack the replaced value. Others of the group may be past it,
- * and need a frame for each index. They get those from the next sweep (feed_deliver).
+ * and need a frame for each index. They get those from the next sweep (feed_send_pending).
  *
  * If a group would have to wait too long for this frame, or it became too large, the group gets the
  * state again, in steps: large values that were replaced are not retained.
@@ -157,12 +153,11 @@ static void merge_begin(struct reading *reading, const struct feed_match *matche
 
 static bool merge_is_too_long(struct reading *reading)
 {
-    if (++reading->looks % MERGE_LOOK == 0)
-        reading->is_too_long = feed_now(reading->feed) >= reading->until_ns + MERGE_NS;
+    reading->is_too_long = !budget_allows_item(&reading->merge_budget);
     return reading->is_too_long;
 }
 
-/* The changes of a part in a row, the first one first. */
+/* Sorts by part, and then by index. */
 static int merge_order(const void *a, const void *b)
 {
     const struct feed_merged *one = a, *other = b;
@@ -196,7 +191,7 @@ static int merge_collect(struct reading *reading, const struct feed_merged *merg
     }
     slice_set_fini(&keys);
     if (error == E_TOO_LARGE)
-        buf_clear(&feed->items); /* they get the state */
+        buf_clear(&feed->items); /* the members get the state again */
     else if (error != 0)
         return error;
     reading_collect(reading, merged->part, merged->index - 1, reading->state->index);
@@ -229,7 +224,7 @@ struct reading_run { /* the changes that concern a group */
     struct feed_match *matches;
     unsigned count;
     struct group_part *part;
-    unsigned delivery; /* its place in the list + 1; 0: there is none */
+    unsigned pending; /* its place in the list + 1; 0: there is none */
 };
 
 static int reading_order(const void *a, const void *b)
@@ -263,14 +258,14 @@ static int reading_add_to_frame(struct reading *reading, const struct group *gro
         error = change_complete(state->map, state->txn, change);
     if (error != 0)
         return error;
-    struct change said = *change;
-    if (said.kind == CHANGE_VALUE_IN_MAP)
-        said.kind = CHANGE_SET;
-    return change_json_add(&reading->feed->items, &said, group->with_values, state->now_ms);
+    struct change sent = *change;
+    if (sent.kind == CHANGE_VALUE_IN_MAP)
+        sent.kind = CHANGE_SET;
+    return change_json_add(&reading->feed->items, &sent, group->with_values, state->now_ms);
 }
 
 /* Fills feed->items. */
-static int reading_say(struct reading *reading, const struct reading_run *run)
+static int reading_write_items(struct reading *reading, const struct reading_run *run)
 {
     struct feed *feed = reading->feed;
     int error = 0;
@@ -289,10 +284,10 @@ static int reading_say(struct reading *reading, const struct reading_run *run)
 static bool reading_is_same(const struct feed *feed, const struct reading_run *a,
                             const struct reading_run *b)
 {
-    if (a->delivery == 0 || a->count != b->count)
+    if (a->pending == 0 || a->count != b->count)
         return false;
-    const struct delivery *delivery = &feed->deliveries[a->delivery - 1];
-    if (delivery->frame == NULL || (b->part->walkers > 0 && delivery->bare == NULL))
+    const struct pending_frame *pending = &feed->pending_frames[a->pending - 1];
+    if (pending->frame == NULL || (b->part->walkers > 0 && pending->bare == NULL))
         return false;
     for (unsigned i = 0; i < a->count; i++) {
         if (a->matches[i].change != b->matches[i].change)
@@ -301,10 +296,10 @@ static bool reading_is_same(const struct feed *feed, const struct reading_run *a
     return true;
 }
 
-static void reading_share(struct feed *feed, const struct reading_run *run, unsigned delivery)
+static void reading_share(struct feed *feed, const struct reading_run *run, unsigned pending)
 {
-    struct delivery *added = reading_add_delivery(feed);
-    *added = feed->deliveries[delivery - 1];
+    struct pending_frame *added = reading_add_pending(feed);
+    *added = feed->pending_frames[pending - 1];
     added->part = run->part;
     frame_ref(added->frame);
     if (added->bare != NULL)
@@ -319,18 +314,18 @@ static int reading_end_run(struct reading *reading, struct reading_run *run,
     const uint64_t after =
         reading->index != FEED_NEVER ? reading->index - 1 : reading->reader->index;
     if (reading_is_same(feed, last, run)) {
-        reading_share(feed, run, last->delivery);
-        run->delivery = feed->delivery_count;
+        reading_share(feed, run, last->pending);
+        run->pending = feed->pending_count;
         return 0;
     }
     reading_mark_replaced(feed, run);
-    int error = reading_say(reading, run);
+    int error = reading_write_items(reading, run);
     if (error == E_NOT_FOUND)
         merge_begin(reading, run->matches, run->count, run->part);
     if (error != 0)
         return error == E_NOT_FOUND ? 0 : error;
     reading_collect(reading, run->part, after, reading->index);
-    run->delivery = feed->delivery_count;
+    run->pending = feed->pending_count;
     return 0;
 }
 
@@ -358,14 +353,14 @@ static int reading_end_index(struct reading *reading)
 /* ---- cache entries that expire ---- */
 
 /* The worker removes expired entries some time after their deadlines, which gives a CHANGE_EXPIRED.
- * Watchers are told at the deadline, so the feed goes through the map's database "deadlines" as
+ * Watchers are notified at the deadline, so the feed goes through the map's database "deadlines" as
  * time passes. Each reader remembers its place in it (expired_due). It continues only in a
  * transaction in which it has read all changes. So the client's map is that of the transaction, and
- * the client was told of every entry whose removal it will not see.
+ * the client was notified of every entry whose removal it will not see.
  */
 
-/* Whether the watchers were told that the entry expired, or, if it was set, should be told now. */
-static bool expiry_was_told(const struct reading *reading, const struct change *change)
+/* Whether the watchers were notified that the entry expired, or, if it was set, should be now. */
+static bool expiry_was_sent(const struct reading *reading, const struct change *change)
 {
     const struct reader *reader = reading->reader;
     const bool is_live = reader->kind == READER_LIVE;
@@ -462,7 +457,7 @@ static int reading_on_change(const struct change *change, void *arg)
     if (error != 0)
         return error;
     if (change->of == CHANGE_OF_CACHE && change->kind != CHANGE_DELETED &&
-        expiry_was_told(reading, change)) {
+        expiry_was_sent(reading, change)) {
         if (change->kind == CHANGE_EXPIRED)
             return 0;
         known.kind = CHANGE_EXPIRED;
@@ -492,16 +487,16 @@ static int reading_run(struct reading *reading)
     return error;
 }
 
-/* After the step: what it has read counts. */
+/* The step has succeeded: sends its frames, and advances the reader. */
 static void reading_settle(struct reading *reading)
 {
     struct reader *reader = reading->reader;
-    feed_deliver(reading->feed);
+    feed_send_pending(reading->feed);
     reader->index = reading->done_index;
     reader->expired_due = reading->expired_due;
 }
 
-/* Those that need changes which are not retained get the state. */
+/* Watchers that need changes which are not retained get the state. */
 static void feed_reset_lost(struct feed *feed, enum watcher_state state, uint64_t from,
                             uint64_t state_index)
 {
@@ -534,7 +529,7 @@ struct feed_seen {
     bool is_lost; /* changes are missing */
 };
 
-static int feed_look_at_changes(const struct feed_state *state, void *arg)
+static int feed_visit_changes(const struct feed_state *state, void *arg)
 {
     struct feed_seen *seen = arg;
     struct reading *reading = seen->reading;
@@ -550,7 +545,9 @@ static int feed_look_at_changes(const struct feed_state *state, void *arg)
 static int feed_read_changes(struct feed *feed, struct reading *reading)
 {
     struct feed_seen seen = {.reading = reading};
-    int error = feed_read(feed, READ_STALE, 0, feed_look_at_changes, &seen);
+    reading->merge_budget = reading->budget;
+    reading->merge_budget.until_ns += MERGE_NS;
+    int error = feed_read(feed, READ_STALE, 0, feed_visit_changes, &seen);
     if (error != 0 || seen.is_old)
         return error != 0 ? error : E_BUSY;
     reading->state_index = seen.index;
@@ -558,15 +555,15 @@ static int feed_read_changes(struct feed *feed, struct reading *reading)
         reader_reset_lost(feed, reading->reader, seen.from, seen.index);
         return 0;
     }
-    feed->is_useful |= feed->delivery_count > 0;
+    feed->is_useful |= feed->pending_count > 0;
     reading_settle(reading);
     return 0;
 }
 
-int feed_read_live(struct feed *feed, uint64_t until_ns)
+int feed_read_live(struct feed *feed, struct budget budget)
 {
     struct reader *live = &feed->readers[READER_LIVE];
-    struct reading reading = {.feed = feed, .reader = live, .until_ns = until_ns};
+    struct reading reading = {.feed = feed, .reader = live, .budget = budget};
     int error = feed_read_changes(feed, &reading);
     const struct msg_event_reached reached = {live->index};
     if (error == 0 && live->members > 0)
@@ -574,7 +571,7 @@ int feed_read_live(struct feed *feed, uint64_t until_ns)
     return error;
 }
 
-/* Those that wait begin together, at the lowest of their positions. */
+/* All waiting watchers begin together, at the lowest of their positions. */
 static void feed_begin_sweep(struct feed *feed)
 {
     struct reader *sweep = &feed->readers[READER_SWEEP];
@@ -592,10 +589,10 @@ static void feed_begin_sweep(struct feed *feed)
 
 /* A sweep ends when it has read everything that its transaction shows. The live watchers may still
  * have to read the last of it, which its members will not get again. */
-int feed_read_sweep(struct feed *feed, uint64_t until_ns)
+int feed_read_sweep(struct feed *feed, struct budget budget)
 {
     struct reader *sweep = &feed->readers[READER_SWEEP];
-    struct reading reading = {.feed = feed, .reader = sweep, .until_ns = until_ns};
+    struct reading reading = {.feed = feed, .reader = sweep, .budget = budget};
     if (sweep->members == 0)
         feed_begin_sweep(feed);
     int error = feed_read_changes(feed, &reading);

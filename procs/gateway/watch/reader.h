@@ -10,9 +10,8 @@
 
 #include "procs/gateway/watch/watchers.h"
 
-/* Each does one step, which ends at about until_ns, and sends its frames. Errors as of
- * feed_read. */
-int feed_read_live(struct feed *feed, uint64_t until_ns);
-int feed_read_sweep(struct feed *feed, uint64_t until_ns);
+/* Each does one step, within the budget, and sends its frames. Errors are those of feed_read. */
+int feed_read_live(struct feed *feed, struct budget budget);
+int feed_read_sweep(struct feed *feed, struct budget budget);
 
 #endif

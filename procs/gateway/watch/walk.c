@@ -9,16 +9,14 @@
 #include "procs/gateway/watch/reader.h"
 
 #define WALK_STEP_BYTES (64u << 10)
-#define WALK_LOOK 16 /* keys between two looks at the clock */
 
 struct walking { /* a step */
     struct feed *feed;
     const struct watcher *watcher;
     const struct feed_state *state;
-    struct walk next; /* what becomes of the walk when the step counts */
-    uint64_t until_ns;
-    unsigned seen;        /* keys */
-    uint64_t expired_due; /* it was not sent what had expired by then */
+    struct walk next; /* the walk's next state, if the step succeeds */
+    struct budget budget;
+    uint64_t expired_due; /* entries that had expired by then were skipped */
     bool is_old;          /* the map is older than what was sent */
     bool is_cut;          /* there are further keys */
 };
@@ -32,8 +30,7 @@ static int walking_on_key(struct slice key, const MDB_val *stored, void *arg)
     struct walk *walk = &walking->next;
     const struct group *group = walking->watcher->group;
     struct change change = {.of = group->of, .key = key};
-    walking->is_cut = feed->items.len >= WALK_STEP_BYTES ||
-                      (++walking->seen % WALK_LOOK == 0 && feed_now(feed) >= walking->until_ns);
+    walking->is_cut = feed->items.len >= WALK_STEP_BYTES || !budget_allows_item(&walking->budget);
     if (walking->is_cut)
         return E_CLOSED;
     int error = change_of_record(&change, stored, walking->state->now_ms);
@@ -61,7 +58,7 @@ static int walking_read(struct walking *walking)
     return error == 0 ? walking_on_key(text, &stored, walking) : error == E_NOT_FOUND ? 0 : error;
 }
 
-static int walking_look(const struct feed_state *state, void *arg)
+static int walking_visit(const struct feed_state *state, void *arg)
 {
     struct walking *walking = arg;
     struct walk *walk = &walking->next;
@@ -81,7 +78,7 @@ static int walking_look(const struct feed_state *state, void *arg)
 
 /* ---- sending ---- */
 
-void feed_look_at_first_step(struct feed *feed)
+void feed_release_first_step(struct feed *feed)
 {
     if (feed->first_step != NULL && !frame_is_shared(feed->first_step))
         frame_unref(&feed->first_step);
@@ -146,10 +143,11 @@ static void walking_settle(struct walking *walking, struct watcher *watcher)
     else if (is_first)
         feed_settle(feed, watcher);
     else
-        feed_set_state(feed, watcher, WATCHER_PASSING, watcher->position); /* behind the others */
+        feed_set_state(feed, watcher, WATCHER_PASSING,
+                       watcher->position); /* to the end of the line */
 }
 
-/* A step has become too large for a frame, which no step would change. */
+/* Ends a watcher whose step is too large for a frame, because a retry would fail too. */
 static void feed_give_up(struct feed *feed, struct watcher *watcher)
 {
     const struct msg_event_place place = {watcher->number, 0};
@@ -157,11 +155,11 @@ static void feed_give_up(struct feed *feed, struct watcher *watcher)
     subscribers_on_outrun(feed->subscribers, &place);
 }
 
-static int feed_read_step(struct feed *feed, struct watcher *watcher, uint64_t until_ns)
+static int feed_read_step(struct feed *feed, struct watcher *watcher, struct budget budget)
 {
     struct walking walking = {
-        .feed = feed, .watcher = watcher, .next = *watcher->walk, .until_ns = until_ns};
-    int error = feed_read(feed, READ_STALE, 0, walking_look, &walking);
+        .feed = feed, .watcher = watcher, .next = *watcher->walk, .budget = budget};
+    int error = feed_read(feed, READ_STALE, 0, walking_visit, &walking);
     if (error == E_TOO_LARGE)
         feed_give_up(feed, watcher);
     else if (error == 0 && !walking.is_old)
@@ -169,16 +167,16 @@ static int feed_read_step(struct feed *feed, struct watcher *watcher, uint64_t u
     return error == 0 && walking.is_old ? E_BUSY : error == E_TOO_LARGE ? 0 : error;
 }
 
-int feed_step_walk(struct feed *feed, struct watcher *watcher, uint64_t until_ns)
+int feed_step_walk(struct feed *feed, struct watcher *watcher, struct budget budget)
 {
     const struct walk *walk = watcher->walk;
     if (!feed_has_window(watcher))
         feed_park(feed, watcher, feed_place(feed, watcher));
     else if (!walk->is_done)
-        return feed_read_step(feed, watcher, until_ns);
+        return feed_read_step(feed, watcher, budget);
     else if (feed_place(feed, watcher) >= walk->index)
         feed_end_walk(feed, watcher);
     else
-        return feed_read_live(feed, until_ns); /* the board may not show that state yet */
+        return feed_read_live(feed, budget); /* the board may not show that state yet */
     return 0;
 }

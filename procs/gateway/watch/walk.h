@@ -10,10 +10,10 @@
 
 #include "procs/gateway/watch/watchers.h"
 
-/* Does one step for this watcher, which may end it. Errors as of feed_read. */
-int feed_step_walk(struct feed *feed, struct watcher *watcher, uint64_t until_ns);
+/* Does one step for this watcher, which may end it. Errors are those of feed_read. */
+int feed_step_walk(struct feed *feed, struct watcher *watcher, struct budget budget);
 
-/* Drops feed->first_step if nobody has to get it any more. */
-void feed_look_at_first_step(struct feed *feed);
+/* Drops feed->first_step once no outbox has it. */
+void feed_release_first_step(struct feed *feed);
 
 #endif

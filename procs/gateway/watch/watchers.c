@@ -17,43 +17,45 @@ uint64_t feed_cluster_time_ms(const struct feed *feed)
                : 0;
 }
 
-struct feed_looking {
+struct feed_visit {
     struct feed *feed;
     uint64_t generation, applied_index; /* before the transaction */
-    feed_look_fn *look;
+    feed_visit_fn *call;
     void *arg;
 };
 
-/* The board also counts entries that concern other workers, so it may be ahead of the map. What it
- * said before the transaction holds for this map, unless the worker has begun to replace it. */
+/* The board also counts entries that concern other workers, so it may be ahead of the map. Its
+ * index from before the transaction holds for this map, unless the worker has begun to replace
+ * it. */
 static int feed_on_map(struct map *map, MDB_txn *txn, void *arg)
 {
-    struct feed_looking *looking = arg;
-    const struct feed *feed = looking->feed;
+    struct feed_visit *visit = arg;
+    const struct feed *feed = visit->feed;
     struct feed_state state = {.map = map, .txn = txn};
     int error = changes_retained(map, txn, &state.from, &state.index);
     if (error != 0)
         return error;
-    if (looking->applied_index > state.index &&
-        board_read_applied(feed->board, feed->worker) >= looking->applied_index &&
-        board_read_generation(feed->board, feed->worker) == looking->generation)
-        state.index = looking->applied_index;
+    if (visit->applied_index > state.index &&
+        board_read_applied(feed->board, feed->worker) >= visit->applied_index &&
+        board_read_generation(feed->board, feed->worker) == visit->generation)
+        state.index = visit->applied_index;
     state.now_ms = feed_cluster_time_ms(feed);
-    return looking->look(&state, looking->arg);
+    return visit->call(&state, visit->arg);
 }
 
 /* A map that is being rebuilt is older than what watchers know, so the feed waits until it shows
  * everything again. */
-int feed_read(struct feed *feed, enum read_mode mode, uint64_t index, feed_look_fn *look, void *arg)
+int feed_read(struct feed *feed, enum read_mode mode, uint64_t index, feed_visit_fn *call,
+              void *arg)
 {
     const uint64_t shown_index = board_read_shown(feed->board, feed->worker);
-    struct feed_looking looking = {.feed = feed,
-                                   .generation = board_read_generation(feed->board, feed->worker),
-                                   .look = look,
-                                   .arg = arg};
-    looking.applied_index = board_read_applied(feed->board, feed->worker);
+    struct feed_visit visit = {.feed = feed,
+                               .generation = board_read_generation(feed->board, feed->worker),
+                               .call = call,
+                               .arg = arg};
+    visit.applied_index = board_read_applied(feed->board, feed->worker);
     int error = read_now(feed->reads, mode == READ_STALE ? READ_AT_INDEX : mode,
-                         index > shown_index ? index : shown_index, feed_on_map, &looking);
+                         index > shown_index ? index : shown_index, feed_on_map, &visit);
     if (error != 0)
         feed_forget_step(feed);
     return error;
@@ -100,7 +102,8 @@ static void feed_leave_reader(struct reader *reader, struct watcher *watcher)
     TAILQ_REMOVE(&part->members, watcher, members);
     part->walkers -= watcher->walk != NULL;
     reader->members--;
-    /* Even if it knew more when it joined: entries that were applied late may have come since. */
+    /* This may lower it, because entries that were applied late may have arrived since it
+     * joined. */
     watcher->expired_due = reader->expired_due;
 }
 
@@ -128,7 +131,7 @@ bool feed_has_window(const struct watcher *watcher)
 void feed_go_live(struct feed *feed, struct watcher *watcher)
 {
     const struct msg_event_place place = {watcher->number, feed_place(feed, watcher)};
-    feed->next_expiry_ms = 0; /* to be found out */
+    feed->next_expiry_ms = 0; /* unknown: the next step finds it */
     feed_set_state(feed, watcher, watcher->walk != NULL ? WATCHER_PASSING : WATCHER_LIVE,
                    place.index);
     if (watcher->state == WATCHER_LIVE && watcher->poll == NULL)
@@ -136,8 +139,8 @@ void feed_go_live(struct feed *feed, struct watcher *watcher)
 }
 
 /* Whether it has everything that the live watchers have. The position of a long poll may be any
- * number, so it cannot be the first. */
-static bool feed_is_level(const struct feed *feed, const struct watcher *watcher)
+ * number, so it cannot be the first live watcher. */
+static bool feed_is_caught_up(const struct feed *feed, const struct watcher *watcher)
 {
     const struct reader *live = &feed->readers[READER_LIVE];
     if (live->members == 0)
@@ -172,7 +175,7 @@ void feed_settle(struct feed *feed, struct watcher *watcher)
         state = WATCHER_PARKED;
     } else if (watcher->walk != NULL && !watcher->walk->has_begun) {
         state = WATCHER_WALKING;
-    } else if (feed_is_level(feed, watcher)) {
+    } else if (feed_is_caught_up(feed, watcher)) {
         feed_begin_live(feed, watcher->position, watcher->expired_due);
         feed_go_live(feed, watcher);
         return;
@@ -182,7 +185,7 @@ void feed_settle(struct feed *feed, struct watcher *watcher)
 
 /* The subscriber does not count as live from now on. index: it has everything up to it; 0: as
  * before. */
-static void feed_tell_behind(struct feed *feed, const struct watcher *watcher, uint64_t index)
+static void feed_report_behind(struct feed *feed, const struct watcher *watcher, uint64_t index)
 {
     const struct msg_event_place place = {watcher->number, index};
     subscribers_on_behind(feed->subscribers, &place);
@@ -194,7 +197,7 @@ static void feed_hold_back(struct feed *feed, struct watcher *watcher, enum watc
     bool was_live = watcher->state == WATCHER_LIVE;
     feed_set_state(feed, watcher, state, position);
     if (was_live)
-        feed_tell_behind(feed, watcher, position);
+        feed_report_behind(feed, watcher, position);
 }
 
 void feed_park(struct feed *feed, struct watcher *watcher, uint64_t position)
@@ -223,7 +226,7 @@ void feed_reset(struct feed *feed, struct watcher *watcher, uint64_t state_index
         return;
     }
     if (watcher->state == WATCHER_LIVE)
-        feed_tell_behind(feed, watcher, 0);
+        feed_report_behind(feed, watcher, 0);
     feed_begin_walk(feed, watcher, state_index);
 }
 
@@ -248,37 +251,37 @@ void feed_send(struct feed *feed, struct watcher *watcher, struct frame *frame, 
     subscribers_on_frame(feed->subscribers, watcher->number, frame, index);
 }
 
-static void feed_deliver_to(struct feed *feed, struct watcher *watcher,
-                            const struct delivery *delivery)
+static void feed_send_pending_to(struct feed *feed, struct watcher *watcher,
+                                 const struct pending_frame *pending)
 {
-    const bool has_index = delivery->index != FEED_NEVER;
-    if (has_index && watcher->position >= delivery->index)
+    const bool has_index = pending->index != FEED_NEVER;
+    if (has_index && watcher->position >= pending->index)
         return;
     if (watcher->poll != NULL) {
         feed_wake_poll(feed, watcher);
-    } else if (has_index && watcher->position > delivery->after) { /* merged for other watchers */
+    } else if (has_index && watcher->position > pending->after) { /* merged for other watchers */
         feed_hold_back(feed, watcher, WATCHER_WAITING, watcher->position);
-    } else if (delivery->frame == NULL) {
-        feed_reset(feed, watcher, delivery->after);
+    } else if (pending->frame == NULL) {
+        feed_reset(feed, watcher, pending->after);
     } else if (feed_has_window(watcher)) {
         const bool is_bare = has_index && watcher->walk != NULL;
-        watcher->position = has_index ? delivery->index : watcher->position;
-        feed_send(feed, watcher, is_bare ? delivery->bare : delivery->frame,
-                  has_index && !is_bare ? delivery->index : 0);
+        watcher->position = has_index ? pending->index : watcher->position;
+        feed_send(feed, watcher, is_bare ? pending->bare : pending->frame,
+                  has_index && !is_bare ? pending->index : 0);
     } else {
         feed_park(feed, watcher,
-                  watcher->position > delivery->after ? watcher->position : delivery->after);
+                  watcher->position > pending->after ? watcher->position : pending->after);
     }
 }
 
-void feed_deliver(struct feed *feed)
+void feed_send_pending(struct feed *feed)
 {
-    for (unsigned i = 0; i < feed->delivery_count; i++) {
-        struct delivery *delivery = &feed->deliveries[i];
+    for (unsigned i = 0; i < feed->pending_count; i++) {
+        struct pending_frame *pending = &feed->pending_frames[i];
         struct watcher *next;
-        for (struct watcher *at = TAILQ_FIRST(&delivery->part->members); at != NULL; at = next) {
+        for (struct watcher *at = TAILQ_FIRST(&pending->part->members); at != NULL; at = next) {
             next = TAILQ_NEXT(at, members);
-            feed_deliver_to(feed, at, delivery);
+            feed_send_pending_to(feed, at, pending);
         }
     }
     feed_forget_step(feed);
@@ -286,11 +289,11 @@ void feed_deliver(struct feed *feed)
 
 void feed_forget_step(struct feed *feed)
 {
-    for (unsigned i = 0; i < feed->delivery_count; i++) {
-        frame_unref(&feed->deliveries[i].frame);
-        frame_unref(&feed->deliveries[i].bare);
+    for (unsigned i = 0; i < feed->pending_count; i++) {
+        frame_unref(&feed->pending_frames[i].frame);
+        frame_unref(&feed->pending_frames[i].bare);
     }
     for (unsigned i = 0; i < feed->merged_count; i++)
         feed->merged[i].part->is_merging = false;
-    feed->delivery_count = feed->match_count = feed->merged_count = feed->change_count = 0;
+    feed->pending_count = feed->match_count = feed->merged_count = feed->change_count = 0;
 }

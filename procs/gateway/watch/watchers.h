@@ -11,6 +11,7 @@
 
 #include "base/table.h"
 #include "procs/gateway/cluster/reads.h"
+#include "procs/gateway/loop/budget.h"
 #include "procs/gateway/streams/subscribers.h"
 #include "procs/gateway/watch/groups.h"
 
@@ -44,10 +45,10 @@ struct watcher {
     /* It has been sent everything up to this index. If it is live or in a sweep, it may have more,
      * see feed_place. */
     uint64_t position;
-    uint64_t expired_due;    /* it was told of all cache entries that expired up to here */
+    uint64_t expired_due;    /* it was notified of all cache entries that expired up to here */
     uint64_t window, unpaid; /* as in ipc/events_gateway.h */
     bool is_from_now;        /* it has no position, and gets the state */
-    bool is_asked;           /* STARTING: the answer that is awaited counts for it */
+    bool is_asked;           /* STARTING: the awaited index is valid for it */
     struct walk *walk;       /* NULL: it needs none */
     struct group *group;
     TAILQ_ENTRY(watcher) members; /* of the group's part, if live or in a sweep */
@@ -70,10 +71,10 @@ struct reader {
     enum reader_kind kind;
     unsigned members;
     uint64_t index;       /* members have been sent everything up to it */
-    uint64_t expired_due; /* they were told of all cache entries that expired up to here */
+    uint64_t expired_due; /* they were notified of all cache entries that expired up to here */
 };
 
-struct delivery {
+struct pending_frame {
     struct group_part *part;
     struct frame *frame; /* NULL: they get the state again */
     struct frame *bare;  /* the same without index, for members with a walk; NULL: there is none */
@@ -112,24 +113,24 @@ struct feed {
     bool is_start_known;  /* the answer has arrived for the watchers that were asked for */
     uint64_t start_index; /* the answer */
 
-    struct frame *first_step; /* of the last walk that began, while somebody has to get it */
+    struct frame *first_step; /* of the last walk that began, while an outbox has it */
 
     uint64_t next_expiry_ms; /* the next deadline in the cache; FEED_NEVER: there is none */
 
     /* turns */
-    bool is_useful;    /* the last live step brought somebody something */
+    bool is_useful;    /* the last live step made a frame */
     uint64_t awaited;  /* the worker reports when it has applied this; 0: it was not asked */
-    uint64_t look_ns;  /* when to look for changes that may not concern anybody */
+    uint64_t poll_ns;  /* when to poll for changes that may not concern anybody */
     uint64_t retry_ns; /* the map cannot be read until then; 0: it can */
 
     /* of the current step; kept to reuse their memory */
     struct change *changes;
     struct feed_match *matches;
     struct feed_merged *merged;
-    struct delivery *deliveries;
+    struct pending_frame *pending_frames;
     unsigned change_count, change_capacity, match_count, match_capacity, merged_count,
         merged_capacity;
-    unsigned delivery_count, delivery_capacity;
+    unsigned pending_count, pending_capacity;
     struct buf items, json;
 };
 
@@ -156,10 +157,10 @@ struct feed_state { /* what a transaction sees */
     uint64_t from;   /* changes after it are retained */
     uint64_t now_ms; /* feed_cluster_time_ms */
 };
-typedef int feed_look_fn(const struct feed_state *state, void *arg);
+typedef int feed_visit_fn(const struct feed_state *state, void *arg);
 
-/* As read_now. */
-int feed_read(struct feed *feed, enum read_mode mode, uint64_t index, feed_look_fn *look,
+/* Like read_now, but it passes a feed_state. */
+int feed_read(struct feed *feed, enum read_mode mode, uint64_t index, feed_visit_fn *call,
               void *arg);
 
 /* ---- the states of watchers ---- */
@@ -177,7 +178,7 @@ void feed_reset(struct feed *feed, struct watcher *watcher, uint64_t state_index
 void feed_begin_walk(struct feed *feed, struct watcher *watcher, uint64_t state_index);
 void feed_remove(struct feed *feed, struct watcher *watcher); /* and frees it */
 /* Sends what a step has collected. */
-void feed_deliver(struct feed *feed);
+void feed_send_pending(struct feed *feed);
 void feed_park(struct feed *feed, struct watcher *watcher, uint64_t position);
 bool feed_has_window(const struct watcher *watcher);
 void feed_forget_step(struct feed *feed); /* drops what a step has collected */

@@ -30,7 +30,7 @@ void client_send(int fd, const char *bytes, size_t len)
     while (len > 0) {
         ssize_t sent = send(fd, bytes, len, MSG_NOSIGNAL);
         if (sent <= 0)
-            return; /* the answer, or the lack of one, will tell */
+            return; /* the test checks the answer, or its absence */
         bytes += sent;
         len -= (size_t)sent;
     }

@@ -107,7 +107,7 @@ struct fake_subscription *fake_last_subscription(void)
     return NULL;
 }
 
-/* ---- what the worker says ---- */
+/* ---- messages of the worker ---- */
 
 static void fake_send_event(struct fake *fake, uint64_t index, const char *topic, struct slice data,
                             struct slice connections)

@@ -1,5 +1,5 @@
-/* fake_events.h - the events worker of the played node: it notes what the gateway asks for, answers
- * at once that a subscription is there, and sends what the test says.
+/* fake_events.h - the events worker of the played node: it notes what the gateway asks for,
+ * confirms each subscription at once, and sends the test's events.
  */
 #ifndef INSI_TESTS_UNIT_GATEWAY_FAKE_EVENTS_H
 #define INSI_TESTS_UNIT_GATEWAY_FAKE_EVENTS_H
@@ -26,7 +26,7 @@ struct fake_events {
 
 struct fake_events *fake_events(void); /* of the present test */
 
-/* Of the played node's worker: what the gateway said. False: it is none of this. */
+/* Handles a message from the gateway to the events worker. False: it is of another type. */
 bool fake_events_on_message(struct fake *fake, enum msg type, struct unpack *body);
 void fake_events_on_up(void);
 void fake_restart_events(struct fake *fake);

@@ -1,5 +1,5 @@
-/* fake_node.c - see fake_node.h: what raft and the workers say. The gateway's process and its
- * supervisor are fake_process.c, the client is fake_client.c. */
+/* fake_node.c - see fake_node.h: the messages of raft and the workers. The gateway's process and
+ * its supervisor are fake_process.c, the client is fake_client.c. */
 #include "fake_node.h"
 
 #include <poll.h>
@@ -160,7 +160,7 @@ static void fake_on_raft_up(void *arg, const struct link_peer *peer)
     fake_send_leader(arg);
 }
 
-void fake_say_leader(struct fake *fake, bool is_known)
+void fake_report_leader(struct fake *fake, bool is_known)
 {
     fake->term++;
     fake->leader_is_known = is_known;
@@ -219,7 +219,7 @@ static void fake_on_recall(struct fake *fake, enum proc worker, struct unpack *b
     }
 }
 
-void fake_tell_applied(struct fake *fake)
+void fake_report_applied(struct fake *fake)
 {
     const struct msg_applied_at msg = {board_read_applied(fake->board, PROC_STORAGE)};
     struct link *link = fake_worker(fake, PROC_STORAGE);
@@ -230,7 +230,7 @@ void fake_tell_applied(struct fake *fake)
         fake->awaited_index = 0;
 }
 
-static void fake_tell_applied_there(struct fake *fake)
+static void fake_report_applied_there(struct fake *fake)
 {
     const struct msg_applied_at msg = {board_read_applied(fake->board, PROC_CACHEQ)};
     struct link *link = fake_worker(fake, PROC_CACHEQ);
@@ -248,7 +248,7 @@ void fake_reach_cacheq(struct fake *fake)
     if (fake->cacheq_is_behind)
         return;
     board_write_applied(fake->board, PROC_CACHEQ, fake->index);
-    fake_tell_applied_there(fake);
+    fake_report_applied_there(fake);
 }
 
 static void fake_on_wait_applied(struct fake *fake, enum proc worker, struct unpack *body)
@@ -256,13 +256,13 @@ static void fake_on_wait_applied(struct fake *fake, enum proc worker, struct unp
     struct msg_wait_applied msg;
     cr_assert_eq(msg_wait_applied_decode(&msg, body), 0);
     if (worker == PROC_EVENTS) {
-        const struct msg_applied_at told = {board_read_applied(fake->board, PROC_EVENTS)};
-        cr_assert_eq(msg_applied_at_send(fake_worker(fake, PROC_EVENTS), &told), 0);
+        const struct msg_applied_at report = {board_read_applied(fake->board, PROC_EVENTS)};
+        cr_assert_eq(msg_applied_at_send(fake_worker(fake, PROC_EVENTS), &report), 0);
         return;
     }
     if (worker == PROC_CACHEQ) {
         fake->awaited_there = msg.index > 0 ? msg.index : 1;
-        fake_tell_applied_there(fake);
+        fake_report_applied_there(fake);
         return;
     }
     cr_assert_eq(worker, PROC_STORAGE);
@@ -270,8 +270,8 @@ static void fake_on_wait_applied(struct fake *fake, enum proc worker, struct unp
     if (msg.index > fake->awaited_index)
         fake->awaited_index = msg.index;
     if (msg.index <= board_read_applied(fake->board, PROC_STORAGE)) {
-        const struct msg_applied_at told = {board_read_applied(fake->board, PROC_STORAGE)};
-        cr_assert_eq(msg_applied_at_send(fake_worker(fake, PROC_STORAGE), &told), 0);
+        const struct msg_applied_at report = {board_read_applied(fake->board, PROC_STORAGE)};
+        cr_assert_eq(msg_applied_at_send(fake_worker(fake, PROC_STORAGE), &report), 0);
     }
 }
 

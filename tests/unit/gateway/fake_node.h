@@ -2,7 +2,7 @@
  *
  * The gateway runs in a forked child, started as its supervisor would start it. The test plays the
  * supervisor, raft and the state workers over the real sockets, with a real board and a real map,
- * and talks HTTP to it. Everything happens in fake_turn, so a test decides what each of them says
+ * and talks HTTP to it. Everything happens in fake_turn, so a test decides what each of them sends
  * and when.
  */
 #ifndef INSI_TESTS_UNIT_GATEWAY_FAKE_NODE_H
@@ -54,16 +54,16 @@ struct fake {
     bool leader_is_known;
     bool answers_reads; /* READ_INDEX; else they are held: fake_answer_reads */
     bool has_lease;
-    bool results_are_lost;    /* storage applies, and says nothing */
+    bool results_are_lost;    /* storage applies, and sends no result */
     bool recalls_are_ignored; /* RECALL gets no answer */
-    bool worker_is_silent;    /* storage tells nobody how far it is */
-    uint64_t session;         /* as the gateway has told storage; 0: not on this connection */
-    uint64_t awaited_index;   /* by the gateway, of storage; 0: nothing */
-    uint64_t awaited_there;   /* of cacheq */
-    bool cacheq_is_behind;    /* it applies nothing more */
-    bool events_is_behind;    /* likewise */
-    uint32_t standing;        /* on the board: enum board_standing */
-    uint64_t missing;         /* likewise: the nodes that a new cluster waits for */
+    bool worker_is_silent;    /* storage does not report its index */
+    uint64_t session;       /* as the gateway has reported to storage; 0: not on this connection */
+    uint64_t awaited_index; /* by the gateway, of storage; 0: nothing */
+    uint64_t awaited_there; /* of cacheq */
+    bool cacheq_is_behind;  /* it applies nothing more */
+    bool events_is_behind;  /* it applies nothing more */
+    uint32_t standing;      /* on the board: enum board_standing */
+    uint64_t missing;       /* on the board: the nodes that a new cluster waits for */
     uint64_t cluster_asks[FAKE_HELD_MAX]; /* ids, to be answered by the test */
     unsigned cluster_ask_count;
     struct fake_change {
@@ -85,7 +85,7 @@ struct fake {
     unsigned confirmed; /* a bit for each worker that has answered the gateway's session */
     unsigned proposals, recalls, questions, applied, awaits, announced; /* seen so far */
     uint64_t last_floor;
-    bool is_ready;         /* the gateway has said so */
+    bool is_ready;         /* the gateway has reported it */
     bool heartbeat_echoed; /* it has answered one */
 };
 
@@ -117,16 +117,16 @@ void fake_pass_ms(struct fake *fake, uint64_t ms); /* turns for so long */
 
 /* ---- the played processes ---- */
 
-void fake_set_lease(struct fake *fake, bool has_lease); /* one without end */
-void fake_say_leader(struct fake *fake, bool is_known); /* with a new term */
+void fake_set_lease(struct fake *fake, bool has_lease);    /* one without end */
+void fake_report_leader(struct fake *fake, bool is_known); /* with a new term */
 void fake_apply_held(struct fake *fake);
-void fake_tell_applied(struct fake *fake); /* a gateway that waits for it */
-void fake_reach_cacheq(struct fake *fake); /* cacheq has applied all there is, and tells */
+void fake_report_applied(struct fake *fake); /* a gateway that waits for it */
+void fake_reach_cacheq(struct fake *fake);   /* cacheq has applied everything, and reports it */
 void fake_answer_reads(struct fake *fake);
 void fake_restart_raft(struct fake *fake);
 void fake_restart_storage(struct fake *fake);
 void fake_restart_worker(struct fake *fake, enum proc worker, uint64_t start_id);
-void fake_supervisor_says(struct fake *fake, char byte);
+void fake_supervisor_sends(struct fake *fake, char byte);
 void fake_reload(struct fake *fake, const char *settings);
 bool fake_gateway_has_ended(struct fake *fake, int *status);
 

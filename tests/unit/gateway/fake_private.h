@@ -7,6 +7,6 @@
 
 /* settings: as of fake_options; they do not change where things are. */
 void fake_paths(const struct fake *fake, const char *settings, struct node_paths *paths);
-void fake_on_control(struct fake *fake); /* the gateway said something to its supervisor */
+void fake_on_control(struct fake *fake); /* the gateway sent something to its supervisor */
 
 #endif

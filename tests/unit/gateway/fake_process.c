@@ -64,7 +64,7 @@ void fake_on_control(struct fake *fake)
     }
 }
 
-void fake_supervisor_says(struct fake *fake, char byte)
+void fake_supervisor_sends(struct fake *fake, char byte)
 {
     cr_assert_eq(send(fake->control, &byte, 1, MSG_NOSIGNAL), 1);
 }
@@ -87,7 +87,7 @@ void fake_reload(struct fake *fake, const char *settings)
     close(fd);
     /* Control messages are worked off in order. */
     fake->heartbeat_echoed = false;
-    fake_supervisor_says(fake, PROC_CONTROL_HEARTBEAT);
+    fake_supervisor_sends(fake, PROC_CONTROL_HEARTBEAT);
     FAKE_WAIT(fake, fake->heartbeat_echoed);
 }
 
@@ -107,8 +107,8 @@ static int fake_listen(uint16_t *port)
 
 #define FAKE_PROGRAM "insi-gateway"
 
-/* The gateway runs in this same program, started anew, because neither NNG (which Criterion uses
- * too) nor LMDB may be carried across a fork. Under this name it is no test. */
+/* The gateway runs in this same program, executed again, because neither NNG (which Criterion uses
+ * too) nor LMDB may be carried across a fork. Under this name it runs no tests. */
 __attribute__((constructor)) static void fake_be_gateway(int argc, char **argv)
 {
     if (argc > 1 && strcmp(argv[0], FAKE_PROGRAM) == 0)
@@ -132,7 +132,7 @@ static _Noreturn void fake_exec_gateway(const struct fake *fake, int control, in
     for (int i = 0; i < count; i++)
         copies[i] = fcntl(from[i], F_DUPFD, 100);
     for (int i = 0; i < count; i++)
-        dup2(copies[i], STDERR_FILENO + i); /* 2, then PROC_FD_CONTROL and those behind it */
+        dup2(copies[i], STDERR_FILENO + i); /* 2, then PROC_FD_CONTROL and those after it */
     close_range((unsigned)(STDERR_FILENO + count), ~0u, 0);
     if (descriptors != 0) {
         setrlimit(RLIMIT_NOFILE, &(struct rlimit){descriptors, descriptors});

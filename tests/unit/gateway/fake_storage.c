@@ -151,7 +151,7 @@ void fake_storage_reach(struct fake *fake)
     }
     fake_reach_cacheq(fake);
     board_write_applied(fake->board, PROC_STORAGE, fake->index);
-    fake_tell_applied(fake);
+    fake_report_applied(fake);
 }
 
 void fake_add_key(struct fake *fake, const char *name, char out[TOKEN_APIKEY_BYTES])

@@ -457,11 +457,11 @@ static void watching_on_frame(struct watching *watching, struct slice head, stru
         seen |= key;
     }
     if (index != NULL) {
-        uint64_t told = (uint64_t)json_integer_value(index);
-        cr_assert_gt(told, watching->index, "%lu after %lu", told, watching->index);
-        watching->index = told;
-        watching_expect_state(watching, told);
-        cr_assert_eq(strtoull(before + 4, NULL, 10), told);
+        uint64_t reported = (uint64_t)json_integer_value(index);
+        cr_assert_gt(reported, watching->index, "%lu after %lu", reported, watching->index);
+        watching->index = reported;
+        watching_expect_state(watching, reported);
+        cr_assert_eq(strtoull(before + 4, NULL, 10), reported);
     }
     json_decref(frame);
 }

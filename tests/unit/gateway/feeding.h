@@ -2,7 +2,7 @@
  * subscribers, and clients that apply their frames to a map of their own.
  *
  * The test remembers the state at every index. So a client can check its map at each index that it
- * is told, and a map can be lost and written again. */
+ * gets, and a map can be lost and written again. */
 #ifndef INSI_TESTS_UNIT_GATEWAY_FEEDING_H
 #define INSI_TESTS_UNIT_GATEWAY_FEEDING_H
 
@@ -29,7 +29,7 @@ extern struct feeding {
     struct rng rng;
     struct timers timers;
     uint64_t probed_ms;       /* time_ms at the last feed_wake */
-    uint64_t now_ns, call_ns; /* call_ns: what looking at the clock takes */
+    uint64_t now_ns, call_ns; /* call_ns: the time to read the clock */
     uint64_t call_ms;         /* the same in cluster time */
     uint64_t question;        /* of a read, for raft; 0: none */
     uint64_t awaited;         /* by the feed */
@@ -51,7 +51,7 @@ void feeding_stop(void);
 struct slice feeding_key(unsigned key);
 struct slice feeding_value(uint32_t version); /* valid until the next call */
 
-/* Cluster time goes on by this much. Compare with seconds only, because real time passes, too. */
+/* Cluster time advances by this much. Compare with seconds only, because real time passes, too. */
 void feeding_pass_time(uint64_t ms);
 
 /* Appends an entry that sets or deletes keys, and has the map apply it. */
@@ -60,7 +60,7 @@ struct feeding_write {
     bool is_delete;
 };
 void feeding_log(const struct feeding_write *writes, unsigned count);
-void feeding_apply(uint64_t index); /* the map applies the log up to here, and says so */
+void feeding_apply(uint64_t index); /* the map applies the log up to here, and reports it */
 void feeding_set(unsigned key);     /* one entry, applied */
 void feeding_delete(unsigned key);
 void feeding_skip(void);               /* entries that concern other workers */

@@ -65,7 +65,7 @@ static void on_unclaimed(void *arg, const struct command *command,
 static void on_done(void *arg, const struct inflight_outcome *outcome)
 {
     struct client *client = arg;
-    client->told++;
+    client->reports++;
     client->error = outcome->error;
     client->index = outcome->index;
     if (outcome->detail.len > 0 && outcome->detail.len < sizeof(client->item))
@@ -156,7 +156,7 @@ struct sent begin_waiting(struct client *client, uint64_t wait_ms)
     cr_assert_eq(begin(client, wait_ms), 0);
     struct sent sent = *find_last(COMMAND_QUEUE_POP);
     result(&sent, E_WAITING, "");
-    cr_assert_eq(client->told, 0);
+    cr_assert_eq(client->reports, 0);
     return sent;
 }
 
@@ -168,6 +168,6 @@ void pass_ms(uint64_t ms)
 
 void expect(const struct client *client, int error)
 {
-    cr_assert_eq(client->told, 1);
+    cr_assert_eq(client->reports, 1);
     cr_assert_eq(client->error, error, "%s", error_name(client->error));
 }

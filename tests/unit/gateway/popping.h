@@ -1,5 +1,5 @@
 /* popping.h - what the tests of waiting pops share: pops over a wire that is played, at the time
- * that the test says. */
+ * that the test sets. */
 #ifndef INSI_TESTS_UNIT_GATEWAY_POPPING_H
 #define INSI_TESTS_UNIT_GATEWAY_POPPING_H
 
@@ -32,13 +32,13 @@ struct popping {
     uint64_t index;
     uint32_t level;
     struct scope scope; /* of the next pops */
-    unsigned served;    /* of sent: looked at for openings */
+    unsigned served;    /* entries of `sent` that were checked for openings */
 };
 
 extern struct popping rig;
 
 struct client {
-    unsigned told;
+    unsigned reports;
     int error;
     uint64_t index;
     char item[16];
@@ -48,7 +48,7 @@ struct client {
 void popping_start(void);
 void popping_stop(void);
 
-/* What the worker says of it. */
+/* The worker's result for it. */
 void result(const struct sent *sent, int error, const char *item);
 void serve(void); /* sessions open by themselves */
 
@@ -61,6 +61,6 @@ int begin(struct client *client, uint64_t wait_ms);
 struct sent begin_waiting(struct client *client, uint64_t wait_ms);
 
 void pass_ms(uint64_t ms);
-void expect(const struct client *client, int error); /* it was told once, and that */
+void expect(const struct client *client, int error); /* it got exactly one result: this one */
 
 #endif

@@ -92,19 +92,19 @@ void reading_apply(uint64_t index)
     board_write_applied(reading.board, PROC_STORAGE, index);
 }
 
-static int on_look(struct map *map, MDB_txn *txn, void *arg)
+static int on_visit(struct map *map, MDB_txn *txn, void *arg)
 {
-    struct look *look = arg;
-    look->count++;
-    if (look->meanwhile != NULL)
-        look->meanwhile();
-    return look->finds_damage ? E_CORRUPT : map_read_applied(map, txn, &look->index);
+    struct visit *visit = arg;
+    visit->count++;
+    if (visit->meanwhile != NULL)
+        visit->meanwhile();
+    return visit->finds_damage ? E_CORRUPT : map_read_applied(map, txn, &visit->index);
 }
 
-int reading_try_read(enum read_mode mode, uint64_t index, struct look *look)
+int reading_try_read(enum read_mode mode, uint64_t index, struct visit *visit)
 {
-    *look = (struct look){.meanwhile = look->meanwhile, .finds_damage = look->finds_damage};
-    return read_now(reading.reads, mode, index, on_look, look);
+    *visit = (struct visit){.meanwhile = visit->meanwhile, .finds_damage = visit->finds_damage};
+    return read_now(reading.reads, mode, index, on_visit, visit);
 }
 
 void reading_on_wake(void *arg, int error, enum read_mode mode, uint64_t index)
@@ -124,7 +124,7 @@ void reading_begin(struct waiter *waiter, enum read_mode mode)
     cr_assert_eq(read_wait_begin(reading.reads, &waiter->read, mode, waiter->index), 0);
 }
 
-void reading_apply_and_tell(uint64_t index)
+void reading_apply_and_report(uint64_t index)
 {
     reading_apply(index);
     reads_on_applied(reading.reads, index);

@@ -28,17 +28,17 @@ struct board_lease reading_lease(uint64_t term, uint64_t end_ns, uint64_t commit
 void reading_write_lease(uint64_t term, uint64_t end_ns, uint64_t commit);
 
 void reading_make_map(void);
-void reading_store(uint64_t index);          /* the map has it, the board does not say so */
-void reading_apply(uint64_t index);          /* both */
-void reading_apply_and_tell(uint64_t index); /* and the worker tells this gateway */
+void reading_store(uint64_t index);            /* the map has it, the board does not show it */
+void reading_apply(uint64_t index);            /* both */
+void reading_apply_and_report(uint64_t index); /* and the worker notifies this gateway */
 
-struct look {
+struct visit {
     unsigned count;
     uint64_t index; /* of the state that was seen */
     void (*meanwhile)(void);
     bool finds_damage;
 };
-int reading_try_read(enum read_mode mode, uint64_t index, struct look *look);
+int reading_try_read(enum read_mode mode, uint64_t index, struct visit *visit);
 
 struct waiter {
     struct read_wait read;

@@ -36,7 +36,7 @@ struct client {
     unsigned code; /* of its goodbye; 0: none */
     bool is_aborted;
     uint64_t taken;
-    int placed; /* what its request was told; -1: nothing */
+    int placed; /* the result of its request; -1: none */
 };
 
 void subscribing_start(void);

@@ -1,4 +1,4 @@
-/* test_admin_rpc.c - questions about the cluster: who is told what, and what is asked again. */
+/* test_admin_rpc.c - questions about the cluster: their results, and which are asked again. */
 #include <criterion/criterion.h>
 
 #include "base/clock.h"
@@ -33,7 +33,7 @@ TestSuite(admin_rpc, .init = start);
 
 struct caller {
     struct wait *wait;
-    unsigned told;
+    unsigned reports;
     int error;
     bool has_cluster;
     char detail[32];
@@ -42,7 +42,7 @@ struct caller {
 static void on_done(void *arg, const struct admin_result *answer)
 {
     struct caller *caller = arg;
-    caller->told++;
+    caller->reports++;
     caller->error = answer->error;
     caller->has_cluster = answer->cluster != NULL;
     cr_assert_lt(answer->detail.len, sizeof(caller->detail));
@@ -85,18 +85,18 @@ Test(admin_rpc, each_answer_finds_its_question)
     answer_cluster(sent[1]); /* not of that kind */
     answer_change(sent[0], 0, "");
     answer_cluster(sent[1] + 1);
-    cr_assert_eq(cluster.told + change.told, 0);
+    cr_assert_eq(cluster.reports + change.reports, 0);
     answer_change(sent[1], E_CONFLICT, "it is a member already");
-    cr_assert_eq(change.told, 1);
+    cr_assert_eq(change.reports, 1);
     cr_assert_eq(change.error, E_CONFLICT);
     cr_assert_str_eq(change.detail, "it is a member already");
     answer_cluster(sent[0]);
-    cr_assert_eq(cluster.told, 1);
+    cr_assert_eq(cluster.reports, 1);
     cr_assert_eq(cluster.error, 0);
     cr_assert(cluster.has_cluster);
     answer_cluster(sent[0]); /* twice */
     answer_change(sent[1], 0, "");
-    cr_assert_eq(cluster.told + change.told, 2);
+    cr_assert_eq(cluster.reports + change.reports, 2);
     cr_assert_eq(fake_time_next_ns(), UINT64_MAX);
 }
 
@@ -112,7 +112,7 @@ Test(admin_rpc, what_cannot_be_sent_waits_for_raft)
     cr_assert_eq(sent_count, 2);
     answer_cluster(sent[0]);
     answer_change(sent[1], 0, "");
-    cr_assert_eq(cluster.told + change.told, 2);
+    cr_assert_eq(cluster.reports + change.reports, 2);
     cr_assert_eq(change.error, 0);
 }
 
@@ -127,7 +127,7 @@ Test(admin_rpc, a_busy_link_is_tried_again_after_a_moment)
     fake_time_pass(0);
     cr_assert_eq(sent_count, 1);
     answer_cluster(sent[0]);
-    cr_assert_eq(cluster.told, 1);
+    cr_assert_eq(cluster.reports, 1);
 }
 
 Test(admin_rpc, with_the_connection_a_change_is_lost_and_a_question_asked_again)
@@ -139,21 +139,21 @@ Test(admin_rpc, with_the_connection_a_change_is_lost_and_a_question_asked_again)
     begin(&unsent, true);
     admin_rpc_on_down(&rpc);
     fake_time_pass(0);
-    cr_assert_eq(change.told, 1);
+    cr_assert_eq(change.reports, 1);
     cr_assert_eq(change.error, E_OUTCOME_UNKNOWN);
-    cr_assert_eq(cluster.told + unsent.told, 0);
+    cr_assert_eq(cluster.reports + unsent.reports, 0);
     answer_cluster(sent[1]); /* of the connection that is over */
-    cr_assert_eq(cluster.told, 0);
+    cr_assert_eq(cluster.reports, 0);
     wire_error = 0;
     admin_rpc_on_up(&rpc);
     cr_assert_eq(sent_count, 4);
     answer_cluster(sent[2]);
     answer_change(sent[3], 0, "");
-    cr_assert_eq(cluster.told, 1);
+    cr_assert_eq(cluster.reports, 1);
     cr_assert_eq(unsent.error, 0);
 }
 
-Test(admin_rpc, at_its_deadline_each_is_told_what_can_be_known)
+Test(admin_rpc, at_its_deadline_each_gets_what_can_be_known)
 {
     struct caller cluster, change, unsent;
     begin(&cluster, false);
@@ -162,7 +162,7 @@ Test(admin_rpc, at_its_deadline_each_is_told_what_can_be_known)
     begin(&unsent, true);
     fake_now_ns += TIMEOUT_NS - 1;
     fake_time_pass(0);
-    cr_assert_eq(cluster.told + change.told + unsent.told, 0);
+    cr_assert_eq(cluster.reports + change.reports + unsent.reports, 0);
     fake_now_ns++;
     cr_assert_leq(fake_time_next_ns(), fake_now_ns);
     fake_time_pass(0);
@@ -171,10 +171,10 @@ Test(admin_rpc, at_its_deadline_each_is_told_what_can_be_known)
     cr_assert_eq(change.error, E_OUTCOME_UNKNOWN);
     cr_assert_eq(unsent.error, E_NO_LEADER);
     answer_change(sent[1], 0, "");
-    cr_assert_eq(change.told, 1);
+    cr_assert_eq(change.reports, 1);
 }
 
-Test(admin_rpc, one_that_is_ended_is_told_nothing)
+Test(admin_rpc, one_that_is_ended_gets_no_callback)
 {
     struct caller caller;
     begin(&caller, false);
@@ -183,7 +183,7 @@ Test(admin_rpc, one_that_is_ended_is_told_nothing)
     answer_cluster(sent[0]);
     fake_now_ns += TIMEOUT_NS;
     fake_time_pass(0);
-    cr_assert_eq(caller.told, 0);
+    cr_assert_eq(caller.reports, 0);
     cr_assert_eq(fake_time_next_ns(), UINT64_MAX);
 }
 
@@ -196,5 +196,5 @@ Test(admin_rpc, their_number_is_bounded)
     answer_cluster(sent[ADMIN_RPC_MAX / 2]);
     cr_assert_eq(begin(&callers[ADMIN_RPC_MAX], false), 0);
     answer_cluster(sent[ADMIN_RPC_MAX]);
-    cr_assert_eq(callers[ADMIN_RPC_MAX].told, 1);
+    cr_assert_eq(callers[ADMIN_RPC_MAX].reports, 1);
 }

@@ -6,7 +6,7 @@
 
 TestSuite(apikey_refs, .timeout = 60);
 
-Test(apikey_refs, many_keys_are_told_apart_and_forgotten)
+Test(apikey_refs, many_keys_are_distinguished_and_forgotten)
 {
     struct apikey_refs keys = {0};
     struct apikey_ref *taken[300];
@@ -35,11 +35,11 @@ Test(apikey_refs, many_keys_are_told_apart_and_forgotten)
 }
 
 /* Keys come and go in the middle of a round. */
-Test(apikey_refs, a_round_looks_at_every_key_once)
+Test(apikey_refs, a_round_visits_every_key_once)
 {
     struct apikey_refs keys = {0};
     struct apikey_ref *taken[300] = {NULL}, *key;
-    unsigned looks[300] = {0};
+    unsigned checks[300] = {0};
     uint8_t hash[SHA256_BYTES] = {0};
     for (unsigned i = 0; i < 200; i++) {
         hash[0] = (uint8_t)(i % 7);
@@ -48,19 +48,19 @@ Test(apikey_refs, a_round_looks_at_every_key_once)
     }
     apikey_refs_begin_round(&keys);
     for (unsigned steps = 0; (key = apikey_refs_next(&keys)) != NULL; steps++) {
-        cr_assert(keys.is_looking);
-        looks[key->hash[20] + 256 * key->hash[21]]++;
+        cr_assert(keys.is_in_round);
+        checks[key->hash[20] + 256 * key->hash[21]]++;
         if (steps >= 100)
             continue;
-        apikey_ref_release(&keys, &taken[steps]); /* looked at or not */
+        apikey_ref_release(&keys, &taken[steps]); /* checked or not */
         hash[0] = (uint8_t)(steps % 7);
         hash[20] = (uint8_t)(200 + steps);
         hash[21] = (uint8_t)((200 + steps) >> 8);
         taken[200 + steps] = apikey_ref_take(&keys, hash);
     }
-    cr_assert_not(keys.is_looking);
+    cr_assert_not(keys.is_in_round);
     for (unsigned i = 0; i < 300; i++) {
-        cr_assert(looks[i] == 1 || (looks[i] == 0 && i < 100), "%u: %u", i, looks[i]);
+        cr_assert(checks[i] == 1 || (checks[i] == 0 && i < 100), "%u: %u", i, checks[i]);
         apikey_ref_release(&keys, &taken[i]);
     }
     apikey_refs_fini(&keys);

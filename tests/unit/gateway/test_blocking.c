@@ -1,4 +1,4 @@
-/* Pops that wait: proposed in sessions of their own, renewed, cancelled, fed, and told once. */
+/* Pops that wait: proposed in sessions of their own, renewed, cancelled, fed, and answered once. */
 #include "tests/unit/gateway/popping.h"
 
 TestSuite(blocking, .init = popping_start, .fini = popping_stop);
@@ -27,7 +27,7 @@ Test(blocking, an_item_that_comes_while_it_waits_is_its_answer)
     result(&sent, 0, "late");
     expect(&client, 0);
     cr_assert_str_eq(client.item, "late");
-    result(&sent, 0, "late"); /* told twice by the worker: not to the client */
+    result(&sent, 0, "late"); /* the worker reports twice, but the client gets one result */
     expect(&client, 0);
 }
 
@@ -40,12 +40,12 @@ Test(blocking, a_wait_outlasts_the_request_timeout)
         const struct sent *renewal = find_last(COMMAND_QUEUE_WAIT_RENEW);
         result(renewal, 0, "");
     }
-    cr_assert_eq(client.told, 0);
+    cr_assert_eq(client.reports, 0);
     result(&sent, 0, "item");
     expect(&client, 0);
 }
 
-Test(blocking, other_errors_are_told_as_they_are)
+Test(blocking, other_errors_are_reported_as_they_are)
 {
     struct client client;
     struct sent sent = begin_waiting(&client, 30000);
@@ -102,7 +102,7 @@ Test(blocking, a_pop_that_the_worker_gave_up_pops_again_with_what_is_left)
     struct sent first = begin_waiting(&client, 10000);
     pass_ms(4000);
     result(&first, E_QUEUE_EMPTY, "");
-    cr_assert_eq(client.told, 0);
+    cr_assert_eq(client.reports, 0);
     struct sent second = *find_last(COMMAND_QUEUE_POP);
     cr_assert_gt(second.sequence, first.sequence);
     cr_assert_eq(second.wait_ms, 6000);
@@ -110,7 +110,7 @@ Test(blocking, a_pop_that_the_worker_gave_up_pops_again_with_what_is_left)
     expect(&client, 0);
 }
 
-Test(blocking, a_pop_that_may_not_wait_because_too_many_do_is_told_so_and_does_not_ask_again)
+Test(blocking, a_pop_that_may_not_wait_because_too_many_do_gets_the_reason_and_does_not_ask_again)
 {
     struct client client;
     cr_assert_eq(begin(&client, 10000), 0);
@@ -127,7 +127,7 @@ Test(blocking, a_pop_whose_first_result_got_lost_pops_again_when_it_was_given_up
     struct sent first = *find_last(COMMAND_QUEUE_POP);
     pass_ms(QUEUE_WAIT_LEASE_MS);
     result(&first, E_QUEUE_EMPTY, "");
-    cr_assert_eq(client.told, 0);
+    cr_assert_eq(client.reports, 0);
     cr_assert_eq(find_last(COMMAND_QUEUE_POP)->wait_ms, 10000 - QUEUE_WAIT_LEASE_MS);
 }
 
@@ -144,7 +144,7 @@ Test(blocking, at_the_end_of_its_wait_it_is_cancelled_and_only_then_empty)
     const struct sent *cancel = find_last(COMMAND_QUEUE_POP_CANCEL);
     cr_assert(cancel != NULL && cancel->cancelled == sent.sequence);
     cr_assert_eq(cancel->session, sent.session);
-    cr_assert_eq(client.told, 0);
+    cr_assert_eq(client.reports, 0);
     result(cancel, 0, "");
     expect(&client, E_QUEUE_EMPTY);
     cr_assert_eq(blocking_count(rig.blocking), 0);
@@ -156,8 +156,8 @@ Test(blocking, an_item_that_was_handed_over_before_the_cancel_is_not_lost)
     struct sent sent = begin_waiting(&client, 400);
     pass_ms(400);
     result(find_last(COMMAND_QUEUE_POP_CANCEL), E_NOT_FOUND, "");
-    cr_assert_eq(client.told, 0);
-    cr_assert_eq(rig.recalls, 1); /* the item is there: it is asked for */
+    cr_assert_eq(client.reports, 0);
+    cr_assert_eq(rig.recalls, 1); /* the item exists, so the gateway asks for it */
     result(&sent, 0, "item");
     expect(&client, 0);
     cr_assert_str_eq(client.item, "item");
@@ -194,7 +194,7 @@ Test(blocking, of_a_client_that_leaves_the_pop_is_cancelled)
     wait_cancel(client.wait);
     cr_assert_eq(find_last(COMMAND_QUEUE_POP_CANCEL)->cancelled, sent.sequence);
     result(find_last(COMMAND_QUEUE_POP_CANCEL), 0, "");
-    cr_assert_eq(client.told, 0);
+    cr_assert_eq(client.reports, 0);
     cr_assert_eq(blocking_count(rig.blocking), 0);
     /* also before it is known whether it waits */
     cr_assert_eq(begin(&client, 30000), 0);
@@ -203,11 +203,11 @@ Test(blocking, of_a_client_that_leaves_the_pop_is_cancelled)
     cr_assert_eq(find_last(COMMAND_QUEUE_POP_CANCEL)->cancelled, sent.sequence);
     result(&sent, 0, "nobody's");
     cr_assert_eq(rig.unclaimed, 1);
-    cr_assert_eq(client.told, 0);
+    cr_assert_eq(client.reports, 0);
     cr_assert_eq(blocking_count(rig.blocking), 0);
 }
 
-Test(blocking, a_client_that_closed_its_end_is_noticed_when_it_is_looked_for)
+Test(blocking, a_client_that_closed_its_end_is_noticed_when_it_is_polled)
 {
     struct client client;
     begin_waiting(&client, 30000);
@@ -235,7 +235,7 @@ Test(blocking, when_the_process_is_to_end_nobody_waits_any_more)
 
 /* ---- when nothing can be applied ---- */
 
-Test(blocking, without_a_leader_for_too_long_nobody_can_tell_what_becomes_of_it)
+Test(blocking, without_a_leader_for_too_long_nobody_knows_what_becomes_of_it)
 {
     struct client client;
     begin_waiting(&client, 60000);
@@ -243,7 +243,7 @@ Test(blocking, without_a_leader_for_too_long_nobody_can_tell_what_becomes_of_it)
     blocking_on_leader(rig.blocking, false);
     pass_ms(1);
     pass_ms(TIMEOUT_MS - 1);
-    cr_assert_eq(client.told, 0);
+    cr_assert_eq(client.reports, 0);
     pass_ms(1);
     pass_ms(0);
     expect(&client, E_OUTCOME_UNKNOWN);

@@ -12,7 +12,7 @@ Test(blocking_bounds, a_long_wait_does_not_use_up_the_window_for_others)
         result(find_last(COMMAND_QUEUE_POP), 0, "item");
         expect(&other, 0);
     }
-    cr_assert_eq(patient.told, 0);
+    cr_assert_eq(patient.reports, 0);
     cr_assert_gt(rig.session_count, 1);
     result(&sent, 0, "mine");
     expect(&patient, 0);
@@ -36,7 +36,7 @@ Test(blocking_bounds, a_long_wait_does_not_have_the_worker_keep_what_others_pop)
     }
     cr_assert_leq(there, BLOCKING_HEAVY_BYTES);
     cr_assert_eq(rig.session_count, 2, "one in which nothing waits does for all");
-    cr_assert_eq(patient.told, 0);
+    cr_assert_eq(patient.reports, 0);
 }
 
 /* Cancels and renewals are nobody's: a connection that has all the pops it may does not hold up
@@ -96,16 +96,16 @@ static struct keeper *keeper_of(uint64_t session)
     return &keepers[i];
 }
 
-static unsigned looked_at; /* of what was sent */
+static unsigned checked; /* of what was sent */
 
 /* What the floors that were sent leave there, in items of 1 MiB. */
 static unsigned kept(void)
 {
     unsigned count = 0;
-    for (; looked_at < rig.sent_count; looked_at++) {
-        struct keeper *keeper = keeper_of(rig.sent[looked_at].session);
-        if (rig.sent[looked_at].floor > keeper->floor)
-            keeper->floor = rig.sent[looked_at].floor;
+    for (; checked < rig.sent_count; checked++) {
+        struct keeper *keeper = keeper_of(rig.sent[checked].session);
+        if (rig.sent[checked].floor > keeper->floor)
+            keeper->floor = rig.sent[checked].floor;
     }
     for (unsigned i = 0; i < KEEPERS; i++) {
         for (unsigned j = 0; j < keepers[i].count; j++)
@@ -169,10 +169,10 @@ Test(blocking_bounds, before_the_last_session_is_used_up_the_waiters_of_one_are_
     cr_assert_eq(count_of(COMMAND_QUEUE_POP_CANCEL), 0);
     cr_assert_lt(count_of(COMMAND_QUEUE_WAIT_CARRY), 100);
     result(find_last(COMMAND_QUEUE_WAIT_CARRY), 0, "mine");
-    unsigned told = 0;
+    unsigned reports = 0;
     for (unsigned i = 0; i < BLOCKING_SESSIONS; i++)
-        told += patient[i].told;
-    cr_assert_eq(told, 1);
+        reports += patient[i].reports;
+    cr_assert_eq(reports, 1);
 }
 
 /* Uses up sessions until the carry of a waiter is under way. Returns that waiter, and its pop. */
@@ -205,7 +205,7 @@ Test(blocking_bounds, a_carry_that_comes_too_late_leaves_the_item_to_the_pop)
     struct sent pop, carry;
     const struct client *client = begin_carry(&pop, &carry);
     result(&carry, E_NOT_FOUND, "");
-    cr_assert_eq(client->told, 0);
+    cr_assert_eq(client->reports, 0);
     result(&pop, 0, "mine");
     expect(client, 0);
 }
@@ -237,17 +237,17 @@ Test(blocking_bounds, below_level_4_the_waiters_of_one_session_go_on_in_another)
     rig.level = 3;
     cr_assert_eq(pop_large(patient, 400, true), 0);
     for (unsigned i = 0; i < BLOCKING_SESSIONS; i++)
-        cr_assert_eq(patient[i].told, 0);
+        cr_assert_eq(patient[i].reports, 0);
     cr_assert_gt(count_of(COMMAND_QUEUE_POP_CANCEL), 0);
     cr_assert_lt(count_of(COMMAND_QUEUE_POP_CANCEL), 100);
     struct sent moved = *find_last(COMMAND_QUEUE_POP);
     for (unsigned i = rig.sent_count; moved.wait_ms < 50000; i--)
         moved = rig.sent[i - 1];
     result(&moved, 0, "mine");
-    unsigned told = 0;
+    unsigned reports = 0;
     for (unsigned i = 0; i < BLOCKING_SESSIONS; i++)
-        told += patient[i].told;
-    cr_assert_eq(told, 1);
+        reports += patient[i].reports;
+    cr_assert_eq(reports, 1);
 }
 
 Test(blocking_bounds, when_none_can_be_emptied_pops_are_refused_and_the_worker_keeps_no_more)
@@ -272,7 +272,7 @@ Test(blocking_bounds, one_that_waits_in_each_session_does_not_use_up_all_windows
         }
     }
     for (unsigned i = 0; i < 10; i++)
-        cr_assert_eq(patient[i].told, 0);
+        cr_assert_eq(patient[i].reports, 0);
 }
 
 Test(blocking_bounds, a_session_goes_when_a_cancel_that_came_too_late_has_its_result)

@@ -93,7 +93,7 @@ Test(calls, what_is_absent_is_404_and_named)
     answer_fini(&got);
 }
 
-Test(calls, preconditions_are_409)
+Test(calls, conditions_are_409)
 {
     expect_post(BASE "/setnx", "{\"key\":\"k\",\"value\":\"1\"}", 200, NULL);
     expect_post(BASE "/setnx", "{\"key\":\"k\",\"value\":\"2\"}", 409, "CONFLICT");
@@ -321,7 +321,7 @@ Test(calls, unknown_paths_are_404)
     }
 }
 
-Test(calls, wrong_methods_are_405_and_say_which_is_right)
+Test(calls, wrong_methods_are_405_and_report_which_is_right)
 {
     struct answer answer = get(BASE "/set");
     answer_expect(&answer, 405, "METHOD_NOT_ALLOWED");

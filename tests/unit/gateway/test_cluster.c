@@ -53,7 +53,7 @@ static void expect_call(const char *method, const char *target, const char *body
     finish_with(begin(method, target, body), status, error_type, NULL);
 }
 
-/* ---- who belongs to it ---- */
+/* ---- its members ---- */
 
 static void answer_cluster(uint64_t id)
 {
@@ -186,7 +186,7 @@ Test(cluster, a_question_outlives_a_restart_of_raft)
     finish_with(fd, 200, NULL, NULL);
 }
 
-Test(cluster, a_raft_that_says_nothing_is_503)
+Test(cluster, a_raft_that_is_silent_is_503)
 {
     fake_start(&fake, "limits: {requestTimeout: 500ms}\n");
     finish_with(begin("GET", CLUSTER, NULL), 503, "NO_LEADER", "does not answer");
@@ -247,7 +247,7 @@ Test(cluster, changes_are_passed_on_and_answered_when_they_are_done)
     finish_with(fd, 200, NULL, NULL);
 }
 
-Test(cluster, refused_changes_say_why)
+Test(cluster, refused_changes_report_why)
 {
     static const struct {
         int error;
@@ -329,7 +329,7 @@ static void start_as(uint32_t standing)
     fake_set_lease(&fake, false);
     fake_launch(&fake);
     FAKE_WAIT(&fake, link_is_up(fake.raft));
-    fake_say_leader(&fake, false);
+    fake_report_leader(&fake, false);
     fake_pass_ms(&fake, 50);
 }
 
@@ -342,7 +342,7 @@ static void expect_no_leader(const char *message)
                 message);
 }
 
-Test(cluster, without_a_leader_requests_are_told_what_is_missing)
+Test(cluster, without_a_leader_requests_learn_what_is_missing)
 {
     start_as(BOARD_STANDING_MEMBER);
     uint64_t start_ms = clock_boot_ms();
@@ -350,14 +350,14 @@ Test(cluster, without_a_leader_requests_are_told_what_is_missing)
     cr_assert_geq(clock_boot_ms() - start_ms, 700 + 500 + 700); /* readyz is less patient */
 }
 
-Test(cluster, a_node_that_waits_to_be_let_in_says_so_and_serves_when_it_is)
+Test(cluster, a_node_that_waits_to_be_let_in_reports_it_and_serves_when_it_is)
 {
     start_as(BOARD_STANDING_WAITING);
     expect_no_leader("has not joined a cluster yet");
     fake_reload(&fake, NULL); /* what follows must not time out */
     int fd = begin("POST", BASE "/set", "{\"key\":\"k\",\"value\":\"v\"}");
     fake.standing = BOARD_STANDING_MEMBER;
-    fake_say_leader(&fake, true);
+    fake_report_leader(&fake, true);
     fake_set_lease(&fake, false);
     finish_with(fd, 200, NULL, NULL);
     expect_call("GET", BASE "/get?key=k", NULL, 200, NULL);

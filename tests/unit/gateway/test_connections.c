@@ -202,7 +202,7 @@ Test(connections, http_2_is_not_spoken_in_clear_text)
     close(fd);
 }
 
-Test(connections, somebody_who_never_says_anything_is_given_up)
+Test(connections, somebody_who_never_sends_anything_is_given_up)
 {
     int silent = client_connect(&fake), slow = client_connect(&fake);
     send_text(slow, "GET /heal");
@@ -238,8 +238,8 @@ static void start_with_few_descriptors(unsigned descriptors)
     fake_launch(&fake);
 }
 
-/* 200 clients, of which the gateway has room for some. All are served in the end, and meanwhile
- * nobody burns time on those that wait. */
+/* 200 clients, of which the gateway has descriptors for some. All are served in the end, and
+ * meanwhile nobody burns time on those that wait. */
 static void serve_more_than_fit(void)
 {
     char bytes[512];
@@ -272,7 +272,7 @@ Test(limits, running_out_of_descriptors_is_survived, .fini = stop, .timeout = 60
     serve_more_than_fit();
 }
 
-/* Without a token, too: it is looked at when the request is complete. */
+/* Without a token, too: it is checked when the request is complete. */
 static void refuse_more_bodies_than_fit(void)
 {
     enum { CLIENTS = 200, FIT = 157, SENT = 60000 };
@@ -362,7 +362,7 @@ static void expect_end(int expected)
 Test(connections, a_stop_without_connections_is_at_once)
 {
     uint64_t started_ms = clock_boot_ms();
-    fake_supervisor_says(&fake, PROC_CONTROL_STOP);
+    fake_supervisor_sends(&fake, PROC_CONTROL_STOP);
     expect_end(0);
     timing_expect_below(clock_boot_ms() - started_ms, 4000);
 }
@@ -379,8 +379,8 @@ Test(connections, a_stop_lets_requests_finish_and_idle_connections_go)
     client_send(busy, bytes, len);
     FAKE_WAIT(&fake, fake.held_count > 0);
     uint64_t stopped_ms = clock_boot_ms();
-    fake_supervisor_says(&fake, PROC_CONTROL_STOP);
-    fake_supervisor_says(&fake, PROC_CONTROL_HEARTBEAT);
+    fake_supervisor_sends(&fake, PROC_CONTROL_STOP);
+    fake_supervisor_sends(&fake, PROC_CONTROL_HEARTBEAT);
     FAKE_WAIT(&fake, fake.heartbeat_echoed);
     fake_pass_ms(&fake, 10);
     client_send(idle, bytes,
@@ -413,13 +413,13 @@ Test(connections, a_stop_does_not_wait_for_ever)
     client_send(busy, bytes,
                 client_format(bytes, sizeof(bytes), "POST", BASE "/set", fake_root(), SET));
     FAKE_WAIT(&fake, fake.proposals > 0);
-    fake_supervisor_says(&fake, PROC_CONTROL_STOP);
+    fake_supervisor_sends(&fake, PROC_CONTROL_STOP);
     expect_end(0);
     close(busy);
 }
 
 Test(connections, a_heartbeat_is_answered)
 {
-    fake_supervisor_says(&fake, PROC_CONTROL_HEARTBEAT);
+    fake_supervisor_sends(&fake, PROC_CONTROL_HEARTBEAT);
     FAKE_WAIT(&fake, fake.heartbeat_echoed);
 }

@@ -69,7 +69,7 @@ Test(feed, gives_the_state_if_the_index_is_not_known)
     cr_assert_eq(client.index, feeding.last_index);
 }
 
-Test(feed, goes_on_after_an_index)
+Test(feed, continues_after_an_index)
 {
     feeding_set(1);
     watching_begin(&client, &all_a);
@@ -153,7 +153,7 @@ Test(feed, keeps_little_memory_after_a_large_step)
         feeding_log(&(struct feeding_write){.key = i % 4}, 1);
     feeding_apply(feeding.last_index);
     settle();
-    cr_assert_leq(feed->delivery_capacity * sizeof(feed->deliveries[0]), 64u << 10);
+    cr_assert_leq(feed->pending_capacity * sizeof(feed->pending_frames[0]), 64u << 10);
 }
 
 static void set_large(unsigned key)

@@ -28,7 +28,7 @@ static void settle(void)
     watching_settle(&client);
 }
 
-Test(feed_cache, says_how_long_entries_live)
+Test(feed_cache, reports_how_long_entries_live)
 {
     watching_begin(&client, &all);
     settle();
@@ -40,7 +40,7 @@ Test(feed_cache, says_how_long_entries_live)
     cr_assert_float_eq(strtod(ttl + 6, NULL), 1000, 5);
 }
 
-Test(feed_cache, tells_of_an_entry_that_expires_at_its_deadline_and_once)
+Test(feed_cache, reports_an_entry_that_expires_at_its_deadline_and_once)
 {
     watching_begin(&client, &all);
     feeding_set(1);
@@ -48,11 +48,11 @@ Test(feed_cache, tells_of_an_entry_that_expires_at_its_deadline_and_once)
     settle();
     uint64_t due_ns = feeding.feed->timer.due_ns;
     cr_assert_float_eq((double)(due_ns - feeding.now_ns) / NS_PER_S, 1000, 5);
-    const uint64_t told_due = feeding.feed->readers[READER_LIVE].expired_due;
+    const uint64_t reported_due = feeding.feed->readers[READER_LIVE].expired_due;
     client.frames = client.changes = 0;
     feeding_pass_time(1001000);
     feed_wake(feeding.feed);
-    cr_assert_gt(feeding.feed->readers[READER_LIVE].expired_due, told_due);
+    cr_assert_gt(feeding.feed->readers[READER_LIVE].expired_due, reported_due);
     settle();
     cr_assert_eq(client.changes, 2);
     cr_assert_eq(client.map[1], 0);
@@ -66,7 +66,7 @@ Test(feed_cache, tells_of_an_entry_that_expires_at_its_deadline_and_once)
     cr_assert_eq(client.changes, 3);
 }
 
-Test(feed_cache, tells_of_an_entry_that_the_worker_removed_first)
+Test(feed_cache, reports_an_entry_that_the_worker_removed_first)
 {
     watching_begin(&client, &all);
     feeding_set(1);
@@ -78,7 +78,7 @@ Test(feed_cache, tells_of_an_entry_that_the_worker_removed_first)
     cr_assert_not_null(strstr(client.last, "\"expired\":true"), "%s", client.last);
 }
 
-Test(feed_cache, tells_a_client_that_was_away)
+Test(feed_cache, notifies_a_client_that_was_away)
 {
     watching_begin(&client, &all);
     feeding_set(1);
@@ -96,10 +96,10 @@ Test(feed_cache, tells_a_client_that_was_away)
 
 /* An entry expires between the steps of a turn. The second watcher learns of it before the live
  * one, but is not there any more when its sweep ends. */
-Test(feed_cache, tells_live_watchers_although_others_were_told_first)
+Test(feed_cache, notifies_live_watchers_although_others_were_notified_first)
 {
     static struct watching other;
-    for (unsigned looks = 0; looks < 20; looks++) {
+    for (unsigned checks = 0; checks < 20; checks++) {
         other = client = (struct watching){0};
         feeding.ttl_ms = 1000000;
         feeding_set(1);
@@ -114,7 +114,7 @@ Test(feed_cache, tells_live_watchers_although_others_were_told_first)
         feeding.versions += 6 - feeding.versions % 7; /* large: it fills the window */
         feeding_set(3);
         settle();
-        feeding.ttl_ms = 10000 * (looks + 1) - 5000;
+        feeding.ttl_ms = 10000 * (checks + 1) - 5000;
         feeding_set(2);
         settle();
         cr_assert_neq(client.map[2], 0);
@@ -125,7 +125,7 @@ Test(feed_cache, tells_live_watchers_although_others_were_told_first)
         feeding_pass_time(250000);
         watching_end(&other);
         settle();
-        cr_assert_eq(client.map[2], 0, "%u", looks);
+        cr_assert_eq(client.map[2], 0, "%u", checks);
         watching_end(&client);
     }
 }
@@ -142,7 +142,7 @@ static void fall_behind(void)
 
 /* One watcher is behind the snapshot from which the map is loaded, and the other one is ahead: it
  * knows an entry that the map does not have yet. */
-Test(feed_cache, waits_for_a_lost_map_before_it_tells_what_has_expired)
+Test(feed_cache, waits_for_a_lost_map_before_it_reports_what_has_expired)
 {
     static struct watching other;
     watching_begin(&other, &all);
@@ -170,9 +170,9 @@ Test(feed_cache, waits_for_a_lost_map_before_it_tells_what_has_expired)
     watching_end(&other);
 }
 
-/* The node applies an entry late. The client was told of later expirations in its sweep, and its
- * window is full when the live watchers are told of this one. */
-Test(feed_cache, tells_a_full_watcher_later_what_has_expired)
+/* The node applies an entry late. The client was notified of later expirations in its sweep, and
+ * its window is full when the live watchers are notified of this one. */
+Test(feed_cache, notifies_a_full_watcher_later_of_what_has_expired)
 {
     static struct watching other;
     watching_begin(&other, &all);

@@ -19,7 +19,7 @@ static void expect_json(struct change change, bool with_values, const char *expe
     buf_fini(&out);
 }
 
-Test(feed_parts, changes_look_like_the_answers_to_reads)
+Test(feed_parts, changes_resemble_the_answers_to_reads)
 {
     uint8_t number[8];
     bytes_put_u64(number, 41);

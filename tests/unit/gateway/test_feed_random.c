@@ -1,4 +1,4 @@
-/* test_feed_random.c - a client's map is right at every index that it is told, whatever happens:
+/* test_feed_random.c - a client's map is right at every index that it gets, whatever happens:
  * random writes, full windows, steps that end early, changes that are no longer retained, a map
  * that is lost, and clients that come back with an old index. */
 #include <criterion/criterion.h>

@@ -131,7 +131,7 @@ static void add(struct outbox *outbox, unsigned count)
     }
 }
 
-Test(outbox, frames_leave_in_order_whatever_its_room_does)
+Test(outbox, frames_leave_in_order_whatever_its_capacity_does)
 {
     struct outbox outbox = {0};
     struct frame *out[64] = {NULL}, *expected[200] = {NULL};

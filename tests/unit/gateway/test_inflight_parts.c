@@ -4,7 +4,7 @@
 #include "base/error.h"
 #include "writes.h"
 
-static struct told whole, parts[PROC_WORKER_COUNT];
+static struct report whole, parts[PROC_WORKER_COUNT];
 static uint64_t ticket;
 
 static void on_done(void *arg, const struct inflight_outcome *outcome)
@@ -44,8 +44,8 @@ Test(inflight_parts, keeps_a_copy_of_the_first_result_until_the_last_one_arrives
     inflight_on_result(writes.inflight, PROC_CACHEQ, SESSION, ticket, &refusal);
     cr_assert_eq(whole.count, 0);
     writes_result(PROC_STORAGE, ticket, 9, E_ABORTED);
-    writes_expect_told(&parts[PROC_WORKER_SLOT(PROC_STORAGE)], E_ABORTED);
-    writes_expect_told(&parts[PROC_WORKER_SLOT(PROC_CACHEQ)], E_CONFLICT);
+    writes_expect_report(&parts[PROC_WORKER_SLOT(PROC_STORAGE)], E_ABORTED);
+    writes_expect_report(&parts[PROC_WORKER_SLOT(PROC_CACHEQ)], E_CONFLICT);
     cr_assert_str_eq(parts[PROC_WORKER_SLOT(PROC_CACHEQ)].detail, "first");
 }
 
@@ -53,7 +53,7 @@ Test(inflight_parts, shows_no_parts_if_a_result_is_missing_at_the_deadline)
 {
     writes_result(PROC_STORAGE, ticket, 9, 0);
     fake_time_pass(TIMEOUT_NS);
-    writes_expect_told(&whole, E_OUTCOME_UNKNOWN);
+    writes_expect_report(&whole, E_OUTCOME_UNKNOWN);
     cr_assert_eq(parts[0].count, 0);
 }
 
@@ -67,5 +67,5 @@ Test(inflight_parts, forgets_an_aborted_part_when_it_proposes_in_a_new_session)
     writes_result(PROC_CACHEQ, ticket, 12, 0);
     cr_assert_eq(whole.count, 0);
     writes_result(PROC_STORAGE, ticket, 12, 0);
-    writes_expect_told(&whole, 0);
+    writes_expect_report(&whole, 0);
 }

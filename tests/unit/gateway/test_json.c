@@ -49,7 +49,7 @@ Test(json, long_and_foreign_texts_come_back)
     round_trip(slice_of(text, sizeof(text)));
 }
 
-Test(json, utf_8_is_told_from_what_only_looks_like_it)
+Test(json, utf_8_is_distinguished_from_similar_bytes)
 {
     static const struct {
         const char *text;

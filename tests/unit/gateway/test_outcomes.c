@@ -1,4 +1,4 @@
-/* test_outcomes.c - a real gateway in a node whose parts fail: what its clients are told. */
+/* test_outcomes.c - a real gateway in a node whose parts fail: what its clients get. */
 #include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -72,7 +72,7 @@ Test(outcomes, a_write_waits_for_a_leader_and_succeeds)
     int fd = begin_set();
     fake_pass_ms(&fake, 200);
     cr_assert_eq(fake.proposals, 0);
-    fake_say_leader(&fake, true);
+    fake_report_leader(&fake, true);
     finish(fd, 200, NULL);
 }
 
@@ -90,7 +90,7 @@ Test(outcomes, refused_by_raft_in_all_copies_nothing_was_written)
     fake_start(&fake, SHORT);
     expect_call("POST", BASE "/set", SET, 200, NULL);
     int fd = begin_refused_set(E_NO_LEADER);
-    fake_say_leader(&fake, false); /* so that no copy is under way at the deadline */
+    fake_report_leader(&fake, false); /* so that no copy is under way at the deadline */
     finish(fd, 503, "NO_LEADER");
 }
 
@@ -125,7 +125,7 @@ Test(outcomes, a_raft_that_stays_busy_is_429_with_a_time_to_come_back)
     fake_start(&fake, SHORT);
     expect_call("POST", BASE "/set", SET, 200, NULL);
     int fd = begin_refused_set(E_BUSY);
-    fake_say_leader(&fake, false); /* so that no copy is under way at the deadline */
+    fake_report_leader(&fake, false); /* so that no copy is under way at the deadline */
     struct answer answer;
     cr_assert(client_read(&fake, fd, &answer, true));
     close(fd);
@@ -159,12 +159,12 @@ Test(outcomes, a_restart_of_raft_is_a_pause_and_nothing_is_done_twice)
     answer_fini(&answer);
 }
 
-Test(outcomes, a_result_that_was_lost_with_its_worker_is_told_when_that_is_back)
+Test(outcomes, a_result_that_was_lost_with_its_worker_is_reported_when_that_is_back)
 {
     fake_start(&fake, NULL);
     expect_call("POST", BASE "/set", SET, 200, NULL);
     fake.results_are_lost = true;
-    fake.recalls_are_ignored = true; /* it is told without being asked */
+    fake.recalls_are_ignored = true; /* the worker sends it unasked */
     int fd = begin_set();
     FAKE_WAIT(&fake, fake.applied == 2);
     fake.results_are_lost = false;
@@ -185,7 +185,7 @@ Test(outcomes, a_result_that_does_not_come_is_recalled)
     cr_assert_eq(fake.applied, 2);
 }
 
-Test(outcomes, a_session_that_was_forgotten_is_opened_anew_and_no_write_is_lost)
+Test(outcomes, a_session_that_was_forgotten_is_reopened_and_no_write_is_lost)
 {
     fake_start(&fake, NULL);
     expect_call("POST", BASE "/set", SET, 200, NULL);
@@ -254,7 +254,7 @@ Test(outcomes, reads_that_wait_together_share_a_question)
         fds[i] = begin("GET", BASE "/get?key=k", fake_root(), NULL);
     for (unsigned i = 0; i < 2; i++) /* requests are read as they come */
         expect_call("GET", "/healthz", NULL, 200, NULL);
-    fake_say_leader(&fake, true);
+    fake_report_leader(&fake, true);
     for (unsigned i = 0; i < 20; i++)
         finish(fds[i], 404, "NOT_FOUND");
     cr_assert_lt(fake.questions, 20, "%u", fake.questions);
@@ -268,7 +268,7 @@ Test(outcomes, a_read_waits_for_the_worker_to_catch_up)
     fake.mode = FAKE_HOLD;
     int writer = begin("POST", BASE "/set", fake_root(), "{\"key\":\"k\",\"value\":\"new\"}");
     FAKE_WAIT(&fake, fake.held_count == 1);
-    fake.index++; /* committed, told by raft, and not yet applied */
+    fake.index++; /* committed, announced by raft, and not yet applied */
     int reader = begin("GET", BASE "/get?key=k", fake_root(), NULL);
     FAKE_WAIT(&fake, fake.questions == 1);
     fake_pass_ms(&fake, 50);
@@ -303,7 +303,7 @@ Test(outcomes, a_key_made_a_moment_ago_elsewhere_is_not_called_unknown)
     fake.answers_reads = false;
     token_apikey_new(key);
     int fd = begin("GET", BASE "/ping", key, NULL);
-    FAKE_WAIT(&fake, fake.questions == 1); /* not there: a linearizable look first */
+    FAKE_WAIT(&fake, fake.questions == 1); /* missing: a linearizable read comes first */
     fake.answers_reads = true;
     fake_answer_reads(&fake);
     finish(fd, 401, "AUTHENTICATION_FAILED");
@@ -333,7 +333,7 @@ Test(outcomes, ping_and_health_need_no_leader)
     answer_fini(&answer);
     finish(begin("GET", "/healthz", NULL, NULL), 200, NULL);
     finish(begin("GET", "/readyz", NULL, NULL), 503, "NO_LEADER");
-    fake_say_leader(&fake, true);
+    fake_report_leader(&fake, true);
     finish(begin("GET", "/readyz", NULL, NULL), 200, NULL);
 }
 

@@ -1,5 +1,5 @@
-/* test_page.c - pages behind an offset that is walked in steps, while keys come and go between
- * them: what is promised holds, whatever the order of events. */
+/* test_page.c - pages after an offset that is walked in steps, while keys come and go between them:
+ * what is promised holds, whatever the order of events. */
 #include <criterion/criterion.h>
 #include <jansson.h>
 #include <stdio.h>
@@ -174,7 +174,7 @@ static unsigned try_seed(uint64_t seed)
     return steps;
 }
 
-Test(page, an_offset_in_steps_passes_over_as_many_keys_as_it_says)
+Test(page, an_offset_in_steps_passes_over_as_many_keys_as_it_names)
 {
     unsigned most = 0;
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
@@ -201,5 +201,5 @@ static uint64_t fill_page(long reads)
 Test(page, only_a_large_page_ends_when_its_keys_come_from_the_disk)
 {
     cr_assert_eq(fill_page(0), LIMIT_RANGE_ITEMS);
-    cr_assert_eq(fill_page(PAGE_DISK_READS_MAX), LIMIT_SCAN_ITEMS + PAGE_LOOK_KEYS);
+    cr_assert_eq(fill_page(PAGE_DISK_READS_MAX), LIMIT_SCAN_ITEMS + PAGE_BATCH_KEYS);
 }

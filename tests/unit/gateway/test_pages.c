@@ -77,7 +77,7 @@ Test(pages, an_event_source_that_is_refused_for_a_while_comes_again)
     static const char page[] = PAGE "Sec-Fetch-Mode: cors\r\n";
     fake_start(&fake, "limits: {requestTimeout: 50ms}\n"
                       "sessions: {allowedOrigins: [\"https://app.example.org\"]}\n");
-    fake_say_leader(&fake, false);
+    fake_report_leader(&fake, false);
     fake_set_lease(&fake, false);
     expect(ask(stream, ""), 503, "content-type: application/json", true);
     struct answer answer = ask(stream, page);

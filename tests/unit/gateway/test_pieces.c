@@ -31,7 +31,7 @@ struct known { /* a command of which pieces have come */
     uint64_t received_bytes;
 };
 
-struct told {        /* a client */
+struct report {      /* a client */
     struct buf body; /* its own, as long as it waits: half of it is lent */
     unsigned count;
     int error;
@@ -53,7 +53,7 @@ static struct {
     unsigned run_count, dropped_count, whole_count, run_proposed;
     uint64_t bulk_rate, blob_bytes;
     unsigned renewed_count;
-    bool is_full;          /* the worker has no room for another command */
+    bool is_full;          /* the worker has no space for another command */
     uint32_t level;        /* of the cluster */
     uint32_t needed_level; /* by the commands */
 } fake;
@@ -264,11 +264,11 @@ TestSuite(pieces, .init = start, .fini = stop, .timeout = 300);
 
 static void on_done(void *arg, const struct inflight_outcome *outcome)
 {
-    struct told *told = arg;
-    told->count++;
-    told->error = outcome->error;
-    told->index = outcome->index;
-    buf_fini(&told->body);
+    struct report *report = arg;
+    report->count++;
+    report->error = outcome->error;
+    report->index = outcome->index;
+    buf_fini(&report->body);
 }
 
 static struct buf make_bytes(size_t len, unsigned kind)
@@ -283,7 +283,7 @@ static struct buf make_bytes(size_t len, unsigned kind)
 }
 
 /* Takes the bytes. */
-static int begin(struct buf bytes, struct told *told, struct upload **upload)
+static int begin(struct buf bytes, struct report *report, struct upload **upload)
 {
     struct gather_buf command;
     size_t half = bytes.len / 2;
@@ -292,20 +292,20 @@ static int begin(struct buf bytes, struct told *told, struct upload **upload)
     gather_buf_lend(&command, slice_of(bytes.data + half, bytes.len - half));
     const struct upload_command part = {PROC_STORAGE, &command};
     const struct command_upload_params params = {
-        &part, 1, fake.needed_level, NULL, {TIMEOUT_MS, on_done, told}};
-    *told = (struct told){.body = bytes};
+        &part, 1, fake.needed_level, NULL, {TIMEOUT_MS, on_done, report}};
+    *report = (struct report){.body = bytes};
     int error = command_upload_begin(&fake.sender, &params, upload);
     cr_assert_eq(gather_buf_len(&command), error == 0 ? 0 : bytes.len);
     gather_buf_fini(&command);
     if (error != 0)
-        buf_fini(&told->body);
+        buf_fini(&report->body);
     return error;
 }
 
-static void begin_one(size_t len, unsigned kind, struct told *told)
+static void begin_one(size_t len, unsigned kind, struct report *report)
 {
     struct upload *upload;
-    cr_assert_eq(begin(make_bytes(len, kind), told, &upload), 0);
+    cr_assert_eq(begin(make_bytes(len, kind), report, &upload), 0);
 }
 
 static void expect_last(size_t len, unsigned kind)
@@ -316,47 +316,47 @@ static void expect_last(size_t len, unsigned kind)
     buf_fini(&bytes);
 }
 
-static void expect_told(const struct told *told, int error)
+static void expect_report(const struct report *report, int error)
 {
-    cr_assert_eq(told->count, 1);
-    cr_assert_eq(told->error, error, "%s", error_name(told->error));
+    cr_assert_eq(report->count, 1);
+    cr_assert_eq(report->error, error, "%s", error_name(report->error));
 }
 
 /* ---- tests ---- */
 
 Test(pieces, arrive_whole_and_are_answered_once)
 {
-    struct told told;
-    begin_one(5 * COMMAND_PIECE_BYTES + 3, 9, &told);
-    cr_assert_eq(told.count, 0);
+    struct report report;
+    begin_one(5 * COMMAND_PIECE_BYTES + 3, 9, &report);
+    cr_assert_eq(report.count, 0);
     pass_ms(200);
-    expect_told(&told, 0);
-    cr_assert_eq(told.index, fake.index);
+    expect_report(&report, 0);
+    cr_assert_eq(report.index, fake.index);
     expect_last(5 * COMMAND_PIECE_BYTES + 3, 9);
     cr_assert_eq(fake.sender.timer.due_ns, TIMER_NEVER);
 }
 
 Test(pieces, any_mix_survives_lost_connections_and_other_leaders)
 {
-    struct told told[6];
+    struct report report[6];
     unsigned kinds[6];
     size_t sizes[6];
     struct rng rng;
     unsigned done = 0;
     rng_init(&rng, 4711);
     for (unsigned i = 0; i < 6; i++)
-        begin_one(sizes[i] = 1 + rng_below(&rng, 4 << 20), kinds[i] = i, &told[i]);
+        begin_one(sizes[i] = 1 + rng_below(&rng, 4 << 20), kinds[i] = i, &report[i]);
     while (done < 60) {
         unsigned runs = fake.run_count;
         pass_ms(1);
         for (unsigned i = 0; i < 6; i++) {
-            if (told[i].count == 0)
+            if (report[i].count == 0)
                 continue;
-            expect_told(&told[i], 0);
+            expect_report(&report[i], 0);
             if (fake.run_count == runs + 1)
                 expect_last(sizes[i], kinds[i]);
             done++;
-            begin_one(sizes[i] = 1 + rng_below(&rng, 4 << 20), ++kinds[i], &told[i]);
+            begin_one(sizes[i] = 1 + rng_below(&rng, 4 << 20), ++kinds[i], &report[i]);
         }
         if (rng_below(&rng, 100) == 0)
             lose_raft();
@@ -365,103 +365,103 @@ Test(pieces, any_mix_survives_lost_connections_and_other_leaders)
     }
     cr_assert_geq(fake.run_count, 60);
     for (unsigned i = 0; i < 6; i++) {
-        while (told[i].count == 0)
+        while (report[i].count == 0)
             pass_ms(1);
-        expect_told(&told[i], 0);
+        expect_report(&report[i], 0);
     }
 }
 
 /* 10 MB/s: what is under way delays the entries of others, so it has to be little. */
-Test(pieces, leave_room_for_others_on_a_slow_way)
+Test(pieces, leave_space_for_others_on_a_slow_way)
 {
-    struct told told[2];
+    struct report report[2];
     fake.ns_per_mib = 100 * NS_PER_MS;
     for (unsigned i = 0; i < 2; i++)
-        begin_one(20 << 20, i, &told[i]);
+        begin_one(20 << 20, i, &report[i]);
     pass_ms(1000);
     fake.way_bytes_most = 0;
     pass_ms(2000);
     cr_assert_lt(fake.way_bytes_most, 2 << 20, "%zu bytes", fake.way_bytes_most);
     pass_ms(4000); /* longer than their timeout */
-    expect_told(&told[0], 0);
-    expect_told(&told[1], 0);
+    expect_report(&report[0], 0);
+    expect_report(&report[1], 0);
 }
 
 Test(pieces, take_what_a_fast_way_gives)
 {
-    struct told told;
+    struct report report;
     fake.way_ns = 10 * NS_PER_MS;
-    begin_one(100 << 20, 1, &told);
+    begin_one(100 << 20, 1, &report);
     pass_ms(600);
-    expect_told(&told, 0);
+    expect_report(&report, 0);
 }
 
-Test(pieces, wait_for_room_at_the_worker_until_their_timeout_ends)
+Test(pieces, wait_for_space_at_the_worker_until_their_timeout_ends)
 {
-    struct told first, second;
+    struct report first, second;
     fake.is_full = true;
     begin_one(2 << 20, 1, &first);
     pass_ms(TIMEOUT_MS / 2);
     begin_one(2 << 20, 2, &second);
     pass_ms(TIMEOUT_MS / 2 + 100);
-    expect_told(&first, E_BUSY);
+    expect_report(&first, E_BUSY);
     cr_assert_eq(second.count, 0);
     fake.is_full = false;
     pass_ms(200);
-    expect_told(&second, 0);
+    expect_report(&second, 0);
     expect_last(2 << 20, 2);
 }
 
 Test(pieces, without_a_leader_end_and_wrote_nothing)
 {
-    struct told told;
-    begin_one(8 << 20, 1, &told);
+    struct report report;
+    begin_one(8 << 20, 1, &report);
     pass_ms(5);
     lose_raft();
     pass_ms(TIMEOUT_MS - 100);
-    cr_assert_eq(told.count, 0);
+    cr_assert_eq(report.count, 0);
     pass_ms(200);
-    expect_told(&told, E_NO_LEADER);
+    expect_report(&report, E_NO_LEADER);
     inflight_on_leader(fake.inflight, true);
     pass_ms(100);
     cr_assert_eq(fake.run_count, 0);
-    cr_assert_eq(fake.dropped_count, 1); /* their room is given back */
+    cr_assert_eq(fake.dropped_count, 1); /* their space is given back */
 }
 
 /* What it lent is gone with it. */
 Test(pieces, of_a_client_that_leaves_are_given_up_unless_they_are_there)
 {
-    struct told told;
+    struct report report;
     struct upload *upload;
-    cr_assert_eq(begin(make_bytes(3 << 20, 1), &told, &upload), 0);
+    cr_assert_eq(begin(make_bytes(3 << 20, 1), &report, &upload), 0);
     pass_ms(3);
     wait_cancel(upload_wait(upload));
-    buf_fini(&told.body);
+    buf_fini(&report.body);
     pass_ms(200);
-    cr_assert_eq(told.count, 0);
+    cr_assert_eq(report.count, 0);
     cr_assert_eq(fake.run_count, 0);
     cr_assert_eq(fake.dropped_count, 1);
-    cr_assert_eq(begin(make_bytes(100, 1), &told, &upload), 0);
+    cr_assert_eq(begin(make_bytes(100, 1), &report, &upload), 0);
     while (fake.way_count == 0 || fake.run_proposed == 0)
         pass_ms(1);
     wait_cancel(upload_wait(upload));
-    buf_fini(&told.body);
+    buf_fini(&report.body);
     pass_ms(200);
-    cr_assert_eq(told.count, 0);
+    cr_assert_eq(report.count, 0);
     expect_last(100, 1);
 }
 
 Test(pieces, are_bounded)
 {
-    struct told told[4];
+    struct report report[4];
     struct upload *upload;
     for (unsigned i = 0; i < 3; i++)
-        begin_one(100 << 20, i, &told[i]);
-    cr_assert_eq(begin(make_bytes(100 << 20, 1), &told[3], &upload), E_BUSY);
+        begin_one(100 << 20, i, &report[i]);
+    cr_assert_eq(begin(make_bytes(100 << 20, 1), &report[3], &upload), E_BUSY);
     pass_ms(3000);
-    cr_assert_eq(begin(make_bytes(100 << 20, 1), &told[3], &upload), 0);
+    cr_assert_eq(begin(make_bytes(100 << 20, 1), &report[3], &upload), 0);
     pass_ms(3000);
-    expect_told(&told[3], 0);
+    expect_report(&report[3], 0);
 }
 
 /* ---- while there are nodes that know no pieces ---- */
@@ -481,39 +481,39 @@ static struct buf make_cas(size_t value_bytes)
 
 Test(pieces, go_as_one_entry_until_all_nodes_know_pieces)
 {
-    struct told told;
+    struct report report;
     struct upload *upload;
     fake.level = 0;
-    cr_assert_eq(begin(make_cas(2 << 20), &told, &upload), 0);
+    cr_assert_eq(begin(make_cas(2 << 20), &report, &upload), 0);
     pass_ms(100);
-    expect_told(&told, 0);
+    expect_report(&report, 0);
     cr_assert_eq(fake.whole_count, 1);
     cr_assert_eq(fake.run_count, 0);
 }
 
 Test(pieces, too_large_for_one_entry_wait_for_the_upgrade)
 {
-    struct told told;
+    struct report report;
     struct upload *upload;
     fake.level = 0;
-    cr_assert_eq(begin(make_cas(LIMIT_BODY_MAX), &told, &upload), 0);
-    cr_assert_eq(told.count, 0);
+    cr_assert_eq(begin(make_cas(LIMIT_BODY_MAX), &report, &upload), 0);
+    cr_assert_eq(report.count, 0);
     pass_ms(10);
-    expect_told(&told, E_UPGRADE_PENDING);
+    expect_report(&report, E_UPGRADE_PENDING);
     cr_assert_eq(fake.whole_count, 0);
     fake.level = 1;
-    cr_assert_eq(begin(make_cas(LIMIT_BODY_MAX), &told, &upload), 0);
+    cr_assert_eq(begin(make_cas(LIMIT_BODY_MAX), &report, &upload), 0);
     pass_ms(1000);
-    expect_told(&told, 0);
+    expect_report(&report, 0);
 }
 
 Test(pieces, never_run_a_command_that_the_cluster_does_not_know)
 {
-    struct told told;
+    struct report report;
     fake.needed_level = 2;
-    begin_one(5 * COMMAND_PIECE_BYTES, 1, &told);
+    begin_one(5 * COMMAND_PIECE_BYTES, 1, &report);
     pass_ms(200);
-    expect_told(&told, E_UPGRADE_PENDING);
+    expect_report(&report, E_UPGRADE_PENDING);
     cr_assert_eq(fake.run_proposed, 0);
     cr_assert_eq(fake.whole_count, 0);
     cr_assert_eq(fake.dropped_count, 0, "no piece was sent, so none has to be dropped");
@@ -522,7 +522,7 @@ Test(pieces, never_run_a_command_that_the_cluster_does_not_know)
 /* ---- blobs ---- */
 
 struct blob_client {
-    struct told told;
+    struct report report;
     struct upload *upload;
     size_t left;   /* bytes that it has yet to push */
     bool is_stuck; /* it does not finish */
@@ -557,7 +557,7 @@ Test(pieces, of_a_blob_fill_a_slow_way_and_leave_its_queue_short)
     fake.ns_per_mib = 100 * NS_PER_MS;
     cr_assert_eq(begin_blob(&client, 30 << 20, 1), 0);
     pass_ms(3500);
-    expect_told(&client.told, 0);
+    expect_report(&client.report, 0);
     cr_assert_eq(fake.whole_count, 1);
     cr_assert_leq(fake.way_bytes_most, 6ull * BLOB_UPLOAD_PIECE_BYTES);
 }
@@ -565,18 +565,18 @@ Test(pieces, of_a_blob_fill_a_slow_way_and_leave_its_queue_short)
 Test(pieces, of_both_sources_take_turns_within_the_bulk_rate)
 {
     struct blob_client client;
-    struct told told;
+    struct report report;
     fake.bulk_rate = 4 << 20;
     cr_assert_eq(begin_blob(&client, 6 << 20, 1), 0);
-    begin_one(2 << 20, 1, &told);
+    begin_one(2 << 20, 1, &report);
     pass_ms(400);
     cr_assert_gt(fake.blob_bytes, 0);
     pass_ms(400);
-    expect_told(&told, 0);
+    expect_report(&report, 0);
     pass_ms(1000);
-    cr_assert_eq(client.told.count, 0);
+    cr_assert_eq(client.report.count, 0);
     pass_ms(400);
-    expect_told(&client.told, 0);
+    expect_report(&client.report, 0);
 }
 
 Test(pieces, a_blob_renews_itself_while_its_client_pauses_and_is_dropped_when_it_leaves)
@@ -588,7 +588,7 @@ Test(pieces, a_blob_renews_itself_while_its_client_pauses_and_is_dropped_when_it
     cr_assert_eq(fake.renewed_count, 2);
     wait_cancel(upload_wait(client.upload));
     pass_ms(100);
-    cr_assert_eq(client.told.count, 0);
+    cr_assert_eq(client.report.count, 0);
     cr_assert_eq(fake.whole_count, 0);
     cr_assert_eq(fake.dropped_count, 1);
     cr_assert_eq(fake.sender.timer.due_ns, TIMER_NEVER);
@@ -597,12 +597,12 @@ Test(pieces, a_blob_renews_itself_while_its_client_pauses_and_is_dropped_when_it
 Test(pieces, blobs_of_one_scope_cannot_shut_out_the_others)
 {
     static struct blob_client clients[BLOB_UPLOADS_MAX + 1];
-    struct told told;
-    begin_one(2 << 20, 1, &told); /* does not count */
+    struct report report;
+    begin_one(2 << 20, 1, &report); /* does not count */
     for (unsigned i = 0; i < BLOB_UPLOADS_MAX; i++)
         cr_assert_eq(begin_blob(&clients[i], 1, 1), 0);
     cr_assert_eq(begin_blob(&clients[BLOB_UPLOADS_MAX], 1, 1), E_BUSY);
     cr_assert_eq(begin_blob(&clients[BLOB_UPLOADS_MAX], 1, 2), 0);
     pass_ms(200);
-    expect_told(&told, 0);
+    expect_report(&report, 0);
 }

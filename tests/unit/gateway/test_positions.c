@@ -18,7 +18,7 @@ static struct subscriber *subscriber;
 static uint64_t number;
 static struct position asked; /* by the last SUBSCRIBE */
 static unsigned pings;
-static uint64_t told; /* by the last ping; 0: nothing */
+static uint64_t reported; /* by the last ping; 0: nothing */
 
 static int on_subscribe(void *arg, const struct msg_subscribe *msg)
 {
@@ -53,7 +53,7 @@ static bool on_check_apikeys(void *arg, struct apikey_refs *keys)
 static struct slice on_ping_at(struct subscriber *unused, uint64_t index)
 {
     (void)unused;
-    told = index;
+    reported = index;
     return slice_text("at");
 }
 
@@ -127,12 +127,12 @@ TestSuite(positions, .fini = stop);
 static uint64_t ping(void)
 {
     unsigned before = pings;
-    told = 0;
+    reported = 0;
     fake_now_ns += (PING_MS + 1) * NS_PER_MS;
     timers_run(&fake_timers);
     cr_assert_eq(pings, before + 1);
     subscriber_written(subscriber);
-    return told;
+    return reported;
 }
 
 static void send_frame(enum frame_id id, uint64_t index)

@@ -60,7 +60,7 @@ Test(rate, a_burst_passes_at_once_and_then_one_at_a_time)
     cr_expect_eq(pass(RATE_VALUES, &limit, now_ns + 10 * NS_PER_S, 100), 5);
 }
 
-Test(rate, over_a_long_time_as_many_pass_as_the_rate_says)
+Test(rate, over_a_long_time_as_many_pass_as_the_rate_allows)
 {
     const struct rate_limit limit = {100, 10};
     unsigned passed = 0;

@@ -70,11 +70,11 @@ Test(read_waits, a_read_waits_until_the_worker_has_applied_the_index)
     cr_assert_eq(reading.awaited_count, 1);
     cr_assert_eq(reading.awaited[0], 8);
     cr_assert_eq(fake_time_next_ns(), fake_now_ns + NS_PER_S); /* nothing polls */
-    reading_apply_and_tell(7);
+    reading_apply_and_report(7);
     reads_flush(reading.reads);
     cr_assert_eq(waiter.woken, 0);
-    cr_assert_eq(reading.awaited_count, 1); /* it goes on telling */
-    reading_apply_and_tell(8);
+    cr_assert_eq(reading.awaited_count, 1); /* it keeps reporting */
+    reading_apply_and_report(8);
     cr_assert_eq(waiter.woken, 1);
     cr_assert_eq(waiter.error, 0);
     cr_assert_eq(waiter.mode, READ_AT_INDEX);
@@ -103,9 +103,9 @@ Test(read_waits, the_worker_is_asked_once_for_all_and_again_for_more)
     reads_flush(reading.reads);
     cr_assert_eq(reading.awaited_count, 2);
     cr_assert_eq(reading.awaited[1], 12);
-    reading_apply_and_tell(9);
+    reading_apply_and_report(9);
     cr_assert_eq(waiters[0].woken + waiters[1].woken + waiters[2].woken, 1);
-    reading_apply_and_tell(20);
+    reading_apply_and_report(20);
     cr_assert_eq(waiters[0].woken + waiters[1].woken + waiters[2].woken, 3);
     reads_flush(reading.reads);
     cr_assert_eq(reading.awaited_count, 2);
@@ -134,7 +134,7 @@ Test(read_waits, a_worker_that_went_is_asked_again_when_it_is_back)
     reads_flush(reading.reads);
     cr_assert_eq(reading.awaited_count, 2);
     cr_assert_eq(reading.awaited[1], 8);
-    reading_apply(8); /* and it dies before it can tell */
+    reading_apply(8); /* and it dies before it can report */
     reads_on_worker_down(reading.reads);
     cr_assert_eq(waiter.woken, 0);
     reads_on_worker_up(reading.reads);
@@ -159,7 +159,7 @@ Test(read_waits, a_worker_that_cannot_be_asked_now_is_asked_a_moment_later)
     fake_time_pass(0);
     reads_flush(reading.reads);
     cr_assert_eq(reading.awaited_count, 1);
-    reading_apply_and_tell(8);
+    reading_apply_and_report(8);
     cr_assert_eq(waiter.woken, 1);
 }
 
@@ -217,7 +217,8 @@ Test(read_waits, a_question_that_was_refused_or_lost_is_asked_again)
     cr_assert_eq(waiter.woken, 1);
 }
 
-/* Raft has the worker told when it reaches the index. A new raft process must know the index. */
+/* Raft notifies the worker when the log reaches the index. A new raft process must know the
+ * index. */
 Test(read_waits, a_read_that_waits_for_the_worker_asks_a_new_raft_process_again)
 {
     struct waiter waiter;
@@ -234,7 +235,7 @@ Test(read_waits, a_read_that_waits_for_the_worker_asks_a_new_raft_process_again)
     cr_assert_eq(waiter.woken, 0);
     cr_assert_eq(reading.question_count, 2);
     reads_on_answer(reading.reads, reading.questions[1], 0, 6);
-    reading_apply_and_tell(6);
+    reading_apply_and_report(6);
     cr_assert_eq(waiter.woken, 1);
     cr_assert_eq(waiter.error, 0);
     cr_assert_eq(waiter.index, 6);
@@ -303,7 +304,7 @@ static void expect_obstacle(const struct waiter *waiter, const char *words)
     cr_expect_not_null(strstr(obstacle, words), "'%s' lacks '%s'", obstacle, words);
 }
 
-Test(read_waits, what_was_waited_for_in_vain_can_be_told)
+Test(read_waits, what_was_waited_for_in_vain_can_be_reported)
 {
     struct waiter waiter;
     struct board_lease record = reading_lease(1, 0, 0);
@@ -361,18 +362,18 @@ Test(read_waits, the_number_of_waiting_reads_is_bounded)
 Test(read_waits, a_stale_read_waits_for_its_part_of_a_transaction_without_a_leader)
 {
     struct waiter waiter = {.read = {reading_on_wake, .arg = &waiter, .deadline_ns = UINT64_MAX}};
-    struct look look = {0};
+    struct visit visit = {0};
     reading_make_map();
     reading_apply(3);
     reads_on_worker_up(reading.reads);
-    cr_assert_eq(reading_try_read(READ_STALE, 5, &look), E_BUSY);
+    cr_assert_eq(reading_try_read(READ_STALE, 5, &visit), E_BUSY);
     cr_assert_eq(read_wait_begin(reading.reads, &waiter.read, READ_STALE, 5), 0);
     reads_flush(reading.reads);
     cr_assert_eq(reading.awaited[0], 5);
-    reading_apply_and_tell(4);
+    reading_apply_and_report(4);
     cr_assert_eq(waiter.woken, 0);
-    reading_apply_and_tell(5);
+    reading_apply_and_report(5);
     cr_assert_eq(waiter.woken, 1);
-    cr_assert_eq(reading_try_read(waiter.mode, waiter.index, &look), 0);
+    cr_assert_eq(reading_try_read(waiter.mode, waiter.index, &visit), 0);
     cr_assert_eq(reading.question_count, 0);
 }

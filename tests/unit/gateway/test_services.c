@@ -157,7 +157,7 @@ static struct command asked_for(const char *path, const char *body, enum proc wo
     return command;
 }
 
-Test(services, the_limit_is_that_of_the_member_with_the_least_room)
+Test(services, the_limit_is_that_of_the_member_with_the_least_space)
 {
     static const char set[] = "{\"key\":\"k\",\"value\":\"v\"}";
     start_with_session("cache: {maxBytes: 9000}\n");
@@ -326,7 +326,7 @@ Test(services, a_stale_read_waits_for_nothing)
     fake.cacheq_is_behind = true;
     fake.index += 10;
     fake_set_lease(&fake, false);
-    fake_say_leader(&fake, false);
+    fake_report_leader(&fake, false);
     expect_get(BASE "/cache/get?key=key&consistency=stale", fake_root(), 200, NULL);
     expect_get(BASE "/queue/peek?key=q&consistency=stale", fake_root(), 404, "QUEUE_NOT_FOUND");
 }
@@ -345,7 +345,7 @@ Test(services, a_node_is_ready_only_when_cacheq_is)
     expect_get("/readyz", NULL, 200, NULL);
 }
 
-Test(services, a_node_whose_worker_waits_for_room_is_not_ready_and_takes_no_writes_for_it)
+Test(services, a_node_whose_worker_waits_for_space_is_not_ready_and_takes_no_writes_for_it)
 {
     fake_start(&fake, NULL);
     board_write_lack(fake.board, PROC_CACHEQ, BOARD_LACKS_LARGE);
@@ -401,7 +401,7 @@ static void wait_until_values_are_served(void)
     cr_assert_eq(status, 404);
 }
 
-Test(services, who_waits_for_cluster_time_in_vain_is_told_so)
+Test(services, who_waits_for_cluster_time_in_vain_gets_the_reason)
 {
     fake_start(&fake, "limits: {requestTimeout: 2s}\n"); /* raft must answer within it */
     fake_set_time(&fake, false);

@@ -65,7 +65,7 @@ Test(steps, a_busy_loop_gives_a_part_of_its_time_and_never_more_than_the_bound)
     cr_assert_eq(done, 2);
     fake_now_ns += 1000 * STEP_NS;
     timers_run(&fake_timers);
-    cr_assert_eq(done, 2 + STEPS_TURN_NS / STEP_NS);
+    cr_assert_eq(done, 2 + BUDGET_TURN_NS / STEP_NS);
 }
 
 Test(steps, what_has_left_the_line_is_not_run)

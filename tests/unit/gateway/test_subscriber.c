@@ -79,7 +79,7 @@ static void restart_worker(void)
     subscribers_on_up(subscribing.subscribers);
 }
 
-Test(subscriber, who_is_live_goes_on_behind_what_was_reached)
+Test(subscriber, who_is_live_continues_behind_what_was_reached)
 {
     static struct client client;
     subscribing_open_with(&client, &subscribing_websocket, NULL);
@@ -171,7 +171,7 @@ Test(subscriber, a_window_that_is_not_full_may_stand_still)
     cr_assert_eq(client.subscriber->state, SUBSCRIBER_OPEN);
 }
 
-/* The worker counts what it was not told of: a window is full although a part of it has left. */
+/* The worker counts all bytes without credit: a window is full although a part of it has left. */
 Test(subscriber, what_is_due_counts_for_the_window)
 {
     static struct client client;
@@ -273,7 +273,7 @@ Test(subscriber, who_answers_no_ping_is_dropped_before_the_third)
     cr_assert(quiet.pings == 1 && lively.pings == 1);
     subscribing_wrote(&quiet);
     subscribing_wrote(&lively);
-    subscriber_heard(lively.subscriber);
+    subscriber_on_input(lively.subscriber);
     subscribing_pass_ms(1000);
     cr_assert(quiet.is_aborted);
     cr_assert(!lively.is_aborted && lively.pings == 2);

@@ -4,8 +4,7 @@
 TestSuite(subscriber_turns, .init = subscribing_start, .fini = subscribing_stop);
 
 #define MANY 100
-#define MANY_A_LOOK 16 /* between two looks at the clock */
-#define MANY_A_TURN 32 /* what SUBSCRIBERS_TURN_NS has time for */
+#define MANY_A_TURN 32 /* what BUDGET_TURN_NS has time for */
 
 static struct client many[MANY];
 
@@ -13,7 +12,7 @@ static void open_many(const uint8_t *key)
 {
     for (unsigned i = 0; i < MANY; i++)
         subscribing_open_with(&many[i], &subscribing_websocket, key);
-    subscribing.write_ns = SUBSCRIBERS_TURN_NS / MANY_A_TURN;
+    subscribing.write_ns = BUDGET_TURN_NS / MANY_A_TURN;
 }
 
 /* An event that all of them get. */
@@ -39,7 +38,7 @@ static unsigned written_to(void)
     return count;
 }
 
-static unsigned told(void)
+static unsigned reported(void)
 {
     unsigned count = 0;
     for (unsigned i = 0; i < MANY; i++)
@@ -130,7 +129,7 @@ Test(subscriber_turns, a_busy_loop_lets_those_behind_have_as_much_time_as_all_ot
 {
     open_many(NULL);
     emit_to_many(11);
-    fake_now_ns += 2 * SUBSCRIBERS_TURN_NS; /* other things */
+    fake_now_ns += 2 * BUDGET_TURN_NS; /* other things */
     timers_run(&fake_timers);
     cr_assert_eq(written_to(), 3 * MANY_A_TURN);
 }
@@ -141,11 +140,11 @@ Test(subscriber_turns, many_of_a_deleted_key_end_in_several_turns)
     open_many(key);
     subscribing.keys_are_gone = true;
     fake_now_ns += UINT64_C(2) * APIKEY_REFS_CHECK_MS * MS;
-    for (unsigned turns = 0; told() < MANY; turns++) {
-        unsigned before = told();
+    for (unsigned turns = 0; reported() < MANY; turns++) {
+        unsigned before = reported();
         cr_assert_leq(fake_time_next_ns(), fake_now_ns);
         timers_run(&fake_timers);
-        cr_assert_leq(told(), before + MANY_A_TURN + MANY_A_LOOK);
+        cr_assert_leq(reported(), before + MANY_A_TURN + BUDGET_BATCH);
         cr_assert_lt(turns, 10);
     }
     for (unsigned i = 0; i < MANY; i++)

@@ -196,7 +196,7 @@ Test(subscribers, websockets_and_streams_get_the_same_event)
     FAKE_WAIT(&fake, fake_events()->open == 0); /* whoever leaves is subscribed no more */
 }
 
-Test(subscribers, resuming_says_after_which_index)
+Test(subscribers, resuming_reports_after_which_index)
 {
     fake_start(&fake, NULL);
     int fd = subscribe("topic=t&after=17");
@@ -217,17 +217,17 @@ Test(subscribers, resuming_says_after_which_index)
     close(fd);
 }
 
-/* Whatever a session knows when the worker goes away is where it goes on. */
+/* A subscriber resumes from the position that it had when the worker went away. */
 Test(subscribers, the_workers_restart_is_a_pause)
 {
     fake_start(&fake, NULL);
     fake.index = 10;
-    int told = subscribe("topic=told"), quiet = subscribe("topic=quiet");
+    int busy = subscribe("topic=told"), quiet = subscribe("topic=quiet");
     int behind = subscribe("topic=behind&after=3");
     FAKE_WAIT(&fake, fake_events()->open == 3);
-    uint64_t told_number = fake_events()->list[0].msg.subscriber;
-    fake_emit_to(&fake, told_number, 12, "told", slice_text("1"));
-    expect_text(told, "{\"topic\":\"told\",\"data\":1,\"index\":12" EMITTED);
+    uint64_t busy_number = fake_events()->list[0].msg.subscriber;
+    fake_emit_to(&fake, busy_number, 12, "told", slice_text("1"));
+    expect_text(busy, "{\"topic\":\"told\",\"data\":1,\"index\":12" EMITTED);
     fake_send_reached(&fake, 25);
     fake_pass_ms(&fake, 50);
     fake_restart_events(&fake);
@@ -241,9 +241,9 @@ Test(subscribers, the_workers_restart_is_a_pause)
     fake.index = 30;
     fake_emit(&fake, "x", "2");
     expect_text(quiet, "{\"topic\":\"x\",\"data\":2,\"index\":31" EMITTED);
-    expect_text(told, "{\"topic\":\"x\",\"data\":2,\"index\":31" EMITTED);
+    expect_text(busy, "{\"topic\":\"x\",\"data\":2,\"index\":31" EMITTED);
     expect_text(behind, "{\"topic\":\"x\",\"data\":2,\"index\":31" EMITTED);
-    close(told);
+    close(busy);
     close(quiet);
     close(behind);
 }
@@ -367,12 +367,12 @@ Test(subscribers, without_a_worker_they_wait_and_are_503_in_the_end)
 
 /* ---- the end ---- */
 
-Test(subscribers, a_planned_stop_says_1012_and_ends_streams)
+Test(subscribers, a_planned_stop_reports_1012_and_ends_streams)
 {
     int status;
     fake_start(&fake, NULL);
     int socket = subscribe("topic=t"), source = stream("topic=t");
-    fake_supervisor_says(&fake, PROC_CONTROL_STOP);
+    fake_supervisor_sends(&fake, PROC_CONTROL_STOP);
     cr_assert_eq(client_read_close(&fake, socket), 1012);
     client_send_frame(socket, 0x88, "\x03\xf4", 2);
     uint64_t answered_ms = clock_boot_ms();
@@ -403,7 +403,7 @@ Test(subscribers, a_deleted_key_ends_its_subscribers_and_no_others)
     close(ours);
 }
 
-Test(subscribers, who_was_outrun_is_told_4008)
+Test(subscribers, who_was_outrun_gets_4008)
 {
     fake_start(&fake, NULL);
     int socket = subscribe("topic=t");

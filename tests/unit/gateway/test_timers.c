@@ -93,7 +93,7 @@ static unsigned cancelled, expired;
 
 static void on_cancel(void *arg)
 {
-    (void)arg; /* the work goes on */
+    (void)arg; /* the work continues */
     cancelled++;
 }
 

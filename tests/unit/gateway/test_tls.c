@@ -149,7 +149,7 @@ Test(tls, a_reload_takes_a_new_certificate_and_keeps_the_old_one_when_it_is_bad)
     fake_start(&fake, settings);
     expect_name("first");
     certificate_make(folder, "second");
-    expect_name("first"); /* not before it is told to */
+    expect_name("first"); /* not before the reload */
     fake_reload(&fake, settings);
     expect_name("second");
     snprintf(path, sizeof(path), "%s/server.key", folder);

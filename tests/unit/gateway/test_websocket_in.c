@@ -1,4 +1,4 @@
-/* test_websocket_in.c - what a WebSocket's client may say, whole and byte by byte. */
+/* test_websocket_in.c - what a WebSocket's client may send, whole and byte by byte. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
@@ -36,7 +36,7 @@ static struct websocket_news take(const void *bytes, size_t len)
     return news;
 }
 
-static struct websocket_news say(int first, const char *payload, size_t len)
+static struct websocket_news send_frame(int first, const char *payload, size_t len)
 {
     uint8_t bytes[8300];
     return take(bytes, put(bytes, first, len, payload));
@@ -44,16 +44,16 @@ static struct websocket_news say(int first, const char *payload, size_t len)
 
 Test(websocket_in, nothing_is_kept_between_messages)
 {
-    cr_assert(!say(0x81, "hello", 5).is_over);
+    cr_assert(!send_frame(0x81, "hello", 5).is_over);
     cr_assert_null(in);
-    cr_assert(!say(0x82, "\xff\x00", 2).is_over);
-    cr_assert(!say(0x8a, "", 0).is_over);
+    cr_assert(!send_frame(0x82, "\xff\x00", 2).is_over);
+    cr_assert(!send_frame(0x8a, "", 0).is_over);
     cr_assert_null(in);
-    cr_assert(!say(0x01, "he", 2).is_over); /* a message goes on */
+    cr_assert(!send_frame(0x01, "he", 2).is_over); /* a message continues */
     cr_assert_not_null(in);
-    cr_assert(say(0x89, "p", 1).has_ping); /* a control may stand in between */
+    cr_assert(send_frame(0x89, "p", 1).has_ping); /* a control may stand in between */
     cr_assert_not_null(in);
-    cr_assert(!say(0x80, "llo", 3).is_over);
+    cr_assert(!send_frame(0x80, "llo", 3).is_over);
     cr_assert_null(in);
 }
 
@@ -96,28 +96,29 @@ static void expect_end(struct websocket_news news, bool was_closed, unsigned cod
 
 Test(websocket_in, a_close_is_answered_with_its_own_code)
 {
-    expect_end(say(0x88, "\x03\xe8", 2), true, 1000);
-    expect_end(say(0x88, "\x0f\xa1why", 5), true, 4001);
-    expect_end(say(0x88, "\x03\xf4", 2), true, 1012);
-    expect_end(say(0x88, "", 0), true, 0);
-    expect_end(say(0x88, "\x03", 1), false, 1002);
-    expect_end(say(0x88, "\x03\xed", 2), false, 1002); /* 1005 is never sent */
-    expect_end(say(0x88, "\x03\xe8\xff", 3), false, 1007);
+    expect_end(send_frame(0x88, "\x03\xe8", 2), true, 1000);
+    expect_end(send_frame(0x88, "\x0f\xa1why", 5), true, 4001);
+    expect_end(send_frame(0x88, "\x03\xf4", 2), true, 1012);
+    expect_end(send_frame(0x88, "", 0), true, 0);
+    expect_end(send_frame(0x88, "\x03", 1), false, 1002);
+    expect_end(send_frame(0x88, "\x03\xed", 2), false, 1002); /* 1005 is never sent */
+    expect_end(send_frame(0x88, "\x03\xe8\xff", 3), false, 1007);
 }
 
 Test(websocket_in, what_breaks_the_protocol_is_1002)
 {
     static char long_text[126];
-    expect_end(take("\x81\x01x", 3), false, 1002);                      /* not masked */
-    expect_end(say(0xc1, "x", 1), false, 1002);                         /* a reserved bit */
-    expect_end(say(0x83, "x", 1), false, 1002);                         /* no such opcode */
-    expect_end(say(0x8b, "", 0), false, 1002);                          /* no such control */
-    expect_end(say(0x80, "x", 1), false, 1002);                         /* goes on with nothing */
-    expect_end(say(0x09, "", 0), false, 1002);                          /* a control in pieces */
-    expect_end(say(0x89, long_text, sizeof(long_text)), false, 1002);   /* too long a control */
+    expect_end(take("\x81\x01x", 3), false, 1002);     /* not masked */
+    expect_end(send_frame(0xc1, "x", 1), false, 1002); /* a reserved bit */
+    expect_end(send_frame(0x83, "x", 1), false, 1002); /* no such opcode */
+    expect_end(send_frame(0x8b, "", 0), false, 1002);  /* no such control */
+    expect_end(send_frame(0x80, "x", 1), false, 1002); /* continues with nothing */
+    expect_end(send_frame(0x09, "", 0), false, 1002);  /* a control in pieces */
+    expect_end(send_frame(0x89, long_text, sizeof(long_text)), false,
+               1002);                                                   /* too long a control */
     expect_end(take("\x81\xfe\x00\x05\0\0\0\0hello", 13), false, 1002); /* too long a length */
-    cr_assert(!say(0x01, "x", 1).is_over);
-    expect_end(say(0x81, "x", 1), false, 1002); /* another message in the middle of one */
+    cr_assert(!send_frame(0x01, "x", 1).is_over);
+    expect_end(send_frame(0x81, "x", 1), false, 1002); /* another message in the middle of one */
 }
 
 Test(websocket_in, what_is_too_long_is_1009)
@@ -125,13 +126,13 @@ Test(websocket_in, what_is_too_long_is_1009)
     static char piece[WEBSOCKET_MESSAGE_BYTES + 1];
     unsigned pieces = 1;
     memset(piece, 'x', sizeof(piece));
-    cr_assert(!say(0x82, piece, WEBSOCKET_MESSAGE_BYTES).is_over);
-    expect_end(say(0x82, piece, WEBSOCKET_MESSAGE_BYTES + 1), false, 1009);
+    cr_assert(!send_frame(0x82, piece, WEBSOCKET_MESSAGE_BYTES).is_over);
+    expect_end(send_frame(0x82, piece, WEBSOCKET_MESSAGE_BYTES + 1), false, 1009);
     expect_end(take("\x82\xff\x7f\xff\xff\xff\xff\xff\xff\xff\0\0\0\0x", 15), false, 1009);
-    cr_assert(!say(0x02, piece, 1000).is_over);
+    cr_assert(!send_frame(0x02, piece, 1000).is_over);
     struct websocket_news news;
     do {
-        news = say(0x00, piece, 1000); /* pieces without end */
+        news = send_frame(0x00, piece, 1000); /* pieces without end */
     } while (!news.is_over && pieces++ < 10);
     expect_end(news, false, 1009);
     cr_assert_eq(pieces, 4);
@@ -139,10 +140,10 @@ Test(websocket_in, what_is_too_long_is_1009)
 
 Test(websocket_in, bad_utf8_is_1007)
 {
-    expect_end(say(0x81, "\xff", 1), false, 1007);
-    expect_end(say(0x81, "\xc3", 1), false, 1007); /* ends within a character */
-    cr_assert(!say(0x01, "\xe2\x82", 2).is_over);  /* goes on in the next piece */
-    cr_assert(!say(0x80, "\xac", 1).is_over);
+    expect_end(send_frame(0x81, "\xff", 1), false, 1007);
+    expect_end(send_frame(0x81, "\xc3", 1), false, 1007); /* ends within a character */
+    cr_assert(!send_frame(0x01, "\xe2\x82", 2).is_over);  /* continues in the next piece */
+    cr_assert(!send_frame(0x80, "\xac", 1).is_over);
 }
 
 Test(websocket_in, a_close_means_the_same_in_pieces)

@@ -56,13 +56,13 @@ static void wire_unclaimed(void *arg, const struct command *command,
 
 void writes_on_done(void *arg, const struct inflight_outcome *outcome)
 {
-    struct told *told = arg;
-    told->count++;
-    told->error = outcome->error;
-    told->index = outcome->index;
-    cr_assert_lt(outcome->detail.len, sizeof(told->detail));
+    struct report *report = arg;
+    report->count++;
+    report->error = outcome->error;
+    report->index = outcome->index;
+    cr_assert_lt(outcome->detail.len, sizeof(report->detail));
     if (outcome->detail.len > 0)
-        memcpy(told->detail, outcome->detail.data, outcome->detail.len);
+        memcpy(report->detail, outcome->detail.data, outcome->detail.len);
 }
 
 void writes_start(void)
@@ -83,7 +83,7 @@ void writes_stop(void)
     inflight_free(&writes.inflight);
 }
 
-static int writes_add_command(const struct command *command, uint64_t origin, struct told *told,
+static int writes_add_command(const struct command *command, uint64_t origin, struct report *report,
                               uint64_t *ticket)
 {
     struct buf bytes;
@@ -98,34 +98,34 @@ static int writes_add_command(const struct command *command, uint64_t origin, st
                                          .gives_back = writes.gives_back,
                                          .deadline_ns = fake_now_ns + TIMEOUT_NS,
                                          .done = writes_on_done,
-                                         .arg = told};
+                                         .arg = report};
     int error = inflight_add(writes.inflight, &write, ticket);
     buf_fini(&bytes);
     return error;
 }
 
-int writes_add_from(uint64_t origin, struct told *told, uint64_t *ticket)
+int writes_add_from(uint64_t origin, struct report *report, uint64_t *ticket)
 {
     static const struct scope scope = {{1}};
     const struct command command = {.operation = COMMAND_VALUE_SET,
                                     .scope = scope,
                                     .key = slice_text("key"),
                                     .value = slice_text("value")};
-    return writes_add_command(&command, origin, told, ticket);
+    return writes_add_command(&command, origin, report, ticket);
 }
 
-int writes_add_new(struct told *told, uint64_t *ticket)
+int writes_add_new(struct report *report, uint64_t *ticket)
 {
     const struct command command = {.operation = COMMAND_LEVEL_RAISE, .level = 1};
-    memset(told, 0, sizeof(*told));
-    return writes_add_command(&command, 0, told, ticket);
+    memset(report, 0, sizeof(*report));
+    return writes_add_command(&command, 0, report, ticket);
 }
 
-uint64_t writes_add(struct told *told)
+uint64_t writes_add(struct report *report)
 {
     uint64_t ticket = 0;
-    memset(told, 0, sizeof(*told));
-    cr_assert_eq(writes_add_from(0, told, &ticket), 0);
+    memset(report, 0, sizeof(*report));
+    cr_assert_eq(writes_add_from(0, report, &ticket), 0);
     return ticket;
 }
 
@@ -166,8 +166,8 @@ bool writes_renew(void)
     return writes.renewals == before + 1;
 }
 
-void writes_expect_told(const struct told *told, int error)
+void writes_expect_report(const struct report *report, int error)
 {
-    cr_assert_eq(told->count, 1);
-    cr_assert_eq(told->error, error, "%s", error_name(told->error));
+    cr_assert_eq(report->count, 1);
+    cr_assert_eq(report->error, error, "%s", error_name(report->error));
 }

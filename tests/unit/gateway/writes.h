@@ -1,5 +1,5 @@
 /* writes.h - what the tests of open proposals share: a table of them on a wire that keeps what it
- * is given, a clock that stands, and clients that remember what they were told. */
+ * is given, a stopped clock, and clients that remember their outcomes. */
 #ifndef INSI_TESTS_UNIT_GATEWAY_WRITES_H
 #define INSI_TESTS_UNIT_GATEWAY_WRITES_H
 
@@ -19,7 +19,7 @@ struct sent {
     enum command_operation operation; /* of the first part */
 };
 
-struct told {
+struct report {
     unsigned count;
     int error;
     uint64_t index;
@@ -43,13 +43,13 @@ extern struct writes {
 void writes_start(void);
 void writes_stop(void);
 
-/* A SET from the connection origin; what inflight_add says of it. */
-int writes_add_from(uint64_t origin, struct told *told, uint64_t *ticket);
-uint64_t writes_add(struct told *told); /* must be taken; the ticket */
-/* Likewise a command that exists from level 1 on. */
-int writes_add_new(struct told *told, uint64_t *ticket);
+/* A SET from the connection origin; returns what inflight_add does. */
+int writes_add_from(uint64_t origin, struct report *report, uint64_t *ticket);
+uint64_t writes_add(struct report *report); /* must be taken; the ticket */
+/* The same for a command that exists from level 1 on. */
+int writes_add_new(struct report *report, uint64_t *ticket);
 
-void writes_on_done(void *arg, const struct inflight_outcome *outcome); /* arg: struct told */
+void writes_on_done(void *arg, const struct inflight_outcome *outcome); /* arg: struct report */
 
 void writes_result(enum proc worker, uint64_t sequence, uint64_t index, int error);
 const struct sent *writes_last(void);
@@ -57,6 +57,6 @@ void writes_confirm(void); /* the session is open at every worker */
 void writes_serve(void);   /* a leader, and the session open */
 /* Whether a turn of the loop replaces the session. Later results are then of the new one. */
 bool writes_renew(void);
-void writes_expect_told(const struct told *told, int error); /* once */
+void writes_expect_report(const struct report *report, int error); /* once */
 
 #endif

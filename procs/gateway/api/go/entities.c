@@ -1,8 +1,8 @@
 /* entities.c - calls of the Go INSI about entities. An entity is an API key with its aliases and
  * the limits of its scope.
  *
- * The first step of each call reads the body. Before each later step, the row's look() fills
- * entities from the maps. It may run again if the lease changes, so only write() makes progress. */
+ * The first step of each call reads the body. Before each later step, the row's read() fills
+ * entities from the maps. It may run again if the lease changes, so only handle() advances. */
 #include "base/error.h"
 #include "procs/gateway/api/api_keys.h"
 #include "procs/gateway/api/handlers.h"
@@ -12,7 +12,7 @@
 #include "shm/apikeys.h"
 
 #define GO_STEP_KEYS 256               /* that a step of the list may pass */
-#define GO_STEP_ENTITIES 16            /* that it may show */
+#define GO_STEP_ENTITIES 16            /* that a step may show */
 #define GO_ENTITY_BYTES ((size_t)8192) /* more than the JSON of one takes */
 
 struct go_entity {
@@ -54,27 +54,27 @@ struct go_search {
     struct token_id named;
     bool is_root;
     struct go_entity entity;
-    uint8_t wanted[COMMAND_LIMITS_BYTES]; /* by /admin/limits/set */
+    uint8_t wanted[COMMAND_LIMITS_BYTES]; /* the limits for /admin/limits/set */
 };
 
 /* Returns the search for the key in this member of the body, once it has found its entity. Until
  * then the request needs another step, or has a refusal. */
 static struct go_search *go_search_for(struct request *request, const char *name)
 {
-    const struct body_value *body;
+    const struct json_value *body;
     struct slice text;
     uint8_t hash[SHA256_BYTES];
     if (request->own != NULL)
         return request->own;
     if (!params_body(request, REPLY_BAD_REQUEST, &body))
         return NULL;
-    if (!body_text(body_find(body, name), &text) || text.len == 0) {
+    if (!json_text(json_find(body, name), &text) || text.len == 0) {
         request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
                              "' must be an API key or its id");
         return NULL;
     }
     token_apikey_hash(text, hash);
-    struct go_search *search = h2o_mem_alloc_pool(&request->http->pool, sizeof(*search));
+    struct go_search *search = http_alloc(request->http, sizeof(*search));
     *search = (struct go_search){.named = token_id_named(text),
                                  .is_root = auth_is_root(&request->shared->auth, hash)};
     request->own = search;
@@ -131,11 +131,11 @@ static void go_entity_show(struct request *request, const char *name)
     struct go_search *search = go_search_for(request, name);
     if (search == NULL)
         return;
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
     go_entity_put(out, "entity", request, &search->entity);
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }
 
 void call_go_entity(struct request *request)
@@ -164,8 +164,8 @@ struct go_list {
 
 static bool go_list_take_count(struct request *request, const char *name, uint64_t *out)
 {
-    const struct body_value *value = body_find(params_object(request), name);
-    if (value != NULL && (!body_is(value, BODY_INTEGER) || value->integer < 0)) {
+    const struct json_value *value = json_find(params_object(request), name);
+    if (value != NULL && (!json_is(value, JSON_KIND_INTEGER) || value->integer < 0)) {
         request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
                              "' must be a whole number from 0");
         return false;
@@ -182,13 +182,13 @@ static void go_list_fini(void *memory)
 
 static void go_list_begin(struct request *request)
 {
-    const struct body_value *body;
+    const struct json_value *body;
     uint64_t offset, limit;
     if (!params_body(request, REPLY_BAD_REQUEST, &body) ||
         !go_list_take_count(request, "offset", &offset) ||
         !go_list_take_count(request, "limit", &limit))
         return;
-    struct go_list *list = h2o_mem_alloc_shared(&request->http->pool, sizeof(*list), go_list_fini);
+    struct go_list *list = http_alloc_with_fini(request->http, sizeof(*list), go_list_fini);
     list->before = (struct go_walk){.to_skip = offset, .to_show = limit > 0 ? limit : UINT64_MAX};
     buf_init(&list->out, request->shared->answer.max);
     json_begin(&list->out);
@@ -258,7 +258,7 @@ static void go_list_continue(struct request *request, struct go_list *list)
     if (list->after.to_show == 0) {
         json_close_array(&list->out);
         json_end(&list->out);
-        request_reply_with(request, &list->out);
+        response_ok_with(request, &list->out);
     } else if (list->out.len + GO_STEP_ENTITIES * GO_ENTITY_BYTES > list->out.max) {
         request_refuse(request, REPLY_BAD_REQUEST, "the list is too long; use a smaller 'limit'");
     } else {

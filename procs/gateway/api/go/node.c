@@ -17,17 +17,17 @@ void call_go_ops(struct request *request)
     const struct metrics_page *page = metrics_page();
     const uint64_t now_ns = clock_boot_ns();
     struct recent_sum sum = {0};
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     for (unsigned i = 0; i < metrics_gateways(page); i++)
         recent_add(&sum, &page->gateways[i].recent, now_ns);
     json_begin(out);
     for (unsigned i = 0; i < RECENT_SERVICES; i++) {
-        char rate[sizeof(H2O_UINT64_LONGEST_STR ".0")];
+        char rate[sizeof("18446744073709551615.0")];
         snprintf(rate, sizeof(rate), "%.1f", (double)sum.requests[i] / RECENT_SECONDS);
         json_put_raw(out, names[i], slice_text(rate));
     }
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }
 
 static void go_on_purged(struct request *request, const struct admin_result *answer)
@@ -39,19 +39,19 @@ static void go_on_purged(struct request *request, const struct admin_result *ans
     char id[TOKEN_ID_TEXT_BYTES] = "root";
     if (!request->who.is_root)
         token_id_format(token_id_of(request->token_hash), id);
-    struct buf *out = request_answer(request);
+    struct buf *out = response_begin(request);
     json_begin(out);
     json_put_bool(out, "success", true);
     json_put_uint(out, "disconnected_sessions", answer->count);
     json_put_text(out, "key_uuid", id);
     json_end(out);
-    request_reply(request);
+    response_ok(request);
 }
 
 /* Only the events worker knows the subscribers of all gateway processes. */
 void call_go_purge(struct request *request)
 {
-    const struct body_value *body; /* has no fields, so only a strict request needs it parsed */
+    const struct json_value *body; /* has no fields, so only a strict request needs it parsed */
     if (request->is_strict && request->http->entity.len > 0 &&
         !params_body(request, REPLY_BAD_REQUEST, &body))
         return;

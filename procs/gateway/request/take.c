@@ -1,5 +1,5 @@
-/* delivery.c - proposes pops and acquisitions, and undoes those whose client has left. */
-#include "procs/gateway/request/delivery.h"
+/* take.c - proposes pops and acquisitions, and undoes those whose client has left. */
+#include "procs/gateway/request/take.h"
 
 #include <string.h>
 
@@ -15,8 +15,8 @@
 
 /* ---- taking ---- */
 
-static void delivery_on_outcome_without_place(struct request *request,
-                                              const struct inflight_outcome *outcome)
+static void take_on_outcome_without_place(struct request *request,
+                                          const struct inflight_outcome *outcome)
 {
     if (outcome->error == E_QUEUE_EMPTY || outcome->error == E_CONFLICT) {
         request_refuse_shared(request, METRICS_BOUND_WAITERS,
@@ -29,16 +29,16 @@ static void delivery_on_outcome_without_place(struct request *request,
     request->reply.is_replay = is_replay;
 }
 
-/* There is no place to wait. The request is still served if it does not have to. */
-static void delivery_take_without_place(struct request *request, struct command command)
+/* There is no place to wait. The request is still served if it needs no wait. */
+static void take_without_place(struct request *request, struct command command)
 {
     const struct upload_command packed = {request->route->worker, &request->shared->command};
     command.wait_ms = 0;
     CHECK(command_pack(write_pack(request), &command) == 0);
-    write_submit_all(request, &packed, 1, delivery_on_outcome_without_place);
+    write_submit_all(request, &packed, 1, take_on_outcome_without_place);
 }
 
-static void delivery_block(struct request *request, const struct command *command)
+static void take_block(struct request *request, const struct command *command)
 {
     const enum proc worker = request->route->worker;
     const struct blocking_params params = {.command = command,
@@ -55,14 +55,14 @@ static void delivery_block(struct request *request, const struct command *comman
     if (error == 0)
         request_await(request, wait);
     else if (error == E_BUSY)
-        delivery_take_without_place(request, *command);
+        take_without_place(request, *command);
     else
         request_refuse_outcome(request, error);
 }
 
-/* What a client gets here goes back if it leaves. So a first answer may no longer be true, and only
- * the worker can tell. */
-void delivery_take(struct request *request, const struct command *wanted)
+/* What a client takes is given back if it leaves. So only the worker knows whether a remembered
+ * answer is still valid. */
+void take_propose(struct request *request, const struct command *wanted)
 {
     uint8_t hash[IDEMPOTENCY_HASH_BYTES];
     struct command command = *wanted;
@@ -73,14 +73,14 @@ void delivery_take(struct request *request, const struct command *wanted)
             is_pop ? COMMAND_QUEUE_TAKE_IDEMPOTENT : COMMAND_LOCK_ACQUIRE_IDEMPOTENT;
         command.idempotency_hash = slice_of(hash, sizeof(hash));
         command.body_hash = request->idempotency_key->body_hash;
-        request->idempotency_key = NULL; /* this command has it, and needs none around it */
+        request->idempotency_key = NULL; /* the command has the key, and needs no wrapper */
     }
     request->write.key = command.key;
     request->write.gives_back =
         command.operation != COMMAND_QUEUE_POP &&
         command.operation != COMMAND_LOCK_ACQUIRE_IDEMPOTENT; /* its client may ask again */
     if (command.wait_ms > 0) {
-        delivery_block(request, &command);
+        take_block(request, &command);
         return;
     }
     CHECK(command_pack(write_pack(request), &command) == 0);
@@ -89,14 +89,14 @@ void delivery_take(struct request *request, const struct command *wanted)
 
 /* ---- giving back ---- */
 
-struct delivery { /* in the request's memory, and freed with it */
+struct take { /* in the request's memory, and freed with it */
     const struct request *request;
     enum proc worker;
     size_t len;
     uint8_t undo[]; /* the command that gives back; the body may be freed before this */
 };
 
-static void delivery_find_leases(struct buf *out, struct slice popped)
+static void take_find_leases(struct buf *out, struct slice popped)
 {
     struct popped item;
     while (popped_next(&popped, &item)) {
@@ -109,8 +109,8 @@ static void delivery_find_leases(struct buf *out, struct slice popped)
 
 /* Encodes the command that undoes `taken`, and returns its worker. out stays empty if the items
  * have no leases. */
-static enum proc delivery_encode_undo(struct buf *out, const struct command *taken,
-                                      const struct inflight_outcome *outcome)
+static enum proc take_encode_undo(struct buf *out, const struct command *taken,
+                                  const struct inflight_outcome *outcome)
 {
     struct command undo = {.scope = taken->scope, .key = taken->key};
     struct buf leases;
@@ -122,7 +122,7 @@ static enum proc delivery_encode_undo(struct buf *out, const struct command *tak
         return PROC_STORAGE;
     }
     buf_init(&leases, (size_t)LIMIT_BATCH_ITEMS * LEASE_ID_BYTES);
-    delivery_find_leases(&leases, outcome->detail);
+    take_find_leases(&leases, outcome->detail);
     undo.operation = COMMAND_QUEUE_NACK;
     undo.leases = buf_slice(&leases);
     undo.uncounted = true;
@@ -133,8 +133,8 @@ static enum proc delivery_encode_undo(struct buf *out, const struct command *tak
 }
 
 /* If this fails, the leases end by themselves. */
-static void delivery_propose_undo(const struct request_shared *shared, enum proc worker,
-                                  struct slice undo)
+static void take_propose_undo(const struct request_shared *shared, enum proc worker,
+                              struct slice undo)
 {
     const uint64_t timeout_ms = shared->process->config.limits.request_timeout_ms;
     const struct entry_part part = {worker, undo};
@@ -146,39 +146,38 @@ static void delivery_propose_undo(const struct request_shared *shared, enum proc
     (void)inflight_add(shared->inflight, &write, &ticket);
 }
 
-void delivery_on_unclaimed(const struct request_shared *shared, const struct command *command,
-                           const struct inflight_outcome *outcome)
+void take_on_unclaimed(const struct request_shared *shared, const struct command *command,
+                       const struct inflight_outcome *outcome)
 {
     struct buf undo;
-    const enum proc worker = delivery_encode_undo(&undo, command, outcome);
+    const enum proc worker = take_encode_undo(&undo, command, outcome);
     if (undo.len > 0)
-        delivery_propose_undo(shared, worker, buf_slice(&undo));
+        take_propose_undo(shared, worker, buf_slice(&undo));
     buf_fini(&undo);
 }
 
-static void delivery_on_freed(void *memory)
+static void take_on_freed(void *memory)
 {
-    const struct delivery *delivery = memory;
-    if (!http_was_answered(delivery->request->http))
-        delivery_propose_undo(delivery->request->shared, delivery->worker,
-                              slice_of(delivery->undo, delivery->len));
+    const struct take *take = memory;
+    if (!http_was_answered(take->request->http))
+        take_propose_undo(take->request->shared, take->worker, slice_of(take->undo, take->len));
 }
 
-bool delivery_hand_over(struct request *request, const struct inflight_outcome *outcome)
+bool take_hand_over(struct request *request, const struct inflight_outcome *outcome)
 {
     const struct command taken = {.operation = request->route->command,
                                   .scope = request->who.scope,
                                   .key = request->write.key};
     struct buf undo;
-    const enum proc worker = delivery_encode_undo(&undo, &taken, outcome);
+    const enum proc worker = take_encode_undo(&undo, &taken, outcome);
     const bool has_left = undo.len > 0 && http_client_has_ended(request->http);
     if (has_left) {
-        delivery_propose_undo(request->shared, worker, buf_slice(&undo));
+        take_propose_undo(request->shared, worker, buf_slice(&undo));
     } else if (undo.len > 0) {
-        struct delivery *delivery = h2o_mem_alloc_shared(
-            &request->http->pool, sizeof(*delivery) + undo.len, delivery_on_freed);
-        *delivery = (struct delivery){request, worker, undo.len};
-        memcpy(delivery->undo, undo.data, undo.len);
+        struct take *take =
+            http_alloc_with_fini(request->http, sizeof(*take) + undo.len, take_on_freed);
+        *take = (struct take){request, worker, undo.len};
+        memcpy(take->undo, undo.data, undo.len);
     }
     buf_fini(&undo);
     return !has_left;

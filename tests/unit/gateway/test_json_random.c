@@ -1,5 +1,5 @@
-/* test_body_random.c - bodies made at random and damaged at random: jansson, which knows nothing of
- * our parser, must say the same of each, and find the same in it. */
+/* test_json_random.c - bodies made at random and damaged at random: jansson, which knows nothing of
+ * our parser, must give the same verdict and the same values. */
 #include <criterion/criterion.h>
 #include <jansson.h>
 #include <stdio.h>
@@ -117,72 +117,72 @@ static void damage(void)
     }
 }
 
-static bool same(const struct body_value *ours, const json_t *theirs);
+static bool same(const struct json_value *ours, const json_t *theirs);
 
-static bool same_members(const struct body_value *ours, const json_t *theirs)
+static bool same_members(const struct json_value *ours, const json_t *theirs)
 {
-    const struct body_value *end = body_next(ours);
+    const struct json_value *end = json_next(ours);
     size_t count = 0;
-    for (const struct body_value *name = body_first(ours); name < end; count++) {
+    for (const struct json_value *name = json_first(ours); name < end; count++) {
         char *copy = strndup(name->text.data, name->text.len);
-        bool is_same = same(body_next(name), json_object_get(theirs, copy));
+        bool is_same = same(json_next(name), json_object_get(theirs, copy));
         free(copy);
         if (!is_same)
             return false;
-        name = body_next(body_next(name));
+        name = json_next(json_next(name));
     }
     return count == json_object_size(theirs);
 }
 
-static bool same_items(const struct body_value *ours, const json_t *theirs)
+static bool same_items(const struct json_value *ours, const json_t *theirs)
 {
     size_t i;
     json_t *item;
-    const struct body_value *at = body_first(ours);
-    if (body_count(ours) != json_array_size(theirs))
+    const struct json_value *at = json_first(ours);
+    if (json_count(ours) != json_array_size(theirs))
         return false;
     json_array_foreach(theirs, i, item)
     {
         if (!same(at, item))
             return false;
-        at = body_next(at);
+        at = json_next(at);
     }
     return true;
 }
 
-static bool same(const struct body_value *ours, const json_t *theirs)
+static bool same(const struct json_value *ours, const json_t *theirs)
 {
     if (theirs == NULL)
         return false;
-    switch ((enum body_kind)ours->kind) {
-    case BODY_NULL:
+    switch ((enum json_kind)ours->kind) {
+    case JSON_KIND_NULL:
         return json_is_null(theirs);
-    case BODY_FALSE:
+    case JSON_KIND_FALSE:
         return json_is_false(theirs);
-    case BODY_TRUE:
+    case JSON_KIND_TRUE:
         return json_is_true(theirs);
-    case BODY_INTEGER:
+    case JSON_KIND_INTEGER:
         return json_is_integer(theirs) && ours->integer == json_integer_value(theirs);
-    case BODY_REAL:
+    case JSON_KIND_REAL:
         return json_is_real(theirs) && ours->real == json_real_value(theirs);
-    case BODY_STRING:
+    case JSON_KIND_STRING:
         return json_is_string(theirs) &&
                slice_equal(ours->text,
                            slice_of(json_string_value(theirs), json_string_length(theirs)));
-    case BODY_ARRAY:
+    case JSON_KIND_ARRAY:
         return json_is_array(theirs) && same_items(ours, theirs);
     default:
         return json_is_object(theirs) && same_members(ours, theirs);
     }
 }
 
-Test(body_random, jansson_says_the_same, .timeout = 120)
+Test(json_random, jansson_agrees, .timeout = 120)
 {
     unsigned good = 0, bad = 0;
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
-        struct body body;
+        struct json_parser body;
         h2o_mem_pool_t pool;
-        enum body_verdict verdict;
+        enum json_verdict verdict;
         rng_init(&rng, seed);
         buf_init(&text, 1 << 20);
         put("{\"a\":");
@@ -193,14 +193,14 @@ Test(body_random, jansson_says_the_same, .timeout = 120)
                                     JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL, NULL);
         char *copy = mem_copy(text.data, text.len);
         h2o_mem_init_pool(&pool);
-        body_begin(&body, &pool, copy, text.len);
+        json_parse_begin(&body, &pool, copy, text.len);
         size_t piece = 1 + rng_below(&rng, 20);
         do
-            verdict = body_parse(&body, piece);
-        while (verdict == BODY_UNFINISHED);
+            verdict = json_parse(&body, piece);
+        while (verdict == JSON_UNFINISHED);
         bool is_good = json_is_object(theirs);
-        cr_assert_eq(verdict == BODY_OK, is_good, "seed %lu: %.*s", seed, (int)text.len, text.data);
-        cr_assert(!is_good || same(body_root(&body), theirs), "seed %lu: %.*s", seed, (int)text.len,
+        cr_assert_eq(verdict == JSON_OK, is_good, "seed %lu: %.*s", seed, (int)text.len, text.data);
+        cr_assert(!is_good || same(json_root(&body), theirs), "seed %lu: %.*s", seed, (int)text.len,
                   text.data);
         good += is_good;
         bad += !is_good;

@@ -1,6 +1,6 @@
-/* test_body.c - bodies of requests: what is one, what it says, and that both are the same in
- * however many pieces it is parsed. Each text is parsed in memory of just its length, so that a
- * sanitizer sees what looks beyond. */
+/* test_json_parse.c - which bodies are valid and what values they have, however many pieces they
+ * are parsed in. Each text is parsed in memory of just its length, so that a sanitizer finds reads
+ * past its end. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,7 +10,7 @@
 #define TEXT(literal) slice_of(literal, sizeof(literal) - 1)
 #define ALL SIZE_MAX
 
-static struct body body;
+static struct json_parser body;
 static h2o_mem_pool_t pool;
 static char *memory;
 
@@ -25,18 +25,18 @@ static void stop(void)
     free(memory);
 }
 
-TestSuite(body, .init = start, .fini = stop);
+TestSuite(json_parse, .init = start, .fini = stop);
 
-static enum body_verdict parse_on(size_t piece)
+static enum json_verdict parse_on(size_t piece)
 {
-    enum body_verdict verdict;
+    enum json_verdict verdict;
     do
-        verdict = body_parse(&body, piece);
-    while (verdict == BODY_UNFINISHED);
-    char reason[BODY_REASON_BYTES];
-    cr_assert_eq(verdict == BODY_OK, body.wrong == NULL);
-    if (verdict != BODY_OK)
-        body_reason(&body, reason);
+        verdict = json_parse(&body, piece);
+    while (verdict == JSON_UNFINISHED);
+    char reason[JSON_REASON_BYTES];
+    cr_assert_eq(verdict == JSON_OK, body.wrong == NULL);
+    if (verdict != JSON_OK)
+        json_reason(&body, reason);
     return verdict;
 }
 
@@ -50,9 +50,9 @@ static char *copy(struct slice text)
     return memory;
 }
 
-static enum body_verdict parse_in(struct slice text, size_t piece)
+static enum json_verdict parse_in(struct slice text, size_t piece)
 {
-    body_begin(&body, &pool, copy(text), text.len);
+    json_parse_begin(&body, &pool, copy(text), text.len);
     return parse_on(piece);
 }
 
@@ -60,20 +60,20 @@ static enum body_verdict parse_in(struct slice text, size_t piece)
 static bool take(const char *text, size_t piece)
 {
     struct slice whole = slice_text(text);
-    body_begin(&body, &pool, copy(whole), whole.len);
-    body_keep_raw(&body, "data", 1);
-    return parse_on(piece) == BODY_OK;
+    json_parse_begin(&body, &pool, copy(whole), whole.len);
+    json_keep_raw(&body, "data", 1);
+    return parse_on(piece) == JSON_OK;
 }
 
 static struct slice raw(void)
 {
-    const struct body_value *data = body_find(body_root(&body), "data");
-    return body_is(data, BODY_RAW) ? data->text : slice_text("");
+    const struct json_value *data = json_find(json_root(&body), "data");
+    return json_is(data, JSON_KIND_RAW) ? data->text : slice_text("");
 }
 
-static enum body_verdict parse(struct slice text)
+static enum json_verdict parse(struct slice text)
 {
-    enum body_verdict verdict = parse_in(text, ALL);
+    enum json_verdict verdict = parse_in(text, ALL);
     for (size_t piece = 1; piece <= 3; piece++)
         cr_assert_eq(parse_in(text, piece), verdict, "%.*s", (int)text.len,
                      (const char *)text.data);
@@ -82,7 +82,7 @@ static enum body_verdict parse(struct slice text)
 
 /* ---- what is one ---- */
 
-Test(body, what_is_not_one_object_is_malformed)
+Test(json_parse, what_is_not_one_object_is_malformed)
 {
     const struct slice bad[] = {
         TEXT(""),
@@ -126,18 +126,18 @@ Test(body, what_is_not_one_object_is_malformed)
         TEXT("{\"a\":\"\\\"}"),
     };
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++)
-        cr_expect_eq(parse(bad[i]), BODY_MALFORMED, "%.*s", (int)bad[i].len,
+        cr_expect_eq(parse(bad[i]), JSON_MALFORMED, "%.*s", (int)bad[i].len,
                      (const char *)bad[i].data);
 }
 
-Test(body, a_byte_order_mark_is_skipped)
+Test(json_parse, a_byte_order_mark_is_skipped)
 {
-    cr_expect_eq(parse(TEXT("\xef\xbb\xbf{\"a\":1}\r\n")), BODY_OK);
+    cr_expect_eq(parse(TEXT("\xef\xbb\xbf{\"a\":1}\r\n")), JSON_OK);
     cr_assert(take("\xef\xbb\xbf{ \"data\": [ 1 ] }", ALL));
     cr_expect(slice_equal(raw(), slice_text("[1]")));
 }
 
-Test(body, utf_16_is_named)
+Test(json_parse, utf_16_is_named)
 {
     const struct slice wide[] = {
         TEXT("\xff\xfe{\0}\0"),
@@ -145,22 +145,22 @@ Test(body, utf_16_is_named)
         TEXT("{\0}\0"),
         TEXT("\0{\0}"),
     };
-    char reason[BODY_REASON_BYTES];
+    char reason[JSON_REASON_BYTES];
     for (size_t i = 0; i < sizeof(wide) / sizeof(wide[0]); i++) {
-        cr_expect_eq(parse(wide[i]), BODY_MALFORMED);
-        body_reason(&body, reason);
+        cr_expect_eq(parse(wide[i]), JSON_MALFORMED);
+        json_reason(&body, reason);
         cr_expect_not_null(strstr(reason, "UTF-16 instead of UTF-8"), "%s", reason);
     }
 }
 
-Test(body, a_name_may_not_come_twice)
+Test(json_parse, a_name_may_not_come_twice)
 {
-    cr_expect_eq(parse(TEXT("{\"a\":1,\"a\":1}")), BODY_MALFORMED);
-    cr_expect_eq(parse(TEXT("{\"a\":1,\"\\u0061\":1}")), BODY_MALFORMED);
-    cr_expect_eq(parse(TEXT("{\"b\":{\"a\":1,\"a\":2}}")), BODY_MALFORMED);
+    cr_expect_eq(parse(TEXT("{\"a\":1,\"a\":1}")), JSON_MALFORMED);
+    cr_expect_eq(parse(TEXT("{\"a\":1,\"\\u0061\":1}")), JSON_MALFORMED);
+    cr_expect_eq(parse(TEXT("{\"b\":{\"a\":1,\"a\":2}}")), JSON_MALFORMED);
 }
 
-Test(body, invalid_utf_8_and_lone_surrogates_are_malformed)
+Test(json_parse, invalid_utf_8_and_lone_surrogates_are_malformed)
 {
     const struct slice bad[] = {
         TEXT("{\"a\":\"\x80\"}"),
@@ -176,7 +176,7 @@ Test(body, invalid_utf_8_and_lone_surrogates_are_malformed)
         TEXT("{\"a\":\"\\ud800x\"}"),
     };
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++)
-        cr_expect_eq(parse(bad[i]), BODY_MALFORMED, "%zu", i);
+        cr_expect_eq(parse(bad[i]), JSON_MALFORMED, "%zu", i);
 }
 
 static char *nested(const char *open, const char *close, unsigned depth)
@@ -192,50 +192,50 @@ static char *nested(const char *open, const char *close, unsigned depth)
     return text;
 }
 
-Test(body, depth_is_bounded_before_anything_is_parsed)
+Test(json_parse, depth_is_bounded_before_anything_is_parsed)
 {
     char *fits = nested("[", "]", LIMIT_JSON_DEPTH - 1);
-    cr_expect_eq(parse(slice_text(fits)), BODY_OK);
+    cr_expect_eq(parse(slice_text(fits)), JSON_OK);
     free(fits);
     const unsigned depths[] = {LIMIT_JSON_DEPTH, 1000, 1000000};
     for (size_t i = 0; i < sizeof(depths) / sizeof(depths[0]); i++) {
         char *arrays = nested("[", "]", depths[i]), *objects = nested("{\"b\":", "}", depths[i]);
-        cr_expect_eq(parse(slice_text(arrays)), BODY_MALFORMED);
-        cr_expect_eq(parse(slice_text(objects)), BODY_MALFORMED);
+        cr_expect_eq(parse(slice_text(arrays)), JSON_MALFORMED);
+        cr_expect_eq(parse(slice_text(objects)), JSON_MALFORMED);
         free(arrays);
         free(objects);
     }
 }
 
-Test(body, brackets_in_strings_are_text)
+Test(json_parse, brackets_in_strings_are_text)
 {
     char text[400], *at = stpcpy(text, "{\"a\":\"");
     for (unsigned i = 0; i < 100; i++)
         at = stpcpy(at, "[{");
     stpcpy(at, "\\\"[[\\\\\"}");
-    cr_assert_eq(parse(slice_text(text)), BODY_OK);
+    cr_assert_eq(parse(slice_text(text)), JSON_OK);
 }
 
-Test(body, the_number_of_values_is_bounded)
+Test(json_parse, the_number_of_values_is_bounded)
 {
-    size_t len = 2 * BODY_VALUES_MAX + 32;
+    size_t len = 2 * JSON_VALUES_MAX + 32;
     char *text = malloc(len), *at = stpcpy(text, "{\"a\":[");
     while ((size_t)(at - text) < len - 8)
         at = stpcpy(at, "1,");
     stpcpy(at, "1]}");
-    cr_expect_eq(parse(slice_text(text)), BODY_TOO_MANY_VALUES);
+    cr_expect_eq(parse(slice_text(text)), JSON_TOO_MANY_VALUES);
     free(text);
 }
 
-Test(body, a_reason_never_repeats_what_the_client_sent)
+Test(json_parse, a_reason_never_repeats_what_the_client_sent)
 {
-    char reason[BODY_REASON_BYTES];
-    cr_assert_eq(parse(TEXT("{\"key\":s3cr3t}")), BODY_MALFORMED);
-    body_reason(&body, reason);
+    char reason[JSON_REASON_BYTES];
+    cr_assert_eq(parse(TEXT("{\"key\":s3cr3t}")), JSON_MALFORMED);
+    json_reason(&body, reason);
     cr_expect_null(strstr(reason, "s3cr3t"), "%s", reason);
 }
 
-Test(body, an_integer_is_a_number_or_its_plain_digits)
+Test(json_parse, an_integer_is_a_number_or_its_plain_digits)
 {
     static const struct {
         const char *json;
@@ -277,16 +277,16 @@ Test(body, an_integer_is_a_number_or_its_plain_digits)
         int64_t number = 0;
         char text[64];
         snprintf(text, sizeof(text), "{\"a\":%s}", cases[i].json);
-        cr_assert_eq(parse(slice_text(text)), BODY_OK);
-        const struct body_value *value = body_find(body_root(&body), "a");
-        cr_expect_eq(body_integer_text(value, &number), cases[i].ok, "%s", cases[i].json);
+        cr_assert_eq(parse(slice_text(text)), JSON_OK);
+        const struct json_value *value = json_find(json_root(&body), "a");
+        cr_expect_eq(json_integer_text(value, &number), cases[i].ok, "%s", cases[i].json);
         cr_expect(!cases[i].ok || number == cases[i].number, "%s", cases[i].json);
     }
     int64_t number;
-    cr_expect_not(body_integer_text(NULL, &number));
+    cr_expect_not(json_integer_text(NULL, &number));
 }
 
-/* ---- what it says ---- */
+/* ---- values ---- */
 
 static void expect_text(const char *json, struct slice expected)
 {
@@ -294,17 +294,17 @@ static void expect_text(const char *json, struct slice expected)
     struct slice found;
     snprintf(text, sizeof(text), "{\"other\":\"\\n\",\"a\":%s}", json);
     for (size_t piece = 1; piece < 20; piece++) {
-        cr_assert_eq(parse_in(slice_text(text), piece), BODY_OK, "%s", json);
-        cr_assert(body_text(body_find(body_root(&body), "a"), &found));
+        cr_assert_eq(parse_in(slice_text(text), piece), JSON_OK, "%s", json);
+        cr_assert(json_text(json_find(json_root(&body), "a"), &found));
         cr_assert(slice_equal(found, expected), "%s", json);
     }
     snprintf(text, sizeof(text), "{\"other\":\"\\n\",\"data\":%s}", json);
     cr_assert(take(text, ALL));
-    cr_assert(body_raw_text(raw(), &found));
+    cr_assert(json_raw_text(raw(), &found));
     cr_assert(slice_equal(found, expected), "%s", json);
 }
 
-Test(body, a_string_says_what_its_escapes_stand_for)
+Test(json_parse, a_string_holds_what_its_escapes_stand_for)
 {
     expect_text("\"\"", TEXT(""));
     expect_text("\"plain\"", TEXT("plain"));
@@ -315,27 +315,27 @@ Test(body, a_string_says_what_its_escapes_stand_for)
                 TEXT("\xc3\xa9 \xe4\xb8\xad\n\xf0\x9f\x98\x80\xf4\x8f\xbf\xbf"));
 }
 
-Test(body, values_are_found_whatever_stands_before_them)
+Test(json_parse, values_are_found_whatever_stands_before_them)
 {
     double number;
     cr_assert_eq(parse(TEXT(" {\"a\" : [ ] ,\"b\":{\"c\":[1,{\"d\":null}]},\"c\":-0.5e1,"
                             "\"e\":[\"x\",[2,3],true] , \"f\\n\":false}\r\n")),
-                 BODY_OK);
-    const struct body_value *root = body_root(&body), *array = body_find(root, "e");
-    cr_assert_eq(body_count(body_find(root, "a")), 0);
-    cr_assert(body_number(body_find(root, "c"), &number) && number == -5);
-    cr_assert(body_is(body_find(root, "f\n"), BODY_FALSE));
-    cr_assert_null(body_find(root, "d"));
-    cr_assert_null(body_find(array, "x"));
-    cr_assert_eq(body_count(array), 3);
-    const struct body_value *second = body_next(body_first(array));
-    cr_assert_eq(body_first(second)->integer, 2);
-    cr_assert(body_is(body_next(second), BODY_TRUE));
-    cr_assert_not(body_number(second, &number));
+                 JSON_OK);
+    const struct json_value *root = json_root(&body), *array = json_find(root, "e");
+    cr_assert_eq(json_count(json_find(root, "a")), 0);
+    cr_assert(json_number(json_find(root, "c"), &number) && number == -5);
+    cr_assert(json_is(json_find(root, "f\n"), JSON_KIND_FALSE));
+    cr_assert_null(json_find(root, "d"));
+    cr_assert_null(json_find(array, "x"));
+    cr_assert_eq(json_count(array), 3);
+    const struct json_value *second = json_next(json_first(array));
+    cr_assert_eq(json_first(second)->integer, 2);
+    cr_assert(json_is(json_next(second), JSON_KIND_TRUE));
+    cr_assert_not(json_number(second, &number));
 }
 
 /* Any number of names, few or many, short or long. */
-Test(body, one_name_of_many_that_comes_twice_is_found)
+Test(json_parse, one_name_of_many_that_comes_twice_is_found)
 {
     static char text[200000];
     for (unsigned count = 3; count < 6000; count = count * 3 / 2 + 1) {
@@ -345,7 +345,7 @@ Test(body, one_name_of_many_that_comes_twice_is_found)
                 at += sprintf(at, "\"a%s-%u\":0,", i % 2 ? "" : "long-name",
                               twice == 1 && i == count - 1 ? (count - 1) % 2 : i);
             stpcpy(at - 1, "}}");
-            cr_assert_eq(parse_in(slice_text(text), ALL), twice ? BODY_MALFORMED : BODY_OK,
+            cr_assert_eq(parse_in(slice_text(text), ALL), twice ? JSON_MALFORMED : JSON_OK,
                          "%u names", count);
         }
     }
@@ -362,7 +362,7 @@ static void expect_data(const char *text, const char *compact)
     }
 }
 
-Test(body, a_value_comes_as_it_was_written_without_blanks_between_its_parts)
+Test(json_parse, a_value_comes_as_it_was_written_without_blanks_between_its_parts)
 {
     expect_data("{\"data\":1}", "1");
     expect_data("{\"data\":-0.10e-007}", "-0.10e-007");
@@ -380,7 +380,7 @@ Test(body, a_value_comes_as_it_was_written_without_blanks_between_its_parts)
     expect_data("{\"topic\":\"x\"}", "");
 }
 
-Test(body, members_that_are_not_json_are_refused)
+Test(json_parse, members_that_are_not_json_are_refused)
 {
     static const char *const wrong[] = {
         "",
@@ -433,7 +433,7 @@ Test(body, members_that_are_not_json_are_refused)
 }
 
 /* As of every prefix of a text that is right, too. */
-Test(body, a_text_that_ends_early_is_refused_wherever_it_ends)
+Test(json_parse, a_text_that_ends_early_is_refused_wherever_it_ends)
 {
     static const char text[] =
         "{\"topic\":\"a\\u00e9\\ud834\\udd1e\\n\",\"data\":[1.5e3,{\"b\":null},true,\"\"]}";
@@ -446,7 +446,7 @@ Test(body, a_text_that_ends_early_is_refused_wherever_it_ends)
     }
 }
 
-Test(body, members_have_the_same_limit_of_depth)
+Test(json_parse, members_have_the_same_limit_of_depth)
 {
     char text[256];
     for (size_t depth = LIMIT_JSON_DEPTH; depth <= LIMIT_JSON_DEPTH + 1; depth++) {
@@ -458,9 +458,9 @@ Test(body, members_have_the_same_limit_of_depth)
     }
 }
 
-Test(body, members_may_hold_any_number_of_values_and_names_twice)
+Test(json_parse, members_may_hold_any_number_of_values_and_names_twice)
 {
-    size_t len = (size_t)4 * BODY_VALUES_MAX;
+    size_t len = (size_t)4 * JSON_VALUES_MAX;
     char *text = malloc(len + 64), *at = stpcpy(text, "{\"x\":0,\"data\":[{\"a\":1,\"a\":2}");
     while ((size_t)(at - text) < len)
         at = stpcpy(at, ",1");
@@ -470,18 +470,18 @@ Test(body, members_may_hold_any_number_of_values_and_names_twice)
     free(text);
 }
 
-Test(body, a_member_is_kept_raw_only_at_its_depth)
+Test(json_parse, a_member_is_kept_raw_only_at_its_depth)
 {
     const struct slice text =
         TEXT("{\"raw\":1,\"o\":{\"raw\" : [ 1e999, {\"raw\":\"\\n\"} ],\"b\":\"\\n\"}}");
     for (size_t piece = 1; piece <= text.len; piece++) {
-        body_begin(&body, &pool, copy(text), text.len);
-        body_keep_raw(&body, "raw", 2);
-        cr_assert_eq(parse_on(piece), BODY_OK);
-        const struct body_value *object = body_find(body_root(&body), "o");
-        cr_assert(body_is(body_find(body_root(&body), "raw"), BODY_INTEGER));
-        cr_assert(body_is(body_find(object, "raw"), BODY_RAW));
-        cr_assert(slice_equal(body_find(object, "raw")->text, TEXT("[1e999,{\"raw\":\"\\n\"}]")));
-        cr_assert(slice_equal(body_find(object, "b")->text, TEXT("\n")));
+        json_parse_begin(&body, &pool, copy(text), text.len);
+        json_keep_raw(&body, "raw", 2);
+        cr_assert_eq(parse_on(piece), JSON_OK);
+        const struct json_value *object = json_find(json_root(&body), "o");
+        cr_assert(json_is(json_find(json_root(&body), "raw"), JSON_KIND_INTEGER));
+        cr_assert(json_is(json_find(object, "raw"), JSON_KIND_RAW));
+        cr_assert(slice_equal(json_find(object, "raw")->text, TEXT("[1e999,{\"raw\":\"\\n\"}]")));
+        cr_assert(slice_equal(json_find(object, "b")->text, TEXT("\n")));
     }
 }

@@ -1,9 +1,9 @@
-/* checks.c - the calls of a transaction that refuse it unless a key or a lock is as expected, and
- * the conditions of writes (checks.h).
+/* conditions.c - the calls of a transaction that refuse it unless a key or a lock is as expected,
+ * and the conditions of writes (conditions.h).
  *
  * Other calls ignore fields that they do not know. A check refuses them, because it would pass
  * without a condition that the client relies on. */
-#include "procs/gateway/api/checks.h"
+#include "procs/gateway/api/conditions.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -11,18 +11,17 @@
 #include "base/error.h"
 #include "ipc/transaction.h"
 #include "procs/gateway/api/handlers.h"
-#include "procs/gateway/api/routes.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/request/params.h"
 
-#define CHECKS_NUMBER_BYTES sizeof("-9223372036854775808")
+#define CONDITIONS_NUMBER_BYTES sizeof("-9223372036854775808")
 
 /* known ends with NULL. hint follows the name of any other field in the refusal. */
-static bool checks_has_only(struct request *request, const char *const *known, const char *hint)
+static bool conditions_has_only(struct request *request, const char *const *known, const char *hint)
 {
-    const struct body_value *end = body_next(request->call);
-    for (const struct body_value *name = body_first(request->call); name < end;
-         name = body_next(body_next(name))) {
+    const struct json_value *end = json_next(request->call);
+    for (const struct json_value *name = json_first(request->call); name < end;
+         name = json_next(json_next(name))) {
         const char *const *match = known;
         while (*match != NULL && !slice_equal(name->text, slice_text(*match)))
             match++;
@@ -39,28 +38,29 @@ static bool checks_has_only(struct request *request, const char *const *known, c
 /* ---- keys ---- */
 
 /* "value" in a /check, and "old_value" in a write. It follows the key in the row of a check. */
-static const char *checks_value_name(const struct route *check)
+static const char *conditions_value_name(const struct route *check)
 {
     return check->fields[1].name;
 }
 
 /* Returns the conditions that the object names, as enum command_condition. */
-static uint64_t checks_find_conditions(const struct route *check, const struct body_value *object)
+static uint64_t conditions_find(const struct route *check, const struct json_value *object)
 {
-    const struct body_value *exists = body_find(object, "exists");
+    const struct json_value *exists = json_find(object, "exists");
     uint64_t conditions = 0;
     if (exists != NULL)
-        conditions |= body_is(exists, BODY_FALSE) ? COMMAND_IF_ABSENT : COMMAND_IF_PRESENT;
-    if (body_find(object, checks_value_name(check)) != NULL)
+        conditions |= json_is(exists, JSON_KIND_FALSE) ? COMMAND_IF_ABSENT : COMMAND_IF_PRESENT;
+    if (json_find(object, conditions_value_name(check)) != NULL)
         conditions |= COMMAND_IF_VALUE;
-    if (body_find(object, "index") != NULL)
+    if (json_find(object, "index") != NULL)
         conditions |= COMMAND_IF_INDEX;
     return conditions;
 }
 
-static bool checks_make_sense(struct request *call, const struct route *check, uint64_t conditions)
+static bool conditions_make_sense(struct request *call, const struct route *check,
+                                  uint64_t conditions)
 {
-    const struct slice value = slice_text(checks_value_name(check));
+    const struct slice value = slice_text(conditions_value_name(check));
     if (conditions == 0)
         request_refuse(call, REPLY_BAD_REQUEST,
                        "a check needs a condition: 'exists', 'value' or 'index'");
@@ -75,21 +75,21 @@ static bool checks_make_sense(struct request *call, const struct route *check, u
     return false;
 }
 
-static bool checks_take_key(struct request *call, const struct route *check,
-                            struct command *command)
+static bool conditions_take_key(struct request *call, const struct route *check,
+                                struct command *command)
 {
     bool exists;
     if (!write_take_fields(call, check, command) ||
-        (body_find(call->call, "exists") != NULL &&
+        (json_find(call->call, "exists") != NULL &&
          !params_bool(call, call->call, "exists", &exists)))
         return false;
-    command->conditions = checks_find_conditions(check, call->call);
+    command->conditions = conditions_find(check, call->call);
     if (command->operation == COMMAND_ATOMIC_CHECK) {
-        char *number = h2o_mem_alloc_pool(&call->http->pool, CHECKS_NUMBER_BYTES);
-        snprintf(number, CHECKS_NUMBER_BYTES, "%" PRId64, command->delta);
+        char *number = http_alloc(call->http, CONDITIONS_NUMBER_BYTES);
+        snprintf(number, CONDITIONS_NUMBER_BYTES, "%" PRId64, command->delta);
         command->expected = slice_text(number);
     }
-    return checks_make_sense(call, check, command->conditions);
+    return conditions_make_sense(call, check, command->conditions);
 }
 
 void call_check_key(struct request *request)
@@ -97,16 +97,16 @@ void call_check_key(struct request *request)
     static const char *const known[] = {"call",  "key",      "of",    "exists",
                                         "value", "encoding", "index", NULL};
     struct command command;
-    if (checks_has_only(request, known,
-                        "': the check of a 'key' takes 'of', 'exists', 'value' and 'index'") &&
-        checks_take_key(request, request->route, &command))
+    if (conditions_has_only(request, known,
+                            "': the check of a 'key' takes 'of', 'exists', 'value' and 'index'") &&
+        conditions_take_key(request, request->route, &command))
         write_propose(request, &command);
 }
 
-/* Below level 3, workers do not tell a missing key from another value. */
+/* Below level 3, workers report a missing key like a different value. */
 void call_check_failed(struct request *request, const struct inflight_outcome *outcome)
 {
-    const uint64_t conditions = checks_find_conditions(request->route, request->call);
+    const uint64_t conditions = conditions_find(request->route, request->call);
     if (conditions == COMMAND_IF_ABSENT)
         request_refuse_about(request, REPLY_CONFLICT_EXISTS, "key '", request->write.key,
                              "' already exists");
@@ -123,53 +123,57 @@ void call_check_failed(struct request *request, const struct inflight_outcome *o
 void call_check_lock(struct request *request)
 {
     static const char *const known[] = {"call", "lock", "fence", NULL};
-    if (checks_has_only(request, known, "': the check of a 'lock' takes only 'fence'"))
+    if (conditions_has_only(request, known, "': the check of a 'lock' takes only 'fence'"))
         write_call(request);
 }
 
 /* ---- the conditions of a write ---- */
 
-static bool checks_names_lock(const struct request *request)
+static bool conditions_name_lock(const struct request *request)
 {
-    const struct body_value *object = params_object(request);
+    const struct json_value *object = params_object(request);
     return route_conditions(request->route)->handle != NULL &&
-           (body_find(object, "lock") != NULL || body_find(object, "fence") != NULL);
+           (json_find(object, "lock") != NULL || json_find(object, "fence") != NULL);
 }
 
-static bool checks_names_tags(const struct request *request)
+static bool conditions_name_tags(const struct request *request)
 {
     return route_conditions(request->route)->takes_tags && http_has_tags(request->http);
 }
 
-static bool checks_names_key(const struct request *request)
+static bool conditions_name_key(const struct request *request)
 {
     const struct route *check = route_conditions(request->route)->key_check;
-    return check != NULL && checks_find_conditions(check, params_object(request)) != 0;
+    return check != NULL && conditions_find(check, params_object(request)) != 0;
 }
 
-bool checks_are_named(const struct request *request)
+bool conditions_are_named(const struct request *request)
 {
-    return checks_names_lock(request) || checks_names_tags(request) || checks_names_key(request);
+    return conditions_name_lock(request) || conditions_name_tags(request) ||
+           conditions_name_key(request);
 }
 
 /* Returns the place for the command of one more check. */
-static struct command *checks_add(struct checks *checks, const struct route *route)
+static struct command *conditions_add_check(struct conditions *conditions,
+                                            const struct route *route)
 {
-    checks->list[checks->count].route = route;
-    return &checks->list[checks->count++].command;
+    conditions->list[conditions->count].route = route;
+    return &conditions->list[conditions->count++].command;
 }
 
-bool checks_take_all(struct request *call, struct checks *out)
+bool conditions_take_all(struct request *call, struct conditions *out)
 {
     const struct route *key_check = route_conditions(call->route)->key_check;
+    const struct routes *routes = call->shared->routes;
     out->count = 0;
-    if (checks_names_lock(call) &&
-        !write_take_fields(call, &routes_lock_check, checks_add(out, &routes_lock_check)))
+    if (conditions_name_lock(call) &&
+        !write_take_fields(call, routes->lock_check, conditions_add_check(out, routes->lock_check)))
         return false;
-    if (checks_names_tags(call)) {
-        struct command *command = checks_add(out, &routes_tags_check);
-        if (!write_take_fields(call, &routes_tags_check, command) || !params_tags(call, command))
+    if (conditions_name_tags(call)) {
+        struct command *command = conditions_add_check(out, routes->tags_check);
+        if (!write_take_fields(call, routes->tags_check, command) || !params_tags(call, command))
             return false;
     }
-    return !checks_names_key(call) || checks_take_key(call, key_check, checks_add(out, key_check));
+    return !conditions_name_key(call) ||
+           conditions_take_key(call, key_check, conditions_add_check(out, key_check));
 }
