@@ -26,7 +26,7 @@ RETIRED_IN_NAMES = RETIRED | {
     "goes_on": "continues or appends",
     "stand_back": "lower_priority",
 }
-MAY_USE_H2O = ("procs/gateway/http/", "procs/gateway/loop/", "tests/unit/gateway/")
+MAY_USE_H2O = ("procs/gateway/http/", "procs/gateway/loop/", "tests/unit/gateway/", "tests/fuzz/")
 
 TEXT = re.compile(r"""/\*.*?\*/|//[^\n]*|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'""", re.DOTALL)
 QUOTED = re.compile(r'"[\w-]+"|`[\w-]+`|\bevent=\w+|--[a-z][\w-]*')

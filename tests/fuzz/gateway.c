@@ -12,7 +12,7 @@
 #include "procs/gateway/streams/websocket.h"
 #include "tests/fuzz/fuzz.h"
 
-#define ROOM_BYTES (16ul << 20)
+#define BUFFER_BYTES (16ul << 20)
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
 
 static void give_texts(const char *const texts[], size_t count, void (*add)(struct slice seed))
@@ -85,7 +85,7 @@ static void write_value(struct buf *out, const struct json_value *value)
     }
 }
 
-/* What the text says, written anew. False: it is refused. */
+/* Parses the text and writes it again. False: the parser refuses it. */
 static bool rewrite_body(struct buf *out, struct slice text, size_t piece)
 {
     struct json_parser body;
@@ -107,8 +107,8 @@ static bool rewrite_body(struct buf *out, struct slice text, size_t piece)
 static void try_body(struct slice input)
 {
     struct buf first, second;
-    buf_init(&first, ROOM_BYTES);
-    buf_init(&second, ROOM_BYTES);
+    buf_init(&first, BUFFER_BYTES);
+    buf_init(&second, BUFFER_BYTES);
     bool is_good = rewrite_body(&first, input, 1 + input.len % 20);
     CHECK(rewrite_body(&second, input, SIZE_MAX) == is_good);
     CHECK(slice_equal(buf_slice(&first), buf_slice(&second)));
@@ -155,8 +155,8 @@ static bool take_members(struct buf *out, struct slice text)
 static void try_members(struct slice input)
 {
     struct buf first, second;
-    buf_init(&first, ROOM_BYTES);
-    buf_init(&second, ROOM_BYTES);
+    buf_init(&first, BUFFER_BYTES);
+    buf_init(&second, BUFFER_BYTES);
     if (take_members(&first, input)) {
         CHECK(take_members(&second, buf_slice(&first)));
         CHECK(slice_equal(buf_slice(&first), buf_slice(&second)));
@@ -192,7 +192,7 @@ static void try_query(struct slice input)
     char *space, *other_space;
     if (parse_query(&query, input, &space) == NULL) {
         struct buf text;
-        buf_init(&text, ROOM_BYTES);
+        buf_init(&text, BUFFER_BYTES);
         write_query(&text, &query);
         CHECK(parse_query(&again, buf_slice(&text), &other_space) == NULL);
         CHECK(again.count == query.count);
@@ -256,8 +256,8 @@ typedef void describe_fn(struct buf *out, struct slice input, size_t piece);
 static void try_in_pieces(describe_fn *describe, struct slice input)
 {
     struct buf whole, pieces;
-    buf_init(&whole, ROOM_BYTES);
-    buf_init(&pieces, ROOM_BYTES);
+    buf_init(&whole, BUFFER_BYTES);
+    buf_init(&pieces, BUFFER_BYTES);
     describe(&whole, input, SIZE_MAX);
     describe(&pieces, input, 1 + input.len % 7);
     CHECK(slice_equal(buf_slice(&whole), buf_slice(&pieces)));

@@ -8,7 +8,7 @@
 #include "tests/fuzz/fuzz.h"
 #include "tests/unit/raft/peer_samples.h"
 
-#define ROOM_BYTES (8ul << 20)
+#define BUFFER_BYTES (8ul << 20)
 
 /* ---- messages between nodes ---- */
 
@@ -32,8 +32,8 @@ static void try_message(struct slice input)
     const struct peer_sample *sample = decode_message(&message, input);
     if (!sample)
         return;
-    buf_init(&first, ROOM_BYTES);
-    buf_init(&second, ROOM_BYTES);
+    buf_init(&first, BUFFER_BYTES);
+    buf_init(&second, BUFFER_BYTES);
     peer_sample_pack(&first, sample, &message);
     CHECK(decode_message(&message, buf_slice(&first)) == sample);
     peer_sample_pack(&second, sample, &message);
@@ -92,8 +92,8 @@ static void try_append(struct slice input)
     unpack_init(&body, input);
     if (peer_append_decode(&append, &body) == 0) {
         struct buf first, second;
-        buf_init(&first, ROOM_BYTES);
-        buf_init(&second, ROOM_BYTES);
+        buf_init(&first, BUFFER_BYTES);
+        buf_init(&second, BUFFER_BYTES);
         pack_append(&first, &append);
         unpack_init(&body, buf_slice(&first));
         CHECK(peer_append_decode(&again, &body) == 0);
@@ -133,7 +133,7 @@ static void give_appends(void (*add)(struct slice seed))
     struct buf command, config, out;
     buf_init(&command, 4096);
     buf_init(&config, MEMBERS_BYTES);
-    buf_init(&out, ROOM_BYTES);
+    buf_init(&out, BUFFER_BYTES);
     make_members(&members);
     entry_encode_raise(&command, 1);
     CHECK(members_encode(&config, &members) == 0);
@@ -162,7 +162,7 @@ static void try_frame(struct slice input)
     if (!key)
         key = peer_frame_key("a secret of the cluster");
     CHECK(peer_frame_open(input, key, &opened, &messages) != 0);
-    buf_init(&frame, ROOM_BYTES);
+    buf_init(&frame, BUFFER_BYTES);
     peer_frame_begin(&frame);
     CHECK(buf_append(&frame, input.data, input.len) == 0);
     memcpy(&head.nonce, input.data,
@@ -199,8 +199,8 @@ static void try_records(struct slice input)
     (void)wal_find_batch_header(&header, 7, input.data, input.len, 0);
     if (wal_span_decode(&span, input) == 0) {
         struct buf first, second;
-        buf_init(&first, ROOM_BYTES);
-        buf_init(&second, ROOM_BYTES);
+        buf_init(&first, BUFFER_BYTES);
+        buf_init(&second, BUFFER_BYTES);
         encode_records(&first, &span);
         CHECK(wal_span_decode(&again, buf_slice(&first)) == 0);
         encode_records(&second, &again);
@@ -239,7 +239,7 @@ static bool decode_manifest(struct snapshot *snapshot, struct slice summed)
 {
     uint8_t sum[SHA256_BYTES];
     struct buf bytes;
-    buf_init(&bytes, ROOM_BYTES);
+    buf_init(&bytes, BUFFER_BYTES);
     hash_sha256(summed, sum);
     CHECK(buf_append(&bytes, summed.data, summed.len) == 0 &&
           buf_append(&bytes, sum, sizeof(sum)) == 0);
@@ -254,8 +254,8 @@ static void try_manifest(struct slice input)
     struct buf first, second;
     if (!decode_manifest(&snapshot, input))
         return;
-    buf_init(&first, ROOM_BYTES);
-    buf_init(&second, ROOM_BYTES);
+    buf_init(&first, BUFFER_BYTES);
+    buf_init(&second, BUFFER_BYTES);
     snapshot_encode(&first, &snapshot);
     CHECK(first.len <= SNAPSHOT_MANIFEST_BYTES);
     CHECK(snapshot_decode(&snapshot, buf_slice(&first)) == 0);
@@ -276,7 +276,7 @@ static void give_manifests(void (*add)(struct slice seed))
     make_members(&snapshot.members);
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
         snapshot.parts[i] = (struct snapshot_part){.bytes = 4096, .sum = "sum", .state_hash = 1};
-    buf_init(&bytes, ROOM_BYTES);
+    buf_init(&bytes, BUFFER_BYTES);
     snapshot_encode(&bytes, &snapshot);
     add(slice_of(bytes.data, bytes.len - SHA256_BYTES));
     buf_fini(&bytes);

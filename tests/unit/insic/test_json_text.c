@@ -40,7 +40,7 @@ Test(json_text, a_member_is_found_as_it_stands)
     member("{\"a\":\"\"}", "a", "\"\"");
 }
 
-Test(json_text, what_is_no_object_has_no_members)
+Test(json_text, only_an_object_has_members)
 {
     static const char *const texts[] = {"",          "[\"a\",1]", "\"a\"",    "a",         "{a:1}",
                                         "{\"a\"}",   "{\"a\":}",  "{\"b\":1", "{\"b\"",    "{",

@@ -70,7 +70,7 @@ Test(options, every_flag_arrives_from_both_sides_of_the_command)
     }
 }
 
-Test(options, arguments_are_what_is_no_flag)
+Test(options, all_words_except_flags_are_arguments)
 {
     expect_words("get k", "get|k");
     expect_words("bump k -3", "bump|k|-3");

@@ -144,7 +144,7 @@ Test(sse, several_data_lines_are_one_text)
     EXPECT("data: a\ndata:\n\n", "message||a\n;");
 }
 
-Test(sse, one_blank_behind_the_colon_is_not_of_the_value)
+Test(sse, one_blank_after_the_colon_is_dropped)
 {
     EXPECT("data:a: b\n\n", "message||a: b;");
     EXPECT("data:\ta\n\n", "message||\ta;");
@@ -176,7 +176,7 @@ Test(sse, an_id_without_data_is_reported_too)
     EXPECT(": subscribed\nid: 5\n\ndata: a\n\nid: 6\n\n", "message|5;message|5|a;message|6;");
 }
 
-Test(sse, what_has_no_end_is_no_event)
+Test(sse, an_unfinished_event_is_dropped)
 {
     EXPECT("data: a\n\ndata: b", "message||a;");
     EXPECT("data: a\n\ndata: b\n", "message||a;");
@@ -265,7 +265,7 @@ Test(sse, what_fits_exactly_is_taken)
     close_log(&log, &sse);
 }
 
-Test(sse, who_takes_the_events_may_end_it)
+Test(sse, the_callback_may_end_the_stream)
 {
     struct log log;
     struct sse sse;

@@ -54,7 +54,7 @@ Test(link, two_ends_come_up_and_know_each_other)
     cr_assert_eq(gateway.peer.start_id, 100);
 }
 
-Test(link, who_dials_may_start_first)
+Test(link, the_dialer_may_start_first)
 {
     end_open(&gateway, PROC_GATEWAY, 200);
     for (int i = 0; i < 20; i++)

@@ -211,7 +211,7 @@ Test(link_raw, after_a_refusal_the_next_dialer_waits_for_a_second)
     cr_assert_geq(clock_boot_ms() - start_ms, 900);
 }
 
-Test(link_raw, a_message_that_does_not_decode_ends_the_connection_and_nothing_behind_it_is_heard)
+Test(link_raw, a_message_that_does_not_decode_ends_the_connection_and_drops_the_rest)
 {
     static const char *bad[] = {
         "",                              /* nothing */
@@ -255,7 +255,7 @@ Test(link_raw, a_peer_that_talks_nonsense_is_thrown_out_for_a_second)
     cr_assert_eq(ends_logged("message_malformed"), 1, "a flood is one line");
 }
 
-Test(link_raw, a_hello_that_is_broken_is_no_hello)
+Test(link_raw, a_broken_hello_is_refused)
 {
     unsigned lines = 0;
     static const char *bad[] = {

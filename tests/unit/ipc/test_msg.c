@@ -31,7 +31,7 @@ Test(msg, each_may_travel_one_way_only)
     cr_assert(!msg_may_travel(MSG_APPLY, PROC_RAFT, PROC_GATEWAY));
 }
 
-Test(msg, an_unknown_number_is_no_message)
+Test(msg, an_unknown_number_is_not_a_message)
 {
     cr_assert_str_eq(msg_name(9999), "?");
     cr_assert_eq(msg_elements(9999), -1);

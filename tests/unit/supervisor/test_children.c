@@ -214,7 +214,7 @@ Test(children, an_operators_restart_is_at_once_and_not_counted)
     cr_expect_eq(failures, 3, "nor does it forgive what was before");
 }
 
-Test(children, a_worker_that_ends_at_once_is_no_operators_doing)
+Test(children, an_immediate_exit_does_not_count_as_an_operators_restart)
 {
     unsigned failures = 0;
     cr_expect_eq(delay(&failures, true, 999), 0);

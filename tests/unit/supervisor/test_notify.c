@@ -42,7 +42,7 @@ Test(notify, the_manager_learns_that_the_node_serves)
     cr_assert_str_eq(report(), "READY=1");
 }
 
-Test(notify, only_a_unit_with_a_watchdog_hears_of_every_beat)
+Test(notify, only_a_unit_with_a_watchdog_is_notified_of_every_beat)
 {
     notify_alive();
     cr_assert_str_eq(report(), "");

@@ -105,7 +105,7 @@ Test(options, ctl_has_words_and_flags_of_its_own)
     cr_assert_eq(options.mode, INSID_HELP);
 }
 
-Test(options, wrong_words_behind_ctl_are_refused)
+Test(options, wrong_words_after_ctl_are_refused)
 {
     char name[] = "insid", ctl[] = "ctl", status[] = "status", restart[] = "restart";
     char worker[] = "storage", odd[] = "frob", as[] = "--as", host[] = "--host";
