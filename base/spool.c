@@ -26,7 +26,7 @@ static int spool_compare_space(uint64_t free_bytes, uint64_t bytes, uint64_t res
     return E_STORAGE_FULL;
 }
 
-int spool_check_room(const char *folder, uint64_t bytes, uint64_t reserve_bytes)
+int spool_check_space(const char *folder, uint64_t bytes, uint64_t reserve_bytes)
 {
     uint64_t free_bytes;
     int error = path_space(folder, &free_bytes, NULL);
@@ -45,7 +45,7 @@ static int spool_preallocate(const struct spool *spool, uint64_t bytes)
 int spool_open(struct spool *spool, const struct spool_options *options)
 {
     struct stat info;
-    int flags = options->follows ? 0 : options->goes_on ? O_CREAT : O_CREAT | O_EXCL;
+    int flags = options->follows ? 0 : options->appends ? O_CREAT : O_CREAT | O_EXCL;
     *spool = (struct spool){.stays_cached = options->stays_cached,
                             .is_mapped = options->is_mapped,
                             .is_background = options->is_background,
@@ -58,8 +58,8 @@ int spool_open(struct spool *spool, const struct spool_options *options)
         return E_IO;
     if (!options->follows)
         spool->end = spool->begun = spool->finished = spool->checked_at = (uint64_t)info.st_size;
-    spool->is_preallocated = options->room_bytes > 0;
-    return spool_preallocate(spool, options->room_bytes);
+    spool->is_preallocated = options->preallocate_bytes > 0;
+    return spool_preallocate(spool, options->preallocate_bytes);
 }
 
 /* Without flags, the call only checks its arguments. */

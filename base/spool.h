@@ -31,12 +31,11 @@ struct spool_options {
     const char *path;
     bool stays_cached;      /* it will be read soon */
     bool is_mapped;         /* it will be changed through memory, so it is cached in single pages */
-    bool goes_on;           /* an existing file is continued at its end; else there must be none */
+    bool appends;           /* an existing file is continued at its end; else there must be none */
     bool follows;           /* others write an existing file from its start (spool_follow) */
     bool is_background;     /* it is not urgent */
     uint64_t reserve_bytes; /* must stay free on the file system, else E_STORAGE_FULL */
-    uint64_t room_bytes;    /* taken at once, so that nobody else gets it; what the file does not
-                               need is given back by spool_sync */
+    uint64_t preallocate_bytes; /* allocated at once; spool_sync frees what was not needed */
 };
 
 struct spool {
@@ -69,6 +68,6 @@ int spool_write_back(int fd, uint64_t from, uint64_t to);
 
 /* Returns E_STORAGE_FULL unless the folder's file system has space for bytes and reserve_bytes, or
  * E_IO. */
-int spool_check_room(const char *folder, uint64_t bytes, uint64_t reserve_bytes);
+int spool_check_space(const char *folder, uint64_t bytes, uint64_t reserve_bytes);
 
 #endif

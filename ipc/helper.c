@@ -126,7 +126,7 @@ void helper_give(struct helper *helper, struct helper_job *job)
 }
 
 /* Linux has a priority per thread. Errors are ignored: they only affect the latency of others. */
-void helper_stand_back(void)
+void helper_lower_priority(void)
 {
     (void)setpriority(PRIO_PROCESS, (id_t)syscall(SYS_gettid), HELPER_NICE);
     duty_cycle_yield_disk(true);

@@ -27,6 +27,6 @@ void helper_free(struct helper **helper);
 void helper_give(struct helper *helper, struct helper_job *job);
 
 /* For a job: from now on, this thread gets processor and disk only when they are idle. */
-void helper_stand_back(void);
+void helper_lower_priority(void);
 
 #endif

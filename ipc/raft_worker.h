@@ -19,7 +19,7 @@
  *   - if it has applied nothing yet, because the board shows no index for it then;
  *   - when the stream passes a multiple of RAFT_CHECKPOINT, so that the worker reports its state
  *     hash there;
- *   - after RAFT_WORKER_UNTOLD_BYTES of log, which bounds what raft reads again after a restart;
+ *   - after RAFT_WORKER_NOTIFY_BYTES of log, which bounds what raft reads again after a restart;
  *   - when the stream reaches a read index that this node's gateways have got, because one of them
  *     may be waiting for it (WAIT_APPLIED);
  *   - before SNAPSHOT_MAKE.
@@ -52,7 +52,7 @@
 #include "ipc/link.h"
 
 #define RAFT_WORKER_WINDOW_BYTES (16u << 20)
-#define RAFT_WORKER_UNTOLD_BYTES (4u << 20)
+#define RAFT_WORKER_NOTIFY_BYTES (4u << 20)
 #define RAFT_WORKER_REPORT_MS 50
 #define RAFT_WORKER_REPORT_BATCHES 128
 #define RAFT_WORKER_REPORT_BYTES (1u << 20)

@@ -49,7 +49,7 @@ static int copy_check_space(const struct snapshot_copy *copy, struct map *map,
     if (error != 0)
         return error;
     snprintf(folder, sizeof(folder), "%s", copy->path);
-    error = spool_check_room(dirname(folder), *bytes, reserve_bytes);
+    error = spool_check_space(dirname(folder), *bytes, reserve_bytes);
     return error != 0 ? copy_failed(copy, "statvfs", error) : 0;
 }
 
@@ -61,7 +61,7 @@ int snapshot_copy_begin(struct snapshot_copy *copy, struct map *map, const char 
 
     atomic_store(&copy->is_cancelled, false);
     snprintf(copy->path, sizeof(copy->path), "%s", path);
-    int error = copy_check_space(copy, map, reserve_bytes, &options.room_bytes);
+    int error = copy_check_space(copy, map, reserve_bytes, &options.preallocate_bytes);
     if (error != 0)
         return error;
     error = spool_open(&copy->spool, &options);

@@ -97,7 +97,7 @@ static int load_check_space(const struct snapshot_load *load)
     char folder[PATH_MAX];
 
     snprintf(folder, sizeof(folder), "%s", load->copy);
-    int error = spool_check_room(dirname(folder), load->bytes, load->reserve_bytes);
+    int error = spool_check_space(dirname(folder), load->bytes, load->reserve_bytes);
     return error != 0 ? load_failed(load, "statvfs", error) : 0;
 }
 

@@ -84,7 +84,7 @@ static void *source_run(void *arg)
 {
     struct backup_source *source = arg;
     uint8_t head[BACKUP_HEAD_BYTES], sum[SHA256_BYTES];
-    helper_stand_back();
+    helper_lower_priority();
     backup_encode_head(head, &source->head);
     hash_sum_add(source->sum, head, sizeof(head));
     bool continues = file_write(source->out, slice_of(head, sizeof(head))) == 0;

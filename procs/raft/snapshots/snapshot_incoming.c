@@ -147,7 +147,7 @@ static int incoming_open_part(struct incoming *incoming, uint64_t reserve_bytes)
         incoming->sum = hash_sum_begin();
     /* Workers will read it soon. */
     const struct spool_options options = {
-        .path = path, .goes_on = true, .stays_cached = true, .reserve_bytes = reserve_bytes};
+        .path = path, .appends = true, .stays_cached = true, .reserve_bytes = reserve_bytes};
     int error = spool_open(&incoming->spool, &options);
     incoming->is_open = incoming->spool.fd >= 0;
     bool is_as_found =
@@ -190,7 +190,7 @@ int incoming_begin(struct incoming *incoming, struct slice manifest,
     FAILPOINT("incoming_begun");
     incoming_find(incoming);
     uint64_t missing = snapshot_bytes(snapshot) - incoming->position;
-    error = spool_check_room(incoming->folder, missing, reserve_bytes);
+    error = spool_check_space(incoming->folder, missing, reserve_bytes);
     error = error != 0 ? error : incoming_open_part(incoming, reserve_bytes);
     return error != 0 ? incoming_failed(incoming, "open", error) : 0;
 }

@@ -119,7 +119,7 @@ struct recipients_verify_job { /* finds out whether the files are damaged here, 
 static void recipients_run_verify(struct helper_job *job)
 {
     struct recipients_verify_job *verify = (struct recipients_verify_job *)job;
-    helper_stand_back();
+    helper_lower_priority();
     for (unsigned i = 0; i < PROC_WORKER_COUNT && verify->error == 0; i++)
         verify->error =
             snapshot_store_verify(verify->folder, NULL, verify->snapshot, SNAPSHOT_PROC(i));

@@ -193,7 +193,7 @@ int snapshot_store_begin(const char *folder, const char *name, uint64_t bytes,
     int error = snapshot_store_forget(folder, name);
     if (error != 0)
         return error;
-    if (spool_check_room(folder, bytes, reserve_bytes) == E_STORAGE_FULL)
+    if (spool_check_space(folder, bytes, reserve_bytes) == E_STORAGE_FULL)
         return E_STORAGE_FULL; /* the caller logs it now and then */
     snapshot_store_path(path, folder, name);
     return mkdir(path, 0700) == 0

@@ -470,7 +470,7 @@ static bool worker_stream_must_notify(const struct worker_stream *stream)
     uint64_t index = cursor->next_index - 1;
     return cursor->notified_index == 0 ||
            index / RAFT_CHECKPOINT > cursor->notified_index / RAFT_CHECKPOINT ||
-           stream->unnotified_bytes >= RAFT_WORKER_UNTOLD_BYTES ||
+           stream->unnotified_bytes >= RAFT_WORKER_NOTIFY_BYTES ||
            (cursor->notified_index < stream->wanted_last && index >= stream->wanted_first);
 }
 

@@ -124,7 +124,7 @@ Test(spool, an_existing_file_is_appended_to_on_request_and_otherwise_refused)
     cr_assert_eq(spool_write(&spool, "abc", 3), 0);
     spool_close(&spool);
     cr_assert_eq(spool_open(&spool, &options), E_IO);
-    options.goes_on = true;
+    options.appends = true;
     cr_assert_eq(spool_open(&spool, &options), 0);
     cr_assert_eq(spool.end, 3);
     cr_assert_eq(spool_write(&spool, "def", 3), 0);
@@ -138,10 +138,10 @@ Test(spool, the_reserve_of_the_file_system_is_left_alone)
     struct spool_options options = {.path = path, .reserve_bytes = 1ull << 62};
     struct spool spool;
     uint8_t *bytes = noise(SPOOL_STEP_BYTES);
-    cr_assert_eq(spool_check_room(folder, 1, 0), 0);
-    cr_assert_eq(spool_check_room(folder, 1ull << 62, 0), E_STORAGE_FULL);
-    cr_assert_eq(spool_check_room(folder, 1, 1ull << 62), E_STORAGE_FULL);
-    cr_assert_eq(spool_check_room("/no/such/folder", 1, 0), E_IO);
+    cr_assert_eq(spool_check_space(folder, 1, 0), 0);
+    cr_assert_eq(spool_check_space(folder, 1ull << 62, 0), E_STORAGE_FULL);
+    cr_assert_eq(spool_check_space(folder, 1, 1ull << 62), E_STORAGE_FULL);
+    cr_assert_eq(spool_check_space("/no/such/folder", 1, 0), E_IO);
     cr_assert_eq(spool_open(&spool, &options), 0);
     int error = 0;
     for (unsigned i = 0; i <= SPOOL_CHECK_BYTES / SPOOL_STEP_BYTES && error == 0; i++)
@@ -153,7 +153,7 @@ Test(spool, the_reserve_of_the_file_system_is_left_alone)
 
 Test(spool, a_full_disk_has_an_error_of_its_own)
 {
-    const struct spool_options options = {.path = "/dev/full", .goes_on = true};
+    const struct spool_options options = {.path = "/dev/full", .appends = true};
     struct spool spool;
     cr_assert_eq(spool_open(&spool, &options), 0);
     cr_assert_eq(spool_write(&spool, "abc", 3), E_STORAGE_FULL);

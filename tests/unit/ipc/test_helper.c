@@ -36,7 +36,7 @@ static void on_run(struct helper_job *job)
     if (work->waits_for != NULL)
         sem_wait(work->waits_for);
     if (work->stands_back)
-        helper_stand_back();
+        helper_lower_priority();
     work->ran_in = pthread_self();
     work->niceness = getpriority(PRIO_PROCESS, (id_t)syscall(SYS_gettid));
     ran[atomic_fetch_add(&ran_count, 1)] = work->number;

@@ -326,7 +326,7 @@ Test(process, a_worker_learns_how_far_the_stream_is_after_some_bytes_of_log)
     rig_start_all();
     struct rig_worker *cacheq = rig_worker_of(PROC_CACHEQ);
     for (unsigned i = 0; i < 5; i++)
-        rig_propose(PROC_STORAGE, RAFT_WORKER_UNTOLD_BYTES / 4);
+        rig_propose(PROC_STORAGE, RAFT_WORKER_NOTIFY_BYTES / 4);
     RIG_WAIT(cacheq->applied_index >= RIG_BEGINNING + 4);
 }
 
