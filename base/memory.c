@@ -84,7 +84,7 @@ static void memory_read_cgroup(const char *folder, bool v2, struct memory *out)
     free(stat);
 }
 
-static void memory_look_up(const struct cgroup_tree *tree, bool v2, struct memory *out)
+static void memory_read_tree(const struct cgroup_tree *tree, bool v2, struct memory *out)
 {
     char folder[PATH_BYTES];
 
@@ -103,8 +103,8 @@ void memory_measure(const struct memory_places *places, struct memory *out)
             memory_note(out, all, all > left ? all - left : 0, "");
     }
     free(machine);
-    memory_look_up(&places->v1, false, out);
-    memory_look_up(&places->v2, true, out);
+    memory_read_tree(&places->v1, false, out);
+    memory_read_tree(&places->v2, true, out);
 }
 
 unsigned memory_nodes(void)
