@@ -21,7 +21,7 @@ def test_a_flag_that_would_have_no_effect_is_refused(insic, line):
 
 def test_a_later_flag_overrides_an_earlier_one_with_a_warning(insic):
     with FakeServer(answer(index=1), level=3) as server:
-        run = insic.at(server, *"queue new q --lease 5s --lease=9s".split())
+        run = insic.at(server, "queue", "new", "q", "--lease", "5s", "--lease=9s")
     assert run.status == 0 and "--lease is given twice" in run.error
     assert server.asked[-1].json["lease"] == 9
 
