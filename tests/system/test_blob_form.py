@@ -4,24 +4,10 @@ import os
 
 import pytest
 
+from harness.blob_form import BLOB, END, KEY, TYPE, field, post
 from harness.blobs import PIECE, digest
 from harness.client import expect
 from harness.raw import Raw, request
-
-TYPE = "multipart/form-data; boundary=frontier"
-END = b"--frontier--\r\n"
-
-
-def field(name, content, *headers):
-    lines = ["--frontier", f'Content-Disposition: form-data; filename="a;name=x"; name="{name}"']
-    return "\r\n".join([*lines, *headers, "", ""]).encode() + content + b"\r\n"
-
-
-KEY, BLOB = field("key", b"k"), field("blob", b"content")
-
-
-def post(api, body, **headers):
-    return api.call("POST", "/blob/set", body, {"Content-Type": TYPE} | headers)
 
 
 @pytest.mark.parametrize("size", [0, 100, PIECE, 9 * PIECE + 1])

@@ -5,60 +5,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness.client import NO_JOB, expect
+from harness.blob_form import BLOB, END, field, post
+from harness.calls import ON_KEYS, OTHERS, alone, both_ways, in_transaction
+from harness.client import expect
+from harness.idempotency import REPLAYED
 from harness.subscriber import Subscriber
 from harness.wait import until
-from test_blob_form import BLOB, END, field, post
 
 MIB = 1 << 20
-REPLAYED = "Idempotency-Replayed"
-ON_KEYS = {
-    "/set": {"value": "9"},
-    "/delete": {},
-    "/append": {"value": "9"},
-    "/bump": {"value": 9},
-    "/cache/set": {"value": "9"},
-    "/cache/delete": {},
-    "/cache/bump": {"value": 9},
-    "/atomic/add": {"delta": 9},
-    "/atomic/delete": {},
-}
-OTHERS = {
-    "/setnx": {"key": "k", "value": "1"},
-    "/cas": {"key": "k", "old_value": "3", "new_value": "1"},
-    "/cache/setnx": {"key": "k", "value": "1"},
-    "/cache/cas": {"key": "k", "old_value": "3", "new_value": "1"},
-    "/batchset": {"items": [{"key": "k", "value": "1"}]},
-    "/batchdelete": {"keys": ["k"]},
-    "/delete/prefix": {"prefix": "k"},
-    "/cache/touch": {"key": "k"},
-    "/atomic/new": {"key": "k"},
-    "/lock/acquire": {"key": "k"},
-    "/lock/renew": {"key": "k", "fence": 1},
-    "/lock/release": {"key": "k", "fence": 1},
-    "/queue/new": {"key": "k"},
-    "/queue/pop": {"key": "k"},
-    "/queue/ack": {"key": "k", "id": "1-1-1"},
-    "/queue/nack": {"key": "k", "id": "1-1-1"},
-    "/queue/extend": {"key": "k", "id": "1-1-1", "lease": 1},
-    "/queue/delete": {"key": "k"},
-    "/queue/move": {"key": "k", "to": "d", "jobs": [NO_JOB]},
-    "/queue/remove": {"key": "k", "jobs": [NO_JOB]},
-    "/queue/purge": {"key": "k"},
-}
-
-
-def alone(client, path, body):
-    return client.post(path, body)
-
-
-def in_transaction(client, path, body):
-    answer = client.post("/transaction", {"do": [{"call": path} | body]})
-    assert len(answer.json["results"]) == 1 if answer.status == 200 else answer.json["call"] == 0
-    return answer
-
-
-both_ways = pytest.mark.parametrize("send", [alone, in_transaction])
 
 
 def conflict(answer):

@@ -3,21 +3,9 @@
 import pytest
 
 from harness import quotas
+from harness.calls import KINDS, each_kind, fill
 from harness.client import expect
 from harness.watcher import WatchSocket
-
-KINDS = {
-    "values": ("", {"call": "/set", "value": "1"}),
-    "atomics": ("/atomic", {"call": "/atomic/add", "delta": 1}),
-    "cache": ("/cache", {"call": "/cache/set", "value": "1"}),
-}
-each_kind = pytest.mark.parametrize("of", KINDS)
-
-
-def fill(api, of, keys):
-    for at in range(0, len(keys), 1000):
-        calls = [KINDS[of][1] | {"key": key} for key in keys[at : at + 1000]]
-        expect(api.post("/transaction", {"do": calls}), 200)
 
 
 def left(api, of):

@@ -6,42 +6,10 @@ import pytest
 
 from harness import metrics
 from harness.client import Client, expect
+from harness.idempotency import REPLAYED, WRITES
 from harness.maps import wait_for_pops
 from harness.subscriber import Subscriber
 from harness.wait import until
-
-REPLAYED = "Idempotency-Replayed"
-
-WRITES = [
-    ("/set", {"key": "a", "value": "1"}),
-    ("/delete", {"key": "a"}),
-    ("/setnx", {"key": "b", "value": "1"}),
-    ("/cas", {"key": "number", "old_value": "5", "new_value": "6"}),
-    ("/bump", {"key": "number", "value": 3}),
-    ("/append", {"key": "text", "value": "more"}),
-    ("/batchset", {"items": [{"key": "c", "value": "1"}, {"key": "d", "value": "2"}]}),
-    ("/batchdelete", {"keys": ["c", "d"]}),
-    ("/cache/set", {"key": "a", "value": "1", "ttl": 60}),
-    ("/cache/setnx", {"key": "b", "value": "1"}),
-    ("/cache/cas", {"key": "a", "old_value": "1", "new_value": "2"}),
-    ("/cache/bump", {"key": "n", "value": 2}),
-    ("/cache/touch", {"key": "b", "ttl": 60}),
-    ("/cache/delete", {"key": "b"}),
-    ("/atomic/new", {"key": "n"}),
-    ("/atomic/add", {"key": "n", "delta": 7}),
-    ("/atomic/add", {"key": "n", "delta": -7, "exact": True}),
-    ("/atomic/delete", {"key": "n"}),
-    ("/delete/prefix", {"prefix": "b"}),
-    ("/delete/prefix", {"prefix": "a", "of": "cache"}),
-    ("/queue/new", {"key": "q"}),
-    ("/queue/push", {"key": "q", "value": "item"}),
-    ("/queue/push", {"key": "q", "value": "item", "delay": 60}),
-    ("/queue/new", {"key": "r", "paused": True}),
-    ("/queue/move", {"key": "q", "to": "r"}),
-    ("/queue/purge", {"key": "r"}),
-    ("/queue/delete", {"key": "q"}),
-    ("/events", {"topic": "t", "data": {"a": 1}}),
-]
 
 
 def test_every_write_is_answered_again_as_at_first(api):

@@ -7,7 +7,7 @@ import struct
 import pytest
 
 from fake_server import Answer, FakeServer, refusal
-from test_insic_usage import on_a_terminal
+from harness.terminal import on_a_terminal
 
 NAMES = ["manifest", "storage.mdb", "cacheq.mdb", "events.mdb"]
 

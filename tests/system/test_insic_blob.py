@@ -9,7 +9,7 @@ import pytest
 
 from fake_server import HOLD, NO_LEADER, Answer, FakeServer, three
 from harness.blobs import digest
-from test_insic_usage import on_a_terminal
+from harness.terminal import on_a_terminal
 
 CONTENT = os.urandom(3 << 20)
 

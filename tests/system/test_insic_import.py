@@ -5,8 +5,8 @@ import json
 import pytest
 
 from fake_server import FakeServer, answer, refusal
+from harness.terminal import on_a_terminal
 from insic_tool import KEY
-from test_insic_usage import on_a_terminal
 
 DONE = answer(index=7)
 

@@ -1,7 +1,5 @@
 """insic's command line: where flags may stand, what is an argument, and what wrong usage shows."""
 
-import os
-import pty
 import re
 import time
 
@@ -9,7 +7,8 @@ import pytest
 
 from fake_server import FakeServer, SilentPort, answer, refusal
 from harness import timing
-from insic_tool import INSIC, KEY
+from harness.terminal import on_a_terminal
+from insic_tool import KEY
 
 API_ADD = "--root api add <name> [--scope ID] [--rights read] [--prefix a/] [--expires-in 24h]"
 
@@ -311,29 +310,6 @@ def test_version(insic):
 
 
 # ---- colour
-
-
-def on_a_terminal(folder, *arguments, **environment):
-    """What insic writes to a terminal that is its stderr."""
-    master, slave = pty.openpty()
-    pid = os.fork()
-    if pid == 0:
-        os.dup2(slave, 2)
-        os.chdir(folder)
-        os.execve(INSIC, [INSIC, *arguments], {"TERM": "xterm", **environment})
-    os.close(slave)
-    written = b""
-    while True:
-        try:
-            part = os.read(master, 4096)
-        except OSError:
-            break
-        if not part:
-            break
-        written += part
-    os.close(master)
-    os.waitpid(pid, 0)
-    return written
 
 
 def test_errors_are_red_on_a_terminal_alone(insic, tmp_path):

@@ -9,9 +9,9 @@ import pytest
 
 from harness.client import Client, expect
 from harness.maps import wait_for_pops
+from harness.queues import Popper, lengths
 from harness.steered_jobs import SteeredJobs
 from harness.wait import until
-from test_queues import Popper
 
 
 @pytest.fixture
@@ -20,11 +20,6 @@ def jobs(api, shared_cluster):
     expect(api.queue_new("q"), 200)
     wait_for_pops(shared_cluster, 0)
     return api
-
-
-def lengths(client, key="q"):
-    answer = expect(client.queue_length(key), 200).json
-    return answer["length"], answer["leased"], answer["delayed"]
 
 
 def push_all(client, items, key="q"):

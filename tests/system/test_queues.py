@@ -2,7 +2,6 @@
 
 import concurrent.futures
 import socket
-import threading
 import time
 from unittest.mock import ANY
 
@@ -11,6 +10,7 @@ import pytest
 from harness import timing
 from harness.client import Client, expect
 from harness.maps import wait_for_pops
+from harness.queues import Popper
 from harness.wait import until
 
 
@@ -158,24 +158,6 @@ def test_each_item_goes_to_one_pop(queue, more):
 
 
 # ---- pops that wait
-
-
-class Popper:
-    """A pop in a thread of its own: the answer, and when it came."""
-
-    def __init__(self, client, wait, key="q"):
-        self.client, self.answer, self.at = client, None, None
-        self.thread = threading.Thread(target=self._run, args=(key, wait), daemon=True)
-        self.thread.start()
-
-    def _run(self, key, wait):
-        self.answer = self.client.pop(key, wait=wait)
-        self.at = time.monotonic()
-
-    def join(self, timeout=30):
-        self.thread.join(timeout)
-        assert not self.thread.is_alive(), "no answer"
-        return self.answer
 
 
 class PatientPopper(Popper):

@@ -10,10 +10,9 @@ import pytest
 
 from fake_server import DROP, FakeServer, answer, refusal
 from harness import quotas
+from harness.calls import KINDS, STRICT, each_kind, fill
 from harness.client import expect
 from harness.wait import until
-from test_delete_prefix import KINDS, each_kind, fill
-from test_strict import STRICT
 
 KEYS = ["a", "b/1", "b/2", "b/3", "b0", "c" * 480, "\U0010ffff"]
 MIB = 1 << 20

@@ -7,10 +7,10 @@ import re
 import pytest
 
 from harness import binaries, routes
+from harness.blob_form import BLOB, END, field, post
 from harness.client import NO_JOB, expect, query
 from harness.subscriber import Refused, Stream, Subscriber
 from harness.watcher import WatchSocket
-from test_blob_form import BLOB, END, field, post
 
 SOURCE = pathlib.Path(binaries.SOURCE)
 RIGHTS = ["read", "write", "publish", "subscribe"]

@@ -4,8 +4,8 @@ from contextlib import closing
 
 import pytest
 
+from harness.calls import both_ways
 from harness.client import expect
-from test_conditions import both_ways
 
 NAMES = [
     "from",

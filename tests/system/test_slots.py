@@ -6,32 +6,8 @@ import pytest
 
 from harness import metrics
 from harness.client import Client, expect
+from harness.idempotency import BUMP, NAME, REPLAYED, WRITES, calls, expect_replay, first_time, send
 from harness.wait import until
-from test_idempotency import REPLAYED, WRITES
-
-NAME = "0123456789abcdef"
-BUMP = {"key": "n", "value": 1}
-
-
-def send(client, path, body, number, name=NAME):
-    return client.post(path, body, f"{name} {number}", f"{name}:{number}")
-
-
-def first_time(answer, status=200):
-    assert expect(answer, status).headers[REPLAYED] is None
-    return answer
-
-
-def expect_replay(answer, first):
-    assert (answer.status, answer.headers[REPLAYED], answer.body) == (
-        first.status,
-        "true",
-        first.body,
-    )
-
-
-def calls(*more):
-    return {"do": [{"call": "/bump"} | BUMP, *more]}
 
 
 def test_every_write_is_answered_again_until_the_next_one(api):

@@ -9,12 +9,11 @@ from unittest.mock import ANY
 import pytest
 
 from harness import manual, metrics, quotas
+from harness.calls import both_ways
 from harness.client import NO_JOB, expect
 from harness.maps import wait_for_pops
+from harness.queues import Popper, lengths
 from harness.wait import until
-from test_conditions import both_ways
-from test_jobs import lengths
-from test_queues import Popper
 
 MIB = 1 << 20
 LONG = 3600  # a lease or delay that outlasts the test

@@ -2,12 +2,12 @@
 
 import pytest
 
+from harness import routes
+from harness.blob_form import BLOB, END, field
+from harness.calls import ON_KEYS, OTHERS, STRICT
 from harness.client import BASE, expect
-from test_blob_form import BLOB, END, field
-from test_conditions import ON_KEYS, OTHERS
-from test_rights import ROUTES
 
-STRICT = {"Prefer": "handling=strict"}
+ROUTES = sorted({(row.method, row.path, row.right) for row in routes.rows()})
 APPLIED = "Preference-Applied"
 PAGE = "prefix=&limit=1&after=a"
 HELD = {"lock": "l", "fence": 1}

@@ -2,12 +2,11 @@
 
 from contextlib import closing
 
-from test_snapshots import SMALL, outrun
-
 from harness.client import expect
+from harness.idempotency import BUMP, calls, expect_replay, first_time, send
 from harness.nemesis import wipe
 from harness.restoring import back_up, restore
-from test_slots import BUMP, calls, expect_replay, first_time, send
+from harness.snapshots import SMALL, outrun
 
 EVENT = {"topic": "t", "data": 1}
 WRITES = {

@@ -14,28 +14,17 @@ import pytest
 
 from harness.client import Dropped, expect
 from harness.settings import PATIENT
+from harness.snapshots import SMALL, VALUE, outrun, write
 from harness.steered_jobs import SteeredJobs
 from harness.wait import until
 from harness.writers import Writers
 
-SMALL = {"raft": {"snapshotLogSize": "16KiB"}, "limits": PATIENT}
-VALUE = "x" * 2000
 LARGE = "x" * 20000  # 100 of them are a fifth of a segment of the log
 
 
 @pytest.fixture
 def three(make_three):
     return make_three(**SMALL)
-
-
-def write(cluster, token, node, count, prefix="k", value=VALUE):
-    """So many keys, in batches. Returns the index of the last one."""
-    client = node.client(token)
-    for first in range(0, count, 100):
-        batch = [(f"{prefix}{i:06d}", value) for i in range(first, min(first + 100, count))]
-        index = expect(client.batchset(batch), 200).index
-    client.close()
-    return index
 
 
 def snapshot_folder(node):
@@ -45,25 +34,6 @@ def snapshot_folder(node):
 def snapshots(node):
     """Indexes of the complete ones."""
     return sorted(int(name) for name in os.listdir(snapshot_folder(node)) if name.isdigit())
-
-
-def outrun(cluster, token, follower, value=VALUE):
-    """The follower was stopped, or is cut off. The others write until their logs begin behind all
-    that it has, since either may lead when it is back. Returns their leader."""
-    others, positions = cluster.followers(follower), cluster.log_positions()
-    leader, turns = cluster.wait_leader(others, other_than=follower), itertools.count()
-    missed = write(cluster, token, leader, 100, "behind", value)
-
-    def is_cut(node):
-        cuts = node.log.find("log_cut", positions[node.id])
-        return cuts and int(cuts[-1].fields["index"]) >= missed
-
-    def step():
-        write(cluster, token, leader, 100, "behind", f"{next(turns)} {value}")
-        return all(map(is_cut, others))
-
-    until(step, "the logs of the others are cut", 90)
-    return cluster.wait_leader(others, other_than=follower)
 
 
 def wait_caught_up(cluster, token):
@@ -358,7 +328,7 @@ INSTALLING = [
 
 
 def test_killed_anywhere_while_it_makes_a_snapshot_a_node_goes_on(make_cluster):
-    cluster = make_cluster(1, **SMALL).start()
+    cluster = make_cluster(1, limits=PATIENT, **SMALL).start()
     node, token = cluster.nodes[0], cluster.create_key("tenant")
     for point in MAKING:
         node.stop()

@@ -1,11 +1,13 @@
-"""A shell that is fed commands as somebody would paste them."""
+"""A shell that is fed commands as somebody would paste them, and insic on a terminal."""
 
 import os
+import pty
 import re
 import signal
 import subprocess
 import threading
 
+from .binaries import INSIC
 from .wait import until
 
 MARK = "insi-terminal-block-ended"
@@ -61,3 +63,26 @@ class Terminal:
         self.process.stdin.close()
         self.process.kill()
         self.process.wait()
+
+
+def on_a_terminal(folder, *arguments, **environment):
+    """What insic writes to a terminal that is its stderr."""
+    master, slave = pty.openpty()
+    pid = os.fork()
+    if pid == 0:
+        os.dup2(slave, 2)
+        os.chdir(folder)
+        os.execve(INSIC, [INSIC, *arguments], {"TERM": "xterm", **environment})
+    os.close(slave)
+    written = b""
+    while True:
+        try:
+            part = os.read(master, 4096)
+        except OSError:
+            break
+        if not part:
+            break
+        written += part
+    os.close(master)
+    os.waitpid(pid, 0)
+    return written

@@ -3,7 +3,7 @@
 from contextlib import closing
 
 from harness.client import expect
-from test_slots import BUMP, calls, expect_replay, first_time, send
+from harness.idempotency import BUMP, calls, expect_replay, first_time, send
 
 PLACES = 8
 WRITES = [
