@@ -55,7 +55,7 @@ def test_a_node_serves_with_less_memory_than_configured(in_memory, mib):
     client = node.client(token)
     with CacheLoad([node], token, 64, [80], 1_000_000) as load:
         for _ in range(SECONDS):
-            load.ends.wait(1)
+            load.stopping.wait(1)
             check_serves(client)
     print(load.counts, load.lost, memory.used_mib())
     assert load.counts[200] > 20 and load.lost == 0

@@ -1,10 +1,11 @@
 """Clients that fill the cache as fast as they can, whatever happens to the nodes."""
 
 import random
-import threading
+from functools import partial
 
 from . import seeds
 from .client import Dropped
+from .load import Load
 from .wait import until
 
 SIZES = [30, 300, 1500, 2100, 20_000, 200_000, 900_000]  # in pages of others, or of their own
@@ -12,44 +13,32 @@ KEYS = 3000
 KNOWN = {200, 429, 503, 507}  # as docs/reference/http.md has them
 
 
-class CacheLoad:
+class CacheLoad(Load):
     """count clients, spread over the nodes, that set random keys. Use it as a context manager:
     leaving stops them."""
 
     def __init__(self, nodes, token, count=8, sizes=SIZES, keys=KEYS):
         self.nodes, self.token, self.sizes, self.keys = nodes, token, sizes, keys
         self.counts, self.lost, self.strange = {}, 0, []
-        self.ends = threading.Event()
-        self.threads = [
-            threading.Thread(target=self._run, args=(nodes[number % len(nodes)],), daemon=True)
-            for number in range(count)
-        ]
+        super().__init__(partial(self._run, nodes[number % len(nodes)]) for number in range(count))
 
     def _run(self, node):
         client, chance = node.client(self.token, timeout=20), random.Random(seeds.draw())
-        while not self.ends.is_set():
+        while not self.stopping.is_set():
             key, value = f"k{chance.randrange(self.keys)}", "v" * chance.choice(self.sizes)
             try:
                 answer = client.cache_set(key, value, 3000)
             except Dropped:
                 self.lost += 1
-                self.ends.wait(0.02)
+                self.stopping.wait(0.02)
                 continue
             self.counts[answer.status] = self.counts.get(answer.status, 0) + 1
             if answer.status not in KNOWN:
                 self.strange.append(answer)
         client.close()
 
-    def __enter__(self):
-        for thread in self.threads:
-            thread.start()
-        return self
-
-    def __exit__(self, *_):
-        self.ends.set()
-        for thread in self.threads:
-            thread.join(30)
-            assert not thread.is_alive(), "a client hangs"
+    def stop(self):
+        super().stop()
         assert not self.strange, self.strange[:3]
 
     def wait_for(self, status, count=1, timeout=60):

@@ -7,8 +7,11 @@ import itertools
 import json
 import threading
 import time
+from contextlib import closing
+from functools import partial
 
 from .client import Dropped
+from .load import Load
 from .raw import Raw, request
 from .wait import until
 
@@ -50,49 +53,28 @@ def publish_all(node, token, topics, data, connections=16):
     return indexes
 
 
-class Publishers:
+class Publishers(Load):
     """Threads that publish at an even pace, each to a topic of its own (load/0, load/1, ...) and at
     a node of its own. Use it as a context manager: leaving stops them."""
 
+    waits_for_progress = True
+
     def __init__(self, nodes, token, rate=200, count=6):
-        self.token, self.stopping = token, threading.Event()
-        self.pause = count / rate
+        super().__init__(partial(self._run, nodes[one % len(nodes)], one) for one in range(count))
+        self.token, self.pause = token, count / rate
         self.numbers, self.lock = itertools.count(), threading.Lock()
         self.acked, self.unknown, self.refused = {}, set(), set()  # {index: (number, topic)}
-        self.slowest, self.failures = 0.0, []
-        self.threads = [
-            threading.Thread(target=self._run, args=(nodes[one % len(nodes)], one), daemon=True)
-            for one in range(count)
-        ]
-
-    def __enter__(self):
-        for thread in self.threads:
-            thread.start()
-        self.wait_progress()
-        return self
-
-    def __exit__(self, *_):
-        self.stop()
-
-    def stop(self):
-        self.stopping.set()
-        for thread in self.threads:
-            thread.join(60)
-            assert not thread.is_alive(), "a publisher hangs"
-        assert not self.failures, self.failures
+        self.slowest = 0.0
 
     def _run(self, node, number):
-        client, due = node.client(self.token), time.monotonic()
-        try:
+        with closing(node.client(self.token)) as client:
+            due = time.monotonic()
             while not self.stopping.is_set():
                 due = max(due + self.pause, time.monotonic() - 1)  # it catches up, but not for long
                 self.stopping.wait(max(0, due - time.monotonic()))
                 if not self._publish(client, f"load/{number}"):
                     client.close()
                     time.sleep(0.05)
-        except Exception as error:  # whatever it is, the test must hear of it
-            self.failures.append(error)
-        client.close()
 
     def _publish(self, client, topic):
         """False when the connection is gone."""
@@ -127,7 +109,7 @@ class Publishers:
         before = len(self.acked)
 
         def progressed():
-            assert not self.failures, self.failures
+            self.check_alive()
             return len(self.acked) >= before + count
 
         until(progressed, "events are published", timeout)

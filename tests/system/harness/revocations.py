@@ -1,16 +1,17 @@
 """API keys that are revoked while a cluster is in trouble, and clients that keep trying them."""
 
 import collections
-import threading
+from functools import partial
 
 from .client import Dropped, expect
+from .load import Load
 from .wait import until
 
 STOCK = 20  # keys that wait for their revocation, so that nodes that go down know them
 PAUSE = 0.01  # between two tries: a node that has just started gets one at once
 
 
-class Revocations:
+class Revocations(Load):
     """Use it as a context manager. Each node has a client that writes with the key that was revoked
     last, and one that reads with a key that stays valid."""
 
@@ -28,11 +29,10 @@ class Revocations:
         for node in self.nodes:  # from now on, no node may miss the key or its value
             expect(self._ask(node, self.valid, lambda one: one.get("valid"), 30), 200)
         self.level = self._ask(self.nodes[0], None, self._health, 30).json["level"]
-        self.revoked, self.refusals, self.failures = [], collections.Counter(), []
-        self.ends = threading.Event()
+        self.revoked, self.refusals = [], collections.Counter()
         jobs = [(self._revoke, self.nodes)]
         jobs += [(job, [node]) for job in (self._write, self._read) for node in self.nodes]
-        self.threads = [threading.Thread(target=self._run, args=job, daemon=True) for job in jobs]
+        super().__init__(partial(self._run, *job) for job in jobs)
 
     def _create(self, client):
         return client.create_key("doomed", scope=self.scope)
@@ -50,15 +50,15 @@ class Revocations:
             client.close()
 
     def _run(self, job, nodes):
-        while not self.ends.wait(PAUSE):
+        while not self.stopping.wait(PAUSE):
             for node in nodes:
                 try:
                     job(node)
                 except Dropped:
                     pass
-                except Exception as error:  # noqa: BLE001 (the test's own thread reports it)
-                    self.failures.append(f"{node.id}: {error!r}")
-                    return
+                except Exception as error:
+                    error.add_note(f"at {node.id}")
+                    raise
 
     def _revoke(self, node):
         if len(self.stock) <= STOCK:
@@ -85,30 +85,19 @@ class Revocations:
         answer = self._ask(node, self.valid, lambda one: one.get("valid", consistency="stale"))
         assert answer.error_type in (None, "NO_LEADER"), f"a valid key got {answer}"
 
-    def __enter__(self):
-        for thread in self.threads:
-            thread.start()
-        return self
-
-    def __exit__(self, *_):
-        self.ends.set()
-        for thread in self.threads:
-            thread.join(30)
-            assert not thread.is_alive(), "a client hangs"
-
     def wait_progress(self, timeout=30):
         """Until another key is revoked, and every node has refused one again."""
         revoked, refusals = len(self.revoked), self.refusals.copy()
 
-        def goes_on():
-            assert not self.failures, self.failures
+        def has_progressed():
+            self.check_alive()
             return len(self.revoked) > revoked and len(self.refusals - refusals) == len(self.nodes)
 
-        until(goes_on, "keys are revoked and refused", timeout, 0.05)
+        until(has_progressed, "keys are revoked and refused", timeout, 0.05)
 
     def check(self):
         """Also finds writes whose clients got no answer."""
-        assert not self.failures, self.failures
+        self.check_alive()
         client = self.nodes[0].client(self.valid)
         assert client.iterate_all("revoked/") == [], "revoked keys have written"
         client.close()

@@ -11,10 +11,10 @@ Each writer turns round four kinds of writes: a fresh key, its own hot key, its 
 counter that all writers share."""
 
 import itertools
-import threading
 import time
 
 from .client import Client, Dropped, Hung, expect
+from .load import Load
 from .wait import until
 
 REFUSALS = {"NO_LEADER", "STORAGE_FULL", "RATE_LIMITED"}
@@ -44,27 +44,22 @@ class Operation:
         )
 
 
-class Writer(threading.Thread):
+class Writer:
     def __init__(self, group, number):
-        super().__init__(name=f"writer{number}", daemon=True)
         self.group = group
         self.number = number
         self.operations = []
         self.drops = 0
-        self.failure = None
 
     def run(self):
-        try:
-            client = self._connect()
-            for turn in itertools.count():
-                if self.group.stopping.is_set():
-                    break
-                if not self._write(client, turn):
-                    client.close()
-                    client = self._connect()
-            client.close()
-        except Exception as error:  # whatever it is, the test must hear of it
-            self.failure = error
+        client = self._connect()
+        for turn in itertools.count():
+            if self.group.stopping.is_set():
+                break
+            if not self._write(client, turn):
+                client.close()
+                client = self._connect()
+        client.close()
 
     def _connect(self):
         """http.client connects with the first request; a node whose socket refuses is tried again
@@ -124,35 +119,19 @@ class Writer(threading.Thread):
         return answer.headers.get("Connection", "").lower() != "close"
 
 
-class Writers:
+class Writers(Load):
     """A group of writers on one key space. Use it as a context manager: leaving stops them.
     places: a port, a node, or a list of them among which the writers are divided."""
+
+    waits_for_progress = True
 
     def __init__(self, places, token, count=6, timeout=30.0, patience=30.0):
         self.places = places if isinstance(places, list) else [places]
         self.token = token
         self.timeout = timeout
         self.patience = patience
-        self.stopping = threading.Event()
         self.writers = [Writer(self, number) for number in range(count)]
-
-    def __enter__(self):
-        for writer in self.writers:
-            writer.start()
-        self.wait_progress()
-        return self
-
-    def __exit__(self, *_):
-        self.stop()
-
-    def stop(self):
-        self.stopping.set()
-        for writer in self.writers:
-            writer.join(self.timeout + self.patience)
-            assert not writer.is_alive(), f"{writer.name} hangs"
-        for writer in self.writers:
-            if writer.failure:
-                raise writer.failure
+        super().__init__([writer.run for writer in self.writers], timeout + patience)
 
     # ---- while they run
 
@@ -167,8 +146,7 @@ class Writers:
         now = time.monotonic()
 
         def progressed(writer):
-            if writer.failure:
-                raise writer.failure
+            self.check_alive()
             fresh = 0
             for operation in reversed(writer.operations):
                 if operation.called < now:
