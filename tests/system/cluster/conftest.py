@@ -4,15 +4,17 @@ proxy on every link."""
 import pytest
 
 from harness.network import Unavailable
+from harness.settings import PATIENT
 
 
 @pytest.fixture
 def make_three(make_cluster):
-    """make_three(**options): three voters that agree on a leader. environment: of all of them."""
+    """make_three(**options): three voters that agree on a leader. environment: of all of them.
+    Requests outlast an election, unless `limits` has another requestTimeout."""
 
-    def make(environment=None, **options):
+    def make(environment=None, limits=None, **options):
         try:
-            cluster = make_cluster(3, **options)
+            cluster = make_cluster(3, limits=PATIENT | (limits or {}), **options)
         except Unavailable as reason:
             pytest.skip(f"needs a network of its own (root): {reason}")
         cluster.start(environment=environment)

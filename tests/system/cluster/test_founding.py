@@ -9,6 +9,7 @@ import pytest
 
 from harness.client import expect
 from harness.nemesis import wipe
+from harness.settings import SHORT
 from harness.wait import until
 
 ORDERS = list(itertools.permutations(range(3)))
@@ -62,8 +63,9 @@ def test_machines_are_started_in_any_order_with_pauses(make_cluster, order):
     check_one(cluster, ["node0"])
 
 
-def test_a_default_leader_without_its_disk_founds_no_second_database(three):
+def test_a_default_leader_without_its_disk_founds_no_second_database(make_three):
     """All lose their power; it comes back first."""
+    three = make_three(limits=SHORT)
     token = three.create_key("tenant")
     client = three.nodes[0].client(token)
     expect(client.set("order", "1001"), 200)
@@ -158,7 +160,6 @@ def test_a_second_database_stops_serving_when_it_meets_the_first(three):
     """--found was used while the others were down, or an earlier version did so by itself."""
     token = three.create_key("tenant")
     default, rest = three.nodes[0], three.nodes[1:]
-    three.wait_voters()
     for node in three.nodes:
         node.kill()
     three.allow("event=cluster_differs", "node=node0 .*event=rebuild_ordered")

@@ -17,7 +17,6 @@ from check import linear
 from check.history import OK, UNKNOWN, History
 from check.models import EMPTY, LOST
 from harness.client import Client, Dropped, expect
-from harness.settings import PATIENT
 from harness.wait import until
 
 JOBS = 10_000
@@ -241,8 +240,7 @@ class Actor(threading.Thread):
 
 
 @pytest.mark.slow
-def test_what_clients_of_leases_see_is_linearizable(make_three):
-    three = make_three(limits=PATIENT)
+def test_what_clients_of_leases_see_is_linearizable(three):
     token, history, done = three.create_key("history"), History(), threading.Event()
     three.records["history.jsonl"] = history
     client = three.nodes[0].client(token)

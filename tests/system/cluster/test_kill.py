@@ -7,17 +7,12 @@ import time
 import pytest
 
 from harness import timing
-from harness.settings import DEFAULT_REQUEST_SECONDS, PATIENT
+from harness.settings import DEFAULT_REQUEST_SECONDS
 from harness.wait import until
 from harness.workload import Workload
 
 ELECTION = 1.0  # raft.electionTimeout, the default
 BEHIND = ["raft", "storage", "cacheq", "events"]  # clients have no connection to them
-
-
-@pytest.fixture
-def three(make_three):
-    return make_three(limits=PATIENT)
 
 
 # ---- killed

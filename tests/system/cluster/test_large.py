@@ -8,7 +8,7 @@ import pytest
 
 from harness import timing
 from harness.client import Dropped, expect
-from harness.settings import DEFAULT_REQUEST_SECONDS, PATIENT
+from harness.settings import DEFAULT_REQUEST_SECONDS, SHORT
 from harness.subscriber import Stream
 from harness.wait import until
 from harness.writers import Writers
@@ -47,8 +47,7 @@ def patient_tenant(cluster, node):
 @pytest.mark.timing
 @pytest.mark.timeout(600)
 def test_large_values_of_all_kinds_beside_small_writes(make_three):
-    cluster = make_three(limits=LIMITS | PATIENT, **ROOM)
-    cluster.wait_voters()
+    cluster = make_three(limits=LIMITS, **ROOM)
     before = terms(cluster)
     follower = cluster.followers(cluster.wait_leader())[0]
     client = patient_tenant(cluster, follower)
@@ -95,8 +94,7 @@ def test_two_values_at_the_full_limit_in_one_cas(make_cluster):
 @pytest.mark.timing
 def test_large_writes_on_a_slow_network(make_three):
     """10 MB/s, on which a value takes longer than limits.requestTimeout."""
-    cluster = make_three(proxies=True, limits=LIMITS)
-    cluster.wait_voters()
+    cluster = make_three(proxies=True, limits=LIMITS | SHORT)
     cluster.proxies.set(rate=10 * MB)
     before = terms(cluster)
     client = patient_tenant(cluster, cluster.wait_leader())
@@ -116,7 +114,6 @@ def test_large_writes_on_a_slow_network(make_three):
 def test_a_large_write_survives_its_leader(make_three):
     """The client of a follower sees a pause; each value is there whole, or not at all."""
     cluster = make_three(limits=LIMITS)
-    cluster.wait_voters()
     leader = cluster.wait_leader()
     follower = cluster.followers(leader)[0]
     client = cluster.tenant("large", cluster.number(follower))

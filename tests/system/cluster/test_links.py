@@ -3,7 +3,6 @@
 import random
 import time
 
-from harness.settings import PATIENT
 from harness.wait import until
 from harness.workload import Workload
 
@@ -11,8 +10,7 @@ ELECTION = 1.0  # raft.electionTimeout, the default
 LONG_ELECTION = 2  # the same, where a busy machine must not cause an election
 
 
-def test_messages_that_are_late(make_three):
-    proxied = make_three(proxies=True, limits=PATIENT)
+def test_messages_that_are_late(proxied):
     with Workload(proxied) as work:
         proxied.proxies.set(delay=0.025, jitter=0.1)
         work.wait_progress(each=10)
@@ -84,8 +82,7 @@ def faults(node, position):
     return node.log.find("peer_refused", position)
 
 
-def test_links_that_break_off(make_three):
-    proxied = make_three(proxies=True, limits=PATIENT)
+def test_links_that_break_off(proxied):
     chance = random.Random(7)
     with Workload(proxied) as work:
         for _ in range(12):

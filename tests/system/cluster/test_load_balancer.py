@@ -82,7 +82,6 @@ def bump(front, token, key):
 
 
 def test_clients_work_through_haproxy_and_outlast_the_leader(three, front):
-    three.wait_voters()
     token = three.create_key("shop")
     client = front.client(token)
     until(lambda: client.ping().status == 200, "a node has passed its check", 30, 0.05)

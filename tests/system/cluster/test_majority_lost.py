@@ -7,6 +7,7 @@ import time
 from harness import binaries
 from harness.client import Dropped, expect
 from harness.manual import Manual
+from harness.settings import SHORT
 from harness.wait import until
 from harness.writers import Writers
 
@@ -23,7 +24,7 @@ def refusal(node):
 
 
 def test_one_of_three_continues_and_old_members_stay_out(make_three):
-    three = make_three(raft={"snapshotLogSize": "16KiB"})  # it continues from a snapshot
+    three = make_three(raft={"snapshotLogSize": "16KiB"}, limits=SHORT)  # with snapshots
     token = three.create_key("tenant")
     leader = three.wait_leader()
     burnt, old = three.followers(leader)

@@ -11,14 +11,9 @@ import pytest
 from harness import nemesis, timing
 from harness.client import expect
 from harness.node import Node
-from harness.settings import PATIENT
+from harness.settings import PATIENT, SHORT
 from harness.wait import until
 from harness.workload import Workload
-
-
-@pytest.fixture
-def three(make_three):
-    return make_three(limits=PATIENT)
 
 
 def wipe(cluster, node):
@@ -324,7 +319,7 @@ def test_data_of_another_cluster_are_refused_and_harm_nobody(three, make_three):
 
 
 def test_changes_that_make_no_sense_are_refused(make_three):
-    three = make_three(raft={"electionTimeout": "5s"})  # the leader must stay
+    three = make_three(raft={"electionTimeout": "5s"}, limits=SHORT)  # the leader must stay
     leader = three.wait_leader()
     follower = three.followers(leader)[0]
     address = three.settings.values["nodes"][follower.id]["raftBinding"]

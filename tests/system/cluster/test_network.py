@@ -7,7 +7,7 @@ import pytest
 
 from harness import seeds, timing
 from harness.client import expect
-from harness.settings import DEFAULT_REQUEST_SECONDS, PATIENT
+from harness.settings import DEFAULT_REQUEST_SECONDS, SHORT
 from harness.workload import Workload
 
 ELECTION = 1.0  # raft.electionTimeout, the default
@@ -22,8 +22,7 @@ def others(cluster, node):
 
 
 @pytest.mark.timing
-def test_a_leader_that_is_cut_off_is_latency_to_the_clients_of_others(make_three):
-    networked = make_three(network=True, limits=PATIENT)
+def test_a_leader_that_is_cut_off_is_latency_to_the_clients_of_others(networked):
     with Workload(networked) as work:
         for _ in range(2):
             leader, begun = networked.wait_leader(), time.monotonic()
@@ -40,8 +39,9 @@ def test_a_leader_that_is_cut_off_is_latency_to_the_clients_of_others(make_three
 
 
 @pytest.mark.timing
-def test_a_node_that_is_cut_off_refuses_within_the_request_timeout(networked):
+def test_a_node_that_is_cut_off_refuses_within_the_request_timeout(make_three):
     """And shows what it has to those who want that."""
+    networked = make_three(network=True, limits=SHORT)
     leader = networked.wait_leader()
     client = networked.tenant("tenant", networked.number(leader))
     expect(client.set("k", "before"), 200)
@@ -82,7 +82,8 @@ def test_a_follower_that_is_cut_off_is_nothing_to_the_others(make_three):
 
 
 @pytest.mark.timing
-def test_nodes_that_are_all_alone_take_no_writes_and_go_on_together(networked):
+def test_nodes_that_are_all_alone_take_no_writes_and_go_on_together(make_three):
+    networked = make_three(network=True, limits=SHORT)
     leader = networked.wait_leader()
     client = networked.tenant("tenant", networked.number(leader))
     expect(client.set("k", "v"), 200)
@@ -120,8 +121,7 @@ def test_a_cable_between_two_nodes_that_is_cut(networked):
 
 
 @pytest.mark.parametrize("way", ["to the leader", "from the leader"])
-def test_cuts_of_one_way_between_the_leader_and_all_others(make_three, way):
-    networked = make_three(network=True, limits=PATIENT)
+def test_cuts_of_one_way_between_the_leader_and_all_others(networked, way):
     with Workload(networked) as work:
         leader, begun = networked.wait_leader(), time.monotonic()
         rest = others(networked, leader)
@@ -168,8 +168,7 @@ def test_a_cable_that_comes_and_goes(networked):
 # ---- lossy
 
 
-def test_resets_of_all_connections_are_latency(make_three):
-    networked = make_three(network=True, limits=PATIENT)
+def test_resets_of_all_connections_are_latency(networked):
     with Workload(networked) as work:
         for _ in range(10):
             networked.network.reset()
@@ -182,8 +181,7 @@ def test_resets_of_all_connections_are_latency(make_three):
 
 
 @pytest.mark.parametrize("percent", [2, 15])
-def test_lost_packets(make_three, percent):
-    networked = make_three(network=True, limits=PATIENT if percent == 2 else {})
+def test_lost_packets(networked, percent):
     with Workload(networked) as work:
         networked.network.lose(percent)
         time.sleep(5 * ELECTION)

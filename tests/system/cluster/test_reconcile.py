@@ -40,7 +40,6 @@ def test_members_leave_and_return(three, reconcile, insic):
 
 
 def test_no_member_is_removed_while_one_that_stays_is_down(three, reconcile):
-    three.wait_voters()
     three.nodes[1].stop()
     three.wait_leader([three.nodes[0], three.nodes[2]])
     for flags in ([], ["--prepare"]):
@@ -53,7 +52,6 @@ def test_no_member_is_removed_while_one_that_stays_is_down(three, reconcile):
 
 def test_a_run_that_waits_does_not_undo_a_removal(three, insic):
     three.allow(REMOVED)
-    three.wait_voters()
     three.nodes[1].stop()
     root = ["--config", three.config_path, "--root"]
     with insic.start(*root, "reconcile", "--wait", "1m") as waiting:
@@ -65,7 +63,6 @@ def test_a_run_that_waits_does_not_undo_a_removal(three, insic):
 
 
 def test_if_up_tells_a_cluster_that_is_off_from_one_that_may_run(three, reconcile):
-    three.wait_voters()
     first, second, _ = three.nodes
     if_up = ["--prepare", "--if-up", f"http://127.0.0.1:{second.http_port}", "--timeout", "1s"]
     first.stop()

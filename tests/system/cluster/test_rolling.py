@@ -9,15 +9,9 @@ import pytest
 
 from harness import binaries, timing
 from harness.leading import transfer
-from harness.settings import PATIENT
 from harness.workload import Workload
 
 ELECTION = 1.0  # raft.electionTimeout, the default
-
-
-@pytest.fixture
-def three(make_three):
-    return make_three(limits=PATIENT)
 
 
 def ctl(cluster, node, *arguments):

@@ -24,11 +24,6 @@ DISK_MIB = 256
 NEARLY_FULL_MIB = 56  # free: below the first floor, above the second
 
 
-@pytest.fixture
-def three(make_three):
-    return make_three(limits=PATIENT)
-
-
 def is_ready(node, printed):
     return re.search(rf"^{node.id} +ready$", printed, re.M)
 

@@ -15,15 +15,9 @@ from harness import timing
 from harness.client import Dropped, expect
 from harness.leading import transfer
 from harness.maps import wait_for_pops
-from harness.settings import PATIENT
 from harness.wait import until
 
 TOGETHER = 0.05  # seconds between the first and the last node that see an entry gone
-
-
-@pytest.fixture
-def three(make_three):
-    return make_three(limits=PATIENT)
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from contextlib import closing
 import pytest
 
 from harness.client import Dropped, expect
-from harness.settings import PATIENT
+from harness.settings import PATIENT, SHORT
 from harness.snapshots import SMALL, VALUE, outrun, write
 from harness.steered_jobs import SteeredJobs
 from harness.wait import until
@@ -273,7 +273,7 @@ def test_connections_reset_while_one_is_sent_cost_no_more_than_a_moment(networke
 
 def test_a_leader_that_was_cut_off_gives_up_what_the_others_never_had(make_three):
     """Its log holds entries that nobody else has; a snapshot replaces all of it."""
-    networked = make_three(network=True, raft=SMALL["raft"])  # a write waits for its timeout
+    networked = make_three(network=True, limits=SHORT, **SMALL)  # a write waits for its timeout
     token = networked.create_key("tenant")
     old = networked.wait_leader()
     write(networked, token, old, 100)

@@ -13,17 +13,11 @@ from harness.client import expect
 from harness.leading import transfer
 from harness.nemesis import wipe
 from harness.publisher import Publishers, publish_all
-from harness.settings import PATIENT
 from harness.subscriber import ABNORMAL, Follower, Refused, Stream, Subscriber
 from harness.wait import until
 
 BEHIND = ["raft", "storage", "cacheq", "events"]  # clients have no connection to them
 RATE = 200  # events a second
-
-
-@pytest.fixture
-def three(make_three):
-    return make_three(limits=PATIENT)
 
 
 class Audience:
@@ -93,9 +87,8 @@ def test_a_subscription_at_a_follower_begins_behind_what_was_answered_anywhere(t
     client.close()
 
 
-def test_one_that_resumes_at_a_follower_waits_for_what_that_does_not_have_yet(make_three):
+def test_one_that_resumes_at_a_follower_waits_for_what_that_does_not_have_yet(networked):
     """It was told of an event by the leader, and asks a node that has been cut off."""
-    networked = make_three(network=True, limits=PATIENT)
     token = networked.create_key("tenant")
     leader = networked.wait_leader()
     follower = networked.followers(leader)[0]
@@ -186,7 +179,7 @@ def test_events_raft_and_gateway_of_a_node_at_once(three):
 
 def test_a_quiet_topic_sees_no_gap_whatever_is_restarted(make_three):
     """Little is retained, and much goes by that is not for it."""
-    three = make_three(events={"retention": "64KiB"}, limits=PATIENT)
+    three = make_three(events={"retention": "64KiB"})
     token = three.create_key("tenant")
     with Audience(three.nodes, token, streams=False):
         quiet = [Subscriber(node, token, "quiet") for node in three.nodes]

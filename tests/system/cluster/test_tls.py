@@ -12,7 +12,6 @@ from harness.certificates import Authority, read
 from harness.client import expect
 from harness.network import address
 from harness.processes import cpu_seconds
-from harness.settings import PATIENT
 from harness.wait import until
 from harness.workload import Workload
 
@@ -27,7 +26,7 @@ def authority(tmp_path):
 @pytest.fixture
 def secure(make_three, authority):
     """(cluster, authority): three nodes, started."""
-    return make_three(tls=authority.sign(), serverMustUseTLS=True, limits=PATIENT), authority
+    return make_three(tls=authority.sign(), serverMustUseTLS=True), authority
 
 
 def test_the_leader_of_a_cluster_with_tls_is_killed(secure):
@@ -81,7 +80,7 @@ def restart(node):
 def test_a_leader_whose_links_stop_within_a_record_is_replaced(make_three, authority):
     """The others neither wait for the rest of the record nor burn their processor over it."""
     certificate = authority.sign(names=[f"IP:{address(number)}" for number in range(3)])
-    cluster = make_three(proxies=True, tls=certificate, limits=PATIENT)
+    cluster = make_three(proxies=True, tls=certificate)
     with Workload(cluster, count=1) as work:
         leader, begun = cluster.wait_leader(), time.monotonic()
         rest = cluster.followers(leader)

@@ -13,6 +13,7 @@ DEFAULT_REQUEST_SECONDS = 5.0  # limits.requestTimeout
 # `limits` for tests in which no request may fail. On a busy machine, an election with split votes
 # can outlast the default. The clients of workload.py wait longer still.
 PATIENT = {"requestTimeout": "12s"}
+SHORT = {"requestTimeout": "5s"}  # insid's default, for tests that wait until a request times out
 
 
 class Settings:
