@@ -9,6 +9,7 @@ import pytest
 
 from harness.client import Dropped, expect
 from harness.clocks import Clock, reboot
+from harness.leading import lead
 from harness.network import Unavailable
 from harness.subscriber import Subscriber
 from harness.wait import until
@@ -149,9 +150,7 @@ def test_dates_are_those_of_most_machines_and_the_same_everywhere(clocks):
     # Until both others had joined, the date was the founder's, and their clocks differed from it.
     since = cluster.log_positions() | {cluster.nodes[0].id: 0}
     for leader in cluster.nodes:
-        root = cluster.nodes[0].root()
-        until(lambda: root.transfer(leader.id).status == 200, f"{leader.id} leads", pause=0.1)
-        root.close()
+        lead(leader, asked=cluster.nodes[0])
         for node in cluster.nodes:
             wait_date(node)
     found = [dates(node) for node in cluster.nodes]

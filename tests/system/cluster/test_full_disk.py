@@ -8,6 +8,7 @@ import pytest
 
 from harness.client import expect
 from harness.disk import Disk, Unavailable
+from harness.leading import lead
 from harness.settings import PATIENT
 from harness.wait import until
 from harness.workload import Workload
@@ -43,7 +44,7 @@ def test_a_full_disk_refuses_writes_at_most_and_takes_them_again(small, role):
     client = other.root()
     target = full if role == "leader" else other
     if cluster.wait_leader() is not target:
-        until(lambda: client.transfer(target.id).status == 200, f"{target.id} leads", pause=0.2)
+        lead(target, asked=other)
     pids = [process.pid for process in full.all_processes()]
     with Workload(cluster) as work:
         begun = time.monotonic()
@@ -65,7 +66,7 @@ def test_a_full_disk_of_a_node_that_is_gone_refuses_nothing(small):
     full, other = cluster.nodes[1], cluster.nodes[2]
     client = other.root()
     if cluster.wait_leader() is full:
-        until(lambda: client.transfer(other.id).status == 200, f"{other.id} leads", pause=0.2)
+        lead(other)
     disk.fill(NEARLY_FULL_MIB)
     until(lambda: client.set("k", "1").status == 507, "writes are refused", pause=0.05)
     full.kill()

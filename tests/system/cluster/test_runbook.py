@@ -14,6 +14,7 @@ from harness.certificates import paste_recipe, read
 from harness.client import expect
 from harness.clocks import Clock
 from harness.disk import Disk, Unavailable
+from harness.leading import lead
 from harness.manual import Manual
 from harness.settings import PATIENT
 from harness.wait import until
@@ -105,7 +106,7 @@ def test_a_full_disk_has_room_again(make_cluster, request):
     request.addfinalizer(node.clean_up)
     cluster.start()
     client = other.root()
-    until(lambda: client.transfer(other.id).status == 200, "another node leads", pause=0.2)
+    lead(other)
     os.mkdir(disk.path(f"{node.id}.old"))
     disk.fill(NEARLY_FULL_MIB, f"{node.id}.old/copy")
     until(lambda: client.set("k", "v").status == 507, "writes are refused", pause=0.05)

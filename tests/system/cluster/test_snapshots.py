@@ -13,6 +13,7 @@ from contextlib import closing
 import pytest
 
 from harness.client import Dropped, expect
+from harness.leading import lead
 from harness.settings import PATIENT, SHORT
 from harness.snapshots import SMALL, VALUE, outrun, write
 from harness.steered_jobs import SteeredJobs
@@ -547,14 +548,6 @@ def value_if_served(client, key):
         return None
 
 
-def hands_over(leader, other):
-    """One that has just started does not stand yet."""
-    client = leader.root()
-    status = client.transfer(other.id).status
-    client.close()
-    return status == 200
-
-
 @pytest.mark.parametrize("role", ["follower", "leader"])
 @pytest.mark.parametrize("cut", [False, True], ids=["with-all-its-log", "with-its-log-cut"])
 def test_a_node_whose_state_differs_is_made_anew(make_three, role, cut):
@@ -574,7 +567,7 @@ def test_a_node_whose_state_differs_is_made_anew(make_three, role, cut):
     odd.start()
     three.wait_leader()
     if role == "leader":
-        until(lambda: hands_over(leader, odd), f"{odd.id} leads", pause=0.3)
+        lead(odd, asked=leader)
         three.wait_leader(other_than=leader)
     positions = three.log_positions()
     client.close()

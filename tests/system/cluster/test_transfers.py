@@ -18,6 +18,7 @@ from harness.bank import ADD, AUDIT, Bank, amount, audited, publication, read, t
 from harness.binaries import STATE_WORKERS
 from harness.client import Hung, expect
 from harness.clocks import reboot
+from harness.leading import lead
 from harness.nemesis import wipe
 from harness.restoring import back_up
 from harness.settings import PATIENT
@@ -47,11 +48,6 @@ class Failpoint:
 
     def wait(self):
         self.node.log.wait_for("failpoint", self.position, name=self.name)
-
-
-def lead(cluster, node):
-    with contextlib.closing(node.root()) as root:
-        until(lambda: root.transfer(node.id).status == 200, f"{node.id} leads", 30, 0.05)
 
 
 def write_until(bank, nodes, is_cut, size):
@@ -109,7 +105,7 @@ def test_each_worker_is_killed_within_a_transaction(make_cluster, point):
     cluster.start().wait_voters()
     with Bank(cluster) as bank:
         for workers in [*([one] for one in STATE_WORKERS), STATE_WORKERS]:
-            lead(cluster, failpoints[workers[0]].node)
+            lead(failpoints[workers[0]].node)
             for worker in workers:
                 failpoints[worker].arm()
             for worker in workers:

@@ -1,4 +1,4 @@
-"""Moves leadership in tests that have the mark `timing`."""
+"""Moves leadership to a chosen node."""
 
 from contextlib import closing
 
@@ -6,15 +6,21 @@ from . import timing
 from .wait import until
 
 
-def transfer(asked, target):
-    """Asks a node to make the target the leader. A leader abandons a transfer after an election
-    timeout, so each refusal counts as a missed duration."""
+def lead(target, asked=None):
+    """Makes the target the leader, by asking it or another node until that succeeds. Returns the
+    refusals: a leader abandons a transfer after an election timeout, as on a busy machine."""
+    answers = []
 
     def is_done():
-        answer = root.transfer(target.id)
-        if answer.status != 200:
-            timing.missed.append(f"the transfer to {target.id}: {answer!r}")
-        return answer.status == 200
+        answers.append(root.transfer(target.id))
+        return answers[-1].status == 200
 
-    with closing(asked.root()) as root:
+    with closing((asked or target).root()) as root:
         until(is_done, f"{target.id} leads", pause=0.05)
+    return answers[:-1]
+
+
+def transfer(asked, target):
+    """As lead(), for tests with the mark `timing`: each refusal counts as a missed duration."""
+    for answer in lead(target, asked):
+        timing.missed.append(f"the transfer to {target.id}: {answer!r}")
