@@ -114,8 +114,10 @@ def make_cluster(request):
 
 @pytest.fixture
 def cluster(make_cluster):
-    """One node, started, with the default settings."""
-    return make_cluster().start()
+    """One node with the default settings. All its workers have started."""
+    cluster = make_cluster().start()
+    cluster.nodes[0].wait_started()
+    return cluster
 
 
 @pytest.fixture
@@ -151,7 +153,8 @@ def node(cluster):
 @pytest.fixture(scope="session")
 def shared_cluster():
     cluster = Cluster(1)
-    yield cluster.start()
+    cluster.start().nodes[0].wait_started()
+    yield cluster
     problems = cluster.finish(False, "shared")
     if cluster.kept:
         print(f"\nlogs and data are kept in {cluster.kept}")

@@ -279,7 +279,6 @@ def test_a_tmpfs_emptied_under_a_running_node_costs_a_restart_and_nothing_else(
     """As logind does (RemoveIPC) when the user logs out who started the node."""
     cluster.allow("shm_folder_lost", "board_open_failed", "worker_start_failed")
     cluster.allow("map_mark_failed", "child_gave_up", "apply_held")
-    node.log.wait_for("node_ready")  # /readyz does not wait for the events process
     client = cluster.tenant("tenant")
     names = {"nothing else": [], "a worker ends": ["storage"], "all workers end": BEHIND}[how]
     doomed = [node.worker(name) for name in names]
@@ -300,7 +299,6 @@ def test_a_tmpfs_emptied_under_a_running_node_costs_a_restart_and_nothing_else(
 
 
 def test_a_stop_is_a_stop_also_while_a_node_begins_anew_with_another_tmpfs(cluster, node):
-    node.log.wait_for("node_ready")  # /readyz does not wait for the events process
     cluster.allow("shm_folder_lost", "map_mark_failed", "apply_held")
     empty(cluster.scratch.tmpfs)
     until(lambda: node.log.find("shm_folder_lost"), "the loss is noticed")

@@ -37,7 +37,6 @@ def table(text):
 
 
 def test_status_shows_the_processes(cluster, node):
-    node.log.wait_for("node_ready")  # /readyz does not wait for the events process
     run = ctl(cluster, "status")
     assert (run.returncode, run.stderr) == (0, "")
     assert re.match(
@@ -86,7 +85,7 @@ def test_status_shows_how_busy_the_node_is(cluster, node):
 def test_a_restart_of_each_worker_is_latency_to_clients(make_cluster):
     cluster = make_cluster(limits={"requestTimeout": "20s"}).start()
     node = cluster.nodes[0]
-    node.log.wait_for("node_ready")  # /readyz does not wait for the events process
+    node.wait_started()
     client = cluster.tenant("tenant")
     with Writers(node.http_port, client.token) as writers:
         for name in ("raft", "storage", "cacheq", "events"):
@@ -108,7 +107,7 @@ def test_a_restart_of_each_worker_is_latency_to_clients(make_cluster):
 def test_gateways_restart_one_after_the_other_so_one_serves_always(make_cluster):
     cluster = make_cluster(gateway={"processes": 2}).start()
     node = cluster.nodes[0]
-    node.log.wait_for("node_ready")  # a gateway that is still starting would not be restarted
+    node.wait_started()  # a gateway that is still starting would not be restarted
     client = cluster.tenant("tenant")
     client.close()
     with Writers(node.http_port, client.token, count=8) as writers:
@@ -183,7 +182,6 @@ def test_strangers_are_kept_out(cluster, node):
 
 def test_ctl_waits_for_a_worker_that_ends_slowly(cluster, node):
     """A stopped process cannot end when it is asked to: it is killed, and started anew."""
-    node.log.wait_for("node_ready")  # /readyz does not wait for the events process
     node.worker("events").signal(signal.SIGSTOP)
     run = ctl(cluster, "restart", "events")
     assert (run.returncode, run.stdout) == (0, "events restarted\n")

@@ -202,7 +202,7 @@ def test_a_worker_that_cannot_start_is_named_to_operators_and_clients(make_clust
     node = cluster.nodes[0]
     node.start()
     client = node.root()
-    node.log.wait_for("link_up", process="gateway0", peer="events")
+    node.wait_started()
     expect(client.set("a", "before"), 200)
     cluster.wait_equal()  # reads would wait for storage to pass an entry of the node's start
     put_back = block_values(node)

@@ -86,7 +86,6 @@ def test_many_small_appends_to_a_large_value_stop_nobody(make_cluster):
 @pytest.mark.parametrize("worker", ["storage", "raft"])
 def test_a_write_that_gets_no_answer_in_time_is_of_unknown_outcome(cluster, node, worker):
     """And happens once or not at all, when the worker goes on."""
-    node.wait_links()
     client = cluster.tenant("tenant")
     assert expect(client.bump("n", 1), 200).json["value"] == "1"
     cluster.wait_equal()  # or looking up the token could wait for storage
@@ -113,7 +112,6 @@ def bumped(client):
 
 def test_reads_need_no_worker(cluster, node):
     """They come from the map: what is stopped behind it does not matter to what was written."""
-    node.wait_links()
     client = cluster.tenant("tenant")
     expect(client.set("k", "v"), 200)
     cluster.wait_equal()  # reads would wait for storage to pass an entry of the node's start

@@ -25,7 +25,6 @@ def test_the_manual_explains_every_metric(root):
 
 
 def test_requests_are_counted_by_call_and_status(cluster, node):
-    node.wait_links()
     root, tenant = node.root(), cluster.tenant("shop")
     before = metrics.read(root)
     for number in range(7):
@@ -80,7 +79,7 @@ def test_a_cluster_shows_peers_commits_and_backups(make_cluster):
     cluster = make_cluster(3, raft={"electionTimeout": "3s"}).start()  # a slow fsync deposes nobody
     cluster.wait_voters()
     leader = cluster.wait_leader()
-    leader.wait_links()
+    leader.wait_started()
     root = leader.root()
     for number in range(5):
         expect(root.set(f"key{number}", "value"), 200)

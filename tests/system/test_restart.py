@@ -26,7 +26,7 @@ def signal_name(value):
 def cluster(make_cluster):
     """All its workers have started, and requests outlast a restart on a slow disk."""
     cluster = make_cluster(limits={"requestTimeout": "20s"}).start()
-    cluster.nodes[0].wait_links()
+    cluster.nodes[0].wait_started()
     return cluster
 
 
@@ -246,7 +246,7 @@ def test_a_hung_worker_is_found_and_restarted(make_cluster, worker):
     """SIGSTOP: the process lives, but answers no heartbeat."""
     cluster = make_cluster(limits={"requestTimeout": "30s"}).start()
     node = cluster.nodes[0]
-    node.wait_links()  # a worker that is still starting may be silent for a minute
+    node.wait_started()  # a worker that is still starting may be silent for a minute
     client = cluster.tenant("tenant")
     with Writers(node.http_port, client.token, timeout=60, patience=60) as writers:
         process, position = node.signal_worker(worker, signal.SIGSTOP)

@@ -254,7 +254,7 @@ def test_nobody_reads_half_of_a_transaction(make_cluster, tmp_path, early, late)
     cluster = make_cluster()
     node = cluster.nodes[0]
     node.start(environment={"INSI_TEST_FAIL": f"shared_applied_{late}:hold:{tmp_path}/held"})
-    node.wait_links()
+    node.wait_started()
     client, root = cluster.tenant("reader"), node.root()
     shown, hidden = ("/cache/get", "/get") if late == "storage" else ("/get", "/cache/get")
     expect(client.cache_delete("a"), 200)  # both workers know the gateway's session now

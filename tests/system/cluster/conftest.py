@@ -21,6 +21,7 @@ def make_three(make_cluster):
         cluster.wait_leader()
         for node in cluster.nodes:  # a learner is ready too, but cannot replace the leader
             cluster.wait_voters(node=node)
+            node.wait_started()
         return cluster
 
     return make

@@ -79,9 +79,10 @@ class Node:
         except Timeout as error:
             raise Timeout(f"{error}\n{self.log.text()[-3000:]}") from None
 
-    def wait_links(self):
-        """A node is ready before cacheq and events have started. When the gateway reaches one of
-        them, it opens a session, with a log entry."""
+    def wait_started(self):
+        """Waits for the end of the node's first start; /readyz does not wait for cacheq and events.
+        The gateway opens a session with each of them, which adds an entry to the Raft log."""
+        self.log.wait_for("node_ready")
         for worker in ("cacheq", "events"):
             self.log.wait_for("link_up", process="gateway0", peer=worker)
 
