@@ -25,7 +25,7 @@ def read(path):
 
 
 def documents():
-    return ["README.md", "CHANGELOG.md", "CONTRIBUTING.md"] + sorted(
+    return ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "tests/README.md"] + sorted(
         glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True)
     )
 
