@@ -27,7 +27,7 @@ static bool admission_has_token_in_query(struct request *request)
 
 static bool admission_has_token(struct request *request)
 {
-    struct slice value;
+    struct slice value = slice_of(NULL, 0);
     const unsigned count = http_count_headers(request->http, "authorization", &value);
     if (count == 0)
         return admission_has_token_in_query(request);

@@ -55,7 +55,7 @@ static bool idempotency_key_parse_slot(struct slice text, struct idempotency_key
 bool idempotency_key_take(struct request *request)
 {
     struct idempotency_key key = {0};
-    struct slice slot;
+    struct slice slot = slice_of(NULL, 0);
     const char *wrong = NULL;
     if (!idempotency_key_is_taken_by(request->route))
         return true;
