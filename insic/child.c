@@ -351,23 +351,23 @@ static void child_pass(struct child *child, int signal, bool of_terminal)
 /* Returns false if all processes were killed. */
 static bool child_wait_for_command(struct child *child)
 {
-    uint64_t pass_ms = CHILD_NEVER; /* when patience_ms has passed */
+    uint64_t forward_ms = CHILD_NEVER; /* when the command gets the signal that is held */
     while (!child_reap(child->pid, &child->status)) {
         bool of_terminal;
         uint64_t next_ms = child_keep_deadline(child);
         if (next_ms == 0)
             return false;
-        int signal = child_await(next_ms < pass_ms ? next_ms : pass_ms, &of_terminal);
+        int signal = child_await(next_ms < forward_ms ? next_ms : forward_ms, &of_terminal);
         bool is_first = signal != 0 && child->signal == 0;
         if (signal != 0 && !child_ignores(getpid(), signal))
             child->signal = signal;
         if (is_first && child->signal != 0 && child->patience_ms > 0 && !of_terminal) {
-            pass_ms = clock_boot_ms() + child->patience_ms;
-        } else if (signal != 0 && (pass_ms == CHILD_NEVER || of_terminal)) {
+            forward_ms = clock_boot_ms() + child->patience_ms;
+        } else if (signal != 0 && (forward_ms == CHILD_NEVER || of_terminal)) {
             child_pass(child, signal, of_terminal);
-        } else if (clock_boot_ms() >= pass_ms) {
+        } else if (clock_boot_ms() >= forward_ms) {
             child_pass(child, child->signal, false);
-            pass_ms = CHILD_NEVER;
+            forward_ms = CHILD_NEVER;
         }
     }
     return true;

@@ -123,7 +123,7 @@ int command_list(struct client *client, const char *path, const struct arguments
 /* Runs a delete with --prefix or --all. path is that of the call which deletes one key. */
 int command_delete_prefix(struct client *client, const char *path, struct arguments *arguments);
 
-/* The commands that do more than one call. */
+/* The commands that have a function of their own. */
 int command_iterate(struct client *client, struct arguments *arguments);
 int command_cache_iterate(struct client *client, struct arguments *arguments);
 int command_atomic_iterate(struct client *client, struct arguments *arguments);

@@ -62,7 +62,7 @@ enum queue_line {
     QUEUE_LINE_LEASES = 3 /* from level 3 on */
 };
 
-#define QUEUE_TIMER_MAX_MS ((1ull << 62) - 1)
+#define QUEUE_TIMER_MAX_MS ((1ull << 62) - 1) /* also a mask: the two bits above name the line */
 
 struct queue_timer {
     enum queue_timer_kind kind;

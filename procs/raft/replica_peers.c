@@ -159,7 +159,7 @@ static void replica_on_peer_heard(void *arg, struct peer *peer)
     handover_note_process(&replica->handover, peer);
     joining_on_heard(&replica->joining, peer);
     cluster_time_on_peer(&replica->time, peer);
-    cluster_space_on_heard(&replica->space, peer);
+    cluster_space_on_connected(&replica->space, peer);
     snapshot_intake_on_peer_gone(&replica->intake, peer_info(peer)->id);
     admin_changes_lose_peer(&replica->changes, peer);
     if (peer_info(peer)->id == replica->group.leader)

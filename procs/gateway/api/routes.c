@@ -309,8 +309,12 @@ static const struct route routes_table[] = {
 #define ROUTES_COUNT (sizeof(routes_table) / sizeof(routes_table[0]))
 _Static_assert(ROUTES_COUNT <= METRICS_ROUTES, "each call has counters of its own");
 
-const struct routes routes_all = {routes_table,       ROUTES_COUNT,       routes_key_checks,
-                                  &routes_lock_check, &routes_tags_check, routes_prefix_deletes};
+const struct routes routes_all = {.table = routes_table,
+                                  .count = ROUTES_COUNT,
+                                  .key_checks = routes_key_checks,
+                                  .lock_check = &routes_lock_check,
+                                  .tags_check = &routes_tags_check,
+                                  .prefix_deletes = routes_prefix_deletes};
 
 bool routes_streams_body(struct slice method, struct slice target)
 {

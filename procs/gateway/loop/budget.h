@@ -29,8 +29,8 @@ static inline uint64_t budget_left_ns(const struct budget *budget)
     return now_ns < budget->until_ns ? budget->until_ns - now_ns : 0;
 }
 
-/* Call it before each of many cheap items, and stop at the first false. It always admits the first
- * batch, so the work makes progress. */
+/* Call it before each of many cheap items, and stop at the first false. It admits the first batch,
+ * and another one after each false, so every loop that shares the budget makes progress. */
 static inline bool budget_allows_item(struct budget *budget)
 {
     const unsigned done = budget->items++;

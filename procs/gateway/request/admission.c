@@ -156,7 +156,7 @@ void admission_decide(struct request *request)
         admission_pass_limiter(request, (enum rate_class)request->route->rate_class, 1);
 }
 
-/* ---- copying: estimated from the maps, and counted while it is under way ---- */
+/* ---- stored values that commands copy: estimated from the maps, and counted meanwhile ---- */
 
 #define COPYING_FROM_BYTES (64u << 10)
 #define COPYING_BYTES (512ull << 20) /* of a node, in equal parts for its gateways */

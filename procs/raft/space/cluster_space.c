@@ -63,7 +63,7 @@ void cluster_space_on_message(struct cluster_space *space, const struct peer *fr
     cluster_space_note(space, peer_info(from)->id, lacks);
 }
 
-void cluster_space_on_heard(struct cluster_space *space, const struct peer *from)
+void cluster_space_on_connected(struct cluster_space *space, const struct peer *from)
 {
     cluster_space_note(space, peer_info(from)->id, 0);
 }

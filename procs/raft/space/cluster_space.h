@@ -62,7 +62,7 @@ void cluster_space_on_leader(struct cluster_space *space);
 /* SPACE or DISK. The body is consumed or refused. */
 void cluster_space_on_message(struct cluster_space *space, const struct peer *from,
                               enum peer_message number, struct unpack *body);
-/* There is a new connection from this node, and it will report again. */
-void cluster_space_on_heard(struct cluster_space *space, const struct peer *from);
+/* Forgets this node's report. It reports again on its new connection. */
+void cluster_space_on_connected(struct cluster_space *space, const struct peer *from);
 
 #endif
