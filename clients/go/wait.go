@@ -37,7 +37,7 @@ func obtain[T any](ctx context.Context, c *Client, wait time.Duration,
 		taking, cancel := linger(ctx, c.waits.ctx)
 		defer cancel()
 		result, err := take(taking, waiter{c, wanted, time.Now().Add(wait)})
-		if wanted.Err() == nil {
+		if wanted.Err() == nil && c.waits.ctx.Err() == nil { // Close may end taking before wanted
 			select {
 			case outcomes <- outcome[T]{result: result, err: err}:
 				return
