@@ -207,7 +207,7 @@ def failed_starts(node, worker):
     return count
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_day_of_restarts_in_miniature(make_cluster, patience):
     """50 workers, chosen at random, end by a random signal at random moments."""
     seed = seeds.draw()

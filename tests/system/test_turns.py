@@ -377,6 +377,7 @@ def test_all_api_keys_are_listed_while_keys_come_and_go(large_node):
 # ---- large values
 
 
+@pytest.mark.long
 def test_a_large_value_is_read_whole_while_others_set_it(wide_node):
     """It is copied in steps: no answer mixes two writes of it."""
     node, token = wide_node

@@ -43,7 +43,7 @@ def patient_tenant(cluster, node):
     return node.client(cluster.create_key("large"), timeout=120)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timing
 @pytest.mark.timeout(600)
 def test_large_values_of_all_kinds_beside_small_writes(make_three):
@@ -76,7 +76,7 @@ def test_large_values_of_all_kinds_beside_small_writes(make_three):
     cluster.wait_equal()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_two_values_at_the_full_limit_in_one_cas(make_cluster):
     cluster = make_cluster(limits={"maxBody": "64MiB", "maxValue": "64MiB"}).start()
