@@ -127,6 +127,8 @@ def judge_node(node, counted):
     evicted = counted.get("cache_evictions_total")
     moves = len(node.log.find("map_moved_to_disk"))
     print(f"{node.id}: {refused:.0f} refusals, {evicted:.0f} evictions, {moves} moves of maps")
+    keys, slots = counted.get("idempotency_keys"), counted.get("idempotency_slots")
+    print(f"{node.id}: remembers {keys:.0f} keys and {slots:.0f} slots")
     problems = [f"{node.id} has refused requests"] if refused else []
     return problems + ([] if evicted else [f"the cache of {node.id} was never full"])
 
