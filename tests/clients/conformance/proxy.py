@@ -2,7 +2,11 @@
 
 It has a port for each node, and can freeze or cut that node. Rules choose what happens to single
 requests: proxy.on(is_write, drop_answer). harness/proxy.py is for the links between nodes, and
-knows no requests."""
+knows no requests.
+
+Rules and records see each call of a pipeline as if it came alone, so a test holds however its calls
+travel. The neighbours of a call share what happens to its connection: they wait with it, and lose
+their answers with it."""
 
 import asyncio
 import dataclasses
@@ -15,6 +19,8 @@ from fake_server import Answer, Asked
 from harness.client import BASE
 from harness.wait import until
 
+from . import pipelines
+
 FRAMING = ("content-length", "transfer-encoding", "connection", "expect")
 
 
@@ -23,6 +29,8 @@ class Request(Asked):
     node: int = 0
     at: float = dataclasses.field(default_factory=time.monotonic)
     status: int | None = None  # of the response, once the proxy has begun to send it
+    is_alone: bool = True  # or a call of a pipeline
+    calls: list = dataclasses.field(default_factory=list)  # of a pipeline
 
     @property
     def call(self):
@@ -108,10 +116,15 @@ class Connection:
         (method, target, _), headers = await read_head(self.reader)
         if "expect" in headers:
             self.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-        return Request(method, target, headers, await read_body(self.reader, headers), self.node)
+        request = Request(method, target, headers, await read_body(self.reader, headers), self.node)
+        if request.path.endswith("/pipeline"):
+            request.calls = pipelines.calls_of(request)
+        return request
 
     async def handle(self, request):
-        self.proxy.requests.append(request)
+        self.proxy.requests.extend(request.calls or [request])
+        if request.calls:
+            self.proxy.pipelines.append(request)
         self.proxy.under_way += 1
         try:
             await (self.fate or self.proxy.choose_action(request))(self, request)
@@ -126,7 +139,19 @@ class Connection:
         if not self.node_writer:
             address = self.proxy.addresses[self.node]
             self.node_reader, self.node_writer = await asyncio.open_connection(*address)
-        sent = self.proxy.change_request(request)
+        if not request.calls:
+            sent = self.proxy.change_request(request)
+            return self.proxy.change_answer(request, await self.exchange(sent))
+
+        calls = [self.proxy.change_request(call) for call in request.calls]
+        sent = request if calls == request.calls else pipelines.with_calls(request, calls)
+        answer = await self.exchange(sent)
+        if answer.status != 200:
+            return self.proxy.change_answer(request, answer)
+        answers = map(self.proxy.change_answer, request.calls, pipelines.answers_of(answer))
+        return pipelines.joined(list(answers))
+
+    async def exchange(self, sent):
         first = f"{sent.method} {sent.target} HTTP/1.1"
         length = f"content-length: {len(sent.body)}"
         self.node_writer.write(format_head(first, sent.headers, length) + sent.body)
@@ -135,13 +160,16 @@ class Connection:
         answer = Answer(int(status), b"", headers)
         if headers.get("content-type", "").startswith("text/event-stream"):
             answer.pieces = read_pieces(self.node_reader, headers)
-        elif request.method != "HEAD":
+        elif sent.method != "HEAD":
             answer.body = await read_body(self.node_reader, headers)
-        return self.proxy.change_answer(request, answer)
+        return answer
 
     async def respond(self, request, answer):
         await self.proxy.thawed[self.node].wait()
         request.status = answer.status
+        if request.calls and answer.status == 200:
+            for call, own in zip(request.calls, pipelines.answers_of(answer), strict=True):
+                call.status = own.status
         first = f"HTTP/1.1 {answer.status} Status"
         if not answer.pieces:
             length = len(answer.body) or answer.headers.get("content-length", 0)
@@ -162,6 +190,20 @@ class Connection:
         for writer in (self.writer, self.node_writer):
             if writer:
                 writer.transport.abort()
+
+
+class Detour(Connection):
+    """Takes a call out of its pipeline for an action, and keeps the answer."""
+
+    async def run(self, action, call):
+        try:
+            await action(self, call)
+        finally:
+            self.abort()
+        return self.answer
+
+    async def respond(self, request, answer):
+        self.answer = answer
 
 
 # ---- which requests a rule concerns
@@ -188,6 +230,30 @@ def has(call):
 
 async def relay(connection, request):
     await connection.respond(request, await connection.forward(request))
+
+
+async def relay_calls(connection, pipeline):
+    """The calls that no rule concerns stay together. Each other one meets its action alone."""
+    proxy, node = connection.proxy, connection.node
+    chosen = [(proxy.choose_action(call), call) for call in pipeline.calls]
+    plain = [call for action, call in chosen if action is relay]
+    if len(plain) == len(chosen):
+        return await relay(connection, pipeline)
+
+    async def forward_plain():
+        return await connection.forward(pipelines.with_calls(pipeline, plain)) if plain else None
+
+    detours = [Detour(proxy, node, None, None).run(*pair) for pair in chosen if pair[0] is not relay]
+    outcomes = await asyncio.gather(forward_plain(), *detours, return_exceptions=True)
+    for outcome in outcomes:
+        if isinstance(outcome, BaseException):
+            raise outcome
+    answer, *own = outcomes
+    if answer and answer.status != 200:
+        return await connection.respond(pipeline, answer)
+    others = pipelines.answers_of(answer) if answer else []
+    answers = [(others if action is relay else own).pop(0) for action, _ in chosen]
+    await connection.respond(pipeline, pipelines.joined(answers))
 
 
 async def drop_answer(connection, request):
@@ -249,11 +315,12 @@ class Rule:
 
 class Proxy:
     """change_request and change_answer apply to all that passes. `requests` has what the clients
-    sent, before any change."""
+    sent, before any change, with the calls of `pipelines` in their place."""
 
     def __init__(self, nodes):
         self.addresses = [(node.http_host, node.http_port) for node in nodes]
         self.requests, self.rules, self.failures = [], [], []
+        self.pipelines, self.pipeline_rules = [], []
         self.under_way = 0  # requests
         self.pieces = []  # that have passed, of all streams
         self.change_request = lambda request: request
@@ -288,11 +355,11 @@ class Proxy:
         return await asyncio.start_server(accept, "127.0.0.1", 0, backlog=1024)
 
     def choose_action(self, request):
-        for rule in self.rules:
+        for rule in self.pipeline_rules if request.calls else self.rules:
             if rule.used < rule.times and rule.concerns(request):
                 rule.used += 1
                 return rule.action
-        return relay
+        return relay_calls if request.calls else relay
 
     def on(self, concerns, action, times=1):
         """Adds a rule. The oldest one that concerns a request, and is not used up, decides."""
@@ -302,6 +369,12 @@ class Proxy:
 
     def always(self, concerns, action):
         return self.on(concerns, action, math.inf)
+
+    def on_pipeline(self, action, times=1):
+        """Adds a rule for pipelines as a whole. It takes the place of the rules for their calls."""
+        rule = Rule(is_any, action, times)
+        self.pipeline_rules.append(rule)
+        return rule
 
     def seen(self, concerns=is_any):
         return [request for request in self.requests[:] if concerns(request)]
@@ -341,7 +414,7 @@ class Proxy:
 
     def heal(self):
         """Ends all faults and rules."""
-        self.rules = []
+        self.rules, self.pipeline_rules = [], []
         self._run(self._set(()))
 
     async def _close(self):
