@@ -37,7 +37,9 @@ def with_calls(pipeline, calls):
     items = []
     for call in calls:
         item = {"call": call.target.removeprefix(BASE)}
-        item |= {field: call.headers[name] for field, name in HEADERS.items() if name in call.headers}
+        item |= {
+            field: call.headers[name] for field, name in HEADERS.items() if name in call.headers
+        }
         body = b',"body":' + call.body if call.body else b""
         items.append(json.dumps(item).encode()[:-1] + body + b"}")
     return dataclasses.replace(pipeline, body=b'{"do":[%s]}' % b",".join(items), calls=calls)

@@ -243,7 +243,9 @@ async def relay_calls(connection, pipeline):
     async def forward_plain():
         return await connection.forward(pipelines.with_calls(pipeline, plain)) if plain else None
 
-    detours = [Detour(proxy, node, None, None).run(*pair) for pair in chosen if pair[0] is not relay]
+    detours = [
+        Detour(proxy, node, None, None).run(*pair) for pair in chosen if pair[0] is not relay
+    ]
     outcomes = await asyncio.gather(forward_plain(), *detours, return_exceptions=True)
     for outcome in outcomes:
         if isinstance(outcome, BaseException):
