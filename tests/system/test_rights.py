@@ -73,10 +73,16 @@ def send(client, method, path, name):
 
 
 def statuses(node, client, method, path, name):
-    """Of the call alone, and in a transaction if it can be in one."""
+    """Of the call alone, and in a pipeline and a transaction if it can be in one."""
     if path in ("/watch", "/events/subscribe", "/events/stream"):
         return {subscribe(node, client, path, name)}
     found = set() if path == "/check" else {send(client, method, path, name).status}
+    call = {"call": path, "body": fields(path, name)}
+    if method == "GET":
+        call = {"call": query(path, **{"prefix" if is_list(path) else "key": name})}
+    (inner,) = client.pipeline(call)
+    if path != "/check" and b"is not a call" not in inner.body:
+        found.add(inner.status)
     answer = client.post("/transaction", {"do": [{"call": path} | fields(path, name)]})
     return found if b"is not a call" in answer.body else found | {answer.status}
 

@@ -37,6 +37,7 @@ BODIES = {
 }
 OTHER_BODIES = {
     "/transaction": {"do": [{"call": "/check", "key": "k", "of": "cache", "exists": True}]},
+    "/pipeline": {"do": [{"call": "/get?key=k"}]},
     "/batchget": {"keys": ["k"], "of": "cache"},
     "/blob/delete": {"key": "k"},
     "/events/purge": {},

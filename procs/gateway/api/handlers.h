@@ -86,6 +86,9 @@ void call_events_stream(struct request *request);
 void call_transaction(struct request *request);
 bool call_transaction_of_one(struct request *request); /* a write with conditions */
 
+/* pipeline.c */
+void call_pipeline(struct request *request);
+
 /* conditions.c */
 void call_check_key(struct request *request);
 void call_check_failed(struct request *request, const struct inflight_outcome *outcome);

@@ -37,7 +37,7 @@ tags:
   - {name: queues, description: 'Queues, and jobs with leases'}
   - {name: events, description: Publishing and subscribing}
   - {name: watching, description: The changes of keys}
-  - {name: transactions, description: Several calls that happen together or not at all}
+  - {name: transactions, description: Several calls in one request}
   - {name: blobs, description: Files under a key}
   - {name: keys, description: 'API keys, their aliases, and the limits of scopes'}
   - {name: cluster, description: Members and backups}
@@ -333,7 +333,7 @@ components:
       schema: {type: string, enum: ['true']}
     InsiLevel: &InsiLevel
       x-since: 0.5.0
-      description: The cluster's level, if the request has an `Idempotency-Key`.
+      description: The cluster's level, if the request has an `Idempotency-Key` or is a pipeline.
       schema: {type: integer}
     ETag: &ETag
       description: The index of the blob's PUT, in quotes.
@@ -1835,6 +1835,74 @@ paths:
           content: {application/json: {schema: {title: RefusedError, allOf: [*Error], properties: {
             error_type: {enum: [CONFLICT, NOT_A_NUMBER, OVERFLOW, LOCK_LOST, LEASE_LOST]},
             reason: {enum: [exists, missing, differs, below_zero, held]}}}}}
+
+  /pipeline:
+    post:
+      security: [token: []]
+      parameters: [*Prefer]
+      operationId: callMany
+      x-since: 0.5.0
+      tags: [transactions]
+      summary: Make many calls, each of which succeeds or fails alone
+      description: >-
+        Each call needs its own right. The calls are not ordered among themselves. Pops,
+        acquisitions, calls that wait, streams, blobs and admin calls get 400 as their result.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example:
+              do:
+                - {call: /set, body: {key: colour, value: blue}, idempotency_key: 7f3a9c1e}
+                - {call: '/get?key=size'}
+            schema:
+              title: PipelineRequest
+              type: object
+              required: [do]
+              additionalProperties: false
+              properties:
+                do:
+                  type: array
+                  minItems: 1
+                  maxItems: 1000
+                  items:
+                    title: PipelineCall
+                    description: If it is malformed, its result has the status 400.
+                    type: object
+                    required: [call]
+                    properties:
+                      call: {type: string, description: 'A path, with its query for a GET.'}
+                      body: {type: object, description: The body of a POST.}
+                      idempotency_key: {type: string, description: As `Idempotency-Key`.}
+                      slot: {type: string, description: As `Idempotency-Slot`.}
+      responses:
+        <<: *post_errors
+        '200':
+          description: Every call has its result, which may be an error.
+          headers: {Insi-Level: *InsiLevel, Preference-Applied: *PreferenceApplied}
+          content:
+            application/json:
+              example:
+                results:
+                  - {status: 200, body: {index: 22}}
+                  - {status: 200, body: {data: large, index: 9}}
+              schema:
+                title: PipelineResponse
+                type: object
+                required: [results]
+                properties:
+                  results:
+                    type: array
+                    items:
+                      title: PipelineResult
+                      description: What the call at the same place would have answered alone.
+                      type: object
+                      required: [status, body]
+                      properties:
+                        status: {type: integer}
+                        body: {type: object, additionalProperties: true}
+                        replayed: {type: boolean, description: As `Idempotency-Replayed`.}
+                        retry_after: {type: integer, description: As `Retry-After`.}
 
   # ---- blobs -----------------------------------------------------------------------------------
   /blobs/{key}:

@@ -104,6 +104,10 @@ static struct poll *poll_take(struct request *request, const struct poll_finding
         !params_query_seconds(request, &wanted, &wait_ms) || wait_ms == 0 ||
         !query_find(&request->query, "after", &text))
         return NULL;
+    if (request->outer != NULL) {
+        request_refuse(request, REPLY_BAD_REQUEST, "'wait' must be 0: a pipeline cannot wait");
+        return NULL;
+    }
     struct poll *poll = http_alloc(request->http, sizeof(*poll));
     *poll = (struct poll){.polls = shared->polls,
                           .request = request,

@@ -247,6 +247,8 @@ static const struct route routes_table[] = {
 
     {"/transaction", "POST", ROUTE_WRITE, ROUTE_BY_CALL, UNLIMITED, .command = COMMAND_TRANSACTION,
      .handle = call_transaction, ALSO("do")},
+    {"/pipeline", "POST", ROUTE_LOCAL, ROUTE_BY_CALL, UNLIMITED, .handle = call_pipeline,
+     .flags = ROUTE_HAS_INNER | ROUTE_OWN_FIELDS, ALSO("do")},
 
     {"/ping", "GET", ROUTE_LOCAL, ROUTE_ANY_TOKEN, SYSTEM, .handle = call_health_ping},
     {"/alias/set", "GET", ROUTE_WRITE, ROUTE_MAIN_KEY, SYSTEM, .handle = call_alias_create,
@@ -351,20 +353,13 @@ static const char *routes_methods(const struct route *route)
     return routes_answers_head(route) ? "GET, HEAD" : route->method;
 }
 
-static bool routes_path_fits(const struct route *route, struct slice path)
-{
-    const struct slice own = slice_text(route->path);
-    return route_has(route, ROUTE_KEY_IN_PATH) ? slice_begins_with(path, own)
-                                               : slice_equal(path, own);
-}
-
 /* is_below: the path followed ROUTES_BASE. */
 static bool routes_serves(const struct route *route, struct slice path, bool is_below,
                           enum http_port port)
 {
     if (route_has(route, ROUTE_CONSOLE))
         return !is_below && port == HTTP_PUBLIC && call_console_has(path);
-    return routes_path_fits(route, path) &&
+    return route_has_path(route, path) &&
            (route_has(route, ROUTE_FOR_MACHINES) ||
             (port == HTTP_PUBLIC && (is_below || route_has(route, ROUTE_ALSO_AT_ROOT))));
 }

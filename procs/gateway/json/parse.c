@@ -128,7 +128,8 @@ static unsigned json_put_utf8(char *to, unsigned point)
 static bool json_read_unicode(struct json_parser *parser, bool is_raw)
 {
     unsigned point;
-    const char *after = json_scan_unicode(parser, &point);
+    const char *after = is_raw && parser->is_verbatim ? json_scan_hex(parser, parser->at, &point)
+                                                      : json_scan_unicode(parser, &point);
     if (after == NULL)
         return false;
     if (is_raw) {
@@ -284,6 +285,12 @@ void json_keep_raw(struct json_parser *parser, const char *name, unsigned depth)
 {
     parser->kept_name = name;
     parser->kept_depth = depth;
+}
+
+void json_keep_verbatim(struct json_parser *parser, const char *name, unsigned depth)
+{
+    json_keep_raw(parser, name, depth);
+    parser->is_verbatim = true;
 }
 
 /* ---- values ---- */
@@ -572,6 +579,8 @@ static void json_skip_blanks(struct json_parser *parser, const char *limit)
     while (parser->at < limit && (*parser->at == ' ' || *parser->at == '\n' ||
                                   *parser->at == '\r' || *parser->at == '\t'))
         parser->at++;
+    if (parser->is_verbatim)
+        parser->to = parser->at;
 }
 
 enum json_verdict json_parse(struct json_parser *parser, size_t bytes)

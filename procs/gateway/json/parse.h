@@ -73,6 +73,7 @@ struct json_parser {
     unsigned raw_depth;              /* values at this depth stay as written now; 0: none */
     unsigned kept_depth;             /* of json_keep_raw; 0: none */
     const char *kept_name;
+    bool is_verbatim;          /* json_keep_verbatim */
     unsigned place;            /* of the item that is being read, within the second bracket */
     struct json_value *values; /* in the order of the text: each name precedes its value */
     uint32_t count, capacity;
@@ -85,6 +86,10 @@ void json_parse_begin(struct json_parser *parser, pool_t *pool, char *text, size
  * written, without the blanks between their parts. Each is one value of the kind JSON_KIND_RAW. It
  * may have any number of values, and numbers of any size. */
 void json_keep_raw(struct json_parser *parser, const char *name, unsigned depth);
+
+/* The same for a body that is parsed again later: it keeps its blanks, and may have a lone
+ * surrogate. */
+void json_keep_verbatim(struct json_parser *parser, const char *name, unsigned depth);
 
 /* Parses about `bytes` more of the text. */
 enum json_verdict json_parse(struct json_parser *parser, size_t bytes);

@@ -36,7 +36,7 @@ static bool admission_has_token(struct request *request)
 
 bool admission_take_token(struct request *request)
 {
-    if (!admission_needs_token(request))
+    if (!admission_needs_token(request) || request->outer != NULL)
         return true;
     if (!admission_has_token(request))
         request_refuse_token(request);

@@ -1,8 +1,6 @@
 /* answer.c - answers and refusals, what the metrics count of them, and how they leave. */
 #include "procs/gateway/request/answer.h"
 
-#include <string.h>
-
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
@@ -201,7 +199,7 @@ static enum recent_service request_service(const struct route *route)
 {
     if (route->rate_class == RATE_SYSTEM)
         return RECENT_SYSTEM;
-    if (strncmp(route->path, "/blob", strlen("/blob")) == 0)
+    if (route_is_of_blobs(route))
         return RECENT_BLOBS;
     if (route->kind == ROUTE_SUBSCRIBE)
         return RECENT_SUBSCRIPTIONS;
@@ -210,20 +208,22 @@ static enum recent_service request_service(const struct route *route)
     return route->worker == PROC_CACHEQ ? RECENT_CACHE : RECENT_VALUES;
 }
 
-void request_count(const struct request *request, unsigned status, uint64_t response_bytes)
+void request_count(const struct request *request, unsigned status, uint64_t sent_bytes)
 {
     const struct route *route = request->route;
     uint64_t now_ns = clock_boot_ns();
     unsigned number =
         route != NULL ? (unsigned)(route - request->shared->routes->table) : METRICS_NO_ROUTE;
     metrics_count_request(number, status, now_ns - request->began_ns);
+    if (route != NULL && route_has(route, ROUTE_HAS_INNER))
+        return;
     if (route != NULL)
         request_count_recent(request, now_ns);
     if (route != NULL && route->right != ROUTE_ANYBODY && !route_has(route, ROUTE_FOR_MACHINES))
         metrics_count_service(request_service(route), now_ns);
     if (request->who.name_len > 0)
         metrics_count_scope(&request->who.scope, body_stream_arrived_bytes(request->http),
-                            response_bytes);
+                            sent_bytes);
 }
 
 /* ---- sending ---- */
@@ -269,13 +269,25 @@ static void request_let_page_retry(struct request *request)
 static void request_show_level(struct request *request)
 {
     const struct board *board = request->shared->board;
-    request->reply.has_level =
-        http_header(request->http, IDEMPOTENCY_KEY_HEADER).data != NULL && board_knows_level(board);
+    const bool may_have_key =
+        http_header(request->http, IDEMPOTENCY_KEY_HEADER).data != NULL ||
+        (request->route != NULL && route_has(request->route, ROUTE_HAS_INNER));
+    request->reply.has_level = may_have_key && board_knows_level(board);
     request->reply.level = board_level(board);
+}
+
+size_t response_bytes(const struct request *request)
+{
+    return request->long_answer != NULL ? long_answer_bytes(request->long_answer, &request->reply)
+                                        : request->reply.body.len;
 }
 
 void response_send(struct request *request)
 {
+    if (request->outer != NULL) {
+        request->answered(request->answered_arg, request);
+        return;
+    }
     request_let_page_retry(request);
     request_show_level(request);
     request->reply.origin = cors_origin(&request->shared->process->config, request->http,
@@ -283,14 +295,12 @@ void response_send(struct request *request)
     /* An open connection would delay the end of the process. */
     if (request->shared->process->stopping)
         request->reply.closes = true;
-    struct long_answer *long_answer = request->long_answer;
-    const size_t bytes = long_answer != NULL ? long_answer_bytes(long_answer, &request->reply)
-                                             : request->reply.body.len;
+    const size_t bytes = response_bytes(request);
     if (request->hold != NULL)
         http_awaited(request->http, bytes > HTTP_ONE_WRITE_BYTES);
     request_count(request, request->reply.status, bytes);
     if (bytes > request->reply.body.len)
-        long_answer_send(long_answer, &request->reply, request->http);
+        long_answer_send(request->long_answer, &request->reply, request->http);
     else
         reply_send(&request->reply, request->http);
 }

@@ -50,10 +50,11 @@ bool request_refuse_if_not_member(struct request *request); /* true: it has buil
 
 /* Sends the answer that was built. The request may be freed before this returns. */
 void response_send(struct request *request);
+size_t response_bytes(const struct request *request); /* of that answer's body */
 
 /* Counts the request (shm/metrics.h). To be called just before its response begins, by handlers
  * that send it themselves. */
-void request_count(const struct request *request, unsigned status, uint64_t response_bytes);
+void request_count(const struct request *request, unsigned status, uint64_t sent_bytes);
 
 /* Whether the answer is a stream: some calls also answer with a WebSocket, if asked for it. */
 bool request_is_for_stream(const struct request *request);

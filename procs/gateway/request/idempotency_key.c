@@ -60,7 +60,7 @@ bool idempotency_key_take(struct request *request)
     if (!idempotency_key_is_taken_by(request->route))
         return true;
     const unsigned keys = http_count_headers(request->http, IDEMPOTENCY_KEY_HEADER, &key.text);
-    const unsigned slots = http_count_headers(request->http, "idempotency-slot", &slot);
+    const unsigned slots = http_count_headers(request->http, IDEMPOTENCY_SLOT_HEADER, &slot);
     if (keys == 0 && slots == 0)
         return true;
     if (keys == 0)

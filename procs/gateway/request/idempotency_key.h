@@ -8,6 +8,7 @@
 #include "procs/gateway/request/request.h"
 
 #define IDEMPOTENCY_KEY_HEADER "idempotency-key"
+#define IDEMPOTENCY_SLOT_HEADER "idempotency-slot"
 
 struct idempotency_key { /* in the request's memory */
     struct slice text;

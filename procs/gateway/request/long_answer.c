@@ -158,16 +158,16 @@ bool long_answer_put_read(struct request *request, struct buf *out, const char *
 
 /* ---- sending ---- */
 
-/* Adds the body up to the next value to the piece, and some of that value. True: the end. */
-static bool long_answer_continue(struct long_answer *answer)
+/* Appends the body up to the next value, and some of that value. True: the end. */
+static bool long_answer_continue(struct long_answer *answer, struct buf *out)
 {
     struct long_value *value = TAILQ_FIRST(&answer->values);
     size_t end = value != NULL ? value->offset : answer->body.len;
-    buf_append(&answer->piece, answer->body.base + answer->sent, end - answer->sent);
+    buf_append(out, answer->body.base + answer->sent, end - answer->sent);
     answer->sent = end;
     if (value == NULL)
         return true;
-    json_write_piece(&value->json, &answer->piece, slice_of(value->bytes, value->len));
+    json_write_piece(&value->json, out, slice_of(value->bytes, value->len));
     if (value->json.written == value->len)
         long_answer_drop_first(answer);
     return false;
@@ -195,7 +195,7 @@ static void long_answer_on_step(void *arg)
     bool is_last;
     buf_clear(&answer->piece);
     do {
-        is_last = long_answer_continue(answer);
+        is_last = long_answer_continue(answer, &answer->piece);
     } while (!is_last && answer->piece.len < LONG_ANSWER_PIECE_BYTES && clock_boot_ns() < until_ns);
     CHECK(answer->piece.error == 0);
     response_stream_send(&answer->response, buf_slice(&answer->piece), is_last);
@@ -212,6 +212,17 @@ static void long_answer_on_more(void *arg)
 size_t long_answer_bytes(const struct long_answer *answer, const struct reply *reply)
 {
     return reply->body.len + (reply->status == 200 ? answer->extra_bytes : 0);
+}
+
+void long_answer_append(struct long_answer *answer, const struct reply *reply, struct buf *out)
+{
+    if (answer == NULL || reply->status != 200) {
+        buf_append(out, reply->body.base, reply->body.len);
+        return;
+    }
+    answer->body = reply->body;
+    while (!long_answer_continue(answer, out))
+        continue;
 }
 
 void long_answer_send(struct long_answer *answer, struct reply *reply, http_request_t *http)

@@ -42,6 +42,9 @@ void long_answer_put_value(struct long_answer *answer, struct buf *part, const c
 /* The length of the reply's body, with the values that were left out. */
 size_t long_answer_bytes(const struct long_answer *answer, const struct reply *reply);
 
+/* Appends the whole body at once, instead of sending it. answer may be NULL. */
+void long_answer_append(struct long_answer *answer, const struct reply *reply, struct buf *out);
+
 /* Like reply_send, for a reply that lacks such values. */
 void long_answer_send(struct long_answer *answer, struct reply *reply, http_request_t *http);
 

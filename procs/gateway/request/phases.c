@@ -95,6 +95,12 @@ static void request_plan_read(struct request *request)
     const struct route *route = request->route;
     const bool is_linearizable = route->read != NULL || route->kind == ROUTE_SUBSCRIBE;
     request->read.mode = is_linearizable && !request->is_stale ? READ_LINEARIZABLE : READ_STALE;
+    /* Any read index will do that was fetched after the pipeline had arrived. */
+    if (request->read.mode == READ_LINEARIZABLE && request->outer != NULL &&
+        request->outer->read.mode == READ_AT_INDEX) {
+        request->read.mode = READ_AT_INDEX;
+        request->read.index = request->outer->read.index;
+    }
     request->read.has_read_fn = route->read != NULL && !route_has(route, ROUTE_BODY_FIRST);
     request->read.needs_time = route_has(route, ROUTE_NEEDS_TIME);
     request_plan_worker(request,
@@ -108,8 +114,8 @@ void request_read_next(struct request *request, enum proc worker, bool needs_tim
     request_plan_worker(request, worker);
 }
 
-void request_begin(struct request_shared *shared, http_request_t *http, enum http_port port,
-                   const struct route *route, const char *allow)
+static struct request *request_new(struct request_shared *shared, http_request_t *http,
+                                   enum http_port port, const struct route *route)
 {
     struct request *request = http_alloc(http, sizeof(*request));
     memset(request, 0, offsetof(struct request, query));
@@ -117,8 +123,26 @@ void request_begin(struct request_shared *shared, http_request_t *http, enum htt
     request->http = http;
     request->route = route;
     request->port = port;
-    request->began_ns = clock_boot_ns();
-    request->is_strict = reply_apply_preference(http);
+    request->is_counted = route != NULL && route_has(route, ROUTE_HAS_INNER);
+    return request;
+}
+
+struct request *request_new_inner(struct request *outer, http_request_t *http,
+                                  const struct route *route, request_answered_fn *answered,
+                                  void *arg)
+{
+    struct request *inner = request_new(outer->shared, http, outer->port, route);
+    inner->outer = outer;
+    inner->answered = answered;
+    inner->answered_arg = arg;
+    inner->began_ns = outer->began_ns;
+    inner->is_strict = outer->is_strict;
+    memcpy(inner->token_hash, outer->token_hash, sizeof(inner->token_hash));
+    return inner;
+}
+
+void request_start(struct request *request, const char *allow)
+{
     if (!phase_check(request, allow)) {
         response_send(request);
         return;
@@ -126,6 +150,15 @@ void request_begin(struct request_shared *shared, http_request_t *http, enum htt
     request_set_deadline(request, request->began_ns);
     request_plan_read(request);
     request_run(request);
+}
+
+void request_begin(struct request_shared *shared, http_request_t *http, enum http_port port,
+                   const struct route *route, const char *allow)
+{
+    struct request *request = request_new(shared, http, port, route);
+    request->began_ns = clock_boot_ns();
+    request->is_strict = reply_apply_preference(http);
+    request_start(request, allow);
 }
 
 /* ---- 1. CHECK ---- */
@@ -437,6 +470,10 @@ static void request_on_readable(void *arg, int error, enum read_mode mode, uint6
     if (mode != READ_STALE) { /* a wait for the worker alone leaves the mode as it was */
         request->read.mode = mode;
         request->read.index = mode == READ_AT_INDEX ? index : 0;
+    }
+    if (mode == READ_AT_INDEX && request->outer != NULL) {
+        request->outer->read.mode = mode;
+        request->outer->read.index = index;
     }
     request_run(request);
 }

@@ -5,6 +5,9 @@
  *
  * A call of a transaction is a request of its own for the handlers of its row, so they parse it and
  * answer it like any other (request_init_call). It never waits, proposes or sends anything.
+ *
+ * A call of a pipeline is an *inner* request. It goes through all phases, but its answer goes to
+ * the outer request (request_new_inner).
  */
 #ifndef INSI_GATEWAY_REQUEST_H
 #define INSI_GATEWAY_REQUEST_H
@@ -42,17 +45,24 @@ struct request_write { /* what a write remembers between its body and its answer
     bool is_list;      /* the answer has a list, even of one item */
     bool gives_back;   /* what it takes goes back if the client leaves (take.h) */
     bool has_bytes;    /* a value is not UTF-8, and the cluster's level may be too low for that */
+    bool has_origin;   /* a pipeline counts as a write of its connection already */
     uint32_t level;    /* that the cluster needs */
     size_t decoded_bytes;    /* from base64, in this step */
     uint64_t age_ms;         /* of the outcome, if that was the answer to an earlier request */
     route_outcome_fn *ended; /* of write_submit_all */
 };
 
+/* Takes the answer of an inner request, in place of its client. It may free the request. */
+typedef void request_answered_fn(void *arg, struct request *inner);
+
 struct request {
     struct request_shared *shared;
     http_request_t *http;
     const struct route *route;
     const struct json_value *call; /* of a transaction: its JSON object; otherwise NULL */
+    struct request *outer;         /* of an inner request: its pipeline; otherwise NULL */
+    request_answered_fn *answered; /* the same */
+    void *answered_arg;
     enum http_port port;
     uint64_t began_ns;    /* when it had arrived completely */
     uint64_t deadline_ns; /* of its waits for the cluster */

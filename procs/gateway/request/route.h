@@ -31,7 +31,7 @@ enum route_right {
     ROUTE_MAY_TAKE, /* read and write: the call returns stored data, and removes it */
     ROUTE_MAY_PUBLISH,
     ROUTE_MAY_SUBSCRIBE,
-    ROUTE_BY_CALL,  /* a transaction: each of its calls needs the right of its own row */
+    ROUTE_BY_CALL,  /* each of its calls needs the right of its own row */
     ROUTE_MAIN_KEY, /* an API key that is not an alias */
     ROUTE_ROOT,
     ROUTE_ROOT_OR_ADMIN /* the root token; on adminBinding none is needed */
@@ -57,9 +57,10 @@ enum route_flag {
     ROUTE_ALL_MAPS = 1 << 13,   /* the map of each worker in turn, until it answers */
     ROUTE_NEEDS_TIME = 1 << 14, /* it compares deadlines */
     /* The answer. */
-    ROUTE_EVENT_STREAM = 1 << 15,   /* Server-Sent Events, unless the client wants a WebSocket */
-    ROUTE_REVOKES = 1 << 16,        /* it waits until no gateway trusts the API key any more */
-    ROUTE_CHANGES_CLUSTER = 1 << 17 /* a write that calls raft, and proposes no command */
+    ROUTE_EVENT_STREAM = 1 << 15,    /* Server-Sent Events, unless the client wants a WebSocket */
+    ROUTE_REVOKES = 1 << 16,         /* it waits until no gateway trusts the API key any more */
+    ROUTE_CHANGES_CLUSTER = 1 << 17, /* a write that calls raft, and proposes no command */
+    ROUTE_HAS_INNER = 1 << 18 /* its inner requests count for rate limits and metrics instead */
 };
 
 /* What the JSON field holds, and the type of its place in struct command. */
@@ -167,6 +168,19 @@ struct routes {                /* all rows; handlers reach them through struct r
 static inline bool route_has(const struct route *route, enum route_flag flag)
 {
     return (route->flags & flag) != 0;
+}
+
+/* path: below ROUTES_BASE, and without the query. */
+static inline bool route_has_path(const struct route *route, struct slice path)
+{
+    const struct slice own = slice_text(route->path);
+    return route_has(route, ROUTE_KEY_IN_PATH) ? slice_begins_with(path, own)
+                                               : slice_equal(path, own);
+}
+
+static inline bool route_is_of_blobs(const struct route *route)
+{
+    return slice_begins_with(slice_text(route->path), slice_text("/blob"));
 }
 
 /* Whether the query may have the token, because browsers cannot set a header for this call. A call

@@ -223,10 +223,14 @@ static int write_submit_entry(struct request *request, const struct upload_comma
         CHECK(gather_buf_settle(commands[i].bytes) == 0);
         parts[i] = (struct entry_part){commands[i].worker, buf_slice(&commands[i].bytes->own)};
     }
+    /* A pipeline counts as one write of its connection. */
+    struct request *outer = request->outer;
+    const bool has_origin = outer == NULL || !outer->write.has_origin;
     const struct inflight_write write = {.parts = parts,
                                          .part_count = count,
                                          .level = request->write.level,
-                                         .origin = request->http->conn->id,
+                                         .origin = has_origin ? request->http->conn->id
+                                                              : INFLIGHT_NO_ORIGIN,
                                          .scope = &request->who.scope,
                                          .deadline_ns = request->deadline_ns,
                                          .gives_back = request->write.gives_back,
@@ -234,9 +238,12 @@ static int write_submit_entry(struct request *request, const struct upload_comma
                                          .arg = request};
     uint64_t ticket;
     int error = inflight_add(request->shared->inflight, &write, &ticket);
-    if (error == 0)
-        request_await(request, inflight_wait(request->shared->inflight, ticket));
-    return error;
+    if (error != 0)
+        return error;
+    if (outer != NULL)
+        outer->write.has_origin = true;
+    request_await(request, inflight_wait(request->shared->inflight, ticket));
+    return 0;
 }
 
 void write_submit_all(struct request *request, const struct upload_command *commands,

@@ -102,6 +102,15 @@ class Client:
         headers = {"Idempotency-Key": key, "Idempotency-Slot": slot}
         return self.call("POST", path, body, {name: value for name, value in headers.items() if value})
 
+    def pipeline(self, *calls):
+        """An Answer for each call. Its headers are the other fields of its result."""
+        results = expect(self.post("/pipeline", {"do": calls}), 200).json["results"]
+        assert len(results) == len(calls)
+        return [
+            Answer(result.pop("status"), result, json.dumps(result.pop("body")).encode())
+            for result in results
+        ]
+
     # blobs; if_match="*" stands for the header If-Match
     def blob(self, method, key, content=None, **headers):
         headers = {name.replace("_", "-"): value for name, value in headers.items()}

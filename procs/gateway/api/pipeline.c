@@ -1,0 +1,353 @@
+/* pipeline.c - POST /pipeline: many calls in one request, each of which succeeds or fails alone.
+ *
+ * Each call becomes an inner request (http/inner.h), and goes through all phases as if it had come
+ * alone. This file only starts the calls, and collects their answers.
+ *
+ * The writes start first, and wait together. The reads run one after the other: so only one at a
+ * time copies stored data, and a follower needs one read index for all of them.
+ */
+#include "base/check.h"
+#include "base/clock.h"
+#include "procs/gateway/api/handlers.h"
+#include "procs/gateway/http/inner.h"
+#include "procs/gateway/json/write.h"
+#include "procs/gateway/request/admission.h"
+#include "procs/gateway/request/hold.h"
+#include "procs/gateway/request/idempotency_key.h"
+#include "procs/gateway/request/long_answer.h"
+#include "procs/gateway/request/params.h"
+#include "procs/gateway/request/phases.h"
+
+#define PIPELINE_CALL_DEPTH 3            /* {"do":[{ */
+#define PIPELINE_READ_BYTES (16u << 20)  /* of the answers to all reads */
+#define PIPELINE_WRITE_BYTES (64u << 20) /* of those to all writes, but ... */
+#define PIPELINE_SMALL_BYTES 4096        /* ... an answer of this size is always kept */
+
+struct pipeline_call {
+    struct pipeline *pipeline;
+    const struct json_value *object;
+    const struct route *route; /* NULL: there is no such path */
+    struct slice target;
+    http_request_t *http; /* while it runs; otherwise NULL */
+    size_t offset, len;   /* of its result in pipeline->results */
+};
+
+struct pipeline {
+    struct request *request;
+    struct wait wait; /* open until all calls have their results */
+    struct step step;
+    struct buf results; /* in the order in which the calls have ended */
+    size_t read_bytes, write_bytes;
+    unsigned next_write, next_read; /* no earlier call of that kind has yet to start */
+    unsigned count, ended;
+    bool is_starting; /* within pipeline_start_some */
+    bool is_reading;  /* a read is running */
+    bool lacks_step;  /* the line of steps was full, so the other calls are refused */
+    struct pipeline_call calls[];
+};
+
+static void pipeline_continue(void *arg);
+
+static bool pipeline_is_read(const struct pipeline_call *call)
+{
+    return call->route != NULL && call->route->kind == ROUTE_READ;
+}
+
+/* ---- the end of a call ---- */
+
+static void pipeline_refuse_read(struct request *inner)
+{
+    request_refuse(inner, REPLY_PAYLOAD_TOO_LARGE,
+                   "the reads of this pipeline return more than 16 MiB; send this one again");
+}
+
+/* Replaces an answer for which the response has no space. */
+static void pipeline_bound_answer(const struct pipeline_call *call, struct request *inner)
+{
+    struct pipeline *pipeline = call->pipeline;
+    const size_t bytes = response_bytes(inner);
+    *(pipeline_is_read(call) ? &pipeline->read_bytes : &pipeline->write_bytes) += bytes;
+    if (inner->reply.status != 200)
+        return;
+    if (pipeline_is_read(call) && pipeline->read_bytes > PIPELINE_READ_BYTES)
+        pipeline_refuse_read(inner);
+    else if (!pipeline_is_read(call) && pipeline->write_bytes > PIPELINE_WRITE_BYTES &&
+             bytes > PIPELINE_SMALL_BYTES)
+        request_refuse(inner, REPLY_OUTCOME_UNKNOWN,
+                       "the writes of this pipeline return more than 64 MiB; retry this one alone");
+}
+
+static void pipeline_put_result(struct buf *out, const struct request *inner)
+{
+    const struct reply *reply = &inner->reply;
+    json_begin(out);
+    json_put_uint(out, "status", reply->status);
+    json_put_name(out, "body");
+    long_answer_append(inner->long_answer, reply, out);
+    if (reply->is_replay)
+        json_put_bool(out, "replayed", true);
+    if (reply->retry_after_s != 0)
+        json_put_uint(out, "retry_after", reply->retry_after_s);
+    CHECK(json_end(out) == 0);
+}
+
+static void pipeline_on_answered(void *arg, struct request *inner)
+{
+    struct pipeline_call *call = arg;
+    struct pipeline *pipeline = call->pipeline;
+    pipeline_bound_answer(call, inner);
+    request_count(inner, inner->reply.status, response_bytes(inner));
+    call->offset = pipeline->results.len;
+    pipeline_put_result(&pipeline->results, inner);
+    call->len = pipeline->results.len - call->offset;
+    http_inner_free(call->http);
+    call->http = NULL;
+    pipeline->ended++;
+    pipeline->is_reading = pipeline->is_reading && !pipeline_is_read(call);
+    if (!pipeline->is_starting && !wait_is_open(&pipeline->step.wait))
+        pipeline_continue(pipeline);
+}
+
+/* ---- the start of a call ---- */
+
+/* Returns the first member of the object that has none of these names; NULL: there is none. */
+static const struct json_value *pipeline_find_unknown(const struct json_value *object,
+                                                      const char *const *names)
+{
+    for (const struct json_value *member = json_first(object); member < json_next(object);
+         member = json_next(json_next(member))) {
+        const char *const *name = names;
+        while (*name != NULL && !slice_equal(member->text, slice_text(*name)))
+            name++;
+        if (*name == NULL)
+            return member;
+    }
+    return NULL;
+}
+
+/* A misspelt key would be dropped, and a retry would then be applied twice. */
+static bool pipeline_check_fields(struct request *request, const struct json_value *object,
+                                  const char *const *names, const char *advice)
+{
+    const struct json_value *unknown = pipeline_find_unknown(object, names);
+    if (unknown != NULL)
+        request_refuse_about(request, REPLY_BAD_REQUEST, "unknown field '", unknown->text, advice);
+    return unknown == NULL;
+}
+
+static bool pipeline_take_header(const struct pipeline_call *call, struct request *inner,
+                                 const char *field, const char *header)
+{
+    const struct json_value *value = json_find(call->object, field);
+    struct slice text;
+    if (json_text(value, &text))
+        http_inner_add_header(call->http, header, http_trim(text));
+    else if (value != NULL && !json_is(value, JSON_KIND_NULL))
+        request_refuse_about(inner, REPLY_BAD_REQUEST, "'", slice_text(field),
+                             "' must be a string");
+    return inner->verdict != REQUEST_ANSWERED;
+}
+
+/* A pop or an acquisition needs a client of its own, to give back what that has not received. */
+static bool pipeline_allows(const struct route *route)
+{
+    const bool is_of_data = route_writes_data(route) || route->right == ROUTE_MAY_READ ||
+                            route->right == ROUTE_MAY_WRITE || route->right == ROUTE_ANY_TOKEN;
+    return is_of_data && route->kind != ROUTE_SUBSCRIBE && !route_is_of_blobs(route) &&
+           route->command != COMMAND_QUEUE_TAKE && route->command != COMMAND_LOCK_ACQUIRE;
+}
+
+/* False: the call has a refusal. */
+static bool pipeline_check_call(const struct pipeline_call *call, struct request *inner)
+{
+    static const char *const names[] = {"call", "body", "idempotency_key", "slot", NULL};
+    const struct pipeline *pipeline = call->pipeline;
+    if (call->target.len == 0)
+        request_refuse(
+            inner, REPLY_BAD_REQUEST,
+            "each item of 'do' must be an object whose 'call' is a path, such as '/set'");
+    else if (call->route == NULL)
+        request_refuse(inner, REPLY_NOT_FOUND_PATH, "no such path");
+    else if (!pipeline_allows(call->route))
+        request_refuse_about(inner, REPLY_BAD_REQUEST, "'", slice_text(call->route->path),
+                             "' is not a call that a pipeline can have; send it alone");
+    else if (call->http->entity.len > 0 && strcmp(call->route->method, "GET") == 0)
+        request_refuse(inner, REPLY_BAD_REQUEST,
+                       "this call takes no 'body', but a query, as in '/get?key=a'");
+    else if (pipeline_is_read(call) && pipeline->read_bytes > PIPELINE_READ_BYTES)
+        pipeline_refuse_read(inner);
+    else if (pipeline->lacks_step)
+        request_refuse_shared(inner, METRICS_BOUND_LONG_REQUESTS,
+                              "too many long requests are in progress");
+    else
+        return pipeline_check_fields(inner, call->object, names,
+                                     "': the fields of a call belong in its 'body'") &&
+               pipeline_take_header(call, inner, "idempotency_key", IDEMPOTENCY_KEY_HEADER) &&
+               pipeline_take_header(call, inner, "slot", IDEMPOTENCY_SLOT_HEADER);
+    return false;
+}
+
+static void pipeline_start(struct pipeline_call *call)
+{
+    struct request *outer = call->pipeline->request;
+    const struct json_value *body = json_find(call->object, "body");
+    const bool has_body = body != NULL && !slice_equal(body->text, slice_text("null"));
+    call->http = http_inner_new(outer->http, call->target, has_body ? body->text : slice_text(""));
+    struct request *inner =
+        request_new_inner(outer, call->http, call->route, pipeline_on_answered, call);
+    if (pipeline_check_call(call, inner))
+        request_start(inner, NULL);
+    else
+        response_send(inner);
+}
+
+/* ---- all calls ---- */
+
+/* Moves *place to the next read, or to the next other call. False: there is none. */
+static bool pipeline_seek(const struct pipeline *pipeline, unsigned *place, bool is_read)
+{
+    while (*place < pipeline->count && pipeline_is_read(&pipeline->calls[*place]) != is_read)
+        ++*place;
+    return *place < pipeline->count;
+}
+
+/* Starts the calls that can start now, for the time of one step. */
+static void pipeline_start_some(struct pipeline *pipeline)
+{
+    const uint64_t until_ns = clock_boot_ns() + STEP_NS;
+    pipeline->is_starting = true;
+    for (bool is_first = true;; is_first = false) {
+        const bool is_write = pipeline_seek(pipeline, &pipeline->next_write, false);
+        if (!is_write &&
+            (pipeline->is_reading || !pipeline_seek(pipeline, &pipeline->next_read, true)))
+            break;
+        if (!is_first && !pipeline->lacks_step && clock_boot_ns() >= until_ns) {
+            if (step_begin(&pipeline->request->shared->steps, &pipeline->step) == 0)
+                break;
+            pipeline->lacks_step = true;
+        }
+        pipeline->is_reading = !is_write;
+        pipeline_start(&pipeline->calls[is_write ? pipeline->next_write++ : pipeline->next_read++]);
+    }
+    pipeline->is_starting = false;
+}
+
+/* Also when the client has left: writes that were proposed then go on without it. */
+static void pipeline_end(void *arg)
+{
+    struct pipeline *pipeline = arg;
+    wait_end(&pipeline->wait);
+    step_end(&pipeline->request->shared->steps, &pipeline->step);
+    for (unsigned i = 0; i < pipeline->count; i++) {
+        if (pipeline->calls[i].http != NULL)
+            http_inner_free(pipeline->calls[i].http);
+    }
+    buf_fini(&pipeline->results);
+}
+
+/* True: all calls have ended, and the answer is built. */
+static bool pipeline_advance(struct pipeline *pipeline)
+{
+    struct buf out;
+    pipeline_start_some(pipeline);
+    if (pipeline->ended < pipeline->count)
+        return false;
+    buf_init(&out, pipeline->request->shared->answer.max);
+    buf_reserve(&out, pipeline->results.len + pipeline->count + sizeof("{\"results\":[]}"));
+    json_begin(&out);
+    json_open_array(&out, "results");
+    for (const struct pipeline_call *call = pipeline->calls;
+         call < pipeline->calls + pipeline->count; call++)
+        json_put_raw(&out, NULL, slice_of(pipeline->results.data + call->offset, call->len));
+    json_close_array(&out);
+    CHECK(json_end(&out) == 0);
+    pipeline_end(pipeline);
+    response_ok_with(pipeline->request, &out);
+    buf_fini(&out);
+    return true;
+}
+
+static void pipeline_continue(void *arg)
+{
+    struct pipeline *pipeline = arg;
+    if (pipeline_advance(pipeline))
+        response_send(pipeline->request);
+}
+
+/* ---- the request ---- */
+
+static const struct route *pipeline_find_route(const struct routes *routes, struct slice target)
+{
+    struct slice path = target;
+    http_cut_until(&target, '?', &path);
+    for (const struct route *row = routes->table; row < routes->table + routes->count; row++) {
+        if (route_has_path(row, path))
+            return row;
+    }
+    return NULL;
+}
+
+static struct pipeline *pipeline_new(struct request *request, const struct json_value *list)
+{
+    const unsigned count = json_count(list);
+    struct pipeline *pipeline =
+        http_alloc(request->http, sizeof(*pipeline) + count * sizeof(pipeline->calls[0]));
+    *pipeline = (struct pipeline){
+        .request = request,
+        .step = {.run = pipeline_continue, .arg = pipeline, .scope = &request->who.scope},
+        .count = count};
+    buf_init(&pipeline->results, SIZE_MAX);
+    const struct json_value *object = json_first(list);
+    for (unsigned i = 0; i < count; i++, object = json_next(object)) {
+        struct pipeline_call *call = &pipeline->calls[i];
+        *call = (struct pipeline_call){.pipeline = pipeline, .object = object};
+        if (json_text(json_find(object, "call"), &call->target))
+            call->route = pipeline_find_route(request->shared->routes, call->target);
+    }
+    return pipeline;
+}
+
+/* Returns the list of calls. NULL: the request is refused, or needs another step. */
+static const struct json_value *pipeline_parse(struct request *request)
+{
+    static const char *const names[] = {"do", NULL};
+    const http_request_t *http = request->http;
+    struct json_parser *body = &request->body;
+    if (http_header(http, IDEMPOTENCY_KEY_HEADER).data != NULL ||
+        http_header(http, IDEMPOTENCY_SLOT_HEADER).data != NULL || http_has_tags(http) ||
+        http->input.query_at != SIZE_MAX) {
+        request_refuse(request, REPLY_BAD_REQUEST,
+                       "a pipeline takes no query, Idempotency-Key, Idempotency-Slot, If-Match or "
+                       "If-None-Match: each call has its own query, key, slot and conditions");
+        return NULL;
+    }
+    if (request->steps == 0) {
+        json_parse_begin(body, &request->http->pool, http->entity.base, http->entity.len);
+        json_keep_verbatim(body, "body", PIPELINE_CALL_DEPTH);
+    }
+    if (!params_parse(request, REPLY_BATCH_TOO_LARGE)) {
+        unsigned place;
+        if (json_is_wrong_in(body, "do", &place))
+            request_refuse_for_call(request, request, place);
+        return NULL;
+    }
+    return pipeline_check_fields(request, json_root(body), names, "': a pipeline takes only 'do'")
+               ? params_array(request, json_root(body), "do")
+               : NULL;
+}
+
+void call_pipeline(struct request *request)
+{
+    static const struct wait_kind kind = {.cancel = pipeline_end};
+    const struct json_value *list = pipeline_parse(request);
+    if (list == NULL) {
+        if (request->verdict == REQUEST_ANSWERED) /* bad requests count, as for other calls */
+            (void)(admission_pass_scope_limiter(request, 1, 0) &&
+                   admission_pass_limiter(request, RATE_VALUES, 1));
+        return;
+    }
+    struct pipeline *pipeline = pipeline_new(request, list);
+    wait_begin(&pipeline->wait, &kind, pipeline, request->shared->timers, TIMER_NEVER);
+    if (!pipeline_advance(pipeline))
+        request_await(request, &pipeline->wait);
+}
