@@ -470,6 +470,21 @@ Test(json_parse, members_may_hold_any_number_of_values_and_names_twice)
     free(text);
 }
 
+Test(json_parse, a_verbatim_member_keeps_its_blanks_and_lone_surrogates)
+{
+    const struct slice text =
+        TEXT("{\"a\":\"\\n\", \"raw\" : { \"raw\" :\t[ 1 , \"\\ud800 \" ]\n} , \"b\":\"\\u00e9\"}");
+    for (size_t piece = 1; piece <= text.len; piece++) {
+        json_parse_begin(&body, &pool, copy(text), text.len);
+        json_keep_verbatim(&body, "raw", 1);
+        cr_assert_eq(parse_on(piece), JSON_OK);
+        cr_assert(slice_equal(json_find(json_root(&body), "raw")->text,
+                              TEXT("{ \"raw\" :\t[ 1 , \"\\ud800 \" ]\n}")));
+        cr_assert(slice_equal(json_find(json_root(&body), "a")->text, TEXT("\n")));
+        cr_assert(slice_equal(json_find(json_root(&body), "b")->text, TEXT("\xc3\xa9")));
+    }
+}
+
 Test(json_parse, a_member_is_kept_raw_only_at_its_depth)
 {
     const struct slice text =
