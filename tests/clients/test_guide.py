@@ -279,6 +279,64 @@ def test_a_limit_of_requests(shell):
     assert re.fullmatch(r"1 served\n2 served\n3 served\n4 must wait \d+ s\n", printed)
 
 
+# ---- coming from Redis
+
+
+def test_collections_as_keys_below_a_prefix(shell):
+    assert shell.run(python(*examples("redis")[:4])).splitlines() == [
+        "True False True True",
+        "True 1",
+        "['red']",
+        "{'logins': '1', 'name': 'Ada', 'plan': 'free'}",
+        "['three', 'two']",
+        "['one', 'two', 'three']",
+        "[True, True, True, False]",
+    ]
+
+
+def test_the_recipes_for_redis_hold_under_concurrency(shell, api):
+    sets, hashes, feed, limit, _ = examples("redis")
+    race = f"""
+from concurrent.futures import ThreadPoolExecutor
+
+def race(call):
+    with ThreadPoolExecutor(8) as pool:
+        return sum(map(bool, pool.map(call, range(24))))
+
+print(race(lambda n: sadd("s", n // 4)), race(lambda n: srem("s", n // 8)))
+race(lambda _: {hashes.splitlines()[1].partition("#")[0]})
+time.time = lambda: 1.0
+race(lambda n: post("at once"))
+print(sum(entry.value == "at once" for entry in db.cache.list("feed/")))
+print(race(lambda _: allow("bob", limit=10, per=600)))
+began = time.monotonic()
+assert allow("eve", limit=1, per=0.3)
+while not allow("eve", limit=1, per=0.3):
+    time.sleep(0.02)
+print(time.monotonic() - began > 0.29)
+"""
+    printed = shell.run(python(sets, feed, limit, race)).splitlines()
+    assert printed[-4:] == ["6 3", "24", "10", "True"]
+    assert api.iterate("s/").data == ["s/3", "s/4", "s/5"] and counter(api, "s") == 3
+    assert api.get("user/7/logins").data == "24"
+
+
+def test_an_elected_leader_that_lost_its_lock_stands_again(shell, api):
+    shell.start(python(replaced(examples("redis")[4], "wait(1)", "wait(0.05)")))
+    until(lambda: counter(api, "rounds"), "it leads", 30, 0.05)
+    (holder,) = api.lock_get("leader").json["holders"]
+    calls = [
+        {"call": "/lock/release", "key": "leader", "fence": holder["fence"]},
+        {"call": "/lock/acquire", "key": "leader", "ttl": 600},
+        {"call": "/atomic/get", "key": "rounds"},
+    ]
+    _, ours, rounds = expect(api.post("/transaction", {"do": calls}), 200).json["results"]
+    until(lambda: api.lock_get("leader").json["waiting"] == 1, "it waits", 30, 0.05)
+    assert counter(api, "rounds") == rounds["value"]
+    expect(api.post("/lock/release", {"key": "leader", "fence": ours["fence"]}), 200)
+    until(lambda: counter(api, "rounds") > rounds["value"], "it leads again", 30, 0.05)
+
+
 # ---- transactions
 
 
