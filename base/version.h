@@ -34,7 +34,9 @@
 
 /* Release 0.5.0 */
 #define EVICTION_LEVEL 4    /* a full cache drops evictable entries and remembered acks */
+#define JOBS_NOW_LEVEL 4    /* a move to the same queue makes jobs ready */
 #define JOBS_SKIP_LEVEL 4   /* a retry skips items that have no origin */
+#define LEASES_HELD_LEVEL 4 /* a lease keeps the time at which it began */
 #define LOOSE_SHARE_LEVEL 4 /* scopes share the bound of replaced blobs (base/share.h) */
 #define SLOTS_LEVEL 4       /* a write can take a slot instead of using up an idempotency key */
 #define SWEEP_TURNS_LEVEL 4 /* scopes take turns when deleted queues are swept */

@@ -67,6 +67,7 @@
     X(PAUSE,                U64,   pause,                0, COMMAND_RESUME)                        \
     X(PIECES,               U64,   pieces,               0, UINT64_MAX)                            \
     X(PREFIX,               BYTES, prefix,               0, LIMIT_KEY_BYTES)                       \
+    X(PRIORITY,             I64,   priority,             0, 0)                                     \
     X(REFUNDS,              BOOL,  refunds,              0, 0)                                     \
     X(SEQUENCE,             U64,   sequence,             0, UINT64_MAX)                            \
     X(SLOT_NUMBER,          U64,   slot_number,          1, SLOT_NUMBER_MAX)                       \
@@ -76,6 +77,7 @@
     X(TOTAL_BYTES,          U64,   total_bytes,          1, LIMIT_COMMAND_BYTES)                   \
     X(TTL_MS,               U64,   ttl_ms,               1, CACHE_TTL_MAX_MS)                      \
     X(UNCOUNTED,            BOOL,  uncounted,            0, 0)                                     \
+    X(UNIQUE,               BYTES, unique,               0, LIMIT_KEY_BYTES)                       \
     X(VALUE,                BYTES, value,                0, LIMIT_BODY_MAX)                        \
     X(WAIT_MS,              U64,   wait_ms,              0, LIMIT_QUEUE_WAIT_MS)                   \
     X(WITHHELD,             U64,   withheld,             0, TOKEN_ALL_RIGHTS)
@@ -127,6 +129,9 @@ static bool command_operand_fits(const struct command *command, enum operand_nam
         return false;
     if (name == JOBS && !command_jobs_fit(command->jobs))
         return false;
+    if (name == PRIORITY)
+        return command->priority >= -LIMIT_QUEUE_PRIORITY &&
+               command->priority <= LIMIT_QUEUE_PRIORITY;
     if (operand->kind != OPERAND_BYTES && operand->kind != OPERAND_U64)
         return true;
     uint64_t size = operand->kind == OPERAND_BYTES ? ((const struct slice *)member)->len

@@ -13,6 +13,7 @@
  *   ..._DELETE_PREFIX          how many keys were deleted (8), and whether more are left (1)
  *   QUEUE_PUSH, QUEUE_DELAY    the new length, as text; 0 if a waiting pop got the item. From
  *                              level 3 on, a NUL and the job follow (pushed_split in popped.h)
+ *   QUEUE_PUSH_JOB             the same, and one more byte if a job had its name (pushed_existed)
  *   QUEUE_POP                  the item
  *   QUEUE_TAKE                 the items, with their leases (popped.h)
  *   QUEUE_ACK, QUEUE_NACK...,  the index at which the first lease was settled (8; an ack may be a
@@ -37,7 +38,9 @@
  *     skipped any, the detail then ends with their number (8) and the first one's job;
  *   - E_OUTSIDE_PREFIX: a target lacks the prefix, or queue_check_chain (shm/volatile.h) refuses
  *     it;
- *   - E_BAD_COMMAND: `to` is the key.
+ *   - E_BAD_COMMAND: `to` is the key, without `jobs` or below level 4.
+ *
+ * QUEUE_NACK_DEAD results in E_CONFLICT if the queue has no `dead`.
  *
  * A QUEUE_POP or QUEUE_TAKE with wait_ms > 0 that finds no item results in E_WAITING. A later
  * entry replaces this once, by the deferred result (ipc/worker_gateway.h):
@@ -160,6 +163,8 @@ struct command {
     uint64_t lease_ms;   /* 0: none; or QUEUE_LEASE_KEPT */
     struct slice leases; /* ids, as in popped.h */
     uint64_t delay_ms;
+    int64_t priority;
+    struct slice unique;   /* the name of a pushed job; empty: none */
     uint64_t max_attempts; /* 0: any number; or QUEUE_ATTEMPTS_KEPT */
     struct slice dead;     /* the queue for items that had max_attempts; empty: as it is */
     uint64_t pause;        /* enum command_pause */

@@ -158,6 +158,11 @@
     X(QUEUE_MOVE,              125, 3, LIVE, CALL,  GROWS, FREE, YES,  STEP,                       \
         KEY, TO, JOBS, PREFIX)                                                                     \
     X(QUEUE_REMOVE,            126, 3, LIVE, CALL,  KEEPS, NO,   NO,   STEP,  KEY, JOBS)           \
+    /* It asks the quota for a new job, but not to move the one that has its name. */              \
+    X(QUEUE_PUSH_JOB,          160, 4, LIVE, CALL,  GROWS, FREE, YES,  STEP,                       \
+        KEY, VALUE, DELAY_MS, PRIORITY, UNIQUE, LIMIT_BYTES)                                       \
+    X(QUEUE_NACK_DEAD,         161, 4, LIVE, CALL,  KEEPS, FREE, YES,  STEP,                       \
+        KEY, LEASES, ERROR, LIMIT_BYTES)                                                           \
     /* Events                          scope runs   growth quota watch copies operands */          \
     X(EVENT_PUBLISH,            70, 0, LIVE, CALL,  GROWS, FREE, NO,   NO,    KEY, VALUE)          \
     X(EVENT_PUBLISH_AT,         71, 1, LIVE, CALL,  GROWS, FREE, NO,   NO,                         \

@@ -4,6 +4,7 @@
 #include "base/bytes.h"
 
 #define POPPED_HEAD_BYTES (LEASE_ID_BYTES + 16)
+#define POPPED_PRIORITY_SHIFT 56  /* in lease_ms */
 #define POPPED_HAS_JOB (1u << 31) /* in the length */
 
 void lease_id_put(uint8_t out[LEASE_ID_BYTES], const struct lease_id *id)
@@ -35,7 +36,8 @@ int popped_end(struct buf *out, size_t place, const struct popped *popped)
 
     lease_id_put(head, &popped->id);
     bytes_put_u32(head + LEASE_ID_BYTES, popped->attempt);
-    bytes_put_u64(head + LEASE_ID_BYTES + 4, popped->lease_ms);
+    bytes_put_u64(head + LEASE_ID_BYTES + 4,
+                  (uint64_t)(uint8_t)popped->priority << POPPED_PRIORITY_SHIFT | popped->lease_ms);
     bytes_put_u32(head + LEASE_ID_BYTES + 12, len | (has_job ? POPPED_HAS_JOB : 0));
     return has_job ? buf_append(out, job, job_id_put(job, &popped->job)) : 0;
 }
@@ -47,12 +49,14 @@ bool popped_next(struct slice *rest, struct popped *out)
     if (rest->len < POPPED_HEAD_BYTES)
         return false;
     const uint32_t stored_len = bytes_get_u32(head + LEASE_ID_BYTES + 12);
+    const uint64_t lease = bytes_get_u64(head + LEASE_ID_BYTES + 4);
     const size_t len = stored_len & ~POPPED_HAS_JOB;
     if (len > rest->len - POPPED_HEAD_BYTES)
         return false;
     *out = (struct popped){.id = lease_id_get(head),
                            .attempt = bytes_get_u32(head + LEASE_ID_BYTES),
-                           .lease_ms = bytes_get_u64(head + LEASE_ID_BYTES + 4),
+                           .lease_ms = lease & ((1ull << POPPED_PRIORITY_SHIFT) - 1),
+                           .priority = (int8_t)(lease >> POPPED_PRIORITY_SHIFT),
                            .value = slice_of(head + POPPED_HEAD_BYTES, len)};
     *rest = slice_of(head + POPPED_HEAD_BYTES + len, rest->len - POPPED_HEAD_BYTES - len);
     return (stored_len & POPPED_HAS_JOB) == 0 || job_id_next(rest, &out->job);
@@ -67,4 +71,13 @@ struct slice pushed_split(struct slice detail, struct job_id *job)
     if (!job_id_next(&detail, job))
         *job = (struct job_id){0};
     return length;
+}
+
+bool pushed_existed(struct slice detail)
+{
+    uint8_t bytes[JOB_ID_BYTES];
+    struct job_id job;
+    const struct slice length = pushed_split(detail, &job);
+
+    return detail.len > length.len + 1 + job_id_put(bytes, &job);
 }

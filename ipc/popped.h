@@ -2,7 +2,7 @@
  *
  * The detail of a pop's result is one record for each item:
  *
- *     queue(8) number(8) hand(4) attempt(4) lease_ms(8) length(4) bytes job
+ *     queue(8) number(8) hand(4) attempt(4) lease_ms(7) priority(1) length(4) bytes job
  *
  * Only a leased item from level 3 on has its job, and the highest bit of length says so.
  *
@@ -32,9 +32,10 @@ struct lease_id lease_id_get(const uint8_t bytes[LEASE_ID_BYTES]);
 
 struct popped {
     struct lease_id id;
-    uint32_t attempt;   /* from 1; without the attempts whose client had left */
-    uint64_t lease_ms;  /* 0: the item was deleted when it was handed out */
-    struct job_id job;  /* job.queue is 0 if it has none */
+    uint32_t attempt;  /* from 1; without the attempts whose client had left */
+    uint64_t lease_ms; /* 0: the item was deleted when it was handed out */
+    struct job_id job; /* job.queue is 0 if it has none */
+    int8_t priority;
     struct slice value; /* ignored by popped_end */
 };
 
@@ -47,5 +48,7 @@ bool popped_next(struct slice *rest, struct popped *out);
 
 /* Splits the detail of a push: returns the new length as text. job->queue is 0 if it has no job. */
 struct slice pushed_split(struct slice detail, struct job_id *job);
+/* Whether the push has added nothing, because its job existed. */
+bool pushed_existed(struct slice detail);
 
 #endif

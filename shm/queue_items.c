@@ -34,7 +34,7 @@ static int queue_read_ready(const struct queue_view *queue, const MDB_val *key,
     if (bytes_get_key_u64(key->mv_data) != queue->id)
         return E_NOT_FOUND;
     out->state = QUEUE_READY;
-    out->until_ms = 0;
+    out->until_ms = out->since_ms = 0;
     return queue_item_read(key, stored, &out->item);
 }
 
@@ -61,7 +61,7 @@ static int queue_get_held(const struct map *map, MDB_txn *txn, const struct queu
         error = leased_item_read(&key, &stored, &leased);
     if (error == 0)
         *out = (struct queue_job){leased.item, leased.is_delayed ? QUEUE_DELAYED : QUEUE_LEASED,
-                                  leased.until_ms};
+                                  leased.until_ms, leased.since_ms};
     return error;
 }
 
@@ -71,7 +71,9 @@ int queue_peek(MDB_txn *txn, MDB_dbi items, const struct queue_view *queue, stru
 
     if (!queue_can_pop(queue))
         return E_QUEUE_EMPTY;
-    int error = queue_seek_ready(txn, items, queue, 0, &first);
+    int error = queue_seek_ready(txn, items, queue, QUEUE_URGENT, &first);
+    if (error == E_NOT_FOUND)
+        error = queue_seek_ready(txn, items, queue, 0, &first);
     if (error == 0)
         *out = (struct value_view){first.item.data, first.item.index};
     return error == E_NOT_FOUND ? E_CORRUPT : error;
@@ -80,15 +82,24 @@ int queue_peek(MDB_txn *txn, MDB_dbi items, const struct queue_view *queue, stru
 int queue_ready_since(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                       uint64_t *out)
 {
+    const MDB_dbi items = map_database(map, MAP_ITEMS);
     struct queue_job first;
 
     *out = 0;
     if (queue->head == queue->tail)
         return 0;
-    int error = queue_seek_ready(txn, map_database(map, MAP_ITEMS), queue, 0, &first);
+    int error = queue_seek_ready(txn, items, queue, 0, &first);
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
     *out = first.item.ready_ms;
+    while (queue->has_priorities && error == 0) {
+        const uint64_t next_lane = (first.item.number / QUEUE_LANE + 1) * QUEUE_LANE;
+        error = queue_seek_ready(txn, items, queue, next_lane, &first);
+        if (error == 0 && first.item.ready_ms < *out)
+            *out = first.item.ready_ms;
+    }
+    if (error != 0 && error != E_NOT_FOUND)
+        return error;
     return *out != 0 ? 0 : map_meta_get(map, txn, MAP_META_RAISED, out);
 }
 
@@ -114,7 +125,7 @@ static int queue_find_delayed(const struct map *map, MDB_txn *txn, const struct 
         error = queue_timer_read(&key, &stored, &timer);
     if (error != 0)
         return error;
-    *out = (struct queue_job){timer.item, QUEUE_DELAYED, timer.time_ms};
+    *out = (struct queue_job){timer.item, QUEUE_DELAYED, .until_ms = timer.time_ms};
     return timer.kind == QUEUE_TIMER_ITEM ? 0 : E_NOT_FOUND;
 }
 
@@ -171,22 +182,35 @@ static bool queue_scan_visit(const struct queue_scan *scan, struct queue_job *jo
     return scan->visit(job, scan->arg);
 }
 
-static int queue_scan_ready(const struct queue_scan *scan, MDB_cursor *cursor)
+/* Visits the ready items whose numbers are at least `first`, and below `end`. */
+static int queue_scan_numbers(const struct queue_scan *scan, MDB_cursor *cursor, uint64_t first,
+                              uint64_t end)
 {
     uint8_t bytes[QUEUE_PART_BYTES];
-    MDB_val key = queue_part_key(bytes, scan->queue->id, scan->place->number), stored;
+    MDB_val key = queue_part_key(bytes, scan->queue->id, first), stored;
     struct queue_job job;
 
     for (MDB_cursor_op step = MDB_SET_RANGE;; step = MDB_NEXT) {
         int error = map_error_of(mdb_cursor_get(cursor, &key, &stored, step));
         if (error == 0)
             error = queue_read_ready(scan->queue, &key, &stored, &job);
-        if (error != 0)
-            return error;
+        if (error != 0 || job.item.number >= end)
+            return error != 0 ? error : E_NOT_FOUND;
         if (!queue_scan_visit(scan, &job))
             return E_CLOSED;
         *scan->place = (struct queue_place){0, job.item.number + 1};
     }
+}
+
+/* The priorities above 0 come first, although their keys are the last. */
+static int queue_scan_ready(const struct queue_scan *scan, MDB_cursor *cursor)
+{
+    const uint64_t first = scan->place->number != 0 ? scan->place->number : QUEUE_URGENT;
+
+    if (first < QUEUE_URGENT)
+        return queue_scan_numbers(scan, cursor, first, QUEUE_URGENT);
+    int error = queue_scan_numbers(scan, cursor, first, UINT64_MAX);
+    return error != E_NOT_FOUND ? error : queue_scan_numbers(scan, cursor, 0, QUEUE_URGENT);
 }
 
 struct queue_scan_line {
@@ -214,7 +238,7 @@ static int queue_scan_advance(const struct queue_scan *scan, struct queue_scan_l
 static int queue_scan_timer(const struct queue_scan *scan, const struct queue_timer *timer,
                             unsigned *skips)
 {
-    struct queue_job job = {timer->item, QUEUE_DELAYED, timer->time_ms};
+    struct queue_job job = {timer->item, QUEUE_DELAYED, .until_ms = timer->time_ms};
 
     if (timer->kind == QUEUE_TIMER_RETURN) {
         int error = queue_get_held(scan->map, scan->txn, scan->queue, timer->number, &job);

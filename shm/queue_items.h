@@ -19,6 +19,7 @@ struct queue_job {
     struct queue_item item;
     enum queue_state state;
     uint64_t until_ms; /* of its lease or delay, and it may have passed; 0: it is ready */
+    uint64_t since_ms; /* when its lease began; 0: it has none, or that is not known */
 };
 
 /* What clients are shown of an item. A dead letter shows the attempts of its old queue until it is
@@ -29,9 +30,9 @@ struct slice queue_item_error(const struct queue_item *item);
 /* Reads the item that the next pop returns. E_QUEUE_EMPTY, also if the queue is paused. */
 int queue_peek(MDB_txn *txn, MDB_dbi items, const struct queue_view *queue, struct value_view *out);
 
-/* Since when the first ready item has been ready, paused or not. For an item that became ready
- * below level 3, it is when the level was raised. *out is 0 if no item is ready, or the map is
- * below level 3. */
+/* Since when the first ready item has been ready, paused or not: the earliest time of all priorities.
+ * For an item that became ready below level 3, it is when the level was raised. *out is 0 if no item
+ * is ready, or the map is below level 3. */
 int queue_ready_since(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                       uint64_t *out);
 

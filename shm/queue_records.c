@@ -7,7 +7,8 @@
 #define RECORD_PART_BYTES 16  /* id and number, with which the keys of "items" and "held" begin */
 #define RECORD_INDEX_BYTES 8  /* with the flags */
 #define RECORD_FLAGS_SHIFT 56 /* indexes stay below 2^53 */
-#define RECORD_NOTE_BYTES 2   /* the length of error or from */
+#define RECORD_UNIQUE (1ull << 55) /* in the index */
+#define RECORD_NOTE_BYTES 2        /* the length of error, from or unique */
 #define RECORD_REFUNDED (1u << 31) /* in the stored attempts */
 #define RECORD_LINE_SHIFT 62       /* the highest bits of the time in a key name its line */
 #define RECORD_HELD_BYTES 17       /* before the index */
@@ -26,7 +27,8 @@ enum record_flag {
 enum record_held { /* the kind in "held" */
                    RECORD_HELD_DELAYED = 1,
                    RECORD_HELD_IDEMPOTENT = 2,
-                   RECORD_HELD_OWN_LINE = 4
+                   RECORD_HELD_OWN_LINE = 4,
+                   RECORD_HELD_SINCE = 8
 };
 
 /* ---- an item, wherever it is ---- */
@@ -45,6 +47,19 @@ static uint8_t *record_put_bytes(uint8_t *out, struct slice bytes)
     if (bytes.len > 0)
         memcpy(out, bytes.data, bytes.len);
     return out + bytes.len;
+}
+
+/* An empty note takes no bytes. */
+static size_t record_note_len(struct slice note)
+{
+    return note.len > 0 ? RECORD_NOTE_BYTES + note.len : 0;
+}
+
+static uint8_t *record_put_note(uint8_t *out, struct slice note)
+{
+    return note.len > 0
+               ? record_put_bytes(record_put_number(out, note.len, RECORD_NOTE_BYTES), note)
+               : out;
 }
 
 static bool record_cut_number(struct slice *rest, size_t len, uint64_t *out)
@@ -88,8 +103,8 @@ static size_t record_len(const struct queue_item *item, uint64_t ready_ms)
     return RECORD_INDEX_BYTES + (flags & RECORD_PUSHED ? QUEUE_TIME_BYTES : 0) +
            (flags & RECORD_JOB ? job_id_put(job, &item->job) : 0) +
            (flags & RECORD_DEAD_ATTEMPTS ? sizeof(item->dead_attempts) : 0) +
-           (flags & RECORD_ERROR ? RECORD_NOTE_BYTES + item->error.len : 0) +
-           (flags & RECORD_FROM ? RECORD_NOTE_BYTES + item->from.len : 0) + item->data.len;
+           record_note_len(item->error) + record_note_len(item->from) +
+           record_note_len(item->unique) + item->data.len;
 }
 
 /* "held" may have a hash after the index. */
@@ -99,7 +114,8 @@ static void record_write(uint8_t *out, const struct queue_item *item, uint64_t r
     const unsigned flags = record_flags(item, ready_ms);
     uint8_t job[JOB_ID_BYTES];
 
-    bytes_put_u64(out, (uint64_t)flags << RECORD_FLAGS_SHIFT | item->index);
+    bytes_put_u64(out, (uint64_t)flags << RECORD_FLAGS_SHIFT |
+                           (item->unique.len > 0 ? RECORD_UNIQUE : 0) | item->index);
     out = record_put_bytes(out + RECORD_INDEX_BYTES, hash);
     if (flags & RECORD_PUSHED)
         out = record_put_number(out, item->pushed_ms, QUEUE_TIME_BYTES);
@@ -107,12 +123,9 @@ static void record_write(uint8_t *out, const struct queue_item *item, uint64_t r
         out = record_put_bytes(out, slice_of(job, job_id_put(job, &item->job)));
     if (flags & RECORD_DEAD_ATTEMPTS)
         out = record_put_number(out, item->dead_attempts, sizeof(item->dead_attempts));
-    if (flags & RECORD_ERROR)
-        out = record_put_bytes(record_put_number(out, item->error.len, RECORD_NOTE_BYTES),
-                               item->error);
-    if (flags & RECORD_FROM)
-        out =
-            record_put_bytes(record_put_number(out, item->from.len, RECORD_NOTE_BYTES), item->from);
+    out = record_put_note(out, item->error);
+    out = record_put_note(out, item->from);
+    out = record_put_note(out, item->unique);
     record_put_bytes(out, item->data);
 }
 
@@ -125,7 +138,7 @@ static int record_read(struct slice rest, size_t hash_len, struct queue_item *it
         return E_CORRUPT;
     const uint64_t head = bytes_get_u64(slice_cut(&rest, RECORD_INDEX_BYTES + hash_len).data);
     const unsigned flags = (unsigned)(head >> RECORD_FLAGS_SHIFT);
-    item->index = item->job.index = head & ((1ull << RECORD_FLAGS_SHIFT) - 1);
+    item->index = item->job.index = head & (RECORD_UNIQUE - 1);
     item->job.number = item->number;
     item->is_moved = (flags & RECORD_JOB) != 0;
     item->keeps_cost = (flags & RECORD_KEEPS_COST) != 0;
@@ -136,7 +149,8 @@ static int record_read(struct slice rest, size_t hash_len, struct queue_item *it
         (flags & RECORD_DEAD_ATTEMPTS &&
          !record_cut_number(&rest, sizeof(item->dead_attempts), &dead_attempts)) ||
         (flags & RECORD_ERROR && !record_cut_note(&rest, LIMIT_QUEUE_ERROR_BYTES, &item->error)) ||
-        (flags & RECORD_FROM && !record_cut_note(&rest, LIMIT_KEY_BYTES, &item->from)))
+        (flags & RECORD_FROM && !record_cut_note(&rest, LIMIT_KEY_BYTES, &item->from)) ||
+        (head & RECORD_UNIQUE && !record_cut_note(&rest, LIMIT_KEY_BYTES, &item->unique)))
         return E_CORRUPT;
     item->dead_attempts = (uint32_t)dead_attempts;
     item->data = rest;
@@ -260,9 +274,15 @@ static struct slice record_hash(const struct leased_item *leased)
     return slice_of(leased->idempotency_hash, leased->is_idempotent ? QUEUE_HASH_BYTES : 0);
 }
 
+static size_t record_since_len(const struct leased_item *leased)
+{
+    return leased->since_ms != 0 ? QUEUE_TIME_BYTES : 0;
+}
+
 size_t leased_item_len(const struct leased_item *leased)
 {
-    return RECORD_HELD_BYTES + record_hash(leased).len + record_len(&leased->item, 0);
+    return RECORD_HELD_BYTES + record_since_len(leased) + record_hash(leased).len +
+           record_len(&leased->item, 0);
 }
 
 void leased_item_write(uint8_t *out, const struct leased_item *leased)
@@ -272,8 +292,10 @@ void leased_item_write(uint8_t *out, const struct leased_item *leased)
     bytes_put_u32(out + 12, record_pack_attempts(&leased->item));
     out[16] = (uint8_t)((leased->is_delayed ? RECORD_HELD_DELAYED : 0) |
                         (leased->is_idempotent ? RECORD_HELD_IDEMPOTENT : 0) |
-                        (leased->has_own_line ? RECORD_HELD_OWN_LINE : 0));
-    record_write(out + RECORD_HELD_BYTES, &leased->item, 0, record_hash(leased));
+                        (leased->has_own_line ? RECORD_HELD_OWN_LINE : 0) |
+                        (leased->since_ms != 0 ? RECORD_HELD_SINCE : 0));
+    out = record_put_number(out + RECORD_HELD_BYTES, leased->since_ms, record_since_len(leased));
+    record_write(out, &leased->item, 0, record_hash(leased));
 }
 
 int leased_item_read(const MDB_val *key, const MDB_val *stored, struct leased_item *out)
@@ -290,11 +312,13 @@ int leased_item_read(const MDB_val *key, const MDB_val *stored, struct leased_it
                                 .has_own_line = (record[16] & RECORD_HELD_OWN_LINE) != 0,
                                 .is_idempotent = (record[16] & RECORD_HELD_IDEMPOTENT) != 0};
     record_unpack_attempts(&out->item, bytes_get_u32(record + 12));
-    const struct slice rest =
-        slice_of(record + RECORD_HELD_BYTES, stored->mv_size - RECORD_HELD_BYTES);
+    struct slice rest = slice_of(record + RECORD_HELD_BYTES, stored->mv_size - RECORD_HELD_BYTES);
+    if (record[16] & RECORD_HELD_SINCE &&
+        !record_cut_number(&rest, QUEUE_TIME_BYTES, &out->since_ms))
+        return E_CORRUPT;
     int error = record_read(rest, record_hash(out).len, &out->item);
     if (error == 0 && out->is_idempotent)
-        memcpy(out->idempotency_hash, record + RECORD_HELD_BYTES + RECORD_INDEX_BYTES,
+        memcpy(out->idempotency_hash, (const uint8_t *)rest.data + RECORD_INDEX_BYTES,
                QUEUE_HASH_BYTES);
     return error;
 }

@@ -10,7 +10,8 @@
  *           4  dead_attempts(4)          64  nothing: its error is that its lease ended
  *           8  error: length(2) bytes   128  nothing: it keeps its cost; from level 4 on
  *
- * Below level 3 there are no flags.
+ * Below level 3 there are no flags. From level 4 on, the highest bit of the index says that the
+ * item's unique name follows its `from`: length(2) bytes.
  */
 #ifndef INSI_SHM_QUEUE_RECORDS_H
 #define INSI_SHM_QUEUE_RECORDS_H
@@ -26,6 +27,28 @@
 #define QUEUE_JOB_KEY_BYTES (8 + JOB_ID_BYTES) /* the longest one */
 #define QUEUE_HASH_BYTES 16                    /* of an idempotency key */
 
+/* The number of an item has its *lane* above the count that its queue gave it: the negated priority,
+ * modulo 32. So priority 0 leaves a number as it is. Keys sort by the priorities 0, -1 ... -9, and
+ * from QUEUE_URGENT on by 9 ... 1. The three highest bits stay free for the offset of an era
+ * (eras.h) and for the timers of acks. */
+#define QUEUE_LANE (1ull << 56)
+#define QUEUE_LANES 32
+#define QUEUE_URGENT (QUEUE_LANES / 2 * QUEUE_LANE)
+
+static inline uint64_t queue_number_with(uint64_t number, int priority)
+{
+    const uint64_t mask = (QUEUE_LANES - 1) * QUEUE_LANE;
+
+    return (number & ~mask) | ((uint64_t)-priority * QUEUE_LANE & mask);
+}
+
+static inline int8_t queue_number_priority(uint64_t number)
+{
+    const int lane = (int)(number / QUEUE_LANE % QUEUE_LANES);
+
+    return (int8_t)(lane < QUEUE_LANES / 2 ? -lane : QUEUE_LANES - lane);
+}
+
 struct queue_item {
     uint64_t number, index; /* index: of its push, or of its move to this queue */
     struct job_id job;
@@ -40,6 +63,7 @@ struct queue_item {
     bool has_lease_ended;   /* in place of an error */
     struct slice error;     /* of its last attempt; empty: none */
     struct slice from;      /* the queue that a dead letter came from; empty: none */
+    struct slice unique;    /* its name, until it is handed out or leaves; empty: none */
     struct slice data;
 };
 
@@ -85,6 +109,7 @@ int queue_timer_read(const MDB_val *key, const MDB_val *stored, struct queue_tim
 struct leased_item {
     struct queue_item item;
     uint64_t until_ms;
+    uint64_t since_ms;  /* when its lease began; 0: it is delayed, or was leased below level 4 */
     bool is_delayed;    /* by a nack; otherwise it is leased */
     bool has_own_line;  /* its timer is not in QUEUE_LINE_SHARED */
     bool is_idempotent; /* by a pop with this idempotency key */

@@ -4,9 +4,11 @@
 #include "base/bytes.h"
 #include "base/error.h"
 
-#define QUEUE_MORE_BYTES 40         /* of a long record, before `dead` */
-#define QUEUE_PAUSED (1ull << 63)   /* in the number of waiters */
-#define QUEUE_HAS_LINE (1ull << 62) /* in the number of waiters */
+#define QUEUE_MORE_BYTES 40               /* of a long record, before `dead` */
+#define QUEUE_PAUSED (1ull << 63)         /* in the number of waiters */
+#define QUEUE_HAS_LINE (1ull << 62)       /* in the number of waiters */
+#define QUEUE_HAS_PRIORITIES (1ull << 61) /* in the number of waiters */
+#define QUEUE_PRIORITY_SHIFT 48           /* of delayed_priority, in the number of waiters */
 
 /* ---- cache ---- */
 
@@ -109,8 +111,10 @@ int queue_view_of(const MDB_val *stored, struct queue_view *out)
     out->id = bytes_get_u64(record);
     out->head = bytes_get_u64(record + 8);
     out->tail = bytes_get_u64(record + 16);
-    out->waiters = waiters & ~(QUEUE_PAUSED | QUEUE_HAS_LINE);
+    out->waiters = waiters & ((1ull << QUEUE_PRIORITY_SHIFT) - 1);
     out->is_paused = (waiters & QUEUE_PAUSED) != 0;
+    out->has_priorities = (waiters & QUEUE_HAS_PRIORITIES) != 0;
+    out->delayed_priority = (int8_t)(waiters >> QUEUE_PRIORITY_SHIFT);
     out->next_waiter = bytes_get_u64(record + 32);
     out->line = waiters & QUEUE_HAS_LINE ? bytes_get_u64(record + QUEUE_HEAD_BYTES) : out->id;
     out->leased = is_long ? bytes_get_u64(more) : 0;
@@ -134,7 +138,9 @@ size_t queue_record(uint8_t out[QUEUE_RECORD_BYTES], const struct queue_view *qu
     bytes_put_u64(out + 8, queue->head);
     bytes_put_u64(out + 16, queue->tail);
     bytes_put_u64(out + 24, queue->waiters | (queue->is_paused ? QUEUE_PAUSED : 0) |
-                                (has_line ? QUEUE_HAS_LINE : 0));
+                                (has_line ? QUEUE_HAS_LINE : 0) |
+                                (queue->has_priorities ? QUEUE_HAS_PRIORITIES : 0) |
+                                (uint64_t)(uint8_t)queue->delayed_priority << QUEUE_PRIORITY_SHIFT);
     bytes_put_u64(out + 32, queue->next_waiter);
     if (has_line)
         bytes_put_u64(out + QUEUE_HEAD_BYTES, queue->line);

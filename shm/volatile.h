@@ -10,18 +10,21 @@
  *                                              and, if any of these is not 0: leased(8) delayed(8)
  *                                              wake_ms(8) lease_ms(8) max_attempts(8) dead
  *                                              The highest bits of waiters: it is paused; line(8)
- *                                              follows next_waiter
+ *                                              follows next_waiter; has_priorities; and in its
+ *                                              second highest byte, delayed_priority
  *   items      id(8) number(8)              -> item (queue_records.h)    those that are ready
  *              then hand(4) attempts(4) if it came back, and from level 3 on ready_ms(6)
  *   held       id(8) number(8)              -> until_ms(8) hand(4) attempts(4) kind(1) item
  *                                              items with a lease, or nacked ones. Bits of kind:
  *                                              1 delayed; 2 leased by a pop with a key, whose
- *                                              hash(16) follows the item's flags; 4 from level 3 on
+ *                                              hash(16) follows the item's flags; 4 from level 3 on;
+ *                                              8 since_ms(6) follows kind
  *   taken      hash(16) id(8) number(8)     -> index(8) body_hash(8)  the items of such a pop; the
  *                                              highest bit of index: a repeated one got them, too
  *              hash(16) line(8) ~0(8)       -> session(8) sequence(8) number(8) body_hash(8)
  *                                              such a pop that waits
  *   jobs       id(8) job                    -> number(8)         items that have moved
+ *   unique     id(8) name                   -> job               items that have a name
  *   later      id(8) time_ms(8) number(8)   -> kind(1) ...       what happens to a queue at a time:
  *                                              0                 the leased item comes back
  *                                              1 item            a delayed item can be popped
@@ -86,6 +89,8 @@ struct queue_view {
     uint64_t waiters, next_waiter;
     uint64_t line; /* of the waiters */
     bool is_paused;
+    bool has_priorities;     /* a ready item may have another priority than 0 */
+    int8_t delayed_priority; /* no delayed item has a higher one */
     uint64_t leased, delayed;
     uint64_t wake_ms;      /* 0: never */
     uint64_t next_ms;      /* for the writer: what wake_ms becomes when the record is written */

@@ -158,6 +158,7 @@ int cacheq_load(void *arg, const struct map *map, MDB_txn *txn)
     cacheq->acked = map_database(map, MAP_ACKED);
     cacheq->taken = map_database(map, MAP_TAKEN);
     cacheq->jobs = map_database(map, MAP_JOBS);
+    cacheq->unique = map_database(map, MAP_UNIQUE);
     cacheq->evictable = map_database(map, MAP_EVICTABLE);
     cacheq->evictable_ranks = map_database(map, MAP_EVICTABLE_RANKS);
     cacheq->acked_order = map_database(map, MAP_ACKED_ORDER);

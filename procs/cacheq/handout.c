@@ -36,7 +36,8 @@ int handout_complete(struct cacheq *cacheq, const struct apply_context *context,
                      const struct take_params *params, size_t place, struct worker_result *result)
 {
     struct popped popped = {.lease_ms = params->lease_ms == QUEUE_LEASE_KEPT ? queue->lease_ms
-                                                                             : params->lease_ms};
+                                                                             : params->lease_ms,
+                            .priority = queue_number_priority(item->number)};
     struct leased_item leased = {.item = *item,
                                  .until_ms = context->stamp_ms + popped.lease_ms,
                                  .is_idempotent = params->is_idempotent};
@@ -45,6 +46,7 @@ int handout_complete(struct cacheq *cacheq, const struct apply_context *context,
         context->level >= ERAS_LEVEL ? eras_next_hand(&cacheq->eras, item->hand) : item->hand + 1;
     leased.item.attempts++;
     leased.item.is_refunded = false;
+    leased.item.unique = slice_of(NULL, 0);
     popped.id = handout_id(cacheq, queue->id, item->number, leased.item.hand);
     popped.attempt = leased.item.attempts;
     if (popped.lease_ms == 0) {

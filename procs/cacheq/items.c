@@ -6,20 +6,23 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/version.h"
+#include "procs/cacheq/unique.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
 /* ---- sizes ---- */
 
 /* A delayed item is charged for its record in "jobs" from its push on, because no limit can refuse
- * the end of a delay. An item from below level 3 was not, and from level 4 on it keeps its cost. */
+ * the end of a delay. An item from below level 3 was not, and from level 4 on it keeps its cost.
+ * A name is stored twice, and another push with it may move its item. */
 uint64_t items_cost(const struct queue_item *item)
 {
-    const bool moves =
-        (item->is_moved && !item->keeps_cost) || (item->job.due_ms != 0 && item->pushed_ms != 0);
+    const bool moves = (item->is_moved && !item->keeps_cost) || item->unique.len > 0 ||
+                       (item->job.due_ms != 0 && item->pushed_ms != 0);
 
     return item->data.len + item->error.len + item->from.len + QUEUE_ITEM_BYTES +
-           (moves ? QUEUE_JOB_BYTES : 0);
+           (moves ? QUEUE_JOB_BYTES : 0) +
+           (item->unique.len > 0 ? 2 * item->unique.len + QUEUE_UNIQUE_BYTES : 0);
 }
 
 uint64_t items_quota_cost(const struct queue_item *item)
@@ -58,7 +61,7 @@ void items_undo_number(struct queue_view *queue)
 void items_renumber(const struct apply_context *context, struct queue_view *queue,
                     struct queue_item *item)
 {
-    item->number = items_number(queue);
+    item->number = queue_number_with(items_number(queue), queue_number_priority(item->number));
     item->keeps_cost = context->level >= EVICTION_LEVEL && item->pushed_ms == 0;
     item->is_moved = context->level >= JOB_ID_LEVEL;
     item->ready_ms = 0;
@@ -72,8 +75,9 @@ int items_enter(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
     uint8_t bytes[QUEUE_JOB_KEY_BYTES], number[sizeof(item->number)];
 
     cacheq->used_bytes += items_cost(item);
-    if (!item->is_moved)
-        return 0;
+    int error = unique_add(cacheq, txn, queue_id, item);
+    if (error != 0 || !item->is_moved)
+        return error;
     MDB_val key = queue_job_key(bytes, queue_id, &item->job), stored = {sizeof(number), number};
     bytes_put_u64(number, item->number);
     return map_put(txn, cacheq->jobs, &key, &stored, 0);
@@ -85,6 +89,8 @@ int items_leave(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
     uint8_t bytes[QUEUE_JOB_KEY_BYTES];
 
     int error = cacheq_give_back(cacheq, items_cost(item));
+    if (error == 0)
+        error = unique_drop(cacheq, txn, queue_id, item);
     if (error != 0 || !item->is_moved)
         return error;
     MDB_val key = queue_job_key(bytes, queue_id, &item->job);
@@ -103,9 +109,10 @@ void items_copy(struct cacheq *cacheq, const struct apply_context *context, stru
                 struct queue_item *item)
 {
     apply_move(context, to, &item->data);
-    apply_keeps(context, QUEUE_MOVED_BYTES + item->error.len + item->from.len);
+    apply_keeps(context, QUEUE_MOVED_BYTES + item->error.len + item->from.len + item->unique.len);
     items_copy_note(cacheq->item_error, &item->error);
     items_copy_note(cacheq->item_from, &item->from);
+    items_copy_note(cacheq->item_unique, &item->unique);
 }
 
 void items_keep(struct cacheq *cacheq, const struct apply_context *context, struct queue_item *item)
@@ -115,8 +122,9 @@ void items_keep(struct cacheq *cacheq, const struct apply_context *context, stru
 
 /* ---- ready items ---- */
 
-/* The newest item of the newest queue with items is the last record of the database. With
- * MDB_APPEND, LMDB then fills its pages. Other items lie between those of other queues. */
+/* Without priorities, the newest item of the newest queue with items is the last record of the
+ * database. With MDB_APPEND, LMDB then fills its pages. Other items lie between those of other
+ * queues. */
 int items_put(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
               const struct queue_item *item)
 {
@@ -126,9 +134,11 @@ int items_put(struct cacheq *cacheq, const struct apply_context *context, struct
 
     if (ready.ready_ms == 0 && context->level >= JOB_ID_LEVEL)
         ready.ready_ms = context->stamp_ms;
+    queue->has_priorities =
+        item->number >= QUEUE_LANE || (queue->has_priorities && queue->head < queue->tail);
     if (queue->id >= cacheq->newest_queue) {
         cacheq->newest_queue = queue->id;
-        flags |= item->number + 1 == queue->tail ? MDB_APPEND : 0;
+        flags |= item->number + 1 == queue->tail && !queue->has_priorities ? MDB_APPEND : 0;
     }
     MDB_val key = queue_item_key(bytes, queue->id, &ready), stored = {queue_item_len(&ready), NULL};
     int error = map_put(context->txn, cacheq->items, &key, &stored, flags);
@@ -162,7 +172,10 @@ int items_take(struct cacheq *cacheq, const struct apply_context *context, struc
         map_error_unless_done("cursor", mdb_cursor_open(context->txn, cacheq->items, &cursor));
     if (error != 0)
         return error;
-    error = items_seek(cursor, queue, lease != NULL ? lease->number : 0, out);
+    error = lease == NULL && queue->has_priorities ? items_seek(cursor, queue, QUEUE_URGENT, out)
+                                                   : E_NOT_FOUND;
+    if (error == E_NOT_FOUND)
+        error = items_seek(cursor, queue, lease != NULL ? lease->number : 0, out);
     if (error == 0 && lease != NULL && (out->number != lease->number || out->hand != lease->hand))
         error = E_NOT_FOUND;
     if (error == 0 && to != NULL) {
@@ -183,6 +196,6 @@ int items_drop(struct cacheq *cacheq, const struct apply_context *context, struc
     MDB_val key = queue_item_key(bytes, queue->id, item);
 
     queue->head++;
-    int error = map_delete(context->txn, cacheq->items, &key);
-    return error != 0 ? error : items_leave(cacheq, context->txn, queue->id, item);
+    int error = items_leave(cacheq, context->txn, queue->id, item);
+    return error != 0 ? error : map_delete(context->txn, cacheq->items, &key);
 }

@@ -1,4 +1,4 @@
-/* items.h - items that are ready, in the order of their numbers, and the costs and numbers of items
+/* items.h - items that are ready, by priority and number, and the costs and numbers of items
  * in any state. An item that comes back keeps its number, and with it its place.
  *
  * An item that is passed in to be stored borrows nothing from the map.
@@ -21,11 +21,12 @@ uint64_t items_number(struct queue_view *queue);
  * It also gives none to an item that a waiting pop gets at once. Nodes of both releases must agree,
  * because numbers are a part of ids of leases. */
 void items_undo_number(struct queue_view *queue);
-/* Gives an item that is in no database the last place of a queue, and no attempts. */
+/* Gives an item that is in no database the last place of its priority, and no attempts. */
 void items_renumber(const struct apply_context *context, struct queue_view *queue,
                     struct queue_item *item);
 
-/* Call when an item enters or leaves "items" or "held". They update used_bytes and "jobs". */
+/* Call when an item enters a database, and before it leaves one. They update used_bytes, "jobs" and
+ * "unique". */
 int items_enter(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
                 const struct queue_item *item);
 int items_leave(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,

@@ -1,4 +1,7 @@
-/* jobs.c - the commands that take items out of any state: move and remove. */
+/* jobs.c - the commands that take items out of any state: move, remove, and a push that finds its
+ * name. */
+#include "procs/cacheq/jobs.h"
+
 #include "base/error.h"
 #include "base/version.h"
 #include "procs/cacheq/items.h"
@@ -6,7 +9,7 @@
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/ready.h"
-#include "procs/cacheq/state.h"
+#include "procs/cacheq/unique.h"
 
 /* Removes an item that was found. If it is neither ready nor in "held", its push has delayed it. */
 static int jobs_drop(struct cacheq *cacheq, const struct apply_context *context,
@@ -20,6 +23,59 @@ static int jobs_drop(struct cacheq *cacheq, const struct apply_context *context,
     if (error == E_NOT_FOUND)
         return queue_timers_drop_item(cacheq, context->txn, queue, &job->item);
     return error != 0 ? error : leased_drop(cacheq, context, queue, &leased);
+}
+
+/* Like jobs_drop, but first copies the item (items_keep). */
+static int jobs_take(struct cacheq *cacheq, const struct apply_context *context,
+                     struct queue_view *queue, struct queue_job *job)
+{
+    items_keep(cacheq, context, &job->item);
+    return jobs_drop(cacheq, context, queue, job);
+}
+
+/* Ends the delay or lease of an item that was taken, as if its time had come. But the id of its last
+ * lease stops working, or a consumer that hangs would get the item back with its next extend. */
+static int jobs_make_ready(struct cacheq *cacheq, const struct apply_context *context,
+                           struct queue_view *queue, struct queue_item *item)
+{
+    if (item->hand == 0)
+        items_renumber(context, queue, item);
+    else
+        item->hand = eras_next_hand(&cacheq->eras, item->hand);
+    return ready_offer(cacheq, context, queue, item);
+}
+
+/* ---- a push that finds its name ---- */
+
+/* A job that stays delayed moves to "held". In "later" it could only be found at the time and number
+ * that its id names. */
+int jobs_merge(struct cacheq *cacheq, const struct apply_context *context,
+               const struct command *push, struct queue_view *queue, struct job_id *out)
+{
+    const uint64_t due_ms = context->stamp_ms + push->delay_ms;
+    struct queue_job job;
+
+    int error = unique_find(cacheq, context->txn, queue, push->unique, &job);
+    if (error != 0)
+        return error;
+    *out = job.item.job;
+    const bool is_earlier = due_ms < job.until_ms;
+    const bool is_higher = push->priority > queue_number_priority(job.item.number);
+    if (!is_earlier && !is_higher)
+        return 0;
+    error = jobs_take(cacheq, context, queue, &job);
+    if (error != 0)
+        return error;
+    if (is_higher)
+        job.item.number = queue_number_with(job.item.number, (int)push->priority);
+    job.item.is_moved = true;
+    if (job.state == QUEUE_READY)
+        return items_put(cacheq, context, queue, &job.item);
+    if (is_earlier && push->delay_ms == 0)
+        return jobs_make_ready(cacheq, context, queue, &job.item);
+    struct leased_item delayed = {job.item, .until_ms = is_earlier ? due_ms : job.until_ms,
+                                  .is_delayed = true};
+    return leased_put(cacheq, context, queue, &delayed);
 }
 
 /* ---- QUEUE_REMOVE ---- */
@@ -64,6 +120,7 @@ struct jobs_plan {
     const struct command *command;
     struct worker_result *result; /* an error here refuses the move */
     int error;                    /* of the map */
+    bool stays;                   /* in its queue, where the items become ready */
     struct slice checked;         /* the last target that was checked */
     unsigned queues_read;         /* to check targets */
     uint64_t bytes;
@@ -108,11 +165,23 @@ static bool jobs_check_target(struct jobs_plan *plan, struct slice key)
     return verdict == 0;
 }
 
-/* Implements queue_job_fn. */
+static bool jobs_is_planned(const struct jobs_plan *plan, const struct job_id *id)
+{
+    for (unsigned i = 0; i < plan->count; i++) {
+        if (job_id_equal(&plan->ids[i], id))
+            return true;
+    }
+    return false;
+}
+
+/* Implements queue_job_fn. A job that stays must be planned only once, because a waiter may have it
+ * by the second time. */
 static bool jobs_plan_one(const struct queue_job *job, void *arg)
 {
     struct jobs_plan *plan = arg;
 
+    if (plan->stays && (job->state == QUEUE_READY || jobs_is_planned(plan, &job->item.job)))
+        return true;
     if (plan->command->to.len == 0 && job->item.from.len == 0 &&
         plan->context->level >= JOBS_SKIP_LEVEL) {
         if (plan->skipped++ == 0)
@@ -136,7 +205,9 @@ static int jobs_plan_all(struct jobs_plan *plan, const struct queue_view *queue)
     struct job_id id;
     bool has_ended;
 
-    if (plan->command->to.len > 0 && !jobs_check_target(plan, plan->command->to))
+    plan->stays = slice_equal(plan->command->to, plan->command->key) && ids.len > 0 &&
+                  plan->context->level >= JOBS_NOW_LEVEL;
+    if (plan->command->to.len > 0 && !plan->stays && !jobs_check_target(plan, plan->command->to))
         return 0;
     if (ids.len == 0)
         return queue_scan_items(map, plan->context->txn, queue, QUEUE_READY, &place, jobs_plan_one,
@@ -160,17 +231,18 @@ static int jobs_move_one(struct cacheq *cacheq, const struct apply_context *cont
     struct queue_job job;
 
     int error = queue_find_job(cacheq->map, context->txn, queue, id, &job);
+    if (error == 0)
+        error = jobs_take(cacheq, context, queue, &job);
     if (error != 0)
         return error;
-    items_keep(cacheq, context, &job.item);
-    error = jobs_drop(cacheq, context, queue, &job);
-    if (error != 0)
-        return error;
+    if (slice_equal(command->to, command->key))
+        return jobs_make_ready(cacheq, context, queue, &job.item);
     const struct slice key = command->to.len > 0 ? command->to : job.item.from;
     error = queue_get(context->txn, cacheq->queues, &command->scope, key, &target);
     if (error != 0)
         return error == E_QUEUE_NOT_FOUND ? E_CORRUPT : error;
-    struct queue_item moved = {.index = context->index,
+    struct queue_item moved = {.number = job.item.number,
+                               .index = context->index,
                                .job = *id,
                                .pushed_ms = job.item.pushed_ms,
                                .data = job.item.data};

@@ -27,9 +27,13 @@ static int leased_write(struct cacheq *cacheq, const struct apply_context *conte
 {
     uint8_t bytes[QUEUE_PART_BYTES];
     MDB_val key = queue_part_key(bytes, queue->id, leased->item.number);
-    MDB_val stored = {leased_item_len(leased), NULL};
 
     leased->has_own_line = context->level >= JOB_ID_LEVEL;
+    if (leased->is_delayed)
+        leased->since_ms = 0;
+    else if (leased->since_ms == 0 && context->level >= LEASES_HELD_LEVEL)
+        leased->since_ms = context->stamp_ms;
+    MDB_val stored = {leased_item_len(leased), NULL};
     int error = map_put(context->txn, cacheq->leased, &key, &stored, MDB_RESERVE);
     if (error != 0)
         return error;

@@ -31,7 +31,9 @@ static int lease_ack(struct cacheq *cacheq, const struct apply_context *context,
                      const struct command *command, struct queue_view *queue,
                      const struct lease_id *lease, uint64_t *index)
 {
-    const struct lease_id id = handout_id(cacheq, lease->queue, lease->number, lease->hand);
+    /* Without their priorities, the acks of neighbours share a block. */
+    const struct lease_id id =
+        handout_id(cacheq, lease->queue, queue_number_with(lease->number, 0), lease->hand);
     struct leased_item leased;
     struct queue_item item;
 
@@ -54,6 +56,17 @@ static int leases_take_returned(struct cacheq *cacheq, const struct apply_contex
 {
     *leased = (struct leased_item){0};
     return items_take(cacheq, context, queue, lease, cacheq_empty_item(cacheq), &leased->item);
+}
+
+/* Takes the item of this lease out of its database, whether it is leased, delayed or ready. */
+static int leases_take_any(struct cacheq *cacheq, const struct apply_context *context,
+                           struct queue_view *queue, const struct lease_id *lease,
+                           struct leased_item *leased)
+{
+    int error = leases_find_leased(cacheq, context, queue, lease, leased);
+    if (error == E_NOT_FOUND)
+        return leases_take_returned(cacheq, context, queue, lease, leased);
+    return error != 0 ? error : leased_take(cacheq, context, queue, leased);
 }
 
 /* Gives an item that is in no database the error of the command, or none if that does not fit. */
@@ -133,11 +146,7 @@ static int lease_refund(struct cacheq *cacheq, const struct apply_context *conte
     struct leased_item leased;
 
     (void)index;
-    int error = leases_find_leased(cacheq, context, queue, lease, &leased);
-    if (error == 0)
-        error = leased_take(cacheq, context, queue, &leased);
-    else if (error == E_NOT_FOUND)
-        error = leases_take_returned(cacheq, context, queue, lease, &leased);
+    int error = leases_take_any(cacheq, context, queue, lease, &leased);
     if (error == 0 && command->error.len > 0)
         error = leases_note_error(cacheq, context, command, &leased.item);
     if (error != 0)
@@ -152,6 +161,19 @@ static int lease_refund(struct cacheq *cacheq, const struct apply_context *conte
     }
     return leased.is_delayed ? leased_put(cacheq, context, queue, &leased)
                              : ready_offer(cacheq, context, queue, &leased.item);
+}
+
+static int lease_bury(struct cacheq *cacheq, const struct apply_context *context,
+                      const struct command *command, struct queue_view *queue,
+                      const struct lease_id *lease, uint64_t *index)
+{
+    struct leased_item leased;
+
+    (void)index;
+    int error = leases_take_any(cacheq, context, queue, lease, &leased);
+    if (error == 0)
+        error = leases_note_error(cacheq, context, command, &leased.item);
+    return error != 0 ? error : ready_bury(cacheq, context, &command->scope, queue, &leased.item);
 }
 
 /* A lease that has ended begins again, if nobody else has got the item. */
@@ -215,7 +237,9 @@ static int leases_do(struct cacheq *cacheq, const struct apply_context *context,
     bool found;
 
     int error = queues_open(cacheq, context, command, &queue, result, &found);
-    if (found)
+    if (found && command->operation == COMMAND_QUEUE_NACK_DEAD && queue.dead_len == 0)
+        result->error = E_CONFLICT;
+    else if (found)
         error = leases_check_size(cacheq, context, command, &queue, result);
     if (error != 0 || result->error != 0)
         return error;
@@ -259,6 +283,12 @@ static int leases_refund(struct cacheq *cacheq, const struct apply_context *cont
     return leases_do(cacheq, context, command, result, lease_refund);
 }
 
+static int leases_bury(struct cacheq *cacheq, const struct apply_context *context,
+                       struct command *command, struct worker_result *result)
+{
+    return leases_do(cacheq, context, command, result, lease_bury);
+}
+
 static int leases_extend(struct cacheq *cacheq, const struct apply_context *context,
                          struct command *command, struct worker_result *result)
 {
@@ -269,7 +299,11 @@ static int leases_extend(struct cacheq *cacheq, const struct apply_context *cont
 }
 
 const struct cacheq_command leases_commands[] = {
-    {COMMAND_QUEUE_ACK, leases_ack},         {COMMAND_QUEUE_NACK, leases_nack},
-    {COMMAND_QUEUE_EXTEND, leases_extend},   {COMMAND_QUEUE_NACK_REFUND, leases_refund},
-    {COMMAND_QUEUE_NACK_ERROR, leases_nack}, {0, NULL},
+    {COMMAND_QUEUE_ACK, leases_ack},
+    {COMMAND_QUEUE_NACK, leases_nack},
+    {COMMAND_QUEUE_EXTEND, leases_extend},
+    {COMMAND_QUEUE_NACK_REFUND, leases_refund},
+    {COMMAND_QUEUE_NACK_ERROR, leases_nack},
+    {COMMAND_QUEUE_NACK_DEAD, leases_bury},
+    {0, NULL},
 };

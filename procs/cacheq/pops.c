@@ -73,6 +73,7 @@ static int pops_append_repeated(struct cacheq *cacheq, const struct apply_contex
     const struct popped popped = {
         .id = handout_id(cacheq, queue->id, number, leased.item.hand),
         .attempt = leased.item.attempts,
+        .priority = queue_number_priority(number),
         .job = context->level >= JOB_ID_LEVEL ? leased.item.job : (struct job_id){0},
         .lease_ms = leased.until_ms > context->stamp_ms ? leased.until_ms - context->stamp_ms : 1};
     CHECK(popped_begin(out, &place) == 0);
@@ -86,11 +87,15 @@ static int pops_replay(struct cacheq *cacheq, const struct apply_context *contex
                        struct worker_result *result)
 {
     struct buf items;
+    unsigned first = 0; /* the numbers ascend, but the pop began with the priorities above 0 */
     int error = 0;
 
+    while (first < found->count && found->numbers[first] < QUEUE_URGENT)
+        first++;
     buf_init(&items, LIMIT_MESSAGE_BYTES);
     for (unsigned i = 0; i < found->count && error == 0; i++)
-        error = pops_append_repeated(cacheq, context, queue, found->numbers[i], &items);
+        error = pops_append_repeated(cacheq, context, queue,
+                                     found->numbers[(first + i) % found->count], &items);
     result->error = E_REPLAYED;
     replay_encode(&result->detail,
                   &(struct replay){.index = found->first_index, .detail = buf_slice(&items)});

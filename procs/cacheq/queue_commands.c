@@ -7,6 +7,7 @@
 #include "base/version.h"
 #include "procs/cacheq/eviction.h"
 #include "procs/cacheq/items.h"
+#include "procs/cacheq/jobs.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/ready.h"
@@ -180,11 +181,13 @@ static struct queue_timer queues_make_item(const struct apply_context *context,
 {
     const uint64_t due_ms = is_delayed ? context->stamp_ms + command->delay_ms : 0;
     const uint64_t now_ms = context->level >= JOB_ID_LEVEL ? context->stamp_ms : 0;
-    const struct queue_item item = {.number = queue->tail,
+    const uint64_t number = queue_number_with(queue->tail, (int)command->priority);
+    const struct queue_item item = {.number = number,
                                     .index = context->index,
-                                    .job = {queue->id, queue->tail, context->index, due_ms},
+                                    .job = {queue->id, number, context->index, due_ms},
                                     .pushed_ms = now_ms,
                                     .ready_ms = is_delayed ? 0 : now_ms,
+                                    .unique = command->unique,
                                     .data = command->value};
 
     return (struct queue_timer){QUEUE_TIMER_ITEM, QUEUE_LINE_DELAYS, due_ms, item.number, item};
@@ -196,7 +199,9 @@ static int queues_push_item(struct cacheq *cacheq, const struct apply_context *c
                             struct worker_result *result, struct job_id *job)
 {
     bool is_delayed = command->delay_ms > 0, is_fed = false, fits;
-    int error = is_delayed ? 0 : ready_has_due_delays(cacheq, context, queue, &is_delayed);
+    int error = is_delayed
+                    ? 0
+                    : ready_has_due_delays(cacheq, context, queue, command->priority, &is_delayed);
     const struct queue_timer pushed = queues_make_item(context, command, queue, is_delayed);
 
     *job = pushed.item.job;
@@ -236,7 +241,11 @@ static int queues_push(struct cacheq *cacheq, const struct apply_context *contex
     if (!found)
         return error;
     error = ready_catch_up(cacheq, context, &command->scope, &queue);
-    if (error == 0)
+    if (error != 0)
+        return error;
+    error = jobs_merge(cacheq, context, command, &queue, &job);
+    const bool existed = error == 0;
+    if (error == E_NOT_FOUND)
         error = queues_push_item(cacheq, context, command, &queue, result, &job);
     if (error != 0)
         return error;
@@ -244,6 +253,8 @@ static int queues_push(struct cacheq *cacheq, const struct apply_context *contex
         worker_result_add_text(result, (int64_t)(queue.tail - queue.head));
     if (result->error == 0 && context->level >= JOB_ID_LEVEL)
         worker_result_add(result, slice_of(job_bytes, 1 + job_id_put(job_bytes + 1, &job)));
+    if (existed)
+        worker_result_add(result, slice_text("1"));
     return queues_save(cacheq, context, command, &queue);
 }
 
@@ -298,8 +309,13 @@ static int queues_peek(struct cacheq *cacheq, const struct apply_context *contex
 }
 
 const struct cacheq_command queues_commands[] = {
-    {COMMAND_QUEUE_NEW, queues_new},       {COMMAND_QUEUE_SET, queues_set},
-    {COMMAND_QUEUE_CONFIGURE, queues_set}, {COMMAND_QUEUE_PUSH, queues_push},
-    {COMMAND_QUEUE_DELAY, queues_push},    {COMMAND_QUEUE_LENGTH, queues_length},
-    {COMMAND_QUEUE_PEEK, queues_peek},     {0, NULL},
+    {COMMAND_QUEUE_NEW, queues_new},
+    {COMMAND_QUEUE_SET, queues_set},
+    {COMMAND_QUEUE_CONFIGURE, queues_set},
+    {COMMAND_QUEUE_PUSH, queues_push},
+    {COMMAND_QUEUE_DELAY, queues_push},
+    {COMMAND_QUEUE_LENGTH, queues_length},
+    {COMMAND_QUEUE_PEEK, queues_peek},
+    {COMMAND_QUEUE_PUSH_JOB, queues_push},
+    {0, NULL},
 };

@@ -72,10 +72,14 @@ int queue_timers_put(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *que
     queue_timer_write(stored.mv_data, timer);
     if (timer->kind == QUEUE_TIMER_ITEM) {
         queue->delayed++;
-        cacheq->used_bytes += items_cost(&timer->item);
+        error = items_enter(cacheq, txn, queue->id, &timer->item);
     }
+    const int8_t priority = queue_number_priority(timer->number);
+    if (timer->line == QUEUE_LINE_DELAYS &&
+        (queue->delayed == 1 || priority > queue->delayed_priority))
+        queue->delayed_priority = priority;
     queue_timers_wake_by(queue, timer->time_ms);
-    return 0;
+    return error;
 }
 
 int queue_timers_first(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
@@ -111,10 +115,12 @@ int queue_timers_drop_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_vie
     if (queue->delayed == 0)
         return E_CORRUPT;
     queue->delayed--;
-    int error = map_delete_found(txn, cacheq->timers, &key, &existed);
+    int error = items_leave(cacheq, txn, queue->id, item);
+    if (error == 0)
+        error = map_delete_found(txn, cacheq->timers, &key, &existed);
     if (error == 0 && !existed)
         error = queue_timers_drop(cacheq, txn, queue, QUEUE_LINE_SHARED, time_ms, item->number);
-    return error != 0 ? error : cacheq_give_back(cacheq, items_cost(item));
+    return error;
 }
 
 uint64_t queue_timers_quota_cost(const struct queue_timer *timer)

@@ -58,10 +58,9 @@ static int ready_note_origin(const struct cacheq *cacheq, const struct apply_con
     return error;
 }
 
-/* Moves an item to the queue for dead items. No limit can refuse that. */
-static int ready_bury(struct cacheq *cacheq, const struct apply_context *context,
-                      const struct scope *scope, const struct queue_view *queue,
-                      const struct queue_item *item)
+int ready_bury(struct cacheq *cacheq, const struct apply_context *context,
+               const struct scope *scope, const struct queue_view *queue,
+               const struct queue_item *item)
 {
     const struct slice key = slice_of(queue->dead, queue->dead_len);
     struct queue_item moved = *item;
@@ -73,6 +72,7 @@ static int ready_bury(struct cacheq *cacheq, const struct apply_context *context
     if (error != 0)
         return error;
     moved.index = context->index;
+    moved.unique = slice_of(NULL, 0);
     items_renumber(context, &dead, &moved);
     if (context->level >= JOB_ID_LEVEL) {
         moved.dead_attempts = item->attempts;
@@ -125,6 +125,8 @@ static int ready_end_lease(struct cacheq *cacheq, const struct apply_context *co
     error = leased_take(cacheq, context, queue, &leased);
     if (error != 0)
         return error;
+    if (leased.item.unique.len > 0) /* it was never handed out, so it has no place to keep */
+        items_renumber(context, queue, &leased.item);
     if (leased.is_delayed)
         return ready_offer(cacheq, context, queue, &leased.item);
     leased.item.error = slice_of(NULL, 0);
@@ -153,11 +155,11 @@ static int ready_serve(struct cacheq *cacheq, const struct apply_context *contex
 }
 
 int ready_has_due_delays(const struct cacheq *cacheq, const struct apply_context *context,
-                         const struct queue_view *queue, bool *is_due)
+                         const struct queue_view *queue, int64_t priority, bool *is_due)
 {
     struct queue_timer timer;
 
-    *is_due = queue_timers_is_due(queue, context);
+    *is_due = queue_timers_is_due(queue, context) && priority <= queue->delayed_priority;
     if (!*is_due)
         return 0;
     int error = queue_timers_first(cacheq, context->txn, queue, QUEUE_LINE_DELAYS, &timer);

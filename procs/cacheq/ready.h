@@ -22,6 +22,10 @@ int ready_feed(struct cacheq *cacheq, const struct apply_context *context, struc
 /* Like ready_feed, but stores the item as ready if no waiter takes it. */
 int ready_offer(struct cacheq *cacheq, const struct apply_context *context,
                 struct queue_view *queue, const struct queue_item *item);
+/* Moves an item that is in no database to the queue's `dead`. No limit can refuse that. */
+int ready_bury(struct cacheq *cacheq, const struct apply_context *context,
+               const struct scope *scope, const struct queue_view *queue,
+               const struct queue_item *item);
 /* Whether an item whose attempt has failed must move to the queue for dead items. */
 bool ready_must_bury(const struct queue_view *queue, const struct queue_item *item);
 /* Returns an item to its queue, or after max_attempts moves it to the queue for dead items. */
@@ -35,8 +39,9 @@ int ready_catch_up(struct cacheq *cacheq, const struct apply_context *context,
 /* Resumes a queue, and serves its first waiters. QUEUE_WAKE serves the others. */
 int ready_resume(struct cacheq *cacheq, const struct apply_context *context,
                  const struct scope *scope, struct queue_view *queue);
-/* Sets *is_due if a delayed item is due that ready_catch_up has not made ready yet. */
+/* Sets *is_due if a delayed item is due that ready_catch_up has not made ready yet, unless all
+ * delayed items are known to have a lower priority. */
 int ready_has_due_delays(const struct cacheq *cacheq, const struct apply_context *context,
-                         const struct queue_view *queue, bool *is_due);
+                         const struct queue_view *queue, int64_t priority, bool *is_due);
 
 #endif

@@ -8,10 +8,10 @@
  *
  * The files form layers, and each calls only those before it:
  *
- *   records    evictable.c, entries.c; queue_timers.c, queues.c, items.c, repeats.c, leased.c,
- *              acked.c
+ *   records    evictable.c, entries.c; unique.c, items.c, queue_timers.c, queues.c, repeats.c,
+ *              leased.c, acked.c
  *   movement   eviction.c, handout.c, waiters.c, ready.c
- *   commands   cache.c; queue_commands.c, pops.c, leases.c, jobs.c, sweep.c; cacheq.c
+ *   commands   cache.c; jobs.c, queue_commands.c, pops.c, leases.c, sweep.c; cacheq.c
  *
  * A function that takes a struct queue_view changes it in memory. The command stores it at its end.
  */
@@ -39,6 +39,7 @@
 #define SWEEP_STEP_BYTES (1u << 20) /* of items per QUEUE_SWEEP; the last item may exceed it */
 #define QUEUE_LEASED_BYTES 64       /* size of a leased item in addition to that of an item */
 #define QUEUE_JOB_BYTES 64          /* the same for an item with a record in "jobs" */
+#define QUEUE_UNIQUE_BYTES 64       /* the same for a record in "unique", besides the name */
 #define QUEUE_TAKEN_BYTES 128       /* the same for a lease by a pop with an idempotency key */
 #define QUEUE_ACKED_BYTES 128       /* size of a block of remembered acks in addition to them */
 #define QUEUE_ACKED_MS 600000       /* how long an ack is remembered, if there is space */
@@ -57,7 +58,7 @@
 struct cacheq {
     const struct map *map;
     MDB_dbi cache, deadlines, queues, items, deleted;
-    MDB_dbi leased, timers, wakes, acked, taken, jobs;
+    MDB_dbi leased, timers, wakes, acked, taken, jobs, unique;
     MDB_dbi evictable, evictable_ranks, acked_order;
     struct deleted_scopes deleted_scopes;
     struct eras eras;
@@ -80,7 +81,8 @@ struct cacheq {
     uint64_t stored_numbers[CACHEQ_NUMBERS];      /* their values in "meta" (cacheq.c) */
 
     struct buf item; /* an item or a value on its way from one record to another */
-    uint8_t item_error[LIMIT_QUEUE_ERROR_BYTES], item_from[LIMIT_KEY_BYTES]; /* of that item */
+    uint8_t item_error[LIMIT_QUEUE_ERROR_BYTES]; /* of that item */
+    uint8_t item_from[LIMIT_KEY_BYTES], item_unique[LIMIT_KEY_BYTES];
     struct worker_result deferred; /* for the waiter that gets an item */
 };
 

@@ -122,7 +122,7 @@ static int sweep_forget(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, c
     error = queue_timer_read(key, stored, &timer);
     if (error != 0 || timer.kind != QUEUE_TIMER_ITEM)
         return error;
-    return cacheq_give_back(cacheq, items_cost(&timer.item));
+    return items_leave(cacheq, txn, queue_id, &timer.item);
 }
 
 /* Returns E_NOT_FOUND if the database has nothing of the queue. */

@@ -83,6 +83,7 @@ static const struct {
     [MAP_ACKED] = {"acked", MAP_IN(MAP_VOLATILE)},
     [MAP_TAKEN] = {"taken", MAP_IN(MAP_VOLATILE)},
     [MAP_JOBS] = {"jobs", MAP_IN(MAP_VOLATILE)},
+    [MAP_UNIQUE] = {"unique", MAP_IN(MAP_VOLATILE)},
     [MAP_EVICTABLE] = {"evictable", MAP_IN(MAP_VOLATILE)},
     [MAP_EVICTABLE_RANKS] = {"evictable_ranks", MAP_IN(MAP_VOLATILE)},
     [MAP_ACKED_ORDER] = {"acked_order", MAP_IN(MAP_VOLATILE)},

@@ -38,6 +38,7 @@ enum map_database {
     MAP_ACKED,
     MAP_TAKEN,
     MAP_JOBS,
+    MAP_UNIQUE,
     MAP_EVICTABLE,
     MAP_EVICTABLE_RANKS,
     MAP_ACKED_ORDER,

@@ -4,6 +4,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
 #include "procs/gateway/api/queues.h"
@@ -124,10 +125,15 @@ static bool jobs_list_one(const struct queue_job *job, void *arg)
         return false;
     json_put_uint(out, "bytes", item->data.len);
     json_put_uint(out, "attempts", queue_item_attempts(item));
+    queues_put_priority(out, queue_number_priority(item->number));
+    if (item->unique.len > 0)
+        json_put_string(out, "unique", item->unique);
     if (item->pushed_ms != 0)
         jobs_put_span(out, "age", item->pushed_ms, list->now_ms);
     if (job->state != QUEUE_READY)
         jobs_put_span(out, "due", list->now_ms, job->until_ms);
+    if (job->since_ms != 0)
+        jobs_put_span(out, "held", job->since_ms, list->now_ms);
     if (error.len > 0)
         json_put_string(out, "error", error);
     if (item->from.len > 0 && slice_begins_with(item->from, auth_prefix(&list->request->who)))
@@ -209,11 +215,16 @@ void call_jobs_move(struct request *request)
     struct command command;
     if (!write_take(request, &command))
         return;
-    if (slice_equal(command.to, command.key)) {
-        request_refuse(request, REPLY_BAD_REQUEST, "'to' must be another queue than 'key'");
+    const bool names_jobs = json_find(params_object(request), "jobs") != NULL;
+    const bool stays = slice_equal(command.to, command.key);
+    if (stays && !names_jobs) {
+        request_refuse(
+            request, REPLY_BAD_REQUEST,
+            "'to' must be another queue than 'key', unless 'jobs' lists the jobs to make ready");
         return;
     }
-    const bool names_jobs = json_find(params_object(request), "jobs") != NULL;
+    if (stays)
+        request_need_level(request, JOBS_NOW_LEVEL);
     command.prefix = auth_prefix(&request->who);
     request->write.items = LIMIT_BATCH_ITEMS;
     if (!names_jobs || jobs_take_ids(request, &command.jobs))

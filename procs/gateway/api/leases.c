@@ -84,16 +84,26 @@ static bool leases_take_error(struct request *request, struct slice *out)
 void call_leases_nack(struct request *request)
 {
     struct command command;
-    bool counts = true;
+    bool counts = true, is_dead = false;
     if (!write_take(request, &command) || !leases_take(request, &command.leases) ||
         !leases_take_error(request, &command.error))
         return;
     const struct json_value *body = params_object(request);
     if (json_find(body, "counts") != NULL && !params_bool(request, body, "counts", &counts))
         return;
+    if (json_find(body, "dead") != NULL && !params_bool(request, body, "dead", &is_dead))
+        return;
+    if (is_dead && (command.delay_ms > 0 || !counts)) {
+        request_refuse(
+            request, REPLY_BAD_REQUEST,
+            "'dead' ends the job here, so it takes no 'delay', and 'counts' cannot be false");
+        return;
+    }
     command.refunds = !counts;
-    if (command.error.len > 0 &&
-        board_level(request->shared->board) >= command_level(COMMAND_QUEUE_NACK_ERROR))
+    if (is_dead)
+        command.operation = COMMAND_QUEUE_NACK_DEAD;
+    else if (command.error.len > 0 &&
+             board_level(request->shared->board) >= command_level(COMMAND_QUEUE_NACK_ERROR))
         command.operation = COMMAND_QUEUE_NACK_ERROR;
     else if (command.refunds)
         command.operation = COMMAND_QUEUE_NACK_REFUND;

@@ -20,6 +20,8 @@
 #define METRICS_QUOTAS_READ 20000 /* scopes of a map, with or without limits */
 #define METRICS_QUEUES 1000
 #define METRICS_QUEUES_OF_SCOPE 50
+#define METRICS_LEASES_OF_QUEUE 1000 /* that a scrape reads to find the one held longest */
+#define METRICS_LEASES 20000         /* in all; the remaining queues then share as many again */
 #define METRICS_TEXT_TYPE "text/plain; version=0.0.4; charset=utf-8"
 #define METRICS_LABELS_BYTES 192
 #define METRICS_WORDS (METRICS_BUCKETS + 1) /* of a histogram */
@@ -417,6 +419,7 @@ static void metrics_print_quotas(struct buf *out, const struct request_shared *s
 enum metrics_queue_family {
     METRICS_QUEUE_ITEMS,
     METRICS_QUEUE_OLDEST,
+    METRICS_QUEUE_HELD,
     METRICS_QUEUE_PAUSED,
     METRICS_QUEUE_DEAD,
     METRICS_QUEUE_FAMILIES
@@ -428,6 +431,8 @@ static const struct {
     [METRICS_QUEUE_ITEMS] = {"queue_items", "Items of a queue by state."},
     [METRICS_QUEUE_OLDEST] = {"queue_oldest_seconds",
                               "How long the first ready item has been ready."},
+    [METRICS_QUEUE_HELD] = {"queue_held_seconds",
+                            "The longest time for which a consumer has held a lease."},
     [METRICS_QUEUE_PAUSED] = {"queue_paused", "1 if the queue is paused."},
     [METRICS_QUEUE_DEAD] = {"queue_dead_letters", "Ready items in the dead queue of a queue."},
 };
@@ -440,6 +445,8 @@ struct metrics_queues {
     MDB_txn *txn;
     struct scope scope;
     unsigned shown, shown_of_scope;
+    unsigned leases_read, leases_end;
+    uint64_t since_ms; /* the earliest beginning of a lease of the current queue */
     int error;
 };
 
@@ -462,6 +469,41 @@ static void metrics_queue_line(struct metrics_queues *walk, enum metrics_queue_f
     metrics_text_line(&walk->lines[family], metrics_queue_families[family].name, labels, value);
 }
 
+static void metrics_queue_seconds(struct metrics_queues *walk, enum metrics_queue_family family,
+                                  const char *labels, uint64_t ms)
+{
+    CHECK(buf_printf(&walk->lines[family], "insi_%s{%s} %.15g\n",
+                     metrics_queue_families[family].name, labels,
+                     (double)(ms * NS_PER_MS) / NS_PER_S) == 0);
+}
+
+static bool metrics_note_lease(const struct queue_job *job, void *arg)
+{
+    struct metrics_queues *walk = arg;
+    if (job->since_ms != 0 && job->since_ms < walk->since_ms)
+        walk->since_ms = job->since_ms;
+    return ++walk->leases_read < walk->leases_end;
+}
+
+/* An index by the beginnings of leases would cost each pop and ack a write. So this reads the leases
+ * that end first. Short jobs are acked long before they get among these. */
+static int metrics_print_held(struct metrics_queues *walk, const struct queue_view *queue,
+                              const char *labels)
+{
+    const uint64_t now_ms = board_cluster_time_ms(walk->shared->board);
+    struct queue_place place = {0};
+    bool has_more;
+    walk->since_ms = now_ms;
+    walk->leases_end =
+        walk->leases_read + (walk->leases_read < METRICS_LEASES ? METRICS_LEASES_OF_QUEUE
+                                                                : METRICS_LEASES / METRICS_QUEUES);
+    int error = queue_scan_items(walk->map, walk->txn, queue, QUEUE_LEASED, &place,
+                                 metrics_note_lease, walk, &has_more);
+    if (error == 0)
+        metrics_queue_seconds(walk, METRICS_QUEUE_HELD, labels, now_ms - walk->since_ms);
+    return error;
+}
+
 static bool metrics_print_queue(struct slice key, const struct queue_view *queue, void *arg)
 {
     struct metrics_queues *walk = arg;
@@ -478,9 +520,9 @@ static bool metrics_print_queue(struct slice key, const struct queue_view *queue
     char *end = stpcpy(stpcpy(stpcpy(labels, "scope=\""), scope), "\"");
     end = metrics_add_label(end, "queue", key);
     if (state.knows_oldest)
-        CHECK(buf_printf(&walk->lines[METRICS_QUEUE_OLDEST], "insi_%s{%s} %.15g\n",
-                         metrics_queue_families[METRICS_QUEUE_OLDEST].name, labels,
-                         (double)(state.oldest_ms * NS_PER_MS) / NS_PER_S) == 0);
+        metrics_queue_seconds(walk, METRICS_QUEUE_OLDEST, labels, state.oldest_ms);
+    if (state.knows_oldest && board_level(walk->shared->board) >= LEASES_HELD_LEVEL)
+        walk->error = metrics_print_held(walk, queue, labels);
     metrics_queue_line(walk, METRICS_QUEUE_PAUSED, labels, state.is_paused);
     metrics_add_label(end, "state", slice_text("ready"));
     metrics_queue_line(walk, METRICS_QUEUE_ITEMS, labels, state.ready);
@@ -492,7 +534,8 @@ static bool metrics_print_queue(struct slice key, const struct queue_view *queue
         metrics_add_label(end, "dead", slice_of(queue->dead, queue->dead_len));
         metrics_queue_line(walk, METRICS_QUEUE_DEAD, labels, dead_letters);
     }
-    return ++walk->shown < METRICS_QUEUES && ++walk->shown_of_scope < METRICS_QUEUES_OF_SCOPE;
+    return walk->error == 0 && ++walk->shown < METRICS_QUEUES &&
+           ++walk->shown_of_scope < METRICS_QUEUES_OF_SCOPE;
 }
 
 /* It seeks past the other queues of a scope, and visits only scopes that have one. So its cost

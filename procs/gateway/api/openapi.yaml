@@ -119,6 +119,15 @@ components:
       description: Names an item for its whole life.
       type: string
       pattern: '^[0-9a-z]{1,80}$'
+    Priority: &Priority
+      {type: integer, minimum: -9, maximum: 9, description: A higher one is popped first.,
+       x-since: 0.5.0}
+    Unique: &Unique
+      x-since: 0.5.0
+      description: A name of up to 480 bytes, which only one job has until that is handed out.
+      type: string
+      minLength: 1
+      maxLength: 480
     Jobs: &Jobs {type: array, minItems: 1, maxItems: 1000, items: *Job}
     JobState: &JobState {type: string, enum: [ready, leased, delayed]}
     Position: &Position
@@ -1231,7 +1240,9 @@ paths:
           application/json:
             example: {key: jobs, value: 8.png}
             schema: &Push
-              {title: PushRequest, allOf: [*Item, *LockCondition], properties: {delay: *Delay}}
+              title: PushRequest
+              allOf: [*Item, *LockCondition]
+              properties: {delay: *Delay, priority: {<<: *Priority, default: 0}, unique: *Unique}
       responses:
         <<: *write_results
         '200':
@@ -1246,7 +1257,12 @@ paths:
                     title: Pushed
                     type: object
                     required: [key, new_length]
-                    properties: {key: *Key, new_length: *Count, job: *Job}
+                    properties:
+                      key: *Key
+                      new_length: *Count
+                      job: *Job
+                      existed: {type: boolean, description: That job had the name already.,
+                                x-since: 0.5.0}
         '404': *NoQueue
         '409': *LockLost
   /queue/pop:
@@ -1289,7 +1305,7 @@ paths:
                     type: object
                     properties: {value: *Value, encoding: *Encoding, index: *Index, id: *LeaseId,
                                  job: *Job, attempt: {<<: *Count, x-since: 0.2.0},
-                                 lease: {<<: *Seconds, x-since: 0.2.0}}
+                                 lease: {<<: *Seconds, x-since: 0.2.0}, priority: *Priority}
                 properties:
                   items: {type: array, items: *PoppedItem, description: If the pop has `count`.,
                           x-since: 0.2.0}
@@ -1350,7 +1366,14 @@ paths:
                          x-since: 0.4.0}
                 error: {type: string, maxLength: 1024, description: 'Why, in at most 1024 bytes.',
                         x-since: 0.4.0}
-      responses: *settled
+                dead: {type: boolean, default: false, description: Make it a dead letter at once.,
+                       x-since: 0.5.0}
+      responses:
+        <<: *settled
+        '409':
+          description: The lease is lost, or the queue has no `dead` queue.
+          content: {application/json: {schema: {title: NackError, allOf: [*Error], properties: {
+            error_type: {enum: [LEASE_LOST, CONFLICT]}, reason: {enum: [no_dead]}}}}}
   /queue/extend:
     post:
       <<: *write
@@ -1375,9 +1398,10 @@ paths:
       operationId: moveJobs
       x-since: 0.4.0
       tags: [queues]
-      summary: Move jobs to another queue, or retry dead letters
+      summary: Move jobs to another queue, make them ready now, or retry dead letters
       description: >-
         Without `jobs` it moves the first 1000 ready items, and without `to` each to its `from`.
+        Since 0.5.0, `to` may be `key` itself: the delayed and leased `jobs` then become ready.
         Repeat it while `more` is true, each time with a new idempotency key.
       requestBody:
         required: true
@@ -1487,8 +1511,11 @@ paths:
                         encoding: *Encoding
                         bytes: {<<: *Count, description: The size of the value.}
                         attempts: *Count
+                        priority: *Priority
+                        unique: *Unique
                         age: {<<: *Seconds, description: Since the push.}
                         due: {<<: *Seconds, description: Until the lease or delay ends.}
+                        held: {<<: *Seconds, description: Since the lease began., x-since: 0.5.0}
                         error: {type: string, description: Why the last attempt failed.}
                         from: {<<: *Key, description: The queue that a dead letter came from.}
         '404': *NoQueue
@@ -1513,7 +1540,7 @@ paths:
                   length: *Count
                   leased: {<<: *Count, x-since: 0.2.0}
                   delayed: {<<: *Count, x-since: 0.2.0}
-                  oldest: {<<: *Seconds, description: How long the first ready item has been ready.,
+                  oldest: {<<: *Seconds, description: The longest wait in any priority.,
                            x-since: 0.4.0}
                   paused: *paused
         '404': *NoQueue
@@ -1834,7 +1861,7 @@ paths:
           description: A check or a call was refused.
           content: {application/json: {schema: {title: RefusedError, allOf: [*Error], properties: {
             error_type: {enum: [CONFLICT, NOT_A_NUMBER, OVERFLOW, LOCK_LOST, LEASE_LOST]},
-            reason: {enum: [exists, missing, differs, below_zero, held]}}}}}
+            reason: {enum: [exists, missing, differs, below_zero, held, no_dead]}}}}}
 
   /pipeline:
     post:

@@ -1,6 +1,8 @@
 /* queues.c - queues: first in, first out, each item to one pop. */
 #include "procs/gateway/api/queues.h"
 
+#include <stdio.h>
+
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/version.h"
@@ -266,12 +268,35 @@ void call_queues_new(struct request *request)
     write_propose(request, &command);
 }
 
+/* "priority" and "unique". The name is no key, so it need not have the token's prefix. */
+static bool queues_take_options(struct request *request, struct command *command)
+{
+    const struct json_value *priority = json_find(params_object(request), "priority");
+    const struct json_value *unique = json_find(params_object(request), "unique");
+    if (priority != NULL)
+        command->priority = json_is(priority, JSON_KIND_INTEGER) ? priority->integer : INT64_MAX;
+    if (command->priority < -LIMIT_QUEUE_PRIORITY || command->priority > LIMIT_QUEUE_PRIORITY) {
+        if (!params_refuse_quoted(request, priority, "priority", "a number"))
+            request_refuse(request, REPLY_BAD_REQUEST,
+                           "'priority' must be an integer from -9 to 9");
+        return false;
+    }
+    if (unique == NULL || (json_text(unique, &command->unique) && command->unique.len > 0 &&
+                           command->unique.len <= LIMIT_KEY_BYTES))
+        return true;
+    request_refuse(request, REPLY_BAD_REQUEST,
+                   "'unique' must be a name: a string of 1 to 480 bytes");
+    return false;
+}
+
 void call_queues_push(struct request *request)
 {
     struct command command;
-    if (!write_take(request, &command))
+    if (!write_take(request, &command) || !queues_take_options(request, &command))
         return;
-    if (command.delay_ms > 0)
+    if (command.priority != 0 || command.unique.len > 0)
+        command.operation = COMMAND_QUEUE_PUSH_JOB;
+    else if (command.delay_ms > 0)
         command.operation = COMMAND_QUEUE_DELAY;
     write_propose(request, &command);
 }
@@ -285,6 +310,15 @@ void queues_put_job(struct buf *out, const struct job_id *job)
     json_put_text(out, "job", text);
 }
 
+void queues_put_priority(struct buf *out, int8_t priority)
+{
+    char text[sizeof("-128")];
+    if (priority == 0)
+        return;
+    snprintf(text, sizeof(text), "%d", priority);
+    json_put_raw(out, "priority", slice_text(text));
+}
+
 void call_queues_pushed(struct request *request, const struct inflight_outcome *outcome)
 {
     struct job_id job;
@@ -293,6 +327,8 @@ void call_queues_pushed(struct request *request, const struct inflight_outcome *
     json_put_string(out, "key", request->write.key);
     json_put_raw(out, "new_length", pushed_split(outcome->detail, &job));
     queues_put_job(out, &job);
+    if (pushed_existed(outcome->detail))
+        json_put_bool(out, "existed", true);
     write_put_index(request, out, outcome->index);
     json_end(out);
     response_ok(request);
@@ -322,6 +358,7 @@ static void queues_put_item(const struct request *request, struct buf *out,
 {
     long_answer_put_value(request->long_answer, out, "value", item->value);
     write_put_index(request, out, index);
+    queues_put_priority(out, item->priority);
     if (item->lease_ms == 0)
         return;
     leases_put_id(out, "id", &item->id);

@@ -13,7 +13,7 @@ void queues_refuse_missing(struct request *request, struct slice key);
 
 struct queues_state {
     uint64_t ready, leased, delayed;
-    uint64_t oldest_ms; /* for how long the first ready item has been ready; 0: there is none */
+    uint64_t oldest_ms; /* as queue_ready_since (shm/queue_items.h) finds it; 0: none is ready */
     bool knows_oldest;  /* not below level 3, and not before the node knows cluster time */
     bool is_paused;
 };
@@ -29,5 +29,7 @@ uint64_t queues_item_version(const struct queue_item *item);
 
 /* Adds "job" to an open object, unless the item has none. */
 void queues_put_job(struct buf *out, const struct job_id *job);
+/* Adds "priority" to an open object, unless it is 0. */
+void queues_put_priority(struct buf *out, int8_t priority);
 
 #endif

@@ -91,6 +91,8 @@
 #define EXISTS CONFLICT(EXISTS, "the key already exists")
 #define DIFFERS CONFLICT(DIFFERS, "the key does not have the expected value")
 #define BELOW_ZERO CONFLICT(BELOW_ZERO, "the counter would fall below 0")
+#define NO_DEAD \
+    CONFLICT(NO_DEAD, "the queue has no 'dead' queue; set one with /queue/new")
 #define REPLACED \
     CONFLICT(REPLACED, "a request with the same Idempotency-Key waits instead of this one")
 
@@ -208,14 +210,15 @@ static const struct route routes_table[] = {
      TAKES("prefix", "limit", "after", "offset")},
 
     {"/queue/push", WRITES, QUEUES, COMMAND(QUEUE_PUSH, KEY, VALUE, DELAY), KEEPS,
-     .handle = call_queues_push, .applied = call_queues_pushed, IF_LOCK},
+     .handle = call_queues_push, .applied = call_queues_pushed, IF_LOCK,
+     ALSO("priority", "unique")},
     {"/queue/pop", POPS, QUEUES, COMMAND(QUEUE_TAKE, KEY, WAIT, LEASE, COUNT),
      ANSWER(ITS_KEY, TEXT("value"), ITS_INDEX), .handle = call_queues_pop,
      .applied = call_queues_popped, REPLACED},
     {"/queue/ack", WRITES, QUEUES, COMMAND(QUEUE_ACK, KEY), .handle = call_leases_settle,
      .applied = call_leases_settled, ALSO("id", "ids")},
     {"/queue/nack", WRITES, QUEUES, COMMAND(QUEUE_NACK, KEY, DELAY), .handle = call_leases_nack,
-     .applied = call_leases_settled, ALSO("id", "ids", "counts", "error")},
+     .applied = call_leases_settled, ALSO("id", "ids", "counts", "error", "dead"), NO_DEAD},
     {"/queue/extend", WRITES, QUEUES,
      COMMAND(QUEUE_EXTEND, KEY,
              FIELD("lease", WRITE_SECONDS, lease_ms, false, 0, LIMIT_LEASE_MS, 1)),

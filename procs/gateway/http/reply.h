@@ -56,6 +56,7 @@
     X(CONFLICT, BELOW_ZERO, "below_zero")                                                          \
     X(CONFLICT, HELD, "held")                                                                      \
     X(CONFLICT, REPLACED, "replaced")                                                              \
+    X(CONFLICT, NO_DEAD, "no_dead")                                                                \
     X(CONFLICT, CLUSTER, "cluster")                                                                \
     X(NOT_FOUND, KEY, "key")                                                                       \
     X(NOT_FOUND, PATH, "path")

@@ -1,6 +1,6 @@
 /* Random commands on three queues, next to a slow and simple model. After each one, the queues must
  * list exactly the jobs that the model has, with all their fields, and count their bytes. A run
- * begins at level 2, so it continues with the records of 0.3.0. */
+ * begins at level 2, so it continues with the records of 0.3.0, and later with those of 0.4.0. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -13,7 +13,8 @@
 
 #define SEEDS 8
 #define JOBS 120
-#define OLD_JOBS 25 /* then the level is raised */
+#define OLD_JOBS 25                /* then the level is raised */
+#define PLAIN_JOBS (30 + 6 * seed) /* then it is raised to 4 */
 #define ATTEMPTS 2
 #define WAITERS 3
 #define PAGE 3
@@ -31,18 +32,22 @@ static struct queue {
 } queues[QUEUES];
 
 static struct job {
-    const char *error; /* NULL: none */
-    struct job_id id;  /* of an old one: zeros until a list has shown it */
+    const char *error;  /* NULL: none */
+    const char *unique; /* NULL: none */
+    struct job_id id;   /* of an old one: zeros until a list has shown it */
     struct lease_id lease;
     uint64_t number, pushed_ms, ready_ms, until_ms;
     enum queue_state state;
+    int priority;
     unsigned queue, attempts, dead_attempts;
     unsigned rank; /* which of those that are due in a queue come first */
-    bool is_gone, is_fresh /* delayed by its push */, has_moved, has_from;
+    bool is_gone, is_fresh /* delayed by its push */, has_moved, has_from, keeps_cost;
 } jobs[JOBS];
 
 static const char lease_ended[] = "lease ended";
 static unsigned job_count, seed, served, moved_count, removed_count, buried_count;
+static unsigned merged_count, hurried_count;
+static bool is_level_4;
 static uint64_t raised_ms; /* 0: not yet */
 static struct rng rng;
 
@@ -68,9 +73,14 @@ static bool is_in(const struct job *job, unsigned queue, enum queue_state state)
     return !job->is_gone && job->queue == queue && job->state == state;
 }
 
+/* Timers of one moment are in the order of their keys. */
 static bool comes_before(const struct job *a, const struct job *b)
 {
-    return a->until_ms != b->until_ms ? a->until_ms < b->until_ms : a->number < b->number;
+    if (a->until_ms != b->until_ms)
+        return a->until_ms < b->until_ms;
+    if (a->state == QUEUE_READY && a->priority != b->priority)
+        return a->priority > b->priority;
+    return queue_number_with(a->number, a->priority) < queue_number_with(b->number, b->priority);
 }
 
 /* The job that follows `after` in a list; NULL stands for its beginning and its end. */
@@ -89,6 +99,8 @@ static void hold(struct job *job, enum queue_state state, uint64_t ms)
 {
     job->state = state;
     job->until_ms = now_ms + ms;
+    if (state == QUEUE_LEASED)
+        job->unique = NULL;
     job->rank = raised_ms == 0 ? 1 : state == QUEUE_DELAYED ? 0 : 2;
 }
 
@@ -119,13 +131,22 @@ static void send_to(struct job *job, unsigned queue)
     job->attempts = 0;
     job->is_fresh = false;
     job->has_moved = raised_ms != 0;
+    job->keeps_cost = is_level_4 && job->pushed_ms == 0;
     make_ready(job);
 }
 
-static void fail_attempt(struct job *job, const char *error, uint64_t delay_ms)
+static void end_wait(struct job *job)
+{
+    if (job->is_fresh)
+        send_to(job, job->queue);
+    else
+        make_ready(job);
+}
+
+static void fail_attempt(struct job *job, const char *error, uint64_t delay_ms, bool is_dead)
 {
     job->error = raised_ms != 0 ? error : NULL;
-    if (job->queue == WORK && job->attempts >= ATTEMPTS) {
+    if (is_dead || (job->queue == WORK && job->attempts >= ATTEMPTS)) {
         job->has_from = raised_ms != 0;
         job->dead_attempts = raised_ms != 0 ? job->attempts : 0;
         buried_count++;
@@ -176,6 +197,7 @@ static unsigned note_leases(struct slice detail)
     for (; popped_next(&detail, &popped); count++) {
         struct job *job = job_of(popped.value);
         EXPECT(job->state == QUEUE_LEASED && popped.attempt == job->attempts);
+        EXPECT(popped.priority == job->priority);
         check_id(job, &popped.job);
         job->lease = popped.id;
     }
@@ -220,12 +242,10 @@ static void pass_time(void)
     now_ms += rng_below(&rng, 60);
     (void)renew(SESSION_A);
     for (struct job *job; (job = first_due()) != NULL;) {
-        if (job->is_fresh)
-            send_to(job, job->queue);
-        else if (job->state == QUEUE_DELAYED)
-            make_ready(job);
+        if (job->state == QUEUE_DELAYED)
+            end_wait(job);
         else
-            fail_attempt(job, lease_ended, 0);
+            fail_attempt(job, lease_ended, 0, false);
     }
     while (cacheq.wake_ms <= now_ms) {
         (void)wake();
@@ -233,16 +253,53 @@ static void pass_time(void)
     }
 }
 
+static void merge(struct job *job, const struct command *push)
+{
+    const bool is_earlier = now_ms + push->delay_ms < job->until_ms;
+    struct job_id id;
+    job->has_moved |= is_earlier || push->priority > job->priority;
+    job->priority = push->priority > job->priority ? (int)push->priority : job->priority;
+    if (is_earlier && push->delay_ms == 0)
+        end_wait(job);
+    else if (is_earlier)
+        job->until_ms = now_ms + push->delay_ms;
+    const struct slice detail = run(*push);
+    (void)pushed_split(detail, &id);
+    EXPECT(pushed_existed(detail) && job_id_equal(&id, &job->id));
+    merged_count++;
+}
+
 static void push_one(unsigned queue)
 {
+    static const char *const uniques[] = {NULL, NULL, "a", "another"};
+    static const int priorities[] = {-9, -1, 0, 0, 1, 9};
+    const bool has_options = is_level_4 && !chance(4);
+    const char *unique = has_options ? uniques[rng_below(&rng, 4)] : NULL;
     struct command command = command_for(COMMAND_QUEUE_DELAY, names[queue]);
     struct job *job = &jobs[job_count];
     struct job_id id;
     char value[16];
-    snprintf(value, sizeof(value), "%03u", job_count++);
+    snprintf(value, sizeof(value), "%03u", job_count);
     command.value = slice_text(value);
-    command.delay_ms = queue != DEAD && chance(3) ? rng_between(&rng, 1, 400) : 0;
+    command.delay_ms =
+        queue != DEAD && chance(unique != NULL ? 2 : 3) ? rng_between(&rng, 1, 400) : 0;
+    if (has_options) {
+        command.operation = COMMAND_QUEUE_PUSH_JOB;
+        command.priority = priorities[rng_below(&rng, 6)];
+        command.unique = slice_text(unique != NULL ? unique : "");
+    } else if (command.delay_ms == 0) {
+        command.operation = COMMAND_QUEUE_PUSH;
+    }
+    EACH_JOB (other) {
+        if (unique != NULL && other->unique == unique && is_in(other, queue, other->state)) {
+            merge(other, &command);
+            return;
+        }
+    }
+    job_count++;
     *job = (struct job){.queue = queue,
+                        .unique = unique,
+                        .priority = (int)command.priority,
                         .number = queues[queue].next_number++,
                         .pushed_ms = raised_ms != 0 ? now_ms : 0,
                         .is_fresh = command.delay_ms > 0};
@@ -250,10 +307,11 @@ static void push_one(unsigned queue)
         hold(job, QUEUE_DELAYED, command.delay_ms);
         job->rank = 0;
     } else {
-        command.operation = COMMAND_QUEUE_PUSH;
         make_ready(job);
     }
-    (void)pushed_split(run(command), &id);
+    const struct slice detail = run(command);
+    EXPECT(!pushed_existed(detail));
+    (void)pushed_split(detail, &id);
     check_id(job, &id);
 }
 
@@ -287,7 +345,7 @@ static void settle_in_model(struct job *job, const struct command *command)
     } else if (command->operation == COMMAND_QUEUE_EXTEND) {
         hold(job, QUEUE_LEASED, command->lease_ms);
     } else if (!command->refunds) {
-        fail_attempt(job, error, command->delay_ms);
+        fail_attempt(job, error, command->delay_ms, command->operation == COMMAND_QUEUE_NACK_DEAD);
     } else {
         job->attempts--;
         job->error = error != NULL ? error : job->error;
@@ -301,10 +359,11 @@ static void settle_in_model(struct job *job, const struct command *command)
 static void settle_some(unsigned queue)
 {
     static const enum command_operation operations[] = {
-        COMMAND_QUEUE_ACK, COMMAND_QUEUE_EXTEND, COMMAND_QUEUE_NACK, COMMAND_QUEUE_NACK_ERROR,
-        COMMAND_QUEUE_NACK_ERROR};
+        COMMAND_QUEUE_ACK,        COMMAND_QUEUE_EXTEND,     COMMAND_QUEUE_NACK,
+        COMMAND_QUEUE_NACK_ERROR, COMMAND_QUEUE_NACK_ERROR, COMMAND_QUEUE_NACK_DEAD};
     static const char *const errors[] = {"", "why", "a longer reason"};
-    const enum command_operation operation = operations[rng_below(&rng, raised_ms != 0 ? 5 : 3)];
+    const enum command_operation operation =
+        operations[rng_below(&rng, raised_ms != 0 ? 5 + is_level_4 : 3)];
     struct lease_id ids[2];
     struct job *chosen[2];
     unsigned count = 0;
@@ -319,9 +378,12 @@ static void settle_some(unsigned queue)
     struct command command = settle_command(operation, names[queue], ids, count);
     command.lease_ms = rng_between(&rng, 1, 300);
     command.delay_ms = chance(2) ? rng_between(&rng, 1, 300) : 0;
-    if (operation == COMMAND_QUEUE_NACK_ERROR) {
+    if (operation == COMMAND_QUEUE_NACK_ERROR || operation == COMMAND_QUEUE_NACK_DEAD)
         command.error = slice_text(errors[rng_below(&rng, 3)]);
-        command.refunds = chance(3);
+    command.refunds = operation == COMMAND_QUEUE_NACK_ERROR && chance(3);
+    if (operation == COMMAND_QUEUE_NACK_DEAD && queue != WORK) {
+        EXPECT(apply(&command) == E_CONFLICT);
+        return;
     }
     for (unsigned i = 0; i < count; i++)
         settle_in_model(chosen[i], &command);
@@ -368,6 +430,30 @@ static void remove_some(unsigned queue)
         expect_lost(queue, found[removed]);
 }
 
+/* A move to the same queue. */
+static void hurry_some(unsigned queue)
+{
+    struct job_id ids[4];
+    struct job *found[5], before[4];
+    const struct command command =
+        move_command(names[queue], names[queue], ids, choose_jobs(queue, ids, found));
+    unsigned moved = 0;
+    if (!is_level_4) {
+        EXPECT(apply(&command) == E_BAD_COMMAND);
+        return;
+    }
+    for (struct job **job = found; *job != NULL; job++) {
+        if ((*job)->state == QUEUE_READY)
+            continue;
+        before[moved++] = **job;
+        end_wait(*job);
+    }
+    EXPECT(bytes_get_u64(run(command).data) == moved);
+    hurried_count += moved;
+    while (moved-- > 0)
+        expect_lost(queue, &before[moved]);
+}
+
 static void move_some(unsigned queue)
 {
     const bool is_retry = queue == DEAD && chance(2);
@@ -383,15 +469,21 @@ static void move_some(unsigned queue)
     }
     const struct command command =
         move_command(names[queue], is_retry ? "" : names[to], ids, count);
-    for (struct job **job = found; is_retry && *job != NULL; job++) {
-        if (!(*job)->has_from) {
-            EXPECT(apply(&command) == E_NO_ORIGIN);
-            return;
-        }
+    unsigned kept = 0, skipped = 0;
+    for (struct job **job = found; *job != NULL; job++) {
+        if (is_retry && !(*job)->has_from)
+            skipped++;
+        else
+            found[kept++] = *job;
+    }
+    found[kept] = NULL;
+    if (skipped > 0 && (!is_level_4 || count > 0 || kept == 0)) {
+        EXPECT(apply(&command) == E_NO_ORIGIN);
+        return;
     }
     const struct job first = found[0] != NULL ? *found[0] : (struct job){0};
     for (; found[moved] != NULL; moved++) {
-        found[moved]->error = NULL;
+        found[moved]->error = found[moved]->unique = NULL;
         found[moved]->has_from = false;
         found[moved]->dead_attempts = 0;
         send_to(found[moved], to);
@@ -436,11 +528,26 @@ static bool compare_item(const struct queue_job *found, void *arg)
     EXPECT(job == job_of(item->data));
     check_id(job, &item->job);
     EXPECT(found->state == job->state && found->until_ms == job->until_ms);
-    EXPECT(item->pushed_ms == job->pushed_ms);
+    EXPECT(item->pushed_ms == job->pushed_ms &&
+           queue_number_priority(item->number) == job->priority);
+    EXPECT(slice_equal(item->unique, slice_text(job->unique != NULL ? job->unique : "")));
     EXPECT(queue_item_attempts(item) == (job->attempts > 0 ? job->attempts : job->dead_attempts));
     EXPECT(slice_equal(queue_item_error(item), slice_text(job->error != NULL ? job->error : "")));
     EXPECT(slice_equal(item->from, slice_text(job->has_from ? names[WORK] : "")));
     return true;
+}
+
+/* Of the first job of each priority. */
+static uint64_t earliest_ready_ms(unsigned queue)
+{
+    uint64_t earliest_ms = 0;
+    for (const struct job *last = NULL, *job; (job = next_job(queue, QUEUE_READY, last)) != NULL;
+         last = job) {
+        const uint64_t ms = job->ready_ms != 0 ? job->ready_ms : raised_ms;
+        if (last == NULL || (job->priority != last->priority && ms < earliest_ms))
+            earliest_ms = ms;
+    }
+    return earliest_ms;
 }
 
 static void compare_queue(unsigned number)
@@ -469,9 +576,8 @@ static void compare_queue(unsigned number)
     EXPECT(queue.tail - queue.head == counts[QUEUE_READY] && queue.leased == counts[QUEUE_LEASED] &&
            queue.delayed == counts[QUEUE_DELAYED]);
     EXPECT(queue.waiters == queues[number].waiters && queue.is_paused == queues[number].is_paused);
-    const struct job *first = next_job(number, QUEUE_READY, NULL);
     EXPECT(queue_ready_since(applier.map, txn, &queue, &since_ms) == 0);
-    EXPECT(since_ms == (first == NULL ? 0 : first->ready_ms != 0 ? first->ready_ms : raised_ms));
+    EXPECT(since_ms == earliest_ready_ms(number));
     end_reading();
 }
 
@@ -481,8 +587,10 @@ static uint64_t size_of(const struct job *job)
     const bool has_text = job->error != NULL && job->error != lease_ended;
     return strlen("000") + 64 + (has_text ? strlen(job->error) : 0) +
            (job->has_from ? strlen(names[WORK]) : 0) +
-           (job->has_moved || (job->is_fresh && job->pushed_ms != 0) ? 64 : 0) +
-           (job->state != QUEUE_READY && !job->is_fresh ? 64 : 0);
+           (job->unique != NULL ? 2 * strlen(job->unique) + 128
+            : (job->has_moved && !job->keeps_cost) || (job->is_fresh && job->pushed_ms != 0) ? 64
+                                                                                             : 0) +
+           (job->state != QUEUE_READY && (!job->is_fresh || job->has_moved) ? 64 : 0);
 }
 
 /* The sum of what the records of a database cost. */
@@ -504,14 +612,16 @@ static uint64_t recount(enum map_database database)
 
 static void compare_bytes(void)
 {
-    uint64_t bytes = QUEUES * (strlen(names[0]) + QUEUE_BYTES) + strlen(names[DEAD]), moved = 0;
+    uint64_t bytes = QUEUES * (strlen(names[0]) + QUEUE_BYTES) + strlen(names[DEAD]);
+    uint64_t moved = 0, named = 0;
     sweep_all();
     EACH_JOB (job) {
         bytes += job->is_gone ? 0 : size_of(job);
         moved += !job->is_gone && job->has_moved;
+        named += !job->is_gone && job->unique != NULL;
     }
     EXPECT(cacheq.used_bytes == bytes + recount(MAP_ACKED));
-    EXPECT(count(cacheq.jobs) == moved);
+    EXPECT(count(cacheq.jobs) == moved && count(cacheq.unique) == named);
     EXPECT(quota_used() == recount(MAP_QUEUES) + recount(MAP_ITEMS) + recount(MAP_LEASED) +
                                recount(MAP_QUEUE_TIMERS));
 }
@@ -521,7 +631,7 @@ static void compare_bytes(void)
 static void do_something(void)
 {
     const unsigned queue = chance(2) ? WORK : (unsigned)rng_below(&rng, QUEUES);
-    const uint64_t choice = rng_below(&rng, job_count > OLD_JOBS ? 60 : 48);
+    const uint64_t choice = rng_below(&rng, job_count > OLD_JOBS ? 63 : 48);
     if (choice < 10)
         pass_time();
     else if (choice < 22)
@@ -536,6 +646,8 @@ static void do_something(void)
         remove_some(queue);
     else if (choice < 59)
         pause_or_resume(queue);
+    else if (choice < 62)
+        hurry_some(queue);
     else
         purge_one(queue);
 }
@@ -549,6 +661,7 @@ static void run_seed(void)
     memset(queues, 0, sizeof(queues));
     job_count = 0;
     raised_ms = 0;
+    is_level_4 = false;
     raise_to(2);
     cr_assert_eq(queue_set(names[WORK], 0, ATTEMPTS, names[DEAD]), 0);
     cr_assert_eq(queue_new(names[PARK]), 0);
@@ -558,6 +671,9 @@ static void run_seed(void)
         if (job_count == OLD_JOBS && raised_ms == 0) {
             raise_to(JOB_ID_LEVEL);
             raised_ms = now_ms;
+        } else if (job_count == PLAIN_JOBS && !is_level_4) {
+            raise_to(JOBS_NOW_LEVEL);
+            is_level_4 = true;
         } else {
             do_something();
         }
@@ -580,4 +696,5 @@ Test(job_model, every_job_is_where_the_model_has_it)
         run_seed();
     cr_assert(moved_count > 100 && removed_count > 20 && buried_count > 20, "%u %u %u", moved_count,
               removed_count, buried_count);
+    cr_assert(merged_count > 40 && hurried_count > 20, "%u %u", merged_count, hurried_count);
 }

@@ -99,6 +99,8 @@ static enum command_operation some_operation(bool is_call)
         return seldom[rng_below(&rng, sizeof(seldom) / sizeof(seldom[0]))];
     if (level >= EVICTION_LEVEL && chance(10))
         return COMMAND_CACHE_SET_EVICTABLE;
+    if (level >= JOBS_NOW_LEVEL && chance(5))
+        return chance(4) ? COMMAND_QUEUE_NACK_DEAD : COMMAND_QUEUE_PUSH_JOB;
     if (!is_call && chance(4))
         return alone[rng_below(&rng, sizeof(alone) / sizeof(alone[0]))];
     return calls[rng_below(&rng, sizeof(calls) / sizeof(calls[0]))];
@@ -119,6 +121,8 @@ static void make_call(struct step *step, unsigned place)
     command->wait_ms = is_call ? 0 : rng_below(&rng, 3) * 700;
     command->lease_ms = rng_below(&rng, 8) * 50;
     command->delay_ms = rng_below(&rng, 3) * 100;
+    command->priority = (int64_t)rng_below(&rng, 3) - 1;
+    command->unique = slice_of(text, rng_below(&rng, 3));
     command->count = rng_between(&rng, 1, 3);
     command->max_attempts = rng_below(&rng, 3);
     command->dead = slice_text(some_name());
@@ -180,9 +184,9 @@ static void follow(void)
 /* Covers the results so far, and the records of queues. */
 static uint64_t checksum(void)
 {
-    const MDB_dbi databases[] = {cacheq.queues,      cacheq.items,    cacheq.leased, cacheq.timers,
-                                 cacheq.wakes,       cacheq.acked,    cacheq.taken,  cacheq.jobs,
-                                 cacheq.acked_order, cacheq.evictable};
+    const MDB_dbi databases[] = {cacheq.queues,      cacheq.items,     cacheq.leased, cacheq.timers,
+                                 cacheq.wakes,       cacheq.acked,     cacheq.taken,  cacheq.jobs,
+                                 cacheq.acked_order, cacheq.evictable, cacheq.unique};
     uint64_t sum = applier.state_hash + cacheq.used_bytes + quota_used();
     MDB_txn *txn = begin_reading(NULL, NULL);
     for (size_t i = 0; i < sizeof(databases) / sizeof(databases[0]); i++) {
@@ -207,7 +211,7 @@ static void expect_that_deletes_free_all(void)
     cr_assert_eq(cacheq.used_bytes + cacheq.leased_count + quota_used(), 0);
     cr_assert_eq(count(cacheq.leased) + count(cacheq.timers) + count(cacheq.wakes), 0);
     cr_assert_eq(count(cacheq.acked) + count(cacheq.taken) + count(cacheq.jobs), 0);
-    cr_assert_eq(cacheq_spare_bytes(&cacheq) + count(cacheq.acked_order), 0);
+    cr_assert_eq(cacheq_spare_bytes(&cacheq) + count(cacheq.acked_order) + count(cacheq.unique), 0);
 }
 
 Test(job_replicas, they_agree_on_any_log_and_count_every_byte)
