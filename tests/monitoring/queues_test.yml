@@ -1,5 +1,5 @@
-# `promtool test rules` runs this (tests/system/test_monitoring.py): which queues are stalled, and
-# which hold dead letters.
+# `promtool test rules` runs this (tests/system/test_monitoring.py): which queues are stalled, which
+# hold dead letters, and which have a job that hangs.
 rule_files: [../../monitoring/alerts.yml]
 evaluation_interval: 1m
 
@@ -108,3 +108,29 @@ tests:
       - expr: ALERTS{scope="s",alertstate="pending"}
         eval_time: 20m
         exp_samples: []
+
+  # One job hangs until minute 80. Other jobs take half an hour each. Node c is cut off, so it still
+  # has a lease that was settled long ago.
+  - interval: 1m
+    input_series:
+      - {series: 'insi_raft_is_leader{job="insi",instance="a"}', values: "1x90"}
+      - {series: 'insi_raft_is_leader{job="insi",instance="c"}', values: "0x90"}
+      - {series: 'insi_raft_has_leader{job="insi",instance="c"}', values: "0x90"}
+      - series: 'insi_queue_held_seconds{job="insi",instance="a",scope="s",queue="hung"}'
+        values: "0+60x79 0x10"
+      - series: 'insi_queue_held_seconds{job="insi",instance="a",scope="s",queue="slow"}'
+        values: "0+60x29 0+60x29 0+60x30"
+      - series: 'insi_queue_held_seconds{job="insi",instance="c",scope="s",queue="old"}'
+        values: "0+60x90"
+    alert_rule_test:
+      - {eval_time: 60m, alertname: InsiJobHangs, exp_alerts: []}
+      - eval_time: 70m
+        alertname: InsiJobHangs
+        exp_alerts:
+          - exp_labels: {severity: warning, job: insi, scope: s, queue: hung}
+            exp_annotations:
+              summary: A job of the queue hung of INSI does not end
+              description: >-
+                A consumer has held it for 1h 10m 0s. Its scope is s. See "A job does not end" in
+                docs/operations/runbook.md.
+      - {eval_time: 86m, alertname: InsiJobHangs, exp_alerts: []}

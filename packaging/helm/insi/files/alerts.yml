@@ -148,6 +148,25 @@ groups:
             Its first item has waited for {{ $value | humanizeDuration }}. Its scope is
             {{ $labels.scope }}. See "Nobody works on a queue" in docs/operations/runbook.md.
 
+      # A consumer that hangs keeps extending its lease, so no attempt fails and nothing else fires.
+      # With very many leases, not every scrape sees the longest one.
+      - alert: InsiJobHangs
+        expr: >-
+          max by (job, scope, queue) (
+            max_over_time(insi_queue_held_seconds[5m]) > 3600
+            and on (job, instance) (
+              insi_raft_is_leader == 1
+              or (insi_raft_has_leader == 1 unless on (job) insi_raft_is_leader == 1)
+            )
+          )
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A job of the queue {{ $labels.queue }} of INSI does not end"
+          description: >-
+            A consumer has held it for {{ $value | humanizeDuration }}. Its scope is
+            {{ $labels.scope }}. See "A job does not end" in docs/operations/runbook.md.
+
       - alert: InsiSubscribersAtLimit
         expr: >-
           insi_subscribers + insi_watchers > 0.9 * insi_subscribers_limit
