@@ -3,6 +3,7 @@
     pages     a page of items, a removal by job and a purge, with few jobs and with many
     others    how long other clients wait beside these calls, and while memory is freed
     speed     push, pop and ack; with --against, in turn with another build
+    priority  pops of urgent jobs, above few and many jobs of a lower priority
     batchget  /batchget of 100 keys, next to 100 GETs
     prefix    deleting many keys by their prefix
 
@@ -95,8 +96,8 @@ class Queue:
         expect(self.client.queue_new(QUEUE, **settings), 200)
         self.empty_bytes = use(self.client, "queue_bytes")
 
-    def fill(self, count: int, state: str = "ready") -> None:
-        push = {"call": "/queue/push", "key": QUEUE, "value": VALUE}
+    def fill(self, count: int, state: str = "ready", **fields: int) -> None:
+        push = {"call": "/queue/push", "key": QUEUE, "value": VALUE} | fields
         push |= {"delay": DAY} if state == "delayed" else {}
 
         def send(client: Client, batch: list[str]) -> Answer:
@@ -219,6 +220,23 @@ def measure_speed(table: Table, options: argparse.Namespace) -> None:
             compare(f"{what} in turn", call, queues)
 
 
+def measure_priority(table: Table, options: argparse.Namespace) -> None:
+    """A pop takes a whole batch, or the round trip would hide what an item costs."""
+
+    def pop_ms(queue: Queue) -> float:
+        queue.fill(BATCH, priority=1)
+        return timed_ms(partial(queue.client.pop, QUEUE, count=BATCH))
+
+    with serving() as small, serving() as large:
+        queues = Queue(small), Queue(large)
+        for queue, count in zip(queues, (FEW, options.size), strict=True):
+            queue.fill(count // 2)
+            queue.fill(count // 2, priority=-1)
+        few, many = zip(*([pop_ms(queue) for queue in queues] for _ in range(SAMPLES)), strict=True)
+    table.add(f"pop of {BATCH} jobs, above {FEW:,} lower ones", statistics.median(few), "ms")
+    add_comparison(table, f"above {options.size:,}", many, few, "ms", target_ratio="<= 1.2")
+
+
 def measure_batchget(table: Table, options: argparse.Namespace) -> None:
     """wrk asks, because a Python client would take most of the time of a GET."""
     with serving() as cluster, contextlib.closing(cluster.tenant("bench")) as client:
@@ -253,6 +271,7 @@ PARTS = {
     "pages": measure_pages,
     "others": measure_others,
     "speed": measure_speed,
+    "priority": measure_priority,
     "batchget": measure_batchget,
     "prefix": measure_prefix,
 }
