@@ -192,3 +192,96 @@ def test_runs_of_a_schedule_never_overlap_and_outlast_any_exception(db):
     with db.every("tick", timedelta(milliseconds=10), task), db.every("tick", 0.01, task):
         until(lambda: len(marks) >= 8)
     assert marks == ["begin", "end"] * (len(marks) // 2)
+
+
+@pytest.mark.parametrize("way", ["return", "ack", "tx", "extend", "postpone"])
+def test_a_handler_that_has_timed_out_can_do_nothing_more(db, way):
+    def handle(job):
+        tx = db.tx().ack(job).set("k", "v")
+        job.tx.set("k", "v")
+        assert job.lost.wait(30)
+        ways = {"ack": job.ack, "tx": tx.commit, "extend": job.extend}
+        if way != "return":
+            with pytest.raises(insi.LeaseLost, match="timed out"):
+                ways.get(way, lambda: job.postpone(0))()
+        ended.set()
+        return "late"
+
+    ended, jobs = threading.Event(), db.queue("q", results=600)
+    job_id = jobs.push("x")
+    with jobs.worker(handle, timeout=0.05, retry_delay=600):
+        assert ended.wait(30)
+    item = jobs.item(job_id)
+    assert (item.state, item.attempts) == ("delayed", 1)
+    assert item.error == "the handler has exceeded its timeout of 0.05 s"
+    assert (db.get("k"), jobs.result(job_id)) == (None, None)
+
+
+def test_a_hung_handler_holds_up_neither_its_next_attempt_nor_the_end(db):
+    freed, jobs = threading.Event(), db.queue("q", results=600)
+    job_id = jobs.push("x")
+    options = {"concurrency": 2, "timeout": 0.5, "retry_delay": 0}
+    with jobs.worker(lambda job: freed.wait() if job.attempt == 1 else "done", **options):
+        assert jobs.result(job_id, wait=30) == "done"
+    job_id = jobs.push("x")
+    with jobs.worker(lambda job: freed.wait(), timeout=0.01):
+        until(lambda: jobs.item(job_id).error)
+    freed.set()
+
+
+@pytest.mark.parametrize("size", [None, 2 << 20, 40 << 20])
+def test_a_job_commits_without_a_result_that_cannot_be_stored(db, caplog, size):
+    def handle(job):
+        job.tx.add("runs", 1)
+        return "x" * size if size else {"not": "a value"}
+
+    jobs = db.queue("q", results=600)
+    job_id = jobs.push("x")
+    with jobs.worker(handle):
+        until(db.counter("runs").get)
+    with pytest.raises(insi.NotFound):
+        jobs.result(job_id)
+    assert caplog.text.count(f"cannot store the result of job {job_id}") == 1
+
+
+def test_any_transaction_with_the_ack_stores_the_result(db, caplog):
+    def handle(job):
+        job.set_result("done")
+        commits.append(db.tx().ack(job).add("runs", 1).commit())
+
+    commits, jobs = [], db.queue("q", results=600)
+    job_id = jobs.push("x")
+    with jobs.worker(handle):
+        assert jobs.result(job_id, wait=30) == "done"
+    assert commits[0].results[1:] == [1]
+    assert not caplog.text
+
+
+def test_a_job_that_could_not_fail_for_good_is_not_done(db):
+    def handle(job):
+        job.tx.set("k", "v")
+        with contextlib.suppress(insi.Conflict):
+            job.fail("no such user")
+
+    jobs = db.queue("q")
+    job_id = jobs.push("x")
+    with jobs.worker(handle, retry_delay=600):
+        until(lambda: jobs.length().delayed)
+    assert (jobs.item(job_id).error, db.get("k")) == ("no such user", None)
+
+
+def test_mistakes_with_results_events_and_timeouts_are_named(db):
+    for mistake in (
+        lambda: db.queue("q", results=0),
+        lambda: db.queue("q").worker(print, timeout=-1),
+    ):
+        with pytest.raises(ValueError, match="above 0"):
+            mistake()
+    with pytest.raises(TypeError, match="single string"):
+        db.queue("q", topics="orders.*")
+    db.queue("q").push("7")
+    job = db.queue("q").pop()
+    with pytest.raises(ValueError, match="is not an event"):
+        print(job.event)
+    with pytest.raises(ValueError, match="option results"):
+        job.set_result("x")

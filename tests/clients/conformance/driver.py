@@ -51,6 +51,7 @@ class Failed(AssertionError):
         super().__init__(f"{call}: {error}")
         self.type, self.message = error["type"], error["message"]
         self.reason, self.call = error.get("reason"), error.get("call")
+        self.job_error = error.get("error")
         self.kinds = [self._plain(kind) for kind in error["kinds"]]
 
     def is_a(self, *types):
@@ -68,7 +69,8 @@ class Ask:
     def __init__(self, driver, number, arguments):
         self.driver, self.number = driver, number
         self.value, self.attempt = arguments.get("value"), arguments.get("attempt")
-        self.lost = threading.Event()
+        self.event = arguments.get("event")
+        self.lost, self.stopping = threading.Event(), threading.Event()
 
     def answer(self, **members):
         if self.driver.asks.pop(self.number, None):
@@ -178,9 +180,10 @@ class Driver:
             self.calls.pop(number).end(None)
 
     def _receive(self, message):
-        if "lost" in message:
-            if ask := self.asks.get(message["lost"]):
-                ask.lost.set()
+        if signals := message.keys() & {"lost", "stopping"}:
+            (signal,) = signals
+            if ask := self.asks.get(message[signal]):
+                getattr(ask, signal).set()
         elif "ask" in message:
             ask = self.asks[message["ask"]] = Ask(self, message["ask"], message.get("with") or {})
             self.calls[message["id"]].handler(ask)
@@ -223,7 +226,7 @@ class Driver:
 
     def tidy(self):
         """Ends what a test has left open, and checks what holds after every test."""
-        lasting = ("subscribe", "watch", "every", "queue.work")
+        lasting = ("subscribe", "watch", "every", "queue.schedule", "queue.work")
         calls = [call for call in list(self.calls.values()) if call.op in lasting]
         for call in calls:
             call.handler = lambda arrival: isinstance(arrival, Ask) and arrival.answer()

@@ -14,6 +14,7 @@ import json
 import os
 import sys
 import threading
+import time
 
 import insi
 
@@ -24,6 +25,7 @@ ask_numbers = itertools.count(1)
 output = open(sys.stdout.fileno(), "w", closefd=False)  # noqa: SIM115 - for the life of the process
 output_lock = threading.Lock()
 tasks = set()
+real_time = time.time
 
 
 # ---- what differs between threads and asyncio
@@ -87,13 +89,18 @@ async def ask(request, job=None, **arguments):
     number = next(ask_numbers)
     answer = answers[number] = concurrent.futures.Future()
 
-    async def report_loss():
-        if await done(job.lost.wait()) and not answer.done():
+    async def report_signals():
+        is_stopping = False
+        while not await done(job.lost.wait(0.1)):
+            if job.stopping and not is_stopping:
+                is_stopping = True
+                write(id=request, stopping=number)
+        if not answer.done():
             write(id=request, lost=number)
 
     write(id=request, ask=number, **{"with": arguments})
     if job:
-        spawn(report_loss())
+        spawn(report_signals())
     reply = await result_of(answer)
     if job:
         add_calls(job.tx, reply.get("calls", []))
@@ -101,6 +108,10 @@ async def ask(request, job=None, **arguments):
         raise RuntimeError(reply["fail"])
     if "crash" in reply:
         crash(reply["crash"])
+    if "postpone" in reply:
+        await done(job.postpone(reply["postpone"]))
+    if "dead" in reply:
+        await done(job.fail(reply["dead"]))
     return reply.get("value")
 
 
@@ -141,16 +152,17 @@ def add_calls(tx, calls):
 
 BLOB = ("index", "size", "content_type", "content_disposition", "cache_control")
 LENGTH = ("ready", "leased", "delayed", "oldest", "paused")
+ITEM = ("id", "state", "value", "size", "attempts", "age", "due", "error", "origin")
 SHOWN = {
     "Entry": ("key", "value", "index", "ttl"),
-    "Job": ("value", "attempt"),
+    "Job": ("value", "attempt", "priority"),
     "Lock": ("fence",),
     "RateLimit": ("allowed", "remaining", "retry_after"),
     "BlobInfo": ("key", *BLOB),
     "Download": BLOB,
     "QueueLength": LENGTH,
-    "QueueInfo": ("name", "lease", "max_attempts", "dead", *LENGTH),
-    "Item": ("id", "state", "value", "size", "attempts", "age", "due", "error", "origin"),
+    "QueueInfo": ("name", "lease", "max_attempts", "dead", "topics", *LENGTH),
+    "Item": (*ITEM, "priority"),
     "LockInfo": ("key", "holders", "waiting"),
     "Holder": ("owner", "fence", "ttl"),
     "ApiKey": ("id", "key"),
@@ -158,22 +170,25 @@ SHOWN = {
 
 
 def show(thing):
-    if isinstance(thing, list):
+    if isinstance(thing, list | tuple):
         return [show(item) for item in thing]
     if names := SHOWN.get(type(thing).__name__):
         return {name: show(getattr(thing, name)) for name in names}
     return thing if isinstance(thing, str | bytes | int | float | dict) else None
 
 
+def show_event(event):
+    if isinstance(event.data, bytes):
+        return {"topic": event.topic, "base64": base64.b64encode(event.data).decode()}
+    return {"topic": event.topic, "data": event.data}
+
+
 def items_of(item):
     match item:
         case insi.Gap():
             yield {"gap": True, "cursor": item.cursor}
-        case insi.Event(data=bytes()):
-            data = base64.b64encode(item.data).decode()
-            yield {"topic": item.topic, "base64": data, "cursor": item.cursor}
         case insi.Event():
-            yield {"topic": item.topic, "data": item.data, "cursor": item.cursor}
+            yield show_event(item) | {"cursor": item.cursor}
         case insi.Batch():
             if item.reset:
                 yield {"reset": True}
@@ -201,6 +216,9 @@ async def perform(request, on, op, arguments):
     match op:
         case "connect":
             return (insi.aio if IS_ASYNC else insi).connect(**arguments)
+        case "clock":
+            shift = arguments["now"] / 1000 - real_time()
+            time.time = lambda: real_time() + shift
         case "update":
             change = callback(lambda entry: ask(request, value=entry and entry.value))
             return await done(on.update(arguments["key"], change))
@@ -221,8 +239,23 @@ async def perform(request, on, op, arguments):
                     write(id=request, item=shown)
         case "every":
             await last(request, on.every(**arguments, task=callback(lambda: ask(request))))
+        case "queue.schedule":
+            await last(request, on.schedule(**arguments))
+        case "queue.result":
+            value = await done(on.result(**arguments))
+            return None if value is None else {"value": value}
+        case "job.ack":
+            if "result" in arguments:
+                on.set_result(arguments["result"])
+            await done(on.ack())
         case "queue.work":
-            handler = callback(lambda job: ask(request, job, value=job.value, attempt=job.attempt))
+            has_events = arguments.pop("events", False)
+
+            @callback
+            async def handler(job):
+                event = {"event": show_event(job.event)} if has_events else {}
+                return await ask(request, job, value=job.value, attempt=job.attempt, **event)
+
             if (delay := arguments.get("retry_delay")) is not None:
                 arguments["retry_delay"] = lambda job: delay * job.attempt
             if not IS_ASYNC:
@@ -230,7 +263,7 @@ async def perform(request, on, op, arguments):
             on_stop(request, asyncio.current_task().cancel)
             with contextlib.suppress(asyncio.CancelledError):
                 await on.work(handler, **arguments)
-        case "lock" | "queue.pop" if IS_ASYNC:
+        case "lock" | "queue.pop" | "append" if IS_ASYNC:
             waiting = asyncio.ensure_future(getattr(on, name)(**arguments))
             on_stop(request, waiting.cancel)
             with contextlib.suppress(asyncio.CancelledError):
@@ -285,7 +318,7 @@ async def serve(message):
         objects[request] = await perform(request, on, message["op"], arguments)
         write(id=request, result=show(objects[request]))
     except Exception as error:  # noqa: BLE001
-        details = {name: getattr(error, name, None) for name in ("reason", "call")}
+        details = {name: getattr(error, name, None) for name in ("reason", "call", "error")}
         kinds = (insi.Unavailable, insi.BadRequest, insi.Conflict, insi.NotFound)
         details["kinds"] = [kind.__name__ for kind in kinds if isinstance(error, kind)]
         write(id=request, error={"type": type(error).__name__, "message": str(error)} | details)

@@ -124,6 +124,9 @@ class _Task:
     def __init__(self, task: asyncio.Task[None]) -> None:
         self._task = task
 
+    def has_ended(self) -> bool:
+        return self._task.done()
+
     async def join(self) -> None:
         await asyncio.shield(self._task)
 

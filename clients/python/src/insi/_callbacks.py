@@ -32,8 +32,8 @@ def check_callback(name: str, function: Callable[..., object], *parameters: str)
         raise TypeError(f"cannot call {name}({', '.join(parameters)}): {error}") from None
 
 
-async def run_callback(runtime: Runtime, function: Callable[..., object], *arguments: Any) -> None:
-    """Returns when the function has done its work, which may be after it has returned."""
+async def run_callback(runtime: Runtime, function: Callable[..., object], *arguments: Any) -> Any:
+    """The function's result, once it has done its work, which may be after it has returned."""
     result, last = function(*arguments), None
     while result is not last:  # awaiting a client gives that client
         last = result
@@ -43,6 +43,7 @@ async def run_callback(runtime: Runtime, function: Callable[..., object], *argum
             result = await runtime.resolve(result)
     if inspect.isgenerator(result) or inspect.isasyncgen(result):
         raise TypeError("the function has returned a generator, whose code has not run")
+    return result
 
 
 def describe_error(error: str | BaseException) -> str:

@@ -3,7 +3,7 @@
 import contextlib
 import math
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Generator
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterable
 from typing import Any, Self
 from urllib.parse import parse_qsl, quote
 
@@ -29,8 +29,10 @@ from ._values import (
     QueueInfo,
     RateLimit,
     Value,
+    as_list,
     encode,
     length_fields,
+    positive,
     present,
     renewable,
     seconds,
@@ -66,21 +68,26 @@ class Client(Values, Closing):
         lease: Duration | None = None,
         max_attempts: int | None = None,
         dead: str | None = None,
+        topics: Iterable[str] | None = None,
+        results: Duration | None = None,
     ) -> Queue:
         """Names a queue, without any I/O. Its first use applies the settings that are given.
 
         A job is ours for `lease` seconds; by default the queue's own setting, or else 30. After
-        `max_attempts` failures it moves to the queue `dead`.
+        `max_attempts` failures it moves to the queue `dead`. Each event of `topics` (names, or
+        prefixes with `*`) becomes a job. The cache keeps what a handler returns for `results`
+        seconds; only the consumer needs this setting.
         """
         lease = None if lease is None else renewable("lease", lease)
-        return Queue(
-            self._session, name, present(lease=lease, max_attempts=max_attempts, dead=dead)
-        )
+        topics = None if topics is None else as_list(topics)
+        settings = present(lease=lease, max_attempts=max_attempts, dead=dead, topics=topics)
+        return Queue(self._session, name, settings, positive("results", results))
 
     async def queues(self, prefix: str = "") -> AsyncIterator[QueueInfo]:
         """The queues whose names begin with `prefix`."""
         async for queue in self._session.pages("/queue/list", prefix=prefix):
             settings: Json = {name: queue.get(name) for name in ("lease", "max_attempts", "dead")}
+            settings["topics"] = tuple(queue.get("topics", ()))
             yield QueueInfo(*length_fields(queue), name=queue["key"], **settings)
 
     def lock(
@@ -240,7 +247,7 @@ class Client(Values, Closing):
             wait = body.get("wait", 0)
         with contextlib.suppress(TypeError, ValueError):  # the server names the mistake
             request.wait = min(max(0, float(wait)), 60)
-        return (await self._session.send(request)).json
+        return (await self._session.send(request, alone=True)).json
 
     async def close(self) -> None:
         """Lets running jobs finish, releases locks, and ends everything else of this client."""

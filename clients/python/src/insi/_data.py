@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from typing import Any, Unpack
 
 from . import errors
-from ._queue import Tx
+from ._job import Tx
 from ._session import Session, backoff, write_request
 from ._tx import CacheConditions, Conditions, as_insufficient, commit, make_call, with_conditions
 from ._values import (
@@ -86,7 +86,7 @@ class Keys(Space):
     async def _body(self, conditions: Mapping[str, Any], **values: Value) -> Json:
         body = with_conditions(conditions, **values)
         if conditions:
-            await self._session.need_level_3("a write with conditions")
+            await self._session.need_level(3, "a write with conditions")
         return body
 
     async def get(self, key: str) -> Entry | None:

@@ -18,23 +18,38 @@ _GONE = (
 )
 
 
-class Lost:
-    """Signals that a lock or a job is no longer ours. It is used like an `Event`.
+class Signal:
+    """Something that happens once. It is used like an `Event`."""
+
+    def __init__(self, flag: Flag) -> None:
+        self._flag = flag
+
+    def is_set(self) -> bool:
+        return self._flag.is_set()
+
+    def __bool__(self) -> bool:
+        return self.is_set()
+
+    async def wait(self, timeout: Duration | None = None) -> bool:
+        """Waits up to `timeout` seconds. Returns whether it has happened."""
+        return await self._flag.wait(None if timeout is None else seconds(timeout))
+
+
+class Lost(Signal):
+    """Signals that a lock or a job is no longer ours.
 
     It reads the clock itself. So it is right even in a process that has just been paused, before
     any other thread or task has run.
     """
 
     def __init__(self, session: Session, expiry: float) -> None:
-        self._flag = session.runtime.flag()
+        super().__init__(session.runtime.flag())
         self._expiry = expiry
 
     def is_set(self) -> bool:
         if now() >= self._expiry:
             self._flag.set()
         return self._flag.is_set()
-
-    __bool__ = is_set
 
     async def wait(self, timeout: Duration | None = None) -> bool:
         """Waits for the loss, up to `timeout` seconds. Returns whether it has happened."""

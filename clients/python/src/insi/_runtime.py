@@ -69,6 +69,8 @@ class Mailbox(Protocol[T]):
 
 
 class Task(Protocol):
+    def has_ended(self) -> bool: ...
+
     async def join(self) -> None:
         """Raises what the task raised. Interrupting this does not affect the task."""
 

@@ -14,7 +14,8 @@ from typing import Any, Protocol, TypeAlias
 from urllib.parse import quote, urlsplit
 
 from . import errors
-from ._runtime import Flag, NetworkError, Response, Runtime, now
+from ._pipeline import MAX_ITEM_BYTES, Answer, Lane
+from ._runtime import Coro, Flag, NetworkError, Response, Runtime, now
 from ._values import Duration, Json, present, seconds
 
 Endpoints: TypeAlias = str | Iterable[str] | None
@@ -26,6 +27,10 @@ MAX_TIMEOUT = 300.0  # the cluster remembers an idempotency key for ten minutes
 MAX_JOBS_A_CALL = 1000
 _SLOWEST_BYTES_PER_SECOND = 256 * 1024
 _CONNECTIONS = 100  # for short calls, and as many for uploads
+_SUCCESS = (200, 206)
+_RELEASES = {3: "0.4.0", 4: "0.5.0"}  # by level
+# The server refuses these in a pipeline.
+_ALONE = ("/admin/", "/alias/", "/blob", "/healthz", "/join", "/lock/acquire", "/queue/pop")
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 # Objects from the parent of a fork. Finalizing them would disturb the parent's connections.
@@ -68,6 +73,8 @@ class Request:
     """A node before 0.4.0 ignores its bounds, so only the answer to a strict request counts."""
     may_be_written: bool = False
     """An attempt has had an unknown outcome."""
+    may_share: bool = False
+    """Its attempts may travel in a pipeline."""
 
     @property
     def is_idempotent(self) -> bool:
@@ -77,6 +84,18 @@ class Request:
     def takes_slot(self) -> bool:
         """The cluster remembers pops and waiting acquisitions only by their key."""
         return "Idempotency-Key" in self.headers and not self.wait and self.path != "/queue/pop"
+
+    @property
+    def fits_pipeline(self) -> bool:
+        is_special = self.streams or self.is_range or self.path.startswith(_ALONE)
+        is_small = len(self.path) + len(self.body or b"") <= MAX_ITEM_BYTES
+        return is_small and self.is_idempotent and not is_special
+
+    def as_item(self) -> bytes:
+        """The call in a pipeline. The cluster recognizes a retry by the bytes of its body."""
+        key, slot = self.headers.get("Idempotency-Key"), self.headers.get("Idempotency-Slot")
+        item = dumps(present(call=self.path, idempotency_key=key, slot=slot))
+        return b'%b,"body":%b}' % (item[:-1], self.body) if self.body else item
 
 
 def read_request(path: str, query: Json) -> Request:
@@ -151,6 +170,11 @@ class Session:
         self._calls = self._runtime.semaphore(_CONNECTIONS)
         self._uploads = self._runtime.semaphore(_CONNECTIONS)
         self.closed = self._runtime.flag()
+        self._lanes = {
+            (endpoint, writes): Lane(self._runtime, self.closed)
+            for endpoint in self.endpoints
+            for writes in (False, True)
+        }
         self._pid = os.getpid()
 
     def _notice_fork(self) -> None:
@@ -255,20 +279,20 @@ class Session:
             await self._ask_for_level()
         return self._has_level(4)
 
-    async def need_level_3(self, what: str) -> None:
-        """Waits until the cluster has no node before 0.4.0, which would ignore `what`."""
+    async def need_level(self, level: int, what: str) -> None:
+        """Waits until the cluster has no node of a lower level, which would ignore `what`."""
         deadline, failures = now() + self.timeout, 0
-        while not self._has_level(3):
+        while not self._has_level(level):
             reply = await self._ask_for_level()
-            if self._has_level(3):
+            if self._has_level(level):
                 return
             self.leave(reply.endpoint)  # another node may know better
             failures += 1
             if now() + (pause := backoff(failures)) >= deadline:
-                raise errors.UpgradePending(f"{what} needs release 0.4.0 on all nodes")
+                raise errors.UpgradePending(f"{what} needs release {_RELEASES[level]} on all nodes")
             await self.closed.wait(pause)
 
-    async def send(self, request: Request, stop: Flag | None = None) -> Reply:
+    async def send(self, request: Request, stop: Flag | None = None, alone: bool = False) -> Reply:
         """Sends an ordinary call, when a connection is free. One that waits needs its own."""
         self._notice_fork()
         deadline = now() + self.timeout
@@ -277,6 +301,7 @@ class Session:
         if request.source:
             async with self._uploads:  # those ahead may take longer than any timeout
                 return await self.send_until(request, now() + self.timeout, stop=stop)
+        request.may_share = not alone and request.fits_pipeline
         async with self._calls:
             return await self.send_until(request, deadline, stop=stop)
 
@@ -304,10 +329,10 @@ class Session:
         with _lend_slot(self._slots, request):
             return await repeat()
 
-    def _learn(self, request: Request, response: Response, error: errors.Error | None) -> None:
+    def _learn(self, request: Request, answer: Answer, error: errors.Error | None) -> None:
         """Follows the cluster's level, which a restore can lower, and notices shared slots."""
         has_slot = "Idempotency-Slot" in request.headers
-        if (level := response.headers.get("Insi-Level", "")).isdecimal():
+        if (level := answer.headers.get("Insi-Level", "")).isdecimal():
             self._cluster.level = int(level)
         elif has_slot and isinstance(error, errors.UpgradePending | errors.BadRequest):
             self._cluster.level = None  # a node of 0.4.0 refuses `evict` as an unknown field
@@ -335,7 +360,7 @@ class Session:
                 share = 1 if len(tried) == len(self.endpoints) else 0.5
                 timeout = min(attempt_timeout, timeout * share)
             try:
-                outcome = await self._attempt(runtime, request, endpoint, began, timeout + extra)
+                answer = await self._attempt(runtime, endpoint, request, timeout + extra)
             except NetworkError as failure:
                 error = errors.Unavailable(f"{endpoint.removesuffix(BASE_PATH)}: {failure}")
                 error.__cause__ = failure.__cause__
@@ -344,28 +369,29 @@ class Session:
                     untrusted.add(endpoint)
                 self.leave(endpoint)
             else:
-                if isinstance(outcome, Reply):
-                    self._learn(request, outcome.response, None)
-                    return outcome
-                error, response = outcome
-                self._learn(request, response, error)
-                if _leaves_outcome_open(error, response):
+                refusal = _find_error(request, answer, endpoint)
+                self._learn(request, answer, refusal)
+                if refusal is None:
+                    return Reply(answer.json or {}, answer.response, endpoint, began)
+                error = refusal
+                if _leaves_outcome_open(error, answer):
                     request.may_be_written |= request.writes
+                    request.may_share = False  # its result may be too large for a pipeline
                 elif request.writes and not request.may_be_written:
                     # Breaking off the next attempt would make a known outcome unknown.
                     reserve = now() - began + margin
                 if isinstance(error, final):
                     break
-                if response.status == 429:
-                    after = response.headers.get("Retry-After", "")
+                if answer.status == 429:
+                    after = answer.headers.get("Retry-After", "")
                     pause = int(after) if after.isdecimal() else 1
-                elif response.status in (502, 503, 504) or isinstance(error, errors.UpgradePending):
+                elif answer.status in (502, 503, 504) or isinstance(error, errors.UpgradePending):
                     self.leave(endpoint)
                 elif isinstance(error, errors.NoSuchCall):
                     if len(tried) == len(self.endpoints):
                         break
                     self.leave(endpoint)  # another node may have a later release
-                elif request.is_idempotent and _is_verdict(error, response):
+                elif request.is_idempotent and _is_verdict(error, answer):
                     raise error
                 else:
                     break
@@ -385,37 +411,58 @@ class Session:
         raise errors.Closed("the client is closed") if self.closed.is_set() else error
 
     async def _attempt(
-        self, runtime: Runtime, request: Request, endpoint: str, sent: float, timeout: float
-    ) -> Reply | tuple[errors.Error, Response]:
+        self, runtime: Runtime, endpoint: str, request: Request, timeout: float
+    ) -> Answer:
+        if not request.may_share:
+            return await self._exchange(runtime, endpoint, request, timeout)
+        until = now() + timeout
+
+        def alone() -> Coro[Answer]:
+            return self._exchange(runtime, endpoint, request, max(until - now(), 0.001))
+
+        def post(body: bytes, timeout: float) -> Coro[Answer]:
+            pipeline = write_request("/pipeline", body, idempotent=False)
+            if not request.writes:
+                del pipeline.headers["Prefer"]  # a read is not strict alone, either
+            return self._exchange(runtime, endpoint, pipeline, timeout)
+
+        return await self._lanes[endpoint, request.writes].send(alone, request.as_item, post, until)
+
+    async def _exchange(
+        self, runtime: Runtime, endpoint: str, request: Request, timeout: float
+    ) -> Answer:
         body = request.source.chunks() if request.source else request.body
         headers = self._headers | request.headers
         response = await runtime.request(
             endpoint, request.method, request.path, headers, body, timeout
         )
-        succeeded = response.status in (200, 206)
-        if succeeded and request.streams:
-            return Reply({}, response, endpoint, sent)
-        try:
-            answer = json.loads((await response.read_all(timeout)).decode())
-        except ValueError:
-            answer = None
-        except BaseException:
-            response.close()
-            raise
-        if isinstance(answer, dict) and succeeded:
-            if request.is_range and "Preference-Applied" not in response.headers:
-                message = f"a list with start, end or reverse needs release 0.4.0 at {endpoint}"
-                return errors.UpgradePending(message), response
-            return Reply(answer, response, endpoint, sent)
-        if isinstance(answer, dict) and "error_type" in answer:
-            error = errors.Error.from_response(answer)
-            if isinstance(error, errors.NoSuchCall):
-                error.args = (f"no such path: {endpoint}{request.path.partition('?')[0]}",)
-        elif response.status in (429, 502, 503, 504):
-            error = errors.Unavailable(f"a proxy at {endpoint} answered {response.status}")
-        else:
-            error = errors.BadResponse(f"{endpoint} is not an INSI server ({response.status})")
-        return error, response
+        content = None
+        if not (request.streams and response.status in _SUCCESS):
+            try:
+                content = json.loads((await response.read_all(timeout)).decode())
+            except ValueError:
+                pass
+            except BaseException:
+                response.close()
+                raise
+        return Answer(response.status, response.headers, content, response)
+
+
+def _find_error(request: Request, answer: Answer, endpoint: str) -> errors.Error | None:
+    is_object = isinstance(answer.json, dict)
+    if answer.status in _SUCCESS and (is_object or request.streams):
+        if request.is_range and "Preference-Applied" not in answer.headers:
+            message = f"a list with start, end or reverse needs release 0.4.0 at {endpoint}"
+            return errors.UpgradePending(message)
+        return None
+    if is_object and "error_type" in answer.json:
+        error = errors.Error.from_response(answer.json)
+        if isinstance(error, errors.NoSuchCall):
+            error.args = (f"no such path: {endpoint}{request.path.partition('?')[0]}",)
+        return error
+    if answer.status in (429, 502, 503, 504):
+        return errors.Unavailable(f"a proxy at {endpoint} answered {answer.status}")
+    return errors.BadResponse(f"{endpoint} is not an INSI server ({answer.status})")
 
 
 @contextlib.contextmanager
@@ -432,17 +479,17 @@ def _lend_slot(idle: list[tuple[str, int]], request: Request) -> Iterator[None]:
         idle.append((name, number + 1))
 
 
-def _leaves_outcome_open(error: errors.Error, response: Response) -> bool:
+def _leaves_outcome_open(error: errors.Error, answer: Answer) -> bool:
     """A node says so itself. A proxy that fails cannot know what the node has done."""
     is_from_proxy = error.error_type is None
-    return isinstance(error, errors.OutcomeUnknown) or (is_from_proxy and response.status >= 500)
+    return isinstance(error, errors.OutcomeUnknown) or (is_from_proxy and answer.status >= 500)
 
 
-def _is_verdict(error: errors.Error, response: Response) -> bool:
+def _is_verdict(error: errors.Error, answer: Answer) -> bool:
     """Whether a refusal came from the log, and so also speaks for earlier attempts."""
     if error.error_type is None:
         return False
-    return response.status in (404, 409, 412) or "Idempotency-Replayed" in response.headers
+    return answer.status in (404, 409, 412) or "Idempotency-Replayed" in answer.headers
 
 
 def _parse_endpoints(endpoints: Endpoints) -> list[str]:

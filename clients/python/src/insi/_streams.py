@@ -233,6 +233,16 @@ async def subscribe(session: Session, topic: str, after: str | int | None) -> St
 async def watch(
     session: Session, prefix: str, of: Kind, after: str | int | None, exact: bool = False
 ) -> Stream[Batch]:
+    stream = watcher(session, prefix, of, after, exact)
+    await stream._connect()
+    return stream
+
+
+def watcher(
+    session: Session, prefix: str, of: Kind, after: str | int | None, exact: bool
+) -> Stream[Batch]:
+    """A stream that has not connected yet."""
+
     def convert(frame: Json, cursor: str) -> Batch:
         changes = [
             Deleted(item["key"], item.get("expired", False), item.get("evicted", False))
@@ -243,9 +253,7 @@ async def watch(
         return Batch(frame.get("reset", False), changes, frame.get("index"))
 
     query = {"key" if exact else "prefix": prefix, "of": kind_name(of)}
-    stream = Stream(session, "/watch", query, after, convert)
-    await stream._connect()
-    return stream
+    return Stream(session, "/watch", query, after, convert)
 
 
 class Replica:

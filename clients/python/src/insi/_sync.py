@@ -3,18 +3,18 @@
 import functools
 import inspect
 import os
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from types import GenericAlias
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeAlias, TypeVar, get_args
 
-from . import _admin, _background, _blobs, _client, _data, _lease, _lock, _queue, _streams
+from . import _admin, _background, _blobs, _client, _data, _job, _lease, _lock, _queue, _streams
 from ._callbacks import check_callback
 from ._runtime import Coro, T
 from ._session import Authority, Endpoints, Resource, Session, inherited
 from ._streams import Batch, Event, Gap, MirrorView, OnChange, Replica
 from ._threads import NEEDS_ASYNCIO, ThreadRuntime, iterate, run
 from ._tx import Call, Commit, TxBuilder
-from ._values import Duration, Entry, HasValue, Kind, Value
+from ._values import Duration, Entry, HasValue, JobEvent, Kind, Value
 
 P = ParamSpec("P")
 Inner_co = TypeVar("Inner_co", covariant=True)
@@ -89,7 +89,7 @@ def _check_plain(name: str, function: Callable[..., object], *parameters: str) -
     check_callback(name, function, *parameters)
 
 
-def _for_job(name: str, function: Callable[["Job"], Any]) -> Callable[[_queue.Job], Any]:
+def _for_job(name: str, function: Callable[["Job"], Any]) -> Callable[[_job.Job], Any]:
     _check_plain(name, function, "job")
     return lambda job: function(Job(job))
 
@@ -99,14 +99,21 @@ class Background(_Closing[_background.Background]):
     wait = _blocking(_background.Background.wait)
 
 
-@_like(_lease.Lost)
-class Lost(_Wrapper[_lease.Lost]):
-    wait = _blocking(_lease.Lost.wait)
+@_like(_lease.Signal)
+class Signal(_Wrapper[_lease.Signal]):
+    @_like(_lease.Signal.wait)
+    def wait(self, timeout: Duration | None = None) -> bool:
+        return run(self._inner.wait(timeout))
 
     def is_set(self) -> bool:
         return self._inner.is_set()
 
     __bool__ = is_set
+
+
+@_like(_lease.Lost)
+class Lost(Signal):
+    pass
 
 
 @_like(_lock.Lock)
@@ -120,17 +127,17 @@ class Lock(_Closing[_lock.Lock]):
 
 @_like(TxBuilder)
 class Tx(TxBuilder["Queue", Lock, "Job"]):
-    @_like(_queue.Tx.commit)
+    @_like(_job.Tx.commit)
     def commit(self) -> Commit:
         return run(self._commit(self._calls))
 
 
-@_like(_queue.Job)
-class Job(_Wrapper[_queue.Job], HasValue):
-    def __init__(self, inner: _queue.Job) -> None:
+@_like(_job.Job)
+class Job(_Wrapper[_job.Job], HasValue):
+    def __init__(self, inner: _job.Job) -> None:
         super().__init__(inner)
         self.queue, self.id, self.attempt = inner.queue, inner.id, inner.attempt
-        self.value = inner.value
+        self.value, self.priority = inner.value, inner.priority
         self.tx = Tx(inner._calls, inner._commit)
 
     def _ack_call(self) -> Call:
@@ -138,12 +145,28 @@ class Job(_Wrapper[_queue.Job], HasValue):
 
     @functools.cached_property
     def lost(self) -> Lost:
-        """Set once the job is settled, or may belong to somebody else."""
+        """Set once the job is settled, has timed out, or may belong to somebody else."""
         return Lost(self._inner.lost)
 
-    ack = _blocking(_queue.Job.ack)
-    nack = _blocking(_queue.Job.nack)
-    extend = _blocking(_queue.Job.extend)
+    @property
+    @_like(_job.Job.stopping)
+    def stopping(self) -> Signal:
+        return Signal(self._inner.stopping)
+
+    @property
+    @_like(_job.Job.event)
+    def event(self) -> JobEvent:
+        return self._inner.event
+
+    @_like(_job.Job.set_result)
+    def set_result(self, value: Value) -> None:
+        self._inner.set_result(value)
+
+    ack = _blocking(_job.Job.ack)
+    nack = _blocking(_job.Job.nack)
+    postpone = _blocking(_job.Job.postpone)
+    fail = _blocking(_job.Job.fail)
+    extend = _blocking(_job.Job.extend)
 
 
 @_like(_queue.Queue)
@@ -152,12 +175,15 @@ class Queue(_Wrapper[_queue.Queue]):
         super().__init__(inner)
         self.name, self._spec = inner.name, inner._spec
 
+    create = _blocking(_queue.Queue.create)
     push = _blocking(_queue.Queue.push)
+    result = _blocking(_queue.Queue.result)
     length = _blocking(_queue.Queue.length)
     items = _iterating(_queue.Queue.items)
     item = _blocking(_queue.Queue.item)
     retry = _blocking(_queue.Queue.retry)
     move = _blocking(_queue.Queue.move)
+    now = _blocking(_queue.Queue.now)
     remove = _blocking(_queue.Queue.remove)
     purge = _blocking(_queue.Queue.purge)
     pause = _blocking(_queue.Queue.pause)
@@ -169,20 +195,49 @@ class Queue(_Wrapper[_queue.Queue]):
         job = run(self._inner.pop(wait))
         return Job(job) if job else None
 
+    @_like(_queue.Queue.schedule)
+    def schedule(
+        self,
+        name: str,
+        cron: str,
+        value: Value,
+        *,
+        tz: str | None = None,
+        priority: int = 0,
+        unique: str | None = None,
+    ) -> Background:
+        inner = self._inner.schedule(name, cron, value, tz=tz, priority=priority, unique=unique)
+        return Background(inner)
+
     @_like(_queue.Queue.work)
     def work(
-        self, handler: Handler, *, concurrency: int = 1, retry_delay: RetryDelay = None
+        self,
+        handler: Handler,
+        *,
+        concurrency: int = 1,
+        retry_delay: RetryDelay = None,
+        timeout: Duration | None = None,
     ) -> None:
-        worker = self.worker(handler, concurrency=concurrency, retry_delay=retry_delay)
+        worker = self.worker(
+            handler, concurrency=concurrency, retry_delay=retry_delay, timeout=timeout
+        )
         run(worker._inner._wait_for_signal())
 
     @_like(_queue.Queue.worker)
     def worker(
-        self, handler: Handler, *, concurrency: int = 1, retry_delay: RetryDelay = None
+        self,
+        handler: Handler,
+        *,
+        concurrency: int = 1,
+        retry_delay: RetryDelay = None,
+        timeout: Duration | None = None,
     ) -> Background:
         handle = _for_job("handler", handler)
         delay = _for_job("retry_delay", retry_delay) if callable(retry_delay) else retry_delay
-        return Background(self._inner.worker(handle, concurrency=concurrency, retry_delay=delay))
+        inner = self._inner.worker(
+            handle, concurrency=concurrency, retry_delay=delay, timeout=timeout
+        )
+        return Background(inner)
 
 
 @_like(_streams.Stream)
@@ -357,8 +412,13 @@ class Client(_Closing[_client.Client]):
         lease: Duration | None = None,
         max_attempts: int | None = None,
         dead: str | None = None,
+        topics: Iterable[str] | None = None,
+        results: Duration | None = None,
     ) -> Queue:
-        return Queue(self._inner.queue(name, lease=lease, max_attempts=max_attempts, dead=dead))
+        inner = self._inner.queue(
+            name, lease=lease, max_attempts=max_attempts, dead=dead, topics=topics, results=results
+        )
+        return Queue(inner)
 
     @_like(_client.Client.lock)
     def lock(

@@ -190,6 +190,9 @@ class _Task:
             self._error = error
         self._ended.set()
 
+    def has_ended(self) -> bool:
+        return self._ended.is_set()
+
     async def join(self) -> None:
         self._ended.wait()
         if self._error:

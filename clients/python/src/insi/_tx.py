@@ -6,7 +6,8 @@ from dataclasses import dataclass
 from typing import Any, Generic, Protocol, Self, TypedDict, TypeVar, Unpack
 
 from . import errors
-from ._runtime import Coro, T
+from ._background import OUTAGE
+from ._runtime import Coro, T, log
 from ._session import Session, dumps, write_request
 from ._values import (
     Duration,
@@ -32,6 +33,8 @@ class QueueSpec:
     is_applied: bool = False
 
     async def create(self, session: Session) -> None:
+        if "topics" in self.settings:
+            await session.need_level(4, "a queue with topics")
         try:
             await session.write("/queue/new", key=self.name, **self.settings)
         except errors.OutcomeUnknown as error:  # the caller's own write has not happened
@@ -60,12 +63,36 @@ class Call:
     queue: QueueSpec | None = None
     result: Callable[[Any], Any] = lambda body: body
     takes: bool = False
-    has_conditions: bool = False
+    needs: tuple[int, str] | None = None
+    """The level that the call needs, and what an older node would ignore."""
     evict: bool = False
+    sequel: "Callable[[], Call | None] | None" = None
+    """Called as the commit begins. The call that it returns is added, unless it is refused."""
+
+
+def _needs_conditions(conditions: Mapping[str, Any]) -> tuple[int, str] | None:
+    return (3, "a write with conditions") if conditions else None
+
+
+NEEDS_NOW = 4, "making jobs ready"
+
+
+def push_body(
+    value: Value, delay: Duration | None, priority: int, unique: str | None
+) -> tuple[Json, tuple[int, str] | None]:
+    """The fields of a push, and the level that they need."""
+    options = present(priority=priority or None, unique=unique)
+    needs = (4, f"a push with {' and '.join(options)}") if options else None
+    return encode(value=value) | present(delay=delay) | options, needs
 
 
 def make_call(label: str, path: str, body: Json, **traits: Any) -> Call:
     return Call(label, dumps({**body, "call": path}), **traits)
+
+
+def push_call(queue: QueueSpec, body: Json, needs: tuple[int, str] | None) -> Call:
+    traits = {"queue": queue, "needs": needs, "result": lambda pushed: pushed.get("job")}
+    return make_call(f"push({queue.name!r})", "/queue/push", {"key": queue.name} | body, **traits)
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,10 +107,29 @@ class Commit:
 
 async def commit(session: Session, calls: Sequence[Call], first: Call | None = None) -> Commit:
     """Commits `calls`. `first` precedes them, but has no place in results and errors."""
-    everything = [first, *calls] if first else list(calls)
+    calls = list(calls)  # a worker clears those of a job whose time is up
+    for call in calls:
+        if call.needs:
+            await session.need_level(*call.needs)
+    asked = (call.sequel() for call in (first, *calls) if call and call.sequel)
+    if not (sequels := [call for call in asked if call]):
+        return await _commit(session, calls, first)
+    try:
+        done = await _commit(session, calls + sequels, first)
+    except (*OUTAGE, errors.Closed, errors.LeaseLost):
+        raise
+    except errors.Error as error:
+        if error.call is not None and error.call < len(calls):
+            raise
+        done = await _commit(session, calls, first)  # fails too, unless a sequel was the cause
+        labels = ", ".join(call.label for call in sequels)
+        log.warning("cannot store %s: %r", labels, error)
+    return Commit(done.index, done.results[: len(calls)])
+
+
+async def _commit(session: Session, calls: list[Call], first: Call | None) -> Commit:
+    everything = [first, *calls] if first else calls
     hidden = len(everything) - len(calls)
-    if any(call.has_conditions for call in calls):
-        await session.need_level_3("a write with conditions")
     mark = b'{"evict":true,' if any(c.evict for c in calls) and await session.can_evict() else b"{"
     parts = (mark + call.data[1:] if call.evict else call.data for call in everything)
     body = b'{"do":[%b]}' % b",".join(parts)
@@ -123,6 +169,10 @@ def _number(body: Json | None) -> int:
 
 class _Queue(Protocol):
     _spec: QueueSpec
+
+
+def _name_of(queue: _Queue | str) -> str:
+    return queue if isinstance(queue, str) else queue._spec.name
 
 
 class _Lock(Protocol):
@@ -188,7 +238,7 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
 
     def set(self, key: str, value: Value, **conditions: Unpack[Conditions]) -> Self:
         body = with_conditions(conditions, value=value)
-        return self._add("set", "/set", key, body, has_conditions=bool(conditions))
+        return self._add("set", "/set", key, body, needs=_needs_conditions(conditions))
 
     def create(self, key: str, value: Value) -> Self:
         """Sets a key, or refuses with Conflict if it exists."""
@@ -200,7 +250,7 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
 
     def delete(self, key: str, **conditions: Unpack[Conditions]) -> Self:
         body = with_conditions(conditions)
-        return self._add("delete", "/delete", key, body, has_conditions=bool(conditions))
+        return self._add("delete", "/delete", key, body, needs=_needs_conditions(conditions))
 
     def delete_prefix(self, prefix: str) -> Self:
         """Deletes all values with this prefix, or refuses with PayloadTooLarge if they are many."""
@@ -224,16 +274,27 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
         """Reads a counter into the results."""
         return self._add("counter_get", "/atomic/get", key, {}, result=_number)
 
-    def push(self, queue: QueueT | str, value: Value, *, delay: Duration | None = None) -> Self:
-        """Adds a job. The queue is created if it is missing."""
+    def push(
+        self,
+        queue: QueueT | str,
+        value: Value,
+        *,
+        delay: Duration | None = None,
+        priority: int = 0,
+        unique: str | None = None,
+    ) -> Self:
+        """Adds a job, as `Queue.push` does. The queue is created if it is missing."""
         spec = QueueSpec(queue, {}) if isinstance(queue, str) else queue._spec
-        body = encode(value=value) | present(delay=delay)
-        return self._add(
-            "push", "/queue/push", spec.name, body, queue=spec, result=lambda it: it.get("job")
-        )
+        self._calls.append(push_call(spec, *push_body(value, delay, priority, unique)))
+        return self
 
     def _steer(self, name: str, path: str, queue: QueueT | str, **body: Any) -> Self:
-        return self._add(name, path, queue if isinstance(queue, str) else queue._spec.name, body)
+        key = _name_of(queue)
+        return self._add(name, path, key, body, needs=NEEDS_NOW if body.get("to") == key else None)
+
+    def now(self, queue: QueueT | str, ids: Iterable[str]) -> Self:
+        """Makes these jobs ready, if they are delayed or leased."""
+        return self._steer("now", "/queue/move", queue, to=_name_of(queue), jobs=as_list(ids))
 
     def retry(self, queue: QueueT | str, ids: Iterable[str]) -> Self:
         """Returns these dead letters to the queues that they came from, as `move` does."""
@@ -264,7 +325,7 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
         **conditions: Unpack[CacheConditions],
     ) -> Self:
         body = with_conditions(conditions, value=value) | present(ttl=ttl)
-        traits = {"has_conditions": bool(conditions), "evict": evict}
+        traits = {"needs": _needs_conditions(conditions), "evict": evict}
         return self._add("cache_set", "/cache/set", key, body, **traits)
 
     def cache_touch(self, key: str, ttl: Duration) -> Self:
@@ -272,7 +333,7 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
         return self._add("cache_touch", "/cache/touch", key, {"ttl": seconds(ttl)})
 
     def cache_delete(self, key: str, **conditions: Unpack[CacheConditions]) -> Self:
-        body, traits = with_conditions(conditions), {"has_conditions": bool(conditions)}
+        body, traits = with_conditions(conditions), {"needs": _needs_conditions(conditions)}
         return self._add("cache_delete", "/cache/delete", key, body, **traits)
 
     def check(self, entry: Entry | str, *, exists: bool | None = None) -> Self:

@@ -2,6 +2,7 @@
 
 import base64
 import builtins
+import math
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -55,6 +56,13 @@ def renewable(name: str, duration: Duration) -> float:
     if isinstance(number := seconds(duration), float) and 0 < number < 0.001:
         raise ValueError(f"{name} must be at least a millisecond: {number:g} seconds")
     return number
+
+
+def positive(name: str, duration: Duration | None) -> float | None:
+    """The seconds of an option that would otherwise fail only when a job has run."""
+    if duration is not None and not 0 < seconds(duration) < math.inf:
+        raise ValueError(f"{name} must be a duration above 0 seconds: {duration!r}")
+    return None if duration is None else seconds(duration)
 
 
 def present(**fields: Any) -> Json:
@@ -138,11 +146,13 @@ class Item(HasValue):
     """Why the last attempt has failed."""
     origin: str | None
     """The queue that a dead letter came from."""
+    priority: int = 0
 
 
 def read_item(item: Json, state: State) -> Item:
     value = decode(item) if "value" in item else None
-    optional = (item.get(name) for name in ("age", "due", "error", "from"))
+    optional: list[Any] = [item.get(name) for name in ("age", "due", "error", "from")]
+    optional.append(item.get("priority", 0))
     return Item(item.get("job", ""), state, value, item["bytes"], item["attempts"], *optional)
 
 
@@ -171,6 +181,17 @@ class QueueInfo(QueueLength):
     lease: float | None
     max_attempts: int | None
     dead: str | None
+    topics: tuple[str, ...] = ()
+    """The topics whose events become jobs of this queue."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobEvent:
+    """The event that a job of a consumer group was made from."""
+
+    topic: str
+    data: Any
+    """What was published. Bytes arrive as `str` if they are UTF-8."""
 
 
 @dataclass(frozen=True, slots=True)

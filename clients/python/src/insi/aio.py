@@ -6,9 +6,10 @@ from ._background import Background, Opening, OpeningStream
 from ._blobs import Blobs, Download
 from ._client import Client
 from ._data import Cache, Counter, Counters
-from ._lease import Lost
+from ._job import Job, Tx
+from ._lease import Lost, Signal
 from ._lock import Lock
-from ._queue import Job, Queue, Tx
+from ._queue import Queue
 from ._session import Authority, Endpoints, Session
 from ._streams import Mirror, Stream
 from ._values import Duration
@@ -29,6 +30,7 @@ __all__ = [
     "Opening",
     "OpeningStream",
     "Queue",
+    "Signal",
     "Stream",
     "Tx",
     "connect",

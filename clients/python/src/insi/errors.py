@@ -56,6 +56,13 @@ class NoSuchCall(Error):
     """No endpoint has the path: they are wrong, or their nodes are too old for the call."""
 
 
+class JobFailed(Error):
+    """The job is a dead letter, so it has no result."""
+
+    error: str | None = None
+    """Why its last attempt has failed."""
+
+
 class NoLeader(Unavailable, error_type="NO_LEADER"):
     """The cluster has no leader, or no majority."""
 
@@ -101,7 +108,7 @@ class Forbidden(Error, error_type="FORBIDDEN"):
 
 
 class NotFound(Error, error_type="NOT_FOUND"):
-    """The key, API key or member does not exist."""
+    """The key, job, API key or member does not exist."""
 
 
 class ApiKeyNotFound(Error, error_type="API_KEY_NOT_FOUND"):

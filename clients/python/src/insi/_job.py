@@ -1,0 +1,211 @@
+"""A job that was popped, and the ways to end its attempt."""
+
+import functools
+import json
+import math
+from typing import TYPE_CHECKING
+
+from . import errors
+from ._callbacks import describe_error
+from ._lease import Lease, Lost, Signal
+from ._lock import Lock
+from ._results import result_key
+from ._runtime import log, now
+from ._session import Session, write_request
+from ._tx import Call, Commit, TxBuilder, commit, make_call
+from ._values import Duration, HasValue, JobEvent, Json, Value, decode, encode, seconds
+
+if TYPE_CHECKING:
+    from ._queue import Queue
+
+
+class Tx(TxBuilder["Queue", Lock, "Job"]):
+    async def commit(self) -> Commit:
+        """Applies all calls, or none. An error names the refused call, and has its place."""
+        return await self._commit(self._calls)
+
+
+class _JobCalls(list[Call]):
+    """The calls of `job.tx`. One that comes too late for the ack must not vanish in silence."""
+
+    is_open = True
+
+    def append(self, call: Call) -> None:
+        if not self.is_open:
+            raise RuntimeError(f"job.tx got {call.label} after the job's ack or nack")
+        super().append(call)
+
+
+class Job(HasValue):
+    """An item of a queue, which is ours while its lease lasts."""
+
+    def __init__(
+        self, session: Session, queue: "Queue", item: Json, lease: float, sent: float
+    ) -> None:
+        self.queue = queue.name
+        self.id: str | None = item.get("job")
+        """What `push` has returned. It stays the same through all attempts and moves."""
+        self.value = decode(item)
+        self.attempt: int = item["attempt"]
+        """1 for the first attempt."""
+        self.priority: int = item.get("priority", 0)
+        self._session = session
+        self._name = {"key": self.queue, "id": item["id"]}
+        expiry = sent + min(item["lease"], lease)
+        self._label = f"job {self.id or item['id']} of queue {self.queue!r}"
+        self._lease = Lease(
+            session, self._label, "/queue/extend", self._name, "lease", lease, expiry
+        )
+        self._calls = _JobCalls()
+        self._is_settled = False
+        self._heeds_loss = False  # the handler can learn of a lost lease, and may then stop early
+        self._stop = session.closed  # a worker puts its own flag here
+        self._deadline = math.inf  # the end of the handler's time
+        self._result_ttl = queue._results
+        self._result: object = None
+        self._failure: str | BaseException | None = None  # why a worker must not acknowledge it
+
+    @functools.cached_property
+    def lost(self) -> Lost:
+        """Set once the job is settled, has timed out, or may belong to somebody else."""
+        self._heeds_loss = True
+        return self._lease.lost
+
+    @property
+    def stopping(self) -> Signal:
+        """Set once the job's worker stops. It still waits for the handler."""
+        return Signal(self._stop)
+
+    @property
+    def event(self) -> JobEvent:
+        """The event of a job in a consumer group. Raises ValueError for any other job."""
+        try:
+            event = json.loads(self.value)
+            return JobEvent(event["topic"], decode(event, "data"))
+        except (AttributeError, KeyError, TypeError, ValueError):
+            raise ValueError(f"{self._label} is not an event") from None
+
+    @property
+    def tx(self) -> Tx:
+        """The calls that commit together with the ack, and so exactly once."""
+        return Tx(self._calls, self._commit)
+
+    def set_result(self, value: Value) -> None:
+        """Lets the ack store this result, as if a handler had returned it."""
+        if not self._calls.is_open:
+            raise RuntimeError("set_result came after the job's ack or nack")
+        if self._result_ttl is None:
+            raise ValueError(f"queue {self.queue!r} was named without the option results")
+        self._result = value
+
+    async def ack(self) -> None:
+        """Commits `tx`, and deletes the job. Raises LeaseLost if somebody else has it."""
+        await self._commit(self._calls)
+
+    def _ack_call(self) -> Call:
+        self._heeds_loss = True
+        traits = {"sequel": self._result_call, "result": self._acknowledged}
+        return make_call(f"ack({self.queue!r})", "/queue/ack", self._name, **traits)
+
+    def _result_call(self) -> Call | None:
+        self._check_time()
+        if self._result_ttl is None:
+            return None
+        label = f"the result of {self._label}"
+        try:
+            if self.id is None:
+                raise ValueError("jobs have no id before release 0.4.0")
+            value = encode(value="" if self._result is None else self._result)  # type: ignore[arg-type]
+            body = value | {"key": result_key(self.queue, self.id), "ttl": self._result_ttl}
+            return make_call(label, "/cache/set", body)
+        except (TypeError, ValueError) as error:
+            log.warning("cannot store %s: %r", label, error)
+            return None
+
+    def _acknowledged(self, body: Json) -> Json:
+        self._result_ttl = None  # if a handler has used tx.ack, its worker only repeats the ack
+        return body
+
+    def _check_time(self) -> None:
+        """The cluster would accept the calls of an attempt until the next one begins."""
+        if now() >= self._deadline:
+            raise errors.LeaseLost(f"{self._label} has timed out")
+
+    async def _commit(self, calls: list[Call]) -> Commit:
+        self._check_time()
+        self._heeds_loss, self._calls.is_open = True, False
+        try:
+            if calls or self._result_ttl:
+                result = await commit(self._session, calls, first=self._ack_call())
+            else:
+                acked = await self._session.write("/queue/ack", **self._name)
+                result = Commit(acked["index"], [])
+        finally:
+            self._calls.is_open = not self._is_settled
+        self._result_ttl = None
+        self._settle()
+        return result
+
+    def _settle(self) -> None:
+        self._is_settled, self._calls.is_open = True, False
+        self._calls.clear()
+        self._lease.end()
+
+    async def nack(
+        self, delay: Duration | None = None, *, error: str | BaseException | None = None
+    ) -> None:
+        """Returns the job to the queue as a failed attempt. `tx` is dropped.
+
+        The job keeps a KiB of `error` and its stack, for all who may read the queue.
+        """
+        self._check_time()
+        await self._nack(delay, error)
+
+    async def _nack(self, delay: Duration | None, error: str | BaseException | None) -> None:
+        error = None if error is None else describe_error(error)
+        self._settle()
+        await self._lease.join()  # a renewal that came later would take the job back
+        await self._session.write("/queue/nack", delay=delay, error=error, **self._name)
+
+    async def postpone(self, delay: Duration) -> None:
+        """Returns the job for `delay` seconds, and the attempt does not count. `tx` is dropped."""
+        self._drop("the job could not be postponed")
+        await self._session.need_level(3, "postponing a job")
+        await self._return(delay=delay, counts=False)
+
+    async def fail(self, error: str | BaseException) -> None:
+        """Makes the job a dead letter at once. `tx` is dropped.
+
+        Raises Conflict if the queue has no `dead`. For a worker, the attempt then fails as usual.
+        """
+        self._drop(error)
+        await self._session.need_level(4, "failing a job for good")
+        await self._return(error=describe_error(error), dead=True)
+
+    def _drop(self, failure: str | BaseException) -> None:
+        self._check_time()
+        self._failure, self._calls.is_open = failure, False
+        self._calls.clear()
+
+    async def _return(self, **fields: object) -> None:
+        """Settles the job only if the nack succeeds, so that a worker can still send its own."""
+        self._lease.end()
+        await self._lease.join()
+        await self._session.write("/queue/nack", **fields, **self._name)
+        self._settle()
+
+    async def extend(self, lease: Duration | None = None) -> None:
+        """Lets the lease end this many seconds from now. A worker does this by itself."""
+        self._check_time()
+        self._heeds_loss = True
+        ttl = self._lease.ttl if lease is None else seconds(lease)
+        await self._lease.renew(ttl, self._session.timeout)
+
+    async def _give_back(self) -> None:
+        """Returns a job that was not begun. Before level 3 the attempt counts nevertheless."""
+        request = write_request("/queue/nack", self._name | {"counts": False})
+        deadline = now() + self._session.timeout
+        try:
+            await self._session.send_until(request, deadline, final=(errors.UpgradePending,))
+        except errors.UpgradePending:
+            await self.nack()

@@ -1,0 +1,185 @@
+"""Lets calls that pile up travel together, in one request to /pipeline.
+
+Only single attempts meet here. So each call keeps its own key, slot, retries and timeout.
+"""
+
+import threading
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, TypeAlias
+
+from ._runtime import Coro, Flag, Mailbox, NetworkError, Response, Runtime, now
+from ._values import Json
+
+MAX_ITEM_BYTES = 8 * 1024  # a larger call would delay its neighbours
+
+_UNDER_WAY = 2  # requests of a lane, before further calls wait for one of them
+_PATIENCE = 0.05  # a request that takes longer holds nobody back any more
+_MISSING_FOR = 60.0  # a node that lacks the path is asked again after this time
+
+
+@dataclass(slots=True)
+class Answer:
+    """What a node has answered to one call."""
+
+    status: int
+    headers: Mapping[str, str]
+    json: Any
+    """None if the body is not JSON, or belongs to a stream."""
+    response: Response
+    """The response that has carried it."""
+
+
+Post: TypeAlias = Callable[[bytes, float], Coro[Answer]]
+"""Sends a body to /pipeline, with a timeout."""
+
+
+@dataclass(slots=True, eq=False)
+class _Call:
+    item: bytes
+    deadline: float
+    outcome: Mailbox[Answer | NetworkError | bool]
+    """True asks the caller to send the call itself."""
+
+
+class Lane:
+    """The reads, or the writes, that a session sends to one node.
+
+    Nothing bounds it here: the session lets only a limited number of calls begin.
+    """
+
+    def __init__(self, runtime: Runtime, closed: Flag) -> None:
+        self._runtime = runtime
+        self._closed = closed
+        self._lock = threading.Lock()  # never held across an await
+        self._under_way: dict[object, float] = {}  # until when each counts, oldest first
+        self._waiting: list[_Call] = []
+        self._missing_until = 0.0
+
+    async def send(
+        self, alone: Callable[[], Coro[Answer]], item: Callable[[], bytes], post: Post, until: float
+    ) -> Answer:
+        """Makes one attempt of a call: through `alone`, or as `item` of a pipeline."""
+        turn, call = object(), None
+        with self._lock:
+            if not self._waiting and self._has_room():
+                self._under_way[turn] = now() + _PATIENCE
+            else:
+                call, is_first = _Call(item(), until, self._runtime.mailbox()), not self._waiting
+                self._waiting.append(call)
+        if call:
+            if answer := await self._wait(call, is_first, post):
+                return answer
+            with self._lock:
+                self._under_way[turn] = now() + _PATIENCE
+        try:
+            return await alone()
+        finally:
+            if calls := self._take_waiting(turn):
+                self._start(calls, post)
+
+    def _has_room(self) -> bool:
+        if len(self._under_way) < _UNDER_WAY or (moment := now()) < self._missing_until:
+            return True
+        return sum(until > moment for until in self._under_way.values()) < _UNDER_WAY
+
+    def _take_waiting(self, ended: object = None) -> list[_Call]:
+        with self._lock:
+            self._under_way.pop(ended, None)
+            calls, self._waiting = self._waiting, []
+        return calls
+
+    async def _wait(self, call: _Call, is_first: bool, post: Post) -> Answer | None:
+        """None if the call has to travel alone. The first in line watches the time for all."""
+        outcome = None
+        try:
+            if is_first:
+                outcome = await call.outcome.get(min(_PATIENCE, (call.deadline - now()) / 2))
+                if outcome is None and call in self._waiting:
+                    self._start(self._take_waiting(), post)
+            outcome = outcome or await call.outcome.get(max(call.deadline - now(), 0))
+        finally:
+            was_sent = outcome is not None or not self._withdraw(call)
+            if is_first and not was_sent:
+                self._start(self._take_waiting(), post)
+        if isinstance(outcome, Answer):
+            return outcome
+        if isinstance(outcome, NetworkError):
+            raise outcome
+        if outcome is None or now() >= call.deadline:
+            raise NetworkError(TimeoutError(), sent=was_sent and outcome is None)
+        if self._closed.is_set():
+            raise NetworkError(ConnectionAbortedError("the client is closed"), sent=False)
+        return None
+
+    def _withdraw(self, call: _Call) -> bool:
+        with self._lock:
+            if is_waiting := call in self._waiting:
+                self._waiting.remove(call)
+        return is_waiting
+
+    def _start(self, calls: list[_Call], post: Post) -> None:
+        """A task carries the calls, so that no caller's timeout or cancellation hits the others."""
+        if self._may_carry(calls):
+            turn = object()
+            with self._lock:
+                self._under_way[turn] = now() + _PATIENCE
+            carrier = self._carry(calls, turn, post)
+            try:
+                self._runtime.spawn(carrier)
+                return
+            except RuntimeError:  # no thread can be started
+                carrier.close()
+                calls += self._take_waiting(turn)
+        for call in calls:
+            call.outcome.put(True)
+
+    def _may_carry(self, calls: list[_Call]) -> bool:
+        return len(calls) > 1 and now() >= self._missing_until and not self._closed.is_set()
+
+    async def _carry(self, calls: list[_Call], turn: object, post: Post) -> None:
+        while self._may_carry(calls):
+            with self._lock:
+                self._under_way[turn] = now() + _PATIENCE
+            body = b'{"do":[%b]}' % b",".join(call.item for call in calls)
+            outcomes: list[Any]
+            try:
+                timeout = max(max(call.deadline for call in calls) - now(), 0.001)
+                outcomes = self._split(await post(body, timeout), len(calls))
+            except Exception as error:  # noqa: BLE001 (each caller raises it)
+                outcomes = [_own_failure(error) for _ in calls]
+            carried, calls = calls, self._take_waiting(turn)
+            for call, outcome in zip(carried, outcomes, strict=True):
+                call.outcome.put(outcome)
+        for call in calls:
+            call.outcome.put(True)
+
+    def _split(self, answer: Answer, count: int) -> list[Answer | bool]:
+        """An outage concerns all calls. Any other refusal may be due to one, or to the path."""
+        if answer.status == 429 or answer.status >= 500:
+            return [answer] * count
+        if answer.status in (404, 405):
+            self._missing_until = now() + _MISSING_FOR
+        if answer.status != 200:
+            return [True] * count
+        results = answer.json.get("results") if isinstance(answer.json, dict) else None
+        if not isinstance(results, list) or len(results) != count:
+            raise ValueError("the response to a pipeline lacks results")
+        return [result["status"] == 413 or _read_result(result, answer) for result in results]
+
+
+def _read_result(result: Json, pipeline: Answer) -> Answer:
+    headers = {"Insi-Level": pipeline.headers.get("Insi-Level", "")}
+    if result.get("replayed"):
+        headers["Idempotency-Replayed"] = "true"
+    if "retry_after" in result:
+        headers["Retry-After"] = str(result["retry_after"])
+    return Answer(result["status"], headers, result.get("body"), pipeline.response)
+
+
+def _own_failure(error: Exception) -> NetworkError:
+    """Several threads must not raise the same exception."""
+    shared = error if isinstance(error, NetworkError) else NetworkError(error)
+    failure = NetworkError(shared, sent=shared.sent, untrusted=shared.untrusted)
+    failure.__cause__ = error.__cause__ or error
+    return failure

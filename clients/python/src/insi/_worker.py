@@ -1,0 +1,268 @@
+"""Runs a handler for the jobs of a queue."""
+
+import contextlib
+import math
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, TypeAlias
+
+from . import errors
+from ._background import FATAL, OUTAGE
+from ._callbacks import EXITS, run_callback
+from ._job import Job
+from ._runtime import Flag, Mailbox, Task, log, now
+from ._session import MAX_JOBS_A_CALL, Reply, backoff, write_request
+from ._tx import Call
+from ._values import Duration, seconds
+
+if TYPE_CHECKING:
+    from ._queue import Queue
+
+_WORKER_WAIT = 5.0  # short, because a frozen node is noticed only after the wait
+_LAST_POP_GRACE = 0.5  # a job that is on its way when the pop is broken off waits out its lease
+_TAKEOVER_TIME = 10.0  # the pop that has got the job again has answered by then
+
+Handler: TypeAlias = Callable[[Job], Awaitable[object]]
+RetryDelay: TypeAlias = Callable[[Job], Duration] | Duration | None
+
+
+def delay_in_seconds(delay: Duration) -> float:
+    if not isinstance(number := seconds(delay), int | float) or not 0 <= number < math.inf:
+        raise ValueError(f"retry_delay must be a duration of at least 0 seconds: {delay!r}")
+    return round(number, 3)
+
+
+class Worker:
+    """One task pops as many jobs as runners are idle. Another one watches leases and timeouts."""
+
+    def __init__(
+        self, queue: "Queue", handler: Handler, retry_delay: RetryDelay, timeout: float, stop: Flag
+    ) -> None:
+        self._queue = queue
+        self._session = queue._session
+        self._pops = queue._session.sibling()
+        self._handler = handler
+        self._retry_delay = retry_delay
+        self._timeout = timeout
+        self._stop = stop
+        self._jobs: Mailbox[Job | None] = self._session.runtime.mailbox()  # None ends a runner
+        self._idle: Mailbox[None] = self._session.runtime.mailbox()
+        self._running: dict[Job, Flag] = {}  # the flag is set at the end of the attempt
+        # The jobs whose handlers are running. Whoever removes a job here ends its attempt.
+        self._timed: dict[Job, Flag] = {}
+        # Runs whose ack came too late, by job: until when they count, their calls and result.
+        self._refused: dict[str | None, tuple[float, list[Call], object]] = {}
+
+    async def run(self, concurrency: int) -> None:
+        runtime = self._session.runtime
+        runners = [runtime.spawn(self._run_jobs()) for _ in range(concurrency)]
+        finished = runtime.flag()
+        keeper = runtime.spawn(self._watch_jobs(finished))
+        popped = runtime.flag()
+        breaker = runtime.spawn(self._break_off_last_pop(popped))
+        try:
+            await self._pop_jobs()
+        finally:
+            popped.set()
+            self._stop.set()
+            for _ in runners:
+                self._jobs.put(None)
+            try:
+                async with contextlib.AsyncExitStack() as joins:  # joins all, even if one raises
+                    joins.push_async_callback(breaker.join)
+                    for task in await self._without_overdue(runners, finished):
+                        joins.push_async_callback(task.join)
+            finally:
+                finished.set()
+            await keeper.join()
+
+    async def _without_overdue(self, runners: list[Task], pause: Flag) -> list[Task]:
+        """The runners to join. One whose handler has timed out may never end."""
+        if self._timeout == math.inf:
+            return runners
+        while True:
+            ended = [runner for runner in runners if runner.has_ended()]
+            overdue = sum(flag.is_set() for flag in self._running.copy().values())
+            if len(ended) + overdue == len(runners):
+                return ended
+            await pause.wait(0.02)
+
+    async def _break_off_last_pop(self, popped: Flag) -> None:
+        try:
+            await self._stop.wait()
+            self._idle.put(None)  # wakes _pop_jobs, even if all handlers hang
+            await popped.wait(_LAST_POP_GRACE)
+        finally:
+            await self._pops.disconnect()
+
+    async def _pop_jobs(self) -> None:
+        idle = failures = 0
+        while not self._stop.is_set():
+            while not idle or not self._idle.empty():
+                await self._idle.get()
+                idle += 1
+            try:
+                jobs = [] if self._stop.is_set() else await self._pop(min(idle, MAX_JOBS_A_CALL))
+            except errors.Error as error:
+                if self._stop.is_set():
+                    return
+                if isinstance(error, FATAL):
+                    raise
+                failures += 1
+                log.warning("cannot pop from queue %r: %r", self._queue.name, error)
+                await self._stop.wait(backoff(failures, first=0.2, longest=5))
+                continue
+            idle, failures = idle - len(jobs), 0
+            for job in jobs:
+                self._jobs.put(job)
+
+    async def _pop(self, count: int) -> list[Job]:
+        session, name = self._pops, self._queue.name
+        lease = await self._queue._find_lease(session)
+
+        async def send() -> Reply:
+            body = {"key": name, "lease": lease, "count": count, "wait": _WORKER_WAIT}
+            request = write_request("/queue/pop", body)
+            request.wait = _WORKER_WAIT
+            return await session.send_until(request, now() + session.timeout, stop=self._stop)
+
+        try:
+            reply = await self._queue._spec.use(session, send)
+        except errors.QueueEmpty:
+            return []
+        items = reply.json.get("items", [reply.json])  # before 0.4.0, a count of 1 has no items
+        return [Job(self._session, self._queue, item, lease, reply.sent) for item in items]
+
+    async def _watch_jobs(self, finished: Flag) -> None:
+        """Most jobs end long before their first renewal, and never need a task for it."""
+        due = now() + self._timeout
+        try:
+            while not await finished.wait(min((self._queue._lease or 1) / 6, 1, due - now())):
+                due = now() + self._timeout  # no job that begins from now on is due earlier
+                for job in self._timed.copy():
+                    if now() < job._deadline:
+                        due = min(due, job._deadline)
+                    elif ended := self._timed.pop(job, None):
+                        self._session.runtime.spawn(self._time_out(job, ended))
+                for job in self._running.copy():
+                    job._lease.keep()
+        finally:  # also if no thread can be started
+            self._stop.set()
+
+    async def _time_out(self, job: Job, ended: Flag) -> None:
+        error = f"the handler has exceeded its timeout of {self._timeout:g} s"
+        log.error("attempt %d of %s: %s", job.attempt, job._label, error)
+        try:
+            await self._nack(job, error)
+        finally:
+            ended.set()
+
+    async def _run_jobs(self) -> None:
+        try:
+            self._idle.put(None)
+            while job := await self._jobs.get():
+                try:
+                    await self._run(job)
+                except errors.Error as error:
+                    log.warning("cannot settle %s: %r", job._label, error)
+                finally:
+                    job._settle()
+                    if ended := self._running.pop(job, None):
+                        ended.set()
+                self._idle.put(None)
+        finally:  # also after a handler has called sys.exit()
+            self._stop.set()
+            self._idle.put(None)
+
+    async def _run(self, job: Job) -> None:
+        runtime = self._session.runtime
+        await job._lease.confirm()
+        if self._stop.is_set():
+            await job._give_back()
+            return
+        job._stop, self._running[job] = self._stop, runtime.flag()
+        try:
+            if not await self._take_over(job):
+                await self._handle(job)
+            if job._failure is None:
+                await self._ack(job)
+            else:
+                await self._nack(job, job._failure)
+        except BaseException as error:  # a failed job must not end the worker
+            if runtime.is_cancellation(error):
+                raise
+            log.exception("attempt %d of %s failed", job.attempt, job._label)
+            await self._nack(job, job._failure or error)
+            if isinstance(error, EXITS):
+                raise
+
+    async def _handle(self, job: Job) -> None:
+        """The job is settled afterwards if the handler has taken too long."""
+        ended = self._running[job]
+        job._deadline, self._timed[job] = now() + self._timeout, ended
+        try:
+            result = await run_callback(self._session.runtime, self._handler, job)
+            if result is not None and job._result_ttl:
+                job._result = result
+        finally:
+            if not self._timed.pop(job, None):
+                await ended.wait()
+            elif now() >= job._deadline:  # the handler has blocked the watcher, too
+                await self._time_out(job, ended)
+            else:
+                job._deadline = math.inf
+
+    async def _take_over(self, job: Job) -> bool:
+        """Whether this worker has done the job already, and `job.tx` has the calls of that run.
+
+        If a handler stalls the process for a whole lease, the worker's own pop gets the job again.
+        A second run would stall it again, and so on for ever.
+        """
+        if job.attempt == 1 or not job.id:
+            return False
+        for other, ended in self._running.copy().items():
+            if other.id == job.id and other.attempt < job.attempt:
+                await ended.wait()
+        until, calls, result = self._refused.pop(job.id, (0, [], None))
+        if is_done := now() < until:
+            job._result = result
+            job._calls.extend(calls)
+        return is_done
+
+    def _remember_run(self, job: Job) -> None:
+        for job_id, (until, *_) in self._refused.copy().items():
+            if until < now():
+                self._refused.pop(job_id, None)
+        self._refused[job.id] = now() + _TAKEOVER_TIME, job._calls.copy(), job._result
+
+    async def _nack(self, job: Job, cause: str | BaseException) -> None:
+        try:
+            if not job._is_settled:
+                await job._nack(self._delay_after(job), cause)
+        except errors.Error as error:
+            log.warning("cannot return %s: %r", job._label, error)
+
+    def _delay_after(self, job: Job) -> float:
+        if (delay := self._retry_delay) is not None:
+            try:
+                return delay_in_seconds(delay(job) if callable(delay) else delay)
+            except Exception:  # noqa: BLE001 (the job must still get its error)
+                log.exception("retry_delay failed for %s", job._label)
+        return round(backoff(job.attempt, first=1, longest=300), 3)
+
+    async def _ack(self, job: Job) -> None:
+        """Outlasts an outage. Repeating is safe, because a job is acknowledged only once."""
+        is_whole_run = not job._heeds_loss
+        while not job._is_settled:
+            try:
+                await job.ack()
+            except errors.LeaseLost as error:
+                if error.call is not None:  # job.tx has the ack of another job
+                    raise
+                log.warning("%s is no longer ours: %r", job._label, error)
+                if is_whole_run:
+                    self._remember_run(job)
+                return
+            except OUTAGE as error:
+                log.warning("cannot acknowledge %s: %r", job._label, error)
+                if await self._stop.wait(backoff(1, first=1)):
+                    return
