@@ -6,7 +6,7 @@ type Method = (...args: unknown[]) => unknown;
 const TEXTS = new Set(["key", "prefix", "name", "topic", "id", "scope"]);
 
 /** JSON would turn Infinity into null here, and the server would take its default. */
-const FINITE = new Set(["ttl", "delay", "maxAttempts"]);
+const FINITE = new Set(["ttl", "delay", "maxAttempts", "priority"]);
 
 const tagOf = (value: unknown) => Object.prototype.toString.call(value).slice(8, -1);
 
@@ -90,11 +90,12 @@ export function checkFunction(name: string, task: unknown, parameters: number): 
   }
 }
 
-/** Waits for what such a function has returned, also for the promises of `items.map(async …)`. */
-export async function finished(returned: unknown): Promise<void> {
+/** What such a function has returned. It also waits for the promises of `items.map(async …)`. */
+export async function finished(returned: unknown): Promise<unknown> {
   const result: unknown = await returned;
   if (Array.isArray(result)) await Promise.all(result);
   if (tagOf(result).endsWith("Generator")) {
     throw new TypeError("the function has returned a generator, which nobody runs");
   }
+  return result;
 }

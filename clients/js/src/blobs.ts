@@ -162,7 +162,7 @@ export class Blobs {
     const mayRepeat = () => !upload || upload.state === "unread";
     try {
       if ([options.contentDisposition, options.cacheControl, options.sha256].some(Boolean)) {
-        await transport.needLevel3("a blob with a digest or stored headers", options);
+        await transport.needLevel(3, "a blob with a digest or stored headers", options);
       }
       await this.#checkAhead(key, options);
       // A stream's source sets the pace, and may depend on another upload.

@@ -185,7 +185,7 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
       "async append(key, value, { signal })",
       "async update(key, change, { signal })",
       "counter(key)",
-      "queue(name, { lease, maxAttempts, dead, ... })",
+      "queue(name, { lease, maxAttempts, dead, topics, results, ... })",
       "queues(prefix, { signal, ... })",
       "async lock(key, { ttl, wait, owner, limit, signal })",
       "locks(prefix, { signal, ... })",

@@ -25,6 +25,11 @@ export class Context {
     this.transport = new Transport(settings, this.#closed.signal);
   }
 
+  /** Stops workers and schedules. */
+  get closing(): AbortSignal {
+    return this.#closing.signal;
+  }
+
   /** Cancels the waits for locks and jobs. */
   get releasing(): AbortSignal {
     return this.#releasing.signal;

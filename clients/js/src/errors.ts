@@ -42,6 +42,16 @@ export class Closed extends InsiError {}
 export class Conflict extends InsiError {}
 /** `take` asked for more than the counter has. */
 export class Insufficient extends Conflict {}
+/** The job whose result was asked for is a dead letter. */
+export class JobFailed extends InsiError {
+  constructor(
+    message: string,
+    /** Why its last attempt has failed, if that is known. */
+    readonly error: string | undefined,
+  ) {
+    super(error === undefined ? message : `${message}: ${error}`);
+  }
+}
 
 // The others are the `error_type`s of the HTTP API, whose reference explains them.
 export class ApiKeyNotFound extends InsiError {}

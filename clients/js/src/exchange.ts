@@ -1,10 +1,7 @@
 import { Closed, OutcomeUnknown } from "./errors.js";
 import { breakdownOf, refusalOf } from "./failures.js";
 import type { HttpRequest, HttpResponse, Stack } from "./stack.js";
-import { now, onAbort } from "./time.js";
-
-/** A timer of more seconds would fire at once. */
-const LONGEST_TIMER = 2 ** 31 / 1000 - 1;
+import { LONGEST_TIMER, now, onAbort } from "./time.js";
 
 const UTF8 = new TextDecoder();
 

@@ -6,7 +6,7 @@ import type { HttpResponse } from "./stack.js";
 /** The class of an `error_type`: KEY_TOO_LONG is KeyTooLong. */
 function classOf(type: string): typeof errors.InsiError | undefined {
   const name = type.toLowerCase().replace(/(?:^|_)(.)/g, (_, first: string) => first.toUpperCase());
-  return Object.entries(errors).find(([exported]) => exported === name)?.[1];
+  return (errors as Partial<Record<string, unknown>>)[name] as typeof errors.InsiError | undefined;
 }
 
 /** Node's codes for a certificate that is not trusted, and for a port that speaks no TLS. */
@@ -30,7 +30,11 @@ interface SystemError extends Error {
 }
 
 /** The error that a response stands for. */
-export function refusalOf(url: string, response: HttpResponse, text: string): errors.InsiError {
+export function refusalOf(
+  url: string,
+  response: Omit<HttpResponse, "read">,
+  text: string,
+): errors.InsiError {
   const { status } = response;
   const [address = ""] = url.split("?");
   const retryAfter = Number(response.headers.get("retry-after")) || undefined;

@@ -1,9 +1,11 @@
 import { guard } from "./arguments.js";
-import { LeaseLost, UpgradePending } from "./errors.js";
+import { Conflict, InsiError, LeaseLost, UpgradePending } from "./errors.js";
 import { Lease } from "./lease.js";
+import { resultKey } from "./result.js";
+import { Scope } from "./time.js";
 import { Tx } from "./transaction.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
-import { decode, Payload } from "./value.js";
+import { decode, encode, Payload, type Value } from "./value.js";
 
 /** An item in the response of a pop. */
 export interface JobBody {
@@ -13,6 +15,24 @@ export interface JobBody {
   encoding?: string;
   attempt: number;
   lease: number;
+  priority?: number;
+}
+
+/** What the jobs of one consumer share. */
+export interface Consumer {
+  transport: Transport;
+  /** The seconds for which a result is kept, if it is. */
+  results: number | undefined;
+  stopping: AbortSignal;
+  /** Receives the errors that no call throws. */
+  report: (error: unknown, job: Job) => void;
+}
+
+/** The event that a job of a consumer group stands for. */
+export interface JobEvent {
+  topic: string;
+  /** What was published: any JSON value, or a Uint8Array for bytes that are not UTF-8. */
+  data: unknown;
 }
 
 export interface NackOptions extends CallOptions {
@@ -44,6 +64,10 @@ function describe(error: unknown): string {
   return read > text.length && read < whole.length ? kept.slice(0, kept.lastIndexOf("\n")) : kept;
 }
 
+/** Names a job in a log line. */
+export const sourceOf = (job: Job) =>
+  `queue '${job.queue}', job ${job.id ?? job.attemptId}, attempt ${job.attempt}`;
+
 /** One attempt at an item of a queue. The item returns to the queue unless it is acknowledged. */
 export class Job extends Payload {
   /** What `push` has resolved to. It stays the same through all attempts and moves. */
@@ -52,6 +76,7 @@ export class Job extends Payload {
   readonly attemptId: string;
   /** Counts from 1. */
   readonly attempt: number;
+  readonly priority: number;
   /** A transaction that begins with the ack of this job. What you add happens exactly once. */
   readonly tx: Tx;
   /**
@@ -60,21 +85,38 @@ export class Job extends Payload {
    * @internal
    */
   heedsLoss = false;
+  /**
+   * What the handler has returned or set. It may be anything.
+   * @internal
+   */
+  result: unknown;
+  /**
+   * The call of `postpone` or `fail`, which the handler may not have awaited.
+   * @internal
+   */
+  returning: Promise<void> | undefined;
+  readonly #consumer: Consumer;
   readonly #transport: Transport;
   readonly #lease: Lease;
   #isSettled = false;
   #wasReturned = false;
+  #isDropped = false;
+  #isResultLost = false;
+  #stopping: Scope | undefined;
 
   /** @internal */
   constructor(
-    transport: Transport,
+    consumer: Consumer,
     readonly queue: string,
     body: JobBody,
     ttl: number,
     sentAt: number,
   ) {
     super(decode(body.value, body.encoding));
+    const { transport } = consumer;
     this.id = body.job;
+    this.priority = body.priority ?? 0;
+    this.#consumer = consumer;
     this.attemptId = body.id;
     this.attempt = body.attempt;
     this.tx = new Tx(transport).ack(this);
@@ -86,10 +128,42 @@ export class Job extends Payload {
     this.#lease = new Lease(transport, terms, sentAt + Math.min(body.lease, ttl));
   }
 
-  /** Aborts when the lease is lost, so that somebody else may get the job. */
+  /** Aborts when the lease is lost or `timeout` is over, so that somebody else may get the job. */
   get lost(): AbortSignal {
     this.heedsLoss = true;
     return this.#lease.lost;
+  }
+
+  /** Aborts when the worker is told to stop. The job stays yours: finish it, or postpone it. */
+  get stopping(): AbortSignal {
+    // The job's own signal takes the listeners that a handler leaves behind away with it.
+    this.#stopping ??= new Scope(this.#consumer.stopping);
+    if (this.#isSettled) this.#stopping.detach();
+    return this.#stopping.signal;
+  }
+
+  /** The event of a job of a consumer group. Throws a TypeError for any other value. */
+  get event(): JobEvent {
+    let body: (Partial<JobEvent> & { encoding?: string }) | null = null;
+    try {
+      body = JSON.parse(this.text) as JobEvent;
+    } catch {
+      // It was pushed, and not published.
+    }
+    const { topic, data, encoding } = body ?? {};
+    if (typeof topic !== "string" || data === undefined) {
+      throw new TypeError(`this job of '${this.queue}' is not an event of a consumer group`);
+    }
+    return { topic, data: typeof data === "string" ? decode(data, encoding) : data };
+  }
+
+  /** Sets the result that the ack stores. A handler can return it instead. */
+  setResult(value: Value): void {
+    if (this.#consumer.results === undefined) {
+      throw new TypeError(`the queue '${this.queue}' keeps no results; open it with { results }`);
+    }
+    if (this.#isSettled) throw new TypeError("the job is over; set its result before the ack");
+    this.result = value;
   }
 
   /**
@@ -107,7 +181,8 @@ export class Job extends Payload {
   async complete(options?: CallOptions): Promise<void> {
     if (this.#wasReturned) throw new LeaseLost(`the job was returned to '${this.queue}'`);
     this.tx.seal();
-    if (this.tx.size === 1) await this.#send("/queue/ack", {}, options);
+    const isPlain = this.tx.size === 1 && this.#consumer.results === undefined;
+    if (isPlain) await this.#send("/queue/ack", {}, options);
     else if (!this.tx.isCommitted) await this.tx.send(options);
     this.settle();
   }
@@ -119,6 +194,26 @@ export class Job extends Payload {
     const { delay, error } = options ?? {};
     const fields = { delay, error: error === undefined ? undefined : describe(error) };
     await this.#send("/queue/nack", fields, options);
+  }
+
+  /** Returns the job for `delay` seconds later, without `tx`. The attempt does not count. */
+  async postpone(delay: number, options?: CallOptions): Promise<void> {
+    await (this.returning = this.#return(3, "postponing a job", { delay, counts: false }, options));
+  }
+
+  /** Makes the job a dead letter at once, without `tx`. Throws Conflict if `dead` is not set. */
+  async fail(error: unknown, options?: CallOptions): Promise<void> {
+    const fields = { dead: true, error: error === undefined ? undefined : describe(error) };
+    this.returning = this.#return(4, "failing a job", fields, options).catch((cause: unknown) => {
+      if (!(cause instanceof Conflict)) throw cause;
+      // The job keeps this text in place of the handler's.
+      const { message, status, reason } = cause;
+      throw new Conflict(`${message}; the job has failed: ${fields.error ?? ""}`, {
+        status,
+        reason,
+      });
+    });
+    await this.returning;
   }
 
   /** Lets the lease end this many seconds from now. */
@@ -142,6 +237,46 @@ export class Job extends Payload {
     this.#isSettled = true;
     this.tx.seal();
     this.#lease.stop();
+    this.#stopping?.detach();
+  }
+
+  /**
+   * Makes sure that nothing of this attempt commits any more. The cluster would still take an ack.
+   * @internal
+   */
+  drop(): void {
+    this.#isDropped = this.#wasReturned = true;
+    this.tx.seal();
+  }
+
+  /** @internal */
+  checkWanted(): void {
+    if (this.#isDropped) throw new LeaseLost(`the job was returned to '${this.queue}'`);
+  }
+
+  /**
+   * The call that stores the result, if the queue keeps results and this one is a value.
+   * @internal
+   */
+  resultCall(): object | undefined {
+    const ttl = this.#consumer.results;
+    if (ttl === undefined) return undefined;
+    try {
+      if (!this.id) throw new UpgradePending("a result needs release 0.4.0 on all nodes");
+      const value = encode({ value: (this.result ?? "") as Value });
+      return { call: "/cache/set", key: resultKey(this.queue, this.id), ...value, ttl };
+    } catch (error) {
+      this.reportLostResult(error as Error);
+      return undefined;
+    }
+  }
+
+  /** @internal */
+  reportLostResult(cause: Error): void {
+    if (this.#consumer.results === undefined || this.#isResultLost) return;
+    this.#isResultLost = true;
+    const error = new InsiError(`the result is not stored: ${cause.message}`, { cause });
+    this.#consumer.report(error, this);
   }
 
   /**
@@ -158,6 +293,14 @@ export class Job extends Payload {
       if (mayRepeat(error)) throw error;
       await this.nack();
     }
+  }
+
+  /** If this fails, the job stays open, so that a worker counts the attempt as failed. */
+  async #return(level: 3 | 4, what: string, fields: object, options?: CallOptions): Promise<void> {
+    this.drop();
+    await this.#transport.needLevel(level, what, options);
+    await this.#send("/queue/nack", fields, options);
+    this.settle();
   }
 
   #showFailure(call: Promise<void>): Promise<void> {
@@ -184,6 +327,9 @@ export class Job extends Payload {
     guard(this, [
       "async ack({ signal, ... })",
       "async nack({ delay, error, signal })",
+      "async postpone(delay, { signal })",
+      "async fail(error, { signal })",
+      "setResult(value)",
       "async extend(lease, { signal, ... })",
     ]);
   }

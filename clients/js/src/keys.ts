@@ -133,7 +133,7 @@ export abstract class Keys<
   ): Promise<number> {
     const [transport, options] = [this.#transport, given ?? {}];
     const fields = { key, ...conditional(values, options), ttl: options.ttl };
-    if (hasConditions(options)) await transport.needLevel3("a write with conditions", options);
+    if (hasConditions(options)) await transport.needLevel(3, "a write with conditions", options);
     const evict = options.evict && (await transport.canEvict(options)) ? true : undefined;
     return (await transport.write(this.#base + path, { ...fields, evict }, options)).index;
   }

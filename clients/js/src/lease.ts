@@ -37,7 +37,7 @@ export class Lease {
 
   /** Looks at the clock first, because timers are late in a process that was busy or stopped. */
   get lost(): AbortSignal {
-    if (this.#isActive && now() >= this.#end) this.lose(this.#terms.expired());
+    this.#checkEnd();
     return this.#lost.signal;
   }
 
@@ -88,9 +88,14 @@ export class Lease {
     return this.#end - (this.#terms.ttl * 2) / 3;
   }
 
+  #checkEnd(): void {
+    if (this.#isActive && now() >= this.#end) this.lose(this.#terms.expired());
+  }
+
   #schedule(): void {
     clearTimeout(this.#timer);
-    if (!this.#isActive || this.lost.aborted) return;
+    this.#checkEnd(); // Not by `lost`: Node.js makes a signal at its first use, which is costly.
+    if (!this.#isActive) return;
     const renews = this.#isKept && !this.#renewal;
     if (renews && now() >= this.#renewalTime) void this.#renewUntilLost();
     const next = renews && !this.#renewal ? this.#renewalTime : this.#end;

@@ -1,11 +1,14 @@
 import { guard } from "./arguments.js";
 import type { Context } from "./context.js";
 import { LeaseLost, QueueEmpty, QueueNotFound } from "./errors.js";
-import { Job, type JobBody } from "./job.js";
+import { Job, sourceOf, type Consumer, type JobBody } from "./job.js";
 import { waitInLine, type Wait } from "./line.js";
+import { schedule } from "./recipes.js";
+import { waitForResult } from "./result.js";
 import { checkDuration, now } from "./time.js";
+import { noveltyOfMove, pushFields, type JobOptions, type Tx } from "./transaction.js";
 import type { CallOptions, Reply, Transport } from "./transport.js";
-import { decode, encode, Payload, type Value } from "./value.js";
+import { decode, fitsKey, Payload, type Entry, type Value } from "./value.js";
 import { work, type Handler, type WorkOptions } from "./worker.js";
 
 export interface QueueOptions {
@@ -14,11 +17,22 @@ export interface QueueOptions {
   /** A job that has failed this often moves to the queue `dead`. */
   maxAttempts?: number | undefined;
   dead?: string | undefined;
+  /** Makes a consumer group: each event of these topics, or prefixes with `*`, becomes a job. */
+  topics?: readonly string[] | undefined;
+  /** The seconds for which the cache keeps what a handler returns. Default: it keeps nothing. */
+  results?: number | undefined;
 }
 
-export interface PushOptions extends CallOptions {
-  /** The seconds until the job can be popped. */
-  delay?: number | undefined;
+export interface PushOptions extends JobOptions, CallOptions {}
+
+export interface ScheduleOptions extends Omit<JobOptions, "delay">, CallOptions {
+  /** The time zone, such as `Europe/Berlin`. Default: UTC. */
+  tz?: string | undefined;
+}
+
+export interface ResultOptions extends CallOptions {
+  /** The seconds to wait while the job is open. Default: 0. */
+  wait?: number | undefined;
 }
 
 export interface PopOptions extends CallOptions {
@@ -40,6 +54,7 @@ export class Item extends Payload<Value | undefined> {
   /** The bytes of the value. */
   readonly size: number;
   readonly attempts: number;
+  readonly priority: number;
   /** The seconds since the push. A job of a release before 0.4.0 has none. */
   readonly age: number | undefined;
   /** The seconds until the lease or delay ends. */
@@ -58,6 +73,7 @@ export class Item extends Payload<Value | undefined> {
     this.id = body.job ?? "";
     this.size = body.bytes;
     this.attempts = body.attempts;
+    this.priority = body.priority ?? 0;
     this.age = body.age;
     this.due = body.due;
     this.error = body.error;
@@ -76,7 +92,7 @@ export interface QueueLength {
 }
 
 /** A queue with the settings that it has. */
-export interface QueueInfo extends QueueLength, QueueOptions {
+export interface QueueInfo extends QueueLength, Omit<QueueOptions, "results"> {
   name: string;
 }
 
@@ -86,12 +102,13 @@ type ItemBody = Pick<Item, "attempts" | "age" | "due" | "error"> & {
   encoding?: string;
   bytes: number;
   from?: string;
+  priority?: number;
 };
 type QueueBody = Omit<QueueInfo, "paused"> & {
   key: string;
   length: number;
   paused?: boolean;
-  max_attempts?: number;
+  max_attempts?: number | undefined;
 };
 
 const DEFAULT_LEASE = 30;
@@ -110,8 +127,8 @@ function lengthOf({ length, leased, delayed, oldest, paused = false }: QueueBody
 
 export async function* listQueues(transport: Transport, prefix: string, options?: CallOptions) {
   for await (const body of transport.pages<QueueBody>("/queue/list", { prefix }, options)) {
-    const { key: name, lease, max_attempts: maxAttempts, dead } = body;
-    yield { name, ...lengthOf(body), lease, maxAttempts, dead };
+    const { key: name, lease, max_attempts: maxAttempts, dead, topics } = body;
+    yield { name, ...lengthOf(body), lease, maxAttempts, dead, topics };
   }
 }
 
@@ -121,7 +138,8 @@ export async function* listQueues(transport: Transport, prefix: string, options?
  */
 export class Queue {
   readonly #context: Context;
-  readonly #settings: object;
+  readonly #settings: Pick<QueueBody, "lease" | "max_attempts" | "dead" | "topics">;
+  readonly #consumer: Consumer;
   #lease: { seconds: number; validUntil: number } | undefined;
   #isPrepared: boolean;
 
@@ -129,21 +147,56 @@ export class Queue {
   constructor(
     context: Context,
     readonly name: string,
-    { lease, maxAttempts, dead }: QueueOptions,
+    { lease, maxAttempts, dead, topics, results }: QueueOptions,
   ) {
     this.#context = context;
     if (lease !== undefined) checkDuration("lease", lease);
     this.#lease = lease ? { seconds: lease, validUntil: Infinity } : undefined;
-    this.#settings = { lease, max_attempts: maxAttempts, dead };
-    this.#isPrepared = (lease ?? maxAttempts ?? dead) === undefined;
+    if (results !== undefined) checkDuration("results", results);
+    this.#settings = { lease, max_attempts: maxAttempts, dead, topics: topics?.slice() };
+    this.#isPrepared = (lease ?? maxAttempts ?? dead ?? topics) === undefined;
+    const report = (error: unknown, job: Job) => context.report(error, sourceOf(job));
+    this.#consumer = { transport: context.transport, results, stopping: context.closing, report };
   }
 
   /** Resolves to the job's id, or to undefined while the cluster has a node before 0.4.0. */
   async push(value: Value, options?: PushOptions): Promise<string | undefined> {
     const { transport } = this.#context;
-    const fields = { key: this.name, ...encode({ value }), delay: options?.delay };
+    const { fields, novelty } = pushFields(this.name, value, options);
+    if (novelty) await transport.needLevel(4, novelty, options);
     const push = () => transport.write<{ job?: string }>("/queue/push", fields, options);
     return (await this.#use(options, push)).job;
+  }
+
+  /**
+   * The result of a job, or undefined while the job is open. Throws JobFailed for a dead letter,
+   * and NotFound for a job that is unknown, or whose result has expired or was not stored.
+   */
+  async result(id: string, { wait = 0, signal }: ResultOptions = {}): Promise<Entry | undefined> {
+    const inQueue = () => this.#find(this.name, id, false, signal);
+    const inDeadLetters = async () => {
+      const dead = (await this.#readSettings(signal))?.dead ?? this.#settings.dead;
+      return dead === undefined ? undefined : this.#find(dead, id, false, signal);
+    };
+    const search = { inQueue, inDeadLetters };
+    return waitForResult(this.#context.transport, this.name, id, search, wait, signal);
+  }
+
+  /**
+   * Pushes the value at each time of a cron expression, once among all programs that use this name.
+   * After an outage it makes up the latest time only. Resolves after `signal` or `close()`.
+   */
+  schedule(name: string, cron: string, value: Value, options: ScheduleOptions = {}): Promise<void> {
+    const { priority, unique } = options;
+    // The cluster would refuse these only at the first time, which may be far away.
+    if (priority !== undefined && !(Number.isInteger(priority) && Math.abs(priority) <= 9)) {
+      throw new RangeError("priority must be an integer from -9 to 9");
+    }
+    if (unique !== undefined && !(unique && fitsKey(unique))) {
+      throw new RangeError("unique must have 1 to 480 bytes");
+    }
+    const push = (tx: Tx) => tx.push(this, value, { priority, unique });
+    return schedule(this.#context, `${this.name}/schedule/${name}`, cron, push, options);
   }
 
   /** The next job, or undefined if there is none. Unlike `work`, this does not renew the lease. */
@@ -187,11 +240,12 @@ export class Queue {
 
   /** The job with this id, in whichever state, or undefined if the queue does not have it. */
   async item(id: string, options?: CallOptions): Promise<Item | undefined> {
-    type Page = { data: (ItemBody & { state: State })[] };
-    // The id undefined, which a push may resolve to, would list all jobs; the server refuses "".
-    const query = { key: this.name, job: id || "" };
-    const [body] = (await this.#context.transport.read<Page>("/queue/items", query, options)).data;
-    return body && new Item(body, body.state);
+    return this.#find(this.name, id, undefined, options?.signal);
+  }
+
+  /** Makes these delayed or leased jobs ready, and counts them. They keep their attempts. */
+  async now(ids: readonly string[], options?: CallOptions): Promise<number> {
+    return this.#move({ key: this.name, to: this.name }, checkIds(ids), options);
   }
 
   /** Moves dead letters back to the queues that they came from, as `move` does. */
@@ -252,14 +306,31 @@ export class Queue {
     if (!this.#isPrepared) await this.create(options);
   }
 
-  /** @internal */
-  async create(options: CallOptions | undefined): Promise<void> {
+  /** Creates the queue, and stores its settings. A consumer group gets events from then on. */
+  async create(options?: CallOptions): Promise<void> {
+    const { transport } = this.#context;
+    if (this.#settings.topics) await transport.needLevel(4, "a consumer group", options);
     const fields = { key: this.name, ...this.#settings };
-    await this.#context.transport.prepare("/queue/new", fields, options);
+    await transport.prepare("/queue/new", fields, options);
     this.#isPrepared = true;
   }
 
-  async #move(route: object, ids?: readonly string[], options?: CallOptions): Promise<number> {
+  async #find(key: string, id: string, values: false | undefined, signal: AbortSignal | undefined) {
+    type Page = { data: (ItemBody & { state: State })[] };
+    // The id undefined, which a push may resolve to, would list all jobs; the server refuses "".
+    const query = { key, job: id || "", values };
+    const [body] = (await this.#context.transport.read<Page>("/queue/items", query, { signal }))
+      .data;
+    return body && new Item(body, body.state);
+  }
+
+  async #move(
+    route: { key: string; to?: string },
+    ids?: readonly string[],
+    options?: CallOptions,
+  ): Promise<number> {
+    const novelty = noveltyOfMove(route.key, route.to);
+    if (novelty) await this.#context.transport.needLevel(4, novelty, options);
     const fields = ids === undefined ? { ...route } : { ...route, jobs: checkIds(ids) };
     const enough = ids ? Infinity : (await this.length(options)).ready;
     return this.#context.transport.writeInSteps("/queue/move", "moved", fields, options, enough);
@@ -267,20 +338,19 @@ export class Queue {
 
   async #setPaused(paused: boolean, options: CallOptions | undefined): Promise<void> {
     const { transport } = this.#context;
-    await transport.needLevel3("pausing and resuming", options);
+    await transport.needLevel(3, "pausing and resuming", options);
     await transport.write("/queue/new", { key: this.name, paused, create: false }, options);
   }
 
-  async #take(count: number, wait: Wait): Promise<Job[]> {
+  async #take(count: number, wait: Wait, worker?: Partial<Consumer>): Promise<Job[]> {
+    const consumer = { ...this.#consumer, ...worker };
     const [context, { signal }] = [this.#context, wait];
     const lease = await this.#readLease(signal);
     const fields = { key: this.name, lease, count };
     type Popped = Reply<JobBody & { items?: JobBody[] }>;
     // Nodes before 0.4.0 send no `items` for a count of 1.
     const jobsOf = ({ body, sentAt }: Popped) =>
-      (body.items ?? [body]).map(
-        (one) => new Job(context.transport, this.name, one, lease, sentAt),
-      );
+      (body.items ?? [body]).map((one) => new Job(consumer, this.name, one, lease, sentAt));
     const giveBack = (late: Popped) => Promise.all(jobsOf(late).map((job) => job.giveBack()));
     try {
       const pop = () => waitInLine(context, "/queue/pop", fields, wait, giveBack);
@@ -294,12 +364,17 @@ export class Queue {
   /** Every pop names its lease, because one without may delete the job at once. */
   async #readLease(signal: AbortSignal | undefined): Promise<number> {
     if (this.#lease && now() < this.#lease.validUntil) return this.#lease.seconds;
-    type Page = { data: { key: string; lease?: number }[] };
-    const query = { prefix: this.name, limit: 1 };
-    const { data } = await this.#context.transport.read<Page>("/queue/list", query, { signal });
-    const seconds = data.find(({ key }) => key === this.name)?.lease ?? DEFAULT_LEASE;
+    const seconds = (await this.#readSettings(signal))?.lease ?? DEFAULT_LEASE;
     this.#lease = { seconds, validUntil: now() + LEASE_AGE };
     return seconds;
+  }
+
+  async #readSettings(signal: AbortSignal | undefined): Promise<QueueBody | undefined> {
+    const query = { prefix: this.name, limit: 1 };
+    const read = this.#context.transport.read<{ data: QueueBody[] }>("/queue/list", query, {
+      signal,
+    });
+    return (await read).data.find(({ key }) => key === this.name);
   }
 
   async #use<Result>(options: CallOptions | undefined, call: () => Promise<Result>) {
@@ -316,7 +391,11 @@ export class Queue {
 
   static {
     guard(this, [
-      "async push(value, { delay, signal })",
+      "async create({ signal })",
+      "async push(value, { delay, priority, unique, signal })",
+      "async result(id, { wait, signal })",
+      "async schedule(name, cron, value, { tz, priority, unique, signal })",
+      "async now(ids, { signal })",
       "async pop({ wait, signal })",
       "async length({ signal, ... })",
       "items(state, { values, signal })",
@@ -328,7 +407,7 @@ export class Queue {
       "async pause({ signal })",
       "async resume({ signal })",
       "async delete({ signal })",
-      "async work(handler, { concurrency, retryDelay, onError, signal, ... })",
+      "async work(handler, { concurrency, timeout, retryDelay, onError, signal, ... })",
     ]);
   }
 }

@@ -3,13 +3,13 @@
 import { checkFunction, finished } from "./arguments.js";
 import type { Context } from "./context.js";
 import { Conflict, LockLost, NotANumber } from "./errors.js";
-import { isOutage } from "./failures.js";
+import { ifMissing, isOutage } from "./failures.js";
 import type { Keys } from "./keys.js";
 import { acquire } from "./lock.js";
 import { backoff, checkDuration, now, Scope, sleep } from "./time.js";
 import { Tx } from "./transaction.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
-import { encode, fitsKey, type Value } from "./value.js";
+import { encode, entryOf, fitsKey, type Entry, type EntryBody, type Value } from "./value.js";
 
 export interface RateLimit {
   allowed: boolean;
@@ -38,7 +38,7 @@ export interface Registration extends AsyncDisposable {
 }
 
 /** The wall clock may be set during a pause, and timers cannot wait for weeks. */
-const LONGEST_PAUSE = 60;
+const LONGEST_PAUSE = 1;
 
 export async function rateLimit(
   transport: Transport,
@@ -94,6 +94,12 @@ export async function register(
   return { close, [Symbol.asyncDispose]: close };
 }
 
+/** The time that a value has recorded as the last one that was claimed. */
+function timeOf(caller: string, { key, value }: Entry): number {
+  if (typeof value === "string" && /^-?\d+$/.test(value)) return Number(value);
+  throw new NotANumber(`${caller}: the value '${key}' is not an integer; choose another name`);
+}
+
 export function every(
   context: Context,
   values: Keys<CallOptions>,
@@ -108,10 +114,7 @@ export function every(
   /** Runs the task, unless the slot was claimed. Throws Conflict if another program interferes. */
   async function run(slot: number, signal: AbortSignal): Promise<void> {
     const entry = await values.get(name, { signal });
-    if (entry && !(typeof entry.value === "string" && /^-?\d+$/.test(entry.value))) {
-      throw new NotANumber(`every: the value '${name}' is not an integer; choose another name`);
-    }
-    if (entry && Number(entry.value) >= slot) return;
+    if (entry && timeOf("every", entry) >= slot) return;
     const lock = await acquire(context, lockKey, { wait: 0, signal });
     try {
       const tx = new Tx(context.transport).holds(lock).check(name, entry);
@@ -143,6 +146,52 @@ export function every(
         if (isStopped()) break;
         if (isOutage(error)) report(error);
         else if (!(error instanceof Conflict || error instanceof LockLost)) throw error;
+        await sleep(error.retryAfter ?? backoff(++failures), stop);
+      }
+    }
+  });
+}
+
+/** Commits what `push` adds to a transaction once for each time, among all programs with `key`. */
+export function schedule(
+  context: Context,
+  key: string,
+  expression: string,
+  push: (tx: Tx) => Tx,
+  { tz, signal }: CallOptions & { tz?: string | undefined },
+): Promise<void> {
+  const { transport } = context;
+  return context.run(signal, async (stop) => {
+    push(new Tx(transport)); // A wrong value fails now, and not at the first time.
+    // Programs that never schedule do not load the cron library.
+    const times = new (await import("./cron.js")).Times(expression, tz);
+
+    /** Resolves to the next time. Throws Conflict if another program was faster. */
+    async function claim(): Promise<number> {
+      const read = transport.read<EntryBody>("/get", { key }, { signal: stop });
+      const body = await read.catch(ifMissing);
+      const [entry, time] = [body && entryOf("values", key, body), Date.now()];
+      const due = entry ? times.latest(timeOf("schedule", entry), time) : time;
+      if (due !== undefined) {
+        const tx = new Tx(transport).check(key, entry).set(key, String(due));
+        await (entry ? push(tx) : tx).commit({ signal: stop });
+      }
+      return times.next(time);
+    }
+
+    const isStopped = () => stop.aborted;
+    for (let failures = 0; !isStopped();) {
+      try {
+        const [begun, next] = [Date.now(), await claim()];
+        failures = 0;
+        // A clock that is set back may have an earlier time ahead.
+        for (let time; (time = Date.now()) < next && time >= begun && !isStopped();) {
+          await sleep(Math.min((next - time) / 1000, LONGEST_PAUSE), stop);
+        }
+      } catch (error) {
+        if (isStopped()) break;
+        if (isOutage(error)) context.report(error, `schedule '${key}'`);
+        else if (!(error instanceof Conflict)) throw error;
         await sleep(error.retryAfter ?? backoff(++failures), stop);
       }
     }

@@ -3,6 +3,9 @@
 /** A monotonic clock. */
 export const now = (): number => performance.now() / 1000;
 
+/** A timer of more seconds would fire at once. */
+export const LONGEST_TIMER = 2 ** 31 / 1000 - 1;
+
 const listeners = new WeakMap<AbortSignal, Set<() => void>>();
 
 function dispatch(this: AbortSignal): void {

@@ -2,6 +2,7 @@ import { guard } from "./arguments.js";
 import { CACHE_CONDITIONS, conditional, CONDITIONS, hasConditions } from "./conditions.js";
 import type { CacheConditions, Conditions } from "./conditions.js";
 import { Conflict, InsiError, Insufficient, QueueNotFound } from "./errors.js";
+import { isTransient } from "./failures.js";
 import type { Job } from "./job.js";
 import type { EvictOptions } from "./keys.js";
 import type { Lock } from "./lock.js";
@@ -20,6 +21,15 @@ export interface Commit {
   results: unknown[];
 }
 
+export interface JobOptions {
+  /** The seconds until the job can be popped. */
+  delay?: number | undefined;
+  /** From -9 to 9. A job with a higher one is popped first. Default: 0. */
+  priority?: number | undefined;
+  /** While a job of this name waits for its first attempt, the push adds none, and has its id. */
+  unique?: string | undefined;
+}
+
 type CacheSetOptions = { ttl?: number | undefined } & EvictOptions & CacheConditions;
 
 interface Step {
@@ -30,6 +40,8 @@ interface Step {
   queue?: Queue | string;
   job?: Job;
   isConditional?: boolean;
+  /** What the call has that needs level 4. */
+  novelty?: string | undefined;
   evict?: boolean | undefined;
 }
 
@@ -42,6 +54,19 @@ export function takeFields(key: string, amount: Amount): object {
   if (amount < 0) throw new RangeError(`take needs an amount of 0 or more, not ${amount}`);
   return { key, delta: digits(-amount), exact: true };
 }
+
+/** The fields of `/queue/push`, and which of them needs level 4. */
+export function pushFields(key: string, value: Value, options: JobOptions | undefined) {
+  const { delay, priority: rank, unique } = options ?? {};
+  const priority = rank === 0 ? undefined : rank;
+  const isNew = priority !== undefined || unique !== undefined;
+  const novelty = isNew ? "a push with priority or unique" : undefined;
+  return { fields: { key, ...encode({ value }), delay, priority, unique }, novelty };
+}
+
+/** What a move has that needs level 4. */
+export const noveltyOfMove = (from: string, to: string | undefined) =>
+  from === to ? "making jobs ready now" : undefined;
 
 /** Calls that happen together or not at all. Nothing is sent before `commit`. */
 export class Tx {
@@ -74,11 +99,13 @@ export class Tx {
   }
 
   /**
-   * Takes over the calls that follow the ack in the transaction of an earlier attempt.
+   * Takes over the result of an earlier attempt, and the calls that follow the ack in its `tx`.
    * @internal
    */
   adopt(earlier: Tx): void {
     this.#steps.push(...earlier.#steps.slice(1));
+    const job = this.#steps[0]?.job;
+    if (job) job.result = earlier.#steps[0]?.job?.result;
   }
 
   get(key: string): this {
@@ -127,12 +154,12 @@ export class Tx {
     return this.#add("counterGet", key, "/atomic/get", { key }, { result: sum });
   }
 
-  /** Pushes a job, which can be popped after `delay` seconds. Creates a queue that is missing. */
-  push(queue: Queue | string, value: Value, options?: { delay?: number | undefined }): this {
+  /** Pushes a job. Creates a queue that is missing. */
+  push(queue: Queue | string, value: Value, options?: JobOptions): this {
     const key = nameOf(queue);
-    const fields = { key, ...encode({ value }), delay: options?.delay };
+    const { fields, novelty } = pushFields(key, value, options);
     const result = (body: { job?: string }) => body.job;
-    return this.#add("push", key, "/queue/push", fields, { queue, result });
+    return this.#add("push", key, "/queue/push", fields, { queue, result, novelty });
   }
 
   /** Returns these dead letters to the queues that they came from, as `move` does. */
@@ -224,25 +251,23 @@ export class Tx {
   async send(options: CallOptions | undefined): Promise<Commit> {
     const steps = this.#steps;
     if (steps.some((step) => step.isConditional)) {
-      await this.#transport.needLevel3("a write with conditions", options);
+      await this.#transport.needLevel(3, "a write with conditions", options);
     }
+    const novelty = steps.find((step) => step.novelty)?.novelty;
+    if (novelty) await this.#transport.needLevel(4, novelty, options);
     const marks = steps.some((step) => step.evict) && (await this.#transport.canEvict(options));
-    const fields = {
-      do: steps.map(({ body, evict }) => (marks && evict ? { ...body, evict } : body)),
-    };
+    const calls = steps.map(({ body, evict }) => (marks && evict ? { ...body, evict } : body));
     for (const { queue } of steps) if (typeof queue === "object") await queue.prepare(options);
     const created = new Set<Step>();
     for (;;) {
       try {
-        type Body = { index: number; results: never[] };
-        const { index, results } = await this.#transport.write<Body>(
-          "/transaction",
-          fields,
-          options,
-        );
+        const { index, results } = await this.#sendWithResults(calls, options);
         this.#isCommitted = true;
         for (const step of steps) step.job?.settle();
-        return { index, results: results.map((body, at) => (steps[at]?.result ?? same)(body)) };
+        return {
+          index,
+          results: steps.map(({ result = same }, at) => result(results[at] as never)),
+        };
       } catch (error) {
         const step = error instanceof InsiError ? steps[error.call ?? -1] : undefined;
         if (!step) throw error;
@@ -253,6 +278,27 @@ export class Tx {
         if (typeof step.queue === "object") await step.queue.create(options);
         else await this.#transport.prepare("/queue/new", { key: step.queue }, options);
       }
+    }
+  }
+
+  /** Adds the results of the jobs that the calls acknowledge, but commits also without them. */
+  async #sendWithResults(calls: object[], options: CallOptions | undefined) {
+    type Body = { index: number; results: unknown[] };
+    const jobs = this.#steps.flatMap(({ job }) => job ?? []);
+    const send = (all: object[]) => {
+      for (const job of jobs) job.checkWanted();
+      return this.#transport.write<Body>("/transaction", { do: all }, options);
+    };
+    const stores = jobs.flatMap((job) => job.resultCall() ?? []);
+    try {
+      return await send([...calls, ...stores]);
+    } catch (error) {
+      // A refusal that names no call, such as that of the whole size, may be due to a result, too.
+      const isRefusal = !isTransient(error) && error instanceof InsiError && error.status;
+      if (!isRefusal || stores.length === 0 || (error.call ?? Infinity) < calls.length) throw error;
+      const body = await send(calls);
+      for (const job of jobs) job.reportLostResult(error);
+      return body;
     }
   }
 
@@ -275,8 +321,20 @@ export class Tx {
     return this.#add(method, key, call, fields, more);
   }
 
-  #steer(method: string, call: string, queue: Queue | string, fields: object): this {
-    return this.#add(method, nameOf(queue), call, { key: nameOf(queue), ...fields });
+  #steer(
+    method: string,
+    call: string,
+    queue: Queue | string,
+    fields: { to?: string; jobs?: string[] },
+  ): this {
+    const key = nameOf(queue);
+    return this.#add(
+      method,
+      key,
+      call,
+      { key, ...fields },
+      { novelty: noveltyOfMove(key, fields.to) },
+    );
   }
 
   #checkOpen(): void {
@@ -295,7 +353,7 @@ export class Tx {
       "add(key, amount)",
       "take(key, amount)",
       "counterGet(key)",
-      "push(queue, value, { delay })",
+      "push(queue, value, { delay, priority, unique })",
       "retry(queue, ids)",
       "move(queue, name, ids)",
       "remove(queue, ids)",

@@ -5,6 +5,7 @@ import { BadResponse, Unavailable, UpgradePending } from "./errors.js";
 import { Exchange } from "./exchange.js";
 import { isTransient, isVerdict, mayHideSuccess, Untrusted } from "./failures.js";
 import { Lane } from "./lane.js";
+import { Pipeline, Unsent } from "./pipeline.js";
 import type { Settings } from "./settings.js";
 import type { HttpRequest, HttpResponse } from "./stack.js";
 import { backoff, now, Scope, sleep } from "./time.js";
@@ -26,6 +27,8 @@ export interface Policy extends CallOptions {
   lane?: "calls" | "renewals" | "uploads" | "none";
   /** Ends the request that is under way. If present, `signal` only prevents further ones. */
   cut?: AbortSignal;
+  /** The first attempt may share a request with others. It then has the default `patience`. */
+  pipeline?: Pipeline;
   /** Can forbid another attempt. */
   mayRepeat?: (error: InsiError) => boolean;
 }
@@ -56,8 +59,12 @@ const MOST_JOBS = 1000;
 /** The level of 0.5.0, which has slots and `evict`. */
 const LEVEL_4 = 4;
 
-/** Pages that came over plain HTTP have no crypto.randomUUID. */
+const RELEASES = { 3: "0.4.0", 4: "0.5.0" };
+
+/** 32 letters and digits. */
 function randomName(): string {
+  // This is the fast way, but pages that came over plain HTTP lack it.
+  if ((crypto as Partial<Crypto>).randomUUID) return crypto.randomUUID().replaceAll("-", "");
   const numbers = crypto.getRandomValues(new Uint32Array(4));
   return Array.from(numbers, (number) => number.toString(16).padStart(8, "0")).join("");
 }
@@ -89,6 +96,9 @@ export class Transport {
   readonly #settings: Settings;
   /** Calls that hang, and long uploads, must not hold up a renewal or each other. */
   readonly #lanes = { calls: new Lane(100), renewals: new Lane(32), uploads: new Lane(32) };
+  /** Reads travel apart from writes, which wait for the disks. */
+  readonly #reads: Pipeline;
+  readonly #writes: Pipeline;
   /** The slots that carry no write now. */
   #slots: Slot[] = [];
   #current = 0;
@@ -106,6 +116,10 @@ export class Transport {
     this.nodeCount = settings.nodes.length;
     // One frozen node must not use up the time of a call.
     this.patience = Math.min(PATIENCE, this.timeout / Math.min(this.nodeCount, 2));
+    const ask = (node: string, request: HttpRequest, signal?: AbortSignal) =>
+      this.ask(node, request, { signal });
+    this.#reads = new Pipeline(ask, closed);
+    this.#writes = new Pipeline(ask, closed);
   }
 
   /** The node that calls go to. */
@@ -115,7 +129,8 @@ export class Transport {
 
   async read<Body>(path: string, query: Query, options?: CallOptions): Promise<Body> {
     const request = { method: "GET", path: withQuery(path, query) };
-    return (await this.send<Body>(request, { signal: options?.signal, effect: "none" })).body;
+    const policy: Policy = { signal: options?.signal, effect: "none", pipeline: this.#reads };
+    return (await this.send<Body>(request, policy)).body;
   }
 
   async write<Body = { index: number }>(
@@ -123,7 +138,7 @@ export class Transport {
     fields: object,
     options?: CallOptions,
   ): Promise<Body> {
-    const policy: Policy = { signal: options?.signal, effect: "keyed" };
+    const policy: Policy = { signal: options?.signal, effect: "keyed", pipeline: this.#writes };
     return (await this.send<Body>(post(path, fields), policy)).body;
   }
 
@@ -182,12 +197,12 @@ export class Transport {
     }
   }
 
-  /** Waits until the cluster has no node before 0.4.0, which would ignore `what`. */
-  async needLevel3(what: string, { signal }: CallOptions = {}): Promise<void> {
-    if ((this.#level ?? 0) >= 3) return;
+  /** Waits until the cluster has no node of an earlier level, which would ignore `what`. */
+  async needLevel(level: 3 | 4, what: string, { signal }: CallOptions = {}): Promise<void> {
+    if ((this.#level ?? 0) >= level) return;
     await this.retry({ effect: "none", signal }, async (node) => {
-      if ((await this.#askLevel(node, signal)) >= 3) return;
-      throw new UpgradePending(`${what} needs release 0.4.0 on all nodes`);
+      if ((this.#level ?? 0) >= level || (await this.#askLevel(node, signal)) >= level) return;
+      throw new UpgradePending(`${what} needs release ${RELEASES[level]} on all nodes`);
     });
   }
 
@@ -221,6 +236,7 @@ export class Transport {
   async send<Body>(request: HttpRequest, policy: Policy, isRepeat = false): Promise<Reply<Body>> {
     const slots = this.#slots;
     let slot: Slot | undefined;
+    let { pipeline } = policy;
     let chosen = policy.effect === "keyed" ? undefined : request;
     try {
       return await this.retry(policy, async (node) => {
@@ -231,8 +247,11 @@ export class Transport {
           chosen = { ...request, headers: { ...request.headers, ...header } };
         }
         try {
-          return await this.ask<Body>(node, (chosen ??= request), policy);
+          chosen ??= request;
+          if (!pipeline) return await this.ask<Body>(node, chosen, policy);
+          return (await pipeline.send(node, chosen, policy.signal)) as Reply<Body>;
         } catch (error) {
+          pipeline = undefined; // What has failed may be the pipeline, for example at a proxy.
           // A restore has lowered the level.
           if (slot && error instanceof UpgradePending) this.#level = undefined;
           // A clone of this machine has the slot, and so all others that exist now.
@@ -314,7 +333,9 @@ export class Transport {
         } finally {
           lane?.leave();
         }
-      } catch (error) {
+      } catch (failure) {
+        if (failure instanceof Unsent) node = undefined;
+        const error = failure instanceof Unsent ? failure.cause : failure;
         const stopped = [this.closed, signal].find((s) => s?.aborted && s.reason === error);
         if (effect !== "none" && (stopped ? node : error instanceof OutcomeUnknown)) {
           doubt = error instanceof Error ? error : new Error(String(error));

@@ -2,9 +2,9 @@ import { checkFunction, finished } from "./arguments.js";
 import type { Context } from "./context.js";
 import { LeaseLost, QueueNotFound } from "./errors.js";
 import { isOutage, isTransient } from "./failures.js";
-import type { Job } from "./job.js";
+import { sourceOf, type Consumer, type Job } from "./job.js";
 import { HOLD, type Wait } from "./line.js";
-import { backoff, sleep } from "./time.js";
+import { backoff, checkDuration, LONGEST_TIMER, now, onAbort, sleep } from "./time.js";
 import type { Tx } from "./transaction.js";
 
 export type Handler = (job: Job) => unknown;
@@ -14,16 +14,24 @@ export interface WorkOptions {
   concurrency?: number | undefined;
   /** Stops the worker. Running jobs finish, and jobs that it has not begun return at once. */
   signal?: AbortSignal | undefined;
+  /** The seconds after which an attempt fails, and `job.lost` aborts. Default: no limit. */
+  timeout?: number | undefined;
   /** The seconds until a failed job is tried again. Default: about 1, 2, 4 and so on, up to 300. */
   retryDelay?: ((job: Job) => number) | undefined;
   /** Receives the errors of jobs, and outages without a job. Default: that of the client. */
   onError?: ((error: unknown, job?: Job) => void) | undefined;
 }
 
-type Take = (count: number, wait: Wait) => Promise<Job[]>;
+type Take = (
+  count: number,
+  wait: Wait,
+  worker: Pick<Consumer, "stopping" | "report">,
+) => Promise<Job[]>;
 
 /** The server's limit for `count`. */
 const LARGEST_POP = 1000;
+
+const EXPIRED = Symbol();
 
 /** A job that the worker has begun. */
 interface Run {
@@ -39,14 +47,41 @@ export function work(
   handler: Handler,
   options: WorkOptions,
 ): Promise<void> {
-  const { concurrency = 1, onError } = options;
+  const { concurrency = 1, timeout = Infinity, onError } = options;
   const retryDelay = options.retryDelay ?? ((job: Job) => backoff(job.attempt, 1, 300));
   const recent = new Map<string, Run>(); // by the job's id and attempt
+  /** Handlers that continue after their timeout. Each keeps its place, but no stop waits for it. */
+  const overdue = new Set<Promise<unknown>>();
+  let wake: (() => void) | undefined;
   const nameOf = (job: Job, attempt: number) => `${job.id ?? job.attemptId} ${attempt}`;
 
   function report(error: unknown, job?: Job): void {
-    const which = job ? `, job ${job.id ?? job.attemptId}, attempt ${job.attempt}` : "";
-    context.report(error, `queue '${queue}'${which}`, onError && (() => onError(error, job)));
+    const source = job ? sourceOf(job) : `queue '${queue}'`;
+    context.report(error, source, onError && (() => onError(error, job)));
+  }
+
+  /** Resolves to what the handler returns, or rejects once its time is over. */
+  async function runHandler(job: Job): Promise<unknown> {
+    const end = now() + timeout;
+    const running = finished(handler(job));
+    if (timeout > LONGEST_TIMER) return running;
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    const expiry = new Promise((resolve) => {
+      timer = setTimeout(resolve, Math.max(end - now(), 0) * 1000, EXPIRED);
+    });
+    const result = await Promise.race([running, expiry]).finally(() => clearTimeout(timer));
+    // A handler that has blocked the event loop returns before the timer fires.
+    if (result !== EXPIRED && (now() < end || job.isSettled)) return result;
+    const error = new LeaseLost(`the job has exceeded its timeout of ${timeout} s`);
+    const free = () => {
+      overdue.delete(running);
+      wake?.();
+    };
+    overdue.add(running);
+    running.then(free, free);
+    job.drop();
+    job.lease.lose(error);
+    throw error;
   }
 
   /** Outlasts an outage while the lease does. That is safe, because only one ack can succeed. */
@@ -85,7 +120,8 @@ export function work(
 
   async function handle(job: Job, hasWorked: boolean, stop: AbortSignal): Run["undone"] {
     try {
-      if (!hasWorked) await finished(handler(job));
+      if (!hasWorked) job.result = (await runHandler(job)) ?? job.result;
+      if (job.returning) await job.returning;
       hasWorked = true;
       await complete(job, stop);
     } catch (error) {
@@ -93,6 +129,7 @@ export function work(
       const isLate = hasWorked && error instanceof LeaseLost && !error.call;
       report(isLate ? (job.lease.lost.reason ?? error) : error, job);
       if (isLate) return job.heedsLoss ? undefined : job.tx;
+      await job.returning?.catch(() => undefined); // A nack must not overtake it.
       if (job.isSettled) return undefined;
       await job.nack({ delay: retryDelay(job), error: error ?? String(error) }).catch(unlessGone);
     }
@@ -105,9 +142,11 @@ export function work(
     if (!Number.isInteger(concurrency) || concurrency < 1) {
       throw new RangeError("concurrency must be an integer, 1 or more");
     }
+    if (timeout !== Infinity) checkDuration("timeout", timeout);
+    const worker = { stopping: stop, report };
     const runs = new Set<Promise<unknown>>();
     const popping = new AbortController();
-    let wake: (() => void) | undefined;
+    onAbort(stop, () => wake?.());
     function begin(job: Job): void {
       const name = nameOf(job, job.attempt);
       const earlier = recent.get(nameOf(job, job.attempt - 1));
@@ -124,13 +163,14 @@ export function work(
     const isStopped = () => stop.aborted;
     try {
       for (let failures = 0; !isStopped();) {
-        const free = Math.min(concurrency - runs.size, LARGEST_POP);
-        if (free === 0) {
+        const free = Math.min(concurrency - runs.size - overdue.size, LARGEST_POP);
+        if (free <= 0) {
           await new Promise<void>((resolve) => (wake = resolve));
           continue;
         }
         try {
-          (await take(free, { wait: HOLD, signal: stop, cut: popping.signal })).forEach(begin);
+          const wait = { wait: HOLD, signal: stop, cut: popping.signal };
+          (await take(free, wait, worker)).forEach(begin);
           failures = 0;
         } catch (error) {
           if (isStopped()) break;

@@ -117,7 +117,7 @@ describe("arguments", () => {
         }
       }
     }
-    const internal = ["adopt", "create", "prepare", "seal", "send"];
+    const internal = ["adopt", "prepare", "seal", "send"];
     expect(unguarded).toEqual(new Set(["close", ...internal]));
   });
 
@@ -166,6 +166,7 @@ describe("signals", () => {
     const db = client();
     const { signal } = new AbortController();
     const calls = Array.from({ length: 20 }, () => db.get("k", { signal }));
+    await Promise.resolve(); // They leave in a microtask.
     expect(getEventListeners(signal, "abort")).toHaveLength(1);
     await Promise.all(calls);
 

@@ -1,4 +1,4 @@
-// The HTTP stack under Node.js, the bound on connections, and slots.
+// The HTTP stack under Node.js, the bound on connections, pipelines, and slots.
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { setImmediate } from "node:timers/promises";
@@ -62,13 +62,14 @@ describe("connections", () => {
   });
 
   test("the time in line counts for the timeout", async () => {
-    const fetch = vi.fn(() => Promise.resolve(new Response(ANSWER)));
+    const results = Array<object>(100).fill({ status: 200, body: { index: 1 } });
+    const fetch = vi.fn(() => Promise.resolve(Response.json({ results })));
     const db = client({ fetch });
-    const results = times(101, () => db.set("k", "1").catch((error: unknown) => error));
+    const writes = times(101, () => db.set("k", "1").catch((error: unknown) => error));
     const later = vi.spyOn(performance, "now").mockReturnValue(performance.now() + 31_000);
     onTestFinished(() => later.mockRestore());
-    expect((await results).slice(99)).toEqual([1, expect.any(Unavailable)]);
-    expect(fetch).toHaveBeenCalledTimes(100);
+    expect((await writes).slice(99)).toEqual([1, expect.any(Unavailable)]);
+    expect(fetch).toHaveBeenCalledTimes(1);
   });
 
   test.each(["silent", "leaderless"])("after a node was %s, a new one is used", async (fault) => {
@@ -82,7 +83,7 @@ describe("connections", () => {
       if (fault === "leaderless") refuse(response, 503, "NO_LEADER");
     });
     const db = client({ endpoints });
-    await times(8, () => db.get("k"));
+    await times(8, () => db.call("/get?key=k")); // These travel alone.
     old = new Set(sockets);
     const impatient = client({ endpoints, timeout: 0.5 });
     if (fault === "silent") await impatient.get("k").catch(() => undefined);
@@ -134,6 +135,62 @@ describe("connections", () => {
       await expect(put).rejects.toThrow(PreconditionFailed);
       expect(await db.blobs.stat("taken")).toMatchObject({ size: 5 });
     }
+  });
+});
+
+describe("pipelines", () => {
+  /** A client of the real node, and the paths of its requests. */
+  function recorded(before?: (path: string, init: RequestInit) => unknown) {
+    const paths: string[] = [];
+    const db = client({
+      async fetch(url, init) {
+        const path = new URL(url).pathname.replace(/.*\//, "");
+        paths.push(path);
+        await before?.(path, init);
+        return fetch(url, init);
+      },
+    });
+    return { db, paths };
+  }
+
+  test("calls that begin together share a request, and a wrong one fails alone", async () => {
+    const { db, paths } = recorded();
+    await times(50, (at) => db.set(`many/${at}`, String(at)));
+    const entries = await times(51, (at) => db.get(`many/${at}`));
+    expect(entries.slice(49).map((entry) => entry?.value)).toEqual(["49", undefined]);
+    expect(paths).toEqual(["pipeline", "pipeline"]);
+
+    const deep: unknown = JSON.parse("[".repeat(40) + "]".repeat(40));
+    const calls = [db.set("many/0", "\ud800"), db.publish("t", deep), db.set("many/1", "new")];
+    const [surrogate, , sound] = await Promise.allSettled(calls);
+    expect([surrogate?.status, sound?.status]).toEqual(["rejected", "fulfilled"]);
+  });
+
+  test("a write that is cancelled before it leaves has written nothing", async () => {
+    const { db, paths } = recorded();
+    const stop = new AbortController();
+    const writes = Promise.allSettled([db.set("unsent", "1", stop), db.set("sent", "1")]);
+    stop.abort("enough");
+    expect(await writes).toMatchObject([{ reason: "enough" }, { status: "fulfilled" }]);
+    expect(paths).toEqual(["set"]);
+  });
+
+  test("the request ends when all its calls are cancelled", async () => {
+    const stop = new AbortController();
+    let request: AbortSignal | null | undefined;
+    const { db } = recorded((_, { signal }) => {
+      request = signal;
+      stop.abort();
+    });
+    const writes = await times(2, () => db.set("k", "1", stop).catch((error: unknown) => error));
+    expect(writes).toEqual([expect.any(OutcomeUnknown), expect.any(OutcomeUnknown)]);
+    expect(request?.aborted).toBe(true);
+  });
+
+  test("calls succeed if something on the way breaks every pipeline", async () => {
+    const { db } = recorded((path) => path === "pipeline" && Promise.reject(new Error("blocked")));
+    const sums = await times(3, () => db.counter("blocked").add(1));
+    expect(sums.sort()).toEqual([1n, 2n, 3n]);
   });
 });
 

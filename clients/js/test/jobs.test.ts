@@ -1,0 +1,87 @@
+// What only this language has of results, time limits and schedules.
+import { LeaseLost, type Job } from "insi";
+import { expect, onTestFinished, test, vi } from "vitest";
+
+import { client, latch } from "./helpers.js";
+
+test("a handler that returns an object commits without a result, with one report", async () => {
+  const [db, onError] = [client(), vi.fn()];
+  const queue = db.queue("objects", { results: 60 });
+  const id = (await queue.push("x")) ?? "";
+  const stop = new AbortController();
+  const handler = (job: Job) => {
+    stop.abort();
+    return job.tx.add("objects", 1);
+  };
+  await queue.work(handler, { signal: stop.signal, onError });
+  expect(await db.counter("objects").get()).toBe(1n);
+  expect(onError.mock.calls.map(([error]) => String(error))).toEqual([
+    expect.stringContaining("the result is not stored: a value must be a string"),
+  ]);
+  await expect(queue.result(id)).rejects.toThrow("no result");
+});
+
+test("a transaction of the program that acknowledges a job stores its result", async () => {
+  const db = client();
+  const queue = db.queue("by hand", { results: 60 });
+  const id = (await queue.push("x")) ?? "";
+  const job = (await queue.pop()) as Job;
+  job.setResult(Uint8Array.of(255));
+  expect((await db.tx().ack(job).add("by hand", 1).commit()).results).toHaveLength(2);
+  expect((await queue.result(id))?.value).toEqual(Uint8Array.of(255));
+});
+
+test("a job is not acknowledged after a postpone or fail that nobody has awaited", async () => {
+  const db = client();
+  const queue = db.queue("hasty", { dead: "hasty.dead" });
+  await Promise.all([queue.push("postpone"), queue.push("fail")]);
+  const stop = new AbortController();
+  let left = 2;
+  function handler(job: Job): void {
+    job.tx.add("hasty", 1);
+    void (job.text === "fail" ? job.fail("no") : job.postpone(600));
+    if (--left === 0) stop.abort();
+  }
+  await queue.work(handler, { signal: stop.signal });
+  expect(await queue.length()).toMatchObject({ ready: 0, leased: 0, delayed: 1 });
+  expect(await db.queue("hasty.dead").length()).toMatchObject({ ready: 1 });
+  expect(await db.counter("hasty").get()).toBe(0n);
+});
+
+test("a handler that hangs beyond its timeout commits nothing, and delays no stop", async () => {
+  const db = client();
+  const queue = db.queue("hanging");
+  await queue.push("x");
+  const [[failed, onError], stop] = [latch(), new AbortController()];
+  const jobs: Job[] = [];
+  const handler = (job: Job) => new Promise(() => jobs.push(job));
+  const working = queue.work(handler, { timeout: 0.01, signal: stop.signal, onError });
+  await failed;
+  stop.abort();
+  await working;
+  const [job] = jobs as [Job];
+  expect(String(job.lost.reason)).toContain("timeout of 0.01 s");
+  await expect(db.tx().ack(job).commit()).rejects.toThrow(LeaseLost);
+  expect(await queue.length()).toMatchObject({ leased: 0 });
+});
+
+test("a handler that blocks the event loop beyond its timeout fails, too", async () => {
+  const db = client();
+  const queue = db.queue("blocking", { lease: 600 });
+  const id = (await queue.push("x")) ?? "";
+  const stop = new AbortController();
+  function handler(): void {
+    const clock = vi.spyOn(performance, "now").mockReturnValue(performance.now() + 61_000);
+    onTestFinished(() => clock.mockRestore());
+    stop.abort();
+  }
+  await queue.work(handler, { timeout: 60, signal: stop.signal, onError: vi.fn() });
+  expect((await queue.item(id))?.error).toContain("timeout of 60 s");
+});
+
+test("what would fail only at the first time of a schedule fails at once", async () => {
+  const queue = client().queue("wrong");
+  await expect(queue.schedule("s", "0 3 * * *", {} as never)).rejects.toThrow(TypeError);
+  await expect(queue.schedule("s", "0 3 * * *", "", { priority: 10 })).rejects.toThrow(RangeError);
+  await expect(queue.schedule("s", "0 3 * * *", "", { unique: "" })).rejects.toThrow(RangeError);
+});
