@@ -8,6 +8,7 @@ const objects = new Map(); // by the id of the request that returned them
 const stoppers = new Map(); // by the id of a call that lasts
 const answerers = new Map(); // by the number of a question
 const reports = new Map(); // how often each mirror has reported a change
+const realNow = Date.now;
 let questions = 0;
 
 const write = (message) => process.stdout.write(`${JSON.stringify(message)}\n`);
@@ -17,13 +18,18 @@ const base64 = (bytes) => ({ base64: Buffer.from(bytes).toString("base64") });
 const valueOut = (value) => (typeof value === "string" ? value : base64(value));
 const eventIn = (args) => ("base64" in args ? valueIn(args) : args.data);
 const entryOut = (entry) => entry && { ...entry, value: valueOut(entry.value) };
-const jobOut = (job) => job && { value: valueOut(job.value), attempt: job.attempt };
+const jobOut = (job) => job && { value: valueOut(job.value), ...pick(job, "attempt", "priority") };
+const eventOut = ({ topic, data }) => ({
+  topic,
+  ...(data instanceof Uint8Array ? base64(data) : { data }),
+});
 const itemOut = (item) => item && { ...item, value: item.value && valueOut(item.value) };
 const snakeCase = (name) => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 const recordOut = (record) =>
   record && Object.fromEntries(Object.entries(record).map(([k, v]) => [snakeCase(k), v]));
 
 const pick = (args, ...names) => Object.fromEntries(names.map((name) => [name, args[name]]));
+const pushOptions = (a) => pick(a, "delay", "priority", "unique");
 const writeOptions = (a) => ({
   ...pick(a, "ttl", "evict", "exists", "index"),
   oldValue: a.old_value === undefined ? undefined : valueIn(a.old_value),
@@ -54,17 +60,21 @@ function signalOf(id) {
 /** Lets the suite play the user's function. */
 async function ask(id, question, job) {
   const number = ++questions;
-  const announce = () => write({ id, lost: number });
+  const listening = new AbortController();
   const answered = new Promise((resolve) => answerers.set(number, resolve));
   write({ id, ask: number, with: question });
-  job?.lost.addEventListener("abort", announce);
+  for (const name of job ? ["lost", "stopping"] : []) {
+    job[name].addEventListener("abort", () => write({ id, [name]: number }), listening);
+  }
   const answer = await answered;
-  job?.lost.removeEventListener("abort", announce);
+  listening.abort();
   answerers.delete(number);
   if (job) addCalls(job.tx, answer.calls ?? []);
   if (answer.fail !== undefined) throw new Error(answer.fail);
   if (answer.crash !== undefined) crash(answer.crash);
-  return answer;
+  if (answer.postpone !== undefined) await job.postpone(answer.postpone);
+  if (answer.dead !== undefined) await job.fail(answer.dead);
+  return answer.value === undefined ? undefined : valueIn(answer.value);
 }
 
 const TX_CALLS = {
@@ -79,7 +89,7 @@ const TX_CALLS = {
   take: (tx, a) => tx.take(a.key, BigInt(a.amount)),
   cache_set: (tx, a) => tx.cacheSet(a.key, valueIn(a.value), writeOptions(a)),
   cache_delete: (tx, a) => tx.cacheDelete(a.key, writeOptions(a)),
-  push: (tx, a) => tx.push(objects.get(a.queue), valueIn(a.value), { delay: a.delay }),
+  push: (tx, a) => tx.push(objects.get(a.queue), valueIn(a.value), pushOptions(a)),
   cache_touch: (tx, a) => tx.cacheTouch(a.key, a.ttl),
   counter_get: (tx, a) => tx.counterGet(a.key),
   delete_prefix: (tx, a) => tx.deletePrefix(a.prefix),
@@ -123,6 +133,10 @@ function keyOperations(prefix, keysOf) {
 
 const OPERATIONS = {
   connect: (_, a, id) => keep(id, connect({ ...a, ca: a.ca && readFileSync(a.ca) })),
+  clock(_, a) {
+    const shift = a.now - realNow();
+    Date.now = () => realNow() + shift;
+  },
   close: (db) => db.close(),
   stop: (_, __, ___, on) => stoppers.get(on).abort(),
   call: (db, a) => db.call(a.path, a.body),
@@ -130,11 +144,9 @@ const OPERATIONS = {
   ...keyOperations("", (db) => db),
   ...keyOperations("cache.", (db) => db.cache),
   ...keyOperations("counters.", (db) => db.counters),
-  append: (db, a) => db.append(a.key, valueIn(a.value)),
+  append: (db, a, id) => db.append(a.key, valueIn(a.value), { signal: signalOf(id) }),
   async update(db, a, id) {
-    await db.update(a.key, async (entry) => {
-      return valueIn((await ask(id, { value: entryOut(entry)?.value ?? null })).value);
-    });
+    await db.update(a.key, (entry) => ask(id, { value: entryOut(entry)?.value ?? null }));
   },
   "cache.touch": (db, a) => db.cache.touch(a.key, a.ttl),
   "cache.add": (db, a) => db.cache.add(a.key, BigInt(a.amount), { ttl: a.ttl }),
@@ -151,8 +163,21 @@ const OPERATIONS = {
   },
 
   queue: (db, a, id) =>
-    keep(id, db.queue(a.name, { ...pick(a, "lease", "dead"), maxAttempts: a.max_attempts })),
-  "queue.push": (queue, a) => queue.push(valueIn(a.value), { delay: a.delay }),
+    keep(
+      id,
+      db.queue(a.name, {
+        ...pick(a, "lease", "dead", "topics", "results"),
+        maxAttempts: a.max_attempts,
+      }),
+    ),
+  "queue.push": (queue, a) => queue.push(valueIn(a.value), pushOptions(a)),
+  async "queue.result"(queue, a) {
+    const entry = await queue.result(a.id, { wait: a.wait });
+    return entry && { value: valueOut(entry.value) };
+  },
+  "queue.schedule": (queue, { name, cron, value, ...options }, id) =>
+    queue.schedule(name, cron, valueIn(value), { ...options, signal: signalOf(id) }),
+  "queue.now": (queue, a) => queue.now(a.ids),
   async "queue.pop"(queue, a, id) {
     const job = await queue.pop({ ...a, signal: signalOf(id) });
     return keep(id, job, jobOut(job));
@@ -169,13 +194,21 @@ const OPERATIONS = {
   queues: (db, a) => collect(db.queues(a.prefix), recordOut),
   "queue.delete": (queue) => queue.delete(),
   "queue.work": (queue, a, id) =>
-    queue.work((job) => ask(id, jobOut(job), job), {
-      concurrency: a.concurrency,
-      retryDelay: a.retry_delay === undefined ? undefined : (job) => a.retry_delay * job.attempt,
-      signal: signalOf(id),
-    }),
+    queue.work(
+      (job) => ask(id, { ...jobOut(job), event: a.events ? eventOut(job.event) : undefined }, job),
+      {
+        ...pick(a, "concurrency", "timeout"),
+        retryDelay: a.retry_delay === undefined ? undefined : (job) => a.retry_delay * job.attempt,
+        signal: signalOf(id),
+      },
+    ),
   "job.id": (job) => job.id,
-  "job.ack": (job) => job.ack(),
+  async "job.ack"(job, a) {
+    if (a.result !== undefined) job.setResult(valueIn(a.result));
+    await job.ack();
+  },
+  "job.postpone": (job, a) => job.postpone(a.delay),
+  "job.fail": (job, a) => job.fail(a.error),
   "job.nack": (job, a) => job.nack(a),
   "job.extend": (job, a) => job.extend(a.lease),
 
@@ -190,12 +223,8 @@ const OPERATIONS = {
   publish: (db, a) => db.publish(a.topic, eventIn(a)),
   async subscribe(db, a, id) {
     for await (const event of db.subscribe(a.topic, { after: a.after, signal: signalOf(id) })) {
-      const { topic, cursor } = event;
-      const data = event.data instanceof Uint8Array ? base64(event.data) : { data: event.data };
-      write({
-        id,
-        item: { ...(event.type === "gap" ? { gap: true } : { topic, ...data }), cursor },
-      });
+      const item = event.type === "gap" ? { gap: true } : eventOut(event);
+      write({ id, item: { ...item, cursor: event.cursor } });
     }
   },
   async watch(db, { prefix, ...a }, id) {
@@ -260,7 +289,7 @@ async function serve({ id, on, op, args }) {
     const kinds = [Unavailable, BadRequest, Conflict, NotFound]
       .filter((kind) => error instanceof kind)
       .map((kind) => kind.name);
-    write({ id, error: { type, kinds, message, reason, call } });
+    write({ id, error: { type, kinds, message, reason, call, error: error.error } });
   }
 }
 
