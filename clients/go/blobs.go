@@ -75,7 +75,7 @@ func (b Blobs) Put(ctx context.Context, key string, content io.Reader, options P
 		return 0, err
 	}
 	if options.ContentDisposition != "" || options.CacheControl != "" || options.SHA256 != nil {
-		if err := b.client.needLevel3(ctx, "a blob with a digest or stored headers"); err != nil {
+		if err := b.client.needLevel(ctx, level3, "a blob with a digest or stored headers"); err != nil {
 			return 0, err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"os"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -22,6 +23,9 @@ const (
 	basePath       = "/db/api/v1"
 	defaultTimeout = 30 * time.Second
 	maxTimeout     = 5 * time.Minute // the cluster remembers an idempotency key for ten
+
+	level3 = 3 // it has conditions, and calls that steer jobs
+	level4 = 4 // it has slots, eviction, priorities, unique jobs and consumer groups
 )
 
 var errNoLevel = errors.New("no node knows the level of the cluster yet")
@@ -84,6 +88,8 @@ type Client struct {
 	level         atomic.Int32  // of the cluster, as a node has last shown it; 0 if none has
 	hasWarned     atomic.Bool   // of a tiny delay or wait
 	slots         freeSlots
+	lanes         [2]lane  // of reads and of writes
+	noPipelines   sync.Map // for an endpoint, when it has refused /pipeline
 	authorization []string
 	timeout       time.Duration
 	log           *slog.Logger
@@ -161,9 +167,10 @@ func (cfg *config) tlsConfig() (*tls.Config, error) {
 	return settings, nil
 }
 
-// Close stops [Queue.Work] and [Client.Every], and waits for their running functions, which
-// therefore must not call it. Then it releases locks, removes registrations, and ends mirrors.
-// Streams and calls that are still under way end with [ErrClosed]. No goroutine stays behind.
+// Close stops [Queue.Work], [Queue.Schedule] and [Client.Every], and waits for their running
+// functions, which therefore must not call it. Then it releases locks, removes registrations, and
+// ends mirrors. Streams and calls that are still under way end with [ErrClosed]. No goroutine stays
+// behind, except a handler that ignores its time limit.
 func (c *Client) Close() error {
 	c.workers.stop()
 	c.waits.stop()
@@ -204,9 +211,13 @@ func (c *Client) Call(ctx context.Context, path string, body, result any) error 
 	return err
 }
 
-// needLevel3 waits until the cluster has no node before 0.4.0, which would ignore what.
-func (c *Client) needLevel3(ctx context.Context, what string) error {
-	return c.awaitLevel(ctx, 3, fmt.Errorf("%w: %s needs release 0.4.0 on all nodes", ErrUpgradePending, what))
+// needLevel waits until the cluster has no node that would ignore what.
+func (c *Client) needLevel(ctx context.Context, level int32, what string) error {
+	if c.level.Load() >= level {
+		return nil
+	}
+	release := map[int32]string{level3: "0.4.0", level4: "0.5.0"}[level]
+	return c.awaitLevel(ctx, level, fmt.Errorf("%w: %s needs release %s on all nodes", ErrUpgradePending, what, release))
 }
 
 // canEvict reports whether the cluster knows the field evict. Only a client that knows no level

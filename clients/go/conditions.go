@@ -34,7 +34,7 @@ func (c *Client) writeIf(ctx context.Context, path string, body fields, conditio
 		}
 	}
 	if len(conditions) > 0 {
-		if err := c.needLevel3(ctx, "a write with conditions"); err != nil {
+		if err := c.needLevel(ctx, level3, "a write with conditions"); err != nil {
 			return 0, err
 		}
 	}

@@ -18,7 +18,7 @@ func (c *Client) Counter(key string) Counter { return Counter{c, key} }
 // Get returns the number.
 func (n Counter) Get(ctx context.Context) (int64, error) {
 	var result struct{ Value int64 }
-	err := n.client.get(ctx, "/atomic/get", url.Values{"key": {n.key}}, &result)
+	err := n.client.getSmall(ctx, "/atomic/get", url.Values{"key": {n.key}}, &result)
 	return result.Value, err
 }
 

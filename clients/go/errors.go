@@ -39,6 +39,8 @@ const (
 	ErrNoSuchCall     Code = "NO_SUCH_CALL"    // the endpoints are wrong, or their nodes are too old
 	ErrBadResponse    Code = "BAD_RESPONSE"    // the response is not one of an INSI node
 	ErrClosed         Code = "CLOSED"          // the client was closed
+	ErrJobOpen        Code = "JOB_OPEN"        // the job has no result yet
+	ErrJobFailed      Code = "JOB_FAILED"      // the job is a dead letter; see JobError
 )
 
 // These codes are the error types of the HTTP API. The library returns [ErrBadRequest], too, for
@@ -114,17 +116,24 @@ func readRefusal(resp *http.Response, path string) (*Error, error) {
 	if err != nil {
 		return nil, err
 	}
+	e := newRefusal(resp.StatusCode, body, path, resp.Request.Host, resp.Request.URL.Path)
+	seconds, _ := strconv.Atoi(resp.Header.Get("Retry-After"))
+	e.RetryAfter = time.Duration(seconds) * time.Second
+	return e, nil
+}
+
+// newRefusal decodes the response that source has given to a call of path, which it saw as fullPath.
+func newRefusal(status int, body []byte, path, source, fullPath string) *Error {
 	e := &Error{Call: -1}
 	if json.Unmarshal(body, e) != nil || e.Code == "" {
-		e = &Error{Call: -1, Code: ErrBadResponse, Message: resp.Status + " from " + resp.Request.Host}
+		e = &Error{Call: -1, Code: ErrBadResponse, Message: fmt.Sprint(status, " ", http.StatusText(status), " from ", source)}
 	}
 	// Nodes before 0.4.0 give no reason.
 	if e.Code == ErrNotFound && (e.Reason == "path" || e.Message == "no such path") {
-		e.Code, e.Message = ErrNoSuchCall, "the node has no path "+resp.Request.URL.Path
+		e.Code, e.Message = ErrNoSuchCall, "the node has no path "+fullPath
 	}
-	seconds, _ := strconv.Atoi(resp.Header.Get("Retry-After"))
-	e.Path, e.Status, e.RetryAfter = path, resp.StatusCode, time.Duration(seconds)*time.Second
-	return e, nil
+	e.Path, e.Status = path, status
+	return e
 }
 
 // isTemporary reports whether the same request may succeed soon.

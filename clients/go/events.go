@@ -67,13 +67,15 @@ func eventData(data any) any {
 // connection failed. Leave the loop or end ctx to free the connection.
 func (c *Client) Subscribe(ctx context.Context, topic, after string) iter.Seq2[Event, error] {
 	query := url.Values{"topic": {topic}, "rewind": {"true"}}
-	return follow(ctx, c.newStream("/events/stream", query, after), func(frame []byte, cursor string) (Event, error) {
-		var event struct {
-			Event
-			Encoding string
-		}
-		err := unmarshal(frame, &event)
-		event.Cursor, event.isBinary = cursor, event.Encoding == "base64"
-		return event.Event, err
-	})
+	return follow(ctx, c.newStream("/events/stream", query, after), decodeEvent)
+}
+
+func decodeEvent(frame []byte, cursor string) (Event, error) {
+	var event struct {
+		Event
+		Encoding string
+	}
+	err := unmarshal(frame, &event)
+	event.Cursor, event.isBinary = cursor, event.Encoding == "base64"
+	return event.Event, err
 }

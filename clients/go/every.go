@@ -10,6 +10,8 @@ import (
 
 const maxKeyBytes = 480
 
+var errFinished = errors.New("the schedule has no further time")
+
 // Every runs task once in each interval, on one of all the programs that call it with this name.
 // Intervals count from the Unix epoch, by the clock of this machine, and the current one counts.
 //
@@ -24,48 +26,61 @@ func (c *Client) Every(ctx context.Context, name string, interval time.Duration,
 	if interval <= 0 || task == nil {
 		return fmt.Errorf("%w: Every needs a task, and an interval above 0", ErrBadRequest)
 	}
+	step := interval.Milliseconds()
+	return c.repeat(ctx, "a task", name, func(ctx context.Context) (time.Duration, error) {
+		start, err := c.runIfDue(ctx, name, step, task)
+		if isAny(err, ErrConflict, ErrLockLost) { // another program is claiming, or still runs
+			return min(interval, time.Second), nil
+		}
+		return min(time.Until(time.UnixMilli(start+step)), interval), err
+	})
+}
+
+// repeat calls claim, after the pause that it returns, and through outages. It ends with ctx or the
+// client, or at any other error.
+func (c *Client) repeat(ctx context.Context, what, name string, claim func(context.Context) (time.Duration, error)) error {
 	ctx, leave, err := c.workers.enter(ctx)
 	if err != nil {
 		return err
 	}
 	defer leave()
-	step := interval.Milliseconds()
-	for failures := 0; ctx.Err() == nil; {
-		start, err := c.runIfDue(ctx, name, step, task)
-		switch {
+	for failures := 0; ; {
+		switch pause, err := claim(ctx); {
+		case ctx.Err() != nil || err == errFinished:
+			return nil
 		case err == nil:
 			failures = 0
-			c.sleep(ctx, min(time.Until(time.UnixMilli(start+step)), interval))
-		case ctx.Err() != nil:
-		case isAny(err, ErrConflict, ErrLockLost): // another program is claiming, or still runs
-			c.sleep(ctx, min(interval, time.Second))
+			c.sleep(ctx, pause)
 		case isOutage(err):
 			failures++
-			c.report("cannot claim a task", err, "name", name)
+			c.report("cannot claim "+what, err, "name", name)
 			c.sleep(ctx, backoff(failures, 100*time.Millisecond, 2*time.Second))
 		default:
 			return err
 		}
 	}
-	return nil
+}
+
+// readClaim reads a value that has a time in Unix milliseconds, or that does not exist.
+func (c *Client) readClaim(ctx context.Context, key string) (last Entry, claimed int64, err error) {
+	if last, err = c.Get(ctx, key); errors.Is(err, ErrNotFound) {
+		return last, 0, nil
+	} else if err != nil {
+		return last, 0, err
+	}
+	if claimed, err = strconv.ParseInt(last.Text(), 10, 64); err != nil {
+		return last, 0, fmt.Errorf("%w: the value %q is not the time of a task or a schedule", ErrNotANumber, key)
+	}
+	return last, claimed, nil
 }
 
 // runIfDue runs task if it can raise the value name to the start of the current interval, which it
 // returns, in Unix milliseconds.
 func (c *Client) runIfDue(ctx context.Context, name string, step int64, task func(context.Context) error) (start int64, err error) {
-	last, err := c.Get(ctx, name)
-	if err != nil && !errors.Is(err, ErrNotFound) {
-		return 0, err
-	}
+	last, claimed, err := c.readClaim(ctx, name)
 	start = time.Now().UnixMilli() / step * step
-	if last.Exists() {
-		claimed, err := strconv.ParseInt(last.Text(), 10, 64)
-		if err != nil {
-			return 0, fmt.Errorf("%w: the value %q is not the time of a task", ErrNotANumber, name)
-		}
-		if claimed >= start {
-			return start, nil
-		}
+	if err != nil || last.Exists() && claimed >= start {
+		return start, err
 	}
 	key := name + "/running"
 	if len(key) > maxKeyBytes {

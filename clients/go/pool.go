@@ -37,6 +37,10 @@ func newPool(settings *tls.Config, connections *group) *pool {
 	return &pool{newTransport(true), newTransport(false), time.Now()}
 }
 
+// isOld reports whether the deadline of a call may retire the pool. Calls with short deadlines must
+// leave dead connections, too, but not with a handshake each.
+func (p *pool) isOld() bool { return time.Since(p.born) > time.Second }
+
 func (p *pool) closeIdle() {
 	p.calls.CloseIdleConnections()
 	p.bulk.CloseIdleConnections()

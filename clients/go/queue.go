@@ -5,15 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
-	"strings"
+	"slices"
 	"sync/atomic"
 	"time"
 )
 
 const (
 	maxJobsPerCall = 1000
-	maxErrorBytes  = 1024
+	maxPriority    = 9
 	leaseMemory    = 10 * time.Second // until a consumer follows a change of its queue's lease
 )
 
@@ -24,6 +23,7 @@ type queueSettings struct {
 	lease       time.Duration
 	maxAttempts int
 	dead        string
+	topics      *[]string
 }
 
 // WithLease sets for how long a consumer gets a job, and so how soon the job of a dead one
@@ -35,6 +35,23 @@ func WithMaxAttempts(n int) QueueOption { return func(q *Queue) { q.settings.max
 
 // WithDead names the queue for jobs that have failed too often.
 func WithDead(queue string) QueueOption { return func(q *Queue) { q.settings.dead = queue } }
+
+// WithTopics makes the queue a consumer group: each event of these topics, or of a prefix with "*",
+// also becomes a job; see [Job.Event]. That begins with [Queue.Create], or the first push or pop.
+// Without arguments, it makes the queue an ordinary one again.
+func WithTopics(topics ...string) QueueOption {
+	topics = slices.Clone(topics)
+	return func(q *Queue) { q.settings.topics = &topics }
+}
+
+// WithResults keeps the result of each job for this long; see [Job.SetResult] and [Queue.Result].
+// The cluster does not store the option, so each consumer needs it.
+func WithResults(ttl time.Duration) QueueOption { return func(q *Queue) { q.results = ttl } }
+
+// WithJobTimeout limits how long the handler of [Queue.Work] runs. Then the attempt fails, the
+// context of the handler ends, and its Tx never commits. A handler that continues still counts for
+// the concurrency, but Work does not wait for it when it stops. The cluster does not store the option.
+func WithJobTimeout(d time.Duration) QueueOption { return func(q *Queue) { q.timeout = d } }
 
 // WithRetryDelay sets how long a job waits after it has failed in [Queue.Work]. By default, that
 // doubles with each attempt, from about a second up to five minutes. The cluster does not store it.
@@ -50,6 +67,8 @@ type Queue struct {
 	settings   queueSettings
 	isCreated  atomic.Bool
 	retryDelay func(*Job) time.Duration
+	results    time.Duration
+	timeout    time.Duration
 	stored     atomic.Pointer[storedLease]
 }
 
@@ -79,12 +98,51 @@ func (q *Queue) Push(ctx context.Context, value []byte) (id string, err error) {
 
 // PushAfter is Push for a job that becomes available after a delay.
 func (q *Queue) PushAfter(ctx context.Context, value []byte, delay time.Duration) (id string, err error) {
+	return q.PushWith(ctx, value, PushOptions{Delay: delay})
+}
+
+// PushOptions are the options of a push.
+type PushOptions struct {
+	Delay    time.Duration // until the job becomes available
+	Priority int           // from -9 to 9; a higher one is popped first
+	// Unique names the job. While the queue has a job of this name that was never handed out, the push
+	// returns its id. That job keeps its value, and takes the earlier time and the higher priority.
+	Unique string
+}
+
+func (o PushOptions) check() error {
+	if o.Priority < -maxPriority || o.Priority > maxPriority {
+		return fmt.Errorf("%w: the priority must be from -9 to 9, not %d", ErrBadRequest, o.Priority)
+	}
+	if len(o.Unique) > maxKeyBytes {
+		return fmt.Errorf("%w: the unique name has more than %d bytes", ErrKeyTooLong, maxKeyBytes)
+	}
+	return nil
+}
+
+func (o PushOptions) needs4() string {
+	if o.Priority != 0 || o.Unique != "" {
+		return "a push with a priority or a unique name"
+	}
+	return ""
+}
+
+// PushWith is Push with options.
+func (q *Queue) PushWith(ctx context.Context, value []byte, options PushOptions) (id string, err error) {
+	if err = options.check(); err == nil && options.needs4() != "" {
+		err = q.client.needLevel(ctx, level4, options.needs4())
+	}
+	if err != nil {
+		return "", err
+	}
 	var result struct{ Job string }
-	err = q.use(ctx, func() error {
-		body := fields{"key": q.name, "value": value}.with("delay", q.client.allowTiny("delay", delay))
-		return q.client.post(ctx, "/queue/push", body, &result)
-	})
+	err = q.use(ctx, func() error { return q.client.post(ctx, "/queue/push", q.pushFields(value, options), &result) })
 	return result.Job, err
+}
+
+func (q *Queue) pushFields(value []byte, o PushOptions) fields {
+	return fields{"key": q.name, "value": value}.with("delay", q.client.allowTiny("delay", o.Delay)).
+		with("priority", o.Priority).with("unique", o.Unique)
 }
 
 // Pop takes a job, or returns [ErrQueueEmpty] if none comes within wait. Nothing renews its lease:
@@ -131,15 +189,29 @@ func (q *Queue) prepare(ctx context.Context) error {
 	return q.create(ctx)
 }
 
-func (q *Queue) create(ctx context.Context) error {
+// Create creates the queue if it is missing, and stores its options. A consumer group needs that
+// before the first event. Other queues do not, because their first push or pop does the same.
+func (q *Queue) Create(ctx context.Context) error {
 	s := q.settings
 	body := fields{"key": q.name}.with("lease", s.lease).
 		with("max_attempts", s.maxAttempts).with("dead", s.dead)
+	if s.topics != nil {
+		if err := q.client.needLevel(ctx, level4, "a queue with topics"); err != nil {
+			return err
+		}
+		body["topics"] = *s.topics
+	}
 	err := q.client.post(ctx, "/queue/new", body, nil)
+	q.isCreated.Store(err == nil)
+	return err
+}
+
+// create is Create on behalf of another call.
+func (q *Queue) create(ctx context.Context) error {
+	err := q.Create(ctx)
 	if errors.Is(err, ErrOutcomeUnknown) { // the caller's own write was not sent
 		return giveUp(false, q.client.interrupted(ctx), fmt.Errorf("cannot create the queue: %v", err))
 	}
-	q.isCreated.Store(err == nil)
 	return err
 }
 
@@ -151,15 +223,11 @@ func (q *Queue) leaseTime(ctx context.Context) (time.Duration, error) {
 	if stored := q.stored.Load(); stored != nil && time.Since(stored.read) < leaseMemory {
 		return stored.lease, nil
 	}
-	var list struct{ Data []listedQueue }
-	query := url.Values{"prefix": {q.name}, "limit": {"1"}}
-	if err := q.client.get(ctx, "/queue/list", query, &list); err != nil {
+	listed, err := q.listed(ctx)
+	if err != nil {
 		return 0, err
 	}
-	lease := defaultTTL
-	if len(list.Data) > 0 && list.Data[0].Key == q.name {
-		lease = cmp.Or(time.Duration(list.Data[0].Lease), lease)
-	}
+	lease := cmp.Or(time.Duration(listed.Lease), defaultTTL)
 	q.stored.Store(&storedLease{lease, time.Now()})
 	return lease, nil
 }
@@ -168,13 +236,19 @@ func (q *Queue) leaseTime(ctx context.Context) (time.Duration, error) {
 func (q *Queue) pop(ctx context.Context, w waiter, count int) ([]*Job, error) {
 	type leased struct {
 		item
-		ID, Job string
-		Attempt int
-		Lease   seconds
+		ID, Job           string
+		Attempt, Priority int
+		Lease             seconds
 	}
 	type popped struct {
 		leased
 		Items []leased
+	}
+	if q.results < 0 || q.timeout < 0 {
+		return nil, fmt.Errorf("%w: the time for results or the job timeout is negative", ErrBadRequest)
+	}
+	if err := cmp.Or(checkUnit("time for results", q.results), checkUnit("job timeout", q.timeout)); err != nil {
+		return nil, err
 	}
 	ttl, err := q.leaseTime(ctx)
 	if err != nil {
@@ -199,95 +273,11 @@ func (q *Queue) pop(ctx context.Context, w waiter, count int) ([]*Job, error) {
 		if err != nil {
 			return nil, err
 		}
-		job := &Job{ID: one.Job, Value: entry.Value, Attempt: one.Attempt, queue: q, attemptID: one.ID,
+		job := &Job{ID: one.Job, Value: entry.Value, Attempt: one.Attempt, Priority: one.Priority,
+			queue: q, attemptID: one.ID, stopping: q.client.workers.ctx.Done(),
 			sent: sent, left: time.Duration(one.Lease), lease: lease{lost: ErrLeaseLost, ttl: ttl}}
 		job.Tx = &Tx{client: q.client, job: job}
 		jobs = append(jobs, job)
 	}
 	return jobs, nil
-}
-
-// A Job is an item of a queue that this consumer has leased.
-type Job struct {
-	ID      string // what Push has returned; it stays the same through all attempts and moves
-	Value   []byte
-	Attempt int // from 1
-	// Tx commits together with the ack, so its calls happen exactly once, however often the job runs.
-	// A call that it gets after the ack, or after the handler has returned, is logged as an error.
-	Tx *Tx
-
-	queue     *Queue
-	attemptID string
-	sent      time.Time     // of the pop
-	left      time.Duration // of the lease, as the pop has returned it
-	lease     lease
-	isSealed  atomic.Bool // a further call of Tx would come too late
-	isDone    atomic.Bool
-}
-
-// Text returns the value as a string.
-func (j *Job) Text() string { return string(j.Value) }
-
-// Context returns a context that ends when the job is acknowledged or returned, or when its lease
-// is lost; then its [context.Cause] is [ErrLeaseLost].
-func (j *Job) Context() context.Context { return j.lease.ctx }
-
-// Ack commits the job's Tx, and completes the job. It returns [ErrLeaseLost], and commits nothing,
-// if another consumer has got the job.
-func (j *Job) Ack(ctx context.Context) error {
-	if len(j.Tx.calls) > 0 {
-		_, err := j.Tx.Commit(ctx)
-		return err
-	}
-	err := j.queue.client.post(ctx, "/queue/ack", j.fields(), nil)
-	if err == nil {
-		j.finish()
-	}
-	return err
-}
-
-// Nack returns the job to its queue, as a failed attempt. It is available again after the delay.
-// The job keeps the first KiB of the text of cause, which may be nil; [Queue.Items] shows it.
-func (j *Job) Nack(ctx context.Context, delay time.Duration, cause error) error {
-	body := j.fields().with("delay", j.queue.client.allowTiny("delay", delay))
-	if cause != nil {
-		text := strings.ToValidUTF8(fmt.Sprint(cause), "?")
-		body["error"] = strings.ToValidUTF8(text[:min(len(text), maxErrorBytes)], "")
-	}
-	j.lease.mu.Lock() // a renewal that arrived after the nack would lease the job again
-	defer j.lease.mu.Unlock()
-	err := j.queue.client.post(ctx, "/queue/nack", body, nil)
-	if err == nil {
-		j.finish()
-	}
-	return err
-}
-
-// Extend lets the lease end after d from now on.
-func (j *Job) Extend(ctx context.Context, d time.Duration) error {
-	j.lease.mu.Lock()
-	defer j.lease.mu.Unlock()
-	return j.lease.renew(ctx, d)
-}
-
-func (j *Job) fields() fields { return fields{"key": j.queue.name, "id": j.attemptID} }
-
-func (j *Job) begin(ctx context.Context) error {
-	j.lease.extend = func(ctx context.Context, ttl time.Duration) error {
-		return j.queue.client.renew(ctx, "/queue/extend", j.fields().with("lease", ttl), ttl)
-	}
-	return j.lease.begin(ctx, j.sent, j.left)
-}
-
-func (j *Job) finish() {
-	j.isSealed.Store(true)
-	j.isDone.Store(true)
-	j.lease.end()
-}
-
-// report logs an error, unless it is nil.
-func (j *Job) report(what string, err error) {
-	if err != nil {
-		j.queue.client.report(what, err, "queue", j.queue.name, "job", j.ID, "attempt", j.Attempt)
-	}
 }

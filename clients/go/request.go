@@ -51,6 +51,8 @@ type request struct {
 	isBulk       bool          // it transfers a blob or a backup
 	isStream     bool          // its response has no end
 	isRenewal    bool          // a lease depends on it
+	isLone       bool          // it must not travel in a pipeline
+	isSmall      bool          // it reads one key or job, which is fast
 	wait         time.Duration // how long the node may hold it back on purpose
 	patience     time.Duration // replaces attemptTimeout
 	final        Code          // a temporary refusal that the caller handles
@@ -96,7 +98,7 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 			slot = c.slots.take()
 		}
 		node, began := c.moves.Load(), time.Now()
-		delivered, err := c.attempt(ctx, r, slot, node, r.wait+min(patience, deadline.Sub(began)), accept)
+		delivered, err := c.travel(ctx, r, slot, &node, r.wait+min(patience, deadline.Sub(began)), accept)
 		endTurn()
 		if err == nil {
 			return nil
@@ -229,8 +231,7 @@ func (c *Client) attempt(ctx context.Context, r *request, slot *slot, node uint6
 			}
 		}
 	}
-	// Calls with short deadlines must leave dead connections, too, but not with a handshake each.
-	if ctx.Err() == nil || ctx.Err() == context.DeadlineExceeded && time.Since(pool.born) > time.Second {
+	if ctx.Err() == nil || ctx.Err() == context.DeadlineExceeded && pool.isOld() {
 		c.retire(pool)
 	}
 	cancel(err) // an earlier cause stays

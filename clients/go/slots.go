@@ -6,8 +6,6 @@ import (
 	"sync"
 )
 
-const level4 = 4 // it has slots, and cache entries that may be evicted
-
 // A slot carries one write at a time. The cluster remembers only its last one, and refuses copies
 // of earlier ones.
 type slot struct {

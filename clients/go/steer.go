@@ -3,6 +3,7 @@ package insi
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
@@ -11,10 +12,12 @@ import (
 	"time"
 )
 
+const moveInPlace = "making jobs ready"
+
 // A QueueLength counts the jobs of a queue.
 type QueueLength struct {
 	Ready, Leased, Delayed int
-	Oldest                 time.Duration // for how long the first ready job has been ready; 0 if that is not known
+	Oldest                 time.Duration // the longest time for which a job has been ready; 0 if that is not known
 	Paused                 bool
 }
 
@@ -25,6 +28,13 @@ type QueueInfo struct {
 	Lease       time.Duration
 	MaxAttempts int
 	Dead        string
+	topics      string // in JSON, so that programs can compare a QueueInfo
+}
+
+// Topics returns the topics of a consumer group; see [WithTopics].
+func (q QueueInfo) Topics() (topics []string) {
+	_ = json.Unmarshal([]byte(q.topics), &topics) // other queues have no text
+	return topics
 }
 
 type listedQueue struct {
@@ -33,6 +43,7 @@ type listedQueue struct {
 	Oldest, Lease           seconds
 	Paused                  bool
 	MaxAttempts             int `json:"max_attempts"`
+	Topics                  json.RawMessage
 }
 
 func (q listedQueue) length() QueueLength {
@@ -43,15 +54,25 @@ func (q listedQueue) length() QueueLength {
 func (c *Client) Queues(ctx context.Context, prefix string) iter.Seq2[QueueInfo, error] {
 	queues := pages[listedQueue](ctx, c, "/queue/list", url.Values{"prefix": {prefix}}, 0)
 	return convert(queues, func(q listedQueue) (QueueInfo, error) {
-		return QueueInfo{q.Key, q.length(), time.Duration(q.Lease), q.MaxAttempts, q.Dead}, nil
+		return QueueInfo{q.Key, q.length(), time.Duration(q.Lease), q.MaxAttempts, q.Dead, string(q.Topics)}, nil
 	})
+}
+
+// listed returns the queue as the cluster has it, or the zero value.
+func (q *Queue) listed(ctx context.Context) (listedQueue, error) {
+	var list struct{ Data []listedQueue }
+	err := q.client.getSmall(ctx, "/queue/list", url.Values{"prefix": {q.name}, "limit": {"1"}}, &list)
+	if err != nil || len(list.Data) == 0 || list.Data[0].Key != q.name {
+		return listedQueue{}, err
+	}
+	return list.Data[0], nil
 }
 
 // Length counts the jobs. A queue that does not exist has none. The other calls that show or steer
 // jobs return [ErrQueueNotFound] for it.
 func (q *Queue) Length(ctx context.Context) (QueueLength, error) {
 	var found listedQueue
-	err := q.client.get(ctx, "/queue/length", url.Values{"key": {q.name}}, &found)
+	err := q.client.getSmall(ctx, "/queue/length", url.Values{"key": {q.name}}, &found)
 	if errors.Is(err, ErrQueueNotFound) {
 		err = nil
 	}
@@ -81,6 +102,7 @@ type Item struct {
 	Value    []byte
 	Size     int // of the value, also if that is left out
 	Attempts int
+	Priority int
 	Age      time.Duration // since the push; 0 for a job of a release before 0.4.0
 	Due      time.Duration // until the lease or delay ends
 	Error    string        // why the last attempt has failed
@@ -92,16 +114,17 @@ func (it Item) Text() string { return string(it.Value) }
 
 type listedItem struct {
 	item
-	Job, Error, From string
-	State            State // only if it was asked for by its id
-	Bytes, Attempts  int
-	Age, Due         seconds
+	Job, Error, From          string
+	State                     State // only if it was asked for by its id
+	Bytes, Attempts, Priority int
+	Age, Due                  seconds
 }
 
 func (it listedItem) in(state State) (Item, error) {
 	entry, err := it.entry(OfValues)
 	return Item{ID: it.Job, State: state, Value: entry.Value, Size: it.Bytes, Attempts: it.Attempts,
-		Age: time.Duration(it.Age), Due: time.Duration(it.Due), Error: it.Error, Origin: it.From}, err
+		Age: time.Duration(it.Age), Due: time.Duration(it.Due), Error: it.Error, Origin: it.From,
+		Priority: it.Priority}, err
 }
 
 // Items yields the jobs of a state, in the order in which they will come. A job that changes its
@@ -115,8 +138,13 @@ func (q *Queue) Items(ctx context.Context, options ItemsOptions) iter.Seq2[Item,
 
 // Item returns the job of an id, in whichever state, or [ErrNotFound] if the queue does not have it.
 func (q *Queue) Item(ctx context.Context, id string) (Item, error) {
+	return q.item(ctx, id, true)
+}
+
+func (q *Queue) item(ctx context.Context, id string, hasValue bool) (Item, error) {
 	var page struct{ Data []listedItem }
-	if err := q.client.get(ctx, "/queue/items", url.Values{"key": {q.name}, "job": {id}}, &page); err != nil {
+	query := url.Values{"key": {q.name}, "job": {id}, "values": {strconv.FormatBool(hasValue)}}
+	if err := q.client.getSmall(ctx, "/queue/items", query, &page); err != nil {
 		return Item{}, err
 	}
 	if len(page.Data) == 0 {
@@ -129,7 +157,17 @@ func (q *Queue) Item(ctx context.Context, id string) (Item, error) {
 // writes for many jobs, and returns how many it has moved, even with an error. Without ids it moves
 // nothing.
 func (q *Queue) Move(ctx context.Context, to string, ids ...string) (int, error) {
+	if to == q.name && len(ids) > 0 {
+		if err := q.client.needLevel(ctx, level4, moveInPlace); err != nil {
+			return 0, err
+		}
+	}
 	return q.steer(ctx, "/queue/move", fields{"key": q.name, "to": to}, ids)
+}
+
+// Now makes delayed and leased jobs ready, and returns their number. They keep their attempts.
+func (q *Queue) Now(ctx context.Context, ids ...string) (int, error) {
+	return q.Move(ctx, q.name, ids...)
 }
 
 // MoveAll is Move for all ready jobs. It ends once as many have moved as were ready at first, even
@@ -166,7 +204,7 @@ func (q *Queue) Pause(ctx context.Context) error { return q.setPaused(ctx, true)
 func (q *Queue) Resume(ctx context.Context) error { return q.setPaused(ctx, false) }
 
 func (q *Queue) setPaused(ctx context.Context, paused bool) error {
-	if err := q.client.needLevel3(ctx, "pausing and resuming"); err != nil {
+	if err := q.client.needLevel(ctx, level3, "pausing and resuming"); err != nil {
 		return err
 	}
 	return q.client.post(ctx, "/queue/new", fields{"key": q.name, "paused": paused, "create": false}, nil)

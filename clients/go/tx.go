@@ -25,7 +25,8 @@ type txCall struct {
 	path, key string
 	body      []byte
 	isTake    bool
-	evict     bool // Commit adds the field, if the cluster knows it
+	evict     bool   // Commit adds the field, if the cluster knows it
+	needs4    string // what in it needs level 4
 	pushed    *Queue
 	acked     *Job
 }
@@ -90,8 +91,14 @@ func (tx *Tx) Push(queue string, value []byte) *Tx {
 
 // PushTo is Push for a queue with settings, or for a job that becomes available after a delay.
 func (tx *Tx) PushTo(queue *Queue, value []byte, delay time.Duration) *Tx {
-	body := fields{"key": queue.name, "value": value}.with("delay", tx.client.allowTiny("delay", delay))
-	tx.add("/queue/push", body).last().pushed = queue
+	return tx.PushWith(queue, value, PushOptions{Delay: delay})
+}
+
+// PushWith is PushTo with all options.
+func (tx *Tx) PushWith(queue *Queue, value []byte, options PushOptions) *Tx {
+	tx.fail(options.check())
+	call := tx.add("/queue/push", queue.pushFields(value, options)).last()
+	call.pushed, call.needs4 = queue, options.needs4()
 	return tx
 }
 
@@ -102,8 +109,14 @@ func (tx *Tx) Retry(queue string, ids ...string) *Tx {
 
 // Move moves jobs to another queue. It stops after 4 MiB of them, and then its result has "more".
 func (tx *Tx) Move(queue, to string, ids ...string) *Tx {
-	return tx.add("/queue/move", fields{"key": queue, "to": to, "jobs": ids})
+	if tx.add("/queue/move", fields{"key": queue, "to": to, "jobs": ids}); to == queue {
+		tx.last().needs4 = moveInPlace
+	}
+	return tx
 }
+
+// Now makes delayed and leased jobs ready, as [Queue.Now] does.
+func (tx *Tx) Now(queue string, ids ...string) *Tx { return tx.Move(queue, queue, ids...) }
 
 // Remove deletes jobs.
 func (tx *Tx) Remove(queue string, ids ...string) *Tx {
@@ -158,8 +171,8 @@ func (tx *Tx) Holds(lock *Lock) *Tx {
 	return tx.add("/check", fields{"lock": lock.Key, "fence": lock.Fence})
 }
 
-// Ack completes a job, without the calls of its own Tx. The transaction fails with [ErrLeaseLost]
-// if the job is done, or another consumer has got it.
+// Ack completes a job with its result, but without the calls of its own Tx. The transaction fails
+// with [ErrLeaseLost] if the job is done, or another consumer has got it.
 func (tx *Tx) Ack(job *Job) *Tx {
 	if tx != job.Tx && len(job.Tx.calls) > 0 {
 		job.report("another transaction acknowledges a job", errors.New("the calls of job.Tx are left out"))
@@ -198,8 +211,29 @@ func (tx *Tx) Commit(ctx context.Context) (Commit, error) {
 	if tx.err != nil {
 		return Commit{}, tx.err
 	}
-	body := []byte(`{"do":[`)
+	var withResults []*Job
 	for _, call := range tx.calls {
+		if job := call.acked; job != nil {
+			if err := job.checkNotDropped(); err != nil {
+				return Commit{}, err
+			}
+			if job.keepsResult() {
+				withResults = append(withResults, job)
+			}
+		}
+	}
+	return tx.commitWithResults(ctx, withResults)
+}
+
+func (tx *Tx) commit(ctx context.Context) (Commit, error) {
+	body, takes := []byte(`{"do":[`), false
+	for _, call := range tx.calls {
+		takes = takes || call.path == "/queue/pop" || call.path == "/lock/acquire"
+		if call.needs4 != "" {
+			if err := tx.client.needLevel(ctx, level4, call.needs4); err != nil {
+				return Commit{}, err
+			}
+		}
 		if call.pushed != nil {
 			if err := call.pushed.prepare(ctx); err != nil {
 				return Commit{}, err
@@ -218,7 +252,7 @@ func (tx *Tx) Commit(ctx context.Context) (Commit, error) {
 
 	for created := 0; ; created++ {
 		r := newPost("/transaction", body) // with a new key: the old one has its refusal
-		r.isStrict = true
+		r.isStrict, r.isLone = true, takes
 		result := Commit{calls: tx.calls}
 		_, err := tx.client.do(ctx, r, &result)
 		if err == nil {

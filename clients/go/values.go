@@ -133,7 +133,7 @@ func (c *Client) Update(ctx context.Context, key string, change func(Entry) ([]b
 
 func (c *Client) getEntry(ctx context.Context, path string, of Kind, key string) (Entry, error) {
 	it := item{Key: key}
-	if err := c.get(ctx, path, url.Values{"key": {key}}, &it); err != nil {
+	if err := c.getSmall(ctx, path, url.Values{"key": {key}}, &it); err != nil {
 		return Entry{Key: key, of: of}, err
 	}
 	return it.entry(of)

@@ -17,7 +17,8 @@ const maxDelay = 30 * 24 * time.Hour
 // If handle returns nil, Work commits [Job.Tx] together with the ack. If handle fails, panics or
 // ends its goroutine, or the transaction is refused, Work logs that. The job keeps the error, and
 // returns after a delay; see [WithRetryDelay]. Work renews the lease while handle runs. handle gets
-// [Job.Context], which ends when the lease is lost, but not when ctx does.
+// [Job.Context], which ends when the lease is lost or after [WithJobTimeout], but not when ctx does;
+// [Job.Stopping] shows that.
 //
 // Work outlasts any outage. When ctx ends or the client is closed, it takes no more jobs, lets the
 // running ones finish, and returns nil. It returns an error if the cluster refuses it for good,
@@ -33,6 +34,8 @@ func (q *Queue) Work(ctx context.Context, concurrency int, handle func(context.C
 	defer leave()
 	var running sync.WaitGroup
 	defer running.Wait()
+	ctx, stop := context.WithCancel(ctx) // handlers also see a stop for an error
+	defer stop()
 	busy := make(chan struct{}, concurrency) // only this goroutine adds to it
 	for failures := 0; ; {
 		select {
@@ -97,8 +100,20 @@ func (j *Job) work(worker context.Context, handle func(context.Context, *Job) er
 			}
 		}
 	}
-	err := protect(func() error { return handle(j.lease.ctx, j) })
+	j.stopping = worker.Done()
+	overdue, err := j.run(handle)
 	j.isSealed.Store(true)
+	if overdue != nil {
+		defer func() { // the handler keeps its place, so that those that hang do not pile up
+			select {
+			case <-overdue:
+			case <-worker.Done():
+			}
+		}()
+	}
+	if reason := j.dropped.Load(); reason != nil && err == nil && !j.isDone.Load() {
+		err = *reason
+	}
 	if err == nil && !j.isDone.Load() {
 		err = persist(func() error { return j.Ack(ctx) })
 		if isAny(err, ErrLeaseLost, ErrUnavailable, ErrOutcomeUnknown) {
@@ -109,11 +124,36 @@ func (j *Job) work(worker context.Context, handle func(context.Context, *Job) er
 	}
 	j.report("a job has failed", err)
 	if !j.isDone.Load() {
-		delay := j.retryDelay()
-		if err := persist(func() error { return j.Nack(ctx, delay, err) }); !errors.Is(err, ErrLeaseLost) {
+		delay := c.allowTiny("delay", j.retryDelay())
+		nack := func() error { return j.nack(ctx, j.fields().with("delay", delay), err) }
+		if err := persist(nack); !errors.Is(err, ErrLeaseLost) {
 			j.report("cannot return a job", err)
 		}
 	}
+}
+
+// run returns the error of the handler, or that of its time limit. In that case, overdue gets the
+// handler's own when it ends.
+func (j *Job) run(handle func(context.Context, *Job) error) (overdue <-chan error, _ error) {
+	call := func() error { return handle(j.ctx, j) }
+	if j.queue.timeout == 0 {
+		return nil, protect(call)
+	}
+	// The lease outlasts this context: a renewal that was cut off could overtake the nack.
+	var interrupt context.CancelCauseFunc
+	j.ctx, interrupt = context.WithCancelCause(j.ctx)
+	defer interrupt(nil)
+	ended := goProtected(call)
+	select {
+	case err := <-ended:
+		return nil, err
+	case <-time.After(j.queue.timeout):
+	}
+	exceeded := fmt.Errorf("the handler has exceeded its timeout of %v", j.queue.timeout)
+	j.dropped.Store(&exceeded)
+	j.isOverdue.Store(true)
+	interrupt(j.checkNotDropped())
+	return ended, exceeded
 }
 
 // retryDelay takes the default if the user's function fails, so that the job keeps its error.
@@ -149,10 +189,12 @@ func (j *Job) giveBack() {
 	j.report("cannot give a job back", err)
 }
 
-// protect turns a panic of the user's function into an error, as net/http does for a handler. The
-// function has a goroutine of its own, because nothing stops runtime.Goexit.
-func protect(run func() error) error {
-	result := make(chan error)
+// protect turns a panic of the user's function into an error, as net/http does for a handler.
+func protect(run func() error) error { return <-goProtected(run) }
+
+// goProtected gives the function a goroutine of its own, because nothing stops runtime.Goexit.
+func goProtected(run func() error) <-chan error {
+	result := make(chan error, 1)
 	go func() {
 		var err error
 		hasReturned := false
@@ -167,7 +209,7 @@ func protect(run func() error) error {
 		err = run()
 		hasReturned = true
 	}()
-	return <-result
+	return result
 }
 
 // stack returns the frames below the deferred function that calls it, the innermost first. A job

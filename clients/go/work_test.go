@@ -107,6 +107,8 @@ func TestNumberWithoutAUnitIsRefused(t *testing.T) {
 	second := func(_ any, err error) error { return err }
 	for _, err := range []error{
 		db.Queue("q", insi.WithLease(30)).Work(ctx, 1, handle),
+		db.Queue("q", insi.WithResults(30)).Work(ctx, 1, handle),
+		db.Queue("q", insi.WithJobTimeout(30)).Work(ctx, 1, handle),
 		job.Extend(ctx, 30),
 		second(db.Lock(ctx, "l", insi.LockOptions{TTL: 30})),
 		second(db.Cache().Set(ctx, "k", nil, -30)),

@@ -22,7 +22,7 @@ pytestmark = pytest.mark.timeout(600)  # a test compiles, or runs a whole suite
 SURROUNDINGS = """package main
 
 import ("context"; "errors"; "fmt"; "io"; "os"; "os/signal"; "syscall"; "time")
-import "insi.internal/insi"
+import ("github.com/netresearch/go-cron"; "insi.internal/insi")
 
 var (
     ctx context.Context; db *insi.Client; err error; body []byte; cursor string; file *os.File
@@ -64,10 +64,18 @@ def test_go_tests_pass_with_the_race_detector(make_cluster, tmp_path):
     )
 
 
+def test_schedules_have_the_times_of_the_shared_cases():
+    run("go test -race -count=1 -vet=off .", Path(binaries.SOURCE, "tests/clients/drivers/go"))
+
+
 def test_the_readme_compiles_with_the_library_at_a_path(tmp_path):
     program = make_program(tmp_path / "program")
     functions = [f"func _() error {{\n{snippet}return err\n}}\n" for snippet in SNIPPETS]
     (program / "snippets.go").write_text(SURROUNDINGS + "".join(functions), encoding="utf-8")
+    shop = Path(binaries.SOURCE, "examples/shop/go")  # it pins the cron library
+    pinned = re.search(r"\S+/go-cron \S+", (shop / "go.mod").read_text())[0].replace(" ", "@")
+    shutil.copy(shop / "go.sum", program)
+    run(f"go mod edit -require {pinned}", program)
     run(BY_PATH.replace("/path/to/insi", binaries.SOURCE) + "go build", program)
 
 

@@ -1,7 +1,9 @@
 module example/shop
 
-go 1.24
+go 1.25
 
 require insi.internal/insi v0.5.0
+
+require github.com/netresearch/go-cron v0.15.1
 
 replace insi.internal/insi => ../../../clients/go

@@ -23,6 +23,9 @@ func (r request) run(on int64, op string) (any, error) {
 	switch kind, call, _ := strings.Cut(op, "."); {
 	case op == "connect":
 		return nil, r.connect()
+	case op == "clock":
+		clockShift.Store(int64(time.Until(time.UnixMilli(r.Now))))
+		return nil, nil
 	case op == "stop":
 		if stop, ok := stops.Load(on); ok {
 			stop.(context.CancelFunc)()
@@ -45,7 +48,14 @@ func (r request) run(on int64, op string) (any, error) {
 	case kind == "queue":
 		return r.queue(kept[queue](on), call)
 	case op == "job.ack":
+		if r.Result != nil {
+			kept[*insi.Job](on).SetResult(r.Result)
+		}
 		return nil, kept[*insi.Job](on).Ack(r.ctx)
+	case op == "job.postpone":
+		return nil, kept[*insi.Job](on).Postpone(r.ctx, r.Delay.duration())
+	case op == "job.fail":
+		return nil, kept[*insi.Job](on).Fail(r.ctx, errors.New(r.Error))
 	case op == "job.nack":
 		var cause error
 		if r.Error != "" {
@@ -85,10 +95,10 @@ func (m *mirror) count(changed <-chan struct{}) {
 	}
 }
 
-// A queue keeps its options, because the retry delay is one of them, and only comes with the work.
+// A queue keeps its options, because the retry delay and the timeout only come with the work.
 type queue struct {
 	*insi.Queue
-	with func(insi.QueueOption) *insi.Queue
+	with func(...insi.QueueOption) *insi.Queue
 }
 
 func (a arguments) conditions() (all []insi.Condition) {
@@ -162,6 +172,7 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 			shown := showLength(queue.QueueLength)
 			shown["name"], shown["lease"] = queue.Name, known(queue.Lease.Seconds())
 			shown["max_attempts"], shown["dead"] = known(queue.MaxAttempts), known(queue.Dead)
+			shown["topics"] = append([]string{}, queue.Topics()...)
 			return shown
 		})
 	case "locks":
@@ -174,15 +185,18 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 		})
 	case "update":
 		return r.entry(db.Update(ctx, r.Key, func(old insi.Entry) ([]byte, error) {
-			answer, err := r.ask(object{"value": value(old.Value)}, nil)
+			answer, err := r.ask(object{"value": value(old.Value)}, nil, nil)
 			return answer.Value, err
 		}))
 	case "queue":
-		with := func(option insi.QueueOption) *insi.Queue {
-			return db.Queue(r.Name, insi.WithLease(r.Lease.duration()), insi.WithMaxAttempts(r.MaxAttempts),
-				insi.WithDead(r.Dead), option)
+		with := func(options ...insi.QueueOption) *insi.Queue {
+			if r.Topics != nil {
+				options = append(options, insi.WithTopics(*r.Topics...))
+			}
+			return db.Queue(r.Name, append(options, insi.WithLease(r.Lease.duration()), insi.WithDead(r.Dead),
+				insi.WithMaxAttempts(r.MaxAttempts), insi.WithResults(r.Results.duration()))...)
 		}
-		r.keep(queue{with(insi.WithRetryDelay(nil)), with})
+		r.keep(queue{with(), with})
 		return nil, nil
 	case "lock":
 		return r.lock(db)
@@ -215,7 +229,7 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 		return nil, err
 	case "every":
 		return nil, db.Every(ctx, r.Name, r.Interval.duration(), func(context.Context) error {
-			_, err := r.ask(object{}, nil)
+			_, err := r.ask(object{}, nil, nil)
 			return err
 		})
 	}
@@ -298,24 +312,36 @@ func (r request) counter(counter insi.Counter, op string) (any, error) {
 }
 
 func (r request) queue(queue queue, op string) (any, error) {
-	show := func(job *insi.Job) object { return object{"value": value(job.Value), "attempt": job.Attempt} }
+	wait := cmp.Or(r.Wait, new(seconds)).duration()
 	switch op {
+	case "create":
+		return nil, queue.Create(r.ctx)
 	case "push":
-		id, err := queue.PushAfter(r.ctx, r.Value, r.Delay.duration())
+		id, err := queue.PushWith(r.ctx, r.Value, r.pushOptions())
 		return known(id), err
-	case "pop":
-		var wait seconds
-		if r.Wait != nil {
-			wait = *r.Wait
+	case "result":
+		entry, err := queue.Result(r.ctx, r.ID, wait)
+		if errors.Is(err, insi.ErrJobOpen) {
+			return nil, nil
 		}
-		job, err := queue.Pop(r.ctx, wait.duration())
+		return object{"value": value(entry.Value)}, err
+	case "schedule":
+		times, err := insi.Cron(r.Cron, r.TZ, parseCron)
+		if err != nil {
+			return nil, err
+		}
+		return nil, queue.Schedule(r.ctx, r.Name, times, r.Value, r.pushOptions())
+	case "now":
+		return queue.Now(r.ctx, r.IDs...)
+	case "pop":
+		job, err := queue.Pop(r.ctx, wait)
 		if errors.Is(err, insi.ErrQueueEmpty) {
 			return nil, nil
 		} else if err != nil {
 			return nil, err
 		}
 		r.keep(job)
-		return show(job), nil
+		return object{"value": value(job.Value), "attempt": job.Attempt, "priority": job.Priority}, nil
 	case "length":
 		length, err := queue.Length(r.ctx)
 		return showLength(length), err
@@ -346,18 +372,41 @@ func (r request) queue(queue queue, op string) (any, error) {
 	case "delete":
 		return nil, queue.Delete(r.ctx)
 	case "work":
+		options := []insi.QueueOption{insi.WithJobTimeout(r.Timeout.duration())}
 		if r.RetryDelay != 0 {
-			queue.Queue = queue.with(insi.WithRetryDelay(func(job *insi.Job) time.Duration {
+			options = append(options, insi.WithRetryDelay(func(job *insi.Job) time.Duration {
 				return r.RetryDelay.duration() * time.Duration(job.Attempt)
 			}))
 		}
-		return nil, queue.Work(r.ctx, r.Concurrency, func(ctx context.Context, job *insi.Job) error {
-			answer, err := r.ask(show(job), ctx.Done())
-			addCalls(job.Tx, answer.Calls)
-			return err
-		})
+		return nil, queue.with(options...).Work(r.ctx, r.Concurrency, r.handle)
 	}
 	return unknown(op)
+}
+
+func (r request) handle(ctx context.Context, job *insi.Job) error {
+	with := object{"value": value(job.Value), "attempt": job.Attempt}
+	if r.Events {
+		event, err := job.Event()
+		if err != nil {
+			return err
+		}
+		with["event"] = showEvent(event)
+	}
+	answer, err := r.ask(with, ctx.Done(), job.Stopping())
+	addCalls(job.Tx, answer.Calls)
+	switch {
+	case answer.Postpone != nil:
+		return job.Postpone(ctx, answer.Postpone.duration())
+	case answer.Dead != "":
+		return job.Fail(ctx, errors.New(answer.Dead))
+	case answer.Value != nil:
+		job.SetResult(answer.Value)
+	}
+	return err
+}
+
+func (a arguments) pushOptions() insi.PushOptions {
+	return insi.PushOptions{Delay: a.Delay.duration(), Priority: a.Priority, Unique: a.Unique}
 }
 
 func (r request) lock(db *insi.Client) (any, error) {
@@ -427,7 +476,7 @@ func addCalls(tx *insi.Tx, calls []arguments) *insi.Tx {
 		case "cache_delete":
 			tx.CacheDelete(c.Key)
 		case "push":
-			tx.PushTo(kept[queue](c.Queue).Queue, c.Value, c.Delay.duration())
+			tx.PushWith(kept[queue](c.Queue).Queue, c.Value, c.pushOptions())
 		case "cache_touch":
 			tx.CacheTouch(c.Key, c.TTL.duration())
 		case "counter_get":
@@ -469,14 +518,8 @@ func (r request) subscribe(db *insi.Client) error {
 		if err != nil {
 			return err
 		}
-		item := object{"cursor": event.Cursor}
-		if event.Gap != nil {
-			item["gap"] = true
-		} else if data := event.Bytes(); !utf8.Valid(data) {
-			item["topic"], item["base64"] = event.Topic, data
-		} else {
-			item["topic"], item["data"] = event.Topic, event.Data
-		}
+		item := showEvent(event)
+		item["cursor"] = event.Cursor
 		write(object{"id": r.id, "item": item})
 	}
 	return nil
@@ -591,10 +634,19 @@ func showEntry(entry insi.Entry) any {
 	return shown
 }
 
+func showEvent(event insi.Event) object {
+	if event.Gap != nil {
+		return object{"gap": true}
+	} else if data := event.Bytes(); !utf8.Valid(data) {
+		return object{"topic": event.Topic, "base64": data}
+	}
+	return object{"topic": event.Topic, "data": event.Data}
+}
+
 func showItem(item insi.Item) any {
 	return object{"id": item.ID, "state": item.State, "value": value(item.Value), "size": item.Size,
 		"attempts": item.Attempts, "age": item.Age.Seconds(), "due": known(item.Due.Seconds()),
-		"error": known(item.Error), "origin": known(item.Origin)}
+		"error": known(item.Error), "origin": known(item.Origin), "priority": item.Priority}
 }
 
 func showLength(length insi.QueueLength) object {

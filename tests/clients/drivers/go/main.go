@@ -13,7 +13,9 @@ import (
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
+	_ "unsafe" // for go:linkname
 
+	"github.com/netresearch/go-cron"
 	"insi.internal/insi"
 )
 
@@ -25,42 +27,47 @@ type message struct {
 	Op     string
 	Args   arguments
 
-	Answer      int64
-	Calls       []arguments
-	Value       value
-	Fail, Crash string
+	Answer            int64
+	Calls             []arguments
+	Value             value
+	Fail, Crash, Dead string
+	Postpone          *seconds
 }
 
 // arguments has those of all requests, and of the calls of a transaction.
 type arguments struct {
 	Op, Key, Prefix, Name, Topic, After, Of, Path, File, Owner, Dead, Token, CA, ID, Scope string
 
-	Start, End, To, State, Error              string
-	Keys, IDs                                 []string
-	Reverse, Exact, All, Evict                bool
-	Values, Exists                            *bool
-	Index                                     *uint64
-	Offset, Length                            int64
-	SHA256                                    value
-	Value, Old                                value
-	Timeout, TTL, Lease, Delay, Per, Interval seconds
-	Wait                                      *seconds
-	Queue, Job, Lock, Entry                   int64
-	Limit, Concurrency                        int
-	Endpoints, Rights                         []string
-	Data, Body                                json.RawMessage
-	Base64                                    []byte
-	Calls                                     []arguments
-	Amount                                    int64   `json:",string"`
-	OldValue                                  *value  `json:"old_value"`
-	RetryDelay                                seconds `json:"retry_delay"`
-	MaxAttempts                               int     `json:"max_attempts"`
-	ContentType                               string  `json:"content_type"`
-	ContentDisposition                        string  `json:"content_disposition"`
-	CacheControl                              string  `json:"cache_control"`
-	IfIndex                                   uint64  `json:"if_index"`
-	IfAbsent                                  bool    `json:"if_absent"`
-	ValueBytes                                int64   `json:"value_bytes"`
+	Start, End, To, State, Error, Unique, Cron, TZ string
+	Topics                                         *[]string
+	Priority                                       int
+	Now                                            int64
+	Results                                        seconds
+	Keys, IDs                                      []string
+	Reverse, Exact, All, Evict, Events             bool
+	Values, Exists                                 *bool
+	Index                                          *uint64
+	Offset, Length                                 int64
+	SHA256                                         value
+	Value, Old, Result                             value
+	Timeout, TTL, Lease, Delay, Per, Interval      seconds
+	Wait                                           *seconds
+	Queue, Job, Lock, Entry                        int64
+	Limit, Concurrency                             int
+	Endpoints, Rights                              []string
+	Data, Body                                     json.RawMessage
+	Base64                                         []byte
+	Calls                                          []arguments
+	Amount                                         int64   `json:",string"`
+	OldValue                                       *value  `json:"old_value"`
+	RetryDelay                                     seconds `json:"retry_delay"`
+	MaxAttempts                                    int     `json:"max_attempts"`
+	ContentType                                    string  `json:"content_type"`
+	ContentDisposition                             string  `json:"content_disposition"`
+	CacheControl                                   string  `json:"cache_control"`
+	IfIndex                                        uint64  `json:"if_index"`
+	IfAbsent                                       bool    `json:"if_absent"`
+	ValueBytes                                     int64   `json:"value_bytes"`
 }
 
 type seconds float64
@@ -98,7 +105,17 @@ var (
 	writing                 sync.Mutex
 )
 
+// The library's clock for schedules is not part of its API.
+//
+//go:linkname wallClock insi.internal/insi.wallClock
+var wallClock func() time.Time
+
+var clockShift atomic.Int64
+
+var parseCron = cron.NewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.DowOrDom).Parse
+
 func main() {
+	wallClock = func() time.Time { return time.Now().Add(time.Duration(clockShift.Load())) }
 	for input := json.NewDecoder(os.Stdin); ; {
 		var m message
 		if err := input.Decode(&m); err == io.EOF {
@@ -145,6 +162,9 @@ func describe(err error) object {
 			described["call"] = refusal.Call
 		}
 	}
+	if failed := (*insi.JobError)(nil); errors.As(err, &failed) {
+		described["error"] = failed.Text
+	}
 	return described
 }
 
@@ -163,8 +183,8 @@ func kept[T any](id int64) T {
 
 func crash(text string) { panic(text) }
 
-// ask lets the suite play the user's function. lost may be nil.
-func (r request) ask(with object, lost <-chan struct{}) (message, error) {
+// ask lets the suite play the user's function. The channels may be nil.
+func (r request) ask(with object, lost, stopping <-chan struct{}) (message, error) {
 	number, answer := asks.Add(1), make(chan message, 1)
 	answers.Store(number, answer)
 	write(object{"id": r.id, "ask": number, "with": with})
@@ -173,6 +193,9 @@ func (r request) ask(with object, lost <-chan struct{}) (message, error) {
 		case <-lost:
 			write(object{"id": r.id, "lost": number})
 			lost = nil
+		case <-stopping:
+			write(object{"id": r.id, "stopping": number})
+			stopping = nil
 		case m := <-answer:
 			if m.Crash != "" {
 				crash(m.Crash)

@@ -1,0 +1,186 @@
+package insi
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+const maxErrorBytes = 1024
+
+// A Job is an item of a queue that this consumer has leased.
+type Job struct {
+	ID       string // what Push has returned; it stays the same through all attempts and moves
+	Value    []byte
+	Attempt  int // from 1
+	Priority int
+	// Tx commits together with the ack, so its calls happen exactly once, however often the job runs.
+	// A call that it gets after the ack, or after the handler has returned, is logged as an error.
+	Tx *Tx
+
+	queue     *Queue
+	attemptID string
+	sent      time.Time     // of the pop
+	left      time.Duration // of the lease, as the pop has returned it
+	lease     lease
+	ctx       context.Context
+	stopping  <-chan struct{}
+	result    []byte
+	dropped   atomic.Pointer[error] // why no ack may follow
+	isOverdue atomic.Bool           // only the worker's nack may follow
+	isSealed  atomic.Bool           // a further call of Tx would come too late
+	isDone    atomic.Bool
+}
+
+// Text returns the value as a string.
+func (j *Job) Text() string { return string(j.Value) }
+
+// Context returns a context that ends when the job is acknowledged or returned, or when its lease
+// is lost or its time limit is over; then its [context.Cause] matches [ErrLeaseLost].
+func (j *Job) Context() context.Context { return j.ctx }
+
+// Stopping returns a channel that is closed when the job's worker stops, or its client is closed.
+// The job is still yours then: finish it, or hand it on with Postpone.
+func (j *Job) Stopping() <-chan struct{} { return j.stopping }
+
+// Event returns the topic and the data of the event that has become this job; see [WithTopics].
+func (j *Job) Event() (Event, error) {
+	event, err := decodeEvent(j.Value, "")
+	if err != nil || event.Topic == "" {
+		return Event{}, fmt.Errorf("%w: the job %s is not an event", ErrBadRequest, j.ID)
+	}
+	return event, nil
+}
+
+// SetResult sets the value that commits with the ack, if the queue has [WithResults]. Without the
+// call, the result is empty. If the cluster cannot store it, the client logs that, and the job
+// commits without it.
+func (j *Job) SetResult(value []byte) {
+	if j.isSealed.Load() {
+		j.report("a result is not stored", errors.New("it came after the job's ack, nack or handler had ended"))
+		return
+	}
+	j.result = bytes.Clone(value)
+}
+
+// Ack commits the job's Tx, and completes the job. It returns [ErrLeaseLost], and commits nothing,
+// if another consumer has got the job.
+func (j *Job) Ack(ctx context.Context) error {
+	if err := j.checkNotDropped(); err != nil {
+		return err
+	}
+	if len(j.Tx.calls) > 0 || j.keepsResult() {
+		_, err := j.Tx.Commit(ctx)
+		return err
+	}
+	err := j.queue.client.post(ctx, "/queue/ack", j.fields(), nil)
+	if err == nil {
+		j.finish()
+	}
+	return err
+}
+
+// Nack returns the job to its queue, as a failed attempt. It is available again after the delay.
+// The job keeps the first KiB of the text of cause, which may be nil; [Queue.Items] shows it.
+func (j *Job) Nack(ctx context.Context, delay time.Duration, cause error) error {
+	if j.isOverdue.Load() {
+		return j.checkNotDropped()
+	}
+	return j.nack(ctx, j.fields().with("delay", j.queue.client.allowTiny("delay", delay)), cause)
+}
+
+// Postpone returns the job to its queue until the delay is over. The attempt does not count. Even
+// if Postpone fails, the job's Tx never commits.
+func (j *Job) Postpone(ctx context.Context, delay time.Duration) error {
+	body := j.fields().with("delay", j.queue.client.allowTiny("delay", delay))
+	body["counts"] = false
+	return j.drop(ctx, level3, "Postpone", body, nil)
+}
+
+// Fail moves the job to the dead letters at once, with the text of cause. It returns [ErrConflict]
+// if the queue has no [WithDead]. Even then the job's Tx never commits, and in [Queue.Work] the
+// attempt fails as usual.
+func (j *Job) Fail(ctx context.Context, cause error) error {
+	return j.drop(ctx, level4, "Fail", j.fields().with("dead", true), cause)
+}
+
+// drop sends a nack after which nothing acknowledges this attempt.
+func (j *Job) drop(ctx context.Context, level int32, what string, body fields, cause error) error {
+	if j.isOverdue.Load() {
+		return j.checkNotDropped()
+	}
+	reason := fmt.Errorf("the attempt has ended with %s", what)
+	j.dropped.Store(&reason)
+	err := j.queue.client.needLevel(ctx, level, what)
+	if err == nil {
+		err = j.nack(ctx, body, cause)
+	}
+	if err != nil {
+		if cause != nil { // the attempt fails with this error, which must keep the first one
+			err = fmt.Errorf("%v; %s: %w", cause, what, err)
+		}
+		j.dropped.Store(&err)
+	}
+	return err
+}
+
+func (j *Job) checkNotDropped() error {
+	if reason := j.dropped.Load(); reason != nil {
+		return fmt.Errorf("%w: %v", ErrLeaseLost, *reason)
+	}
+	return nil
+}
+
+func (j *Job) keepsResult() bool { return j.queue.results > 0 && j.ID != "" }
+
+func (j *Job) nack(ctx context.Context, body fields, cause error) error {
+	if cause != nil {
+		text := strings.ToValidUTF8(fmt.Sprint(cause), "?")
+		body["error"] = strings.ToValidUTF8(text[:min(len(text), maxErrorBytes)], "")
+	}
+	j.lease.mu.Lock() // a renewal that arrived after the nack would lease the job again
+	defer j.lease.mu.Unlock()
+	err := j.queue.client.post(ctx, "/queue/nack", body, nil)
+	if err == nil {
+		j.finish()
+	}
+	return err
+}
+
+// Extend lets the lease end after d from now on.
+func (j *Job) Extend(ctx context.Context, d time.Duration) error {
+	j.lease.mu.Lock()
+	defer j.lease.mu.Unlock()
+	if j.isOverdue.Load() {
+		return j.checkNotDropped()
+	}
+	return j.lease.renew(ctx, d)
+}
+
+func (j *Job) fields() fields { return fields{"key": j.queue.name, "id": j.attemptID} }
+
+func (j *Job) begin(ctx context.Context) error {
+	j.lease.extend = func(ctx context.Context, ttl time.Duration) error {
+		return j.queue.client.renew(ctx, "/queue/extend", j.fields().with("lease", ttl), ttl)
+	}
+	err := j.lease.begin(ctx, j.sent, j.left)
+	j.ctx = j.lease.ctx
+	return err
+}
+
+func (j *Job) finish() {
+	j.isSealed.Store(true)
+	j.isDone.Store(true)
+	j.lease.end()
+}
+
+// report logs an error, unless it is nil.
+func (j *Job) report(what string, err error) {
+	if err != nil {
+		j.queue.client.report(what, err, "queue", j.queue.name, "job", j.ID, "attempt", j.Attempt)
+	}
+}

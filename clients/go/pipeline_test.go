@@ -1,0 +1,116 @@
+package insi_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"insi.internal/insi"
+)
+
+// pipelineNode plays a node that answers lone calls with "alone". It passes
+// the calls of a pipeline to answer.
+func pipelineNode(t *testing.T, answer func(http.ResponseWriter, *http.Request, []string)) *insi.Client {
+	return fakeNode(t, func(_ int32, w http.ResponseWriter, r *http.Request) {
+		var pipeline struct{ Do []json.RawMessage }
+		body := must(io.ReadAll(r.Body))
+		switch {
+		case !strings.HasSuffix(r.URL.Path, "/pipeline"):
+			io.WriteString(w, `{"data":"alone"}`)
+		case json.Unmarshal(body, &pipeline) == nil:
+			var calls []string
+			for _, call := range pipeline.Do {
+				calls = append(calls, string(call))
+			}
+			answer(w, r, calls)
+		}
+	})
+}
+
+func concurrently(count int, call func(int)) {
+	var all sync.WaitGroup
+	for i := range count {
+		all.Add(1)
+		go func() { defer all.Done(); call(i) }()
+	}
+	all.Wait()
+}
+
+// untilTogether repeats a burst of calls until two have shared a pipeline. On a busy machine, each
+// may have its response before the next one begins.
+func untilTogether(t *testing.T, pipelines *atomic.Int32, burst func()) {
+	eventually(t, func() string { return "no calls travel together" }, func() bool { burst(); return pipelines.Load() > 0 })
+}
+
+func TestEachCallOfAPipelineGetsItsOwnResult(t *testing.T) {
+	t.Parallel()
+	var pipelines atomic.Int32
+	db := pipelineNode(t, func(w http.ResponseWriter, _ *http.Request, calls []string) {
+		pipelines.Add(1)
+		var results []string
+		for _, call := range calls {
+			results = append(results, map[string]string{
+				`{"call":"/get?key=0"}`: `{"status":200,"body":{"data":"together"}}`,
+				`{"call":"/get?key=1"}`: `{"status":404,"body":{"error_type":"NOT_FOUND"}}`,
+				`{"call":"/get?key=2"}`: `{"status":413,"body":{"error_type":"PAYLOAD_TOO_LARGE"}}`,
+			}[call])
+		}
+		fmt.Fprintf(w, `{"results":[%s]}`, strings.Join(results, ","))
+	})
+	untilTogether(t, &pipelines, func() {
+		concurrently(30, func(i int) {
+			entry, err := db.Get(t.Context(), fmt.Sprint(i%3))
+			got := fmt.Sprint(entry.Text(), err)
+			if got != "alone<nil>" && got != []string{"together<nil>", "insi: /get: NOT_FOUND: ", ""}[i%3] {
+				t.Errorf("key %d got %s", i%3, got)
+			}
+		})
+	})
+}
+
+func TestCallsOfARefusedPipelineTravelAlone(t *testing.T) {
+	t.Parallel()
+	for _, status := range []int{400, 403, 404, 413} {
+		var pipelines atomic.Int32
+		db := pipelineNode(t, func(w http.ResponseWriter, _ *http.Request, _ []string) {
+			pipelines.Add(1)
+			w.WriteHeader(status)
+		})
+		untilTogether(t, &pipelines, func() {
+			concurrently(30, func(int) { must(db.Set(t.Context(), "k", nil)) })
+		})
+	}
+}
+
+func TestCallsLeaveAPipelineThatHangs(t *testing.T) {
+	t.Parallel()
+	var pipelines, riders, unknown atomic.Int32
+	var cancel atomic.Value
+	ended := make(chan bool, 100)
+	db := pipelineNode(t, func(_ http.ResponseWriter, r *http.Request, calls []string) {
+		pipelines.Add(1)
+		riders.Add(int32(len(calls)))
+		cancel.Load().(context.CancelFunc)()
+		<-r.Context().Done()
+		ended <- true
+	})
+	untilTogether(t, &pipelines, func() {
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		cancel.Store(stop)
+		concurrently(30, func(int) {
+			if _, err := db.Set(ctx, "k", nil); errors.Is(err, insi.ErrOutcomeUnknown) {
+				unknown.Add(1)
+			}
+		})
+	})
+	<-ended
+	want(t, unknown.Load() >= riders.Load(), true)
+}

@@ -1,0 +1,121 @@
+package insi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// deadCheckInterval is how often a wait for a result checks the job, since no watch shows queues.
+const deadCheckInterval = time.Second
+
+// A JobError is the result of a job that has become a dead letter. It matches [ErrJobFailed].
+type JobError struct {
+	ID   string
+	Text string // why its last attempt has failed, if that is known
+}
+
+func (e *JobError) Error() string { return fmt.Sprintf("insi: job %s has failed: %s", e.ID, e.Text) }
+
+// Unwrap returns [ErrJobFailed].
+func (e *JobError) Unwrap() error { return ErrJobFailed }
+
+// Result waits for the result of a job; see [WithResults]. It returns [ErrJobOpen] if the job is
+// not done after wait, and a [*JobError] if it is a dead letter. It returns [ErrNotFound] for a job
+// that is unknown, that was removed, or whose result has expired or was not stored.
+func (q *Queue) Result(ctx context.Context, id string, wait time.Duration) (Entry, error) {
+	end := time.Now().Add(time.Duration(q.client.allowTiny("wait", wait)))
+	entry, err := q.findResult(ctx, id)
+	if err != ErrJobOpen || wait <= 0 {
+		return entry, err
+	}
+	stored := make(chan Entry, 1)
+	stop, err := q.client.background.start(func(open context.Context) error {
+		// If the watch is refused, as beyond a limit of watchers, the checks find the result.
+		for batch := range q.client.Watch(open, q.resultKey(id), WatchOptions{Of: OfCache, Exact: true}) {
+			if len(batch.Changes) > 0 && !batch.Changes[0].Deleted {
+				stored <- batch.Changes[0].Entry
+				break
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return Entry{}, err
+	}
+	defer stop()
+	for {
+		select {
+		case entry := <-stored:
+			return entry, nil
+		case <-time.After(min(time.Until(end), deadCheckInterval)):
+		case <-ctx.Done():
+		case <-q.client.connections.ctx.Done():
+		}
+		if entry, err = q.findResult(ctx, id); err != ErrJobOpen || !time.Now().Before(end) {
+			return entry, err
+		}
+	}
+}
+
+func (q *Queue) resultKey(id string) string { return q.name + "/result/" + id }
+
+// findResult reads the places of a job in the order in which it passes them. It does so twice,
+// because a retry moves a dead letter the other way.
+func (q *Queue) findResult(ctx context.Context, id string) (Entry, error) {
+	isMissing := func(err error) bool { return isAny(err, ErrNotFound, ErrQueueNotFound, ErrKeyTooLong) }
+	for range 2 {
+		if _, err := q.item(ctx, id, false); err == nil {
+			return Entry{}, ErrJobOpen
+		} else if !isMissing(err) {
+			return Entry{}, err
+		}
+		if entry, err := q.client.Cache().Get(ctx, q.resultKey(id)); !isMissing(err) {
+			return entry, err
+		}
+		listed, err := q.listed(ctx)
+		if err != nil {
+			return Entry{}, err
+		}
+		if listed.Dead == "" {
+			continue
+		}
+		if letter, err := q.client.Queue(listed.Dead).item(ctx, id, false); err == nil {
+			return Entry{}, &JobError{id, letter.Error}
+		} else if !isMissing(err) {
+			return Entry{}, err
+		}
+	}
+	return Entry{}, fmt.Errorf("%w: the queue %q has neither the job %s nor its result", ErrNotFound, q.name, id)
+}
+
+// commitWithResults commits a transaction with the results of the jobs that it acknowledges. It
+// leaves out a result that the cluster refuses.
+func (tx *Tx) commitWithResults(ctx context.Context, jobs []*Job) (Commit, error) {
+	whole := &Tx{client: tx.client, calls: tx.calls[:len(tx.calls):len(tx.calls)]}
+	for _, job := range jobs {
+		whole.CacheSet(job.queue.resultKey(job.ID), job.result, job.queue.results)
+	}
+	commit, err := whole.commit(ctx)
+	if err == nil {
+		commit.Results = commit.Results[:min(len(commit.Results), len(tx.calls))]
+		return commit, nil
+	}
+	var refusal *Error
+	if len(jobs) == 0 || errors.Is(err, ErrUnavailable) || !errors.As(err, &refusal) {
+		return commit, err
+	}
+	refused, others := jobs, []*Job(nil) // an error without a call may concern any of them
+	if at := refusal.Call - len(tx.calls); at >= 0 && at < len(jobs) {
+		refused, others = jobs[at:at+1], append(jobs[:at:at], jobs[at+1:]...)
+	} else if refusal.Call >= 0 {
+		return commit, err
+	}
+	if commit, err = tx.commitWithResults(ctx, others); err == nil {
+		for _, job := range refused {
+			job.report("a job is done without its result", refusal)
+		}
+	}
+	return commit, err
+}
