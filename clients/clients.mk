@@ -168,7 +168,8 @@ programs-clients-go: | $(GO_ROOT)/bin/go
 	$(call go_build,tests/bench/clients/go,bench-go)
 
 lint-clients-go: deps-clients-go
-	$(Q)export $(GO_ENV) && ! gofmt -d $(GO_MODULES) 2>&1 | grep . && for module in $(GO_MODULES); do \
+	$(Q)export $(GO_ENV) && ! gofmt -d $(GO_MODULES) tests/bench/rivals/go 2>&1 | grep . && \
+	    for module in $(GO_MODULES); do \
 	    (cd $$module && go vet ./... && $(STATICCHECK) -checks all ./...) || exit; done
 
 # Building the driver fills the cache for -race, which would take much of a test's time limit.
@@ -178,18 +179,24 @@ test-clients-go: all programs-clients-go
 # ---- measuring --------------------------------------------------------------------------------
 .PHONY: bench-clients bench-rivals
 RIVALS := $(CLIENTS)/rivals
+REDIS_PY := $(RIVALS)/rq/bin/python $(abspath tests/bench/rivals/redis_py.py)
 $(RIVALS)/installed: clients/clients.mk
-	$(Q)/usr/bin/python3 -m venv $(RIVALS)/rq && $(RIVALS)/rq/bin/pip install -q rq==3.1.0
+	$(Q)/usr/bin/python3 -m venv $(RIVALS)/rq && $(RIVALS)/rq/bin/pip install -q rq==3.1.0 'redis[hiredis]==8.2.1'
 	$(Q)npm install --silent --prefix $(RIVALS) bullmq@6.9.0 ioredis@6.2.0
 	@touch $@
 # Node.js looks for packages beside the script.
-bench-rivals: $(RIVALS)/installed
-	$(Q)cp tests/bench/rivals/bullmq.mjs $(RIVALS)
+bench-rivals: $(RIVALS)/installed | $(GO_ROOT)/bin/go
+	$(call go_build,tests/bench/rivals/go,bench-peers)
+	$(Q)cp tests/bench/rivals/*.mjs $(RIVALS)
+	$(call launcher,bench-ioredis,node $(RIVALS)/ioredis.mjs)
+	$(call launcher,bench-redis-py,$(REDIS_PY) threads)
+	$(call launcher,bench-redis-asyncio,$(REDIS_PY) asyncio)
 	$(call launcher,bench-bullmq,node $(RIVALS)/bullmq.mjs)
 	$(call launcher,bench-rq,$(RIVALS)/rq/bin/python $(abspath tests/bench/rivals/rq_workers.py))
 
-## make bench-clients  the libraries beside bare loops, BullMQ and RQ; their memory (BENCH_ARGS=--help)
+## make bench-clients  the libraries beside those of etcd, NATS and Redis (PEERS=, BENCH_ARGS=--help)
 bench-clients: deps-bench
+	$(call install_missing,etcd-server,etcd)
 	+$(Q)$(submake) all programs-clients bench-rivals
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) $(CHOSEN_PROGRAMS) \
 	    /usr/bin/python3 tests/bench/clients.py $(BENCH_ARGS)

@@ -61,6 +61,7 @@ install_packages() {
         redis-server | nats-server | prometheus | haproxy)
             ! command -v systemctl >/dev/null || systemctl --quiet disable "$package"
             ;;
+        etcd-server) ! command -v systemctl >/dev/null || systemctl --quiet disable etcd ;;
         esac
     done
 }

@@ -1,42 +1,51 @@
 #!/usr/bin/python3
-"""What the client libraries cost on this machine: prints tables, leaves nothing.
+"""What programs get from the client libraries on this machine: prints tables, leaves nothing.
 
-    make bench-clients                        all of it
+    make bench-clients                        the first three parts, in about five minutes
+    make bench-clients PEERS=/opt/new/bin     with etcd, nats-server or redis-server from there
     make bench-clients DRIVERS=go BENCH_ARGS='--only memory --calls 100000 --blob-mib 64'
 
-One node with default settings. The programs of a comparison run in turn, and each ratio is the
-median of the ratios within the turns. tests/clients/README.md describes the programs. The parts:
-
+    peers    the Go library on three nodes, next to etcd and NATS through their own Go libraries
+    redis    Python and TypeScript, next to redis-py and ioredis on a Redis that syncs each write
+    jobs     each library's worker, next to those of BullMQ and RQ on such a Redis
     calls    each library, next to a bare loop over its HTTP library
-    jobs     its worker, next to those of BullMQ and RQ on a Redis that syncs each write
     memory   its private memory early and late in many reads, and with a small and a large blob
+
+All parts but the first have one node. Settings are the defaults, and values have 64 bytes. The
+programs of a comparison run in turn, and figures are medians. tests/clients/README.md describes the
+programs.
 """
 
 import argparse
 import contextlib
 import functools
+import itertools
 import json
 import re
 import statistics
 import subprocess
 import sys
+import types
 from pathlib import Path
 
 sys.path[1:1] = [str(Path(__file__).parents[1] / folder) for folder in ("system", "clients")]
 
 from conformance.driver import NAMES, command, environment
-from servers import redis
+from servers import Etcd, JetStream, redis, version
 from transactions import take_turns
 
-from bench import TURNS, Table
+from bench import Table
 from harness.client import expect
 from harness.cluster import Cluster
 
-VALUE = "x" * 100
+VALUE = "x" * 64
 CONCURRENCY = 16
+CALLERS = 64
 # A worker whose pop waits takes up to a second to stop, which must not count as work.
 SPARE_JOBS = 4 * CONCURRENCY
 RIVALS = {"bullmq": "BullMQ", "rq": "RQ"}
+REDIS_CLIENTS = {"python": "redis-py", "asyncio": "redis-asyncio", "js": "ioredis"}
+GOALS = {"set": "3 x etcd", "get": "2 x NATS", "jobs": "3 x NATS"}  # with many callers
 TRIAL = 300  # calls or jobs, which show how many a program does in a second
 
 
@@ -63,7 +72,7 @@ class Run:
 def sized(run, seconds):
     """run(count), with the count that takes about this long. A short run is slowed by its start,
     so a second one refines the estimate."""
-    rate = run(max(TRIAL, int(run(TRIAL).rate * seconds / 2))).rate
+    rate = run(max(TRIAL, int(run(TRIAL).rate * seconds / 4))).rate
     return functools.partial(run, max(TRIAL, int(rate * seconds)))
 
 
@@ -71,6 +80,109 @@ def median_ratio(values, others):
     return statistics.median(value / other for value, other in zip(values, others, strict=True))
 
 
+def length(options, callers):
+    """The rate of one caller is steady soon."""
+    return options.seconds if callers > 1 else options.seconds / 2
+
+
+@contextlib.contextmanager
+def serving(nodes):
+    """Yields a client of a new cluster, and the endpoints."""
+    cluster = Cluster(nodes, limits={"idleTimeout": "1h"})  # the client waits while programs run
+    try:
+        cluster.start().wait_voters()
+        with contextlib.closing(cluster.tenant("bench")) as api:
+            yield api, [f"http://{node.http_host}:{node.http_port}" for node in cluster.nodes]
+    finally:
+        for problem in cluster.finish():
+            print(problem, file=sys.stderr)
+
+
+@contextlib.contextmanager
+def running(server):
+    server.start()
+    try:
+        yield server
+    finally:
+        server.stop()
+
+
+def syncing_redis():
+    print(f"One node, and Redis {version('redis-server')} with appendfsync always")
+    return running(redis("--appendonly", "yes", "--appendfsync", "always"))
+
+
+def on_one_node(measure):
+    def part(options):
+        with serving(1) as (api, [endpoint]):
+            expect(api.set("bench", VALUE), 200)
+            run = functools.partial(Run, {"INSI_ENDPOINT": endpoint, "INSI_API_KEY": api.token})
+            measure(options, api, run)
+
+    return part
+
+
+def measure_peers(options):
+    def load(system, mode, callers):
+        # A client stays with its first endpoint, so each node has its turn, whichever leads.
+        urls = endpoints[system] = endpoints[system][1:] + endpoints[system][:1]
+        program = command("bench", "peers", system, mode, length(options, callers), callers, *urls)
+        output = subprocess.check_output(program, env=environment(INSI_API_KEY=api.token))
+        return types.SimpleNamespace(figures=json.loads(output))
+
+    table = Table("etcd", "NATS")
+    with serving(3) as (api, ours), running(Etcd(3)) as etcd, running(JetStream()) as nats:
+        print(f"Three nodes each: etcd {version('etcd')}, NATS {version('nats-server')}")
+        print("Reads of NATS may be stale.")
+        if not nats.syncs:
+            print("THIS NATS CANNOT SYNC EACH WRITE, unlike the others. Name 2.10 or later in PEERS.")
+        endpoints = {
+            "insi": ours,
+            "etcd": [f"http://127.0.0.1:{port}" for port in etcd.client_ports],
+            "nats": [f"nats://127.0.0.1:{port}" for port in nats.client_ports],
+        }
+        for mode, goal in GOALS.items():
+            systems = [name for name in endpoints if (name, mode) != ("etcd", "jobs")]
+            for callers in (CALLERS, 1):
+                loads = [functools.partial(load, name, mode, callers) for name in systems]
+                turns = dict(zip(systems, take_turns(options, "figures", *loads), strict=True))
+                rate, *rates = medians_of(turns, endpoints, "rate")
+                table.add(f"{mode}, {callers} at a time", rate, "/s", rates, goal * (callers > 1))
+                cpu, *cpus = medians_of(turns, endpoints, "cpu")
+                table.add("  processor time of the program", cpu, "µs", cpus, "", False)
+    table.print()
+
+
+def medians_of(turns, systems, figure):
+    return [
+        statistics.median(turn[figure] for turn in turns[name]) if name in turns else None
+        for name in systems
+    ]
+
+
+@on_one_node
+def measure_redis(options, api, run):
+    table = Table("Redis")
+    with syncing_redis() as server:
+        theirs = functools.partial(Run, {"REDIS_PORT": str(server.port)})
+        for name, mode, callers in itertools.product(NAMES, ("set", "get"), (CALLERS, 1)):
+            if name not in REDIS_CLIENTS or (name, callers) == ("asyncio", 1):
+                continue
+
+            def load(start, program, count, mode=mode, callers=callers):
+                return start(program, mode, count, callers)
+
+            loads = [
+                sized(functools.partial(load, *side), length(options, callers))
+                for side in ((run, name), (theirs, REDIS_CLIENTS[name]))
+            ]
+            rate, base = map(statistics.median, take_turns(options, "rate", *loads))
+            what = f"{name} and {REDIS_CLIENTS[name]}: {mode}, {callers} at a time"
+            table.add(what, rate, "/s", base)
+    table.print()
+
+
+@on_one_node
 def measure_calls(options, api, run):
     table = Table()
     for name in NAMES:
@@ -91,6 +203,7 @@ def measure_calls(options, api, run):
     table.print()
 
 
+@on_one_node
 def measure_jobs(options, api, run):
     def work(name, count):
         expect(api.queue_new("bench"), 200)
@@ -104,8 +217,7 @@ def measure_jobs(options, api, run):
         expect(api.queue_delete("bench"), 200)
         return result
 
-    server = redis("--appendonly", "yes", "--appendfsync", "always").start()
-    try:
+    with syncing_redis() as server:
         variables = {"REDIS_PORT": str(server.port)}
         loads = [functools.partial(work, name) for name in NAMES]
         loads += [
@@ -113,14 +225,13 @@ def measure_jobs(options, api, run):
             for rival in RIVALS
         ]
         rates = list(take_turns(options, "rate", *(sized(load, options.seconds) for load in loads)))
-    finally:
-        server.stop()
     table, medians = Table(*RIVALS.values()), list(map(statistics.median, rates))
     for name, rate in zip(NAMES, medians, strict=False):
         table.add(f"{name}: jobs, {CONCURRENCY} at a time", rate, "/s", medians[len(NAMES) :])
     table.print()
 
 
+@on_one_node
 def measure_memory(options, api, run):
     table = Table()
     for name in NAMES:
@@ -136,34 +247,31 @@ def measure_memory(options, api, run):
     table.print()
 
 
-PARTS = {"calls": measure_calls, "jobs": measure_jobs, "memory": measure_memory}
+PARTS = {
+    "peers": measure_peers,
+    "redis": measure_redis,
+    "jobs": measure_jobs,
+    "calls": measure_calls,
+    "memory": measure_memory,
+}
+USUAL = ["peers", "redis", "jobs"]
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--only", choices=PARTS)
-    parser.add_argument("--seconds", type=float, default=1, help="of each run in each turn (1)")
-    parser.add_argument("--turns", type=int, default=TURNS, help=f"of each comparison ({TURNS})")
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=USUAL, help="these parts")
+    parser.add_argument("--seconds", type=float, default=2, help="of each run in each turn (2)")
+    parser.add_argument("--turns", type=int, default=3, help="of each comparison (3)")
     parser.add_argument("--calls", type=int, default=1_000_000, help="for memory (1000000)")
     parser.add_argument("--blob-mib", type=int, default=1024, help="for memory (1024)")
     options = parser.parse_args()
     if min(options.seconds, options.turns, options.calls, options.blob_mib) <= 0:
         parser.error("all numbers must be above 0")
-
-    cluster = Cluster(1, limits={"idleTimeout": "1h"})  # `api` waits while the programs run
-    try:
-        node = cluster.start().nodes[0]
-        with contextlib.closing(cluster.tenant("bench")) as api:
-            expect(api.set("bench", VALUE), 200)
-            endpoint = f"http://{node.http_host}:{node.http_port}"
-            run = functools.partial(Run, {"INSI_ENDPOINT": endpoint, "INSI_API_KEY": api.token})
-            for name, measure in PARTS.items():
-                if options.only in (None, name):
-                    measure(options, api, run)
-                    print(flush=True)
-    finally:
-        for problem in cluster.finish():
-            print(problem, file=sys.stderr)
+    for name in options.only:
+        PARTS[name](options)
+        print(flush=True)
 
 
 if __name__ == "__main__":

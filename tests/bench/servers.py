@@ -1,7 +1,10 @@
 """The servers that INSI is compared with, as Debian packages them: each with a folder and ports of
-its own. They end with the program that started them."""
+its own. They end with the program that started them. Programs in the folder PEERS come first."""
 
+import contextlib
+import json
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -10,7 +13,12 @@ from harness.client import Client, Dropped
 from harness.ports import Ports
 from harness.wait import until
 
-PATH = os.environ.get("PATH", "") + ":/usr/sbin"
+PATH = ":".join(filter(None, [os.environ.get("PEERS"), os.environ.get("PATH"), "/usr/sbin"]))
+
+
+def version(program):
+    path = shutil.which(program, path=PATH)
+    return re.search(r"\d+\.\d+\.\d+", subprocess.check_output([path, "--version"], text=True))[0]
 
 
 def launch(command, folder):
@@ -61,6 +69,53 @@ def redis(*arguments):
 
 def nats():
     return Server("nats", "nats-server", lambda port: ["--addr", "127.0.0.1", "--port", str(port)])
+
+
+class JetStream:
+    """Three servers of NATS. They sync each write if they can, which is from 2.10 on."""
+
+    def start(self):
+        self.syncs = tuple(map(int, version("nats-server").split("."))) >= (2, 10)
+        self.ports = Ports()
+        self.folder = tempfile.mkdtemp(prefix="insi-bench-nats-", dir=os.environ.get("INSI_TEST_TMP"))
+        self.client_ports, routes, monitors = ([self.ports.take() for _ in range(3)] for _ in range(3))
+        self.processes = []
+        for number, port in enumerate(self.client_ports):
+            settings = {
+                "server_name": f"server{number}",
+                "listen": f"127.0.0.1:{port}",
+                "http": f"127.0.0.1:{monitors[number]}",
+                "jetstream": {"store_dir": f"{self.folder}/{number}"}
+                | ({"sync_interval": "always"} if self.syncs else {}),
+                "cluster": {
+                    "name": "bench",
+                    "listen": f"127.0.0.1:{routes[number]}",
+                    "routes": [f"nats://127.0.0.1:{route}" for route in routes],
+                },
+            }
+            with open(f"{self.folder}/{number}.conf", "w") as file:
+                json.dump(settings, file, indent=1)
+            program = shutil.which("nats-server", path=PATH)
+            self.processes.append(launch([program, "--config", file.name], self.folder))
+        until(lambda: all(map(self.is_healthy, monitors)), "JetStream is ready", 30, 0.05)
+        return self
+
+    @staticmethod
+    def is_healthy(port):
+        with contextlib.closing(Client(port, timeout=2)) as client, contextlib.suppress(Dropped):
+            return client.call("GET", "/healthz", base="").status == 200
+
+    def stop(self):
+        stop_all(self)
+
+
+def stop_all(cluster):
+    for process in cluster.processes:
+        process.kill()  # the last member of a cluster may wait long for the others
+    for process in cluster.processes:
+        process.wait(10)
+    cluster.ports.release()
+    shutil.rmtree(cluster.folder, ignore_errors=True)
 
 
 class Etcd:
@@ -116,9 +171,4 @@ class Etcd:
         return False
 
     def stop(self):
-        for process in self.processes:
-            process.terminate()
-        for process in self.processes:
-            process.wait(10)
-        self.ports.release()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        stop_all(self)

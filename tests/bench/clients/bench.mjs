@@ -9,7 +9,7 @@ import { connect } from "insi";
 const db = connect();
 const api = `${process.env.INSI_ENDPOINT}/db/api/v1`;
 const authorization = `Bearer ${process.env.INSI_API_KEY}`;
-const value = "x".repeat(100);
+const value = "x".repeat(64);
 
 async function bare(path, { body, ...options }) {
   const [response] = await once(request(api + path, options).end(body), "response");
@@ -53,6 +53,7 @@ async function blob(size) {
 }
 
 async function soak(seconds, tasks) {
+  const value = "x".repeat(100);
   const jobs = db.queue("soak", { lease: 60 });
   const end = performance.now() + 1000 * seconds;
   let rounds = 0;

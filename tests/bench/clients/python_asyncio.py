@@ -10,7 +10,7 @@ import time
 import aiohttp
 import insi.aio
 
-VALUE = "x" * 100
+VALUE = "x" * 64
 CHUNK = bytes(1 << 18)
 db = insi.aio.connect()
 
@@ -68,10 +68,10 @@ async def soak(seconds, tasks):
         while time.monotonic() < end:
             number = next(numbers)
             key = f"value/{number % 10_000}"
-            await db.set(key, 3 * VALUE)
-            await db.cache.set(f"page/{number}", 10 * VALUE, ttl=3600, evict=True)
-            await db.tx().get(key).push(jobs, VALUE).add("rounds", 1).commit()
-            await db.publish("soak", VALUE)
+            await db.set(key, "x" * 300)
+            await db.cache.set(f"page/{number}", "x" * 1000, ttl=3600, evict=True)
+            await db.tx().get(key).push(jobs, "x" * 100).add("rounds", 1).commit()
+            await db.publish("soak", "x" * 100)
             await db.tx().ack(await jobs.pop(wait=10)).add("jobs", 1).commit()
 
     await repeat(loop, tasks, tasks)

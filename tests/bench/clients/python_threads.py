@@ -11,7 +11,7 @@ import time
 import insi
 import urllib3
 
-VALUE = "x" * 100
+VALUE = "x" * 64
 CHUNK = bytes(1 << 18)
 db = insi.connect()
 
@@ -68,10 +68,10 @@ def soak(seconds, threads):
         while time.monotonic() < end:
             number = next(numbers)
             key = f"value/{number % 10_000}"
-            db.set(key, 3 * VALUE)
-            db.cache.set(f"page/{number}", 10 * VALUE, ttl=3600, evict=True)
-            db.tx().get(key).push(jobs, VALUE).add("rounds", 1).commit()
-            db.publish("soak", VALUE)
+            db.set(key, "x" * 300)
+            db.cache.set(f"page/{number}", "x" * 1000, ttl=3600, evict=True)
+            db.tx().get(key).push(jobs, "x" * 100).add("rounds", 1).commit()
+            db.publish("soak", "x" * 100)
             db.tx().ack(jobs.pop(wait=10)).add("jobs", 1).commit()
 
     repeat(loop, threads, threads)

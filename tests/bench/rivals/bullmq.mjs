@@ -6,7 +6,7 @@ const [count, concurrency] = process.argv.slice(3).map(Number);
 const connection = { host: "127.0.0.1", port: Number(process.env.REDIS_PORT) };
 
 const queue = new Queue("bench", { connection });
-const job = { name: "bench", data: "x".repeat(100), opts: { removeOnComplete: true } };
+const job = { name: "bench", data: "x".repeat(64), opts: { removeOnComplete: true } };
 for (let begin = 0; begin < count; begin += 1000) {
   await queue.addBulk(Array(Math.min(1000, count - begin)).fill(job));
 }

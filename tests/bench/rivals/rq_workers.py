@@ -25,7 +25,7 @@ def work():
 def main():
     count, concurrency = map(int, sys.argv[2:])
     queue = open_queue()
-    queue.enqueue_many([Queue.prepare_data(len, ["x" * 100], result_ttl=0) for _ in range(count)])
+    queue.enqueue_many([Queue.prepare_data(len, ["x" * 64], result_ttl=0) for _ in range(count)])
 
     workers = [multiprocessing.get_context("fork").Process(target=work) for _ in range(concurrency)]
     begun = time.monotonic()

@@ -31,7 +31,7 @@ func main() {
 	}
 	ctx, db := context.Background(), must(insi.Connect())
 	defer db.Close()
-	text := strings.Repeat("x", 100)
+	text := strings.Repeat("x", 64)
 	value, bare := []byte(text), newBare(parallel)
 	calls := map[string]func(){
 		"get":      func() { must(db.Get(ctx, "bench")) },

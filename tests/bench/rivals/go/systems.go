@@ -1,0 +1,86 @@
+package main
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+	etcd "go.etcd.io/etcd/client/v3"
+	"insi.internal/insi"
+)
+
+func connectINSI(endpoints []string) system {
+	db := must(insi.Connect(insi.WithEndpoints(endpoints...)))
+	return system{
+		get: func(key string) ([]byte, error) {
+			entry, err := db.Get(ctx, key)
+			return entry.Value, err
+		},
+		set: func(key string, value []byte) error { _, err := db.Set(ctx, key, value); return err },
+		work: func(concurrency int, done func([]byte)) func([]byte) error {
+			queue := db.Queue("jobs", insi.WithLease(30*time.Second))
+			go func() {
+				check(queue.Work(ctx, concurrency, func(ctx context.Context, job *insi.Job) error {
+					check(job.Ack(ctx))
+					done(job.Value)
+					return nil
+				}))
+			}()
+			return func(value []byte) error { _, err := queue.Push(ctx, value); return err }
+		},
+	}
+}
+
+// Reads of etcd are linearizable by default, as those of INSI are.
+func connectEtcd(endpoints []string) system {
+	db := must(etcd.New(etcd.Config{Endpoints: endpoints, DialTimeout: 5 * time.Second}))
+	return system{
+		get: func(key string) ([]byte, error) {
+			found, err := db.Get(ctx, key)
+			if err != nil || len(found.Kvs) == 0 {
+				return nil, err
+			}
+			return found.Kvs[0].Value, nil
+		},
+		set: func(key string, value []byte) error { _, err := db.Put(ctx, key, string(value)); return err },
+	}
+}
+
+// Any replica of NATS answers a read, so it may be stale.
+func connectNATS(endpoints []string) system {
+	js := must(jetstream.New(must(nats.Connect(strings.Join(endpoints, ","), nats.DontRandomize()))))
+	var bucket jetstream.KeyValue
+	var err error
+	for range 100 { // a new cluster is healthy before it can place three replicas
+		if bucket, err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "values", Replicas: 3}); err == nil {
+			break
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	check(err)
+	return system{
+		get: func(key string) ([]byte, error) {
+			entry, err := bucket.Get(ctx, key)
+			if err != nil {
+				return nil, err
+			}
+			return entry.Value(), nil
+		},
+		set: func(key string, value []byte) error { _, err := bucket.Put(ctx, key, value); return err },
+		work: func(_ int, done func([]byte)) func([]byte) error {
+			stream := must(js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{Name: "jobs", Replicas: 3,
+				Retention: jetstream.WorkQueuePolicy}))
+			consumer := must(stream.CreateOrUpdateConsumer(ctx, jetstream.ConsumerConfig{Durable: "worker",
+				AckPolicy: jetstream.AckExplicitPolicy}))
+			must(consumer.Consume(func(job jetstream.Msg) {
+				go func() { // Consume calls this for one job after the other
+					check(job.DoubleAck(ctx))
+					done(job.Data())
+				}()
+			}))
+			return func(value []byte) error { _, err := js.Publish(ctx, "jobs", value); return err }
+		},
+	}
+}
