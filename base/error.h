@@ -42,6 +42,9 @@
     X(KEY_MISSING, 36, "the condition needs a key that does not exist")                            \
     X(OUTSIDE_PREFIX, 37, "items would leave the prefix of the API key")                           \
     X(NO_ORIGIN, 38, "the item does not know the queue that it came from")                         \
+    X(GROUPED, 30, "the write concerns a consumer group, and needs a shared entry")                \
+    X(JOB_TOO_LARGE, 31, "the event is too large for a job")                                       \
+    X(TOO_MANY_JOBS, 34, "the events of the entry make too many jobs")                             \
     /* cluster: sent in messages */                                                                \
     X(NO_LEADER, 20, "no leader")                                                                  \
     X(NOT_LEADER, 21, "not the leader")                                                            \

@@ -21,6 +21,12 @@
 #define LIMIT_QUEUE_PRIORITY 9                          /* from -9 to 9; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_ERROR_BYTES 1024                    /* of a nack; 400 BAD_REQUEST */
 
+#define LIMIT_GROUPS 100      /* consumer groups of a scope; 409 CONFLICT */
+#define LIMIT_GROUP_TOPICS 16 /* of one group; 400 BAD_REQUEST */
+#define LIMIT_GROUP_TOPICS_BYTES (LIMIT_GROUP_TOPICS * (LIMIT_KEY_BYTES + sizeof("*")))
+#define LIMIT_GROUP_JOBS 5000              /* that the events of one entry make; 413 */
+#define LIMIT_GROUP_JOBS_BYTES (16u << 20) /* of these jobs, without the largest one; 413 */
+
 #define LIMIT_BODY_MAX (64u << 20) /* largest valid limits.maxBody */
 #define LIMIT_NODES 64             /* nodes in a configuration, and members of a cluster */
 #define LIMIT_NODE_ID_BYTES 64     /* with the NUL; for these three: exit status 2 */

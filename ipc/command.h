@@ -75,6 +75,14 @@
  * place, and the first one ends with E_CONFLICT. Otherwise it is a new pop. LOCK_ACQUIRE_IDEMPOTENT
  * does the same for locks.
  *
+ * The commands of consumer groups are calls of entries that events and cacheq share. They have no
+ * detail.
+ *   - GROUP_SET, for both workers, replaces the topics of a queue. E_CONFLICT: too many groups.
+ *   - GROUP_DELETE, for both, replaces a QUEUE_DELETE, which results in E_GROUPED for a group.
+ *   - GROUP_PUBLISH replaces an EVENT_PUBLISH, which results in E_GROUPED if a group matches.
+ *   - GROUP_PUSH goes with it. It pushes its value into each group that matches the topic. An empty
+ *     value stands for one that is too large: E_JOB_TOO_LARGE. Also E_TOO_MANY_JOBS.
+ *
  * transaction.h describes TRANSACTION, and the reads and checks that exist for it.
  */
 #ifndef INSI_IPC_COMMAND_H
@@ -171,6 +179,7 @@ struct command {
     struct slice error;    /* why the attempt has failed */
     struct slice jobs;     /* ids (base/job_id.h); empty in a move: the first ready items */
     struct slice to;       /* the target of a move; empty: the `from` of each item */
+    struct slice topics;   /* of a consumer group, as in shm/queue_groups.h */
     uint64_t sequence;     /* of this session's waiting command, which is cancelled */
     struct slice owner;
     uint64_t fence;

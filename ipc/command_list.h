@@ -167,6 +167,14 @@
     X(EVENT_PUBLISH,            70, 0, LIVE, CALL,  GROWS, FREE, NO,   NO,    KEY, VALUE)          \
     X(EVENT_PUBLISH_AT,         71, 1, LIVE, CALL,  GROWS, FREE, NO,   NO,                         \
         KEY, VALUE, CREATED_MS)                                                                    \
+    /* Consumer groups                 scope runs   growth quota watch copies operands */          \
+    X(GROUP_SET,               170, 4, LIVE, CALL,  GROWS, ASKS, YES,  NO,                         \
+        KEY, TOPICS, LIMIT_BYTES)                                                                  \
+    X(GROUP_DELETE,            171, 4, LIVE, CALL,  KEEPS, NO,   NO,   NO,    KEY)                 \
+    X(GROUP_PUBLISH,           172, 4, LIVE, CALL,  GROWS, FREE, NO,   NO,                         \
+        KEY, VALUE, CREATED_MS)                                                                    \
+    X(GROUP_PUSH,              173, 4, LIVE, CALL,  GROWS, ASKS, YES,  STEP,                       \
+        KEY, VALUE, LIMIT_BYTES)                                                                   \
     /* Locks                           scope runs   growth quota watch copies operands */          \
     X(LOCK_ACQUIRE,             90, 1, LIVE, CALL,  GROWS, ASKS, NO,   NO,                         \
         KEY, TTL_MS, WAIT_MS, COUNT, OWNER)                                                        \

@@ -19,9 +19,10 @@
  *     quotas    see shm/quota.h; the other maps have it, too
  *   volatile.mdb
  *     meta, sessions, pieces, keyed, slots, refusals, doomed, changes as above;
- *     the rest see shm/volatile.h
+ *     the rest see shm/volatile.h and shm/queue_groups.h
  *   events.mdb
- *     meta, sessions, pieces, keyed, slots, refusals, doomed as above; the rest see shm/ring.h
+ *     meta, sessions, pieces, keyed, slots, refusals, doomed as above;
+ *     the rest see shm/ring.h and shm/queue_groups.h
  */
 #ifndef INSI_SHM_KEYS_H
 #define INSI_SHM_KEYS_H

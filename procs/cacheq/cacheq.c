@@ -9,6 +9,7 @@
 #include "base/version.h"
 #include "procs/cacheq/entries.h"
 #include "procs/cacheq/eviction.h"
+#include "procs/cacheq/groups.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/waiters.h"
@@ -80,6 +81,8 @@ static int cacheq_purge(struct cacheq *cacheq, const struct apply_context *conte
     cacheq->purges++;
     int error = deleted_scopes_add(&cacheq->deleted_scopes, context->txn, &command->scope,
                                    context->index, context->stamp_ms);
+    if (error == 0)
+        error = groups_remove_all(cacheq, context, &command->scope);
     if (error == 0)
         error = usage_remove_limits(context, &command->scope);
     if (error == 0)
@@ -230,7 +233,7 @@ static cacheq_apply_fn *cacheq_function(enum command_operation operation)
 {
     static const struct cacheq_command *const lists[] = {
         cache_commands, queues_commands,  pops_commands,  leases_commands, jobs_commands,
-        sweep_commands, waiters_commands, ready_commands, cacheq_commands};
+        sweep_commands, waiters_commands, ready_commands, groups_commands, cacheq_commands};
 
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (const struct cacheq_command *command = lists[i]; command->apply != NULL; command++) {

@@ -1,5 +1,7 @@
 /* queue_commands.c - creates, configures, fills and reads queues. The cost of a command does not
  * depend on the length of the queue. */
+#include "procs/cacheq/queue_commands.h"
+
 #include <string.h>
 
 #include "base/bytes.h"
@@ -256,6 +258,20 @@ static int queues_push(struct cacheq *cacheq, const struct apply_context *contex
     if (existed)
         worker_result_add(result, slice_text("1"));
     return queues_save(cacheq, context, command, &queue);
+}
+
+int queues_push_quietly(struct cacheq *cacheq, const struct apply_context *context,
+                        const struct command *command, struct worker_result *result)
+{
+    struct queue_view queue;
+    struct job_id job;
+    bool found;
+
+    int error = queues_open(cacheq, context, command, &queue, result, &found);
+    if (!found)
+        return error;
+    error = queues_push_item(cacheq, context, command, &queue, result, &job);
+    return error != 0 ? error : queues_save(cacheq, context, command, &queue);
 }
 
 /* ---- reads of transactions ---- */

@@ -11,7 +11,7 @@
  *   records    evictable.c, entries.c; unique.c, items.c, queue_timers.c, queues.c, repeats.c,
  *              leased.c, acked.c
  *   movement   eviction.c, handout.c, waiters.c, ready.c
- *   commands   cache.c; jobs.c, queue_commands.c, pops.c, leases.c, sweep.c; cacheq.c
+ *   commands   cache.c; jobs.c, queue_commands.c, pops.c, leases.c, groups.c, sweep.c; cacheq.c
  *
  * A function that takes a struct queue_view changes it in memory. The command stores it at its end.
  */
@@ -83,6 +83,8 @@ struct cacheq {
     struct buf item; /* an item or a value on its way from one record to another */
     uint8_t item_error[LIMIT_QUEUE_ERROR_BYTES]; /* of that item */
     uint8_t item_from[LIMIT_KEY_BYTES], item_unique[LIMIT_KEY_BYTES];
+    uint8_t matched[LIMIT_GROUPS][LIMIT_KEY_BYTES]; /* the groups of an event, by their places */
+    uint16_t matched_lens[LIMIT_GROUPS];
     struct worker_result deferred; /* for the waiter that gets an item */
 };
 
@@ -95,7 +97,8 @@ struct cacheq_command {
     cacheq_apply_fn *apply;
 };
 extern const struct cacheq_command cache_commands[], queues_commands[], pops_commands[],
-    leases_commands[], jobs_commands[], sweep_commands[], waiters_commands[], ready_commands[];
+    leases_commands[], jobs_commands[], sweep_commands[], waiters_commands[], ready_commands[],
+    groups_commands[];
 
 static inline struct buf *cacheq_empty_item(struct cacheq *cacheq)
 {

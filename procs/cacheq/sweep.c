@@ -9,6 +9,7 @@
 #include "base/error.h"
 #include "base/version.h"
 #include "procs/cacheq/acked.h"
+#include "procs/cacheq/groups.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/leased.h"
 #include "procs/cacheq/queues.h"
@@ -206,8 +207,10 @@ static int sweep_delete(struct cacheq *cacheq, const struct apply_context *conte
     const MDB_val key = {key_scoped(bytes, &command->scope, command->key), bytes};
     struct queue_view queue;
 
-    (void)result;
-    int error = queue_get(context->txn, cacheq->queues, &command->scope, command->key, &queue);
+    int error = groups_remove(cacheq, context, command, result);
+    if (error != 0 || result->error != 0)
+        return error;
+    error = queue_get(context->txn, cacheq->queues, &command->scope, command->key, &queue);
     if (error == E_QUEUE_NOT_FOUND)
         return 0;
     if (error == 0)
@@ -272,6 +275,7 @@ static int sweep_step(struct cacheq *cacheq, const struct apply_context *context
 
 const struct cacheq_command sweep_commands[] = {
     {COMMAND_QUEUE_DELETE, sweep_delete},
+    {COMMAND_GROUP_DELETE, sweep_delete},
     {COMMAND_QUEUE_PURGE, sweep_purge},
     {COMMAND_QUEUE_SWEEP, sweep_step},
     {0, NULL},

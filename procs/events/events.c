@@ -5,6 +5,7 @@
 
 #include "base/error.h"
 #include "procs/worker/usage.h"
+#include "shm/queue_groups.h"
 
 void events_init(struct events *events)
 {
@@ -83,6 +84,7 @@ int events_load(void *arg, const struct map *map, MDB_txn *txn)
 {
     struct events *events = arg;
 
+    events->map = map;
     deleted_scopes_free(&events->deleted_scopes);
     events->purge_after = position_at(0);
     int error = deleted_scopes_load(&events->deleted_scopes, map, txn, purge_remove, events);
@@ -177,6 +179,13 @@ bool events_need_housekeeping(const struct events *events)
 
 /* ---- applying ---- */
 
+/* Makes one error the result of the command, and returns any other. */
+static int events_refuse_if(int error, int refusal, struct worker_result *result)
+{
+    result->error = error == refusal ? refusal : 0;
+    return error == refusal ? 0 : error;
+}
+
 static int events_publish(struct events *events, const struct apply_context *context,
                           const struct command *command, struct worker_result *result)
 {
@@ -188,11 +197,26 @@ static int events_publish(struct events *events, const struct apply_context *con
     int error = deleted_scopes_admit(&events->deleted_scopes, context, command, result);
     if (error != 0 || result->error != 0)
         return error;
+    if (command->operation != COMMAND_GROUP_PUBLISH)
+        error = queue_groups_check(events->map, context->txn, &command->scope, command->key);
+    if (error != 0)
+        return events_refuse_if(error, E_GROUPED, result);
     /* Only the first event of a transaction sets the date. The later ones get the same. */
     uint64_t date_ms = context->index == events->ring.appended_index ? 0 : command->created_ms;
     event.emitted_ms =
         event_dates_next(&events->ring.dates, context->index, context->stamp_ms, date_ms);
     return ring_append(&events->ring, context->txn, &event);
+}
+
+/* The first step marks the scope as deleted. */
+static int events_delete_scope(struct events *events, const struct apply_context *context,
+                               const struct scope *scope)
+{
+    uint64_t bytes = 0; /* cacheq counts them */
+
+    int error = deleted_scopes_add(&events->deleted_scopes, context->txn, scope, context->index,
+                                   context->stamp_ms);
+    return error != 0 ? error : queue_groups_clear(events->map, context->txn, scope, &bytes);
 }
 
 int events_apply(void *arg, const struct apply_context *context, struct command *command,
@@ -203,13 +227,18 @@ int events_apply(void *arg, const struct apply_context *context, struct command 
     switch (command->operation) {
     case COMMAND_EVENT_PUBLISH:
     case COMMAND_EVENT_PUBLISH_AT:
+    case COMMAND_GROUP_PUBLISH:
         return events_publish(events, context, command, result);
+    case COMMAND_GROUP_SET: /* cacheq refuses the transaction if the scope is deleted */
+    case COMMAND_GROUP_DELETE:
+        return events_refuse_if(queue_groups_put(events->map, context->txn, &command->scope,
+                                                 command->key, command->topics),
+                                E_CONFLICT, result);
     case COMMAND_QUOTA_SET: /* storage refuses the transaction if the scope is deleted */
         event_quota_on_limit(&events->quotas, &command->scope);
         return usage_set_limits(context, command, result);
-    case COMMAND_SCOPE_PURGE: /* the first step marks the scope as deleted */
-        return deleted_scopes_add(&events->deleted_scopes, context->txn, &command->scope,
-                                  context->index, context->stamp_ms);
+    case COMMAND_SCOPE_PURGE:
+        return events_delete_scope(events, context, &command->scope);
     default:
         result->error = E_BAD_COMMAND;
         return 0;

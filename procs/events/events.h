@@ -20,6 +20,7 @@
 #define EVENTS_PURGE_STEP 16384 /* events that a purge step reads */
 
 struct events {
+    const struct map *map;
     struct ring ring;
     struct event_quota quotas;
     struct deleted_scopes deleted_scopes;

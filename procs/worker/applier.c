@@ -398,7 +398,8 @@ static int applier_try(struct applier *applier, const struct msg_apply *entry,
     applier_fold(applier, entry, result);
     applier->entries++;
     applier->bytes += weight + result->detail.len + applier->effects.deferred_details.len +
-                      applier->effects.kept_bytes + applier->effects.change_bytes;
+                      applier->effects.kept_bytes + applier->effects.change_bytes +
+                      applier->effects.job_bytes;
     return 0;
 }
 

@@ -62,8 +62,9 @@ struct apply_effects {
     struct apply_deferred *deferred;
     unsigned deferred_count, deferred_capacity;
     struct buf deferred_details;
-    size_t kept_bytes;   /* stored bytes that are written again */
-    size_t change_bytes; /* reported for watchers */
+    size_t kept_bytes;                         /* stored bytes that are written again */
+    size_t change_bytes;                       /* reported for watchers */
+    size_t jobs, job_bytes, largest_job_bytes; /* that its events have made in consumer groups */
 
     struct apply_tally tally;
     uint64_t copying_bytes; /* see board_write_copying */

@@ -7,8 +7,8 @@
  *
  *   1. An unknown key or slot is applied, and so is a higher number. The result is remembered:
  *      refusals too, but not E_STORAGE_FULL, E_QUOTA_EXCEEDED and E_QUEUE_EMPTY, which the client
- *      wants to try again, nor E_ABORTED, whose cause a sibling remembers. These leave the tables
- *      as they were.
+ *      wants to try again, nor E_ABORTED, whose cause a sibling remembers, nor the refusals of
+ *      consumer groups, which depend on the form of the entry. These leave the tables as they were.
  *   2. The same number and body are not applied. The result is E_REPLAYED, with the first result as
  *      detail. A lower number or another body results in E_KEY_REUSED.
  *   3. A result is forgotten IDEMPOTENCY_MS after the stamp of the entry that applied it, and never

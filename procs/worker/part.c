@@ -82,6 +82,8 @@ int part_apply(struct part *part, const struct worker_kind *kind,
         int error = part_run_call(kind, context, &command->scope, call, result);
         if (error != 0)
             return error;
+        if (result->error == 0 && command_operation(call) == COMMAND_GROUP_PUSH)
+            continue; /* it has bounds of its own, and must add nothing to the result */
         size_t returned_bytes =
             part->detail.len + result->detail.len + effects->deferred_details.len;
         if (result->error == 0 && is_bounded &&

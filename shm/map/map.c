@@ -87,6 +87,8 @@ static const struct {
     [MAP_EVICTABLE] = {"evictable", MAP_IN(MAP_VOLATILE)},
     [MAP_EVICTABLE_RANKS] = {"evictable_ranks", MAP_IN(MAP_VOLATILE)},
     [MAP_ACKED_ORDER] = {"acked_order", MAP_IN(MAP_VOLATILE)},
+    [MAP_GROUPS] = {"groups", MAP_IN(MAP_VOLATILE) | MAP_IN(MAP_EVENTS)},
+    [MAP_GROUP_TOPICS] = {"group_topics", MAP_IN(MAP_VOLATILE) | MAP_IN(MAP_EVENTS)},
     [MAP_RING] = {"ring", MAP_IN(MAP_EVENTS)},
     [MAP_REFUSALS] = {"refusals", MAP_IN_ALL},
     [MAP_QUOTAS] = {"quotas", MAP_IN_ALL},

@@ -42,6 +42,8 @@ enum map_database {
     MAP_EVICTABLE,
     MAP_EVICTABLE_RANKS,
     MAP_ACKED_ORDER,
+    MAP_GROUPS,
+    MAP_GROUP_TOPICS,
     MAP_RING,
     MAP_REFUSALS,
     MAP_QUOTAS,

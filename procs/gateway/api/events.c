@@ -3,6 +3,7 @@
 
 #include "base/error.h"
 #include "ipc/command.h"
+#include "procs/gateway/api/consumer_groups.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/subscribing.h"
 #include "procs/gateway/json/write.h"
@@ -27,16 +28,11 @@ static bool events_check_topic(struct request *request, struct slice topic)
     return false;
 }
 
-static void events_free_json(void *memory)
-{
-    buf_fini(memory);
-}
-
 /* An event is stored as the text that follows "data": in its frame. */
 static bool events_make_json(struct request *request, struct slice *data)
 {
-    struct buf *json = http_alloc_with_fini(request->http, sizeof(*json), events_free_json);
-    buf_init(json, request->shared->process->config.limits.max_body_bytes);
+    struct buf *json =
+        write_new_buf(request, request->shared->process->config.limits.max_body_bytes);
     json_put_value(json, NULL, *data);
     if (json->error != 0) {
         request_refuse(request, REPLY_PAYLOAD_TOO_LARGE,
@@ -92,24 +88,10 @@ void call_events_publish(struct request *request)
     if (!events_take(request, &command.key, &command.value))
         return;
     events_date(request, &command);
-    write_propose(request, &command);
+    consumer_groups_publish(request, &command);
 }
 
 /* ---- the parameters of a subscription ---- */
-
-static bool events_narrow_pattern(struct request *request, struct slice *topic)
-{
-    if (!events_ends_in_star(*topic))
-        return params_check_reach(request, "topic", *topic);
-    struct slice prefix = slice_of(topic->data, topic->len - 1);
-    if (!params_narrow(request, "topic", &prefix))
-        return false;
-    char *pattern = http_alloc(request->http, prefix.len + 1);
-    memcpy(pattern, prefix.data, prefix.len);
-    pattern[prefix.len] = '*';
-    *topic = slice_of(pattern, prefix.len + 1);
-    return true;
-}
 
 static bool events_take_pattern(struct request *request, struct slice *topic)
 {
@@ -119,7 +101,7 @@ static bool events_take_pattern(struct request *request, struct slice *topic)
         return false;
     }
     if (topic->len <= LIMIT_KEY_BYTES + (events_ends_in_star(*topic) ? 1 : 0))
-        return events_narrow_pattern(request, topic);
+        return subscribing_narrow_topic(request, "topic", topic);
     request_refuse(request, REPLY_KEY_TOO_LONG, "'topic' is longer than 480 bytes");
     return false;
 }

@@ -85,6 +85,10 @@ void call_events_stream(struct request *request);
 /* transactions.c */
 void call_transaction(struct request *request);
 bool call_transaction_of_one(struct request *request); /* a write with conditions */
+void call_transaction_alone(struct request *request);  /* any write, once its body is parsed */
+
+/* consumer_groups.c */
+void call_queues_delete(struct request *request);
 
 /* pipeline.c */
 void call_pipeline(struct request *request);

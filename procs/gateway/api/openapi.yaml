@@ -1219,7 +1219,16 @@ paths:
                                  x-since: 0.4.0}
                 create: {type: boolean, default: true, description: Create a queue that is missing.,
                          x-since: 0.4.0}
-      responses: {<<: *write_results, '404': *NoQueue}
+                topics: &topics
+                  type: array
+                  maxItems: 16
+                  items: {type: string, minLength: 1, maxLength: 481, pattern: '^[^\x00]+$'}
+                  description: >-
+                    Makes the queue a consumer group. Each later event of these topics, or prefixes
+                    followed by `*`, also becomes a job. `[]` removes them. To set them you need the
+                    right `subscribe`. A transaction gets 400, and the 101st group of a scope 409.
+                  x-since: 0.5.0
+      responses: {<<: *write_results, '404': *NoQueue, '409': *Exists}
   /queue/delete:
     post:
       <<: *write
@@ -1576,7 +1585,7 @@ paths:
                     items:
                       title: Queue
                       allOf: [*QueueLength, *QueueSettings]
-                      properties: {dead_length: {<<: *Count, x-since: 0.3.0}}
+                      properties: {dead_length: {<<: *Count, x-since: 0.3.0}, topics: *topics}
 
   # ---- events and watching ---------------------------------------------------------------------
   /events:
@@ -1586,6 +1595,7 @@ paths:
       operationId: publishEvent
       tags: [events]
       summary: Publish an event
+      description: It also becomes a job of each consumer group of its topic, or nothing happens.
       requestBody:
         required: true
         content:

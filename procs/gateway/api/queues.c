@@ -8,6 +8,7 @@
 #include "base/version.h"
 #include "ipc/command.h"
 #include "ipc/popped.h"
+#include "procs/gateway/api/consumer_groups.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/leases.h"
 #include "procs/gateway/api/page.h"
@@ -15,6 +16,7 @@
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/take.h"
+#include "shm/queue_groups.h"
 #include "shm/queue_items.h"
 #include "shm/volatile.h"
 
@@ -137,6 +139,8 @@ struct queues_listed {
     struct queues_state state;
     struct slice dead; /* empty: there is none, or the token may not read it */
     uint64_t dead_length;
+    const struct identity *who;
+    struct slice topics;
 };
 
 static void queues_put_members(struct buf *out, const void *item)
@@ -148,6 +152,7 @@ static void queues_put_members(struct buf *out, const void *item)
         json_put_seconds(out, "lease", queue->lease_ms);
     if (queue->max_attempts > 0)
         json_put_uint(out, "max_attempts", queue->max_attempts);
+    consumer_groups_put_topics(out, listed->who, listed->topics);
     if (listed->dead.len == 0)
         return;
     json_put_string(out, "dead", listed->dead);
@@ -159,13 +164,15 @@ static bool queues_list_one(struct slice key, const struct queue_view *queue, vo
     struct queues_list *list = arg;
     const struct identity *who = &list->request->who;
     const struct slice dead = slice_of(queue->dead, queue->dead_len);
-    struct queues_listed listed = {.queue = queue};
+    struct queues_listed listed = {.queue = queue, .who = who};
     int error =
         queues_measure(list->request->shared->board, list->map, list->txn, queue, &listed.state);
     if (error == 0 && dead.len > 0 && slice_begins_with(dead, auth_prefix(who))) {
         error = queues_count_dead(list->map, list->txn, &who->scope, queue, &listed.dead_length);
         listed.dead = dead;
     }
+    if (error == 0)
+        error = queue_groups_get(list->map, list->txn, &who->scope, key, &listed.topics);
     list->page.error = error;
     return error == 0 && page_add(&list->page, key, 0, queues_put_members, &listed);
 }
@@ -265,7 +272,10 @@ void call_queues_new(struct request *request)
     else if (command.lease_ms != QUEUE_LEASE_KEPT || command.max_attempts != QUEUE_ATTEMPTS_KEPT ||
              command.dead.len > 0)
         command.operation = COMMAND_QUEUE_SET;
-    write_propose(request, &command);
+    if (json_find(params_object(request), "topics") != NULL)
+        consumer_groups_set(request, &command);
+    else
+        write_propose(request, &command);
 }
 
 /* "priority" and "unique". The name is no key, so it need not have the token's prefix. */

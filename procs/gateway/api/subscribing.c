@@ -47,6 +47,20 @@ bool subscribing_check_socket(struct request *request, const char *otherwise)
     }
 }
 
+bool subscribing_narrow_topic(struct request *request, const char *name, struct slice *topic)
+{
+    if (((const char *)topic->data)[topic->len - 1] != '*')
+        return params_check_reach(request, name, *topic);
+    struct slice prefix = slice_of(topic->data, topic->len - 1);
+    if (!params_narrow(request, name, &prefix))
+        return false;
+    char *pattern = http_alloc(request->http, prefix.len + 1);
+    memcpy(pattern, prefix.data, prefix.len);
+    pattern[prefix.len] = '*';
+    *topic = slice_of(pattern, prefix.len + 1);
+    return true;
+}
+
 bool subscribing_parse_after(struct slice text, struct subscriber_params *params)
 {
     struct position after;

@@ -10,6 +10,10 @@
  * which names another way to subscribe. */
 bool subscribing_check_socket(struct request *request, const char *otherwise);
 
+/* Checks a topic, or a prefix with its '*', against the token's prefix, and narrows it as
+ * params_narrow does. It must not be empty. False after a refusal, which names the field. */
+bool subscribing_narrow_topic(struct request *request, const char *name, struct slice *topic);
+
 /* Lets the subscription begin after the position in the text. False if the text is not one. */
 bool subscribing_parse_after(struct slice text, struct subscriber_params *params);
 

@@ -5,7 +5,12 @@
  * sorts the commands into a part for each worker, and the results back into the client's order.
  *
  * A write that comes alone and has conditions is a transaction of one call (conditions.h). It keeps
- * its own row, and gets the answer of that call.
+ * its own row, and gets the answer of that call. So does one that has a companion
+ * (consumer_groups.h).
+ *
+ * Companions follow all calls. A retry may have other companions than its first attempt. So a part
+ * that has nothing else is *silent*: it does not remember the idempotency key, and a replay by the
+ * other parts decides without it.
  */
 #include <limits.h>
 
@@ -30,30 +35,39 @@
 #define TRANSACTIONS_MARKS (3 * JSON_VALUES_MAX) /* enough for the most calls and items together */
 #define TRANSACTIONS_CALL_DEPTH 3                /* {"do":[{ */
 #define TRANSACTIONS_PACKING_BYTES (1u << 20)    /* more than packing adds to all calls */
+/* Of calls and companions together. The rest of LIMIT_COMMAND_BYTES is for checks and packing. */
+#define TRANSACTIONS_GROUPED_BYTES (2 * LIMIT_BODY_MAX - TRANSACTIONS_PACKING_BYTES)
 
-/* What the answer needs to know about a call, or of the check for one of its conditions. */
+/* What the answer needs to know about a call, the check for a condition, or a companion. */
 struct transaction_command {
     const struct route *route;
     const struct json_value *object;
     struct slice key;
+    const struct command *companion; /* of a call; NULL: none */
+    enum proc worker;
     unsigned place; /* of the call in the client's list */
     unsigned items;
     bool is_list;
     bool is_condition;
 };
 
-struct transaction {                            /* request->own */
-    const struct json_value *next, *end;        /* the calls that are not packed yet */
-    struct gather_buf lists[PROC_WORKER_COUNT]; /* of packed commands, by PROC_WORKER_SLOT */
-    unsigned lengths[PROC_WORKER_COUNT];        /* of those lists, in commands */
-    unsigned workers;                           /* that get a part, as PROC_WORKER_BIT */
-    unsigned rated[RATE_CLASS_COUNT];           /* calls for each rate limit */
-    unsigned items;                             /* of all batches, lists of ids and pops */
-    bool writes;                                /* it has more than reads and checks */
-    bool is_one_write;                          /* the client has sent the call alone */
-    uint64_t copied_bytes;                      /* an estimate */
+struct transaction {                             /* request->own */
+    const struct json_value *first, *next, *end; /* the calls; from next on, not packed yet */
+    struct gather_buf lists[PROC_WORKER_COUNT];  /* of packed commands, by PROC_WORKER_SLOT */
+    unsigned lengths[PROC_WORKER_COUNT];         /* of those lists, in commands */
+    unsigned workers;                            /* that get a part, as PROC_WORKER_BIT */
+    unsigned silent_workers;
+    unsigned rated[RATE_CLASS_COUNT]; /* calls for each rate limit */
+    unsigned items;                   /* of all batches, lists of ids and pops */
+    bool writes;                      /* it has more than reads and checks */
+    bool is_one_write;                /* the client has sent the call alone */
+    size_t bytes;                     /* of the calls and their jobs */
+    bool has_companions;
+    uint64_t copied_bytes; /* an estimate */
     struct copying *copying;
     unsigned calls, count; /* that are packed; count: of commands */
+    unsigned answered;     /* commands before the companions */
+    bool is_counted; /* for rate limits and metrics, which a second form does not pass again */
     struct transaction_command commands[];
 };
 
@@ -65,6 +79,7 @@ enum part_rank {
     PART_REPLAYED,   /* a worker that aborted has not remembered the key, and may report anything */
     PART_FAILED,     /* as a whole */
     PART_REFUSED,    /* because of one call */
+    PART_GROUPED,    /* it needs the other form */
     PART_ABORTED,
     PART_APPLIED,
     PART_NONE /* the worker had no part */
@@ -82,7 +97,7 @@ static unsigned transactions_place(const struct transaction *transaction, enum p
                                    uint64_t place)
 {
     for (unsigned i = 0; i < transaction->count; i++) {
-        if (transaction->commands[i].route->worker == worker && place-- == 0)
+        if (transaction->commands[i].worker == worker && place-- == 0)
             return i;
     }
     return TRANSACTIONS_NO_CALL;
@@ -95,6 +110,8 @@ static enum part_rank transactions_rank(bool knows_keys, int error, unsigned cal
         return PART_APPLIED;
     case E_ABORTED:
         return PART_ABORTED;
+    case E_GROUPED:
+        return PART_GROUPED;
     case E_REPLAYED:
         return PART_REPLAYED;
     case E_KEY_REUSED:
@@ -136,12 +153,14 @@ static bool transactions_precedes(const struct part_result *one, const struct pa
 }
 
 /* A success needs the results of all parts, and an error must not hide a part that was applied. */
-static bool transactions_is_certain(const struct part_result *results,
+static bool transactions_is_certain(const struct transaction *transaction,
+                                    const struct part_result *results,
                                     const struct part_result *first)
 {
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
         const struct part_result *result = &results[i];
         bool is_missing = result->rank != PART_NONE &&
+                          (transaction->silent_workers & 1u << i) == 0 &&
                           (result->outcome.error != 0 || result->rank != first->rank);
         if (first->outcome.error == 0 ? is_missing : result->rank == PART_APPLIED)
             return false;
@@ -168,7 +187,7 @@ static void transactions_answer_call(struct request *call, const struct request 
 static int transactions_next_outcome(const struct transaction_command *command,
                                      struct part_result *results, struct inflight_outcome *out)
 {
-    struct inflight_outcome *part = &results[PROC_WORKER_SLOT(command->route->worker)].outcome;
+    struct inflight_outcome *part = &results[PROC_WORKER_SLOT(command->worker)].outcome;
     *out = (struct inflight_outcome){.index = part->index};
     return transaction_next(&part->detail, &out->detail) ? 0 : E_TRUNCATED;
 }
@@ -205,7 +224,7 @@ static void transactions_answer_results(struct request *request, uint64_t index,
     json_begin(&out);
     json_put_uint(&out, "index", index);
     json_open_array(&out, "results");
-    for (unsigned i = 0; i < transaction->count && error == 0; i++)
+    for (unsigned i = 0; i < transaction->answered && error == 0; i++)
         error = transactions_put_result(&out, request, i, results);
     json_close_array(&out);
     if (error == 0 && json_end(&out) == 0)
@@ -215,15 +234,18 @@ static void transactions_answer_results(struct request *request, uint64_t index,
     buf_fini(&out);
 }
 
-/* The write follows its checks, and the request's own row answers it. */
-static void transactions_answer_write(struct request *request, struct part_result *results)
+/* The write follows its checks, and the request's own row answers it. One without checks has no
+ * detail, and its first attempt may not have been a transaction. */
+static void transactions_answer_write(struct request *request, uint64_t index,
+                                      struct part_result *results)
 {
     const struct transaction *transaction = request->own;
-    struct inflight_outcome outcome;
+    const bool has_checks = transaction->commands[0].is_condition;
+    struct inflight_outcome outcome = {.index = index};
     int error = 0;
-    for (unsigned i = 0; i < transaction->count && error == 0; i++)
+    for (unsigned i = 0; has_checks && i < transaction->answered && error == 0; i++)
         error = transactions_next_outcome(&transaction->commands[i], results, &outcome);
-    request->write.key = transaction->commands[transaction->count - 1].key;
+    request->write.key = transaction->commands[transaction->answered - 1].key;
     if (error == 0)
         write_show_outcome(request, &outcome);
     else
@@ -242,24 +264,49 @@ static void transactions_refuse(struct request *request, const struct request *c
     request->verdict = REQUEST_ANSWERED;
 }
 
+static void transactions_free_lists(void *memory)
+{
+    struct transaction *transaction = memory;
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
+        gather_buf_fini(&transaction->lists[i]);
+}
+
+/* Prepares to take the calls from the first one on. The lists must have been freed. */
+static void transactions_rewind(struct transaction *transaction)
+{
+    *transaction = (struct transaction){.first = transaction->first,
+                                        .next = transaction->first,
+                                        .end = transaction->end,
+                                        .is_one_write = transaction->is_one_write,
+                                        .is_counted = transaction->is_counted};
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
+        gather_buf_init(&transaction->lists[i], LIMIT_COMMAND_BYTES);
+}
+
 /* Builds the answer to the outcome of the entry. */
 static void transactions_answer(struct request *request, const struct inflight_outcome *outcome)
 {
     struct part_result results[PROC_WORKER_COUNT];
     const struct part_result *first = &results[0];
-    const struct transaction *transaction = request->own;
+    struct transaction *transaction = request->own;
     copying_end(transaction->copying); /* a client that reads slowly must not keep others out */
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
         results[i] = transactions_read_result(request, (enum proc)(PROC_FIRST_WORKER + i), outcome);
         first = transactions_precedes(&results[i], first) ? &results[i] : first;
     }
-    if (!transactions_is_certain(results, first)) {
+    if (!transactions_is_certain(transaction, results, first)) {
         request_refuse_outcome(request, E_OUTCOME_UNKNOWN);
+        return;
+    }
+    if (first->rank == PART_GROUPED) {
+        transactions_free_lists(transaction);
+        transactions_rewind(transaction);
+        write_again_grouped(request);
         return;
     }
     request->write.age_ms = first->age_ms;
     if (first->outcome.error == 0 && transaction->is_one_write) {
-        transactions_answer_write(request, results);
+        transactions_answer_write(request, first->outcome.index, results);
     } else if (first->outcome.error == 0) {
         transactions_answer_results(request, first->outcome.index, results);
     } else if (first->call != TRANSACTIONS_NO_CALL) {
@@ -277,15 +324,9 @@ static void transactions_answer(struct request *request, const struct inflight_o
 }
 
 _Static_assert(LIMIT_BATCH_ITEMS == TRANSACTION_CALLS, "params_array bounds the calls");
+_Static_assert(CONDITIONS_MAX >= 2, "companions use the places of conditions that a call lacks");
 
 /* ---- the body ---- */
-
-static void transactions_on_gone(void *memory)
-{
-    struct transaction *transaction = memory;
-    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
-        gather_buf_fini(&transaction->lists[i]);
-}
 
 /* The calls are `count` values of the body, from first to end. */
 static struct transaction *transactions_new(struct request *request, const struct json_value *first,
@@ -294,10 +335,9 @@ static struct transaction *transactions_new(struct request *request, const struc
     size_t bytes = sizeof(struct transaction) +
                    count * (1 + CONDITIONS_MAX) * sizeof(struct transaction_command);
     struct transaction *transaction =
-        http_alloc_with_fini(request->http, bytes, transactions_on_gone);
-    *transaction = (struct transaction){.next = first, .end = end};
-    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
-        gather_buf_init(&transaction->lists[i], LIMIT_COMMAND_BYTES);
+        http_alloc_with_fini(request->http, bytes, transactions_free_lists);
+    *transaction = (struct transaction){.first = first, .end = end};
+    transactions_rewind(transaction);
     return transaction;
 }
 
@@ -366,15 +406,26 @@ static const struct route *transactions_find_route(struct request *call)
 static void transactions_append(struct transaction *transaction, struct transaction_command command,
                                 const struct gather_buf *packed)
 {
-    const enum proc worker = command.route->worker;
+    const enum proc worker = command.worker;
     struct pack pack;
     pack_init_gather(&pack, &transaction->lists[PROC_WORKER_SLOT(worker)]);
     pack_gather(&pack, packed);
     CHECK(pack_result(&pack) == 0); /* a list may be twice as large as a body */
     transaction->lengths[PROC_WORKER_SLOT(worker)]++;
     transaction->workers |= PROC_WORKER_BIT(worker);
-    command.place = transaction->calls;
     transaction->commands[transaction->count++] = command;
+}
+
+static void transactions_pack(struct transaction *transaction, struct transaction_command taken,
+                              const struct command *command)
+{
+    struct gather_buf packed;
+    struct pack pack;
+    gather_buf_init(&packed, LIMIT_COMMAND_BYTES);
+    pack_init_gather(&pack, &packed);
+    CHECK(command_pack(&pack, command) == 0);
+    transactions_append(transaction, taken, &packed);
+    gather_buf_fini(&packed);
 }
 
 /* Adds a check for each condition of the call. False: it has a refusal, or needs another step. */
@@ -385,18 +436,14 @@ static bool transactions_add_checks(struct transaction *transaction, struct requ
         return false;
     for (unsigned i = 0; i < conditions.count; i++) {
         const struct command *command = &conditions.list[i].command;
-        struct gather_buf packed;
-        struct pack pack;
-        gather_buf_init(&packed, LIMIT_COMMAND_BYTES);
-        pack_init_gather(&pack, &packed);
-        CHECK(command_pack(&pack, command) == 0);
         request_need_level(call, command_level((int)command->operation));
         const struct transaction_command check = {.route = conditions.list[i].route,
                                                   .object = call->call,
                                                   .key = command->key,
+                                                  .worker = conditions.list[i].route->worker,
+                                                  .place = transaction->calls,
                                                   .is_condition = true};
-        transactions_append(transaction, check, &packed);
-        gather_buf_fini(&packed);
+        transactions_pack(transaction, check, command);
     }
     return true;
 }
@@ -413,9 +460,15 @@ static bool transactions_add(struct transaction *transaction, struct request *ca
             "the batches, ids, jobs and pops of the transaction have more than 5000 items");
         return false;
     }
-    /* Only events can outgrow the body: text that arrives in base64 is stored with escapes. */
-    if (gather_buf_len(&transaction->lists[slot]) + gather_buf_len(&call->shared->command) >
-        call->shared->process->config.limits.max_body_bytes + TRANSACTIONS_PACKING_BYTES) {
+    /* Only events can outgrow the body: text that arrives in base64 is stored with escapes, and the
+     * value of their jobs travels too. */
+    const struct command *companion = call->write.companion;
+    const size_t len = gather_buf_len(&call->shared->command);
+    transaction->bytes += len + (companion != NULL ? companion->key.len + companion->value.len : 0);
+    transaction->has_companions |= companion != NULL;
+    if (gather_buf_len(&transaction->lists[slot]) + len >
+            call->shared->process->config.limits.max_body_bytes + TRANSACTIONS_PACKING_BYTES ||
+        (transaction->has_companions && transaction->bytes > TRANSACTIONS_GROUPED_BYTES)) {
         request_refuse(call, REPLY_PAYLOAD_TOO_LARGE,
                        "the events of the transaction are larger than limits.maxBody as JSON");
         return false;
@@ -423,6 +476,9 @@ static bool transactions_add(struct transaction *transaction, struct request *ca
     const struct transaction_command command = {.route = route,
                                                 .object = call->call,
                                                 .key = call->write.key,
+                                                .companion = call->write.companion,
+                                                .worker = route->worker,
+                                                .place = transaction->calls,
                                                 .items = call->write.items,
                                                 .is_list = call->write.is_list};
     transactions_append(transaction, command, &call->shared->command);
@@ -440,6 +496,7 @@ static bool transactions_take_calls(struct request *request, struct transaction 
     do {
         struct request call;
         request_init_call(&call, request, request->route, transaction->next);
+        call.write.is_grouped = request->write.is_grouped;
         if (!transaction->is_one_write)
             call.route = transactions_find_route(&call);
         if (call.route == NULL || !request_pack_call(&call) ||
@@ -462,6 +519,8 @@ static bool transactions_take_calls(struct request *request, struct transaction 
 static bool transactions_pass_limiters(struct request *request,
                                        const struct transaction *transaction)
 {
+    if (transaction->is_counted)
+        return true;
     if (!admission_pass_scope_limiter(request, transaction->calls, 1))
         return false;
     for (unsigned i = 0; i < RATE_CLASS_COUNT; i++) {
@@ -486,6 +545,23 @@ static bool transactions_may_copy(struct request *request, struct transaction *t
 
 /* ---- the entry ---- */
 
+/* A companion goes to the worker that its call does not go to, but both get a GROUP_SET. */
+static void transactions_add_companions(struct transaction *transaction)
+{
+    const unsigned workers = transaction->workers;
+    transaction->answered = transaction->count;
+    for (unsigned i = 0; i < transaction->answered; i++) {
+        struct transaction_command taken = transaction->commands[i];
+        if (taken.companion == NULL)
+            continue;
+        if (taken.companion->operation == COMMAND_GROUP_SET)
+            transactions_pack(transaction, taken, taken.companion);
+        taken.worker = taken.worker == PROC_EVENTS ? PROC_CACHEQ : PROC_EVENTS;
+        transactions_pack(transaction, taken, taken.companion);
+    }
+    transaction->silent_workers = transaction->workers & ~workers;
+}
+
 /* Replaces a list of calls with the command that holds it. */
 static void transactions_make_part(struct request *request, enum proc worker,
                                    struct gather_buf *list)
@@ -496,7 +572,8 @@ static void transactions_make_part(struct request *request, enum proc worker,
     struct pack pack;
     gather_buf_init(&part, LIMIT_COMMAND_BYTES);
     pack_init_gather(&pack, &part);
-    idempotency_key_pack(request, limit_bytes, &pack);
+    if ((transaction->silent_workers & PROC_WORKER_BIT(worker)) == 0)
+        idempotency_key_pack(request, limit_bytes, &pack);
     transaction_pack(&pack, &request->who.scope,
                      transaction->is_one_write ? TRANSACTION_ONE_WRITE : limit_bytes, list);
     CHECK(pack_result(&pack) == 0);
@@ -514,6 +591,7 @@ static void transactions_propose(struct request *request, struct transaction *tr
     /* Another body may concern other workers. One worker must see both to find the key reused. */
     if (request->idempotency_key != NULL)
         transaction->workers |= PROC_WORKER_BIT(request->route->worker);
+    transactions_add_companions(transaction);
     for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
         struct gather_buf *list = &transaction->lists[PROC_WORKER_SLOT(worker)];
         if ((transaction->workers & PROC_WORKER_BIT(worker)) == 0)
@@ -524,8 +602,10 @@ static void transactions_propose(struct request *request, struct transaction *tr
         parts[count++] = (struct upload_command){worker, list};
     }
     write_submit_all(request, parts, count, transactions_answer);
-    if (request->verdict == REQUEST_ANSWERED || transaction->is_one_write)
+    if (request->verdict == REQUEST_ANSWERED || transaction->is_one_write ||
+        transaction->is_counted)
         return;
+    transaction->is_counted = true;
     metric_size(&metrics->transaction_calls, transaction->calls);
     metric_add(&metrics->transactions_shared_total, count > 1);
 }
@@ -546,20 +626,26 @@ void call_transaction(struct request *request)
 }
 
 /* The request was counted for the rate limits when it was admitted. */
-bool call_transaction_of_one(struct request *request)
+void call_transaction_alone(struct request *request)
 {
     struct transaction *transaction = request->own;
-    const struct json_value *body;
-    if (!params_body(request, REPLY_BAD_REQUEST, &body))
-        return true;
     if (transaction == NULL) {
-        if (!conditions_are_named(request))
-            return false;
+        const struct json_value *body = params_object(request);
         request->own = transaction = transactions_new(request, body, json_next(body), 1);
         transaction->is_one_write = true;
     }
     if (transactions_take_calls(request, transaction) &&
         copying_begin(request, transaction->copied_bytes, COPYING_WRITES, &transaction->copying))
         transactions_propose(request, transaction);
+}
+
+bool call_transaction_of_one(struct request *request)
+{
+    const struct json_value *body;
+    if (!params_body(request, REPLY_BAD_REQUEST, &body))
+        return true;
+    if (request->own == NULL && !conditions_are_named(request))
+        return false;
+    call_transaction_alone(request);
     return true;
 }

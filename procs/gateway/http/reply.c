@@ -286,6 +286,14 @@ enum reply_error reply_of_outcome(int error, const char **message)
     case E_VALUE_TOO_LARGE:
         *message = "the value would be larger than limits.maxValue; nothing was written";
         return REPLY_VALUE_TOO_LARGE;
+    case E_JOB_TOO_LARGE:
+        *message = "a consumer group takes this topic, and topic and data together are larger than "
+                   "limits.maxValue; nothing was written";
+        return REPLY_VALUE_TOO_LARGE;
+    case E_TOO_MANY_JOBS:
+        *message = "the events would make more than 5000 jobs in consumer groups, or more than "
+                   "16 MiB besides the largest; nothing was written";
+        return REPLY_PAYLOAD_TOO_LARGE;
     case E_STORAGE_FULL:
         *message = "cache.maxBytes is reached; nothing was written";
         return REPLY_STORAGE_FULL;

@@ -50,6 +50,8 @@ struct request_write { /* what a write remembers between its body and its answer
     size_t decoded_bytes;    /* from base64, in this step */
     uint64_t age_ms;         /* of the outcome, if that was the answer to an earlier request */
     route_outcome_fn *ended; /* of write_submit_all */
+    bool is_grouped;         /* its form, and what goes with it (api/consumer_groups.h) */
+    const struct command *companion;
 };
 
 /* Takes the answer of an inner request, in place of its client. It may free the request. */

@@ -14,6 +14,7 @@
 #include "procs/gateway/request/hold.h"
 #include "procs/gateway/request/idempotency_key.h"
 #include "procs/gateway/request/params.h"
+#include "procs/gateway/request/phases.h"
 #include "shm/metrics.h"
 
 #define WRITE_RESULTS_DISK_BYTES (64u << 20)
@@ -169,6 +170,18 @@ bool write_take(struct request *request, struct command *command)
 }
 
 /* ---- to the log ---- */
+
+static void write_free_buf(void *memory)
+{
+    buf_fini(memory);
+}
+
+struct buf *write_new_buf(struct request *request, size_t max_bytes)
+{
+    struct buf *buf = http_alloc_with_fini(request->http, sizeof(*buf), write_free_buf);
+    buf_init(buf, max_bytes);
+    return buf;
+}
 
 struct pack *write_pack(struct request *request)
 {
@@ -361,12 +374,20 @@ void write_show_outcome(struct request *request, const struct inflight_outcome *
         request_refuse_outcome(request, outcome->error);
 }
 
+void write_again_grouped(struct request *request)
+{
+    request->write.is_grouped = true;
+    request_again(request);
+}
+
 void write_on_outcome(void *arg, const struct inflight_outcome *outcome)
 {
     struct request *request = arg;
     struct inflight_outcome first;
     if (outcome->error == E_QUEUE_EMPTY && request_has_lost_apikey(request)) {
         request_refuse_token(request);
+    } else if (request->write.ended == NULL && outcome->error == E_GROUPED) {
+        write_again_grouped(request);
     } else if (request->write.ended != NULL) {
         request->write.ended(request, outcome);
     } else {
@@ -374,8 +395,10 @@ void write_on_outcome(void *arg, const struct inflight_outcome *outcome)
         write_show_outcome(request, &first);
         request->reply.is_replay = is_replay;
     }
+    if (request->verdict == REQUEST_UNFINISHED)
+        request_resume(request);
     /* Also after a 404: another request may just have revoked the API key. */
-    if (route_has(request->route, ROUTE_REVOKES))
+    else if (route_has(request->route, ROUTE_REVOKES))
         response_send_at(request, clock_boot_ns() + APIKEYS_REVOCATION_NS);
     else
         response_send(request);

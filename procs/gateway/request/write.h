@@ -32,6 +32,9 @@ uint64_t write_results_limit(const struct request_shared *shared, enum proc work
 void write_propose(struct request *request,
                    const struct command *command); /* to the row's worker */
 
+/* Returns an empty buffer for an operand. It is freed with the request. */
+struct buf *write_new_buf(struct request *request, size_t max_bytes);
+
 /* Where to pack a command, after the request's idempotency key if it has one. Then call
  * write_submit. Long strings are not copied, so they must stay in the request's memory as long as
  * the request exists. For a call of a transaction, the command only stays in shared->command. */
@@ -50,6 +53,9 @@ bool write_is_possible(struct request *request, enum proc worker);
 /* ---- from the outcome to the answer ---- */
 
 inflight_done_fn write_on_outcome; /* builds and sends the answer; arg: the request */
+
+/* In place of an answer to E_GROUPED: the handler runs again (api/consumer_groups.h). */
+void write_again_grouped(struct request *request);
 
 /* Builds the answer to what the log has decided, as the request's row says. */
 void write_show_outcome(struct request *request, const struct inflight_outcome *outcome);

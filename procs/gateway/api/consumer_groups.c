@@ -1,0 +1,143 @@
+/* consumer_groups.c - chooses the form of a write, and builds its companion. */
+#include "procs/gateway/api/consumer_groups.h"
+
+#include "base/check.h"
+#include "base/error.h"
+#include "procs/gateway/api/handlers.h"
+#include "procs/gateway/api/subscribing.h"
+#include "procs/gateway/json/write.h"
+#include "procs/gateway/request/params.h"
+#include "shm/queue_groups.h"
+
+/* ---- the form ---- */
+
+static int consumer_groups_read(struct map *map, MDB_txn *txn, void *arg)
+{
+    struct request *request = arg;
+    const struct scope *scope = &request->who.scope;
+    struct slice topics = slice_of(NULL, 0);
+    int error = request->route->worker == PROC_EVENTS
+                    ? queue_groups_check(map, txn, scope, request->write.key)
+                    : queue_groups_get(map, txn, scope, request->write.key, &topics);
+    request->write.is_grouped = error == E_GROUPED || topics.len > 0;
+    return error == E_GROUPED ? 0 : error;
+}
+
+/* Proposes the plain form, or starts the transaction that calls the handler again. Returns the
+ * companion to fill in if the request is a call already, and is grouped; otherwise NULL. */
+static struct command *consumer_groups_choose(struct request *request, const struct command *plain,
+                                              enum command_operation operation)
+{
+    request->write.key = plain->key;
+    if (!request->write.is_grouped)
+        (void)read_now(request_reads(request->shared, request->route->worker), READ_STALE, 0,
+                       consumer_groups_read, request);
+    if (!request->write.is_grouped) {
+        write_propose(request, plain);
+        return NULL;
+    }
+    if (request->call == NULL) {
+        call_transaction_alone(request);
+        return NULL;
+    }
+    struct command *companion = http_alloc(request->http, sizeof(*companion));
+    *companion = (struct command){.operation = operation,
+                                  .scope = plain->scope,
+                                  .key = plain->key,
+                                  .limit_bytes = write_cache_limit(request->shared)};
+    request->write.companion = companion;
+    request_need_level(request, command_level((int)operation));
+    return companion;
+}
+
+/* ---- publishing and deleting ---- */
+
+/* Returns the value of the event's jobs, or nothing if that is too large. Only cacheq refuses the
+ * publish then, because only it knows whether a group gets the event. */
+static struct slice consumer_groups_make_job(struct request *request, const struct command *publish)
+{
+    struct buf *json =
+        write_new_buf(request, request->shared->process->config.limits.max_value_bytes);
+    json_begin(json);
+    json_put_string(json, "topic", publish->key);
+    json_put_raw(json, "data", publish->value);
+    return json_end(json) == 0 ? buf_slice(json) : slice_of(NULL, 0);
+}
+
+void consumer_groups_publish(struct request *request, struct command *publish)
+{
+    struct command *push = consumer_groups_choose(request, publish, COMMAND_GROUP_PUSH);
+    if (push == NULL)
+        return;
+    push->value = consumer_groups_make_job(request, publish);
+    publish->operation = COMMAND_GROUP_PUBLISH;
+    write_propose(request, publish);
+}
+
+void call_queues_delete(struct request *request)
+{
+    struct command command;
+    if (!write_take(request, &command) ||
+        consumer_groups_choose(request, &command, COMMAND_GROUP_DELETE) == NULL)
+        return;
+    command.operation = COMMAND_GROUP_DELETE;
+    write_propose(request, &command);
+}
+
+/* ---- topics ---- */
+
+static bool consumer_groups_take_topics(struct request *request, struct slice *out)
+{
+    const struct json_value *array = json_find(params_object(request), "topics");
+    if ((request->who.rights & TOKEN_SUBSCRIBE) == 0) {
+        request_refuse(request, REPLY_FORBIDDEN, "this API key lacks the right 'subscribe'");
+        return false;
+    }
+    struct buf *topics = write_new_buf(request, LIMIT_GROUP_TOPICS_BYTES);
+    bool is_list = json_is(array, JSON_KIND_ARRAY) && json_count(array) <= LIMIT_GROUP_TOPICS;
+    for (const struct json_value *item = json_first(array); is_list && item != json_next(array);
+         item = json_next(item)) {
+        struct slice topic;
+        is_list = json_text(item, &topic);
+        if (!is_list)
+            break;
+        const bool is_prefix = topic.len > 1 && ((const char *)topic.data)[topic.len - 1] == '*';
+        if (!params_check_form(request, "topics", slice_of(topic.data, topic.len - is_prefix)) ||
+            !subscribing_narrow_topic(request, "topics", &topic))
+            return false;
+        buf_append(topics, topic.data, topic.len);
+        CHECK(buf_append_byte(topics, '\0') == 0);
+    }
+    if (!is_list)
+        request_refuse(request, REPLY_BAD_REQUEST, "'topics' must be an array of up to 16 strings");
+    *out = buf_slice(topics);
+    return is_list;
+}
+
+void consumer_groups_set(struct request *request, const struct command *setting)
+{
+    if (request->call != NULL && !request->write.is_grouped) {
+        request_refuse(request, REPLY_BAD_REQUEST,
+                       "a transaction cannot set 'topics'; call /queue/new before it");
+        return;
+    }
+    request->write.is_grouped = true;
+    struct command *set = consumer_groups_choose(request, setting, COMMAND_GROUP_SET);
+    if (set != NULL && consumer_groups_take_topics(request, &set->topics))
+        write_propose(request, setting);
+}
+
+void consumer_groups_put_topics(struct buf *out, const struct identity *who, struct slice topics)
+{
+    struct slice topic;
+    unsigned count = 0;
+    while (queue_groups_next_topic(&topics, &topic)) {
+        if (!slice_begins_with(topic, auth_prefix(who)))
+            continue;
+        if (count++ == 0)
+            json_open_array(out, "topics");
+        json_put_string(out, NULL, topic);
+    }
+    if (count > 0)
+        json_close_array(out);
+}

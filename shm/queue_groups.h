@@ -1,0 +1,48 @@
+/* queue_groups.h - the consumer groups of each scope: which queues get the events of which topics.
+ * volatile.mdb and events.mdb have the same records, because only entries that both workers share
+ * change them (docs/internals/events.md).
+ *
+ *   groups        scope(16) queue                           -> place(1) topics
+ *   group_topics  scope(16) text NUL is_prefix(1) place(1)  -> queue
+ *
+ * `topics` is a list of topics, or prefixes followed by '*', each with a NUL after it. `text` is
+ * one of them without its '*'. The place of a group is its number within the scope.
+ *
+ * Functions return 0, E_IO or E_CORRUPT unless stated otherwise. What they find is borrowed until
+ * the next write.
+ */
+#ifndef INSI_SHM_QUEUE_GROUPS_H
+#define INSI_SHM_QUEUE_GROUPS_H
+
+#include "shm/map/map.h"
+
+/* Takes the first one off a list of topics. False: there is none. */
+bool queue_groups_next_topic(struct slice *topics, struct slice *topic);
+
+/* Finds the topics of a queue. They are empty if it is not a group. */
+int queue_groups_get(const struct map *map, MDB_txn *txn, const struct scope *scope,
+                     struct slice queue, struct slice *topics);
+
+/* Visits the groups that get the events of this topic, once for each of their topics that matches.
+ * Groups that do not match add no cost. A visit that returns an error ends the search with it. */
+typedef int queue_groups_visit_fn(unsigned place, struct slice queue, void *arg);
+int queue_groups_match(const struct map *map, MDB_txn *txn, const struct scope *scope,
+                       struct slice topic, queue_groups_visit_fn *visit, void *arg);
+/* Returns E_GROUPED if any group gets them. */
+int queue_groups_check(const struct map *map, MDB_txn *txn, const struct scope *scope,
+                       struct slice topic);
+
+/* ---- for the writer ---- */
+
+/* What the records of a group in both maps count for. */
+uint64_t queue_groups_cost(struct slice queue, struct slice topics);
+
+/* Replaces the topics of a queue; none remove its group. They must not lie in the map. E_CONFLICT:
+ * the scope has LIMIT_GROUPS other groups, and nothing was changed. */
+int queue_groups_put(const struct map *map, MDB_txn *txn, const struct scope *scope,
+                     struct slice queue, struct slice topics);
+/* Removes all groups of a scope, and adds their costs to *bytes. */
+int queue_groups_clear(const struct map *map, MDB_txn *txn, const struct scope *scope,
+                       uint64_t *bytes);
+
+#endif
