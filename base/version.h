@@ -38,6 +38,7 @@
 #define JOBS_SKIP_LEVEL 4   /* a retry skips items that have no origin */
 #define LEASES_HELD_LEVEL 4 /* a lease keeps the time at which it began */
 #define LOOSE_SHARE_LEVEL 4 /* scopes share the bound of replaced blobs (base/share.h) */
+#define PRIORITIES_LEVEL 4  /* high bits of an item's number are its priority */
 #define SLOTS_LEVEL 4       /* a write can take a slot instead of using up an idempotency key */
 #define SWEEP_TURNS_LEVEL 4 /* scopes take turns when deleted queues are swept */
 #define WIDE_WINDOW_LEVEL 4 /* a session's window is LIMIT_SESSION_WIDE_WINDOW */

@@ -30,9 +30,9 @@ struct slice queue_item_error(const struct queue_item *item);
 /* Reads the item that the next pop returns. E_QUEUE_EMPTY, also if the queue is paused. */
 int queue_peek(MDB_txn *txn, MDB_dbi items, const struct queue_view *queue, struct value_view *out);
 
-/* Since when the first ready item has been ready, paused or not: the earliest time of all priorities.
- * For an item that became ready below level 3, it is when the level was raised. *out is 0 if no item
- * is ready, or the map is below level 3. */
+/* Since when the first ready item has been ready, paused or not; with several priorities, the
+ * earliest of their times. For an item that became ready below level 3, it is when the level was
+ * raised. *out is 0 if no item is ready, or the map is below level 3. */
 int queue_ready_since(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                       uint64_t *out);
 

@@ -27,10 +27,10 @@
 #define QUEUE_JOB_KEY_BYTES (8 + JOB_ID_BYTES) /* the longest one */
 #define QUEUE_HASH_BYTES 16                    /* of an idempotency key */
 
-/* The number of an item has its *lane* above the count that its queue gave it: the negated priority,
- * modulo 32. So priority 0 leaves a number as it is. Keys sort by the priorities 0, -1 ... -9, and
- * from QUEUE_URGENT on by 9 ... 1. The three highest bits stay free for the offset of an era
- * (eras.h) and for the timers of acks. */
+/* The number of an item has its *lane* above the count that its queue gave it. The lane is the
+ * negated priority, modulo 32, so priority 0 leaves a number as it is. Keys sort by the priorities
+ * 0, -1 ... -9, and from QUEUE_URGENT on by 9 ... 1. The three highest bits stay free for the
+ * offset of an era (eras.h) and for the timers of acks. */
 #define QUEUE_LANE (1ull << 56)
 #define QUEUE_LANES 32
 #define QUEUE_URGENT (QUEUE_LANES / 2 * QUEUE_LANE)

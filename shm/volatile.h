@@ -17,8 +17,8 @@
  *   held       id(8) number(8)              -> until_ms(8) hand(4) attempts(4) kind(1) item
  *                                              items with a lease, or nacked ones. Bits of kind:
  *                                              1 delayed; 2 leased by a pop with a key, whose
- *                                              hash(16) follows the item's flags; 4 from level 3 on;
- *                                              8 since_ms(6) follows kind
+ *                                              hash(16) follows the item's flags; 4 from level 3
+ *                                              on; 8 since_ms(6) follows kind
  *   taken      hash(16) id(8) number(8)     -> index(8) body_hash(8)  the items of such a pop; the
  *                                              highest bit of index: a repeated one got them, too
  *              hash(16) line(8) ~0(8)       -> session(8) sequence(8) number(8) body_hash(8)

@@ -1,5 +1,5 @@
-/* jobs.c - the commands that take items out of any state: move, remove, and a push that finds its
- * name. */
+/* jobs.c - the commands that take items out of any state: move, remove, and a push that finds
+ * its name. */
 #include "procs/cacheq/jobs.h"
 
 #include "base/error.h"
@@ -33,8 +33,8 @@ static int jobs_take(struct cacheq *cacheq, const struct apply_context *context,
     return jobs_drop(cacheq, context, queue, job);
 }
 
-/* Ends the delay or lease of an item that was taken, as if its time had come. But the id of its last
- * lease stops working, or a consumer that hangs would get the item back with its next extend. */
+/* Ends the delay or lease of an item that was taken, as if its time had come. But the id of its
+ * last lease stops working, or a hung consumer would get the item back with its next extend. */
 static int jobs_make_ready(struct cacheq *cacheq, const struct apply_context *context,
                            struct queue_view *queue, struct queue_item *item)
 {
@@ -47,8 +47,8 @@ static int jobs_make_ready(struct cacheq *cacheq, const struct apply_context *co
 
 /* ---- a push that finds its name ---- */
 
-/* A job that stays delayed moves to "held". In "later" it could only be found at the time and number
- * that its id names. */
+/* A job that stays delayed moves to "held". In "later" it could only be found at the time and
+ * number that its id names. */
 int jobs_merge(struct cacheq *cacheq, const struct apply_context *context,
                const struct command *push, struct queue_view *queue, struct job_id *out)
 {

@@ -32,8 +32,9 @@ static int lease_ack(struct cacheq *cacheq, const struct apply_context *context,
                      const struct lease_id *lease, uint64_t *index)
 {
     /* Without their priorities, the acks of neighbours share a block. */
-    const struct lease_id id =
-        handout_id(cacheq, lease->queue, queue_number_with(lease->number, 0), lease->hand);
+    const uint64_t number =
+        context->level >= PRIORITIES_LEVEL ? queue_number_with(lease->number, 0) : lease->number;
+    const struct lease_id id = handout_id(cacheq, lease->queue, number, lease->hand);
     struct leased_item leased;
     struct queue_item item;
 

@@ -430,7 +430,7 @@ static const struct {
 } metrics_queue_families[] = {
     [METRICS_QUEUE_ITEMS] = {"queue_items", "Items of a queue by state."},
     [METRICS_QUEUE_OLDEST] = {"queue_oldest_seconds",
-                              "How long the first ready item has been ready."},
+                              "How long the first ready item of any priority has been ready."},
     [METRICS_QUEUE_HELD] = {"queue_held_seconds",
                             "The longest time for which a consumer has held a lease."},
     [METRICS_QUEUE_PAUSED] = {"queue_paused", "1 if the queue is paused."},
@@ -485,8 +485,8 @@ static bool metrics_note_lease(const struct queue_job *job, void *arg)
     return ++walk->leases_read < walk->leases_end;
 }
 
-/* An index by the beginnings of leases would cost each pop and ack a write. So this reads the leases
- * that end first. Short jobs are acked long before they get among these. */
+/* An index by the beginnings of leases would cost each pop and ack a write. So this reads the
+ * leases that end first. Those that it leaves out have just begun, or were just extended. */
 static int metrics_print_held(struct metrics_queues *walk, const struct queue_view *queue,
                               const char *labels)
 {

@@ -2,7 +2,6 @@
 
 from contextlib import closing
 
-from harness.calls import alone, in_transaction
 from harness.client import expect
 from harness.quotas import use
 from harness.wait import until
@@ -31,9 +30,10 @@ def test_node_by_node(make_old):
 
     upgrade.install(first)
     with closing(first.client(token)) as client:
-        for send in (alone, in_transaction):
-            for path, body in new_calls:
-                expect(send(client, path, body), 503, "UPGRADE_PENDING")
+        for path, body in new_calls:
+            expect(client.post(path, body), 503, "UPGRADE_PENDING")
+            together = {"do": [{"call": path} | body]}
+            expect(client.post("/transaction", together), 503, "UPGRADE_PENDING")
         expect(client.push("q", "plain", priority=0), 200)
         expect(client.extend("q", hung, HOUR), 200)
         assert not any("held" in one for one in client.all_items("q", state="leased"))

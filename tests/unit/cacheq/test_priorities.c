@@ -1,15 +1,16 @@
 /* Priorities and names where test_job_model.c does not go: many delays that are due at once, a full
- * cache, and a restore. */
+ * cache, made-up ids, and a restore. */
 #include "base/version.h"
 #include "steering.h"
 
 static void priorities_init(void)
 {
     leasing_init();
-    raise_to(JOBS_NOW_LEVEL);
+    raise_to(PRIORITIES_LEVEL);
 }
 
 TestSuite(priorities, .init = priorities_init, .fini = caching_fini);
+TestSuite(priorities_at_level_3, .init = steering_init, .fini = caching_fini);
 
 static struct command push_command(const char *value, int priority, uint64_t delay_ms)
 {
@@ -64,6 +65,16 @@ Test(priorities, acks_of_all_priorities_share_their_blocks)
         cr_assert(ack("q", leases[0]) == 0 && last_done == index);
     }
     cr_assert_eq(count(cacheq.acked), 1);
+}
+
+/* Release 0.4.0 takes the whole number, so the nodes would disagree. */
+Test(priorities_at_level_3, an_id_has_none)
+{
+    cr_assert_eq(push("q", "job"), 0);
+    cr_assert_str_eq(take("q", LEASE_MS, 1), "job/1");
+    cr_assert_eq(ack("q", leases[0]), 0);
+    leases[0].number += QUEUE_LANE;
+    cr_assert_eq(ack("q", leases[0]), E_NOT_FOUND);
 }
 
 Test(priorities, ids_work_after_a_restore)
