@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+import time
 import tracemalloc
 from unittest import mock
 
@@ -239,3 +240,28 @@ def test_a_client_refuses_a_second_event_loop():
         with pytest.raises(RuntimeError, match="another event loop"):
             asyncio.run(db.get("k"))
         first.run(db.close())
+
+
+@with_client
+async def test_a_handler_that_blocks_the_loop_still_times_out(db):
+    def handle(job):
+        job.tx.set("k", "v")
+        time.sleep(0.02)
+
+    jobs = db.queue("q", max_attempts=1, dead="dead")
+    job_id = await jobs.push("x")
+    async with jobs.worker(handle, timeout=0.01):
+        with pytest.raises(insi.JobFailed, match="timeout of 0.01 s"):
+            await jobs.result(job_id, wait=30)
+    assert await db.get("k") is None
+
+
+@with_client
+async def test_calls_that_wait_for_a_pipeline_write_nothing_after_a_close(db):
+    other = insi.aio.connect()
+    writes = [asyncio.ensure_future(other.set(f"k{n}", "v")) for n in range(10)]
+    await asyncio.sleep(0)  # the first two leave alone, and the others wait for them
+    await other.close()
+    outcomes = await asyncio.gather(*writes, return_exceptions=True)
+    assert {type(outcome) for outcome in outcomes[2:]} == {insi.Closed}
+    assert await db.get_many(f"k{n}" for n in range(2, 10)) == [None] * 8

@@ -57,7 +57,11 @@ class Lane:
         self._missing_until = 0.0
 
     async def send(
-        self, alone: Callable[[], Coro[Answer]], item: Callable[[], bytes], post: Post, until: float
+        self,
+        alone: Callable[[float], Coro[Answer]],
+        item: Callable[[], bytes],
+        post: Post,
+        timeout: float,
     ) -> Answer:
         """Makes one attempt of a call: through `alone`, or as `item` of a pipeline."""
         turn, call = object(), None
@@ -65,15 +69,17 @@ class Lane:
             if not self._waiting and self._has_room():
                 self._under_way[turn] = now() + _PATIENCE
             else:
-                call, is_first = _Call(item(), until, self._runtime.mailbox()), not self._waiting
+                call = _Call(item(), now() + timeout, self._runtime.mailbox())
+                is_first = not self._waiting
                 self._waiting.append(call)
         if call:
             if answer := await self._wait(call, is_first, post):
                 return answer
+            timeout = max(call.deadline - now(), 0.001)
             with self._lock:
                 self._under_way[turn] = now() + _PATIENCE
         try:
-            return await alone()
+            return await alone(timeout)
         finally:
             if calls := self._take_waiting(turn):
                 self._start(calls, post)

@@ -410,23 +410,22 @@ class Session:
             raise errors.OutcomeUnknown(f"the write may have happened: {error}") from error
         raise errors.Closed("the client is closed") if self.closed.is_set() else error
 
-    async def _attempt(
+    def _attempt(
         self, runtime: Runtime, endpoint: str, request: Request, timeout: float
-    ) -> Answer:
+    ) -> Coro[Answer]:
         if not request.may_share:
-            return await self._exchange(runtime, endpoint, request, timeout)
-        until = now() + timeout
+            return self._exchange(runtime, endpoint, request, timeout)
+        alone = functools.partial(self._exchange, runtime, endpoint, request)
+        post = functools.partial(self._post_pipeline, runtime, endpoint, request.writes)
+        return self._lanes[endpoint, request.writes].send(alone, request.as_item, post, timeout)
 
-        def alone() -> Coro[Answer]:
-            return self._exchange(runtime, endpoint, request, max(until - now(), 0.001))
-
-        def post(body: bytes, timeout: float) -> Coro[Answer]:
-            pipeline = write_request("/pipeline", body, idempotent=False)
-            if not request.writes:
-                del pipeline.headers["Prefer"]  # a read is not strict alone, either
-            return self._exchange(runtime, endpoint, pipeline, timeout)
-
-        return await self._lanes[endpoint, request.writes].send(alone, request.as_item, post, until)
+    async def _post_pipeline(
+        self, runtime: Runtime, endpoint: str, writes: bool, body: bytes, timeout: float
+    ) -> Answer:
+        pipeline = write_request("/pipeline", body, idempotent=False)
+        if not writes:
+            del pipeline.headers["Prefer"]  # a read is not strict alone, either
+        return await self._exchange(runtime, endpoint, pipeline, timeout)
 
     async def _exchange(
         self, runtime: Runtime, endpoint: str, request: Request, timeout: float

@@ -147,14 +147,18 @@ class _Flag:
 
 
 class _Semaphore:
+    """Every call passes one. threading.Semaphore is written in Python, and much slower."""
+
     def __init__(self, count: int) -> None:
-        self._semaphore = threading.Semaphore(count)
+        self._places: queue.SimpleQueue[None] = queue.SimpleQueue()
+        for _ in range(count):
+            self._places.put(None)
 
     async def __aenter__(self) -> None:
-        self._semaphore.acquire()
+        self._places.get()
 
     async def __aexit__(self, *exception: object) -> None:
-        self._semaphore.release()
+        self._places.put(None)
 
 
 class _Mailbox(Generic[T]):
