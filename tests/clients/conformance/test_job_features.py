@@ -1,0 +1,213 @@
+"""Priorities, unique jobs, results, timeouts and consumer groups, also across languages."""
+
+import asyncio
+import threading
+
+from harness.client import expect
+from harness.wait import until
+
+from . import reading
+from .driver import PATIENCE
+from .proxy import drop_answer, has, is_write, relay
+from .test_jobs import EFFECT, wait_empty
+from .test_slots import at_level_3
+
+
+def queue_of(db, **settings):
+    return db.open("queue", **{"name": "jobs", "lease": 600} | settings)
+
+
+def pairs(everyone):
+    """Each library meets the next one."""
+    return zip(everyone, everyone[1:] + everyone[:1], strict=True)
+
+
+def test_a_higher_priority_comes_first_and_a_name_is_queued_once(db, proxy):
+    jobs = queue_of(db)
+    jobs("queue.push", value="low", priority=-9)
+    jobs("queue.push", value="plain", priority=0)
+    assert "priority" not in proxy.seen(has("/queue/push"))[-1].json
+    named = jobs("queue.push", value="named", unique="é", delay=600)
+    again = {"op": "push", "queue": jobs, "value": "other", "unique": "é", "priority": 9}
+    assert db("tx", calls=[again])["ids"] == [named]
+    listed = [(item["value"], item.get("priority") or 0) for item in jobs("queue.items")]
+    assert listed == [("named", 9), ("plain", 0), ("low", -9)]
+    assert jobs("queue.pop")["priority"] == 9
+    assert jobs("queue.push", value="named", unique="é") != named
+
+
+def test_a_postponed_job_keeps_its_attempt_and_can_be_made_ready(db, api):
+    jobs = queue_of(db, max_attempts=1, dead="dead")
+    job = jobs("queue.push", value="x")
+    jobs.open("queue.pop")("job.postpone", delay=600)
+    work = jobs.start("queue.work", concurrency=1)
+    for _ in range(2):
+        until(lambda: reading.items(api, "jobs") == (0, 0, 1), "the job is delayed", PATIENCE, 0.02)
+        assert jobs("queue.now", ids=[job]) == 1
+        attempt = work.next()
+        assert attempt.attempt == 1
+        attempt.answer(calls=EFFECT, postpone=600)
+    work.stop()
+    assert (reading.items(api, "jobs"), reading.counter(api, "effects")) == ((0, 0, 1), 0)
+
+
+def test_a_job_fails_for_good_and_whoever_waits_learns_why(db, api, proxy):
+    jobs = queue_of(db, dead="dead", results=600)
+    job = jobs("queue.push", value="x")
+    attempt = jobs.start("queue.work", concurrency=1).next()
+    waiting = db.open("queue", name="jobs").start("queue.result", id=job, wait=600)
+    proxy.wait_for(has("/queue/items"))
+    attempt.answer(calls=EFFECT, dead="no such user")
+    assert "no such user" in waiting.error("JobFailed").job_error
+    assert not proxy.seen(has("/queue/ack"))
+    assert (reading.items(api, "dead"), reading.counter(api, "effects")) == ((1, 0, 0), 0)
+
+
+def test_without_a_dead_queue_only_the_attempt_fails(db, api):
+    jobs = queue_of(db)
+    jobs("queue.push", value="x")
+    by_hand = jobs.open("queue.pop")
+    by_hand.fails("job.fail", "Conflict", error="no such user")
+    by_hand("job.nack")
+    jobs.start("queue.work", concurrency=1, retry_delay=300).next().answer(calls=EFFECT, dead="no")
+    until(lambda: reading.items(api, "jobs") == (0, 0, 1), "the job is delayed", PATIENCE, 0.02)
+    assert reading.counter(api, "effects") == 0
+
+
+def test_results_cross_languages(everyone, api, proxy):
+    for producer, consumer in pairs(everyone):
+        asking, doing = queue_of(producer), queue_of(consumer, results=600)
+        work = doing.start("queue.work", concurrency=1)
+        proxy.on(has("/queue/ack"), drop_answer)
+        for result in ({"value": "é"}, {"value": b"\xff"}, {}):
+            job = asking("queue.push", value="x")
+            attempt = work.next()
+            assert asking("queue.result", id=job) is None
+            waiting = asking.start("queue.result", id=job, wait=600)
+            attempt.answer(calls=EFFECT, **result)
+            assert waiting.result() == (result or {"value": ""})
+        work.stop()
+        stored = expect(api.get_path("/cache/get", key=f"jobs/result/{job}"), 200).json
+        assert 300 < stored["ttl"] <= 600 and not stored.get("evict")
+    assert reading.counter(api, "effects") == 3 * len(everyone)
+
+
+def test_a_job_is_open_or_done_or_unknown(db, proxy):
+    jobs, forgetful = queue_of(db, results=600), queue_of(db)
+    kept, forgotten = jobs("queue.push", value="a"), jobs("queue.push", value="b")
+    assert jobs("queue.result", id=kept, wait=0.1) is None
+
+    # The ack overtakes the look into the queue, which then finds nothing.
+    job, acked = jobs.open("queue.pop"), threading.Event()
+
+    async def after_the_ack(connection, request):
+        await asyncio.to_thread(acked.wait, PATIENCE)
+        await relay(connection, request)
+
+    looks = len(proxy.seen(has("/queue/items")))
+    proxy.on(has("/queue/items"), after_the_ack)
+    asking = jobs.start("queue.result", id=kept)
+    proxy.wait_for(has("/queue/items"), looks + 1)
+    job("job.ack", result="done")
+    acked.set()
+    assert asking.result() == {"value": "done"}
+
+    forgetful.open("queue.pop")("job.ack")
+    jobs.fails("queue.result", "NotFound", id=forgotten, wait=600)
+
+
+def test_a_job_commits_although_its_result_is_refused(db, api, driver):
+    jobs = queue_of(db, results=10**7)  # above cache.maxTTL
+    job = jobs("queue.push", value="x")
+    work = jobs.start("queue.work", concurrency=1)
+    work.next().answer(calls=EFFECT, value="done")
+    wait_empty(api)
+    work.stop()
+    assert reading.counter(api, "effects") == 1
+    jobs.fails("queue.result", "NotFound", id=job)
+    assert "result" in driver.log()
+
+
+def test_a_job_that_times_out_is_done_by_another_worker(everyone, api):
+    for slow, other in pairs(everyone):
+        jobs = queue_of(slow, results=600)
+        job = jobs("queue.push", value="x")
+        work = jobs.start("queue.work", concurrency=1, timeout=0.2, retry_delay=0.001)
+        late = work.next()
+        assert late.lost.wait(PATIENCE)
+        until(lambda: reading.items(api, "jobs") == (1, 0, 0), "the job is back", PATIENCE, 0.02)
+        (item,) = jobs("queue.items")
+        assert "time" in item["error"] and item["attempts"] == 1  # the handler keeps its place
+        work.start("stop").result()
+        late.answer(calls=EFFECT, value="late")
+        work.result()
+
+        work = queue_of(other, results=600).start("queue.work", concurrency=1, timeout=600)
+        work.next().answer(value="in time")
+        assert jobs("queue.result", id=job, wait=600) == {"value": "in time"}
+        work.stop()
+    assert reading.counter(api, "effects") == 0
+
+
+def test_a_handler_sees_that_its_worker_is_stopping(db, api):
+    jobs = queue_of(db)
+    jobs("queue.push", value="x")
+    work = jobs.start("queue.work", concurrency=1)
+    job = work.next()
+    assert not job.stopping.is_set()
+    work.start("stop")
+    assert job.stopping.wait(PATIENCE) and not job.lost.is_set()
+    job.answer(calls=EFFECT)
+    work.result()
+    assert reading.counter(api, "effects") == 1
+
+
+def test_each_group_gets_the_events_of_all_languages_while_it_is_away(everyone, proxy):
+    topics = ["orders.*", "stock"]
+    groups = [queue_of(db, name=f"group{n}", topics=topics) for n, db in enumerate(everyone)]
+    for group in groups:
+        assert group("queue.pop") is None  # the first use creates it
+    events = []
+    for db in everyone:
+        proxy.on(has("/events"), drop_answer)
+        events += [{"topic": "orders.new", "data": {"é": [1]}}, {"topic": "stock", "base64": "/w=="}]
+        db("publish", **events[-2])
+        db("tx", calls=[{"op": "publish", **events[-1]}])
+        db("publish", topic="stocks", data=0)
+    for db, group in zip(everyone, groups, strict=True):
+        assert db("queues", prefix="group")[0]["topics"] == topics
+        assert group("queue.length")["ready"] == len(events)
+        work = group.start("queue.work", concurrency=1, events=True)
+        for event in events:
+            job = work.next()
+            assert job.event == event
+            job.answer()
+        work.stop()
+    queue_of(everyone[0], name="group0", topics=[])("queue.pop")
+    assert not everyone[0]("queues", prefix="group0")[0].get("topics")
+
+
+def test_below_level_4_no_option_reaches_a_node_that_would_ignore_it(connect, proxy):
+    proxy.change_answer = at_level_3
+    db = connect(timeout=2)
+    jobs = queue_of(db, dead="dead", results=600)
+    ids = [jobs("queue.push", value="x", priority=0) for _ in range(2)]
+    done, held = jobs.open("queue.pop"), jobs.open("queue.pop")
+    done("job.ack", result="results need no level")
+    assert jobs("queue.result", id=ids[0]) == {"value": "results need no level"}
+
+    writes = len(proxy.seen(is_write))
+    for call in [
+        jobs.start("queue.push", value="x", priority=1),
+        jobs.start("queue.push", value="x", unique="x"),
+        db.start("tx", calls=[{"op": "push", "queue": jobs, "value": "x", "priority": -1}]),
+        db.start("tx", calls=[{"op": "move", "queue": jobs, "to": "jobs", "ids": ids}]),
+        jobs.start("queue.now", ids=ids),
+        queue_of(db, name="group", topics=["t"]).start("queue.push", value="x"),
+        held.start("job.fail", error="why"),
+    ]:
+        call.error("UpgradePending", "Unavailable")
+    assert not [one for one in proxy.seen(is_write)[writes:] if one.call != "/queue/extend"]
+
+    proxy.change_answer = lambda request, answer: answer  # the upgrade is done
+    assert jobs("queue.now", ids=ids) == 1
