@@ -5,13 +5,17 @@ import sys
 import insi
 
 db = insi.connect()  # INSI_ENDPOINT, INSI_API_KEY
-invoices = db.queue("invoices", lease=30, max_attempts=5, dead="invoices.dead")
+invoices = db.queue(
+    "invoices", lease=30, max_attempts=5, dead="invoices.dead", topics=["orders.new"]
+)
+reports = db.queue("reports", lease=30)
 
 
 def order(number: str, quantity: int) -> int:
+    invoices.create()  # from now on, each event of its topics becomes a job
     tx = db.tx().create(f"order:{number}", str(quantity)).take("stock", quantity)
     try:
-        tx.push(invoices, number).publish("orders.new", {"id": number}).commit()  # all or nothing
+        tx.publish("orders.new", {"id": number}).commit()  # all or nothing
     except insi.Conflict as refusal:
         print("sold out" if isinstance(refusal, insi.Insufficient) else f"order {number} exists")
         return 1
@@ -23,16 +27,19 @@ def serve() -> None:
     config = db.mirror("cfg/")  # a mapping that stays current
 
     def bill(job: insi.Job) -> None:
-        if ordered := db.get(f"order:{job.text}"):
+        number = job.event.data["id"]
+        if ordered := db.get(f"order:{number}"):
             total = int(ordered.value) * int(config.get("cfg/price", "10"))
-            job.tx.set(f"invoice:{job.text}", str(total)).add("revenue", total)  # exactly once
+            job.tx.set(f"invoice:{number}", str(total)).add("revenue", total)  # exactly once
 
-    def report() -> None:
+    def report(job: insi.Job) -> None:
         print(f"revenue: {db.counter('revenue').get()}", flush=True)
 
+    invoices.create()
     print("open", flush=True)
-    db.every("report", 5, report)  # on one of all machines that serve
-    invoices.work(bill, concurrency=8)  # until SIGINT or SIGTERM
+    reports.schedule("report", "* * * * *", "revenue")  # one job a minute, however many shops serve
+    reports.worker(report)
+    invoices.work(bill, concurrency=8)  # until SIGINT or SIGTERM, which stop all three
 
 
 with db:
