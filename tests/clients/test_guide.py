@@ -10,7 +10,6 @@ import re
 import shlex
 import signal
 import sqlite3
-import time
 
 import pytest
 from test_python import PYTHON
@@ -77,7 +76,7 @@ def shell(shared, token, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_the_readme_installs_the_library_and_runs_the_shop(shell, tmp_path):
+def test_the_readme_installs_the_library_and_runs_the_shop(shell, api, tmp_path):
     *_, shop = scripts("../README.md")
     assert shop.splitlines(keepends=True)[0] in scripts("guide/start.md")
     for name in ("clients", "examples"):
@@ -87,9 +86,12 @@ def test_the_readme_installs_the_library_and_runs_the_shop(shell, tmp_path):
 
     def has_billed():
         assert process.poll() is None
-        return "revenue: 20" in lines(output)
+        return counter(api, "revenue") == 20
 
-    until(has_billed, "the shop reports its revenue", 500, 0.1)
+    until(has_billed, "the shop bills the order", 500, 0.1)
+    api.queue_new("reports")
+    api.push("reports", "revenue")  # as the schedule would at the next full minute
+    until(lambda: "revenue: 20" in lines(output), "the shop reports its revenue", 30, 0.1)
     assert "5 in stock\norder 9 accepted\nopen\n" in output.read_text()
 
 
@@ -156,6 +158,11 @@ print([refusal(lambda: visitor.subscribe(topic)) for topic in ("orders/*", "publ
 # ---- jobs
 
 
+def job_example(text):
+    (example,) = (example for example in examples("jobs") if text in example)
+    return example
+
+
 def writer_of(pipe):
     """An end to write to, as soon as somebody reads from the named pipe."""
     with contextlib.suppress(OSError):
@@ -190,54 +197,51 @@ def test_a_pool_that_is_killed_loses_no_job(shell, api, tmp_path):
     assert api.pop("sums.dead").json["value"] == "missing.txt"
 
 
-def test_a_job_is_queued_only_once(shell, api, tmp_path):
-    request, work, give_up = examples("jobs")[2:5]
-    request = replaced(request, "max_attempts=5", "max_attempts=1")
-    update_index = "def update_index(product): open(product).close()"
-
-    def requests(*products):
-        return shell.run(python(request, f"print(*map(request_update, {products}))")).split()
-
-    def await_dead_letter():
-        until(lambda: lengths(api, "index") == (0, 0, 0), "the jobs have run", 30, 0.05)
-        assert [item["value"] for item in api.all_items("index.dead")] == ["missing"]
-
-    (tmp_path / "apple").touch()
-    assert requests("apple", "apple", "missing") == ["True", "False", "True"]
-    assert lengths(api, "index") == (2, 0, 0)
-    shell.start(python(request, update_index, work))
-    await_dead_letter()
-    assert requests("apple", "missing") == ["True", "False"]
-    assert shell.run("insic queue retry index.dead") == "OK (1 job moved)\n"
-    await_dead_letter()
-    shell.run(python(give_up))
-    assert lengths(api, "index.dead") == (0, 0, 0)
-    assert requests("missing") == ["True"]
+def test_priorities_names_and_delays(shell, api):
+    shell.run(python(*map(job_example, ("priority=", "unique=", "reminders.now"))))
+    assert [item["value"] for item in api.all_items("sums")] == ["contract.pdf", "archive.tar"]
+    assert (sum(lengths(api, "index")), lengths(api, "reminders")) == (1, (1, 0, 0))
 
 
-def test_jobs_at_their_times(shell, api):
-    *_, every, _, _, at = examples("jobs")
-    shell.run(python(at))
-    assert lengths(api, "sums") == (0, 0, 1)
-    shell.start(python(every))
-    until(lambda: lengths(api, "sums")[0], "the task has run", 30, 0.05)
-    assert int(api.get("last-report").data) % 3_600_000 == 0
+def test_a_result(shell):
+    shell.start(python(job_example("results=")))
+    assert shell.run(python(job_example(".result("))) == "6\n"
 
 
-def test_a_job_that_is_never_acknowledged_repeats(shell, api, tmp_path):
-    *_, push, clean, _ = examples("jobs")
-    uploads = tmp_path / "uploads"
-    uploads.mkdir()
-    (uploads / "new").touch()
-    shell.run(python(push))
-    for _ in range(2):
-        shell.start(python(replaced(clean, "delay=3600", "delay=0.5")))
-    for file in (uploads / "first", uploads / "second"):
-        file.touch()
-        os.utime(file, (time.time() - 7200,) * 2)
-        until(lambda file=file: not file.exists(), f"{file.name} is cleaned up", 60, 0.05)
-    assert (uploads / "new").exists()
-    assert sum(lengths(api, "clean")) == 1
+def test_a_job_is_postponed_or_fails_for_good(shell, api):
+    pushes = "for status in (429, 404, 200): db.queue('sync').push(str(status))"
+    shell.run(python(pushes))
+    shell.start(python("call_api = int", job_example("postpone(")))
+    until(lambda: lengths(api, "sync") == (0, 0, 1), "one job is left", 30, 0.05)
+    (letter,) = api.all_items("sync.dead")
+    assert (letter["value"], letter["error"]) == ("404", "no such user")
+
+
+def test_a_consumer_group(shell, api):
+    shell.start(python(job_example("topics=")))
+    until(lambda: api.queue_length("statistics").status == 200, "the group exists", 30, 0.05)
+    shell.run(python(job_example("db.publish(")))
+    until(lambda: counter(api, "sold") == 2, "the order is counted", 30, 0.05)
+
+
+def test_jobs_at_regular_times(shell, api, tmp_path):
+    expect(api.set("reports/schedule/nightly", "0"), 200)
+    shell.start(python(job_example(".schedule(")) + " >reported")
+    shell.start(python(job_example(".every(")) + " >checked")
+    until(lambda: lines(tmp_path / "reported") == ["a report on all"], "a report", 30, 0.05)
+    until(lambda: lines(tmp_path / "checked"), "the task has run", 30, 0.05)
+    assert int(api.get("last-check").data) % 10_000 == 0
+
+
+def test_several_queues_stop_together(shell, api, tmp_path):
+    for queue in ("bulk", "urgent"):
+        api.queue_new(queue)
+        api.push(queue, "x")
+    program = shell.start(python(job_example(".worker(")) + " >done")
+    until(lambda: lengths(api, "bulk") == lengths(api, "urgent") == (0, 0, 0), "done", 30, 0.05)
+    program.terminate()
+    assert program.wait(30) == 0
+    assert all(word in (tmp_path / "done").read_text() for word in ("bulk:", "urgent:"))
 
 
 # ---- locks
