@@ -1,12 +1,10 @@
 package insi
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"sync"
@@ -46,7 +44,7 @@ type rider struct {
 	hasLeft bool  // guarded by the lane
 	trip    *trip // guarded by the lane; nil before the departure
 
-	body      []byte
+	response  response
 	delivered bool
 	err       error
 }
@@ -110,7 +108,7 @@ func (c *Client) travel(ctx context.Context, r *request, slot *slot, node *uint6
 		r.isLone = errors.Is(me.err, ErrOutcomeUnknown) // its result may be too large for a pipeline
 		return me.delivered, me.err
 	}
-	return true, accept(&response{Response: &http.Response{Body: io.NopCloser(bytes.NewReader(me.body))}})
+	return true, accept(&me.response)
 }
 
 // abandon takes a call out of its lane or its trip. The last one to leave ends the request.
@@ -219,8 +217,7 @@ func (c *Client) sendTrip(t *trip) (data []byte, delivered bool, err error) {
 	r := &request{method: http.MethodPost, path: "/pipeline", body: append(t.body, "]}"...),
 		effect: first.effect, isStrict: first.isStrict}
 	delivered, err = c.attempt(t.ctx, r, nil, t.node, c.timeout, func(resp *response) (err error) {
-		defer resp.Body.Close()
-		data, err = io.ReadAll(resp.Body)
+		data, err = resp.read()
 		return err
 	})
 	if refusal, ok := err.(*Error); ok && !refusal.isTemporary() {
@@ -260,7 +257,7 @@ func (t *trip) distribute(data []byte, delivered bool, err error) {
 		} else if err != nil {
 			one.finish(delivered, err)
 		} else if result := answer.Results[i]; result.Status/100 == 2 {
-			one.body = result.Body
+			one.response.data = result.Body
 			one.finish(true, nil)
 		} else if result.Status == http.StatusRequestEntityTooLarge && one.request.effect == reads {
 			one.finish(false, errAlone) // the reads before it have filled the response

@@ -76,6 +76,16 @@ type response struct {
 	body *watchedBody
 	node uint64    // Client.moves at the time
 	sent time.Time // when this attempt began
+	data []byte    // instead of all that, if it came in a pipeline
+}
+
+// read returns the whole body, and closes it.
+func (r *response) read() ([]byte, error) {
+	if r.Response == nil {
+		return r.data, nil
+	}
+	defer r.Body.Close()
+	return io.ReadAll(r.Body)
 }
 
 // send tries a request at one node after the other, until it has a result or the time is over.
@@ -221,7 +231,7 @@ func (c *Client) attempt(ctx context.Context, r *request, slot *slot, node uint6
 				return false, &Error{Code: ErrUpgradePending, Message: message, Call: -1, Path: path,
 					Status: http.StatusServiceUnavailable}
 			}
-			if err = accept(&response{resp, body, node, sent}); err == nil {
+			if err = accept(&response{resp, body, node, sent, nil}); err == nil {
 				return true, nil
 			}
 		} else {

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"iter"
 	"log/slog"
 	"maps"
@@ -171,9 +170,8 @@ func (it *item) number() (int64, error) {
 func (c *Client) do(ctx context.Context, r *request, result any) (sent time.Time, err error) {
 	var data []byte
 	err = c.send(ctx, r, func(resp *response) (err error) {
-		defer resp.Body.Close()
 		sent = resp.sent
-		data, err = io.ReadAll(resp.Body)
+		data, err = resp.read()
 		return err
 	})
 	if err != nil || result == nil {
