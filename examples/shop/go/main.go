@@ -13,12 +13,16 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/netresearch/go-cron"
 	"insi.internal/insi"
 )
 
 var (
 	db       = must(insi.Connect())
-	invoices = db.Queue("invoices", insi.WithLease(30*time.Second), insi.WithMaxAttempts(5), insi.WithDead("invoices.dead"))
+	invoices = db.Queue("invoices", insi.WithTopics("orders.new"), // each such event becomes a job
+		insi.WithLease(30*time.Second), insi.WithMaxAttempts(5), insi.WithDead("invoices.dead"))
+	reports = db.Queue("reports", insi.WithLease(30*time.Second))
+	parser  = cron.NewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.DowOrDom)
 )
 
 func main() {
@@ -38,8 +42,9 @@ func main() {
 }
 
 func order(ctx context.Context, id, quantity string) {
+	check(invoices.Create(ctx)) // the group gets only the events that follow
 	_, err := db.Tx().Create("order:"+id, []byte(quantity)).Take("stock", must(number(quantity))).
-		PushTo(invoices, []byte(id), 0).Publish("orders.new", map[string]string{"id": id}).Commit(ctx)
+		Publish("orders.new", map[string]string{"id": id}).Commit(ctx)
 	switch {
 	case errors.Is(err, insi.ErrInsufficient):
 		fmt.Println("sold out")
@@ -55,8 +60,10 @@ func order(ctx context.Context, id, quantity string) {
 func serve(ctx context.Context) {
 	config := must(db.Mirror(ctx, "cfg/"))
 	fmt.Println("open")
+	everyMinute := must(insi.Cron("* * * * *", "", parser.Parse))
+	go func() { check(reports.Schedule(ctx, "report", everyMinute, []byte("revenue"), insi.PushOptions{})) }()
 	go func() {
-		check(db.Every(ctx, "report", 5*time.Second, func(ctx context.Context) error {
+		check(reports.Work(ctx, 1, func(ctx context.Context, job *insi.Job) error {
 			revenue, err := db.Counter("revenue").Get(ctx)
 			if err == nil {
 				fmt.Println("revenue:", revenue)
@@ -65,12 +72,16 @@ func serve(ctx context.Context) {
 		}))
 	}()
 	check(invoices.Work(ctx, 8, func(ctx context.Context, job *insi.Job) error {
-		order, err := db.Get(ctx, "order:"+job.Text())
+		var placed struct{ ID string }
+		if event, err := job.Event(); err != nil || event.Decode(&placed) != nil {
+			return job.Fail(ctx, errors.New("not an order")) // another attempt would not help
+		}
+		order, err := db.Get(ctx, "order:"+placed.ID)
 		setting, _ := config.Get("cfg/price")
 		quantity, badQuantity := number(order.Text())
 		price, badPrice := number(cmp.Or(setting.Text(), "10"))
 		total := quantity * price
-		job.Tx.Set("invoice:"+job.Text(), fmt.Append(nil, total)).Add("revenue", total)
+		job.Tx.Set("invoice:"+placed.ID, fmt.Append(nil, total)).Add("revenue", total)
 		return cmp.Or(err, badQuantity, badPrice) // nil commits job.Tx with the ack
 	}))
 }

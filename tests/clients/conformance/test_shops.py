@@ -50,19 +50,22 @@ def wait_revenue(api, total):
 @pytest.mark.parametrize("shop", SHOPS)
 def test_a_shop_sells_bills_and_reports(start, api, proxy, shop):
     assert outcome(start(shop, "restock", 5)) == (0, "5 in stock")
-    proxy.on(has("/queue/push"), drop_answer)
+    proxy.on(has("/events"), drop_answer)
     assert outcome(start(shop, "order", 9, 2)) == (0, "order 9 accepted")
     assert outcome(start(shop, "order", 9, 2)) == (1, "order 9 exists")
     assert outcome(start(shop, "order", 10, 4)) == (1, "sold out")
 
     proxy.on(has("/queue/ack"), drop_answer)
+    expect(api.set("reports/schedule/report", "0"), 200)  # so the shop makes up a report at once
     serving = start(shop, "serve")
     wait_line(serving, "open")
+    assert serving.stdout.readline() in ("revenue: 0\n", "revenue: 20\n")
     wait_revenue(api, 20)
     expect(api.set("cfg/price", "7"), 200)
     until(lambda: b"cfg/price" in b"".join(proxy.pieces), "the shop is told the price", PATIENCE)
     assert outcome(start(shop, "order", 10, 3)) == (0, "order 10 accepted")
     wait_revenue(api, 41)
+    expect(api.post("/queue/push", {"key": "reports", "value": "revenue"}), 200)
     wait_line(serving, "revenue: 41")
     serving.send_signal(signal.SIGTERM)
     assert serving.wait(PATIENCE) == 0
@@ -77,7 +80,8 @@ def test_all_shops_sell_one_stock(start, api, proxy):
     servers = [start(shop, "serve") for shop in SHOPS]
     for serving in servers:
         wait_line(serving, "open")
-    proxy.wait_for(has("/queue/pop"), len(SHOPS))  # a shop in Python handles signals from then on
+    # A shop in Python handles signals once it works on the invoices.
+    proxy.wait_for(lambda one: one.has("/queue/pop") and b"invoices" in one.body, len(SHOPS))
     stock = 2 * len(SHOPS) - 1
     expect(api.atomic_add("stock", stock), 200)
     orders = [start(shop, "order", number, 1) for number, shop in enumerate(SHOPS * 2)]
