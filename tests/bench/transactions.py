@@ -10,11 +10,14 @@ ratio is the median of the ratios within the turns. work.lua has the requests. T
     batch    ten SETs as a transaction, next to /batchset of the same keys
     latency  a transaction over two workers, next to a SET, at one connection
     speed    transactions a second at 64 connections, on three nodes
-    plain    SETs, next to those of another build; only with --against
+    groups   a publish into ten consumer groups, next to a transaction of ten pushes; a plain
+             publish beside 100 groups, next to one in a scope without groups
+    plain    SETs and publishes, next to those of another build; only with --against
 """
 
 import argparse
 import contextlib
+import itertools
 import os
 import statistics
 import sys
@@ -22,8 +25,10 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "system"))
 
 from bench import TURNS, Table, fill, load  # noqa: E402
-from harness import binaries  # noqa: E402
+from harness import binaries, quotas  # noqa: E402
+from harness.client import expect  # noqa: E402
 from harness.cluster import Cluster  # noqa: E402
+from harness.wait import until  # noqa: E402
 
 CONNECTIONS = 64
 SIZES = ((1, "one node"), (3, "three nodes"))
@@ -33,6 +38,10 @@ SPEEDS = (  # what, call, the target
     ("over two workers, in turn with SETs", "mixed", ""),
     ("over two workers, one part refused", "refused", ""),
 )
+GROUPS = {  # ten take the topic "grouped", and the others have topics that resemble "plain"
+    f"group{n}": ["grouped"] if n <= 10 else [f"{'plain'[: i % 6]}.{n}.{i}*" for i in range(16)]
+    for n in range(1, 101)
+}
 
 
 @contextlib.contextmanager
@@ -42,9 +51,24 @@ def serving(options, count, insid=binaries.INSID):
     for node in cluster.nodes:
         node.insid = insid
 
-    def prepare(call, connections):
-        port, arguments = cluster.wait_leader().http_port, ["insi", call, client.token]
-        return lambda: load(port, arguments, connections, options.seconds, call == "refused")
+    def prepare(call, connections, groups=None):
+        port = cluster.wait_leader().http_port
+
+        def run(token=client.token):
+            return load(port, ["insi", call, token], connections, options.seconds, call == "refused")
+
+        def run_with_groups():
+            """Removes the jobs afterwards, so that they do not disturb the next run."""
+            with contextlib.closing(cluster.tenant("groups")) as owner:
+                for queue, topics in groups.items():
+                    expect(owner.queue_new(queue, topics=topics), 200)
+                result = run(owner.token)
+                for queue in groups:
+                    expect(owner.queue_delete(queue), 200)
+                until(lambda: quotas.use(owner, "queue_bytes") == 0, "jobs are removed", 120, 0.1)
+            return result
+
+        return run_with_groups if groups else run
 
     try:
         cluster.start().wait_voters()
@@ -100,13 +124,28 @@ def measure_speed(table, options):
         add_comparison(table, f"transaction {what}", rates, base, "/s", target)
 
 
+def measure_groups(table, options):
+    def measure(what, other, *loads):
+        base, rates = take_turns(options, "rate", *loads)
+        table.add(f"{other}, {size}, {connections} at a time", statistics.median(base), "/s")
+        add_comparison(table, what, rates, base, "/s", target_ratio=">= 1")
+
+    for count, size in SIZES:
+        with serving(options, count) as prepare:
+            for connections in (1, CONNECTIONS):
+                loads = [prepare(call, connections, GROUPS) for call in ("pushes", "publish-grouped")]
+                measure("publish into ten groups", "transaction of ten pushes", *loads)
+                loads = prepare("publish", connections), prepare("publish", connections, GROUPS)
+                measure("beside 100 other groups", "plain publish", *loads)
+
+
 def measure_plain(table, options):
     for count, size in SIZES:
         with serving(options, count, options.against) as theirs, serving(options, count) as ours:
-            for connections, many in ((1, "connection"), (CONNECTIONS, "connections")):
-                loads = theirs("set", connections), ours("set", connections)
+            for call, connections in itertools.product(("set", "publish"), (1, CONNECTIONS)):
+                loads = theirs(call, connections), ours(call, connections)
                 base, rates = take_turns(options, "rate", *loads)
-                what = f"SET of the other build, {size}, {connections} {many}"
+                what = f"{call} of the other build, {size}, {connections} at a time"
                 table.add(what, statistics.median(base), "/s")
                 add_comparison(table, "of this build", rates, base, "/s", target_ratio="~ 1")
 
@@ -115,6 +154,7 @@ PARTS = {
     "batch": measure_batch,
     "latency": measure_latency,
     "speed": measure_speed,
+    "groups": measure_groups,
     "plain": measure_plain,
 }
 

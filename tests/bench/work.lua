@@ -4,8 +4,8 @@
 --
 -- call: get, set, cache/get, cache/set, atomic/add, or queue: a push and a pop in turn, of one queue.
 -- job: a push, a pop and an ack in turn, of that queue, which must have a lease.
--- Also batchget of 100 keys, batchset, the transactions below, or mixed: two-workers and a set
--- in turn.
+-- Also batchget of 100 keys, batchset, the transactions and publishes below, or mixed: two-workers
+-- and a set in turn.
 -- Keys are chosen at random from KEYS; values are 64 bytes unless told. etcd takes the same keys and values in
 -- base64 over its HTTP/JSON gateway.
 
@@ -44,12 +44,13 @@ local SET = '{"call":"/set","key":"$key","value":"$value"}'
 local CACHE_SET = '{"call":"/cache/set","key":"$key","value":"$value","ttl":600}'
 local PUBLISH = '{"call":"/events","topic":"bench","data":"$value"}'
 local FAILING = '{"call":"/cache/cas","key":"$key","old_value":"never","new_value":"$value"}'
+local PUSH = '{"call":"/queue/push","key":"group$n","value":"$value"}'
 
--- Repeats an item BATCH times, each with a key of its own.
+-- Repeats an item BATCH times, each with a key or number of its own.
 local function batch(item)
     local items = {}
     for n = 1, BATCH do
-        items[n] = item:gsub("%$key", "$key." .. n)
+        items[n] = item:gsub("%$key", "$key." .. n):gsub("%$n", n)
     end
     return table.concat(items, ",")
 end
@@ -64,6 +65,9 @@ local combined = {
     ["two-workers"] = transaction(SET, CACHE_SET),
     ["three-workers"] = transaction(SET, CACHE_SET, PUBLISH),
     ["refused"] = transaction(SET, FAILING),
+    ["pushes"] = transaction(batch(PUSH)),
+    ["publish"] = {path = "events", body = '{"topic":"plain","data":"$value"}'},
+    ["publish-grouped"] = {path = "events", body = '{"topic":"grouped","data":"$value"}'},
 }
 
 local function random_key()

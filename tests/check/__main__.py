@@ -2,7 +2,7 @@
 
 import sys
 
-from . import deadlines, job_accounts, linear, witness
+from . import deadlines, group_jobs, job_accounts, job_options, linear, witness
 from .history import FAIL, OK, UNKNOWN, History
 
 SLACK = 2.0  # seconds that a deadline may be off by
@@ -15,7 +15,8 @@ def main(paths):
         counts = ", ".join(f"{history.count(outcome)} {outcome}" for outcome in (OK, FAIL, UNKNOWN))
         print(f"{path}: {counts}")
         found = witness.problems(history) + deadlines.problems(history, SLACK)
-        for problem in found + job_accounts.problems(history):
+        found += job_accounts.problems(history) or job_options.problems(history)
+        for problem in found + group_jobs.problems(history):
             bad += 1
             print(problem)
         for (space, key), verdict in linear.check(history).items():

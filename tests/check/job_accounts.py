@@ -9,6 +9,7 @@ Each push has a value of its own. An item is a dictionary with `job` and `value`
 
     call     arguments         result
     push     queue, value      its job
+    merge    queue, value      the job that had its name (job_options.py); it adds none
     pop      queue             the items that it has leased
     ack      queue, jobs
     nack     queue, jobs
@@ -169,6 +170,10 @@ class _Accounts:
 
     def push(self, operation: Operation) -> None:
         self.put(operation.arguments["value"], {operation.arguments["queue"]}, operation)
+
+    def merge(self, operation: Operation) -> None:
+        if operation.result in self.values:
+            self.expect(self.values[operation.result], {operation.arguments["queue"]})
 
     def pop(self, operation: Operation) -> None:
         queue = operation.arguments["queue"]

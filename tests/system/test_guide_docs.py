@@ -100,5 +100,5 @@ def test_a_subscriber_gets_retained_events(shell):
 
 
 def test_curl_shows_why_a_websocket_is_refused(shell):
-    printed = shell.run("INSI_API_KEY=wrong\n" + scripts("guide/events.md")[1])
+    printed = shell.run("INSI_API_KEY=wrong\n" + scripts("guide/events.md")[2])
     assert re.match(r"HTTP/1.1 40[13] ", printed) and "error_type" in printed

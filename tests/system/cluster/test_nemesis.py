@@ -13,6 +13,7 @@ from harness import disk, seeds
 from harness.bank import Bank
 from harness.cache_load import CacheLoad
 from harness.client import expect
+from harness.group_load import GroupLoad
 from harness.job_load import JobLoad
 from harness.nemesis import Nemesis
 from harness.network import Unavailable
@@ -59,18 +60,21 @@ def wait_for_room(client):
 
 def run_round(cluster, nemesis, end):
     token = cluster.create_key("cache")
+    groups = GroupLoad(cluster, steady=nemesis.chance.random() < 0.5)
     with Workload(cluster) as work, Bank(cluster) as bank, Revocations(cluster) as keys:
-        with JobLoad(cluster) as jobs, CacheLoad(cluster.nodes, token, 3) as cache:
-            nemesis.full_tmpfs_everywhere(work, bank, jobs, cache, keys)
+        with JobLoad(cluster) as jobs, groups, CacheLoad(cluster.nodes, token, 3) as cache:
+            nemesis.full_tmpfs_everywhere(work, bank, jobs, groups, cache, keys)
             while time.monotonic() < end:
-                nemesis.step(work, bank, jobs, cache, keys)
+                nemesis.step(work, bank, jobs, groups, cache, keys)
     wait_for_room(cluster.nodes[0].client(token))
     keys.check()
     bank.check()
     jobs.check()
+    groups.check()
     work.check()
     root = cluster.nodes[0].root()
     expect(root.delete_key(token), 200)  # the next bank needs room for its queue
+    expect(root.delete_key(groups.token), 200)
     root.close()
 
 

@@ -1,12 +1,13 @@
 """A workload of jobs that are pushed, leased, moved, retried, removed and purged, in queues that
-are paused now and then. check/job_accounts.py accounts for every one of them.
+are paused now and then. check/job_accounts.py accounts for every one of them, and
+check/job_options.py judges their priorities and unique names.
 
 At each node one client writes, and another one lists jobs."""
 
 import collections
 from contextlib import closing
 
-from check import job_accounts
+from check import job_accounts, job_options
 from check.history import FAIL, OK, UNKNOWN, History
 from check.job_accounts import DEAD, QUEUES, SPARE, WORK
 from check.models import EMPTY, LOST, MISSING
@@ -18,6 +19,8 @@ from .workload import Caller, Workload
 
 LEASE = 0.3  # seconds
 WAIT = 0.05  # seconds
+PRIORITIES = [{}, {}, {"priority": -9}, {"priority": 4}]
+NAMES = [{}, {}, {"unique": "a"}, {"unique": "b"}]
 OPENING = [
     {"call": "/queue/new", "key": DEAD},
     {"call": "/queue/new", "key": WORK, "lease": LEASE, "max_attempts": 2, "dead": DEAD},
@@ -66,6 +69,8 @@ class JobCaller(Caller):
         calls, name = self.group.job_calls, f"{self.number}.{self.turn}"
         choice = calls.read(self.chance) if self.only_reads else calls.write(self.chance, name)
         call, arguments = choice
+        if call == "jobs/push":
+            arguments |= self.chance.choice(PRIORITIES) | self.chance.choice(NAMES)
         if "jobs" in arguments or call == "jobs/push":
             self.key = self.chance.choice([name, None])
         else:
@@ -92,7 +97,9 @@ class JobCaller(Caller):
             shown = result(kind, answer.json)
             index = shown[0]["index"] if kind == "pop" else answer.json.get("index")
             History.end(operation, OK, shown, index)
-            if kind in ("push", "pop", "items"):
+            if answer.json.get("existed"):
+                operation.call = "jobs/merge"
+            elif kind in ("push", "pop", "items"):
                 items = [{"job": shown}] if kind == "push" else shown
                 self.group.job_calls.learn(arguments["queue"], items)
         elif answer.error_type in REFUSED:
@@ -139,7 +146,8 @@ class JobLoad(Workload):
             return is_ready and readings[-1] == readings[-2]
 
         def ready(queue):
-            return [{"job": one["job"], "value": one["value"]} for one in client.all_items(queue)]
+            lasting = ("job", "value", "priority")
+            return [{n: one[n] for n in lasting if n in one} for one in client.all_items(queue)]
 
         operation = self.history.begin("reader", "jobs/stock", "jobs", node.id)
         with closing(node.client(self.token)) as client:
@@ -147,4 +155,5 @@ class JobLoad(Workload):
         History.end(operation, OK, readings[-1])
 
     def problems(self, nodes):
-        return job_accounts.problems(self.history) + super().problems(nodes)
+        found = job_accounts.problems(self.history) or job_options.problems(self.history)
+        return found + super().problems(nodes)
