@@ -22,7 +22,7 @@ var (
 	invoices = db.Queue("invoices", insi.WithTopics("orders.new"), // each such event becomes a job
 		insi.WithLease(30*time.Second), insi.WithMaxAttempts(5), insi.WithDead("invoices.dead"))
 	reports = db.Queue("reports", insi.WithLease(30*time.Second))
-	parser  = cron.NewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.DowOrDom)
+	parser  = cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.DowOrDom)
 )
 
 func main() {

@@ -112,7 +112,7 @@ var wallClock func() time.Time
 
 var clockShift atomic.Int64
 
-var parseCron = cron.NewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.DowOrDom).Parse
+var parseCron = cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.DowOrDom).Parse
 
 func main() {
 	wallClock = func() time.Time { return time.Now().Add(time.Duration(clockShift.Load())) }
