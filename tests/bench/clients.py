@@ -71,8 +71,10 @@ class Run:
 
 def sized(run, seconds):
     """run(count), with the count that takes about this long. A short run is slowed by its start,
-    so a second one refines the estimate."""
-    rate = run(max(TRIAL, int(run(TRIAL).rate * seconds / 4))).rate
+    so longer ones refine the estimate."""
+    count = TRIAL
+    while count / (rate := run(count).rate) < seconds / 4:
+        count = int(rate * seconds / 2)
     return functools.partial(run, max(TRIAL, int(rate * seconds)))
 
 
@@ -135,7 +137,9 @@ def measure_peers(options):
         print(f"Three nodes each: etcd {version('etcd')}, NATS {version('nats-server')}")
         print("Reads of NATS may be stale.")
         if not nats.syncs:
-            print("THIS NATS CANNOT SYNC EACH WRITE, unlike the others. Name 2.10 or later in PEERS.")
+            print(
+                "THIS NATS CANNOT SYNC EACH WRITE, unlike the others. Name 2.10 or later in PEERS."
+            )
         endpoints = {
             "insi": ours,
             "etcd": [f"http://127.0.0.1:{port}" for port in etcd.client_ports],

@@ -77,8 +77,10 @@ class JetStream:
     def start(self):
         self.syncs = tuple(map(int, version("nats-server").split("."))) >= (2, 10)
         self.ports = Ports()
-        self.folder = tempfile.mkdtemp(prefix="insi-bench-nats-", dir=os.environ.get("INSI_TEST_TMP"))
-        self.client_ports, routes, monitors = ([self.ports.take() for _ in range(3)] for _ in range(3))
+        scratch = os.environ.get("INSI_TEST_TMP")
+        self.folder = tempfile.mkdtemp(prefix="insi-bench-nats-", dir=scratch)
+        ports = [self.ports.take() for _ in range(9)]
+        self.client_ports, routes, monitors = ports[:3], ports[3:6], ports[6:]
         self.processes = []
         for number, port in enumerate(self.client_ports):
             settings = {
