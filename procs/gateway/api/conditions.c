@@ -13,27 +13,9 @@
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/request/params.h"
+#include "procs/gateway/request/unknown_fields.h"
 
 #define CONDITIONS_NUMBER_BYTES sizeof("-9223372036854775808")
-
-/* known ends with NULL. hint follows the name of any other field in the refusal. */
-static bool conditions_has_only(struct request *request, const char *const *known, const char *hint)
-{
-    const struct json_value *end = json_next(request->call);
-    for (const struct json_value *name = json_first(request->call); name < end;
-         name = json_next(json_next(name))) {
-        const char *const *match = known;
-        while (*match != NULL && !slice_equal(name->text, slice_text(*match)))
-            match++;
-        if (*match != NULL)
-            continue;
-        request_refuse_about(request, REPLY_BAD_REQUEST, "unknown field '",
-                             name->text.len <= LIMIT_KEY_BYTES ? name->text : slice_text("..."),
-                             hint);
-        return false;
-    }
-    return true;
-}
 
 /* ---- keys ---- */
 
@@ -97,8 +79,9 @@ void call_check_key(struct request *request)
     static const char *const known[] = {"call",  "key",      "of",    "exists",
                                         "value", "encoding", "index", NULL};
     struct command command;
-    if (conditions_has_only(request, known,
-                            "': the check of a 'key' takes 'of', 'exists', 'value' and 'index'") &&
+    if (unknown_fields_check_only(
+            request, request->call, known,
+            "': the check of a 'key' takes 'of', 'exists', 'value' and 'index'") &&
         conditions_take_key(request, request->route, &command))
         write_propose(request, &command);
 }
@@ -123,7 +106,8 @@ void call_check_failed(struct request *request, const struct inflight_outcome *o
 void call_check_lock(struct request *request)
 {
     static const char *const known[] = {"call", "lock", "fence", NULL};
-    if (conditions_has_only(request, known, "': the check of a 'lock' takes only 'fence'"))
+    if (unknown_fields_check_only(request, request->call, known,
+                                  "': the check of a 'lock' takes only 'fence'"))
         write_call(request);
 }
 

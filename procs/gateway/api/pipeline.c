@@ -17,6 +17,7 @@
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/phases.h"
+#include "procs/gateway/request/unknown_fields.h"
 
 #define PIPELINE_CALL_DEPTH 3            /* {"do":[{ */
 #define PIPELINE_READ_BYTES (16u << 20)  /* of the answers to all reads */
@@ -110,31 +111,6 @@ static void pipeline_on_answered(void *arg, struct request *inner)
 
 /* ---- the start of a call ---- */
 
-/* Returns the first member of the object that has none of these names; NULL: there is none. */
-static const struct json_value *pipeline_find_unknown(const struct json_value *object,
-                                                      const char *const *names)
-{
-    for (const struct json_value *member = json_first(object); member < json_next(object);
-         member = json_next(json_next(member))) {
-        const char *const *name = names;
-        while (*name != NULL && !slice_equal(member->text, slice_text(*name)))
-            name++;
-        if (*name == NULL)
-            return member;
-    }
-    return NULL;
-}
-
-/* A misspelt key would be dropped, and a retry would then be applied twice. */
-static bool pipeline_check_fields(struct request *request, const struct json_value *object,
-                                  const char *const *names, const char *advice)
-{
-    const struct json_value *unknown = pipeline_find_unknown(object, names);
-    if (unknown != NULL)
-        request_refuse_about(request, REPLY_BAD_REQUEST, "unknown field '", unknown->text, advice);
-    return unknown == NULL;
-}
-
 static bool pipeline_take_header(const struct pipeline_call *call, struct request *inner,
                                  const char *field, const char *header)
 {
@@ -179,9 +155,9 @@ static bool pipeline_check_call(const struct pipeline_call *call, struct request
     else if (pipeline->lacks_step)
         request_refuse_shared(inner, METRICS_BOUND_LONG_REQUESTS,
                               "too many long requests are in progress");
-    else
-        return pipeline_check_fields(inner, call->object, names,
-                                     "': the fields of a call belong in its 'body'") &&
+    else /* if a misspelt key were dropped, a retry would be applied twice */
+        return unknown_fields_check_only(inner, call->object, names,
+                                         "': the fields of a call belong in its 'body'") &&
                pipeline_take_header(call, inner, "idempotency_key", IDEMPOTENCY_KEY_HEADER) &&
                pipeline_take_header(call, inner, "slot", IDEMPOTENCY_SLOT_HEADER);
     return false;
@@ -331,7 +307,8 @@ static const struct json_value *pipeline_parse(struct request *request)
             request_refuse_for_call(request, request, place);
         return NULL;
     }
-    return pipeline_check_fields(request, json_root(body), names, "': a pipeline takes only 'do'")
+    return unknown_fields_check_only(request, json_root(body), names,
+                                     "': a pipeline takes only 'do'")
                ? params_array(request, json_root(body), "do")
                : NULL;
 }

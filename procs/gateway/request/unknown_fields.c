@@ -322,6 +322,22 @@ bool unknown_fields_check_item(struct request *request, const struct json_value 
     return unknown_fields_check_each(request, item, unknown_fields_check_item_field);
 }
 
+bool unknown_fields_check_only(struct request *request, const struct json_value *object,
+                               const char *const *names, const char *advice)
+{
+    const struct json_value *end = json_next(object);
+    for (const struct json_value *name = json_first(object); name < end;
+         name = json_next(json_next(name))) {
+        if (unknown_fields_is_among(name->text, names))
+            continue;
+        request_refuse_about(request, REPLY_BAD_REQUEST, UNKNOWN_FIELDS_FIELD,
+                             name->text.len <= LIMIT_KEY_BYTES ? name->text : slice_text("..."),
+                             advice);
+        return false;
+    }
+    return true;
+}
+
 /* The optional parameter of this call that may be meant; NULL: none, or it has the right name. */
 static const char *unknown_fields_find_parameter(const struct route *route, struct slice name)
 {

@@ -36,6 +36,11 @@ bool unknown_fields_check_query(struct request *request);
  * selection in its query. */
 bool unknown_fields_check_transaction(struct request *call, const struct request *transaction);
 
+/* For an object in which no field may be ignored: refuses any that is not among `names`, which end
+ * with NULL. In the refusal, `advice` follows the name of the field and closes its quote. */
+bool unknown_fields_check_only(struct request *request, const struct json_value *object,
+                               const char *const *names, const char *advice);
+
 /* A new API key with an ignored field could do more than it should. So this also refuses other
  * words for its restrictions, and any unknown field beside one of them. */
 bool unknown_fields_check_new_key(struct request *request, const struct json_value *object);
