@@ -56,14 +56,14 @@ struct transaction {                             /* request->own */
     struct gather_buf lists[PROC_WORKER_COUNT];  /* of packed commands, by PROC_WORKER_SLOT */
     unsigned lengths[PROC_WORKER_COUNT];         /* of those lists, in commands */
     unsigned workers;                            /* that get a part, as PROC_WORKER_BIT */
-    unsigned silent_workers;
-    unsigned rated[RATE_CLASS_COUNT]; /* calls for each rate limit */
-    unsigned items;                   /* of all batches, lists of ids and pops */
-    bool writes;                      /* it has more than reads and checks */
-    bool is_one_write;                /* the client has sent the call alone */
-    size_t bytes;                     /* of the calls and their jobs */
-    bool has_companions;
-    uint64_t copied_bytes; /* an estimate */
+    unsigned silent_workers;                     /* those of them that get only companions */
+    unsigned rated[RATE_CLASS_COUNT];            /* calls for each rate limit */
+    unsigned items;                              /* of all batches, lists of ids and pops */
+    bool writes;                                 /* it has more than reads and checks */
+    bool is_one_write;                           /* the client has sent the call alone */
+    size_t bytes;                                /* of the calls and their jobs */
+    bool has_companions;                         /* so TRANSACTIONS_GROUPED_BYTES applies */
+    uint64_t copied_bytes;                       /* an estimate */
     struct copying *copying;
     unsigned calls, count; /* that are packed; count: of commands */
     unsigned answered;     /* commands before the companions */
