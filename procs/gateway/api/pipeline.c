@@ -301,12 +301,8 @@ static const struct json_value *pipeline_parse(struct request *request)
         json_parse_begin(body, &request->http->pool, http->entity.base, http->entity.len);
         json_keep_verbatim(body, "body", PIPELINE_CALL_DEPTH);
     }
-    if (!params_parse(request, REPLY_BATCH_TOO_LARGE)) {
-        unsigned place;
-        if (json_is_wrong_in(body, "do", &place))
-            request_refuse_for_call(request, request, place);
+    if (!params_parse_calls(request))
         return NULL;
-    }
     return unknown_fields_check_only(request, json_root(body), names,
                                      "': a pipeline takes only 'do'")
                ? params_array(request, json_root(body), "do")

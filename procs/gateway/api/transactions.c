@@ -351,12 +351,8 @@ static struct transaction *transactions_parse(struct request *request)
         json_keep_raw(body, "data", TRANSACTIONS_CALL_DEPTH); /* of events */
         body->most_marks = TRANSACTIONS_MARKS;
     }
-    if (!params_parse(request, REPLY_BATCH_TOO_LARGE)) {
-        unsigned place;
-        if (json_is_wrong_in(body, "do", &place))
-            request_refuse_for_call(request, request, place);
+    if (!params_parse_calls(request))
         return NULL;
-    }
     if (!params_check_no_encoding(request, json_root(body), "do") ||
         !unknown_fields_check_body(request, json_root(body)))
         return NULL;

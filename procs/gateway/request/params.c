@@ -52,6 +52,16 @@ bool params_parse(struct request *request, enum reply_error too_many)
     }
 }
 
+bool params_parse_calls(struct request *request)
+{
+    unsigned place;
+    if (params_parse(request, REPLY_BATCH_TOO_LARGE))
+        return true;
+    if (json_is_wrong_in(&request->body, "do", &place))
+        request_refuse_for_call(request, request, place);
+    return false;
+}
+
 bool params_body(struct request *request, enum reply_error too_many, const struct json_value **out)
 {
     const http_bytes_t *text = &request->http->entity;

@@ -16,6 +16,8 @@ bool params_body(struct request *request, enum reply_error too_many, const struc
 
 /* Continues with request->body, which the handler has begun in its first step. */
 bool params_parse(struct request *request, enum reply_error too_many);
+/* The same for a body with calls in "do". A refusal names the call whose JSON is invalid. */
+bool params_parse_calls(struct request *request);
 
 /* Returns the object that params_body has parsed. */
 const struct json_value *params_object(const struct request *request);
