@@ -6,6 +6,7 @@
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/subscribing.h"
 #include "procs/gateway/json/write.h"
+#include "procs/gateway/request/admission.h"
 #include "procs/gateway/request/params.h"
 #include "shm/queue_groups.h"
 
@@ -89,10 +90,8 @@ void call_queues_delete(struct request *request)
 static bool consumer_groups_take_topics(struct request *request, struct slice *out)
 {
     const struct json_value *array = json_find(params_object(request), "topics");
-    if ((request->who.rights & TOKEN_SUBSCRIBE) == 0) {
-        request_refuse(request, REPLY_FORBIDDEN, "this API key lacks the right 'subscribe'");
+    if (!admission_check_rights(request, TOKEN_SUBSCRIBE))
         return false;
-    }
     struct buf *topics = write_new_buf(request, LIMIT_GROUP_TOPICS_BYTES);
     bool is_list = json_is(array, JSON_KIND_ARRAY) && json_count(array) <= LIMIT_GROUP_TOPICS;
     for (const struct json_value *item = json_first(array); is_list && item != json_next(array);

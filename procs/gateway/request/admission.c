@@ -124,28 +124,33 @@ static unsigned admission_needed_rights(enum route_right right)
     }
 }
 
-static bool admission_check_right(struct request *request)
+bool admission_check_rights(struct request *request, unsigned rights)
+{
+    const unsigned missing = rights & ~request->who.rights;
+    if (missing != 0)
+        request_refuse_about(request, REPLY_FORBIDDEN, "this API key lacks the right '",
+                             slice_text(token_right_name(missing)), "'");
+    return missing == 0;
+}
+
+static bool admission_check_route(struct request *request)
 {
     const struct identity *who = &request->who;
     const enum route_right right = request->route->right;
-    unsigned missing = admission_needed_rights(right) & ~who->rights;
     bool is_for_root =
         right == ROUTE_ROOT || (right == ROUTE_ROOT_OR_ADMIN && admission_needs_token(request));
     if (is_for_root && !who->is_root)
         request_refuse(request, REPLY_FORBIDDEN, "this call needs the root token");
     else if (right == ROUTE_MAIN_KEY && (who->is_root || who->is_alias))
         request_refuse(request, REPLY_FORBIDDEN, "this call needs an API key that is not an alias");
-    else if (missing != 0)
-        request_refuse_about(request, REPLY_FORBIDDEN, "this API key lacks the right '",
-                             slice_text(token_right_name(missing)), "'");
     else
-        return true;
+        return admission_check_rights(request, admission_needed_rights(right));
     return false;
 }
 
 void admission_decide(struct request *request)
 {
-    if (!admission_check_right(request))
+    if (!admission_check_route(request))
         return;
     request->verdict = REQUEST_ADMITTED;
     if (request->is_counted)

@@ -19,6 +19,10 @@ bool admission_knows_token(struct request *request);
  * the verdict: REQUEST_ADMITTED or REQUEST_ANSWERED. */
 void admission_decide(struct request *request);
 
+/* Whether the token has all these rights (base/token.h), for a field that needs more than its
+ * call does. */
+bool admission_check_rights(struct request *request, unsigned rights);
+
 /* Counts this many requests for a rate limit. */
 bool admission_pass_limiter(struct request *request, enum rate_class class, unsigned count);
 /* The same for the limit of its scope, which has already counted some of the request's calls. */
