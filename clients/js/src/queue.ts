@@ -299,20 +299,22 @@ export class Queue {
   }
 
   /**
-   * Stores the settings, unless that has been done.
+   * Stores the settings, unless that has been done and `again` is not set. Unlike `create`, it
+   * takes the options of any call.
    * @internal
    */
-  async prepare(options: CallOptions | undefined): Promise<void> {
-    if (!this.#isPrepared) await this.create(options);
-  }
-
-  /** Creates the queue, and stores its settings. A consumer group gets events from then on. */
-  async create(options?: CallOptions): Promise<void> {
+  async prepare(options: CallOptions | undefined, { again = false } = {}): Promise<void> {
+    if (this.#isPrepared && !again) return;
     const { transport } = this.#context;
     if (this.#settings.topics) await transport.needLevel(4, "a consumer group", options);
     const fields = { key: this.name, ...this.#settings };
     await transport.prepare("/queue/new", fields, options);
     this.#isPrepared = true;
+  }
+
+  /** Creates the queue, and stores its settings. A consumer group gets events from then on. */
+  create(options?: CallOptions): Promise<void> {
+    return this.prepare(options, { again: true });
   }
 
   async #find(key: string, id: string, values: false | undefined, signal: AbortSignal | undefined) {
@@ -385,7 +387,7 @@ export class Queue {
       } catch (error) {
         if (!(error instanceof QueueNotFound)) throw error;
       }
-      await this.create(options);
+      await this.prepare(options, { again: true });
     }
   }
 

@@ -275,7 +275,7 @@ export class Tx {
           throw blame(step, error as InsiError);
         }
         created.add(step);
-        if (typeof step.queue === "object") await step.queue.create(options);
+        if (typeof step.queue === "object") await step.queue.prepare(options, { again: true });
         else await this.#transport.prepare("/queue/new", { key: step.queue }, options);
       }
     }

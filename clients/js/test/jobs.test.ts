@@ -85,3 +85,15 @@ test("what would fail only at the first time of a schedule fails at once", async
   await expect(queue.schedule("s", "0 3 * * *", "", { priority: 10 })).rejects.toThrow(RangeError);
   await expect(queue.schedule("s", "0 3 * * *", "", { unique: "" })).rejects.toThrow(RangeError);
 });
+
+test("a push with options creates a queue that is new, or was deleted", async () => {
+  const db = client();
+  const queue = db.queue("optional", { lease: 5 });
+  await queue.push("first", { delay: 600 });
+  await db.queue("optional").delete();
+  await queue.push("second", { priority: 1 });
+  expect((await queue.pop())?.priority).toBe(1);
+  await db.queue("optional").delete();
+  await queue.push("third", { delay: 600 });
+  expect(await queue.length()).toMatchObject({ ready: 0, delayed: 1 });
+});
