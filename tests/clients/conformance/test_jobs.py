@@ -60,13 +60,13 @@ def test_a_job_is_leased_until_its_ack(db, api):
     jobs("queue.push", value="later", delay=600)
     assert jobs("queue.length")["ready"] == 1
     first = jobs.open("queue.pop")
-    assert {"value": "a", "attempt": 1}.items() <= first.result().items()
+    assert first.result() == {"value": "a", "attempt": 1, "priority": 0}
     assert reading.items(api, "jobs") == (0, 1, 1)
     first("job.extend", lease=600)
     first("job.nack", delay=0)
 
     second = jobs.open("queue.pop")
-    assert {"value": "a", "attempt": 2}.items() <= second.result().items()
+    assert second.result() == {"value": "a", "attempt": 2, "priority": 0}
     first.fails("job.ack", "LeaseLost")
     db.fails("tx", "LeaseLost", calls=[*EFFECT, {"op": "ack", "job": first}])
     second("job.ack")

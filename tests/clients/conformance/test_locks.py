@@ -202,7 +202,7 @@ def test_a_wait_that_may_last_over_a_minute_keeps_its_place_in_the_line(
             lock.result()
             lock("lock.release")
             expect(api.push(key, "x"), 200)
-            assert {"value": "x", "attempt": 1}.items() <= pop.result().items()
+            assert pop.result() == {"value": "x", "attempt": 1, "priority": 0}
 
 
 def test_locks_are_listed_with_their_holders(db):
