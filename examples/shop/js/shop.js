@@ -2,15 +2,21 @@
 import { Conflict, connect, Insufficient } from "insi";
 
 const db = connect();
-const invoices = db.queue("invoices", { lease: 30, maxAttempts: 5, dead: "invoices.dead" });
+const invoices = db.queue("invoices", {
+  topics: ["orders.new"], // each of these events becomes a job
+  lease: 30,
+  maxAttempts: 5,
+  dead: "invoices.dead",
+});
+const reports = db.queue("reports", { lease: 30 });
 
 async function order(id, quantity) {
+  await invoices.create();
   try {
     await db
       .tx()
       .create(`order:${id}`, quantity)
       .take("stock", BigInt(quantity))
-      .push(invoices, id)
       .publish("orders.new", { id })
       .commit();
     console.log(`order ${id} accepted`);
@@ -27,12 +33,17 @@ async function serve() {
   console.log("open");
 
   async function bill(job) {
-    const quantity = await db.get(`order:${job.text}`);
+    const { id } = job.event.data;
+    const quantity = await db.get(`order:${id}`);
     const total = BigInt(quantity.text) * BigInt(config.get("cfg/price") ?? 10);
-    job.tx.set(`invoice:${job.text}`, String(total)).add("revenue", total); // commits with the ack
+    job.tx.set(`invoice:${id}`, String(total)).add("revenue", total); // commits with the ack
   }
   const report = async () => console.log(`revenue: ${await db.counter("revenue").get()}`);
-  await Promise.all([invoices.work(bill, { concurrency: 8 }), db.every("report", 5, report)]);
+  await Promise.all([
+    invoices.work(bill, { concurrency: 8 }),
+    reports.work(report),
+    reports.schedule("report", "* * * * *", "revenue"),
+  ]);
 }
 
 async function restock(amount) {
