@@ -39,10 +39,26 @@ lint-clients:
 	    $(SUITE) command $$linter $(submake) $$linter || status=1; done; exit $$status
 
 ## make conformance   that suite alone (DRIVERS='python asyncio js go', JOBS=10000, PYTEST_ARGS=)
-conformance: all programs-clients
+conformance: all programs-clients $(if $(wildcard $(RELEASE_BUILDS)),old-shops)
 	$(Q)$(CHOSEN_PROGRAMS) $(if $(JOBS),INSI_TEST_JOBS=$(JOBS)) \
 	    INSI_RELEASES="$(abspath $(RELEASE_BUILDS))" $(SUITE) pytest $@ \
 	    $(call PARALLEL,8) tests/clients/conformance $(PYTEST_ARGS)
+
+# Nodes of 0.3.0 have no consumer groups, so they get the shops of 0.4.0, with today's libraries.
+OLD_SHOPS := $(CLIENTS)/old/examples/shop
+.PHONY: old-shops $(LANGUAGES:%=old-shop-%)
+old-shops: $(CHOSEN_LANGUAGES:%=old-shop-%)
+$(OLD_SHOPS):
+	$(Q)mkdir -p $(CLIENTS)/old && git archive $(word 4,$(RELEASES)) examples/shop | \
+	    tar -x -C $(CLIENTS)/old
+old-shop-python: programs-clients-python | $(OLD_SHOPS)
+	$(call launcher,shop-old-python,$(VENV_PYTHON) $(OLD_SHOPS)/python/shop.py)
+old-shop-js: programs-clients-js | $(OLD_SHOPS)
+	$(Q)cp $(OLD_SHOPS)/js/shop.js $(CLIENTS)/js/old-shop.mjs
+	$(call launcher,shop-old-js,node $(CLIENTS)/js/old-shop.mjs)
+old-shop-go: programs-clients-go | $(OLD_SHOPS)
+	$(Q)$(GO_ENV) go mod edit -C $(OLD_SHOPS)/go -replace insi.internal/insi=$(CURDIR)/clients/go
+	$(call go_build,$(OLD_SHOPS)/go,shop-old-go)
 
 # ---- OpenAPI ----------------------------------------------------------------------------------
 .PHONY: test-openapi test-generated

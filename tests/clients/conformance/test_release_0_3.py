@@ -5,6 +5,7 @@ import os
 
 import pytest
 
+from harness.client import expect
 from harness.cluster import Cluster
 
 from . import test_calls, test_connecting, test_jobs, test_locks, test_shops, test_streams
@@ -44,8 +45,14 @@ test_leases = test_jobs.test_a_job_is_leased_until_its_ack
 test_workers = test_jobs.test_lost_answers_cost_a_job_no_attempt
 test_events = test_streams.test_events_arrive_in_order_and_resume_after_a_cursor
 test_mirrors = test_streams.test_a_mirror_equals_the_database_also_after_a_reset
-test_a_shop = test_shops.test_a_shop_sells_bills_and_reports
-start = test_shops.start  # its fixture
+start = test_shops.start  # a fixture
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("shop", test_shops.SHOPS)
+def test_a_shop_of_0_4_0(start, api, proxy, shop):
+    expect(api.queue_new("reports"), 200)  # the test pushes to it, and these shops have none
+    test_shops.test_a_shop_sells_bills_and_reports(start, api, proxy, f"old-{shop}")
 
 
 def test_a_call_of_0_4_0_is_missing(db):
