@@ -39,7 +39,7 @@ def serve() -> None:
     print("open", flush=True)
     reports.schedule("report", "* * * * *", "revenue")  # one job a minute, however many shops serve
     reports.worker(report)
-    invoices.work(bill, concurrency=8)  # until SIGINT or SIGTERM, which stop all three
+    invoices.work(bill, concurrency=8)  # until SIGINT or SIGTERM
 
 
 with db:
