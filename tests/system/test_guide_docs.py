@@ -99,6 +99,10 @@ def test_a_subscriber_gets_retained_events(shell):
     assert re.findall(r"'orders/(\w+)': \{\"id\":7\}", printed) == ["new", "paid"]
 
 
+def test_an_event_becomes_a_job_of_a_group(shell):
+    assert '{"topic":"orders/new","data":{"id":7}}' in shell.run(scripts("guide/events.md")[1])
+
+
 def test_curl_shows_why_a_websocket_is_refused(shell):
     printed = shell.run("INSI_API_KEY=wrong\n" + scripts("guide/events.md")[2])
     assert re.match(r"HTTP/1.1 40[13] ", printed) and "error_type" in printed
