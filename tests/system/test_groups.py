@@ -104,9 +104,10 @@ def test_topics_last_until_they_are_replaced_or_the_queue_is_deleted(shared, api
     group(api, "q")
     assert is_plain("b") and listed(api) == {"q": None}
     assert [job["topic"] for job in jobs(api)] == ["a", "b"]
-    for delete in (api.queue_delete, lambda key: together(api, {"call": "/queue/delete", "key": key})):
+    delete = {"call": "/queue/delete", "key": "q"}
+    for write in (("/queue/delete", {"key": "q"}), ("/transaction", {"do": [delete]})):
         group(api, "q", "a")
-        expect(delete("q"), 200)
+        expect(api.post(*write), 200)
         assert is_plain("a") and quotas.use(api, "queue_bytes") == 0
         expect(api.queue_new("q"), 200)
         assert listed(api) == {"q": None}

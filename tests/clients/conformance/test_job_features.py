@@ -170,7 +170,10 @@ def test_each_group_gets_the_events_of_all_languages_while_it_is_away(everyone, 
     events = []
     for db in everyone:
         proxy.on(has("/events"), drop_answer)
-        events += [{"topic": "orders.new", "data": {"é": [1]}}, {"topic": "stock", "base64": "/w=="}]
+        events += [
+            {"topic": "orders.new", "data": {"é": [1]}},
+            {"topic": "stock", "base64": "/w=="},
+        ]
         db("publish", **events[-2])
         db("tx", calls=[{"op": "publish", **events[-1]}])
         db("publish", topic="stocks", data=0)
