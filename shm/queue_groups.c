@@ -191,7 +191,8 @@ int queue_groups_put(const struct map *map, MDB_txn *txn, const struct scope *sc
         return error != 0 ? error : map_delete_any(txn, database, &key);
     bytes[0] = place;
     memcpy(bytes + 1, topics.data, topics.len);
-    error = map_put(txn, database, &key, &(MDB_val){1 + topics.len, bytes}, 0);
+    MDB_val record = {.mv_size = 1 + topics.len, .mv_data = bytes};
+    error = map_put(txn, database, &key, &record, 0);
     return error != 0 ? error : queue_groups_index(map, txn, scope, place, topics, queue);
 }
 
