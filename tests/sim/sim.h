@@ -342,6 +342,7 @@ struct sim_world {
     uint64_t link_free_ns[SIM_NODES_MAX][SIM_NODES_MAX];
     uint64_t link_busy_ns[SIM_NODES_MAX][SIM_NODES_MAX];
     bool clock_set_back;      /* a wall clock was set back, and cluster time may follow it */
+    bool clock_unchecked;     /* a sole voter has rebooted with a wrong one, which then decides */
     bool calm;                /* faults are over: liveness is required ... */
     bool core[SIM_NODES_MAX]; /* ... of these nodes */
     uint64_t calm_ns, leader_ns, busy_ns;

@@ -53,6 +53,12 @@ static struct clock_report sim_time_own(const struct sim_world *world, const str
                                               (int64_t)SIM_MS};
 }
 
+/* Returns whether the node would find cluster time by its wall clock after a reboot. */
+static bool sim_time_is_right(const struct sim_node *node)
+{
+    return labs(node->disk.clock.wall_offset_ms + node->wall_ahead_ms) < TIME_SLACK_MS;
+}
+
 static void sim_time_keep(const struct sim_world *world, struct sim_node *node)
 {
     int64_t now_ms = sim_time_boot_ms(world, node) + node->time.clock.offset_ms;
@@ -121,7 +127,7 @@ void sim_time_answer(struct sim_world *world, const struct sim_node *node,
 
 /* ---- leading ---- */
 
-static void sim_time_poll(const struct sim_world *world, const struct sim_node *node,
+static void sim_time_poll(struct sim_world *world, const struct sim_node *node,
                           struct clock_electorate *electorate)
 {
     uint32_t number = sim_node_number(world, node);
@@ -138,6 +144,9 @@ static void sim_time_poll(const struct sim_world *world, const struct sim_node *
                     .can_answer = world->nodes[k].raft && !sim_net_is_cut(world, number, k) &&
                                   !sim_net_is_cut(world, k, number)};
     }
+    /* The voters that could have outvoted this wall clock were removed after it was set. */
+    world->clock_unchecked |= electorate->count == 0 && !node->time.clock.is_known &&
+                              electorate->own.source == CLOCK_GUESSED && !sim_time_is_right(node);
 }
 
 static void sim_time_decide(struct sim_world *world, struct sim_node *node)
@@ -249,18 +258,13 @@ uint64_t sim_time_stamp(struct sim_world *world, struct sim_node *node)
         sim_fail(world, "cluster time", "node %lu appends a stamp that is %lu ms too early",
                  node->id, before_ms - stamp_ms);
     int64_t ahead_ms = (int64_t)stamp_ms - sim_time_real_ms(world);
-    if (ahead_ms > TIME_SLACK_MS || (ahead_ms < -TIME_SLACK_MS && !world->clock_set_back))
+    if ((ahead_ms > TIME_SLACK_MS && !world->clock_unchecked) ||
+        (ahead_ms < -TIME_SLACK_MS && !world->clock_set_back))
         sim_fail(world, "cluster time", "node %lu lets it jump by %ld ms", node->id, ahead_ms);
     return stamp_ms;
 }
 
 /* ---- wrong wall clocks ---- */
-
-/* Returns whether the node would find cluster time by its wall clock after a reboot. */
-static bool sim_time_is_right(const struct sim_node *node)
-{
-    return labs(node->disk.clock.wall_offset_ms + node->wall_ahead_ms) < TIME_SLACK_MS;
-}
 
 /* Sets one clock at a time, and only if the others can outvote it. INSI promises nothing else. */
 void sim_time_set_wall(struct sim_world *world, struct sim_node *node)
