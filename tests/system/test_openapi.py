@@ -203,7 +203,11 @@ def test_a_transaction_has_every_call_with_the_body_of_its_path(operations, docu
     calls = openapi.transaction_calls(document)
     assert set(calls) == {row.path for row in routes.rows() if row.is_call}
     for (method, path), row in ROWS.items():
-        if row.is_call and method == "POST":
+        if (method, path) == ("POST", "/queue/new"):  # A transaction refuses `topics`.
+            shared, own = body(operations[method, path])["allOf"]
+            assert calls[path]["allOf"][0] == shared
+            assert openapi.fields(own) == {"topics"} and "topics" not in openapi.fields(calls[path])
+        elif row.is_call and method == "POST":
             assert calls[path]["allOf"][0] == body(operations[method, path]), path
         elif row.is_call:
             assert openapi.fields(calls[path]) == {"call", "key"}, path

@@ -1202,23 +1202,28 @@ paths:
         content:
           application/json:
             example: {key: jobs, lease: 60, max_attempts: 5, dead: jobs.dead}
-            schema: &QueueCreate
+            schema:
               title: QueueCreateRequest
               allOf:
-                - *Keyed
-                - &QueueSettings
-                  title: QueueSettings
-                  x-since: 0.2.0
-                  type: object
+                - &QueueCreate
+                  title: QueueCreation
+                  allOf:
+                    - *Keyed
+                    - &QueueSettings
+                      title: QueueSettings
+                      x-since: 0.2.0
+                      type: object
+                      properties:
+                        lease: *Lease
+                        max_attempts: {<<: *Count, maximum: 1000000, description: Needs `dead`.}
+                        dead:
+                          {<<: *Key, description: Gets the items that failed `max_attempts` times.}
                   properties:
-                    lease: *Lease
-                    max_attempts: {<<: *Count, maximum: 1000000, description: Needs `dead`.}
-                    dead: {<<: *Key, description: Gets the items that failed `max_attempts` times.}
+                    paused: &paused {type: boolean, description: Pops find a paused queue empty.,
+                                     x-since: 0.4.0}
+                    create: {type: boolean, default: true, x-since: 0.4.0,
+                             description: Create a queue that is missing.}
               properties:
-                paused: &paused {type: boolean, description: Pops find a paused queue empty.,
-                                 x-since: 0.4.0}
-                create: {type: boolean, default: true, description: Create a queue that is missing.,
-                         x-since: 0.4.0}
                 topics: &topics
                   type: array
                   maxItems: 16
