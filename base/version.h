@@ -35,6 +35,7 @@
 /* Release 0.5.0 */
 #define EVICTION_LEVEL 4    /* a full cache drops evictable entries and remembered acks */
 #define JOBS_NOW_LEVEL 4    /* a move to the same queue makes jobs ready */
+#define JOBS_FIELDS_LEVEL 4 /* queues know "priority", "unique", a nack's "dead", and "topics" */
 #define JOBS_SKIP_LEVEL 4   /* a retry skips items that have no origin */
 #define LEASES_HELD_LEVEL 4 /* a lease keeps the time at which it began */
 #define LOOSE_SHARE_LEVEL 4 /* scopes share the bound of replaced blobs (base/share.h) */

@@ -29,10 +29,13 @@ bool arguments_have_command(const char *usage)
 unsigned arguments_most(const char *usage)
 {
     unsigned count = arguments_least(usage);
-    if (strstr(usage, "..."))
-        return UINT_MAX;
-    for (; *usage; usage++)
-        count += usage[0] == '[' && usage[1] != '-';
+    for (bool is_flag = false; *usage; usage++) {
+        if (*usage == '[' || *usage == '<')
+            is_flag = strncmp(usage, "[--", 3) == 0 && usage[3] != ' ';
+        if (!is_flag && strncmp(usage, "...", 3) == 0)
+            return UINT_MAX;
+        count += *usage == '[' && !is_flag;
+    }
     return count;
 }
 
@@ -49,13 +52,18 @@ static const char *arguments_find_flag(const char *usage, const char *word)
     return NULL;
 }
 
+static bool arguments_flag_is(const struct arguments_flag *flag, struct slice name)
+{
+    return slice_equal(slice_of(flag->usage, strcspn(flag->usage, " ]")), name);
+}
+
 /* If a flag is given several times, the last one counts. */
 static const struct arguments_flag *arguments_given(const struct arguments *arguments,
                                                     struct slice name)
 {
     for (unsigned i = arguments->flag_count; i > 0; i--) {
         const struct arguments_flag *flag = &arguments->flags[i - 1];
-        if (slice_equal(slice_of(flag->usage, strcspn(flag->usage, " ]")), name))
+        if (arguments_flag_is(flag, name))
             return flag;
     }
     return NULL;
@@ -92,7 +100,8 @@ static int arguments_take_flag(struct arguments *arguments, const char *usage, c
         return E_USAGE;
     }
     const struct arguments_flag *earlier = arguments_given(arguments, slice_of(usage, len));
-    if (earlier && strcmp(earlier->value, value) != 0 &&
+    bool may_repeat = usage[strcspn(usage, "]") + 1] == '.';
+    if (earlier && !may_repeat && strcmp(earlier->value, value) != 0 &&
         arguments_report_repetition(slice_of(usage, len)) != 0)
         return E_USAGE;
     arguments->flags[arguments->flag_count++] = (struct arguments_flag){usage, value, is_joined};
@@ -174,6 +183,15 @@ const char *arguments_flag(const struct arguments *arguments, const char *name)
 {
     const struct arguments_flag *flag = arguments_given(arguments, slice_text(name));
     return flag ? flag->value : NULL;
+}
+
+json_t *arguments_flag_texts(const struct arguments *arguments, const char *name)
+{
+    json_t *texts = json_array();
+    for (unsigned i = 0; i < arguments->flag_count; i++) /* command_run checked the text */
+        if (arguments_flag_is(&arguments->flags[i], slice_text(name)))
+            CHECK(json_array_append_new(texts, json_string(arguments->flags[i].value)) == 0);
+    return texts;
 }
 
 static int arguments_read_stdin(struct arguments *arguments, json_t **out)

@@ -1,7 +1,7 @@
 /* arguments.h - the arguments of a command, and the flags that only this command has.
  *
  * The usage text of a command defines both: "<key> [--wait 5s]" is one argument, and a flag with a
- * value. A flag may come before or after the arguments.
+ * value. A flag may come before or after the arguments. "[--topic T]..." may come several times.
  */
 #ifndef INSI_INSIC_ARGUMENTS_H
 #define INSI_INSIC_ARGUMENTS_H
@@ -24,8 +24,8 @@ struct arguments {
     bool has_read_stdin;
 };
 
-/* How many arguments a usage text asks for, and how many it allows. A text with "..." allows any
- * number: "<key> <job>..." */
+/* How many arguments a usage text asks for, and how many it allows. An argument with "..." allows
+ * any number: "<key> <job>..." */
 unsigned arguments_least(const char *usage);
 unsigned arguments_most(const char *usage);
 bool arguments_have_command(const char *usage); /* as in "<key> -- <command>..." */
@@ -55,6 +55,9 @@ void arguments_warn_of_flags(const struct arguments *arguments, const char *name
 
 /* The value of a flag such as "--wait"; NULL if it is not given. */
 const char *arguments_flag(const struct arguments *arguments, const char *name);
+
+/* All values of a flag that may come several times, in a new JSON array. */
+json_t *arguments_flag_texts(const struct arguments *arguments, const char *name);
 
 /* The value of a flag as a JSON integer that is not negative, or as arguments_value makes it. *out
  * is NULL if the flag is not given, and after an error, which they report. */

@@ -205,10 +205,16 @@ const struct insic_command command_table[] = {
     {"queue new", "<key> [--lease 30s] [--max-attempts 5] [--dead jobs.dead]", TOKEN,
      "create a queue or change it\n"
      "--lease: pops get items for this long, and have to acknowledge them with 'queue ack'.\n"
-     "--max-attempts: an item that failed this often moves to the queue of --dead.",
-     .run = command_queue_new},
-    {"queue push", "<key> <value> [--delay 10m] [--print-job]", TOKEN,
+     "--max-attempts: an item that failed this often moves to the queue of --dead.\n"
+     "--topic T: each later event of this topic also becomes a job, so the queue is a consumer\n"
+     "group. 'orders.*' stands for all topics with that prefix. Repeat the flag for up to 16\n"
+     "topics; they replace those that the queue has. --no-topics: remove them all.",
+     .run = command_queue_new, .more_flags = "[--topic T]... [--no-topics]"},
+    {"queue push", "<key> <value> [--delay 10m] [--priority 5] [--unique NAME] [--print-job]",
+     TOKEN,
      "add an item to the end of a queue\n--delay: nobody gets it before this time has passed.\n"
+     "--priority: from -9 to 9, by default 0. Items with a higher one come first.\n"
+     "--unique: add nothing if a job of this name waits for its first attempt.\n"
      "--print-job: print only the job, which names the item for its whole life.",
      .run = command_queue_push, .conditions = IF_LOCK},
     {"queue pop", "<key> [--wait 5s] [--lease 30s] [--count 10] [--raw] [--print-job]", TOKEN,
@@ -221,16 +227,17 @@ const struct insic_command command_table[] = {
      .run = command_queue_pop},
     {"queue ack", "<key> <id>...", TOKEN, "acknowledge items: they are done",
      .run = command_queue_ack},
-    {"queue nack", "<key> <id>... [--delay 10s] [--error TEXT] [--uncounted]", TOKEN,
+    {"queue nack", "<key> <id>... [--delay 10s] [--error TEXT] [--uncounted] [--dead]", TOKEN,
      "return items to their queue\n--delay: nobody gets them before this time has passed.\n"
      "--error: why the attempt failed. '-' stands for stdin. insic sends the last 1024 bytes.\n"
-     "--uncounted: the attempt does not count for --max-attempts, as when a worker stops.",
+     "--uncounted: the attempt does not count for --max-attempts, as when a worker stops.\n"
+     "--dead: move them to the dead letters at once, however many attempts are left.",
      .run = command_queue_nack},
     {"queue extend", "<key> <id>... <lease>", TOKEN, "set how long leases last from now on",
      .run = command_queue_extend},
     {"queue list", "[prefix]", TOKEN,
      "list queues with their lengths and settings\n"
-     "OLDEST is the time for which the first item has been ready.",
+     "OLDEST is the longest time for which an item has been ready.",
      .run = command_queue_list},
     {"queue items", "<key> [job] [--state ready] [--limit 100] [--raw]", TOKEN,
      "list the jobs of a queue, or show one\n"
@@ -247,6 +254,10 @@ const struct insic_command command_table[] = {
      "move jobs to the end of another queue\n"
      "Their attempts start again. Without jobs, insic moves all that are ready now.",
      .run = command_queue_move},
+    {"queue now", "<key> <job>...", TOKEN,
+     "make delayed or leased jobs ready now\n"
+     "They keep their attempts. A consumer that holds one of them loses its lease.",
+     .run = command_queue_now},
     {"queue remove", "<key> <job>...", TOKEN, "delete jobs, also leased and delayed ones",
      .run = command_queue_remove},
     {"queue purge", "<key>", TOKEN, "delete all items of a queue, and keep its settings",
@@ -260,8 +271,7 @@ const struct insic_command command_table[] = {
     {"queue length", "<key>", TOKEN, "print the number of items that can be popped",
      .path = "/queue/length", .prints = "length", .type = JSON_INTEGER},
     {"queue peek", "<key> [--raw]", TOKEN,
-     "print the first item of a queue without removing it\n" RAW, .path = "/queue/peek",
-     .prints = "value", .type = JSON_STRING},
+     "print the first item of a queue without removing it\n" RAW, .run = command_queue_peek},
     {"work", "<queue> [--jobs 1] [--newline] -- <command>...", TOKEN,
      "run a command for each job of a queue\n"
      "The command finds the value on its stdin, and the rest in $INSI_QUEUE, $INSI_JOB and\n"

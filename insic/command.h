@@ -106,6 +106,10 @@ int command_print_popped(json_t *answer, bool raw, bool with_jobs);
  * if the queue does not exist. It reports no errors (struct call has the same refusal). */
 int command_find_queue(struct client *client, const char *key, json_t **refusal, json_t **out);
 
+/* After a pop or a peek that found nothing, reports if the queue is paused. It reports no errors,
+ * because the token may lack the right to read. */
+void command_report_pause(struct client *client, const char *key);
+
 /* Adds a page of up to limit items to the rows. The call has the rest of the query. *after: where
  * the page begins, and then the next one; NULL: the first page, and then no more. The caller frees
  * it. */
@@ -143,9 +147,11 @@ int command_queue_extend(struct client *client, struct arguments *arguments);
 int command_queue_list(struct client *client, struct arguments *arguments);
 int command_queue_push(struct client *client, struct arguments *arguments);
 int command_queue_pop(struct client *client, struct arguments *arguments);
+int command_queue_peek(struct client *client, struct arguments *arguments);
 int command_queue_items(struct client *client, struct arguments *arguments);
 int command_queue_retry(struct client *client, struct arguments *arguments);
 int command_queue_move(struct client *client, struct arguments *arguments);
+int command_queue_now(struct client *client, struct arguments *arguments);
 int command_queue_remove(struct client *client, struct arguments *arguments);
 int command_work(struct client *client, struct arguments *arguments);
 int command_blob_put(struct client *client, struct arguments *arguments);

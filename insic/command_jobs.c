@@ -9,6 +9,7 @@
 #include "base/job_id.h"
 #include "base/limits.h"
 #include "base/utf8.h"
+#include "base/version.h"
 #include "insic/command.h"
 #include "insic/print.h"
 #include "insic/url.h"
@@ -73,8 +74,12 @@ static void jobs_shorten_error(json_t *item)
 static void jobs_describe(json_t *item)
 {
     char size[AMOUNT_BYTES];
+    json_int_t priority = json_integer_value(json_object_get(item, "priority"));
+    if (priority != 0)
+        json_object_set_new(item, "priority", json_sprintf("%" JSON_INTEGER_FORMAT, priority));
     command_describe_seconds(item, "age");
     command_describe_seconds(item, "due");
+    command_describe_seconds(item, "held");
     if (json_object_get(item, "value") && !json_object_get(item, "encoding"))
         return;
     amount_print_size(size, (uint64_t)json_integer_value(json_object_get(item, "bytes")));
@@ -84,10 +89,10 @@ static void jobs_describe(json_t *item)
 static int jobs_print_table(struct client *client, const char *key, const char *state,
                             uint64_t limit)
 {
-    static const char *const members[] = {"job",  "attempts", "age",   "due",
-                                          "from", "value",    "error", NULL};
-    static const char *const titles[] = {"JOB",  "ATTEMPTS", "AGE",   "DUE",
-                                         "FROM", "VALUE",    "ERROR", NULL};
+    static const char *const members[] = {"job",    "attempts", "priority", "age",   "due", "held",
+                                          "unique", "from",     "value",    "error", NULL};
+    static const char *const titles[] = {"JOB",    "ATTEMPTS", "PRIORITY", "AGE",   "DUE", "HELD",
+                                         "UNIQUE", "FROM",     "VALUE",    "ERROR", NULL};
     bool is_json = client->options->json;
     char *query =
         URL_QUERY("key", key, "state", state, "max_bytes", is_json ? NULL : JOBS_VALUE_BYTES_MAX);
@@ -102,6 +107,7 @@ static int jobs_print_table(struct client *client, const char *key, const char *
             json_t *item = json_array_get(rows, done);
             jobs_describe(item);
             jobs_shorten(item, "value", JOBS_VALUE_WIDTH, false);
+            jobs_shorten(item, "unique", JOBS_VALUE_WIDTH, false);
             jobs_shorten_error(item);
         }
     } while (error == 0 && after && json_array_size(rows) < limit && !print_failed());
@@ -133,8 +139,8 @@ static void jobs_print_text(struct slice text)
 
 static void jobs_print_members(json_t *item)
 {
-    static const char *const members[] = {"job",  "state", "attempts", "age", "due",
-                                          "from", "value", "error",    NULL};
+    static const char *const members[] = {"job",  "state",  "attempts", "priority", "age",   "due",
+                                          "held", "unique", "from",     "value",    "error", NULL};
     jobs_describe(item);
     for (const char *const *member = members; *member; member++) {
         const json_t *value = json_object_get(item, *member);
@@ -197,7 +203,7 @@ int command_queue_items(struct client *client, struct arguments *arguments)
                    : jobs_print_table(client, key, state, (uint64_t)limit);
 }
 
-/* ---- move, retry, remove ---- */
+/* ---- move, retry, now, remove ---- */
 
 struct jobs_change {
     struct client *client;
@@ -208,6 +214,12 @@ struct jobs_change {
     uint64_t skipped;                      /* by the last call, because they have no origin */
     char first_skipped[JOB_ID_TEXT_BYTES]; /* by any call; "": none */
 };
+
+/* A move within one queue makes jobs ready. */
+static bool jobs_stay(const struct jobs_change *change)
+{
+    return change->to && strcmp(change->key, change->to) == 0;
+}
 
 static void jobs_note_skipped(struct jobs_change *change, const json_t *job)
 {
@@ -222,8 +234,10 @@ static int jobs_send(struct jobs_change *change, json_t *jobs, bool *has_more)
     json_t *answer = NULL;
     json_t *body =
         json_pack("{s:s, s:s*, s:o*}", "key", change->key, "to", change->to, "jobs", jobs);
-    int error =
-        client_call(change->client, &(struct call){.path = change->path, .body = body}, &answer);
+    const struct call call = {.path = change->path,
+                              .body = body,
+                              .level = jobs && jobs_stay(change) ? JOBS_NOW_LEVEL : 0};
+    int error = client_call(change->client, &call, &answer);
     const json_t *count = json_object_get(answer, change->counted);
     *has_more = json_is_true(json_object_get(answer, "more"));
     if (error == 0 && (!json_is_integer(count) || json_integer_value(count) < *has_more))
@@ -312,15 +326,19 @@ static int jobs_change(struct jobs_change change, const struct arguments *argume
     size_t named = json_array_size(jobs);
     int error = named > 0 ? jobs_send_named(&change, jobs) : jobs_move_all(&change);
     const char *noun = change.done == 1 ? "job" : "jobs";
+    const char *verb = jobs_stay(&change) ? "made ready" : change.counted;
     json_decref(jobs);
     if (error != 0 && change.done > 0)
-        print_note("%" PRIu64 " %s %s before the error.", change.done, noun, change.counted);
+        print_note("%" PRIu64 " %s %s before the error.", change.done, noun, verb);
     if (error == 0 && !change.client->options->json)
-        printf("OK (%" PRIu64 " %s %s)\n", change.done, noun, change.counted);
+        printf("OK (%" PRIu64 " %s %s)\n", change.done, noun, verb);
     if (error == 0 && change.first_skipped[0])
         print_error("Warning",
                     "jobs without FROM stay in '%s', such as %s; use 'queue move' for them",
                     change.key, change.first_skipped);
+    else if (error == 0 && change.done < named && jobs_stay(&change))
+        print_error("Warning", "queue '%s' has no delay or lease for %" PRIu64 " of the jobs",
+                    change.key, named - change.done);
     else if (error == 0 && change.done < named)
         print_error("Warning", "queue '%s' does not have %" PRIu64 " of the jobs", change.key,
                     named - change.done);
@@ -338,6 +356,13 @@ int command_queue_move(struct client *client, struct arguments *arguments)
     const struct jobs_change change = {client, "/queue/move", "moved", .key = arguments->list[0],
                                        .to = arguments->list[1]};
     return jobs_change(change, arguments, "queue move", 2);
+}
+
+int command_queue_now(struct client *client, struct arguments *arguments)
+{
+    const struct jobs_change change = {client, "/queue/move", "moved", .key = arguments->list[0],
+                                       .to = arguments->list[0]};
+    return jobs_change(change, arguments, "queue now", 1);
 }
 
 int command_queue_remove(struct client *client, struct arguments *arguments)

@@ -1,4 +1,5 @@
 /* command_queue.c - the commands of queues that have flags, or print more than one member. */
+#include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -30,6 +31,30 @@ static int queue_add_number(const struct arguments *arguments, const char *flag,
     return error;
 }
 
+/* Leaves out the default, so that a cluster of any level takes it. */
+static int queue_add_priority(const struct arguments *arguments, json_t *body)
+{
+    const char *text = arguments_flag(arguments, "--priority");
+    if (!text)
+        return 0;
+    const char *digit = text + (*text == '-' || *text == '+');
+    if (!isdigit((unsigned char)digit[0]) || digit[1] != '\0') {
+        print_error("Error", "--priority must be a whole number from -9 to 9, not '%s'", text);
+        return E_USAGE;
+    }
+    if (*digit != '0')
+        json_object_set_new(body, "priority", json_integer(strtol(text, NULL, 10)));
+    return 0;
+}
+
+static int queue_refuse_both(const struct arguments *arguments, const char *flag, const char *other)
+{
+    if (!arguments_flag(arguments, flag) || !arguments_flag(arguments, other))
+        return 0;
+    print_error("Error", "%s and %s exclude each other", flag, other);
+    return E_USAGE;
+}
+
 /* ---- settings ---- */
 
 int command_find_queue(struct client *client, const char *key, json_t **refusal, json_t **out)
@@ -44,6 +69,16 @@ int command_find_queue(struct client *client, const char *key, json_t **refusal,
     json_decref(answer);
     free(query);
     return error;
+}
+
+void command_report_pause(struct client *client, const char *key)
+{
+    json_t *queue = NULL, *refusal = NULL;
+    (void)command_find_queue(client, key, &refusal, &queue);
+    if (json_is_true(json_object_get(queue, "paused")))
+        print_error("Note", "the queue is paused; 'insic queue resume' ends the pause");
+    json_decref(queue);
+    json_decref(refusal);
 }
 
 /* The queue may have a lease from an earlier call. A token that may not read gets no warning. */
@@ -67,15 +102,21 @@ int command_queue_new(struct client *client, struct arguments *arguments)
     int error = command_add_duration(arguments, "--lease", body, "lease");
     if (error == 0)
         error = queue_add_number(arguments, "--max-attempts", body, "max_attempts");
+    error = error != 0 ? error : queue_refuse_both(arguments, "--topic", "--no-topics");
     if (error != 0) {
         json_decref(body);
         return error;
     }
     if (dead)
         json_object_set_new(body, "dead", json_string(dead));
+    struct call call = {.path = "/queue/new", .body = body};
+    if (arguments_flag(arguments, "--topic") || arguments_flag(arguments, "--no-topics")) {
+        json_object_set_new(body, "topics", arguments_flag_texts(arguments, "--topic"));
+        call.level = JOBS_FIELDS_LEVEL;
+    }
     bool may_lack_lease = json_integer_value(json_object_get(body, "max_attempts")) > 0 &&
                           json_number_value(json_object_get(body, "lease")) <= 0;
-    error = client_call_ok(client, &(struct call){.path = "/queue/new", .body = body});
+    error = client_call_ok(client, &call);
     if (error == 0 && may_lack_lease)
         queue_check_lease(client, arguments->list[0]);
     return error;
@@ -117,7 +158,9 @@ int command_queue_push(struct client *client, struct arguments *arguments)
     json_t *answer = NULL, *value = NULL;
     json_t *body = json_pack("{s:s}", "key", arguments->list[0]);
     int error = command_add_duration(arguments, "--delay", body, "delay");
+    const char *unique = arguments_flag(arguments, "--unique");
     struct call call = {.path = "/queue/push", .body = body};
+    error = error != 0 ? error : queue_add_priority(arguments, body);
     error = error != 0 ? error : condition_take(arguments, call.path, &call.conditions);
     error = error != 0 ? error : arguments_value(arguments, 1, &value);
     if (error != 0) {
@@ -126,6 +169,10 @@ int command_queue_push(struct client *client, struct arguments *arguments)
         return error;
     }
     json_object_set_new(body, "value", value);
+    if (unique)
+        json_object_set_new(body, "unique", json_string(unique));
+    if (unique || json_object_get(body, "priority"))
+        call.level = JOBS_FIELDS_LEVEL;
     error = client_call(client, &call, &answer);
     if (error != 0)
         return error;
@@ -135,6 +182,10 @@ int command_queue_push(struct client *client, struct arguments *arguments)
     } else if (!client->options->json && arguments_flag(arguments, "--print-job")) {
         queue_print_job(answer);
         putchar('\n');
+    } else if (!client->options->json && json_is_true(json_object_get(answer, "existed"))) {
+        fputs("Already queued: ", stdout);
+        queue_print_job(answer);
+        puts("\nOK");
     } else if (!client->options->json) {
         printf("New length: %" JSON_INTEGER_FORMAT "\nOK\n", json_integer_value(length));
     }
@@ -145,9 +196,9 @@ int command_queue_push(struct client *client, struct arguments *arguments)
 /* ---- ack, nack, extend ---- */
 
 /* Adds the key and the ids (from the second argument up to `end`) to the body, and makes the call.
- * call.level applies only if there are several ids. A lost lease is then a conflict, too. */
+ * list_level is the least level for several ids. A lost lease is then a conflict, too. */
 static int queue_send_ids(struct client *client, const struct arguments *arguments,
-                          const char *name, unsigned end, struct call call)
+                          const char *name, unsigned end, json_int_t list_level, struct call call)
 {
     json_t *ids, *answer = NULL;
     if (arguments_texts(arguments, name, 1, end, &ids) != 0) {
@@ -158,7 +209,8 @@ static int queue_send_ids(struct client *client, const struct arguments *argumen
     json_object_set_new(call.body, "key", json_string(arguments->list[0]));
     json_object_set(call.body, is_one ? "id" : "ids", is_one ? json_array_get(ids, 0) : ids);
     json_decref(ids);
-    call.level = is_one ? 0 : call.level;
+    if (!is_one && call.level < list_level)
+        call.level = list_level;
     int error = client_call(client, &call, &answer);
     const json_t *lost = json_object_get(answer, "lost");
     for (size_t i = 0; json_is_string(json_array_get(lost, i)); i++) {
@@ -175,13 +227,15 @@ static int queue_send_ids(struct client *client, const struct arguments *argumen
 int command_queue_ack(struct client *client, struct arguments *arguments)
 {
     const struct call call = {.path = "/queue/ack", .body = json_object()};
-    return queue_send_ids(client, arguments, "queue ack", arguments->count, call);
+    return queue_send_ids(client, arguments, "queue ack", arguments->count, 0, call);
 }
 
 int command_queue_nack(struct client *client, struct arguments *arguments)
 {
     json_t *body = json_object(), *text = NULL;
     int error = command_add_duration(arguments, "--delay", body, "delay");
+    error = error != 0 ? error : queue_refuse_both(arguments, "--dead", "--delay");
+    error = error != 0 ? error : queue_refuse_both(arguments, "--dead", "--uncounted");
     error = error != 0 ? error : arguments_flag_value(arguments, "--error", &text);
     if (error != 0) {
         json_decref(body);
@@ -193,8 +247,12 @@ int command_queue_nack(struct client *client, struct arguments *arguments)
             relay_error(slice_of(json_string_value(text), json_string_length(text))));
     if (arguments_flag(arguments, "--uncounted"))
         json_object_set_new(body, "counts", json_false());
-    const struct call call = {.path = "/queue/nack", .body = body, .level = JOB_ID_LEVEL};
-    error = queue_send_ids(client, arguments, "queue nack", arguments->count, call);
+    struct call call = {.path = "/queue/nack", .body = body};
+    if (arguments_flag(arguments, "--dead")) {
+        json_object_set_new(body, "dead", json_true());
+        call.level = JOBS_FIELDS_LEVEL;
+    }
+    error = queue_send_ids(client, arguments, "queue nack", arguments->count, JOB_ID_LEVEL, call);
     const struct client_level *level = &client->levels[client->first];
     if (error == 0 && text && level->is_known && level->number < JOB_ID_LEVEL)
         print_error("Warning", "the cluster keeps no errors until all nodes are upgraded");
@@ -208,12 +266,11 @@ int command_queue_extend(struct client *client, struct arguments *arguments)
     json_t *lease;
     if (command_take_seconds(arguments, last, "<lease>", &lease) != 0)
         return E_USAGE;
-    const struct call call = {
-        .path = "/queue/extend", .body = json_pack("{s:o}", "lease", lease), .level = JOB_ID_LEVEL};
-    return queue_send_ids(client, arguments, "queue extend", last, call);
+    const struct call call = {.path = "/queue/extend", .body = json_pack("{s:o}", "lease", lease)};
+    return queue_send_ids(client, arguments, "queue extend", last, JOB_ID_LEVEL, call);
 }
 
-/* ---- pop ---- */
+/* ---- pop, peek ---- */
 
 /* The value; after the id and a tab if there is a lease. */
 static int queue_print_item(json_t *item, bool raw, bool with_job)
@@ -274,6 +331,8 @@ int command_queue_pop(struct client *client, struct arguments *arguments)
         .is_leased = json_number_value(json_object_get(body, "lease")) > 0,
     };
     error = client_call(client, &call, &answer);
+    if (error == E_NOT_FOUND)
+        command_report_pause(client, arguments->list[0]);
     if (error != 0)
         return error;
     if (!client->options->json)
@@ -283,7 +342,31 @@ int command_queue_pop(struct client *client, struct arguments *arguments)
     return error;
 }
 
+int command_queue_peek(struct client *client, struct arguments *arguments)
+{
+    const struct call call = {.path = "/queue/peek", .raw = arguments_flag(arguments, "--raw")};
+    int error = client_get_member(client, &call, arguments->list[0], "value", JSON_STRING);
+    if (error == E_NOT_FOUND)
+        command_report_pause(client, arguments->list[0]);
+    return error;
+}
+
 /* ---- list ---- */
+
+static void queue_describe_topics(json_t *row)
+{
+    const json_t *topics = json_object_get(row, "topics");
+    struct buf text;
+    buf_init(&text, SIZE_MAX);
+    for (size_t i = 0; json_is_string(json_array_get(topics, i)); i++) {
+        buf_append_text(&text, i > 0 ? ", " : "");
+        buf_append_text(&text, json_string_value(json_array_get(topics, i)));
+    }
+    json_object_del(row, "topics");
+    if (text.len > 0)
+        json_object_set_new(row, "topics", json_stringn((const char *)text.data, text.len));
+    buf_fini(&text);
+}
 
 /* Turns the members of a row into text, and removes those without information. */
 static void queue_describe(json_t *row)
@@ -302,14 +385,17 @@ static void queue_describe(json_t *row)
         json_object_set_new(row, "paused", json_string("yes"));
     else
         json_object_del(row, "paused");
+    queue_describe_topics(row);
 }
 
 int command_queue_list(struct client *client, struct arguments *arguments)
 {
     static const char *const members[] = {"key",   "length",       "leased", "delayed", "oldest",
-                                          "lease", "max_attempts", "dead",   "paused",  NULL};
+                                          "lease", "max_attempts", "dead",   "paused",  "topics",
+                                          NULL};
     static const char *const titles[] = {"QUEUE", "LENGTH",       "LEASED", "DELAYED", "OLDEST",
-                                         "LEASE", "MAX-ATTEMPTS", "DEAD",   "PAUSED",  NULL};
+                                         "LEASE", "MAX-ATTEMPTS", "DEAD",   "PAUSED",  "TOPICS",
+                                         NULL};
     json_t *rows = json_array();
     int error = command_fetch_list(client, "/queue/list", arguments, rows);
     for (size_t i = 0; i < json_array_size(rows); i++)

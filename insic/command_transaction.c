@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/limits.h"
+#include "base/version.h"
 #include "insic/command.h"
 #include "insic/input.h"
 #include "insic/json_text.h"
@@ -54,6 +55,37 @@ static int transaction_encode_file(struct buf *body, const char *path)
     return error;
 }
 
+/* Decodes the path, because some programs write a slash as "\/". */
+static bool transaction_calls_path(struct slice call, const char *path)
+{
+    struct slice text;
+    if (!json_text_member(call, "call", &text))
+        return false;
+    json_t *found = json_loadb(text.data, text.len, JSON_DECODE_ANY, NULL);
+    bool is_same = json_is_string(found) && strcmp(json_string_value(found), path) == 0;
+    json_decref(found);
+    return is_same;
+}
+
+/* Returns the level of the fields of jobs that an older server would ignore, or 0. */
+static json_int_t transaction_level(struct slice body)
+{
+    static const struct {
+        const char *path, *field;
+    } newer[] = {{"/queue/push", "priority"},
+                 {"/queue/push", "unique"},
+                 {"/queue/nack", "dead"},
+                 {"/queue/new", "topics"}};
+    struct slice calls, call = {0}, value;
+    CHECK(json_text_member(body, "do", &calls));
+    while (json_text_next(calls, &call))
+        for (size_t i = 0; i < sizeof(newer) / sizeof(newer[0]); i++)
+            if (json_text_member(call, newer[i].field, &value) &&
+                transaction_calls_path(call, newer[i].path))
+                return JOBS_FIELDS_LEVEL;
+    return 0;
+}
+
 /* ---- results ---- */
 
 /* The member of a result that is worth a line; NULL: the call only succeeded. */
@@ -85,7 +117,10 @@ static int transaction_print_result(json_t *result)
 static int transaction_send(struct client *client, const struct buf *body)
 {
     json_t *answer = NULL;
-    const struct call call = {.path = "/transaction", .text = body, .is_by_user = true};
+    const struct call call = {.path = "/transaction",
+                              .text = body,
+                              .level = transaction_level(buf_slice(body)),
+                              .is_by_user = true};
     int error = client_call(client, &call, &answer);
     if (error != 0)
         return error;

@@ -305,7 +305,9 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
     }
     failover_set_times(failover, &request, left);
     attempt->error = http_send(client->http, &request, &attempt->answer);
-    if (call->is_by_user && attempt->error == 0 && attempt->answer.status == 400)
+    /* A server that does not know its level yet may be too old for a field that the call needs. */
+    bool has_level = client->levels[attempt->target - client->targets.list].number >= call->level;
+    if (call->is_by_user && has_level && attempt->error == 0 && attempt->answer.status == 400)
         failover_try_leniently(client, &request, attempt);
     failover_learn_from(failover, attempt);
     if (attempt->error == 0 && failover->uses_checks)

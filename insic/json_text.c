@@ -83,16 +83,23 @@ bool json_text_member(struct slice object, const char *name, struct slice *out)
     return false;
 }
 
-bool json_text_element(struct slice array, uint64_t n, struct slice *out)
+bool json_text_next(struct slice array, struct slice *element)
 {
     struct cursor cursor = {array.data, (const char *)array.data + array.len};
-    if (!cursor_take(&cursor, '['))
+    if (element->len > 0)
+        cursor.at = (const char *)element->data + element->len;
+    if (!cursor_take(&cursor, element->len > 0 ? ',' : '['))
         return false;
-    do {
-        *out = cursor_take_value(&cursor);
+    *element = cursor_take_value(&cursor);
+    return element->len > 0;
+}
+
+bool json_text_element(struct slice array, uint64_t n, struct slice *out)
+{
+    *out = (struct slice){0};
+    while (json_text_next(array, out))
         if (n-- == 0)
-            return out->len > 0;
-    } while (cursor_take(&cursor, ','));
+            return true;
     return false;
 }
 

@@ -20,6 +20,10 @@ bool json_text_member(struct slice object, const char *name, struct slice *out);
 /* The same for the n-th element of an array, counted from 0. */
 bool json_text_element(struct slice array, uint64_t n, struct slice *out);
 
+/* Moves to the next element of an array, or from an empty slice to the first. Returns false after
+ * the last one. */
+bool json_text_next(struct slice array, struct slice *element);
+
 /* A number without sign, point or exponent. */
 bool json_text_u64(struct slice text, uint64_t *out);
 

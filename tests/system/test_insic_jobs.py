@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from fake_server import FakeServer, answer
+from fake_server import FakeServer, answer, refusal
 from harness.client import expect
 
 
@@ -175,6 +175,108 @@ def test_the_list_shows_the_line_of_an_exception(queue, api):
     push(api, "v")
     queue("nack", "q", *pop(api, 1), "--error", "KeyError: 'to'\n  at send\n  at main")
     assert queue("items", "dead").text.endswith("KeyError: 'to'...\n")
+
+
+def test_priorities_and_names_are_pushed_and_listed(queue, api):
+    queue("push", "q", "low", "--priority", "-9")
+    queue("push", "q", "plain", "--priority=0")
+    job = queue("push", "q", "first", "--unique", "n", "--print-job").text
+    assert queue("push", "q", "second", "--unique", "n", "--print-job").text == job
+    run = queue("push", "q", "third", "--unique", "n", "--priority", "+9")
+    assert (run.status, run.text) == (0, f"Already queued: {job}OK\n")
+    rows = [row.split() for row in queue("items", "q").text.splitlines()]
+    assert [[row[2], *row[4:]] for row in rows] == [
+        ["PRIORITY", "UNIQUE", "VALUE"],
+        ["9", "n", "first"],
+        ["-", "-", "plain"],
+        ["-9", "-", "low"],
+    ]
+    assert "\npriority: 9\n" in queue("items", "q", job.strip()).text
+
+
+def test_topics_are_replaced_kept_and_removed(queue, api):
+    def topics(*flags):
+        run = queue("new", "q", *flags)
+        assert (run.status, run.error) == (0, "")
+        return api.get_path("/queue/list", prefix="q").data[0].get("topics", [])
+
+    assert topics("--topic", "a.*", "--topic=b") == ["a.*", "b"]
+    assert topics("--lease", "1m") == ["a.*", "b"]
+    assert topics("--topic", "c") == ["c"]
+    assert topics("--no-topics") == []
+
+
+def test_a_job_is_failed_for_good_or_made_ready(queue, api):
+    expect(api.queue_new("q", max_attempts=5, dead="dead"), 200)
+    jobs = push(api, "hopeless", "delayed", "leased", "ready")
+    hopeless, delayed, _ = pop(api, 3)
+    assert queue("nack", "q", hopeless, "--dead", "--error", "why").text == "OK\n"
+    assert column(api, "dead", "error") == ["why"]
+    queue("nack", "q", delayed, "--delay", "1h")
+    assert "HELD" in queue("items", "q", "--state", "leased").text.split()
+    run = queue("now", "q", *jobs[1:])
+    assert (run.status, run.text) == (0, "OK (2 jobs made ready)\n")
+    assert run.error == "Warning: queue 'q' has no delay or lease for 1 of the jobs\n"
+    assert sorted(column(api, "q", "attempts")) == [0, 1, 1]
+
+
+@pytest.mark.parametrize("command", ["pop", "peek"])
+def test_an_empty_answer_names_a_pause(queue, command):
+    assert "paused" not in queue(command, "q").error
+    queue("pause", "q")
+    run = queue(command, "q", "--exit-codes")
+    assert run.status == 3 and "QUEUE_EMPTY" in run.error and "the queue is paused" in run.error
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "push q v --priority 10",
+        "push q v --priority high",
+        "push q v --priority -",
+        "new q --topic a --no-topics",
+        "new q a --topic b",
+        "nack q 1 --dead --delay 1s",
+        "nack q 1 --dead --uncounted",
+        "now q",
+    ],
+)
+def test_wrong_options_of_jobs_send_nothing(insic, words):
+    with FakeServer() as server:
+        assert insic.at(server, "queue", *words.split()).status == 2 and not server.asked
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "queue push q v --priority 1",
+        "queue push q v --unique n",
+        "queue new q --topic a",
+        "queue new q --no-topics",
+        "queue nack q 1 --dead",
+        "queue now q j1",
+        'transaction [{"call":"/get","key":"a"},{"call":"/queue/push","key":"q","unique":"n"}]',
+        r'transaction [{"call":"\/queue\/nack","key":"q","id":"1","dead":true}]',
+    ],
+)
+def test_an_old_cluster_gets_no_option_that_it_would_ignore(insic, words):
+    with FakeServer(answer(index=7), level=3) as server:
+        run = insic.at(server, *words.split())
+    assert run.status == 1 and "UPGRADE_PENDING" in run.error and not server.asked
+
+
+def test_an_old_node_without_a_level_is_not_asked_to_ignore_a_priority(insic):
+    with FakeServer(refusal(400, "BAD_REQUEST", "unknown field 'priority'")) as server:
+        server.health = answer(status="ok", level_known=False)
+        run = insic.at(server, "transaction", '[{"call":"/queue/push","key":"q","priority":1}]')
+    assert run.status == 1 and "unknown field 'priority'" in run.error and len(server.asked) == 1
+
+
+def test_a_transaction_takes_the_fields_of_jobs(insic, queue, api):
+    call = {"call": "/queue/push", "key": "q", "value": "v", "priority": 3, "unique": "n"}
+    run = insic("transaction", json.dumps([call, call]))
+    assert (run.status, run.text, run.error) == (0, "1\n1\n", "")
+    assert column(api, "q", "priority") == [3]
 
 
 def test_a_pause_creates_no_queue(queue, api):

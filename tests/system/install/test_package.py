@@ -125,6 +125,7 @@ def test_the_shell_completes_what_the_help_lists(tmp_path):
         *("pause", "peek", "pop", "purge", "push")
     ]
     assert complete(tmp_path, "insic", "queue", "pop", "--le") == ["--lease"]
+    assert complete(tmp_path, "insic", "queue", "new", "--top") == ["--topic"]
     assert complete(tmp_path, "insic", "cache", "set", "--if") == ["--if-absent", "--if-value"]
     assert complete(tmp_path, "insic", "get", "--ro") == ["--root"]
     assert complete(tmp_path, "insid", "ctl", "") == ["reload", "restart", "status", "stop"]
