@@ -22,8 +22,7 @@
 #include "insic/print.h"
 
 #define CHILD_TERM_MS 1000 /* after the end of the command */
-#define CHILD_KILL_MS 5000
-#define CHILD_POLL_MS 10 /* only the end of a direct child sends a signal */
+#define CHILD_POLL_MS 10   /* only the end of a direct child sends a signal */
 #define CHILD_PATH_BYTES 64
 #define CHILD_WAKE SIGALRM /* sent by the timer, by child_wake, and when the guard dies */
 

@@ -28,6 +28,7 @@
 #include "base/slice.h"
 
 #define CHILD_NEVER UINT64_MAX
+#define CHILD_KILL_MS 5000 /* the time that a command gets to end */
 
 struct child_deadline { /* in boot time, for all processes of the command */
     uint64_t term_ms, kill_ms;

@@ -272,14 +272,18 @@ const struct insic_command command_table[] = {
      .path = "/queue/length", .prints = "length", .type = JSON_INTEGER},
     {"queue peek", "<key> [--raw]", TOKEN,
      "print the first item of a queue without removing it\n" RAW, .run = command_queue_peek},
-    {"work", "<queue> [--jobs 1] [--newline] -- <command>...", TOKEN,
+    {"work", "<queue> [--jobs 1] [--job-timeout 5m] [--burst] [--newline] -- <command>...", TOKEN,
      "run a command for each job of a queue\n"
      "The command finds the value on its stdin, and the rest in $INSI_QUEUE, $INSI_JOB and\n"
      "$INSI_ATTEMPT. insic extends the lease, and acknowledges the job if the exit status is 0.\n"
      "Otherwise the job returns after a growing delay, with the end of stderr as its error.\n"
      "insic runs until Ctrl-C or SIGTERM, and then lets running commands finish. A second signal\n"
      "ends them, and gives their attempts back.\n"
-     "--jobs: run up to this many commands at a time.\n" NEWLINE_HELP,
+     "--jobs: run up to this many commands at a time.\n"
+     "--job-timeout: end a command that runs this long, and fail its attempt. --timeout limits\n"
+     "only requests.\n"
+     "--burst: exit when no job is ready and all commands have ended. Delayed jobs stay, also\n"
+     "those that wait for another attempt.\n" NEWLINE_HELP,
      .run = command_work},
     {"publish", "<topic> <data> [--json]", TOKEN,
      "send an event to the subscribers of a topic\n"

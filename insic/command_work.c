@@ -2,7 +2,7 @@
  *
  * Each of the --jobs slots is a process, a keeper of a pool (child.h), which pops, runs and settles
  * one job after the other. So all that a command starts has a known job, and ends with it. The
- * slots share only the problem that was reported last. */
+ * slots share only a struct work_pool. */
 #include <inttypes.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -14,6 +14,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/config/config.h"
 #include "base/error.h"
 #include "base/hash.h"
 #include "base/token.h"
@@ -36,13 +37,23 @@
 #define WORK_SETTINGS_MS 10000 /* then a slot reads the lease of the queue again */
 #define WORK_TEXT_BYTES 64
 
+struct work_pool {            /* in memory that all slots share */
+    _Atomic uint64_t problem; /* a hash of the error_type that was reported last; 0: none */
+    _Atomic unsigned running; /* slots that have a job */
+    _Atomic unsigned awake;   /* in a burst: slots that do not rest after an empty pop */
+};
+
 struct work { /* one slot */
     struct client *client;
     const char *queue;
     char *const *words;
-    bool ends_line;             /* --newline */
-    int errors;                 /* the stderr of commands */
-    _Atomic uint64_t *problem;  /* a hash of the error_type; 0: none. All slots share it. */
+    bool ends_line;          /* --newline */
+    bool is_burst;           /* --burst */
+    const char *job_timeout; /* --job-timeout, as the user wrote it; NULL: none */
+    uint64_t job_timeout_ms;
+    int errors; /* the stderr of commands */
+    struct work_pool *pool;
+    uint64_t run_until_ms;      /* boot time at which the command exceeds --job-timeout */
     uint64_t settings_until_ms; /* boot time until which the lease counts as that of the queue */
     struct lease lease;
 
@@ -50,6 +61,7 @@ struct work { /* one slot */
     json_t *job; /* the response to its pop, without the value; NULL: none */
     int input;   /* a file with the value */
     int error;
+    bool has_ended_burst;
     _Atomic bool has_results;
 };
 
@@ -77,10 +89,11 @@ static bool work_report(const struct work *work, int error, const json_t *refusa
 {
     const char *type = json_string_value(json_object_get(refusal, "error_type"));
     bool is_final = error == E_DENIED || client_refusal_is(refusal, "NOT_FOUND") ||
+                    (work->is_burst && client_refusal_is(refusal, "QUEUE_NOT_FOUND")) ||
                     client_refusal_is(refusal, "BAD_REQUEST") ||
                     client_refusal_is(refusal, "KEY_TOO_LONG");
     uint64_t problem = (type ? hash_crc64(0, type, strlen(type)) << 2 : 0) | (is_final ? 2 : 1);
-    if (atomic_exchange(work->problem, problem) == problem)
+    if (atomic_exchange(&work->pool->problem, problem) == problem)
         return !is_final;
     if (is_final)
         print_error("Error", "%s", work->client->problem);
@@ -102,7 +115,7 @@ static int work_check_thread(int reason)
 
 static void work_report_success(const struct work *work)
 {
-    if (atomic_exchange(work->problem, 0) != 0)
+    if (atomic_exchange(&work->pool->problem, 0) != 0)
         print_note("Working again.");
 }
 
@@ -138,11 +151,12 @@ static int work_pop(struct work *work, json_t **refusal)
     if (error != 0)
         return error;
     uint64_t sent_ms = clock_boot_ms(), ttl_ms = work->lease.ttl_ms;
+    uint64_t wait_ms = work->is_burst ? 0 : WORK_WAIT_MS;
     const struct call call = {.path = "/queue/pop",
                               .body = json_pack("{s:s, s:o, s:o}", "key", work->queue, "lease",
                                                 command_seconds(ttl_ms), "wait",
-                                                command_seconds(WORK_WAIT_MS)),
-                              .hold_ms = WORK_WAIT_MS,
+                                                command_seconds(wait_ms)),
+                              .hold_ms = wait_ms,
                               .is_leased = true,
                               .refusal = refusal};
     error = client_call(work->client, &call, &work->job);
@@ -155,7 +169,23 @@ static int work_pop(struct work *work, json_t **refusal)
     return error;
 }
 
-/* Pops until a job comes, or insic stops. */
+/* In a burst, waits after an empty pop. A running command may push more jobs, so the slot pops
+ * again while there is one. Returns false in the last slot that finds the queue empty. */
+static bool work_rest(struct work *work, uint64_t empty_pops)
+{
+    if (atomic_fetch_sub(&work->pool->awake, 1) == 1) {
+        command_report_pause(work->client, work->queue);
+        work->has_ended_burst = true;
+        return false;
+    }
+    do
+        work_pause(empty_pops);
+    while (atomic_load(&work->pool->running) == 0 && !child_is_stopping());
+    atomic_fetch_add(&work->pool->awake, 1);
+    return true;
+}
+
+/* Pops until a job comes, insic stops, or a burst ends. */
 static int work_await_job(struct work *work)
 {
     for (uint64_t failures = 0; !child_is_stopping();) {
@@ -169,6 +199,11 @@ static int work_await_job(struct work *work)
             work_report_success(work);
         if (!continues)
             return error;
+        if (work->is_burst && !has_failed) {
+            if (!work_rest(work, ++failures))
+                break;
+            continue;
+        }
         /* A node that stops, or has too many waiting pops, reports an empty queue at once. */
         failures = has_failed || clock_boot_ms() < begin_ms + WORK_PAUSE_MS ? failures + 1 : 0;
         if (failures > 0)
@@ -331,6 +366,18 @@ static int work_stop_without_stdout(struct work *work)
     return E_IO;
 }
 
+/* The deadline of the lease, or of --job-timeout if that comes first. */
+static struct child_deadline work_deadline(void *arg)
+{
+    struct work *work = arg;
+    struct child_deadline deadline = lease_deadline(&work->lease);
+    if (work->run_until_ms < deadline.term_ms)
+        deadline.term_ms = work->run_until_ms;
+    if (work->job_timeout && work->run_until_ms + CHILD_KILL_MS < deadline.kill_ms)
+        deadline.kill_ms = work->run_until_ms + CHILD_KILL_MS;
+    return deadline;
+}
+
 /* Waits for the command, ends the renewals, and settles the job. A command that insic has ended may
  * exit with 0, although its work is not done. */
 static int work_finish(struct work *work, struct child *child)
@@ -339,15 +386,21 @@ static int work_finish(struct work *work, struct child *child)
     int error = 0;
     child_wait(child);
     bool was_killed = WIFSIGNALED(child->status);
-    if (was_killed)
+    bool has_timed_out = child->is_cut && clock_boot_ms() >= work->run_until_ms &&
+                         !atomic_load(&work->lease.is_lost);
+    if (has_timed_out)
+        snprintf(ending, sizeof(ending), "timed out after %s (--job-timeout)", work->job_timeout);
+    else if (was_killed)
         snprintf(ending, sizeof(ending), "ended by signal %d (%s)", WTERMSIG(child->status),
                  strsignal(WTERMSIG(child->status)));
     else
         snprintf(ending, sizeof(ending), "exit status %d", WEXITSTATUS(child->status));
-    json_t *stderr_end = relay_take(was_killed ? ending : NULL);
+    json_t *stderr_end = relay_take(has_timed_out || was_killed ? ending : NULL);
     lease_stop_renewals(&work->lease);
     if (child->is_cut ? child_is_ending() : work_was_terminated(child->status))
         error = work_give_back(work);
+    else if (has_timed_out)
+        error = work_nack(work, stderr_end, ending);
     else if (child->is_cut)
         work_report_loss(work);
     else if (child->status == 0)
@@ -364,6 +417,7 @@ static int work_finish(struct work *work, struct child *child)
 static int work_start(struct work *work, struct child *child)
 {
     work_set_variables(work);
+    work->run_until_ms = work->job_timeout ? clock_boot_ms() + work->job_timeout_ms : CHILD_NEVER;
     if (work_check_thread(lease_start_renewals(&work->lease)) != 0)
         return E_IO;
     int status = child_start(child);
@@ -378,13 +432,15 @@ static int work_run(struct work *work)
     struct child child = {.words = work->words,
                           .input = work->input,
                           .errors = work->errors,
-                          .deadline = lease_deadline,
-                          .arg = &work->lease};
+                          .deadline = work_deadline,
+                          .arg = work};
     int failure = 0, error = 0;
+    atomic_fetch_add(&work->pool->running, 1);
     if (!atomic_load(&work->lease.is_lost)) {
         bool runs = !child_is_stopping() && (failure = work_start(work, &child)) == 0;
         error = runs ? work_finish(work, &child) : work_give_back(work);
     }
+    atomic_fetch_sub(&work->pool->running, 1);
     close(work->input);
     return failure ? failure : error == E_CONFLICT ? 0 : error;
 }
@@ -404,27 +460,41 @@ static int work_take_slots(const struct arguments *arguments, unsigned *out)
     return 0;
 }
 
+static int work_take_job_timeout(struct work *work, const struct arguments *arguments)
+{
+    const char *text = work->job_timeout = arguments_flag(arguments, "--job-timeout");
+    if (!text || (config_parse_duration(slice_text(text), &work->job_timeout_ms) == 0 &&
+                  work->job_timeout_ms > 0 && work->job_timeout_ms <= INT64_MAX))
+        return 0;
+    print_error("Error", "--job-timeout must be a duration above 0 such as 30s or 5m, not '%s'",
+                text);
+    return E_USAGE;
+}
+
 int command_work(struct client *client, struct arguments *arguments)
 {
     struct work work = {.client = client,
                         .queue = arguments->list[0],
                         .words = (char *const *)arguments->list + 1,
                         .ends_line = arguments_flag(arguments, "--newline"),
+                        .is_burst = arguments_flag(arguments, "--burst"),
                         .lease = {.client = client, .path = "/queue/extend"}};
     unsigned slots;
-    if (arguments_check_command(arguments, "work") != 0 || work_take_slots(arguments, &slots) != 0)
+    if (arguments_check_command(arguments, "work") != 0 ||
+        work_take_slots(arguments, &slots) != 0 || work_take_job_timeout(&work, arguments) != 0)
         return E_USAGE;
     work_name_subject(&work);
     int status = child_find(work.words[0]); /* now, because the first job may come at night */
     if (status != 0)
         return -status;
-    work.problem = mmap(NULL, sizeof(*work.problem), PROT_READ | PROT_WRITE,
-                        MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    CHECK(work.problem != MAP_FAILED);
+    work.pool =
+        mmap(NULL, sizeof(*work.pool), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    CHECK(work.pool != MAP_FAILED);
+    atomic_store(&work.pool->awake, slots);
     http_disconnect(client->http); /* the slots must not share a connection */
     child_split_pool(slots);
     int error = work_check_thread(relay_start(&work.errors));
-    while (error == 0 && !child_is_stopping()) {
+    while (error == 0 && !child_is_stopping() && !work.has_ended_burst) {
         error = work_take(&work);
         if (error == 0 && work.job)
             error = work_run(&work);

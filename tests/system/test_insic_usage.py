@@ -251,7 +251,7 @@ COMMANDS = {
     "queue purge": "queue purge <key>",
     "queue pause": "queue pause <key>",
     "queue resume": "queue resume <key>",
-    "work": "work <queue> [--jobs 1] [--newline] -- <command>...",
+    "work": "work <queue> [--jobs 1] [--job-timeout 5m] [--burst] [--newline] -- <command>...",
     "queue list": "queue list [prefix]",
     "queue delete": "queue delete <key>",
     "queue length": "queue length <key>",

@@ -123,6 +123,47 @@ def test_with_a_newline_the_shell_reads_each_line(work, api):
         assert running.end(signal.SIGTERM).text == "to ada\nto bob\nto eve\n"
 
 
+def test_a_job_that_takes_too_long_fails_and_the_next_one_runs(work, api):
+    scripts = {
+        "echo waiting >&2; sleep 600": "waiting\ntimed out after 2s (--job-timeout)",
+        "trap 'exit 0' TERM; sleep 600 & wait": "timed out after 2s (--job-timeout)",
+    }
+    fill(api, *scripts, "echo done", max_attempts=1, dead="dead")
+    with work('eval "$(cat)"', "--job-timeout", "2s", "--jobs", "2", "--burst") as running:
+        run = running.end(timeout=30)
+    assert (run.status, run.text) == (0, "done\n")
+    errors = {item["value"]: item["error"] for item in api.all_items("dead")}
+    assert {value: error.replace("Terminated\n", "") for value, error in errors.items()} == scripts
+
+
+def test_a_command_that_ignores_its_time_limit_is_killed(work, api):
+    fill(api, "v", max_attempts=1, dead="dead", lease=600)
+    with work("trap '' TERM; sleep 600", "--job-timeout", "500ms", "--burst") as running:
+        assert running.end(timeout=30).status == 0
+    assert "timed out after 500ms" in api.all_items("dead")[0]["error"]
+
+
+def test_a_burst_runs_what_its_jobs_push_in_all_slots(work, api, insic):
+    fill(api, "of another consumer", "seed")
+    expect(api.pop("q", lease=600), 200)
+    expect(api.push("q", "later", delay=600), 200)
+    script = f"""name=$(cat); touch $name
+        [ $name != seed ] || for name in a b c; do {INSIC} queue push q $name; done
+        until [ -e a -a -e b ]; do sleep 0.02; done"""
+    with work(script, "--jobs", "3", "--burst") as running:
+        run = running.end(timeout=30)
+    assert (run.status, run.error) == (0, "") and (insic.folder / "c").exists()
+    assert [len(attempts(api, state)) for state in ("ready", "leased", "delayed")] == [0, 1, 1]
+
+
+def test_a_burst_reports_a_missing_or_paused_queue(work, api, insic):
+    run = insic("work", "q", "--burst", "--jobs", "2", "--", "true")
+    assert run.status == 1 and run.error.count("QUEUE_NOT_FOUND") == 1
+    fill(api, "v", paused=True)
+    run = insic("work", "q", "--burst", "--jobs", "2", "--", "true")
+    assert run.status == 0 and "the queue is paused" in run.error and attempts(api) == [("v", 0)]
+
+
 def test_each_line_names_the_queue_and_the_job(insic):
     script = "sleep 60 & exit 1"
     with (
@@ -355,7 +396,11 @@ def test_sigterm_for_every_process_costs_no_attempt(work, api, insic):
     assert attempts(api) == [("a", 0)]
 
 
-@pytest.mark.parametrize("words", ["q", "q true", "q --jobs 0 -- true", "q --job 2 -- true"])
+@pytest.mark.parametrize(
+    "words",
+    ["q", "q true", "q --jobs 0 -- true", "q --job 2 -- true"]
+    + [f"q --job-timeout {limit} -- true" for limit in ("0s", "soon")],
+)
 def test_wrong_usage_pops_nothing(insic, words):
     with FakeServer() as server:
         assert insic.at(server, "work", *words.split()).status == 2
