@@ -308,6 +308,44 @@ def test_a_tenant_keeps_its_name_when_a_key_is_replaced(console, root):
     console.wait_text("rotated, worker has the scope")
 
 
+def test_root_opens_a_tenant_and_leaves_no_key(open_console, node):
+    root, console = node.root(), open_console(node)
+    name = "é" * 64
+    key = create_key(root, name, prefix="a")
+    expect(node.client(key["key"]).set("a", "of the tenant"), 200)
+
+    def open_tenant():
+        console.click(f"Open {name}")
+        console.wait_row(Key="a", Value="of the tenant")
+        return root.list_keys().data[1]
+
+    def await_revocation():
+        until(lambda: len(root.list_keys().data) == 1, "the key is revoked")
+
+    console.sign_in(root.token)
+    console.go("Tenants")
+    visit = open_tenant()
+    assert visit["key_name"].endswith("é (opened by root)") and visit["expires_at"]
+    assert "Tenants" not in console.texts("#views a")
+    console.click("Back to root")
+    await_revocation()
+
+    expect(root.post("/admin/api/revoke", {"id": open_tenant()["id"]}), 200)
+    console.wait_text("The key has expired or was revoked.", "#report")
+    open_tenant()
+    console.click("Sign out")
+    await_revocation()
+
+    console.sign_in(root.token)
+    console.go("Tenants")
+    open_tenant()
+    console.run("""const send = fetch;
+        window.fetch = (url, options) => url.pathname.endsWith("/revoke")
+            ? Promise.resolve(new Response("", {status: 403})) : send(url, options)""")
+    console.click("Back to root")
+    console.wait_text("may stay valid until it expires", "#report")
+
+
 # ---- links and trees
 
 

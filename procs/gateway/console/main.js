@@ -2,24 +2,26 @@
 
 import { apiKeysView } from "./api_keys.js";
 import { blobsView } from "./blobs.js";
-import { Client, explain, hasStatus } from "./client.js";
+import { Client, explain, hasStatus, nullIfMissing } from "./client.js";
 import { clusterView } from "./cluster.js";
 import { countersView } from "./counters.js";
-import { empty, hint, html, link, say, tabLink, update } from "./dom.js";
+import { button, empty, hint, html, link, say, tabLink, update } from "./dom.js";
 import { eventsView } from "./events.js";
-import { visible } from "./format.js";
+import { span, visible } from "./format.js";
 import { locksView } from "./locks.js";
 import { queuesView } from "./queues.js";
 import { address, currentRoute } from "./route.js";
-import { tenantsView } from "./tenants.js";
+import { tenantsView, VISIT_SECONDS } from "./tenants.js";
 import { usageView } from "./usage.js";
 import { cacheView, valuesView } from "./values.js";
-import { EVICTION_LEVEL, Heading, repeat } from "./view.js";
+import { hasLatestLevel, Heading, refresh, repeat } from "./view.js";
 
 /** @typedef {import("./view.js").Session} Session */
+/** @typedef {Pick<Session, "client" | "who" | "cluster">} Account */
 
 // Out of step with the views, or it could take all that a low limit of requests allows.
 const PING_MS = 3000;
+const NOT_REVOKED = "The key that opened the tenant may stay valid until it expires.";
 
 const UNKNOWN_TOKEN = "The cluster does not know this token. It may be mistyped, expired or " +
   "revoked.";
@@ -44,9 +46,14 @@ const part = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
 const tokenField = /** @type {HTMLInputElement} */ (part("token"));
 let signedIn = new AbortController();
 let viewing = new AbortController();
+/** @type {{root: Account, id: string, place: string} | null} while root has opened a tenant */
+let visit = null;
 
 const rootHint = () => hint("The root token has a scope of its own, and sees no tenant's data. " +
-  "To see a ", link(address("tenants"), "tenant"), "'s data, sign in with one of its API keys.");
+  "To see a ", link(address("tenants"), "tenant"), "'s data, open the tenant.");
+
+const visitHint = () => hint("You work as this tenant, with an API key that lasts " +
+  `${span(VISIT_SECONDS)}. `, button("Back to root", () => returnToRoot(""), "quiet"));
 
 /** @param {Session} session */
 function showView(session) {
@@ -65,7 +72,8 @@ function showView(session) {
   const [heading, ...content] = allowed.includes(view)
     ? view.build(context)
     : [new Heading(view.title).element, empty(`This view needs ${missing}.`)];
-  const hints = role === "root" && view.needs !== "root" ? [rootHint()] : [];
+  const hints = visit ? [visitHint()]
+    : role === "root" && view.needs !== "root" ? [rootHint()] : [];
   part("view").replaceChildren(heading, ...hints, ...content);
   const title = part("view").querySelector("h1");
   document.title = `${title?.textContent} · INSI console`;
@@ -75,10 +83,10 @@ function showView(session) {
 
 /**
  * The level never goes down.
- * @param {Session} session
+ * @param {Account} account
  */
 async function learnLevel({ client, cluster }) {
-  if ((cluster.level ?? 0) < EVICTION_LEVEL) cluster.level = (await client.get("/healthz")).level;
+  if (!hasLatestLevel({ cluster })) cluster.level = (await client.get("/healthz")).level;
 }
 
 /** @param {Session} session */
@@ -90,30 +98,50 @@ async function checkNode(session) {
     if (!leader) trouble = `${node} knows no leader. Most of the nodes must be up to elect one.`;
     await learnLevel(session);
   } catch (error) {
-    if (hasStatus(error, 401) && !signal.aborted) signOut("The key has expired or was revoked.");
+    if (hasStatus(error, 401) && !signal.aborted) {
+      (visit ? returnToRoot : signOut)("The key has expired or was revoked.");
+    }
     if (!hasStatus(error, 429)) trouble = `${explain(error)} The console keeps trying.`;
   }
   if (!signal.aborted) say(part("trouble"), trouble);
 }
 
-/** @param {string} token */
-async function signIn(token) {
+/** @param {string} token @returns {Promise<Account>} */
+async function accountOf(token) {
   // fetch refuses other characters in a header, which would look like a node that is down.
   if (!/^[!-~]+$/.test(token)) throw new Error(UNKNOWN_TOKEN);
   const client = new Client(token);
-  const who = { prefix: "", ...await client.get("/ping") };
+  const account = { client, who: { prefix: "", ...await client.get("/ping") }, cluster: {} };
+  await learnLevel(account);
+  return account;
+}
+
+function endSession() {
+  signedIn.abort();
+  viewing.abort();
+  for (const id of ["view", "views", "identity", "trouble", "report"]) part(id).replaceChildren();
+}
+
+/** @param {Account} account */
+function beginSession(account) {
+  const { who } = account;
+  endSession();
   const { signal } = (signedIn = new AbortController());
   /** @type {Session} */
   const session = {
-    client,
-    who,
+    ...account,
     mayWrite: who.rights.split(",").includes("write"),
-    cluster: {},
     changes: new EventTarget(),
     report: (text) => signal.aborted || part("report").replaceChildren(html("p", {}, text)),
+    async visit({ key, id }) {
+      const tenant = await accountOf(key);
+      signal.throwIfAborted();
+      visit = { root: account, id, place: location.hash };
+      history.pushState(null, "", address("values"));
+      beginSession(tenant);
+    },
     signedIn: signal,
   };
-  await learnLevel(session);
   tokenField.value = "";
   part("entrance").hidden = true;
   part("console").hidden = false;
@@ -121,6 +149,32 @@ async function signIn(token) {
   addEventListener("hashchange", () => showView(session), { signal });
   showView(session);
   repeat(signal, PING_MS, () => checkNode(session));
+  return session;
+}
+
+/**
+ * Revokes the key of a visit, unless it has already ended.
+ * @param {(text: string) => void} report gets a failure
+ */
+async function endVisit(report) {
+  if (!visit) return;
+  const { root, id } = visit;
+  visit = null;
+  await root.client.writer(new AbortController().signal)("/admin/api/revoke", { id })
+    .catch(nullIfMissing)
+    .catch((error) => report(`${explain(error)} ${NOT_REVOKED}`));
+}
+
+/** @param {string} reason "" if the user has asked for it */
+async function returnToRoot(reason) {
+  if (!visit) return;
+  const { root, place } = visit;
+  const revoked = endVisit((text) => session.report(text));
+  history.pushState(null, "", place);
+  const session = beginSession(root);
+  if (reason) session.report(reason);
+  await revoked;
+  refresh(session);
 }
 
 /**
@@ -128,9 +182,8 @@ async function signIn(token) {
  * @param {string} reason
  */
 function signOut(reason) {
-  signedIn.abort();
-  viewing.abort();
-  for (const id of ["view", "views", "identity", "trouble", "report"]) part(id).replaceChildren();
+  endVisit((text) => say(part("refusal"), text));
+  endSession();
   part("console").hidden = true;
   part("entrance").hidden = false;
   document.title = "INSI console";
@@ -162,7 +215,7 @@ part("sign-in").addEventListener("submit", async (event) => {
   say(part("refusal"), "");
   part("enter").toggleAttribute("disabled", true);
   try {
-    await signIn(tokenField.value.trim());
+    beginSession(await accountOf(tokenField.value.trim()));
   } catch (error) {
     askForToken(hasStatus(error, 401) ? UNKNOWN_TOKEN : explain(error));
   }

@@ -2,8 +2,10 @@
 
 import { createKey, identifyKey, keyColumns, shortScope } from "./api_keys.js";
 import { nullIfMissing } from "./client.js";
-import { ask } from "./dialog.js";
-import { badge, button, card, code, empty, html, link, muted, paragraph, table } from "./dom.js";
+import { ask, attempt } from "./dialog.js";
+import {
+  badge, button, buttons, card, code, empty, html, link, muted, paragraph, table,
+} from "./dom.js";
 import { bytesIn, countIn, field, input, isChanged, searchForm, typed } from "./fields.js";
 import * as format from "./format.js";
 import { List, PAGE_ROWS } from "./list.js";
@@ -20,6 +22,11 @@ import { Heading, Live, refresh } from "./view.js";
 const PAGE_KEYS = 1000;
 const NEARLY_FULL_PERCENT = 90;
 const SHOWN_NAMES = 3;
+
+/** How long the API key lasts with which root opens a tenant. */
+export const VISIT_SECONDS = 900;
+const VISIT_SUFFIX = " (opened by root)";
+const KEY_NAME_BYTES = 128;
 
 /**
  * Compares keys by what they may do: the prefix counts most, then the rights, then the expiry.
@@ -41,6 +48,27 @@ function nameOf(keys) {
 }
 
 /**
+ * A key with which root has opened a tenant carries its name, which outlasts the key in a scope
+ * that has no other.
+ * @param {Context} context @param {Tenant} tenant
+ */
+function open(context, { scope, name }) {
+  const space = new Uint8Array(KEY_NAME_BYTES - VISIT_SUFFIX.length);
+  const key_name = name.slice(0, new TextEncoder().encodeInto(name, space).read) + VISIT_SUFFIX;
+  attempt(context, {
+    title: "Open the tenant",
+    body: [paragraph("This creates an API key for ", code(name), ", which expires in ",
+      format.span(VISIT_SECONDS), ".")],
+    verb: "Open",
+    async run({ write }) {
+      const fields = { key_name, scope, expires_in: VISIT_SECONDS };
+      await context.visit(await write("/admin/api/create", fields));
+      return "Opened.";
+    },
+  });
+}
+
+/**
  * No call lists the scopes, so this reads all API keys.
  * @param {Context} context
  */
@@ -53,15 +81,17 @@ async function allTenants({ client, signal }) {
     const page = await client.json("/admin/api/list",
       { query: { after, limit: PAGE_KEYS }, signal });
     for (const key of page.data) {
-      const { scope, last_key_name } = key;
-      const tenant = tenants.get(scope) ?? { scope, name: last_key_name || scope, keys: [] };
+      const { scope, key_name, last_key_name } = key;
+      const name = (last_key_name || key_name || scope).replace(VISIT_SUFFIX, "");
+      const tenant = tenants.get(scope) ?? { scope, name, keys: [] };
       if (key.id) tenant.keys.push(key);
       tenants.set(scope, tenant);
     }
     after = page.next;
   } while (after);
   for (const tenant of tenants.values()) {
-    if (tenant.keys.length > 0) tenant.name = nameOf(tenant.keys);
+    const own = tenant.keys.filter(({ key_name }) => !key_name.endsWith(VISIT_SUFFIX));
+    if (own.length > 0) tenant.name = nameOf(own);
   }
   return tenants;
 }
@@ -111,7 +141,8 @@ function tenantView(context, scope) {
   /** @param {(Tenant & Usage)?} tenant */
   function draw(tenant) {
     heading.offer(...(tenant ? [
-      button("New API key", () => createKey(context, scope), "primary"),
+      button("Open", () => last && open(context, last), "primary"),
+      button("New API key", () => createKey(context, scope)),
       button("Set limits", () => last && editLimits(context, last)),
       button("Refresh", () => refresh(context)),
     ] : []));
@@ -171,7 +202,8 @@ export function tenantsView(context) {
   const list = new List(context, {
     load,
     identify: (tenant) => tenant.scope,
-    columns: () => COLUMNS,
+    columns: () => [...COLUMNS, ["Actions", (tenant) =>
+      buttons(button("Open", () => open(context, tenant), "quiet", tenant.name)), "actions"]],
     nothing: name ? "No API key has this in its name." : "No tenants yet.",
   });
   const text = input(name);

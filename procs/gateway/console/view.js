@@ -25,6 +25,8 @@ import { buttons, empty, html, notice, say, update } from "./dom.js";
  * @property {{level?: number}} cluster its level is missing while the node does not know it
  * @property {EventTarget} changes gets the event "change" when the data must be loaded again
  * @property {(text: string) => void} report shows what an action has done
+ * @property {(key: {key: string, id: string}) => Promise<void>} visit lets root continue with
+ *   this API key, until it returns
  * @property {AbortSignal} signedIn
  */
 
@@ -49,8 +51,11 @@ const REFRESH_MS = 2000;
 /** The cluster's level from which jobs have ids, and keys can be deleted by prefix. */
 export const FULL_LEVEL = 3;
 
-/** The level from which cache entries can be evictable. No view needs a higher one. */
-export const EVICTION_LEVEL = 4;
+/** The level that brings eviction, priorities and consumer groups. No view needs a higher one. */
+const LATEST_LEVEL = 4;
+
+/** @param {Pick<Session, "cluster">} session */
+export const hasLatestLevel = ({ cluster }) => (cluster.level ?? 0) >= LATEST_LEVEL;
 
 /** @param {Session} session */
 export const isUpgrading = ({ cluster }) => (cluster.level ?? FULL_LEVEL) < FULL_LEVEL;
