@@ -187,7 +187,7 @@ def test_keys_with_few_rights_see_their_part(console, root, shared):
     ):
         console.visit(view, **place)
         console.wait_text(loaded)
-        assert set(console.buttons()) <= {"Search", "Find", "Download"}, view
+        assert set(console.buttons()) <= {"Search", "Find", "Download", "cannot send"}, view
         assert console.texts("[type=checkbox]") == []
     console.click("Sign out")
 
@@ -725,7 +725,7 @@ def test_jobs_are_shown_by_state_and_a_refresh_keeps_focus_and_choice(console, a
 
 def test_jobs_are_found_by_their_text(console, api, token):
     fail_jobs(api, "mail", ["bob", "eve"])
-    values = [*map(str, range(300)), "to Ada@example.org", "x" * 20000]
+    values = [*map(str, range(300)), "to Ada@example.org", "x" * 20000 + '"Jos\\u00e9"']
     calls = [{"call": "/queue/push", "key": "mail", "value": value} for value in values]
     expect(api.post("/transaction", {"do": calls}), 200)
     console.sign_in(token)
@@ -733,8 +733,12 @@ def test_jobs_are_found_by_their_text(console, api, token):
     console.fill("Job id", "ada@example.org")
     console.press("Enter")
     console.wait_column("Value", ["to Ada@example.org"])
-    console.wait_text("Searched 302 jobs of this tab for “ada@example.org”. 1 value of more than")
+    console.wait_text("Searched 302 jobs of this tab for “ada@example.org”.")
     assert not {"Move all", "Purge"} & set(console.buttons())
+    binary = base64.b64encode(b"\x80\x04" + "josé".encode()).decode()
+    expect(api.post("/queue/push", {"key": "mail", "value": binary, "encoding": "base64"}), 200)
+    console.submit("JOSÉ")
+    console.wait(lambda: len(console.rows()) == 2, "the escaped and the binary name")
     console.click("Dead letters 2")
     console.wait_text("No job of this tab has this text")
     console.fill("Job id", "cannot eve")
@@ -744,6 +748,72 @@ def test_jobs_are_found_by_their_text(console, api, token):
     console.fill("Job id", console.column("Job")[0][:-1])
     console.press("Enter")
     console.wait_text("No job can have this id.")
+
+
+def test_a_long_search_shows_its_progress_stops_and_continues(console, api, token):
+    expect(api.queue_new("mail"), 200)
+    values = [f"needle {n}" if n == 7 or n >= 2440 else "hay" for n in range(2500)]
+    for start in range(0, len(values), 500):
+        calls = [{"call": "/queue/push", "key": "mail", "value": v} for v in values[start:][:500]]
+        expect(api.post("/transaction", {"do": calls}), 200)
+    console.sign_in(token)
+    console.run("""const send = fetch, held = new Promise((resolve) => (window.release = resolve));
+        window.fetch = (url, options) => url.searchParams.has("after")
+            ? held.then(() => send(url, options)) : send(url, options)""")
+    console.visit("queues", key="mail", text="needle")
+    console.wait_text("Searched 1,000 of 2,500 jobs, and found 1…")
+    console.click("Stop")
+    console.run("release()")
+    console.wait_text("Stopped. Searched 2,000 jobs")
+    assert console.column("Value") == ["needle 7"] and "Stop" not in console.buttons()
+    console.click("Next")
+    console.wait_column("Value", values[2440:2490])
+    console.click("Next")
+    console.wait_column("Value", values[2490:])
+
+
+def test_priorities_names_and_a_delay_that_is_ended(console, api, token):
+    expect(api.queue_new("mail"), 200)
+    jobs = [api.push("mail", value, delay=7000).json["job"] for value in "abc"]
+    console.sign_in(token)
+    console.visit("queues", key="mail", state="delayed")
+    console.confirm(f"Run now {jobs[0]}", "Ended the delay of 1 job.")
+    console.click(f"Choose {jobs[1]}")
+    console.confirm("Run chosen now", "Ended the delay of 1 job.")
+    console.click(jobs[2])
+    console.confirm("Run now", "Ended the delay of 1 job.")
+    console.wait(lambda: console.facts()["State"] == "ready", "the job is ready")
+    console.visit("queues", key="mail")
+    for report in ("Added.", "Not added"):
+        console.click("New job")
+        console.fill("Value", '{"task": "shop.add", "body": [1, 2]}')
+        console.fill("Priority", "5")
+        console.fill("Unique name", "sum")
+        console.confirm("Add", report)
+    console.wait_column("Priority", ["5", "0", "0", "0"])
+    assert console.column("Value") == ['shop.add … "body": [1, 2]}', "a", "b", "c"]
+    console.click(console.column("Job")[0])
+    console.wait_text("shop.add", "h2")
+    assert {"Priority": "5", "Unique name": "sum"}.items() <= console.facts().items()
+
+
+def test_a_queue_becomes_a_consumer_group(console, api, token):
+    console.sign_in(token)
+    console.go("Queues")
+    console.click("New queue")
+    console.fill("Name", "mail")
+    console.fill("Topics", "orders.*\n refunds \n")
+    console.confirm("Create", "Created.")
+    console.wait_text("Each event of orders.*, refunds becomes a job.")
+    expect(api.publish("orders.new", 9), 200)
+    console.wait_column("Value", ['orders.new …"data":9}'])
+    console.go("Queues")
+    console.wait_row(Queue="mail group orders.*, refunds")
+    console.click("mail")
+    console.click("Settings")
+    console.fill("Topics", "")
+    console.confirm("Save", "Saved.")
+    assert not api.get_path("/queue/list").data[0].get("topics")
 
 
 def test_dead_letters_are_retried_moved_and_removed(console, api, token):
@@ -822,12 +892,19 @@ def test_a_late_answer_leaves_the_user_in_the_next_view(console, api, token):
 
 
 def test_a_long_error_is_listed_with_its_beginning_and_its_end(console, api, token):
-    fail_jobs(api, "mail", ["send:\n" + "  at some line\n" * 50 + "KeyError: 'address'\n"])
+    stack = "send:\n" + "  at some line\n" * 50 + "KeyError: 'address'\n"
+    fail_jobs(api, "mail", [stack])
     console.sign_in(token)
     console.visit("queues", key="mail", state="dead")
     error = console.wait_row(From="mail")["Error"]
     assert re.fullmatch("cannot send: at .{,60}….{,60} KeyError: 'address'", error)
     assert "Purge" not in console.buttons()  # It would hit the jobs of the other tabs.
+    console.click(error)
+    console.wait_text(f"cannot {stack}", "dialog pre")
+    console.click("Close")
+    console.click(console.column("Job")[0])
+    console.wait_text(f"cannot {stack}", "pre.error")
+    assert console.run("((e) => e.scrollHeight <= e.clientHeight)(view.querySelector('pre'))")
 
 
 def test_a_queue_from_its_creation_to_its_deletion(open_console, relay, api, token):

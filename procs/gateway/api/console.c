@@ -25,6 +25,7 @@
     X(events, js, CONSOLE_SCRIPT)                                                                  \
     X(fields, js, CONSOLE_SCRIPT)                                                                  \
     X(format, js, CONSOLE_SCRIPT)                                                                  \
+    X(job_search, js, CONSOLE_SCRIPT)                                                              \
     X(jobs, js, CONSOLE_SCRIPT)                                                                    \
     X(json, js, CONSOLE_SCRIPT)                                                                    \
     X(list, js, CONSOLE_SCRIPT)                                                                    \

@@ -14,7 +14,7 @@ let fields = 0;
 export const input = (value = "", attributes = {}) =>
   html("input", { value, ...VERBATIM, ...attributes });
 
-/** @param {HTMLInputElement} control */
+/** @param {HTMLInputElement | HTMLTextAreaElement} control */
 export const isChanged = ({ value, defaultValue }) => value !== defaultValue;
 
 /** @param {Record<string, string>} labels by their values @param {string} [chosen] */

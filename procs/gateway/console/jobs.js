@@ -2,16 +2,19 @@
 
 import { hasStatus } from "./client.js";
 import { contentOf, preview, viewer } from "./content.js";
+import { show } from "./dialog.js";
 import {
   badge, button, buttons, card, code, empty, hint, html, link, muted, paragraph, tabLink, tiles,
   update,
 } from "./dom.js";
 import { input, searchForm } from "./fields.js";
 import * as format from "./format.js";
+import { JobSearch } from "./job_search.js";
+import { jsonFault } from "./json.js";
 import { List, PAGE_ROWS } from "./list.js";
 import * as actions from "./queue_actions.js";
 import { address, go } from "./route.js";
-import { FULL_LEVEL, Heading, isUpgrading, Live, refresh } from "./view.js";
+import { FULL_LEVEL, hasLatestLevel, Heading, isUpgrading, Live, refresh } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
 /** @typedef {import("./queue_actions.js").Queue} Queue */
@@ -20,15 +23,16 @@ import { FULL_LEVEL, Heading, isUpgrading, Live, refresh } from "./view.js";
  * An item of /queue/items. One that was pushed below level 3 may have no `job` yet.
  * @typedef {Partial<import("./content.js").Encoded> & {job?: string, bytes: number,
  *   attempts: number, age?: number, due?: number, error?: string, from?: string,
- *   state?: string}} Job
+ *   priority?: number, unique?: string, held?: number, state?: string}} Job
  */
 
 const PREVIEWED_BYTES = 4096;
 const ERROR_CHARACTERS = 120;
 const JOB_ID = /^j[0-9a-f]{8,}$/;
-const SEARCHED_BYTES = 16 * 1024; // of one value
-const SEARCH_PAGE_JOBS = 200;
-const SEARCH_PAGES = 25;
+const NAMING_MEMBERS = ["task", "topic"];
+const FIRST_MEMBER = /^\{"\w+": ?"([^"]*)",/;
+const NAME_CHARACTERS = 120;
+const PARSED_CHARACTERS = 64 * 1024;
 
 /** @type {Record<string, {title: string, count: (queue: Queue) => number, due?: string}>} */
 const TABS = {
@@ -42,46 +46,45 @@ const TABS = {
 export const queueLink = (key, state) => link(address("queues", { key, state }), code(key));
 
 /**
- * Some languages put the cause before their stack trace, and others after it.
+ * Returns what a job is about: frameworks put that into a member of a JSON value.
  * @param {Job} job
  */
-function errorCell({ error }) {
+function nameOf({ value = "", encoding }) {
+  const mayHaveName = !encoding && value.length <= PARSED_CHARACTERS && /^\s*\{/.test(value);
+  if (!mayHaveName || jsonFault(value)) return undefined;
+  const members = JSON.parse(value);
+  const name = NAMING_MEMBERS.map((member) => members[member])
+    .find((found) => found && typeof found === "string");
+  return name && format.clip(name, NAME_CHARACTERS);
+}
+
+/** @param {string} error */
+const wholeError = (error) => html("pre", { class: "error" }, error);
+
+/**
+ * Some languages put the cause before their stack trace, and others after it.
+ * @param {Context} context @param {Job} job
+ */
+function errorCell(context, { job, error }) {
   if (!error) return format.NONE;
   const letters = [...error.trim().replace(/\s+/g, " ")];
   const excess = letters.length - ERROR_CHARACTERS;
   if (excess > 0) letters.splice(ERROR_CHARACTERS / 2, excess, "…");
-  return html("span", { class: "error" }, code(letters.join("")));
+  const open = () => show(context, `Error of ${job}`, [wholeError(error)]);
+  const made = button(format.visible(letters.join("")), open, "key error");
+  made.title = error;
+  return made;
 }
 
 /**
- * No call searches jobs, so this reads pages until it has enough rows, or has read too many.
- * @param {Context} context @param {import("./client.js").Query} query @param {string} text
+ * The name of a job if it has one, and its value without a beginning that would repeat the name.
+ * @param {Job} job
  */
-async function searchJobs({ client, signal }, query, text) {
-  const wanted = text.toLowerCase();
-  /** @param {Job} item */
-  const matches = ({ job, value, encoding, error }) =>
-    [job, encoding ? "" : value, error].some((part) => part?.toLowerCase().includes(wanted));
-  /** @type {Job[]} */
-  const data = [];
-  let { after } = query;
-  let [searched, large] = [0, 0];
-  for (let pages = 0; pages < SEARCH_PAGES && data.length < PAGE_ROWS; pages++) {
-    /** @type {{data: Job[], next?: string}} */
-    const page = await client.json("/queue/items",
-      { query: { ...query, after, limit: SEARCH_PAGE_JOBS, max_bytes: SEARCHED_BYTES }, signal });
-    data.push(...page.data.filter(matches));
-    searched += page.data.length;
-    large += page.data.filter(({ value }) => value === undefined).length;
-    after = page.next;
-    if (!after) break;
-  }
-  const summary = [
-    `Searched ${format.several(searched, "job")} of this tab for “${format.visible(text)}”.`,
-    large > 0 && `${format.several(large, "value")} of more than 16 KiB could not be searched.`,
-    after && "Next searches the following jobs.",
-  ].filter(Boolean).join(" ");
-  return { data, next: after?.toString(), isCostly: true, summary };
+function valueCell(job) {
+  const name = nameOf(job);
+  if (!name) return preview(job);
+  const value = job.value?.replace(FIRST_MEMBER, (whole, text) => (text === name ? "…" : whole));
+  return html("span", {}, html("strong", { class: "name" }, code(name)), " ", preview({ value }));
 }
 
 /** @param {Queue} queue @param {string} state the present one @param {string} [text] searched */
@@ -97,7 +100,7 @@ function tabLinks(queue, state, text) {
 
 /** @param {Context} context @param {Queue} queue */
 function overview(context, queue) {
-  const { paused, oldest, lease, max_attempts, dead } = queue;
+  const { paused, oldest, lease, max_attempts, dead, topics = [] } = queue;
   const notes = [
     paused && "This queue is paused. It takes new jobs, but consumers get none.",
     isUpgrading(context) && `The cluster is at level ${context.cluster.level}. Retry, move, ` +
@@ -113,6 +116,8 @@ function overview(context, queue) {
       "Max. attempts": format.count(max_attempts),
       "Dead-letter queue": dead ? queueLink(dead) : format.NONE,
     }),
+    ...(topics.length > 0 ? [paragraph(badge("consumer group", "info"),
+      " Each event of ", code(topics.join(", ")), " becomes a job.")] : []),
   ];
 }
 
@@ -143,9 +148,10 @@ export function queueView(context, key) {
   /** The queue that has the jobs of this tab. */
   const holder = () => (state === "dead" ? queue.dead : undefined) ?? key;
   const maySteer = () => actions.mayChange(context, queue) && !isUpgrading(context);
+  const mayRunNow = () => state === "delayed" && hasLatestLevel(context);
   /** @type {string[]} */
   let chosen = [];
-  let summary = ""; // of a search
+  const search = text ? new JobSearch(context, text) : null;
 
   /** @param {string | undefined} after */
   async function load(after) {
@@ -157,13 +163,9 @@ export function queueView(context, key) {
     queue = found;
     if (state === "dead" && !queue.dead_length) return { data: [] };
     const query = { key: holder(), state: state === "dead" ? "ready" : state, after };
-    if (!text) {
-      return context.client.get("/queue/items",
-        { ...query, limit: PAGE_ROWS, max_bytes: PREVIEWED_BYTES });
-    }
-    const page = await searchJobs(context, query, text);
-    summary = page.summary;
-    return page;
+    if (search) return search.run(query, tab.count(queue));
+    return context.client.get("/queue/items",
+      { ...query, limit: PAGE_ROWS, max_bytes: PREVIEWED_BYTES });
   }
 
   /** @param {typeof actions.retryJobs} action @param {string[]} ids */
@@ -173,6 +175,7 @@ export function queueView(context, key) {
   /** @param {Job} job */
   const jobButtons = ({ job, from }) => (job ? buttons(
     ...(from ? [button("Retry", () => apply(actions.retryJobs, [job]), "quiet", job)] : []),
+    ...(mayRunNow() ? [button("Run now", () => apply(actions.runNow, [job]), "quiet", job)] : []),
     button("Remove", () => apply(actions.removeJobs, [job]), "quiet danger", job)) : "");
 
   /** @param {Job[]} jobs */
@@ -181,14 +184,22 @@ export function queueView(context, key) {
     const all = [
       ["Job", ({ job }) => (job ? link(address("queues", { key: holder(), job }), code(job))
         : format.NONE), "id"],
-      ["Value", preview, "wide"],
+      ["Value", valueCell, "wide"],
     ];
-    if (jobs.some(({ error }) => error)) all.push(["Error", errorCell, "wide"]);
+    if (jobs.some(({ error }) => error)) {
+      all.push(["Error", (job) => errorCell(context, job), "wide"]);
+    }
     if (jobs.some(({ from }) => from)) {
       all.push(["From", ({ from }) => (from ? queueLink(from) : format.NONE)]);
     }
+    if (jobs.some(({ priority }) => priority)) {
+      all.push(["Priority", ({ priority = 0 }) => format.count(priority), "number"]);
+    }
     all.push(["Attempts", ({ attempts }) => format.count(attempts), "number"],
       ["Age", ({ age }) => format.span(age), "number"]);
+    if (jobs.some(({ held }) => held !== undefined)) {
+      all.push(["Held for", ({ held }) => format.span(held), "number"]);
+    }
     if (tab.due) all.push([tab.due, ({ due }) => format.span(due), "number"]);
     if (maySteer()) all.push(["Actions", jobButtons, "actions"]);
     return all;
@@ -203,6 +214,7 @@ export function queueView(context, key) {
     if (ids.length > 0) {
       return [
         ...(mayRetry ? [button("Retry chosen", () => apply(actions.retryJobs, chosen))] : []),
+        ...(mayRunNow() ? [button("Run chosen now", () => apply(actions.runNow, chosen))] : []),
         button("Move chosen", () => apply(actions.moveJobs, chosen)),
         button("Remove chosen", () => apply(actions.removeJobs, chosen), "danger"),
       ];
@@ -216,7 +228,7 @@ export function queueView(context, key) {
     ];
   }
 
-  const sought = input(text, { placeholder: "or text in a job" });
+  const sought = input(text, { placeholder: "or text in value or error" });
   function find() {
     const typed = sought.value.trim();
     go(address("queues",
@@ -231,7 +243,8 @@ export function queueView(context, key) {
       ...(text ? [button("Refresh", () => refresh(context))] : []));
     update(tabs, ...tabLinks(queue, state, text));
     finder.hidden = isUpgrading(context);
-    return [...overview(context, queue), bar, ...(summary ? [paragraph(muted(summary))] : [])];
+    const summary = search?.summary ? [paragraph(muted(search.summary))] : [];
+    return [...overview(context, queue), bar, ...summary];
   }
 
   const nothing = text ? "No job of this tab has this text in its id, value or error."
@@ -239,7 +252,7 @@ export function queueView(context, key) {
   const identify = (/** @type {Job} */ { job }) => job;
   /** @type {List<Job>} */
   const list = new List(context, { load, identify, columns, nothing, above, actions: listButtons });
-  return [heading.element, ...list.elements];
+  return [heading.element, ...(search ? [search.element] : []), ...list.elements];
 }
 
 /** @param {Context} context @param {string} key @param {string} id */
@@ -249,6 +262,8 @@ export function jobView(context, key, id) {
   const leave = () => context.signal.aborted || go(address("queues", { key }));
   /** @type {Node | undefined} The value of a job never changes, so it is loaded once. */
   let valueCard;
+  /** @type {string | undefined} */
+  let name;
 
   async function load() {
     const queue = await actions.findQueue(context, key);
@@ -261,6 +276,7 @@ export function jobView(context, key, id) {
       });
     if (job?.value !== undefined) {
       valueCard = viewer("Value", id, contentOf({ ...job, value: job.value }), context.signal);
+      name = nameOf(job);
     }
     return { queue, job };
   }
@@ -270,6 +286,8 @@ export function jobView(context, key, id) {
     const retry = () => actions.retryJobs(context, jobs, leave);
     heading.offer(...(job && actions.mayChange(context, queue) ? [
       ...(job.from ? [button("Retry", retry, "primary")] : []),
+      ...(job.state === "delayed" && hasLatestLevel(context)
+        ? [button("Run now", () => actions.runNow(context, jobs), "primary")] : []),
       button("Move", () => actions.moveJobs(context, jobs, leave)),
       button("Remove", () => actions.removeJobs(context, jobs, leave), "danger"),
     ] : []));
@@ -279,17 +297,20 @@ export function jobView(context, key, id) {
         ...(queue.dead ? [link(there, "Look in the dead letters.")] : []))];
     }
     const due = TABS[job.state ?? "ready"].due;
-    const error = html("pre", { class: "error" }, job.error ?? "");
     return [
+      ...(name ? [html("h2", { class: "name" }, code(name))] : []),
       tiles({
         State: job.from && job.state === "ready" ? "dead letter" : job.state ?? format.NONE,
         ...(due && { [due]: format.span(job.due) }),
+        ...(job.held !== undefined && { "Held for": format.span(job.held) }),
+        ...(job.unique && { "Unique name": code(job.unique) }),
+        ...(job.priority && { Priority: format.count(job.priority) }),
         Attempts: format.count(job.attempts),
         Age: format.span(job.age),
         Size: format.several(job.bytes, "byte"),
         ...(job.from && { "Dead letter from": queueLink(job.from) }),
       }),
-      ...(job.error ? [card("Error", error)] : []),
+      ...(job.error ? [card("Error", wholeError(job.error))] : []),
       valueCard,
     ];
   }

@@ -1,13 +1,13 @@
 // queue_actions.js - what a user can do to a queue, and to its jobs.
 
 import { ask, attempt } from "./dialog.js";
-import { code, paragraph } from "./dom.js";
+import { code, html, paragraph } from "./dom.js";
 import { Editor } from "./editor.js";
-import { countIn, field, input, isChanged, secondsIn, typed } from "./fields.js";
+import { countIn, field, input, isChanged, secondsIn, typed, VERBATIM } from "./fields.js";
 import * as format from "./format.js";
 import { findOne, newName } from "./list.js";
 import { address, go } from "./route.js";
-import { isUpgrading } from "./view.js";
+import { hasLatestLevel, isUpgrading } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
 /** @typedef {import("./dialog.js").Tools} Tools */
@@ -16,7 +16,7 @@ import { isUpgrading } from "./view.js";
  * An item of /queue/list.
  * @typedef {{key: string, length: number, leased: number, delayed: number, oldest?: number,
  *   paused?: boolean, lease?: number, max_attempts?: number, dead?: string,
- *   dead_length?: number}} Queue
+ *   dead_length?: number, topics?: string[]}} Queue
  */
 
 /**
@@ -40,20 +40,24 @@ export const findQueue = (context, key) => findOne(context, "/queue/list", key);
 export const mayChange = ({ mayWrite }, { max_attempts, dead }) =>
   mayWrite && !(max_attempts && !dead);
 
-/** @param {Partial<Queue>} queue */
-function settingsFields({ lease, max_attempts, dead }) {
+/** @param {Context} context @param {Partial<Queue>} queue */
+function settingsFields(context, { lease, max_attempts, dead, topics = [] }) {
+  const maySubscribe = hasLatestLevel(context) && context.who.rights.includes("subscribe");
   const fields = {
     lease: input(typed(lease, format.TIME_UNITS)),
     attempts: input(typed(max_attempts), { inputmode: "numeric" }),
     dead: input(dead, dead ? { required: "" } : {}), // No call removes this setting.
+    topics: html("textarea", { rows: "3", class: "short", ...VERBATIM }, topics.join("\n")),
   };
   return {
     elements: [
       field("Lease", fields.lease,
         "How long a consumer has a job, such as 30s or 5m. Empty: each pop decides."),
       field("Max. attempts", fields.attempts, "Empty: no limit."),
-      field("Dead-letter queue", fields.dead, "Jobs move there after their last attempt. " +
-        "Without “Max. attempts”, none do."),
+      field("Dead-letter queue", fields.dead, "Jobs move there after their last attempt, or " +
+        "when a consumer fails them for good."),
+      ...(maySubscribe ? [field("Topics", fields.topics, "One on each line, such as orders.new " +
+        "or orders.*. Each later event of them becomes a job. Empty: none.")] : []),
     ],
     /** Returns only what the user has changed, so that changes of others stay. */
     read: () => ({
@@ -62,13 +66,16 @@ function settingsFields({ lease, max_attempts, dead }) {
       // The server takes `max_attempts` only with `dead`.
       ...((isChanged(fields.attempts) || isChanged(fields.dead)) &&
         { dead: fields.dead.value || undefined }),
+      ...(isChanged(fields.topics) &&
+        { topics: fields.topics.value.split("\n").map((line) => line.trim()).filter(Boolean) }),
     }),
   };
 }
 
 /** @param {Context} context */
 export function createQueue(context) {
-  const [name, settings] = [input(newName(context), { required: "" }), settingsFields({})];
+  const name = input(newName(context), { required: "" });
+  const settings = settingsFields(context, {});
   ask(context, {
     title: "New queue",
     body: [field("Name", name), ...settings.elements],
@@ -83,7 +90,7 @@ export function createQueue(context) {
 
 /** @param {Context} context @param {Queue} queue */
 export function editSettings(context, queue) {
-  const settings = settingsFields(queue);
+  const settings = settingsFields(context, queue);
   ask(context, {
     title: "Settings of the queue",
     body: [paragraph(code(queue.key)), ...settings.elements],
@@ -136,14 +143,28 @@ export function deleteQueue(context, key) {
 
 /** @param {Context} context @param {string} key */
 export function addJob(context, key) {
-  const [editor, delay] = [new Editor(), input()];
+  const [editor, delay, unique] = [new Editor(), input(), input()];
+  const priority = input("", { type: "number", min: "-9", max: "9" });
   ask(context, {
     title: "New job",
     body: [paragraph(code(key)), ...editor.elements,
-      field("Delay", delay, "Such as 90s, 10m or 2h. Empty: it is ready at once.")],
+      html("div", { class: "columns" },
+        field("Delay", delay, "Such as 90s, 10m or 2h. Empty: it is ready at once."),
+        ...(hasLatestLevel(context) ? [
+          field("Priority", priority, "From -9 to 9; a higher one comes first. Empty: 0."),
+          field("Unique name", unique, "Adds nothing if a job of this name has not begun yet."),
+        ] : []))],
     verb: "Add",
-    run: ({ write }) =>
-      write("/queue/push", { key, ...editor.read(), delay: secondsIn(delay) }).then(() => "Added."),
+    async run({ write }) {
+      const { existed } = await write("/queue/push", {
+        key,
+        ...editor.read(),
+        delay: secondsIn(delay),
+        priority: Number(priority.value) || undefined,
+        unique: unique.value || undefined,
+      });
+      return existed ? "Not added: the queue already has a job of this name." : "Added.";
+    },
   });
 }
 
@@ -173,7 +194,8 @@ async function inSteps({ write, progress }, call, { key, ids, ready }, done, to)
     // Named jobs move in the order of the list. Naming them again would chase those that return.
     start += more ? moved : jobs?.length ?? wanted;
   }
-  const missing = total < wanted ? ` ${format.count(wanted - total)} had left the queue.` : "";
+  const why = to === key ? "had become ready, or left the queue" : "had left the queue";
+  const missing = total < wanted ? ` ${format.count(wanted - total)} ${why}.` : "";
   return `${done} ${format.several(total, "job")}.${missing}`;
 }
 
@@ -185,6 +207,16 @@ export function retryJobs(context, jobs, onDone) {
       " to where each came from. The attempts start again.")],
     verb: "Retry",
     run: (tools) => inSteps(tools, "move", jobs, "Retried"),
+  }, onDone);
+}
+
+/** @param {Context} context @param {Jobs} jobs @param {() => void} [onDone] */
+export function runNow(context, jobs, onDone) {
+  attempt(context, {
+    title: "Run now",
+    body: [paragraph("This ends the delay of ", ...named(jobs), ".")],
+    verb: "Run now",
+    run: (tools) => inSteps(tools, "move", jobs, "Ended the delay of", jobs.key),
   }, onDone);
 }
 

@@ -1,6 +1,6 @@
 // queues.js - the view of all queues.
 
-import { badge, button, html, link } from "./dom.js";
+import { badge, button, code, html, link, muted } from "./dom.js";
 import * as format from "./format.js";
 import { jobView, queueLink, queueView } from "./jobs.js";
 import { noneWith, prefixOf, searchableList } from "./list.js";
@@ -9,6 +9,8 @@ import { address } from "./route.js";
 import { Heading } from "./view.js";
 
 /** @typedef {import("./queue_actions.js").Queue} Queue */
+
+const TOPICS_CHARACTERS = 60;
 
 /** @param {Queue} queue */
 function deadLetters({ key, dead, dead_length }) {
@@ -19,10 +21,16 @@ function deadLetters({ key, dead, dead_length }) {
   return made;
 }
 
+/** @param {Queue} queue */
+function nameCell({ key, paused, topics = [] }) {
+  const shown = format.clip(topics.join(", "), TOPICS_CHARACTERS);
+  return html("span", {}, queueLink(key), ...(paused ? [" ", badge("paused", "warn")] : []),
+    ...(shown ? [" ", badge("group", "info"), " ", muted(code(shown))] : []));
+}
+
 /** @type {import("./dom.js").Column<Queue>[]} */
 const COLUMNS = [
-  ["Queue", ({ key, paused }) =>
-    html("span", {}, queueLink(key), ...(paused ? [" ", badge("paused", "warn")] : []))],
+  ["Queue", nameCell],
   ["Ready", ({ length }) => format.count(length), "number"],
   ["Leased", ({ leased }) => format.count(leased), "number"],
   ["Delayed", ({ delayed }) => format.count(delayed), "number"],
