@@ -102,6 +102,7 @@ export class Job extends Payload {
   #wasReturned = false;
   #isDropped = false;
   #isResultLost = false;
+  #expiry: LeaseLost | undefined;
   #stopping: Scope | undefined;
 
   /** @internal */
@@ -128,7 +129,7 @@ export class Job extends Payload {
     this.#lease = new Lease(transport, terms, sentAt + Math.min(body.lease, ttl));
   }
 
-  /** Aborts when the lease is lost or `timeout` is over, so that somebody else may get the job. */
+  /** Aborts when the lease is lost or `jobTimeout` is over, so that somebody else may get the job. */
   get lost(): AbortSignal {
     this.heedsLoss = true;
     return this.#lease.lost;
@@ -189,10 +190,20 @@ export class Job extends Payload {
 
   /** Returns the job to its queue as a failed attempt. The calls of `tx` do not happen. */
   async nack(options?: NackOptions): Promise<void> {
+    this.#checkTime();
+    await this.failAttempt(options);
+  }
+
+  /**
+   * The nack of the worker, which also follows a timeout.
+   * @internal
+   */
+  async failAttempt(options?: NackOptions): Promise<void> {
     this.settle();
     this.#wasReturned = true; // the cluster would still take an ack
     const { delay, error } = options ?? {};
     const fields = { delay, error: error === undefined ? undefined : describe(error) };
+    await this.#lease.endRenewals();
     await this.#send("/queue/nack", fields, options);
   }
 
@@ -218,6 +229,7 @@ export class Job extends Payload {
 
   /** Lets the lease end this many seconds from now. */
   async extend(lease: number, options?: CallOptions): Promise<void> {
+    this.#checkTime();
     const send = () => this.#send("/queue/extend", { lease }, options);
     await this.#showFailure(this.#lease.extend(lease, send));
   }
@@ -241,12 +253,13 @@ export class Job extends Payload {
   }
 
   /**
-   * Makes sure that nothing of this attempt commits any more. The cluster would still take an ack.
+   * Ends the handler's time. Only the worker's nack may follow.
    * @internal
    */
-  drop(): void {
-    this.#isDropped = this.#wasReturned = true;
-    this.tx.seal();
+  expire(error: LeaseLost): void {
+    this.#expiry = error;
+    this.#drop();
+    this.#lease.lose(error);
   }
 
   /** @internal */
@@ -297,10 +310,23 @@ export class Job extends Payload {
 
   /** If this fails, the job stays open, so that a worker counts the attempt as failed. */
   async #return(level: 3 | 4, what: string, fields: object, options?: CallOptions): Promise<void> {
-    this.drop();
+    this.#checkTime();
+    this.#drop();
     await this.#transport.needLevel(level, what, options);
+    await this.#lease.endRenewals();
     await this.#send("/queue/nack", fields, options);
     this.settle();
+  }
+
+  /** Makes sure that nothing of this attempt commits. The cluster would still take an ack. */
+  #drop(): void {
+    this.#isDropped = this.#wasReturned = true;
+    this.tx.seal();
+  }
+
+  /** The cluster would accept the calls of an attempt until the next one begins. */
+  #checkTime(): void {
+    if (this.#expiry) throw this.#expiry;
   }
 
   #showFailure(call: Promise<void>): Promise<void> {

@@ -70,6 +70,13 @@ export class Lease {
     this.#schedule();
   }
 
+  /** Waits for the last renewal. One that arrived after a nack would lease the job again. */
+  async endRenewals(): Promise<void> {
+    this.#isKept = false;
+    this.#renewal?.abort();
+    await this.#lastMove?.catch(() => undefined);
+  }
+
   /** Ends the lease without a signal. */
   stop(): void {
     this.#isActive = false;
@@ -113,10 +120,10 @@ export class Lease {
     return (this.#lastMove = this.#lastMove?.then(move, move) ?? move());
   }
 
-  #renew(signal: AbortSignal | undefined): Promise<void> {
+  #renew(signal: AbortSignal | undefined, cut?: AbortSignal): Promise<void> {
     const { path, fields, ttl } = this.#terms;
     const patience = Math.min(ttl / 4, this.#transport.patience);
-    const policy = { effect: "keyed", signal, patience, lane: "renewals" } as const;
+    const policy = { effect: "keyed", signal, cut, patience, lane: "renewals" } as const;
     return this.#moveEnd(ttl, () => this.#transport.send(post(path, fields), policy));
   }
 
@@ -124,7 +131,8 @@ export class Lease {
     const { signal } = (this.#renewal = new AbortController());
     for (let failures = 1; !signal.aborted; failures++) {
       try {
-        await this.#renew(signal);
+        // A request that was cut off could still arrive, and nobody would know when.
+        await this.#renew(signal, this.#transport.closed);
         break;
       } catch (error) {
         if (!isOutage(error)) this.lose(error);

@@ -409,7 +409,7 @@ export class Queue {
       "async pause({ signal })",
       "async resume({ signal })",
       "async delete({ signal })",
-      "async work(handler, { concurrency, timeout, retryDelay, onError, signal, ... })",
+      "async work(handler, { concurrency, jobTimeout, retryDelay, onError, signal, ... })",
     ]);
   }
 }

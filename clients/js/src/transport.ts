@@ -26,7 +26,7 @@ export interface Policy extends CallOptions {
   /** The bound on connections that the call counts for. Default: `calls`. */
   lane?: "calls" | "renewals" | "uploads" | "none";
   /** Ends the request that is under way. If present, `signal` only prevents further ones. */
-  cut?: AbortSignal;
+  cut?: AbortSignal | undefined;
   /** The first attempt may share a request with others. It then has the default `patience`. */
   pipeline?: Pipeline;
   /** Can forbid another attempt. */

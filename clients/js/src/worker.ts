@@ -14,8 +14,11 @@ export interface WorkOptions {
   concurrency?: number | undefined;
   /** Stops the worker. Running jobs finish, and jobs that it has not begun return at once. */
   signal?: AbortSignal | undefined;
-  /** The seconds after which an attempt fails, and `job.lost` aborts. Default: no limit. */
-  timeout?: number | undefined;
+  /**
+   * The seconds after which an attempt fails, and `job.lost` aborts. Default: no limit. It is not
+   * named `timeout`, because `connect` has that option, and both may get the same object.
+   */
+  jobTimeout?: number | undefined;
   /** The seconds until a failed job is tried again. Default: about 1, 2, 4 and so on, up to 300. */
   retryDelay?: ((job: Job) => number) | undefined;
   /** Receives the errors of jobs, and outages without a job. Default: that of the client. */
@@ -47,7 +50,7 @@ export function work(
   handler: Handler,
   options: WorkOptions,
 ): Promise<void> {
-  const { concurrency = 1, timeout = Infinity, onError } = options;
+  const { concurrency = 1, jobTimeout: timeout = Infinity, onError } = options;
   const retryDelay = options.retryDelay ?? ((job: Job) => backoff(job.attempt, 1, 300));
   const recent = new Map<string, Run>(); // by the job's id and attempt
   /** Handlers that continue after their timeout. Each keeps its place, but no stop waits for it. */
@@ -79,8 +82,7 @@ export function work(
     };
     overdue.add(running);
     running.then(free, free);
-    job.drop();
-    job.lease.lose(error);
+    job.expire(error);
     throw error;
   }
 
@@ -131,7 +133,8 @@ export function work(
       if (isLate) return job.heedsLoss ? undefined : job.tx;
       await job.returning?.catch(() => undefined); // A nack must not overtake it.
       if (job.isSettled) return undefined;
-      await job.nack({ delay: retryDelay(job), error: error ?? String(error) }).catch(unlessGone);
+      const failure = { delay: retryDelay(job), error: error ?? String(error) };
+      await job.failAttempt(failure).catch(unlessGone);
     }
     return undefined;
   }
@@ -142,7 +145,7 @@ export function work(
     if (!Number.isInteger(concurrency) || concurrency < 1) {
       throw new RangeError("concurrency must be an integer, 1 or more");
     }
-    if (timeout !== Infinity) checkDuration("timeout", timeout);
+    if (timeout !== Infinity) checkDuration("jobTimeout", timeout);
     const worker = { stopping: stop, report };
     const runs = new Set<Promise<unknown>>();
     const popping = new AbortController();

@@ -1,5 +1,7 @@
 // What only this language has of results, time limits and schedules.
-import { LeaseLost, type Job } from "insi";
+import { setTimeout } from "node:timers/promises";
+
+import { connect, LeaseLost, type Job } from "insi";
 import { expect, onTestFinished, test, vi } from "vitest";
 
 import { client, latch } from "./helpers.js";
@@ -55,14 +57,57 @@ test("a handler that hangs beyond its timeout commits nothing, and delays no sto
   const [[failed, onError], stop] = [latch(), new AbortController()];
   const jobs: Job[] = [];
   const handler = (job: Job) => new Promise(() => jobs.push(job));
-  const working = queue.work(handler, { timeout: 0.01, signal: stop.signal, onError });
+  const working = queue.work(handler, { jobTimeout: 0.01, signal: stop.signal, onError });
   await failed;
   stop.abort();
   await working;
   const [job] = jobs as [Job];
   expect(String(job.lost.reason)).toContain("timeout of 0.01 s");
   await expect(db.tx().ack(job).commit()).rejects.toThrow(LeaseLost);
+  await expect(job.extend(600)).rejects.toThrow(LeaseLost);
+  await expect(job.postpone(0)).rejects.toThrow(LeaseLost);
+  await expect(job.fail("aborted")).rejects.toThrow(LeaseLost);
+  await expect(job.nack()).rejects.toThrow(LeaseLost);
   expect(await queue.length()).toMatchObject({ leased: 0 });
+});
+
+test("the timeout of a client does not limit jobs, if both share their options", async () => {
+  const [stop, onError] = [new AbortController(), vi.fn()];
+  const warn = vi.spyOn(console, "warn").mockReturnValue();
+  onTestFinished(() => warn.mockRestore());
+  const options = { timeout: 0.001, signal: stop.signal, onError };
+  const queue = client().queue("sharing");
+  await queue.push("x");
+  await queue.work(async () => {
+    stop.abort();
+    await setTimeout(10);
+  }, options);
+  expect(onError).not.toHaveBeenCalled();
+  expect(warn.mock.calls.join()).toContain("has no option 'timeout'");
+});
+
+test.concurrent.for(["nack", "postpone"])("no renewal arrives after a %s", async (way) => {
+  const [[renewing, onRenewal], [mayPass, pass]] = [latch(), latch()];
+  const order: string[] = [];
+  const db = connect({
+    async fetch(url, init) {
+      const path = new URL(url).pathname.replace(/.*\//, "");
+      if (path === "extend") await (onRenewal(), mayPass);
+      order.push(path);
+      return fetch(url, init);
+    },
+  });
+  const [queue, stop] = [db.queue(`overtaken ${way}`, { lease: 4 }), new AbortController()];
+  await queue.push("x");
+  async function handler(job: Job): Promise<void> {
+    stop.abort();
+    await renewing;
+    const returned = way === "nack" ? job.nack({ delay: 600 }) : job.postpone(600);
+    await db.get("k").finally(pass);
+    await returned;
+  }
+  await queue.work(handler, { signal: stop.signal }).finally(() => db.close());
+  expect(order.slice(-3)).toEqual(["get", "extend", "nack"]);
 });
 
 test("a handler that blocks the event loop beyond its timeout fails, too", async () => {
@@ -75,7 +120,7 @@ test("a handler that blocks the event loop beyond its timeout fails, too", async
     onTestFinished(() => clock.mockRestore());
     stop.abort();
   }
-  await queue.work(handler, { timeout: 60, signal: stop.signal, onError: vi.fn() });
+  await queue.work(handler, { jobTimeout: 60, signal: stop.signal, onError: vi.fn() });
   expect((await queue.item(id))?.error).toContain("timeout of 60 s");
 });
 

@@ -197,7 +197,8 @@ const OPERATIONS = {
     queue.work(
       (job) => ask(id, { ...jobOut(job), event: a.events ? eventOut(job.event) : undefined }, job),
       {
-        ...pick(a, "concurrency", "timeout"),
+        concurrency: a.concurrency,
+        jobTimeout: a.timeout,
         retryDelay: a.retry_delay === undefined ? undefined : (job) => a.retry_delay * job.attempt,
         signal: signalOf(id),
       },
