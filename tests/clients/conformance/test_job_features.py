@@ -39,7 +39,10 @@ def test_a_higher_priority_comes_first_and_a_name_is_queued_once(db, proxy):
 def test_a_postponed_job_keeps_its_attempt_and_can_be_made_ready(db, api):
     jobs = queue_of(db, max_attempts=1, dead="dead")
     job = jobs("queue.push", value="x")
-    jobs.open("queue.pop")("job.postpone", delay=600)
+    by_hand = jobs.open("queue.pop")
+    by_hand("job.postpone", delay=600)
+    by_hand.fails("job.ack", "LeaseLost")  # the cluster would still take it
+    db.fails("tx", "LeaseLost", calls=[{"op": "ack", "job": by_hand}])
     work = jobs.start("queue.work", concurrency=1)
     for _ in range(2):
         until(lambda: reading.items(api, "jobs") == (0, 0, 1), "the job is delayed", PATIENCE, 0.02)
@@ -68,6 +71,7 @@ def test_without_a_dead_queue_only_the_attempt_fails(db, api):
     jobs("queue.push", value="x")
     by_hand = jobs.open("queue.pop")
     by_hand.fails("job.fail", "Conflict", error="no such user")
+    by_hand.fails("job.ack", "LeaseLost")
     by_hand("job.nack")
     jobs.start("queue.work", concurrency=1, retry_delay=300).next().answer(calls=EFFECT, dead="no")
     until(lambda: reading.items(api, "jobs") == (0, 0, 1), "the job is delayed", PATIENCE, 0.02)

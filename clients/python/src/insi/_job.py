@@ -63,7 +63,7 @@ class Job(HasValue):
         self._deadline = math.inf  # the end of the handler's time
         self._result_ttl = queue._results
         self._result: object = None
-        self._failure: str | BaseException | None = None  # why a worker must not acknowledge it
+        self._failure: str | BaseException | None = None  # why it must not be acknowledged
 
     @functools.cached_property
     def lost(self) -> Lost:
@@ -108,7 +108,7 @@ class Job(HasValue):
         return make_call(f"ack({self.queue!r})", "/queue/ack", self._name, **traits)
 
     def _result_call(self) -> Call | None:
-        self._check_time()
+        self._check_wanted()
         if self._result_ttl is None:
             return None
         label = f"the result of {self._label}"
@@ -131,8 +131,14 @@ class Job(HasValue):
         if now() >= self._deadline:
             raise errors.LeaseLost(f"{self._label} has timed out")
 
-    async def _commit(self, calls: list[Call]) -> Commit:
+    def _check_wanted(self) -> None:
+        """An ack after `postpone` or `fail` would delete the job, although `tx` was dropped."""
         self._check_time()
+        if self._failure is not None:
+            raise errors.LeaseLost(f"{self._label} was postponed or has failed")
+
+    async def _commit(self, calls: list[Call]) -> Commit:
+        self._check_wanted()
         self._heeds_loss, self._calls.is_open = True, False
         try:
             if calls or self._result_ttl:
