@@ -56,15 +56,20 @@ func (j *Job) Event() (Event, error) {
 	return event, nil
 }
 
-// SetResult sets the value that commits with the ack, if the queue has [WithResults]. Without the
-// call, the result is empty. If the cluster cannot store it, the client logs that, and the job
-// commits without it.
+// SetResult sets the value that commits with the ack. Without the call, the result is empty. If the
+// queue lacks [WithResults], or the cluster cannot store the value, the client logs that, and the
+// job commits without it.
 func (j *Job) SetResult(value []byte) {
-	if j.isSealed.Load() {
-		j.report("a result is not stored", errors.New("it came after the job's ack, nack or handler had ended"))
-		return
+	var err error
+	switch {
+	case j.isSealed.Load():
+		err = errors.New("it came after the job's ack, nack or handler had ended")
+	case !j.keepsResult():
+		err = errors.New("a result needs the option WithResults, and release 0.4.0 on all nodes")
+	default:
+		j.result = bytes.Clone(value)
 	}
-	j.result = bytes.Clone(value)
+	j.report("a result is not stored", err)
 }
 
 // Ack commits the job's Tx, and completes the job. It returns [ErrLeaseLost], and commits nothing,

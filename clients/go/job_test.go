@@ -42,6 +42,15 @@ func TestFailWithoutDeadLettersFailsTheAttemptEvenIfItsErrorIsIgnored(t *testing
 	wantText(t, failure(t, db), "no such user")
 }
 
+func TestResultThatTheQueueDoesNotKeepIsReported(t *testing.T) {
+	t.Parallel()
+	_, logged := workOnce(t, func(_ context.Context, job *insi.Job) error {
+		job.SetResult([]byte("done"))
+		return nil
+	})
+	wantText(t, logged, "WithResults")
+}
+
 func TestAnyTransactionStoresTheResultsOfItsAcks(t *testing.T) {
 	t.Parallel()
 	ctx, db := t.Context(), connect(t, insi.WithLogger(slog.New(slog.DiscardHandler)))

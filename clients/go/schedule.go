@@ -41,7 +41,8 @@ func Cron[T Times](expression, zone string, parse func(string) (T, error)) (Time
 	if wall.Next(wallClock().UTC()).IsZero() {
 		return nil, fmt.Errorf("%w: the cron expression %q has no time", ErrBadRequest, expression)
 	}
-	return zonedTimes{wall, location, words[1] == "*" || strings.HasPrefix(words[1], "*/")}, nil
+	followsClock := words[1] == "*" || strings.HasPrefix(words[1], "*/") && !strings.Contains(words[1], ",")
+	return zonedTimes{wall, location, followsClock}, nil
 }
 
 type zonedTimes struct {
