@@ -9,7 +9,7 @@ import type { Reply } from "./transport.js";
 /** Calls wait for each other only while this many requests of their method are under way. */
 const WIDTH = 4;
 
-/** The milliseconds after which they leave anyway, because those requests may hang. */
+/** The milliseconds after which they leave anyway, and those requests count no longer. */
 const STALL_MS = 20;
 
 /** A longer request, in characters, would delay its neighbours. */
@@ -58,7 +58,7 @@ export class Pipeline {
   readonly #waiting = new Set<Call>();
   /** Until when each node counts as one without the path. */
   readonly #lacking = new Map<string, number>();
-  #underWay = 0;
+  readonly #underWay = new Set<Call[]>();
   #timer: ReturnType<typeof setTimeout> | undefined;
 
   constructor(ask: Ask, closed: AbortSignal) {
@@ -77,10 +77,16 @@ export class Pipeline {
       this.#waiting.add({ node, request, signal, resolve, reject });
       if (this.#waiting.size > 1) return;
       // A microtask costs a lone call no time, and lets those of one `Promise.all` join it.
-      if (this.#underWay < WIDTH) void Promise.resolve().then(this.#depart);
-      else this.#timer = setTimeout(this.#depart, STALL_MS);
+      if (this.#underWay.size < WIDTH) void Promise.resolve().then(this.#depart);
+      else this.#timer = setTimeout(this.#overtake, STALL_MS);
     });
   }
+
+  /** The requests under way may hang, and must not use up the time of other calls. */
+  readonly #overtake = (): void => {
+    this.#underWay.clear();
+    this.#depart();
+  };
 
   readonly #depart = (): void => {
     clearTimeout(this.#timer);
@@ -95,7 +101,7 @@ export class Pipeline {
   };
 
   async #carry(node: string, calls: Call[]): Promise<void> {
-    this.#underWay++;
+    this.#underWay.add(calls);
     try {
       const [first] = calls as [Call];
       if (calls.length > 1) await this.#share(node, calls);
@@ -103,7 +109,8 @@ export class Pipeline {
     } catch (error) {
       for (const call of calls) call.reject(error);
     }
-    if (--this.#underWay < WIDTH && this.#waiting.size > 0) this.#depart();
+    this.#underWay.delete(calls);
+    if (this.#underWay.size < WIDTH && this.#waiting.size > 0) this.#depart();
   }
 
   async #share(node: string, calls: Call[]): Promise<void> {

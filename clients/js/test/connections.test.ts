@@ -6,7 +6,7 @@ import { setImmediate } from "node:timers/promises";
 import { connect, KeyReused, OutcomeUnknown, PreconditionFailed, Unavailable } from "insi";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
-import { client, refuse, serve } from "./helpers.js";
+import { client, latch, refuse, serve } from "./helpers.js";
 
 const ANSWER = JSON.stringify({ index: 1, fence: 1, ttl: 30, data: "" });
 const times = <Result>(length: number, call: (at: number) => Promise<Result>) =>
@@ -185,6 +185,22 @@ describe("pipelines", () => {
     const writes = await times(2, () => db.set("k", "1", stop).catch((error: unknown) => error));
     expect(writes).toEqual([expect.any(OutcomeUnknown), expect.any(OutcomeUnknown)]);
     expect(request?.aborted).toBe(true);
+  });
+
+  test("requests that hang hold up calls only once", async () => {
+    const [mayPass, pass] = latch();
+    const { db, paths } = recorded((path) => path === "append" && mayPass);
+    const hanging = [];
+    for (let count = 0; count < 4; count++) {
+      hanging.push(db.append("hanging", "x"));
+      await setImmediate();
+    }
+    await db.set("k", "held up");
+    const next = db.delete("k");
+    await setImmediate();
+    expect(paths.at(-1)).toBe("delete");
+    pass();
+    await Promise.all([next, ...hanging]);
   });
 
   test("calls succeed if something on the way breaks every pipeline", async () => {

@@ -14,7 +14,7 @@ from ._values import Json
 MAX_ITEM_BYTES = 8 * 1024  # a larger call would delay its neighbours
 
 _UNDER_WAY = 2  # requests of a lane, before further calls wait for one of them
-_PATIENCE = 0.05  # a request that takes longer holds nobody back any more
+_PATIENCE = 0.02  # then they leave anyway, because those requests may hang
 _MISSING_FOR = 60.0  # a node that lacks the path is asked again after this time
 
 
@@ -52,7 +52,7 @@ class Lane:
         self._runtime = runtime
         self._closed = closed
         self._lock = threading.Lock()  # never held across an await
-        self._under_way: dict[object, float] = {}  # until when each counts, oldest first
+        self._under_way: set[object] = set()  # the requests that calls wait for
         self._waiting: list[_Call] = []
         self._missing_until = 0.0
 
@@ -67,7 +67,7 @@ class Lane:
         turn, call = object(), None
         with self._lock:
             if not self._waiting and self._has_room():
-                self._under_way[turn] = now() + _PATIENCE
+                self._under_way.add(turn)
             else:
                 call = _Call(item(), now() + timeout, self._runtime.mailbox())
                 is_first = not self._waiting
@@ -77,7 +77,7 @@ class Lane:
                 return answer
             timeout = max(call.deadline - now(), 0.001)
             with self._lock:
-                self._under_way[turn] = now() + _PATIENCE
+                self._under_way.add(turn)
         try:
             return await alone(timeout)
         finally:
@@ -85,13 +85,11 @@ class Lane:
                 self._start(calls, post)
 
     def _has_room(self) -> bool:
-        if len(self._under_way) < _UNDER_WAY or (moment := now()) < self._missing_until:
-            return True
-        return sum(until > moment for until in self._under_way.values()) < _UNDER_WAY
+        return len(self._under_way) < _UNDER_WAY or now() < self._missing_until
 
     def _take_waiting(self, ended: object = None) -> list[_Call]:
         with self._lock:
-            self._under_way.pop(ended, None)
+            self._under_way.discard(ended)
             calls, self._waiting = self._waiting, []
         return calls
 
@@ -102,6 +100,8 @@ class Lane:
             if is_first:
                 outcome = await call.outcome.get(min(_PATIENCE, (call.deadline - now()) / 2))
                 if outcome is None and call in self._waiting:
+                    with self._lock:
+                        self._under_way.clear()  # later calls need not wait for them either
                     self._start(self._take_waiting(), post)
             outcome = outcome or await call.outcome.get(max(call.deadline - now(), 0))
         finally:
@@ -129,7 +129,7 @@ class Lane:
         if self._may_carry(calls):
             turn = object()
             with self._lock:
-                self._under_way[turn] = now() + _PATIENCE
+                self._under_way.add(turn)
             carrier = self._carry(calls, turn, post)
             try:
                 self._runtime.spawn(carrier)
@@ -146,7 +146,7 @@ class Lane:
     async def _carry(self, calls: list[_Call], turn: object, post: Post) -> None:
         while self._may_carry(calls):
             with self._lock:
-                self._under_way[turn] = now() + _PATIENCE
+                self._under_way.add(turn)
             body = b'{"do":[%b]}' % b",".join(call.item for call in calls)
             outcomes: list[Any]
             try:
@@ -164,7 +164,7 @@ class Lane:
         """An outage concerns all calls. Any other refusal may be due to one, or to the path."""
         if answer.status == 429 or answer.status >= 500:
             return [answer] * count
-        if answer.status in (404, 405):
+        if answer.status in (403, 404, 405):  # an older node, or a proxy that forbids the path
             self._missing_until = now() + _MISSING_FOR
         if answer.status != 200:
             return [True] * count
