@@ -174,5 +174,8 @@ def storm(make_cluster, make_proxy, get_driver):
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_each_effect_happens_once_and_everybody_sees_it(storm):
-    _, run = storm
+    proxy, run = storm
     run(NAMES, JOBS, ROUNDS)
+    acks = proxy.seen(lambda request: not request.is_alone and request.has("/queue/ack"))
+    queues = {one["key"] for ack in acks for one in ack.json["do"] if one["call"] == "/queue/ack"}
+    assert queues == set(NAMES), "the acks of each library must have travelled together"

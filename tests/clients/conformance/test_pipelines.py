@@ -1,0 +1,266 @@
+"""Calls that pile up travel together, and each still succeeds or fails alone."""
+
+import asyncio
+import json
+import threading
+
+import pytest
+
+from fake_server import Answer, refusal
+from harness.client import expect
+from harness.wait import until
+
+from . import reading
+from .driver import PATIENCE
+from .proxy import cut_answer, drop_answer, has, hold, is_any, reply, swallow
+from .test_jobs import EFFECT, wait_empty
+
+BURST = 16
+NO_PATH = Answer(404, json.dumps({"error_type": "NOT_FOUND", "reason": "path"}).encode())
+TOO_LARGE = refusal(413, "PAYLOAD_TOO_LARGE")
+
+is_add = has("/atomic/add")
+
+
+class Jam:
+    """Holds the requests that travel alone, so that further calls pile up."""
+
+    def __init__(self, proxy, concerns=is_any):
+        self.proxy, self.is_over = proxy, threading.Event()
+        proxy.always(lambda request: request.is_alone and concerns(request), hold(self.is_over))
+
+    def pile_up(self, start, is_enough=None):
+        """Calls start(number) until a pipeline has come, and returns the calls."""
+        calls = []
+
+        def add_burst():
+            if self.proxy.pipelines and (not is_enough or is_enough()):
+                return True
+            if len(calls) < 6 * BURST:
+                calls.extend(map(start, range(len(calls), len(calls) + BURST)))
+            return False
+
+        until(add_burst, "calls travel together", PATIENCE, 0.1)
+        return calls
+
+    def results(self, calls):
+        self.is_over.set()
+        return [call.result() for call in calls]
+
+
+@pytest.fixture
+def db(connect):
+    """A client that has seen the level, and so uses slots."""
+    db = connect()
+    db("set", key="k", value="1")
+    return db
+
+
+def adding(db):
+    return lambda _: db.start("counter.add", key="n", amount="1")
+
+
+def expect_each_once(api, sums):
+    assert sorted(map(int, sums)) == list(range(1, len(sums) + 1))
+    assert reading.counter(api, "n") == len(sums)
+
+
+def test_calls_that_pile_up_travel_together_and_reads_apart_from_writes(db, api, proxy):
+    texts = [f'{number} "body": \\ é\u2028' for number in range(6 * BURST)]
+    items = [{"key": f"old/{text}", "value": text} for text in texts]
+    expect(api.post("/batchset", {"items": items}), 200)
+
+    def start(number):
+        if number % 2:
+            return db.start("get", key=f"old/{texts[number]}")
+        return db.start("set", key=f"new/{number}", value=texts[number])
+
+    def methods():
+        return {frozenset(call.method for call in one.calls) for one in proxy.pipelines[:]}
+
+    assert not proxy.pipelines, "a lone call must travel alone"
+    jam = Jam(proxy)
+    results = jam.results(jam.pile_up(start, lambda: len(methods()) > 1))
+    assert methods() == {frozenset(["GET"]), frozenset(["POST"])}
+    assert [entry["value"] for entry in results[1::2]] == texts[1 : len(results) : 2]
+    assert reading.values(api, "new/") == {f"new/{n}": texts[n] for n in range(0, len(results), 2)}
+    for pipeline in proxy.pipelines:
+        assert not pipeline.key and pipeline.status == 200
+        writes = [call for call in pipeline.calls if call.method == "POST"]
+        assert len({call.slot.partition(":")[0] for call in writes}) == len(writes)
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [cut_answer, reply(Answer(504, b"a page")), reply(TOO_LARGE)],
+    ids=["cut", "504", "413"],
+)
+def test_each_write_of_a_failed_pipeline_happens_once(db, api, proxy, fault):
+    proxy.on_pipeline(fault)
+    jam = Jam(proxy)
+    expect_each_once(api, jam.results(jam.pile_up(adding(db))))
+    for call in proxy.pipelines[0].calls:
+        attempts = [one for one in proxy.seen(is_add) if one.key == call.key]
+        assert len(attempts) > 1
+        assert {(one.slot, one.body) for one in attempts} == {(call.slot, call.body)}
+
+
+@pytest.mark.parametrize("is_frozen", [False, True], ids=["dies", "freezes"])
+def test_each_write_happens_once_if_its_node_fails_before_it_answers(
+    connect, api, proxy, is_frozen
+):
+    async def fail(connection, pipeline):
+        await connection.forward(pipeline)
+        await asyncio.to_thread(proxy.freeze if is_frozen else proxy.cut, connection.node)
+        await swallow(connection, pipeline)
+
+    db = connect(timeout=6 if is_frozen else 30)  # a frozen node gets half of it
+    db("set", key="k", value="1")
+    proxy.on_pipeline(fail)
+    jam = Jam(proxy)
+    expect_each_once(api, jam.results(jam.pile_up(adding(db))))
+    lost = proxy.pipelines[0]
+    elsewhere = {request.key for request in proxy.seen(is_add) if request.node != lost.node}
+    assert {call.key for call in lost.calls} <= elsewhere
+
+
+def test_a_refusal_concerns_only_its_own_call(db, api, proxy):
+    expect(api.set("taken", "1"), 200)
+
+    def start(number):
+        return db.start("create", key="taken" if number % 3 == 0 else f"new/{number}", value="2")
+
+    def is_mixed():
+        return any({call.status for call in one.calls} == {200, 409} for one in proxy.pipelines[:])
+
+    jam = Jam(proxy)
+    calls = jam.pile_up(start, is_mixed)
+    jam.results([call for number, call in enumerate(calls) if number % 3])
+    assert {call.error("Conflict").reason for call in calls[::3]} == {"exists"}
+    assert len(reading.values(api, "new/")) == len(calls) - len(calls[::3])
+    assert len(proxy.seen(has("/setnx"))) == len(calls), "a call was repeated"
+
+
+def test_only_the_call_that_is_limited_waits_and_is_repeated(db, api, proxy):
+    limited = refusal(429, "RATE_LIMITED")
+    limited.headers["retry-after"] = "1"
+    proxy.on(lambda request: not request.is_alone, reply(limited))
+    jam = Jam(proxy)
+    sums = jam.results(jam.pile_up(adding(db)))
+    expect_each_once(api, sums)
+    assert len(proxy.seen(is_add)) == len(sums) + 1
+    first, second = proxy.seen(lambda request: request.key == proxy.pipelines[0].calls[0].key)
+    assert second.at - first.at > 0.99
+
+
+def test_a_call_that_times_out_leaves_its_neighbours_alone(connect, api, proxy):
+    db, victims = connect(timeout=4), []
+
+    def is_victim(request):
+        if not victims and not request.is_alone:
+            victims.append(request.key)
+        return request.key in victims
+
+    proxy.always(is_victim, reply(refusal(503, "OUTCOME_UNKNOWN")))
+    jam = Jam(proxy)
+    calls = jam.pile_up(adding(db))
+    jam.is_over.set()
+    until(lambda: all(call.ended.is_set() for call in calls), "all calls end", PATIENCE)
+    (failed,) = [call for call in calls if "error" in call.reply]
+    failed.error("OutcomeUnknown")
+    expect_each_once(api, [call.result() for call in calls if call is not failed])
+
+
+def test_a_cancelled_call_leaves_its_neighbours_alone(db, api, proxy, name):
+    if name == "python":
+        pytest.skip("nothing cancels a thread")
+    may_answer = threading.Event()
+
+    async def answer_late(connection, pipeline):
+        answer = await connection.forward(pipeline)
+        await asyncio.to_thread(may_answer.wait, PATIENCE)
+        await connection.respond(pipeline, answer)
+
+    proxy.on_pipeline(answer_late)
+    jam = Jam(proxy)
+    calls = jam.pile_up(lambda number: db.start("append", key=f"log/{number}", value="x"))
+    number = int(proxy.pipelines[0].calls[0].json["key"].removeprefix("log/"))
+    cancelled = calls.pop(number)
+    cancelled("stop")
+    assert cancelled.ended.wait(PATIENCE)
+    assert proxy.pipelines[0].status is None, "the call has waited for its pipeline"
+    may_answer.set()
+    jam.results(calls)
+    assert list(reading.values(api, "log/").values()) == ["x"] * (len(calls) + 1)
+    assert len(proxy.seen(has("/append"))) == len(calls) + 1, "a call was repeated"
+
+
+def test_requests_that_hang_do_not_hold_back_later_calls(db, proxy):
+    is_over = threading.Event()
+    proxy.always(has("/append"), hold(is_over))
+    hanging = []
+    for count in range(1, 13):
+        hanging.append(db.start("append", key="log", value="x"))
+        proxy.wait_for(has("/append"), count)
+    db("set", key="k", value="2")
+    assert len(proxy.seen(has("/append"))) == len(hanging), "it has waited for their timeout"
+    is_over.set()
+    for call in hanging:
+        call.result()
+
+
+def test_renewals_pops_and_large_calls_travel_alone(db, proxy):
+    jobs = db.open("queue", name="jobs", lease=60)
+    for _ in range(4):
+        jobs("queue.push", value="x")
+    popped = [jobs.open("queue.pop") for _ in range(2)]
+    jam = Jam(proxy, is_add)
+    calls = jam.pile_up(adding(db))
+    own = []
+    for number, job in enumerate(popped):
+        own.append(job.start("job.extend", lease=60))
+        own.append(jobs.start("queue.pop"))
+        own.append(db.start("set", key="large", value="x" * 300_000))
+        own.append(db.start("lock", key=f"lock/{number}", ttl=3))
+    proxy.wait_for(has("/lock/renew"), 2)
+    jam.results(calls + own)
+    assert {call.call for one in proxy.pipelines for call in one.calls} == {"/atomic/add"}
+
+
+def test_the_acks_of_a_worker_travel_together_and_outlast_a_lost_answer(db, api, proxy):
+    jobs = db.open("queue", name="jobs", lease=600)
+    db("tx", calls=[{"op": "push", "queue": jobs, "value": "x"}] * 2 * BURST)
+    work = jobs.start("queue.work", concurrency=2 * BURST)
+    asks = work.take(2 * BURST)
+    proxy.on_pipeline(drop_answer)
+    jam = Jam(proxy, has("/queue/ack"))
+    for ask in asks:
+        ask.answer(calls=EFFECT)
+    until(lambda: proxy.pipelines, "acks travel together", PATIENCE, 0.02)
+    jam.is_over.set()
+    wait_empty(api)
+    work.stop()
+    assert all(call.has("/queue/ack") for call in proxy.pipelines[0].calls)
+    assert reading.counter(api, "effects") == len(asks)
+    assert {request.status for request in proxy.seen(has("/queue/ack"))} == {None, 200}
+
+
+def test_reads_that_are_too_large_together_are_sent_alone(db, proxy):
+    proxy.always(lambda request: not request.is_alone, reply(TOO_LARGE))
+    jam = Jam(proxy)
+    entries = jam.results(jam.pile_up(lambda _: db.start("get", key="k")))
+    assert {entry["value"] for entry in entries} == {"1"}
+
+
+@pytest.mark.parametrize("answer", [NO_PATH, Answer(403, b"a page")], ids=["0.4.0", "firewall"])
+def test_a_node_without_the_path_gets_calls_one_by_one(db, api, proxy, answer):
+    proxy.on_pipeline(reply(answer), times=1000)
+    jam = Jam(proxy)
+    sums = jam.results(jam.pile_up(adding(db)))
+    asked, before = len(proxy.pipelines), len(proxy.seen(is_add))
+    jam.is_over.clear()
+    calls = [adding(db)(number) for number in range(BURST)]
+    proxy.wait_for(is_add, before + BURST)
+    expect_each_once(api, sums + jam.results(calls))
+    assert len(proxy.pipelines) == asked, "the client has not remembered the node"
+    assert len({request.node for request in proxy.seen()}) == 1, "it has left the node"
