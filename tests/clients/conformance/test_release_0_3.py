@@ -61,3 +61,9 @@ def test_a_call_of_0_4_0_is_missing(db):
 
 def test_a_range_is_refused_and_not_ignored(connect):
     connect(timeout=1).fails("list", "UpgradePending", "Unavailable", prefix="", reverse=True)
+
+
+def test_a_priority_is_refused_and_not_ignored(connect, api):
+    jobs = connect(timeout=1).open("queue", name="jobs")
+    jobs.fails("queue.push", "UpgradePending", "Unavailable", value="x", priority=1)
+    assert api.queue_peek("jobs").status == 404
