@@ -8,6 +8,7 @@
 #include "base/rng.h"
 #include "base/version.h"
 #include "ipc/transaction.h"
+#include "shm/queue_groups.h"
 #include "steering.h"
 #include "tests/unit/worker/rewriting.h"
 
@@ -25,9 +26,21 @@ TestSuite(job_model, .init = caching_init, .fini = caching_fini, .timeout = 120)
 enum { WORK, PARK, DEAD, QUEUES }; /* only WORK gives up, and DEAD has no delays or waiters */
 static const char *const names[QUEUES] = {"work", "park", "dead"};
 
+/* A publish has the topic "a", "ab" or "b". */
+static const struct group {
+    const char *topics;
+    size_t len;
+    bool takes[3];
+} groups[] = {
+    {"", 0, {false, false, false}},
+    {"a", 2, {true, false, false}},
+    {"a*\0ab", 6, {true, true, false}},
+    {"ab\0b", 5, {false, true, true}},
+};
+
 static struct queue {
     uint64_t next_number;
-    unsigned waiters;
+    unsigned waiters, group;
     bool is_paused;
 } queues[QUEUES];
 
@@ -39,6 +52,7 @@ static struct job {
     uint64_t number, pushed_ms, ready_ms, until_ms;
     enum queue_state state;
     int priority;
+    unsigned value; /* the jobs of one event share it */
     unsigned queue, attempts, dead_attempts;
     unsigned rank; /* which of those that are due in a queue come first */
     bool is_gone, is_fresh /* delayed by its push */, has_moved, has_from, keeps_cost;
@@ -46,7 +60,7 @@ static struct job {
 
 static const char lease_ended[] = "lease ended";
 static unsigned job_count, seed, served, moved_count, removed_count, buried_count;
-static unsigned merged_count, hurried_count;
+static unsigned merged_count, hurried_count, shared_count;
 static bool is_level_4;
 static uint64_t raised_ms; /* 0: not yet */
 static struct rng rng;
@@ -172,11 +186,23 @@ static struct job *first_due(void)
 
 /* ---- what the worker answers ---- */
 
-static struct job *job_of(struct slice value)
+static unsigned number_of(struct slice value)
 {
     char text[16];
     snprintf(text, sizeof(text), "%.*s", (int)value.len, (const char *)value.data);
-    return &jobs[strtoul(text, NULL, 10)];
+    return (unsigned)strtoul(text, NULL, 10);
+}
+
+/* Only one new job of an event can be leased, because PARK is never a group. */
+static struct job *job_of(const struct popped *popped)
+{
+    const unsigned value = number_of(popped->value);
+    EACH_JOB (job) {
+        if (job->value == value && (job->id.queue != 0 ? job_id_equal(&job->id, &popped->job)
+                                                       : job->state == QUEUE_LEASED))
+            return job;
+    }
+    return NULL;
 }
 
 static void check_id(struct job *job, const struct job_id *id)
@@ -195,7 +221,8 @@ static unsigned note_leases(struct slice detail)
     struct popped popped;
     unsigned count = 0;
     for (; popped_next(&detail, &popped); count++) {
-        struct job *job = job_of(popped.value);
+        struct job *job = job_of(&popped);
+        EXPECT(job != NULL);
         EXPECT(job->state == QUEUE_LEASED && popped.attempt == job->attempts);
         EXPECT(popped.priority == job->priority);
         check_id(job, &popped.job);
@@ -220,13 +247,13 @@ static void note_served(void)
 static struct slice run(struct command command)
 {
     const struct command calls[] = {command, command_for(COMMAND_QUEUE_PUSH, "none")};
-    struct slice detail;
+    struct slice detail = {0};
     if (chance(4))
         EXPECT(apply_together(calls, 2) == E_QUEUE_NOT_FOUND);
     if (chance(4)) {
         EXPECT(apply_together(calls, 1) == 0);
         struct slice details = buf_slice(&applier.part.detail);
-        EXPECT(transaction_next(&details, &detail));
+        EXPECT(transaction_next(&details, &detail) == (command.operation != COMMAND_GROUP_PUSH));
     } else {
         EXPECT(apply(&command) == 0);
         detail = buf_slice(&applier.result.detail);
@@ -296,8 +323,8 @@ static void push_one(unsigned queue)
             return;
         }
     }
-    job_count++;
-    *job = (struct job){.queue = queue,
+    *job = (struct job){.value = job_count++,
+                        .queue = queue,
                         .unique = unique,
                         .priority = (int)command.priority,
                         .number = queues[queue].next_number++,
@@ -313,6 +340,42 @@ static void push_one(unsigned queue)
     EXPECT(!pushed_existed(detail));
     (void)pushed_split(detail, &id);
     check_id(job, &id);
+}
+
+static struct slice topics_of(unsigned queue)
+{
+    const struct group *group = &groups[queues[queue].group];
+    return slice_of(group->topics, group->len);
+}
+
+static void set_topics(unsigned queue)
+{
+    struct command command = command_for(COMMAND_GROUP_SET, names[queue]);
+    queues[queue].group = (unsigned)rng_below(&rng, sizeof(groups) / sizeof(groups[0]));
+    command.topics = topics_of(queue);
+    (void)run(command);
+}
+
+static void publish_one(void)
+{
+    static const char *const topics[] = {"a", "ab", "b"};
+    const unsigned topic = (unsigned)rng_below(&rng, 3), first = job_count;
+    struct command command = command_for(COMMAND_GROUP_PUSH, topics[topic]);
+    char value[16];
+    snprintf(value, sizeof(value), "%03u", first);
+    command.value = slice_text(value);
+    for (unsigned queue = 0; queue < QUEUES; queue++) {
+        if (!groups[queues[queue].group].takes[topic])
+            continue;
+        struct job *job = &jobs[job_count++];
+        *job = (struct job){.value = first,
+                            .queue = queue,
+                            .number = queues[queue].next_number++,
+                            .pushed_ms = now_ms};
+        make_ready(job);
+    }
+    shared_count += job_count > first + 1;
+    EXPECT(run(command).len == 0);
 }
 
 static void take_some(unsigned queue)
@@ -525,7 +588,7 @@ static bool compare_item(const struct queue_job *found, void *arg)
     if (page->left-- == 0)
         return false;
     struct job *job = page->last = next_job(page->queue, page->state, page->last);
-    EXPECT(job == job_of(item->data));
+    EXPECT(job != NULL && job->value == number_of(item->data));
     check_id(job, &item->job);
     EXPECT(found->state == job->state && found->until_ms == job->until_ms);
     EXPECT(item->pushed_ms == job->pushed_ms &&
@@ -613,17 +676,19 @@ static uint64_t recount(enum map_database database)
 static void compare_bytes(void)
 {
     uint64_t bytes = QUEUES * (strlen(names[0]) + QUEUE_BYTES) + strlen(names[DEAD]);
-    uint64_t moved = 0, named = 0;
+    uint64_t moved = 0, named = 0, grouped = 0;
     sweep_all();
+    for (unsigned queue = 0; queue < QUEUES; queue++)
+        grouped += queue_groups_cost(slice_text(names[queue]), topics_of(queue));
     EACH_JOB (job) {
         bytes += job->is_gone ? 0 : size_of(job);
         moved += !job->is_gone && job->has_moved;
         named += !job->is_gone && job->unique != NULL;
     }
-    EXPECT(cacheq.used_bytes == bytes + recount(MAP_ACKED));
+    EXPECT(cacheq.used_bytes == bytes + grouped + recount(MAP_ACKED));
     EXPECT(count(cacheq.jobs) == moved && count(cacheq.unique) == named);
     EXPECT(quota_used() == recount(MAP_QUEUES) + recount(MAP_ITEMS) + recount(MAP_LEASED) +
-                               recount(MAP_QUEUE_TIMERS));
+                               recount(MAP_QUEUE_TIMERS) + grouped);
 }
 
 /* ---- a run ---- */
@@ -631,7 +696,7 @@ static void compare_bytes(void)
 static void do_something(void)
 {
     const unsigned queue = chance(2) ? WORK : (unsigned)rng_below(&rng, QUEUES);
-    const uint64_t choice = rng_below(&rng, job_count > OLD_JOBS ? 63 : 48);
+    const uint64_t choice = rng_below(&rng, is_level_4 ? 68 : job_count > OLD_JOBS ? 63 : 48);
     if (choice < 10)
         pass_time();
     else if (choice < 22)
@@ -648,8 +713,12 @@ static void do_something(void)
         pause_or_resume(queue);
     else if (choice < 62)
         hurry_some(queue);
-    else
+    else if (choice < 63)
         purge_one(queue);
+    else if (choice < 65)
+        set_topics(chance(2) ? WORK : DEAD);
+    else if (job_count + 2 <= JOBS)
+        publish_one();
 }
 
 static void run_seed(void)
@@ -696,5 +765,6 @@ Test(job_model, every_job_is_where_the_model_has_it)
         run_seed();
     cr_assert(moved_count > 100 && removed_count > 20 && buried_count > 20, "%u %u %u", moved_count,
               removed_count, buried_count);
-    cr_assert(merged_count > 40 && hurried_count > 20, "%u %u", merged_count, hurried_count);
+    cr_assert(merged_count > 40 && hurried_count > 20 && shared_count > 10, "%u %u %u",
+              merged_count, hurried_count, shared_count);
 }
