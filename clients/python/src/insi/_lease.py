@@ -4,7 +4,7 @@ import math
 
 from . import errors
 from ._runtime import Flag, Task, log, now
-from ._session import ATTEMPT_TIMEOUT, Session, backoff, write_request
+from ._session import ATTEMPT_TIMEOUT, Reply, Request, Session, backoff, write_request
 from ._values import Duration, Json, seconds
 
 _SHORTEST_ATTEMPT = 0.25  # otherwise no renewal of a very short lease would ever succeed
@@ -16,6 +16,14 @@ _GONE = (
     errors.AuthenticationFailed,
     errors.Closed,
 )
+
+
+async def send_renewal(
+    session: Session, request: Request, ttl: float, timeout: float, stop: Flag | None = None
+) -> Reply:
+    """Leaves a silent node early enough to reach another one within `ttl`."""
+    attempt = min(max(ttl / 4, _SHORTEST_ATTEMPT), ATTEMPT_TIMEOUT)
+    return await session.send_until(request, now() + timeout, attempt_timeout=attempt, stop=stop)
 
 
 class Signal:
@@ -94,11 +102,8 @@ class Lease:
     async def renew(self, ttl: float, timeout: float, stop: Flag | None = None) -> None:
         request = write_request(self._path, self._body | {self._field: ttl})
         began = now()  # a replayed response stands for the first attempt
-        attempt = min(max(ttl / 4, _SHORTEST_ATTEMPT), ATTEMPT_TIMEOUT)
         try:
-            await self._session.send_until(
-                request, began + timeout, attempt_timeout=attempt, stop=stop
-            )
+            await send_renewal(self._session, request, ttl, timeout, stop)
         except _GONE:
             self.lost._flag.set()
             raise

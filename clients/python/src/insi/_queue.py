@@ -10,8 +10,8 @@ from ._background import Background
 from ._callbacks import check_callback
 from ._job import Job
 from ._results import wait_for_result
-from ._runtime import now
-from ._session import ATTEMPT_TIMEOUT, Reply, Session, read_request
+from ._runtime import Flag, now
+from ._session import ATTEMPT_TIMEOUT, Reply, Session, read_request, write_request
 from ._tx import NEEDS_NOW, QueueSpec, push_body, push_call
 from ._values import (
     MAX_KEY_BYTES,
@@ -253,6 +253,24 @@ class Queue:
             lambda stop: Worker(self, handler, retry_delay, limit, stop).run(concurrency),
             is_worker=True,
         )
+
+    async def _pop_items(
+        self, session: Session, lease: float, count: int, wait: float, stop: Flag | None = None
+    ) -> tuple[list[Json], float]:
+        """Leases up to `count` jobs. Also returns when the request that got them was sent."""
+
+        async def send() -> Reply:
+            body = {"key": self.name, "lease": lease, "count": count, "wait": wait}
+            request = write_request("/queue/pop", body)
+            request.wait = wait
+            return await session.send_until(request, now() + session.timeout, stop=stop)
+
+        try:
+            reply = await self._spec.use(session, send)
+        except errors.QueueEmpty:
+            return [], now()
+        # Before 0.4.0, a count of 1 has no items.
+        return reply.json.get("items", [reply.json]), reply.sent
 
     async def _find_lease(self, session: Session) -> float:
         """Every pop names its lease, because one without may delete the job at once."""

@@ -10,7 +10,7 @@ from ._background import FATAL, OUTAGE
 from ._callbacks import EXITS, run_callback
 from ._job import Job
 from ._runtime import Flag, Mailbox, Task, log, now
-from ._session import MAX_JOBS_A_CALL, Reply, backoff, write_request
+from ._session import MAX_JOBS_A_CALL, backoff
 from ._tx import Call
 from ._values import Duration, seconds
 
@@ -116,21 +116,9 @@ class Worker:
                 self._jobs.put(job)
 
     async def _pop(self, count: int) -> list[Job]:
-        session, name = self._pops, self._queue.name
-        lease = await self._queue._find_lease(session)
-
-        async def send() -> Reply:
-            body = {"key": name, "lease": lease, "count": count, "wait": _WORKER_WAIT}
-            request = write_request("/queue/pop", body)
-            request.wait = _WORKER_WAIT
-            return await session.send_until(request, now() + session.timeout, stop=self._stop)
-
-        try:
-            reply = await self._queue._spec.use(session, send)
-        except errors.QueueEmpty:
-            return []
-        items = reply.json.get("items", [reply.json])  # before 0.4.0, a count of 1 has no items
-        return [Job(self._session, self._queue, item, lease, reply.sent) for item in items]
+        queue, lease = self._queue, await self._queue._find_lease(self._pops)
+        items, sent = await queue._pop_items(self._pops, lease, count, _WORKER_WAIT, self._stop)
+        return [Job(self._session, queue, item, lease, sent) for item in items]
 
     async def _watch_jobs(self, finished: Flag) -> None:
         """Most jobs end long before their first renewal, and never need a task for it."""
