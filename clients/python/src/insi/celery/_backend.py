@@ -1,0 +1,281 @@
+"""The result backend: results are cache entries, and the state of an open chord is durable."""
+
+import contextlib
+import math
+import time
+import warnings
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
+
+from celery import states
+from celery.app.backends import by_url
+from celery.backends.base import KeyValueStoreBackend
+from celery.canvas import maybe_signature
+from celery.exceptions import ChordError
+from celery.exceptions import TimeoutError as ResultTimeout
+from celery.result import GroupResult, allow_join_result, result_from_tuple
+from celery.utils.functional import _regen
+from kombu.exceptions import OperationalError
+from kombu.utils.encoding import bytes_to_str
+from kombu.utils.url import maybe_sanitize_url
+
+from .. import errors
+from .._background import OUTAGE
+from .._runtime import T, log, now
+from .._sync import Tx
+from .._values import Entry, Json, Value
+from ._clients import client_for, outbox
+
+_DAY = 24 * 3600  # the default of cache.maxTTL
+_FOR_EVER = 3650 * _DAY
+_MOST_A_READ = 1000
+_OUTAGE = (*OUTAGE, OperationalError)  # kombu wraps the errors of a broker
+
+
+def _outlast(write: Callable[[], T]) -> T:
+    """A worker waits for the end of an outage, because nobody else has its result."""
+    while True:
+        try:
+            return write()
+        except _OUTAGE as error:
+            log.warning("cannot store a result, and will try again: %r", error)
+            time.sleep(1)
+
+
+class Backend(KeyValueStoreBackend):
+    """Celery's result backend for `insi://`. The library's README lists its options."""
+
+    key_t = bytes_to_str
+    supports_autoexpire = supports_native_join = supports_result_compression = True
+
+    def __init__(self, app: Any, url: str | None = None, **rest: Any) -> None:
+        if not url:  # a pickled result does not carry it, because of the token
+            url = by_url(app.conf.result_backend, app.loader)[1] or "insi://"
+        super().__init__(app, url=url, **rest)
+        self.thread_safe = True
+        options = self.app.conf.get("result_backend_transport_options") or {}
+        self._db = client_for(self.url.split(";"), options, {"evict"})
+        self._evict: bool = options.get("evict", True)
+        self._ttl: float = self.expires or _FOR_EVER
+        if self.app.conf.result_chord_expires:
+            warnings.warn("result_chord_expires has no effect on INSI", stacklevel=1)
+
+    def as_uri(self, include_password: bool = False) -> str:
+        urls = self.url.split(";")
+        return ";".join(urls if include_password else map(maybe_sanitize_url, urls))
+
+    def exception_safe_to_retry(self, error: Exception) -> bool:
+        return isinstance(error, OUTAGE)
+
+    # ---- results ----
+
+    def _with_ttl(self, write: Callable[[float], T]) -> T:
+        try:
+            return write(ttl := self._ttl)
+        except errors.TtlTooLong:
+            if ttl <= _DAY:
+                raise
+            log.warning("result_expires exceeds the cluster's cache.maxTTL, so results last a day")
+            self._ttl = _DAY
+            return write(_DAY)
+
+    def get(self, key: str) -> bytes | None:
+        entry = self._db.cache.get(key)
+        return entry.bytes if entry else None
+
+    def mget(self, keys: list[str]) -> list[bytes | None]:
+        if len(keys) == 1:
+            return [self.get(keys[0])]
+        if len(keys) <= _MOST_A_READ:
+            with contextlib.suppress(errors.PayloadTooLarge, errors.BatchTooLarge):
+                return [entry.bytes if entry else None for entry in self._db.cache.get_many(keys)]
+        return self.mget(keys[: len(keys) // 2]) + self.mget(keys[len(keys) // 2 :])
+
+    def set(self, key: str, value: Value) -> None:
+        self._with_ttl(lambda ttl: self._db.cache.set(key, value, ttl, evict=self._evict))
+
+    def delete(self, key: str) -> None:
+        self._db.cache.delete(key)
+
+    def _store_result(
+        self,
+        task_id: str,
+        result: Any,
+        state: str,
+        traceback: str | None = None,
+        request: Any = None,
+        **rest: Any,
+    ) -> Any:
+        meta = self._get_result_meta(result, state, traceback, request)
+        key = self.get_key_for_task(task_id)
+        value = self.encode(meta | {"task_id": bytes_to_str(task_id)})
+
+        def write(ttl: float) -> None:
+            """A success stays, even if the task runs again. Most results need no read for that."""
+            cache, old = self._db.cache, None
+            while not old or self.decode(old)["status"] != states.SUCCESS:
+                with contextlib.suppress(errors.Conflict):
+                    if old:
+                        cache.set(key, value, ttl, evict=self._evict, old_value=old)
+                    else:
+                        cache.create(key, value, ttl, evict=self._evict)
+                    return
+                old = self.get(key)
+
+        _outlast(lambda: self._with_ttl(write))
+        return result
+
+    def wait_for_pending(
+        self, result: Any, callback: Any = None, propagate: bool = True, **how: Any
+    ) -> Any:
+        self._ensure_not_eager()
+        ((_, meta),) = self.get_many([result.id], **how)
+        result._maybe_set_cache(meta)
+        if meta["status"] in states.PROPAGATE_STATES and how.get("on_interval"):
+            how["on_interval"]()  # raises the error of a parent, which is the cause
+        return result.maybe_throw(propagate=propagate, callback=callback)
+
+    def get_many(
+        self,
+        task_ids: Iterable[str],
+        timeout: float | None = None,
+        interval: float | None = None,
+        on_message: Callable[[Json], object] | None = None,
+        on_interval: Callable[[], object] | None = None,
+        max_iterations: int | None = None,
+        **rest: Any,
+    ) -> Iterator[tuple[str, Json]]:
+        """Watches one open result, and reads the others when it changes or `interval` passes."""
+        deadline = now() + (math.inf if timeout is None else timeout)
+        pending = {self.get_key_for_task(id): id for id in task_ids}
+        found = list(zip(pending, self.mget(list(pending)), strict=True))
+        seen: dict[str, bytes] = {}
+        watched, rounds = "", 0
+        with contextlib.ExitStack() as watchers:
+            while True:
+                for key, value in found:
+                    if value and key in pending and seen.get(key) != value:
+                        seen[key], meta = value, self.decode_result(value)
+                        if on_message:
+                            on_message(meta)
+                        if meta["status"] in states.READY_STATES:
+                            del seen[key]
+                            yield pending.pop(key), meta
+                if not pending or (rounds := rounds + 1) == max_iterations:
+                    return
+                if now() >= deadline:
+                    raise ResultTimeout("The operation timed out.")
+                if watched not in pending:
+                    watchers.close()
+                    watched = next(reversed(pending))
+                    stream = watchers.enter_context(self._db.watch(watched, of="cache", exact=True))
+                frame = stream.next(min(interval or 0.5, deadline - now()))
+                changes = frame.changes if frame else []
+                found = [(watched, it.bytes) for it in changes if isinstance(it, Entry)]
+                if found or not frame:
+                    others = [key for key in pending if key != watched]
+                    found += zip(others, self.mget(others), strict=True)
+                if on_interval and not frame:
+                    on_interval()
+
+    # ---- chords ----
+    # Below `<chord>/` are the values `size`, `added`, `count`, `header` and `part/<place>/<task>`.
+    # The cache entry `<chord>` marks a chord that has fired, for parts that run again.
+
+    def _unless_fired(self, group_id: str) -> tuple[Tx, str]:
+        key = self.get_key_for_chord(group_id)
+        return self._db.tx().call("/check", {"key": key, "of": "cache", "exists": False}), key
+
+    def apply_chord(self, header_result_args: Any, body: Any, **rest: Any) -> None:
+        """Only a header with groups in it is stored: the parts do not show its structure."""
+        group_id, results, *_ = header_result_args
+        if not self.app.current_worker_task:  # a new run of a frozen chord, not a task's repetition
+            self.delete(self.get_key_for_chord(group_id))
+        if not isinstance(results, _regen) and any(isinstance(it, GroupResult) for it in results):
+            header = self.encode(self.app.GroupResult(*header_result_args).as_tuple())
+            tx, key = self._unless_fired(group_id)
+            with contextlib.suppress(errors.Conflict):
+                tx.set(f"{key}/header", header).commit()
+
+    def set_chord_size(self, group_id: str, chord_size: int) -> None:
+        tx, key = self._unless_fired(group_id)
+        with contextlib.suppress(errors.Conflict):
+            tx.set(f"{key}/size", str(chord_size)).commit()
+
+    def add_to_chord(self, chord_id: str, result: Any) -> None:
+        tx, key = self._unless_fired(chord_id)
+        with contextlib.suppress(errors.Conflict):
+            tx.call("/bump", {"key": f"{key}/added", "value": 1}).commit()
+
+    def on_chord_part_return(self, request: Any, state: str, result: Any, **rest: Any) -> None:
+        if request.id and request.group:
+            part = self.encode([request.id, state, self.encode_result(result, state)])
+            _outlast(lambda: self._return_part(request, part))
+
+    def _return_part(self, request: Any, part: Value) -> None:
+        """Any step may be repeated, so a part that runs again completes what its worker began."""
+        place = "last" if request.group_index is None else f"{request.group_index:010}"
+        for is_new in (True, False):
+            tx, key = self._unless_fired(request.group)
+            tx.get(f"{key}/size").get(f"{key}/added")
+            tx.call("/bump", {"key": f"{key}/count", "value": int(is_new)})
+            if is_new:
+                tx.create(f"{key}/part/{place}/{request.id}", part)
+            try:
+                _, size, added, count, *_ = tx.commit().results
+            except errors.Conflict:
+                continue
+            if not size or int(count["value"]) < int(size.value) + int(added.value if added else 0):
+                return
+            self._fire(key, maybe_signature(request.chord, app=self.app))
+            break
+        self._db.delete_prefix(f"{key}/")
+
+    def _fire(self, key: str, callback: Any) -> None:
+        try:
+            values = self._join(key)
+            if self._db.get(f"{key}/size"):  # otherwise another worker is deleting the parts
+                self._once(key, lambda: callback.delay(values))
+        except _OUTAGE:
+            raise
+        except Exception as cause:  # noqa: BLE001 (the callback's result has it)
+            log.exception("chord %r has failed", key)
+            error = cause if isinstance(cause, ChordError) else ChordError(f"Join error: {cause!r}")
+            self._once(key, lambda: self.chord_error_from_stack(callback, error))
+
+    def _once(self, key: str, send: Callable[[], object]) -> None:
+        """Commits the pushes of `send` together with the mark, unless the chord has one."""
+        pushes: list[Tx] = []
+        token = outbox.set((self._db, pushes))
+        try:
+            send()
+        finally:
+            outbox.reset(token)
+
+        def mark(ttl: float) -> None:
+            tx = self._db.tx().call("/cache/setnx", {"key": key, "value": "", "ttl": ttl})
+            tx.delete(f"{key}/size", exists=True)  # the entry may expire before a part runs again
+            tx._calls.extend(call for push in pushes for call in push._calls)
+            tx.commit()
+
+        with contextlib.suppress(errors.Conflict):
+            try:
+                self._with_ttl(mark)
+            except (errors.PayloadTooLarge, errors.BatchTooLarge):
+                while pushes:
+                    _outlast(pushes.pop(0).commit)
+                self._with_ttl(mark)
+
+    def _join(self, key: str) -> list[Any]:
+        if header := self._db.get(f"{key}/header"):
+            group = result_from_tuple(self.decode(header.bytes), self.app)
+            with allow_join_result():
+                return list(group.join_native(timeout=self.app.conf.result_chord_join_timeout))
+        values = []
+        for part in self._db.list(f"{key}/part/"):
+            task_id, state, value = self.decode(part.bytes)
+            if state in states.PROPAGATE_STATES:
+                cause = self.exception_to_python(value)
+                raise ChordError(f"Dependency {task_id} raised {cause!r}") from cause
+            values.append(value)
+        return values

@@ -1,0 +1,246 @@
+"""Where a consumer's messages come from. Threads wait for them, so that kombu's loop need not."""
+
+import atexit
+import collections
+import contextlib
+import os
+import queue
+import threading
+import time
+from collections.abc import Callable
+from typing import Any
+
+from kombu.utils.json import loads
+
+from .. import errors
+from .._background import FATAL
+from .._lease import send_renewal
+from .._runtime import log, now
+from .._session import MAX_JOBS_A_CALL, Session, backoff, write_request
+from .._streams import Event, Gap
+from .._sync import Client, Queue, Stream
+from .._threads import run
+from .._values import Json, Value, decode
+
+_WAIT = 10.0  # of a pop; a frozen node is noticed only after it
+_BUSY = 0.5  # a younger pop probably has jobs on their way, so it is not broken off
+_PATIENCE = 1.0  # jobs that the consumer cannot take for this long go back, for other workers
+_ACK_PAUSE = 0.01  # lets the acks of a busy worker gather; a lone one is sent at once
+
+
+def _parse(value: Value) -> Json:
+    """A value that kombu has not written becomes the body of a message, which Celery reports."""
+    with contextlib.suppress(ValueError, TypeError, KeyError):
+        message: Json = loads(value)
+        if isinstance(message["properties"]["delivery_info"], dict):
+            return message
+    return {"body": value, "properties": {"delivery_info": {}, "delivery_tag": ""}}
+
+
+class Leases:
+    """The jobs that a channel holds of one queue. The name of a job is its delivery tag.
+
+    A worker may hold thousands of tasks with an ETA. So one thread renews and acknowledges them
+    together, where each `Job` would take a thread and a request of its own.
+    """
+
+    def __init__(self, source: Queue, seconds: float) -> None:
+        self._queue, self.session, self._seconds = source._inner, source._inner._session, seconds
+        self._held: dict[str, str] = {}  # the id of each job's lease, or "" if that is lost
+        self._done: set[str] = set()
+        self._has_acks, self._closed = threading.Event(), threading.Event()
+        self._changing = threading.Lock()  # a renewal that overtook a nack would undo it
+        self._pid, self._keeper = os.getpid(), self.session.runtime.spawn(self._keep())
+        atexit.register(self.close)
+
+    def pop(self, session: Session, count: int, wait: float = 0) -> list[Json]:
+        """Skips a job that we hold already, whose lease has ended during an outage."""
+        messages = []
+        for item in run(self._queue._pop_items(session, self._seconds, count, wait))[0]:
+            is_new, self._held[item["job"]] = item["job"] not in self._held, item["id"]
+            message = _parse(decode(item))
+            message["properties"]["delivery_tag"] = item["job"]
+            message["properties"]["delivery_info"]["redelivered"] = item["attempt"] > 1
+            if "expires" in message and message["expires"] < time.time():
+                self.ack(item["job"])
+            elif is_new:
+                messages.append(message)
+        return messages
+
+    def ack(self, job: str) -> None:
+        if job in self._held:
+            self._done.add(job)
+            self._has_acks.set()
+
+    def nack(self, jobs: list[str], **fields: Any) -> None:
+        with self._changing:
+            ids = [id for job in jobs if (id := self._held.pop(job, ""))]
+            try:
+                run(self._send("/queue/nack", ids, **fields))
+            except errors.Error as error:
+                log.warning("%d messages return only when their leases end: %r", len(ids), error)
+
+    def close(self) -> None:
+        """Sends the last acks, and gives all other jobs back."""
+        atexit.unregister(self.close)
+        if self._pid == os.getpid():
+            self._closed.set()
+            self._has_acks.set()
+            run(self._keeper.join())
+            self.nack(list(self._held), counts=False)
+
+    async def _keep(self) -> None:
+        due, is_last = now() + self._seconds / 3, False
+        while not is_last:
+            self._has_acks.wait(max(due - now(), 0))
+            self._has_acks.clear()
+            is_last = self._closed.is_set()
+            try:
+                await self._send_acks()
+                if (began := now()) >= due:
+                    with self._changing:
+                        ids = list(filter(None, self._held.copy().values()))
+                        await self._send("/queue/extend", ids, lease=self._seconds)
+                    due = began + self._seconds / 3
+                self._closed.wait(_ACK_PAUSE)
+            except errors.Error as error:
+                log.warning("cannot acknowledge or renew jobs of %r: %r", self._queue.name, error)
+                self._closed.wait(min(self._seconds / 10, 1))
+                self._has_acks.set()
+
+    async def _send_acks(self) -> None:
+        done = {job: self._held.get(job, "") for job in self._done.copy()}
+        lost = {"", *await self._send("/queue/ack", list(filter(None, done.values())))}
+        with contextlib.suppress(errors.QueueNotFound):  # done is done, whoever has the lease now
+            await self._queue.remove(job for job, id in done.items() if id in lost)
+        for job, id in done.items():
+            if id not in lost:  # otherwise a pop of ours may be about to bring it again
+                self._held.pop(job, None)
+            self._done.remove(job)
+
+    async def _send(self, path: str, ids: list[str], **fields: Any) -> set[str]:
+        """Returns the ids whose leases were lost."""
+        lost: set[str] = set()
+        count, session, name = MAX_JOBS_A_CALL, self.session, self._queue.name
+        while part := ids[:count]:
+            request = write_request(path, {"key": name, "ids": part, **fields})
+            try:
+                reply = await send_renewal(session, request, self._seconds, session.timeout)
+                lost.update(reply.json["lost"])
+            except errors.QueueNotFound:
+                lost.update(part)
+            except errors.PayloadTooLarge:
+                if count := len(part) // 2:
+                    continue
+                raise
+            ids = ids[count:]
+        if lost:
+            log.warning("%d jobs of %r were removed, or have lost their lease", len(lost), name)
+            self._held |= {job: "" for job, id in self._held.copy().items() if id in lost}
+        return lost
+
+
+class Source:
+    """Fetches only when it is asked, so a consumer that is busy or full takes nothing more."""
+
+    def __init__(self, wake: Callable[[], None]) -> None:
+        self.ready: collections.deque[Json] = collections.deque()
+        self.error: Exception | None = None
+        self._asked_at: float | None = None
+        self._wanted: queue.SimpleQueue[int] = queue.SimpleQueue()
+        self._closed = threading.Event()
+        self._thread = threading.Thread(target=self._run, args=[wake], name="insi", daemon=True)
+        self._thread.start()
+
+    def ask(self, count: int) -> None:
+        if self._asked_at is None and not self.ready:
+            self._asked_at = now()
+            self._wanted.put(count)
+
+    def take(self) -> Json | None:
+        with contextlib.suppress(IndexError):
+            return self.ready.popleft()
+        return None
+
+    def close(self) -> None:
+        self._closed.set()
+        self._wanted.put(0)
+
+    def _fetch(self, count: int) -> list[Json]:
+        raise NotImplementedError
+
+    def _give_back(self) -> None:
+        """Returns the messages that nobody has taken, where that is possible."""
+
+    def _run(self, wake: Callable[[], None]) -> None:
+        """Outlasts outages. If Celery saw them, it would give up the tasks that it holds."""
+        failures = 0
+        while not self._closed.is_set():
+            try:
+                if count := self._wanted.get(timeout=_PATIENCE if self.ready else None):
+                    self.ready.extend(self._fetch(count))
+                failures = 0
+            except queue.Empty:
+                self._give_back()
+                wake()
+                continue
+            except Exception as error:  # noqa: BLE001 (the consumer raises it)
+                if isinstance(error, FATAL) or not isinstance(error, errors.Error):
+                    self.error = error
+                elif not self._closed.is_set():
+                    failures += 1
+                    log.warning("cannot receive messages, and will try again: %r", error)
+                    self._closed.wait(backoff(failures, first=0.2, longest=5))
+            self._asked_at = None
+            wake()
+        self._give_back()
+
+
+class Jobs(Source):
+    """The messages of a queue."""
+
+    def __init__(self, wake: Callable[[], None], leases: Leases) -> None:
+        self.leases, self._session = leases, leases.session.sibling()
+        super().__init__(wake)
+
+    def _fetch(self, count: int) -> list[Json]:
+        return self.leases.pop(self._session, count, _WAIT)
+
+    def _give_back(self) -> None:
+        jobs = [message["properties"]["delivery_tag"] for message in iter(self.take, None)]
+        self.leases.nack(jobs, counts=False)
+
+    def close(self) -> None:
+        super().close()
+        self._thread.join(max((self._asked_at or 0) + _BUSY - now(), 0))
+        run(self._session.disconnect())
+        self._thread.join()
+
+
+class Broadcasts(Source):
+    """The messages of a topic after `cursors[topic]`, which follows those that are taken."""
+
+    def __init__(self, wake: Callable[[], None], db: Client, topic: str, cursors: Json) -> None:
+        self._db, self._topic, self._cursors = db, topic, cursors
+        self._stream: Stream[Event | Gap] | None = None
+        super().__init__(wake)
+
+    def _fetch(self, count: int) -> list[Json]:
+        if not self._stream:
+            self._stream = self._db.subscribe(self._topic, after=self._cursors[self._topic])
+        if self._closed.is_set():
+            self._stream.close()
+        if isinstance(event := self._stream.next(), Event):
+            return [_parse(event.data) | {"cursor": event.cursor}]
+        log.warning("messages to %r may be missing: the node no longer retains them", self._topic)
+        return []
+
+    def take(self) -> Json | None:
+        if message := super().take():
+            self._cursors[self._topic] = message["cursor"]
+        return message
+
+    def close(self) -> None:
+        super().close()
+        if self._stream:
+            self._stream.close()

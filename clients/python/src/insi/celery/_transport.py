@@ -1,0 +1,350 @@
+"""The broker: kombu's queues are queues of INSI, and its broadcasts are events."""
+
+import contextlib
+import functools
+import os
+import re
+import socket
+import time
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, ClassVar, Self
+from urllib.parse import quote
+
+from kombu.transport import virtual
+from kombu.utils.json import dumps, loads
+from kombu.utils.url import as_url
+
+from .. import errors
+from .._background import OUTAGE
+from .._queue import DEFAULT_LEASE
+from .._runtime import now
+from .._session import read_request
+from .._sync import Queue
+from .._threads import run
+from .._values import Json, seconds
+from ._clients import client_for, outbox
+from ._sources import Broadcasts, Jobs, Leases, Source
+
+_MOST_A_POP = 100
+_LONGEST_DELAY = 30 * 24 * 3600
+_OPTIONS = {"lease", "eta_horizon", *virtual.Channel.from_transport_options}
+_OPTIONS |= {"max_retries", "retry_errors", "connect_retries_timeout", "errback", "callback"}
+_OPTIONS |= {"interval_start", "interval_step", "interval_max"}  # kombu reads these itself
+_REPLIES = re.compile(r"reply\..+\.pidbox")  # the exchange for answers to `inspect` and `control`
+
+
+@dataclass(slots=True, eq=False)
+class _Consumer:
+    channel: "Channel"
+    tag: str
+    queue: str
+    no_ack: bool
+    source: Source
+
+    @property
+    def capacity(self) -> int:
+        qos = self.channel.qos
+        if self.no_ack:
+            return 1
+        if not qos.can_consume():
+            return 0
+        if "can_consume" in vars(qos):  # this is how worker_disable_prefetch works
+            return 1
+        return min(qos.can_consume_max_estimate() or _MOST_A_POP, _MOST_A_POP)
+
+
+class Channel(virtual.Channel):
+    connection: "Transport"
+    supports_fanout = True
+    do_restore = False  # `close` gives the jobs themselves back
+
+    def __init__(self, connection: "Transport", **options: Any) -> None:
+        super().__init__(connection, **options)
+        self._db, self._prefix = connection.db, connection.prefix
+        self._leases: dict[str, Leases] = {}
+
+    def close(self) -> None:
+        super().close()
+        while self._leases:
+            self._leases.popitem()[1].close()
+
+    # ---- routing ----
+
+    def _key(self, kind: str, *names: str) -> str:
+        return "/".join([f"{self._prefix}celery-{kind}", *(quote(name, "") for name in names)])
+
+    def typeof(self, exchange: str, default: str = "direct") -> Any:
+        if _REPLIES.fullmatch(exchange):  # as events, they leave nothing behind
+            return self.exchange_types["fanout"]
+        known = self.connection.exchange_types
+        is_new = exchange not in self.state.exchanges and exchange not in known
+        if is_new and (entry := self._db.get(self._key("exchange", exchange))):
+            known[exchange] = entry.text  # Celery publishes to a Broadcast without declaring it
+        return super().typeof(exchange, known.get(exchange, default))
+
+    def _topic(self, exchange: str, routing_key: str) -> str:
+        """What a binding subscribes to. Celery's monitors select events with keys like `task.#`."""
+        if _REPLIES.fullmatch(exchange):
+            return self._key("fanout", exchange, routing_key)
+        start = routing_key.removesuffix("#") if re.fullmatch(r"[^*#]*#", routing_key) else ""
+        return self._key("fanout", exchange, start) + "*"
+
+    def _queue_bind(self, exchange: str, routing_key: str, pattern: str | None, queue: str) -> None:
+        kind, routing_key = self.typeof(exchange).type, routing_key or ""
+        if kind != "direct" and not _REPLIES.fullmatch(exchange):
+            self._db.set(self._key("exchange", exchange), kind)
+        if kind == "fanout":
+            topic = self._topic(exchange, routing_key)
+            with self._db.subscribe(topic) as stream:  # a consumer begins where it was bound
+                self.connection.cursors.setdefault(queue, {})[topic] = stream.cursor
+        else:
+            key = self._key("binding", exchange, queue, routing_key)
+            self._db.set(key, dumps([routing_key, pattern, queue]))
+
+    def queue_bind(
+        self, queue: str, exchange: str = "", routing_key: str = "", **rest: Any
+    ) -> None:
+        try:
+            super().queue_bind(queue, exchange, routing_key, **rest)
+        except errors.Error:  # otherwise kombu would skip the next attempt
+            self.state.binding_delete(queue, exchange, routing_key)
+            raise
+
+    def queue_unbind(
+        self, queue: str, exchange: str = "", routing_key: str = "", **rest: Any
+    ) -> None:
+        self.state.binding_delete(queue, exchange, routing_key)
+        if self.typeof(exchange).type == "fanout":
+            self.connection.cursors.get(queue, {}).pop(self._topic(exchange, routing_key), None)
+        else:
+            self._db.delete(self._key("binding", exchange, queue, routing_key or ""))
+
+    def get_table(self, exchange: str) -> list[Any]:
+        return [loads(entry.text) for entry in self._db.list(self._key("binding", exchange, ""))]
+
+    # ---- queues ----
+
+    def _queue(self, name: str) -> Queue:
+        """The first push or pop creates it, so one that only gets broadcasts never exists."""
+        return self._db.queue(self._prefix + name)
+
+    def _has_queue(self, queue: str, **options: Any) -> bool:
+        name, is_bound = self._prefix + queue, bool(self.state.queue_index.get(queue))
+        return is_bound or any(found.name == name for found in self._db.queues(name))
+
+    def _size(self, queue: str) -> int:
+        length = self._queue(queue).length()
+        return length.ready + length.delayed
+
+    def _purge(self, queue: str) -> int:
+        if size := self._size(queue):
+            self._queue(queue).purge()
+        return size
+
+    def queue_delete(
+        self, queue: str, if_unused: bool = False, if_empty: bool = False, **options: Any
+    ) -> None:
+        if if_empty and self._size(queue):
+            return
+        for exchange, routing_key, _ in list(self.state.queue_bindings(queue)):
+            self.queue_unbind(queue, exchange, routing_key)
+        self.state.queue_bindings_delete(queue)
+        if self.connection.cursors.pop(queue, None) is None:
+            self._queue(queue).delete()
+
+    # ---- sending ----
+
+    def encode_body(self, body: str | bytes, encoding: str | None = None) -> Any:
+        """Text stays readable in the console, and a quarter smaller."""
+        return super().encode_body(body, "utf-8" if isinstance(body, str) else encoding)
+
+    def _put(self, queue: str, message: Json, **options: Any) -> None:
+        how: Json = {"priority": -self._get_message_priority(message)}  # 0 is first, as on Redis
+        if task := message["headers"].get("task"):
+            message = {"task": task} | message  # the console shows the beginning of a job
+            if eta := message["headers"].get("eta"):  # the worker waits for the rest of the time
+                delay = datetime.fromisoformat(eta).timestamp() - time.time()
+                how["delay"] = min(max(int(delay - self.connection.eta_horizon), 0), _LONGEST_DELAY)
+        elif expiration := message["properties"].get("expiration"):  # Celery expires tasks itself
+            message = message | {"expires": time.time() + int(expiration) / 1000}
+        if (chord := outbox.get()) and chord[0] is self._db:
+            chord[1].append(self._db.tx().push(self._queue(queue), dumps(message), **how))
+        else:
+            self._queue(queue).push(dumps(message), **how)
+
+    def _put_fanout(self, exchange: str, message: Json, routing_key: str, **options: Any) -> None:
+        self._db.publish(self._key("fanout", exchange, routing_key or ""), dumps(message))
+
+    # ---- receiving ----
+
+    def _leases_of(self, queue: str) -> Leases:
+        if queue not in self._leases:
+            self._leases[queue] = Leases(self._queue(queue), self.connection.lease)
+        return self._leases[queue]
+
+    def basic_get(self, queue: str, no_ack: bool = False, **options: Any) -> Any:
+        leases = self._leases_of(queue)
+        while not (found := leases.pop(leases.session, 1)):
+            if not self._queue(queue).length().ready:
+                return None
+        message = self.Message(found[0], channel=self)
+        if no_ack:
+            leases.ack(message.delivery_tag)
+        else:
+            self.qos.append(message, message.delivery_tag)
+        return message
+
+    def basic_consume(
+        self, queue: str, no_ack: bool, callback: Any, consumer_tag: str, **options: Any
+    ) -> None:
+        super().basic_consume(queue, no_ack, callback, consumer_tag, **options)
+        transport, wake = self.connection, self.connection.bell.ring
+        sources: list[Source]
+        if cursors := transport.cursors.get(queue):
+            sources = [Broadcasts(wake, self._db, topic, cursors) for topic in cursors]
+        else:
+            sources = [Jobs(wake, self._leases_of(queue))]
+        transport.consumers += [_Consumer(self, consumer_tag, queue, no_ack, it) for it in sources]
+        wake()
+
+    def basic_cancel(self, consumer_tag: str) -> None:
+        super().basic_cancel(consumer_tag)
+        for consumer in list(self.connection.consumers if self.connection else ()):
+            if (consumer.channel, consumer.tag) == (self, consumer_tag):
+                self.connection.consumers.remove(consumer)
+                if self.connection.pid == os.getpid():
+                    consumer.source.close()
+
+    def basic_ack(self, delivery_tag: str, multiple: bool = False) -> None:
+        self.basic_reject(delivery_tag)
+
+    def basic_reject(self, delivery_tag: str, requeue: bool = False) -> None:
+        self.qos.ack(delivery_tag)
+        for leases in list(self._leases.values()):  # only one of them has the job
+            if requeue:
+                leases.nack([delivery_tag], error="requeued by its consumer")
+            else:
+                leases.ack(delivery_tag)
+        if self.connection and self.connection.consumers and not self.connection.hub:
+            self.connection.bell.ring()  # another thread or greenlet may wait for capacity
+
+    def _restore(self, message: Any) -> None:
+        for leases in list(self._leases.values()):
+            leases.nack([message.delivery_tag], counts=False)
+
+
+class _Bell:
+    """Wakes the thread that drains events, also in an event loop."""
+
+    def __init__(self) -> None:
+        self.reader, self._writer = socket.socketpair()
+        self._writer.setblocking(False)
+
+    def ring(self) -> None:
+        with contextlib.suppress(OSError):  # it is ringing already, or closed
+            self._writer.send(b".")
+
+    def wait(self, timeout: float | None) -> None:
+        self.reader.settimeout(timeout)
+        with contextlib.suppress(TimeoutError, BlockingIOError):
+            self.reader.recv(4096)
+
+    def close(self) -> None:
+        self.reader.close()
+        self._writer.close()
+
+
+class Transport(virtual.Transport):
+    """kombu's transport for `insi://`. The library's README lists its options."""
+
+    Channel = Channel
+    driver_name = "insi"
+    driver_type = "redis"  # Celery enables mingle, gossip and fanout events by this name
+    implements = virtual.Transport.implements.extend(
+        asynchronous=True, exchange_type=frozenset(["direct", "topic", "fanout"])
+    )
+    connection_errors = recoverable_connection_errors = virtual.Transport.connection_errors + OUTAGE
+    recoverable_channel_errors = (errors.StorageFull, errors.QuotaExceeded)
+    channel_errors = virtual.Transport.channel_errors + recoverable_channel_errors
+    default_connection_params: ClassVar[Json] = {}
+
+    def __init__(self, client: Any, **rest: Any) -> None:
+        super().__init__(client, **rest)
+        options = client.transport_options
+        self.prefix: str = options.get("global_keyprefix", "")
+        self.lease = seconds(options.get("lease", DEFAULT_LEASE))
+        self.eta_horizon = seconds(options.get("eta_horizon", 3600))
+        if not 1 <= self.lease <= 24 * 3600 or self.eta_horizon < 0:
+            raise ValueError("lease must be a second to a day, and eta_horizon at least 0")
+        if client.ssl:
+            raise ValueError("broker_use_ssl is not supported; use insis://, and the option ca")
+        host = client.hostname, client.port, client.userid, client.password, client.virtual_host
+        self.db = client_for(client.alt or [as_url(client.transport_cls, *host)], options, _OPTIONS)
+        self.exchange_types: dict[str, str] = {}  # of exchanges that only others have declared
+        self.cursors: dict[str, dict[str, str | None]] = {}  # by queue and topic
+        self.consumers: list[_Consumer] = []
+        self.hub: Any = None
+        self.pid = os.getpid()
+
+    @functools.cached_property
+    def bell(self) -> _Bell:
+        return _Bell()
+
+    def establish_connection(self) -> Self:
+        request = read_request("/queue/list", {"prefix": self.prefix, "limit": "1"})
+        session = self.db._inner._session
+        run(session.send_until(request, now() + (self.client.connect_timeout or session.timeout)))
+        return self
+
+    def close_connection(self, connection: Self) -> None:
+        super().close_connection(connection)
+        if self.hub and self.pid == os.getpid():
+            self.hub.on_tick.discard(self._ask)
+            self.hub.remove(self.bell.reader)
+            self.hub = None
+        if bell := self.__dict__.pop("bell", None):
+            bell.close()
+
+    def register_with_event_loop(self, connection: Self, loop: Any) -> None:
+        self.hub = loop
+        loop.add_reader(self.bell.reader, self._on_bell)
+        loop.on_tick.add(self._ask)
+
+    def _on_bell(self) -> None:
+        self.bell.wait(0)
+        self._deliver_next()
+
+    def drain_events(self, connection: Self, timeout: float | None = None) -> None:
+        """Delivers one broadcast, because `inspect` counts these calls, or the jobs of a pop."""
+        deadline = now() + (timeout or 0)
+        while not (consumer := self._deliver_next()):
+            self._ask()
+            if timeout is not None and now() >= deadline:
+                raise TimeoutError
+            self.bell.wait(None if timeout is None else max(deadline - now(), 0))
+        while isinstance(consumer.source, Jobs) and self._deliver_from(consumer):
+            pass
+
+    def _ask(self) -> None:
+        for consumer in self.consumers:
+            if capacity := consumer.capacity:
+                consumer.source.ask(capacity)
+            if (capacity and consumer.source.ready) or consumer.source.error:
+                self.bell.ring()
+
+    def _deliver_next(self) -> _Consumer | None:
+        return next(filter(self._deliver_from, self.consumers), None)
+
+    def _deliver_from(self, consumer: _Consumer) -> bool:
+        if error := consumer.source.error:
+            consumer.source.error = None
+            raise error
+        if not (consumer.source.ready and consumer.capacity and (raw := consumer.source.take())):
+            return False
+        self.consumers.remove(consumer)  # the queues take turns
+        self.consumers.append(consumer)
+        if consumer.no_ack and isinstance(consumer.source, Jobs):
+            consumer.source.leases.ack(raw["properties"]["delivery_tag"])
+        self._callbacks[consumer.queue](raw)
+        return True
