@@ -23,12 +23,14 @@ launcher = $(Q)mkdir -p $(CLIENTS_BIN) && \
 	printf '\#!/bin/sh\nexec %s "$$@"\n' $(call quoted,$(2)) >$(CLIENTS_BIN)/$(1).new && \
 	chmod +x $(CLIENTS_BIN)/$(1).new && mv $(CLIENTS_BIN)/$(1).new $(CLIENTS_BIN)/$(1)
 
-deps-clients: $(CHOSEN_LANGUAGES:%=deps-clients-%) $(CLIENTS)/openapi/installed
+deps-clients: $(CHOSEN_LANGUAGES:%=deps-clients-%) $(CLIENTS)/openapi/installed \
+	$(CLIENTS)/celery/installed
 programs-clients: $(CHOSEN_LANGUAGES:%=programs-clients-%)
 
 ## make test-clients  the client libraries: linters, their own tests, and the conformance suite
 ##                    (needs Node.js 20, and installs the rest)
-CLIENT_SUITES := lint-clients $(CHOSEN_LANGUAGES:%=test-clients-%) conformance test-openapi
+CLIENT_SUITES := lint-clients $(CHOSEN_LANGUAGES:%=test-clients-%) conformance test-openapi \
+	$(if $(filter python,$(CHOSEN_LANGUAGES)),test-celery)
 test-clients:
 	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST) $(DEPS_CLIENTS),$(NEEDS_TEST))
 	+$(Q)$(submake) all programs-clients
@@ -113,6 +115,28 @@ lint-clients-python: deps-clients-python $(RUFF)
 test-clients-python: all deps-clients-python
 	$(Q)INSI_TEST_VENV=$(PYTHON_VENV) $(SUITE) pytest $@ $(call PARALLEL,3) \
 	    tests/clients/test_python.py tests/clients/test_guide.py $(PYTEST_ARGS)
+
+# ---- Celery -----------------------------------------------------------------------------------
+.PHONY: test-celery test-celery-long
+CELERY_VENV := $(CLIENTS)/celery
+
+# The integration tests of Celery and kombu are only in their source releases.
+$(CELERY_VENV)/installed: tests/clients/on_celery/requirements.txt clients/python/pyproject.toml
+	$(Q)rm -rf $(@D) && /usr/bin/python3 -m venv $(@D)
+	$(Q)$(@D)/bin/pip install -q -r $< -e 'clients/python[celery]'
+	$(Q)$(@D)/bin/pip download -q --no-deps --no-binary celery,kombu -d $(@D) -c $< celery kombu
+	$(Q)for name in celery kombu; do mkdir -p $(@D)/sources/$$name && \
+	    tar -xzf $(@D)/$$name-*.tar.gz -C $(@D)/sources/$$name --strip-components=1 \
+	    --exclude="$$name-*/$$name" || exit; done
+	$(Q)touch $@
+
+## make test-celery   Celery on INSI, and examples/django; test-celery-long has all upstream tests
+test-celery test-celery-long: SUITE_PYTHON := $(CELERY_VENV)/bin/python
+test-celery: all $(CELERY_VENV)/installed
+	$(Q)$(SUITE) pytest $@ $(call PARALLEL,4) -m 'not long' tests/clients/on_celery $(PYTEST_ARGS)
+test-celery-long: all $(CELERY_VENV)/installed
+	$(call install_missing,redis-server,redis-server)
+	$(Q)$(SUITE) pytest $@ $(call PARALLEL,2) -m long tests/clients/on_celery $(PYTEST_ARGS)
 
 # ---- TypeScript -------------------------------------------------------------------------------
 

@@ -1,0 +1,64 @@
+"""The application of the tests. A worker gets its settings as JSON in INSI_TEST_CELERY."""
+
+import functools
+import json
+import os
+import signal
+
+import insi.celery
+from celery import Celery, shared_task
+
+SETTINGS = {"broker_url": "insi://", "result_backend": "insi://"}
+app = Celery("tests", set_as_current=False)
+app.conf.update(SETTINGS | json.loads(os.environ.get("INSI_TEST_CELERY", "{}")))
+database = functools.cache(insi.connect)
+
+
+@shared_task(name="add")
+def add(a, b):
+    return a + b
+
+
+@shared_task(name="total")
+def total(numbers):
+    return sum(numbers)
+
+
+@shared_task(name="note")
+def note(text):
+    database().append("notes", f"{text} ")
+
+
+@shared_task(name="hold", acks_late=True, bind=True)
+def hold(task):
+    """Runs until the key `release` exists."""
+    database().counter("holds").add(1)
+    task.update_state(state="HOLDING")
+    with database().watch("release", exact=True) as watcher:
+        next(frame for frame in watcher if frame.changes)
+    return task.request.delivery_info["redelivered"]
+
+
+@shared_task(name="succeed_at_last", bind=True)
+def succeed_at_last(task):
+    if task.request.retries < 2:
+        raise task.retry(countdown=0.05)
+    return task.request.retries
+
+
+@shared_task(name="die_once", bind=True, acks_late=True, reject_on_worker_lost=True)
+def die_once(task):
+    if not task.request.delivery_info["redelivered"]:
+        os.kill(os.getpid(), signal.SIGKILL)
+    return "alive"
+
+
+@shared_task(name="large")
+def large(size):
+    return "x" * size
+
+
+@shared_task(name="part")
+def part(number):
+    database().counter("parts").add(1)
+    return number

@@ -1,0 +1,203 @@
+"""Transport and backend without a worker."""
+
+import contextlib
+import pickle
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+import insi
+import kombu
+import pytest
+from celery import chord, group
+from celery.app.task import Context
+from celery.exceptions import ChordError
+from kombu.exceptions import OperationalError
+
+from harness.wait import until
+
+from .tasks import add, total
+
+
+def take_parts(app):
+    """The requests of the queued tasks, as a worker would see them."""
+    with app.connection() as connection, connection.channel() as channel:
+        messages = list(iter(lambda: channel.basic_get("celery", no_ack=True), None))
+    return [Context(message.headers | message.decode()[2]) for message in messages]
+
+
+def test_a_chord_fires_once_however_often_its_parts_return(db, make_app):
+    app = make_app()
+    chord([add.s(number, 0) for number in range(5)], total.s()).delay()
+    *others, last = parts = take_parts(app)
+
+    def finish(part):
+        app.backend.mark_as_done(part.id, part.group_index, part)
+
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(finish, others[::-1] * 3))
+        assert db.queue("celery").length().ready == 0
+        list(pool.map(finish, [last] * 8 + parts))
+    (callback,) = db.queue("celery").items()
+    assert '"body": "[[[0, 1, 2, 3, 4]]' in callback.text
+    assert not list(db.list("chord-"))
+
+
+def test_a_part_that_runs_again_fires_the_chord_that_its_worker_left(db, make_app, monkeypatch):
+    app = make_app()
+    chord([add.s(1, 2)], total.s()).delay()
+    (part,) = take_parts(app)
+    with monkeypatch.context() as patch, pytest.raises(SystemExit):
+        patch.setattr(app.backend, "_once", lambda *arguments: sys.exit())
+        app.backend.mark_as_done(part.id, 3, part)
+    assert db.queue("celery").length().ready == 0
+    app.backend.mark_as_done(part.id, 3, part)
+    assert db.queue("celery").length().ready == 1
+
+
+def test_an_outage_of_the_broker_does_not_fail_a_chord(db, make_app, monkeypatch):
+    app = make_app()
+    chord([add.s(1, 2)], total.s()).delay()
+    (part,) = take_parts(app)
+
+    def fail_once(*arguments, **options):
+        patch.undo()
+        raise OperationalError("no leader")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(insi.celery.Transport.Channel, "_put", fail_once)
+        app.backend.mark_as_done(part.id, 3, part)
+    assert [request.task for request in take_parts(app)] == ["total"]
+
+
+@pytest.mark.parametrize(
+    ("broker", "tasks"), [("memory://", 2), pytest.param("insi://", 999, marks=pytest.mark.long)]
+)
+def test_a_callback_that_no_transaction_can_hold_is_sent(db, make_app, broker, tasks):
+    app = make_app(broker_url=broker)
+    chord([add.s(1, 2)], group(total.s() for _ in range(tasks))).delay()
+    (part,) = take_parts(app)
+    for _ in range(2):
+        app.backend.mark_as_done(part.id, 3, part)
+    with app.connection() as connection:
+        assert connection.default_channel.queue_purge("celery") == tasks
+    assert not list(db.list("chord-"))
+
+
+def test_a_failed_part_fails_its_chord_and_a_success_stays(db, make_app):
+    app = make_app()
+    result = chord([add.s(1, 2), add.s(3, 4)], total.s()).delay()
+    good, bad = take_parts(app)
+    app.backend.mark_as_done(good.id, 3, good)
+    app.backend.mark_as_failure(good.id, KeyError("late"), request=good)
+    app.backend.mark_as_failure(bad.id, KeyError("bad"), request=bad)
+    assert app.AsyncResult(good.id).get(0) == 3
+    with pytest.raises(ChordError, match="bad"):
+        result.get(0, follow_parents=False)
+    assert not list(db.list("chord-")) and not take_parts(app)
+
+
+@pytest.mark.parametrize(("expires", "ttl"), [(60, 60), (7 * 86400, 86400), (None, 86400)])
+def test_results_expire(db, make_app, expires, ttl):
+    make_app(result_expires=expires).backend.mark_as_done("id", 1)
+    assert ttl - 60 < db.cache.get("celery-task-meta-id").ttl <= ttl
+
+
+def test_an_expired_result_is_pending(db, make_app):
+    app = make_app(result_expires=1)
+    with db.watch("celery-task-meta-", of="cache") as watcher:
+        app.backend.mark_as_done("id", 1)
+        assert '"SUCCESS"' in next(it for frame in watcher for it in frame.changes).text
+    until(lambda: app.AsyncResult("id").state == "PENDING", "the result expires")
+
+
+def test_old_results_give_way_to_tasks_in_a_full_cache(make_cluster, connect, make_app):
+    cluster = make_cluster(cache={"maxBytes": "4MiB"}).start()
+    connect(cluster.create_key("full"), *cluster.nodes)
+    app = make_app()
+    for number in range(50):
+        app.backend.mark_as_done(f"id{number}", "x" * 100_000)
+    add.delay("x" * 500_000, "")
+    assert [app.AsyncResult(id).state for id in ("id0", "id49")] == ["PENDING", "SUCCESS"]
+
+
+def test_a_full_consumer_leaves_tasks_to_others_and_an_idle_one_waits(db, monkeypatch):
+    taken, names = [], ["a", "b"]
+    with kombu.Connection("insi://") as connection:
+        queues = [kombu.Queue(name) for name in names]
+        with connection.Consumer(queues, on_message=taken.append, prefetch_count=1):
+            with pytest.raises(TimeoutError):
+                connection.drain_events(timeout=0.01)
+            until(lambda: len(list(db.queues())) == 2, "the pops create the queues")
+            with monkeypatch.context() as patch, pytest.raises(TimeoutError):
+                requests, request = [], insi._threads.ThreadRuntime.request
+                patch.setattr(
+                    insi._threads.ThreadRuntime,
+                    "request",
+                    lambda *arguments: requests.append(arguments[3]) or request(*arguments),
+                )
+                connection.drain_events(timeout=1)
+            assert len(requests) <= len(names), requests
+
+            for name in names * 2:
+                connection.Producer().publish(name, routing_key=name)
+            connection.drain_events(timeout=10)
+            with contextlib.suppress(TimeoutError):
+                connection.drain_events(timeout=0.1)
+            until(lambda: sum(queue.ready for queue in db.queues()) == 3, "the others are ready")
+            assert len(taken) == 1
+
+
+def test_a_job_whose_lease_has_ended_is_not_delivered_twice_to_one_consumer(db):
+    with kombu.Connection("insi://") as connection, connection.channel() as channel:
+        connection.Producer(channel).publish("once", routing_key="jobs")
+        message = channel.basic_get("jobs")
+        assert db.queue("jobs").now([message.delivery_tag]) == 1
+        assert channel.basic_get("jobs") is None
+        message.ack()
+    assert db.queue("jobs").length() == insi.QueueLength()
+
+
+def test_a_job_that_is_done_is_deleted_although_another_has_its_lease(db):
+    with kombu.Connection("insi://") as connection, connection.channel() as channel:
+        connection.Producer(channel).publish("once", routing_key="jobs")
+        message = channel.basic_get("jobs")
+        assert db.queue("jobs").now([message.delivery_tag]) == 1 and db.queue("jobs").pop()
+        message.ack()
+    assert db.queue("jobs").length() == insi.QueueLength()
+
+
+def test_large_jobs_are_given_back_in_several_calls(db):
+    with kombu.Connection("insi://") as connection, connection.channel() as channel:
+        for _ in range(20):
+            connection.Producer(channel).publish("x" * 750_000, routing_key="jobs")
+            assert channel.basic_get("jobs")
+    assert db.queue("jobs").length().ready == 20
+
+
+def test_an_option_without_effect_is_reported(db, make_app):
+    make_app(broker_transport_options={"visibility_timeout": 60}, result_chord_expires=60)
+    with pytest.warns(UserWarning) as warnings:
+        add.delay(1, 2)
+    shown = " ".join(str(warning.message) for warning in warnings)
+    assert "visibility_timeout has no effect" in shown and "result_chord_expires" in shown
+    with pytest.raises(ValueError, match="broker_use_ssl"):
+        make_app(broker_use_ssl=True).connection().connect()
+
+
+def test_no_object_shows_the_token(make_app):
+    url = "insi://:secret@127.0.0.1:1;insi://:secret@127.0.0.1:2"
+    app = make_app(broker_url=url, result_backend=url)
+    connection, backend = app.connection(), app.backend
+    shown = [connection, connection.as_uri(), connection.transport, backend, backend.as_uri()]
+    shown += [app.conf.humanize(), app.bugreport(), pickle.dumps(app.AsyncResult("id"))]
+    assert not [it for it in shown if "secret" in f"{it} {it!r}"]
+
+
+@pytest.mark.parametrize(
+    "url",
+    ["insi://secret@host", "insi://:secret/more@host", "insi://:secret@host/0", "insis://:secret@"],
+)
+def test_a_wrong_url_is_refused_without_its_token(make_app, url):
+    with pytest.raises(ValueError, match="URL|host") as refusal:
+        make_app(result_backend=url).backend.as_uri()
+    assert "secret" not in str(refusal.value)

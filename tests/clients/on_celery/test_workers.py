@@ -1,0 +1,199 @@
+"""Real workers, on one node."""
+
+import signal
+import threading
+from urllib.parse import quote
+
+import insi
+import pytest
+from celery import chord, group
+from celery.exceptions import TaskRevokedError
+from kombu import Exchange, Queue
+
+from harness.certificates import Authority
+from harness.wait import until
+
+from .conftest import PATIENCE
+from .tasks import add, die_once, hold, large, note, succeed_at_last, total
+
+LEASE = 3
+DAY = 24 * 3600
+
+
+def wait(condition, what):
+    return until(condition, what, PATIENCE, 0.05)
+
+
+@pytest.mark.parametrize("pool", ["prefork", "threads", "solo", "gevent"])
+def test_a_pool_keeps_its_leases_also_through_a_warm_shutdown(db, make_app, pool):
+    app = make_app(broker_transport_options={"lease": LEASE}, worker_max_tasks_per_child=3)
+    worker = app.start_worker(pool=pool).wait_for("ready")
+    canvas = add.s(1, 1) | group(add.s(number) for number in range(5)) | total.s()
+    assert canvas.delay().get(PATIENCE) == 20
+    assert app.control.ping(["one@test"], timeout=PATIENCE) == [{"one@test": {"ok": "pong"}}]
+    assert succeed_at_last.delay().get(PATIENCE) == 2
+
+    queue, later, held = db.queue("celery"), add.apply_async((1, 2), countdown=600), hold.delay()
+    wait(lambda: held.state == "HOLDING", "the task runs")
+
+    def wait_until_older(seconds):
+        wait(lambda: max(job.age for job in queue.items("leased")) > seconds, "a lease passes")
+
+    wait_until_older(LEASE * 1.2)
+    worker.process.send_signal(signal.SIGTERM)
+    wait_until_older(LEASE * 2.6)
+    db.set("release", "")
+    assert worker.process.wait(PATIENCE) == 0
+    assert held.get(0) is False and db.counter("holds").get() == 1
+    (job,) = queue.items()
+    assert later.id in job.text and (job.attempts, job.error) == (0, None)
+    assert queue.length().leased == 0
+
+
+def test_the_task_of_a_killed_worker_returns_within_a_lease(db, make_app):
+    app = make_app(broker_transport_options={"lease": LEASE})
+    worker, held = app.start_worker(), hold.delay()
+    wait(lambda: held.state == "HOLDING", "the task runs")
+    worker.kill()
+    assert all(job.due <= LEASE for job in db.queue("celery").items("leased"))
+    app.start_worker()
+    states = []
+
+    def release(meta):
+        states.append(meta["status"])
+        db.set("release", "")
+
+    assert held.get(PATIENCE, on_message=release) is True
+    assert (states[0], states[-1]) == ("HOLDING", "SUCCESS")
+
+
+def test_a_lost_child_and_a_worker_without_prefetch(db, make_app):
+    app = make_app(worker_disable_prefetch=True)
+    app.start_worker("--concurrency=1", pool="prefork")
+    assert die_once.delay().get(PATIENCE) == "alive"
+    held = hold.delay()
+    wait(lambda: held.state == "HOLDING", "the task runs")
+    others = [add.delay(1, 2) for _ in range(3)]
+    wait(lambda: db.queue("celery").length().ready == 3, "other workers could have the rest")
+    db.set("release", "")
+    assert [result.get(PATIENCE) for result in others] == [3, 3, 3]
+
+
+def test_a_worker_keeps_its_task_through_an_outage(make_cluster, connect, make_app):
+    """The outage is longer than the lease and than the timeout of the worker's calls."""
+    cluster = make_cluster().start()
+    db, (node,) = connect(cluster.create_key("outage"), *cluster.nodes), cluster.nodes
+    app = make_app(broker_transport_options={"lease": 1, "timeout": 2})
+    worker, held = app.start_worker(), hold.delay()
+    wait(lambda: held.state == "HOLDING", "the task runs")
+    node.kill()
+    worker.wait_for("cannot receive messages").wait_for("cannot acknowledge or renew")
+    node.start()
+    assert add.delay(1, 2).get(PATIENCE) == 3
+    db.set("release", "")
+    assert held.get(PATIENCE) is False
+    wait(lambda: db.queue("celery").length() == insi.QueueLength(), "it is acknowledged")
+    assert db.counter("holds").get() == 1
+    assert app.control.ping(["one@test"], timeout=PATIENCE)
+
+
+def test_priorities_routes_retries_and_times(db, make_app):
+    app = make_app(task_routes={"note": "notes"}, worker_prefetch_multiplier=1)
+    notes = [note.apply_async([priority], priority=priority) for priority in (9, 3, None, 6)]
+    assert next(db.queue("notes").items()).text.startswith('{"task": "note"')
+    app.start_worker("--queues=celery,notes", "--concurrency=1").wait_for("ready")
+    for result in notes:
+        result.get(PATIENCE)
+    assert db.get("notes").text == "None 3 6 9 "
+
+    with pytest.raises(insi.ValueTooLarge):
+        note.delay("x" * 2**20)
+    with pytest.raises(insi.ValueTooLarge):
+        large.delay(2**20).get(PATIENCE)
+    with pytest.raises(Exception, match="ValueTooLarge"):
+        chord([large.s(600_000), large.s(600_000)], note.s()).delay().get(PATIENCE)
+    with pytest.raises(TaskRevokedError):
+        add.apply_async((1, 2), countdown=0.2, expires=0.1).get(PATIENCE)
+
+    # The worker holds a near task. Far ones wait in the queue, for up to 30 days.
+    queue, inspect = db.queue("celery"), app.control.inspect(["one@test"], timeout=PATIENCE)
+    near, _, farthest = (add.apply_async((1, 2), countdown=it) for it in (3600, DAY, 99 * DAY))
+    delayed = list(queue.items("delayed"))
+    assert [round(job.due / 3600) for job in delayed] == [23, 30 * 24]
+    queue.now([delayed[1].id])
+
+    def scheduled():
+        return [task["request"]["id"] for task in inspect.scheduled()["one@test"]]
+
+    wait(lambda: sorted(scheduled()) == sorted([near.id, farthest.id]), "the worker holds them")
+
+    queue.push("this is no task")
+    assert add.delay(1, 2).get(PATIENCE) == 3
+
+
+def test_control_events_and_broadcasts_leave_nothing_behind(db, make_app, shared):
+    app = make_app(broker_transport_options={"eta_horizon": 0}, worker_send_task_events=True)
+    for worker in [app.start_worker(name=name, mingle=True) for name in ("one", "two")]:
+        worker.wait_for("ready")
+    assert len(app.control.ping(timeout=PATIENCE, limit=2)) == 2
+
+    events, is_listening = [], threading.Event()
+
+    def listen():
+        with app.connection() as connection:
+            receiver = app.events.Receiver(connection, {"*": events.append}, routing_key="task.#")
+            receiver.on_consume_ready = lambda *arguments, **options: is_listening.set()
+            for _ in receiver.itercapture(timeout=PATIENCE):
+                if {"task-revoked", "task-succeeded"} <= {event["type"] for event in events}:
+                    return
+
+    (listener := threading.Thread(target=listen)).start()
+    assert is_listening.wait(PATIENCE)
+    db.queue("celery").pause()
+    revoked = note.apply_async(["revoked"], countdown=1.5)
+    assert len(app.control.revoke(revoked.id, reply=True, limit=2, timeout=PATIENCE)) == 2
+    db.queue("celery").resume()
+    assert add.delay(1, 2).get(PATIENCE) == 3
+    listener.join()
+    assert all(event["type"].startswith("task-") for event in events)
+    assert revoked.state == "REVOKED" and not db.get("notes")
+
+    # The producer has not declared these exchanges and bindings.
+    for queue, kind, key in (("all", "fanout", "all"), ("eu", "topic", "eu.*")):
+        replies = app.control.add_consumer(
+            queue, queue, kind, key, reply=True, limit=2, timeout=PATIENCE
+        )
+        assert len(replies) == 2
+    wait(lambda: len(list(db.list("celery-binding/eu/"))) == 1, "the workers consume")
+    for queues in app.control.inspect(timeout=PATIENCE, limit=2).active_queues().values():
+        assert len(queues) == 3
+    note.apply_async(["all"], exchange="all", routing_key="all", queue=None, declare=[])
+    note.apply_async(["eu"], queue=Queue("x", Exchange("eu", "topic"), "eu.de"), declare=[])
+    notes = ["all", "all", "eu"]
+    wait(lambda: (it := db.get("notes")) and sorted(it.text.split()) == notes, "they run")
+    assert [queue.name for queue in db.queues()] == ["celery", "eu"]
+
+
+def test_tls_a_prefix_and_a_token_that_never_shows(make_cluster, make_app, tmp_path, monkeypatch):
+    tls = Authority(str(tmp_path)).sign()
+    cluster = make_cluster(tls=tls).start()
+    port = cluster.nodes[0].http_port
+    with insi.connect(
+        f"https://localhost:{port}", cluster.settings.root_token(), ca=tls["ca"]
+    ) as db:
+        token = db.admin.create_key("shop", prefix="shop:").key
+    monkeypatch.delenv("INSI_API_KEY", raising=False)
+    quoted = f"%{ord(token[0]):02X}{quote(token[1:], safe='')}"
+    url = f"insis://:{quoted}@localhost:{cluster.ports.take()};insis://:{quoted}@localhost:{port}"
+    options = {"ca": tls["ca"], "global_keyprefix": "shop:"}
+    app = make_app(
+        broker_url=url,
+        result_backend=url,
+        broker_transport_options=options,
+        result_backend_transport_options=options,
+    )
+    worker = app.start_worker("--loglevel=DEBUG", "--task-events").wait_for("ready")
+    assert chord([add.s(1, 2), add.s(3, 4)], total.s()).delay().get(PATIENCE) == 10
+    inspect = app.control.inspect(["one@test"], timeout=PATIENCE)
+    shown = f"{inspect.stats()} {inspect.conf()} {inspect.report()} {worker.log.read_text()}"
+    assert "insis://" in shown and token[1:] not in shown
