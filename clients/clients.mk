@@ -225,13 +225,14 @@ $(RIVALS)/installed: clients/clients.mk
 	$(Q)npm install --silent --prefix $(RIVALS) bullmq@6.9.0 ioredis@6.2.0
 	@touch $@
 # Node.js looks for packages beside the script.
-bench-rivals: $(RIVALS)/installed | $(GO_ROOT)/bin/go
+bench-rivals: $(RIVALS)/installed $(CELERY_VENV)/installed | $(GO_ROOT)/bin/go
 	$(call go_build,tests/bench/rivals/go,bench-peers)
 	$(Q)cp tests/bench/rivals/*.mjs $(RIVALS)
 	$(call launcher,bench-ioredis,node $(RIVALS)/ioredis.mjs)
 	$(call launcher,bench-redis-py,$(REDIS_PY) threads)
 	$(call launcher,bench-redis-asyncio,$(REDIS_PY) asyncio)
 	$(call launcher,bench-bullmq,node $(RIVALS)/bullmq.mjs)
+	$(call launcher,bench-celery,$(CELERY_VENV)/bin/python $(abspath tests/bench/clients/celery_tasks.py))
 	$(call launcher,bench-rq,$(RIVALS)/rq/bin/python $(abspath tests/bench/rivals/rq_workers.py))
 
 ## make bench-clients  the libraries beside those of etcd, NATS and Redis (PEERS=, BENCH_ARGS=--help)

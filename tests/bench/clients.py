@@ -1,13 +1,14 @@
 #!/usr/bin/python3
 """What programs get from the client libraries on this machine: prints tables, leaves nothing.
 
-    make bench-clients                        the first three parts, in about five minutes
+    make bench-clients                        the first four parts, in about six minutes
     make bench-clients PEERS=/opt/new/bin     with etcd, nats-server or redis-server from there
     make bench-clients DRIVERS=go BENCH_ARGS='--only memory --calls 100000 --blob-mib 64'
 
     peers    the Go library on three nodes, next to etcd and NATS through their own Go libraries
     redis    Python and TypeScript, next to redis-py and ioredis on a Redis that syncs each write
     jobs     each library's worker, next to those of BullMQ and RQ on such a Redis
+    celery   Celery with INSI as its broker and backend, next to Celery on such a Redis
     calls    each library, next to a bare loop over its HTTP library
     memory   its private memory early and late in many reads, and with a small and a large blob
 
@@ -46,6 +47,7 @@ SPARE_JOBS = 4 * CONCURRENCY
 RIVALS = {"bullmq": "BullMQ", "rq": "RQ"}
 REDIS_CLIENTS = {"python": "redis-py", "asyncio": "redis-asyncio", "js": "ioredis"}
 GOALS = {"set": "3 x etcd", "get": "2 x NATS", "jobs": "3 x NATS"}  # with many callers
+CELERY_PROCESSES = 4
 TRIAL = 300  # calls or jobs, which show how many a program does in a second
 
 
@@ -66,7 +68,8 @@ class Run:
                     output, _ = process.communicate(timeout=0.05)
         if process.returncode != 0:
             sys.exit(f"bench-{name} {mode} has ended with status {process.returncode}")
-        self.rate = count / json.loads(output)["seconds"]
+        self.figures = json.loads(output)
+        self.rate = count / self.figures["seconds"]
 
 
 def sized(run, seconds):
@@ -235,6 +238,28 @@ def measure_jobs(options, api, run):
     table.print()
 
 
+def measure_celery(options):
+    def load(url):
+        variables = {"CELERY_BROKER_URL": url, "CELERY_RESULT_BACKEND": url}
+        variables["PYTHONWARNINGS"] = "ignore:You're running the worker with superuser"
+        return functools.partial(Run, variables, "celery", "prefork", count, CELERY_PROCESSES)
+
+    count = max(TRIAL, int(500 * options.seconds))
+    with serving(1) as (api, [endpoint]), syncing_redis() as server:
+        urls = [endpoint.replace("http://", f"insi://:{api.token}@")]
+        urls += [f"redis://127.0.0.1:{server.port}"]
+        ours, theirs = (
+            {name: statistics.median(run[name] for run in runs) for name in runs[0]}
+            for runs in take_turns(options, "figures", *map(load, urls))
+        )
+    table, what = Table("Redis"), f"Celery: tasks, prefork with {CELERY_PROCESSES} processes"
+    table.add(what, count / ours["seconds"], "/s", count / theirs["seconds"], target="level")
+    for name in ("median", "p99"):
+        what = f"Celery: from delay to the result, {name}"
+        table.add(what, ours[name] * 1000, "ms", theirs[name] * 1000, higher_is_better=False)
+    table.print()
+
+
 @on_one_node
 def measure_memory(options, api, run):
     table = Table()
@@ -255,10 +280,11 @@ PARTS = {
     "peers": measure_peers,
     "redis": measure_redis,
     "jobs": measure_jobs,
+    "celery": measure_celery,
     "calls": measure_calls,
     "memory": measure_memory,
 }
-USUAL = ["peers", "redis", "jobs"]
+USUAL = ["peers", "redis", "jobs", "celery"]
 
 
 def main():
