@@ -15,8 +15,10 @@
 /* The kernel does not show where the changed pages are. Random writes spread them evenly, so equal
  * parts of the file hold equal parts of a second's writes, whatever its size. */
 #define WRITEBACK_STEPS 512
-#define WRITEBACK_SYNC_STEPS 32     /* if each one is a sync, which also flushes the device */
-#define WRITEBACK_PARTS 2           /* its duty cycle */
+#define WRITEBACK_SYNC_STEPS 32          /* if each one is a sync, which also flushes the device */
+#define WRITEBACK_PARTS 2                /* its duty cycle */
+#define WRITEBACK_SLOW_PARTS 16          /* its duty cycle when the disk does not keep up, ... */
+#define WRITEBACK_SLOW_NS (5 * NS_PER_S) /* ... as a walk of this length shows */
 #define WRITEBACK_WORK_NS NS_PER_MS /* between two pauses; a step without changes takes no time */
 
 /* A map that was replaced needs no writing, and its space is free only when its file is closed. */
@@ -27,6 +29,19 @@ static bool writeback_is_replaced(int fd)
     return fstat(fd, &status) != 0 || status.st_nlink == 0;
 }
 
+/* Returns false if the walk should end. */
+static bool writeback_pause(int fd, uint64_t pause_ns)
+{
+    const uint64_t end_ns = clock_boot_ns() + pause_ns;
+
+    for (uint64_t now_ns; !writeback_is_replaced(fd); duty_cycle_sleep(end_ns - now_ns)) {
+        now_ns = clock_boot_ns();
+        if (now_ns >= end_ns)
+            return true;
+    }
+    return false;
+}
+
 static void writeback_run(struct helper_job *job)
 {
     struct worker_writeback *walk = (struct worker_writeback *)job;
@@ -34,6 +49,7 @@ static void writeback_run(struct helper_job *job)
     const uint64_t step_bytes =
         (walk->end / steps / SPOOL_BACKGROUND_BYTES + 1) * SPOOL_BACKGROUND_BYTES;
     uint64_t begun_ns = clock_boot_ns();
+    const uint64_t slow_ns = begun_ns + WRITEBACK_SLOW_NS;
 
     for (uint64_t at = 0; at < walk->end; at += step_bytes) {
         if (spool_write_back(walk->fd, at, at + step_bytes) != 0) {
@@ -46,9 +62,9 @@ static void writeback_run(struct helper_job *job)
         const uint64_t work_ns = clock_boot_ns() - begun_ns;
         if (work_ns < WRITEBACK_WORK_NS)
             continue;
-        if (writeback_is_replaced(walk->fd))
+        const unsigned parts = begun_ns < slow_ns ? WRITEBACK_PARTS : WRITEBACK_SLOW_PARTS;
+        if (!writeback_pause(walk->fd, duty_cycle_pause_ns(work_ns, parts)))
             break;
-        duty_cycle_sleep(duty_cycle_pause_ns(work_ns, WRITEBACK_PARTS));
         begun_ns = clock_boot_ns();
     }
     close(walk->fd);
