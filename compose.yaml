@@ -20,7 +20,7 @@ x-node: &node
   depends_on:
     secrets: {condition: service_completed_successfully}
   restart: unless-stopped
-  shm_size: 2gb # a limit for cache, queues and events; only what they use takes memory
+  shm_size: 2gb # a limit for the data in memory; only what is used takes memory
   stop_grace_period: 15s
 
 services:

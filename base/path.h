@@ -4,7 +4,8 @@
  *   <dataDir>/<node>/variables   exists if insid replaces variables (below)
  *   <dataDir>/<node>/ballast     space for a full disk          (base/disk_reserve.h)
  *   <dataDir>/<node>/log/        the write-ahead log            (raft; docs/internals/log.md)
- *   <dataDir>/<node>/values/     values.mdb, mark   (storage; docs/internals/storage.md)
+ *   <dataDir>/<node>/values/     values.mdb, mark, unless they are on tmpfs
+ *                                (storage; docs/internals/storage.md)
  *   <dataDir>/<node>/volatile/,  maps that do not fit the tmpfs (procs/worker/place.h)
  *                    events/
  *   <dataDir>/<node>/pages/      board, metrics, rate, seats and traffic, if the tmpfs had no space
@@ -12,7 +13,7 @@
  *   <dataDir>/<node>/snapshots/  a folder per snapshot          (raft, state workers)
  *   <runDir>/<node>/             NNG sockets, control.sock, insid.pid;
  *                                without runDir: <dataDir>/<node>/run/
- *   <shmDir>/insi-<hash>/        board, metrics, rate, seats, traffic, volatile/, events/;
+ *   <shmDir>/insi-<hash>/        board, metrics, rate, seats, traffic, values/, volatile/, events/;
  *                                the hash is of the absolute path of <dataDir>/<node>
  *
  * All folders have mode 0700, all files 0600.

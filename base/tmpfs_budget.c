@@ -102,14 +102,32 @@ uint64_t tmpfs_changes_bytes(const struct tmpfs_budget *budget, uint64_t retenti
                        budget->total_bytes / TMPFS_CHANGES_LEAST);
 }
 
+/* All parts except that of cache and queues. */
+static uint64_t tmpfs_kept_bytes(const struct tmpfs_budget *budget,
+                                 const struct tmpfs_retention *retention)
+{
+    return tmpfs_reserve_bytes(budget) + tmpfs_events_bytes(budget, retention->events_bytes) +
+           tmpfs_changes_bytes(budget, retention->watch_bytes);
+}
+
 uint64_t tmpfs_cache_bytes(const struct tmpfs_budget *budget,
                            const struct tmpfs_retention *retention)
 {
-    uint64_t kept = tmpfs_reserve_bytes(budget) +
-                    tmpfs_events_bytes(budget, retention->events_bytes) +
-                    tmpfs_changes_bytes(budget, retention->watch_bytes);
+    return tmpfs_less(budget->total_bytes, tmpfs_kept_bytes(budget, retention)) / 100 *
+           TMPFS_FILL_PERCENT;
+}
 
-    return tmpfs_less(budget->total_bytes, kept) / 100 * TMPFS_FILL_PERCENT;
+uint64_t tmpfs_storage_bytes(const struct tmpfs_budget *budget, const struct config *config,
+                             uint64_t own_bytes, uint64_t other_bytes)
+{
+    const struct tmpfs_retention retention = {config->events.retention_bytes,
+                                              config->watch.retention_bytes};
+    const uint64_t promised =
+        tmpfs_kept_bytes(budget, &retention) + config->cache.max_bytes / TMPFS_FILL_PERCENT * 100;
+
+    return tmpfs_least(
+        tmpfs_less(budget->total_bytes, promised),
+        tmpfs_less(own_bytes + budget->free_bytes, tmpfs_less(promised, other_bytes)));
 }
 
 uint64_t tmpfs_max_retention_bytes(const struct tmpfs_budget *budget)

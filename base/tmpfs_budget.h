@@ -12,6 +12,8 @@
  * The parts follow from the sizes of tmpfs and memory, not from what is free. They suit the usual
  * data, not the worst: a map that takes more moves to the disk. Nodes that were started together
  * share the space (base/memory.h).
+ *
+ * Storage's map has no part. It may use what the settings of the others leave.
  */
 #ifndef INSI_BASE_TMPFS_BUDGET_H
 #define INSI_BASE_TMPFS_BUDGET_H
@@ -85,6 +87,11 @@ struct tmpfs_retention {
 /* The largest size of cache and queues that fits, counted as for cache.maxBytes. */
 uint64_t tmpfs_cache_bytes(const struct tmpfs_budget *budget,
                            const struct tmpfs_retention *retention);
+
+/* How large storage's map may be, so that the other maps can still grow to their limits. own_bytes,
+ * other_bytes: what it and they take of the tmpfs now. */
+uint64_t tmpfs_storage_bytes(const struct tmpfs_budget *budget, const struct config *config,
+                             uint64_t own_bytes, uint64_t other_bytes);
 
 /* Memory for requests in progress, of all nodes that share the memory. */
 uint64_t tmpfs_work_bytes(uint64_t memory_bytes);

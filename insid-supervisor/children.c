@@ -12,6 +12,7 @@ const struct child_limits children_limits = {
     .yield_ms = 2000,
     .stop_gateway_ms = 4000,
     .stop_ms = 1900,
+    .save_ms = 7000,
     .end_ms = 500,
     .stop_total_ms = 9900,
     .delay_first_ms = 100,

@@ -82,13 +82,12 @@ static int node_make_private(const char *path)
 static int node_make_folders(const struct node *node)
 {
     const struct node_paths *paths = &node->paths;
-    const char *folders[] = {paths->log, paths->values, paths->snapshots,
-                             paths->run, paths->shm,    paths->volatile_map};
+    const char *folders[] = {paths->log, paths->snapshots, paths->run, paths->shm,
+                             paths->volatile_map};
     int error = 0;
     for (unsigned i = 0; i < sizeof(folders) / sizeof(folders[0]) && error == 0; i++)
         error = node_make_private(folders[i]);
     path_write_in_place(paths->log);
-    path_write_in_place(paths->values);
     return error;
 }
 

@@ -231,13 +231,17 @@ static void supervise_act(struct supervisor *supervisor, struct child *child,
 }
 
 /* Returns 0 for no deadline. When the node stops, the time that raft took to yield counts toward
- * the first round. */
+ * the first round, and storage may use what earlier rounds have left. */
 static uint64_t supervise_deadline_ms(struct supervisor *supervisor, const struct child *child)
 {
     const uint64_t limit = children_limit_ms(supervisor->options.limits, child->state, child->proc);
     if (limit == 0)
         return 0;
     const uint64_t now = supervise_now_ms(supervisor), until = supervisor->stop_began_ms + limit;
+    const uint64_t saved_ms = supervisor->stop_began_ms + supervisor->options.limits->save_ms;
+    if (child->state == CHILD_STATE_STOPPING && child->proc == PROC_STORAGE &&
+        now + limit < saved_ms)
+        return saved_ms;
     if (child->state != CHILD_STATE_STOPPING || children_stop_round(child->proc) != 0)
         return now + limit;
     return until > now ? until : now + 1;
@@ -296,6 +300,9 @@ void supervise_stop(struct supervisor *supervisor)
     LOG_INFO("node_stopping");
     supervisor->stopping = true;
     supervisor->stop_began_ms = supervise_now_ms(supervisor);
+    for (unsigned i = 0; i < supervisor->child_count; i++)
+        if (supervisor->children[i].proc == PROC_STORAGE) /* so that it saves its map */
+            (void)child_send(&supervisor->children[i], PROC_CONTROL_YIELD, -1);
     if (raft->state == CHILD_STATE_READY && child_send(raft, PROC_CONTROL_YIELD, -1) == 0)
         supervisor->yield_until_ms =
             supervisor->stop_began_ms + supervisor->options.limits->yield_ms;

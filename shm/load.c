@@ -21,7 +21,9 @@ void load_measure(struct load *out, struct metrics_page *page, const struct node
 {
     struct recent_sum sum = {0};
     uint64_t now_ns = clock_boot_ns();
-    out->memory_bytes = path_taken(paths->volatile_map) + path_taken(paths->events_map);
+    out->memory_bytes = 0;
+    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
+        out->memory_bytes += path_taken(path_of_map(paths, worker, false));
     for (unsigned i = 0; i < METRICS_WORKERS; i++)
         out->memory_bytes += load_memory_of(&page->workers[i]);
     for (unsigned i = 0; i < metrics_gateways(page); i++) {

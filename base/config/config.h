@@ -72,6 +72,9 @@ struct config {
         } peers;
     } tls;
     struct {
+        uint64_t max_memory_bytes; /* 0: its map is always on the disk */
+    } storage;
+    struct {
         uint64_t default_ttl_ms, max_ttl_ms, max_bytes;
     } cache;
     struct {

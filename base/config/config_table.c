@@ -47,6 +47,8 @@ const struct setting config_settings[] = {
     PEM("tls.peers.cert", peers.cert),
     PEM("tls.peers.key", peers.key),
     PEM("tls.peers.ca", peers.ca),
+    {"storage.maxMemory", SETTING_SIZE, AT(storage.max_memory_bytes), false, 0, 512 * GIB, "1GiB",
+     NULL},
     {"cache.defaultTTL", SETTING_DURATION, AT(cache.default_ttl_ms), false, 1, 3650 * MS_DAY, "5m",
      NULL},
     {"cache.maxTTL", SETTING_DURATION, AT(cache.max_ttl_ms), false, 1, 3650 * MS_DAY, "24h", NULL},

@@ -1,6 +1,6 @@
 /* place.h - whether a worker's map is in memory (on tmpfs) or on the disk, and when that changes.
  *
- * A map that belongs in memory leaves it when tmpfs or memory is short for its next transaction.
+ * A map leaves memory when tmpfs or memory is short for its next transaction.
  * From then on nothing is written to it. Entries wait in the backlog while a compaction copies it
  * to the data folder (worker_compaction.h). A write that finds no space in spite of that check ends
  * the process with a SIGBUS, and the next process begins with the move. A new map, or that of a
@@ -9,6 +9,15 @@
  * The map returns by another compaction, while the worker applies, when it has fitted with a
  * quarter to spare for a minute. The board names the place, for gateways and for the worker's next
  * process. The other folder holds nothing but a map that is being made.
+ *
+ * Storage's map differs from the volatile ones in two ways:
+ *
+ *   - It has a bound: storage.maxMemory, or what the other maps cannot claim if that is less
+ *     (base/tmpfs_budget.h). At three quarters of the bound it begins to leave by an ordinary
+ *     compaction, so entries wait only if it reaches the bound first. If the disk has no space for
+ *     it, the bound gives way.
+ *   - It outlives insid. When the node stops, the worker copies the file to the disk, and the next
+ *     run copies it back. Either copy may fail: then the map is rebuilt, or stays on the disk.
  */
 #ifndef INSI_PROCS_WORKER_PLACE_H
 #define INSI_PROCS_WORKER_PLACE_H
@@ -27,16 +36,28 @@ void place_set(struct worker *worker, bool is_on_disk);
 /* Call after readers can see the map: logs a change of place, and removes the old map. */
 void place_settle(struct worker *worker);
 
-/* Whether the map belongs in memory, but is on the disk. */
+/* At the start and the stop of the node, while nobody reads or writes storage's map: replaces it by
+ * a copy in the other place, if that has space, and if the copy takes only a few seconds. */
+void place_copy(struct worker *worker);
+
+/* Whether a volatile map is on the disk. */
 bool place_is_displaced(const struct worker *worker);
 bool place_has_displaced_sibling(const struct worker *worker);
 
-/* Whether tmpfs and memory have this many bytes free. */
+/* Whether the map may have to move although nothing is written to it. */
+bool place_needs_polling(const struct worker *worker);
+
+/* Whether tmpfs and memory have this many bytes free, within the bound of storage's map. */
 bool place_has_memory(struct worker *worker, uint64_t bytes);
 /* Whether tmpfs and memory can hold a copy of a map of this size, with a quarter to spare. */
 bool place_fits_memory(struct worker *worker, uint64_t map_bytes);
-/* To be called about once a second while the map is displaced. True: it is time to return. */
+/* To be called about once a second while the map is on the disk. True: it is time to return. */
 bool place_may_return(struct worker *worker, uint64_t map_bytes);
+/* Whether a transaction may take this many bytes of memory. If not, the map begins to leave it, as
+ * with place_leave_memory. */
+bool place_may_grow(struct worker *worker, uint64_t bytes, uint64_t disk_bytes);
+/* Whether storage's map is so close to its bound that a compaction should take it to the disk. */
+bool place_is_outgrown(struct worker *worker, const struct map_usage *usage);
 
 /* Begins the move to the disk, if that has space for the map and this many more bytes. No
  * transaction may be open. */

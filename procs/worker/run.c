@@ -2,9 +2,7 @@
 #include "procs/worker/run.h"
 
 #include <errno.h>
-#include <linux/magic.h>
 #include <poll.h>
-#include <sys/vfs.h>
 
 #include "base/check.h"
 #include "base/clock.h"
@@ -43,7 +41,7 @@ static void worker_settle(struct worker *worker)
 
 /* The next run of the node serves stale reads from a clean map at once. So a map that is still
  * being rebuilt is not marked clean: only this run continues with it. Nor is a displaced one,
- * which insid removes. */
+ * which insid removes. The tmpfs is emptied too, so storage saves its map if the node stops. */
 static void worker_finish(struct worker *worker)
 {
     const enum proc proc = worker->kind->proc;
@@ -52,6 +50,9 @@ static void worker_finish(struct worker *worker)
         board_read_applied(worker->board, proc) >= board_read_floor(worker->board, proc);
 
     worker_settle(worker);
+    if (worker->process.yielding && is_whole && !worker->kind->is_volatile &&
+        !worker->place.is_on_disk)
+        place_copy(worker);
     if (!is_displaced && map_sync(worker->map) != 0)
         worker_fail(worker, "sync", E_CORRUPT); /* what was not written may be lost */
     /* A copy that is being made reads the map until the process ends. */
@@ -100,13 +101,14 @@ static void worker_on_sweep_timer(void *arg)
 
     worker_release_readers(worker);
     worker_check_written(worker);
-    if (worker->place.is_on_disk)
+    if (worker->place.is_on_disk || !worker->kind->is_volatile)
         map_reserve_refill();
     worker_commit(worker);
     worker_settle(worker);
     if (worker->place.is_on_disk)
         writeback_begin(worker);
     worker_compaction_consider(worker);
+    worker_compaction_poll_place(worker);
 }
 
 /* Runs a minute after the last commits, when the kernel has tried to write their pages. */
@@ -149,15 +151,6 @@ static void worker_on_stable_timer(void *arg)
 
 /* ---- start ---- */
 
-static void worker_check_tmpfs(const struct worker *worker)
-{
-    struct statfs status;
-
-    if (!worker->place.is_on_disk && statfs(worker->folder, &status) == 0 &&
-        status.f_type != TMPFS_MAGIC)
-        LOG_WARN("map_not_on_tmpfs", LOG_STR("folder", worker->folder));
-}
-
 /* The board must not describe the old map when there is a new one (shm/board.h). */
 static void worker_on_losing(void *arg)
 {
@@ -189,7 +182,10 @@ static uint64_t worker_take_token(struct worker *worker)
 /* Opens the map that is in its place. A new one is made in the other place if this has no space. */
 static int worker_try_map(struct worker *worker, struct store_options *options)
 {
-    for (unsigned places = worker->kind->is_volatile ? 2 : 1;; places--) {
+    const bool has_choice = worker->kind->is_volatile || !worker->place.is_on_disk ||
+                            place_has_memory(worker, PLACE_RESERVE_BYTES);
+
+    for (unsigned places = has_choice ? 2 : 1;; places--) {
         const bool is_on_disk = worker->place.is_on_disk;
         const bool lacks_memory = worker->place.is_leaving ||
                                   (!is_on_disk && !place_has_memory(worker, PLACE_RESERVE_BYTES));
@@ -241,7 +237,11 @@ static void worker_open_state(struct worker *worker)
     }
     place_open(worker);
     worker_open_map(worker);
-    worker_check_tmpfs(worker);
+    if (!worker->place.is_on_disk && !worker->place.is_tmpfs)
+        LOG_WARN("map_not_on_tmpfs", LOG_STR("folder", worker->folder));
+    if (!kind->is_volatile && worker->place.is_on_disk &&
+        board_read_generation(worker->board, kind->proc) == 0)
+        place_copy(worker);
     FAILPOINT("map_made");
     worker_open_applier(worker);
     if (map_is_fresh(worker->map) || board_read_generation(worker->board, kind->proc) == 0 ||
@@ -293,6 +293,15 @@ static void worker_configure(void *arg)
         worker->kind->configured(worker->kind->arg, config);
 }
 
+static void worker_on_reload(void *arg)
+{
+    struct worker *worker = arg;
+
+    worker_configure(worker);
+    if (!worker->kind->is_volatile) /* its bound may have changed */
+        loop_timer_set(worker->loop, &worker->compaction.place_timer, loop_now_ns(worker->loop));
+}
+
 void worker_run(const struct worker_kind *kind, int argc, char **argv)
 {
     struct worker *worker = mem_alloc(sizeof(*worker));
@@ -305,7 +314,7 @@ void worker_run(const struct worker_kind *kind, int argc, char **argv)
     worker_open_state(worker);
     worker_open_links(worker);
     process_set_hooks(&worker->process, &(struct process_hooks){.on_stop = worker_on_stop,
-                                                                .on_reload = worker_configure,
+                                                                .on_reload = worker_on_reload,
                                                                 .arg = worker});
     process_attach(&worker->process, worker->loop);
     process_ready(&worker->process);

@@ -13,6 +13,7 @@
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -24,6 +25,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/path.h"
+#include "base/spool.h"
 #include "procs/worker/map_reserve.h"
 #include "shm/map/map_crashes.h"
 
@@ -457,6 +459,46 @@ int store_open_staged(struct map **out, const char *folder, enum map_kind kind)
 
     store_staging(staging, folder);
     return map_open_writer(out, staging, kind);
+}
+
+static int store_copy_bytes(struct spool *spool, int fd, uint64_t bytes, uint64_t deadline_ns)
+{
+    uint8_t *step = mem_alloc(SPOOL_STEP_BYTES);
+    int error = 0;
+
+    while (error == 0 && spool->end < bytes) {
+        const uint64_t left = bytes - spool->end;
+        const ssize_t got = read(fd, step, left < SPOOL_STEP_BYTES ? left : SPOOL_STEP_BYTES);
+        error = got > 0 ? spool_write(spool, step, (size_t)got) : E_IO;
+        if (error == 0 && spool->end < bytes && clock_boot_ns() >= deadline_ns)
+            error = E_TIMEOUT;
+    }
+    free(step);
+    return error;
+}
+
+int store_stage_copy(struct map **out, const char *folder, const struct map *map,
+                     uint64_t deadline_ns)
+{
+    char from[STORE_FILE_BYTES], to[STORE_FILE_BYTES];
+    const struct spool_options options = {.path = to, .stays_cached = true, .is_mapped = true};
+    struct spool spool;
+
+    int error = store_stage(folder, map_kind(map), to);
+    if (error != 0)
+        return error;
+    CHECK(map_file(from, sizeof(from), map_folder(map), map_kind(map)) == 0);
+    const int fd = open(from, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return E_IO;
+    error = spool_open(&spool, &options);
+    if (error == 0)
+        error = store_copy_bytes(&spool, fd, map_end(map), deadline_ns);
+    spool_close(&spool);
+    if (error != 0) /* the map stays in use, and was read into large folios (rule 8) */
+        (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+    close(fd);
+    return error != 0 ? error : store_open_staged(out, folder, map_kind(map));
 }
 
 int store_place(struct map *staged, const char *folder)

@@ -84,6 +84,11 @@ int store_open_staged(struct map **out, const char *folder, enum map_kind kind);
  * removes the map if this or store_accept fails (E_IO), or if store_accept was not called. */
 int store_place(struct map *staged, const char *folder);
 
+/* Stages and opens a copy of the map's file. No transaction may be open. E_TIMEOUT at the deadline
+ * (boot time), E_STORAGE_FULL, E_IO, E_CORRUPT; not all are logged. */
+int store_stage_copy(struct map **out, const char *folder, const struct map *map,
+                     uint64_t deadline_ns);
+
 /* Rule 7. Makes an empty map, staged like one of a snapshot. */
 int store_open_compact(struct map **out, const char *folder, enum map_kind kind);
 /* Puts the compact map in place, while this process has the old one open. E_IO: the process has to

@@ -104,10 +104,7 @@ bool worker_may_write(struct worker *worker, uint64_t bytes)
     if (worker->place.is_on_disk)
         return map_reserve_has_space() &&
                (bytes <= WORKER_SMALL_BYTES || map_has_space(worker->map, needed_bytes));
-    if (place_has_memory(worker, PLACE_RESERVE_BYTES + needed_bytes))
-        return true;
-    place_leave_memory(worker, 2 * bytes, worker->place.reason);
-    return false;
+    return place_may_grow(worker, PLACE_RESERVE_BYTES + needed_bytes, 2 * bytes);
 }
 
 void worker_show_lack(struct worker *worker)

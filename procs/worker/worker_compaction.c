@@ -3,7 +3,7 @@
  * The loop's thread copies in steps of a millisecond, and pauses for as long after each one. A
  * helper writes to the disk what the steps have added, one MiB at a time (base/spool.h).
  * The steps of all compactions take at most a tenth of the worker's time, however much is written.
- * Only a move to the disk makes no pauses, because entries wait for it.
+ * Only a move that entries wait for makes no pauses.
  */
 #include "procs/worker/worker_compaction.h"
 
@@ -28,7 +28,7 @@
 #define COMPACTION_RETRY_NS (10 * NS_PER_S)
 #define COMPACTION_RESERVE_BYTES (288ull << 20) /* of a disk: the most that raft keeps free */
 
-/* A map on tmpfs should stay close to the size that counts for cache.maxBytes. */
+/* A volatile map on tmpfs should stay close to the size that counts for cache.maxBytes. */
 struct compaction_bounds {
     uint64_t spare_bytes;  /* smaller savings are not worth a compaction */
     unsigned free_percent; /* free pages that are tolerated, in percent of those with data */
@@ -37,8 +37,9 @@ struct compaction_bounds {
 
 static struct compaction_bounds compaction_bounds(const struct worker *worker)
 {
-    return worker->place.is_on_disk ? (struct compaction_bounds){64u << 20, 25, 175}
-                                    : (struct compaction_bounds){16u << 20, 12, 160};
+    if (worker->place.is_on_disk || !worker->kind->is_volatile)
+        return (struct compaction_bounds){64u << 20, 25, 175};
+    return (struct compaction_bounds){16u << 20, 12, 160};
 }
 
 static void compaction_retry_in(struct worker *worker, uint64_t wait_ns)
@@ -49,16 +50,24 @@ static void compaction_retry_in(struct worker *worker, uint64_t wait_ns)
     loop_timer_set(worker->loop, &compaction->timer, compaction->paused_until_ns);
 }
 
+static void compaction_on_failed(struct worker *worker)
+{
+    place_stay(worker);
+    compaction_retry_in(worker, COMPACTION_RETRY_NS);
+    worker->compaction.retry_ns = worker->compaction.paused_until_ns;
+}
+
 /* ---- space ---- */
 
-/* Whether the place of the map has space for a compact copy. */
-static bool compaction_fits(struct worker *worker)
+/* Whether this place has space for a compact copy. */
+static bool compaction_fits(struct worker *worker, bool is_to_disk)
 {
     const struct map_usage *usage = &worker->compaction.before;
 
-    if (!worker->place.is_on_disk)
+    if (!is_to_disk)
         return place_fits_memory(worker, map_used_bytes(usage));
-    return map_has_space(worker->map, COMPACTION_RESERVE_BYTES + map_compaction_new_bytes(usage));
+    return spool_check_space(worker->process.paths.data, map_compaction_new_bytes(usage),
+                             COMPACTION_RESERVE_BYTES) == 0;
 }
 
 /* Whether there is still space for the compaction that is running. */
@@ -98,6 +107,7 @@ static void compaction_help(struct worker *worker, struct map *closes)
     struct worker_compaction *compaction = &worker->compaction;
 
     compaction->closes = closes;
+    compaction->spool.is_background = !worker->place.is_leaving;
     compaction->is_helped = true;
     if (compaction->helper == NULL)
         compaction->helper = helper_new(worker->loop);
@@ -163,10 +173,10 @@ void worker_compaction_give_up(struct worker *worker)
     worker->place.is_leaving = false;
 }
 
-void worker_compaction_on_placed(struct worker *worker)
+void worker_compaction_poll_place(struct worker *worker)
 {
-    if (place_is_displaced(worker))
-        loop_timer_set(worker->loop, &worker->compaction.return_timer,
+    if (place_needs_polling(worker))
+        loop_timer_set(worker->loop, &worker->compaction.place_timer,
                        clock_boot_ns() + COMPACTION_POLL_NS);
 }
 
@@ -208,7 +218,7 @@ static void compaction_switch_maps(struct worker *worker)
     worker_publish(worker);
     (void)store_clear_staging(worker->folder);
     place_settle(worker);
-    worker_compaction_on_placed(worker);
+    worker_compaction_poll_place(worker);
 }
 
 static void compaction_finish(struct worker *worker)
@@ -248,10 +258,7 @@ static int compaction_open(struct worker *worker, struct map **to)
 {
     struct worker_compaction *compaction = &worker->compaction;
     char path[STORE_PATH_BYTES];
-    const struct spool_options options = {.path = path,
-                                          .follows = true,
-                                          .stays_cached = true,
-                                          .is_background = !worker->place.is_leaving};
+    const struct spool_options options = {.path = path, .follows = true, .stays_cached = true};
 
     compaction->spool.fd = -1;
     place_prepare(worker, compaction->is_to_disk);
@@ -279,15 +286,14 @@ static void compaction_begin_in(struct worker *worker, bool is_to_disk)
     (void)store_clear_staging(compaction_folder(worker));
     spool_close(&compaction->spool);
     map_close(&to);
-    place_stay(worker);
-    compaction_retry_in(worker, COMPACTION_RETRY_NS);
+    compaction_on_failed(worker);
 }
 
 /* A map in memory may keep its free pages if there is no space for a copy. But if a sibling's map
  * needs that memory, this one is compacted by way of the disk. */
 static void compaction_begin(struct worker *worker)
 {
-    if (compaction_fits(worker)) {
+    if (compaction_fits(worker, worker->place.is_on_disk)) {
         compaction_begin_in(worker, worker->place.is_on_disk);
         return;
     }
@@ -305,8 +311,7 @@ static bool compaction_is_idle(const struct worker *worker)
 static bool compaction_may_begin(const struct worker *worker)
 {
     return compaction_is_idle(worker) && !worker->place.is_leaving &&
-           worker->stream != STREAM_LOADING && worker->stream != STREAM_ENDED &&
-           loop_now_ns(worker->loop) >= worker->compaction.paused_until_ns;
+           worker->stream != STREAM_LOADING && worker->stream != STREAM_ENDED;
 }
 
 /* A copy for a snapshot may take minutes, so it is cancelled. Raft asks for another one. */
@@ -340,12 +345,18 @@ void worker_compaction_consider(struct worker *worker)
     if (error != 0)
         return; /* the file was removed, and the node is about to replace all of them */
     const uint64_t used_bytes = map_used_bytes(&usage);
-    const bool may_return = place_is_displaced(worker) && place_may_return(worker, used_bytes);
+    const uint64_t now_ns = loop_now_ns(worker->loop);
+    const bool may_return = worker->place.is_on_disk && place_may_return(worker, used_bytes);
     board_write_data(worker->board, worker->kind->proc, usage.page_bytes);
     if (!compaction_may_begin(worker))
         return;
     compaction->before = usage;
-    if (may_return)
+    if (now_ns >= compaction->retry_ns && place_is_outgrown(worker, &usage) &&
+        compaction_fits(worker, true))
+        compaction_begin_in(worker, true); /* a pause would let the map reach its bound */
+    else if (now_ns < compaction->paused_until_ns)
+        return;
+    else if (may_return)
         compaction_begin_in(worker, false);
     else if (usage.file_bytes >
              used_bytes + used_bytes / 100 * bounds.free_percent + bounds.spare_bytes)
@@ -388,10 +399,14 @@ void worker_compaction_on_copied(struct worker *worker)
 static void compaction_wait(struct worker *worker)
 {
     struct worker_compaction *compaction = &worker->compaction;
+    const bool is_urgent = worker->place.is_leaving;
 
     compaction->is_over = true;
+    if (is_urgent)
+        snapshot_copy_cancel(&worker->making.copy);
     loop_timer_set(worker->loop, &compaction->timer,
-                   loop_now_ns(worker->loop) + COMPACTION_POLL_NS);
+                   loop_now_ns(worker->loop) +
+                       (is_urgent ? COMPACTION_WAIT_NS : COMPACTION_POLL_NS));
 }
 
 static void compaction_on_walked(struct worker *worker)
@@ -451,10 +466,11 @@ static void compaction_on_timer(void *arg)
         compaction_begin_move(worker);
     } else if (compaction->walk == NULL) {
         worker_compaction_consider(worker);
+    } else if (compaction->is_helped) {
+        return; /* a move has become urgent, and continues when the helper is done */
     } else if (compaction->to != NULL && !compaction_has_space(worker)) {
         compaction_abandon(worker);
-        place_stay(worker);
-        compaction_retry_in(worker, COMPACTION_RETRY_NS);
+        compaction_on_failed(worker);
     } else if (map_compaction_is_over(compaction->walk)) {
         compaction_on_walked(worker);
     } else {
@@ -463,10 +479,15 @@ static void compaction_on_timer(void *arg)
     }
 }
 
-static void compaction_on_return_timer(void *arg)
+static void compaction_on_place_timer(void *arg)
 {
-    worker_compaction_consider(arg);
-    worker_compaction_on_placed(arg);
+    struct worker *worker = arg;
+
+    worker_commit(worker);
+    if (!worker->place.is_on_disk)
+        (void)worker_may_write(worker, 0); /* leaves memory if that is short */
+    worker_compaction_consider(worker);
+    worker_compaction_poll_place(worker);
 }
 
 void worker_compaction_init(struct worker *worker)
@@ -474,7 +495,7 @@ void worker_compaction_init(struct worker *worker)
     worker->compaction.worker = worker;
     worker->compaction.job = (struct helper_job){.run = compaction_run, .done = compaction_done};
     worker->compaction.timer = (struct loop_timer){.fire = compaction_on_timer, .arg = worker};
-    worker->compaction.return_timer =
-        (struct loop_timer){.fire = compaction_on_return_timer, .arg = worker};
-    worker_compaction_on_placed(worker);
+    worker->compaction.place_timer =
+        (struct loop_timer){.fire = compaction_on_place_timer, .arg = worker};
+    worker_compaction_poll_place(worker);
 }

@@ -11,8 +11,9 @@ void worker_compaction_init(struct worker *worker);
 void worker_compaction_consider(struct worker *worker);
 /* Call when the copy for a snapshot has ended. */
 void worker_compaction_on_copied(struct worker *worker);
-/* Call when the map was replaced, perhaps by one in the other place. */
-void worker_compaction_on_placed(struct worker *worker);
+/* Considers a move once a second, for as long as an idle map may need one. Call when the map was
+ * replaced or has grown. */
+void worker_compaction_poll_place(struct worker *worker);
 /* Abandons the compaction or move, if there is one. */
 void worker_compaction_give_up(struct worker *worker);
 

@@ -32,7 +32,7 @@ struct sweeper_job {
 struct worker_kind {
     enum proc proc;
     enum map_kind map_kind;
-    bool is_volatile; /* the map belongs in memory, as long as it fits (place.h) */
+    bool is_volatile; /* the map has the first right to memory, and ends with insid (place.h) */
     /* The map is open, and txn reads it. Loads what the worker keeps in memory. May be NULL. */
     int (*load)(void *arg, const struct map *map, MDB_txn *txn);
     /* The map was rolled back to its last commit. Loads again what clients' commands change in

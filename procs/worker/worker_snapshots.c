@@ -234,8 +234,7 @@ static void loading_begin_in(struct worker *worker, bool is_to_disk)
 
 static bool loading_fits_memory(struct worker *worker)
 {
-    return worker->kind->is_volatile &&
-           place_has_memory(worker, worker->loading.next.bytes + 2ull * PLACE_RESERVE_BYTES);
+    return place_has_memory(worker, worker->loading.next.bytes + 2ull * PLACE_RESERVE_BYTES);
 }
 
 /* Loads into memory only if the snapshot fits there beside the old map. */
@@ -283,7 +282,7 @@ static void worker_replace_map(struct worker *worker, struct map *staged)
         process_exit(&worker->process, 1);
     FAILPOINT("map_accepted");
     place_settle(worker);
-    worker_compaction_on_placed(worker);
+    worker_compaction_poll_place(worker);
     results_push(worker); /* the stream did not bring these results */
 }
 

@@ -56,9 +56,11 @@ struct worker_place { /* of the map (place.h) */
     const char *reason; /* why memory was short the last time */
     struct tmpfs_place source;
     struct tmpfs_budget budget; /* at measured_ns */
+    uint64_t spare_bytes;       /* for storage's map, beside the others; at measured_ns */
     uint64_t measured_ns;
+    bool is_tmpfs;          /* shmDir is one */
     uint64_t retry_ns;      /* no move to the disk begins earlier */
-    uint64_t fits_since_ns; /* a displaced map has fitted into memory since then; 0: it does not */
+    uint64_t fits_since_ns; /* a map on the disk has fitted memory since then; 0: it does not */
     uint64_t return_ns;     /* for this long, before it returns */
     /* A map that leaves memory again before this time returns only if its free pages fit, too. */
     uint64_t probation_until_ns;
@@ -100,17 +102,18 @@ struct worker_loading {
 struct worker_compaction { /* replaces the map by one without free pages */
     struct helper_job job;
     struct worker *worker;
-    struct helper *helper;          /* created when it is first needed */
-    struct loop_timer timer;        /* for the next step or check */
-    struct loop_timer return_timer; /* runs while the map is displaced */
-    uint64_t paused_until_ns;       /* no compaction begins earlier */
-    struct map_compaction *walk;    /* NULL: there is no compaction */
-    struct map *to;                 /* NULL: the walk only measures */
-    bool is_to_disk;                /* the place of `to` */
-    struct map *left;               /* no longer needed: the helper will close it */
-    bool is_over;                   /* complete, but the old map is being copied */
-    struct map_usage before;        /* of the old map */
-    uint64_t begun_ns, worked_ns;   /* worked_ns: in steps, since the last pause */
+    struct helper *helper;         /* created when it is first needed */
+    struct loop_timer timer;       /* for the next step or check */
+    struct loop_timer place_timer; /* runs while even an idle map may have to move */
+    uint64_t paused_until_ns;      /* no compaction begins earlier */
+    uint64_t retry_ns;             /* after a failure, not even a move begins earlier */
+    struct map_compaction *walk;   /* NULL: there is no compaction */
+    struct map *to;                /* NULL: the walk only measures */
+    bool is_to_disk;               /* the place of `to` */
+    struct map *left;              /* no longer needed: the helper will close it */
+    bool is_over;                  /* complete, but the old map is being copied */
+    struct map_usage before;       /* of the old map */
+    uint64_t begun_ns, worked_ns;  /* worked_ns: in steps, since the last pause */
 
     bool is_helped;     /* the helper's thread owns the fields below */
     struct map *closes; /* NULL: the helper only writes to the disk what the steps have added */

@@ -7,6 +7,7 @@ import argparse
 import base64
 import contextlib
 import ctypes
+import functools
 import os
 import shlex
 import socket
@@ -22,6 +23,7 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "system"))
 from events import Talker, finish
 from servers import Etcd
 
+from harness import maps
 from harness.client import Client, expect
 from harness.cluster import Cluster
 from harness.node import Node
@@ -32,8 +34,9 @@ KEY_BYTES = 12  # "k" and 11 digits, as publishers.c writes them
 CONNECTIONS = 256
 EXPIRY_SECONDS = 30  # Linux's default for vm.dirty_expire_centisecs
 SYNC_FILE_RANGE_WRITE = 2
-ROWS = [  # server, nodes, keys, rates
+ROWS = [  # server, nodes, keys, rates; insi-disk has storage.maxMemory: 0
     ("insi", 3, 1_000_000, [2000, 8000]),
+    ("insi-disk", 3, 1_000_000, [2000, 8000]),
     ("etcd", 3, 1_000_000, [2000, 8000]),
     ("insi", 1, 1_000_000, [8000]),
     ("insi", 1, 10_000_000, [8000]),
@@ -82,9 +85,15 @@ def ask_for_snapshot(node: Node) -> socket.socket:
 
 def write_back(node: Node) -> None:
     """Does to the map what the kernel does when its dirty pages expire."""
-    with Path(node.data, "values", "values.mdb").open("rb") as file:
+    with Path(maps.folder(node), "values.mdb").open("rb") as file:
         whole = ctypes.c_int64(0)
         ctypes.CDLL(None).sync_file_range(file.fileno(), whole, whole, SYNC_FILE_RANGE_WRITE)
+
+
+def describe_map(node: Node) -> str:
+    path = Path(maps.folder(node), "values.mdb")
+    place = "on the disk" if path.is_relative_to(node.data) else "in memory"
+    return f"{path.stat().st_blocks * 512 >> 20} MiB {place}"
 
 
 def restart_cold(cluster: Cluster) -> None:
@@ -98,8 +107,8 @@ def restart_cold(cluster: Cluster) -> None:
 
 
 @contextlib.contextmanager
-def insi(nodes: int, keys: int, options: argparse.Namespace) -> Iterator[Target]:
-    cluster = Cluster(nodes)
+def insi(nodes: int, keys: int, options: argparse.Namespace, **settings: dict) -> Iterator[Target]:
+    cluster = Cluster(nodes, **settings)
     expiry = int(Path("/proc/sys/vm/dirty_expire_centisecs").read_text()) / 100
     backups: list[socket.socket] = []
     kernel = ThreadPoolExecutor(nodes)
@@ -111,13 +120,17 @@ def insi(nodes: int, keys: int, options: argparse.Namespace) -> Iterator[Target]
         if expiry > EXPIRY_SECONDS and second % EXPIRY_SECONDS == EXPIRY_SECONDS // 2:
             kernel.map(write_back, cluster.nodes)
 
+    def is_busy() -> bool:
+        return any(map(is_making_snapshot, cluster.nodes))
+
     def note() -> str:
-        return "a snapshot is still being made" * any(map(is_making_snapshot, cluster.nodes))
+        places = "; ".join(map(describe_map, cluster.nodes))
+        return f"maps: {places}" + "; a snapshot is still being made" * is_busy()
 
     def settle() -> None:
         while backups:
             backups.pop().close()
-        until(lambda: not note(), "no snapshot is being made", 900, 0.2)
+        until(lambda: not is_busy(), "no snapshot is being made", 900, 0.2)
         os.sync()
 
     try:
@@ -191,10 +204,12 @@ def measure(target: Target, nodes: int, keys: int, rate: int, seconds: int) -> N
 
 
 def main() -> None:
+    on_disk = functools.partial(insi, storage=maps.NEVER_IN_MEMORY)
+    servers = {"insi": insi, "insi-disk": on_disk, "etcd": etcd}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=int, default=120, help="of each rate (120)")
     parser.add_argument("--keys", type=int, help="run one row, with this many keys")
-    parser.add_argument("--server", choices=["insi", "etcd"], default="insi", help="of that row")
+    parser.add_argument("--server", choices=servers, default="insi", help="of that row")
     parser.add_argument("--nodes", type=int, default=1, help="of that row (1)")
     parser.add_argument("--rates", type=int, nargs="+", default=[8000], help="of that row (8000)")
     parser.add_argument("--cold", action="store_true", help="restart INSI without a page cache")
@@ -211,7 +226,7 @@ def main() -> None:
             print("etcd-server is not installed: left out")
             continue
         print(f"{server}, {nodes} node{'s' * (nodes > 1)}, {keys:,} keys", flush=True)
-        with (insi if server == "insi" else etcd)(nodes, keys, options) as target:
+        with servers[server](nodes, keys, options) as target:
             for rate in rates:
                 measure(target, nodes, keys, rate, options.seconds)
 

@@ -95,7 +95,9 @@ def test_a_rollout_does_not_count_on_min_ready_seconds():
 @pytest.mark.parametrize("size", ["1GiB", "1024MB", "1G", 1 << 30])
 def test_the_memory_volume_follows_the_settings(size):
     limits = {"limits": {"memory": "2.5Gi"}}
-    assert tmpfs(config={"cache": {"maxBytes": size}}, resources=limits) == "1877Mi"
+    config = {"cache": {"maxBytes": size}}
+    assert tmpfs(config=config, resources=limits) == "2901Mi"
+    assert tmpfs(config=config | {"storage": {"maxMemory": 0}}, resources=limits) == "1877Mi"
 
 
 def test_the_alerts_are_those_of_monitoring():

@@ -4,7 +4,7 @@ time, and fails when a node's files take more than docs/operations/capacity.md p
 
     make soak MINUTES=30
     python3 tests/soak/soak.py [--minutes N] [--nodes 1|3] [--keys N] [--longest BYTES]
-                               [--snapshot-log SIZE] [--seed N]
+                               [--snapshot-log SIZE] [--max-memory SIZE] [--seed N]
 """
 
 import argparse
@@ -18,6 +18,7 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "system"))
 
+from harness import maps as harness_maps  # noqa: E402
 from harness.client import expect  # noqa: E402
 from harness.cluster import Cluster  # noqa: E402
 from harness.wait import until  # noqa: E402
@@ -153,6 +154,7 @@ class Watch(threading.Thread):
         return sum(int(size * fill) for size, fill in zip(pages, self.fill))
 
     def look(self):
+        self.maps[0] = os.path.join(harness_maps.folder(self.node), "values.mdb")  # it may move
         counted = counted_bytes(self.maps[1])
         data = self.data_bytes()
         maps = [taken(path) for path in self.maps]
@@ -228,6 +230,7 @@ def soak(options):
         options.nodes,
         raft={"snapshotLogSize": options.snapshot_log},
         cache={"maxBytes": "1GiB"},
+        storage={"maxMemory": options.max_memory},
     ).start()
     client = cluster.tenant("soak")
     expect(client.queue_new("q"), 200)
@@ -257,6 +260,7 @@ def main():
     parser.add_argument("--minutes", type=float, default=30)
     parser.add_argument("--nodes", type=int, default=1)
     parser.add_argument("--keys", type=int, default=1_000_000, help="values, and cache entries")
+    parser.add_argument("--max-memory", default="256MiB", help="storage.maxMemory")
     parser.add_argument("--longest", type=int, default=300, help="bytes of the longest values")
     parser.add_argument("--snapshot-log", default="64MiB", help="raft.snapshotLogSize")
     parser.add_argument("--seed", type=int, default=int(time.time()))

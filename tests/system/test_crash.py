@@ -213,7 +213,7 @@ def test_a_node_with_open_connections_stops_in_time(cluster, node):
 
 def test_after_a_machine_restart_the_map_is_rebuilt_from_the_log(make_cluster):
     """The map is written without fsync: after a crash of the system it is not believed."""
-    cluster = make_cluster()
+    cluster = make_cluster(storage=maps.NEVER_IN_MEMORY)
     node = cluster.nodes[0].start(
         environment={"INSI_TEST_BOOT_ID": "11111111-1111-1111-1111-111111111111"}
     )
@@ -234,7 +234,10 @@ def test_after_a_machine_restart_the_map_is_rebuilt_from_the_log(make_cluster):
     client.close()
 
 
-def test_the_map_outlives_its_worker_and_a_clean_stop_but_not_a_killed_insid(cluster, node):
+@pytest.mark.parametrize("storage", [{}, maps.NEVER_IN_MEMORY], ids=["memory", "disk"])
+def test_the_map_outlives_its_worker_and_a_clean_stop_but_not_a_killed_insid(make_cluster, storage):
+    cluster = make_cluster(storage=storage).start()
+    node = cluster.nodes[0]
     client = cluster.tenant("tenant")
     fill(client, 0, 100)
     node.restart_worker("storage", signal.SIGKILL)
@@ -382,7 +385,6 @@ def test_a_torn_tail_after_a_power_cut_keeps_every_other_write(cluster, node):
     client.close()
     node.kill()
     segment, batch = last_with_payload(wal.segments(node))
-    shutil.rmtree(os.path.join(node.data, "values"))
     empty(cluster.scratch.tmpfs)
     segment.zero_from(batch.payload + batch.payload_bytes // 2)
     node.start()

@@ -25,7 +25,7 @@ def stored(client):
 
 
 def test_a_map_is_not_trusted_after_a_remount_without_a_reboot(make_cluster, request):
-    cluster = make_cluster()
+    cluster = make_cluster(storage=maps.NEVER_IN_MEMORY)
     node, image = cluster.nodes[0], cluster.scratch.file("disk")
     try:
         disk = Disk(node.data)
@@ -52,7 +52,7 @@ def test_a_map_is_not_trusted_after_a_remount_without_a_reboot(make_cluster, req
 
 def damage_leaves(node, text, damage):
     """Changes the leaf pages that hold this text, as a bad disk or bad memory would."""
-    with open(os.path.join(node.data, "values", "values.mdb"), "r+b") as file:
+    with open(os.path.join(maps.folder(node), "values.mdb"), "r+b") as file:
         pages = file.read(8 << 20)
         for at in range(0, len(pages), PAGE):
             page = bytearray(pages[at : at + PAGE])

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from harness import seeds
+from harness import maps, seeds
 from harness.backups import Backups
 from harness.client import expect
 from harness.disk import Disk, Unavailable
@@ -42,10 +42,16 @@ def disk_of(request):
 # ---- full
 
 
+@pytest.fixture(params=["disk", pytest.param("memory", marks=pytest.mark.long)])
+def storage(request):
+    """The section of the configuration that puts storage's map into this place."""
+    return maps.NEVER_IN_MEMORY if request.param == "disk" else {}
+
+
 @pytest.fixture
-def small(make_cluster, disk_of):
+def small(make_cluster, disk_of, storage):
     """(cluster, node, disk): a node, started, whose data lies on a small file system."""
-    cluster = make_cluster()
+    cluster = make_cluster(storage=storage)
     disk = disk_of(cluster, lambda disk: disk.tmpfs(DISK_MIB))
     cluster.start()
     return cluster, cluster.nodes[0], disk
@@ -89,9 +95,9 @@ def test_a_node_with_a_full_disk_can_be_restarted(small):
 
 
 @pytest.mark.parametrize("how", ["stopped", "killed", "power"])
-def test_without_a_free_byte_a_restarted_node_serves_reads(make_cluster, disk_of, how):
+def test_without_a_free_byte_a_restarted_node_serves_reads(make_cluster, disk_of, storage, how):
     """A real file system, filled to its last block by somebody else's data."""
-    cluster = make_cluster(raft={"snapshotLogSize": "4MiB"})
+    cluster = make_cluster(raft={"snapshotLogSize": "4MiB"}, storage=storage)
     node = cluster.nodes[0]
     disk = disk_of(cluster, lambda disk: disk.ext4(cluster.scratch.file("disk"), 400))
     node.start(environment=boot(0))
@@ -191,7 +197,7 @@ def test_deletes_go_on_for_as_long_as_it_takes(small):
 def test_a_page_that_the_disk_did_not_take_is_never_read_back(make_cluster, disk_of, how):
     """The log's files are there in advance and go on; the map's new pages find no room, which the
     kernel tells nobody who does not ask. Later the page cache has forgotten them."""
-    cluster = make_cluster()
+    cluster = make_cluster(storage=maps.NEVER_IN_MEMORY)
     cluster.allow("event=worker_failed call=(writeback|sync)", "process=raft ")
     cluster.allow("process=storage event=map_(discard_|mark_)?failed")
     node, data = cluster.nodes[0], cluster.settings.values["dataDir"]
@@ -259,13 +265,13 @@ def test_a_page_that_the_disk_did_not_take_is_never_read_back(make_cluster, disk
 
 
 @pytest.mark.slow
-def test_what_was_acknowledged_survives_power_cuts(make_cluster, disk_of):
+def test_what_was_acknowledged_survives_power_cuts(make_cluster, disk_of, storage):
     """A real file system that forgets what was not synced; memory is lost; another boot. Some cuts
     are in the middle of a snapshot."""
     seed = seeds.draw()
     print(f"seed {seed}")
     chance = random.Random(seed)
-    cluster = make_cluster()
+    cluster = make_cluster(storage=storage)
     cluster.allow("process=raft ", "event=map_failed", "event=child_gave_up")
     cluster.allow("event=worker_failed call=(writeback|sync)", "event=backup_not_read")
     image, node = cluster.scratch.file("disk"), cluster.nodes[0]

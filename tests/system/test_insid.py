@@ -12,7 +12,7 @@ import subprocess
 
 import pytest
 
-from harness import binaries
+from harness import binaries, maps
 from harness.certificates import Authority, paste_recipe, read
 from harness.client import expect
 from harness.wait import until
@@ -185,7 +185,8 @@ def test_a_limit_that_no_map_fits_ends_the_start_and_is_named(make_cluster, limi
 
 def block_values(node):
     """The storage worker cannot open its map, whoever runs it. Returns what puts it back."""
-    values, aside = os.path.join(node.data, "values"), os.path.join(node.data, "aside")
+    values = maps.folder(node)
+    aside = f"{values}.aside"
     os.rename(values, aside)
     with open(values, "w", encoding="ascii"):
         pass

@@ -166,8 +166,10 @@ def test_parallel_writes_at_all_nodes_stop_at_the_limit(make_cluster):
     assert found.get("quota_dropped_events_total") == 215
     cluster.wait_equal()
     expect(first.root().delete_key(token), 200)
-    paths = glob.glob(f"{cluster.scratch.tmpfs}/*/*/*.mdb") + [f"{first.data}/values/values.mdb"]
-    assert len(paths) == 7
+    paths = glob.glob(f"{cluster.scratch.tmpfs}/*/*/*.mdb") + glob.glob(
+        f"{cluster.settings.values['dataDir']}/*/values/values.mdb"
+    )
+    assert len(paths) == 9
     until(lambda: not any(maps.entries_at(path, "quotas") for path in paths), "nothing is left")
 
 

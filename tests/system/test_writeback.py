@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import processes
+from harness import maps, processes
 from harness.client import expect
 from harness.disk import Disk, Unavailable
 from harness.nemesis import wipe
@@ -70,7 +70,7 @@ def on_overlay(node, request):
 def test_changed_pages_reach_the_disk_within_seconds_and_then_storage_rests(
     make_cluster, request, obstacle
 ):
-    cluster = make_cluster()
+    cluster = make_cluster(storage=maps.NEVER_IN_MEMORY)
     node = cluster.nodes[0]
     needs_disk(node.folder)
     if obstacle == "overlayfs":
@@ -110,7 +110,8 @@ def written_kib(pid):
 
 @pytest.mark.root
 @pytest.mark.parametrize("how", ["restored", "copied"])
-def test_a_small_write_changes_few_pages_of_a_copy_of_the_map(cluster, node, how):
+def test_a_small_write_changes_few_pages_of_a_copy_of_the_map(make_cluster, how):
+    node = make_cluster(storage=maps.NEVER_IN_MEMORY).start().nodes[0]
     needs_disk(node.data)
     with closing(node.root()) as root:
         for first in range(0, 8000, 1000):

@@ -34,7 +34,8 @@ config:
     processes: 2
 
 # Cache, queues and events live on a memory volume, which counts for the memory limit. The chart
-# sizes that volume for the settings above, and refuses a limit that is too small for it.
+# sizes that volume for the settings above, and refuses a limit that is too small for it. Durable
+# data uses the memory that is left, up to config.storage.maxMemory (1GiB), and else the disk.
 resources:
   requests:
     cpu: 500m

@@ -40,8 +40,10 @@ def settings(chance):
 
 
 def small_tmpfs(cluster, chance, request):
-    """The cache fills the smallest of them within seconds."""
+    """The cache fills the smallest of them within seconds. Only the largest has space for
+    storage's map."""
     sizes = [chance.choice([40, 64, 200]) for _ in cluster.nodes]
+    sizes[chance.randrange(len(sizes))] = 640
     print(f"tmpfs: {sizes} MiB")
     made = disk.small_tmpfs(cluster, sizes)
     for one in made:

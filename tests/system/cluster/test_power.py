@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from harness import seeds
+from harness import maps, seeds
 from harness.backups import Backups
 from harness.disk import Disk, Unavailable
 from harness.workload import Workload
@@ -47,10 +47,10 @@ class Machine:
         self.node.start(wait=False, environment={"INSI_TEST_BOOT_ID": boot})
 
 
-@pytest.fixture
+@pytest.fixture(params=[{}, maps.NEVER_IN_MEMORY], ids=["memory", "disk"])
 def machines(make_cluster, request):
     """(cluster, its three machines), started."""
-    cluster = make_cluster(3)
+    cluster = make_cluster(3, storage=request.param)
     # A raft whose disk fails says so and ends; what ends again and again is given up meanwhile.
     cluster.allow("process=raft ", "event=map_failed", "event=child_gave_up")
     cluster.allow("event=backup_not_read")

@@ -11,11 +11,19 @@ from .wait import until
 
 META_BYTES = 2 * os.sysconf("SC_PAGESIZE")
 WRITE_AND_WAIT = 7  # the flags of sync_file_range
+PLACED = ("map_opened", "map_moved_to_disk", "map_returned", "map_copied")
+NEVER_IN_MEMORY = {"maxMemory": 0}  # the section `storage`, for tests of a map on the disk
 
 
-def entries(node, database, file="values/values.mdb"):
-    """How many records a database of a map holds."""
-    return entries_at(os.path.join(node.data, file), database)
+def folder(node, worker="storage"):
+    """Where the worker has its map, or has left it."""
+    lines = (line for line in reversed(node.log.lines()) if line.fields.get("process") == worker)
+    return next(line.fields["folder"] for line in lines if line.event in PLACED)
+
+
+def entries(node, database):
+    """How many records a database of storage's map holds."""
+    return entries_at(os.path.join(folder(node), "values.mdb"), database)
 
 
 def entries_at(path, database):
@@ -33,10 +41,9 @@ def lose(node, *workers):
     """Kills these state workers, whose successors find no map."""
     stopped = [node.signal_worker(worker, signal.SIGSTOP)[0] for worker in workers]
     for worker in workers:
-        events = ("map_opened", "map_moved_to_disk", "map_returned")
-        lines = [line for event in events for line in node.log.find(event, process=worker)]
-        for folder in {line.fields["folder"] for line in lines}:
-            for path in glob.glob(f"/proc/{node.process.pid}/root{folder}/*.mdb*"):
+        lines = [line for event in PLACED for line in node.log.find(event, process=worker)]
+        for place in {line.fields["folder"] for line in lines}:
+            for path in glob.glob(f"/proc/{node.process.pid}/root{place}/*.mdb*"):
                 os.unlink(path)
     for process in stopped:
         process.signal(signal.SIGKILL)

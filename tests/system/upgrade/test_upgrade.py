@@ -175,6 +175,21 @@ def test_a_snapshot_goes_from_one_release_to_the_other(make_old, old_leads):
     cluster.wait_equal()
 
 
+def test_the_map_passes_between_the_releases_and_is_rebuilt_after_a_crash(make_old):
+    """The old release knows storage's map only in the data folder."""
+    upgrade = make_old()
+    contents, node = Contents(upgrade.cluster), upgrade.cluster.nodes[1]
+    for release in ((), (OLD,), ()):
+        position = node.log.size()
+        upgrade.install(node, *release)
+        opened = node.log.wait_for("map_opened", position, process="storage")
+        assert opened.fields["applied_index"] != "0"
+        assert os.path.exists(f"{node.data}/values") == bool(release)
+    upgrade.install(node, OLD, kill=True)
+    contents.check(node)
+    upgrade.cluster.wait_equal()
+
+
 def test_a_node_is_set_back_while_its_values_are_copied(make_old, tmp_path):
     """The copy has kept old records in a database of the map that the old release does not know."""
     upgrade = make_old(raft={"snapshotLogSize": "4MiB"})

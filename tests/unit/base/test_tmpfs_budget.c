@@ -99,3 +99,25 @@ Test(budget, retains_the_events_that_fit_their_part_however_full_the_tmpfs_is)
     cr_assert_eq(tmpfs_ring_bytes(&small, 64 * MIB, 10 * MIB, 20 * MIB), 8 * MIB,
                  "of events that take twice their bytes");
 }
+
+static uint64_t for_storage_mib(struct tmpfs_budget budget, uint64_t own_mib, uint64_t other_mib)
+{
+    /* With the reserve, cache, queues and events may need 32 + 129 + 8 + 500 MiB. */
+    const struct config config = {.cache.max_bytes = 300 * MIB,
+                                  .events.retention_bytes = defaults.events_bytes,
+                                  .watch.retention_bytes = defaults.watch_bytes};
+
+    return tmpfs_storage_bytes(&budget, &config, own_mib * MIB, other_mib * MIB) / MIB;
+}
+
+Test(budget, leaves_storage_what_the_others_cannot_claim)
+{
+    cr_assert_eq(for_storage_mib(judge(64, 64, 64000, 60000, 1), 0, 0), 0);
+    cr_assert_eq(for_storage_mib(judge(1000, 1000, 64000, 60000, 1), 0, 0), 331);
+    cr_assert_eq(for_storage_mib(judge(1000, 600, 64000, 60000, 1), 100, 300), 331);
+    cr_assert_eq(for_storage_mib(judge(1000, 100, 64000, 60000, 1), 100, 800), 200);
+    cr_assert_eq(for_storage_mib(judge(1000, 700, 64000, 60000, 1), 100, 0), 131,
+                 "another program");
+    cr_assert_eq(for_storage_mib(judge(8000, 8000, 1024, 1000, 1), 0, 0), 1024 - 128 - 40 - 669);
+    cr_assert_eq(for_storage_mib(judge(3000, 3000, 64000, 60000, 3), 0, 0), 331);
+}

@@ -471,6 +471,7 @@ static void write_config(const char *shm_dir)
              "defaultLeader: " NODE "\n"
              "dataDir: %s/data\n"
              "shmDir: %s\n"
+             "storage: {maxMemory: 0}\n"
              "logging: {level: error}\n"
              "gateway: {processes: 1}\n"
              "nodes:\n"

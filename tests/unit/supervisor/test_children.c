@@ -173,6 +173,8 @@ Test(children, the_stop_goes_from_the_clients_to_the_log_and_fits_into_ten_secon
         sum += children_limit_ms(&children_limits, CHILD_STATE_STOPPING, of_round[round]) +
                children_limit_ms(&children_limits, CHILD_STATE_ENDING, of_round[round]);
     cr_expect_leq(sum, children_limits.stop_total_ms);
+    cr_expect_leq(children_limits.save_ms + children_limits.stop_ms + 2 * children_limits.end_ms,
+                  children_limits.stop_total_ms);
     cr_expect_lt(children_limits.stop_total_ms, 10000);
     /* raft's time to yield counts toward that of the gateways, which must keep some */
     cr_expect_leq(children_limits.yield_ms + 1500, children_limits.stop_gateway_ms);

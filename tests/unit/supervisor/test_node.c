@@ -142,9 +142,8 @@ Test(node, everything_it_makes_is_private_and_what_it_must_not_leave_goes)
     parse(&config, folder, "", "");
     cr_assert_eq(node_lock(&node, &config, "node0"), 0);
     cr_assert_eq(node_prepare(&node), 0);
-    const char *folders[] = {node.paths.data,        node.paths.log, node.paths.values,
-                             node.paths.snapshots,   node.paths.run, node.paths.shm,
-                             node.paths.volatile_map};
+    const char *folders[] = {node.paths.data, node.paths.log, node.paths.snapshots,
+                             node.paths.run,  node.paths.shm, node.paths.volatile_map};
     for (unsigned i = 0; i < sizeof(folders) / sizeof(folders[0]); i++) {
         cr_assert_eq(stat(folders[i], &info), 0, "%s", folders[i]);
         cr_assert_eq(info.st_mode & 0777, 0700, "%s", folders[i]);

@@ -57,12 +57,13 @@ and T without an "i" count in: 1000 for Kubernetes, 1024 for INSI. */}}
 {{- end }}
 
 {{/* The size of the memory volume in MiB, by the rules of docs/operations/capacity.md. Fails if the
-memory limit cannot hold it. */}}
+memory limit cannot hold cache, queues and events. Storage takes only the memory that they leave. */}}
 {{- define "insi.tmpfsMebibytes" -}}
 {{- $config := .Values.config | default dict }}
 {{- $cache := include "insi.mebibytes" (dict "name" "config.cache.maxBytes" "base" 1024 "size" ($config.cache).maxBytes "default" "256MiB") }}
 {{- $events := include "insi.mebibytes" (dict "name" "config.events.retention" "base" 1024 "size" ($config.events).retention "default" "64MiB") }}
 {{- $watch := include "insi.mebibytes" (dict "name" "config.watch.retention" "base" 1024 "size" ($config.watch).retention "default" "64MiB") }}
+{{- $storage := include "insi.mebibytes" (dict "name" "config.storage.maxMemory" "base" 1024 "size" ($config.storage).maxMemory "default" "1GiB") }}
 {{- $sum := addf (divf $cache 0.6) (mulf $events 2) (divf $watch 8) 34 }}
 {{- /* Events get at most a quarter of the volume. */}}
 {{- $tmpfs := maxf $sum (mulf $events 8) | ceil | int }}
@@ -74,5 +75,5 @@ memory limit cannot hold it. */}}
 {{- fail (printf "resources.limits.memory must be at least %dMi, because cache, queues and events need a memory volume of %dMi. Raise it, or lower config.cache.maxBytes or config.events.retention" (int $needed) $tmpfs) }}
 {{- end }}
 {{- end }}
-{{- $tmpfs }}
+{{- addf $tmpfs $storage | ceil | int }}
 {{- end }}

@@ -1,0 +1,204 @@
+"""Storage's map is in memory while it fits, and on the disk otherwise and between two runs."""
+
+import os
+import signal
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import pytest
+
+from harness import maps, metrics
+from harness.client import expect
+from harness.disk import Disk, Unavailable
+from harness.memory import Memory
+from harness.nemesis import wipe
+from harness.restoring import back_up, restore
+from harness.settings import PATIENT
+from harness.wait import until
+
+SOON = {"INSI_TEST_RETURN_MS": "300"}
+MIB = 1 << 20
+SMALL = {  # cache, queues and events may need about 20 MiB
+    "cache": {"maxBytes": "4MiB"},
+    "events": {"retention": "1MiB"},
+    "watch": {"retention": "1MiB"},
+}
+
+
+def value(number):
+    return f"{number}.".ljust(MIB - 4096, "v")
+
+
+def write(node, numbers):
+    """Each value takes a MiB."""
+    with closing(node.root()) as root:
+        for number in numbers:
+            expect(root.set(f"k{number}", value(number)), 200)
+
+
+def check(node, numbers):
+    with closing(node.root()) as root:
+        for number in numbers:
+            assert expect(root.get(f"k{number}"), 200).data == value(number)
+
+
+def place(node):
+    """Where the map is, as metrics and files agree; None while they do not."""
+    with closing(node.root()) as root:
+        is_on_disk = bool(metrics.read(root).get("map_on_disk", worker="storage"))
+    if is_on_disk != os.path.exists(f"/proc/{node.process.pid}/root{node.data}/values"):
+        return None
+    return "disk" if is_on_disk else "memory"
+
+
+def wait_in(node, wanted):
+    until(lambda: place(node) == wanted, f"the map is in {wanted}", 30, 0.1)
+
+
+def set_bound(cluster, size):
+    cluster.rewrite(storage={"maxMemory": size})
+    cluster.nodes[0].process.send_signal(signal.SIGHUP)
+
+
+def moves(node):
+    lines = node.log.find("map_moved_to_disk")
+    return [(line.fields["process"], line.level, line.fields["reason"]) for line in lines]
+
+
+def test_only_a_stop_of_the_node_copies_the_map(cluster, node):
+    write(node, range(3))
+    for number in (signal.SIGTERM, signal.SIGKILL):
+        node.restart_worker("storage", number)
+    command = [node.insid, "ctl", "restart", "storage", "--config", cluster.config_path]
+    subprocess.run(command, check=True, capture_output=True)
+    check(node, range(3))
+    assert place(node) == "memory" and not node.log.find("map_copied")
+
+    assert node.stop() == 0
+    assert node.shm_leftovers() == []
+    assert maps.entries_at(f"{node.data}/values/values.mdb", "values") == 3
+    position = node.log.size()
+    node.start()
+    assert int(node.log.find("map_opened", position, process="storage")[0].fields["applied_index"])
+    assert place(node) == "memory" and not node.log.find("map_discarded")
+    check(node, range(3))
+
+
+def test_the_map_follows_its_size_and_the_setting(make_cluster):
+    cluster = make_cluster(storage={"maxMemory": "32MiB"}, limits=PATIENT, **SMALL)
+    node = cluster.start(environment=SOON).nodes[0]
+    write(node, range(26))  # more than three quarters of the bound, and less than all
+    wait_in(node, "disk")
+    assert moves(node) == [("storage", "info", "storage.maxMemory is nearly reached")]
+    assert node.stop() == 0
+    node.start(environment=SOON)
+    assert place(node) == "disk" and not node.log.find("map_copied")
+
+    with closing(node.root()) as root:
+        expect(root.batchdelete([f"k{number}" for number in range(1, 26)]), 200)
+    wait_in(node, "memory")
+    set_bound(cluster, 0)
+    wait_in(node, "disk")
+    set_bound(cluster, "32MiB")
+    wait_in(node, "memory")
+    check(node, [0])
+    assert not node.log.find("map_discarded")
+
+
+def test_fast_writers_do_not_take_the_map_beyond_its_bound(make_cluster):
+    """A snapshot is made meanwhile, and a node that loads it keeps the bound, too."""
+    options = {"limits": PATIENT, "raft": {"snapshotLogSize": "8MiB"}}
+    node = make_cluster(storage={"maxMemory": "24MiB"}, **options).start().nodes[0]
+    with open(f"{maps.folder(node)}/values.mdb", "rb") as file, ThreadPoolExecutor() as pool:
+        list(pool.map(lambda first: write(node, range(first, 32, 4)), range(4)))
+        most_bytes = os.fstat(file.fileno()).st_blocks * 512
+    wait_in(node, "disk")
+    assert 12 * MIB < most_bytes <= 24 * MIB
+    backup = back_up(node)
+    assert node.stop() == 0
+    wipe(node)
+    restore(node, backup)
+    node.start()
+    check(node, range(32))
+    assert place(node) == "disk" and not node.log.find("apply_held")
+
+
+def test_the_tmpfs_of_a_container_is_left_to_the_cache(on_tmpfs):
+    cluster, _ = on_tmpfs([64], environment=SOON)
+    assert place(cluster.nodes[0]) == "disk" and moves(cluster.nodes[0]) == []
+
+
+def test_an_idle_map_makes_way_before_the_others_have_to(on_tmpfs):
+    cluster, (tmpfs,) = on_tmpfs([64], environment=SOON, **SMALL)
+    node = cluster.nodes[0]
+    write(node, range(6))
+    assert place(node) == "memory"
+    tmpfs.fill(10)
+    wait_in(node, "disk")
+    assert moves(node) == [("storage", "info", "cache, queues and events may need the memory")]
+    tmpfs.empty()
+    wait_in(node, "memory")
+    check(node, range(6))
+
+
+def test_a_full_disk_costs_neither_writes_nor_a_clean_stop(make_cluster, request):
+    cluster = make_cluster(**SMALL)
+    node = cluster.nodes[0]
+    try:
+        disk = Disk(node.data)
+        request.addfinalizer(disk.close)
+        disk.tmpfs(192)
+    except Unavailable as reason:
+        pytest.skip(f"needs mounts of its own (root): {reason}")
+    node.prefix = disk.enter
+    request.addfinalizer(node.clean_up)
+    node.start()
+    write(node, range(24))
+    disk.fill(24)  # enough for the log, but not for the map
+    set_bound(cluster, "8MiB")
+    node.log.wait_for("config_reloaded", process="storage")
+    with closing(node.root()) as root:
+        expect(root.delete("k0"), 200)
+    assert place(node) == "memory" and not node.log.find("apply_held")
+    assert node.stop() == 0
+    assert node.log.find("map_not_copied") and node.shm_leftovers() == []
+    disk.empty()
+    node.start()
+    check(node, range(1, 24))
+
+
+@pytest.mark.parametrize("when", ["stop", "start"])
+def test_a_worker_that_is_killed_while_it_copies_its_map_loses_nothing(cluster, node, when):
+    cluster.allow("event=child_")
+    killing = {"INSI_TEST_FAIL": f"map_copied:kill:{cluster.scratch.file('passed')}"}
+    write(node, range(2))
+    if when == "stop":
+        node.kill()
+        node.start(environment=killing)
+    node.stop()
+    node.start(environment=killing)
+    assert os.path.exists(cluster.scratch.file("passed"))
+    check(node, range(2))
+    assert place(node) == "memory"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("count", [1, 3])
+def test_nodes_in_one_cgroup_store_more_than_its_memory(make_cluster, request, count):
+    cluster = make_cluster(count, limits={"requestTimeout": "30s"}, **SMALL)
+    try:
+        memory = Memory(f"insi-test-{os.getpid()}", 64 + 96 * count)
+    except Unavailable as reason:
+        pytest.skip(f"needs a memory cgroup of its own (root): {reason}")
+    request.addfinalizer(memory.close)
+    for node in cluster.nodes:
+        request.addfinalizer(node.clean_up)
+        node.prefix = memory.enter
+    cluster.start().wait_voters()
+    assert {place(node) for node in cluster.nodes} == {"memory"}
+    write(cluster.nodes[0], range(200))
+    for node in cluster.nodes:
+        wait_in(node, "disk")
+        check(node, range(0, 200, 10))
+        assert not node.log.find("child_exited")
