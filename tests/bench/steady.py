@@ -10,6 +10,7 @@ import ctypes
 import functools
 import os
 import shlex
+import signal
 import socket
 import sys
 import time
@@ -106,6 +107,22 @@ def restart_cold(cluster: Cluster) -> None:
     cluster.start()
 
 
+def measure_restarts(node: Node, token: str) -> None:
+    def timed(what: str, action: Callable[[], object]) -> None:
+        begin = time.monotonic()
+        action()
+        if node.is_running():
+            with contextlib.closing(node.client(token)) as client:
+                until(lambda: client.set("k", "").status == 200, "it takes a SET", 900, 0.01)
+        print(f"  {what}: {time.monotonic() - begin:.2f} s", flush=True)
+
+    timed("restart of storage", lambda: node.restart_worker("storage", signal.SIGKILL))
+    timed("stop", node.stop)
+    timed("start", node.start)
+    node.kill()
+    timed("start after kill -9", node.start)
+
+
 @contextlib.contextmanager
 def insi(nodes: int, keys: int, options: argparse.Namespace, **settings: dict) -> Iterator[Target]:
     cluster = Cluster(nodes, **settings)
@@ -144,6 +161,9 @@ def insi(nodes: int, keys: int, options: argparse.Namespace, **settings: dict) -
             restart_cold(cluster)
         port = cluster.wait_leader().http_port
         yield Target("watch", port, token, cluster.nodes[0].data, each_second, settle, note)
+        if options.restart:
+            settle()
+            measure_restarts(cluster.nodes[0], token)
     finally:
         for backup in backups:
             backup.close()
@@ -213,6 +233,7 @@ def main() -> None:
     parser.add_argument("--nodes", type=int, default=1, help="of that row (1)")
     parser.add_argument("--rates", type=int, nargs="+", default=[8000], help="of that row (8000)")
     parser.add_argument("--cold", action="store_true", help="restart INSI without a page cache")
+    parser.add_argument("--restart", action="store_true", help="then time restarts of INSI")
     parser.add_argument("--no-snapshot", action="store_true", help="do not ask INSI for one")
     parser.add_argument(
         "--wrap",
