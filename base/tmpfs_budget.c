@@ -30,9 +30,11 @@ void tmpfs_budget_derive(struct tmpfs_budget *out, uint64_t tmpfs_bytes, uint64_
 
     out->tmpfs_bytes = tmpfs_bytes;
     out->memory_bytes = memory->limit_bytes;
-    out->total_bytes = tmpfs_least(tmpfs_bytes, tmpfs_less(memory->limit_bytes, taken)) / nodes;
+    out->memory_total_bytes = tmpfs_less(memory->limit_bytes, taken) / nodes;
+    out->total_bytes = tmpfs_least(tmpfs_bytes / nodes, out->memory_total_bytes);
     uint64_t left = tmpfs_less(memory->free_bytes, work);
 
+    out->memory_free_bytes = left / nodes;
     out->lacks_memory = left < tmpfs_free_bytes;
     out->free_bytes = (out->lacks_memory ? left : tmpfs_free_bytes) / nodes;
 }
@@ -117,17 +119,39 @@ uint64_t tmpfs_cache_bytes(const struct tmpfs_budget *budget,
            TMPFS_FILL_PERCENT;
 }
 
-uint64_t tmpfs_storage_bytes(const struct tmpfs_budget *budget, const struct config *config,
-                             uint64_t own_bytes, uint64_t other_bytes)
+/* What the settings allow the maps of cacheq and events. */
+static uint64_t tmpfs_promised_bytes(const struct tmpfs_budget *budget, const struct config *config)
 {
     const struct tmpfs_retention retention = {config->events.retention_bytes,
                                               config->watch.retention_bytes};
-    const uint64_t promised =
-        tmpfs_kept_bytes(budget, &retention) + config->cache.max_bytes / TMPFS_FILL_PERCENT * 100;
 
-    return tmpfs_least(
-        tmpfs_less(budget->total_bytes, promised),
-        tmpfs_less(own_bytes + budget->free_bytes, tmpfs_less(promised, other_bytes)));
+    return tmpfs_kept_bytes(budget, &retention) +
+           config->cache.max_bytes / TMPFS_FILL_PERCENT * 100;
+}
+
+static uint64_t tmpfs_beside_bodies(uint64_t bytes, uint64_t memory_bytes,
+                                    const struct config *config)
+{
+    const uint64_t body_bytes = config_gateway_count(config) * config_body_memory_bytes(config);
+
+    return tmpfs_least(bytes, tmpfs_less(memory_bytes, body_bytes));
+}
+
+uint64_t tmpfs_storage_max_bytes(const struct tmpfs_budget *budget, const struct config *config)
+{
+    return tmpfs_less(tmpfs_beside_bodies(budget->total_bytes, budget->memory_total_bytes, config),
+                      tmpfs_promised_bytes(budget, config));
+}
+
+uint64_t tmpfs_storage_bytes(const struct tmpfs_budget *budget, const struct config *config,
+                             uint64_t own_bytes, uint64_t other_bytes)
+{
+    const uint64_t unused_bytes = tmpfs_less(tmpfs_promised_bytes(budget, config), other_bytes);
+    const uint64_t usable_bytes = tmpfs_beside_bodies(
+        own_bytes + budget->free_bytes, own_bytes + budget->memory_free_bytes, config);
+
+    return tmpfs_least(tmpfs_storage_max_bytes(budget, config),
+                       tmpfs_less(usable_bytes, unused_bytes));
 }
 
 uint64_t tmpfs_max_retention_bytes(const struct tmpfs_budget *budget)

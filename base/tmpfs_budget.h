@@ -43,12 +43,13 @@ struct tmpfs_place {
     unsigned nodes;
 };
 
-struct tmpfs_budget {      /* per node */
-    uint64_t total_bytes;  /* for all maps on tmpfs together */
-    uint64_t free_bytes;   /* the part of total_bytes that is free */
-    uint64_t tmpfs_bytes;  /* size of the file system */
-    uint64_t memory_bytes; /* the memory limit; UINT64_MAX: unknown */
-    bool lacks_memory;     /* memory runs out before the file system */
+struct tmpfs_budget {                               /* per node */
+    uint64_t total_bytes;                           /* for all maps on tmpfs together */
+    uint64_t free_bytes;                            /* the part of total_bytes that is free */
+    uint64_t tmpfs_bytes;                           /* size of the file system */
+    uint64_t memory_bytes;                          /* the memory limit; UINT64_MAX: unknown */
+    uint64_t memory_total_bytes, memory_free_bytes; /* the first two, if tmpfs had no limit */
+    bool lacks_memory;                              /* memory runs out before the file system */
 };
 
 /* The last measurement, for a caller that needs one with every commit. Zero it, and open place. */
@@ -88,8 +89,11 @@ struct tmpfs_retention {
 uint64_t tmpfs_cache_bytes(const struct tmpfs_budget *budget,
                            const struct tmpfs_retention *retention);
 
-/* How large storage's map may be, so that the other maps can still grow to their limits. own_bytes,
- * other_bytes: what it and they take of the tmpfs now. */
+/* How large storage's map may be, so that the other maps and the gateways' large bodies can still
+ * grow to their limits. A burst of those is faster than the map can give its memory back. */
+uint64_t tmpfs_storage_max_bytes(const struct tmpfs_budget *budget, const struct config *config);
+/* The same beside other programs. own_bytes, other_bytes: what storage's map and the other maps
+ * take of the tmpfs now. */
 uint64_t tmpfs_storage_bytes(const struct tmpfs_budget *budget, const struct config *config,
                              uint64_t own_bytes, uint64_t other_bytes);
 

@@ -153,9 +153,11 @@ static void supervise_back_off(struct supervisor *supervisor, struct child *chil
     LOG_INFO("child_restarting", LOG_STR("child", child->name), LOG_U64("delay_ms", delay));
 }
 
-static void supervise_ask(struct child *child)
+static void supervise_ask(const struct supervisor *supervisor, struct child *child)
 {
     child->asked = true;
+    if (supervisor->stopping && child->proc == PROC_STORAGE) /* so that it saves its map */
+        (void)child_send(child, PROC_CONTROL_YIELD, -1);
     if (child_send(child, PROC_CONTROL_STOP, -1) != 0)
         child_signal(child, SIGTERM); /* has the same meaning */
 }
@@ -209,7 +211,7 @@ static void supervise_act(struct supervisor *supervisor, struct child *child,
         supervise_back_off(supervisor, child, clean);
         break;
     case CHILD_ACTION_ASK:
-        supervise_ask(child);
+        supervise_ask(supervisor, child);
         break;
     case CHILD_ACTION_HASTEN:
         child->asked = true;
@@ -300,9 +302,6 @@ void supervise_stop(struct supervisor *supervisor)
     LOG_INFO("node_stopping");
     supervisor->stopping = true;
     supervisor->stop_began_ms = supervise_now_ms(supervisor);
-    for (unsigned i = 0; i < supervisor->child_count; i++)
-        if (supervisor->children[i].proc == PROC_STORAGE) /* so that it saves its map */
-            (void)child_send(&supervisor->children[i], PROC_CONTROL_YIELD, -1);
     if (raft->state == CHILD_STATE_READY && child_send(raft, PROC_CONTROL_YIELD, -1) == 0)
         supervisor->yield_until_ms =
             supervisor->stop_began_ms + supervisor->options.limits->yield_ms;

@@ -4,9 +4,14 @@
 #include <arpa/inet.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/cores.h"
 #include "base/error.h"
+
+#define CONFIG_MEMORY_BODIES 128           /* times limits.maxBody, ... */
+#define CONFIG_MEMORY_BYTES (256ull << 20) /* ... but no more than this, ... */
+#define CONFIG_MEMORY_LARGE_BODIES 8       /* ... or than this many bodies need */
 
 const struct config_node *config_find_node(const struct config *config, const char *id)
 {
@@ -22,6 +27,13 @@ unsigned config_gateway_count(const struct config *config)
         return config->gateway.processes;
     unsigned half = cores_count() / 2;
     return half < 1 ? 1 : half > LIMIT_GATEWAYS ? LIMIT_GATEWAYS : half;
+}
+
+uint64_t config_body_memory_bytes(const struct config *config)
+{
+    const uint64_t body_bytes = config->limits.max_body_bytes;
+    return MIN(CONFIG_MEMORY_BODIES * body_bytes,
+               MAX(CONFIG_MEMORY_LARGE_BODIES * body_bytes, CONFIG_MEMORY_BYTES));
 }
 
 bool config_is_any_host(const char *host)

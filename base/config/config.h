@@ -174,6 +174,9 @@ const struct config_node *config_find_node(const struct config *config, const ch
  * LIMIT_GATEWAYS. */
 unsigned config_gateway_count(const struct config *config);
 
+/* How much memory the requests of one gateway process may take together. */
+uint64_t config_body_memory_bytes(const struct config *config);
+
 enum config_template {
     CONFIG_TEMPLATE_CLUSTER,     /* three nodes on the loopback, with their data in ./insi-data */
     CONFIG_TEMPLATE_DEVELOPMENT, /* node0 of those alone, which logs only warnings and errors */

@@ -130,7 +130,11 @@ void replica_consider_snapshot(struct replica *replica)
 struct disk_needs replica_snapshot_needs(void *arg)
 {
     const struct replica *replica = arg;
-    return snapshots_needs(&replica->snapshots);
+    struct disk_needs needs = snapshots_needs(&replica->snapshots);
+    /* The map must be able to leave memory, and to be saved when the node stops. */
+    if (board_read_place(replica->board, PROC_STORAGE) != BOARD_PLACE_DISK)
+        needs.next_bytes += board_read_data(replica->board, PROC_STORAGE);
+    return needs;
 }
 
 /* ---- workers load snapshots ---- */

@@ -4,6 +4,7 @@
 #include <linux/magic.h>
 #include <signal.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
@@ -25,6 +26,12 @@
 #define PLACE_SPARE_REASON "cache, queues and events may need the memory"
 
 /* ---- space ---- */
+
+/* The size of which these bytes leave a quarter to spare. */
+static uint64_t place_with_spare(uint64_t bytes)
+{
+    return bytes + bytes / 3;
+}
 
 static uint64_t place_measure_spare(const struct worker *worker)
 {
@@ -91,15 +98,32 @@ static bool place_is_within_bound(struct worker *worker, uint64_t bytes)
     return false;
 }
 
+/* That bound if no other program took tmpfs or memory. */
+static uint64_t place_highest_bound(struct worker *worker)
+{
+    const struct config *config = &worker->process.config;
+
+    place_measure(worker);
+    if (!worker->place.is_tmpfs)
+        return 0;
+    return MIN(config->storage.max_memory_bytes,
+               tmpfs_storage_max_bytes(&worker->place.budget, config));
+}
+
 bool place_has_memory(struct worker *worker, uint64_t bytes)
 {
     return place_has_free(worker, bytes) && place_is_within_bound(worker, bytes);
 }
 
 /* With twice the reserve, the copy does not drive a sibling's map out. */
+static uint64_t place_copy_bytes(uint64_t map_bytes)
+{
+    return place_with_spare(map_bytes) + 2ull * PLACE_RESERVE_BYTES;
+}
+
 bool place_fits_memory(struct worker *worker, uint64_t map_bytes)
 {
-    return place_has_memory(worker, map_bytes / 3 * 4 + 2ull * PLACE_RESERVE_BYTES);
+    return place_has_memory(worker, place_copy_bytes(map_bytes));
 }
 
 static bool place_disk_takes(const struct worker *worker, uint64_t bytes)
@@ -266,7 +290,7 @@ bool place_has_displaced_sibling(const struct worker *worker)
 bool place_needs_polling(const struct worker *worker)
 {
     if (worker->place.is_on_disk)
-        return worker->kind->is_volatile || worker->process.config.storage.max_memory_bytes > 0;
+        return !worker->place.is_too_large;
     return !worker->kind->is_volatile && place_memory_bytes(worker) >= PLACE_RESERVE_BYTES;
 }
 
@@ -275,10 +299,12 @@ bool place_may_return(struct worker *worker, uint64_t map_bytes)
     struct worker_place *place = &worker->place;
     const uint64_t now_ns = clock_boot_ns();
 
+    if (!worker->kind->is_volatile) {
+        map_bytes = place_with_spare(map_bytes); /* to stay clear of place_is_outgrown */
+        place->is_too_large = place_copy_bytes(map_bytes) > place_highest_bound(worker);
+    }
     if (now_ns < place->probation_until_ns)
         map_bytes += place->free_page_bytes;
-    if (!worker->kind->is_volatile) /* the copy must stay clear of place_is_outgrown */
-        map_bytes = map_bytes / 3 * 4;
     if (!place_fits_memory(worker, map_bytes))
         place->fits_since_ns = 0;
     else if (place->fits_since_ns == 0)
@@ -301,7 +327,9 @@ static void place_note_leaving(struct worker_place *place, const struct map_usag
 
 bool place_is_outgrown(struct worker *worker, const struct map_usage *usage)
 {
-    if (worker->place.is_on_disk || place_is_within_bound(worker, place_memory_bytes(worker) / 3))
+    const uint64_t bytes = place_memory_bytes(worker);
+
+    if (worker->place.is_on_disk || place_is_within_bound(worker, place_with_spare(bytes) - bytes))
         return false;
     place_note_leaving(&worker->place, usage);
     return true;
@@ -360,8 +388,12 @@ bool place_on_fault(void *arg, int signal_number)
     struct worker *worker = arg;
     const struct worker_compaction *compaction = &worker->compaction;
     const bool is_on_disk = worker->place.is_on_disk;
+    const bool is_copied = compaction->to != NULL;
+    const bool is_frozen = worker->place.is_leaving && is_copied;
+    const bool writes_memory =
+        (!is_on_disk && !is_frozen) || (is_copied && !compaction->is_to_disk);
 
-    if (signal_number == SIGBUS && (compaction->to != NULL ? compaction->is_to_disk : is_on_disk))
+    if (signal_number == SIGBUS && !writes_memory)
         return false;
     if (worker->place.is_leaving)
         board_write_map_token(worker->board, worker->kind->proc, 0);

@@ -48,10 +48,11 @@ static void worker_finish(struct worker *worker)
     const bool is_displaced = place_is_displaced(worker);
     const bool is_whole =
         board_read_applied(worker->board, proc) >= board_read_floor(worker->board, proc);
+    const bool node_stops = worker->process.yielding; /* only storage is told */
 
     worker_settle(worker);
-    if (worker->process.yielding && is_whole && !worker->kind->is_volatile &&
-        !worker->place.is_on_disk)
+    /* A snapshot that is being loaded may use the same staging folder as the copy. */
+    if (node_stops && is_whole && !worker->place.is_on_disk && !worker->loading.is_running)
         place_copy(worker);
     if (!is_displaced && map_sync(worker->map) != 0)
         worker_fail(worker, "sync", E_CORRUPT); /* what was not written may be lost */

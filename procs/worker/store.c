@@ -468,7 +468,8 @@ static int store_copy_bytes(struct spool *spool, int fd, uint64_t bytes, uint64_
 
     while (error == 0 && spool->end < bytes) {
         const uint64_t left = bytes - spool->end;
-        const ssize_t got = read(fd, step, left < SPOOL_STEP_BYTES ? left : SPOOL_STEP_BYTES);
+        const ssize_t got =
+            pread(fd, step, left < SPOOL_STEP_BYTES ? left : SPOOL_STEP_BYTES, (off_t)spool->end);
         error = got > 0 ? spool_write(spool, step, (size_t)got) : E_IO;
         if (error == 0 && spool->end < bytes && clock_boot_ns() >= deadline_ns)
             error = E_TIMEOUT;
@@ -480,24 +481,20 @@ static int store_copy_bytes(struct spool *spool, int fd, uint64_t bytes, uint64_
 int store_stage_copy(struct map **out, const char *folder, const struct map *map,
                      uint64_t deadline_ns)
 {
-    char from[STORE_FILE_BYTES], to[STORE_FILE_BYTES];
+    const int fd = map_fd(map);
+    char to[STORE_FILE_BYTES];
     const struct spool_options options = {.path = to, .stays_cached = true, .is_mapped = true};
     struct spool spool;
 
     int error = store_stage(folder, map_kind(map), to);
     if (error != 0)
         return error;
-    CHECK(map_file(from, sizeof(from), map_folder(map), map_kind(map)) == 0);
-    const int fd = open(from, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return E_IO;
     error = spool_open(&spool, &options);
     if (error == 0)
         error = store_copy_bytes(&spool, fd, map_end(map), deadline_ns);
     spool_close(&spool);
     if (error != 0) /* the map stays in use, and was read into large folios (rule 8) */
         (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
-    close(fd);
     return error != 0 ? error : store_open_staged(out, folder, map_kind(map));
 }
 

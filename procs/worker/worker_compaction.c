@@ -60,10 +60,8 @@ static void compaction_on_failed(struct worker *worker)
 /* ---- space ---- */
 
 /* Whether this place has space for a compact copy. */
-static bool compaction_fits(struct worker *worker, bool is_to_disk)
+static bool compaction_fits(struct worker *worker, const struct map_usage *usage, bool is_to_disk)
 {
-    const struct map_usage *usage = &worker->compaction.before;
-
     if (!is_to_disk)
         return place_fits_memory(worker, map_used_bytes(usage));
     return spool_check_space(worker->process.paths.data, map_compaction_new_bytes(usage),
@@ -293,7 +291,7 @@ static void compaction_begin_in(struct worker *worker, bool is_to_disk)
  * needs that memory, this one is compacted by way of the disk. */
 static void compaction_begin(struct worker *worker)
 {
-    if (compaction_fits(worker, worker->place.is_on_disk)) {
+    if (compaction_fits(worker, &worker->compaction.before, worker->place.is_on_disk)) {
         compaction_begin_in(worker, worker->place.is_on_disk);
         return;
     }
@@ -348,11 +346,15 @@ void worker_compaction_consider(struct worker *worker)
     const uint64_t now_ns = loop_now_ns(worker->loop);
     const bool may_return = worker->place.is_on_disk && place_may_return(worker, used_bytes);
     board_write_data(worker->board, worker->kind->proc, usage.page_bytes);
+    const bool is_outgrown = compaction->walk == NULL && now_ns >= compaction->retry_ns &&
+                             place_is_outgrown(worker, &usage) &&
+                             compaction_fits(worker, &usage, true);
+    if (is_outgrown && worker->making.is_running)
+        snapshot_copy_cancel(&worker->making.copy); /* the map grows fastest while it is copied */
     if (!compaction_may_begin(worker))
         return;
     compaction->before = usage;
-    if (now_ns >= compaction->retry_ns && place_is_outgrown(worker, &usage) &&
-        compaction_fits(worker, true))
+    if (is_outgrown)
         compaction_begin_in(worker, true); /* a pause would let the map reach its bound */
     else if (now_ns < compaction->paused_until_ns)
         return;

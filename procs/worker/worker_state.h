@@ -58,6 +58,7 @@ struct worker_place { /* of the map (place.h) */
     struct tmpfs_budget budget; /* at measured_ns */
     uint64_t spare_bytes;       /* for storage's map, beside the others; at measured_ns */
     uint64_t measured_ns;
+    bool is_too_large;      /* to return, unless the data or the settings change */
     bool is_tmpfs;          /* shmDir is one */
     uint64_t retry_ns;      /* no move to the disk begins earlier */
     uint64_t fits_since_ns; /* a map on the disk has fitted memory since then; 0: it does not */

@@ -518,13 +518,20 @@ int map_sync(struct map *map)
     return map_error(map, "env_sync", mdb_env_sync(map->env, 1));
 }
 
-/* Waits for the two meta pages alone, but reports errors anywhere in the file. */
-int map_check_written(const struct map *map)
+int map_fd(const struct map *map)
 {
-    MDB_stat stat;
     int fd;
 
     CHECK(map->writable && mdb_env_get_fd(map->env, &fd) == 0);
+    return fd;
+}
+
+/* Waits for the two meta pages alone, but reports errors anywhere in the file. */
+int map_check_written(const struct map *map)
+{
+    const int fd = map_fd(map);
+    MDB_stat stat;
+
     CHECK(mdb_env_stat(map->env, &stat) == 0);
     const off_t bytes = (off_t)MAP_META_PAGES * stat.ms_psize;
     if (sync_file_range(fd, 0, bytes, SYNC_FILE_RANGE_WAIT_BEFORE) == 0)

@@ -101,6 +101,8 @@ int map_data_size(const struct map *map, MDB_txn *txn, uint64_t *bytes, uint64_t
 /* For the writer: how far the map reaches into its file. The rest of the file takes no space,
  * except for pages that an aborted transaction has written. */
 uint64_t map_end(const struct map *map);
+/* For the writer: the map's own descriptor of its file, which may no longer have a name. */
+int map_fd(const struct map *map);
 
 /* For the writer: moves the map's files into another folder of the same file system, and replaces
  * the map there. This process must have closed that map. Readers keep the files that they have

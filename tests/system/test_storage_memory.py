@@ -1,6 +1,7 @@
 """Storage's map is in memory while it fits, and on the disk otherwise and between two runs."""
 
 import os
+import shutil
 import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -82,6 +83,16 @@ def test_only_a_stop_of_the_node_copies_the_map(cluster, node):
     node.start()
     assert int(node.log.find("map_opened", position, process="storage")[0].fields["applied_index"])
     assert place(node) == "memory" and not node.log.find("map_discarded")
+    check(node, range(3))
+
+
+def test_the_map_outlives_an_emptied_tmpfs(cluster, node):
+    cluster.allow("shm_folder_lost", "map_mark_failed", "apply_held")
+    write(node, range(3))
+    position = node.log.size()
+    shutil.rmtree(os.path.dirname(maps.folder(node)))
+    assert int(node.log.wait_for("map_opened", position, process="storage").fields["applied_index"])
+    node.wait_ready()
     check(node, range(3))
 
 
@@ -186,9 +197,10 @@ def test_a_worker_that_is_killed_while_it_copies_its_map_loses_nothing(cluster, 
 @pytest.mark.long
 @pytest.mark.parametrize("count", [1, 3])
 def test_nodes_in_one_cgroup_store_more_than_its_memory(make_cluster, request, count):
-    cluster = make_cluster(count, limits={"requestTimeout": "30s"}, **SMALL)
+    limits = {"requestTimeout": "30s", "maxBody": "1MiB"}  # bodies may take 128 MiB
+    cluster = make_cluster(count, limits=limits, gateway={"processes": 1}, **SMALL)
     try:
-        memory = Memory(f"insi-test-{os.getpid()}", 64 + 96 * count)
+        memory = Memory(f"insi-test-{os.getpid()}", 64 + 240 * count)
     except Unavailable as reason:
         pytest.skip(f"needs a memory cgroup of its own (root): {reason}")
     request.addfinalizer(memory.close)
@@ -197,8 +209,8 @@ def test_nodes_in_one_cgroup_store_more_than_its_memory(make_cluster, request, c
         node.prefix = memory.enter
     cluster.start().wait_voters()
     assert {place(node) for node in cluster.nodes} == {"memory"}
-    write(cluster.nodes[0], range(200))
+    write(cluster.nodes[0], range(320))
     for node in cluster.nodes:
         wait_in(node, "disk")
-        check(node, range(0, 200, 10))
+        check(node, range(0, 320, 16))
         assert not node.log.find("child_exited")

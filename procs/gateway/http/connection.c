@@ -9,9 +9,6 @@
 
 #include "base/check.h"
 
-#define HTTP_MEMORY_BODIES 128           /* times limits.maxBody, ... */
-#define HTTP_MEMORY_BYTES (256ull << 20) /* ... but no more than this, ... */
-#define HTTP_MEMORY_LARGE_BODIES 8       /* ... or than this many bodies need */
 #define HTTP_LINGER_READ_BYTES (1u << 20)
 
 uint64_t http_body_max(const struct http *http)
@@ -21,9 +18,7 @@ uint64_t http_body_max(const struct http *http)
 
 uint64_t http_memory_bytes(const struct http *http)
 {
-    const uint64_t body_bytes = http->process->config.limits.max_body_bytes;
-    return MIN(HTTP_MEMORY_BODIES * body_bytes,
-               MAX(HTTP_MEMORY_LARGE_BODIES * body_bytes, HTTP_MEMORY_BYTES));
+    return config_body_memory_bytes(&http->process->config);
 }
 
 /* ---- lingering ---- */

@@ -102,8 +102,11 @@ Test(budget, retains_the_events_that_fit_their_part_however_full_the_tmpfs_is)
 
 static uint64_t for_storage_mib(struct tmpfs_budget budget, uint64_t own_mib, uint64_t other_mib)
 {
-    /* With the reserve, cache, queues and events may need 32 + 129 + 8 + 500 MiB. */
-    const struct config config = {.cache.max_bytes = 300 * MIB,
+    /* With the reserve, cache, queues and events may need 32 + 129 + 8 + 500 MiB, and the
+     * bodies 128 MiB of memory. */
+    const struct config config = {.gateway.processes = 1,
+                                  .limits.max_body_bytes = MIB,
+                                  .cache.max_bytes = 300 * MIB,
                                   .events.retention_bytes = defaults.events_bytes,
                                   .watch.retention_bytes = defaults.watch_bytes};
 
@@ -118,6 +121,8 @@ Test(budget, leaves_storage_what_the_others_cannot_claim)
     cr_assert_eq(for_storage_mib(judge(1000, 100, 64000, 60000, 1), 100, 800), 200);
     cr_assert_eq(for_storage_mib(judge(1000, 700, 64000, 60000, 1), 100, 0), 131,
                  "another program");
-    cr_assert_eq(for_storage_mib(judge(8000, 8000, 1024, 1000, 1), 0, 0), 1024 - 128 - 40 - 669);
+    cr_assert_eq(for_storage_mib(judge(8000, 8000, 1024, 1000, 1), 0, 0),
+                 1024 - 128 - 40 - 128 - 669);
+    cr_assert_eq(for_storage_mib(judge(8000, 8000, 64000, 1400, 1), 0, 0), 1400 - 512 - 128 - 669);
     cr_assert_eq(for_storage_mib(judge(3000, 3000, 64000, 60000, 3), 0, 0), 331);
 }
