@@ -24,7 +24,8 @@ int queue_groups_get(const struct map *map, MDB_txn *txn, const struct scope *sc
                      struct slice queue, struct slice *topics);
 
 /* Visits the groups that get the events of this topic, once for each of their topics that matches.
- * Groups that do not match add no cost. A visit that returns an error ends the search with it. */
+ * It takes at most a seek for each byte of the topic, however many groups do not match. A visit
+ * that returns an error ends the search with it. */
 typedef int queue_groups_visit_fn(unsigned place, struct slice queue, void *arg);
 int queue_groups_match(const struct map *map, MDB_txn *txn, const struct scope *scope,
                        struct slice topic, queue_groups_visit_fn *visit, void *arg);

@@ -15,6 +15,7 @@
 
 #define STREAM_HOLD_NS NS_PER_S
 #define STREAM_TURN_ITEMS 1024 /* items of the backlog per turn, so that results can leave */
+#define STREAM_TURN_NS (50 * NS_PER_MS) /* the same for costly ones, which may be small */
 
 static void stream_set_leader(struct worker *worker, bool is_leader)
 {
@@ -166,6 +167,11 @@ static int stream_decode(struct backlog_item *item, struct unpack *body)
     }
 }
 
+static bool stream_turn_is_over(const struct worker *worker)
+{
+    return clock_boot_ns() - loop_now_ns(worker->loop) >= STREAM_TURN_NS;
+}
+
 /* A shared entry waits for the end of the turn, so that its run has everything that has arrived. */
 static void stream_on_item(struct worker *worker, enum msg type, struct unpack *body)
 {
@@ -174,7 +180,8 @@ static void stream_on_item(struct worker *worker, enum msg type, struct unpack *
     if (stream_decode(&item, body) != 0)
         return;
     if (worker->backlog.first != NULL ||
-        (worker->stream == STREAM_FLOWING && stream_is_shared(worker, &item)) ||
+        (worker->stream == STREAM_FLOWING &&
+         (stream_is_shared(worker, &item) || stream_turn_is_over(worker))) ||
         !stream_take(worker, &item))
         backlog_push(&worker->backlog, &item);
 }
@@ -187,6 +194,8 @@ void stream_run_backlog(struct worker *worker)
         if (backlog->first == NULL || !stream_take(worker, backlog->first))
             return;
         backlog_pop(backlog);
+        if (stream_turn_is_over(worker))
+            break;
     }
     loop_run_again(worker->loop);
 }

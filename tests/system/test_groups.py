@@ -163,6 +163,27 @@ def test_a_scope_has_100_groups_and_an_entry_makes_5000_jobs(api):
     assert lengths(api, "0") == lengths(api) == (50, 0, 0)
 
 
+def test_publishes_into_many_groups_leave_cacheq_to_other_tenants(cluster, node):
+    """Each transaction makes 5000 jobs and takes them back, which uses no quota."""
+    costly = {"call": "/transaction", "body": {"do": [PUBLISH] * 51}}
+    with closing(cluster.tenant("greedy")) as greedy, closing(cluster.tenant("quiet")) as quiet:
+        for number in range(100):
+            group(greedy, str(number), "t")
+        node.signal_worker("cacheq", signal.SIGSTOP)
+        try:
+            with ThreadPoolExecutor(1) as pool:
+                answers = pool.submit(greedy.pipeline, *[costly] * 200)
+                until(
+                    lambda: metric(node, "shared_refusals_total") >= 190,
+                    "the gateway refuses the excess",
+                )
+                node.signal_worker("cacheq", signal.SIGCONT)
+                expect(quiet.cache_set("k", "v"), 200)
+        finally:
+            node.signal_worker("cacheq", signal.SIGCONT)
+        assert {answer.status for answer in answers.result()} == {413, 429}
+
+
 def test_a_refused_publish_leaves_nothing(make_cluster):
     cluster = make_cluster(cache={"maxBytes": "64KiB"}, limits={"maxValue": "40KiB"}).start()
     (node,) = cluster.nodes

@@ -10,6 +10,8 @@
 #include "procs/gateway/request/params.h"
 #include "shm/queue_groups.h"
 
+#define CONSUMER_GROUPS_JOB_BYTES 2048 /* a push takes about as long as a copy of this size */
+
 /* ---- the form ---- */
 
 static int consumer_groups_read(struct map *map, MDB_txn *txn, void *arg)
@@ -65,12 +67,31 @@ static struct slice consumer_groups_make_job(struct request *request, const stru
     return json_end(json) == 0 ? buf_slice(json) : slice_of(NULL, 0);
 }
 
+static int consumer_groups_count_job(unsigned place, struct slice queue, void *arg)
+{
+    struct request_write *write = arg;
+    (void)place;
+    (void)queue;
+    write->job_bytes += write->companion->value.len + CONSUMER_GROUPS_JOB_BYTES;
+    return 0;
+}
+
+static int consumer_groups_count_jobs(struct map *map, MDB_txn *txn, void *arg)
+{
+    struct request *request = arg;
+    request->write.job_bytes = 0;
+    return queue_groups_match(map, txn, &request->who.scope, request->write.key,
+                              consumer_groups_count_job, &request->write);
+}
+
 void consumer_groups_publish(struct request *request, struct command *publish)
 {
     struct command *push = consumer_groups_choose(request, publish, COMMAND_GROUP_PUSH);
     if (push == NULL)
         return;
     push->value = consumer_groups_make_job(request, publish);
+    (void)read_now(request_reads(request->shared, PROC_EVENTS), READ_STALE, 0,
+                   consumer_groups_count_jobs, request);
     publish->operation = COMMAND_GROUP_PUBLISH;
     write_propose(request, publish);
 }

@@ -478,7 +478,8 @@ static bool transactions_add(struct transaction *transaction, struct request *ca
                                                 .items = call->write.items,
                                                 .is_list = call->write.is_list};
     transactions_append(transaction, command, &call->shared->command);
-    transaction->copied_bytes += copying_estimate(call, route->command, call->write.key);
+    transaction->copied_bytes +=
+        copying_estimate(call, route->command, call->write.key) + call->write.job_bytes;
     transaction->rated[route->rate_class]++;
     transaction->writes = transaction->writes || route->right != ROUTE_MAY_READ;
     transaction->calls++;

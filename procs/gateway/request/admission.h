@@ -31,9 +31,9 @@ bool admission_pass_scope_limiter(struct request *request, unsigned calls, unsig
 /* ---- the limit on stored data that small requests make the workers copy ---- */
 
 /* An append of one byte makes storage write the whole value. A read in a transaction makes a worker
- * store the value again, as a result. A worker answers nobody while it applies what has arrived,
- * and thousands of such requests can arrive at once. They would all time out, and the supervisor
- * would consider the worker hung. So the gateway refuses the excess.
+ * store the value again, as a result. A publish makes a job for each consumer group. A worker
+ * answers nobody while it applies what has arrived, and thousands of such requests can arrive at
+ * once. The writes of all tenants would time out, so the gateway refuses the excess.
  */
 
 /* A transaction's data counts this many times: it is also rehearsed, hashed and sent back. */
