@@ -203,6 +203,8 @@ def test_each_call_counts_for_limits_and_metrics(cluster, node):
         expect(first, 200)
         limited = [answer for answer in others if answer.status == 429]
         assert len(limited) > 50 and all(answer.headers["retry_after"] >= 1 for answer in limited)
+        refused = statuses(client.pipeline(*[write("/queue/pop", {"key": "q"})] * 100))
+        assert refused.count(429) > 50 and set(refused) <= {400, 429}
 
 
 def test_a_client_may_leave_while_its_calls_wait(cluster, node):

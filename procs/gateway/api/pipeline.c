@@ -3,8 +3,9 @@
  * Each call becomes an inner request (http/inner.h), and goes through all phases as if it had come
  * alone. This file only starts the calls, and collects their answers.
  *
- * The writes start first, and wait together. The reads run one after the other: so only one at a
- * time copies stored data, and a follower needs one read index for all of them.
+ * The writes start first, and wait together. The reads of a map run one after the other: so only
+ * one at a time copies stored data, and a follower needs one read index for all of them. A worker
+ * that lags delays only the reads of its own map.
  */
 #include "base/check.h"
 #include "base/clock.h"
@@ -24,6 +25,8 @@
 #define PIPELINE_WRITE_BYTES (64u << 20) /* of those to all writes, but ... */
 #define PIPELINE_SMALL_BYTES 4096        /* ... an answer of this size is always kept */
 
+enum pipeline_line { PIPELINE_WRITES, PIPELINE_STORAGE, PIPELINE_CACHEQ, PIPELINE_LINES };
+
 struct pipeline_call {
     struct pipeline *pipeline;
     const struct json_value *object;
@@ -39,10 +42,10 @@ struct pipeline {
     struct step step;
     struct buf results; /* in the order in which the calls have ended */
     size_t read_bytes, write_bytes;
-    unsigned next_write, next_read; /* no earlier call of that kind has yet to start */
+    unsigned next[PIPELINE_LINES];   /* no earlier call of that line has yet to start */
+    bool is_reading[PIPELINE_LINES]; /* a read of that line is running */
     unsigned count, ended;
     bool is_starting; /* within pipeline_start_some */
-    bool is_reading;  /* a read is running */
     bool lacks_step;  /* the line of steps was full, so the other calls are refused */
     struct pipeline_call calls[];
 };
@@ -54,12 +57,19 @@ static bool pipeline_is_read(const struct pipeline_call *call)
     return call->route != NULL && call->route->kind == ROUTE_READ;
 }
 
+static enum pipeline_line pipeline_line_of(const struct pipeline_call *call)
+{
+    if (!pipeline_is_read(call))
+        return PIPELINE_WRITES;
+    return call->route->worker == PROC_CACHEQ ? PIPELINE_CACHEQ : PIPELINE_STORAGE;
+}
+
 /* ---- the end of a call ---- */
 
 static void pipeline_refuse_read(struct request *inner)
 {
     request_refuse(inner, REPLY_PAYLOAD_TOO_LARGE,
-                   "the reads of this pipeline return more than 16 MiB; send this one again");
+                   "the reads of this pipeline return more than 16 MiB; send this one alone");
 }
 
 /* Replaces an answer for which the response has no space. */
@@ -104,7 +114,7 @@ static void pipeline_on_answered(void *arg, struct request *inner)
     http_inner_free(call->http);
     call->http = NULL;
     pipeline->ended++;
-    pipeline->is_reading = pipeline->is_reading && !pipeline_is_read(call);
+    pipeline->is_reading[pipeline_line_of(call)] = false;
     if (!pipeline->is_starting && !wait_is_open(&pipeline->step.wait))
         pipeline_continue(pipeline);
 }
@@ -171,20 +181,32 @@ static void pipeline_start(struct pipeline_call *call)
     call->http = http_inner_new(outer->http, call->target, has_body ? body->text : slice_text(""));
     struct request *inner =
         request_new_inner(outer, call->http, call->route, pipeline_on_answered, call);
-    if (pipeline_check_call(call, inner))
+    if (pipeline_check_call(call, inner)) {
         request_start(inner, NULL);
-    else
-        response_send(inner);
+        return;
+    }
+    if (call->route != NULL) { /* bad calls count, as they do alone */
+        inner->who = outer->who;
+        (void)(admission_pass_scope_limiter(inner, 1, 0) &&
+               admission_pass_limiter(inner, RATE_VALUES, 1));
+    }
+    response_send(inner);
 }
 
 /* ---- all calls ---- */
 
-/* Moves *place to the next read, or to the next other call. False: there is none. */
-static bool pipeline_seek(const struct pipeline *pipeline, unsigned *place, bool is_read)
+/* Returns the first line whose next call can start. PIPELINE_LINES: there is none. */
+static enum pipeline_line pipeline_seek(struct pipeline *pipeline)
 {
-    while (*place < pipeline->count && pipeline_is_read(&pipeline->calls[*place]) != is_read)
-        ++*place;
-    return *place < pipeline->count;
+    enum pipeline_line line = PIPELINE_WRITES;
+    for (; line < PIPELINE_LINES; line++) {
+        unsigned *place = &pipeline->next[line];
+        while (*place < pipeline->count && pipeline_line_of(&pipeline->calls[*place]) != line)
+            ++*place;
+        if (*place < pipeline->count && !pipeline->is_reading[line])
+            break;
+    }
+    return line;
 }
 
 /* Starts the calls that can start now, for the time of one step. */
@@ -193,17 +215,16 @@ static void pipeline_start_some(struct pipeline *pipeline)
     const uint64_t until_ns = clock_boot_ns() + STEP_NS;
     pipeline->is_starting = true;
     for (bool is_first = true;; is_first = false) {
-        const bool is_write = pipeline_seek(pipeline, &pipeline->next_write, false);
-        if (!is_write &&
-            (pipeline->is_reading || !pipeline_seek(pipeline, &pipeline->next_read, true)))
+        const enum pipeline_line line = pipeline_seek(pipeline);
+        if (line == PIPELINE_LINES)
             break;
         if (!is_first && !pipeline->lacks_step && clock_boot_ns() >= until_ns) {
             if (step_begin(&pipeline->request->shared->steps, &pipeline->step) == 0)
                 break;
             pipeline->lacks_step = true;
         }
-        pipeline->is_reading = !is_write;
-        pipeline_start(&pipeline->calls[is_write ? pipeline->next_write++ : pipeline->next_read++]);
+        pipeline->is_reading[line] = line != PIPELINE_WRITES;
+        pipeline_start(&pipeline->calls[pipeline->next[line]++]);
     }
     pipeline->is_starting = false;
 }

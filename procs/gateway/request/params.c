@@ -203,7 +203,7 @@ bool params_listed_key(struct request *request, const struct json_value *item, c
 bool params_checks_dead(const struct request *request)
 {
     const struct route *route = request->route;
-    return request->who.prefix_len > 0 &&
+    return request->who.prefix_len > 0 && !route_has(route, ROUTE_HAS_INNER) &&
            (route->right == ROUTE_BY_CALL ||
             (route->rate_class == RATE_QUEUES && route->kind == ROUTE_WRITE));
 }

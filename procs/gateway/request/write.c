@@ -236,7 +236,7 @@ static int write_submit_entry(struct request *request, const struct upload_comma
         CHECK(gather_buf_settle(commands[i].bytes) == 0);
         parts[i] = (struct entry_part){commands[i].worker, buf_slice(&commands[i].bytes->own)};
     }
-    /* A pipeline counts as one write of its connection. */
+    /* Only the first write of a pipeline counts for its connection. */
     struct request *outer = request->outer;
     const bool has_origin = outer == NULL || !outer->write.has_origin;
     const struct inflight_write write = {.parts = parts,

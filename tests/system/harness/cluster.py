@@ -68,10 +68,10 @@ class Cluster:
         self.settings.values.update(options)
         self.settings.write(self.config_path)
 
-    def set_request_timeout(self, timeout):
-        """Of the first node, while it runs. A short one from the start would also hit the writes
-        that must succeed."""
-        node = self.nodes[0]
+    def set_request_timeout(self, timeout, node=None):
+        """Of this node or the first one, while it runs. A short one from the start would also hit
+        the writes that must succeed."""
+        node = node or self.nodes[0]
         position = node.log.size()
         self.rewrite(limits={"requestTimeout": timeout})
         node.process.send_signal(signal.SIGHUP)
