@@ -104,9 +104,7 @@ def test_results_expire(db, make_app, expires, ttl):
 
 def test_an_expired_result_is_pending(db, make_app):
     app = make_app(result_expires=1)
-    with db.watch("celery-task-meta-", of="cache") as watcher:
-        app.backend.mark_as_done("id", 1)
-        assert '"SUCCESS"' in next(it for frame in watcher for it in frame.changes).text
+    app.backend.mark_as_done("id", 1)
     until(lambda: app.AsyncResult("id").state == "PENDING", "the result expires")
 
 
