@@ -22,6 +22,7 @@
 #define PLACE_MEASURE_NS (20 * NS_PER_MS) /* memory takes 0.1 ms to measure */
 #define PLACE_COPY_NS (5 * NS_PER_S)
 #define PLACE_CLOSE_NS NS_PER_S /* after the copy, before a stop ends with SIGKILL */
+#define PLACE_PACE 6 /* near its bound, a map that moves grows by a byte for this many copied */
 #define PLACE_BOUND_REASON "storage.maxMemory is nearly reached"
 #define PLACE_SPARE_REASON "cache, queues and events may need the memory"
 
@@ -352,13 +353,31 @@ void place_leave_memory(struct worker *worker, uint64_t bytes, const char *reaso
     loop_timer_set(worker->loop, &worker->compaction.timer, now_ns);
 }
 
+/* The growth that is held back until the copy on the disk has advanced. */
+static uint64_t place_withheld_bytes(const struct worker *worker)
+{
+    const struct worker_compaction *compaction = &worker->compaction;
+
+    if (compaction->to == NULL || !compaction->is_to_disk)
+        return 0;
+    const uint64_t bytes = map_end(worker->map);
+    return (bytes - MIN(bytes, map_end(compaction->to))) / PLACE_PACE;
+}
+
+void place_on_step(struct worker *worker)
+{
+    if (worker->place.is_leaving && !worker->kind->is_volatile &&
+        place_has_memory(worker, PLACE_RESERVE_BYTES))
+        worker->place.is_leaving = false;
+}
+
 /* A worker that waits applies no delete either. So only a real lack of memory makes it wait for
  * space on the disk. */
 bool place_may_grow(struct worker *worker, uint64_t bytes, uint64_t disk_bytes)
 {
     const bool has_free = place_has_free(worker, bytes);
 
-    if (has_free && place_is_within_bound(worker, bytes))
+    if (has_free && place_is_within_bound(worker, bytes + place_withheld_bytes(worker)))
         return true;
     place_leave_memory(worker, disk_bytes, worker->place.reason);
     return has_free && !worker->place.is_leaving;

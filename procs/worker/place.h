@@ -14,8 +14,9 @@
  *
  *   - It has a bound: storage.maxMemory, or what the other maps cannot claim if that is less
  *     (base/tmpfs_budget.h). At three quarters of the bound it begins to leave by an ordinary
- *     compaction, so entries wait only if it reaches the bound first. If the disk has no space for
- *     it, the bound gives way.
+ *     compaction. The last sixth of the bound is released as that copy advances, so fast writers
+ *     wait often and briefly, instead of once for the whole copy. If the disk has no space for the
+ *     map, the bound gives way.
  *   - It outlives insid. When the node stops, the worker copies the file to the disk, and the next
  *     run copies it back. Either copy may fail: then the map is rebuilt, or stays on the disk.
  */
@@ -56,6 +57,8 @@ bool place_may_return(struct worker *worker, uint64_t map_bytes);
 /* Whether a transaction may take this many bytes of memory. If not, the map begins to leave it, as
  * with place_leave_memory. */
 bool place_may_grow(struct worker *worker, uint64_t bytes, uint64_t disk_bytes);
+/* Call after each step of a compaction. Entries that wait for storage's move then try again. */
+void place_on_step(struct worker *worker);
 /* Whether storage's map is so close to its bound that a compaction should take it to the disk. */
 bool place_is_outgrown(struct worker *worker, const struct map_usage *usage);
 

@@ -456,6 +456,7 @@ static void compaction_step(struct worker *worker)
         loop_timer_set(worker->loop, &compaction->timer,
                        now_ns + duty_cycle_pause_ns(now_ns - begun_ns, COMPACTION_STEP_PARTS));
     }
+    place_on_step(worker);
 }
 
 static void compaction_on_timer(void *arg)

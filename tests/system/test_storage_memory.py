@@ -10,7 +10,7 @@ from contextlib import closing
 import pytest
 
 from harness import maps, metrics
-from harness.client import expect
+from harness.client import BASE, expect
 from harness.disk import Disk, Unavailable
 from harness.memory import Memory
 from harness.nemesis import wipe
@@ -214,3 +214,22 @@ def test_nodes_in_one_cgroup_store_more_than_its_memory(make_cluster, request, c
         wait_in(node, "disk")
         check(node, range(0, 320, 16))
         assert not node.log.find("child_exited")
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_a_fast_upload_that_drives_the_maps_out_fails_no_request(make_cluster):
+    """With the default bound, one wait for the rest of the copy would outlast a request."""
+    cluster = make_cluster(3).start()
+    cluster.wait_voters()
+    node, content = cluster.wait_leader(), cluster.scratch.file("content")
+    with open(content, "wb") as file:
+        file.truncate(1024 * MIB)
+    with closing(cluster.tenant("tenant")) as client:
+        url = f"http://{node.http_host}:{node.http_port}{BASE}/blobs/large"
+        command = ["curl", "-fsS", "-H", f"Authorization: {client.token}", "-T", content, url]
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as curl:
+            while curl.poll() is None:
+                expect(client.set("small", "1"), 200)
+    assert curl.returncode == 0
+    wait_in(node, "disk")
