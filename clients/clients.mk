@@ -23,8 +23,7 @@ launcher = $(Q)mkdir -p $(CLIENTS_BIN) && \
 	printf '\#!/bin/sh\nexec %s "$$@"\n' $(call quoted,$(2)) >$(CLIENTS_BIN)/$(1).new && \
 	chmod +x $(CLIENTS_BIN)/$(1).new && mv $(CLIENTS_BIN)/$(1).new $(CLIENTS_BIN)/$(1)
 
-deps-clients: $(CHOSEN_LANGUAGES:%=deps-clients-%) $(CLIENTS)/openapi/installed \
-	$(CLIENTS)/celery/installed
+deps-clients: $(CHOSEN_LANGUAGES:%=deps-clients-%) $(CLIENTS)/celery/installed
 programs-clients: $(CHOSEN_LANGUAGES:%=programs-clients-%)
 
 ## make test-clients  the client libraries: linters, their own tests, and the conformance suite

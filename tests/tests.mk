@@ -33,15 +33,15 @@ test: deps
 # end before the same files are built here.
 test-more: deps-more
 	$(call suites,system-more $(TEST_AHEAD:%=wait-for-%) test-upgrade \
-	    $(patsubst conformance,'conformance JOBS=2500',$(CLIENT_SUITES)) \
-	    $(CHECK_AHEAD:%=wait-for-%) wakeups fuzz-short sim lint san)
+	    $(patsubst conformance,'conformance JOBS=2500',$(filter-out test-openapi,$(CLIENT_SUITES))) \
+	    $(CHECK_AHEAD:%=wait-for-%) wakeups fuzz-short 'sim SEEDS=2000' lint 'san SHORT=1')
 wait-for-%:
 	$(Q)tail --pid=$* -f /dev/null
 
 ## make test-long     before a release: long faults, power cuts, real time limits, system tests under
-##                    sanitizers, long simulation and fuzzing, the soaks, containers (about 3 hours)
+##                    sanitizers, long simulation and fuzzing, the soaks, containers (about 5 hours)
 test-long: deps-more
-	$(call suites,system-long nemesis 'test-upgrade MINUTES=5' system-san 'sim SEEDS=100000' \
+	$(call suites,system-long nemesis 'test-upgrade MINUTES=5' san system-san 'sim SEEDS=100000' \
 	    'fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=2' link-kills soak-files soak-programs \
 	    test-debian13 conformance 'test-openapi SEED=$(SEED)' test-newest-node test-generated \
 	    test-celery-long test-containers 'tidy TIDY_NODES=225000')
@@ -98,11 +98,14 @@ $(BUILD)/obj/tests/unit/%.o: private CFLAGS_ALL += -O0 -U_FORTIFY_SOURCE -Wno-fo
 
 units: $(UNITS)
 ## make unit          unit tests, one program per layer (build/tests/unit-shm --filter 'map/*')
-# Many tests wait, so more run at a time than there are cores.
+# Many tests wait, so more run at a time than there are cores. SHORT=1 leaves out the suites that
+# take half the time under the sanitizers.
+COSTLY_SUITES := compaction|damage|determinism|entry_cache|feed_random|founding|link_kills|\
+	map_compaction|map_copy|node_clock|pieces|supervise
 unit: $(UNITS)
 	$(Q)status=0; for program in $(UNITS); do \
-	    $(SUITE) criterion $$(basename $$program)$(if $(SAN),-san) $$program -j $$((4 * $$(nproc))) || \
-	    status=1; done; exit $$status
+	    $(SUITE) criterion $$(basename $$program)$(if $(SAN),-san) $$program -j $$((4 * $$(nproc))) \
+	    $(if $(SHORT),--filter '!($(subst $() ,,$(COSTLY_SUITES)))/*') || status=1; done; exit $$status
 
 ## make link-kills    10,000 kills of a link's peer under traffic in both directions (KILLS=)
 .PHONY: link-kills
@@ -317,7 +320,7 @@ docs-check:
 .PHONY: rules-check
 rules-check:
 	$(Q)/usr/bin/python3 -m pytest -q tests/docs/test_rules.py && /usr/bin/python3 tests/docs/rules.py
-## make san           unit tests under AddressSanitizer and UBSan, in build-san
+## make san           unit tests under AddressSanitizer and UBSan, in build-san (SHORT=1)
 san: san-programs
 	+$(Q)status=0; for target in failures-are-found unit fuzz-short; do \
 	    $(submake) SAN=1 BUILD=$(SAN_BUILD) RESULTS=$(RESULTS) FUZZ_INPUTS=20000 $$target || status=1; \

@@ -31,7 +31,10 @@ def is_quick(item):
 
 @pytest.hookimpl(tryfirst=True)  # before -m and xdist read the marks
 def pytest_collection_modifyitems(items):
+    last_cases = {item.function: item for item in items}
     for item in items:
+        if item.get_closest_marker("varied") and item is not last_cases[item.function]:
+            item.add_marker("long")
         if is_quick(item):
             item.add_marker("quick")
         # Costly fixtures of a module are made once, in one process.

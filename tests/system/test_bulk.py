@@ -41,6 +41,7 @@ def seconds_of(*calls):
     return time.monotonic() - begin
 
 
+@pytest.mark.long
 @pytest.mark.timing
 def test_transfers_that_never_pause_do_not_starve_small_requests(make_cluster):
     _, connect = start(make_cluster)

@@ -64,7 +64,7 @@ def test_a_node_killed_while_clients_write_loses_nothing(cluster, node, how):
     client.close()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_node_killed_again_and_again_loses_nothing(cluster, node):
     """Also while it is still starting."""
     seed = seeds.draw()
@@ -392,6 +392,7 @@ def test_a_torn_tail_after_a_power_cut_keeps_every_other_write(cluster, node):
     client.close()
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("where", ["payload", "header"])
 @pytest.mark.parametrize("which", ["first", "middle", "last segment"])
 def test_a_flipped_bit_in_the_middle_stops_the_node(cluster, node, written, which, where):

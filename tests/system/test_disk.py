@@ -94,6 +94,7 @@ def test_a_node_with_a_full_disk_can_be_restarted(small):
     client.close()
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("how", ["stopped", "killed", "power"])
 def test_without_a_free_byte_a_restarted_node_serves_reads(make_cluster, disk_of, storage, how):
     """A real file system, filled to its last block by somebody else's data."""

@@ -133,7 +133,7 @@ def test_a_stream_that_does_not_read_is_closed(slow_cluster):
             assert got + resumed.indexes == indexes
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_who_never_reads_does_not_keep_its_place(slow_cluster):
     """It is given half a minute to read the reason."""
     node, token = slow_cluster.nodes[0], slow_cluster.create_key("tenant")

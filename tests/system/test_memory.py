@@ -45,6 +45,7 @@ def check_serves(client):
     expect(client.call("GET", "/readyz"), 200)
 
 
+@pytest.mark.varied
 @pytest.mark.slow
 @pytest.mark.parametrize("mib", [128, 256, 512])
 def test_a_node_serves_with_less_memory_than_configured(in_memory, mib):

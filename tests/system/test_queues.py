@@ -241,6 +241,7 @@ def test_pops_wait_while_their_connection_says_nothing_and_other_requests_go_on(
     assert found == {str(number) for number in range(20)}
 
 
+@pytest.mark.long
 def test_who_waits_long_goes_on_waiting_while_others_pop_more_than_a_worker_may_keep(make_cluster):
     cluster = make_cluster(cache={"maxBytes": "64MiB"}).start()
     node, token = cluster.nodes[0], cluster.create_key("patient")

@@ -240,6 +240,7 @@ def test_a_day_of_restarts_in_miniature(make_cluster, patience):
 # ---- hung workers
 
 
+@pytest.mark.varied
 @pytest.mark.slow
 @pytest.mark.parametrize("worker", WORKERS)
 def test_a_hung_worker_is_found_and_restarted(make_cluster, worker):

@@ -168,6 +168,7 @@ def test_curl_uploads_over_tls(secure, tmp_path, version):
     assert [node.client(token).blob("GET", key).body for key in "abc"] == [LARGE] * 3
 
 
+@pytest.mark.varied
 @pytest.mark.slow
 @pytest.mark.parametrize("version", ["1.1", "2"])
 def test_all_uploads_together_take_little_memory(make_cluster, tmp_path, version):

@@ -48,6 +48,7 @@ def test_what_does_not_fit_is_refused_while_snapshots_are_made(on_tmpfs):
     client.close()
 
 
+@pytest.mark.long
 def test_the_smallest_tmpfs_of_a_cluster_is_not_overrun(on_tmpfs):
     cluster, _ = on_tmpfs([300, 200, 48], raft={"snapshotLogSize": "8MiB"})
     token = cluster.create_key("tenant")
@@ -81,6 +82,7 @@ def test_a_member_that_was_away_still_counts(on_tmpfs):
     assert not small.log.find("apply_held")
 
 
+@pytest.mark.long
 def test_a_snapshot_replaces_what_leaves_no_room_for_it(on_tmpfs):
     """A follower that fell behind has the old state and is sent the new one."""
     cluster, _ = on_tmpfs([TMPFS_MIB] * 3, raft={"snapshotLogSize": "1MiB"})

@@ -383,7 +383,7 @@ def test_each_call_counts_for_the_rate_limit_of_its_kind(make_cluster):
     client.close()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_body_of_64_mib_travels_in_pieces_and_is_applied_whole(make_cluster):
     limits = {"maxBody": "64MiB", "maxValue": "32MiB", "requestTimeout": "20s"}
     client = make_cluster(limits=limits).start().tenant("large")

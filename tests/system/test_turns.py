@@ -273,6 +273,7 @@ def test_a_request_holds_the_loop_no_longer_than_its_size_allows(
 UNITS = {"letters": "x", "escapes": "\n", "accents": "\u00e9"}
 
 
+@pytest.mark.varied
 @pytest.mark.timing
 @pytest.mark.parametrize("kind", UNITS)
 def test_the_largest_values_hold_the_loop_no_longer_than_their_size_allows(

@@ -287,6 +287,7 @@ def test_an_appended_value_is_no_larger_than_others(api):
     expect(api.get("other"), 404)
 
 
+@pytest.mark.long
 def test_an_appended_value_may_take_more_json_than_one_body(make_cluster):
     """JSON writes each of these bytes as six."""
     cluster = make_cluster(limits={"maxBody": "64MiB", "maxValue": "64MiB"}).start()

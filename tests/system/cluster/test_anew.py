@@ -52,6 +52,7 @@ def test_writes_after_the_last_snapshot_keep_their_outcomes(three):
         claims.check(node)
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("restores", [True, False], ids=["restore", "found-anew"])
 def test_transactions_stay_whole(three, tmp_path, restores):
     leader, orders, backup = three.wait_leader(), Orders(three), tmp_path / "backup"
@@ -73,6 +74,7 @@ def test_transactions_stay_whole(three, tmp_path, restores):
         orders.check(node)
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("point", ["seal_unwritten", "snapshot_parts_made", "anew_unmarked"])
 def test_an_interrupted_founding_continues_only_on_request(three, point):
     """Meanwhile the lost nodes may have come back, and the new cluster would replace theirs."""

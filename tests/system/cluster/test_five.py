@@ -32,7 +32,7 @@ def five(make_five):
     return make_five()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_two_of_five_killed_are_latency_to_the_clients_of_others(five):
     with Workload(five, count=1) as work:
         for with_leader in (False, True):
@@ -69,7 +69,7 @@ def test_a_leader_in_the_minority_is_replaced_and_shows_nothing_stale(five):
     work.check()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_nodes_that_hear_only_one_of_the_others_do_not_disturb(make_five):
     """0, 1 and 2 hear each other; 3 hears 1 alone, and 4 hears 2 alone. Without pre-votes, or
     without voters that keep to their leader, there would be elections for ever."""

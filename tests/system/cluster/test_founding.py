@@ -47,6 +47,7 @@ def check_one(cluster, founders):
     cluster.wait_equal()
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("order", ORDERS, ids=lambda order: "".join(map(str, order)))
 def test_machines_are_started_in_any_order_with_pauses(make_cluster, order):
     cluster = make_cluster(3)
@@ -90,6 +91,7 @@ def test_a_default_leader_without_its_disk_founds_no_second_database(make_three)
     client.close()
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("founder", [0, 1])
 def test_found_begins_with_fewer_and_the_others_join_later(make_cluster, founder):
     cluster = make_cluster(3)
@@ -186,6 +188,7 @@ def test_a_second_database_stops_serving_when_it_meets_the_first(three):
     check_one(three, ["node0", "node0"])
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("moment", ["cluster_unnamed", "cluster_named", "leader_unwritten"])
 @pytest.mark.parametrize("count", [1, 3])
 def test_a_founder_killed_meanwhile_founds_one_cluster(make_cluster, count, moment):

@@ -130,6 +130,7 @@ def test_all_nodes_killed_at_once_lose_nothing(three):
 # ---- stopped, and going on as if nothing had been
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("seconds", [0.5, 3.0])
 def test_the_leaders_raft_stopped_for_a_while_is_latency(three, seconds):
     with Workload(three) as work:
@@ -144,6 +145,7 @@ def test_the_leaders_raft_stopped_for_a_while_is_latency(three, seconds):
     work.check()
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("seconds", [0.5, 3.0])
 def test_a_leader_stopped_with_all_it_has_shows_nothing_stale_when_it_goes_on(three, seconds):
     """Its gateway wakes up within a read, with a lease that others could not know of any more."""
@@ -161,6 +163,7 @@ def test_a_leader_stopped_with_all_it_has_shows_nothing_stale_when_it_goes_on(th
     work.check()
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("worker", ["storage", "gateway"])
 @pytest.mark.parametrize("role", ["leader", "follower"])
 def test_a_stopped_worker_is_latency_to_the_clients_of_others(three, role, worker):

@@ -90,7 +90,7 @@ def test_two_values_at_the_full_limit_in_one_cas(make_cluster):
     client.close()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timing
 def test_large_writes_on_a_slow_network(make_three):
     """10 MB/s, on which a value takes longer than limits.requestTimeout."""

@@ -272,6 +272,7 @@ def test_a_node_that_moved_is_found_at_its_new_address(three):
     work.check()
 
 
+@pytest.mark.long
 def test_the_leader_logs_which_member_does_not_answer(make_three):
     three = make_three(raft={"electionTimeout": "3s"})  # the leader must stay
     leader = three.wait_leader()
@@ -333,6 +334,7 @@ def test_changes_that_make_no_sense_are_refused(make_three):
     assert three.wait_leader() is leader
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM], ids=lambda one: one.name)
 def test_a_node_ending_while_it_joins_joins_when_it_is_back(make_cluster, number):
     cluster = make_cluster(3, limits=PATIENT)

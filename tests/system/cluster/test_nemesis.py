@@ -80,6 +80,7 @@ def run_round(cluster, nemesis, end):
     root.close()
 
 
+@pytest.mark.varied
 @pytest.mark.slow
 @pytest.mark.parametrize("place", ["network", "proxies"])
 def test_whatever_happens_nothing_is_lost_and_all_go_on(make_cluster, place, request):

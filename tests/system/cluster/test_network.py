@@ -136,7 +136,7 @@ def test_cuts_of_one_way_between_the_leader_and_all_others(networked, way):
     work.check()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_cuts_of_single_ways_at_random(networked):
     seed = seeds.draw()
     print(f"seed {seed}")
@@ -153,6 +153,7 @@ def test_cuts_of_single_ways_at_random(networked):
     work.check()
 
 
+@pytest.mark.long
 def test_a_cable_that_comes_and_goes(networked):
     with Workload(networked) as work:
         leader = networked.wait_leader()
@@ -180,6 +181,7 @@ def test_resets_of_all_connections_are_latency(networked):
     work.check()
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("percent", [2, 15])
 def test_lost_packets(networked, percent):
     with Workload(networked) as work:

@@ -5,6 +5,8 @@ import random
 import threading
 import time
 
+import pytest
+
 from harness.client import Client, Dropped, expect
 from harness.wait import until
 
@@ -103,6 +105,7 @@ class Repeaters:
         assert attempts > len(told), "nothing was repeated"
 
 
+@pytest.mark.long
 def test_the_leader_is_killed_again_and_again(three):
     with Repeaters(three) as repeaters:
         for _ in range(4):

@@ -98,7 +98,7 @@ def test_a_cluster_is_replaced_on_request_and_that_can_be_undone(three):
     assert not [node for node in three.nodes if "away" in node.log.text()]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_init_container_may_run_at_every_start(make_three):
     three = make_three(raft=FAST)
     three.allow(*REPLACEMENT)

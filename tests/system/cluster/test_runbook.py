@@ -250,6 +250,7 @@ def certificates(make_cluster, tmp_path):
     return Certificates(tmp_path / "made", tmp_path / "used", make_cluster)
 
 
+@pytest.mark.long
 def test_certificates_and_their_authority_are_renewed_and_no_request_fails(certificates):
     manual, cluster = certificates.manual, certificates.cluster
     with Workload(cluster) as work:

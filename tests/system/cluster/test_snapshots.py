@@ -250,6 +250,7 @@ def test_a_worker_told_to_load_what_is_gone_by_then_loads_the_next(make_three, t
     assert not follower.log.find("worker_not_loaded", position)
 
 
+@pytest.mark.long
 def test_connections_reset_while_one_is_sent_cost_no_more_than_a_moment(networked):
     token = networked.create_key("tenant")
     follower = networked.followers(networked.wait_leader())[0]
@@ -328,6 +329,7 @@ INSTALLING = [
 ]
 
 
+@pytest.mark.long
 def test_killed_anywhere_while_it_makes_a_snapshot_a_node_goes_on(make_cluster):
     cluster = make_cluster(1, limits=PATIENT, **SMALL).start()
     node, token = cluster.nodes[0], cluster.create_key("tenant")
@@ -353,6 +355,7 @@ def test_killed_anywhere_while_it_makes_a_snapshot_a_node_goes_on(make_cluster):
     assert [item["value"] for item in items] == [MAKING[-1]] * 100
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("points", [RECEIVING, INSTALLING], ids=["receiving", "installing"])
 def test_killed_anywhere_while_it_gets_a_snapshot_a_node_catches_up(three, points):
     token = three.create_key("tenant")
@@ -404,6 +407,7 @@ def test_a_receiver_whose_connection_breaks_goes_on_where_it_was(make_three):
 # ---- clients meanwhile
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("consistency", ["stale", "linearizable"])
 def test_no_read_fails_while_maps_are_switched(three, consistency):
     token = three.create_key("tenant")
@@ -548,6 +552,7 @@ def value_if_served(client, key):
         return None
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("role", ["follower", "leader"])
 @pytest.mark.parametrize("cut", [False, True], ids=["with-all-its-log", "with-its-log-cut"])
 def test_a_node_whose_state_differs_is_made_anew(make_three, role, cut):

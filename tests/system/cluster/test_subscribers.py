@@ -114,6 +114,7 @@ def publish(node, token, data, topic="t"):
 # ---- workers behind the gateway
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM], ids=lambda one: one.name)
 @pytest.mark.parametrize("role", ["leader", "follower"])
 def test_workers_that_die_are_a_pause_to_subscribers(three, role, number):
@@ -141,6 +142,7 @@ def test_the_events_worker_killed_everywhere_again_and_again_loses_nothing(three
         audience.check(load)
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("worker", ["raft", "events", "gateway"])
 def test_workers_that_stand_still_for_a_while_are_a_pause(three, worker):
     token = three.create_key("tenant")

@@ -94,6 +94,7 @@ def test_readers_on_all_nodes_see_whole_transfers(make_three, reads):
 # ---- workers that die or stand still
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("point", FAILPOINTS)
 def test_each_worker_is_killed_within_a_transaction(make_cluster, point):
     """Each node loses another worker: first as the leader, then together with the others."""
@@ -156,6 +157,7 @@ def test_no_read_shows_half_while_a_worker_stands_still(make_cluster, stopped, o
 # ---- lost maps and nodes
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("source", ["log", "snapshot"])
 def test_workers_rebuild_their_maps_while_their_siblings_are_ahead(make_three, source):
     cluster = make_three(**({"raft": SNAPSHOTS} if source == "snapshot" else {}))
@@ -179,6 +181,7 @@ def test_workers_rebuild_their_maps_while_their_siblings_are_ahead(make_three, s
     bank.check()
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("late", STATE_WORKERS)
 def test_a_worker_is_behind_when_its_siblings_load_a_snapshot(make_cluster, late):
     """It has the outcome of a transaction only in memory when all three die."""
@@ -225,6 +228,7 @@ def test_a_worker_replays_entries_that_the_snapshot_of_its_siblings_covers(make_
     bank.check()
 
 
+@pytest.mark.long
 def test_nodes_are_stopped_killed_outrun_and_wiped(make_three):
     cluster = make_three(raft=SNAPSHOTS)
     cluster.allow("event=rebuild_ordered")  # a wiped node still has its maps on tmpfs
