@@ -134,11 +134,16 @@ function beginSession(account) {
     changes: new EventTarget(),
     report: (text) => signal.aborted || part("report").replaceChildren(html("p", {}, text)),
     async visit({ key, id }) {
-      const tenant = await accountOf(key);
-      signal.throwIfAborted();
       visit = { root: account, id, place: location.hash };
-      history.pushState(null, "", address("values"));
-      beginSession(tenant);
+      try {
+        const tenant = await accountOf(key);
+        signal.throwIfAborted();
+        history.pushState(null, "", address("values"));
+        beginSession(tenant);
+      } catch (error) {
+        await endVisit(session.report);
+        throw error;
+      }
     },
     signedIn: signal,
   };
