@@ -3,7 +3,9 @@
 import contextlib
 import pickle
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
 
 import insi
 import kombu
@@ -102,6 +104,32 @@ def test_results_expire(db, make_app, expires, ttl):
     assert ttl - 60 < db.cache.get("celery-task-meta-id").ttl <= ttl
 
 
+def test_results_fit_a_short_max_ttl(make_cluster, connect, make_app):
+    cluster = make_cluster(cache={"maxTTL": "1h"}).start()
+    db = connect(cluster.create_key("short"), *cluster.nodes)
+    make_app().backend.mark_as_done("id", 1)
+    assert 1800 < db.cache.get("celery-task-meta-id").ttl <= 3600
+
+
+def test_an_eta_without_a_zone_is_in_utc(db, make_app, monkeypatch, request):
+    make_app(broker_transport_options={"eta_horizon": 600})
+    request.addfinalizer(time.tzset)
+    with monkeypatch.context() as patch:
+        patch.setenv("TZ", "America/Chicago")
+        time.tzset()
+        add.apply_async((1, 2), eta=datetime.now(UTC).replace(tzinfo=None) + timedelta(minutes=5))
+    assert db.queue("celery").length().ready == 1
+
+
+def test_a_chord_is_one_transaction_although_the_options_differ(db, make_app, monkeypatch):
+    app = make_app(broker_transport_options={"timeout": 10})
+    chord([add.s(1, 2)], total.s()).delay()
+    (part,) = take_parts(app)
+    monkeypatch.setattr(insi.Queue, "push", None)
+    app.backend.mark_as_done(part.id, 3, part)
+    assert [request.task for request in take_parts(app)] == ["total"]
+
+
 def test_an_expired_result_is_pending(db, make_app):
     app = make_app(result_expires=1)
     app.backend.mark_as_done("id", 1)
@@ -164,6 +192,19 @@ def test_a_job_that_is_done_is_deleted_although_another_has_its_lease(db):
     assert db.queue("jobs").length() == insi.QueueLength()
 
 
+def test_a_job_that_an_operator_brings_back_is_delivered_again(db):
+    options = {"transport_options": {"lease": 1}}
+    with kombu.Connection("insi://", **options) as connection, connection.channel() as channel:
+        connection.Producer(channel).publish("again", routing_key="jobs")
+        message = channel.basic_get("jobs")
+        db.queue("aside").create()
+        db.call("/queue/move", {"key": "jobs", "to": "aside", "jobs": [message.delivery_tag]})
+        message.ack()
+        until(lambda: not channel._leases["jobs"]._done, "the ack is refused")
+        db.call("/queue/move", {"key": "aside", "to": "jobs"})
+        assert until(lambda: channel.basic_get("jobs"), "it is delivered", 10, 0.1).body == b"again"
+
+
 def test_large_jobs_are_given_back_in_several_calls(db):
     with kombu.Connection("insi://") as connection, connection.channel() as channel:
         for _ in range(20):
@@ -178,6 +219,11 @@ def test_an_option_without_effect_is_reported(db, make_app):
         add.delay(1, 2)
     shown = " ".join(str(warning.message) for warning in warnings)
     assert "visibility_timeout has no effect" in shown and "result_chord_expires" in shown
+    with kombu.Connection("insi://") as connection:
+        queue = kombu.Queue("brief", expires=10, channel=connection.default_channel)
+        queue.declare()
+        with pytest.warns(UserWarning, match="expires of a queue"):
+            queue.get()
     with pytest.raises(ValueError, match="broker_use_ssl"):
         make_app(broker_use_ssl=True).connection().connect()
 

@@ -28,6 +28,7 @@ from ._clients import client_for, outbox
 
 _DAY = 24 * 3600  # the default of cache.maxTTL
 _FOR_EVER = 3650 * _DAY
+_MARK_SECONDS = 3600  # the mark of a chord that has fired cannot be evicted
 _MOST_A_READ = 1000
 _OUTAGE = (*OUTAGE, OperationalError)  # kombu wraps the errors of a broker
 
@@ -70,14 +71,14 @@ class Backend(KeyValueStoreBackend):
     # ---- results ----
 
     def _with_ttl(self, write: Callable[[float], T]) -> T:
-        try:
-            return write(ttl := self._ttl)
-        except errors.TtlTooLong:
-            if ttl <= _DAY:
-                raise
-            log.warning("result_expires exceeds the cluster's cache.maxTTL, so results last a day")
-            self._ttl = _DAY
-            return write(_DAY)
+        while True:
+            try:
+                return write(ttl := self._ttl)
+            except errors.TtlTooLong:
+                if ttl <= 1:
+                    raise
+                self._ttl = _DAY if ttl > _DAY else max(ttl // 2, 1)
+                log.warning("result_expires exceeds cache.maxTTL; trying %d seconds", self._ttl)
 
     def get(self, key: str) -> bytes | None:
         entry = self._db.cache.get(key)
@@ -253,6 +254,7 @@ class Backend(KeyValueStoreBackend):
             outbox.reset(token)
 
         def mark(ttl: float) -> None:
+            ttl = min(ttl, _MARK_SECONDS)
             tx = self._db.tx().call("/cache/setnx", {"key": key, "value": "", "ttl": ttl})
             tx.delete(f"{key}/size", exists=True)  # the entry may expire before a part runs again
             tx._calls.extend(call for push in pushes for call in push._calls)

@@ -15,7 +15,10 @@ SCHEMES = {"insi": "http", "insis": "https"}
 _DEFAULT_PORT = 8443
 
 outbox = contextvars.ContextVar[tuple[Client, list[Tx]] | None]("outbox", default=None)
-"""While a chord fires, a broker with this client adds its pushes to the list, uncommitted."""
+"""While a chord fires, a broker at this client's place adds its pushes to the list, uncommitted."""
+
+places: dict[Client, tuple[frozenset[str], str | None]] = {}
+"""The nodes and the token of each client."""
 
 _connect = functools.cache(connect)  # kombu opens and closes its connections all the time
 
@@ -40,4 +43,6 @@ def client_for(urls: Iterable[str], options: Mapping[str, Any], known: set[str])
         token = token or password
     nodes = ",".join(endpoints) or os.environ.get("INSI_ENDPOINT")
     token = token or os.environ.get("INSI_API_KEY")
-    return _connect(nodes, token, ca=options.get("ca"), timeout=options.get("timeout", 30))
+    client = _connect(nodes, token, ca=options.get("ca"), timeout=options.get("timeout", 30))
+    places[client] = frozenset((nodes or "").split(",")), token
+    return client

@@ -48,6 +48,7 @@ class Leases:
         self._queue, self.session, self._seconds = source._inner, source._inner._session, seconds
         self._held: dict[str, str] = {}  # the id of each job's lease, or "" if that is lost
         self._done: set[str] = set()
+        self._removed: dict[str, float] = {}  # done without a lease, and skipped until this time
         self._has_acks, self._closed = threading.Event(), threading.Event()
         self._changing = threading.Lock()  # a renewal that overtook a nack would undo it
         self._pid, self._keeper = os.getpid(), self.session.runtime.spawn(self._keep())
@@ -114,9 +115,14 @@ class Leases:
         with contextlib.suppress(errors.QueueNotFound):  # done is done, whoever has the lease now
             await self._queue.remove(job for job, id in done.items() if id in lost)
         for job, id in done.items():
-            if id not in lost:  # otherwise a pop of ours may be about to bring it again
-                self._held.pop(job, None)
             self._done.remove(job)
+            if id in lost:  # a pop of ours may be about to bring it again
+                self._removed[job] = now() + self._seconds
+            else:
+                self._held.pop(job, None)
+        for job in [job for job, until in self._removed.items() if until <= now()]:
+            del self._removed[job]
+            self._held.pop(job, None)
 
     async def _send(self, path: str, ids: list[str], **fields: Any) -> set[str]:
         """Returns the ids whose leases were lost."""

@@ -6,11 +6,13 @@ import os
 import re
 import socket
 import time
+import warnings
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, ClassVar, Self
 from urllib.parse import quote
 
+from celery.utils.time import maybe_make_aware
 from kombu.transport import virtual
 from kombu.utils.json import dumps, loads
 from kombu.utils.url import as_url
@@ -23,7 +25,7 @@ from .._session import read_request
 from .._sync import Queue
 from .._threads import run
 from .._values import Json, seconds
-from ._clients import client_for, outbox
+from ._clients import client_for, outbox, places
 from ._sources import Broadcasts, Jobs, Leases, Source
 
 _MOST_A_POP = 100
@@ -31,6 +33,7 @@ _LONGEST_DELAY = 30 * 24 * 3600
 _OPTIONS = {"lease", "eta_horizon", *virtual.Channel.from_transport_options}
 _OPTIONS |= {"max_retries", "retry_errors", "connect_retries_timeout", "errback", "callback"}
 _OPTIONS |= {"interval_start", "interval_step", "interval_max"}  # kombu reads these itself
+_QUEUE_LIMITS = {"expires", "message_ttl", "max_length", "max_length_bytes"}
 _REPLIES = re.compile(r"reply\..+\.pidbox")  # the exchange for answers to `inspect` and `control`
 
 
@@ -63,6 +66,7 @@ class Channel(virtual.Channel):
         super().__init__(connection, **options)
         self._db, self._prefix = connection.db, connection.prefix
         self._leases: dict[str, Leases] = {}
+        self._ignored: dict[str, list[str]] = {}  # the limits that each queue was declared with
 
     def close(self) -> None:
         super().close()
@@ -129,6 +133,13 @@ class Channel(virtual.Channel):
         """The first push or pop creates it, so one that only gets broadcasts never exists."""
         return self._db.queue(self._prefix + name)
 
+    def prepare_queue_arguments(self, arguments: Json, **limits: Any) -> Json:
+        limits.pop("max_priority", None)  # every queue has priorities
+        return arguments | {name: value for name, value in limits.items() if value is not None}
+
+    def _new_queue(self, queue: str, arguments: Json | None = None, **options: Any) -> None:
+        self._ignored[queue] = sorted((arguments or {}).keys() & _QUEUE_LIMITS)
+
     def _has_queue(self, queue: str, **options: Any) -> bool:
         name, is_bound = self._prefix + queue, bool(self.state.queue_index.get(queue))
         return is_bound or any(found.name == name for found in self._db.queues(name))
@@ -150,6 +161,7 @@ class Channel(virtual.Channel):
         for exchange, routing_key, _ in list(self.state.queue_bindings(queue)):
             self.queue_unbind(queue, exchange, routing_key)
         self.state.queue_bindings_delete(queue)
+        self._ignored.pop(queue, None)
         if self.connection.cursors.pop(queue, None) is None:
             self._queue(queue).delete()
 
@@ -164,11 +176,11 @@ class Channel(virtual.Channel):
         if task := message["headers"].get("task"):
             message = {"task": task} | message  # the console shows the beginning of a job
             if eta := message["headers"].get("eta"):  # the worker waits for the rest of the time
-                delay = datetime.fromisoformat(eta).timestamp() - time.time()
+                delay = maybe_make_aware(datetime.fromisoformat(eta)).timestamp() - time.time()
                 how["delay"] = min(max(int(delay - self.connection.eta_horizon), 0), _LONGEST_DELAY)
         elif expiration := message["properties"].get("expiration"):  # Celery expires tasks itself
             message = message | {"expires": time.time() + int(expiration) / 1000}
-        if (chord := outbox.get()) and chord[0] is self._db:
+        if (chord := outbox.get()) and places[chord[0]] == places[self._db]:
             chord[1].append(self._db.tx().push(self._queue(queue), dumps(message), **how))
         else:
             self._queue(queue).push(dumps(message), **how)
@@ -180,6 +192,8 @@ class Channel(virtual.Channel):
 
     def _leases_of(self, queue: str) -> Leases:
         if queue not in self._leases:
+            for name in self._ignored.get(queue, ()):  # a queue of broadcasts needs no limit
+                warnings.warn(f"{name} of a queue has no effect on INSI", stacklevel=1)
             self._leases[queue] = Leases(self._queue(queue), self.connection.lease)
         return self._leases[queue]
 
