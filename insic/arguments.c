@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/config/config.h"
 #include "base/error.h"
 #include "base/limits.h"
 #include "insic/input.h"
@@ -192,6 +193,17 @@ json_t *arguments_flag_texts(const struct arguments *arguments, const char *name
         if (arguments_flag_is(&arguments->flags[i], slice_text(name)))
             CHECK(json_array_append_new(texts, json_string(arguments->flags[i].value)) == 0);
     return texts;
+}
+
+int arguments_flag_duration(const struct arguments *arguments, const char *name, uint64_t least_ms,
+                            uint64_t most_ms, const char *range, uint64_t *out_ms)
+{
+    const char *text = arguments_flag(arguments, name);
+    if (!text || (config_parse_duration(slice_text(text), out_ms) == 0 && *out_ms >= least_ms &&
+                  *out_ms <= most_ms))
+        return 0;
+    print_error("Error", "%s must be a duration %s, not '%s'", name, range, text);
+    return E_USAGE;
 }
 
 static int arguments_read_stdin(struct arguments *arguments, json_t **out)

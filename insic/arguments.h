@@ -8,6 +8,7 @@
 
 #include <jansson.h>
 #include <stdbool.h>
+#include <stdint.h>
 
 struct arguments_flag {
     const char *usage; /* "--wait 5s] ...": points into the usage text */
@@ -58,6 +59,11 @@ const char *arguments_flag(const struct arguments *arguments, const char *name);
 
 /* All values of a flag that may come several times, in a new JSON array. */
 json_t *arguments_flag_texts(const struct arguments *arguments, const char *name);
+
+/* Leaves *out_ms as it is if the flag is not given. Reports a duration outside the bounds, which
+ * `range` puts into words, and returns E_USAGE. */
+int arguments_flag_duration(const struct arguments *arguments, const char *name, uint64_t least_ms,
+                            uint64_t most_ms, const char *range, uint64_t *out_ms);
 
 /* The value of a flag as a JSON integer that is not negative, or as arguments_value makes it. *out
  * is NULL if the flag is not given, and after an error, which they report. */

@@ -9,7 +9,6 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/config/config.h"
 #include "base/error.h"
 #include "base/token.h"
 #include "insic/child.h"
@@ -215,17 +214,6 @@ static int lock_run(struct lock *lock, char *const *words)
     return WIFSIGNALED(child.status) ? -(128 + WTERMSIG(child.status)) : -WEXITSTATUS(child.status);
 }
 
-static int lock_duration(const struct arguments *arguments, const char *flag, uint64_t least_ms,
-                         const char *range, uint64_t *out_ms)
-{
-    const char *text = arguments_flag(arguments, flag);
-    if (!text || (config_parse_duration(slice_text(text), out_ms) == 0 && *out_ms >= least_ms &&
-                  *out_ms <= LOCK_TTL_MAX_MS))
-        return 0;
-    print_error("Error", "%s must be a duration %s, not '%s'", flag, range, text);
-    return E_USAGE;
-}
-
 int command_lock(struct client *client, struct arguments *arguments)
 {
     struct lock lock = {.client = client,
@@ -236,9 +224,10 @@ int command_lock(struct client *client, struct arguments *arguments)
     uint32_t random;
     if (arguments_check_command(arguments, "lock") != 0)
         return E_USAGE;
-    if (lock_duration(arguments, "--ttl", LEASE_TTL_MIN_MS, "from 1s to 24h", &lock.lease.ttl_ms) !=
-            0 ||
-        lock_duration(arguments, "--wait", 0, "up to 24h", &wait_ms) != 0)
+    if (arguments_flag_duration(arguments, "--ttl", LEASE_TTL_MIN_MS, LOCK_TTL_MAX_MS,
+                                "from 1s to 24h", &lock.lease.ttl_ms) != 0 ||
+        arguments_flag_duration(arguments, "--wait", 0, LOCK_TTL_MAX_MS, "up to 24h", &wait_ms) !=
+            0)
         return E_USAGE;
     (void)gethostname(host, sizeof(host) - 1);
     token_random(&random, sizeof(random));

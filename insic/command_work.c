@@ -14,7 +14,6 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/config/config.h"
 #include "base/error.h"
 #include "base/hash.h"
 #include "base/token.h"
@@ -460,28 +459,20 @@ static int work_take_slots(const struct arguments *arguments, unsigned *out)
     return 0;
 }
 
-static int work_take_job_timeout(struct work *work, const struct arguments *arguments)
-{
-    const char *text = work->job_timeout = arguments_flag(arguments, "--job-timeout");
-    if (!text || (config_parse_duration(slice_text(text), &work->job_timeout_ms) == 0 &&
-                  work->job_timeout_ms > 0 && work->job_timeout_ms <= INT64_MAX))
-        return 0;
-    print_error("Error", "--job-timeout must be a duration above 0 such as 30s or 5m, not '%s'",
-                text);
-    return E_USAGE;
-}
-
 int command_work(struct client *client, struct arguments *arguments)
 {
     struct work work = {.client = client,
                         .queue = arguments->list[0],
                         .words = (char *const *)arguments->list + 1,
                         .ends_line = arguments_flag(arguments, "--newline"),
+                        .job_timeout = arguments_flag(arguments, "--job-timeout"),
                         .is_burst = arguments_flag(arguments, "--burst"),
                         .lease = {.client = client, .path = "/queue/extend"}};
     unsigned slots;
     if (arguments_check_command(arguments, "work") != 0 ||
-        work_take_slots(arguments, &slots) != 0 || work_take_job_timeout(&work, arguments) != 0)
+        work_take_slots(arguments, &slots) != 0 ||
+        arguments_flag_duration(arguments, "--job-timeout", 1, INT64_MAX,
+                                "above 0 such as 30s or 5m", &work.job_timeout_ms) != 0)
         return E_USAGE;
     work_name_subject(&work);
     int status = child_find(work.words[0]); /* now, because the first job may come at night */
