@@ -173,6 +173,14 @@ static bool pipeline_check_call(const struct pipeline_call *call, struct request
     return false;
 }
 
+/* A refused call or pipeline counts for the rate limits, as other bad requests do. A limit that is
+ * reached replaces the refusal. */
+static void pipeline_count_refused(struct request *request)
+{
+    if (admission_pass_scope_limiter(request, 1, 0))
+        admission_pass_limiter(request, RATE_VALUES, 1);
+}
+
 static void pipeline_start(struct pipeline_call *call)
 {
     struct request *outer = call->pipeline->request;
@@ -185,17 +193,16 @@ static void pipeline_start(struct pipeline_call *call)
         request_start(inner, NULL);
         return;
     }
-    if (call->route != NULL) { /* bad calls count, as they do alone */
+    if (call->route != NULL) {
         inner->who = outer->who;
-        (void)(admission_pass_scope_limiter(inner, 1, 0) &&
-               admission_pass_limiter(inner, RATE_VALUES, 1));
+        pipeline_count_refused(inner);
     }
     response_send(inner);
 }
 
 /* ---- all calls ---- */
 
-/* Returns the first line whose next call can start. PIPELINE_LINES: there is none. */
+/* Returns the first line that can start its next call, or PIPELINE_LINES if none can. */
 static enum pipeline_line pipeline_seek(struct pipeline *pipeline)
 {
     enum pipeline_line line = PIPELINE_WRITES;
@@ -335,9 +342,8 @@ void call_pipeline(struct request *request)
     static const struct wait_kind kind = {.cancel = pipeline_end};
     const struct json_value *list = pipeline_parse(request);
     if (list == NULL) {
-        if (request->verdict == REQUEST_ANSWERED) /* bad requests count, as for other calls */
-            (void)(admission_pass_scope_limiter(request, 1, 0) &&
-                   admission_pass_limiter(request, RATE_VALUES, 1));
+        if (request->verdict == REQUEST_ANSWERED)
+            pipeline_count_refused(request);
         return;
     }
     struct pipeline *pipeline = pipeline_new(request, list);

@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
-#include <sys/param.h>
 #include <sys/socket.h>
 
 #include "base/check.h"
