@@ -31,9 +31,9 @@ def is_quick(item):
 
 @pytest.hookimpl(tryfirst=True)  # before -m and xdist read the marks
 def pytest_collection_modifyitems(items):
-    last_cases = {item.function: item for item in items}
+    last_cases = {item.function: item for item in items if not item.get_closest_marker("long")}
     for item in items:
-        if item.get_closest_marker("varied") and item is not last_cases[item.function]:
+        if item.get_closest_marker("varied") and item is not last_cases.get(item.function):
             item.add_marker("long")
         if is_quick(item):
             item.add_marker("quick")
@@ -141,6 +141,25 @@ def on_tmpfs(make_cluster, request):
             request.addfinalizer(node.clean_up)
         cluster.start(environment=environment).wait_voters()
         return cluster, disks
+
+    return make
+
+
+@pytest.fixture
+def disk_of(request):
+    """Makes the disk of a cluster's only node."""
+
+    def make(cluster, prepare):
+        try:
+            made = disk.Disk(cluster.settings.values["dataDir"])
+            request.addfinalizer(made.close)
+            prepare(made)
+        except disk.Unavailable as reason:
+            pytest.skip(f"needs mounts of its own (root): {reason}")
+        node = cluster.nodes[0]
+        node.prefix = made.enter
+        request.addfinalizer(node.clean_up)
+        return made
 
     return make
 

@@ -13,7 +13,7 @@ from harness import http2
 from harness.blobs import PIECE, Download, Upload, digest, stored, wait_stored
 from harness.certificates import Authority
 from harness.client import BASE, expect
-from harness.disk import Disk, Unavailable, slow_syncs
+from harness.disk import Unavailable, slow_syncs
 from harness.metrics import Metrics
 from harness.quotas import expect_full, limit, use
 from harness.raw import Closed, Raw, request
@@ -274,16 +274,10 @@ def test_an_upload_beside_small_writes_is_whole(cluster, node):
     assert client.blob("GET", "k").body == content
 
 
-def test_a_blob_that_does_not_fit_the_disk(make_cluster, request):
-    node = make_cluster().nodes[0]
-    try:
-        disk = Disk(node.data)
-        request.addfinalizer(disk.close)
-        disk.tmpfs(192)
-    except Unavailable as reason:
-        pytest.skip(f"needs mounts of its own (root): {reason}")
-    node.prefix = disk.enter
-    request.addfinalizer(node.clean_up)
+def test_a_blob_that_does_not_fit_the_disk(make_cluster, disk_of):
+    cluster = make_cluster()
+    node = cluster.nodes[0]
+    disk_of(cluster, lambda disk: disk.tmpfs(192))
     node.start()
     client = node.root()
     expect(client.blob("PUT", "k", LARGE * 12), 507, "STORAGE_FULL")

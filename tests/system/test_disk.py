@@ -11,32 +11,12 @@ import pytest
 from harness import maps, seeds
 from harness.backups import Backups
 from harness.client import expect
-from harness.disk import Disk, Unavailable
 from harness.wait import until
 from harness.writers import Writers
 
 DISK_MIB = 256
 NEARLY_FULL_MIB = 56  # free: below the first floor, above the second
 ROW = "v" * 500_000
-
-
-@pytest.fixture
-def disk_of(request):
-    """Makes the disk of a cluster's only node."""
-
-    def make(cluster, prepare):
-        try:
-            disk = Disk(cluster.settings.values["dataDir"])
-            request.addfinalizer(disk.close)
-            prepare(disk)
-        except Unavailable as reason:
-            pytest.skip(f"needs mounts of its own (root): {reason}")
-        node = cluster.nodes[0]
-        node.prefix = disk.enter
-        request.addfinalizer(node.clean_up)
-        return disk
-
-    return make
 
 
 # ---- full

@@ -11,7 +11,7 @@ import pytest
 
 from harness import maps, metrics
 from harness.client import BASE, expect
-from harness.disk import Disk, Unavailable
+from harness.disk import Unavailable
 from harness.memory import Memory
 from harness.nemesis import wipe
 from harness.restoring import back_up, restore
@@ -153,17 +153,10 @@ def test_an_idle_map_makes_way_before_the_others_have_to(on_tmpfs):
     check(node, range(6))
 
 
-def test_a_full_disk_costs_neither_writes_nor_a_clean_stop(make_cluster, request):
+def test_a_full_disk_costs_neither_writes_nor_a_clean_stop(make_cluster, disk_of):
     cluster = make_cluster(**SMALL)
     node = cluster.nodes[0]
-    try:
-        disk = Disk(node.data)
-        request.addfinalizer(disk.close)
-        disk.tmpfs(192)
-    except Unavailable as reason:
-        pytest.skip(f"needs mounts of its own (root): {reason}")
-    node.prefix = disk.enter
-    request.addfinalizer(node.clean_up)
+    disk = disk_of(cluster, lambda disk: disk.tmpfs(192))
     node.start()
     write(node, range(24))
     disk.fill(24)  # enough for the log, but not for the map
