@@ -119,7 +119,7 @@ uint64_t tmpfs_cache_bytes(const struct tmpfs_budget *budget,
            TMPFS_FILL_PERCENT;
 }
 
-/* What the settings allow the maps of cacheq and events. */
+/* The space that the maps of cacheq and events may take under these settings. */
 static uint64_t tmpfs_promised_bytes(const struct tmpfs_budget *budget, const struct config *config)
 {
     const struct tmpfs_retention retention = {config->events.retention_bytes,

@@ -28,7 +28,7 @@
 
 /* ---- space ---- */
 
-/* The size of which these bytes leave a quarter to spare. */
+/* Adds enough to these bytes that a quarter of the result is spare. */
 static uint64_t place_with_spare(uint64_t bytes)
 {
     return bytes + bytes / 3;
