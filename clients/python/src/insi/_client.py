@@ -18,7 +18,7 @@ from ._queue import Queue
 from ._runtime import Flag, log, now
 from ._session import ATTEMPT_TIMEOUT, Request, Session, backoff, write_request
 from ._streams import Batch, Event, Gap, Mirror, OnChange, Stream
-from ._tx import event_body
+from ._tx import event_body, follow_up_field
 from ._values import (
     MAX_KEY_BYTES,
     Duration,
@@ -113,9 +113,13 @@ class Client(Values, Closing):
             holders = [Holder(one["owner"], one["fence"], one["ttl"]) for one in lock["holders"]]
             yield LockInfo(lock["key"], holders, lock["waiting"])
 
-    async def publish(self, topic: str, data: Any) -> int:
-        """Publishes bytes, or anything that JSON can hold. Returns the event's index."""
-        reply = await self._session.send(write_request("/events", event_body(topic, data)))
+    async def publish(self, topic: str, data: Any, *, follow_up: bool = False) -> int:
+        """Publishes bytes, or anything that JSON can hold. Returns the event's index.
+
+        `follow_up` applies to the jobs of consumer groups; see `Queue.push`.
+        """
+        body = event_body(topic, data) | await follow_up_field(self._session, follow_up)
+        reply = await self._session.send(write_request("/events", body))
         return int(reply.json["index"])
 
     def subscribe(

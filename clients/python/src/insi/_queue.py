@@ -12,7 +12,7 @@ from ._job import Job
 from ._results import wait_for_result
 from ._runtime import Flag, now
 from ._session import ATTEMPT_TIMEOUT, Reply, Session, read_request, write_request
-from ._tx import NEEDS_NOW, QueueSpec, push_body, push_call
+from ._tx import NEEDS_NOW, QueueSpec, follow_up_field, push_body, push_call
 from ._values import (
     MAX_KEY_BYTES,
     Duration,
@@ -49,12 +49,13 @@ class Queue:
         self._lease: float | None = settings.get("lease")
         self._lease_due = math.inf if self._lease else 0
 
-    async def create(self) -> None:
+    async def create(self, *, follow_up: bool = False) -> None:
         """Creates the queue, or applies its settings, now instead of at its first use.
 
-        A consumer group gets the events that are published from then on.
+        A consumer group gets the events that are published from then on. See `push` for
+        `follow_up`.
         """
-        await self._spec.create(self._session)
+        await self._spec.create(self._session, follow_up=follow_up)
 
     async def push(
         self,
@@ -63,19 +64,24 @@ class Queue:
         delay: Duration | None = None,
         priority: int = 0,
         unique: str | None = None,
+        follow_up: bool = False,
     ) -> str | None:
         """Adds a job, which can be popped after `delay` seconds.
 
         A higher `priority`, from -9 to 9, comes first. If a job with the name `unique` has not
         begun yet, that one stands for this push, with the earlier time and the higher priority.
 
+        `follow_up` is for handlers: the push continues accepted work, so a full cache still
+        takes it. A push in `job.tx` does not need the option.
+
         Returns its id, or None while the cluster has a node before 0.4.0.
         """
         session, (body, needs) = self._session, push_body(value, delay, priority, unique)
         if needs:
             await session.need_level(*needs)
+        body |= await follow_up_field(session, follow_up)
         push = functools.partial(session.write, "/queue/push", key=self.name, **body)
-        return (await self._spec.use(session, push)).get("job")
+        return (await self._spec.use(session, push, follow_up=follow_up)).get("job")
 
     async def result(self, id: str | None, wait: Duration = 0) -> Value | None:
         """What the job's handler has returned, or None if the job is still open after `wait`.

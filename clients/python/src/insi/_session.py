@@ -279,6 +279,9 @@ class Session:
             await self._ask_for_level()
         return self._has_level(4)
 
+    async def can_follow_up(self) -> bool:
+        return await self.can_evict() and self._has_level(5)
+
     async def need_level(self, level: int, what: str) -> None:
         """Waits until the cluster has no node of a lower level, which would ignore `what`."""
         deadline, failures = now() + self.timeout, 0

@@ -24,6 +24,11 @@ from ._values import (
 )
 
 
+async def follow_up_field(session: Session, follow_up: bool) -> Json:
+    """Below level 5, the write counts as that of a producer."""
+    return {"follow_up": True} if follow_up and await session.can_follow_up() else {}
+
+
 @dataclass(slots=True)
 class QueueSpec:
     """The name and settings of a queue, and whether the cluster has got these settings."""
@@ -32,26 +37,27 @@ class QueueSpec:
     settings: Json
     is_applied: bool = False
 
-    async def create(self, session: Session) -> None:
+    async def create(self, session: Session, *, follow_up: bool) -> None:
         if "topics" in self.settings:
             await session.need_level(4, "a queue with topics")
+        fields = self.settings | await follow_up_field(session, follow_up)
         try:
-            await session.write("/queue/new", key=self.name, **self.settings)
+            await session.write("/queue/new", key=self.name, **fields)
         except errors.OutcomeUnknown as error:  # the caller's own write has not happened
             raise errors.Unavailable(f"cannot create queue {self.name!r}: {error}") from error
         self.is_applied = True
 
-    async def prepare(self, session: Session) -> None:
+    async def prepare(self, session: Session, *, follow_up: bool) -> None:
         """Applies the settings before the first use."""
         if self.settings and not self.is_applied:
-            await self.create(session)
+            await self.create(session, follow_up=follow_up)
 
-    async def use(self, session: Session, call: Callable[[], Coro[T]]) -> T:
+    async def use(self, session: Session, call: Callable[[], Coro[T]], *, follow_up: bool = False) -> T:
         """Makes a call that needs the queue, and creates that where necessary."""
-        await self.prepare(session)
+        await self.prepare(session, follow_up=follow_up)
         with contextlib.suppress(errors.QueueNotFound):
             return await call()
-        await self.create(session)
+        await self.create(session, follow_up=follow_up)
         return await call()  # with a new idempotency key, because the old one replays the refusal
 
 
@@ -66,8 +72,17 @@ class Call:
     needs: tuple[int, str] | None = None
     """The level that the call needs, and what an older node would ignore."""
     evict: bool = False
+    follow_up: bool = False
     sequel: "Callable[[], Call | None] | None" = None
     """Called as the commit begins. The call that it returns is added, unless it is refused."""
+
+    async def encode(self, session: Session) -> bytes:
+        """`data`, with the options that the cluster's level allows."""
+        if self.evict and await session.can_evict():
+            return b'{"evict":true,' + self.data[1:]
+        if self.follow_up and await session.can_follow_up():
+            return b'{"follow_up":true,' + self.data[1:]
+        return self.data
 
 
 def _needs_conditions(conditions: Mapping[str, Any]) -> tuple[int, str] | None:
@@ -90,8 +105,8 @@ def make_call(label: str, path: str, body: Json, **traits: Any) -> Call:
     return Call(label, dumps({**body, "call": path}), **traits)
 
 
-def push_call(queue: QueueSpec, body: Json, needs: tuple[int, str] | None) -> Call:
-    traits = {"queue": queue, "needs": needs, "result": lambda pushed: pushed.get("job")}
+def push_call(queue: QueueSpec, body: Json, needs: tuple[int, str] | None, **traits: Any) -> Call:
+    traits |= {"queue": queue, "needs": needs, "result": lambda pushed: pushed.get("job")}
     return make_call(f"push({queue.name!r})", "/queue/push", {"key": queue.name} | body, **traits)
 
 
@@ -130,12 +145,10 @@ async def commit(session: Session, calls: Sequence[Call], first: Call | None = N
 async def _commit(session: Session, calls: list[Call], first: Call | None) -> Commit:
     everything = [first, *calls] if first else calls
     hidden = len(everything) - len(calls)
-    mark = b'{"evict":true,' if any(c.evict for c in calls) and await session.can_evict() else b"{"
-    parts = (mark + call.data[1:] if call.evict else call.data for call in everything)
-    body = b'{"do":[%b]}' % b",".join(parts)
+    body = b'{"do":[%b]}' % b",".join([await call.encode(session) for call in everything])
     for call in calls:
         if call.queue:
-            await call.queue.prepare(session)
+            await call.queue.prepare(session, follow_up=call.follow_up)
     created: set[int] = set()  # the places of the pushes whose queues were missing
     while True:
         try:
@@ -147,7 +160,7 @@ async def _commit(session: Session, calls: list[Call], first: Call | None) -> Co
             call = everything[place]
             if isinstance(error, errors.QueueNotFound) and call.queue and place not in created:
                 created.add(place)
-                await call.queue.create(session)
+                await call.queue.create(session, follow_up=call.follow_up)
                 continue
             if call.takes and isinstance(error, errors.Conflict):
                 error = as_insufficient(error)
@@ -282,10 +295,12 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
         delay: Duration | None = None,
         priority: int = 0,
         unique: str | None = None,
+        follow_up: bool = False,
     ) -> Self:
         """Adds a job, as `Queue.push` does. The queue is created if it is missing."""
         spec = QueueSpec(queue, {}) if isinstance(queue, str) else queue._spec
-        self._calls.append(push_call(spec, *push_body(value, delay, priority, unique)))
+        body, needs = push_body(value, delay, priority, unique)
+        self._calls.append(push_call(spec, body, needs, follow_up=follow_up))
         return self
 
     def _steer(self, name: str, path: str, queue: QueueT | str, **body: Any) -> Self:
@@ -310,9 +325,10 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
     def purge(self, queue: QueueT | str) -> Self:
         return self._steer("purge", "/queue/purge", queue)
 
-    def publish(self, topic: str, data: Any) -> Self:
+    def publish(self, topic: str, data: Any, *, follow_up: bool = False) -> Self:
         """Publishes an event. `data` is bytes, or anything that JSON can hold."""
-        self._calls.append(make_call(f"publish({topic!r})", "/events", event_body(topic, data)))
+        body = event_body(topic, data)
+        self._calls.append(make_call(f"publish({topic!r})", "/events", body, follow_up=follow_up))
         return self
 
     def cache_set(
