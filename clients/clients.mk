@@ -96,6 +96,11 @@ $(PYTHON_VENV)/installed: clients/python/requirements-dev.txt clients/python/pyp
 	    django-$(DJANGO)/tests/cache django-$(DJANGO)/tests/sessions_tests
 	$(Q)touch $@
 
+# Django 6, and some applications, need a later Python than the library does.
+$(CLIENTS)/python3.13/bin/python:
+	$(Q)micromamba create --yes --quiet --prefix $(CLIENTS)/python3.13 --override-channels \
+	    --channel conda-forge python=3.13
+
 deps-clients-python: $(PYTHON_VENV)/installed
 
 programs-clients-python: deps-clients-python
