@@ -8,20 +8,19 @@ import math
 import os
 import random
 import ssl
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeAlias
-from urllib.parse import quote, urlsplit
+from urllib.parse import quote
 
 from . import errors
 from ._pipeline import MAX_ITEM_BYTES, Answer, Lane
-from ._runtime import Coro, Flag, NetworkError, Response, Runtime, now
+from ._runtime import Coro, Flag, NetworkError, Response, Runtime, log, now
+from ._url import BASE_PATH, Endpoints, parse
 from ._values import Duration, Json, present, seconds
 
-Endpoints: TypeAlias = str | Iterable[str] | None
 Authority: TypeAlias = str | os.PathLike[str] | ssl.SSLContext | None
 
-BASE_PATH = "/db/api/v1"
 ATTEMPT_TIMEOUT = 6.0  # a node that is alive answers within limits.requestTimeout, 5 s by default
 MAX_TIMEOUT = 300.0  # the cluster remembers an idempotency key for ten minutes
 MAX_JOBS_A_CALL = 1000
@@ -151,7 +150,11 @@ class Session:
         self.timeout = seconds(timeout)
         if not 0 < self.timeout <= MAX_TIMEOUT:
             raise ValueError(f"timeout must be above 0 and at most {MAX_TIMEOUT:g} seconds")
-        self.endpoints = _parse_endpoints(endpoints)
+        location = parse(endpoints)
+        if location.prefix:
+            log.warning("the URL's prefix is for adapters; connect() does not add it to keys")
+        self.endpoints = list(location.endpoints)
+        token, ca = location.token if token is None else token, ca or location.ca
         self._headers = {
             "Authorization": f"Bearer {_parse_token(token)}",
             "Accept-Encoding": "identity",  # a proxy that compresses would hold back streams
@@ -494,28 +497,8 @@ def _is_verdict(error: errors.Error, answer: Answer) -> bool:
     return answer.status in (404, 409, 412) or "Idempotency-Replayed" in answer.headers
 
 
-def _parse_endpoints(endpoints: Endpoints) -> list[str]:
-    if endpoints is None:
-        endpoints = os.environ.get("INSI_ENDPOINT", "")
-    parsed = []
-    for text in endpoints.split(",") if isinstance(endpoints, str) else endpoints:
-        if not (text := text.strip()):
-            continue
-        url = urlsplit(text)
-        if "@" in text or url.query or url.fragment:
-            raise ValueError("an endpoint must not have a user, a query or a fragment")
-        if url.scheme not in ("http", "https") or not url.hostname or url.port == 0:
-            raise ValueError(f"endpoint {text!r} is not a URL such as http://127.0.0.1:8443")
-        base = url.path.rstrip("/").removesuffix(BASE_PATH)
-        parsed.append(f"{url.scheme}://{url.netloc}{base}{BASE_PATH}")
-    if not parsed:
-        raise ValueError("no endpoint: pass one to connect(), or set INSI_ENDPOINT")
-    return list(dict.fromkeys(parsed))
-
-
 def _parse_token(token: str | None) -> str:
-    token = (os.environ.get("INSI_API_KEY", "") if token is None else token).strip()
-    if not token:
+    if not (token := (token or "").strip()):
         raise ValueError("no token: pass one to connect(), or set INSI_API_KEY")
     if not (token.isascii() and token.isprintable()):  # the HTTP libraries would print it
         raise ValueError("the token has characters that are not printable ASCII")

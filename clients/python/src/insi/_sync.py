@@ -10,10 +10,11 @@ from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeAlias, TypeVa
 from . import _admin, _background, _blobs, _client, _data, _job, _lease, _lock, _queue, _streams
 from ._callbacks import check_callback
 from ._runtime import Coro, T
-from ._session import Authority, Endpoints, Resource, Session, inherited
+from ._session import Authority, Resource, Session, inherited
 from ._streams import Batch, Event, Gap, MirrorView, OnChange, Replica
 from ._threads import NEEDS_ASYNCIO, ThreadRuntime, iterate, run
 from ._tx import Call, Commit, TxBuilder
+from ._url import Endpoints
 from ._values import Duration, Entry, HasValue, JobEvent, Kind, Value
 
 P = ParamSpec("P")
@@ -481,5 +482,7 @@ def connect(
     `endpoints` are the URLs of nodes, as a list or separated by commas. They and `token` default to
     INSI_ENDPOINT and INSI_API_KEY. `ca` is the file of a private CA, or an SSLContext. A call gives
     up after `timeout` seconds.
+
+    URLs may also carry token and CA: `insis://:TOKEN@db1;insis://db2?ca=ca.pem`.
     """
     return Client(_client.Client(Session(ThreadRuntime, endpoints, token, ca, timeout)))

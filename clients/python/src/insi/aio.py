@@ -10,8 +10,9 @@ from ._job import Job, Tx
 from ._lease import Lost, Signal
 from ._lock import Lock
 from ._queue import Queue
-from ._session import Authority, Endpoints, Session
+from ._session import Authority, Session
 from ._streams import Mirror, Stream
+from ._url import Endpoints
 from ._values import Duration
 
 __all__ = [

@@ -1,0 +1,89 @@
+"""Where a cluster is: endpoints such as `http://db1:8443`, and `insi://` URLs.
+
+No error quotes its input, because any part of a malformed URL may be the token.
+"""
+
+import os
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import TypeAlias
+from urllib.parse import parse_qsl, unquote, urlsplit
+
+Endpoints: TypeAlias = str | Iterable[str] | None
+
+BASE_PATH = "/db/api/v1"
+SCHEMES = {"insi": "http", "insis": "https"}
+_DEFAULT_PORT = 8443
+_FORM = "insi[s]://[:token@][host[:port]][?ca=file&prefix=text]"
+_BEFORE_URL = re.compile(r"[;,](?=\s*(?:insis?|https?)://)", re.IGNORECASE)
+
+
+@dataclass(frozen=True, slots=True)
+class Location:
+    """What URLs and the environment say about a cluster."""
+
+    endpoints: tuple[str, ...]
+    """HTTP URLs that end with BASE_PATH. There is at least one."""
+    token: str | None = field(default=None, repr=False)
+    ca: str | None = None
+    prefix: str = ""
+    """An adapter puts it before all its keys, queues and topics."""
+
+
+def parse(urls: Endpoints) -> Location:
+    """Reads a list of URLs, or one text with `;` or `,` between them. Raises ValueError.
+
+    The first token, `ca` and `prefix` count for all nodes. None and `insi://` without a host stand
+    for INSI_ENDPOINT, and the token's default is INSI_API_KEY.
+    """
+    nodes = [_read(text) for text in _split("insi://" if urls is None else urls)]
+    if nodes and not any(endpoint for endpoint, _ in nodes):
+        nodes += map(_read, _split(os.environ.get("INSI_ENDPOINT", "")))
+    if not (endpoints := tuple(dict.fromkeys(endpoint for endpoint, _ in nodes if endpoint))):
+        raise ValueError("no endpoint: pass one to connect(), or set INSI_ENDPOINT")
+    settings = {"token": os.environ.get("INSI_API_KEY", "")}
+    for _, own in reversed(nodes):
+        settings |= own
+    return Location(endpoints, **{name: value for name, value in settings.items() if value})
+
+
+def _split(urls: str | Iterable[str]) -> Iterator[str]:
+    for text in _BEFORE_URL.split(urls) if isinstance(urls, str) else urls:
+        text = text.strip()
+        if text.partition(":")[0].lower() in SCHEMES:  # its token may have a comma
+            yield from (url.strip(" ;,") for url in _BEFORE_URL.split(text))
+        else:
+            yield from filter(None, map(str.strip, text.split(",")))
+
+
+def _read(text: str) -> tuple[str | None, dict[str, str]]:
+    """The endpoint and the settings of one URL."""
+    try:
+        url = urlsplit(text)
+        host, port = url.hostname, url.port
+    except ValueError:
+        raise ValueError(
+            "malformed host or port in a URL; quote the token, and give each node its own URL"
+        ) from None
+    if url.scheme not in SCHEMES:
+        if url.scheme not in SCHEMES.values() or not host or port == 0:
+            raise ValueError("an endpoint is not a URL such as http://127.0.0.1:8443 or insi://db1")
+        if "@" in text or url.query or url.fragment:
+            raise ValueError("an HTTP endpoint must not have a user, a query or a fragment")
+        base = url.path.rstrip("/").removesuffix(BASE_PATH)
+        return f"{url.scheme}://{url.netloc}{base}{BASE_PATH}", {}
+
+    settings = dict(parse_qsl(url.query))
+    if url.username or url.path.strip("/") or settings.keys() - {"ca", "prefix"}:
+        raise ValueError(f"a URL for INSI has the form {_FORM}")
+    if url.password:
+        settings["token"] = unquote(url.password)
+    if not host:
+        if port or url.scheme == "insis":
+            raise ValueError("a URL with TLS or a port needs a host; insi:// uses INSI_ENDPOINT")
+        return None, settings
+    if "," in host or ";" in host:
+        raise ValueError("each node needs its own URL, as in insi://db1;insi://db2")
+    host = unquote(f"[{host}]" if ":" in host else host)
+    return f"{SCHEMES[url.scheme]}://{host}:{port or _DEFAULT_PORT}{BASE_PATH}", settings

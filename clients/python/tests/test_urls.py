@@ -1,0 +1,72 @@
+"""The URLs that `connect` and all adapters take."""
+
+import asyncio
+import os
+import traceback
+
+import pytest
+
+import insi
+from insi._url import BASE_PATH, Location, parse
+
+
+@pytest.mark.parametrize(
+    ("urls", "endpoints", "settings"),
+    [
+        (None, "http://env:1", {}),
+        ("insi://", "http://env:1", {}),
+        ("insi://:t@/?prefix=a%26b:", "http://env:1", {"token": "t", "prefix": "a&b:"}),
+        ("INSI://:a,b%2F+@DB1//", "http://db1:8443", {"token": "a,b/+"}),
+        ("insis://a;insis://[::1]:2?ca=/c.pem", "https://a:8443 https://[::1]:2", {"ca": "/c.pem"}),
+        ("insi://:t@a:1, insi://:u@b:2;", "http://a:1 http://b:2", {"token": "t"}),
+        (["insi://a:1;insi://b:2", "http://a:1"], "http://a:1 http://b:2", {}),
+        (" http://a/x;y/ ,,https://b/db/api/v1,", "http://a/x;y https://b", {}),
+    ],
+)
+def test_what_a_url_means(monkeypatch, urls, endpoints, settings):
+    monkeypatch.setenv("INSI_ENDPOINT", "insi://env:1")
+    monkeypatch.setenv("INSI_API_KEY", "secret")
+    nodes = tuple(endpoint + BASE_PATH for endpoint in endpoints.split())
+    assert parse(urls) == Location(nodes, **{"token": "secret"} | settings)
+    assert "secret" not in repr(parse(urls))
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "secret",
+        "insi://secret@host",
+        "insi://:secret",
+        "insi://:secret/more@host",
+        "insi://:[secret]@[",
+        "insi://:secret@host/0",
+        "insi://:secret@a,b",
+        "insi://host?token=secret",
+        "insis://:secret@",
+        "redis://:secret,more@host",
+        "http://:secret@host",
+    ],
+)
+def test_a_wrong_url_is_refused_without_its_token(url):
+    with pytest.raises(ValueError, match="URL|endpoint") as refusal:
+        parse(url)
+    assert "secret" not in "".join(traceback.format_exception(refusal.value))
+
+
+def test_connect_takes_a_url(monkeypatch, balancer, caplog):
+    async def read():
+        async with insi.aio.connect(url) as db:
+            return (await db.get("k")).value
+
+    balancer.go_down()
+    nodes = f"{balancer.url};{os.environ['INSI_ENDPOINT']}"
+    url = nodes.replace("http://", f"insi://:{os.environ['INSI_API_KEY']}@")
+    monkeypatch.setenv("INSI_API_KEY", "another")
+    with insi.connect(f"{url}?prefix=shop:") as db:
+        db.set("k", "v")
+    assert "prefix" in caplog.text
+    assert asyncio.run(read()) == "v"
+    with insi.connect(url, "wrong") as db, pytest.raises(insi.AuthenticationFailed):
+        db.get("k")
+    with pytest.raises(FileNotFoundError):
+        insi.connect("insis://127.0.0.1?ca=missing.pem")
