@@ -24,11 +24,14 @@ const (
 	defaultTimeout = 30 * time.Second
 	maxTimeout     = 5 * time.Minute // the cluster remembers an idempotency key for ten
 
+	levelNotShown = -1 // a node was asked in vain
+
 	level3 = 3 // it has conditions, and calls that steer jobs
 	level4 = 4 // it has slots, eviction, priorities, unique jobs and consumer groups
+	level5 = 5 // it has follow-up writes
 )
 
-var errNoLevel = errors.New("no node knows the level of the cluster yet")
+var releases = map[int32]string{level3: "0.4.0", level4: "0.5.0", level5: "0.6.0"}
 
 // An Option configures a [Client].
 type Option func(*config)
@@ -85,7 +88,7 @@ func WithLogger(log *slog.Logger) Option { return func(c *config) { c.log = log 
 type Client struct {
 	endpoints     []string      // with the base path
 	moves         atomic.Uint64 // how often the client has moved to the next endpoint
-	level         atomic.Int32  // of the cluster, as a node has last shown it; 0 if none has
+	level         atomic.Int32  // of the cluster, as a node has last shown it; 0 if none was asked
 	hasWarned     atomic.Bool   // of a tiny delay or wait
 	slots         freeSlots
 	lanes         [2]lane  // of reads and of writes
@@ -213,41 +216,60 @@ func (c *Client) Call(ctx context.Context, path string, body, result any) error 
 
 // needLevel waits until the cluster has no node that would ignore what.
 func (c *Client) needLevel(ctx context.Context, level int32, what string) error {
-	if c.level.Load() >= level {
-		return nil
-	}
-	release := map[int32]string{level3: "0.4.0", level4: "0.5.0"}[level]
-	return c.awaitLevel(ctx, level, fmt.Errorf("%w: %s needs release %s on all nodes", ErrUpgradePending, what, release))
-}
-
-// canEvict reports whether the cluster knows the field evict. Only a client that knows no level
-// asks for it. The responses to its writes show when the level rises.
-func (c *Client) canEvict(ctx context.Context) (bool, error) {
-	err := c.awaitLevel(ctx, 1, errNoLevel)
-	return c.level.Load() >= level4, err
-}
-
-// awaitLevel asks the nodes until one shows this level. It gives up with the cause tooLow.
-func (c *Client) awaitLevel(ctx context.Context, level int32, tooLow error) error {
 	deadline := time.Now().Add(c.timeout)
 	for failures := 1; c.level.Load() < level; failures++ {
-		var health struct{ Level int32 }
 		node := c.moves.Load()
-		if err := c.get(ctx, "/healthz", nil, &health); err != nil {
+		if err := c.askLevel(ctx); err != nil || c.level.Load() >= level {
 			return err
-		}
-		if health.Level >= level {
-			c.level.Store(health.Level)
-			break
 		}
 		c.leave(node) // another node may know better
 		pause := backoff(failures, firstPause, longestPause)
 		if time.Until(deadline) <= pause || !c.sleep(ctx, pause) {
+			tooLow := fmt.Errorf("%w: %s needs release %s on all nodes", ErrUpgradePending, what, releases[level])
 			return giveUp(false, c.interrupted(ctx), tooLow)
 		}
 	}
 	return nil
 }
+
+// canEvict reports whether the cluster knows the field evict. Only a client that knows no level
+// asks for it. The responses to its writes show when the level rises.
+func (c *Client) canEvict(ctx context.Context) (bool, error) {
+	if c.level.Load() == 0 {
+		if err := c.askLevel(ctx); err != nil && c.level.Load() == 0 {
+			return false, err
+		}
+	}
+	return c.level.Load() >= level4, nil
+}
+
+// askLevel updates c.level. It also fails if a proxy hides /healthz of a node before 0.5.0.
+func (c *Client) askLevel(ctx context.Context) error {
+	var health struct{ Level int32 }
+	deadline := time.Now().Add(c.timeout)
+	// A proxy that hides the path may look like an outage.
+	_, failure := c.do(ctx, &request{method: http.MethodGet, path: "/healthz", triesOnce: true}, &health)
+	if health.Level > 0 {
+		c.level.Store(health.Level)
+		return nil
+	}
+	if time.Now().After(deadline) {
+		return failure
+	}
+	// Any token may read this, and a request with a key gets the level in a header.
+	limits := &request{method: http.MethodGet, path: "/limits", deadline: deadline,
+		header: http.Header{"Idempotency-Key": {"level"}}}
+	if _, err := c.do(ctx, limits, nil); err != nil && !lacksPath(err) {
+		return err
+	}
+	c.level.CompareAndSwap(0, levelNotShown)
+	if c.level.Load() == levelNotShown && lacksPath(failure) {
+		return failure
+	}
+	return nil
+}
+
+func lacksPath(err error) bool { return isAny(err, ErrBadResponse, ErrNoSuchCall) && !isOutage(err) }
 
 // report logs an error that no caller can receive.
 func (c *Client) report(what string, err error, args ...any) {

@@ -53,6 +53,8 @@ type request struct {
 	isRenewal    bool          // a lease depends on it
 	isLone       bool          // it must not travel in a pipeline
 	isSmall      bool          // it reads one key or job, which is fast
+	triesOnce    bool          // it is not retried
+	deadline     time.Time     // replaces the client's timeout
 	wait         time.Duration // how long the node may hold it back on purpose
 	patience     time.Duration // replaces attemptTimeout
 	final        Code          // a temporary refusal that the caller handles
@@ -91,7 +93,7 @@ func (r *response) read() ([]byte, error) {
 // send tries a request at one node after the other, until it has a result or the time is over.
 // accept must close the body sooner or later. Its error counts as a broken connection.
 func (c *Client) send(ctx context.Context, r *request, accept func(*response) error) error {
-	deadline, patience := time.Now().Add(c.timeout), c.patienceFor(ctx, r)
+	deadline, patience := cmp.Or(r.deadline, time.Now().Add(c.timeout)), c.patienceFor(ctx, r)
 	var last error
 	unknown := false // an attempt may have written
 	tried := map[uint64]bool{}
@@ -163,7 +165,7 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 			reserve = time.Since(began) + c.timeout/20
 		}
 		isHopeless := time.Until(deadline) <= pause+reserve || rounds > 0 && isMisconfigured(err)
-		if isHopeless || unknown && r.effect == writesOnce || !r.upload.rewind() {
+		if isHopeless || r.triesOnce || unknown && r.effect == writesOnce || !r.upload.rewind() {
 			break
 		}
 		c.sleep(ctx, pause)

@@ -59,7 +59,7 @@ const MOST_JOBS = 1000;
 /** The level of 0.5.0, which has slots and `evict`. */
 const LEVEL_4 = 4;
 
-const RELEASES = { 3: "0.4.0", 4: "0.5.0" };
+const RELEASES = { 3: "0.4.0", 4: "0.5.0", 5: "0.6.0" };
 
 /** 32 letters and digits. */
 function randomName(): string {
@@ -102,7 +102,7 @@ export class Transport {
   /** The slots that carry no write now. */
   #slots: Slot[] = [];
   #current = 0;
-  /** The highest level that a node has named, or 0 if one was asked in vain. */
+  /** The level that a node has last named, or 0 if one was asked in vain. */
   #level: number | undefined;
 
   constructor(
@@ -198,7 +198,11 @@ export class Transport {
   }
 
   /** Waits until the cluster has no node of an earlier level, which would ignore `what`. */
-  async needLevel(level: 3 | 4, what: string, { signal }: CallOptions = {}): Promise<void> {
+  async needLevel(
+    level: keyof typeof RELEASES,
+    what: string,
+    { signal }: CallOptions = {},
+  ): Promise<void> {
     if ((this.#level ?? 0) >= level) return;
     await this.retry({ effect: "none", signal }, async (node) => {
       if ((this.#level ?? 0) >= level || (await this.#askLevel(node, signal)) >= level) return;
@@ -214,22 +218,33 @@ export class Transport {
           if (this.#level === undefined) await this.#askLevel(node, signal);
         });
       } catch (error) {
-        // A proxy may hide /healthz.
         if (!(error instanceof BadResponse)) throw error;
-        this.#noteLevel(0);
       }
     }
     return (this.#level ?? 0) >= LEVEL_4;
   }
 
+  /** Throws what /healthz has answered if a proxy hides that path of a node before 0.5.0. */
   async #askLevel(node: string, signal: AbortSignal | undefined): Promise<number> {
-    const request = { method: "GET", path: "/healthz" };
-    const { body } = await this.ask<{ level?: number }>(node, request, { signal });
-    return this.#noteLevel(body.level ?? 0);
-  }
-
-  #noteLevel(level: number): number {
-    return (this.#level = Math.max(this.#level ?? 0, level));
+    const began = now();
+    let failure: InsiError | undefined;
+    try {
+      const health = { method: "GET", path: "/healthz" };
+      const { body } = await this.ask<{ level?: unknown } | null>(node, health, { signal });
+      if (typeof body?.level === "number") return (this.#level = body.level);
+    } catch (error) {
+      // A proxy that hides the path may look like an outage, but it is not slow.
+      if (!(error instanceof InsiError) || now() - began > this.patience / 2) throw error;
+      failure = error;
+    }
+    // Any token may read this, and a request with a key gets the level in a header.
+    const limits = { method: "GET", path: "/limits", headers: { "idempotency-key": "level" } };
+    await this.ask(node, limits, { signal }).catch((error: unknown) => {
+      if (!(error instanceof BadResponse || error instanceof NoSuchCall)) throw error;
+    });
+    this.#level ??= 0;
+    if (failure && this.#level === 0) throw failure;
+    return this.#level;
   }
 
   /** Makes a call whose response is JSON. */
@@ -303,7 +318,7 @@ export class Transport {
       exchange.close();
       throw error;
     } finally {
-      if (exchange.level) this.#noteLevel(exchange.level);
+      if (exchange.level) this.#level = exchange.level;
     }
   }
 

@@ -13,7 +13,7 @@ from harness.client import BASE, expect
 
 from . import reading
 from .driver import NAMES
-from .proxy import has, is_any, reply, with_json, without_header, without_parameter
+from .proxy import has, is_any, reply, reset, with_json, without_header, without_parameter
 
 
 def test_endpoints_and_token_come_from_the_environment(get_driver, name, proxy, token, api):
@@ -192,6 +192,38 @@ def test_a_node_of_0_3_0_never_drops_a_condition(connect, api, proxy):
     for call in calls:
         call.error()
     assert (reading.values(api), api.cache_get("k").data) == ({"k": "1"}, "1")
+
+
+WAYS_TO_HIDE = {
+    "403": reply(Answer(403, b"Forbidden")),
+    "login": reply(Answer(302, b"", {"location": "/login"})),
+    "own text": reply(Answer(200, b"ok")),
+    "own json": reply(Answer(200, b'{"status":"ok"}')),
+    "no backend": reply(Answer(503, b"Service Unavailable")),
+    "reset": reset,
+}
+
+
+@pytest.mark.parametrize("way", WAYS_TO_HIDE)
+def test_a_client_learns_the_level_although_a_proxy_hides_healthz(connect, api, proxy, three, way):
+    proxy.always(has("/healthz"), WAYS_TO_HIDE[way])
+    for options in ({}, {"token": three.settings.root_token()}):
+        connect(**options)("cache.set", key="page", value="1", evict=True)
+        assert proxy.seen(has("/cache/set"))[-1].json["evict"] is True
+    connect()("set", key="k", value="1", exists=False)
+    connect().open("queue", name="jobs")("queue.push", value="x", priority=1)
+    assert connect().open("queue", name="jobs")("queue.pop")["priority"] == 1
+
+
+def test_an_old_node_whose_healthz_is_hidden_gets_no_mark_and_no_condition(db, proxy):
+    proxy.always(has("/healthz"), WAYS_TO_HIDE["403"])
+    proxy.change_answer = answer_of_0_3
+    for key in "ab":
+        db("cache.set", key=key, value="1", evict=True)
+    assert [sent.json.get("evict") for sent in proxy.seen(has("/cache/set"))] == [None, None]
+    assert len(proxy.seen(has("/healthz"))) == 1
+    db.fails("set", "BadResponse", key="k", value="1", exists=False)
+    assert not proxy.seen(has("/set"))
 
 
 def test_a_call_goes_to_the_node_that_has_it(connect, api, proxy):

@@ -27,7 +27,7 @@ MAX_JOBS_A_CALL = 1000
 _SLOWEST_BYTES_PER_SECOND = 256 * 1024
 _CONNECTIONS = 100  # for short calls, and as many for uploads
 _SUCCESS = (200, 206)
-_RELEASES = {3: "0.4.0", 4: "0.5.0"}  # by level
+_RELEASES = {3: "0.4.0", 4: "0.5.0", 5: "0.6.0"}  # by level
 # The server refuses these in a pipeline.
 _ALONE = ("/admin/", "/alias/", "/blob", "/healthz", "/join", "/lock/acquire", "/queue/pop")
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
@@ -82,7 +82,7 @@ class Request:
     @property
     def takes_slot(self) -> bool:
         """The cluster remembers pops and waiting acquisitions only by their key."""
-        return "Idempotency-Key" in self.headers and not self.wait and self.path != "/queue/pop"
+        return self.writes and self.is_idempotent and not self.wait and self.path != "/queue/pop"
 
     @property
     def fits_pipeline(self) -> bool:
@@ -268,10 +268,29 @@ class Session:
                 break
         return total
 
-    async def _ask_for_level(self) -> Reply:
-        reply = await self.send(read_request("/healthz", {}))
-        self._cluster.level = reply.json.get("level", 0)
-        return reply
+    async def _ask_for_level(self) -> None:
+        """Raises BadResponse if a proxy hides /healthz of a node before 0.5.0."""
+        once = self.runtime.flag()  # a proxy that hides the path may look like an outage
+        once.set()
+        deadline, failure = now() + self.timeout, None
+        async with self._calls:
+            try:
+                health = await self.send_until(read_request("/healthz", {}), deadline, stop=once)
+                if isinstance(level := health.json.get("level"), int):
+                    self._cluster.level = level
+                    return
+            except errors.Error as error:
+                if now() >= deadline:
+                    raise
+                failure = error
+            # Any token may read this, and a request with a key gets the level in a header.
+            limits = Request("GET", "/limits", headers={"Idempotency-Key": "level"})
+            with contextlib.suppress(errors.BadResponse, errors.NoSuchCall):
+                await self.send_until(limits, deadline)
+        if not self._cluster.level:
+            self._cluster.level = 0
+            if isinstance(failure, errors.BadResponse | errors.NoSuchCall):
+                raise failure
 
     def _has_level(self, level: int) -> bool:
         return (self._cluster.level or 0) >= level
@@ -279,7 +298,8 @@ class Session:
     async def can_evict(self) -> bool:
         """Asks a node only once. The responses to writes keep the level current."""
         if self._cluster.level is None:
-            await self._ask_for_level()
+            with contextlib.suppress(errors.BadResponse):
+                await self._ask_for_level()
         return self._has_level(4)
 
     async def can_follow_up(self) -> bool:
@@ -289,10 +309,11 @@ class Session:
         """Waits until the cluster has no node of a lower level, which would ignore `what`."""
         deadline, failures = now() + self.timeout, 0
         while not self._has_level(level):
-            reply = await self._ask_for_level()
+            asked = self.endpoint
+            await self._ask_for_level()
             if self._has_level(level):
                 return
-            self.leave(reply.endpoint)  # another node may know better
+            self.leave(asked)  # another node may know better
             failures += 1
             if now() + (pause := backoff(failures)) >= deadline:
                 raise errors.UpgradePending(f"{what} needs release {_RELEASES[level]} on all nodes")
