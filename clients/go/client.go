@@ -90,6 +90,8 @@ type Client struct {
 	moves         atomic.Uint64 // how often the client has moved to the next endpoint
 	level         atomic.Int32  // of the cluster, as a node has last shown it; 0 if none was asked
 	hasWarned     atomic.Bool   // of a tiny delay or wait
+	warnedTopics  sync.Map
+	warnedCount   atomic.Int32 // of warnedTopics
 	slots         freeSlots
 	lanes         [2]lane  // of reads and of writes
 	noPipelines   sync.Map // for an endpoint, when it has refused /pipeline
@@ -274,4 +276,9 @@ func lacksPath(err error) bool { return isAny(err, ErrBadResponse, ErrNoSuchCall
 // report logs an error that no caller can receive.
 func (c *Client) report(what string, err error, args ...any) {
 	cmp.Or(c.log, slog.Default()).Error("insi: "+what, append(args, "error", err)...)
+}
+
+// warn logs something that works, but is probably a mistake.
+func (c *Client) warn(what string, args ...any) {
+	cmp.Or(c.log, slog.Default()).Warn("insi: "+what, args...)
 }

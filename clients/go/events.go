@@ -66,6 +66,7 @@ func eventData(data any) any {
 // An error is the last item: that of ctx, [ErrClosed], a refusal, or [ErrUnavailable] if the first
 // connection failed. Leave the loop or end ctx to free the connection.
 func (c *Client) Subscribe(ctx context.Context, topic, after string) iter.Seq2[Event, error] {
+	c.checkPattern(topic)
 	query := url.Values{"topic": {topic}, "rewind": {"true"}}
 	return follow(ctx, c.newStream("/events/stream", query, after), decodeEvent)
 }

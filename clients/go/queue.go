@@ -50,7 +50,8 @@ func WithResults(ttl time.Duration) QueueOption { return func(q *Queue) { q.resu
 
 // WithJobTimeout limits how long the handler of [Queue.Work] runs. Then the attempt fails, the
 // context of the handler ends, and its Tx never commits. A handler that continues still counts for
-// the concurrency, but Work does not wait for it when it stops. The cluster does not store the option.
+// the concurrency, but Work does not wait for it when it stops. Meanwhile Work fails further attempts
+// of that job without running them. The cluster does not store the option.
 func WithJobTimeout(d time.Duration) QueueOption { return func(q *Queue) { q.timeout = d } }
 
 // WithRetryDelay sets how long a job waits after it has failed in [Queue.Work]. By default, that
@@ -195,14 +196,25 @@ func (q *Queue) Create(ctx context.Context) error {
 	s := q.settings
 	body := fields{"key": q.name}.with("lease", s.lease).
 		with("max_attempts", s.maxAttempts).with("dead", s.dead)
+	var stored listedQueue // only for a warning
 	if s.topics != nil {
+		for _, topic := range *s.topics {
+			q.client.checkPattern(topic)
+		}
 		if err := q.client.needLevel(ctx, level4, "a queue with topics"); err != nil {
+			return err
+		}
+		var err error
+		if stored, err = q.listed(ctx); errors.Is(err, ErrUnavailable) {
 			return err
 		}
 		body["topics"] = *s.topics
 	}
 	err := q.client.post(ctx, "/queue/new", body, nil)
 	q.isCreated.Store(err == nil)
+	if err == nil {
+		q.checkReplacement(stored.info().Topics())
+	}
 	return err
 }
 

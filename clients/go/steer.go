@@ -50,12 +50,14 @@ func (q listedQueue) length() QueueLength {
 	return QueueLength{q.Length, q.Leased, q.Delayed, time.Duration(q.Oldest), q.Paused}
 }
 
+func (q listedQueue) info() QueueInfo {
+	return QueueInfo{q.Key, q.length(), time.Duration(q.Lease), q.MaxAttempts, q.Dead, string(q.Topics)}
+}
+
 // Queues yields the queues whose names begin with prefix. An error is the last item.
 func (c *Client) Queues(ctx context.Context, prefix string) iter.Seq2[QueueInfo, error] {
 	queues := pages[listedQueue](ctx, c, "/queue/list", url.Values{"prefix": {prefix}}, 0)
-	return convert(queues, func(q listedQueue) (QueueInfo, error) {
-		return QueueInfo{q.Key, q.length(), time.Duration(q.Lease), q.MaxAttempts, q.Dead, string(q.Topics)}, nil
-	})
+	return convert(queues, func(q listedQueue) (QueueInfo, error) { return q.info(), nil })
 }
 
 // listed returns the queue as the cluster has it, or the zero value.
@@ -215,10 +217,14 @@ func (q *Queue) moveAll(ctx context.Context, body fields) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return q.client.postInSteps(ctx, "/queue/move", body, func(count int, more bool) bool {
+	moved, err := q.client.postInSteps(ctx, "/queue/move", body, func(count int, more bool) bool {
 		left.Ready -= count
 		return more && left.Ready > 0
 	})
+	if err == nil && left.Delayed+left.Leased > 0 {
+		q.client.warn("only ready jobs have moved", "queue", q.name, "delayed", left.Delayed, "leased", left.Leased)
+	}
+	return moved, err
 }
 
 // steer sends ids in parts. A job that was moved is not named again, because it may be back.

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"log/slog"
 	"maps"
 	"math"
 	"net/http"
@@ -84,7 +83,7 @@ func checkUnit(name string, d time.Duration) error {
 // time.Until or by chance. What may lack its unit only causes one warning.
 func (c *Client) allowTiny(name string, d time.Duration) seconds {
 	if err := checkUnit(name, d); err != nil && d > 0 && !c.hasWarned.Swap(true) {
-		cmp.Or(c.log, slog.Default()).Warn("insi: a duration is rounded up", "error", err)
+		c.warn("a duration is rounded up", "error", err)
 	}
 	return seconds(d)
 }

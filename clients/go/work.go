@@ -36,6 +36,7 @@ func (q *Queue) Work(ctx context.Context, concurrency int, handle func(context.C
 	defer running.Wait()
 	ctx, stop := context.WithCancel(ctx) // handlers also see a stop for an error
 	defer stop()
+	overdue := &overdueJobs{concurrency: concurrency, jobs: map[*Job]bool{}}
 	busy := make(chan struct{}, concurrency) // only this goroutine adds to it
 	for failures := 0; ; {
 		select {
@@ -52,7 +53,7 @@ func (q *Queue) Work(ctx context.Context, concurrency int, handle func(context.C
 			running.Add(1)
 			go func() {
 				defer func() { <-busy; running.Done() }()
-				job.work(ctx, handle)
+				job.work(ctx, overdue, handle)
 			}()
 		}
 		switch {
@@ -77,7 +78,7 @@ func (q *Queue) popForWork(ctx context.Context, count int) ([]*Job, error) {
 }
 
 // work takes a job from its pop to its ack or nack. The worker stops when its context ends.
-func (j *Job) work(worker context.Context, handle func(context.Context, *Job) error) {
+func (j *Job) work(worker context.Context, overdue *overdueJobs, handle func(context.Context, *Job) error) {
 	c, ctx := j.queue.client, context.WithoutCancel(worker)
 	if worker.Err() != nil {
 		j.giveBack()
@@ -101,15 +102,16 @@ func (j *Job) work(worker context.Context, handle func(context.Context, *Job) er
 		}
 	}
 	j.stopping = worker.Done()
-	overdue, err := j.run(handle)
+	var minDelay time.Duration
+	if overdue.has(j.ID) { // another run would probably hang too, and one job would take all places
+		handle = func(context.Context, *Job) error { return errStillRuns }
+		minDelay = backoff(j.Attempt, firstPause, longestPause)
+	}
+	late, err := j.run(handle)
 	j.isSealed.Store(true)
-	if overdue != nil {
-		defer func() { // the handler keeps its place, so that those that hang do not pile up
-			select {
-			case <-overdue:
-			case <-worker.Done():
-			}
-		}()
+	if late != nil {
+		removed := overdue.add(worker, j, late)
+		defer func() { <-removed }() // the handler keeps its place, so that those that hang do not pile up
 	}
 	if reason := j.dropped.Load(); reason != nil && err == nil && !j.isDone.Load() {
 		err = *reason
@@ -124,7 +126,7 @@ func (j *Job) work(worker context.Context, handle func(context.Context, *Job) er
 	}
 	j.report("a job has failed", err)
 	if !j.isDone.Load() {
-		delay := c.allowTiny("delay", j.retryDelay())
+		delay := c.allowTiny("delay", max(j.retryDelay(), minDelay))
 		nack := func() error { return j.nack(ctx, j.fields().with("delay", delay), err) }
 		if err := persist(nack); !errors.Is(err, ErrLeaseLost) {
 			j.report("cannot return a job", err)

@@ -51,6 +51,24 @@ def test_its_own_tests_and_those_of_keyv(node_in_memory):
     run(TOOLS / "vitest", "run", **node_in_memory)
 
 
+@pytest.mark.parametrize("before", ["", "await db.get('k');"])
+def test_the_first_use_of_a_storage_does_not_reach_later_jobs(variables, before):
+    """Node.js 20 tracks promises only from then on, so this needs a new process."""
+    source = """
+        import { AsyncLocalStorage } from "node:async_hooks";
+        import { connect } from "insi";
+        const [db, tenant] = [connect(), new AsyncLocalStorage()];
+        await db.tx().push("q", "ada").push("q", "bob").commit();
+        await db.queue("q").work(async (job) => {
+          BEFORE
+          console.log(tenant.getStore());
+          tenant.enterWith(job.text);
+          if (job.text === "bob") db.close();
+        });
+    """
+    assert script(source.replace("BEFORE", before), **variables) == "undefined\n" * 2
+
+
 def test_a_process_ends_by_itself_after_close(api, variables):
     """Whatever is left running here would keep it alive for minutes."""
     expect(api.blob("PUT", "b", bytes(8_000_000)), 200)

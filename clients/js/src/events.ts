@@ -1,4 +1,5 @@
 import { Stream, type StreamOptions } from "./stream.js";
+import { checkPattern } from "./topics.js";
 import type { Transport } from "./transport.js";
 import { decode } from "./value.js";
 
@@ -36,5 +37,6 @@ function parse(frame: Frame, cursor = ""): TopicEvent | Gap {
 }
 
 export function subscribe(transport: Transport, topic: string, options: StreamOptions) {
+  checkPattern(topic);
   return new Stream(transport, "/events/stream", { topic, rewind: true }, options, parse);
 }

@@ -1,11 +1,12 @@
 import { guard } from "./arguments.js";
 import type { Context } from "./context.js";
-import { LeaseLost, QueueEmpty, QueueNotFound } from "./errors.js";
+import { BadResponse, Forbidden, LeaseLost, QueueEmpty, QueueNotFound } from "./errors.js";
 import { Job, sourceOf, type Consumer, type JobBody } from "./job.js";
 import { waitInLine, type Wait } from "./line.js";
 import { schedule } from "./recipes.js";
 import { waitForResult } from "./result.js";
 import { checkDuration, now } from "./time.js";
+import { checkPattern, checkReplacement } from "./topics.js";
 import { noveltyOfMove, pushFields, type JobOptions, type Tx } from "./transaction.js";
 import type { CallOptions, Reply, Transport } from "./transport.js";
 import { decode, fitsKey, Payload, type Entry, type Value } from "./value.js";
@@ -306,10 +307,21 @@ export class Queue {
   async prepare(options: CallOptions | undefined, { again = false } = {}): Promise<void> {
     if (this.#isPrepared && !again) return;
     const { transport } = this.#context;
-    if (this.#settings.topics) await transport.needLevel(4, "a consumer group", options);
+    const { topics } = this.#settings;
+    let stored: QueueBody | undefined;
+    if (topics) {
+      for (const topic of topics) checkPattern(topic);
+      await transport.needLevel(4, "a consumer group", options);
+      try {
+        stored = await this.#readSettings(options?.signal); // only for a warning
+      } catch (error) {
+        if (!(error instanceof Forbidden || error instanceof BadResponse)) throw error;
+      }
+    }
     const fields = { key: this.name, ...this.#settings };
     await transport.prepare("/queue/new", fields, options);
     this.#isPrepared = true;
+    if (topics) checkReplacement(this.name, stored?.topics ?? [], topics);
   }
 
   /** Creates the queue, and stores its settings. A consumer group gets events from then on. */
@@ -331,11 +343,23 @@ export class Queue {
     ids?: readonly string[],
     options?: CallOptions,
   ): Promise<number> {
+    const { transport } = this.#context;
     const novelty = noveltyOfMove(route.key, route.to);
-    if (novelty) await this.#context.transport.needLevel(4, novelty, options);
+    if (novelty) await transport.needLevel(4, novelty, options);
     const fields = ids === undefined ? { ...route } : { ...route, jobs: checkIds(ids) };
-    const enough = ids ? Infinity : (await this.length(options)).ready;
-    return this.#context.transport.writeInSteps("/queue/move", "moved", fields, options, enough);
+    const jobs = ids ? undefined : await this.length(options);
+    const moved = await transport.writeInSteps(
+      "/queue/move",
+      "moved",
+      fields,
+      options,
+      jobs?.ready,
+    );
+    if (jobs && jobs.delayed + jobs.leased > 0) {
+      const rest = `${jobs.delayed} delayed and ${jobs.leased} leased ones`;
+      console.warn("insi: only ready jobs have moved: %s stay in queue '%s'", rest, this.name);
+    }
+    return moved;
   }
 
   async #setPaused(paused: boolean, options: CallOptions | undefined): Promise<void> {

@@ -4,6 +4,7 @@ import { checkFunction, finished } from "./arguments.js";
 import type { Context } from "./context.js";
 import { Conflict, LockLost, NotANumber } from "./errors.js";
 import { ifMissing, isOutage } from "./failures.js";
+import { isolator } from "./isolation.js";
 import type { Keys } from "./keys.js";
 import { acquire } from "./lock.js";
 import { backoff, checkDuration, now, Scope, sleep } from "./time.js";
@@ -109,6 +110,7 @@ export function every(
   signal: AbortSignal | undefined,
 ): Promise<void> {
   const report = (error: unknown) => context.report(error, `every '${name}'`);
+  const isolate = isolator();
   const lockKey = fitsKey(`${name}/running`) ? `${name}/running` : name;
 
   /** Runs the task, unless the slot was claimed. Throws Conflict if another program interferes. */
@@ -120,7 +122,7 @@ export function every(
       const tx = new Tx(context.transport).holds(lock).check(name, entry);
       // Without the signal: a claim that is cut short may lose its slot for everybody.
       await tx.set(name, String(slot)).commit();
-      await finished(Promise.resolve().then(task)).catch(report);
+      await finished(Promise.resolve(task).then(isolate)).catch(report);
       if (lock.lost.aborted) report(lock.lost.reason);
     } finally {
       await lock.release().catch(report);

@@ -1,7 +1,8 @@
 import { checkFunction, finished } from "./arguments.js";
 import type { Context } from "./context.js";
-import { LeaseLost, QueueNotFound } from "./errors.js";
+import { InsiError, LeaseLost, QueueNotFound } from "./errors.js";
 import { isOutage, isTransient } from "./failures.js";
+import { isolator } from "./isolation.js";
 import { sourceOf, type Consumer, type Job } from "./job.js";
 import { HOLD, type Wait } from "./line.js";
 import { backoff, checkDuration, LONGEST_TIMER, now, onAbort, sleep } from "./time.js";
@@ -34,6 +35,10 @@ type Take = (
 /** The server's limit for `count`. */
 const LARGEST_POP = 1000;
 
+/** The seconds for a handler that heeds `job.lost`, before the worker counts as stalled. */
+const STALL_GRACE = 1;
+const STALL_REMINDER = 60;
+
 const EXPIRED = Symbol();
 
 /** A job that the worker has begun. */
@@ -52,9 +57,11 @@ export function work(
 ): Promise<void> {
   const { concurrency = 1, jobTimeout: timeout = Infinity, onError } = options;
   const retryDelay = options.retryDelay ?? ((job: Job) => backoff(job.attempt, 1, 300));
+  const isolate = isolator();
   const recent = new Map<string, Run>(); // by the job's id and attempt
   /** Handlers that continue after their timeout. Each keeps its place, but no stop waits for it. */
-  const overdue = new Set<Promise<unknown>>();
+  const overdue = new Set<Job>();
+  let alarm: ReturnType<typeof setTimeout> | undefined;
   let wake: (() => void) | undefined;
   const nameOf = (job: Job, attempt: number) => `${job.id ?? job.attemptId} ${attempt}`;
 
@@ -63,10 +70,15 @@ export function work(
     context.report(error, source, onError && (() => onError(error, job)));
   }
 
+  function reportStall(): void {
+    report(new InsiError("all handlers are overdue: they still run after their timeout"));
+    alarm = setTimeout(reportStall, STALL_REMINDER * 1000);
+  }
+
   /** Resolves to what the handler returns, or rejects once its time is over. */
   async function runHandler(job: Job): Promise<unknown> {
     const end = now() + timeout;
-    const running = finished(handler(job));
+    const running = finished(isolate(() => handler(job)));
     if (timeout > LONGEST_TIMER) return running;
     let timer: ReturnType<typeof setTimeout> | undefined;
     const expiry = new Promise((resolve) => {
@@ -77,10 +89,10 @@ export function work(
     if (result !== EXPIRED && (now() < end || job.isSettled)) return result;
     const error = new LeaseLost(`the job has exceeded its timeout of ${timeout} s`);
     const free = () => {
-      overdue.delete(running);
+      overdue.delete(job);
       wake?.();
     };
-    overdue.add(running);
+    overdue.add(job);
     running.then(free, free);
     job.expire(error);
     throw error;
@@ -121,7 +133,10 @@ export function work(
   }
 
   async function handle(job: Job, hasWorked: boolean, stop: AbortSignal): Run["undone"] {
+    // Another run would probably hang too, and one job would use up all of the concurrency.
+    const hangs = !hasWorked && !!job.id && [...overdue].some(({ id }) => id === job.id);
     try {
+      if (hangs) throw new InsiError("an earlier attempt still runs after its timeout");
       if (!hasWorked) job.result = (await runHandler(job)) ?? job.result;
       if (job.returning) await job.returning;
       hasWorked = true;
@@ -133,7 +148,8 @@ export function work(
       if (isLate) return job.heedsLoss ? undefined : job.tx;
       await job.returning?.catch(() => undefined); // A nack must not overtake it.
       if (job.isSettled) return undefined;
-      const failure = { delay: retryDelay(job), error: error ?? String(error) };
+      const delay = hangs ? Math.max(retryDelay(job), backoff(job.attempt)) : retryDelay(job);
+      const failure = { delay, error: error ?? String(error) };
       await job.failAttempt(failure).catch(unlessGone);
     }
     return undefined;
@@ -168,7 +184,9 @@ export function work(
       for (let failures = 0; !isStopped();) {
         const free = Math.min(concurrency - runs.size - overdue.size, LARGEST_POP);
         if (free <= 0) {
+          if (overdue.size >= concurrency) alarm = setTimeout(reportStall, STALL_GRACE * 1000);
           await new Promise<void>((resolve) => (wake = resolve));
+          clearTimeout(alarm);
           continue;
         }
         try {

@@ -1,4 +1,5 @@
 // What only this language has of results, time limits and schedules.
+import { AsyncLocalStorage } from "node:async_hooks";
 import { setTimeout } from "node:timers/promises";
 
 import { connect, LeaseLost, type Job } from "insi";
@@ -141,4 +142,17 @@ test("a push with options creates a queue that is new, or was deleted", async ()
   await db.queue("optional").delete();
   await queue.push("third", { delay: 600 });
   expect(await queue.length()).toMatchObject({ ready: 0, delayed: 1 });
+});
+
+test("each job begins with the async context of the caller", async () => {
+  const queue = client().queue("contexts");
+  await Promise.all(["a", "b", "c", "d"].map((value) => queue.push(value)));
+  const [tenant, stop] = [new AsyncLocalStorage<string>(), new AbortController()];
+  const seen: unknown[] = [];
+  const handler = (job: Job) => {
+    if (seen.push(tenant.getStore()) === 4) stop.abort();
+    tenant.enterWith(job.text);
+  };
+  await tenant.run("caller", () => queue.work(handler, { concurrency: 2, signal: stop.signal }));
+  expect(seen).toEqual(Array(4).fill("caller"));
 });

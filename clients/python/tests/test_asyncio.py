@@ -1,6 +1,7 @@
 """The interface for asyncio: cancellation, event loops and memory."""
 
 import asyncio
+import contextvars
 import os
 import signal
 import time
@@ -265,3 +266,12 @@ async def test_calls_that_wait_for_a_pipeline_write_nothing_after_a_close(db):
     outcomes = await asyncio.gather(*writes, return_exceptions=True)
     assert {type(outcome) for outcome in outcomes[2:]} == {insi.Closed}
     assert await db.get_many(f"k{n}" for n in range(2, 10)) == [None] * 8
+
+
+@with_client
+async def test_each_job_begins_with_the_context_of_the_caller(db):
+    tenant, seen = contextvars.ContextVar("tenant"), asyncio.Queue()
+    tenant.set("caller")
+    await db.tx().push("q", "a").push("q", "b").commit()
+    async with db.queue("q").worker(lambda job: seen.put(tenant.set(job.text).old_value)):
+        assert [await seen.get(), await seen.get()] == ["caller", "caller"]

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import contextvars
 import os
 import signal
 import threading
@@ -217,12 +218,14 @@ def test_a_handler_that_has_timed_out_can_do_nothing_more(db, way):
     assert (db.get("k"), jobs.result(job_id)) == (None, None)
 
 
-def test_a_hung_handler_holds_up_neither_its_next_attempt_nor_the_end(db):
+def test_a_hung_handler_holds_up_neither_other_jobs_nor_the_end(db):
     freed, jobs = threading.Event(), db.queue("q", results=600)
-    job_id = jobs.push("x")
+    job_id = jobs.push("hangs")
     options = {"concurrency": 2, "timeout": 0.5, "retry_delay": 0}
-    with jobs.worker(lambda job: freed.wait() if job.attempt == 1 else "done", **options):
-        assert jobs.result(job_id, wait=30) == "done"
+    with jobs.worker(lambda job: freed.wait() if job.text == "hangs" else "done", **options):
+        until(lambda: jobs.item(job_id).attempts > 2)
+        assert jobs.result(jobs.push("x"), wait=30) == "done"
+    jobs.purge()
     job_id = jobs.push("x")
     with jobs.worker(lambda job: freed.wait(), timeout=0.01):
         until(lambda: jobs.item(job_id).error)
@@ -285,3 +288,17 @@ def test_mistakes_with_results_events_and_timeouts_are_named(db):
         print(job.event)
     with pytest.raises(ValueError, match="option results"):
         job.set_result("x")
+
+
+@pytest.mark.parametrize("kind", ["worker", "every"])
+def test_each_run_begins_with_the_context_of_the_caller(db, kind):
+    tenant, seen, jobs = contextvars.ContextVar("tenant"), [], db.queue("q")
+
+    def handle(job=None):
+        seen.append(tenant.set("handler").old_value)
+
+    tenant.set("caller")
+    db.tx().push(jobs, "a").push(jobs, "b").commit()
+    with jobs.worker(handle) if kind == "worker" else db.every("tick", 0.01, handle):
+        until(lambda: len(seen) >= 2)
+    assert set(seen) == {"caller"}

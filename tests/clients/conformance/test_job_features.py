@@ -160,6 +160,31 @@ def test_a_job_that_times_out_is_done_by_another_worker(everyone, api):
     assert reading.counter(api, "effects") == 0
 
 
+def test_a_job_that_hangs_takes_only_one_handler(db, api):
+    jobs = queue_of(db, max_attempts=4, dead="dead")
+    jobs("queue.push", value="hangs")
+    work = jobs.start("queue.work", concurrency=2, timeout=0.2, retry_delay=0)
+    work.next()
+    until(lambda: reading.items(api, "dead") == (1, 0, 0), "the job is dead", PATIENCE, 0.02)
+    dead = db.open("queue", name="dead")
+    (letter,) = dead("queue.items")
+    assert letter["attempts"] == 4 and "still runs" in letter["error"]
+
+    assert dead("queue.retry") == 1  # its attempts start again
+    jobs("queue.push", value="good")
+    assert work.next().value == "good"
+
+
+def test_a_worker_reports_that_all_handlers_are_overdue_and_recovers(db, driver):
+    jobs = queue_of(db)
+    jobs("queue.push", value="x")
+    work = jobs.start("queue.work", concurrency=1, timeout=0.2, retry_delay=0)
+    late = work.next()
+    until(lambda: "all handlers are overdue" in driver.log(), "it is logged", PATIENCE, 0.02)
+    late.answer()
+    assert work.next().attempt == 2
+
+
 def test_a_handler_sees_that_its_worker_is_stopping(db, api):
     jobs = queue_of(db)
     jobs("queue.push", value="x")

@@ -12,6 +12,7 @@ from typing import Any, Generic
 import aiohttp
 from yarl import URL
 
+from ._callbacks import EXITS
 from ._runtime import CONNECT_TIMEOUT, Coro, NetworkError, T
 
 _FAILURES = (aiohttp.ClientError, OSError)
@@ -211,6 +212,18 @@ class AsyncioRuntime:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return _Task(task)
+
+    async def isolate(self, coroutine: Coro[None]) -> None:
+        async def catch_exit() -> BaseException | None:
+            try:
+                await coroutine
+            except EXITS as error:  # it would end the event loop instead of reaching the caller
+                return error
+            return None
+
+        with contextlib.closing(coroutine):  # the task may be cancelled before it begins
+            if error := await asyncio.create_task(catch_exit(), name="insi"):
+                raise error
 
     async def resolve(self, awaitable: Awaitable[T]) -> T:
         return await awaitable

@@ -18,6 +18,7 @@ from ._queue import Queue
 from ._runtime import Flag, log, now
 from ._session import ATTEMPT_TIMEOUT, Request, Session, backoff, write_request
 from ._streams import Batch, Event, Gap, Mirror, OnChange, Stream
+from ._topics import check_pattern
 from ._tx import event_body, follow_up_field
 from ._values import (
     MAX_KEY_BYTES,
@@ -126,6 +127,7 @@ class Client(Values, Closing):
         self, topic: str, *, after: str | int | None = None
     ) -> OpeningStream[Stream[Event | Gap], Event | Gap]:
         """The events of a topic, or of all that match `prefix*`: from now on, or after a cursor."""
+        check_pattern(topic)
         return OpeningStream(lambda: _streams.subscribe(self._session, topic, after))
 
     def watch(
@@ -201,7 +203,7 @@ class Client(Values, Closing):
             while not await stop.wait(pause):
                 start = time.time_ns() // 1_000_000 // step * step
                 try:
-                    await self._run_if_due(name, start, task)
+                    await self._session.runtime.isolate(self._run_if_due(name, start, task))
                     failures, longest = 0, math.inf
                 except errors.Conflict:  # the other program may die before it claims this interval
                     failures, longest = 0, 1

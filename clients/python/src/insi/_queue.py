@@ -10,7 +10,7 @@ from ._background import Background
 from ._callbacks import check_callback
 from ._job import Job
 from ._results import wait_for_result
-from ._runtime import Flag, now
+from ._runtime import Flag, log, now
 from ._session import ATTEMPT_TIMEOUT, Reply, Session, read_request, write_request
 from ._tx import NEEDS_NOW, QueueSpec, follow_up_field, push_body, push_call
 from ._values import (
@@ -182,9 +182,14 @@ class Queue:
         if body.get("to") == self.name:
             await self._session.need_level(*NEEDS_NOW)
         write = functools.partial(self._session.write_in_steps, "/queue/move", "moved")
-        if ids is None:
-            return await write(body, enough=(await self.length()).ready)
-        return await write(body | {"jobs": as_list(ids)})
+        if ids is not None:
+            return await write(body | {"jobs": as_list(ids)})
+        jobs = await self.length()
+        moved = await write(body, enough=jobs.ready)
+        if jobs.delayed or jobs.leased:
+            message = "only ready jobs have moved: %d delayed and %d leased ones stay in queue %r"
+            log.warning(message, jobs.delayed, jobs.leased, self.name)
+        return moved
 
     async def remove(self, ids: Iterable[str]) -> int:
         """Deletes these jobs in whichever state, and counts those that the queue had."""
@@ -230,6 +235,9 @@ class Queue:
 
         After `timeout` seconds the attempt fails, `job.lost` is set, and `job.tx` never commits.
         The handler counts for `concurrency` until it returns, but nobody waits for it at the end.
+        Until then, this worker fails further attempts of that job without running them.
+
+        Each job runs in its own copy of the caller's `contextvars`.
         """
         worker = self.worker(
             handler, concurrency=concurrency, retry_delay=retry_delay, timeout=timeout

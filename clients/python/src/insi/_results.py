@@ -6,6 +6,7 @@ from . import errors
 from ._runtime import Mailbox, now
 from ._session import Session
 from ._streams import Batch, Stream, watcher
+from ._tx import read_settings
 from ._values import Json, Value, read_entry
 
 _LOOK_EVERY = 1.0  # seconds; no stream reports that a job has become a dead letter
@@ -49,8 +50,7 @@ async def _look(session: Session, queue: str, job: str) -> Value | None:
             return None
         with contextlib.suppress(errors.NotFound, errors.KeyTooLong):
             return read_entry(key, await session.read("/cache/get", key=key), "cache").value
-        listed = (await session.read("/queue/list", prefix=queue, limit="1"))["data"]
-        dead = listed and listed[0]["key"] == queue and listed[0].get("dead")
+        dead = (await read_settings(session, queue)).get("dead")
         if dead and (letter := await _find(session, dead, job)):
             failure = errors.JobFailed(f"job {job} is in {dead!r}: {letter.get('error', 'failed')}")
             failure.error = letter.get("error")

@@ -101,6 +101,9 @@ class Runtime(Protocol):
 
     def spawn(self, coroutine: Coro[None]) -> Task: ...
 
+    async def isolate(self, coroutine: Coro[None]) -> None:
+        """Runs a coroutine in a copy of the context, so that the variables it sets end with it."""
+
     async def resolve(self, awaitable: Awaitable[T]) -> T:
         """Awaits what the user's code has returned, or raises TypeError if nothing can run it."""
 

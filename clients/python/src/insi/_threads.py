@@ -263,6 +263,9 @@ class ThreadRuntime:
     def spawn(self, coroutine: Coro[None]) -> _Task:
         return _Task(coroutine)
 
+    async def isolate(self, coroutine: Coro[None]) -> None:
+        contextvars.copy_context().run(run, coroutine)
+
     async def resolve(self, awaitable: Awaitable[T]) -> T:
         if isinstance(awaitable, Coroutine):
             awaitable.close()

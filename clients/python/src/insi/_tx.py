@@ -9,6 +9,7 @@ from . import errors
 from ._background import OUTAGE
 from ._runtime import Coro, T, log
 from ._session import Session, dumps, write_request
+from ._topics import check_pattern, check_replacement
 from ._values import (
     Duration,
     Entry,
@@ -29,6 +30,12 @@ async def follow_up_field(session: Session, follow_up: bool) -> Json:
     return {"follow_up": True} if follow_up and await session.can_follow_up() else {}
 
 
+async def read_settings(session: Session, queue: str) -> Json:
+    """The queue as the cluster lists it; empty if it does not exist."""
+    found = (await session.read("/queue/list", prefix=queue, limit="1"))["data"]
+    return found[0] if found and found[0]["key"] == queue else {}
+
+
 @dataclass(slots=True)
 class QueueSpec:
     """The name and settings of a queue, and whether the cluster has got these settings."""
@@ -38,21 +45,29 @@ class QueueSpec:
     is_applied: bool = False
 
     async def create(self, session: Session, *, follow_up: bool) -> None:
+        topics, stored = self.settings.get("topics", []), {}
+        for topic in topics:
+            check_pattern(topic)
         if "topics" in self.settings:
             await session.need_level(4, "a queue with topics")
+            with contextlib.suppress(errors.Forbidden, errors.BadResponse):  # only for a warning
+                stored = await read_settings(session, self.name)
         fields = self.settings | await follow_up_field(session, follow_up)
         try:
             await session.write("/queue/new", key=self.name, **fields)
         except errors.OutcomeUnknown as error:  # the caller's own write has not happened
             raise errors.Unavailable(f"cannot create queue {self.name!r}: {error}") from error
         self.is_applied = True
+        check_replacement(self.name, stored.get("topics", []), topics)
 
     async def prepare(self, session: Session, *, follow_up: bool) -> None:
         """Applies the settings before the first use."""
         if self.settings and not self.is_applied:
             await self.create(session, follow_up=follow_up)
 
-    async def use(self, session: Session, call: Callable[[], Coro[T]], *, follow_up: bool = False) -> T:
+    async def use(
+        self, session: Session, call: Callable[[], Coro[T]], *, follow_up: bool = False
+    ) -> T:
         """Makes a call that needs the queue, and creates that where necessary."""
         await self.prepare(session, follow_up=follow_up)
         with contextlib.suppress(errors.QueueNotFound):

@@ -20,6 +20,9 @@ if TYPE_CHECKING:
 _WORKER_WAIT = 5.0  # short, because a frozen node is noticed only after the wait
 _LAST_POP_GRACE = 0.5  # a job that is on its way when the pop is broken off waits out its lease
 _TAKEOVER_TIME = 10.0  # the pop that has got the job again has answered by then
+_STALL_GRACE = 1.0  # for a handler that heeds `job.lost`, before the worker counts as stalled
+_STALL_REMINDER = 60.0
+_STALLED = "all handlers are overdue: they still run after their timeout"
 
 Handler: TypeAlias = Callable[[Job], Awaitable[object]]
 RetryDelay: TypeAlias = Callable[[Job], Duration] | Duration | None
@@ -49,6 +52,7 @@ class Worker:
         self._running: dict[Job, Flag] = {}  # the flag is set at the end of the attempt
         # The jobs whose handlers are running. Whoever removes a job here ends its attempt.
         self._timed: dict[Job, Flag] = {}
+        self._overdue: set[Job] = set()  # their handlers continue after the timeout
         # Runs whose ack came too late, by job: until when they count, their calls and result.
         self._refused: dict[str | None, tuple[float, list[Call], object]] = {}
 
@@ -56,7 +60,7 @@ class Worker:
         runtime = self._session.runtime
         runners = [runtime.spawn(self._run_jobs()) for _ in range(concurrency)]
         finished = runtime.flag()
-        keeper = runtime.spawn(self._watch_jobs(finished))
+        keeper = runtime.spawn(self._watch_jobs(finished, concurrency))
         popped = runtime.flag()
         breaker = runtime.spawn(self._break_off_last_pop(popped))
         try:
@@ -120,21 +124,33 @@ class Worker:
         items, sent = await queue._pop_items(self._pops, lease, count, _WORKER_WAIT, self._stop)
         return [Job(self._session, queue, item, lease, sent) for item in items]
 
-    async def _watch_jobs(self, finished: Flag) -> None:
+    async def _watch_jobs(self, finished: Flag, concurrency: int) -> None:
         """Most jobs end long before their first renewal, and never need a task for it."""
-        due = now() + self._timeout
+        due, alarm = now() + self._timeout, None
         try:
             while not await finished.wait(min((self._queue._lease or 1) / 6, 1, due - now())):
                 due = now() + self._timeout  # no job that begins from now on is due earlier
                 for job in self._timed.copy():
                     if now() < job._deadline:
                         due = min(due, job._deadline)
-                    elif ended := self._timed.pop(job, None):
-                        self._session.runtime.spawn(self._time_out(job, ended))
+                    else:
+                        self._expire(job)
                 for job in self._running.copy():
                     job._lease.keep()
+                if len(self._overdue) < concurrency:
+                    alarm = None
+                elif now() >= (alarm := alarm or now() + _STALL_GRACE):
+                    alarm = now() + _STALL_REMINDER
+                    log.error("cannot pop from queue %r: %s", self._queue.name, _STALLED)
         finally:  # also if no thread can be started
             self._stop.set()
+
+    def _expire(self, job: Job) -> None:
+        self._overdue.add(job)  # first, because the handler's thread removes it after the pop
+        if ended := self._timed.pop(job, None):
+            self._session.runtime.spawn(self._time_out(job, ended))
+        else:
+            self._overdue.discard(job)
 
     async def _time_out(self, job: Job, ended: Flag) -> None:
         error = f"the handler has exceeded its timeout of {self._timeout:g} s"
@@ -149,7 +165,7 @@ class Worker:
             self._idle.put(None)
             while job := await self._jobs.get():
                 try:
-                    await self._run(job)
+                    await self._session.runtime.isolate(self._run(job))
                 except errors.Error as error:
                     log.warning("cannot settle %s: %r", job._label, error)
                 finally:
@@ -185,6 +201,12 @@ class Worker:
 
     async def _handle(self, job: Job) -> None:
         """The job is settled afterwards if the handler has taken too long."""
+        if job.id and any(other.id == job.id for other in self._overdue.copy()):
+            # Another run would probably hang too, and one job would use up all runners.
+            error = "an earlier attempt still runs after its timeout"
+            log.error("attempt %d of %s: %s", job.attempt, job._label, error)
+            await self._nack(job, error, min_delay=round(backoff(job.attempt), 3))
+            return
         ended = self._running[job]
         job._deadline, self._timed[job] = now() + self._timeout, ended
         try:
@@ -193,6 +215,7 @@ class Worker:
                 job._result = result
         finally:
             if not self._timed.pop(job, None):
+                self._overdue.discard(job)
                 await ended.wait()
             elif now() >= job._deadline:  # the handler has blocked the watcher, too
                 await self._time_out(job, ended)
@@ -222,10 +245,10 @@ class Worker:
                 self._refused.pop(job_id, None)
         self._refused[job.id] = now() + _TAKEOVER_TIME, job._calls.copy(), job._result
 
-    async def _nack(self, job: Job, cause: str | BaseException) -> None:
+    async def _nack(self, job: Job, cause: str | BaseException, min_delay: float = 0) -> None:
         try:
             if not job._is_settled:
-                await job._nack(self._delay_after(job), cause)
+                await job._nack(max(self._delay_after(job), min_delay), cause)
         except errors.Error as error:
             log.warning("cannot return %s: %r", job._label, error)
 

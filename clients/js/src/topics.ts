@@ -1,0 +1,25 @@
+// Warns of topics that would lose events in silence.
+
+/** The wildcards of NATS, RabbitMQ, MQTT and Redis, and a list in one string. */
+const FOREIGN_PATTERN = /\*.|[,?]|(^|[./:])[>#+]($|[./:])/;
+
+const MOST_WARNINGS = 100;
+const warned = new Set<string>();
+
+export function checkPattern(topic: string): void {
+  if (!FOREIGN_PATTERN.test(topic) || warned.has(topic) || warned.size >= MOST_WARNINGS) return;
+  warned.add(topic);
+  console.warn("insi: topic '%s' is taken literally: the only wildcard is a * at the end", topic);
+}
+
+export function checkReplacement(queue: string, old: readonly string[], given: readonly string[]) {
+  const isKept = (topic: string) =>
+    given.some((one) => (one.endsWith("*") ? topic.startsWith(one.slice(0, -1)) : one === topic));
+  const lost = old.filter((topic) => !isKept(topic)).join(", ");
+  if (!lost) return;
+  console.warn(
+    "insi: queue '%s' loses the topics %s, which this program does not name",
+    queue,
+    lost,
+  );
+}
