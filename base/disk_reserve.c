@@ -6,7 +6,6 @@
 #include <fcntl.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/vfs.h>
 #include <unistd.h>
 
 #include "base/path.h"
@@ -33,13 +32,10 @@ static void disk_reserve_drop_holes(int fd)
         (void)!ftruncate(fd, 0);
 }
 
-/* Uses fstatfs, because fstatvfs is not safe in a signal handler. */
 uint64_t disk_reserve_free_bytes(int fd)
 {
-    struct statfs space;
-    if (fstatfs(fd, &space) != 0)
-        return UINT64_MAX;
-    return (uint64_t)space.f_bavail * (uint64_t)space.f_bsize;
+    uint64_t free_bytes;
+    return path_space_of_fd(fd, &free_bytes) == 0 ? free_bytes : UINT64_MAX;
 }
 
 bool disk_reserve_disk_is_full(int fd)

@@ -10,7 +10,7 @@
 #include <string.h>
 #include <sys/ioctl.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #include "base/error.h"
@@ -151,15 +151,30 @@ int path_sync_folder(const char *path)
     return result;
 }
 
+static uint64_t path_bytes_of(const struct statfs *info, uint64_t blocks)
+{
+    return info->f_blocks == 0 ? PATH_UNLIMITED : blocks * (uint64_t)info->f_frsize;
+}
+
 int path_space(const char *path, uint64_t *free_bytes, uint64_t *total_bytes)
 {
-    struct statvfs info;
-    if (statvfs(path, &info) != 0)
+    struct statfs info;
+    if (statfs(path, &info) != 0)
         return E_IO;
     if (free_bytes)
-        *free_bytes = (uint64_t)info.f_bavail * info.f_frsize;
+        *free_bytes = path_bytes_of(&info, info.f_bavail);
     if (total_bytes)
-        *total_bytes = (uint64_t)info.f_blocks * info.f_frsize;
+        *total_bytes = path_bytes_of(&info, info.f_blocks);
+    return 0;
+}
+
+/* Uses fstatfs, because fstatvfs is not safe in a signal handler. */
+int path_space_of_fd(int fd, uint64_t *free_bytes)
+{
+    struct statfs info;
+    if (fstatfs(fd, &info) != 0)
+        return E_IO;
+    *free_bytes = path_bytes_of(&info, info.f_bavail);
     return 0;
 }
 

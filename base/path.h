@@ -77,8 +77,12 @@ void path_write_in_place(const char *folder);
 int path_sync_folder(const char *path);
 
 /* Reads the size of a path's file system, and how much of it is free for this user. Either pointer
- * may be NULL. Returns E_IO with errno. */
+ * may be NULL. Both are PATH_UNLIMITED if the file system reports no size, as ramfs, a tmpfs with
+ * size=0 and some FUSE file systems do. Returns E_IO with errno. */
+#define PATH_UNLIMITED UINT64_MAX
 int path_space(const char *path, uint64_t *free_bytes, uint64_t *total_bytes);
+/* The same for an open file. Safe in signal handlers. */
+int path_space_of_fd(int fd, uint64_t *free_bytes);
 
 /* Returns how much space the files in a folder take, without those in its folders; 0: the folder is
  * missing. */

@@ -6,7 +6,6 @@
 #include <linux/magic.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
@@ -141,13 +140,13 @@ static int spool_steps(struct spool *spool)
 
 static int spool_check_reserve(struct spool *spool)
 {
-    struct statvfs info;
+    uint64_t free_bytes;
     if (spool->reserve_bytes == 0 || spool->end - spool->checked_at < SPOOL_CHECK_BYTES)
         return 0;
     spool->checked_at = spool->end;
-    if (fstatvfs(spool->fd, &info) != 0)
+    if (path_space_of_fd(spool->fd, &free_bytes) != 0)
         return E_IO;
-    return spool_compare_space((uint64_t)info.f_bavail * info.f_frsize, 0, spool->reserve_bytes);
+    return spool_compare_space(free_bytes, 0, spool->reserve_bytes);
 }
 
 int spool_follow(struct spool *spool, uint64_t end)

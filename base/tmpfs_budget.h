@@ -46,7 +46,7 @@ struct tmpfs_place {
 struct tmpfs_budget {                               /* per node */
     uint64_t total_bytes;                           /* for all maps on tmpfs together */
     uint64_t free_bytes;                            /* the part of total_bytes that is free */
-    uint64_t tmpfs_bytes;                           /* size of the file system */
+    uint64_t tmpfs_bytes;                           /* size of the file system, or PATH_UNLIMITED */
     uint64_t memory_bytes;                          /* the memory limit; UINT64_MAX: unknown */
     uint64_t memory_total_bytes, memory_free_bytes; /* the first two, if tmpfs had no limit */
     bool lacks_memory;                              /* memory runs out before the file system */

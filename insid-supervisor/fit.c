@@ -53,12 +53,13 @@ void fit_size(uint64_t bytes, char out[FIT_SIZE_BYTES])
 static void fit_log(const struct fit_setting *setting, const struct tmpfs_budget *budget,
                     const char *whose)
 {
-    char configured[FIT_SIZE_BYTES], fits[FIT_SIZE_BYTES], tmpfs[FIT_SIZE_BYTES],
-        memory[FIT_SIZE_BYTES];
+    char configured[FIT_SIZE_BYTES], fits[FIT_SIZE_BYTES], memory[FIT_SIZE_BYTES];
+    char tmpfs[FIT_SIZE_BYTES] = "unlimited";
 
     fit_size(setting->configured_bytes, configured);
     fit_size(setting->fitting_bytes, fits);
-    fit_size(fit_round(budget->tmpfs_bytes), tmpfs);
+    if (budget->tmpfs_bytes != PATH_UNLIMITED)
+        fit_size(fit_round(budget->tmpfs_bytes), tmpfs);
     fit_size(fit_round(budget->memory_bytes), memory);
     LOG_WARN("setting_too_large", LOG_STR("setting", setting->name),
              LOG_STR("configured", configured), LOG_STR("fits", fits), LOG_STR("tmpfs", tmpfs),

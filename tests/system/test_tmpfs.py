@@ -2,12 +2,15 @@
 else goes on."""
 
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
 
+from harness import metrics
 from harness.cache_load import KEYS, CacheLoad
 from harness.client import expect
 from harness.publisher import publish_all
+from harness.restoring import back_up
 from harness.wait import until
 
 TMPFS_MIB = 64  # what containers have
@@ -224,3 +227,27 @@ def test_results_of_transactions_do_not_overfill_the_tmpfs(on_tmpfs):
     assert status([{"call": "/cache/delete", "key": "k"}], "small") == 200
     assert not node.log.find("apply_held")
     client.close()
+
+
+def check_without_a_size(node, gauge):
+    with closing(node.root()) as root:
+        for number in range(18):  # a snapshot checks the free space again after 16 MiB
+            expect(root.cache_set(f"k{number}", "v" * 1_000_000, 3000), 200)
+        expect(root.set("k", "v"), 200)
+        expect(root.publish("t", 1), 200)
+        assert metrics.read(root).get("map_on_disk") == 0
+        assert gauge not in root.call("GET", "/metrics").body.decode()
+    assert back_up(node)
+    assert node.stop() == 0
+    assert not node.log.find("board_on_disk") and not node.log.find("map_not_copied")
+
+
+def test_only_memory_limits_a_tmpfs_without_a_size(on_tmpfs):
+    cluster, _ = on_tmpfs([0])
+    check_without_a_size(cluster.nodes[0], "insi_tmpfs_size_bytes")
+
+
+def test_a_disk_without_a_size_is_not_full(make_cluster, disk_of):
+    cluster = make_cluster()
+    disk_of(cluster, lambda disk: disk.tmpfs(0))
+    check_without_a_size(cluster.start().nodes[0], "insi_disk_size_bytes")

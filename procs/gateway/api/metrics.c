@@ -605,11 +605,11 @@ static void metrics_print_maps(struct buf *out, const struct node_paths *paths,
 static void metrics_print_space(struct buf *out, const struct node_paths *paths)
 {
     uint64_t free_bytes, total_bytes;
-    if (path_space(paths->data, &free_bytes, &total_bytes) == 0) {
+    if (path_space(paths->data, &free_bytes, &total_bytes) == 0 && total_bytes != PATH_UNLIMITED) {
         metrics_text_gauge(out, "disk_free_bytes", "Free room on the disk of dataDir.", free_bytes);
         metrics_text_gauge(out, "disk_size_bytes", "Size of the disk of dataDir.", total_bytes);
     }
-    if (path_space(paths->shm, &free_bytes, &total_bytes) == 0) {
+    if (path_space(paths->shm, &free_bytes, &total_bytes) == 0 && total_bytes != PATH_UNLIMITED) {
         metrics_text_gauge(out, "tmpfs_free_bytes", "Free room on the tmpfs of shmDir.",
                            free_bytes);
         metrics_text_gauge(out, "tmpfs_size_bytes", "Size of the tmpfs of shmDir.", total_bytes);
