@@ -343,6 +343,14 @@ static void node_remove_displaced(const struct node *node)
             (void)node_refuse("cannot remove", folders[i]);
 }
 
+/* The gateways create these files. Those of a killed insid may have counted for other data. */
+static void node_remove_counters(const struct node *node)
+{
+    (void)unlink(node->paths.rate);
+    (void)unlink(node->paths.seats);
+    (void)unlink(node->paths.traffic);
+}
+
 static bool node_tmpfs_takes_pages(const struct node *node)
 {
     uint64_t free_bytes;
@@ -366,6 +374,7 @@ static int node_place_pages(struct node *node)
         path_write_in_place(node->paths.disk_pages);
     }
     CHECK(path_of_node(&node->paths, node->config, node->self->id) == 0);
+    node_remove_counters(node);
     return error;
 }
 

@@ -180,6 +180,20 @@ static uint64_t worker_take_token(struct worker *worker)
     return token;
 }
 
+/* A map that an earlier run has left on the tmpfs is never used, whatever its mark says. It may
+ * belong to another copy of the data folder, whose log has the same lineage and other entries. */
+static void worker_discard_leftover(struct worker *worker)
+{
+    const enum proc proc = worker->kind->proc;
+    const char *folder = place_folder(worker, false);
+    const bool is_first_process = board_read_map_token(worker->board, proc) == 0 &&
+                                  board_read_generation(worker->board, proc) == 0;
+
+    if (is_first_process && map_exists(folder, worker->kind->map_kind) &&
+        store_discard(folder, "left on the tmpfs by an insid that did not stop cleanly") != 0)
+        process_exit(&worker->process, 1);
+}
+
 /* Opens the map that is in its place. A new one is made in the other place if this has no space. */
 static int worker_try_map(struct worker *worker, struct store_options *options)
 {
@@ -236,6 +250,7 @@ static void worker_open_state(struct worker *worker)
                   LOG_CAUSE(error, errno));
         process_exit(&worker->process, 1);
     }
+    worker_discard_leftover(worker);
     place_open(worker);
     worker_open_map(worker);
     if (!worker->place.is_on_disk && !worker->place.is_tmpfs)
