@@ -4,6 +4,7 @@ PYTHONPATH must have the folder `tests` of Django's source distribution.
 """
 
 import asyncio
+import os
 import sys
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -20,7 +21,8 @@ from django.test import SimpleTestCase, TestCase, override_settings
 from django.test.runner import DiscoverRunner
 
 import insi
-from insi.django import Cache, SessionStore, _delete_all
+from insi._object_cache import _delete_all
+from insi.django import Cache, LockError, LockNotOwnedError, SessionStore
 
 BACKEND = "insi.django.Cache"
 settings.configure(
@@ -112,7 +114,7 @@ class OwnTests(SimpleTestCase):
     def test_a_timeout_that_was_too_long_is_tried_again(self):
         with mock.patch.object(insi.Cache, "set", side_effect=[insi.TtlTooLong, 1, 1, 1]) as write:
             cache.set("k", "v", 100_000)
-            with mock.patch("insi.django._REFUSAL_AGE", -1):
+            with mock.patch("insi._object_cache._REFUSAL_AGE", -1):
                 cache.set("k", "v", 100_000)
         self.assertEqual([call.args[2] for call in write.mock_calls][-2:], [86400, 100_000])
 
@@ -157,6 +159,10 @@ class OwnTests(SimpleTestCase):
             self.assertEqual((patient.get_many(["kept"]), patient.set_many({"x": 1})), ({}, ["x"]))
             self.assertRaises(insi.NoLeader, patient.set, cache_engine.KEY_PREFIX + "abc", {})
             self.assertRaises(insi.NoLeader, cache.get, "kept")
+            self.assertEqual((patient.keys("*"), patient.ttl("kept")), ([], 0))
+            self.assertRaises(insi.NoLeader, patient.lock("lock").acquire)
+            with self.assertLogs("insi", "ERROR"):
+                self.assertEqual(patient.delete_pattern("*"), 0)
         self.assertEqual(len(logs.output), 1)  # only the first call has waited
         until(lambda: patient.has_key("kept"))
         self.assertEqual(patient.get_many(["set", "deleted", "kept"]), {"kept": 1})
@@ -167,9 +173,9 @@ class OwnTests(SimpleTestCase):
             patient.set("busy", 1)
 
         patient, delete_all = Cache("", {"OPTIONS": {"ignore_exceptions": True}}), _delete_all
-        with mock.patch("insi.django._delete_all", write_meanwhile):
-            patient._cluster.delete_after_outage(["a", *map(str, range(1000))])
-            until(lambda: not patient._cluster.is_down)
+        with mock.patch("insi._object_cache._delete_all", write_meanwhile):
+            patient._cache._cluster.delete_after_outage(["a", *map(str, range(1000))])
+            until(lambda: not patient._cache._cluster.is_down)
 
     def test_an_outage_logs_nobody_out(self):
         session = cache_engine.SessionStore()
@@ -187,7 +193,7 @@ class OwnTests(SimpleTestCase):
         cache.set(key, "old")
         with mock.patch("insi._session.Session.send", side_effect=insi.NoLeader):
             self.assertRaises(insi.NoLeader, cache.set, key, "new")
-        until(lambda: not cache._cluster.is_down)
+        until(lambda: not cache._cache._cluster.is_down)
         self.assertIsNone(cache.get(key))
 
     def test_clear_leaves_other_entries_alone(self):
@@ -196,6 +202,80 @@ class OwnTests(SimpleTestCase):
         cache.set("k", "v")
         cache.clear()
         self.assertEqual([entry.key for entry in self.db.cache.list()], ["other"])
+
+    def test_it_takes_a_url_and_the_options_of_django_redis(self):
+        url = os.environ["INSI_ENDPOINT"].replace("http", "insi") + "?prefix=shop:"
+        options = {"CLIENT_CLASS": "", "PASSWORD": "secret", "CONNECTION_POOL_KWARGS": {}}
+        with self.assertWarnsRegex(UserWarning, "^the option password has no effect on INSI$"):
+            shop = Cache(url, {"OPTIONS": options})
+        self.addCleanup(shop.clear)
+        shop.set("k", "v", 1000)
+        self.assertEqual([entry.key for entry in self.db.cache.list()], ["shop:django::1:k"])
+        self.assertAlmostEqual(shop.ttl("k"), 1000, delta=100)
+        self.assertEqual(shop.ttl("missing"), 0)
+
+    def test_patterns_are_those_of_redis(self):
+        site = Cache("", {"KEY_PREFIX": "[a]:*"})
+        site.set_many(dict.fromkeys(["a(1)", "a*", "a-", "ab", "ac", "a]", "ä&+%#"]))
+        site.set("ad", 1, version=2)
+        cache.set("ae", 1)
+        for pattern, keys in {
+            "a": "",
+            "a?": "a* a- a] ab ac",
+            "*(*)": "a(1)",
+            r"a\*": "a*",
+            "a[c-b]": "ab ac",
+            "a[^b*-]": "a] ac",
+            r"a[!\]]": "a]",
+            "ä&+%#*": "ä&+%#",
+        }.items():
+            self.assertEqual(site.keys(pattern), keys.split(), pattern)
+        self.assertEqual(site.delete_pattern("*"), 7)
+        self.assertEqual(list(site.iter_keys("*", version=2)), ["ad"])
+        self.assertEqual(site.delete_pattern("*", prefix=""), 1)
+
+    def test_patterns_find_many_keys_and_hashed_ones(self):
+        keys = ["k" * 500, "k\n", *(f"k&{n}" for n in range(1100))]
+        with self.assertWarns(CacheKeyWarning):
+            cache.set_many(dict.fromkeys([*keys, "x" * 500], 255))
+            self.assertEqual(cache.incr(keys[0]), 256)
+        self.assertCountEqual(cache.keys("k*"), keys)
+        self.assertEqual(cache.keys("k" * 499 + "?"), keys[:1])
+        self.assertEqual(cache.delete_pattern("k*"), len(keys))
+        self.assertEqual(cache.keys("*"), ["x" * 500])
+
+    def test_a_lock_has_one_holder(self):
+        def increment(_):
+            with lock:
+                cache.set("n", cache.get("n", 0) + 1)
+
+        lock = cache.lock("lock", sleep=0.005)
+        with ThreadPoolExecutor(4) as threads:
+            list(threads.map(increment, range(20)))
+            with lock:
+                self.assertTrue(lock.owned() and cache.has_key("lock"))
+                self.assertRaises(LockError, threads.submit(lock.release).result)
+                self.assertFalse(cache.lock("lock").acquire(blocking=False))
+                self.assertRaises(LockError, cache.lock("lock", blocking_timeout=0.01).__enter__)
+            shared = cache.lock("lock", thread_local=False)
+            self.assertTrue(shared.acquire(blocking=False))
+            threads.submit(shared.release).result()
+        self.assertEqual((cache.get("n"), lock.locked()), (20, False))
+
+    def test_a_lock_expires_unless_it_is_extended(self):
+        expired = cache.lock("lock", timeout=0.01)
+        expired.acquire()
+        with cache.lock("lock", timeout=1000) as lock:
+            self.assertRaises(LockNotOwnedError, expired.extend, 1)
+            self.assertRaises(LockNotOwnedError, expired.release)
+            lock.extend(500)
+            self.assertAlmostEqual(cache.ttl("lock"), 1500, delta=100)
+            lock.reacquire()
+            self.assertAlmostEqual(cache.ttl("lock"), 1000, delta=100)
+        lock.acquire()
+        cache.delete("lock")
+        self.assertRaises(LockNotOwnedError, lock.reacquire)
+        self.assertRaises(LockNotOwnedError, lock.release)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,99 @@
+"""For Flask-Caching: `CACHE_TYPE = "insi.flask.InsiCache"`."""
+
+from collections.abc import Mapping
+from typing import Any, Self
+
+from flask_caching.backends.base import BaseCache
+
+from ._object_cache import Key, ObjectCache, to_ttl
+from ._url import Endpoints
+from ._values import Duration
+
+
+class InsiCache(BaseCache):
+    """It also works without an application, wherever a cache of cachelib is needed.
+
+    The options are `prefix`, `max_ttl`, `evict`, `ignore_exceptions`, and arguments of `connect`.
+    """
+
+    def __init__(
+        self,
+        url: Endpoints = None,
+        default_timeout: int = 300,
+        key_prefix: str | None = None,
+        *,
+        prefix: str = "flask:",
+        **options: Any,
+    ) -> None:
+        super().__init__(default_timeout)
+        options.pop("ignore_delete_many_errors", None)  # no single key fails to be deleted
+        self.key_prefix = key_prefix or ""
+        self._cache = ObjectCache(url, prefix=prefix + self.key_prefix, **options)
+
+    @classmethod
+    def factory(
+        cls, app: object, config: dict[str, Any], args: list[Any], kwargs: dict[str, Any]
+    ) -> Self:
+        settings: dict[str, Any] = {"key_prefix": config.get("CACHE_KEY_PREFIX")}
+        if url := config.get("CACHE_INSI_URL"):
+            settings["url"] = url
+        elif str(config.get("CACHE_REDIS_URL")).startswith("insi"):  # some only offer this setting
+            settings["url"] = config["CACHE_REDIS_URL"]
+        return cls(*args, **settings | kwargs)
+
+    @property
+    def serializer(self) -> Any:
+        """What CACHE_SERIALIZER has set, or None for pickle."""
+        return self._cache.serializer
+
+    @serializer.setter
+    def serializer(self, serializer: Any) -> None:
+        self._cache.serializer = serializer
+
+    def _key(self, key: object) -> Key:
+        return self._cache.key(str(key))
+
+    def _seconds(self, timeout: Duration | None) -> float:
+        """For cachelib, None is the default, and 0 means that the entry never expires."""
+        return to_ttl((self.default_timeout if timeout is None else timeout) or None)
+
+    def get(self, key: str) -> Any:
+        return self._cache.get(self._key(key))
+
+    def has(self, key: str) -> bool:
+        return self._cache.read(self._key(key)) is not None
+
+    def set(self, key: str, value: Any, timeout: Duration | None = None) -> bool:
+        return self._cache.set(self._key(key), value, self._seconds(timeout))
+
+    def add(self, key: str, value: Any, timeout: Duration | None = None) -> bool:
+        return self._cache.add(self._key(key), value, self._seconds(timeout))
+
+    def delete(self, key: str) -> bool:
+        return self._cache.delete(self._key(key))
+
+    def get_many(self, *keys: str) -> list[Any]:
+        found = self._cache.get_many(wanted := [self._key(key) for key in keys])
+        return [found.get(key) for key in wanted]
+
+    def set_many(self, mapping: Mapping[str, Any], timeout: Duration | None = None) -> list[str]:
+        values = {self._key(key): value for key, value in mapping.items()}
+        failed = set(self._cache.set_many(values, self._seconds(timeout)))
+        return [key for key in mapping if self._key(key) not in failed]
+
+    def delete_many(self, *keys: str) -> list[str]:
+        self._cache.delete_many(map(self._key, keys))
+        return list(keys)
+
+    def clear(self) -> bool:
+        self._cache.clear()
+        return True
+
+    def inc(self, key: str, delta: int = 1) -> Any:
+        """As on Redis, this is atomic, and a missing key is created without a timeout."""
+        if (value := self._cache.incr(self._key(key), delta)) is not None:
+            return value
+        return delta if self.add(key, delta, 0) else self._cache.incr(self._key(key), delta)
+
+    def dec(self, key: str, delta: int = 1) -> Any:
+        return self.inc(key, -delta)
