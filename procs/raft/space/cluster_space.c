@@ -113,8 +113,6 @@ static uint32_t cluster_space_own(struct cluster_space *space, size_t bytes)
 void cluster_space_send(struct cluster_space *space, struct peer *leader)
 {
     uint32_t lacks = cluster_space_own(space, 0);
-    if (lacks == 0 && space->sent_lacks == 0)
-        return;
     int error = peer_info(leader)->level >= PEER_REPORTS_LEVEL
                     ? peer_send_space(leader, lacks)
                     : peer_send_disk(leader, (lacks & SPACE_LACKS_GROWTH) != 0);
@@ -128,7 +126,7 @@ bool cluster_space_has_news(const struct cluster_space *space)
            (space->sent_lacks & (uint32_t)SPACE_LACKS_LARGE * GROWTH_ALL);
 }
 
-/* Members report only changes to their leader. If this node leads again, it must not use reports
+/* Members report only to their leader. If this node leads again, it must not use reports
  * from its earlier term, because another leader may have learned since that there is space. */
 void cluster_space_on_leader(struct cluster_space *space)
 {

@@ -53,7 +53,8 @@ bool cluster_space_refuses(struct cluster_space *space, struct slice entry);
 /* At the leader: whether there is no space even for an entry of this size that frees space. */
 bool cluster_space_refuses_all(struct cluster_space *space, size_t bytes);
 
-/* At a follower: reports to the leader what this node lacks, if that or the leader has changed. */
+/* At a follower: reports to the leader what this node lacks, even if that is nothing. The
+ * follower cannot know which of its earlier reports the leader still holds. */
 void cluster_space_send(struct cluster_space *space, struct peer *leader);
 /* Whether the leader needs a report now, and not only within a second: large commands are on their
  * way, and a worker has found no space for them, or has space again. */

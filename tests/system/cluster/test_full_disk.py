@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from harness import network
 from harness.client import expect
 from harness.disk import Disk, Unavailable
 from harness.leading import lead
@@ -21,15 +22,15 @@ FULL = 3.0  # seconds
 @pytest.fixture
 def small(make_cluster, request):
     """(cluster, disk of node1): three nodes, started, of which node1 has a small disk."""
-    cluster = make_cluster(3, limits=PATIENT)
-    node = cluster.nodes[1]
     try:
+        cluster = make_cluster(3, limits=PATIENT, **getattr(request, "param", {}))
+        node = cluster.nodes[1]
         disk = Disk(node.data)
         request.addfinalizer(disk.close)
         disk.tmpfs(DISK_MIB)
-    except Unavailable as reason:
-        pytest.skip(f"needs mounts of its own (root): {reason}")
-    node.prefix = disk.enter
+    except (Unavailable, network.Unavailable) as reason:
+        pytest.skip(f"needs namespaces of its own (root): {reason}")
+    node.prefix = [*disk.enter, *node.prefix]
     request.addfinalizer(node.clean_up)
     cluster.start()
     cluster.wait_leader()
@@ -75,6 +76,26 @@ def test_a_full_disk_of_a_node_that_is_gone_refuses_nothing(small):
     full.start()
     client.close()
     cluster.wait_equal()
+
+
+@pytest.mark.parametrize("small", [{"network": True}], indirect=True)
+def test_a_disk_is_freed_while_its_node_has_lost_the_leader(small):
+    cluster, disk = small
+    leader, full = cluster.nodes[:2]
+    client = leader.root()
+    if cluster.wait_leader() is not leader:
+        lead(leader)
+    disk.fill(NEARLY_FULL_MIB)
+    until(lambda: client.set("k", "1").status == 507, "writes are refused", pause=0.05)
+    since = full.log.size()
+    cluster.network.cut(0, 1)
+    full.log.wait_for("role_changed", since)
+    disk.empty()
+    cluster.network.heal()
+    full.log.wait_for("writes_taken_again", since)
+    full.wait_ready()  # a follower that does not answer limits nobody
+    until(lambda: client.set("k", "2").status == 200, "writes are accepted", pause=0.05)
+    client.close()
 
 
 def test_promises_are_kept_and_room_is_freed_beside_a_full_disk(small):
