@@ -29,25 +29,17 @@ static struct feed *subscriber_source_feed(const struct subscriber_source *sourc
 
 /* ---- a node that is cut off ---- */
 
-/* Long polls wait for changes in storage's map. NULL for other workers. */
-static struct polls *subscriber_source_polls(const struct subscriber_source *source)
-{
-    return source->worker == PROC_STORAGE ? source->shared->polls : NULL;
-}
-
 static bool subscriber_source_has_clients(const struct subscriber_source *source)
 {
-    const struct polls *polls = subscriber_source_polls(source);
     return subscribers_count(subscriber_source_subscribers(source)) > 0 ||
-           (polls != NULL && polls_count(polls) > 0);
+           polls_count(source->shared->polls, source->worker) > 0;
 }
 
 static void subscriber_source_cut_off(struct subscriber_source *source, bool with_stale,
                                       const char *reason, const char *why)
 {
     subscribers_cut_off(subscriber_source_subscribers(source), with_stale, reason);
-    if (subscriber_source_polls(source) != NULL)
-        polls_cut_off(subscriber_source_polls(source), with_stale, why);
+    polls_cut_off(source->shared->polls, source->worker, with_stale, why);
 }
 
 /* The probe has no deadline, so it ends only when the read is possible. */

@@ -99,3 +99,23 @@ def test_a_node_that_stops_answers(node, cluster):
         assert node.stop() == 0
         assert expect(poll.answer(), 200).data == "1"
     client.close()
+
+
+def test_a_get_waits_for_a_cache_entry(shared, api):
+    expect(api.cache_set("k", "expired", 0.001), 200)
+    until(lambda: api.cache_get("k").status == 404, "the entry has expired")
+    short_lived = [
+        {"call": "/cache/set", "key": "k", "value": "deleted"},
+        {"call": "/cache/delete", "key": "k"},
+    ]
+    with Raw(shared.http_port) as poll:
+        poll.send(request("GET", "/cache/get?key=k&wait=60", api.token))
+        begin = time.monotonic()
+        expect(api.cache_get("k", wait=0.1), 404, "NOT_FOUND")
+        assert time.monotonic() - begin >= 0.1
+        expect(api.post("/transaction", {"do": short_lived}), 200)
+        expect(api.set("k", "a value"), 200)
+        expect(api.cache_set("k", "an entry"), 200)
+        assert expect(poll.answer(), 200).data == "an entry"
+    assert expect(api.cache_get("k", wait=60, after="ignored"), 200).data == "an entry"
+    expect(api.cache_get("k", wait=61), 400, "BAD_REQUEST")

@@ -3,6 +3,7 @@
 #include "base/error.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
+#include "procs/gateway/api/polls.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
 #include "shm/volatile.h"
@@ -30,11 +31,20 @@ int call_cache_get(struct request *request, struct map *map, MDB_txn *txn)
         return 0;
     int error =
         cache_get(txn, map_database(map, MAP_CACHE), &request->who.scope, key, now_ms, &entry);
-    if (error == 0)
+    const bool exists = error == 0;
+    if (!exists && error != E_NOT_FOUND)
+        return error;
+    if (poll_is_wanted(request)) {
+        struct poll_finding found = {.of = CHANGE_OF_CACHE, .key = key, .exists = exists};
+        error = map_read_applied(map, txn, &found.state_index);
+        if (error != 0 || poll_waits(request, &found))
+            return error;
+    }
+    if (exists)
         cache_answer(request, &entry, now_ms);
-    else if (error == E_NOT_FOUND)
+    else
         request_refuse_absent(request, key);
-    return error == E_NOT_FOUND ? 0 : error;
+    return 0;
 }
 
 void call_cache_got(struct request *request, const struct inflight_outcome *outcome)

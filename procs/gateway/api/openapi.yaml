@@ -769,6 +769,15 @@ paths:
       operationId: getCacheEntry
       tags: [cache]
       summary: Get an entry, and the time that it has left
+      parameters:
+        - *KeyInQuery
+        - *Consistency
+        - *Prefer
+        - name: wait
+          in: query
+          description: If there is no entry, wait up to this many seconds for one.
+          x-since: 0.6.0
+          schema: *Wait
       responses:
         <<: *errors
         '200':

@@ -26,7 +26,8 @@ struct poll {         /* in the request's memory, and freed with it */
 struct polls {
     TAILQ_HEAD(poll_line, poll) waiting, woken;
     struct share_ledger places;
-    struct timer turn_timer; /* serves the woken ones */
+    unsigned counts[PROC_WORKER_COUNT]; /* by PROC_WORKER_SLOT */
+    struct timer turn_timer;            /* serves the woken ones */
 };
 
 /* ---- waiting ---- */
@@ -38,6 +39,7 @@ static void poll_leave(void *arg)
     feed_poll_end(poll->feed, &poll->change);
     TAILQ_REMOVE(poll->line, poll, in_line);
     share_give_back(&poll->place);
+    poll->polls->counts[PROC_WORKER_SLOT(poll->request->route->worker)]--;
 }
 
 static void poll_wake(struct poll *poll)
@@ -74,6 +76,7 @@ static void poll_begin(struct request *request)
     poll->line = &poll->polls->waiting;
     TAILQ_INSERT_TAIL(poll->line, poll, in_line);
     poll->place = share_take(&poll->polls->places, &request->who.scope, 1);
+    poll->polls->counts[PROC_WORKER_SLOT(request->route->worker)]++;
     feed_poll_begin(poll->feed, &poll->change);
     wait_begin(&poll->wait, &kind, poll, request->shared->timers, poll->end_ns);
     request_await(request, &poll->wait);
@@ -96,13 +99,14 @@ static struct poll *poll_take(struct request *request, const struct poll_finding
     const struct params_seconds wanted = {"wait", "the limit", 0, LIMIT_QUEUE_WAIT_MS,
                                           REPLY_BAD_REQUEST};
     struct request_shared *shared = request->shared;
-    uint64_t after, wait_ms;
+    const bool needs_after = found->of != CHANGE_OF_CACHE;
+    uint64_t after = 0, wait_ms;
     struct slice text;
     if (request->own != NULL)
         return request->own;
-    if (!params_number(request, "after", 0, 0, INT64_MAX, &after) ||
+    if ((needs_after && !params_number(request, "after", 0, 0, INT64_MAX, &after)) ||
         !params_query_seconds(request, &wanted, &wait_ms) || wait_ms == 0 ||
-        !query_find(&request->query, "after", &text))
+        (needs_after && !query_find(&request->query, "after", &text)))
         return NULL;
     if (request->outer != NULL) {
         request_refuse(request, REPLY_BAD_REQUEST, "'wait' must be 0: a pipeline cannot wait");
@@ -125,9 +129,11 @@ static struct poll *poll_take(struct request *request, const struct poll_finding
 }
 
 /* Whether the client knows this already: the value is not newer than `after`, or the key was absent
- * then and nobody has set it since. */
+ * then and nobody has set it since. A poll of the cache waits only for an entry. */
 static bool poll_found_nothing_new(const struct poll *poll, const struct poll_finding *found)
 {
+    if (found->of == CHANGE_OF_CACHE)
+        return !found->exists;
     return found->exists ? found->index <= poll->after : !poll->has_changed;
 }
 
@@ -147,7 +153,8 @@ bool poll_waits(struct request *request, const struct poll_finding *found)
         return true;
     }
     /* This state has no newer value, so the feed can skip the changes up to here. */
-    poll->change.after = found->exists ? found->state_index : poll->after;
+    poll->change.after =
+        found->exists || found->of == CHANGE_OF_CACHE ? found->state_index : poll->after;
     poll->has_changed = false;
     request_pause(request, poll_begin);
     return true;
@@ -155,20 +162,20 @@ bool poll_waits(struct request *request, const struct poll_finding *found)
 
 /* ---- all of them ---- */
 
-void polls_cut_off(struct polls *polls, bool with_stale, const char *why)
+void polls_cut_off(struct polls *polls, enum proc worker, bool with_stale, const char *why)
 {
     for (struct poll *poll = TAILQ_FIRST(&polls->waiting), *next; poll != NULL; poll = next) {
         next = TAILQ_NEXT(poll, in_line);
-        if (poll->request->is_stale && !with_stale)
+        if (poll->request->route->worker != worker || (poll->request->is_stale && !with_stale))
             continue;
         poll->cut_off = why;
         poll_wake(poll);
     }
 }
 
-unsigned polls_count(const struct polls *polls)
+unsigned polls_count(const struct polls *polls, enum proc worker)
 {
-    return (unsigned)polls->places.of_all;
+    return polls->counts[PROC_WORKER_SLOT(worker)];
 }
 
 static void poll_refuse_cut_off(struct request *request, const char *why)

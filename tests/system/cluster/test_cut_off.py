@@ -42,17 +42,20 @@ def test_a_leader_that_is_cut_off_ends_its_streams_and_the_election_ends_no_othe
     token, leader = networked.create_key("tenant"), networked.wait_leader()
     other = networked.followers(leader)[0]
     with (
+        closing(leader.client(token, timeout=60)) as client,
         ThreadPoolExecutor() as pool,
         open_streams(other, token) as others,
         open_streams(leader, token, consistency="stale") as stale,
     ):
         poll = pool.submit(long_poll, leader, token)
+        cache_poll = pool.submit(client.cache_get, "held", wait=50)
         stale_poll = pool.submit(long_poll, leader, token, consistency="stale")
         with open_streams(leader, token) as streams, cut_off(networked, leader, "isolated"):
             change_all(other, token)
             expect_sent_away(streams)
             answer = expect(poll.result(30), 503, "NO_LEADER")
             assert "this node receives no changes" in answer.json["message"]
+            expect(cache_poll.result(30), 503, "NO_LEADER")
             expect_changed(others)
             assert not stale_poll.done()
         expect_changed(stale)
