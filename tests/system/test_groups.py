@@ -133,7 +133,7 @@ def test_jobs_follow_the_other_calls_of_their_transaction(api):
     assert jobs(api) == [0, EVENT, EVENT | {"data": 2}, EVENT | {"data": 3}]
 
 
-@pytest.mark.parametrize("topics", ["t", None, [1], [""], ["a\0"], ["t"] * 17, ["x" * 481]])
+@pytest.mark.parametrize("topics", ["t", 1, [1], [""], ["a\0"], ["t"] * 17, ["x" * 481]])
 def test_bad_topics_create_nothing(api, topics):
     assert "'topics'" in expect(api.queue_new("q", topics=topics), 400).json["message"]
     assert listed(api) == {}

@@ -87,6 +87,58 @@ def test_a_selection_in_the_query_of_a_transaction_is_refused(kept):
             expect_refusal(answer, name)
 
 
+@both_ways
+def test_a_selection_of_nothing_is_refused(kept, send):
+    for path, body in CALLS:
+        for name, value in {"keys": [], "limit": 0, "id": "", "priority": 0, "dry_run": ""}.items():
+            expect_refusal(send(kept, path, body | {name: value}), name)
+    expect_refusal(send(kept, "/queue/purge", {"key": "q", "jobs": None}), "jobs")
+
+
+def test_a_malformed_query_hides_no_selection(kept):
+    for query in (
+        "a=%&dry_run",
+        "dry_run=false&dry_run=true",
+        "dry%5Frun=%",
+        "a&" * 20 + "dry_run=1",
+    ):
+        expect_refusal(kept.post(f"/delete/prefix?{query}", {"prefix": "a"}), "dry_run")
+
+
+@both_ways
+def test_fields_that_narrow_nothing_are_ignored(api, send):
+    unset = dict.fromkeys(set(NAMES) - {"job", "jobs", "id", "ids"})
+    expect(api.queue_new("r"), 200)
+    for fields in unset, {"dry_run": False, "offset": 0, "after": "", "from": ""}:
+        expect(api.set("a", "1"), 200)
+        for path, body in CALLS:
+            expect(api.queue_new("q"), 200)
+            expect(send(api, path, fields | body), 200)
+        expect(api.get("a"), 404)
+
+
+def test_parameters_that_narrow_nothing_are_ignored(api):
+    for query in "dry_run=False&offset=0&after=&limit=", "prefix=a", "a=1&a=2&&b=%&%":
+        for path, body in (
+            ("/delete/prefix", {"prefix": "a"}),
+            ("/transaction", {"dry_run": False, "do": [{"call": "/delete/prefix", "prefix": "a"}]}),
+        ):
+            expect(api.set("a", "1"), 200)
+            expect(api.post(f"{path}?{query}", body), 200)
+            expect(api.get("a"), 404)
+
+
+@both_ways
+def test_fields_that_earlier_releases_ignored_may_be_null(api, send):
+    body = {"key": "q", "value": "1"} | dict.fromkeys(["evict", "priority", "unique", "topics"])
+    for path in "/cache/setnx", "/cache/set", "/queue/new", "/queue/push":
+        expect(send(api, path, body), 200)
+    lease = expect(api.pop("q", lease=60), 200).json["id"]
+    expect(send(api, "/queue/nack", {"key": "q", "id": lease, "dead": None}), 200)
+    assert api.queue_length("q").json["length"] == 1
+    assert "evict" not in expect(api.cache_get("q"), 200).json
+
+
 def test_other_names_are_still_ignored(api):
     expect(api.queue_new("r"), 200)
     for path, body in CALLS:

@@ -124,11 +124,11 @@ static void pipeline_on_answered(void *arg, struct request *inner)
 static bool pipeline_take_header(const struct pipeline_call *call, struct request *inner,
                                  const char *field, const char *header)
 {
-    const struct json_value *value = json_find(call->object, field);
+    const struct json_value *value = json_find_nonnull(call->object, field);
     struct slice text;
     if (json_text(value, &text))
         http_inner_add_header(call->http, header, http_trim(text));
-    else if (value != NULL && !json_is(value, JSON_KIND_NULL))
+    else if (value != NULL)
         request_refuse_about(inner, REPLY_BAD_REQUEST, "'", slice_text(field),
                              "' must be a string");
     return inner->verdict != REQUEST_ANSWERED;

@@ -639,6 +639,12 @@ const struct json_value *json_find(const struct json_value *object, const char *
     return NULL;
 }
 
+const struct json_value *json_find_nonnull(const struct json_value *object, const char *name)
+{
+    const struct json_value *value = json_find(object, name);
+    return json_is(value, JSON_KIND_NULL) ? NULL : value;
+}
+
 unsigned json_count(const struct json_value *array)
 {
     unsigned count = 0;

@@ -105,6 +105,8 @@ bool json_is_wrong_in(const struct json_parser *parser, const char *name, unsign
 
 const struct json_value *json_root(const struct json_parser *parser);
 const struct json_value *json_find(const struct json_value *object, const char *name);
+/* The same, but a member that is null counts as missing. */
+const struct json_value *json_find_nonnull(const struct json_value *object, const char *name);
 unsigned json_count(const struct json_value *array); /* items */
 static inline const struct json_value *json_first(const struct json_value *array)
 {

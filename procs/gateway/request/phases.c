@@ -190,7 +190,6 @@ static bool request_check_unused_query(struct request *request)
     const char *wrong = request_parse_query(request);
     if (wrong == NULL)
         return unknown_fields_check_query(request);
-    request->query_fault = wrong;
     if (request->is_strict)
         request_refuse(request, REPLY_BAD_REQUEST, wrong);
     return !request->is_strict;

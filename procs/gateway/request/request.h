@@ -73,13 +73,12 @@ struct request {
     struct identity who;
 
     enum request_verdict verdict;
-    unsigned steps;          /* steps of the handler whose results are valid */
-    bool is_stale;           /* consistency=stale */
-    bool is_strict;          /* Prefer: handling=strict */
-    bool has_body;           /* params_body has parsed and checked it */
-    bool is_counted;         /* for the rate limit */
-    bool may_wait;           /* for its client, so its latency is not the node's */
-    const char *query_fault; /* of a write that has ignored its malformed query; else NULL */
+    unsigned steps;  /* steps of the handler whose results are valid */
+    bool is_stale;   /* consistency=stale */
+    bool is_strict;  /* Prefer: handling=strict */
+    bool has_body;   /* params_body has parsed and checked it */
+    bool is_counted; /* for the rate limit */
+    bool may_wait;   /* for its client, so its latency is not the node's */
     struct request_read read;
     struct request_write write;
 

@@ -206,6 +206,75 @@ static bool unknown_fields_is_spelt_as(struct slice name, const char *const *wor
     return len > 0 && unknown_fields_is_among(slice_of(letters, len), words);
 }
 
+/* Whether a selection with this value still takes everything. An empty list or key and a limit of 0
+ * do not: a program that computes them may mean to delete nothing. */
+static bool unknown_fields_selects_all(struct slice name, struct slice value)
+{
+    if (unknown_fields_is_spelt_as(name, UNKNOWN_FIELDS_LIST("dryrun", "offset")))
+        return unknown_fields_is_spelt_as(value, UNKNOWN_FIELDS_LIST("0", "false"));
+    return value.len == 0 &&
+           unknown_fields_is_spelt_as(
+               name, UNKNOWN_FIELDS_LIST("from", "to", "after", "prefix", "limit", "of"));
+}
+
+static bool unknown_fields_field_selects(const struct request *call, const struct json_value *name)
+{
+    const enum command_operation command = call->route->command;
+    const struct json_value *value = json_next(name);
+    struct slice text;
+    /* These calls are easily taken for /queue/remove, and Go sends an empty list as null. */
+    if ((command == COMMAND_QUEUE_PURGE || command == COMMAND_QUEUE_MOVE) &&
+        unknown_fields_is_among(name->text, UNKNOWN_FIELDS_LIST("job", "jobs", "id", "ids")))
+        return true;
+    if (json_is(value, JSON_KIND_INTEGER) && value->integer == 0)
+        return !unknown_fields_selects_all(name->text, slice_text("0"));
+    if (json_text(value, &text))
+        return !unknown_fields_selects_all(name->text, text);
+    return !json_is(value, JSON_KIND_NULL) && !json_is(value, JSON_KIND_FALSE);
+}
+
+/* A parameter that repeats what the body names selects nothing else. */
+static bool unknown_fields_parameter_selects(const struct request *call, struct slice name,
+                                             struct slice value)
+{
+    for (const char *const *field = UNKNOWN_FIELDS_LIST("key", "prefix", "of", "to");
+         *field != NULL; field++) {
+        struct slice text;
+        if (slice_equal(name, slice_text(*field)) &&
+            json_text(json_find(params_object(call), *field), &text) && slice_equal(text, value))
+            return false;
+    }
+    return !unknown_fields_selects_all(name, value);
+}
+
+/* Parses each parameter alone, because a write accepts a malformed query. */
+static bool unknown_fields_check_selecting_query(struct request *call, const char *advice)
+{
+    struct slice rest = slice_of(call->http->input.path.base, call->http->input.path.len);
+    char space[LIMIT_HEADER_BYTES];
+    CHECK(rest.len < sizeof(space)); /* the head was checked */
+    slice_cut(&rest, call->http->input.query_at + 1);
+    while (rest.len > 0) {
+        struct slice pair, name;
+        struct query one;
+        if (!http_cut_until(&rest, '&', &pair))
+            pair = slice_cut(&rest, rest.len);
+        const bool is_valid = query_parse(&one, pair, space) == NULL;
+        const bool has_name = is_valid || (http_cut_until(&pair, '=', &name) &&
+                                           query_parse(&one, name, space) == NULL);
+        if (!has_name || one.count == 0)
+            continue;
+        name = one.parameters[0].name;
+        if (!unknown_fields_is_spelt_as(name, unknown_fields_selections) ||
+            (is_valid && !unknown_fields_parameter_selects(call, name, one.parameters[0].value)))
+            continue;
+        request_refuse_about(call, REPLY_BAD_REQUEST, "this call takes no parameter '", name,
+                             advice);
+        return false;
+    }
+    return true;
+}
+
 /* Refuses the call if the request has one of these fields, or any selection in its query. The
  * request is the call itself, or its transaction. */
 static bool unknown_fields_check_selection(struct request *call, const struct request *request,
@@ -221,26 +290,14 @@ static bool unknown_fields_check_selection(struct request *call, const struct re
     for (const struct json_value *name = json_first(object); name < json_next(object);
          name = json_next(json_next(name))) {
         if (unknown_fields_is_among(name->text, taken.names) ||
-            !unknown_fields_is_spelt_as(name->text, fields))
+            !unknown_fields_is_spelt_as(name->text, fields) ||
+            !unknown_fields_field_selects(call, name))
             continue;
         request_refuse_about(call, REPLY_BAD_REQUEST, "this call takes no '", name->text, advice);
         return false;
     }
-    if (request->call != NULL || request->http->input.query_at == SIZE_MAX)
-        return true;
-    if (request->query_fault != NULL) { /* it may hide any name */
-        request_refuse(call, REPLY_BAD_REQUEST, request->query_fault);
-        return false;
-    }
-    for (unsigned i = 0; i < request->query.count; i++) {
-        const struct slice name = request->query.parameters[i].name;
-        if (!unknown_fields_is_spelt_as(name, unknown_fields_selections))
-            continue;
-        request_refuse_about(call, REPLY_BAD_REQUEST, "this call takes no parameter '", name,
-                             advice);
-        return false;
-    }
-    return true;
+    return request->call != NULL || request->http->input.query_at == SIZE_MAX ||
+           unknown_fields_check_selecting_query(call, advice);
 }
 
 bool unknown_fields_check_transaction(struct request *call, const struct request *transaction)

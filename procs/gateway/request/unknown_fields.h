@@ -12,8 +12,8 @@
  * got after its release.
  *
  * A write also refuses the conditions that it cannot hold, and a call that takes all keys or items
- * refuses the names that select some in other calls. A strict request (Prefer: handling=strict)
- * refuses every name that its row does not have.
+ * refuses the names that select some in other calls, unless their values narrow nothing. A strict
+ * request (Prefer: handling=strict) refuses every name that its row does not have.
  */
 #ifndef INSI_GATEWAY_UNKNOWN_FIELDS_H
 #define INSI_GATEWAY_UNKNOWN_FIELDS_H
