@@ -14,7 +14,6 @@
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/admission.h"
 #include "procs/gateway/request/hold.h"
-#include "procs/gateway/request/idempotency_key.h"
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/phases.h"

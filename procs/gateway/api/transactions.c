@@ -139,7 +139,7 @@ static struct part_result transactions_read_result(const struct request *request
         result.outcome.detail = refusal.detail;
     }
     /* A later write of the slot may have been refused, and so be remembered by any one worker. */
-    const bool knows_keys = worker == request->route->worker || idempotency_key_has_slot(request);
+    const bool knows_keys = worker == request->route->worker || request->write.has_slot;
     result.rank = transactions_rank(knows_keys, outcome->error, result.call);
     return result;
 }

@@ -10,7 +10,6 @@
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/json/write.h"
-#include "procs/gateway/request/idempotency_key.h"
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/streams/websocket.h"
 #include "shm/metrics.h"
@@ -139,9 +138,9 @@ void request_refuse_outcome(struct request *request, int error)
         message = request->route->not_found;
     if (error == E_UPGRADE_PENDING && request->write.has_bytes)
         message = "some nodes take only UTF-8 text as a value: upgrade them; nothing was written";
-    if (error == E_UPGRADE_PENDING && idempotency_key_has_slot(request))
+    if (error == E_UPGRADE_PENDING && request->write.has_slot)
         message = "some nodes do not know Idempotency-Slot yet: upgrade them; nothing was written";
-    if (error == E_KEY_REUSED && idempotency_key_has_slot(request))
+    if (error == E_KEY_REUSED && request->write.has_slot)
         message = "this Idempotency-Slot has had a higher number, or this number with another key "
                   "or body; this request wrote nothing";
     if (type == REPLY_INTERNAL)

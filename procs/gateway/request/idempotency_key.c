@@ -77,6 +77,7 @@ bool idempotency_key_take(struct request *request)
     key.body_hash = idempotency_key_hash_body(request->http);
     request->idempotency_key = http_alloc(request->http, sizeof(key));
     *request->idempotency_key = key;
+    request->write.has_slot = key.slot.len > 0;
     return true;
 }
 

@@ -7,9 +7,6 @@
 
 #include "procs/gateway/request/request.h"
 
-#define IDEMPOTENCY_KEY_HEADER "idempotency-key"
-#define IDEMPOTENCY_SLOT_HEADER "idempotency-slot"
-
 struct idempotency_key { /* in the request's memory */
     struct slice text;
     uint64_t body_hash; /* of the body as it arrived */
@@ -27,11 +24,6 @@ void idempotency_key_hash(const struct request *request, uint8_t out[IDEMPOTENCY
 /* Packs the beginning of a wrapper (ipc/command.h), if the request has an idempotency key.
  * limit_bytes: of the large results that the worker remembers. */
 void idempotency_key_pack(struct request *request, uint64_t limit_bytes, struct pack *pack);
-
-static inline bool idempotency_key_has_slot(const struct request *request)
-{
-    return request->idempotency_key != NULL && request->idempotency_key->slot.len > 0;
-}
 
 /* *first: what the client gets. True: it is the answer to an earlier request with the same
  * idempotency key, and *age_ms is set. */

@@ -20,6 +20,9 @@
 #include "procs/gateway/request/route.h"
 #include "procs/gateway/request/shared.h"
 
+#define IDEMPOTENCY_KEY_HEADER "idempotency-key"
+#define IDEMPOTENCY_SLOT_HEADER "idempotency-slot"
+
 enum request_verdict {
     REQUEST_UNDECIDED,
     REQUEST_UNKNOWN_TOKEN,
@@ -45,6 +48,7 @@ struct request_write { /* what a write remembers between its body and its answer
     bool is_list;      /* the answer has a list, even of one item */
     bool gives_back;   /* what it takes goes back if the client leaves (take.h) */
     bool has_bytes;    /* a value is not UTF-8, and the cluster's level may be too low for that */
+    bool has_slot;     /* its idempotency key comes with a slot */
     bool has_origin;   /* a pipeline counts as a write of its connection already */
     uint32_t level;    /* that the cluster needs */
     size_t decoded_bytes;    /* from base64, in this step */

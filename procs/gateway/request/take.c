@@ -74,6 +74,7 @@ void take_propose(struct request *request, const struct command *wanted)
         command.idempotency_hash = slice_of(hash, sizeof(hash));
         command.body_hash = request->idempotency_key->body_hash;
         request->idempotency_key = NULL; /* the command has the key, and needs no wrapper */
+        request->write.has_slot = false;
     }
     request->write.key = command.key;
     request->write.gives_back =
