@@ -123,6 +123,8 @@ test-clients-python: all deps-clients-python
 # ---- Celery -----------------------------------------------------------------------------------
 .PHONY: test-celery test-celery-long
 CELERY_VENV := $(CLIENTS)/celery
+# test_versions.py puts these releases of Celery and kombu before the newest ones.
+OLDER_CELERY := 5.3.0:5.3.0 5.6.3:5.6.2
 
 # The integration tests of Celery and kombu are only in their source releases.
 $(CELERY_VENV)/installed: tests/clients/on_celery/requirements.txt clients/python/pyproject.toml
@@ -132,6 +134,8 @@ $(CELERY_VENV)/installed: tests/clients/on_celery/requirements.txt clients/pytho
 	$(Q)for name in celery kombu; do mkdir -p $(@D)/sources/$$name && \
 	    tar -xzf $(@D)/$$name-*.tar.gz -C $(@D)/sources/$$name --strip-components=1 \
 	    --exclude="$$name-*/$$name" || exit; done
+	$(Q)for pair in $(OLDER_CELERY); do $(@D)/bin/pip install -q --no-compile --no-deps \
+	    --target $(@D)/older/$${pair%.*:*} celery==$${pair%:*} kombu==$${pair#*:} || exit; done
 	$(Q)touch $@
 
 ## make test-celery   Celery on INSI, and examples/django; test-celery-long has all upstream tests

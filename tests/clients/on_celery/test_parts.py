@@ -1,12 +1,15 @@
 """Transport and backend without a worker."""
 
+import base64
 import contextlib
+import json
 import pickle
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 
+import celery
 import insi
 import kombu
 import pytest
@@ -29,7 +32,7 @@ def take_parts(app):
 
 def test_a_chord_fires_once_however_often_its_parts_return(db, make_app):
     app = make_app()
-    chord([add.s(number, 0) for number in range(5)], total.s()).delay()
+    chord([add.s(number, 0) for number in range(12)], total.s()).delay()
     *others, last = parts = take_parts(app)
 
     def finish(part):
@@ -40,7 +43,7 @@ def test_a_chord_fires_once_however_often_its_parts_return(db, make_app):
         assert db.queue("celery").length().ready == 0
         list(pool.map(finish, [last] * 8 + parts))
     (callback,) = db.queue("celery").items()
-    assert '"body": "[[[0, 1, 2, 3, 4]]' in callback.text
+    assert f'"body": "[[{list(range(12))}]' in callback.text
     assert not list(db.list("chord-"))
 
 
@@ -228,8 +231,45 @@ def test_an_option_without_effect_is_reported(db, make_app):
         make_app(broker_use_ssl=True).connection().connect()
 
 
+def test_a_queue_reads_like_a_list_of_redis(db, make_app):
+    with make_app(broker_url="insi://?prefix=a/").connection() as connection:
+        client = connection.channel().client
+        assert client.llen("celery") == 0 and client.lindex("celery", -1) is None
+        for number, countdown in enumerate([None, None, None, 86400]):
+            add.apply_async((number, "é"), countdown=countdown)
+        assert client.llen("celery") == db.queue("a/celery").length().ready == 3
+        bodies = [json.loads(client.lindex("celery", index))["body"] for index in range(-3, 3)]
+        assert [json.loads(base64.b64decode(body))[0][0] for body in bodies] == [2, 1, 0] * 2
+        assert client.lindex("celery", 3) is client.lindex("celery", -4) is None
+
+
+def test_urls_need_no_import(db, start, tmp_path):
+    (tmp_path / "celeryconfig.py").write_text("broker_url = 'insi://'")
+    sender = start("celery", "call", "add", cwd=tmp_path, CELERY_LOADER="insi.celery:Loader")
+    store = "import celery; celery.Celery(backend='insi://').backend.mark_as_done('id', 1)"
+    (tmp_path / "store.py").write_text(store)
+    assert start("store", cwd=tmp_path).process.wait() == sender.process.wait() == 0
+    assert db.queue("celery").length().ready == 1 and db.cache.get("celery-task-meta-id")
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "insi://127.0.0.1?heartbeat=30"])
+def test_port_and_token_may_be_separate_settings(shared, token, host):
+    connection = kombu.Connection(host, transport="insi", port=shared.http_port, password=token)
+    with connection.clone() as clone:
+        assert clone.channel().client.llen("celery") == 0
+
+
+def test_kombu_retries_urls_that_have_a_query(make_cluster):
+    url = f"insi://:secret@127.0.0.1:{make_cluster().ports.take()}?prefix=a"
+    with pytest.raises(OperationalError):
+        connection = kombu.Connection(f"{url};{url}", connect_timeout=0.05)
+        connection.ensure_connection(max_retries=2, interval_start=0, interval_step=0)
+
+
 def test_no_object_shows_the_token(make_app):
     url = "insi://:secret@127.0.0.1:1;insi://:secret@127.0.0.1:2"
+    if celery.VERSION < (5, 7):  # it takes the backend's URLs for one
+        url = "insi://:secret@127.0.0.1:1/;insi://127.0.0.1:2"
     app = make_app(broker_url=url, result_backend=url)
     connection, backend = app.connection(), app.backend
     shown = [connection, connection.as_uri(), connection.transport, backend, backend.as_uri()]

@@ -133,7 +133,10 @@ def test_priorities_routes_retries_and_times(db, make_app):
 
 def test_control_events_and_broadcasts_leave_nothing_behind(db, make_app, shared):
     app = make_app(broker_transport_options={"eta_horizon": 0}, worker_send_task_events=True)
-    for worker in [app.start_worker(name=name, mingle=True) for name in ("one", "two")]:
+    # With threads, Celery before 5.7 drops the events that occur while it publishes others.
+    for worker in [
+        app.start_worker(name=name, pool="solo", mingle=True) for name in ("one", "two")
+    ]:
         worker.wait_for("ready")
     assert len(app.control.ping(timeout=PATIENCE, limit=2)) == 2
 
@@ -174,7 +177,10 @@ def test_control_events_and_broadcasts_leave_nothing_behind(db, make_app, shared
     assert [queue.name for queue in db.queues()] == ["celery", "eu"]
 
 
-def test_tls_a_prefix_and_a_token_that_never_shows(make_cluster, make_app, tmp_path, monkeypatch):
+@pytest.mark.parametrize("where", ["options", "query"])
+def test_tls_a_prefix_and_a_token_that_never_shows(
+    make_cluster, make_app, tmp_path, monkeypatch, where
+):
     tls = Authority(str(tmp_path)).sign()
     cluster = make_cluster(tls=tls).start()
     port = cluster.nodes[0].http_port
@@ -186,6 +192,8 @@ def test_tls_a_prefix_and_a_token_that_never_shows(make_cluster, make_app, tmp_p
     quoted = f"%{ord(token[0]):02X}{quote(token[1:], safe='')}"
     url = f"insis://:{quoted}@localhost:{cluster.ports.take()};insis://:{quoted}@localhost:{port}"
     options = {"ca": tls["ca"], "global_keyprefix": "shop:"}
+    if where == "query":
+        url, options = url.replace(";", f"?ca={quote(tls['ca'])}&prefix=shop:;"), {}
     app = make_app(
         broker_url=url,
         result_backend=url,

@@ -3,14 +3,30 @@
 app = Celery(broker="insi://", backend="insi://")
 """
 
+from typing import Any
+
 from celery.app.backends import BACKEND_ALIASES
+from celery.loaders import default
+from celery.loaders.app import AppLoader
 from kombu.transport import TRANSPORT_ALIASES
 
+from .._url import SCHEMES
 from ._backend import Backend
-from ._clients import SCHEMES
 from ._transport import Transport
 
-__all__ = ["Backend", "Transport"]
+__all__ = ["Backend", "Loader", "Transport"]
 
 TRANSPORT_ALIASES.update(dict.fromkeys(SCHEMES, f"{__name__}:Transport"))
 BACKEND_ALIASES.update(dict.fromkeys(SCHEMES, f"{__name__}:Backend"))
+
+
+class Loader(AppLoader):
+    """`CELERY_LOADER=insi.celery:Loader` makes Celery import this module, and changes nothing else.
+
+    kombu has no entry points for transports.
+    """
+
+    def read_configuration(self, *arguments: Any, **options: Any) -> Any:
+        if self.app.main == "default":  # without --app, Celery reads celeryconfig.py
+            return default.Loader(self.app).read_configuration()
+        return super().read_configuration(*arguments, **options)

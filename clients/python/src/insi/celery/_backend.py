@@ -17,14 +17,14 @@ from celery.result import GroupResult, allow_join_result, result_from_tuple
 from celery.utils.functional import _regen
 from kombu.exceptions import OperationalError
 from kombu.utils.encoding import bytes_to_str
-from kombu.utils.url import maybe_sanitize_url
 
 from .. import errors
 from .._background import OUTAGE
 from .._runtime import T, log, now
 from .._sync import Tx
+from .._url import parse
 from .._values import Entry, Json, Value
-from ._clients import client_for, outbox
+from ._clients import client_for, hide_tokens, outbox
 
 _DAY = 24 * 3600  # the default of cache.maxTTL
 _FOR_EVER = 3650 * _DAY
@@ -55,15 +55,18 @@ class Backend(KeyValueStoreBackend):
         super().__init__(app, url=url, **rest)
         self.thread_safe = True
         options = self.app.conf.get("result_backend_transport_options") or {}
-        self._db = client_for(self.url.split(";"), options, {"evict"})
+        location = parse(url)
+        self._db = client_for(location, options, {"evict"})
+        if not options.get("global_keyprefix"):  # Celery has added that one
+            for name in ("task_keyprefix", "group_keyprefix", "chord_keyprefix"):
+                setattr(self, name, location.prefix + getattr(self, name))
         self._evict: bool = options.get("evict", True)
         self._ttl: float = self.expires or _FOR_EVER
-        if self.app.conf.result_chord_expires:
+        if self.app.conf.get("result_chord_expires"):
             warnings.warn("result_chord_expires has no effect on INSI", stacklevel=1)
 
     def as_uri(self, include_password: bool = False) -> str:
-        urls = self.url.split(";")
-        return ";".join(urls if include_password else map(maybe_sanitize_url, urls))
+        return str(self.url) if include_password else hide_tokens(self.url)
 
     def exception_safe_to_retry(self, error: Exception) -> bool:
         return isinstance(error, OUTAGE)

@@ -2,17 +2,19 @@
 
 import contextvars
 import functools
-import os
+import re
 import warnings
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
-from kombu.utils.url import url_to_parts
+from kombu.utils.url import as_url
 
 from .._sync import Client, Tx, connect
+from .._url import Location, parse
 
-SCHEMES = {"insi": "http", "insis": "https"}
-_DEFAULT_PORT = 8443
+_TOKEN = re.compile(r"(?<=://)[^/?#]*@")
+_HOST_WITHOUT_PORT = re.compile(r"(://|@)[\w.-]+(?=$|[/?,])")
+_HEARTBEAT = re.compile(r"(?<=[?&])heartbeat=[\d.]*")  # kombu takes it in any URL, for AMQP
 
 outbox = contextvars.ContextVar[tuple[Client, list[Tx]] | None]("outbox", default=None)
 """While a chord fires, a broker at this client's place adds its pushes to the list, uncommitted."""
@@ -23,26 +25,33 @@ places: dict[Client, tuple[frozenset[str], str | None]] = {}
 _connect = functools.cache(connect)  # kombu opens and closes its connections all the time
 
 
-def client_for(urls: Iterable[str], options: Mapping[str, Any], known: set[str]) -> Client:
-    """The client for all these nodes. No error shows a URL, because that may have the token."""
+def client_for(location: Location, options: Mapping[str, Any], known: set[str]) -> Client:
+    """The client for a cluster. An option overrides the URL."""
     for name in options.keys() - known - {"ca", "timeout", "global_keyprefix"}:
         warnings.warn(f"the transport option {name} has no effect on INSI", stacklevel=1)
-    endpoints, token = [], None
-    for url in urls:
-        try:
-            scheme, host, port, user, password, path, query = url_to_parts(url)
-        except ValueError:
-            raise ValueError("malformed URL for INSI; a token in it needs URL quoting") from None
-        if scheme not in SCHEMES or user or (path or "").strip("/") or query or (port and not host):
-            raise ValueError("a URL for INSI has the form insi[s]://[:token@][host[:port]]")
-        if host:
-            host = f"[{host}]" if ":" in host else host
-            endpoints.append(f"{SCHEMES[scheme]}://{host}:{port or _DEFAULT_PORT}")
-        elif scheme == "insis":
-            raise ValueError("insis:// needs a host; for INSI_ENDPOINT, use insi://")
-        token = token or password
-    nodes = ",".join(endpoints) or os.environ.get("INSI_ENDPOINT")
-    token = token or os.environ.get("INSI_API_KEY")
-    client = _connect(nodes, token, ca=options.get("ca"), timeout=options.get("timeout", 30))
-    places[client] = frozenset((nodes or "").split(",")), token
+    ca, timeout = options.get("ca") or location.ca, options.get("timeout", 30)
+    client = _connect(location.endpoints, location.token, ca=ca, timeout=timeout)
+    places[client] = frozenset(location.endpoints), location.token
     return client
+
+
+def hide_tokens(urls: str) -> str:
+    return _TOKEN.sub(":**@", urls)
+
+
+def take_over_urls(connection: Any) -> Location:
+    """Reads the URLs of a kombu connection, and rewrites them for it and its clones.
+
+    The token moves to `password`, the only field that Celery always hides. All nodes move to
+    `hostname`: the library fails over by itself, and kombu cannot switch to a URL with a query.
+    """
+    urls = _HEARTBEAT.sub("", ",".join(connection.alt) or connection.hostname or "")
+    if "://" not in urls:
+        urls = as_url(connection.transport_cls, urls, connection.port)
+    elif connection.port:
+        urls = _HOST_WITHOUT_PORT.sub(rf"\g<0>:{connection.port}", urls)
+    location = parse([urls, as_url("insi", password=connection.password)])
+    if _TOKEN.search(urls):
+        connection.password = location.token
+    connection.hostname, connection.alt, connection.cycle = _TOKEN.sub("", urls), [], None
+    return location

@@ -15,7 +15,6 @@ from urllib.parse import quote
 from celery.utils.time import maybe_make_aware
 from kombu.transport import virtual
 from kombu.utils.json import dumps, loads
-from kombu.utils.url import as_url
 
 from .. import errors
 from .._background import OUTAGE
@@ -25,7 +24,8 @@ from .._session import read_request
 from .._sync import Queue
 from .._threads import run
 from .._values import Json, seconds
-from ._clients import client_for, outbox, places
+from ._clients import client_for, outbox, places, take_over_urls
+from ._lists import Lists
 from ._sources import Broadcasts, Jobs, Leases, Source
 
 _MOST_A_POP = 100
@@ -65,6 +65,7 @@ class Channel(virtual.Channel):
     def __init__(self, connection: "Transport", **options: Any) -> None:
         super().__init__(connection, **options)
         self._db, self._prefix = connection.db, connection.prefix
+        self.client = Lists(self._queue)
         self._leases: dict[str, Leases] = {}
         self._ignored: dict[str, list[str]] = {}  # the limits that each queue was declared with
 
@@ -169,7 +170,11 @@ class Channel(virtual.Channel):
 
     def encode_body(self, body: str | bytes, encoding: str | None = None) -> Any:
         """Text stays readable in the console, and a quarter smaller."""
-        return super().encode_body(body, "utf-8" if isinstance(body, str) else encoding)
+        return (body, "utf-8") if isinstance(body, str) else super().encode_body(body, encoding)
+
+    def decode_body(self, body: str | bytes, encoding: str | None = None) -> Any:
+        """Older releases of kombu know only base64."""
+        return body if encoding == "utf-8" else super().decode_body(body, encoding)
 
     def _put(self, queue: str, message: Json, **options: Any) -> None:
         how: Json = {"priority": -self._get_message_priority(message)}  # 0 is first, as on Redis
@@ -273,6 +278,7 @@ class Transport(virtual.Transport):
     """kombu's transport for `insi://`. The library's README lists its options."""
 
     Channel = Channel
+    can_parse_url = True
     driver_name = "insi"
     driver_type = "redis"  # Celery enables mingle, gossip and fanout events by this name
     implements = virtual.Transport.implements.extend(
@@ -285,21 +291,26 @@ class Transport(virtual.Transport):
 
     def __init__(self, client: Any, **rest: Any) -> None:
         super().__init__(client, **rest)
-        options = client.transport_options
-        self.prefix: str = options.get("global_keyprefix", "")
+        options, location = client.transport_options, take_over_urls(client)
+        self.prefix: str = options.get("global_keyprefix") or location.prefix
         self.lease = seconds(options.get("lease", DEFAULT_LEASE))
         self.eta_horizon = seconds(options.get("eta_horizon", 3600))
         if not 1 <= self.lease <= 24 * 3600 or self.eta_horizon < 0:
             raise ValueError("lease must be a second to a day, and eta_horizon at least 0")
         if client.ssl:
             raise ValueError("broker_use_ssl is not supported; use insis://, and the option ca")
-        host = client.hostname, client.port, client.userid, client.password, client.virtual_host
-        self.db = client_for(client.alt or [as_url(client.transport_cls, *host)], options, _OPTIONS)
+        self.db = client_for(location, options, _OPTIONS)
         self.exchange_types: dict[str, str] = {}  # of exchanges that only others have declared
         self.cursors: dict[str, dict[str, str | None]] = {}  # by queue and topic
         self.consumers: list[_Consumer] = []
         self.hub: Any = None
         self.pid = os.getpid()
+
+    def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
+        uri = uri.replace(",insi", ";insi")
+        if token := self.client.password:
+            return uri.replace("://", f"://:{quote(token, '') if include_password else mask}@", 1)
+        return uri
 
     @functools.cached_property
     def bell(self) -> _Bell:
