@@ -48,6 +48,12 @@
 
 #define LIMIT_MAP_BYTES (1ull << 40) /* address space, and size of the sparse file, of each map */
 
+/* Below a floor of free disk space, a node refuses writes (procs/raft/space/disk_guard.h). It
+ * accepts them again with an eighth more, so that it does not flap. */
+#define LIMIT_DISK_FLOOR_MIN (64ull << 20)
+#define LIMIT_DISK_FLOOR_MAX (256ull << 20)
+#define LIMIT_DISK_RECOVERED(floor) ((floor) + (floor) / 8)
+
 #define LIMIT_SESSIONS 1024             /* per state worker; the least recently used are dropped */
 #define LIMIT_SESSION_WINDOW 8192       /* sequences of a session from its floor on */
 #define LIMIT_SESSION_WIDE_WINDOW 16384 /* from WIDE_WINDOW_LEVEL on */

@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
+#include "procs/worker/place.h"
 #include "procs/worker/results.h"
 #include "procs/worker/sweeper.h"
 #include "procs/worker/worker.h"
@@ -46,7 +47,7 @@ void worker_check_pieces(struct worker *worker)
 {
     uint64_t needed_bytes = pieces_needed_bytes(&worker->applier.pieces);
     bool lacks_large =
-        needed_bytes > 0 && !worker_may_write(worker, needed_bytes) && !worker->place.is_leaving;
+        needed_bytes > 0 && !worker_may_write(worker, needed_bytes) && !place_is_frozen(worker);
 
     if (lacks_large == worker->lacks_large)
         return;
@@ -112,7 +113,7 @@ static void worker_set_sweep(struct worker *worker)
     uint64_t now_ns = loop_now_ns(worker->loop);
 
     loop_timer_set(worker->loop, &worker->sweep_timer, now_ns + WORKER_SWEEP_NS);
-    if (worker->place.is_on_disk)
+    if (place_is_on_disk(worker))
         loop_timer_set(worker->loop, &worker->written_timer, now_ns + WORKER_WRITTEN_NS);
 }
 
@@ -133,7 +134,7 @@ static void worker_continue_copy(struct worker *worker)
 static int worker_commit_twice(struct worker *worker)
 {
     struct applier *applier = &worker->applier;
-    bool is_large = !worker->place.is_on_disk && applier->bytes >= APPLIER_LARGE_BYTES;
+    bool is_large = !place_is_on_disk(worker) && applier->bytes >= APPLIER_LARGE_BYTES;
 
     int error = applier_commit(applier);
     return error != 0 || !is_large ? error : applier_touch(applier);

@@ -17,114 +17,89 @@
 #include "shm/metrics.h"
 
 #define PLACE_RETURN_MS 60000
-#define PLACE_PROBATION_NS (600 * NS_PER_S)
 #define PLACE_RETRY_NS NS_PER_S
 #define PLACE_MEASURE_NS (20 * NS_PER_MS) /* memory takes 0.1 ms to measure */
 #define PLACE_COPY_NS (5 * NS_PER_S)
 #define PLACE_CLOSE_NS NS_PER_S /* after the copy, before a stop ends with SIGKILL */
 #define PLACE_PACE 6 /* near its bound, a map that moves grows by a byte for this many copied */
-#define PLACE_BOUND_REASON "storage.maxMemory is nearly reached"
-#define PLACE_SPARE_REASON "cache, queues and events may need the memory"
+
+/* ---- the state ---- */
+
+void place_notify(struct worker *worker, enum place_event event)
+{
+    worker->place.state = place_next_state(worker->place.state, event);
+}
+
+bool place_is_on_disk(const struct worker *worker)
+{
+    return place_state_is_on_disk(worker->place.state);
+}
+
+bool place_is_frozen(const struct worker *worker)
+{
+    return worker->place.state == PLACE_FROZEN;
+}
 
 /* ---- space ---- */
 
-/* Adds enough to these bytes that a quarter of the result is spare. */
-static uint64_t place_with_spare(uint64_t bytes)
+static bool place_has_bound(const struct worker *worker)
 {
-    return bytes + bytes / 3;
+    return !worker->kind->is_volatile;
 }
 
-static uint64_t place_measure_spare(const struct worker *worker)
+static uint64_t place_measure_spare(const struct worker *worker, const struct tmpfs_budget *budget)
 {
     uint64_t own_bytes = 0, other_bytes = 0;
 
-    if (!worker->place.is_tmpfs || place_has_displaced_sibling(worker))
+    if (place_has_displaced_sibling(worker))
         return 0;
     for (enum proc proc = PROC_FIRST_WORKER; proc <= PROC_LAST_WORKER; proc++) {
         uint64_t *sum = proc == worker->kind->proc ? &own_bytes : &other_bytes;
         *sum += path_taken(path_of_map(&worker->process.paths, proc, false));
     }
-    return tmpfs_storage_bytes(&worker->place.budget, &worker->process.config, own_bytes,
-                               other_bytes);
+    return tmpfs_storage_bytes(budget, &worker->process.config, own_bytes, other_bytes);
 }
 
-static void place_measure(struct worker *worker)
+/* Refreshes the figures that are too costly to measure for each transaction. */
+static void place_refresh(struct worker *worker)
 {
     struct worker_place *place = &worker->place;
     const uint64_t now_ns = clock_boot_ns();
+    struct tmpfs_budget budget;
 
     if (now_ns < place->measured_ns + PLACE_MEASURE_NS ||
-        tmpfs_budget_measure(&place->source, &place->budget) != 0)
+        tmpfs_budget_measure(&place->source, &budget) != 0)
         return;
     place->measured_ns = now_ns;
-    if (!worker->kind->is_volatile)
-        place->spare_bytes = place_measure_spare(worker);
-}
-
-static bool place_has_free(struct worker *worker, uint64_t bytes)
-{
-    struct worker_place *place = &worker->place;
-    uint64_t free_bytes;
-
-    if (path_space(place->source.folder, &free_bytes, NULL) != 0 || free_bytes < bytes) {
-        place->reason = "the tmpfs is nearly full";
-        return false;
+    place->space.memory_free_bytes =
+        budget.lacks_memory ? budget.free_bytes * place->source.nodes : UINT64_MAX;
+    if (place_has_bound(worker) && place->is_tmpfs) {
+        place->space.spare_bytes = place_measure_spare(worker, &budget);
+        place->space.max_spare_bytes = tmpfs_storage_max_bytes(&budget, &worker->process.config);
     }
-    place_measure(worker);
-    if (place->budget.lacks_memory && place->budget.free_bytes * place->source.nodes < bytes) {
-        place->reason = "memory is nearly exhausted";
-        return false;
-    }
-    return true;
 }
 
-static uint64_t place_memory_bytes(const struct worker *worker)
+static struct place_space place_measure(struct worker *worker)
 {
-    return worker->map != NULL && !worker->place.is_on_disk ? map_end(worker->map) : 0;
-}
+    place_refresh(worker);
+    struct place_space space = worker->place.space;
 
-/* Whether the map stays within its bound if it takes this much more memory. */
-static bool place_is_within_bound(struct worker *worker, uint64_t bytes)
-{
-    struct worker_place *place = &worker->place;
-    const uint64_t max_bytes = worker->process.config.storage.max_memory_bytes;
-
-    if (worker->kind->is_volatile)
-        return true;
-    place_measure(worker);
-    const bool is_setting = max_bytes <= place->spare_bytes;
-    if (place_memory_bytes(worker) + bytes <= (is_setting ? max_bytes : place->spare_bytes))
-        return true;
-    place->reason = is_setting ? PLACE_BOUND_REASON : PLACE_SPARE_REASON;
-    return false;
-}
-
-/* That bound if no other program took tmpfs or memory. */
-static uint64_t place_highest_bound(struct worker *worker)
-{
-    const struct config *config = &worker->process.config;
-
-    place_measure(worker);
-    if (!worker->place.is_tmpfs)
-        return 0;
-    return MIN(config->storage.max_memory_bytes,
-               tmpfs_storage_max_bytes(&worker->place.budget, config));
+    if (path_space(worker->place.source.folder, &space.tmpfs_free_bytes, NULL) != 0)
+        space.tmpfs_free_bytes = 0;
+    if (worker->map != NULL && !place_is_on_disk(worker))
+        space.map_bytes = map_end(worker->map);
+    if (place_has_bound(worker))
+        space.setting_bytes = worker->process.config.storage.max_memory_bytes;
+    else
+        space.setting_bytes = space.spare_bytes = space.max_spare_bytes = UINT64_MAX;
+    return space;
 }
 
 bool place_has_memory(struct worker *worker, uint64_t bytes)
 {
-    return place_has_free(worker, bytes) && place_is_within_bound(worker, bytes);
-}
+    const struct place_space space = place_measure(worker);
 
-/* With twice the reserve, the copy does not drive a sibling's map out. */
-static uint64_t place_copy_bytes(uint64_t map_bytes)
-{
-    return place_with_spare(map_bytes) + 2ull * PLACE_RESERVE_BYTES;
-}
-
-bool place_fits_memory(struct worker *worker, uint64_t map_bytes)
-{
-    return place_has_memory(worker, place_copy_bytes(map_bytes));
+    return place_shortage(&space, bytes) == NULL;
 }
 
 static bool place_disk_takes(const struct worker *worker, uint64_t bytes)
@@ -157,8 +132,9 @@ void place_prepare(struct worker *worker, bool is_on_disk)
 
 void place_set(struct worker *worker, bool is_on_disk)
 {
-    worker->place.is_on_disk = is_on_disk;
-    worker->place.is_leaving = false;
+    if (is_on_disk && worker->place.state == PLACE_MEMORY)
+        worker->place.reason = "the new map does not fit into memory";
+    place_notify(worker, is_on_disk ? PLACE_PUT_ON_DISK : PLACE_PUT_IN_MEMORY);
     worker->place.measured_ns = 0;
     worker->folder = place_folder(worker, is_on_disk);
     board_write_place(worker->board, worker->kind->proc,
@@ -171,7 +147,7 @@ static bool place_begins_in_memory(struct worker *worker)
 {
     return board_read_generation(worker->board, worker->kind->proc) == 0 &&
            !worker->kind->is_volatile && access(place_folder(worker, true), F_OK) != 0 &&
-           place_fits_memory(worker, 0);
+           place_has_memory(worker, place_copy_bytes(0));
 }
 
 void place_open(struct worker *worker)
@@ -183,35 +159,38 @@ void place_open(struct worker *worker)
 
     tmpfs_budget_open(&place->source, worker->process.paths.shm);
     place->is_tmpfs = statfs(place->source.folder, &status) == 0 && status.f_type == TMPFS_MAGIC;
-    place->return_ns = (return_ms ? strtoull(return_ms, NULL, 10) : PLACE_RETURN_MS) * NS_PER_MS;
+    place->history.return_ns =
+        (return_ms ? strtoull(return_ms, NULL, 10) : PLACE_RETURN_MS) * NS_PER_MS;
     if (shown == BOARD_PLACE_DISK && place_begins_in_memory(worker))
         place_set(worker, false);
-    else
-        place->is_on_disk = shown == BOARD_PLACE_DISK;
-    place->was_on_disk = place->is_on_disk;
-    worker->folder = place_folder(worker, place->is_on_disk);
-    (void)store_remove(place_folder(worker, !place->is_on_disk));
-    place_prepare(worker, place->is_on_disk);
+    else if (shown == BOARD_PLACE_DISK)
+        place_notify(worker, PLACE_PUT_ON_DISK);
+    place->was_on_disk = place_is_on_disk(worker);
+    worker->folder = place_folder(worker, place_is_on_disk(worker));
+    (void)store_remove(place_folder(worker, !place_is_on_disk(worker)));
+    place_prepare(worker, place_is_on_disk(worker));
     if (!worker->kind->is_volatile) /* raft needs the disk reserve, too */
         map_reserve_open(worker->process.paths.disk_reserve);
-    place->reason = "a write found no space on the tmpfs";
-    place->is_leaving = shown == BOARD_PLACE_FULL_MEMORY ||
-                        (!place->is_on_disk && !place_has_memory(worker, PLACE_RESERVE_BYTES));
+    const struct place_space space = place_measure(worker);
+    place->reason = shown == BOARD_PLACE_FULL_MEMORY ? "a write found no space on the tmpfs"
+                                                     : place_shortage(&space, PLACE_RESERVE_BYTES);
+    if (place->reason != NULL)
+        place_notify(worker, PLACE_SHORTAGE);
 }
 
 void place_settle(struct worker *worker)
 {
     struct worker_place *place = &worker->place;
 
-    if (place->is_on_disk == place->was_on_disk)
+    if (place_is_on_disk(worker) == place->was_on_disk)
         return;
     const char *old_folder = place_folder(worker, place->was_on_disk);
     store_forget_crashes(old_folder);
     (void)store_remove(old_folder);
-    place->was_on_disk = place->is_on_disk;
-    place->fits_since_ns = 0;
-    if (!place->is_on_disk) {
-        place->probation_until_ns = clock_boot_ns() + PLACE_PROBATION_NS;
+    place->was_on_disk = place_is_on_disk(worker);
+    place->history.fits_since_ns = 0;
+    if (!place_is_on_disk(worker)) {
+        place->history.probation_until_ns = clock_boot_ns() + PLACE_PROBATION_NS;
         LOG_INFO("map_returned", LOG_STR("folder", worker->folder));
         return;
     }
@@ -230,7 +209,7 @@ static uint64_t place_copy_deadline_ns(const struct worker *worker)
 
 static int place_copy_map(struct worker *worker, struct map **copy)
 {
-    const bool is_to_disk = !worker->place.is_on_disk;
+    const bool is_to_disk = !place_is_on_disk(worker);
     const char *folder = place_folder(worker, is_to_disk);
 
     if (is_to_disk && !place_disk_takes(worker, map_end(worker->map)))
@@ -247,15 +226,17 @@ static int place_copy_map(struct worker *worker, struct map **copy)
 
 void place_copy(struct worker *worker)
 {
-    const bool is_to_disk = !worker->place.is_on_disk;
+    const bool is_to_disk = !place_is_on_disk(worker);
     const char *old_folder = worker->folder, *folder = place_folder(worker, is_to_disk);
     const uint64_t begun_ns = clock_boot_ns(), bytes = map_end(worker->map);
     struct map *copy = NULL;
 
-    if (!is_to_disk && !place_fits_memory(worker, bytes))
+    if (!is_to_disk && !place_has_memory(worker, place_copy_bytes(bytes)))
         return;
+    place_notify(worker, PLACE_COPY_BEGUN);
     int error = place_copy_map(worker, &copy);
     if (error != 0) {
+        place_notify(worker, PLACE_COPY_ABANDONED);
         LOG_WARN("map_not_copied", LOG_STR("folder", folder), LOG_U64("bytes", bytes),
                  LOG_STR("error", error_text(error)));
         map_close(&copy);
@@ -275,7 +256,7 @@ void place_copy(struct worker *worker)
 
 bool place_is_displaced(const struct worker *worker)
 {
-    return worker->kind->is_volatile && worker->place.is_on_disk;
+    return worker->kind->is_volatile && place_is_on_disk(worker);
 }
 
 bool place_has_displaced_sibling(const struct worker *worker)
@@ -290,50 +271,36 @@ bool place_has_displaced_sibling(const struct worker *worker)
 /* Storage gives its memory back even while it is idle, unless that is not worth a wake-up. */
 bool place_needs_polling(const struct worker *worker)
 {
-    if (worker->place.is_on_disk)
+    if (place_is_on_disk(worker))
         return !worker->place.is_too_large;
-    return !worker->kind->is_volatile && place_memory_bytes(worker) >= PLACE_RESERVE_BYTES;
+    return place_has_bound(worker) && map_end(worker->map) >= PLACE_RESERVE_BYTES;
 }
 
-bool place_may_return(struct worker *worker, uint64_t map_bytes)
-{
-    struct worker_place *place = &worker->place;
-    const uint64_t now_ns = clock_boot_ns();
+/* ---- moves ---- */
 
-    if (!worker->kind->is_volatile) {
-        map_bytes = place_with_spare(map_bytes); /* to stay clear of place_is_outgrown */
-        place->is_too_large = place_copy_bytes(map_bytes) > place_highest_bound(worker);
-    }
-    if (now_ns < place->probation_until_ns)
-        map_bytes += place->free_page_bytes;
-    if (!place_fits_memory(worker, map_bytes))
-        place->fits_since_ns = 0;
-    else if (place->fits_since_ns == 0)
-        place->fits_since_ns = now_ns;
-    return place->fits_since_ns != 0 && now_ns >= place->fits_since_ns + place->return_ns;
-}
-
-/* ---- leaving memory ---- */
-
-/* Some workloads need many free pages, which a move drops. Such a map would move back and forth
- * every minute if only its used pages had to fit. */
-static void place_note_leaving(struct worker_place *place, const struct map_usage *usage)
+static void place_note_leaving(struct worker_place *place, const struct map_usage *usage,
+                               const char *reason)
 {
     const uint64_t now_ns = clock_boot_ns(), used_bytes = map_used_bytes(usage);
 
-    place->free_page_bytes = usage->file_bytes > used_bytes ? usage->file_bytes - used_bytes : 0;
-    if (now_ns < place->probation_until_ns)
-        place->probation_until_ns = now_ns + PLACE_PROBATION_NS;
+    place->reason = reason;
+    place->history.free_page_bytes = usage->file_bytes - MIN(usage->file_bytes, used_bytes);
+    if (now_ns < place->history.probation_until_ns)
+        place->history.probation_until_ns = now_ns + PLACE_PROBATION_NS;
 }
 
-bool place_is_outgrown(struct worker *worker, const struct map_usage *usage)
+enum place_move place_review(struct worker *worker, const struct map_usage *usage)
 {
-    const uint64_t bytes = place_memory_bytes(worker);
+    struct worker_place *place = &worker->place;
+    const struct place_space space = place_measure(worker);
+    const struct place_decision decision =
+        place_decide(place->state, &space, map_used_bytes(usage), &place->history, clock_boot_ns());
 
-    if (worker->place.is_on_disk || place_is_within_bound(worker, place_with_spare(bytes) - bytes))
-        return false;
-    place_note_leaving(&worker->place, usage);
-    return true;
+    place->history.fits_since_ns = decision.fits_since_ns;
+    place->is_too_large = decision.is_too_large;
+    if (decision.move == PLACE_LEAVE)
+        place_note_leaving(place, usage, decision.shortage);
+    return decision.move;
 }
 
 void place_leave_memory(struct worker *worker, uint64_t bytes, const char *reason)
@@ -342,62 +309,62 @@ void place_leave_memory(struct worker *worker, uint64_t bytes, const char *reaso
     const uint64_t now_ns = clock_boot_ns();
     struct map_usage usage;
 
-    if (place->is_on_disk || place->is_leaving || worker->stream == STREAM_LOADING ||
+    if (place_is_on_disk(worker) || place_is_frozen(worker) || worker->stream == STREAM_LOADING ||
         worker->stream == STREAM_ENDED || now_ns < place->retry_ns ||
         map_usage(worker->map, &usage) != 0 ||
         !place_disk_takes(worker, map_compaction_new_bytes(&usage) + bytes))
         return;
-    place_note_leaving(place, &usage);
-    place->is_leaving = true;
-    place->reason = reason;
+    place_note_leaving(place, &usage, reason);
+    place_notify(worker, PLACE_SHORTAGE);
     loop_timer_set(worker->loop, &worker->compaction.timer, now_ns);
 }
 
 /* The growth that is held back until the copy on the disk has advanced. */
 static uint64_t place_withheld_bytes(const struct worker *worker)
 {
-    const struct worker_compaction *compaction = &worker->compaction;
-
-    if (compaction->to == NULL || !compaction->is_to_disk)
+    if (worker->place.state != PLACE_COPYING_OUT)
         return 0;
     const uint64_t bytes = map_end(worker->map);
-    return (bytes - MIN(bytes, map_end(compaction->to))) / PLACE_PACE;
+    return (bytes - MIN(bytes, map_end(worker->compaction.to))) / PLACE_PACE;
 }
 
 void place_on_step(struct worker *worker)
 {
-    if (worker->place.is_leaving && !worker->kind->is_volatile &&
+    if (place_is_frozen(worker) && place_has_bound(worker) &&
         place_has_memory(worker, PLACE_RESERVE_BYTES))
-        worker->place.is_leaving = false;
+        place_notify(worker, PLACE_RELIEF);
 }
 
 /* A worker that waits applies no delete either. So only a real lack of memory makes it wait for
  * space on the disk. */
-bool place_may_grow(struct worker *worker, uint64_t bytes, uint64_t disk_bytes)
+bool place_admit(struct worker *worker, uint64_t bytes, uint64_t disk_bytes)
 {
-    const bool has_free = place_has_free(worker, bytes);
+    const struct place_space space = place_measure(worker);
+    const char *shortage = place_free_shortage(&space, bytes);
+    const bool has_free = shortage == NULL;
 
-    if (has_free && place_is_within_bound(worker, bytes + place_withheld_bytes(worker)))
-        return true;
-    place_leave_memory(worker, disk_bytes, worker->place.reason);
-    return has_free && !worker->place.is_leaving;
+    if (has_free)
+        shortage = place_bound_shortage(&space, bytes + place_withheld_bytes(worker));
+    if (shortage != NULL)
+        place_leave_memory(worker, disk_bytes, shortage);
+    return has_free && !place_is_frozen(worker);
 }
 
 void place_start(struct worker *worker)
 {
-    const bool has_to_leave = worker->place.is_leaving;
+    const bool has_to_leave = place_is_frozen(worker);
 
-    place_set(worker, worker->place.is_on_disk);
+    place_set(worker, place_is_on_disk(worker));
     if (has_to_leave)
         place_leave_memory(worker, 0, worker->place.reason);
 }
 
-void place_stay(struct worker *worker)
+void place_on_failed(struct worker *worker)
 {
-    if (worker->place.is_leaving)
+    if (place_is_frozen(worker))
         worker->place.retry_ns = clock_boot_ns() + PLACE_RETRY_NS;
-    worker->place.is_leaving = false;
-    worker->place.fits_since_ns = 0;
+    place_notify(worker, PLACE_COPY_ABANDONED);
+    worker->place.history.fits_since_ns = 0;
 }
 
 /* If the process crashes while it moves the map, this clears the token, so the next process
@@ -406,17 +373,15 @@ bool place_on_fault(void *arg, int signal_number)
 {
     struct worker *worker = arg;
     const struct worker_compaction *compaction = &worker->compaction;
-    const bool is_on_disk = worker->place.is_on_disk;
-    const bool is_copied = compaction->to != NULL;
-    const bool is_frozen = worker->place.is_leaving && is_copied;
-    const bool writes_memory =
-        (!is_on_disk && !is_frozen) || (is_copied && !compaction->is_to_disk);
+    const bool writes_only_disk =
+        worker->place.state == PLACE_DISK ||
+        (place_is_frozen(worker) && compaction->to != NULL && compaction->is_to_disk);
 
-    if (signal_number == SIGBUS && !writes_memory)
+    if (signal_number == SIGBUS && writes_only_disk)
         return false;
-    if (worker->place.is_leaving)
+    if (place_is_frozen(worker))
         board_write_map_token(worker->board, worker->kind->proc, 0);
-    if (signal_number == SIGBUS && !is_on_disk)
+    if (signal_number == SIGBUS && !place_is_on_disk(worker))
         board_write_place(worker->board, worker->kind->proc, BOARD_PLACE_FULL_MEMORY);
     return signal_number == SIGBUS;
 }

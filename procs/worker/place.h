@@ -25,7 +25,11 @@
 
 #include "procs/worker/worker_state.h"
 
-#define PLACE_RESERVE_BYTES (4u << 20) /* of tmpfs and memory, for the pages of a transaction */
+/* Takes the state to its successor (place_policy.h). Nothing else changes it. */
+void place_notify(struct worker *worker, enum place_event event);
+bool place_is_on_disk(const struct worker *worker);
+/* Whether nothing may be written to the map, because it moves to the disk. */
+bool place_is_frozen(const struct worker *worker);
 
 /* Finds the place that the board names, and empties the other one. */
 void place_open(struct worker *worker);
@@ -50,17 +54,14 @@ bool place_needs_polling(const struct worker *worker);
 
 /* Whether tmpfs and memory have this many bytes free, within the bound of storage's map. */
 bool place_has_memory(struct worker *worker, uint64_t bytes);
-/* Whether tmpfs and memory can hold a copy of a map of this size, with a quarter to spare. */
-bool place_fits_memory(struct worker *worker, uint64_t map_bytes);
-/* To be called about once a second while the map is on the disk. True: it is time to return. */
-bool place_may_return(struct worker *worker, uint64_t map_bytes);
-/* Whether a transaction may take this many bytes of memory. If not, the map begins to leave it, as
+/* Decides whether a compaction should move the map, and records that for later decisions. Call it
+ * about once a second while the map changes, or place_needs_polling. */
+enum place_move place_review(struct worker *worker, const struct map_usage *usage);
+/* Admits a transaction that takes this many bytes of memory, or else begins to leave it, as
  * with place_leave_memory. */
-bool place_may_grow(struct worker *worker, uint64_t bytes, uint64_t disk_bytes);
+bool place_admit(struct worker *worker, uint64_t bytes, uint64_t disk_bytes);
 /* Call after each step of a compaction. Entries that wait for storage's move then try again. */
 void place_on_step(struct worker *worker);
-/* Whether storage's map is so close to its bound that a compaction should take it to the disk. */
-bool place_is_outgrown(struct worker *worker, const struct map_usage *usage);
 
 /* Begins the move to the disk, if that has space for the map and this many more bytes. No
  * transaction may be open. */
@@ -69,7 +70,7 @@ void place_leave_memory(struct worker *worker, uint64_t bytes, const char *reaso
 void place_start(struct worker *worker);
 /* Call when a compaction has failed. If it was the move to the disk, the next move waits for a
  * second, and the worker applies nothing meanwhile. */
-void place_stay(struct worker *worker);
+void place_on_failed(struct worker *worker);
 
 /* For store_options.faulted. */
 bool place_on_fault(void *worker, int signal_number);

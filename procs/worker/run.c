@@ -52,7 +52,7 @@ static void worker_finish(struct worker *worker)
 
     worker_settle(worker);
     /* A snapshot that is being loaded may use the same staging folder as the copy. */
-    if (node_stops && is_whole && !worker->place.is_on_disk && !worker->loading.is_running)
+    if (node_stops && is_whole && !place_is_on_disk(worker) && !worker->loading.is_running)
         place_copy(worker);
     if (!is_displaced && map_sync(worker->map) != 0)
         worker_fail(worker, "sync", E_CORRUPT); /* what was not written may be lost */
@@ -102,11 +102,11 @@ static void worker_on_sweep_timer(void *arg)
 
     worker_release_readers(worker);
     worker_check_written(worker);
-    if (worker->place.is_on_disk || !worker->kind->is_volatile)
+    if (place_is_on_disk(worker) || !worker->kind->is_volatile)
         map_reserve_refill();
     worker_commit(worker);
     worker_settle(worker);
-    if (worker->place.is_on_disk)
+    if (place_is_on_disk(worker))
         writeback_begin(worker);
     worker_compaction_consider(worker);
     worker_compaction_poll_place(worker);
@@ -197,12 +197,12 @@ static void worker_discard_leftover(struct worker *worker)
 /* Opens the map that is in its place. A new one is made in the other place if this has no space. */
 static int worker_try_map(struct worker *worker, struct store_options *options)
 {
-    const bool has_choice = worker->kind->is_volatile || !worker->place.is_on_disk ||
+    const bool has_choice = worker->kind->is_volatile || !place_is_on_disk(worker) ||
                             place_has_memory(worker, PLACE_RESERVE_BYTES);
 
     for (unsigned places = has_choice ? 2 : 1;; places--) {
-        const bool is_on_disk = worker->place.is_on_disk;
-        const bool lacks_memory = worker->place.is_leaving ||
+        const bool is_on_disk = place_is_on_disk(worker);
+        const bool lacks_memory = place_is_frozen(worker) ||
                                   (!is_on_disk && !place_has_memory(worker, PLACE_RESERVE_BYTES));
         options->folder = worker->folder;
         options->needed_bytes = lacks_memory ? UINT64_MAX : worker_space_for_map(is_on_disk);
@@ -253,9 +253,9 @@ static void worker_open_state(struct worker *worker)
     worker_discard_leftover(worker);
     place_open(worker);
     worker_open_map(worker);
-    if (!worker->place.is_on_disk && !worker->place.is_tmpfs)
+    if (!place_is_on_disk(worker) && !worker->place.is_tmpfs)
         LOG_WARN("map_not_on_tmpfs", LOG_STR("folder", worker->folder));
-    if (!kind->is_volatile && worker->place.is_on_disk &&
+    if (!kind->is_volatile && place_is_on_disk(worker) &&
         board_read_generation(worker->board, kind->proc) == 0)
         place_copy(worker);
     FAILPOINT("map_made");

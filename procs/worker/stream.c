@@ -89,7 +89,7 @@ static void stream_hold(struct worker *worker, uint64_t bytes)
 {
     LOG_ERROR("apply_held", LOG_STR("folder", worker->folder),
               LOG_U64("reserve_bytes",
-                      worker->place.is_on_disk ? MAP_RESERVE_MIN_BYTES : PLACE_RESERVE_BYTES),
+                      place_is_on_disk(worker) ? MAP_RESERVE_MIN_BYTES : PLACE_RESERVE_BYTES),
               LOG_U64("command_bytes", bytes),
               LOG_U64("applied_index", worker->applier.last_index));
     worker->stream = STREAM_HELD;
@@ -110,7 +110,7 @@ static bool stream_prepare(struct worker *worker, const struct msg_apply *entry)
         worker_commit(worker);
     if (applier->txn != NULL || worker_may_write(worker, weight))
         return true;
-    if (!worker->place.is_leaving)
+    if (!place_is_frozen(worker))
         stream_hold(worker, weight);
     return false;
 }
@@ -128,7 +128,7 @@ static bool stream_take(struct worker *worker, const struct backlog_item *item)
 {
     if (item->type == MSG_SNAPSHOT_MAKE) {
         worker_commit(worker);
-        if (!worker_may_write(worker, 0) && worker->place.is_leaving)
+        if (!worker_may_write(worker, 0) && place_is_frozen(worker))
             return false;
         worker_snapshots_on_make(worker, &item->make);
     } else if (item->type == MSG_SNAPSHOT_DROP) {
@@ -143,7 +143,7 @@ static bool stream_take(struct worker *worker, const struct backlog_item *item)
         if (is_shared && verdicts_will_rehearse(&worker->verdicts, &item->apply))
             worker_commit(worker);
         if (!stream_prepare(worker, &item->apply))
-            return !worker->place.is_leaving;
+            return !place_is_frozen(worker);
         if (!is_shared)
             worker_apply(worker, &item->apply, false);
         else if (!siblings_apply(worker, item))

@@ -98,13 +98,13 @@ static uint64_t worker_needed_bytes(const struct worker *worker, uint64_t bytes)
 
 bool worker_may_write(struct worker *worker, uint64_t bytes)
 {
-    if (worker->place.is_leaving)
+    if (place_is_frozen(worker))
         return false;
     const uint64_t needed_bytes = worker_needed_bytes(worker, bytes);
-    if (worker->place.is_on_disk)
+    if (place_is_on_disk(worker))
         return map_reserve_has_space() &&
                (bytes <= WORKER_SMALL_BYTES || map_has_space(worker->map, needed_bytes));
-    return place_may_grow(worker, PLACE_RESERVE_BYTES + needed_bytes, 2 * bytes);
+    return place_admit(worker, PLACE_RESERVE_BYTES + needed_bytes, 2 * bytes);
 }
 
 void worker_show_lack(struct worker *worker)

@@ -26,7 +26,8 @@
 #define COMPACTION_POLL_NS NS_PER_S        /* between two checks while it waits */
 #define COMPACTION_WAIT_NS (5 * NS_PER_MS) /* before a move, for helpers that are about to end */
 #define COMPACTION_RETRY_NS (10 * NS_PER_S)
-#define COMPACTION_RESERVE_BYTES (288ull << 20) /* of a disk: the most that raft keeps free */
+/* The most that raft keeps free of a disk. */
+#define COMPACTION_RESERVE_BYTES LIMIT_DISK_RECOVERED(LIMIT_DISK_FLOOR_MAX)
 
 /* A volatile map on tmpfs should stay close to the size that counts for cache.maxBytes. */
 struct compaction_bounds {
@@ -37,7 +38,7 @@ struct compaction_bounds {
 
 static struct compaction_bounds compaction_bounds(const struct worker *worker)
 {
-    if (worker->place.is_on_disk || !worker->kind->is_volatile)
+    if (place_is_on_disk(worker) || !worker->kind->is_volatile)
         return (struct compaction_bounds){64u << 20, 25, 175};
     return (struct compaction_bounds){16u << 20, 12, 160};
 }
@@ -52,7 +53,7 @@ static void compaction_retry_in(struct worker *worker, uint64_t wait_ns)
 
 static void compaction_on_failed(struct worker *worker)
 {
-    place_stay(worker);
+    place_on_failed(worker);
     compaction_retry_in(worker, COMPACTION_RETRY_NS);
     worker->compaction.retry_ns = worker->compaction.paused_until_ns;
 }
@@ -63,7 +64,7 @@ static void compaction_on_failed(struct worker *worker)
 static bool compaction_fits(struct worker *worker, const struct map_usage *usage, bool is_to_disk)
 {
     if (!is_to_disk)
-        return place_fits_memory(worker, map_used_bytes(usage));
+        return place_has_memory(worker, place_copy_bytes(map_used_bytes(usage)));
     return spool_check_space(worker->process.paths.data, map_compaction_new_bytes(usage),
                              COMPACTION_RESERVE_BYTES) == 0;
 }
@@ -76,7 +77,7 @@ static bool compaction_has_space(struct worker *worker)
 
     if (!compaction->is_to_disk)
         return place_has_memory(worker, 2ull * PLACE_RESERVE_BYTES + missing_bytes);
-    if (worker->place.is_leaving)
+    if (place_is_frozen(worker))
         return map_reserve_has_space() && map_has_space(compaction->to, missing_bytes);
     return map_has_space(compaction->to, COMPACTION_RESERVE_BYTES + missing_bytes);
 }
@@ -105,7 +106,7 @@ static void compaction_help(struct worker *worker, struct map *closes)
     struct worker_compaction *compaction = &worker->compaction;
 
     compaction->closes = closes;
-    compaction->spool.is_background = !worker->place.is_leaving;
+    compaction->spool.is_background = !place_is_frozen(worker);
     compaction->is_helped = true;
     if (compaction->helper == NULL)
         compaction->helper = helper_new(worker->loop);
@@ -168,7 +169,7 @@ static void compaction_abandon(struct worker *worker)
 void worker_compaction_give_up(struct worker *worker)
 {
     compaction_abandon(worker);
-    worker->place.is_leaving = false;
+    place_notify(worker, PLACE_COPY_ABANDONED);
 }
 
 void worker_compaction_poll_place(struct worker *worker)
@@ -185,7 +186,7 @@ static int compaction_place(struct worker *worker)
     const char *folder = compaction_folder(worker);
     const enum proc proc = worker->kind->proc;
 
-    if (compaction->is_to_disk == worker->place.is_on_disk) {
+    if (compaction->is_to_disk == place_is_on_disk(worker)) {
         board_withdraw_map(worker->board, proc);
         return store_place_compact(compaction->to, folder);
     }
@@ -277,6 +278,8 @@ static void compaction_begin_in(struct worker *worker, bool is_to_disk)
     int error = compaction_open(worker, &to);
     if (error == 0) {
         compaction_walk(worker, to);
+        if (is_to_disk != place_is_on_disk(worker))
+            place_notify(worker, PLACE_COPY_BEGUN);
         return;
     }
     LOG_WARN("compaction_not_begun", LOG_STR("folder", compaction_folder(worker)),
@@ -291,8 +294,8 @@ static void compaction_begin_in(struct worker *worker, bool is_to_disk)
  * needs that memory, this one is compacted by way of the disk. */
 static void compaction_begin(struct worker *worker)
 {
-    if (compaction_fits(worker, &worker->compaction.before, worker->place.is_on_disk)) {
-        compaction_begin_in(worker, worker->place.is_on_disk);
+    if (compaction_fits(worker, &worker->compaction.before, place_is_on_disk(worker))) {
+        compaction_begin_in(worker, place_is_on_disk(worker));
         return;
     }
     compaction_retry_in(worker, COMPACTION_RETRY_NS);
@@ -308,7 +311,7 @@ static bool compaction_is_idle(const struct worker *worker)
 
 static bool compaction_may_begin(const struct worker *worker)
 {
-    return compaction_is_idle(worker) && !worker->place.is_leaving &&
+    return compaction_is_idle(worker) && !place_is_frozen(worker) &&
            worker->stream != STREAM_LOADING && worker->stream != STREAM_ENDED;
 }
 
@@ -344,10 +347,10 @@ void worker_compaction_consider(struct worker *worker)
         return; /* the file was removed, and the node is about to replace all of them */
     const uint64_t used_bytes = map_used_bytes(&usage);
     const uint64_t now_ns = loop_now_ns(worker->loop);
-    const bool may_return = worker->place.is_on_disk && place_may_return(worker, used_bytes);
+    const enum place_move move = place_review(worker, &usage);
     board_write_data(worker->board, worker->kind->proc, usage.page_bytes);
-    const bool is_outgrown = compaction->walk == NULL && now_ns >= compaction->retry_ns &&
-                             place_is_outgrown(worker, &usage) &&
+    const bool is_outgrown = move == PLACE_LEAVE && compaction->walk == NULL &&
+                             now_ns >= compaction->retry_ns &&
                              compaction_fits(worker, &usage, true);
     if (is_outgrown && worker->making.is_running)
         snapshot_copy_cancel(&worker->making.copy); /* the map grows fastest while it is copied */
@@ -358,7 +361,7 @@ void worker_compaction_consider(struct worker *worker)
         compaction_begin_in(worker, true); /* a pause would let the map reach its bound */
     else if (now_ns < compaction->paused_until_ns)
         return;
-    else if (may_return)
+    else if (move == PLACE_RETURN)
         compaction_begin_in(worker, false);
     else if (usage.file_bytes >
              used_bytes + used_bytes / 100 * bounds.free_percent + bounds.spare_bytes)
@@ -387,7 +390,7 @@ void worker_compaction_on_copied(struct worker *worker)
     struct worker_compaction *compaction = &worker->compaction;
 
     worker_commit(worker);
-    if (worker->place.is_leaving)
+    if (place_is_frozen(worker))
         return; /* its timer is set */
     if (!compaction->is_over)
         worker_compaction_consider(worker);
@@ -401,7 +404,7 @@ void worker_compaction_on_copied(struct worker *worker)
 static void compaction_wait(struct worker *worker)
 {
     struct worker_compaction *compaction = &worker->compaction;
-    const bool is_urgent = worker->place.is_leaving;
+    const bool is_urgent = place_is_frozen(worker);
 
     compaction->is_over = true;
     if (is_urgent)
@@ -450,7 +453,7 @@ static void compaction_step(struct worker *worker)
     if (end >= compaction->end + SPOOL_STEP_BYTES) {
         compaction->end = end;
         compaction_help(worker, NULL);
-    } else if (worker->place.is_leaving) {
+    } else if (place_is_frozen(worker)) {
         loop_timer_set(worker->loop, &compaction->timer, now_ns);
     } else {
         loop_timer_set(worker->loop, &compaction->timer,
@@ -465,7 +468,7 @@ static void compaction_on_timer(void *arg)
     struct worker_compaction *compaction = &worker->compaction;
 
     worker_commit(worker);
-    if (worker->place.is_leaving && (compaction->to == NULL || !compaction->is_to_disk)) {
+    if (place_is_frozen(worker) && (compaction->to == NULL || !compaction->is_to_disk)) {
         compaction_begin_move(worker);
     } else if (compaction->walk == NULL) {
         worker_compaction_consider(worker);
@@ -487,7 +490,7 @@ static void compaction_on_place_timer(void *arg)
     struct worker *worker = arg;
 
     worker_commit(worker);
-    if (!worker->place.is_on_disk)
+    if (!place_is_on_disk(worker))
         (void)worker_may_write(worker, 0); /* leaves memory if that is short */
     worker_compaction_consider(worker);
     worker_compaction_poll_place(worker);

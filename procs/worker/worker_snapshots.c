@@ -244,7 +244,7 @@ static bool loading_fits_memory(struct worker *worker)
 static void loading_begin(struct worker *worker)
 {
     worker->loading.has_tried_other = false;
-    loading_begin_in(worker, worker->place.is_on_disk || !loading_fits_memory(worker));
+    loading_begin_in(worker, place_is_on_disk(worker) || !loading_fits_memory(worker));
 }
 
 /* E_CORRUPT: the file matches its checksum, but its map is not valid. */

@@ -17,6 +17,7 @@
 #include "ipc/worker_gateway.h"
 #include "procs/process/process.h"
 #include "procs/worker/applier.h"
+#include "procs/worker/place_policy.h"
 #include "procs/worker/snapshot_copy.h"
 #include "procs/worker/snapshot_load.h"
 #include "procs/worker/verdicts.h"
@@ -49,23 +50,18 @@ struct worker_sibling {
     struct link *link; /* NULL in the worker's own slot */
 };
 
-struct worker_place { /* of the map (place.h) */
-    bool is_on_disk;
-    bool was_on_disk;   /* until place_settle has reported the change */
-    bool is_leaving;    /* the map moves to the disk, and nothing may be written to it */
-    const char *reason; /* why memory was short the last time */
+struct worker_place {       /* of the map (place.h) */
+    enum place_state state; /* only place_notify changes it */
+    bool was_on_disk;       /* until place_settle has reported the change */
+    const char *reason;     /* why the map leaves memory */
+    uint64_t retry_ns;      /* the map is not frozen earlier */
+    struct place_history history;
+    bool is_too_large; /* as of the last decision */
+
     struct tmpfs_place source;
-    struct tmpfs_budget budget; /* at measured_ns */
-    uint64_t spare_bytes;       /* for storage's map, beside the others; at measured_ns */
+    bool is_tmpfs;            /* shmDir is one */
+    struct place_space space; /* at measured_ns */
     uint64_t measured_ns;
-    bool is_too_large;      /* to return, unless the data or the settings change */
-    bool is_tmpfs;          /* shmDir is one */
-    uint64_t retry_ns;      /* no move to the disk begins earlier */
-    uint64_t fits_since_ns; /* a map on the disk has fitted memory since then; 0: it does not */
-    uint64_t return_ns;     /* for this long, before it returns */
-    /* A map that leaves memory again before this time returns only if its free pages fit, too. */
-    uint64_t probation_until_ns;
-    uint64_t free_page_bytes;
 };
 
 struct worker_making { /* the worker's part of a snapshot */

@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/duty_cycle.h"
 #include "base/error.h"
+#include "procs/worker/place.h"
 #include "procs/worker/worker.h"
 #include "shm/map/map_error.h"
 
@@ -80,7 +81,7 @@ static void writeback_done(struct helper_job *job)
         worker_fail(walk->worker, "writeback", E_CORRUPT);
     }
     worker_check_written(walk->worker);
-    if (walk->is_due && walk->worker->place.is_on_disk)
+    if (walk->is_due && place_is_on_disk(walk->worker))
         writeback_begin(walk->worker);
 }
 

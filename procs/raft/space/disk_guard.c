@@ -2,6 +2,7 @@
 #include "procs/raft/space/disk_guard.h"
 
 #include "base/clock.h"
+#include "base/limits.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/path.h"
@@ -19,18 +20,18 @@ void disk_guard_init(struct disk_guard *guard, const char *folder)
                                  .data_max_bytes = map_bytes - map_bytes / GUARD_MAP_PART};
 }
 
+/* The first floor. */
 static uint64_t disk_guard_floor(const struct disk_space *space)
 {
     uint64_t floor = space->total_bytes / 16;
-    if (floor < GUARD_FLOOR_MIN)
-        floor = GUARD_FLOOR_MIN;
-    return floor > GUARD_FLOOR_MAX ? GUARD_FLOOR_MAX : floor;
+    if (floor < LIMIT_DISK_FLOOR_MIN)
+        floor = LIMIT_DISK_FLOOR_MIN;
+    return floor > LIMIT_DISK_FLOOR_MAX ? LIMIT_DISK_FLOOR_MAX : floor;
 }
 
-/* The state improves only when there is an eighth more than the floor, so that it does not flap. */
 static uint64_t disk_guard_threshold(uint64_t floor, bool was_passed)
 {
-    return was_passed ? floor + floor / 8 : floor;
+    return was_passed ? LIMIT_DISK_RECOVERED(floor) : floor;
 }
 
 uint64_t disk_guard_reserve(const char *folder)

@@ -15,9 +15,6 @@
 
 #define GUARD_MEASURE_MS 100
 #define GUARD_MEASURE_BYTES (4u << 20)
-/* The first floor is a sixteenth of the file system, within these bounds. */
-#define GUARD_FLOOR_MIN (64ull << 20)
-#define GUARD_FLOOR_MAX (256ull << 20)
 /* The second floor has space for the log's next two segments. The maps have the disk reserve
  * (base/disk_reserve.h). */
 #define GUARD_LAST_BYTES (16ull << 20)
