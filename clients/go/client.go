@@ -95,6 +95,7 @@ type Client struct {
 	slots         freeSlots
 	lanes         [2]lane  // of reads and of writes
 	noPipelines   sync.Map // for an endpoint, when it has refused /pipeline
+	schedules     sync.Map // for the key of each running schedule, its context
 	authorization []string
 	timeout       time.Duration
 	log           *slog.Logger

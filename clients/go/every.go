@@ -8,7 +8,10 @@ import (
 	"time"
 )
 
-const maxKeyBytes = 480
+const (
+	maxKeyBytes  = 480
+	maxClockSkew = 5 * time.Minute
+)
 
 var errFinished = errors.New("the schedule has no further time")
 
@@ -26,9 +29,9 @@ func (c *Client) Every(ctx context.Context, name string, interval time.Duration,
 	if interval <= 0 || task == nil {
 		return fmt.Errorf("%w: Every needs a task, and an interval above 0", ErrBadRequest)
 	}
-	step := interval.Milliseconds()
+	step, checkFuture := interval.Milliseconds(), c.futureCheck(name)
 	return c.repeat(ctx, "a task", name, func(ctx context.Context) (time.Duration, error) {
-		start, err := c.runIfDue(ctx, name, step, task)
+		start, err := c.runIfDue(ctx, name, step, task, checkFuture)
 		if isAny(err, ErrConflict, ErrLockLost) { // another program is claiming, or still runs
 			return min(interval, time.Second), nil
 		}
@@ -37,13 +40,17 @@ func (c *Client) Every(ctx context.Context, name string, interval time.Duration,
 }
 
 // repeat calls claim, after the pause that it returns, and through outages. It ends with ctx or the
-// client, or at any other error.
+// client, or at any other error. name is the key that has the claims.
 func (c *Client) repeat(ctx context.Context, what, name string, claim func(context.Context) (time.Duration, error)) error {
 	ctx, leave, err := c.workers.enter(ctx)
 	if err != nil {
 		return err
 	}
 	defer leave()
+	if other, ok := c.schedules.Swap(name, ctx); ok && other.(context.Context).Err() == nil {
+		c.warn("two schedules share a name, so only one runs each time; rename one", "name", name)
+	}
+	defer c.schedules.CompareAndDelete(name, ctx)
 	for failures := 0; ; {
 		switch pause, err := claim(ctx); {
 		case ctx.Err() != nil || err == errFinished:
@@ -58,6 +65,21 @@ func (c *Client) repeat(ctx context.Context, what, name string, claim func(conte
 		default:
 			return err
 		}
+	}
+}
+
+// futureCheck returns a function that reports if the time in a value, in Unix milliseconds, is in the
+// future. It reports that once, until it is fixed.
+func (c *Client) futureCheck(key string) func(stored int64) {
+	wasAhead := false
+	return func(stored int64) {
+		lead := time.UnixMilli(stored).Sub(wallClock())
+		isAhead := lead > maxClockSkew
+		if isAhead && !wasAhead {
+			c.report("runs are skipped", fmt.Errorf("the time in %q is %d minutes in the future; "+
+				"fix the wrong clock, and delete that value (insic delete)", key, lead/time.Minute))
+		}
+		wasAhead = isAhead
 	}
 }
 
@@ -76,11 +98,15 @@ func (c *Client) readClaim(ctx context.Context, key string) (last Entry, claimed
 
 // runIfDue runs task if it can raise the value name to the start of the current interval, which it
 // returns, in Unix milliseconds.
-func (c *Client) runIfDue(ctx context.Context, name string, step int64, task func(context.Context) error) (start int64, err error) {
+func (c *Client) runIfDue(ctx context.Context, name string, step int64, task func(context.Context) error, checkFuture func(int64)) (start int64, err error) {
 	last, claimed, err := c.readClaim(ctx, name)
 	start = time.Now().UnixMilli() / step * step
-	if err != nil || last.Exists() && claimed >= start {
+	if err != nil {
 		return start, err
+	}
+	checkFuture(claimed)
+	if last.Exists() && claimed >= start {
+		return start, nil
 	}
 	key := name + "/running"
 	if len(key) > maxKeyBytes {

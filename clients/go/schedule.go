@@ -1,9 +1,13 @@
 package insi
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -11,6 +15,8 @@ import (
 
 // wallClock is a variable so that the conformance suite can cross a change of daylight saving time.
 var wallClock = time.Now
+
+var stepOfOne = regexp.MustCompile(`^\*/0*1$`)
 
 // Times are the times of a schedule. The schedules of Go's cron libraries have this method; [Cron]
 // gives them a time zone.
@@ -34,7 +40,11 @@ func Cron[T Times](expression, zone string, parse func(string) (T, error)) (Time
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBadRequest, err)
 	}
-	wall, err := parse(expression)
+	record := cronRecord{Cron: strings.Join(words, " "), TZ: cmp.Or(zone, "UTC")}
+	for i, word := range words {
+		words[i] = stepOfOne.ReplaceAllString(word, "*")
+	}
+	wall, err := parse(strings.Join(words, " "))
 	if err != nil {
 		return nil, fmt.Errorf("%w: the cron expression %q: %w", ErrBadRequest, expression, err)
 	}
@@ -42,13 +52,39 @@ func Cron[T Times](expression, zone string, parse func(string) (T, error)) (Time
 		return nil, fmt.Errorf("%w: the cron expression %q has no time", ErrBadRequest, expression)
 	}
 	followsClock := words[1] == "*" || strings.HasPrefix(words[1], "*/") && !strings.Contains(words[1], ",")
-	return zonedTimes{wall, location, followsClock}, nil
+	return zonedTimes{wall, location, followsClock, record, findPitfall(words)}, nil
+}
+
+// findPitfall returns why an expression may not mean what its author expects, or "".
+func findPitfall(words []string) string {
+	for i, size := range []int{60, 24, 31, 12, 7} {
+		for term := range strings.SplitSeq(words[i], ",") {
+			_, text, _ := strings.Cut(term, "/")
+			if step, _ := strconv.Atoi(text); step > size {
+				return "has a step beyond the range of its field, so it runs more often than that"
+			}
+		}
+	}
+	days := []string{words[2], words[4]}
+	if !slices.Contains(days, "*") && !slices.Contains(days, "?") && strings.Contains(words[2]+words[4], "*") {
+		return "restricts both day fields, one with a *; cron may choose other days, so use a range"
+	}
+	return ""
+}
+
+// cronRecord is the value "<queue>/cron/<name>".
+type cronRecord struct {
+	Cron  string `json:"cron"`
+	TZ    string `json:"tz"`
+	Since int64  `json:"since,omitempty"` // of the last change, in Unix milliseconds
 }
 
 type zonedTimes struct {
 	wall         Times // readings of a clock, as if they were UTC
 	zone         *time.Location
 	followsClock bool
+	record       cronRecord
+	warning      string
 }
 
 // Next walks through the periods in which the zone has one offset.
@@ -83,7 +119,8 @@ func reading(t time.Time) time.Time {
 }
 
 // Schedule pushes value once for each of the times, however many programs call it with this name.
-// After an outage it makes up only the latest missed time, and a new schedule none.
+// After an outage it makes up only the latest missed time, and a new schedule none. Nor does one
+// whose expression or zone has changed, if its times come from [Cron].
 //
 // The value "<queue>/schedule/<name>" has the last time that was pushed, and changes in one
 // transaction with the push. Schedule goes by the clock of this machine. It ends as [Queue.Work]
@@ -95,39 +132,95 @@ func (q *Queue) Schedule(ctx context.Context, name string, times Times, value []
 	if err := options.check(); err != nil { // the first push may be months away
 		return err
 	}
+	c, key, started := q.client, q.name+"/schedule/"+name, wallClock().UnixMilli()
+	s := schedule{queue: q, key: key, times: times, value: value, options: options, checkFuture: c.futureCheck(key)}
+	cron, needsRecord := times.(zonedTimes)
+	if cron.warning != "" {
+		c.warn("a cron expression "+cron.warning, "cron", cron.record.Cron)
+	}
 	var next time.Time // zero while it is not known
-	return q.client.repeat(ctx, "a schedule", name, func(ctx context.Context) (_ time.Duration, err error) {
-		if next.IsZero() || !wallClock().Before(next) {
-			next, err = q.pushIfDue(ctx, q.name+"/schedule/"+name, times, value, options)
-			if errors.Is(err, ErrConflict) { // another program was faster
-				return firstPause, nil
-			} else if err != nil {
-				return 0, err
-			}
+	return c.repeat(ctx, "a schedule", key, func(ctx context.Context) (_ time.Duration, err error) {
+		if needsRecord {
+			s.since, err = c.storeRecord(ctx, q.name+"/cron/"+name, cron.record, started)
+			needsRecord = err != nil
 		}
-		return min(next.Sub(wallClock()), time.Second), nil // timers miss a suspend, or a new date
+		if now := wallClock(); err == nil && (!now.Before(next) || now.Before(s.checked)) {
+			next, err = s.pushIfDue(ctx)
+		}
+		if errors.Is(err, ErrConflict) { // another program was faster
+			return firstPause, nil
+		}
+		return min(next.Sub(wallClock()), time.Second), err // timers miss a suspend, or a new date
 	})
 }
 
+// storeRecord returns the time before which nothing is made up. A program calls it once, so that the
+// Since of another version takes no time from it.
+func (c *Client) storeRecord(ctx context.Context, key string, own cronRecord, started int64) (since int64, err error) {
+	var stored cronRecord
+	entry, err := c.Get(ctx, key)
+	switch {
+	case errors.Is(err, ErrNotFound):
+	case err != nil:
+		return 0, err
+	case json.Unmarshal(entry.Value, &stored) != nil || stored.Cron == "":
+		c.warn("a value holds other data, so changes of the schedule go unnoticed", "key", key)
+		return 0, nil
+	case stored.Cron == own.Cron && cmp.Or(stored.TZ, "UTC") == own.TZ:
+		c.futureCheck(key)(stored.Since)
+		return min(stored.Since, started), nil
+	default:
+		own.Since = started
+	}
+	value, _ := json.Marshal(own) // strings and integers cannot fail
+	_, err = c.Tx().Check(entry).Set(key, value).Commit(ctx)
+	if errors.Is(err, ErrQuotaExceeded) { // claims need no more space, and can continue
+		c.report("cannot store the record of a schedule", err, "key", key)
+		err = nil
+	}
+	return own.Since, err
+}
+
+// schedule is this program's part in a schedule.
+type schedule struct {
+	queue       *Queue
+	key         string
+	times       Times
+	value       []byte
+	options     PushOptions
+	checkFuture func(int64)
+	since       int64     // nothing before it is made up, in Unix milliseconds
+	checked     time.Time // when pushIfDue last succeeded
+}
+
 // pushIfDue claims the latest time that has come, and returns the one after it.
-func (q *Queue) pushIfDue(ctx context.Context, key string, times Times, value []byte, options PushOptions) (next time.Time, err error) {
-	last, ms, err := q.client.readClaim(ctx, key)
+func (s *schedule) pushIfDue(ctx context.Context) (next time.Time, err error) {
+	last, ms, err := s.queue.client.readClaim(ctx, s.key)
 	if err != nil {
 		return next, err
 	}
-	claimed, now, tx := time.UnixMilli(ms).UTC(), wallClock().UTC(), q.client.Tx().Check(last)
-	if !last.Exists() {
-		claimed = now.Truncate(time.Millisecond)
-	} else if due := latest(times, claimed, now); !due.IsZero() {
-		claimed = due.Add(time.Millisecond - 1).Truncate(time.Millisecond) // or due would come again
-		tx.PushWith(q, value, options)
+	s.checkFuture(ms)
+	now, tx := wallClock().UTC(), s.queue.client.Tx().Check(last)
+	if !last.Exists() { // a new schedule has missed nothing, and a deleted value must not cost a time
+		ms = cmp.Or(s.checked, now).UnixMilli()
 	}
-	if !last.Exists() || claimed.UnixMilli() > ms {
-		if _, err := tx.Set(key, strconv.AppendInt(nil, claimed.UnixMilli(), 10)).Commit(ctx); err != nil {
+	s.since = min(s.since, now.UnixMilli()) // the clock may have been set back
+	claimed := time.UnixMilli(max(ms, s.since)).UTC()
+	if claimed.After(now) { // keep checking, because the value may be deleted
+		claimed = now
+	}
+	due := latest(s.times, claimed, now)
+	if !due.IsZero() {
+		claimed = due.Add(time.Millisecond - 1).Truncate(time.Millisecond) // or due would come again
+		tx.PushWith(s.queue, s.value, s.options)
+	}
+	if !last.Exists() || !due.IsZero() {
+		if _, err := tx.Set(s.key, strconv.AppendInt(nil, claimed.UnixMilli(), 10)).Commit(ctx); err != nil {
 			return next, err
 		}
 	}
-	if next = times.Next(claimed); next.IsZero() {
+	s.checked = now
+	if next = s.times.Next(claimed); next.IsZero() {
 		return next, errFinished
 	} else if !next.After(claimed) {
 		return next, fmt.Errorf("%w: the time that follows %v is %v", ErrBadRequest, claimed, next)

@@ -11,6 +11,8 @@ export class Context {
   readonly transport: Transport;
   /** The functions that release the locks and registrations which the client holds. */
   readonly held = new Set<() => Promise<void>>();
+  /** For the key of each running schedule, the signal that stops it. */
+  readonly schedules = new Map<string, AbortSignal>();
   readonly #settings: Settings;
   readonly #tasks = new Set<Promise<void>>();
   readonly #graces = new Set<Promise<unknown>>();

@@ -8,7 +8,20 @@ import { Cron } from "croner";
 const MINUTE = 60_000;
 const DAY = 86_400_000;
 
+function findPitfall(fields: string[]): string | undefined {
+  const days = [fields[2], fields[4]];
+  if (!days.includes("*") && !days.includes("?") && days.join("").includes("*")) {
+    return "restricts both day fields, one with a *; cron may choose other days, so use a range";
+  }
+  return undefined;
+}
+
 export class Times {
+  /** The expression, with single spaces. */
+  readonly text: string;
+  readonly tz: string;
+  /** Why the expression may not mean what its author expects. */
+  readonly warning: string | undefined;
   readonly #cron: Cron;
   readonly #zone: Intl.DateTimeFormat;
   /** Whether skipped times are left out, and repeated ones run twice. */
@@ -16,9 +29,12 @@ export class Times {
 
   /** Throws a RangeError for an expression or a zone that is wrong. */
   constructor(expression: string, tz = "UTC") {
+    this.tz = tz;
     this.#zone = new Intl.DateTimeFormat("en-US", { timeZone: tz, timeZoneName: "longOffset" });
     try {
-      const fields = expression.trim().split(/\s+/);
+      this.text = expression.trim().replace(/\s+/g, " ");
+      const fields = this.text.split(" ").map((field) => field.replace(/^\*\/0*1$/, "*"));
+      this.warning = findPitfall(fields);
       if (fields.length !== 5 || expression.includes(":")) throw new Error("it needs five fields");
       this.#followsClock = /^\*(\/\d+)?$/.test(fields[1] ?? "");
       this.#cron = new Cron(fields.join(" "), { utcOffset: 0 });

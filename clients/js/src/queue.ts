@@ -3,8 +3,8 @@ import type { Context } from "./context.js";
 import { BadResponse, Forbidden, LeaseLost, QueueEmpty, QueueNotFound } from "./errors.js";
 import { Job, sourceOf, type Consumer, type JobBody } from "./job.js";
 import { waitInLine, type Wait } from "./line.js";
-import { schedule } from "./recipes.js";
 import { waitForResult } from "./result.js";
+import { schedule } from "./schedule.js";
 import { checkDuration, now } from "./time.js";
 import { checkPattern, checkReplacement } from "./topics.js";
 import { noveltyOfMove, pushFields, type JobOptions, type Tx } from "./transaction.js";
@@ -185,7 +185,8 @@ export class Queue {
 
   /**
    * Pushes the value at each time of a cron expression, once among all programs that use this name.
-   * After an outage it makes up the latest time only. Resolves after `signal` or `close()`.
+   * After an outage it makes up the latest time only, and a new or changed schedule none.
+   * Resolves after `signal` or `close()`.
    */
   schedule(name: string, cron: string, value: Value, options: ScheduleOptions = {}): Promise<void> {
     const { priority, unique } = options;
@@ -197,7 +198,7 @@ export class Queue {
       throw new RangeError("unique must have 1 to 480 bytes");
     }
     const push = (tx: Tx) => tx.push(this, value, { priority, unique });
-    return schedule(this.#context, `${this.name}/schedule/${name}`, cron, push, options);
+    return schedule(this.#context, this.name, name, cron, push, options);
   }
 
   /** The next job, or undefined if there is none. Unlike `work`, this does not renew the lease. */

@@ -31,6 +31,18 @@ def test_the_next_and_the_latest_times():
             previous = time
 
 
+def test_a_step_beyond_its_field_gets_a_warning():
+    for cron in (
+        "*/120 * * * *",
+        "0 */48 * * *",
+        "0 0 1,2-9/45 * *",
+        "0 0 1 */24 *",
+        "0 0 * * */14",
+    ):
+        assert "step" in Cron(cron, None).warning
+    assert not Cron("*/60 */24 * */12 */7", None).warning
+
+
 def test_a_wrong_schedule_is_refused_at_once(db):
     for case in CASES["refused"]:
         with pytest.raises(ValueError, match="cron expression|time zone"):

@@ -1,5 +1,7 @@
 """Schedules. The suite sets the clocks of the drivers, so that days pass within seconds."""
 
+import contextlib
+import json
 import time
 from datetime import datetime
 
@@ -13,6 +15,7 @@ from .driver import NAMES, PATIENCE
 from .proxy import drop_answer, has, swallow
 
 KEY = "reports/schedule/night"
+RECORD = "reports/cron/night"
 NIGHT = {"name": "night", "cron": "30 2 * * *", "tz": "Europe/Berlin"}
 
 
@@ -21,8 +24,45 @@ def millis(text):
 
 
 def wait_claimed(api, moment):
-    until(lambda: int(api.get(KEY).data) >= moment, "the time is claimed", PATIENCE, 0.02)
+    until(lambda: int(api.get(KEY).json.get("data", 0)) >= moment, "it is claimed", PATIENCE, 0.02)
     assert int(api.get(KEY).data) == moment
+
+
+def wait_logged(driver, text):
+    until(lambda: text in driver.log(), f"the log has {text!r}", PATIENCE, 0.02)
+
+
+def is_read_of_claim(request):
+    return request.call == "/get" and request.query.get("key") == KEY
+
+
+class Program:
+    """A driver with a clock of its own."""
+
+    def __init__(self, driver, proxy, token):
+        self.driver, self.proxy = driver, proxy
+        self.reports = driver.connect(endpoints=proxy.urls, token=token).open(
+            "queue", name="reports"
+        )
+
+    def set_clock(self, text):
+        self.driver.start("clock", now=millis(text)).result()
+
+    def schedule(self, now, cron, **options):
+        """Returns when the schedule has settled its record."""
+        self.set_clock(now)
+        reads = len(self.proxy.seen(is_read_of_claim))
+        call = self.reports.start("queue.schedule", name="night", cron=cron, value=cron, **options)
+        self.proxy.wait_for(is_read_of_claim, reads + 1)
+        return call
+
+    def jobs(self):
+        return [item["value"] for item in self.reports("queue.items")]
+
+
+@pytest.fixture
+def make_program(get_driver, name, proxy, token):
+    return lambda: Program(get_driver(name, is_own=True), proxy, token)
 
 
 def test_a_schedule_begins_now_and_makes_up_only_the_latest_time(db, api, proxy):
@@ -41,6 +81,93 @@ def test_a_schedule_begins_now_and_makes_up_only_the_latest_time(db, api, proxy)
     wait_claimed(api, millis(f"{time.gmtime().tm_year}-01-01T00:00Z"))
     schedule.stop()
     assert [(item["value"], item["priority"]) for item in reports("queue.items")] == [(b"\xff", 3)]
+
+
+def test_a_changed_schedule_makes_up_only_times_since_the_change(make_program, api):
+    program = make_program()
+    expect(api.set(KEY, "0"), 200)
+    schedule = program.schedule("2027-01-01T12:00Z", " 0  3 * * *")
+    wait_claimed(api, millis("2027-01-01T03:00Z"))
+    schedule.stop()
+    assert json.loads(api.get(RECORD).data) == {"cron": "0 3 * * *", "tz": "UTC"}
+
+    # The expression changes, then the zone, and then the program only restarts.
+    for hour, tz, since in (13, "UTC", 13), (14, "Etc/GMT+1", 14), (15, "Etc/GMT+1", 14):
+        schedule = program.schedule(f"2027-01-01T{hour}:00Z", "0 9 * * *", tz=tz)
+        record = json.loads(api.get(RECORD).data)
+        assert 0 <= record.pop("since") - millis(f"2027-01-01T{since}:00Z") < PATIENCE * 1000
+        assert record == {"cron": "0 9 * * *", "tz": tz}
+        assert len(program.jobs()) == 1
+        schedule.stop()
+
+    program.schedule("2027-01-02T12:00Z", "0 9 * * *", tz="Etc/GMT+1")
+    wait_claimed(api, millis("2027-01-02T10:00Z"))
+    assert program.jobs() == [" 0  3 * * *", "0 9 * * *"]
+    assert not program.driver.log()
+
+
+def test_two_versions_of_a_schedule_lose_no_time_that_both_have(make_program, api):
+    old, new = make_program(), make_program()
+    expect(api.set(KEY, str(millis("2027-01-01T02:00Z"))), 200)
+    old.schedule("2027-01-01T02:58Z", "0 3 * * *")
+    new.schedule("2027-01-01T03:00:01Z", "0 3,15 * * *")
+    old.set_clock("2027-01-01T03:00:02Z")
+    wait_claimed(api, millis("2027-01-01T03:00Z"))
+    assert old.jobs() == ["0 3 * * *"]
+    assert json.loads(api.get(RECORD).data)["cron"] == "0 3,15 * * *"
+
+
+def test_a_wrong_clock_is_reported_and_the_remedy_needs_no_restart(make_program, api):
+    program = make_program()
+    expect(api.set(RECORD, '{"cron":"0 4 * * *","tz":"UTC"}'), 200)
+    schedule = program.schedule("2037-01-01T12:00Z", "0 3 * * *")
+    until(lambda: api.get(KEY).status == 200, "the schedule has begun", PATIENCE, 0.02)
+    program.set_clock("2027-01-01T12:00Z")
+    wait_logged(program.driver, "insic delete")
+    assert KEY in program.driver.log()
+    expect(api.delete(KEY), 200)
+    program.set_clock("2027-01-02T03:00Z")
+    wait_claimed(api, millis("2027-01-02T03:00Z"))
+    schedule.stop()
+
+    program.schedule("2027-01-02T12:00Z", "0 3 * * *")  # `since` is still in the future
+    wait_logged(program.driver, RECORD)
+    program.set_clock("2027-01-03T03:00Z")
+    wait_claimed(api, millis("2027-01-03T03:00Z"))
+    assert len(program.jobs()) == 2
+
+
+@pytest.mark.parametrize("obstacle", ["other data", "quota"])
+def test_a_schedule_runs_without_its_record(db, driver, api, three, obstacle):
+    expect(api.set(KEY, str(millis("2002-06-01T00:00Z"))), 200)
+    if obstacle == "quota":
+        limits = {"scope": api.get_path("/limits").json["scope"], "value_bytes": 1}
+        with contextlib.closing(three.nodes[0].root()) as root:
+            expect(root.post("/admin/limits", limits), 200)
+    else:
+        expect(api.set(RECORD, "mine"), 200)
+    reports = db.open("queue", name="reports")
+    reports.start("queue.schedule", name="night", cron="0 0 1 1 *", value="x")
+    wait_claimed(api, millis(f"{time.gmtime().tm_year}-01-01T00:00Z"))
+    wait_logged(driver, RECORD)
+    assert reading.values(api).get(RECORD) == (None if obstacle == "quota" else "mine")
+
+
+def test_probable_mistakes_get_a_warning(db, driver, api):
+    reports = db.open("queue", name="reports")
+    plain, odd = ["0 0 */1 * 1", "*/45 0 */2 * *", "0 0 1-7 * 0"], ["0 0 1-7 * */7", "0 0 5,* * 1"]
+    for number, cron in enumerate(plain + odd):
+        reports.start("queue.schedule", name=f"s{number}", cron=cron, value="x")
+    until(lambda: len(reading.values(api)) == 10, "all have begun", PATIENCE, 0.02)
+    assert [cron for cron in plain + odd if cron in driver.log()] == odd
+    assert "two schedules" not in driver.log()
+
+    reports.start("queue.schedule", name="s0", cron=plain[0], value="y")
+    wait_logged(driver, "reports/schedule/s0")
+    for _ in range(2):
+        db.start("every", handler=lambda ask: ask.answer(), name="tick", interval=3600)
+    wait_logged(driver, "tick")
+    assert driver.log().count("two schedules") == 2
 
 
 @pytest.mark.slow
@@ -92,14 +219,11 @@ def test_all_languages_share_a_schedule_under_kills_and_changes_of_the_clock(
     expect_claim(first)
 
     # The second 02:30 passes, also for programs that start just then, and nobody pushes.
-    def is_look(request):
-        return request.call == "/get"
-
     for name in NAMES[::2]:
         programs[name].kill()
-        looks = len(proxy.seen(is_look))
+        looks = len(proxy.seen(is_read_of_claim))
         start(name, second + 1000)
-        proxy.wait_for(is_look, looks + 1)
+        proxy.wait_for(is_read_of_claim, looks + 1)
     set_clocks(millis("2027-11-01T02:30+01:00") - 1500)  # they wake up before it is due
     expect_claim(millis("2027-11-01T02:30+01:00"))
     for driver in programs.values():

@@ -110,7 +110,7 @@ def test_a_schedule_claims_the_start_of_its_slot_and_outlasts_a_failure(db, api,
     assert "the report is on fire" in driver.log()
 
 
-def test_a_schedule_never_lowers_its_slot(db, api, proxy):
+def test_a_schedule_never_lowers_its_slot(db, api, proxy, driver):
     ahead = str(int(time.time() + HOUR) * 1000)
     expect(api.set("tick", ahead), 200)
     schedule = db.start("every", name="tick", interval=0.1)
@@ -120,3 +120,4 @@ def test_a_schedule_never_lowers_its_slot(db, api, proxy):
     schedule.stop()
     assert not schedule.rest()
     assert reading.values(api)["tick"] == ahead
+    assert driver.log().count("minutes in the future") == 1

@@ -12,6 +12,7 @@ from ._admin import Admin
 from ._background import FATAL, Background, Closing, Opening, OpeningStream, close_session
 from ._blobs import Blobs
 from ._callbacks import EXITS, check_callback, run_callback
+from ._claims import FutureCheck, start_schedule
 from ._data import Cache, Counter, Counters, Values
 from ._lock import Lock
 from ._queue import Queue
@@ -199,11 +200,12 @@ class Client(Values, Closing):
             raise ValueError(f"interval must be at least a millisecond: {interval}")
 
         async def run(stop: Flag) -> None:
-            failures, pause = 0, 0.0
+            failures, pause, check_future = 0, 0.0, FutureCheck(name)
             while not await stop.wait(pause):
                 start = time.time_ns() // 1_000_000 // step * step
                 try:
-                    await self._session.runtime.isolate(self._run_if_due(name, start, task))
+                    attempt = self._run_if_due(name, start, task, check_future)
+                    await self._session.runtime.isolate(attempt)
                     failures, longest = 0, math.inf
                 except errors.Conflict:  # the other program may die before it claims this interval
                     failures, longest = 0, 1
@@ -216,16 +218,20 @@ class Client(Values, Closing):
                     continue
                 pause = min(max((start + step) / 1000 - time.time(), 0), longest)
 
-        return Background(self._session, f"the schedule {name!r}", run, is_worker=True)
+        return start_schedule(self._session, name, run)
 
-    async def _run_if_due(self, name: str, start: int, task: Callable[[], object]) -> None:
+    async def _run_if_due(
+        self, name: str, start: int, task: Callable[[], object], check_future: FutureCheck
+    ) -> None:
         """Raises Conflict if another program is running the task, or has just done so."""
         last, runtime = await self.get(name), self._session.runtime
         try:
-            if last and int(last.value) >= start:
-                return
+            claimed = int(last.value) if last else -1
         except ValueError:
             raise errors.NotANumber(f"key {name!r} does not hold the time of a run") from None
+        check_future(claimed)
+        if claimed >= start:
+            return
         key = f"{name}/running"
         if len(key.encode()) > MAX_KEY_BYTES:
             key = name

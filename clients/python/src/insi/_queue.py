@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Iterable
 from . import errors
 from ._background import Background
 from ._callbacks import check_callback
+from ._claims import start_schedule
 from ._job import Job
 from ._results import wait_for_result
 from ._runtime import Flag, log, now
@@ -103,9 +104,9 @@ class Queue:
         """Pushes `value` once for each time of `cron`, among all programs that use this name.
 
         `cron` has five fields, and `tz` is a zone such as "Europe/Berlin"; by default UTC. After an
-        outage, only the latest missed time is made up.
+        outage, only the latest missed time is made up. A new or changed schedule makes up none.
         """
-        from ._schedule import Cron, run_schedule  # all else works without cronsim
+        from ._schedule import Cron, Schedule  # all else works without cronsim
 
         # The server would refuse these only when the first time has come.
         if type(priority) is not int or not -9 <= priority <= 9:
@@ -113,9 +114,8 @@ class Queue:
         if unique is not None and not 0 < len(unique.encode()) <= MAX_KEY_BYTES:
             raise ValueError(f"unique must have 1 to {MAX_KEY_BYTES} bytes")
         push = push_call(self._spec, *push_body(value, None, priority, unique))
-        key, times = f"{self.name}/schedule/{name}", Cron(cron, tz)
-        run = functools.partial(run_schedule, self._session, key, times, push)
-        return Background(self._session, f"the schedule {key!r}", run, is_worker=True)
+        schedule = Schedule(self._session, self.name, name, Cron(cron, tz), push)
+        return start_schedule(self._session, schedule.key, schedule.run)
 
     async def pop(self, wait: Duration = 0) -> Job | None:
         """Leases the next job, or returns None if none comes within `wait` seconds."""

@@ -1,6 +1,8 @@
 """Schedules: the times of a cron expression, and the claim that pushes a job once for each."""
 
 import bisect
+import contextlib
+import json
 import re
 import time
 from datetime import UTC, datetime
@@ -10,12 +12,15 @@ from cronsim import CronSim, CronSimError
 
 from . import errors
 from ._background import FATAL
+from ._claims import FutureCheck
+from ._data import Values
 from ._runtime import Flag, log
 from ._session import Session, backoff
 from ._tx import Call, commit, make_call
-from ._values import read_entry
+from ._values import Value
 
 _DAY = 86400
+_FIELD_SIZES = (60, 24, 31, 12, 7)
 
 
 class Cron:
@@ -32,10 +37,13 @@ class Cron:
             raise ValueError(f"unknown time zone {tz!r}") from None
         if len(fields := expression.split()) != 5:
             raise ValueError(f"cron expression {expression!r} must have five fields")
+        self.text, self.tz = " ".join(fields), tz or "UTC"
+        fields = [re.sub(r"^\*/0*1$", "*", field) for field in fields]
+        self.warning = _find_pitfall(fields)
         self._follows_clock = bool(re.fullmatch(r"\*(/\d+)?", fields[1]))
         # If both day fields are restricted, either is enough. cronsim takes */2 for unrestricted.
         for place, whole in ((2, "1-31"), (4, "0-6")):
-            fields[place] = re.sub(r"^\*(?=/(?!1$))", whole, fields[place])
+            fields[place] = re.sub(r"^\*(?=/)", whole, fields[place])
         self._expression = " ".join(fields)
         try:
             self.next(int(time.time()))
@@ -77,35 +85,98 @@ def _face(seconds: int) -> datetime:
     return datetime.fromtimestamp(seconds, UTC).replace(tzinfo=None)
 
 
-async def run_schedule(session: Session, key: str, cron: Cron, push: Call, stop: Flag) -> None:
-    failures = 0
-    while not stop.is_set():
-        moment = time.time()
+def _find_pitfall(fields: list[str]) -> str | None:
+    for field, size in zip(fields, _FIELD_SIZES, strict=True):
+        if any(int(step) > size for step in re.findall(r"/(\d+)", field)):
+            return "has a step beyond the range of its field, so it runs more often than that"
+    days = fields[2], fields[4]
+    if "*" not in days and "*" in "".join(days):
+        return "restricts both day fields, one with a *; cron may choose other days, so use a range"
+    return None
+
+
+def _parse_record(value: Value) -> tuple[str, object, int] | None:
+    """The expression, zone and `since` of a record, or None if the value is something else."""
+    with contextlib.suppress(ValueError):
+        match json.loads(value):
+            case {"cron": str(cron), **rest} if isinstance(since := rest.get("since") or 0, int):
+                return cron, rest.get("tz") or "UTC", since
+    return None
+
+
+class Schedule:
+    """This program's part in a schedule. Its times are in milliseconds since 1970."""
+
+    def __init__(self, session: Session, queue: str, name: str, cron: Cron, push: Call) -> None:
+        self.key, self._record_key = f"{queue}/schedule/{name}", f"{queue}/cron/{name}"
+        self._session, self._values = session, Values(session)
+        self._cron, self._push = cron, push
+        self._check_future = FutureCheck(self.key)
+        self._started = int(time.time() * 1000)
+        self._checked: int | None = None  # when `_claim` last succeeded
+        if cron.warning:
+            log.warning("the cron expression %r %s", cron.text, cron.warning)
+
+    async def run(self, stop: Flag) -> None:
+        failures, since = 0, None
+        while not stop.is_set():
+            try:
+                if since is None:
+                    since = await self._store_record()
+                moment = time.time()
+                since = min(since, int(moment * 1000))  # the clock may have been set back
+                await self._claim(since, int(moment * 1000))
+            except errors.Conflict:  # another program was faster, perhaps with an earlier time
+                continue
+            except FATAL:
+                raise
+            except errors.Error as error:
+                log.warning("cannot claim a time of %r: %r", self.key, error)
+                failures += 1
+                await stop.wait(backoff(failures, first=0.2, longest=5))
+                continue
+            failures, due = 0, self._cron.next(int(moment))
+            # Timers do not notice that the clock was set, or that the machine was suspended.
+            while moment <= (now := time.time()) < due and not await stop.wait(min(due - now, 1)):
+                pass
+
+    async def _store_record(self) -> int:
+        """Returns the time before which nothing is made up.
+
+        A program calls this once, so that the `since` of another version takes no time from it.
+        """
+        key, cron = self._record_key, self._cron
+        record: dict[str, object] = {"cron": cron.text, "tz": cron.tz}
+        if entry := await self._values.get(key):
+            if not (stored := _parse_record(entry.value)):
+                log.warning("%r holds other data, so changes of the schedule go unnoticed", key)
+                return 0
+            text, tz, since = stored
+            if (text, tz) == (cron.text, cron.tz):
+                FutureCheck(key)(since)
+                return min(since, self._started)
+            record["since"] = self._started
         try:
-            await _claim(session, key, cron, push, moment)
-        except errors.Conflict:  # another program was faster, perhaps with an earlier time
-            continue
-        except FATAL:
-            raise
-        except errors.Error as error:
-            log.warning("cannot claim a time of %r: %r", key, error)
-            failures += 1
-            await stop.wait(backoff(failures, first=0.2, longest=5))
-            continue
-        failures, due = 0, cron.next(int(moment))
-        # Timers do not notice that the clock was set, or that the machine was suspended.
-        while (left := due - time.time()) > 0 and not await stop.wait(min(left, 1)):
-            pass
+            value = json.dumps(record, separators=(",", ":"))
+            await self._values._unchanged(key, entry).set(key, value).commit()
+        except errors.QuotaExceeded as error:  # claims need no more space, and can continue
+            log.warning("cannot store %r: %r", key, error)
+        return self._started if entry else 0
 
-
-async def _claim(session: Session, key: str, cron: Cron, push: Call, moment: float) -> None:
-    try:
-        last = read_entry(key, await session.read("/get", key=key), "values").value
-    except errors.NotFound:  # a new schedule has missed nothing
-        await session.write("/setnx", key=key, value=str(int(moment * 1000)))
-        return
-    if not (isinstance(last, str) and last.isdecimal()):
-        raise errors.NotANumber(f"key {key!r} does not hold the time of a schedule")
-    if (due := cron.latest(min(int(last) // 1000, int(moment)), int(moment))) is not None:
-        swap = {"key": key, "old_value": last, "new_value": str(due * 1000)}
-        await commit(session, [make_call(f"cas({key!r})", "/cas", swap), push])
+    async def _claim(self, since: int, now: int) -> None:
+        if entry := await self._values.get(self.key):
+            if not (isinstance(entry.value, str) and entry.value.isdecimal()):
+                raise errors.NotANumber(f"key {self.key!r} does not hold the time of a schedule")
+            after = max(int(entry.value), since)
+        else:  # a new schedule has missed nothing, and a deleted value must not cost a time
+            after = min(self._checked or now, now)
+        self._check_future(after)
+        due = self._cron.latest(min(after, now) // 1000, now // 1000)
+        value = str(due * 1000 if due else now)
+        if not entry:
+            claim = make_call(f"create({self.key!r})", "/setnx", {"key": self.key, "value": value})
+            await commit(self._session, [claim, self._push] if due else [claim])
+        elif due:
+            swap = {"key": self.key, "old_value": entry.value, "new_value": value}
+            await commit(self._session, [make_call(f"cas({self.key!r})", "/cas", swap), self._push])
+        self._checked = now
