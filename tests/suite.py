@@ -7,34 +7,41 @@
     suite.py FOLDER total                                 names all failures, and adds up
 
 FOLDER receives the output and the result of each suite. Each failure is printed with the command
-that replays it, and makes the exit status 1.
+that replays it, and makes the exit status 1. A suite that takes longer than
+INSI_TEST_SUITE_SECONDS is killed, and fails.
 
 No test gets a second try, with one exception. A test whose only failures are marked as durations
 (system/harness/timing.py, unit/lib/timing.h) runs once more, alone, with the same seed.
 """
 
+import contextlib
 import dataclasses
 import json
 import os
 import re
 import shlex
+import signal
 import subprocess
 import sys
 import time
 from pathlib import Path
 from xml.etree import ElementTree
 
-from system.harness import seeds
+from system.harness import processes, seeds
 from system.harness.timing import TOO_SLOW
 
-TESTS = Path(os.path.relpath(Path(__file__).parent))
+TESTS = Path(os.path.relpath(os.environ.get("INSI_TEST_ROOT") or Path(__file__).parent))
 PYTEST = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"]
 VARIABLES = re.compile(r"INSI_(BUILD|RELEASES|TEST_\w+)")
 SHOWN_LINES = 120  # of one failure; the log has the rest
+LIMIT = float(os.environ.get("INSI_TEST_SUITE_SECONDS", "inf"))
+HUNG = "was killed at its time limit"
 
 # Criterion only warns of a crash outside a test's body, and a child of a test may have a finding
 # that nobody notices.
-ALARM = re.compile(r".*(?:during its setup or teardown|ERROR: \w+Sanitizer|runtime error:).*")
+ALARM = re.compile(
+    rf".*(?:during its setup or teardown|ERROR: \w+Sanitizer|runtime error:|{HUNG}).*"
+)
 
 
 @dataclasses.dataclass
@@ -55,10 +62,15 @@ class Result:
 def execute(command: list[str], log: Path) -> tuple[int, str]:
     """Returns the exit status and the output, which the log keeps."""
     with log.open("wb") as output:
-        run = subprocess.run(
-            command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, check=False
-        )
-    return run.returncode, log.read_text(errors="replace")
+        run = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+        try:
+            run.wait(LIMIT)
+        except subprocess.TimeoutExpired:
+            for pid in processes.tree(run.pid):
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+            output.write(f"\n{command[0]} {HUNG} of {LIMIT:g} s\n".encode())
+    return run.wait(), log.read_text(errors="replace")
 
 
 def run_command(command: list[str], log: Path) -> Result:

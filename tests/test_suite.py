@@ -55,6 +55,13 @@ def test_a_fault_fails_the_run_and_names_its_replay(tmp_path, kind, name):
     assert total.returncode == 1 and total.stdout.startswith("failed in planted: ")
 
 
+@pytest.mark.parametrize("kind", ["criterion", "command"])
+def test_a_program_that_hangs_fails_with_its_name(tmp_path, monkeypatch, kind):
+    monkeypatch.setenv("INSI_TEST_SUITE_SECONDS", "1")
+    run = run_planted(tmp_path, kind, "hang")
+    assert run.returncode == 1 and "planted was killed at its time limit of 1 s" in run.stdout
+
+
 @pytest.mark.parametrize("kind", ["criterion", "pytest"])
 def test_a_passing_suite_prints_one_line(tmp_path, kind):
     run = run_planted(tmp_path, kind, "nothing")

@@ -2,6 +2,7 @@
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/check.h"
 #include "tests/unit/lib/timing.h"
@@ -28,6 +29,11 @@ Test(planted, leak)
 Test(planted, crash_in_teardown, .fini = abort)
 {
     cr_assert_null(planted);
+}
+
+Test(planted, hang)
+{
+    pause();
 }
 
 Test(planted, wrong_once)
