@@ -130,7 +130,8 @@ SYS_GATEWAY := $(or $(LIB_H2O),$(call libs,libh2o-evloop)) $(call libs,libnghttp
 
 .DEFAULT_GOAL := all
 # The other targets. The Containerfile builds the programs without these files.
-PARTS := packaging/packaging.mk packaging/containers.mk tests/tests.mk clients/clients.mk
+PARTS := packaging/packaging.mk packaging/containers.mk tests/tests.mk clients/clients.mk \
+	tests/compatibility/compatibility.mk
 
 .PHONY: all help deps deps-build deps-more deps-check deps-fuzz deps-bench run clean FORCE
 .DELETE_ON_ERROR:

@@ -67,6 +67,7 @@ OPENAPI_VENV := $(CLIENTS)/openapi
 $(OPENAPI_VENV)/installed: tests/clients/openapi/requirements.txt
 	$(Q)rm -rf $(@D) && /usr/bin/python3 -m venv $(@D)
 	$(Q)$(@D)/bin/pip install -q --no-compile -r $< && touch $@
+deps-clients: $(OPENAPI_VENV)/installed
 
 ## make test-openapi  schemathesis compares a node's answers with /openapi.json (SEED=, PYTEST_ARGS=)
 # The requests are always the same. An empty SEED chooses new ones.
@@ -154,7 +155,7 @@ JS_DIST     := clients/js/dist/index.js
 JS_DRIVER   := tests/clients/drivers/driver.mjs
 JS_BENCH    := tests/bench/clients/bench.mjs
 JS_SHOP     := examples/shop/js/shop.js
-JS_LINTED   := clients/js $(JS_DRIVER) $(JS_BENCH) $(JS_SHOP)
+JS_LINTED   := clients/js $(JS_DRIVER) $(JS_BENCH) $(JS_SHOP) tests/compatibility/typescript.mjs
 
 # Keyv's test suite depends on SQLite without using it. Its install script would compile that.
 deps-clients-js: $(JS_DEPS)

@@ -1,0 +1,48 @@
+# compatibility.mk - checks that programs of the last release keep working (included by the top
+# Makefile).
+
+.PHONY: test-compatibility deps-compatibility interfaces released-programs released-conformance
+RELEASED := $(CLIENTS)/released/$(lastword $(RELEASES))
+COMPARERS := $(CLIENTS)/comparers
+
+## make test-compatibility  compares the public interfaces with the last release, and runs that
+##                    release's conformance suite on today's libraries and server
+test-compatibility:
+	$(call suites,interfaces released-conformance)
+deps-compatibility: $(COMPARERS)/installed released-programs
+
+$(RELEASED)/Makefile:
+	$(Q)mkdir -p $(@D) && git archive $(notdir $(@D)) | tar -x -C $(@D)
+
+$(COMPARERS)/installed: tests/compatibility/compatibility.mk | $(GO_ROOT)/bin/go
+	$(Q)/usr/bin/python3 -m venv --system-site-packages $(@D)
+	$(Q)$(@D)/bin/pip install -q --no-compile griffelib==2.5.0
+	$(Q)$(GO_ENV) GOBIN=$(@D)/bin go install github.com/oasdiff/oasdiff@v1.39.0
+	$(Q)$(GO_ENV) GOBIN=$(@D)/bin go install \
+	    golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5
+	$(Q)touch $@
+
+interfaces: SUITE_PYTHON := $(COMPARERS)/bin/python
+interfaces: $(BUILD)/openapi/convert $(COMPARERS)/installed $(JS_DEPS) $(RELEASED)/Makefile
+	$(Q)$(GO_ENV) INSI_TEST_RELEASED=$(RELEASED) $(SUITE) pytest $@ $(call PARALLEL,2) \
+	    tests/compatibility $(PYTEST_ARGS)
+
+# The release's drivers and shops, with today's libraries.
+released-programs: private CLIENTS_BIN := $(RELEASED)/bin
+released-programs: programs-clients $(RELEASED)/Makefile
+	$(call launcher,driver-python,$(VENV_PYTHON) $(RELEASED)/tests/clients/drivers/python.py threads)
+	$(call launcher,driver-asyncio,$(VENV_PYTHON) $(RELEASED)/tests/clients/drivers/python.py asyncio)
+	$(call launcher,shop-python,$(VENV_PYTHON) $(RELEASED)/examples/shop/python/shop.py)
+	$(Q)ln -sfn $(CLIENTS)/js/node_modules $(RELEASED)/node_modules
+	$(call launcher,driver-js,node $(RELEASED)/$(JS_DRIVER))
+	$(call launcher,shop-js,node $(RELEASED)/$(JS_SHOP))
+	$(Q)for module in tests/clients/drivers/go examples/shop/go; do $(GO_ENV) go mod edit \
+	    -C $(RELEASED)/$$module -replace insi.internal/insi=$(CURDIR)/clients/go || exit; done
+	$(call go_build,$(RELEASED)/tests/clients/drivers/go,driver-go)
+	$(call go_build,$(RELEASED)/examples/shop/go,shop-go)
+
+released-conformance: all released-programs
+	$(Q)$(CHOSEN_PROGRAMS) INSI_TEST_CLIENTS=$(RELEASED)/bin INSI_TEST_ROOT=$(RELEASED)/tests \
+	    $(SUITE) pytest $@ $(call PARALLEL,8) $(RELEASED)/tests/clients/conformance \
+	    $$(sed -n 's|^test|--deselect=clients/conformance/&|p' tests/compatibility/excluded.txt) \
+	    $(PYTEST_ARGS)
