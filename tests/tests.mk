@@ -23,6 +23,10 @@ suites = +$(Q)results=$(BUILD)/results/$@; rm -rf $$results; failed=; \
 	for target in $(1); do $(submake) RESULTS=$$results $$target || failed="$$failed $$target"; done; \
 	/usr/bin/python3 tests/suite.py $$results total && [ -z "$$failed" ] || \
 	{ echo "FAILED:$$failed"; exit 1; }
+# A suite that hangs fails after this time. Targets whose length the caller chooses have no limit.
+test unit sim-short: export INSI_TEST_SUITE_SECONDS ?= 600
+test-more:           export INSI_TEST_SUITE_SECONDS ?= 1800
+test-long:           export INSI_TEST_SUITE_SECONDS ?= 14400
 
 ## make test          dependencies, build, and the quick tests: units, short simulation and fuzzing,
 ##                    the API on a shared node, and failover and restarts on three nodes
@@ -35,15 +39,16 @@ test: deps
 # end before the same files are built here.
 test-more: deps-more
 	$(call suites,system-more $(TEST_AHEAD:%=wait-for-%) test-upgrade \
-	    $(patsubst conformance,'conformance JOBS=2500',$(filter-out test-openapi,$(CLIENT_SUITES))) \
-	    $(CHECK_AHEAD:%=wait-for-%) wakeups 'sim SEEDS=2000' 'lint SHORT=1' san-quick)
+	    $(patsubst conformance,'conformance JOBS=2500',$(CLIENT_SUITES)) \
+	    interfaces released-conformance $(CHECK_AHEAD:%=wait-for-%) wakeups 'sim SEEDS=2000' \
+	    'lint SHORT=1' san san-quick)
 wait-for-%:
 	$(Q)tail --pid=$* -f /dev/null
 
 ## make test-long     before a release: long faults, power cuts, real time limits, system tests under
 ##                    sanitizers, long simulation and fuzzing, the soaks, containers (about 4 hours)
 test-long: deps-more
-	$(call suites,system-long nemesis 'test-upgrade MINUTES=5' san system-san 'sim SEEDS=100000' \
+	$(call suites,system-long nemesis 'test-upgrade MINUTES=5' system-san 'sim SEEDS=100000' \
 	    'fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=2' link-kills soak-files soak-programs \
 	    test-debian13 conformance 'test-openapi SEED=$(SEED)' test-newest-node test-generated \
 	    test-celery-long test-containers lint)
@@ -185,7 +190,7 @@ test-programs: all $(UNITS) $(FUZZERS) $(SIM) $(PRELOADS)
 # slow ones to the first process.
 PARALLEL = --dist loadgroup -n $(1)
 system:       MARKS := not long
-system-quick: MARKS := quick
+system-quick: MARKS := quick$(if $(SAN), or sanitized)
 system-more:  MARKS := not quick and not long
 system-long:  MARKS := long
 system system-quick system-more system-long: all $(PRELOADS)
@@ -256,9 +261,9 @@ lint: deps-check
 	    $(SUITE) command $$linter $(submake) -k -j $$(nproc) $$linter || status=1; done; exit $$status
 
 # All that `make test-more` builds or lints, without its tests: .ci/run does it while tests wait.
-test-ahead: releases deps-clients programs-clients
+test-ahead: releases deps-clients programs-clients deps-compatibility
 check-ahead: tidy cppcheck $(BUILD)/tests/raft-mutants
-	+$(Q)$(sanitized) all fuzzers $(SAN_BUILD)/tests/planted
+	+$(Q)$(sanitized) all units fuzzers $(SAN_BUILD)/tests/planted
 
 ## make format        rewrite every C file in the project's style
 format:
@@ -318,12 +323,12 @@ docs-check:
 rules-check:
 	$(Q)/usr/bin/python3 -m pytest -q tests/docs/test_rules.py && /usr/bin/python3 tests/docs/rules.py
 ## make san           unit tests and fuzzing under AddressSanitizer and UBSan, in build-san
-## make san-quick     the same with the quick system tests instead of the units
-san: SAN_TESTS := unit
-san-quick: SAN_TESTS := system-quick
-san san-quick:
-	+$(Q)status=0; for target in failures-are-found $(SAN_TESTS) fuzz-short; do \
+## make san-quick     the system tests with the marks quick and sanitized, under the same
+san:
+	+$(Q)status=0; for target in failures-are-found unit fuzz-short; do \
 	    $(sanitized) RESULTS=$(RESULTS) FUZZ_INPUTS=20000 $$target || status=1; done; exit $$status
+san-quick:
+	+$(Q)$(sanitized) RESULTS=$(RESULTS) system-quick
 
 # Leaks, crashes in a teardown and failures that show only once must fail a suite.
 PLANTED     := $(BUILD)/tests/planted

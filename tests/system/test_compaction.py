@@ -1,5 +1,7 @@
 """Maps that are replaced by compact ones."""
 
+import pytest
+
 from harness.client import expect
 from harness.wait import until
 
@@ -16,6 +18,7 @@ def deleted_maps(node):
     return found
 
 
+@pytest.mark.sanitized
 def test_an_idle_gateway_does_not_keep_the_old_map(make_cluster):
     cluster = make_cluster(1).start()
     node, client = cluster.nodes[0], cluster.tenant("tenant")

@@ -63,6 +63,7 @@ def wait_on_disk(node, *workers):
     until(lambda: on_disk(node) == set(workers), f"the maps on the disk are {workers}", 30, 0.1)
 
 
+@pytest.mark.sanitized
 def test_maps_leave_a_tmpfs_that_others_fill_and_return(on_tmpfs):
     cluster, (tmpfs,) = on_tmpfs([64], environment=SOON)
     node, data = cluster.nodes[0], Data(cluster)

@@ -208,6 +208,7 @@ def test_each_call_counts_for_limits_and_metrics(cluster, node):
         assert refused.count(429) > 50 and set(refused) <= {400, 429}
 
 
+@pytest.mark.sanitized
 def test_a_client_may_leave_while_its_calls_wait(cluster, node):
     with closing(cluster.tenant("shop")) as client:
         expect(client.set("n", "0"), 200)

@@ -119,6 +119,7 @@ def test_nodes_evict_alike_after_a_restart_and_from_a_snapshot(make_three):
     assert keys(restarted) == keys(behind) == [site, shop]
 
 
+@pytest.mark.sanitized
 def test_a_follower_too_far_behind_goes_on_from_a_snapshot(three):
     token = three.create_key("tenant")
     leader = three.wait_leader()
