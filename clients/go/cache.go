@@ -92,7 +92,7 @@ func (c Cache) DeleteAll(ctx context.Context) (int, error) {
 
 func (c Cache) store(ctx context.Context, path string, body fields, conditions []Condition) (uint64, error) {
 	if c.evict {
-		canEvict, err := c.client.canEvict(ctx)
+		canEvict, err := c.client.supports(ctx, level4)
 		if err != nil {
 			return 0, err
 		}

@@ -235,15 +235,15 @@ func (c *Client) needLevel(ctx context.Context, level int32, what string) error 
 	return nil
 }
 
-// canEvict reports whether the cluster knows the field evict. Only a client that knows no level
+// supports reports whether the cluster has a level. Only a client that knows no level
 // asks for it. The responses to its writes show when the level rises.
-func (c *Client) canEvict(ctx context.Context) (bool, error) {
+func (c *Client) supports(ctx context.Context, level int32) (bool, error) {
 	if c.level.Load() == 0 {
 		if err := c.askLevel(ctx); err != nil && c.level.Load() == 0 {
 			return false, err
 		}
 	}
-	return c.level.Load() >= level4, nil
+	return c.level.Load() >= level, nil
 }
 
 // askLevel updates c.level. It also fails if a proxy hides /healthz of a node before 0.5.0.

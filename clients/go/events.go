@@ -46,7 +46,19 @@ func (e Event) Bytes() []byte {
 
 // Publish publishes an event. A []byte is sent as those bytes, and any other data as JSON.
 func (c *Client) Publish(ctx context.Context, topic string, data any) (index uint64, err error) {
-	return c.write(ctx, "/events", fields{"topic": topic, "data": eventData(data)})
+	return c.PublishWith(ctx, topic, data, PublishOptions{})
+}
+
+// PublishOptions are the options of a publish.
+type PublishOptions struct {
+	FollowUp bool // applies to the jobs of consumer groups; see [PushOptions]
+}
+
+// PublishWith is Publish with options.
+func (c *Client) PublishWith(ctx context.Context, topic string, data any, options PublishOptions) (index uint64, err error) {
+	var result struct{ Index uint64 }
+	err = c.postWork(ctx, "/events", fields{"topic": topic, "data": eventData(data)}, options.FollowUp, &result)
+	return result.Index, err
 }
 
 // eventData keeps fields from giving a duration the unit of the API.

@@ -34,6 +34,10 @@ type Job struct {
 	isOverdue atomic.Bool           // only the worker's nack may follow
 	isSealed  atomic.Bool           // a further call of Tx would come too late
 	isDone    atomic.Bool
+
+	spaceWait    time.Duration // for retries of a commit; only a worker keeps the lease meanwhile
+	refusals     int
+	firstRefusal time.Time
 }
 
 // Text returns the value as a string.
@@ -138,6 +142,24 @@ func (j *Job) checkNotDropped() error {
 		return fmt.Errorf("%w: %v", ErrLeaseLost, *reason)
 	}
 	return nil
+}
+
+// waitForSpace pauses after a commit has got 507, and reports whether to retry it.
+func (j *Job) waitForSpace(ctx context.Context, refusal error) bool {
+	if j.spaceWait == 0 {
+		return false
+	}
+	if j.refusals++; j.refusals == 1 {
+		j.firstRefusal = time.Now()
+		j.report(fmt.Sprint("retrying the commit for up to ", j.spaceWait), refusal)
+	}
+	select {
+	case <-time.After(backoff(j.refusals, 100*time.Millisecond, 2*time.Second)):
+		return time.Since(j.firstRefusal) < j.spaceWait && j.lease.err() == nil
+	case <-j.stopping:
+	case <-ctx.Done():
+	}
+	return false
 }
 
 func (j *Job) keepsResult() bool { return j.queue.results > 0 && j.ID != "" }

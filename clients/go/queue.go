@@ -109,6 +109,9 @@ type PushOptions struct {
 	// Unique names the job. While the queue has a job of this name that was never handed out, the push
 	// returns its id. That job keeps its value, and takes the earlier time and the higher priority.
 	Unique string
+	// FollowUp is for handlers: the push continues accepted work, so a full cache still takes it. A
+	// push in [Job.Tx] does not need it.
+	FollowUp bool
 }
 
 func (o PushOptions) check() error {
@@ -137,8 +140,20 @@ func (q *Queue) PushWith(ctx context.Context, value []byte, options PushOptions)
 		return "", err
 	}
 	var result struct{ Job string }
-	err = q.use(ctx, func() error { return q.client.post(ctx, "/queue/push", q.pushFields(value, options), &result) })
+	err = q.use(ctx, options.FollowUp, func() error {
+		return q.client.postWork(ctx, "/queue/push", q.pushFields(value, options), options.FollowUp, &result)
+	})
 	return result.Job, err
+}
+
+// postWork posts a write that may be a follow-up. Below level 5, it counts as that of a producer.
+func (c *Client) postWork(ctx context.Context, path string, body fields, followUp bool, result any) (err error) {
+	if followUp {
+		if followUp, err = c.supports(ctx, level5); err != nil {
+			return err
+		}
+	}
+	return c.post(ctx, path, body.with("follow_up", followUp), result)
 }
 
 func (q *Queue) pushFields(value []byte, o PushOptions) fields {
@@ -169,30 +184,38 @@ func (q *Queue) Delete(ctx context.Context) error {
 }
 
 // use makes a call that needs the queue.
-func (q *Queue) use(ctx context.Context, call func() error) error {
-	if err := q.prepare(ctx); err != nil {
+func (q *Queue) use(ctx context.Context, followUp bool, call func() error) error {
+	if err := q.prepare(ctx, followUp); err != nil {
 		return err
 	}
 	if err := call(); !errors.Is(err, ErrQueueNotFound) {
 		return err
 	}
-	if err := q.create(ctx); err != nil {
+	if err := q.create(ctx, followUp); err != nil {
 		return err
 	}
 	return call()
 }
 
 // prepare applies the settings before the first use.
-func (q *Queue) prepare(ctx context.Context) error {
+func (q *Queue) prepare(ctx context.Context, followUp bool) error {
 	if q.settings == (queueSettings{}) || q.isCreated.Load() {
 		return nil
 	}
-	return q.create(ctx)
+	return q.create(ctx, followUp)
 }
 
 // Create creates the queue if it is missing, and stores its options. A consumer group needs that
 // before the first event. Other queues do not, because their first push or pop does the same.
-func (q *Queue) Create(ctx context.Context) error {
+func (q *Queue) Create(ctx context.Context) error { return q.CreateWith(ctx, CreateOptions{}) }
+
+// CreateOptions are the options of [Queue.CreateWith].
+type CreateOptions struct {
+	FollowUp bool // a consumer needs the queue, so a full cache still takes it; see [PushOptions]
+}
+
+// CreateWith is Create with options.
+func (q *Queue) CreateWith(ctx context.Context, options CreateOptions) error {
 	s := q.settings
 	body := fields{"key": q.name}.with("lease", s.lease).
 		with("max_attempts", s.maxAttempts).with("dead", s.dead)
@@ -210,7 +233,7 @@ func (q *Queue) Create(ctx context.Context) error {
 		}
 		body["topics"] = *s.topics
 	}
-	err := q.client.post(ctx, "/queue/new", body, nil)
+	err := q.client.postWork(ctx, "/queue/new", body, options.FollowUp, nil)
 	q.isCreated.Store(err == nil)
 	if err == nil {
 		q.checkReplacement(stored.info().Topics())
@@ -219,8 +242,8 @@ func (q *Queue) Create(ctx context.Context) error {
 }
 
 // create is Create on behalf of another call.
-func (q *Queue) create(ctx context.Context) error {
-	err := q.Create(ctx)
+func (q *Queue) create(ctx context.Context, followUp bool) error {
+	err := q.CreateWith(ctx, CreateOptions{FollowUp: followUp})
 	if errors.Is(err, ErrOutcomeUnknown) { // the caller's own write was not sent
 		return giveUp(false, q.client.interrupted(ctx), fmt.Errorf("cannot create the queue: %v", err))
 	}
@@ -268,7 +291,7 @@ func (q *Queue) pop(ctx context.Context, w waiter, count int) ([]*Job, error) {
 	}
 	var result popped
 	var sent time.Time
-	err = q.use(ctx, func() (err error) {
+	err = q.use(ctx, false, func() (err error) {
 		body := func() fields { return fields{"key": q.name, "lease": ttl, "count": count} }
 		result, sent, err = await[popped](ctx, w, "/queue/pop", body, ErrQueueEmpty)
 		return err

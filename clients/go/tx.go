@@ -26,9 +26,24 @@ type txCall struct {
 	body      []byte
 	isTake    bool
 	evict     bool   // Commit adds the field, if the cluster knows it
+	followUp  bool   // as evict
 	needs4    string // what in it needs level 4
 	pushed    *Queue
 	acked     *Job
+}
+
+// encode returns the body, with the options that the cluster's level allows.
+func (call txCall) encode(ctx context.Context, c *Client) ([]byte, error) {
+	start, level := `{"evict":true,`, int32(level4)
+	if call.followUp {
+		start, level = `{"follow_up":true,`, level5
+	} else if !call.evict {
+		return call.body, nil
+	}
+	if ok, err := c.supports(ctx, level); !ok {
+		return call.body, err
+	}
+	return append([]byte(start), call.body[1:]...), nil
 }
 
 // Tx begins a transaction.
@@ -98,7 +113,7 @@ func (tx *Tx) PushTo(queue *Queue, value []byte, delay time.Duration) *Tx {
 func (tx *Tx) PushWith(queue *Queue, value []byte, options PushOptions) *Tx {
 	tx.fail(options.check())
 	call := tx.add("/queue/push", queue.pushFields(value, options)).last()
-	call.pushed, call.needs4 = queue, options.needs4()
+	call.pushed, call.needs4, call.followUp = queue, options.needs4(), options.FollowUp
 	return tx
 }
 
@@ -129,6 +144,12 @@ func (tx *Tx) Purge(queue string) *Tx { return tx.add("/queue/purge", fields{"ke
 // Publish publishes an event, as [Client.Publish] does.
 func (tx *Tx) Publish(topic string, data any) *Tx {
 	return tx.add("/events", fields{"topic": topic, "data": eventData(data)})
+}
+
+// PublishWith is Publish with options.
+func (tx *Tx) PublishWith(topic string, data any, options PublishOptions) *Tx {
+	tx.Publish(topic, data).last().followUp = options.FollowUp
+	return tx
 }
 
 // CacheSet writes a cache entry.
@@ -211,6 +232,25 @@ func (tx *Tx) Commit(ctx context.Context) (Commit, error) {
 	if tx.err != nil {
 		return Commit{}, tx.err
 	}
+	for {
+		commit, err := tx.commitOnce(ctx)
+		job := tx.firstAcked()
+		if job == nil || !isAny(err, ErrStorageFull, ErrQuotaExceeded) || !job.waitForSpace(ctx, err) {
+			return commit, err
+		}
+	}
+}
+
+func (tx *Tx) firstAcked() *Job {
+	for _, call := range tx.calls {
+		if call.acked != nil {
+			return call.acked
+		}
+	}
+	return nil
+}
+
+func (tx *Tx) commitOnce(ctx context.Context) (Commit, error) {
 	var withResults []*Job
 	for _, call := range tx.calls {
 		if job := call.acked; job != nil {
@@ -235,18 +275,15 @@ func (tx *Tx) commit(ctx context.Context) (Commit, error) {
 			}
 		}
 		if call.pushed != nil {
-			if err := call.pushed.prepare(ctx); err != nil {
+			if err := call.pushed.prepare(ctx, call.followUp); err != nil {
 				return Commit{}, err
 			}
 		}
-		if call.evict {
-			if canEvict, err := tx.client.canEvict(ctx); err != nil {
-				return Commit{}, err
-			} else if canEvict {
-				call.body = append([]byte(`{"evict":true,`), call.body[1:]...)
-			}
+		encoded, err := call.encode(ctx, tx.client)
+		if err != nil {
+			return Commit{}, err
 		}
-		body = append(append(body, call.body...), ',')
+		body = append(append(body, encoded...), ',')
 	}
 	body = append(bytes.TrimSuffix(body, []byte(",")), "]}"...)
 
@@ -275,7 +312,7 @@ func (tx *Tx) commit(ctx context.Context) (Commit, error) {
 		if refusal.Code != ErrQueueNotFound || call.pushed == nil || created > len(tx.calls) {
 			return Commit{}, err
 		}
-		if err := call.pushed.create(ctx); err != nil {
+		if err := call.pushed.create(ctx, call.followUp); err != nil {
 			return Commit{}, err
 		}
 	}

@@ -10,7 +10,10 @@ import (
 	"time"
 )
 
-const maxDelay = 30 * 24 * time.Hour
+const (
+	maxDelay  = 30 * 24 * time.Hour
+	spaceWait = 5 * time.Minute // for this long, a commit that gets 507 is retried
+)
 
 // Work runs handle for each job of the queue, for up to concurrency of them at a time.
 //
@@ -18,7 +21,8 @@ const maxDelay = 30 * 24 * time.Hour
 // ends its goroutine, or the transaction is refused, Work logs that. The job keeps the error, and
 // returns after a delay; see [WithRetryDelay]. Work renews the lease while handle runs. handle gets
 // [Job.Context], which ends when the lease is lost or after [WithJobTimeout], but not when ctx does;
-// [Job.Stopping] shows that.
+// [Job.Stopping] shows that. If the cache or a quota is full, Work retries the commit for five
+// minutes before the attempt fails.
 //
 // Work outlasts any outage. When ctx ends or the client is closed, it takes no more jobs, lets the
 // running ones finish, and returns nil. It returns an error if the cluster refuses it for good,
@@ -101,7 +105,7 @@ func (j *Job) work(worker context.Context, overdue *overdueJobs, handle func(con
 			}
 		}
 	}
-	j.stopping = worker.Done()
+	j.stopping, j.spaceWait = worker.Done(), spaceWait
 	var minDelay time.Duration
 	if overdue.has(j.ID) { // another run would probably hang too, and one job would take all places
 		handle = func(context.Context, *Job) error { return errStillRuns }

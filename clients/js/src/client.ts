@@ -14,7 +14,7 @@ import { every } from "./schedule.js";
 import { settingsOf, type ConnectOptions } from "./settings.js";
 import type { Stream, StreamOptions } from "./stream.js";
 import { backoff, sleep } from "./time.js";
-import { Tx } from "./transaction.js";
+import { followUpField, Tx, type FollowUpOptions } from "./transaction.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
 import { encode, Entry, eventFields, type Value } from "./value.js";
 import { Mirror, watch, type Batch, type MirrorOptions, type WatchOptions } from "./watch.js";
@@ -101,8 +101,17 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
   }
 
   /** Publishes a Uint8Array, or anything that JSON can hold. Resolves to the event's index. */
-  async publish(topic: string, data: unknown, options?: CallOptions): Promise<number> {
-    return (await this.#transport.write("/events", eventFields(topic, data), options)).index;
+  async publish(
+    topic: string,
+    data: unknown,
+    options?: FollowUpOptions & CallOptions,
+  ): Promise<number> {
+    let fields: object = eventFields(topic, data);
+    if (options?.followUp) {
+      const copy = JSON.parse(JSON.stringify(fields)) as object; // `data` may change during the wait
+      fields = { ...copy, ...(await followUpField(this.#transport, options)) };
+    }
+    return (await this.#transport.write("/events", fields, options)).index;
   }
 
   /** The events of a topic, or of a prefix followed by `*`: in order, each once, or else a gap. */
@@ -191,7 +200,7 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
       "async lock(key, { ttl, wait, owner, limit, signal })",
       "locks(prefix, { signal, ... })",
       "tx()",
-      "async publish(topic, data, { signal })",
+      "async publish(topic, data, { followUp, signal })",
       "subscribe(topic, { after, signal })",
       "watch(prefix, { of, exact, after, signal })",
       "async mirror(prefix, { of, onChange, signal })",

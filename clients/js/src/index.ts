@@ -19,7 +19,7 @@ export type { ResultOptions, ScheduleOptions } from "./queue.js";
 export type { RateLimit, RateLimitOptions, RegisterOptions, Registration } from "./recipes.js";
 export type { ConnectOptions } from "./settings.js";
 export type { Stream, StreamOptions } from "./stream.js";
-export type { Commit, JobOptions, Tx } from "./transaction.js";
+export type { Commit, FollowUpOptions, JobOptions, Tx } from "./transaction.js";
 export type { CallOptions } from "./transport.js";
 export type { Amount, Entry, Kind, Value } from "./value.js";
 export type { Batch, Change, Mirror, MirrorOptions, WatchOptions } from "./watch.js";

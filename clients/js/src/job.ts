@@ -2,7 +2,7 @@ import { guard } from "./arguments.js";
 import { Conflict, InsiError, LeaseLost, UpgradePending } from "./errors.js";
 import { Lease } from "./lease.js";
 import { resultKey } from "./result.js";
-import { Scope } from "./time.js";
+import { backoff, now, Scope, sleep } from "./time.js";
 import { Tx } from "./transaction.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
 import { decode, encode, Payload, type Value } from "./value.js";
@@ -24,6 +24,8 @@ export interface Consumer {
   /** The seconds for which a result is kept, if it is. */
   results: number | undefined;
   stopping: AbortSignal;
+  /** The seconds for which a commit is retried after 507. Only a worker keeps the lease for it. */
+  spaceWait?: number;
   /** Receives the errors that no call throws. */
   report: (error: unknown, job: Job) => void;
 }
@@ -104,6 +106,7 @@ export class Job extends Payload {
   #isResultLost = false;
   #expiry: LeaseLost | undefined;
   #stopping: Scope | undefined;
+  #refusals: { since: number; count: number } | undefined;
 
   /** @internal */
   constructor(
@@ -260,6 +263,22 @@ export class Job extends Payload {
     this.#expiry = error;
     this.#drop();
     this.#lease.lose(error);
+  }
+
+  /**
+   * Pauses after a commit has got 507, and resolves to whether it should be retried.
+   * @internal
+   */
+  async waitForSpace(cause: InsiError, signal: AbortSignal | undefined): Promise<boolean> {
+    const { spaceWait = 0, stopping, report } = this.#consumer;
+    const refusals = (this.#refusals ??= { since: now(), count: 0 });
+    if (now() >= refusals.since + spaceWait || this.#isSettled) return false;
+    if (++refusals.count === 1) {
+      const message = `retrying the commit for up to ${spaceWait} s: ${cause.message}`;
+      report(new InsiError(message, { cause }), this);
+    }
+    const scope = new Scope(stopping, this.#lease.lost, signal);
+    return sleep(backoff(refusals.count, 0.1, 2), scope.signal).finally(() => scope.detach());
   }
 
   /** @internal */

@@ -7,7 +7,8 @@ import { waitForResult } from "./result.js";
 import { schedule } from "./schedule.js";
 import { checkDuration, now } from "./time.js";
 import { checkPattern, checkReplacement } from "./topics.js";
-import { noveltyOfMove, pushFields, type JobOptions, type Tx } from "./transaction.js";
+import { createQueue, followUpField, noveltyOfMove, pushFields } from "./transaction.js";
+import type { FollowUpOptions, JobOptions, Tx } from "./transaction.js";
 import type { CallOptions, Reply, Transport } from "./transport.js";
 import { decode, fitsKey, Payload, type Entry, type Value } from "./value.js";
 import { work, type Handler, type WorkOptions } from "./worker.js";
@@ -26,7 +27,7 @@ export interface QueueOptions {
 
 export interface PushOptions extends JobOptions, CallOptions {}
 
-export interface ScheduleOptions extends Omit<JobOptions, "delay">, CallOptions {
+export interface ScheduleOptions extends Omit<JobOptions, "delay" | "followUp">, CallOptions {
   /** The time zone, such as `Europe/Berlin`. Default: UTC. */
   tz?: string | undefined;
 }
@@ -165,6 +166,7 @@ export class Queue {
     const { transport } = this.#context;
     const { fields, novelty } = pushFields(this.name, value, options);
     if (novelty) await transport.needLevel(4, novelty, options);
+    Object.assign(fields, await followUpField(transport, options));
     const push = () => transport.write<{ job?: string }>("/queue/push", fields, options);
     return (await this.#use(options, push)).job;
   }
@@ -305,7 +307,7 @@ export class Queue {
    * takes the options of any call.
    * @internal
    */
-  async prepare(options: CallOptions | undefined, { again = false } = {}): Promise<void> {
+  async prepare(options?: FollowUpOptions & CallOptions, { again = false } = {}): Promise<void> {
     if (this.#isPrepared && !again) return;
     const { transport } = this.#context;
     const { topics } = this.#settings;
@@ -319,14 +321,13 @@ export class Queue {
         if (!(error instanceof Forbidden || error instanceof BadResponse)) throw error;
       }
     }
-    const fields = { key: this.name, ...this.#settings };
-    await transport.prepare("/queue/new", fields, options);
+    await createQueue(transport, { key: this.name, ...this.#settings }, options);
     this.#isPrepared = true;
     if (topics) checkReplacement(this.name, stored?.topics ?? [], topics);
   }
 
   /** Creates the queue, and stores its settings. A consumer group gets events from then on. */
-  create(options?: CallOptions): Promise<void> {
+  create(options?: FollowUpOptions & CallOptions): Promise<void> {
     return this.prepare(options, { again: true });
   }
 
@@ -404,7 +405,10 @@ export class Queue {
     return (await read).data.find(({ key }) => key === this.name);
   }
 
-  async #use<Result>(options: CallOptions | undefined, call: () => Promise<Result>) {
+  async #use<Result>(
+    options: (FollowUpOptions & CallOptions) | undefined,
+    call: () => Promise<Result>,
+  ) {
     await this.prepare(options);
     for (;;) {
       try {
@@ -418,8 +422,8 @@ export class Queue {
 
   static {
     guard(this, [
-      "async create({ signal })",
-      "async push(value, { delay, priority, unique, signal })",
+      "async create({ followUp, signal })",
+      "async push(value, { delay, priority, unique, followUp, signal })",
       "async result(id, { wait, signal })",
       "async schedule(name, cron, value, { tz, priority, unique, signal })",
       "async now(ids, { signal })",

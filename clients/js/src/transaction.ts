@@ -1,7 +1,14 @@
 import { guard } from "./arguments.js";
 import { CACHE_CONDITIONS, conditional, CONDITIONS, hasConditions } from "./conditions.js";
 import type { CacheConditions, Conditions } from "./conditions.js";
-import { Conflict, InsiError, Insufficient, QueueNotFound } from "./errors.js";
+import {
+  Conflict,
+  InsiError,
+  Insufficient,
+  QueueNotFound,
+  QuotaExceeded,
+  StorageFull,
+} from "./errors.js";
 import { isTransient } from "./failures.js";
 import type { Job } from "./job.js";
 import type { EvictOptions } from "./keys.js";
@@ -21,7 +28,15 @@ export interface Commit {
   results: unknown[];
 }
 
-export interface JobOptions {
+export interface FollowUpOptions {
+  /**
+   * For handlers: the write continues accepted work, so a full cache still takes it. The calls of
+   * `job.tx` do not need this.
+   */
+  followUp?: boolean | undefined;
+}
+
+export interface JobOptions extends FollowUpOptions {
   /** The seconds until the job can be popped. */
   delay?: number | undefined;
   /** From -9 to 9. A job with a higher one is popped first. Default: 0. */
@@ -32,7 +47,7 @@ export interface JobOptions {
 
 type CacheSetOptions = { ttl?: number | undefined } & EvictOptions & CacheConditions;
 
-interface Step {
+interface Step extends FollowUpOptions {
   /** The method and its subject, for messages. */
   label: string;
   body: object;
@@ -62,6 +77,20 @@ export function pushFields(key: string, value: Value, options: JobOptions | unde
   const isNew = priority !== undefined || unique !== undefined;
   const novelty = isNew ? "a push with priority or unique" : undefined;
   return { fields: { key, ...encode({ value }), delay, priority, unique }, novelty };
+}
+
+/** The field `follow_up`. Below level 5, the write counts as that of a producer. */
+export async function followUpField(transport: Transport, options?: FollowUpOptions & CallOptions) {
+  return options?.followUp && (await transport.supports(5, options)) ? { follow_up: true } : {};
+}
+
+export async function createQueue(
+  transport: Transport,
+  fields: object,
+  options?: FollowUpOptions & CallOptions,
+): Promise<void> {
+  const mark = await followUpField(transport, options);
+  await transport.prepare("/queue/new", { ...fields, ...mark }, options);
 }
 
 /** What a move has that needs level 4. */
@@ -159,7 +188,8 @@ export class Tx {
     const key = nameOf(queue);
     const { fields, novelty } = pushFields(key, value, options);
     const result = (body: { job?: string }) => body.job;
-    return this.#add("push", key, "/queue/push", fields, { queue, result, novelty });
+    const followUp = options?.followUp;
+    return this.#add("push", key, "/queue/push", fields, { queue, result, novelty, followUp });
   }
 
   /** Makes these jobs ready, if they are delayed or leased. */
@@ -185,10 +215,10 @@ export class Tx {
     return this.#steer("purge", "/queue/purge", queue, {});
   }
 
-  publish(topic: string, data: unknown): this {
+  publish(topic: string, data: unknown, options?: FollowUpOptions): this {
     // The caller may change the object before the commit.
     const fields = JSON.parse(JSON.stringify(eventFields(topic, data))) as object;
-    return this.#add("publish", topic, "/events", fields);
+    return this.#add("publish", topic, "/events", fields, { followUp: options?.followUp });
   }
 
   cacheSet(key: string, value: Value, options?: CacheSetOptions): this {
@@ -254,15 +284,34 @@ export class Tx {
    * @internal
    */
   async send(options: CallOptions | undefined): Promise<Commit> {
-    const steps = this.#steps;
+    for (;;) {
+      try {
+        return await this.#sendOnce(options);
+      } catch (error) {
+        const job = this.#steps.find((step) => step.job)?.job;
+        const isFull = error instanceof StorageFull || error instanceof QuotaExceeded;
+        if (!isFull || !(await job?.waitForSpace(error, options?.signal))) throw error;
+      }
+    }
+  }
+
+  async #sendOnce(options: CallOptions | undefined): Promise<Commit> {
+    const [steps, transport] = [this.#steps, this.#transport];
     if (steps.some((step) => step.isConditional)) {
-      await this.#transport.needLevel(3, "a write with conditions", options);
+      await transport.needLevel(3, "a write with conditions", options);
     }
     const novelty = steps.find((step) => step.novelty)?.novelty;
-    if (novelty) await this.#transport.needLevel(4, novelty, options);
-    const marks = steps.some((step) => step.evict) && (await this.#transport.canEvict(options));
-    const calls = steps.map(({ body, evict }) => (marks && evict ? { ...body, evict } : body));
-    for (const { queue } of steps) if (typeof queue === "object") await queue.prepare(options);
+    if (novelty) await transport.needLevel(4, novelty, options);
+    const optionsOf = ({ followUp }: Step) => ({ signal: options?.signal, followUp });
+    const calls: object[] = [];
+    for (const step of steps) {
+      const { body, evict, followUp, queue } = step;
+      if (evict && (await transport.supports(4, options))) calls.push({ ...body, evict });
+      else if (followUp)
+        calls.push({ ...body, ...(await followUpField(transport, optionsOf(step))) });
+      else calls.push(body);
+      if (typeof queue === "object") await queue.prepare(optionsOf(step));
+    }
     const created = new Set<Step>();
     for (;;) {
       try {
@@ -280,8 +329,8 @@ export class Tx {
           throw blame(step, error as InsiError);
         }
         created.add(step);
-        if (typeof step.queue === "object") await step.queue.prepare(options, { again: true });
-        else await this.#transport.prepare("/queue/new", { key: step.queue }, options);
+        if (typeof step.queue === "object") await step.queue.create(optionsOf(step));
+        else await createQueue(transport, { key: step.queue }, optionsOf(step));
       }
     }
   }
@@ -358,13 +407,13 @@ export class Tx {
       "add(key, amount)",
       "take(key, amount)",
       "counterGet(key)",
-      "push(queue, value, { delay, priority, unique })",
+      "push(queue, value, { delay, priority, unique, followUp })",
       "now(queue, ids)",
       "retry(queue, ids)",
       "move(queue, name, ids)",
       "remove(queue, ids)",
       "purge(queue)",
-      "publish(topic, data)",
+      "publish(topic, data, { followUp })",
       `cacheSet(key, value, { ttl, evict, ${CACHE_CONDITIONS} })`,
       "cacheTouch(key, ttl)",
       `cacheDelete(key, { ${CACHE_CONDITIONS} })`,

@@ -56,7 +56,7 @@ const SLOW_LINK = 256 * 1024;
 /** The server's limit for `jobs`. */
 const MOST_JOBS = 1000;
 
-/** The level of 0.5.0, which has slots and `evict`. */
+/** The level of 0.5.0, which has slots. */
 const LEVEL_4 = 4;
 
 const RELEASES = { 3: "0.4.0", 4: "0.5.0", 5: "0.6.0" };
@@ -210,8 +210,8 @@ export class Transport {
     });
   }
 
-  /** Whether the cluster takes `evict`. This asks once; responses to writes show a later raise. */
-  async canEvict({ signal }: CallOptions = {}): Promise<boolean> {
+  /** Whether the cluster has a level. This asks once; responses to writes show a later raise. */
+  async supports(level: keyof typeof RELEASES, { signal }: CallOptions = {}): Promise<boolean> {
     if (this.#level === undefined) {
       try {
         await this.retry({ effect: "none", signal }, async (node) => {
@@ -221,7 +221,7 @@ export class Transport {
         if (!(error instanceof BadResponse)) throw error;
       }
     }
-    return (this.#level ?? 0) >= LEVEL_4;
+    return (this.#level ?? 0) >= level;
   }
 
   /** Throws what /healthz has answered if a proxy hides that path of a node before 0.5.0. */

@@ -29,7 +29,7 @@ export interface WorkOptions {
 type Take = (
   count: number,
   wait: Wait,
-  worker: Pick<Consumer, "stopping" | "report">,
+  worker: Pick<Consumer, "stopping" | "report" | "spaceWait">,
 ) => Promise<Job[]>;
 
 /** The server's limit for `count`. */
@@ -38,6 +38,8 @@ const LARGEST_POP = 1000;
 /** The seconds for a handler that heeds `job.lost`, before the worker counts as stalled. */
 const STALL_GRACE = 1;
 const STALL_REMINDER = 60;
+
+const SPACE_WAIT = 300;
 
 const EXPIRED = Symbol();
 
@@ -162,7 +164,7 @@ export function work(
       throw new RangeError("concurrency must be an integer, 1 or more");
     }
     if (timeout !== Infinity) checkDuration("jobTimeout", timeout);
-    const worker = { stopping: stop, report };
+    const worker = { stopping: stop, report, spaceWait: SPACE_WAIT };
     const runs = new Set<Promise<unknown>>();
     const popping = new AbortController();
     onAbort(stop, () => wake?.());

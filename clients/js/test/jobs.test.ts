@@ -125,6 +125,29 @@ test("a handler that blocks the event loop beyond its timeout fails, too", async
   expect((await queue.item(id))?.error).toContain("timeout of 60 s");
 });
 
+test("an attempt fails once its commit has been refused for five minutes", async () => {
+  const realNow = performance.now.bind(performance);
+  let refusals = 0;
+  const clock = vi
+    .spyOn(performance, "now")
+    .mockImplementation(() => realNow() + refusals * 200_000);
+  onTestFinished(() => clock.mockRestore());
+  const db = connect({
+    async fetch(url, init) {
+      if (!url.endsWith("/transaction")) return fetch(url, init);
+      refusals++;
+      return Response.json({ error_type: "STORAGE_FULL" }, { status: 507 });
+    },
+  });
+  onTestFinished(() => db.close());
+  const [queue, stop] = [db.queue("refused", { lease: 9000 }), new AbortController()];
+  const id = (await queue.push("x")) ?? "";
+  const options = { signal: stop.signal, onError: vi.fn(), retryDelay: () => (stop.abort(), 600) };
+  await queue.work((job) => job.tx.add("refused", 1), options);
+  expect((await queue.item(id))?.error).toContain("StorageFull");
+  expect(refusals).toBe(3);
+});
+
 test("what would fail only at the first time of a schedule fails at once", async () => {
   const queue = client().queue("wrong");
   await expect(queue.schedule("s", "0 3 * * *", {} as never)).rejects.toThrow(TypeError);

@@ -302,3 +302,12 @@ def test_each_run_begins_with_the_context_of_the_caller(db, kind):
     with jobs.worker(handle) if kind == "worker" else db.every("tick", 0.01, handle):
         until(lambda: len(seen) >= 2)
     assert set(seen) == {"caller"}
+
+
+def test_an_attempt_fails_once_its_commit_has_been_refused_for_too_long(db, monkeypatch):
+    async def refuse(*arguments):
+        raise insi.StorageFull
+
+    monkeypatch.setattr("insi._tx._commit", refuse)
+    monkeypatch.setattr("insi._worker._SPACE_WAIT", 0.2)
+    assert "StorageFull" in dead_letter(db, lambda job: job.tx.add("n", 1)).error

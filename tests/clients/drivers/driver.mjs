@@ -29,7 +29,8 @@ const recordOut = (record) =>
   record && Object.fromEntries(Object.entries(record).map(([k, v]) => [snakeCase(k), v]));
 
 const pick = (args, ...names) => Object.fromEntries(names.map((name) => [name, args[name]]));
-const pushOptions = (a) => pick(a, "delay", "priority", "unique");
+const followUp = (a) => ({ followUp: a.follow_up });
+const pushOptions = (a) => ({ ...pick(a, "delay", "priority", "unique"), ...followUp(a) });
 const writeOptions = (a) => ({
   ...pick(a, "ttl", "evict", "exists", "index"),
   oldValue: a.old_value === undefined ? undefined : valueIn(a.old_value),
@@ -70,6 +71,7 @@ async function ask(id, question, job) {
   listening.abort();
   answerers.delete(number);
   if (job) addCalls(job.tx, answer.calls ?? []);
+  if (answer.ack) await job.ack();
   if (answer.fail !== undefined) throw new Error(answer.fail);
   if (answer.crash !== undefined) crash(answer.crash);
   if (answer.postpone !== undefined) await job.postpone(answer.postpone);
@@ -84,7 +86,7 @@ const TX_CALLS = {
   cas: (tx, a) => tx.cas(a.key, valueIn(a.old), valueIn(a.value)),
   delete: (tx, a) => tx.delete(a.key, writeOptions(a)),
   append: (tx, a) => tx.append(a.key, valueIn(a.value)),
-  publish: (tx, a) => tx.publish(a.topic, eventIn(a)),
+  publish: (tx, a) => tx.publish(a.topic, eventIn(a), followUp(a)),
   add: (tx, a) => tx.add(a.key, BigInt(a.amount)),
   take: (tx, a) => tx.take(a.key, BigInt(a.amount)),
   cache_set: (tx, a) => tx.cacheSet(a.key, valueIn(a.value), writeOptions(a)),
@@ -171,6 +173,7 @@ const OPERATIONS = {
         maxAttempts: a.max_attempts,
       }),
     ),
+  "queue.create": (queue, a) => queue.create(followUp(a)),
   "queue.push": (queue, a) => queue.push(valueIn(a.value), pushOptions(a)),
   async "queue.result"(queue, a) {
     const entry = await queue.result(a.id, { wait: a.wait });
@@ -222,7 +225,7 @@ const OPERATIONS = {
   "lock.lost": (lock) => lock.lost.aborted,
   "lock.release": (lock) => lock.release(),
 
-  publish: (db, a) => db.publish(a.topic, eventIn(a)),
+  publish: (db, a) => db.publish(a.topic, eventIn(a), followUp(a)),
   async subscribe(db, a, id) {
     for await (const event of db.subscribe(a.topic, { after: a.after, signal: signalOf(id) })) {
       const item = event.type === "gap" ? { gap: true } : eventOut(event);

@@ -104,6 +104,8 @@ async def ask(request, job=None, **arguments):
     reply = await result_of(answer)
     if job:
         add_calls(job.tx, reply.get("calls", []))
+    if "ack" in reply:
+        await done(job.ack())
     if "fail" in reply:
         raise RuntimeError(reply["fail"])
     if "crash" in reply:

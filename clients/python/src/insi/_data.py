@@ -78,7 +78,7 @@ class Keys(Space):
         body["key"] = key
         if ttl is not None:
             body["ttl"] = seconds(ttl)
-        if evict and await self._session.can_evict():
+        if evict and await self._session.supports(4):
             body["evict"] = True
         reply = await self._session.send(write_request(self._base + path, body))
         return int(reply.json["index"])

@@ -11,7 +11,7 @@ from ._lease import Lease, Lost, Signal
 from ._lock import Lock
 from ._results import result_key
 from ._runtime import log, now
-from ._session import Session, write_request
+from ._session import Session, backoff, write_request
 from ._tx import Call, Commit, TxBuilder, commit, make_call
 from ._values import Duration, HasValue, JobEvent, Json, Value, decode, encode, seconds
 
@@ -60,6 +60,8 @@ class Job(HasValue):
         self._is_settled = False
         self._heeds_loss = False  # the handler can learn of a lost lease, and may then stop early
         self._stop = session.closed  # a worker puts its own flag here
+        self._space_wait = 0.0  # for retries of a commit; only a worker keeps the lease meanwhile
+        self._refusals, self._first_refusal = 0, math.inf
         self._deadline = math.inf  # the end of the handler's time
         self._result_ttl = queue._results
         self._result: object = None
@@ -104,8 +106,24 @@ class Job(HasValue):
 
     def _ack_call(self) -> Call:
         self._heeds_loss = True
-        traits = {"sequel": self._result_call, "result": self._acknowledged}
-        return make_call(f"ack({self.queue!r})", "/queue/ack", self._name, **traits)
+        return make_call(
+            f"ack({self.queue!r})",
+            "/queue/ack",
+            self._name,
+            sequel=self._result_call,
+            result=self._acknowledged,
+            wait_for_space=self._wait_for_space,
+        )
+
+    async def _wait_for_space(self, error: errors.Error) -> bool:
+        self._refusals += 1
+        self._first_refusal = min(self._first_refusal, now())
+        if now() >= self._first_refusal + self._space_wait or self._lease.lost:
+            return False
+        if self._refusals == 1:
+            message = "retrying the commit of %s for up to %g s: %r"
+            log.warning(message, self._label, self._space_wait, error)
+        return not await self._stop.wait(backoff(self._refusals, first=0.1, longest=2))
 
     def _result_call(self) -> Call | None:
         self._check_wanted()

@@ -233,6 +233,8 @@ class Queue:
         so they do if the task of an asyncio worker is cancelled. A signal also stops the other
         workers and the schedules of the program, and `work` waits for them.
 
+        If the cache or a quota is full, the commit is first retried for five minutes.
+
         After `timeout` seconds the attempt fails, `job.lost` is set, and `job.tx` never commits.
         The handler counts for `concurrency` until it returns, but nobody waits for it at the end.
         Until then, this worker fails further attempts of that job without running them.

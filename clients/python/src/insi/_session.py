@@ -295,15 +295,12 @@ class Session:
     def _has_level(self, level: int) -> bool:
         return (self._cluster.level or 0) >= level
 
-    async def can_evict(self) -> bool:
+    async def supports(self, level: int) -> bool:
         """Asks a node only once. The responses to writes keep the level current."""
         if self._cluster.level is None:
             with contextlib.suppress(errors.BadResponse):
                 await self._ask_for_level()
-        return self._has_level(4)
-
-    async def can_follow_up(self) -> bool:
-        return await self.can_evict() and self._has_level(5)
+        return self._has_level(level)
 
     async def need_level(self, level: int, what: str) -> None:
         """Waits until the cluster has no node of a lower level, which would ignore `what`."""

@@ -27,7 +27,7 @@ from ._values import (
 
 async def follow_up_field(session: Session, follow_up: bool) -> Json:
     """Below level 5, the write counts as that of a producer."""
-    return {"follow_up": True} if follow_up and await session.can_follow_up() else {}
+    return {"follow_up": True} if follow_up and await session.supports(5) else {}
 
 
 async def read_settings(session: Session, queue: str) -> Json:
@@ -90,12 +90,14 @@ class Call:
     follow_up: bool = False
     sequel: "Callable[[], Call | None] | None" = None
     """Called as the commit begins. The call that it returns is added, unless it is refused."""
+    wait_for_space: Callable[[errors.Error], Coro[bool]] | None = None
+    """Only an ack has it. It pauses after 507, and returns whether to retry the commit."""
 
     async def encode(self, session: Session) -> bytes:
         """`data`, with the options that the cluster's level allows."""
-        if self.evict and await session.can_evict():
+        if self.evict and await session.supports(4):
             return b'{"evict":true,' + self.data[1:]
-        if self.follow_up and await session.can_follow_up():
+        if self.follow_up and await session.supports(5):
             return b'{"follow_up":true,' + self.data[1:]
         return self.data
 
@@ -141,6 +143,16 @@ async def commit(session: Session, calls: Sequence[Call], first: Call | None = N
     for call in calls:
         if call.needs:
             await session.need_level(*call.needs)
+    while True:
+        try:
+            return await _commit_with_sequels(session, calls, first)
+        except (errors.StorageFull, errors.QuotaExceeded) as error:
+            waits = [c.wait_for_space for c in (first, *calls) if c and c.wait_for_space]
+            if not waits or not await waits[0](error):
+                raise
+
+
+async def _commit_with_sequels(session: Session, calls: list[Call], first: Call | None) -> Commit:
     asked = (call.sequel() for call in (first, *calls) if call and call.sequel)
     if not (sequels := [call for call in asked if call]):
         return await _commit(session, calls, first)

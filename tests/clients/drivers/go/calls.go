@@ -203,7 +203,7 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 	case "tx":
 		return r.commit(db)
 	case "publish":
-		return db.Publish(ctx, r.Topic, r.eventData())
+		return db.PublishWith(ctx, r.Topic, r.eventData(), insi.PublishOptions{FollowUp: r.FollowUp})
 	case "subscribe":
 		return nil, r.subscribe(db)
 	case "watch":
@@ -314,11 +314,11 @@ func (r request) counter(counter insi.Counter, op string) (any, error) {
 func (r request) queue(queue queue, op string) (any, error) {
 	wait := cmp.Or(r.Wait, new(seconds)).duration()
 	switch op {
-	case "create":
-		return nil, queue.Create(r.ctx)
 	case "push":
 		id, err := queue.PushWith(r.ctx, r.Value, r.pushOptions())
 		return known(id), err
+	case "create":
+		return nil, queue.CreateWith(r.ctx, insi.CreateOptions{FollowUp: r.FollowUp})
 	case "result":
 		entry, err := queue.Result(r.ctx, r.ID, wait)
 		if errors.Is(err, insi.ErrJobOpen) {
@@ -395,6 +395,8 @@ func (r request) handle(ctx context.Context, job *insi.Job) error {
 	answer, err := r.ask(with, ctx.Done(), job.Stopping())
 	addCalls(job.Tx, answer.Calls)
 	switch {
+	case answer.Ack:
+		return job.Ack(ctx)
 	case answer.Postpone != nil:
 		return job.Postpone(ctx, answer.Postpone.duration())
 	case answer.Dead != "":
@@ -406,7 +408,7 @@ func (r request) handle(ctx context.Context, job *insi.Job) error {
 }
 
 func (a arguments) pushOptions() insi.PushOptions {
-	return insi.PushOptions{Delay: a.Delay.duration(), Priority: a.Priority, Unique: a.Unique}
+	return insi.PushOptions{Delay: a.Delay.duration(), Priority: a.Priority, Unique: a.Unique, FollowUp: a.FollowUp}
 }
 
 func (r request) lock(db *insi.Client) (any, error) {
@@ -462,7 +464,7 @@ func addCalls(tx *insi.Tx, calls []arguments) *insi.Tx {
 		case "append":
 			tx.Append(c.Key, c.Value)
 		case "publish":
-			tx.Publish(c.Topic, c.eventData())
+			tx.PublishWith(c.Topic, c.eventData(), insi.PublishOptions{FollowUp: c.FollowUp})
 		case "add":
 			tx.Add(c.Key, c.Amount)
 		case "take":

@@ -31,6 +31,7 @@ type message struct {
 	Calls             []arguments
 	Value             value
 	Fail, Crash, Dead string
+	Ack               bool
 	Postpone          *seconds
 }
 
@@ -61,6 +62,7 @@ type arguments struct {
 	Amount                                         int64   `json:",string"`
 	OldValue                                       *value  `json:"old_value"`
 	RetryDelay                                     seconds `json:"retry_delay"`
+	FollowUp                                       bool    `json:"follow_up"`
 	MaxAttempts                                    int     `json:"max_attempts"`
 	ContentType                                    string  `json:"content_type"`
 	ContentDisposition                             string  `json:"content_disposition"`
