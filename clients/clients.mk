@@ -107,6 +107,8 @@ deps-clients-python: $(PYTHON_VENV)/installed
 programs-clients-python: deps-clients-python
 	$(call launcher,driver-python,$(VENV_PYTHON) $(CURDIR)/tests/clients/drivers/python.py threads)
 	$(call launcher,driver-asyncio,$(VENV_PYTHON) $(CURDIR)/tests/clients/drivers/python.py asyncio)
+	$(call launcher,driver-gevent,$(VENV_PYTHON) $(CURDIR)/tests/clients/drivers/green.py gevent)
+	$(call launcher,driver-eventlet,$(VENV_PYTHON) $(CURDIR)/tests/clients/drivers/green.py eventlet)
 	$(call launcher,shop-python,$(VENV_PYTHON) $(CURDIR)/examples/shop/python/shop.py)
 	$(call launcher,bench-python,$(VENV_PYTHON) $(CURDIR)/tests/bench/clients/python_threads.py)
 	$(call launcher,bench-asyncio,$(VENV_PYTHON) $(CURDIR)/tests/bench/clients/python_asyncio.py)

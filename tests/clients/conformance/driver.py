@@ -10,15 +10,21 @@ import subprocess
 import tempfile
 import threading
 
+import pytest
+
 from harness import binaries
 from harness.wait import Timeout
 
 PROGRAMS = os.environ.get("INSI_TEST_CLIENTS") or os.path.join(binaries.SOURCE, "build/clients/bin")
 NAMES = os.environ.get("INSI_TEST_DRIVERS", "python asyncio js go").split()
+GREEN = ["gevent", "eventlet"] if "python" in NAMES else []  # that driver, with greenlets
+FORKING = ["python", *GREEN] if GREEN else []
 PATIENCE = 40  # seconds for whatever must come; only a test that fails waits this long
 
 # How the runtimes report races, leaks and errors that nobody has handled.
 ALARMS = re.compile(r"DATA RACE|Exception in thread|never retrieved|was destroyed|\w+Warning:")
+
+also_green = pytest.mark.parametrize("name", NAMES + GREEN)
 
 
 def command(kind, name, *arguments):

@@ -12,7 +12,7 @@ from harness.certificates import Authority
 from harness.client import BASE, expect
 
 from . import reading
-from .driver import NAMES
+from .driver import GREEN, NAMES
 from .proxy import has, is_any, reply, reset, with_json, without_header, without_parameter
 
 
@@ -71,7 +71,7 @@ def test_tls_with_a_private_ca_and_a_backup(make_cluster, get_driver, tmp_path):
         "endpoints": [f"https://localhost:{cluster.nodes[0].http_port}"],
         "token": cluster.settings.root_token(),
     }
-    for name in NAMES:
+    for name in NAMES + GREEN:
         db = get_driver(name, NODE_EXTRA_CA_CERTS=tls["ca"]).connect(ca=tls["ca"], **options)
         mirror = db.open("mirror", prefix=name)
         assert mirror("mirror.read") == {}

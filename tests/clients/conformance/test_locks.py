@@ -15,7 +15,7 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .driver import NAMES, PATIENCE
+from .driver import NAMES, PATIENCE, also_green
 from .proxy import delay, drop_answer, has, hold, reply, swallow
 
 TTL = 4  # where a test waits for renewals; a shorter one is lost on a busy machine
@@ -53,6 +53,7 @@ def test_a_wait_for_a_lock_outlasts_the_timeout_of_a_call(connect, proxy):
     assert waiter.result()["fence"]
 
 
+@also_green
 def test_closing_does_not_hand_a_lock_to_a_waiter_of_the_same_client(db, api, proxy):
     db("lock", key="l", ttl=300)
     waiter = db.start("lock", key="l", ttl=300, wait=600)
@@ -120,6 +121,7 @@ def test_a_lock_is_renewed_at_a_third_of_its_ttl_also_if_a_renewal_hangs(db, api
 
 
 @pytest.mark.slow
+@also_green
 def test_a_lock_outlasts_a_frozen_node(db, api, proxy):
     ttl = 6
     lock = db.open("lock", key="l", ttl=ttl)

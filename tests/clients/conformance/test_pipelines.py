@@ -11,7 +11,7 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .driver import PATIENCE
+from .driver import PATIENCE, also_green
 from .proxy import cut_answer, drop_answer, has, hold, is_any, reply, swallow
 from .test_jobs import EFFECT, wait_empty
 
@@ -106,6 +106,7 @@ def test_each_write_of_a_failed_pipeline_happens_once(db, api, proxy, fault):
 
 
 @pytest.mark.parametrize("is_frozen", [False, True], ids=["dies", "freezes"])
+@also_green
 def test_each_write_happens_once_if_its_node_fails_before_it_answers(
     connect, api, proxy, is_frozen
 ):
@@ -122,6 +123,22 @@ def test_each_write_happens_once_if_its_node_fails_before_it_answers(
     lost = proxy.pipelines[0]
     elsewhere = {request.key for request in proxy.seen(is_add) if request.node != lost.node}
     assert {call.key for call in lost.calls} <= elsewhere
+
+
+@also_green
+def test_a_pipeline_that_is_applied_but_never_answered_has_unknown_outcomes(connect, api, proxy):
+    async def apply_in_silence(connection, pipeline):
+        await connection.forward(pipeline)
+        await swallow(connection, pipeline)
+
+    # With one endpoint, the first attempt takes the whole timeout, so it alone decides the error.
+    db = connect(endpoints=proxy.urls[:1], timeout=2)
+    proxy.on_pipeline(apply_in_silence, times=1000)
+    proxy.always(is_any, swallow)
+    calls = Jam(proxy).pile_up(lambda number: db.start("set", key=str(number), value="x"))
+    until(lambda: all(call.ended.is_set() for call in calls), "all calls give up", PATIENCE)
+    for key in until(lambda: reading.values(api), "the pipeline is applied", PATIENCE):
+        calls[int(key)].error("OutcomeUnknown")
 
 
 def test_a_refusal_concerns_only_its_own_call(db, api, proxy):

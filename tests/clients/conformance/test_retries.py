@@ -13,7 +13,7 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .driver import PATIENCE, Failed
+from .driver import PATIENCE, Failed, also_green
 from .proxy import cut_answer, drop_answer, has, hold, is_any, is_write, reply, reset, swallow
 
 UNKNOWN = refusal(503, "OUTCOME_UNKNOWN")
@@ -35,6 +35,7 @@ def nodes_of_calls(db, proxy):
 
 
 @pytest.mark.parametrize("fault", ["cut", "503", pytest.param("frozen", marks=pytest.mark.slow)])
+@also_green
 def test_a_client_stays_with_one_node_until_that_fails(db, proxy, api, fault):
     (first,) = nodes_of_calls(db, proxy)
     if fault == "cut":
@@ -54,6 +55,7 @@ def test_a_client_stays_with_one_node_until_that_fails(db, proxy, api, fault):
 
 
 @pytest.mark.parametrize("fate", [swallow, reset])
+@also_green
 def test_a_client_with_one_endpoint_leaves_all_its_dead_connections(connect, proxy, fate):
     """The machine behind a load balancer has lost power, or has started again."""
     db, all_sent = connect(endpoints=proxy.urls[:1]), threading.Event()
@@ -71,6 +73,7 @@ def test_a_client_with_one_endpoint_leaves_all_its_dead_connections(connect, pro
     assert len(proxy.seen(is_renewal)) <= 3
 
 
+@also_green
 def test_a_write_whose_answers_are_lost_happens_once(db, proxy, api):
     jobs = db.open("queue", name="jobs")
     expect(api.queue_new("jobs"), 200)
@@ -105,6 +108,7 @@ def test_a_write_whose_answers_are_lost_happens_once(db, proxy, api):
     assert reading.items(api, "jobs") == (1, 0, 0)
 
 
+@also_green
 def test_a_read_is_repeated(db, proxy, api):
     expect(api.set("k", "1"), 200)
     for fault in (drop_answer, cut_answer, reply(NO_LEADER)):
@@ -145,6 +149,7 @@ def test_a_blob_is_not_refused_for_its_own_success(db, proxy, api, tmp_path):
     assert api.blob("GET", "b").body == b"content"
 
 
+@also_green
 def test_a_download_that_is_cut_does_not_pass_for_whole(db, proxy, api, tmp_path):
     content, copy = random.randbytes(300_000), tmp_path / "copy"
     expect(api.blob("PUT", "b", content), 200)
@@ -206,6 +211,7 @@ def test_a_client_backs_off_and_gives_up_in_time(connect, proxy):
     assert len(proxy.seen(has("/set"))) < 60
 
 
+@also_green
 def test_a_refused_connection_has_written_nothing(connect, proxy, servers, three):
     closed = servers.enter_context(ClosedPort())
     connect(endpoints=[closed.url], timeout=3).fails("set", "Unavailable", key="k", value="1")
@@ -240,6 +246,7 @@ def test_one_unknown_outcome_outweighs_all_later_refusals(connect, proxy):
         write.error("OutcomeUnknown")
 
 
+@also_green
 def test_silence_is_an_unknown_outcome_only_for_a_write(connect, proxy):
     db = connect(timeout=2)
     proxy.freeze()

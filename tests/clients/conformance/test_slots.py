@@ -13,7 +13,7 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .driver import NAMES, PATIENCE
+from .driver import FORKING, NAMES, PATIENCE
 from .proxy import Broken, drop_answer, has, hold, is_write, reply, with_json
 
 is_add = has("/atomic/add")
@@ -96,9 +96,9 @@ def test_late_and_repeated_copies_write_nothing(db, api, proxy):
     assert [copy.error_type for copy in copies] == ["KEY_REUSED"] * 2
 
 
-@pytest.mark.skipif("python" not in NAMES, reason="only Python's threads can fork")
-def test_the_child_of_a_fork_has_its_own_slots(get_driver, api, proxy, token):
-    db = get_driver("python", is_own=True).connect(endpoints=proxy.urls, token=token)
+@pytest.mark.parametrize("name", FORKING)
+def test_the_child_of_a_fork_has_its_own_slots(get_driver, name, api, proxy, token):
+    db = get_driver(name, is_own=True).connect(endpoints=proxy.urls, token=token)
     learn_level(db)
     add(db)
     for _ in range(2):

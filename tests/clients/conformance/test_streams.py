@@ -16,7 +16,7 @@ from harness.wait import until
 
 from . import reading
 from .conftest import NO_ELECTIONS
-from .driver import NAMES, PATIENCE
+from .driver import NAMES, PATIENCE, also_green
 from .proxy import is_stream, reply, without_cursor
 
 TEXT = "é\u2028\u0085😀"
@@ -69,6 +69,7 @@ def test_events_arrive_in_order_and_resume_after_a_cursor(db, proxy):
     assert resumed.take(3) == received[1:]
 
 
+@also_green
 def test_a_subscriber_misses_nothing_while_it_is_away(db, api, proxy):
     events = db.start("subscribe", topic="t")
     for number in range(3):  # the first time, it has only the id that begins a stream

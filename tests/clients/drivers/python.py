@@ -274,8 +274,11 @@ async def perform(request, on, op, arguments):
             if not (child := os.fork()):
                 try:
                     on.counter(arguments["key"]).add(1)
+                    time.sleep(120 if arguments.get("stays") else 0)  # noqa: ASYNC251
                 finally:
                     os._exit(0)
+            if arguments.get("stays"):
+                return child
             os.waitpid(child, 0)  # noqa: ASYNC222
         case "mirror":
             changes = []

@@ -14,6 +14,7 @@ from typing import Any, Protocol, TypeAlias
 from urllib.parse import quote
 
 from . import errors
+from ._fork import inherited
 from ._pipeline import MAX_ITEM_BYTES, Answer, Lane
 from ._runtime import Coro, Flag, NetworkError, Response, Runtime, log, now
 from ._url import BASE_PATH, Endpoints, parse
@@ -31,9 +32,6 @@ _RELEASES = {3: "0.4.0", 4: "0.5.0", 5: "0.6.0"}  # by level
 # The server refuses these in a pipeline.
 _ALONE = ("/admin/", "/alias/", "/blob", "/healthz", "/join", "/lock/acquire", "/queue/pop")
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
-
-# Objects from the parent of a fork. Finalizing them would disturb the parent's connections.
-inherited: list[object] = []
 
 
 def dumps(body: Any) -> bytes:

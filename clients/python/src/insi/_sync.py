@@ -9,8 +9,9 @@ from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeAlias, TypeVa
 
 from . import _admin, _background, _blobs, _client, _data, _job, _lease, _lock, _queue, _streams
 from ._callbacks import check_callback
+from ._fork import inherited
 from ._runtime import Coro, T
-from ._session import Authority, Resource, Session, inherited
+from ._session import Authority, Resource, Session
 from ._streams import Batch, Event, Gap, MirrorView, OnChange, Replica
 from ._threads import NEEDS_ASYNCIO, ThreadRuntime, iterate, run
 from ._tx import Call, Commit, TxBuilder

@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 import urllib3
 from urllib3.connection import HTTPConnection, HTTPSConnection
 
+from ._fork import Owner, park_inherited_task, private_sockets, task_owner
 from ._runtime import CHUNK_BYTES, CONNECT_TIMEOUT, Coro, NetworkError, T
 
 NEEDS_ASYNCIO = "asynchronous code needs a client of insi.aio.connect()"
@@ -44,11 +45,13 @@ def iterate(items: AsyncIterator[T]) -> Iterator[T]:
 
 def _interrupt(sock: socket.socket) -> None:
     """Wakes the thread that reads from a socket. SSLSocket.shutdown is not safe for that."""
+    plain = super(ssl.SSLSocket, sock) if isinstance(sock, ssl.SSLSocket) else sock
     with contextlib.suppress(OSError):
-        socket.socket.shutdown(sock, socket.SHUT_RDWR)
+        plain.shutdown(socket.SHUT_RDWR)
 
 
 def _failure(error: BaseException) -> NetworkError:
+    park_inherited_task()
     timed_out = isinstance(error, urllib3.exceptions.ReadTimeoutError)
     return NetworkError(TimeoutError() if timed_out else error)
 
@@ -61,6 +64,7 @@ class _Sockets:
         self._lock = threading.Lock()
 
     def add(self, sock: socket.socket) -> None:
+        private_sockets.add(sock)
         with self._lock:
             self._sockets.add(sock)
 
@@ -88,6 +92,7 @@ class _Connection(HTTPConnection):
         except _FAILURES as error:
             untrusted = isinstance(error, ssl.SSLCertVerificationError)
             raise NetworkError(error.__cause__ or error, sent=False, untrusted=untrusted) from error
+        park_inherited_task()
         self.timeout, self.socket = timeout, self.sock
         self.socket.settimeout(timeout)
         self._sockets.add(self.socket)
@@ -143,7 +148,9 @@ class _Flag:
         return self._event.is_set()
 
     async def wait(self, timeout: float | None = None) -> bool:
-        return self._event.wait(timeout)
+        is_set = self._event.wait(timeout)
+        park_inherited_task()
+        return is_set
 
 
 class _Semaphore:
@@ -155,6 +162,7 @@ class _Semaphore:
             self._places.put(None)
 
     async def __aenter__(self) -> None:
+        park_inherited_task()
         self._places.get()
 
     async def __aexit__(self, *exception: object) -> None:
@@ -176,18 +184,23 @@ class _Mailbox(Generic[T]):
             return self._queue.get(timeout=timeout)
         except queue.Empty:
             return None
+        finally:
+            park_inherited_task()
 
 
 class _Task:
     def __init__(self, coroutine: Coro[None]) -> None:
+        park_inherited_task()
         self._error: BaseException | None = None
         # Not Thread.join: before Python 3.13, a KeyboardInterrupt there marks the thread as ended.
         self._ended = threading.Event()
         arguments = (self._run, coroutine)
         context = contextvars.copy_context()
+        context.run(task_owner.set, Owner())
         threading.Thread(target=context.run, args=arguments, name="insi", daemon=True).start()
 
     def _run(self, coroutine: Coro[None]) -> None:
+        park_inherited_task()
         try:
             run(coroutine)
         except BaseException as error:  # noqa: BLE001 (join raises it)
@@ -207,7 +220,7 @@ class ThreadRuntime:
     can_cancel = False
 
     def __init__(self, endpoints: list[str], tls: ssl.SSLContext | None) -> None:
-        self._sockets = _Sockets()
+        self._sockets, self._tls = _Sockets(), tls
         self._pools = {endpoint: self._pool(endpoint, tls) for endpoint in endpoints}
 
     def _pool(self, endpoint: str, tls: ssl.SSLContext | None) -> tuple[Any, str]:
@@ -228,6 +241,7 @@ class ThreadRuntime:
         body: bytes | AsyncIterator[bytes] | None,
         timeout: float,
     ) -> _Response:
+        park_inherited_task()
         pool, base = self._pools[endpoint]
         try:
             response = pool.urlopen(
@@ -246,10 +260,7 @@ class ThreadRuntime:
         return _Response(response)
 
     def drop_connections(self, endpoint: str) -> None:
-        if idle := self._pools[endpoint][0].pool:
-            with idle.mutex:
-                for connection in filter(None, idle.queue):
-                    connection.close()  # its next request connects again
+        self._pools[endpoint] = self._pool(endpoint, self._tls)  # the old one closes when unused
 
     def flag(self) -> _Flag:
         return _Flag()
