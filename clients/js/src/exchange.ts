@@ -59,6 +59,8 @@ export class Exchange {
     try {
       this.#response = await stack.send(this.node, request, this.#controller.signal);
     } catch (error) {
+      // The fetch of Next.js throws this to stop prerendering a page, and must get it back.
+      if (error instanceof Error && "digest" in error) throw error;
       throw this.#failure ? this.#failure.error : breakdownOf(this.node, error);
     }
     this.#isReading = true;

@@ -26,14 +26,12 @@ export interface Stack {
   disconnect?(node: string): void;
 }
 
-/** Browsers must neither keep responses nor queue equal requests. Node's fetch has no cache. */
-const CACHE = "location" in globalThis ? "no-store" : undefined;
-
 export function fetchStack(fetch: Fetch): Stack {
   return {
     async send(node, { method, path, headers, body }, signal) {
-      // Where fetch may follow a redirect, it keeps a copy of the whole upload.
-      const init = { method, headers, body, signal, redirect: "error", cache: CACHE };
+      // Where fetch may follow a redirect, it keeps a copy of the whole upload. Browsers and
+      // frameworks such as Next.js must neither cache responses nor queue equal requests.
+      const init = { method, headers, body, signal, redirect: "error", cache: "no-store" };
       if (body instanceof ReadableStream) Object.assign(init, { duplex: "half" });
       const response = await fetch(node + path, init as RequestInit);
       const reader = response.body?.getReader();
@@ -51,11 +49,29 @@ export function fetchStack(fetch: Fetch): Stack {
  */
 export function isPlainNodeFetch(): boolean {
   if (!/lazyUndici|internal\/deps\/undici/.test(String(globalThis.fetch))) return false;
-  const globals = globalThis as Record<symbol, Record<symbol, { connect?: unknown }> | undefined>;
-  const dispatcher =
-    globals[Symbol.for("undici.globalDispatcher.2")] ??
-    globals[Symbol.for("undici.globalDispatcher.1")];
-  if (!dispatcher) return true;
-  const options = Object.getOwnPropertySymbols(dispatcher).find((s) => s.description === "options");
-  return dispatcher.constructor.name === "Agent" && !!options && !dispatcher[options]?.connect;
+  const globals = globalThis as Record<symbol, Dispatcher | undefined>;
+  const current = globals[Symbol.for("undici.globalDispatcher.2")];
+  const legacy = globals[Symbol.for("undici.globalDispatcher.1")];
+  const isAlias = legacy === current || legacy?.constructor.name.endsWith("Dispatcher1Wrapper");
+  return isDefaultAgent(current) && (isAlias === true || isDefaultAgent(legacy));
+}
+
+type Dispatcher = Record<symbol | "dispatch", object | undefined>;
+
+/** Whether this is missing, or undici's Agent without options, a factory or interceptors. */
+function isDefaultAgent(agent: Dispatcher | undefined): boolean {
+  if (!agent) return true;
+  const symbols = Object.getOwnPropertySymbols(agent);
+  const [options, factory] = ["options", "factory"].map((name) => {
+    const symbol = symbols.find(({ description }) => description === name);
+    return symbol && agent[symbol];
+  });
+  return (
+    agent.constructor.name === "Agent" &&
+    agent.dispatch === (Object.getPrototypeOf(agent) as Dispatcher).dispatch &&
+    typeof factory === "function" &&
+    factory.name === "defaultFactory" &&
+    options !== undefined &&
+    Object.values(options).every((value) => value === undefined || value === Infinity)
+  );
 }

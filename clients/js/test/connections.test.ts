@@ -115,15 +115,28 @@ describe("connections", () => {
       .find((s) => globals[s]);
     const original = globals[slot as symbol] as object;
     onTestFinished(() => void (globals[slot as symbol] = original));
-    const Agent = original.constructor as new (options?: object) => object;
+    type Dispatch = (request: object, handler: object) => boolean;
+    const Agent = original.constructor as new (options?: object) => {
+      compose(interceptor: (next: Dispatch) => Dispatch): object;
+    };
     for (const agent of [
       new Agent({ connect: { cert: "" } }),
+      new Agent({ localAddress: "127.0.0.1" }),
+      new Agent({ factory: () => new Agent() }),
+      new Agent().compose((next) => (request, handler) => next(request, handler)),
       new (class Proxy extends Agent {})(),
     ]) {
       globals[slot as symbol] = agent;
       await db.get("k");
     }
-    expect(modes).toEqual(["cors", undefined, "cors", "cors"]);
+    expect(modes).toEqual(["cors", undefined, ...Array<string>(5).fill("cors")]);
+  });
+
+  test("the fetch of Next.js is told not to cache, and can stop a prerendering", async () => {
+    const bailout = Object.assign(new Error("dynamic"), { digest: "DYNAMIC_SERVER_USAGE" });
+    const fetch = vi.fn(() => Promise.reject(bailout));
+    await expect(client({ fetch }).get("k")).rejects.toBe(bailout);
+    expect(fetch.mock.calls).toMatchObject([[expect.any(String), { cache: "no-store" }]]);
   });
 
   test("a large upload that is refused early gets its error, and harms no other call", async () => {
