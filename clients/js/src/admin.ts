@@ -179,16 +179,16 @@ export class Admin {
   static {
     guard(this, [
       "async createKey(name, options)",
-      "listKeys({ signal, ... })",
+      "listKeys({ signal })",
       "async revokeKey(id, { signal })",
       "async deleteKey(id, { data, signal })",
-      "async limits(scope, { signal, ... })",
+      "async limits(scope, { signal })",
       "async setLimits(scope, limits, { signal })",
-      "async cluster({ signal, ... })",
+      "async cluster({ signal })",
       "async join(id, raftAddress, { signal })",
       "async remove(id, { signal })",
       "async transfer(id, { signal })",
-      "async backup({ signal, ... })",
+      "async backup({ signal })",
     ]);
   }
 }

@@ -258,9 +258,9 @@ export class Blobs {
         "ifAbsent, ifIndex, signal })",
       "async get(key, { offset, length, signal })",
       "url(key, token)",
-      "async stat(key, { signal, ... })",
+      "async stat(key, { signal })",
       "async delete(key, { ifIndex, signal })",
-      "list(prefix, { signal, ... })",
+      "list(prefix, { signal })",
     ]);
   }
 }

@@ -187,7 +187,7 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
 
   static {
     guard(this, [
-      "async get(key, { signal, ... })",
+      "async get(key, { signal })",
       `async set(key, value, { ${CONDITIONS}, signal })`,
       "async create(key, value, { signal })",
       "async cas(key, old, value, { signal })",
@@ -195,10 +195,10 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
       "async append(key, value, { signal })",
       "async update(key, change, { signal })",
       "counter(key)",
-      "queue(name, { lease, maxAttempts, dead, topics, results, ... })",
-      "queues(prefix, { signal, ... })",
+      "queue(name, { lease, maxAttempts, dead, topics, results })",
+      "queues(prefix, { signal })",
       "async lock(key, { ttl, wait, owner, limit, signal })",
-      "locks(prefix, { signal, ... })",
+      "locks(prefix, { signal })",
       "tx()",
       "async publish(topic, data, { followUp, signal })",
       "subscribe(topic, { after, signal })",
@@ -206,7 +206,7 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
       "async mirror(prefix, { of, onChange, signal })",
       "async rateLimit(key, { limit, per, signal })",
       "async register(key, value, { ttl, signal })",
-      "async every(name, interval, task, { signal, ... })",
+      "async every(name, interval, task, { signal })",
       "async call(path, body, { signal })",
     ]);
   }

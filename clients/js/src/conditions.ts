@@ -29,10 +29,6 @@ export function hasConditions({ exists, oldValue, index, lock, fence }: Conditio
 /** The fields for values and conditions. `oldValue` shares the encoding of the values. */
 export function conditional(values: Record<string, Value>, conditions: Conditions): object {
   const { exists, oldValue, index, lock, fence } = conditions;
-  // The server takes null for no condition, but here it is rather the result of a failed lookup.
-  if (([exists, index, lock, fence] as unknown[]).includes(null)) {
-    throw new TypeError("a condition cannot be null");
-  }
   const held =
     typeof lock === "object" ? { lock: lock.key, fence: fence ?? lock.fence } : { lock, fence };
   if (typeof lock === "object" && !held.lock) throw new TypeError("lock must be a lock or its key");

@@ -370,12 +370,12 @@ export class Job extends Payload {
 
   static {
     guard(this, [
-      "async ack({ signal, ... })",
+      "async ack({ signal })",
       "async nack({ delay, error, signal })",
       "async postpone(delay, { signal })",
       "async fail(error, { signal })",
       "setResult(value)",
-      "async extend(lease, { signal, ... })",
+      "async extend(lease, { signal })",
     ]);
   }
 }

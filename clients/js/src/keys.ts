@@ -74,7 +74,7 @@ export class Space {
 
   static {
     guard(this, [
-      "async getMany(keys, { signal, ... })",
+      "async getMany(keys, { signal })",
       "list(prefix, { start, end, reverse, limit, signal })",
       "async deletePrefix(prefix, { all, signal })",
     ]);
@@ -169,7 +169,7 @@ export class Cache extends Keys<CacheOptions, CacheConditions, EvictOptions> {
 
   static {
     guard(this, [
-      "async get(key, { signal, ... })",
+      "async get(key, { signal })",
       `async set(key, value, { ttl, evict, ${CACHE_CONDITIONS}, signal })`,
       "async create(key, value, { ttl, evict, signal })",
       "async cas(key, old, value, { ttl, signal })",
@@ -233,7 +233,7 @@ export class Counter {
 
   static {
     guard(this, [
-      "async get({ signal, ... })",
+      "async get({ signal })",
       "async add(amount, { signal })",
       "async take(amount, { signal })",
       "async set(amount, { signal })",

@@ -1,10 +1,10 @@
 // A store for Keyv 5, on the cache of INSI: new Keyv({ store: new KeyvInsi() })
 
-import { checkOptions } from "./arguments.js";
 import { isTransient } from "./failures.js";
 import { BatchTooLarge, Conflict, connect, NoSuchCall, PayloadTooLarge } from "./index.js";
 import type { Client, ConnectOptions, Entry } from "./index.js";
 import { base64, fitsKey } from "./value.js";
+import { pickOptions } from "./options.js";
 
 export interface KeyvInsiOptions extends ConnectOptions {
   /** A client to share, which `disconnect` leaves open. Default: one of the store's own. */
@@ -32,13 +32,13 @@ export class KeyvInsi {
   readonly #evict: boolean;
 
   constructor(options: KeyvInsiOptions = {}) {
-    const { client, prefix = "keyv/", maxTtl = 86_400, evict = true, ...others } = options;
-    if (client) checkOptions("a KeyvInsi with a client", others, []);
+    const { client, prefix, maxTtl, evict, ...others } = options;
+    if (client) pickOptions("a KeyvInsi with a client", others, []);
     this.client = client ?? connect(others);
     this.#ownsClient = !client;
-    this.#prefix = prefix;
-    this.#maxTtl = maxTtl;
-    this.#evict = evict;
+    this.#prefix = prefix ?? "keyv/";
+    this.#maxTtl = maxTtl ?? 86_400;
+    this.#evict = evict ?? true;
   }
 
   async get(key: string): Promise<string | undefined> {

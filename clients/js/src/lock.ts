@@ -71,7 +71,7 @@ export class Lock implements AsyncDisposable {
   }
 
   static {
-    guard(this, ["async release({ signal, ... })"]);
+    guard(this, ["async release({ signal })"]);
   }
 }
 

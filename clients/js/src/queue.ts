@@ -428,9 +428,9 @@ export class Queue {
       "async schedule(name, cron, value, { tz, priority, unique, signal })",
       "async now(ids, { signal })",
       "async pop({ wait, signal })",
-      "async length({ signal, ... })",
+      "async length({ signal })",
       "items(state, { values, signal })",
-      "async item(id, { signal, ... })",
+      "async item(id, { signal })",
       "async retry(ids, { signal })",
       "async move(name, ids, { signal })",
       "async remove(ids, { signal })",
@@ -438,7 +438,7 @@ export class Queue {
       "async pause({ signal })",
       "async resume({ signal })",
       "async delete({ signal })",
-      "async work(handler, { concurrency, jobTimeout, retryDelay, onError, signal, ... })",
+      "async work(handler, { concurrency, jobTimeout, retryDelay, onError, signal })",
     ]);
   }
 }

@@ -1,4 +1,4 @@
-import { checkOptions } from "./arguments.js";
+import { pickOptions } from "./options.js";
 import { fetchStack, isPlainNodeFetch, type Fetch, type Stack } from "./stack.js";
 
 export interface ConnectOptions {
@@ -75,8 +75,12 @@ function stackOf({ ca, fetch }: ConnectOptions): Stack {
 }
 
 /** Checks the options, and fills in the defaults. */
-export function settingsOf(options: ConnectOptions): Settings {
-  checkOptions(`connect({ ${OPTIONS.join(", ")}, ... })`, options, OPTIONS);
+export function settingsOf(given: ConnectOptions): Settings {
+  // Ignoring a URL would send the calls to the cluster of INSI_ENDPOINT.
+  if (typeof given === "string" || given instanceof URL || Array.isArray(given)) {
+    throw new TypeError("connect takes an object of options, such as { endpoints }");
+  }
+  const options: ConnectOptions = pickOptions(`connect({ ${OPTIONS.join(", ")} })`, given, OPTIONS);
   const { endpoints = process?.env?.INSI_ENDPOINT ?? "", timeout = 30 } = options;
   const urls = typeof endpoints === "string" ? endpoints.split(",") : endpoints;
   const nodes = urls.filter((url) => url.trim()).map(nodeOf);

@@ -17,7 +17,6 @@ describe("arguments", () => {
     [{ endpoints: "https://ada:secret@localhost" }, "without user"],
     [{ token: "" }, "INSI_API_KEY"],
     [{ token: "a\nsecret" }, "characters"],
-    [{ url: "http://localhost" }, "no option 'url'"],
     ["http://localhost" as never, "an object of options"],
     [{ timeout: 30_000 }, "seconds"],
     [{ ca: "/etc/insi/ca.crt" }, "not its name"],
@@ -45,7 +44,7 @@ describe("arguments", () => {
     await expect(db.every("e", NaN, vi.fn())).rejects.toThrow(RangeError);
   });
 
-  test("options and arguments that a call does not know are refused", async () => {
+  test("options and arguments are refused if ignoring them could lose data", async () => {
     const fetch = vi.fn();
     const db = client({ fetch });
     const [queue, tx] = [db.queue("q"), db.tx()];
@@ -57,11 +56,18 @@ describe("arguments", () => {
       () => call(db, "set", "k", "1", { lock: Promise.resolve() }),
       () => call(db, "delete", "a", "b"),
       () => call(db, "deletePrefix", "a", { end: "b" }),
-      () => call(db, "get", "k", new AbortController().signal),
+      ...["old_value", "oldVaule", "exist", "exsits", "indx", "NX", "if_match", "dryRun"].map(
+        (name) => () => call(db, "set", "k", "1", { signal: undefined, [name]: 1 }),
+      ),
+      () => call(db, "set", "k", "1", { oldValue: null }),
+      () => call(db, "set", "k", "1", { index: NaN }),
+      () => call(db, "append", "k", "1", { index: 7 }),
+      () => call(db.blobs, "put", "k", "1", { index: 7 }),
+      () => call(db.blobs, "delete", "k", { ifIndex: null }),
+      () => call(queue, "push", "x", { lock: "l" }),
+      () => call(queue, "purge", { state: "delayed" }),
       () => call(db, "get", ["a", "b"]),
       () => call(db.cache, "set", "k", "1", 30),
-      () => call(db.cache, "set", "k", "1", { ttl: NaN }),
-      () => call(db.cache, "cas", "k", "1", "2", { evict: true }),
       () => call(queue, "delete", "an id"),
       () => call(queue, "purge", new Set(["an id"])),
       () => call(queue, "push", "x", {}, { priority: 1 }),
@@ -69,7 +75,6 @@ describe("arguments", () => {
       await expect(rejected(), String(rejected)).rejects.toThrow(/takes|no option|cannot|must/);
     }
     expect(() => call(tx, "purge", queue, ["an id"])).toThrow("no further argument");
-    expect(() => call(db, "queue", "q", { attempts: 3 })).toThrow("no option 'attempts'");
     expect(() => call(db, "watch", "k", vi.fn())).toThrow("an object of options");
     expect(fetch).not.toHaveBeenCalled();
   });
@@ -89,7 +94,7 @@ describe("arguments", () => {
     await expect(deleting).rejects.toThrow("an object of options");
   });
 
-  test("a wider object of options gets one warning, but a write refuses it", async () => {
+  test("a wider object of options gets one warning for each call", async () => {
     const warn = vi.spyOn(console, "warn").mockReturnValue();
     onTestFinished(() => warn.mockRestore());
     const config = { timeout: 60, lease: 5, concurrency: 2, signal: AbortSignal.abort() };
@@ -99,7 +104,38 @@ describe("arguments", () => {
     await db.cache.set("wide", "1", options);
     for (const key of ["wide", "wider"]) await db.cache.get(key, options);
     expect(warn).toHaveBeenCalledTimes(4);
-    await expect(db.set("wide", "1", options)).rejects.toThrow("no option 'ttl'");
+    const context = { ...options, evict: true, requestId: "7", clock: Date, dryRun: false };
+    await db.set("wide", "2", context);
+    await db.cache.cas("wide", "1", "2", context);
+    expect(await db.deletePrefix("wide", context)).toBe(1);
+    await db.blobs.put("wide", "x", { contentType: "text/csv" });
+    await db.blobs.put("copy", "x", await db.blobs.stat("wide"));
+    expect(await db.blobs.stat("copy")).toMatchObject({ contentType: "text/csv" });
+  });
+
+  test("other harmless mistakes get a warning", async () => {
+    const warn = vi.spyOn(console, "warn").mockReturnValue();
+    onTestFinished(() => warn.mockRestore());
+    const [db, stop] = [client(), new AbortController()];
+    const queue = db.queue("harmless", { maxAttempts: Infinity });
+    await queue.push("x", { delay: NaN });
+    await queue.work((_: Job, reason?: string) => stop.abort(reason), stop);
+    expect(await queue.length("SIGTERM" as never)).toMatchObject({ ready: 0, leased: 0 });
+    expect(warn.mock.calls.join()).toMatch(/Infinity.*NaN.*more parameters.*got: String/);
+  });
+
+  test("null is an absent option", async () => {
+    const none = null as never;
+    const db = client({ timeout: none, ca: none });
+    await db.set("a/null", "1", none);
+    const list = db.list("a/null", { start: none, end: none, limit: none, reverse: none });
+    expect((await list.next()).value?.key).toBe("a/null");
+    expect((await db.list(none, none).next()).done).toBe(false);
+    await db.blobs.put("nulls", "x", { cacheControl: none, sha256: none, ifAbsent: none });
+    const blob = await db.blobs.get("nulls", { offset: none, length: none });
+    expect(await new Response(blob?.body).text()).toBe("x");
+    expect(blob?.cacheControl).not.toBe("null");
+    await expect(db.deletePrefix(none)).rejects.toThrow("prefix");
   });
 
   test("every public method with arguments has a signature", () => {

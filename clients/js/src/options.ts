@@ -1,0 +1,101 @@
+// TypeScript lets an object have more properties than a call takes, and JavaScript drops what a
+// function does not expect. That gets a warning, or an error if it could destroy data.
+
+/** The methods that could be meant to have a condition. */
+const WRITES =
+  /^(cache)?(set|create|cas|update|append|add|take|touch|put|push|publish|commit|check|holds)\b/i;
+
+/** The methods that would take too much if they ignored a filter. */
+const REMOVALS = /^(cache)?(delete|purge|remove|move|retry|revoke)/i;
+
+/** The conditions of this library. These and the next two are compared with `folded` names. */
+const CONDITIONS = ["exists", "oldvalue", "index", "lock", "fence", "ifindex", "ifabsent"];
+
+const FOREIGN_CONDITIONS =
+  /^(if(?!ace|rame)|onlyif|unless)|^([nx]x|(not|must)exists?|(old|prev|expected)(value|index)?)$/;
+
+const FILTERS =
+  /^((id|job|key)s?|start|end|from|to|before|after|olderthan|limit|count|state|status|match|pattern|filter|where)$/;
+
+/** JSON turns NaN and Infinity into null, for which the server takes its default. */
+const FINITE = new Set(["ttl", "lease", "delay", "maxAttempts", "priority"]);
+
+/** Each call warns once of each kind of mistake, which also bounds this set. */
+const warned = new Set<string>();
+
+export const tagOf = (value: unknown) => Object.prototype.toString.call(value).slice(8, -1);
+
+const folded = (name: string) => name.toLowerCase().replace(/[-_]/g, "");
+
+export function warnOnce(mistake: string, details: string): void {
+  if (!warned.has(mistake)) console.warn("insi: %s", `${mistake} ${details}`);
+  warned.add(mistake);
+}
+
+/** Whether a letter other than the first is missing, added, replaced or moved, or none. */
+function resembles(a: string, b: string): boolean {
+  const forms = (word: string) =>
+    Array.from(word, (_, at) => word.slice(0, at + 1) + word.slice(at + 2));
+  return a[0] === b[0] && forms(a).some((form) => forms(b).includes(form));
+}
+
+/** Whether an option that the call lacks was probably meant to restrict it. */
+function restricts(call: string, name: string, options: Record<string, unknown>): boolean {
+  if (!WRITES.test(call) && !REMOVALS.test(call)) return false;
+  const word = folded(name);
+  if (word === "dryrun") return Boolean(options[name]);
+  if (word === "overwrite") return options[name] === false;
+  // An entry or a blob that was read has an index, and a new job or event cannot have one.
+  if (word === "index" && WRITES.test(call) && ("key" in options || /^pu[sb]/.test(call)))
+    return false;
+  return (
+    CONDITIONS.some((condition) => resembles(word, condition)) ||
+    FOREIGN_CONDITIONS.test(word) ||
+    (REMOVALS.test(call) && !call.includes("(key,") && FILTERS.test(word) && options[name] !== null)
+  );
+}
+
+/** Reports an argument that a call has no use for. It may be an id, a condition, or work to do. */
+export function reportUnused(call: string, problem: string, value: unknown): void {
+  const [mistake, details] = [`${call} ${problem},`, `but got: ${tagOf(value)}`];
+  if (WRITES.test(call) || REMOVALS.test(call) || typeof value === "function") {
+    throw new TypeError(`${mistake} ${details}`);
+  }
+  warnOnce(mistake, details);
+}
+
+/** A copy of the options with these names, without those that are null. `call` is a signature. */
+export function pickOptions(call: string, given: unknown, names: readonly string[]): object {
+  if (given === undefined || given === null) return {};
+  // An AbortController or a Request passes for { signal }.
+  const isOptions =
+    typeof given === "object" && !(Symbol.iterator in given) && names.some((name) => name in given);
+  if (!isOptions && tagOf(given) !== "Object") {
+    reportUnused(call, "takes an object of options", given);
+    return {};
+  }
+  const options = given as Record<string, unknown>;
+  const others = Object.keys(options).filter(
+    (name) => !names.includes(name) && options[name] !== undefined,
+  );
+  const vital = others.find((name) => restricts(call, name, options));
+  if (vital) throw new TypeError(`${call} has no option '${vital}'`);
+  if (others.length > 0) warnOnce(`${call} has no option`, `'${others.join("' or '")}' (ignored)`);
+
+  const picked: Record<string, unknown> = {};
+  for (const name of names) {
+    const value = options[name];
+    if (value === null) {
+      // A condition that is null is rather the result of a failed lookup. `ifAbsent` is a flag.
+      const isCondition = CONDITIONS.includes(folded(name)) && name !== "ifAbsent";
+      if (isCondition) throw new TypeError(`the condition ${name} cannot be null`);
+    } else if (typeof value === "number" && !Number.isFinite(value) && FINITE.has(name)) {
+      warnOnce(`${call} ignores ${name},`, `which cannot be ${value}`);
+    } else if (Number.isNaN(value)) {
+      throw new RangeError(`${name} cannot be NaN`);
+    } else if (value !== undefined) {
+      picked[name] = value;
+    }
+  }
+  return picked;
+}
