@@ -44,4 +44,8 @@
 #define SWEEP_TURNS_LEVEL 4 /* scopes take turns when deleted queues are swept */
 #define WIDE_WINDOW_LEVEL 4 /* a session's window is LIMIT_SESSION_WIDE_WINDOW */
 
+/* Release 0.6.0 */
+#define ADMISSION_LEVEL 5 /* some writes may exceed the cache's limit; an entry evicts at its end */
+#define LAST_WRITE_LEVEL 5 /* eviction goes by the last write, not by the deadline */
+
 #endif

@@ -83,6 +83,8 @@
  *   - GROUP_PUSH goes with it. It pushes its value into each group that matches the topic. An empty
  *     value stands for one that is too large: E_JOB_TOO_LARGE. Also E_TOO_MANY_JOBS.
  *
+ * A ..._FOLLOW_UP command has the results of its plain form. Only its limits are higher.
+ *
  * transaction.h describes TRANSACTION, and the reads and checks that exist for it.
  */
 #ifndef INSI_IPC_COMMAND_H
@@ -143,6 +145,7 @@ struct command {
     bool overwrite;  /* reset a counter that exists */
     bool is_exact;   /* not an operand: makes the gateway choose a ..._EXACT command */
     bool evicts;     /* the same for a ..._EVICTABLE command */
+    bool follows_up; /* the same for a ..._FOLLOW_UP command */
     bool uncounted;  /* a gateway's QUEUE_NACK for a client that has left */
     bool refunds;    /* QUEUE_NACK_ERROR gives the attempt back, as QUEUE_NACK_REFUND does */
     bool must_exist; /* QUEUE_CONFIGURE does not create its queue: E_QUEUE_NOT_FOUND */

@@ -164,6 +164,11 @@
         KEY, VALUE, DELAY_MS, PRIORITY, UNIQUE, LIMIT_BYTES)                                       \
     X(QUEUE_NACK_DEAD,         161, 4, LIVE, CALL,  KEEPS, FREE, YES,  NAMED,                      \
         KEY, LEASES, ERROR, LIMIT_BYTES)                                                           \
+    /* QUEUE_PUSH_JOB and QUEUE_CONFIGURE as a consumer's writes (procs/cacheq/admission.h). */    \
+    X(QUEUE_PUSH_FOLLOW_UP,    162, 5, LIVE, CALL,  GROWS, FREE, YES,  NAMED,                      \
+        KEY, VALUE, DELAY_MS, PRIORITY, UNIQUE, LIMIT_BYTES)                                       \
+    X(QUEUE_NEW_FOLLOW_UP,     163, 5, LIVE, CALL,  GROWS, ASKS, YES,  STEP,                       \
+        KEY, LEASE_MS, MAX_ATTEMPTS, DEAD, LIMIT_BYTES, PAUSE)                                     \
     /* Events                          scope runs   growth quota watch copies operands */          \
     X(EVENT_PUBLISH,            70, 0, LIVE, CALL,  GROWS, FREE, NO,   NO,    KEY, VALUE)          \
     X(EVENT_PUBLISH_AT,         71, 1, LIVE, CALL,  GROWS, FREE, NO,   NO,                         \
@@ -175,6 +180,8 @@
     X(GROUP_PUBLISH,           172, 4, LIVE, CALL,  GROWS, FREE, NO,   NO,                         \
         KEY, VALUE, CREATED_MS)                                                                    \
     X(GROUP_PUSH,              173, 4, LIVE, CALL,  GROWS, ASKS, YES,  STEP,                       \
+        KEY, VALUE, LIMIT_BYTES)                                                                   \
+    X(GROUP_PUSH_FOLLOW_UP,    174, 5, LIVE, CALL,  GROWS, ASKS, YES,  STEP,                       \
         KEY, VALUE, LIMIT_BYTES)                                                                   \
     /* Locks                           scope runs   growth quota watch copies operands */          \
     X(LOCK_ACQUIRE,             90, 1, LIVE, CALL,  GROWS, ASKS, NO,   NO,                         \

@@ -3,6 +3,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "shm/map/map_error.h"
 
 #define QUEUE_MORE_BYTES 40               /* of a long record, before `dead` */
 #define QUEUE_PAUSED (1ull << 63)         /* in the number of waiters */
@@ -53,6 +54,20 @@ int cache_get(MDB_txn *txn, MDB_dbi cache, const struct scope *scope, struct sli
     if (error == 0 && out->deadline_ms <= now_ms)
         error = E_NOT_FOUND;
     return error;
+}
+
+int cache_evictable_sum(MDB_txn *txn, MDB_dbi evictable, const struct scope *scope, uint64_t *bytes)
+{
+    MDB_val key = {SCOPE_BYTES, (void *)scope->id}, stored;
+
+    *bytes = 0;
+    int found = mdb_get(txn, evictable, &key, &stored);
+    if (found != 0)
+        return found == MDB_NOTFOUND ? 0 : map_error_unless_done("get", found);
+    if (stored.mv_size != sizeof(*bytes))
+        return E_CORRUPT;
+    *bytes = bytes_get_u64(stored.mv_data);
+    return 0;
 }
 
 struct cache_walk {

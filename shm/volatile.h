@@ -3,7 +3,8 @@
  *
  *   cache      scope(16) key(1..480)        -> due(8) bytes
  *   deadlines  due(8) scope(16) key         -> nothing           one for each cache entry
- *   evictable  scope(16) due(8) key         -> nothing           one for each evictable entry
+ *                                              or order(8) of an evictable one, from level 5 on
+ *   evictable  scope(16) order(8) key       -> nothing           one for each evictable entry
  *              scope(16)                    -> bytes(8)          their size in this scope
  *   evictable_ranks  bytes(8) scope(16)     -> nothing           the scopes in the order of that
  *   queues     scope(16) key                -> id(8) head(8) tail(8) waiters(8) next_waiter(8)
@@ -46,7 +47,8 @@
  * last 16 bits of the index of the write that set it. So entries with the same deadline are in the
  * order of the log, and LMDB fills its pages when deadlines arrive in order. The due need not be
  * unique, because the whole key follows it. In "cache" alone, the highest bit of the due means that
- * the entry is evictable.
+ * the entry is evictable. The order of such an entry is the number of its last write, with the
+ * highest bit set. Below level 5 it is the due, so those entries sort first.
  *
  * The highest bit of attempts means that a nack has given the last attempt back.
  *
@@ -81,6 +83,10 @@ typedef bool cache_gone_fn(struct slice key, void *arg);
 int cache_scan(MDB_txn *txn, MDB_dbi cache, const struct scope *scope,
                const struct key_range *range, uint64_t now_ms, cache_visit_fn *visit,
                cache_gone_fn *on_gone, void *arg);
+
+/* The size of all evictable entries of a scope, as its quota counts them. E_IO, E_CORRUPT. */
+int cache_evictable_sum(MDB_txn *txn, MDB_dbi evictable, const struct scope *scope,
+                        uint64_t *bytes);
 
 struct queue_view {
     struct slice key; /* borrowed from the caller of queue_get */

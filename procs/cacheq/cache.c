@@ -2,8 +2,11 @@
  * stamp of the log entry that reads it (I2, I8), whether it has been deleted from the map or
  * not. */
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/error.h"
+#include "base/version.h"
+#include "procs/cacheq/admission.h"
 #include "procs/cacheq/entries.h"
 #include "procs/cacheq/evictable.h"
 #include "procs/cacheq/eviction.h"
@@ -43,12 +46,21 @@ static int cache_search_visit(struct slice key, const MDB_val *stored, void *arg
     return E_CLOSED;
 }
 
+static int cache_remove_expired(struct cacheq *cacheq, const struct apply_context *context,
+                                const MDB_val *key)
+{
+    uint64_t due;
+
+    int error = entries_remove(cacheq, context->txn, key, &due);
+    return error != 0 ? error
+                      : entries_changed(context, CHANGE_EXPIRED, key, slice_of(NULL, 0), due);
+}
+
 /* Removes the scope's next expired entry. E_NOT_FOUND: the search is over. */
 static int cache_expire_own(struct cacheq *cacheq, const struct apply_context *context,
                             const struct scope *scope, struct cache_search *scan)
 {
     uint8_t bytes[KEY_SCOPED_BYTES];
-    uint64_t due;
 
     scan->has_found = false;
     int error = key_scan(context->txn, cacheq->cache, scope, slice_of(NULL, 0),
@@ -56,9 +68,7 @@ static int cache_expire_own(struct cacheq *cacheq, const struct apply_context *c
     if (error != 0 || !scan->has_found)
         return error != 0 ? error : E_NOT_FOUND;
     const MDB_val key = {key_scoped(bytes, scope, slice_of(scan->key, scan->key_len)), bytes};
-    error = entries_remove(cacheq, context->txn, &key, &due);
-    return error != 0 ? error
-                      : entries_changed(context, CHANGE_EXPIRED, &key, slice_of(NULL, 0), due);
+    return cache_remove_expired(cacheq, context, &key);
 }
 
 static int cache_ask_quota(const struct apply_context *context, const struct command *command,
@@ -111,6 +121,53 @@ static uint64_t cache_added(const struct cache_plan *plan, uint64_t surcharge)
     return bytes > old_bytes ? bytes - old_bytes : 0;
 }
 
+/* The old entry makes up for the new one only if admission has counted it, so if it is unevictable.
+ * An evictable entry that does not grow needs no admission. */
+static struct admission_write cache_describe(const struct cache_plan *plan, uint64_t surcharge)
+{
+    const uint64_t old_bytes = plan->old.is_evictable ? 0 : plan->old.cost;
+    struct admission_write write = {QUOTA_CACHE, .is_evictable = plan->is_evictable};
+
+    if (cache_added(plan, 0) > 0)
+        write.quota_bytes = plan->cost - old_bytes;
+    if (!plan->is_evictable)
+        write.bytes = plan->cost - MIN(plan->cost, old_bytes);
+    else if (cache_added(plan, surcharge) > 0)
+        write.bytes = plan->cost + surcharge - old_bytes;
+    return write;
+}
+
+/* Asks admission, and leaves all eviction to eviction_finish. */
+static int cache_admit(struct cacheq *cacheq, const struct apply_context *context,
+                       const struct command *command, const MDB_val *key, struct cache_plan *plan,
+                       struct worker_result *result)
+{
+    int error = 0;
+
+    /* An expired old entry goes first, or it could vanish after it was counted. */
+    if (plan->old.exists && plan->old.deadline_ms <= context->stamp_ms) {
+        plan->old = (struct entries_record){0};
+        error = cache_remove_expired(cacheq, context, key);
+    }
+    if (error == 0)
+        error = cache_ask_quota(context, command, result);
+    if (error == 0 && result->error != 0)
+        error = cache_free_quota(cacheq, context, command, result);
+    const bool exceeds_quota = result->error != 0;
+    worker_result_clear(result);
+    if (error == 0)
+        error =
+            admission_admit(cacheq, context, command,
+                            cache_describe(plan, evictable_surcharge(command->key.len)), result);
+    if (exceeds_quota)
+        cacheq->applying.own_need += cache_added(plan, 0);
+    if (!plan->old.is_evictable && plan->old.cost > plan->cost)
+        admission_credit(cacheq, plan->old.cost - plan->cost);
+    return error;
+}
+
+/* ---- space for a write below level 5 ---- */
+
 /* Whether `need` bytes can be evicted without counting the old entry, which the write replaces. */
 static bool cache_can_free(const struct cache_plan *plan, uint64_t surcharge, uint64_t need,
                            uint64_t spare_bytes)
@@ -136,7 +193,7 @@ static int cache_plan_quota(struct cacheq *cacheq, const struct apply_context *c
         return error;
     error = usage_quota_left(context, &command->scope, QUOTA_CACHE, &quota_left);
     if (error == 0)
-        error = evictable_sum(cacheq, context->txn, &command->scope, &own_bytes);
+        error = cache_evictable_sum(context->txn, cacheq->evictable, &command->scope, &own_bytes);
     if (error != 0)
         return error;
     plan->own_need = cache_added(plan, 0) - quota_left;
@@ -166,8 +223,10 @@ static int cache_plan_limit(struct cacheq *cacheq, const struct apply_context *c
     return error;
 }
 
-/* Nothing is evicted until both limits have accepted the write. What the scope evicts for its quota
- * also counts for the limit. */
+/* ---- commands ---- */
+
+/* Only a plan from below level 5 evicts here, after both limits have accepted the write. What the
+ * scope evicts for its quota also counts for the limit. */
 static int cache_run_plan(struct cacheq *cacheq, const struct apply_context *context,
                           const struct command *command, MDB_val *key,
                           const struct cache_plan *plan)
@@ -181,8 +240,6 @@ static int cache_run_plan(struct cacheq *cacheq, const struct apply_context *con
         error = eviction_free(cacheq, context, used_bytes - plan->limit_need, command->limit_bytes);
     return error != 0 ? error : entries_put(cacheq, context, command, key, plan->is_evictable);
 }
-
-/* ---- commands ---- */
 
 static bool cache_is_bump(const struct command *command)
 {
@@ -241,9 +298,13 @@ static int cache_write(struct cacheq *cacheq, const struct apply_context *contex
     if (result->error != 0)
         return 0;
     plan.cost = entries_cost(command->key.len, command->value.len);
-    error = cache_plan_quota(cacheq, context, command, &key, &plan, result);
-    if (error == 0 && result->error == 0)
-        error = cache_plan_limit(cacheq, context, command, &key, &plan, result);
+    if (context->level >= ADMISSION_LEVEL) {
+        error = cache_admit(cacheq, context, command, &key, &plan, result);
+    } else {
+        error = cache_plan_quota(cacheq, context, command, &key, &plan, result);
+        if (error == 0 && result->error == 0)
+            error = cache_plan_limit(cacheq, context, command, &key, &plan, result);
+    }
     if (error != 0 || result->error != 0)
         return error;
     if (cache_is_bump(command)) {
@@ -284,9 +345,11 @@ static int cache_delete_key(void *arg, const struct apply_context *context,
 {
     uint8_t bytes[KEY_SCOPED_BYTES];
     const MDB_val key = {key_scoped(bytes, &command->scope, name), bytes};
+    const uint64_t before = cacheq_unevictable_bytes(arg);
     uint64_t due;
 
     int error = entries_remove(arg, context->txn, &key, &due);
+    admission_credit(arg, before - cacheq_unevictable_bytes(arg));
     *was_live = cache_due_deadline_ms(due) > context->stamp_ms;
     if (error != 0 || due == 0)
         return error;

@@ -12,6 +12,7 @@
 #include "procs/cacheq/groups.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
+#include "procs/cacheq/small_scopes.h"
 #include "procs/cacheq/waiters.h"
 #include "shm/metrics.h"
 
@@ -26,6 +27,7 @@ static const struct {
     {"limit_bytes", offsetof(struct cacheq, limit_bytes)},
     {"evictable_bytes", offsetof(struct cacheq, evictable_bytes)},
     {"acked_bytes", offsetof(struct cacheq, acked_bytes)},
+    {"evictable_writes", offsetof(struct cacheq, evictable_writes)},
 };
 
 /* ---- deleted scopes ---- */
@@ -125,6 +127,7 @@ int cacheq_rewind(void *arg, const struct map *map, MDB_txn *txn)
     struct cacheq *cacheq = arg;
 
     cacheq->dead_items = cacheq->evictions = cacheq->dropped_acks = 0;
+    cacheq->applying.index = 0;
     int error = map_meta_get(map, txn, cacheq_meta_used, &cacheq->used_bytes);
     for (unsigned i = 0; i < CACHEQ_NUMBERS && error == 0; i++) {
         error = map_meta_get(map, txn, cacheq_numbers[i].name, &cacheq->stored_numbers[i]);
@@ -138,6 +141,8 @@ int cacheq_rewind(void *arg, const struct map *map, MDB_txn *txn)
         error = queue_timers_load(cacheq, txn);
     if (error == 0)
         error = waiting_load(&cacheq->waiting, map, txn);
+    if (error == 0)
+        error = small_scopes_rewind(cacheq, txn);
     cacheq_show(cacheq, txn);
     return error;
 }
@@ -175,6 +180,7 @@ int cacheq_store(void *arg, const struct map *map, MDB_txn *txn)
 {
     struct cacheq *cacheq = arg;
 
+    small_scopes_commit(cacheq);
     cacheq_show(cacheq, txn);
     metric_add(&metrics->queue_dead_items_total, cacheq->dead_items);
     metric_add(&metrics->cache_evictions_total, cacheq->evictions);
@@ -254,6 +260,8 @@ int cacheq_apply(void *arg, const struct apply_context *context, struct command 
         result->error = E_BAD_COMMAND;
         return 0;
     }
+    if (cacheq->applying.index != context->index)
+        cacheq->applying = (struct cacheq_applying){context->index, .scope = command->scope};
     if (command->limit_bytes != 0 && context->level >= JOB_ID_LEVEL)
         cacheq->limit_bytes = command->limit_bytes;
     int error = deleted_scopes_admit(&cacheq->deleted_scopes, context, command, result);
@@ -261,5 +269,7 @@ int cacheq_apply(void *arg, const struct apply_context *context, struct command 
         return error;
     const uint64_t used_before = cacheq->used_bytes;
     error = apply(cacheq, context, command, result);
-    return error != 0 ? error : eviction_settle(cacheq, context, used_before);
+    if (error != 0 || (result->error != 0 && context->level >= ADMISSION_LEVEL))
+        return error;
+    return eviction_settle(cacheq, context, used_before);
 }

@@ -2,7 +2,9 @@
 #include <stddef.h>
 
 #include "base/tmpfs_budget.h"
+#include "procs/cacheq/admission.h"
 #include "procs/cacheq/cacheq.h"
+#include "procs/cacheq/eviction.h"
 #include "procs/cacheq/pops.h"
 #include "procs/cacheq/state.h"
 #include "procs/worker/run.h"
@@ -85,6 +87,8 @@ int main(int argc, char **argv)
         .rewind = cacheq_rewind,
         .store = cacheq_store,
         .apply = cacheq_apply,
+        .judge_part = admission_judge_part,
+        .finish = eviction_finish,
         .recall = pops_recall,
         .committed = cacheq_on_committed,
         .sweepers = cacheq_sweepers,

@@ -6,12 +6,14 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "procs/cacheq/evictable.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
 #define EXPIRY_DUE_BYTES 8
 #define EXPIRY_KEY_BYTES (EXPIRY_DUE_BYTES + KEY_SCOPED_BYTES)
+#define ENTRIES_BY_WRITE (1ull << 63) /* in an order that is not a due */
 
 /* ---- deadlines ---- */
 
@@ -57,10 +59,12 @@ int entries_load(struct cacheq *cacheq, MDB_txn *txn)
 
 /* Most entries of a cache have the same TTL, so their deadlines arrive in order. With MDB_APPEND,
  * LMDB then fills its pages instead of leaving them half empty. */
-static int expiry_add(struct cacheq *cacheq, MDB_txn *txn, uint64_t due, const MDB_val *key)
+static int expiry_add(struct cacheq *cacheq, MDB_txn *txn, uint64_t due, uint64_t order,
+                      const MDB_val *key)
 {
-    uint8_t bytes[EXPIRY_KEY_BYTES];
-    MDB_val where = expiry_key(bytes, due, key), nothing = {0, NULL};
+    uint8_t bytes[EXPIRY_KEY_BYTES], order_bytes[sizeof(order)];
+    MDB_val where = expiry_key(bytes, due, key);
+    MDB_val stored = {order != due ? sizeof(order_bytes) : 0, order_bytes};
     unsigned flags = due > cacheq->latest_due ? MDB_APPEND : 0;
     uint64_t deadline_ms = cache_due_deadline_ms(due);
 
@@ -68,7 +72,8 @@ static int expiry_add(struct cacheq *cacheq, MDB_txn *txn, uint64_t due, const M
         cacheq->earliest_ms = deadline_ms;
     if (due > cacheq->latest_due)
         cacheq->latest_due = due;
-    return map_put(txn, cacheq->deadlines, &where, &nothing, flags);
+    bytes_put_u64(order_bytes, order);
+    return map_put(txn, cacheq->deadlines, &where, &stored, flags);
 }
 
 static int expiry_drop(struct cacheq *cacheq, MDB_txn *txn, uint64_t due, const MDB_val *key)
@@ -111,6 +116,20 @@ int entries_lookup(const struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key
     return error;
 }
 
+/* Takes an entry out of "evictable". Its record in "deadlines" must still exist. */
+static int entries_unlist(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint64_t due,
+                          uint64_t cost)
+{
+    uint8_t bytes[EXPIRY_KEY_BYTES];
+    MDB_val where = expiry_key(bytes, due, key), stored;
+
+    int error = map_error_unless_done("get", mdb_get(txn, cacheq->deadlines, &where, &stored));
+    if (error != 0)
+        return error;
+    const uint64_t order = stored.mv_size == sizeof(uint64_t) ? bytes_get_u64(stored.mv_data) : due;
+    return evictable_drop(cacheq, txn, key, order, cost);
+}
+
 /* Removes an entry, but not its deadline. The cursor belongs to "cache". Returns E_NOT_FOUND if
  * there is no entry. */
 static int entries_erase(struct cacheq *cacheq, MDB_cursor *cursor, const MDB_val *key,
@@ -128,7 +147,7 @@ static int entries_erase(struct cacheq *cacheq, MDB_cursor *cursor, const MDB_va
     if (error == 0)
         error = cacheq_give_back(cacheq, entries_cost_of(key, &view));
     if (error == 0 && view.is_evictable)
-        error = evictable_drop(cacheq, mdb_cursor_txn(cursor), key, view.due,
+        error = entries_unlist(cacheq, mdb_cursor_txn(cursor), key, view.due,
                                entries_cost_of(key, &view));
     if (error != 0)
         return error;
@@ -177,10 +196,10 @@ int entries_release(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key,
 {
     int error = cacheq_give_back(cacheq, old->cost);
 
+    if (error == 0 && old->is_evictable)
+        error = entries_unlist(cacheq, txn, key, old->due, old->cost);
     if (error == 0 && old->exists)
         error = expiry_drop(cacheq, txn, old->due, key);
-    if (error == 0 && old->is_evictable)
-        error = evictable_drop(cacheq, txn, key, old->due, old->cost);
     return error;
 }
 
@@ -199,9 +218,12 @@ int entries_put(struct cacheq *cacheq, const struct apply_context *context,
     if (command->value.len > 0)
         memcpy(bytes + CACHE_HEAD_BYTES, command->value.data, command->value.len);
     cacheq->used_bytes += cost;
-    error = expiry_add(cacheq, context->txn, due, key);
+    uint64_t order = due;
+    if (is_evictable && context->level >= LAST_WRITE_LEVEL)
+        order = cacheq->applying.newest_order = ENTRIES_BY_WRITE | ++cacheq->evictable_writes;
+    error = expiry_add(cacheq, context->txn, due, order, key);
     if (error == 0 && is_evictable)
-        error = evictable_add(cacheq, context->txn, key, due, cost);
+        error = evictable_add(cacheq, context->txn, key, order, cost);
     return error != 0 ? error : entries_changed(context, CHANGE_SET, key, command->value, due);
 }
 

@@ -1,7 +1,8 @@
 /* evictable.h - the index of the cache entries that may be evicted, and their size in each scope.
  * Each function costs a few searches, however many entries and scopes there are.
  *
- * `key` is that of the database "cache": scope and key. `cost` is the entry's entries_cost.
+ * `key` is that of the database "cache": scope and key. `cost` is the entry's entries_cost, and
+ * shm/volatile.h defines `order`.
  */
 #ifndef INSI_PROCS_CACHEQ_EVICTABLE_H
 #define INSI_PROCS_CACHEQ_EVICTABLE_H
@@ -15,17 +16,14 @@
 uint64_t evictable_surcharge(size_t key_len);
 
 /* Both also update used_bytes by the surcharge. */
-int evictable_add(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint64_t due,
+int evictable_add(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint64_t order,
                   uint64_t cost);
-int evictable_drop(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint64_t due,
+int evictable_drop(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint64_t order,
                    uint64_t cost);
 
-/* The cost of all evictable entries of a scope. */
-int evictable_sum(const struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope,
-                  uint64_t *bytes);
-
-/* Finds the entry with the nearest deadline in this scope, or for NULL in the scope with the
- * largest sum. Copies its key to `bytes`. Returns E_NOT_FOUND if there is none. */
+/* Finds the entry with the lowest order in this scope, or for NULL in the scope with the largest
+ * sum. It skips applying.newest_order, so that no write evicts itself. Copies the key to `bytes`.
+ * Returns E_NOT_FOUND if there is none. */
 int evictable_first(const struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope,
                     uint8_t bytes[KEY_SCOPED_BYTES], MDB_val *key);
 

@@ -3,12 +3,16 @@
  *   1. expired entries, the earliest first;
  *   2. remembered acks, the oldest first, while they take more than 1/EVICTION_ACKS_PART of the
  *      limit;
- *   3. evictable entries: those of the scope that has the most, the nearest deadline first;
+ *   3. evictable entries, while they take more than 1/EVICTION_ENTRIES_PART of the limit: those of
+ *      the scope that has the most, the least recently written first;
  *   4. the other acks.
  *
- * Acks keep a part of the limit because a cache that evicts is always full. Below level 4, only
- * expired entries are removed. A command frees no more than it adds, so its work is bounded by its
+ * Acks keep a part of the limit because a cache that evicts is always full, and entries so that the
+ * cache works beside a backlog. A command frees no more than it adds, so its work is bounded by its
  * size even after the limit was lowered.
+ *
+ * At level 4, entries keep no part, and the nearest deadline goes first. Below it, only expired
+ * entries are removed.
  */
 #ifndef INSI_PROCS_CACHEQ_EVICTION_H
 #define INSI_PROCS_CACHEQ_EVICTION_H
@@ -16,18 +20,22 @@
 #include "procs/cacheq/state.h"
 
 #define EVICTION_ACKS_PART 16
+#define EVICTION_ENTRIES_PART 16
+
+/* Call after each command. From level 5 on, it only notes what eviction_finish has to free. Below,
+ * it frees what a command that no limit can refuse, such as a lease, has added beyond the limit. */
+int eviction_settle(struct cacheq *cacheq, const struct apply_context *context,
+                    uint64_t used_before);
+/* The hook finish (procs/worker/worker_kind.h): frees what the log entry has added beyond its
+ * scope's quota and beyond the limit, as far as possible. */
+int eviction_finish(void *arg, const struct apply_context *context);
+
+/* ---- below level 5, where a write evicts before it adds ---- */
 
 /* Sets *fits if a write may add `bytes`, and then frees what it needs. If it may not, only expired
  * entries were removed. */
 int eviction_make_space(struct cacheq *cacheq, const struct apply_context *context, uint64_t bytes,
                         uint64_t limit_bytes, bool *fits);
-/* Call after a command that no limit can refuse, such as a lease. It frees what the command has
- * added beyond the limit, as far as possible. */
-int eviction_settle(struct cacheq *cacheq, const struct apply_context *context,
-                    uint64_t used_before);
-
-/* ---- the single steps, for a write that replaces an entry ---- */
-
 /* Removes expired entries until `bytes` more fit. */
 int eviction_expire(struct cacheq *cacheq, const struct apply_context *context, uint64_t bytes,
                     uint64_t limit_bytes);

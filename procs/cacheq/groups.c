@@ -4,7 +4,7 @@
 #include <string.h>
 #include <sys/param.h>
 
-#include "procs/cacheq/eviction.h"
+#include "procs/cacheq/admission.h"
 #include "procs/cacheq/queue_commands.h"
 #include "shm/queue_groups.h"
 
@@ -22,16 +22,12 @@ static int groups_charge(struct cacheq *cacheq, const struct apply_context *cont
                          const struct command *command, uint64_t bytes,
                          struct worker_result *result)
 {
-    bool fits;
+    const struct admission_write write = {QUOTA_QUEUES, bytes, bytes,
+                                          .is_follow_up = cacheq->applying.is_follow_up};
 
-    int error = usage_admit(context, &command->scope, QUOTA_QUEUES, bytes, result);
+    int error = admission_admit(cacheq, context, command, write, result);
     if (error != 0 || result->error != 0)
         return error;
-    error = eviction_make_space(cacheq, context, bytes, command->limit_bytes, &fits);
-    if (error != 0 || !fits) {
-        result->error = E_STORAGE_FULL;
-        return error;
-    }
     cacheq->used_bytes += bytes;
     return usage_charge(context, &command->scope, QUOTA_QUEUES, bytes);
 }
@@ -131,5 +127,6 @@ static int groups_push(struct cacheq *cacheq, const struct apply_context *contex
 const struct cacheq_command groups_commands[] = {
     {COMMAND_GROUP_SET, groups_set},
     {COMMAND_GROUP_PUSH, groups_push},
+    {COMMAND_GROUP_PUSH_FOLLOW_UP, groups_push},
     {0, NULL},
 };

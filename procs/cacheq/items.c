@@ -32,18 +32,6 @@ uint64_t items_quota_cost(const struct queue_item *item)
     return usage_cost(MAP_ITEMS, queue_item_key(bytes, 0, item).mv_size, queue_item_len(item));
 }
 
-int items_fit(const struct cacheq *cacheq, const struct apply_context *context,
-              const struct scope *scope, const struct queue_item *item, bool *fits)
-{
-    const uint64_t kept_bytes = cacheq->used_bytes - cacheq_spare_bytes(cacheq);
-    uint64_t quota_left;
-
-    int error = usage_quota_left(context, scope, QUOTA_QUEUES, &quota_left);
-    *fits = items_quota_cost(item) <= quota_left &&
-            (cacheq->limit_bytes == 0 || kept_bytes + items_cost(item) <= cacheq->limit_bytes);
-    return error;
-}
-
 /* ---- places ---- */
 
 uint64_t items_number(struct queue_view *queue)

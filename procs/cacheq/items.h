@@ -10,10 +10,6 @@
 
 uint64_t items_cost(const struct queue_item *item);       /* as a part of used_bytes */
 uint64_t items_quota_cost(const struct queue_item *item); /* of queue_bytes, while it is ready */
-/* Whether an item that is in no database is within the limit of the cache and its scope's quota.
- * Evictable data does not count, because eviction_settle follows the command. */
-int items_fit(const struct cacheq *cacheq, const struct apply_context *context,
-              const struct scope *scope, const struct queue_item *item, bool *fits);
 
 /* Takes the next number of the queue for a new item, which is in no database yet. */
 uint64_t items_number(struct queue_view *queue);

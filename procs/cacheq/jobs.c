@@ -4,6 +4,7 @@
 
 #include "base/error.h"
 #include "base/version.h"
+#include "procs/cacheq/admission.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/leased.h"
 #include "procs/cacheq/queue_timers.h"
@@ -101,6 +102,7 @@ static int jobs_remove(struct cacheq *cacheq, const struct apply_context *contex
             error = jobs_drop(cacheq, context, &queue, &job);
         if (error != 0)
             return error;
+        admission_credit_item(cacheq, &job.item);
         removed++;
     }
     worker_result_add_u64(result, removed);

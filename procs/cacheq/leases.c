@@ -3,6 +3,7 @@
 #include "base/error.h"
 #include "base/version.h"
 #include "procs/cacheq/acked.h"
+#include "procs/cacheq/admission.h"
 #include "procs/cacheq/handout.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/leased.h"
@@ -36,15 +37,16 @@ static int lease_ack(struct cacheq *cacheq, const struct apply_context *context,
         context->level >= PRIORITIES_LEVEL ? queue_number_with(lease->number, 0) : lease->number;
     const struct lease_id id = handout_id(cacheq, lease->queue, number, lease->hand);
     struct leased_item leased;
-    struct queue_item item;
 
     (void)command;
     int error = leases_find_leased(cacheq, context, queue, lease, &leased);
     if (error == 0) {
         error = leased_drop(cacheq, context, queue, &leased);
     } else if (error == E_NOT_FOUND) {
-        error = items_take(cacheq, context, queue, lease, cacheq_empty_item(cacheq), &item);
+        error = items_take(cacheq, context, queue, lease, cacheq_empty_item(cacheq), &leased.item);
     }
+    if (error == 0 && context->has_ack)
+        admission_credit_item(cacheq, &leased.item);
     if (error == E_NOT_FOUND && !context->is_transaction)
         return acked_find(cacheq, context, &id, index);
     return error != 0 ? error : acked_add(cacheq, context, queue, &id);
@@ -71,14 +73,16 @@ static int leases_take_any(struct cacheq *cacheq, const struct apply_context *co
 }
 
 /* Gives an item that is in no database the error of the command, or none if that does not fit. */
-static int leases_note_error(const struct cacheq *cacheq, const struct apply_context *context,
+static int leases_note_error(struct cacheq *cacheq, const struct apply_context *context,
                              const struct command *command, struct queue_item *item)
 {
     bool fits = true;
 
     item->has_lease_ended = false;
     item->error = command->error;
-    int error = item->error.len > 0 ? items_fit(cacheq, context, &command->scope, item, &fits) : 0;
+    int error = item->error.len > 0
+                    ? admission_fits_item(cacheq, context, &command->scope, item, &fits)
+                    : 0;
     if (!fits)
         item->error = slice_of(NULL, 0);
     return error;

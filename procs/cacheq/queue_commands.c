@@ -3,11 +3,12 @@
 #include "procs/cacheq/queue_commands.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/version.h"
-#include "procs/cacheq/eviction.h"
+#include "procs/cacheq/admission.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/jobs.h"
 #include "procs/cacheq/queue_timers.h"
@@ -28,22 +29,16 @@ static int queues_new(struct cacheq *cacheq, const struct apply_context *context
                       struct command *command, struct worker_result *result)
 {
     struct queue_view queue = {0};
-    bool fits;
 
     int error = queues_find(cacheq, context, command, &queue);
+    cacheq->applying.is_follow_up = error == 0;
     if (error != E_QUEUE_NOT_FOUND)
         return error;
-    error = usage_admit_put(context, MAP_QUEUES, command, QUEUE_HEAD_BYTES, result);
+    const struct admission_write write = {QUOTA_QUEUES, queues_quota_cost(command->key.len, &queue),
+                                          .bytes = queues_cost(command->key.len, &queue)};
+    error = admission_admit(cacheq, context, command, write, result);
     if (error != 0 || result->error != 0)
         return error;
-    uint64_t bytes = queues_cost(command->key.len, &queue);
-    error = eviction_make_space(cacheq, context, bytes, command->limit_bytes, &fits);
-    if (error != 0)
-        return error;
-    if (!fits) {
-        result->error = E_STORAGE_FULL;
-        return 0;
-    }
     error = queues_create(cacheq, context, &command->scope, command->key.len, &queue);
     return error != 0 ? error : queues_save(cacheq, context, command, &queue);
 }
@@ -62,26 +57,6 @@ static int queues_prepare_dead(struct cacheq *cacheq, const struct apply_context
                       : queues_put(cacheq, context->txn, &command->scope, command->dead, &dead);
 }
 
-/* How much space a QUEUE_SET needs: for the queue, if it is new, and for the name of its queue for
- * dead items, and that queue, if it is missing. */
-static int queues_growth(const struct cacheq *cacheq, const struct apply_context *context,
-                         const struct command *command, const struct queue_view *queue, bool is_new,
-                         uint64_t *bytes)
-{
-    const size_t len = command->dead.len;
-    struct queue_view dead;
-
-    *bytes = is_new ? queues_cost(command->key.len, queue) : 0;
-    *bytes += len > queue->dead_len ? len - queue->dead_len : 0;
-    if (len == 0)
-        return 0;
-    int error = queue_get(context->txn, cacheq->queues, &command->scope, command->dead, &dead);
-    if (error != E_QUEUE_NOT_FOUND)
-        return error;
-    *bytes += len + QUEUE_BYTES;
-    return 0;
-}
-
 static void queues_configure(const struct command *command, struct queue_view *queue)
 {
     if (command->lease_ms != QUEUE_LEASE_KEPT)
@@ -94,8 +69,8 @@ static void queues_configure(const struct command *command, struct queue_view *q
     memcpy(queue->dead, command->dead.data, command->dead.len);
 }
 
-/* Refuses a QUEUE_SET unless its scope has quota for the settings and for any new queues. */
-static int queues_admit_set(const struct cacheq *cacheq, const struct apply_context *context,
+/* Refuses a QUEUE_SET unless there is space for the settings and for any new queues. */
+static int queues_admit_set(struct cacheq *cacheq, const struct apply_context *context,
                             const struct command *command, const struct queue_view *queue,
                             bool is_new, struct worker_result *result)
 {
@@ -104,23 +79,27 @@ static int queues_admit_set(const struct cacheq *cacheq, const struct apply_cont
     int error = 0;
 
     queues_configure(command, &changed);
-    uint64_t bytes = queues_quota_cost(command->key.len, &changed);
+    uint64_t quota_bytes = queues_quota_cost(command->key.len, &changed);
+    uint64_t bytes = is_new ? queues_cost(command->key.len, queue) : 0;
+    bytes += changed.dead_len - MIN(changed.dead_len, queue->dead_len);
     if (command->dead.len > 0)
         error = queue_get(context->txn, cacheq->queues, &command->scope, command->dead, &dead);
-    if (error == E_QUEUE_NOT_FOUND)
-        bytes += queues_quota_cost(command->dead.len, &dead);
-    else if (error != 0)
+    if (error == E_QUEUE_NOT_FOUND) {
+        quota_bytes += queues_quota_cost(command->dead.len, &dead);
+        bytes += queues_cost(command->dead.len, &dead);
+    } else if (error != 0) {
         return error;
-    return usage_admit(context, &command->scope, QUOTA_QUEUES,
-                       bytes > old_bytes ? bytes - old_bytes : 0, result);
+    }
+    cacheq->applying.is_follow_up = !is_new || command->operation == COMMAND_QUEUE_NEW_FOLLOW_UP;
+    const struct admission_write write = {QUOTA_QUEUES, quota_bytes - MIN(quota_bytes, old_bytes),
+                                          bytes, .is_follow_up = cacheq->applying.is_follow_up};
+    return admission_admit(cacheq, context, command, write, result);
 }
 
 static int queues_set(struct cacheq *cacheq, const struct apply_context *context,
                       struct command *command, struct worker_result *result)
 {
     struct queue_view queue = {0};
-    uint64_t bytes;
-    bool fits = true;
 
     if (slice_equal(command->key, command->dead)) {
         result->error = E_BAD_COMMAND;
@@ -137,16 +116,11 @@ static int queues_set(struct cacheq *cacheq, const struct apply_context *context
     error = queues_admit_set(cacheq, context, command, &queue, is_new, result);
     if (error != 0 || result->error != 0)
         return error;
-    error = queues_growth(cacheq, context, command, &queue, is_new, &bytes);
-    if (error == 0 && bytes > 0)
-        error = eviction_make_space(cacheq, context, bytes, command->limit_bytes, &fits);
-    if (error == 0 && !fits)
-        result->error = E_STORAGE_FULL;
-    if (error == 0 && fits && is_new)
+    if (is_new)
         error = queues_create(cacheq, context, &command->scope, command->key.len, &queue);
-    if (error == 0 && fits && command->dead.len > 0)
+    if (error == 0 && command->dead.len > 0)
         error = queues_prepare_dead(cacheq, context, command);
-    if (error != 0 || !fits)
+    if (error != 0)
         return error;
     error = cacheq_give_back(cacheq, queue.dead_len);
     queues_configure(command, &queue);
@@ -159,21 +133,16 @@ static int queues_set(struct cacheq *cacheq, const struct apply_context *context
 
 /* ---- pushes ---- */
 
-/* An item needs space even if a pop waits for it, because that pop may lease it. The first delayed
- * item also makes the queue's record longer. */
-static int queues_admit_item(const struct apply_context *context, const struct scope *scope,
-                             const struct queue_view *queue, const struct queue_timer *pushed,
-                             bool is_delayed, struct worker_result *result)
+/* The first delayed item also makes the queue's record longer. */
+static uint64_t queues_push_quota_cost(const struct queue_view *queue,
+                                       const struct queue_timer *pushed, bool is_delayed)
 {
-    uint64_t bytes = items_quota_cost(&pushed->item);
-
-    if (is_delayed) {
-        struct queue_view changed = *queue;
-        changed.delayed++;
-        bytes = queue_timers_quota_cost(pushed) + queues_quota_cost(0, &changed) -
-                queues_quota_cost(0, queue);
-    }
-    return usage_admit(context, scope, QUOTA_QUEUES, bytes, result);
+    if (!is_delayed)
+        return items_quota_cost(&pushed->item);
+    struct queue_view changed = *queue;
+    changed.delayed++;
+    return queue_timers_quota_cost(pushed) + queues_quota_cost(0, &changed) -
+           queues_quota_cost(0, queue);
 }
 
 /* Builds the item of a push, with the queue's next number, and the timer for its delay. */
@@ -195,20 +164,25 @@ static struct queue_timer queues_make_item(const struct apply_context *context,
     return (struct queue_timer){QUEUE_TIMER_ITEM, QUEUE_LINE_DELAYS, due_ms, item.number, item};
 }
 
-/* If ready_catch_up has left delayed items that are due, the item is delayed to follow them. */
+/* If ready_catch_up has left delayed items that are due, the item is delayed to follow them. An
+ * item that a waiting pop gets needs quota, because the pop may lease it, but passes the limit. */
 static int queues_push_item(struct cacheq *cacheq, const struct apply_context *context,
                             const struct command *command, struct queue_view *queue,
                             struct worker_result *result, struct job_id *job)
 {
-    bool is_delayed = command->delay_ms > 0, is_fed = false, fits;
+    bool is_delayed = command->delay_ms > 0, is_fed = false;
     int error = is_delayed
                     ? 0
                     : ready_has_due_delays(cacheq, context, queue, command->priority, &is_delayed);
     const struct queue_timer pushed = queues_make_item(context, command, queue, is_delayed);
+    struct admission_write write = {
+        QUOTA_QUEUES, queues_push_quota_cost(queue, &pushed, is_delayed),
+        .is_follow_up = command->operation == COMMAND_QUEUE_PUSH_FOLLOW_UP ||
+                        command->operation == COMMAND_GROUP_PUSH_FOLLOW_UP};
 
     *job = pushed.item.job;
     if (error == 0)
-        error = queues_admit_item(context, &command->scope, queue, &pushed, is_delayed, result);
+        error = admission_admit(cacheq, context, command, write, result);
     if (error != 0 || result->error != 0)
         return error;
     (void)items_number(queue);
@@ -218,14 +192,12 @@ static int queues_push_item(struct cacheq *cacheq, const struct apply_context *c
         items_undo_number(queue);
     if (error != 0 || is_fed)
         return error;
-    error =
-        eviction_make_space(cacheq, context, items_cost(&pushed.item), command->limit_bytes, &fits);
-    if (error != 0)
-        return error;
-    if (!fits) {
+    write.quota_bytes = 0;
+    write.bytes = items_cost(&pushed.item);
+    error = admission_admit(cacheq, context, command, write, result);
+    if (error != 0 || result->error != 0) {
         items_undo_number(queue);
-        result->error = E_STORAGE_FULL;
-        return 0;
+        return error;
     }
     return is_delayed ? queue_timers_put(cacheq, context->txn, queue, &pushed)
                       : items_put(cacheq, context, queue, &pushed.item);
@@ -333,5 +305,7 @@ const struct cacheq_command queues_commands[] = {
     {COMMAND_QUEUE_LENGTH, queues_length},
     {COMMAND_QUEUE_PEEK, queues_peek},
     {COMMAND_QUEUE_PUSH_JOB, queues_push},
+    {COMMAND_QUEUE_PUSH_FOLLOW_UP, queues_push},
+    {COMMAND_QUEUE_NEW_FOLLOW_UP, queues_set},
     {0, NULL},
 };

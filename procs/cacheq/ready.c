@@ -7,6 +7,7 @@
 #include "base/error.h"
 #include "base/version.h"
 #include "procs/cacheq/acked.h"
+#include "procs/cacheq/admission.h"
 #include "procs/cacheq/leased.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
@@ -37,21 +38,21 @@ int ready_offer(struct cacheq *cacheq, const struct apply_context *context,
     return error != 0 || is_fed ? error : items_put(cacheq, context, queue, item);
 }
 
-/* Stores in a dead letter the queue that it came from, if that fits. A retry needs the origin more
- * than the error, so the error is dropped first. */
-static int ready_note_origin(const struct cacheq *cacheq, const struct apply_context *context,
+/* Stores in a dead letter the queue that it came from; below level 5, only if that fits. A retry
+ * needs the origin more than the error, so the error is dropped first. */
+static int ready_note_origin(struct cacheq *cacheq, const struct apply_context *context,
                              const struct scope *scope, struct slice from, struct queue_item *item)
 {
     struct queue_item noted = *item;
     bool fits;
 
     noted.from = from;
-    int error = items_fit(cacheq, context, scope, &noted, &fits);
+    int error = admission_fits_item(cacheq, context, scope, &noted, &fits);
     if (error == 0 && !fits) {
         noted.error = slice_of(NULL, 0);
-        error = items_fit(cacheq, context, scope, &noted, &fits);
+        error = admission_fits_item(cacheq, context, scope, &noted, &fits);
     }
-    if (fits)
+    if (fits || context->level >= ADMISSION_LEVEL)
         *item = noted;
     else
         item->from = slice_of(NULL, 0);

@@ -8,9 +8,9 @@
  *
  * The files form layers, and each calls only those before it:
  *
- *   records    evictable.c, entries.c; unique.c, items.c, queue_timers.c, queues.c, repeats.c,
- *              leased.c, acked.c
- *   movement   eviction.c, handout.c, waiters.c, ready.c
+ *   records    small_scopes.c, evictable.c, entries.c; unique.c, items.c, queue_timers.c, queues.c,
+ *              repeats.c, leased.c, acked.c
+ *   movement   eviction.c, admission.c, handout.c, waiters.c, ready.c
  *   commands   cache.c; jobs.c, queue_commands.c, pops.c, leases.c, groups.c, sweep.c; cacheq.c
  *
  * A function that takes a struct queue_view changes it in memory. The command stores it at its end.
@@ -52,7 +52,28 @@
 #define WAKE_TURN_PARTS 64          /* timers of one queue before the next one's turn */
 #define QUEUE_WAITERS 8192          /* per queue; further pops do not wait: E_QUEUE_EMPTY */
 #define CACHEQ_KEEP_BYTES (64u << 10) /* of cacheq.item, for reuse */
-#define CACHEQ_NUMBERS 4
+#define CACHEQ_NUMBERS 5
+
+struct cacheq_overdraft { /* of a transaction that acks a job (admission.h) */
+    int64_t bytes;        /* added, less those freed */
+    bool is_used;         /* a call did not fit */
+    unsigned call;        /* the one that a refusal names */
+};
+
+struct cacheq_applying { /* what the commands of the current log entry have done so far */
+    uint64_t index;
+    struct scope scope;
+    uint64_t added_bytes;  /* to used_bytes */
+    uint64_t own_need;     /* added by cache writes that exceeded the scope's quota */
+    uint64_t newest_order; /* of the last evictable entry; 0: none */
+    bool is_follow_up;     /* its /queue/new is a consumer's write, and so are the topics */
+    struct cacheq_overdraft over_limit, over_quota;
+};
+
+struct cacheq_small {    /* see small_scopes.h */
+    uint64_t each_bytes; /* a scope is small up to this size; 0: no sum is kept */
+    uint64_t sum;
+};
 
 struct cacheq {
     const struct map *map;
@@ -64,6 +85,7 @@ struct cacheq {
     uint64_t used_bytes; /* size of entries, queues and items; "used_bytes" in "meta" */
     /* The parts of used_bytes that can be evicted (eviction.h), under the same names in "meta". */
     uint64_t evictable_bytes, acked_bytes;
+    uint64_t evictable_writes; /* from level 5 on; under the same name in "meta" */
     /* The last limit that a command has carried from level 3 on, or 0. Commands without a limit use
      * it. It is "limit_bytes" in "meta". */
     uint64_t limit_bytes;
@@ -78,6 +100,10 @@ struct cacheq {
     uint64_t purges, sweeps, expiries, wakings;   /* applied commands of each sweeper job */
     uint64_t dead_items, evictions, dropped_acks; /* not yet added to the metrics */
     uint64_t stored_numbers[CACHEQ_NUMBERS];      /* their values in "meta" (cacheq.c) */
+
+    struct cacheq_applying applying;
+    struct cacheq_small small, committed_small;
+    struct usage *usage; /* the applier's, once small_scopes.c has needed it */
 
     struct buf item; /* an item or a value on its way from one record to another */
     uint8_t item_error[LIMIT_QUEUE_ERROR_BYTES]; /* of that item */
@@ -110,6 +136,11 @@ static inline struct buf *cacheq_empty_item(struct cacheq *cacheq)
 static inline uint64_t cacheq_spare_bytes(const struct cacheq *cacheq)
 {
     return cacheq->evictable_bytes + cacheq->acked_bytes;
+}
+
+static inline uint64_t cacheq_unevictable_bytes(const struct cacheq *cacheq)
+{
+    return cacheq->used_bytes - cacheq_spare_bytes(cacheq);
 }
 
 /* Subtracts bytes from used_bytes. Returns E_CORRUPT if that is smaller. */

@@ -190,25 +190,29 @@ static int applier_complete(struct applier *applier, MDB_txn *txn, struct sessio
     return error;
 }
 
+static struct apply_context applier_context(struct applier *applier, const struct msg_apply *entry)
+{
+    return (struct apply_context){.txn = applier->txn,
+                                  .index = entry->index,
+                                  .stamp_ms = entry->stamp_ms,
+                                  .level = applier->level,
+                                  .session = entry->session,
+                                  .sequence = entry->sequence,
+                                  .sessions = applier->sessions,
+                                  .changes = &applier->changes,
+                                  .usage = &applier->usage,
+                                  .effects = &applier->effects,
+                                  .board = applier->board,
+                                  .proc = applier->kind->proc};
+}
+
 static int applier_run(struct applier *applier, const struct msg_apply *entry,
                        struct command *command, struct session_result *result)
 {
     const struct worker_kind *kind = applier->kind;
-    const struct apply_context context = {.txn = applier->txn,
-                                          .index = entry->index,
-                                          .stamp_ms = entry->stamp_ms,
-                                          .level = applier->level,
-                                          .session = entry->session,
-                                          .sequence = entry->sequence,
-                                          .is_transaction =
-                                              command->operation == COMMAND_TRANSACTION,
-                                          .sessions = applier->sessions,
-                                          .changes = &applier->changes,
-                                          .usage = &applier->usage,
-                                          .effects = &applier->effects,
-                                          .board = applier->board,
-                                          .proc = kind->proc};
+    struct apply_context context = applier_context(applier, entry);
 
+    context.is_transaction = command->operation == COMMAND_TRANSACTION;
     if (kind->apply == NULL || (entry->workers != 0 && !context.is_transaction)) {
         result->error = E_BAD_COMMAND;
         return 0;
@@ -472,8 +476,17 @@ int applier_roll_back(struct applier *applier)
     return error;
 }
 
-static int applier_note_outcome(struct applier *applier, const struct msg_apply *entry)
+/* Ends an entry whose outcome is certain, and notes that outcome if the entry is shared. */
+static int applier_finish(struct applier *applier, const struct msg_apply *entry)
 {
+    if (applier->effects.needs_finish) {
+        const struct apply_context context = applier_context(applier, entry);
+        const size_t counted_bytes = applier->effects.change_bytes;
+        int error = applier->kind->finish(applier->kind->arg, &context);
+        if (error != 0)
+            return error;
+        applier->bytes += applier->effects.change_bytes - counted_bytes;
+    }
     if (entry->workers == 0)
         return 0;
     return outcomes_add(&applier->outcomes, applier->txn, applier_siblings(applier, entry),
@@ -492,7 +505,7 @@ static int applier_undo(struct applier *applier)
     for (; error == 0 && applier->redo.first != NULL; backlog_pop(&applier->redo)) {
         error = applier_rehearse(applier, &applier->redo.first->apply);
         if (error == 0)
-            error = applier_note_outcome(applier, &applier->redo.first->apply);
+            error = applier_finish(applier, &applier->redo.first->apply);
     }
     CHECK(error != 0 || applier->entries == earlier_entries);
     part_free(&applier->part);
@@ -532,7 +545,7 @@ static int applier_conclude(struct applier *applier, const struct msg_apply *ent
     if (error != 0 || result->index == 0)
         return error;
     applier_keep_copy(applier, entry);
-    return applier_note_outcome(applier, entry);
+    return applier_finish(applier, entry);
 }
 
 int applier_apply(struct applier *applier, const struct msg_apply *entry,

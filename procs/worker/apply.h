@@ -65,6 +65,7 @@ struct apply_effects {
     size_t kept_bytes;                         /* stored bytes that are written again */
     size_t change_bytes;                       /* reported for watchers */
     size_t jobs, job_bytes, largest_job_bytes; /* that its events have made in consumer groups */
+    bool needs_finish;                         /* it has left work for the hook finish */
 
     struct apply_tally tally;
     uint64_t copying_bytes; /* see board_write_copying */
@@ -82,6 +83,8 @@ struct apply_context {
     uint32_t level;             /* the cluster's at this index; the outcome may depend on it */
     uint64_t session, sequence; /* of the command; session 0: none */
     bool is_transaction;        /* the command is one call of several (ipc/transaction.h) */
+    bool has_ack;               /* one of those calls is a QUEUE_ACK; false below level 5 */
+    unsigned call;              /* the command's place among them */
 
     /* for the functions below, and those of usage.h */
     struct sessions *sessions;

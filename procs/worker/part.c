@@ -63,6 +63,35 @@ static int part_run_call(const struct worker_kind *kind, const struct apply_cont
     return 0;
 }
 
+static bool part_has_ack(struct slice calls)
+{
+    struct slice call;
+
+    while (transaction_next(&calls, &call)) {
+        if (command_operation(call) == COMMAND_QUEUE_ACK)
+            return true;
+    }
+    return false;
+}
+
+static bool part_is_group_push(struct slice call)
+{
+    const int operation = command_operation(call);
+
+    return operation == COMMAND_GROUP_PUSH || operation == COMMAND_GROUP_PUSH_FOLLOW_UP;
+}
+
+/* Refuses the part if part->call, the result of the call at this place, is an error. */
+static bool part_refuse_if_failed(struct part *part, unsigned place)
+{
+    if (part->call.error == 0)
+        return false;
+    const struct transaction_refusal refusal = {place, buf_slice(&part->call.detail)};
+    part_refuse(part, part->call.error);
+    transaction_refusal_encode(&part->detail, &refusal);
+    return true;
+}
+
 int part_apply(struct part *part, const struct worker_kind *kind,
                const struct apply_context *context, const struct command *command)
 {
@@ -72,17 +101,20 @@ int part_apply(struct part *part, const struct worker_kind *kind,
     const bool is_bounded = !knows_conditions || command->limit_bytes != TRANSACTION_ONE_WRITE;
     const unsigned most_calls = knows_conditions ? TRANSACTION_COMMANDS : TRANSACTION_CALLS;
     struct slice calls = command->calls, call;
+    struct apply_context each = *context;
     struct pack details;
 
     if (part->state == PART_ROLLED_BACK)
         return 0;
     part->state = PART_ACCEPTED;
     pack_init(&details, &part->detail);
-    for (unsigned place = 0; place < most_calls && transaction_next(&calls, &call); place++) {
-        int error = part_run_call(kind, context, &command->scope, call, result);
+    each.has_ack =
+        kind->judge_part != NULL && context->level >= ADMISSION_LEVEL && part_has_ack(calls);
+    for (; each.call < most_calls && transaction_next(&calls, &call); each.call++) {
+        int error = part_run_call(kind, &each, &command->scope, call, result);
         if (error != 0)
             return error;
-        if (result->error == 0 && command_operation(call) == COMMAND_GROUP_PUSH)
+        if (result->error == 0 && part_is_group_push(call))
             continue; /* it has bounds of its own, and must add nothing to the result */
         size_t returned_bytes =
             part->detail.len + result->detail.len + effects->deferred_details.len;
@@ -93,17 +125,17 @@ int part_apply(struct part *part, const struct worker_kind *kind,
             worker_result_clear(result);
             result->error = E_TRANSACTION_TOO_LARGE;
         }
-        if (result->error != 0) {
-            const struct transaction_refusal refusal = {place, buf_slice(&result->detail)};
-            part_refuse(part, result->error);
-            transaction_refusal_encode(&part->detail, &refusal);
+        if (part_refuse_if_failed(part, each.call))
             return 0;
-        }
         pack_bytes(&details, buf_slice(&result->detail));
     }
     CHECK(pack_result(&details) == 0);
-    if (calls.len > 0)
+    if (calls.len > 0) {
         part_refuse(part, E_BAD_COMMAND);
+    } else if (each.has_ack) {
+        worker_result_clear(result);
+        (void)part_refuse_if_failed(part, kind->judge_part(kind->arg, result));
+    }
     return 0;
 }
 

@@ -113,7 +113,25 @@ static int usage_book(struct usage *usage, MDB_txn *txn, const struct scope *sco
         return E_CORRUPT;
     usage->tally->has_added_usage |= new_bytes > old_bytes;
     quota->used[kind] = quota->used[kind] - old_bytes + new_bytes;
-    return 0;
+    if (usage->on_change == NULL)
+        return 0;
+    return usage->on_change(usage->arg, txn, scope, (int64_t)new_bytes - (int64_t)old_bytes);
+}
+
+int usage_get(struct usage *usage, MDB_txn *txn, const struct scope *scope,
+              const struct quota **out)
+{
+    struct quota *quota;
+
+    int error = usage_open(usage, txn, scope, &quota);
+    *out = quota;
+    return error;
+}
+
+void usage_observe(struct usage *usage, usage_change_fn *on_change, void *arg)
+{
+    usage->on_change = on_change;
+    usage->arg = arg;
 }
 
 int usage_charge(const struct apply_context *context, const struct scope *scope,

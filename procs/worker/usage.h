@@ -28,11 +28,16 @@ struct usage_account {
     struct quota quota;
 };
 
+/* Is called after the use of a scope has changed. */
+typedef int usage_change_fn(void *arg, MDB_txn *txn, const struct scope *scope, int64_t added);
+
 struct usage {
     const struct map *map;
     struct apply_tally *tally; /* of the command that is being applied */
     struct quota_backfill backfill;
-    uint64_t steps; /* of the backfill, since the map was opened */
+    uint64_t steps;             /* of the backfill, since the map was opened */
+    usage_change_fn *on_change; /* may be NULL */
+    void *arg;
     uint64_t loaded, changed;
     struct usage_account accounts[USAGE_ACCOUNTS]; /* of the open transaction */
 };
@@ -41,6 +46,12 @@ struct usage {
 
 /* What a record counts as. The lengths are those of its key and value in the database. */
 uint64_t usage_cost(enum map_database database, size_t key_len, size_t stored_len);
+
+/* The limits and the use of a scope. *out is valid until the next write or call of this module. */
+int usage_get(struct usage *usage, MDB_txn *txn, const struct scope *scope,
+              const struct quota **out);
+/* Sets the one observer, until the map is opened again. */
+void usage_observe(struct usage *usage, usage_change_fn *on_change, void *arg);
 
 /* How many more bytes the scope may use. QUOTA_NONE: it has no limit. */
 int usage_quota_left(const struct apply_context *context, const struct scope *scope,

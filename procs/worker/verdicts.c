@@ -126,7 +126,7 @@ static int verdicts_rehearse(struct verdicts *verdicts, const struct backlog_ite
         if (state == PART_REFUSED || (entry->workers != 0 && state != PART_ACCEPTED))
             break;
         verdicts->accepted_index = entry->index;
-        if (entry->index == end_index || map_reserve_was_used())
+        if (entry->index == end_index || applier->effects.needs_finish || map_reserve_was_used())
             break;
     }
     return applier_roll_back(applier);

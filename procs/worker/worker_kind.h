@@ -39,6 +39,12 @@ struct worker_kind {
      * memory (applier_can_rehearse). It runs often, so it must be quick. May be NULL. */
     int (*rewind)(void *arg, const struct map *map, MDB_txn *txn);
     worker_apply_fn *apply; /* for each command that is not OUTER (ipc/command_list.h) */
+    /* After all calls of a part with an ack have succeeded. It may still put a refusal into the
+     * empty result, and then returns the place of the refused call. May be NULL. */
+    unsigned (*judge_part)(void *arg, struct worker_result *result);
+    /* Ends an entry that has set effects->needs_finish, once all its workers have accepted it. This
+     * is for work that cannot change the result, and that a refusal should not pay for. */
+    int (*finish)(void *arg, const struct apply_context *context);
     const struct sweeper_job *sweepers; /* ends with next NULL; may be NULL */
     /* Expands a brief to a result, as of now, for a gateway that asks for it again. May be NULL if
      * no command has a brief. */

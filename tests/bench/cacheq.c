@@ -17,7 +17,9 @@
 #include "base/path.h"
 #include "base/rng.h"
 #include "base/version.h"
+#include "procs/cacheq/admission.h"
 #include "procs/cacheq/cacheq.h"
+#include "procs/cacheq/eviction.h"
 #include "procs/worker/applier.h"
 
 #define SESSION 0x1234567890abcdefull
@@ -319,6 +321,8 @@ int main(int argc, char **argv)
                                             .load = cacheq_load,
                                             .store = cacheq_store,
                                             .apply = cacheq_apply,
+                                            .judge_part = admission_judge_part,
+                                            .finish = eviction_finish,
                                             .arg = &cacheq};
     struct map *map;
 

@@ -58,11 +58,11 @@ def test_touch_and_bump_keep_an_entry_evictable_and_other_writes_do_not(api):
     assert "'evict'" in expect(put(api, "k", evict="yes"), 400).json["message"]
 
 
-def test_a_quota_evicts_the_nearest_deadline_and_watchers_learn_it(shared, api, token):
+def test_a_quota_evicts_the_oldest_write_and_watchers_learn_it(shared, api, token):
     limit(shared, api, cache_bytes=3 * (CACHE_ENTRY + 2))
     expect(api.cache_set("a", "1", 10), 200)
-    expect(put(api, "b", ttl=300), 200)
-    expect(put(api, "c", ttl=200), 200)
+    expect(put(api, "c", ttl=300), 200)
+    expect(put(api, "b", ttl=200), 200)
     with WatchSocket(shared, token, {"of": "cache", "prefix": ""}) as watcher:
         watcher.wait_map(dict.fromkeys("abc", "1"))
         expect_full(put(api, "d", "x" * 200), "cache_bytes")

@@ -94,8 +94,6 @@ int call_cache_iterate(struct request *request, struct map *map, MDB_txn *txn)
     return page_end(&list.page, request, error);
 }
 
-/* Below the level of "evict", an entry that stays until its deadline is still correct. So only a
- * strict request gets 503 there. */
 void call_cache_set(struct request *request)
 {
     struct command command;
@@ -104,8 +102,7 @@ void call_cache_set(struct request *request)
     const enum command_operation evictable = command.operation == COMMAND_CACHE_SET
                                                  ? COMMAND_CACHE_SET_EVICTABLE
                                                  : COMMAND_CACHE_SETNX_EVICTABLE;
-    if (command.evicts &&
-        (request->is_strict || board_level(request->shared->board) >= command_level(evictable)))
+    if (command.evicts && write_takes_hint(request, command_level(evictable)))
         command.operation = evictable;
     write_propose(request, &command);
 }

@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/subscribing.h"
 #include "procs/gateway/json/write.h"
@@ -86,7 +87,9 @@ static int consumer_groups_count_jobs(struct map *map, MDB_txn *txn, void *arg)
 
 void consumer_groups_publish(struct request *request, struct command *publish)
 {
-    struct command *push = consumer_groups_choose(request, publish, COMMAND_GROUP_PUSH);
+    const bool follows_up = publish->follows_up && write_takes_hint(request, ADMISSION_LEVEL);
+    struct command *push = consumer_groups_choose(
+        request, publish, follows_up ? COMMAND_GROUP_PUSH_FOLLOW_UP : COMMAND_GROUP_PUSH);
     if (push == NULL)
         return;
     push->value = consumer_groups_make_job(request, publish);

@@ -107,6 +107,11 @@ components:
       type: boolean
       default: false
       description: The cache entry may vanish before its time, when another write needs its space.
+    FollowUp: &FollowUp
+      x-since: 0.6.0
+      type: boolean
+      default: false
+      description: A consumer sends this write, so a full cache or quota still has space for it.
     LockTtl: &LockTtl {<<: *Duration, maximum: 86400, default: 30}
     Exact: &Exact
       {type: boolean, default: false, description: Refuse a sum below 0 instead of storing 0.,
@@ -1232,6 +1237,7 @@ paths:
                                      x-since: 0.4.0}
                     create: {type: boolean, default: true, x-since: 0.4.0,
                              description: Create a queue that is missing.}
+                    follow_up: *FollowUp
               properties:
                 topics: &topics
                   type: array
@@ -1265,7 +1271,8 @@ paths:
             schema: &Push
               title: PushRequest
               allOf: [*Item, *LockCondition]
-              properties: {delay: *Delay, priority: {<<: *Priority, default: 0}, unique: *Unique}
+              properties: {delay: *Delay, priority: {<<: *Priority, default: 0}, unique: *Unique,
+                           follow_up: *FollowUp}
       responses:
         <<: *write_results
         '200':
@@ -1626,6 +1633,7 @@ paths:
                   pattern: '^[^\x00]*[^\x00*]$'
                 data: &data {description: Any JSON value of up to `limits.maxValue` bytes.}
                 encoding: *Encoding
+                follow_up: *FollowUp
       responses: {<<: *write_results, '409': *LockLost}
   /events/stream:
     get:

@@ -267,7 +267,9 @@ void call_queues_new(struct request *request)
         request_refuse(request, REPLY_BAD_REQUEST, "'dead' must be another queue than 'key'");
         return;
     }
-    if (command.pause != COMMAND_PAUSE_KEPT || command.must_exist)
+    if (command.follows_up && write_takes_hint(request, ADMISSION_LEVEL) && !command.must_exist)
+        command.operation = COMMAND_QUEUE_NEW_FOLLOW_UP;
+    else if (command.pause != COMMAND_PAUSE_KEPT || command.must_exist)
         command.operation = COMMAND_QUEUE_CONFIGURE;
     else if (command.lease_ms != QUEUE_LEASE_KEPT || command.max_attempts != QUEUE_ATTEMPTS_KEPT ||
              command.dead.len > 0)
@@ -305,7 +307,9 @@ void call_queues_push(struct request *request)
     struct command command;
     if (!write_take(request, &command) || !queues_take_options(request, &command))
         return;
-    if (command.priority != 0 || command.unique.len > 0)
+    if (command.follows_up && write_takes_hint(request, ADMISSION_LEVEL))
+        command.operation = COMMAND_QUEUE_PUSH_FOLLOW_UP;
+    else if (command.priority != 0 || command.unique.len > 0)
         command.operation = COMMAND_QUEUE_PUSH_JOB;
     else if (command.delay_ms > 0)
         command.operation = COMMAND_QUEUE_DELAY;

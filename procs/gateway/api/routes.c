@@ -57,6 +57,7 @@
 #define IF_INDEX OPTIONAL("index", WRITE_COUNT, index, 0, INT64_MAX, 1)
 #define EXACT(...) OPTIONAL("exact", WRITE_FLAG, is_exact, false, __VA_ARGS__)
 #define EVICT OPTIONAL("evict", WRITE_FLAG, evicts, false, ADDED)
+#define FOLLOW_UP OPTIONAL("follow_up", WRITE_FLAG, follows_up, false, ADDED)
 #define ADDED .is_added = true
 
 /* The conditions of a write: a lock; a lock and its own key; If-Match and If-None-Match. */
@@ -211,7 +212,7 @@ static const struct route routes_table[] = {
     {"/blob/iterate/prefix", READS, VALUES, .read = call_blobs_iterate, .flags = ROUTE_PAGES_AS_GO,
      TAKES("prefix", "limit", "after", "offset")},
 
-    {"/queue/push", WRITES, QUEUES, COMMAND(QUEUE_PUSH, KEY, VALUE, DELAY), KEEPS,
+    {"/queue/push", WRITES, QUEUES, COMMAND(QUEUE_PUSH, KEY, VALUE, DELAY, FOLLOW_UP), KEEPS,
      .handle = call_queues_push, .applied = call_queues_pushed, IF_LOCK,
      ALSO("priority", "unique")},
     {"/queue/pop", POPS, QUEUES, COMMAND(QUEUE_TAKE, KEY, WAIT, LEASE, COUNT),
@@ -231,7 +232,7 @@ static const struct route routes_table[] = {
      .applied = call_queues_peeked, ALSO("key")},
     {"/queue/list", READS, QUEUES, .read = call_queues_list, TAKES("prefix", "limit", "after"),
      ALSO("offset")},
-    {"/queue/new", WRITES, QUEUES, COMMAND(QUEUE_NEW, KEY, LEASE, MAX_ATTEMPTS, DEAD),
+    {"/queue/new", WRITES, QUEUES, COMMAND(QUEUE_NEW, KEY, LEASE, MAX_ATTEMPTS, DEAD, FOLLOW_UP),
      .handle = call_queues_new, ALSO("paused", "create", "topics"),
      CONFLICT(EXISTS, "this scope has 100 consumer groups; delete one first")},
     {"/queue/delete", WRITES, QUEUES, COMMAND(QUEUE_DELETE, KEY), .handle = call_queues_delete},
@@ -245,7 +246,7 @@ static const struct route routes_table[] = {
     {"/queue/purge", WRITES, QUEUES, COMMAND(QUEUE_PURGE, KEY)},
 
     {"/events", PUBLISHES, EVENTS, .command = COMMAND_EVENT_PUBLISH, .handle = call_events_publish,
-     ALSO("topic", "data", "encoding"), .raw_field = "data", IF_LOCK},
+     ALSO("topic", "data", "encoding", "follow_up"), .raw_field = "data", IF_LOCK},
     {"/events/subscribe", SUBSCRIBES, EVENTS, .handle = call_events_subscribe,
      TAKES("after", "positions"), ALSO("topic", "ping", "rewind")},
     {"/events/stream", SUBSCRIBES, EVENTS, .handle = call_events_stream, TAKES("after"),

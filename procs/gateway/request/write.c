@@ -171,6 +171,14 @@ bool write_take(struct request *request, struct command *command)
     return false;
 }
 
+bool write_takes_hint(struct request *request, uint32_t level)
+{
+    if (!request->is_strict && board_level(request->shared->board) < level)
+        return false;
+    request_need_level(request, level);
+    return true;
+}
+
 /* ---- to the log ---- */
 
 static void write_free_buf(void *memory)

@@ -1,5 +1,7 @@
 #include "caching.h"
 
+#include "procs/cacheq/admission.h"
+#include "procs/cacheq/eviction.h"
 #include "procs/cacheq/pops.h"
 
 #include <stdio.h>
@@ -30,6 +32,8 @@ static const struct worker_kind kind = {.proc = PROC_CACHEQ,
                                         .rewind = cacheq_rewind,
                                         .store = cacheq_store,
                                         .apply = cacheq_apply,
+                                        .judge_part = admission_judge_part,
+                                        .finish = eviction_finish,
                                         .recall = pops_recall,
                                         .arg = &cacheq};
 

@@ -7,6 +7,8 @@
 #include "base/check.h"
 #include "base/version.h"
 #include "ipc/transaction.h"
+#include "procs/cacheq/admission.h"
+#include "procs/cacheq/eviction.h"
 #include "shm/board.h"
 
 struct trio trio;
@@ -35,7 +37,8 @@ static const struct worker_kind kinds[PROC_WORKER_COUNT] = {
     {PROC_STORAGE, MAP_VALUES, .load = storage_load, .rewind = storage_rewind,
      .apply = apply_to_storage, .arg = &trio.storage},
     {PROC_CACHEQ, MAP_VOLATILE, .load = cacheq_load, .rewind = rewind_cacheq, .apply = cacheq_apply,
-     .store = cacheq_store, .arg = &trio.cacheq},
+     .judge_part = admission_judge_part, .finish = eviction_finish, .store = cacheq_store,
+     .arg = &trio.cacheq},
     {PROC_EVENTS, MAP_EVENTS, .load = events_load, .rewind = events_rewind, .apply = events_apply,
      .store = events_store, .arg = &trio.events},
 };
