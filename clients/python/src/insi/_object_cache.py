@@ -1,23 +1,24 @@
-"""A cache of Python objects: the logic of the backends for Django and Flask."""
+"""A cache of Python objects: what the adapters for Django and Flask share."""
 
 import contextlib
 import functools
 import hashlib
+import inspect
 import itertools
 import math
 import pickle
 import threading
 import time
+import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 from urllib.parse import quote
 
 from . import _glob, errors
-from ._adapter import shared_client
 from ._background import OUTAGE
 from ._runtime import T, log, now
-from ._sync import Client, Tx
-from ._url import Endpoints
+from ._sync import Client, Tx, connect
+from ._url import Endpoints, parse
 from ._values import MAX_KEY_BYTES, Duration, Entry, Value, seconds
 
 _LONGEST_TTL = 87600 * 3600  # the highest cache.maxTTL that a server accepts
@@ -25,8 +26,9 @@ _INTEGERS = range(-(2**63), 2**63)
 _BATCH = 1000
 _MAX_STALE_KEYS = 100_000
 _REFUSAL_AGE = 5.0  # after this many seconds, a timeout that was too long is tried again
-_TOO_LARGE = (errors.BatchTooLarge, errors.PayloadTooLarge, errors.ValueTooLarge)
-_CANNOT_STORE = (*_TOO_LARGE, errors.QuotaExceeded, errors.StorageFull)
+TOO_LARGE = (errors.BatchTooLarge, errors.PayloadTooLarge, errors.ValueTooLarge)
+_CANNOT_STORE = (*TOO_LARGE, errors.QuotaExceeded, errors.StorageFull)
+_CONNECT_OPTIONS = inspect.signature(connect).parameters.keys() - {"endpoints"}
 _BEFORE_KEY = b"\xff"  # UTF-8 never has this byte
 
 
@@ -95,8 +97,8 @@ class _Cluster:
 
 
 @functools.cache
-def _cluster(client: Client) -> _Cluster:
-    return _Cluster(client)
+def _cluster(endpoints: tuple[str, ...], **options: Any) -> _Cluster:
+    return _Cluster(connect(endpoints, **options))
 
 
 def to_ttl(timeout: Duration | None) -> float:
@@ -107,22 +109,32 @@ def to_ttl(timeout: Duration | None) -> float:
     return min(max(ttl, 0.001), _LONGEST_TTL) if ttl > 0 else 0
 
 
-def _in_parts(keys: Sequence[str], call: Callable[[Sequence[str]], list[T]]) -> list[T]:
+def in_parts(keys: Sequence[str], call: Callable[[Sequence[str]], list[T]]) -> list[T]:
     """Makes a call for all keys, in as few parts as the server's limits allow."""
     if not keys:
         return []
     if len(keys) <= _BATCH:
         try:
             return call(keys)
-        except _TOO_LARGE:
+        except TOO_LARGE:
             if len(keys) == 1:
                 raise
     half = len(keys) // 2
-    return _in_parts(keys[:half], call) + _in_parts(keys[half:], call)
+    return in_parts(keys[:half], call) + in_parts(keys[half:], call)
 
 
 def _delete_all(db: Client, keys: Sequence[str]) -> None:
-    _in_parts(keys, lambda part: functools.reduce(Tx.cache_delete, part, db.tx()).commit().results)
+    in_parts(keys, lambda part: functools.reduce(Tx.cache_delete, part, db.tx()).commit().results)
+
+
+def list_keys(db: Client, prefix: str) -> Iterator[str]:
+    """Unlike `db.cache.list`, this transfers no values."""
+    path = f"/cache/iterate/prefix?prefix={quote(prefix)}&limit={_BATCH}"
+    page = db.call(path)
+    yield from page["data"]
+    while after := page.get("next"):
+        page = db.call(f"{path}&after={quote(after)}")
+        yield from page["data"]
 
 
 class ObjectCache:
@@ -142,24 +154,31 @@ class ObjectCache:
         ignore_exceptions: bool = False,
         **options: Any,
     ) -> None:
-        self.db, outer_prefix = shared_client(urls, options)
-        self._cluster = _cluster(self.db)
-        self._prefix = outer_prefix + prefix
+        location = parse(urls or None)
+        arguments: dict[str, Any] = {"token": location.token, "ca": location.ca}
+        for name, value in options.items():
+            if name not in _CONNECT_OPTIONS:  # applications pass those of Redis
+                warnings.warn(f"the option {name} has no effect on INSI", stacklevel=1)
+            elif value is not None:
+                arguments[name] = value
+        self._cluster = _cluster(location.endpoints, **arguments)
+        self.db = self._cluster.client
+        self.prefix = location.prefix + prefix
         self._max_ttl = seconds(max_ttl)
         self._evict = evict
         self._ignores_outages = ignore_exceptions
 
     def key(self, text: str, is_session: bool = False, has_copy: bool = False) -> Key:
-        name = self._prefix + text
+        name = self.prefix + text
         data = name.encode(errors="surrogatepass")
         if len(data) <= MAX_KEY_BYTES and name.isprintable():
             return Key(name, b"", is_session, has_copy)
-        return Key(f"{self._prefix}#{hashlib.sha256(data).hexdigest()}", data, is_session, has_copy)
+        return Key(f"{self.prefix}#{hashlib.sha256(data).hexdigest()}", data, is_session, has_copy)
 
     def dump(self, key: Key, value: Any) -> Value:
         """Integers are stored as digits, so that the server can add to them."""
         if self.serializer:
-            return bytes(self.serializer.dumps(value))
+            return cast(Value, self.serializer.dumps(value))
         if type(value) is int and value in _INTEGERS and not key.hashed:
             return str(value)
         data = pickle.dumps(value, pickle.HIGHEST_PROTOCOL)  # begins with 0x80, so is never UTF-8
@@ -206,7 +225,7 @@ class ObjectCache:
                         self._cluster.delete_after_outage(changes)
                     raise
                 log.warning("the cache counts as empty until the cluster answers: %r", error)
-                changes = [*changes, f"{self._prefix}#"]  # so that there is something to try
+                changes = [*changes, f"{self.prefix}#"]  # so that there is something to try
         self._cluster.delete_after_outage(changes)
         return instead
 
@@ -216,7 +235,7 @@ class ObjectCache:
             self.with_ttl(ttl, write)
             return True
         except (*_CANNOT_STORE, errors.TtlTooLong) as error:
-            if isinstance(error, _TOO_LARGE) and len(names) > 1:
+            if isinstance(error, TOO_LARGE) and len(names) > 1:
                 raise
             _delete_all(self.db, names)
             if isinstance(error, errors.TtlTooLong):  # the option max_ttl is wrong
@@ -310,7 +329,7 @@ class ObjectCache:
 
         def read() -> list[Entry | None]:
             try:
-                return _in_parts(list(names), self.db.cache.get_many)
+                return in_parts(list(names), self.db.cache.get_many)
             except errors.NoSuchCall:  # nodes before 0.4.0
                 return [self.db.cache.get(name) for name in names]
 
@@ -334,7 +353,7 @@ class ObjectCache:
 
             return [] if self._store(part, ttl, write) else list(part)
 
-        failed = self._unless_down(lambda: _in_parts(names, store), names, changes=names)
+        failed = self._unless_down(lambda: in_parts(names, store), names, changes=names)
         return [keys[name] for name in failed]
 
     def delete_many(self, keys: Iterable[Key]) -> None:
@@ -342,26 +361,21 @@ class ObjectCache:
         self._unless_down(lambda: _delete_all(self.db, names), None, changes=names)
 
     def clear(self) -> None:
-        self.db.cache.delete_prefix(self._prefix, all=not self._prefix)
+        self.db.cache.delete_prefix(self.prefix, all=not self.prefix)
 
     def _scan(self, pattern: str) -> Iterator[str]:
         """The texts of the keys that match a pattern. Only hashed keys need their values read."""
-        start, expression = _glob.translate(_glob.escape(self._prefix) + pattern)
-        hashes = f"{self._prefix}#"
-        after = None if self.key(start.removeprefix(self._prefix)).hashed else ""
-        while after is not None:
-            page = self.db.call(
-                f"/cache/iterate/prefix?prefix={quote(start)}&limit={_BATCH}{after}"
-            )
-            for name in filter(expression.fullmatch, page["data"]):
+        start, expression = _glob.translate(_glob.escape(self.prefix) + pattern)
+        hashes = f"{self.prefix}#"
+        if not self.key(start.removeprefix(self.prefix)).hashed:
+            for name in filter(expression.fullmatch, list_keys(self.db, start)):
                 if not name.startswith(hashes):
-                    yield name.removeprefix(self._prefix)
-            after = page.get("next") and f"&after={quote(page['next'])}"
+                    yield name.removeprefix(self.prefix)
         for entry in self.db.cache.list(hashes):
             with contextlib.suppress(UnicodeDecodeError):  # releases before 0.6.0 stored no key
                 name = entry.bytes.rpartition(_BEFORE_KEY)[2].decode(errors="surrogatepass")
                 if expression.fullmatch(name):
-                    yield name.removeprefix(self._prefix)
+                    yield name.removeprefix(self.prefix)
 
     def keys(self, pattern: str) -> list[str]:
         return self._unless_down(lambda: list(self._scan(pattern)), [])
@@ -374,6 +388,6 @@ class ObjectCache:
                 count += len(names)
             return count
 
-        if (count := self._unless_down(delete, None, changes=[f"{self._prefix}#"])) is None:
+        if (count := self._unless_down(delete, None, changes=[f"{self.prefix}#"])) is None:
             log.error("cannot delete a pattern in the outage; its cache keys keep old values")
         return count or 0
