@@ -29,7 +29,7 @@ programs-clients: $(CHOSEN_LANGUAGES:%=programs-clients-%)
 ## make test-clients  the client libraries: linters, their own tests, and the conformance suite
 ##                    (needs Node.js 20, and installs the rest)
 CLIENT_SUITES := lint-clients $(CHOSEN_LANGUAGES:%=test-clients-%) conformance test-openapi \
-	$(if $(filter python,$(CHOSEN_LANGUAGES)),test-celery)
+	$(if $(filter python,$(CHOSEN_LANGUAGES)),test-frameworks test-celery)
 test-clients:
 	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST) $(DEPS_CLIENTS),$(NEEDS_TEST))
 	+$(Q)$(submake) all programs-clients
@@ -122,6 +122,29 @@ lint-clients-python: deps-clients-python $(RUFF)
 test-clients-python: all deps-clients-python
 	$(Q)INSI_TEST_VENV=$(PYTHON_VENV) $(SUITE) pytest $@ $(call PARALLEL,3) \
 	    tests/clients/test_python.py tests/clients/test_guide.py $(PYTEST_ARGS)
+
+# ---- Django, Channels and Flask ---------------------------------------------------------------
+.PHONY: test-frameworks
+FRAMEWORKS_VENV := $(CLIENTS)/frameworks
+
+deps-clients: $(FRAMEWORKS_VENV)/installed
+$(FRAMEWORKS_VENV)/installed: tests/clients/frameworks/requirements.txt \
+		clients/python/pyproject.toml | $(CLIENTS)/python3.13/bin/python
+	$(Q)rm -rf $(@D) && $| -m venv $(@D)
+	$(Q)$(@D)/bin/pip install -q --no-compile -r $< -e 'clients/python[channels,django-tasks,flask]'
+	$(Q)$(@D)/bin/pip download -q --no-deps --no-binary django,channels-redis,flask-caching \
+	    -d $(@D) -c $< django channels-redis flask-caching
+	$(Q)cd $(@D) && cat *.tar.gz | tar -xzi --strip-components=1 --wildcards \
+	    'django-*/tests/cache' 'django-*/tests/sessions_tests' 'django-*/tests/tasks' \
+	    'channels_redis-*/tests/test_core.py' 'flask_caching-*/tests/test_backend_cache.py'
+	$(Q)touch $@
+
+## make test-frameworks  the adapters for the newest Django, Channels and Flask (needs micromamba)
+test-frameworks: SUITE_PYTHON := $(FRAMEWORKS_VENV)/bin/python
+test-frameworks: all $(FRAMEWORKS_VENV)/installed
+	$(Q)PYTHONPATH=$(FRAMEWORKS_VENV)/tests $(SUITE) pytest $@ $(call PARALLEL,3) \
+	    --asyncio-mode=auto -o asyncio_default_fixture_loop_scope=function \
+	    tests/clients/frameworks $(PYTEST_ARGS)
 
 # ---- Celery -----------------------------------------------------------------------------------
 .PHONY: test-celery test-celery-long

@@ -132,9 +132,9 @@ class OwnTests(SimpleTestCase):
 
     def test_set_marks_entries_for_eviction_except_sessions(self):
         def marks(write):
-            with mock.patch("insi._session.Session.can_evict", return_value=False) as can_evict:
+            with mock.patch("insi._session.Session.supports", return_value=False) as supports:
                 write()
-            return can_evict.called
+            return supports.called
 
         self.assertTrue(marks(lambda: cache.set("k", "v")))
         self.assertTrue(marks(lambda: cache.set_many({"k": "v"})))

@@ -1,0 +1,48 @@
+import contextlib
+import os
+
+import django
+import insi
+import pytest
+
+from . import pidfd
+
+PATIENCE = 60
+
+pidfd.install()
+os.environ["DJANGO_SETTINGS_MODULE"] = "frameworks.settings"
+django.setup()
+
+
+@pytest.fixture
+def connect(monkeypatch):
+    """Points the environment at some nodes, and returns a client for them."""
+    clients = contextlib.ExitStack()
+
+    def until_the_end(*args, **options):
+        return clients.enter_context(insi.connect(*args, **options))
+
+    def connect(token, *nodes):
+        urls = ";".join(f"insi://127.0.0.1:{node.http_port}" for node in nodes)
+        monkeypatch.setenv("INSI_ENDPOINT", urls)
+        monkeypatch.setenv("INSI_API_KEY", token)
+        return until_the_end()
+
+    monkeypatch.setattr("insi._object_cache.connect", until_the_end)  # adapters never close theirs
+    with clients:
+        yield connect
+
+
+@pytest.fixture
+def db(connect, shared, token):
+    return connect(token, shared)
+
+
+@pytest.fixture
+def leader(make_cluster, connect):
+    """The leader of three nodes, and the first endpoint."""
+    cluster = make_cluster(3).start()
+    cluster.wait_voters()
+    node = cluster.wait_leader()
+    connect(cluster.create_key("failover"), node, *cluster.followers(node))
+    return node

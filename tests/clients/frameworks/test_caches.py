@@ -1,0 +1,82 @@
+"""The caches. test_python.py runs the same suite with the oldest Django."""
+
+import os
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+import flask
+import flask_caching
+import insi.django
+import pytest
+import redis
+import test_backend_cache as upstream
+from cachelib.serializers import JSONSerializer
+from insi.flask import InsiCache
+
+from harness import binaries
+from harness.wait import until
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_djangos_own_tests_pass(node_in_memory, tmp_path):
+    command = [sys.executable, f"{binaries.SOURCE}/clients/python/tests/django_suite.py"]
+    variables = os.environ | node_in_memory | {"DJANGO_SETTINGS_MODULE": ""}
+    ended = subprocess.run(
+        command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False
+    )
+    assert "OK (skipped=3)" in ended.stderr, ended.stderr
+
+
+def test_a_lock_raises_the_error_that_applications_catch(db):
+    with pytest.raises(redis.exceptions.LockError):
+        insi.django.Cache("", {}).lock("lock").release()
+
+
+class TestFlaskCaching(upstream.GenericCacheTests):
+    @pytest.fixture
+    def make_cache(self, db):
+        return InsiCache
+
+    def test_generic_timeout(self, node_in_memory):
+        cache = InsiCache(node_in_memory["INSI_ENDPOINT"], token=node_in_memory["INSI_API_KEY"])
+        super().test_generic_timeout(cache, lambda _: until(lambda: not cache.has("baz"), "expiry"))
+
+
+def flask_cache(**config):
+    app = flask.Flask("site")
+    return flask_caching.Cache(app, config={"CACHE_TYPE": "insi.flask.InsiCache"} | config)
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("setting", ["CACHE_INSI_URL", "CACHE_REDIS_URL"])
+def test_the_settings_of_flask_caching_apply(db, setting):
+    cache = flask_cache(
+        CACHE_KEY_PREFIX="charts_",
+        CACHE_DEFAULT_TIMEOUT=1000,
+        CACHE_SERIALIZER=JSONSerializer,
+        **{setting: "insi://?prefix=shop:"},
+    )
+    other = InsiCache("insi://?prefix=shop:", key_prefix="results_")
+    assert cache.set("k", [1]) and other.set("k", b"\xff") and cache.get("k") == [1]
+    entry = db.cache.get("shop:flask:charts_k")
+    assert (entry.value, entry.ttl) == ("[1]", pytest.approx(1000, abs=100))
+    cache.clear()
+    assert (cache.get("k"), other.get("k")) == (None, b"\xff")
+
+
+def test_a_function_is_memoized(db):
+    cache, calls = flask_cache(), []
+    remembered = cache.memoize()(lambda n: calls.append(n) or n)
+    assert [remembered(1), remembered(1), remembered(2)] == [1, 1, 2]
+    cache.delete_memoized(remembered)
+    assert remembered(1) == 1 and calls == [1, 2, 1]
+
+
+def test_flask_counts_atomically_and_reports_what_does_not_fit(db):
+    cache = InsiCache()
+    with ThreadPoolExecutor(4) as threads:
+        assert sorted(threads.map(cache.inc, "n" * 20)) == list(range(1, 21))
+    assert not cache.set("n", bytes(2 << 20)) and not cache.has("n")
+    assert cache.set_many({"large": bytes(2 << 20), "small": 1}) == ["small"]

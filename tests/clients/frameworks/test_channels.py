@@ -1,0 +1,158 @@
+"""The channel layer. Two layers in a test stand for two processes."""
+
+import asyncio
+import functools
+import os
+
+import insi.channels
+import pytest
+import test_core as upstream
+from asgiref.sync import async_to_sync
+from asgiref.testing import ApplicationCommunicator
+from channels.exceptions import ChannelFull, MessageTooLarge
+from channels.generic.websocket import AsyncWebsocketConsumer
+from django.test import override_settings
+from insi.channels import ChannelLayer
+
+from harness.wait import until
+
+from .conftest import PATIENCE
+
+# The others examine Redis, depend on speed, or expect `capacity` to limit a consumer's channel.
+UPSTREAM = """
+    send_receive send_capacity send_specific_capacity process_local_send_receive multi_send_receive
+    reject_bad_channel groups_basic groups_channel_full groups_same_prefix receive_cancel
+    random_reset__channel_name
+"""
+
+
+@pytest.mark.parametrize("name", UPSTREAM.split())
+async def test_of_channels_redis(db, monkeypatch, name):
+    monkeypatch.setattr(upstream, "RedisChannelLayer", ChannelLayer)
+    monkeypatch.setattr(upstream, "TEST_HOSTS", [{"address": "insi://"}])
+    await getattr(upstream, f"test_{name}")(ChannelLayer(capacity=3))
+
+
+class Chat(AsyncWebsocketConsumer):
+    groups = ("chat",)
+
+    async def line(self, message):
+        await self.send(bytes_data=message["data"])
+
+
+async def test_websockets_share_one_stream_and_their_groups_expire(make_cluster, connect):
+    cluster = make_cluster(sessions={"maxConnections": 1}).start()
+    db = connect(cluster.create_key("chat"), *cluster.nodes)
+    config = {"hosts": ["insi://?prefix=shop:"], "group_expiry": 1000}
+    layers = {"default": {"BACKEND": "insi.channels.ChannelLayer", "CONFIG": config}}
+    with override_settings(CHANNEL_LAYERS=layers):
+        sockets = [ApplicationCommunicator(Chat(), {"type": "websocket"}) for _ in range(30)]
+        for socket in sockets:
+            await socket.send_input({"type": "websocket.connect"})
+        for socket in sockets:
+            assert (await socket.receive_output(PATIENCE))["type"] == "websocket.accept"
+    assert [entry.ttl <= 1000 for entry in db.cache.list("shop:asgi/chat/")] == [True] * 30
+    await ChannelLayer(**config).group_send("chat", {"type": "line", "data": b"\xff"})
+    for socket in sockets:
+        assert (await socket.receive_output(PATIENCE))["bytes"] == b"\xff"
+        await socket.send_input({"type": "websocket.disconnect", "code": 1000})
+        await socket.wait(PATIENCE)
+    assert not [*db.cache.list(), *db.queues(), *db.list()]
+
+
+async def test_a_failover_loses_and_repeats_no_message(leader):
+    layers, numbers = [ChannelLayer(capacity=1000), ChannelLayer(), ChannelLayer()], range(150)
+    channels = ["worker", await layers[1].new_channel(), await layers[2].new_channel()]
+    for channel in channels:
+        await layers[0].group_add("all", channel)
+
+    async def receive(layer, channel):
+        return [(await layer.receive(channel))["n"] for _ in numbers]
+
+    *early, late = map(receive, layers, channels)
+    receiving = asyncio.gather(*early)
+    for n in numbers:
+        sending = asyncio.create_task(layers[0].group_send("all", {"n": n}))
+        if n == 20:
+            await asyncio.to_thread(leader.kill)
+        await sending
+    queued, streamed = await receiving
+    assert sorted(queued) == streamed == await late == list(numbers)
+
+
+async def test_a_gap_is_logged(make_cluster, connect, monkeypatch, caplog):
+    cluster = make_cluster(events={"retention": "1MiB"}).start()
+    db = connect(cluster.create_key("gap"), *cluster.nodes)
+    first, *_ = [db.publish("other", "x" * 500_000) for _ in range(6)]
+    from_first = functools.partialmethod(insi.Client.subscribe, after=first)
+    monkeypatch.setattr(insi.Client, "subscribe", from_first)
+    channel = await (layer := ChannelLayer()).new_channel()
+    await layer.send(channel, {1: 2})
+    assert await layer.receive(channel) == {1: 2}
+    assert "may have lost messages" in caplog.text
+
+
+async def test_a_cancelled_receiver_leaves_the_message_to_others(db):
+    cancelled, other = ChannelLayer(), ChannelLayer()
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(cancelled.receive("worker"), 0.1)
+    await other.send("worker", {"n": 1})
+    assert await other.receive("worker") == {"n": 1}
+
+
+async def test_expired_messages_free_a_queue_and_are_not_received(db):
+    hasty, layer = ChannelLayer(expiry=0.001, capacity=1), ChannelLayer(capacity=2)
+    for n in (1, 2):
+        await hasty.send("worker", {"n": n})
+        until(lambda: next(db.queue("asgi/worker").items()).age > 0.01, "the message expires")
+    await layer.send("worker", {"n": 3})
+    with pytest.raises(ChannelFull):
+        await layer.send("worker", {"n": 4})
+    assert await layer.receive("worker") == {"n": 3}
+    await layer.flush()
+    assert not list(db.queues())
+
+
+async def test_messages_for_an_ended_consumer_are_bounded_and_expire(db, monkeypatch, caplog):
+    caplog.set_level("INFO")
+    monkeypatch.setattr(insi.channels, "_MAX_BUFFERED", 2)
+    layer = ChannelLayer(expiry=1000)
+    ended, alive = await layer.new_channel(), await layer.new_channel()
+    for channel in (ended, ended, ended, alive):
+        await layer.send(channel, {})
+    await layer.receive(alive)
+    assert "is full" in caplog.text
+    later = insi.channels.now() + 1001
+    monkeypatch.setattr(insi.channels, "now", lambda: later)
+    await layer.send(alive, {})
+    await layer.receive(alive)
+    assert f"2 messages for channel {ended!r} have expired" in caplog.text
+
+
+async def test_errors_reach_the_caller(db, shared_cluster):
+    with insi.connect(token=shared_cluster.settings.root_token()) as root:
+        layer = ChannelLayer(token=(key := root.admin.create_key("revoked")).key)
+        channel = await layer.new_channel()
+        with pytest.raises(MessageTooLarge):
+            await layer.send(channel, {"data": bytes(2 << 20)})
+        with pytest.raises(ValueError, match="of this process"):
+            await ChannelLayer().receive(channel)
+        waiting = asyncio.create_task(layer.receive(channel))
+        await asyncio.to_thread(root.admin.revoke_key, key.id)
+    for call in (waiting, layer.receive("worker"), layer.new_channel()):
+        with pytest.raises(insi.AuthenticationFailed):
+            await call
+
+
+@pytest.mark.filterwarnings("ignore:.*fork")
+def test_it_works_in_any_event_loop_and_after_a_fork(db):
+    layer = ChannelLayer()
+    channel = async_to_sync(layer.new_channel)()
+    if not (child := os.fork()):
+        try:
+            asyncio.run(layer.send(channel, {"channel": asyncio.run(layer.new_channel())}))
+        finally:
+            os._exit(0)
+    os.waitpid(child, 0)
+    other = async_to_sync(layer.receive)(channel)["channel"]
+    assert layer.non_local_name(other) != layer.non_local_name(channel)
