@@ -291,7 +291,7 @@ func (q *Queue) pop(ctx context.Context, w waiter, count int) ([]*Job, error) {
 	}
 	var result popped
 	var sent time.Time
-	err = q.use(ctx, false, func() (err error) {
+	err = q.use(ctx, true, func() (err error) {
 		body := func() fields { return fields{"key": q.name, "lease": ttl, "count": count} }
 		result, sent, err = await[popped](ctx, w, "/queue/pop", body, ErrQueueEmpty)
 		return err

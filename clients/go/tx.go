@@ -266,6 +266,7 @@ func (tx *Tx) commitOnce(ctx context.Context) (Commit, error) {
 }
 
 func (tx *Tx) commit(ctx context.Context) (Commit, error) {
+	acks := tx.firstAcked() != nil
 	body, takes := []byte(`{"do":[`), false
 	for _, call := range tx.calls {
 		takes = takes || call.path == "/queue/pop" || call.path == "/lock/acquire"
@@ -275,7 +276,7 @@ func (tx *Tx) commit(ctx context.Context) (Commit, error) {
 			}
 		}
 		if call.pushed != nil {
-			if err := call.pushed.prepare(ctx, call.followUp); err != nil {
+			if err := call.pushed.prepare(ctx, acks || call.followUp); err != nil {
 				return Commit{}, err
 			}
 		}
@@ -312,7 +313,7 @@ func (tx *Tx) commit(ctx context.Context) (Commit, error) {
 		if refusal.Code != ErrQueueNotFound || call.pushed == nil || created > len(tx.calls) {
 			return Commit{}, err
 		}
-		if err := call.pushed.create(ctx, call.followUp); err != nil {
+		if err := call.pushed.create(ctx, acks || call.followUp); err != nil {
 			return Commit{}, err
 		}
 	}

@@ -231,7 +231,7 @@ def test_a_job_is_postponed_or_fails_for_good(shell, api):
 def test_a_consumer_group(shell, api):
     shell.start(python(job_example("topics=")))
     until(lambda: api.queue_length("statistics").status == 200, "the group exists", 30, 0.05)
-    shell.run(python(job_example("db.publish(")))
+    shell.run(python(job_example("orders.new")))
     until(lambda: counter(api, "sold") == 2, "the order is counted", 30, 0.05)
 
 
@@ -242,6 +242,13 @@ def test_jobs_at_regular_times(shell, api, tmp_path):
     until(lambda: lines(tmp_path / "reported") == ["a report on all"], "a report", 30, 0.05)
     until(lambda: lines(tmp_path / "checked"), "the task has run", 30, 0.05)
     assert int(api.get("last-check").data) % 10_000 == 0
+
+
+def test_a_handler_makes_follow_ups(shell, api):
+    expect(api.queue_new("audit", topics=["imports.*"]), 200)
+    shell.start(python('db.queue("imports").push("a")', job_example("follow_up=")))
+    until(lambda: api.queue_peek("thumbnails").status == 200, "the job is passed on")
+    assert lengths(api, "audit") == (1, 0, 0)
 
 
 def test_several_queues_stop_together(shell, api, tmp_path):

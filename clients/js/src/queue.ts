@@ -382,7 +382,7 @@ export class Queue {
     const giveBack = (late: Popped) => Promise.all(jobsOf(late).map((job) => job.giveBack()));
     try {
       const pop = () => waitInLine(context, "/queue/pop", fields, wait, giveBack);
-      return jobsOf(await this.#use({ signal }, pop));
+      return jobsOf(await this.#use({ signal, followUp: true }, pop));
     } catch (error) {
       if (error instanceof QueueEmpty) return [];
       throw error;

@@ -302,7 +302,11 @@ export class Tx {
     }
     const novelty = steps.find((step) => step.novelty)?.novelty;
     if (novelty) await transport.needLevel(4, novelty, options);
-    const optionsOf = ({ followUp }: Step) => ({ signal: options?.signal, followUp });
+    const acks = steps.some((step) => step.job);
+    const optionsOf = (step: Step) => ({
+      signal: options?.signal,
+      followUp: acks || step.followUp,
+    });
     const calls: object[] = [];
     for (const step of steps) {
       const { body, evict, followUp, queue } = step;

@@ -16,16 +16,20 @@ from .proxy import Proxy
 NO_ELECTIONS = {"electionTimeout": "3s"}  # when a busy machine holds up the leader
 
 
-@pytest.fixture(scope="session")
-def three():
-    """Tests must leave these nodes alone, and make their faults in a proxy."""
-    cluster = Cluster(3, raft=NO_ELECTIONS)
+def run_three(name, **settings):
+    cluster = Cluster(3, raft=NO_ELECTIONS, **settings)
     try:
         cluster.start().wait_voters()
         yield cluster
     finally:
-        problems = cluster.finish(False, "conformance")
+        problems = cluster.finish(False, name)
     assert not problems, "\n".join(problems)
+
+
+@pytest.fixture(scope="session")
+def three():
+    """Tests must leave these nodes alone, and make their faults in a proxy."""
+    yield from run_three("conformance")
 
 
 @pytest.fixture

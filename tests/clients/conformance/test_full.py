@@ -1,14 +1,149 @@
 """Consumers work a backlog off, although it has filled the cache or a quota."""
 
+import collections
+import contextlib
+import json
+
+import pytest
+
 from fake_server import refusal
 from harness import quotas
+from harness.client import expect
+from harness.wait import until
 
 from . import reading
-from .proxy import has, reply
+from .conftest import run_three
+from .driver import PATIENCE, Failed
+from .proxy import has, is_write, reply, with_json
 from .test_job_features import queue_of
 from .test_jobs import EFFECT, LEASE, wait_empty
 
 FULL = reply(refusal(507, "STORAGE_FULL", "the cache is full"))
+
+
+def fill(api, queue, size):
+    """Pushes numbered jobs until not even an empty one fits. Returns the accepted values."""
+    expect(api.queue_new(queue), 200)
+    accepted = []
+    for width in (size, size // 10, 0):
+        while True:
+            value = str(len(accepted)).ljust(width)
+            if (answer := api.post("/queue/push", {"key": queue, "value": value})).status != 200:
+                break
+            accepted.append(value)
+        expect(answer, 507)
+    return accepted
+
+
+def write_follow_ups(db):
+    """Makes each call that has the option. `group` gets two jobs, and two new queues one each."""
+    push, event = {"value": "x", "follow_up": True}, {"topic": "t", "data": 1, "follow_up": True}
+    queue_of(db, name="group", topics=["t"])("queue.create", follow_up=True)
+    db("publish", **event)
+    db.open("queue", name="alone")("queue.push", **push)
+    target = db.open("queue", name="together")
+    db("tx", calls=[{"op": "push", "queue": target, **push}, {"op": "publish", **event}])
+
+
+def test_follow_ups_pass_where_a_producer_is_refused(db, api, three):
+    quotas.limit(three.nodes[0], api, queue_bytes=40_000)
+    fill(api, "jobs", 2000)
+    queue_of(db, name="a-queue-that-is-new", dead="dead").fails("queue.create", "QuotaExceeded")
+    write_follow_ups(db)
+    assert [reading.items(api, name)[0] for name in ("group", "alone", "together")] == [2, 1, 1]
+    assert queue_of(db, name="of-a-consumer", dead="dead")("queue.pop") is None
+    db.open("queue", name="alone").fails("queue.push", "QuotaExceeded", value="x")
+    db.fails("publish", "QuotaExceeded", topic="t", data=1)
+
+
+def test_below_level_5_follow_ups_are_ordinary_writes(db, proxy):
+    def at_level_4(request, answer):
+        if "insi-level" in answer.headers:
+            answer.headers["insi-level"] = "4"
+        if request.call == "/healthz":
+            return with_json(answer, json.loads(answer.body) | {"level": 4})
+        return answer
+
+    proxy.change_answer = at_level_4
+    write_follow_ups(db)
+    jobs = queue_of(db)
+    assert jobs("queue.pop") is None
+    assert not any(b"follow_up" in request.body for request in proxy.seen(is_write))
+
+    proxy.change_answer = lambda request, answer: answer  # the upgrade is done
+    for _ in range(2):
+        jobs("queue.push", value="x", follow_up=True)
+    assert proxy.seen(is_write)[-1].json["follow_up"]
+
+
+def drain(db, api, small, growth):
+    """Each job makes three more in its own queue, which pass on to a queue that is missing."""
+    accepted = [value.strip() for value in fill(api, "jobs", 2000)]
+    backlog, runs = len(accepted), collections.Counter()
+    jobs = queue_of(db, max_attempts=1, dead="dead")
+    mails = db.open("queue", name="mails")
+
+    def split(job):
+        name = job.value.strip()
+        runs[name] += 1
+        if "." in name:
+            pushes = [(mails, job.value)]
+        else:
+            pushes = [(jobs, f"{name}.{n}".ljust(len(job.value) * growth // 3)) for n in range(3)]
+        job.answer(calls=[{"op": "push", "queue": to, "value": value} for to, value in pushes])
+
+    def finish(job):
+        job.answer(calls=[{"op": "append", "key": "done", "value": job.value.strip() + " "}])
+
+    def produce_until(is_reached):
+        def step():
+            expect(small.cache_set("page", "x" * 100), 200)
+            expect(small.post("/queue/push", {"key": "own", "value": "x" * 100}), 200)
+            expect(small.post("/queue/pop", {"key": "own"}), 200)
+            try:
+                jobs("queue.push", value=str(len(accepted)).ljust(2000))
+                accepted.append(str(len(accepted)))
+            except Failed as error:
+                assert error.is_a("StorageFull", "QuotaExceeded")
+            return is_reached()
+
+        until(step, "the consumers advance", 2 * PATIENCE, 0.01)
+
+    expect(small.queue_new("own"), 200)
+    splitting = jobs.start("queue.work", handler=split, concurrency=16)
+    produce_until(lambda: api.queue_length("mails").status == 200)
+    finishing = mails.start("queue.work", handler=finish, concurrency=16)
+    produce_until(lambda: len(runs) >= 4 * backlog and len(accepted) > backlog)
+    wait_empty(api)
+    until(lambda: reading.items(api, "mails") == (0, 0, 0), "all is passed on", PATIENCE, 0.02)
+    splitting.stop()
+    finishing.stop()
+
+    children = [f"{name}.{n}" for name in accepted for n in range(3)]
+    assert sorted(reading.values(api)["done"].split()) == sorted(children)
+    assert runs == dict.fromkeys(accepted + children, 1)
+    assert reading.items(api, "dead") == (0, 0, 0)
+
+
+@pytest.fixture(scope="module")
+def tight():
+    """Three nodes with a small cache."""
+    yield from run_three("conformance-full", cache={"maxBytes": "128KiB"})
+
+
+@pytest.mark.xdist_group("tight")  # so that one cluster is enough
+def test_a_full_cache_drains_while_producers_push(driver, tight, make_proxy, servers):
+    token = tight.create_key(driver.name)
+    api = servers.enter_context(contextlib.closing(tight.nodes[0].client(token)))
+    small = servers.enter_context(contextlib.closing(tight.tenant("small", node=1)))
+    drain(driver.connect(endpoints=make_proxy(tight).urls, token=token), api, small, growth=3)
+
+
+def test_a_full_quota_drains_while_producers_push(db, api, three):
+    """A quota allows only an eighth more, so the three new jobs share the bytes of the first."""
+    quotas.limit(three.nodes[0], api, queue_bytes=100_000)
+    with contextlib.closing(three.tenant("small", node=1)) as small:
+        drain(db, api, small, growth=1)
 
 
 def test_a_refused_commit_keeps_its_lease_and_its_result(everyone, api, three, proxy):

@@ -138,7 +138,7 @@ class Queue:
         while True:
             try:
                 with contextlib.suppress(errors.LeaseLost):
-                    return await self._spec.use(session, take)
+                    return await self._spec.use(session, take, follow_up=True)
             except errors.QueueEmpty:
                 return None
 
@@ -282,7 +282,7 @@ class Queue:
             return await session.send_until(request, now() + session.timeout, stop=stop)
 
         try:
-            reply = await self._spec.use(session, send)
+            reply = await self._spec.use(session, send, follow_up=True)
         except errors.QueueEmpty:
             return [], now()
         # Before 0.4.0, a count of 1 has no items.

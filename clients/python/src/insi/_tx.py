@@ -65,9 +65,7 @@ class QueueSpec:
         if self.settings and not self.is_applied:
             await self.create(session, follow_up=follow_up)
 
-    async def use(
-        self, session: Session, call: Callable[[], Coro[T]], *, follow_up: bool = False
-    ) -> T:
+    async def use(self, session: Session, call: Callable[[], Coro[T]], *, follow_up: bool) -> T:
         """Makes a call that needs the queue, and creates that where necessary."""
         await self.prepare(session, follow_up=follow_up)
         with contextlib.suppress(errors.QueueNotFound):
@@ -173,9 +171,10 @@ async def _commit(session: Session, calls: list[Call], first: Call | None) -> Co
     everything = [first, *calls] if first else calls
     hidden = len(everything) - len(calls)
     body = b'{"do":[%b]}' % b",".join([await call.encode(session) for call in everything])
+    acks = any(call.wait_for_space for call in everything)
     for call in calls:
         if call.queue:
-            await call.queue.prepare(session, follow_up=call.follow_up)
+            await call.queue.prepare(session, follow_up=acks or call.follow_up)
     created: set[int] = set()  # the places of the pushes whose queues were missing
     while True:
         try:
@@ -187,7 +186,7 @@ async def _commit(session: Session, calls: list[Call], first: Call | None) -> Co
             call = everything[place]
             if isinstance(error, errors.QueueNotFound) and call.queue and place not in created:
                 created.add(place)
-                await call.queue.create(session, follow_up=call.follow_up)
+                await call.queue.create(session, follow_up=acks or call.follow_up)
                 continue
             if call.takes and isinstance(error, errors.Conflict):
                 error = as_insufficient(error)
