@@ -7,12 +7,14 @@ import subprocess
 import pytest
 
 from harness import binaries
+from system.cluster.test_load_balancer import HAPROXY, front  # noqa: F401 - a fixture
 
 LIBRARY = os.path.join(binaries.SOURCE, "clients/python")
 # `make deps-clients-python` makes this environment.
 VENV = os.environ.get("INSI_TEST_VENV") or os.path.join(binaries.SOURCE, "build/clients/python")
 PYTHON = os.path.join(VENV, "bin/python")
 OFFLINE = ["--no-index", "--no-deps", "--no-build-isolation", "-q"]
+OPTIONS = ["-q", "-p", "no:cacheprovider", "-W", "error"]
 
 pytestmark = pytest.mark.timeout(600)  # a test runs a whole suite
 
@@ -39,9 +41,22 @@ def test_djangos_own_tests_pass(run, node_in_memory):
 
 
 def test_the_tests_of_the_library_pass(run, shared_cluster):
-    options = ["-q", "-p", "no:cacheprovider", "-W", "error"]
     root = shared_cluster.settings.root_token()
-    run(PYTHON, "-m", "pytest", *options, f"{LIBRARY}/tests", INSI_API_KEY=root)
+    run(PYTHON, "-m", "pytest", *OPTIONS, f"{LIBRARY}/tests", INSI_API_KEY=root)
+
+
+@pytest.fixture
+def three(make_cluster):
+    cluster = make_cluster(3, raft={"electionTimeout": "3s"}).start()
+    cluster.wait_voters()
+    return cluster
+
+
+@pytest.mark.skipif(not HAPROXY, reason="needs haproxy")
+def test_the_blocking_client_works_through_haproxy(run, three, front):  # noqa: F811
+    endpoint, root = f"http://127.0.0.1:{front.http_port}", three.settings.root_token()
+    tests = [f"{LIBRARY}/tests/test_{name}.py" for name in ("threads", "http")]
+    run(PYTHON, "-m", "pytest", *OPTIONS, *tests, INSI_ENDPOINT=endpoint, INSI_API_KEY=root)
 
 
 @pytest.mark.parametrize("source", ["wheel", "git"])

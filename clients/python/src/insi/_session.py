@@ -18,7 +18,7 @@ from ._fork import inherited
 from ._pipeline import MAX_ITEM_BYTES, Answer, Lane
 from ._runtime import Coro, Flag, NetworkError, Response, Runtime, log, now
 from ._url import BASE_PATH, Endpoints, parse
-from ._values import Duration, Json, present, seconds
+from ._values import Base64, Duration, Json, present, seconds
 
 Authority: TypeAlias = str | os.PathLike[str] | ssl.SSLContext | None
 
@@ -35,6 +35,10 @@ _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(","
 
 
 def dumps(body: Any) -> bytes:
+    if isinstance(body, dict) and isinstance(body.get("value"), Base64):
+        others = body.copy()  # never empty: it has `encoding`
+        value = others.pop("value").encode()  # the encoder would scan it twice
+        return b'%b,"value":"%b"}' % (dumps(others)[:-1], value)
     return _ENCODER.encode(body).encode()
 
 

@@ -1,28 +1,17 @@
-"""The runtime for threads, on urllib3. Its coroutines block, and never suspend."""
+"""The runtime for threads. Its coroutines block, and never suspend."""
 
-import contextlib
 import contextvars
-import os
 import queue
-import socket
 import ssl
 import threading
-import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Mapping
 from typing import Any, Generic, cast
-from urllib.parse import urlsplit
 
-import urllib3
-from urllib3.connection import HTTPConnection, HTTPSConnection
-
-from ._fork import Owner, park_inherited_task, private_sockets, task_owner
-from ._runtime import CHUNK_BYTES, CONNECT_TIMEOUT, Coro, NetworkError, T
+from ._fork import Owner, park_inherited_task, task_owner
+from ._http import Pool, Response
+from ._runtime import Coro, T
 
 NEEDS_ASYNCIO = "asynchronous code needs a client of insi.aio.connect()"
-
-_IDLE_CONNECTIONS = 100
-_NO_RETRIES = urllib3.Retry(total=False)
-_FAILURES = (urllib3.exceptions.HTTPError, OSError)
 
 
 def run(coroutine: Coro[T]) -> T:
@@ -41,100 +30,6 @@ def iterate(items: AsyncIterator[T]) -> Iterator[T]:
             yield run(cast(Coro[T], anext(items)))
         except StopAsyncIteration:
             return
-
-
-def _interrupt(sock: socket.socket) -> None:
-    """Wakes the thread that reads from a socket. SSLSocket.shutdown is not safe for that."""
-    plain = super(ssl.SSLSocket, sock) if isinstance(sock, ssl.SSLSocket) else sock
-    with contextlib.suppress(OSError):
-        plain.shutdown(socket.SHUT_RDWR)
-
-
-def _failure(error: BaseException) -> NetworkError:
-    park_inherited_task()
-    timed_out = isinstance(error, urllib3.exceptions.ReadTimeoutError)
-    return NetworkError(TimeoutError() if timed_out else error)
-
-
-class _Sockets:
-    """All sockets of a runtime. If connections referred to that, it would never be collected."""
-
-    def __init__(self) -> None:
-        self._sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
-        self._lock = threading.Lock()
-
-    def add(self, sock: socket.socket) -> None:
-        private_sockets.add(sock)
-        with self._lock:
-            self._sockets.add(sock)
-
-    def interrupt(self) -> None:
-        with self._lock:
-            sockets = list(self._sockets)
-        for sock in sockets:
-            _interrupt(sock)
-
-
-class _Connection(HTTPConnection):
-    """Keeps hold of its socket, and reports failures to connect as such."""
-
-    socket: socket.socket  # `sock` is cleared by a response with "Connection: close"
-
-    def __init__(self, *args: Any, sockets: _Sockets, **kwargs: Any) -> None:
-        super().__init__(*args, **kwargs)
-        self._sockets = sockets
-
-    def connect(self) -> None:
-        timeout = cast(float, self.timeout)
-        self.timeout = min(timeout, CONNECT_TIMEOUT)
-        try:
-            super().connect()
-        except _FAILURES as error:
-            untrusted = isinstance(error, ssl.SSLCertVerificationError)
-            raise NetworkError(error.__cause__ or error, sent=False, untrusted=untrusted) from error
-        park_inherited_task()
-        self.timeout, self.socket = timeout, self.sock
-        self.socket.settimeout(timeout)
-        self._sockets.add(self.socket)
-
-
-class _TlsConnection(_Connection, HTTPSConnection):
-    pass
-
-
-class _Response:
-    def __init__(self, response: urllib3.BaseHTTPResponse) -> None:
-        self.status = response.status
-        self.headers: Mapping[str, str] = response.headers
-        self._response = response
-        self._socket = cast(_Connection, response.connection).socket
-        self._reading = threading.Lock()
-        self._pid = os.getpid()
-
-    async def read(self, timeout: float) -> bytes:
-        if self._pid != os.getpid():
-            raise NetworkError(ConnectionError("the connection belongs to the parent process"))
-        with self._reading:
-            if self._response.closed:
-                return b""
-            try:
-                self._socket.settimeout(timeout)
-                return self._response.read1(CHUNK_BYTES)
-            except _FAILURES as error:
-                raise _failure(error) from error
-
-    async def read_all(self, timeout: float) -> bytes:
-        try:
-            return self._response.read()  # the socket still has the timeout of the request
-        except _FAILURES as error:
-            raise _failure(error) from error
-
-    def close(self) -> None:
-        if self._reading.acquire(blocking=False):
-            self._response.close()
-            self._reading.release()
-        elif self._response.connection and self._pid == os.getpid():
-            _interrupt(self._socket)  # the reader finds the end, and closes
 
 
 class _Flag:
@@ -220,17 +115,7 @@ class ThreadRuntime:
     can_cancel = False
 
     def __init__(self, endpoints: list[str], tls: ssl.SSLContext | None) -> None:
-        self._sockets, self._tls = _Sockets(), tls
-        self._pools = {endpoint: self._pool(endpoint, tls) for endpoint in endpoints}
-
-    def _pool(self, endpoint: str, tls: ssl.SSLContext | None) -> tuple[Any, str]:
-        url = urlsplit(endpoint)
-        options: dict[str, Any] = {"ssl_context": tls} if url.scheme == "https" else {}
-        pool: Any = urllib3.connection_from_url(
-            endpoint, maxsize=_IDLE_CONNECTIONS, sockets=self._sockets, **options
-        )
-        pool.ConnectionCls = _TlsConnection if options else _Connection
-        return pool, url.path
+        self._pools = {endpoint: Pool(endpoint, tls) for endpoint in endpoints}
 
     async def request(
         self,
@@ -240,27 +125,13 @@ class ThreadRuntime:
         headers: Mapping[str, str],
         body: bytes | AsyncIterator[bytes] | None,
         timeout: float,
-    ) -> _Response:
+    ) -> Response:
         park_inherited_task()
-        pool, base = self._pools[endpoint]
-        try:
-            response = pool.urlopen(
-                method,
-                base + path,
-                body if body is None or isinstance(body, bytes) else iterate(body),
-                headers,
-                retries=_NO_RETRIES,
-                redirect=False,
-                assert_same_host=False,
-                timeout=timeout,
-                preload_content=False,
-            )
-        except _FAILURES as error:
-            raise _failure(error) from error
-        return _Response(response)
+        content = body if body is None or isinstance(body, bytes) else iterate(body)
+        return self._pools[endpoint].request(method, path, headers, content, timeout)
 
     def drop_connections(self, endpoint: str) -> None:
-        self._pools[endpoint] = self._pool(endpoint, self._tls)  # the old one closes when unused
+        self._pools[endpoint].drop_idle()
 
     def flag(self) -> _Flag:
         return _Flag()
@@ -292,6 +163,5 @@ class ThreadRuntime:
         function()
 
     async def close(self) -> None:
-        self._sockets.interrupt()
-        for pool, _ in self._pools.values():
+        for pool in self._pools.values():
             pool.close()

@@ -34,11 +34,18 @@ def to_bytes(value: Value) -> bytes:
     raise TypeError(f"a value must be str or bytes, not {type(value).__name__}")
 
 
+class Base64(str):
+    """Text that needs no escaping in JSON."""
+
+
 def encode(**values: Value) -> Json:
     """The fields of a body for these values. One `encoding` applies to all of them."""
     for value in values.values():
         if not isinstance(value, str):
-            coded = {name: base64.b64encode(to_bytes(one)).decode() for name, one in values.items()}
+            coded: Json = {
+                name: Base64(base64.b64encode(to_bytes(one)), "ascii")
+                for name, one in values.items()
+            }
             return coded | {"encoding": "base64"}
     return values
 

@@ -1,0 +1,303 @@
+"""Blocking HTTP/1.1. httptools parses, and Python's own sockets let gevent and `ssl` work."""
+
+import collections
+import contextlib
+import os
+import socket
+import ssl
+import threading
+import weakref
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
+from urllib.parse import quote, urlsplit
+
+import httptools
+
+from ._fork import park_inherited_task, private_sockets
+from ._runtime import CHUNK_BYTES, CONNECT_TIMEOUT, NetworkError
+
+_IDLE_CONNECTIONS = 100
+_MAX_HEAD_BYTES = 64 * 1024
+
+
+class _Headers(Mapping[str, str]):
+    """Ignores the case of names, and decodes only the values that are read."""
+
+    def __init__(self, fields: dict[bytes, bytes]) -> None:
+        self._fields = fields
+
+    def get(self, name: str, default: Any = None, /) -> Any:
+        value = self._fields.get(name.lower().encode())
+        return default if value is None else value.rstrip().decode("latin-1")
+
+    def __getitem__(self, name: str) -> str:
+        if (value := self.get(name)) is None:
+            raise KeyError(name)
+        return str(value)
+
+    def __iter__(self) -> Iterator[str]:
+        return map(bytes.decode, self._fields)
+
+    def __len__(self) -> int:
+        return len(self._fields)
+
+
+class _Parser:
+    """What has arrived of the current response of a connection. httptools calls each `on_…`."""
+
+    def __init__(self) -> None:
+        self.body: list[bytes] = []  # the pieces that were not read yet
+        self.on_body = self.body.append
+        self._parser = httptools.HttpResponseParser(self)
+        self.expect_response()
+
+    def expect_response(self) -> None:
+        self.status = 0  # until the final head is complete
+        self.fields: dict[bytes, bytes] = {}
+        self.is_complete = self.keeps_alive = False
+
+    def feed(self, data: bytes) -> None:
+        """Empty data is the end of the connection, which ends only a body without framing."""
+        if not data:
+            if not self.status or self.fields.keys() & {b"content-length", b"transfer-encoding"}:
+                raise ConnectionError("the connection was closed before the end of the response")
+            self.is_complete = True
+            return
+        try:
+            self._parser.feed_data(data)
+        except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
+            self.keeps_alive = False
+            if not self.is_complete:
+                raise ConnectionError(f"the response is not valid HTTP: {error}") from error
+
+    def on_message_begin(self) -> None:
+        if self.is_complete:
+            raise ConnectionError("a response without a request")
+        self.fields.clear()  # those of a 1xx
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        self.fields[name.lower()] = value
+
+    def on_headers_complete(self) -> None:
+        if (status := self._parser.get_status_code()) >= 200:
+            self.status = status
+
+    def on_message_complete(self) -> None:
+        if self.status:
+            self.is_complete, self.keeps_alive = True, self._parser.should_keep_alive()
+
+
+class _Connection:
+    """Closes its socket when it is dropped, as with a stream that nobody has closed."""
+
+    def __init__(self, sock: socket.socket) -> None:
+        self.socket = sock
+        self.parser = _Parser()
+        self.pid = os.getpid()
+        self.is_broken = False
+        private_sockets.add(sock)
+        weakref.finalize(self, sock.close).atexit = False  # exit handlers may still make calls
+
+    def is_usable(self) -> bool:
+        """A write to a connection that the peer has closed would have an unknown outcome."""
+        try:
+            self.socket.settimeout(0)
+            self.socket.recv(1)
+        except OSError as error:
+            return isinstance(error, (BlockingIOError, ssl.SSLWantReadError, TimeoutError))
+        return False
+
+    def send(self, pieces: Iterable[bytes]) -> None:
+        for piece in pieces:
+            try:
+                self.socket.sendall(piece)
+            except (ConnectionError, ssl.SSLEOFError, ssl.SSLZeroReturnError):
+                self.is_broken = True  # the peer may have sent a refusal before it closed
+                return
+
+    def receive(self, size: int) -> None:
+        """Waits for the head of the response, or after that for more of its body, or its end."""
+        parser, received = self.parser, 0
+        status = parser.status
+        while parser.status == status and not (parser.body or parser.is_complete):
+            if received >= _MAX_HEAD_BYTES:
+                raise ConnectionError(f"the response's headers exceed {_MAX_HEAD_BYTES} bytes")
+            parser.feed(data := self.socket.recv(size))
+            received += len(data)
+
+    def interrupt(self) -> None:
+        """Wakes the thread that uses the connection. SSLSocket.shutdown is not safe for that."""
+        sock = self.socket
+        plain: Any = super(ssl.SSLSocket, sock) if isinstance(sock, ssl.SSLSocket) else sock
+        if self.pid == os.getpid():
+            with contextlib.suppress(OSError):
+                plain.shutdown(socket.SHUT_RDWR)
+
+
+class Response:
+    """Owns its connection until the body is read, and then adds it to `idle`."""
+
+    def __init__(self, connection: _Connection, idle: collections.deque[_Connection]) -> None:
+        self.status = connection.parser.status
+        self.headers: Mapping[str, str] = _Headers(connection.parser.fields)
+        self._connection: _Connection | None = connection
+        self._idle = idle
+        self._reading = threading.Lock()
+        self._is_closed = False
+
+    async def read(self, timeout: float) -> bytes:
+        if (connection := self._connection) and connection.pid != os.getpid():
+            park_inherited_task()
+            raise NetworkError(ConnectionError("the connection belongs to the parent process"))
+        with self._reading:
+            return self._read(timeout)
+
+    async def read_all(self, timeout: float) -> bytes:
+        pieces = []
+        while self._connection:
+            pieces.append(self._read(timeout))
+        return b"".join(pieces)
+
+    def _read(self, timeout: float) -> bytes:
+        if not (connection := self._connection):
+            return b""
+        parser = connection.parser
+        try:
+            if not parser.is_complete:
+                connection.socket.settimeout(timeout)
+                connection.receive(CHUNK_BYTES)
+        except BaseException as error:  # received bytes may be lost
+            self._connection = None
+            _abandon(connection, error)
+            raise
+        data = b"".join(parser.body)
+        parser.body.clear()
+        if parser.is_complete:
+            self._connection = None  # first, so that `close` cannot interrupt its next user
+            if parser.keeps_alive and not (connection.is_broken or self._is_closed):
+                parser.expect_response()
+                self._idle.append(connection)
+        return data
+
+    def close(self) -> None:
+        self._is_closed = True
+        connection, self._connection = self._connection, None
+        if connection:
+            connection.interrupt()  # a reader finds the end, and drops the last reference
+
+
+class Pool:
+    """The connections to one endpoint. Any thread may use it."""
+
+    def __init__(self, endpoint: str, tls: ssl.SSLContext | None) -> None:
+        url = urlsplit(endpoint)
+        self._tls, default_port = (tls, 443) if url.scheme == "https" else (None, 80)
+        self._hostname, self._port = url.hostname or "", url.port or default_port
+        host = (
+            self._hostname if self._hostname.isascii() else self._hostname.encode("idna").decode()
+        )
+        host = f"[{host}]" if ":" in host else host.rstrip(".")
+        self._host = host if self._port == default_port else f"{host}:{self._port}"
+        self._base = quote(url.path, safe="/%!$&'()*+,;=:@")
+        self._idle = collections.deque[_Connection](maxlen=_IDLE_CONNECTIONS)
+        self._all = weakref.WeakSet[_Connection]()
+        self._lock = threading.Lock()  # for `_all` and `_is_closed`
+        self._is_closed = False
+
+    def request(
+        self,
+        method: str,
+        path: str,
+        headers: Mapping[str, str],
+        body: bytes | Iterator[bytes] | None,
+        timeout: float,
+    ) -> Response:
+        """Sends a request once, and waits for the head of its response. `path` must be quoted."""
+        lines = [
+            f"{method} {self._base}{path} HTTP/1.1",
+            f"Host: {self._host}",
+            "User-Agent: insi-python",  # some firewalls refuse a request without one
+            *map(": ".join, headers.items()),
+        ]
+        if "\n" in (text := "".join(lines)) or "\r" in text:
+            raise ValueError("a path or header must not contain a line break")
+        head = "\r\n".join(lines).encode("latin-1")
+        connection = self._take_idle() or self._connect(min(timeout, CONNECT_TIMEOUT))
+        try:
+            connection.socket.settimeout(timeout)
+            connection.send(_frame(head, body, has_length="Content-Length" in headers))
+            connection.receive(_MAX_HEAD_BYTES)
+        except BaseException as error:
+            _abandon(connection, error)
+            raise
+        return Response(connection, self._idle)
+
+    def _take_idle(self) -> _Connection | None:
+        try:
+            while not (connection := self._idle.pop()).is_usable():
+                connection.socket.close()
+        except IndexError:
+            return None
+        return connection
+
+    def _connect(self, timeout: float) -> _Connection:
+        sock = None
+        try:
+            sock = socket.create_connection((self._hostname, self._port), timeout)
+            park_inherited_task()
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if self._tls:
+                self._tls.set_alpn_protocols(["http/1.1"])
+                sock = secure = self._tls.wrap_socket(
+                    sock,
+                    server_hostname=self._hostname.rstrip("."),
+                    do_handshake_on_connect=False,  # `close` and a fork must find the socket
+                )
+            connection = _Connection(sock)
+            with self._lock:
+                if self._is_closed:
+                    raise ConnectionAbortedError("the client is closed")
+                self._all.add(connection)
+            if self._tls:
+                secure.do_handshake()
+        except (OSError, UnicodeError) as error:  # the second stands for an invalid host name
+            park_inherited_task()
+            if sock:
+                sock.close()
+            untrusted = isinstance(error, ssl.SSLCertVerificationError)
+            raise NetworkError(error, sent=False, untrusted=untrusted) from error
+        return connection
+
+    def drop_idle(self) -> None:
+        self._idle.clear()
+
+    def close(self) -> None:
+        """Breaks all connections, also those in use."""
+        with self._lock:
+            self._is_closed, connections = True, list(self._all)
+        for connection in connections:
+            connection.interrupt()
+        self.drop_idle()
+
+
+def _frame(head: bytes, body: bytes | Iterator[bytes] | None, has_length: bool) -> Iterator[bytes]:
+    """The pieces of a request. Head and body share one if they can, which saves a packet."""
+    if isinstance(body, bytes):
+        yield b"%b\r\nContent-Length: %d\r\n\r\n%b" % (head, len(body), body)
+    elif body is None or has_length:
+        yield head + b"\r\n\r\n"
+        yield from body or ()
+    else:
+        yield head + b"\r\nTransfer-Encoding: chunked\r\n\r\n"
+        for chunk in body:
+            if size := memoryview(chunk).nbytes:  # an empty one would end the body
+                yield b"%x\r\n%b\r\n" % (size, chunk)
+        yield b"0\r\n\r\n"
+
+
+def _abandon(connection: _Connection, error: BaseException) -> None:
+    """Closes a connection in the middle of a call. Raises an OSError as a NetworkError."""
+    park_inherited_task()
+    connection.socket.close()
+    if isinstance(error, OSError):
+        raise NetworkError(error) from error
