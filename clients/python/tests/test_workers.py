@@ -309,5 +309,5 @@ def test_an_attempt_fails_once_its_commit_has_been_refused_for_too_long(db, monk
         raise insi.StorageFull
 
     monkeypatch.setattr("insi._tx._commit", refuse)
-    monkeypatch.setattr("insi._worker._SPACE_WAIT", 0.2)
+    monkeypatch.setattr("insi._worker.SPACE_WAIT", 0.2)
     assert "StorageFull" in dead_letter(db, lambda job: job.tx.add("n", 1)).error

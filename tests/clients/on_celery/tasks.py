@@ -6,12 +6,14 @@ import os
 import signal
 
 import insi.celery
-from celery import Celery, shared_task
+from celery import Celery, chord, shared_task
 
 SETTINGS = {"broker_url": "insi://", "result_backend": "insi://"}
 app = Celery("tests", set_as_current=False)
 app.conf.update(SETTINGS | json.loads(os.environ.get("INSI_TEST_CELERY", "{}")))
 database = functools.cache(insi.connect)
+if "space_wait" in app.conf:
+    insi.celery._retries.SPACE_WAIT = app.conf.space_wait
 
 
 @shared_task(name="add")
@@ -62,3 +64,32 @@ def large(size):
 def part(number):
     database().counter("parts").add(1)
     return number
+
+
+@shared_task(name="kill_worker")
+def kill_worker():
+    os.killpg(0, signal.SIGKILL)  # each worker of the tests has its own process group
+
+
+@shared_task(name="block")
+def block(fifo):
+    """Waits for a writer without yielding to gevent, as a call into a C library does."""
+    os.close(os.open(fifo, os.O_RDONLY))
+
+
+@shared_task(name="grow", bind=True)
+def grow(task, size):
+    raise task.retry(args=["x" * size], countdown=0)
+
+
+@shared_task(name="branch")
+def branch(name, padding):
+    chord([twig.s(f"{name}.{n}", padding) for n in range(3)], total.s()).apply_async(
+        task_id=f"sum-{name}"
+    )
+
+
+@shared_task(name="twig")
+def twig(name, padding):
+    note.apply_async([name], queue=f"leaves-{name[-1]}")
+    return len(padding)

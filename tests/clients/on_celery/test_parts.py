@@ -2,7 +2,9 @@
 
 import base64
 import contextlib
+import functools
 import json
+import os
 import pickle
 import sys
 import time
@@ -16,6 +18,7 @@ import pytest
 from celery import chord, group
 from celery.app.task import Context
 from celery.exceptions import ChordError
+from insi.celery._fragments import Reassembler, publish_any_size
 from kombu.exceptions import OperationalError
 
 from harness.wait import until
@@ -63,6 +66,8 @@ def test_an_outage_of_the_broker_does_not_fail_a_chord(db, make_app, monkeypatch
     app = make_app()
     chord([add.s(1, 2)], total.s()).delay()
     (part,) = take_parts(app)
+
+    monkeypatch.setattr(insi.celery._retries, "_has_worker", True)
 
     def fail_once(*arguments, **options):
         patch.undo()
@@ -206,6 +211,80 @@ def test_a_job_that_an_operator_brings_back_is_delivered_again(db):
         until(lambda: not channel._leases["jobs"]._done, "the ack is refused")
         db.call("/queue/move", {"key": "aside", "to": "jobs"})
         assert until(lambda: channel.basic_get("jobs"), "it is delivered", 10, 0.1).body == b"again"
+
+
+@pytest.mark.parametrize("max_attempts", [None, 2])
+def test_a_requeued_message_does_not_block_its_queue(db, max_attempts):
+    db.queue("jobs", max_attempts=max_attempts, dead="dead").create()
+    with kombu.Connection("insi://") as connection, connection.channel() as channel:
+        for body, priority in [("poison", 3), ("good", 3), ("last", 6)]:
+            connection.Producer(channel).publish(body, routing_key="jobs", priority=priority)
+        seen = []
+        for _ in range(3):
+            message = channel.basic_get("jobs")
+            seen.append((message.payload, message.delivery_info["redelivered"]))
+            message.reject(requeue=message.payload == "poison")
+    first, again, good = ("poison", False), ("poison", True), ("good", False)
+    assert seen == ([first, again, good] if max_attempts else [first, good, again])
+    lengths = [db.queue(name).length().ready for name in ("jobs", "dead")]
+    assert lengths == ([1, 1] if max_attempts else [2, 0])
+
+
+def test_the_lease_of_a_task_lasts_most_of_the_time_to_its_eta(db, make_app):
+    app = make_app(broker_transport_options={"lease": 1})
+    add.apply_async((1, 2), countdown=700)
+    with app.connection() as connection, connection.channel() as channel:
+        job, queue = channel.basic_get("celery").delivery_tag, db.queue("celery")
+        until(lambda: 500 < (queue.item(job).due or 0) < 511, "it is renewed only once", 30, 0.05)
+    assert queue.length().ready == 1
+
+
+@pytest.mark.parametrize(("limit", "size"), [("1MiB", 4_000_000), ("64KiB", 200_000)])
+def test_a_broadcast_may_exceed_max_value(make_cluster, connect, limit, size):
+    cluster = make_cluster(limits={"maxValue": limit}).start()
+    connect(cluster.create_key("large"), *cluster.nodes)
+    queue, received = kombu.Queue("mine", kombu.Exchange("all", "fanout")), []
+    bodies = [os.urandom(size // 2).hex(), "small"]
+    with (
+        kombu.Connection("insi://") as connection,
+        connection.Consumer(queue, on_message=received.append, no_ack=True),
+    ):
+        for body in bodies:
+            connection.Producer().publish(body, exchange="all")
+            connection.drain_events(timeout=60)
+    assert [message.payload for message in received] == bodies
+
+
+def test_fragments_may_alternate_and_a_missing_one_is_logged(caplog):
+    def split(text):
+        def publish(data):
+            if len(data) > 600:
+                raise insi.ValueTooLarge
+            fragments.append(data)
+
+        fragments = []
+        publish_any_size(publish, text)
+        return fragments
+
+    texts, reassembler = [os.urandom(1100).hex() for _ in range(3)], Reassembler()
+    events = [event for turn in zip(*map(split, texts), strict=True) for event in turn]
+    assert [it.decode() for it in map(reassembler.add, events[1:]) if it] == texts[1:]
+    assert caplog.text.count("dropping a broadcast") == 1
+
+
+@pytest.mark.timeout(60)
+def test_outside_a_worker_an_outage_ends_in_a_timeout(make_cluster, connect, make_app):
+    cluster = make_cluster().start()
+    connect(cluster.create_key("outage"), *cluster.nodes)
+    make_app(result_backend_transport_options={"timeout": 300})
+    result = (add.s(1, 2) | add.s(3)).delay()
+    with pytest.raises(celery.exceptions.TimeoutError):  # while it reads the parent
+        result.get(timeout=3, interval=0.05, on_interval=functools.cache(cluster.nodes[0].kill))
+    with pytest.raises(celery.exceptions.TimeoutError):
+        result.parent.get(timeout=0.1)
+    backend = make_app(result_backend_transport_options={"timeout": 0.2}).backend
+    with pytest.raises(insi.Unavailable):
+        backend.store_result("id", None, "SENT")
 
 
 def test_large_jobs_are_given_back_in_several_calls(db):

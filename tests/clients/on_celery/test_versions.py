@@ -7,6 +7,7 @@ import pytest
 
 OLDER = Path(sys.prefix) / "older"  # `make test-celery` installs them there
 SHORT = "fires_once or failed_part or no_import or a_query or never_shows and query"
+SHORT += " or kills_only_one and gevent or fails_visibly"
 # Celery 5.6 added worker_disable_prefetch, and 5.7 hides the tokens of several backend URLs.
 ALL = "not without_prefetch and not (never_shows and options)"
 
@@ -19,7 +20,7 @@ ALL = "not without_prefetch and not (never_shows and options)"
 )
 def test_an_older_celery(start, tmp_path, version, tests):
     assert list((OLDER / version).glob(f"celery-{version}.*"))
-    files = [f"on_celery/test_{name}.py" for name in ("parts", "workers")]
+    files = [f"on_celery/test_{name}.py" for name in ("parts", "workers", "full")]
     options = ["-q", "-p", "no:cacheprovider", f"--basetemp={tmp_path}/inner", "-m", "not long"]
     run = start("pytest", *options, "-k", tests, *files, PYTHONPATH=str(OLDER / version))
     assert run.process.wait() == 0, run.log.read_text()

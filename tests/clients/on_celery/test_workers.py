@@ -1,5 +1,6 @@
 """Real workers, on one node."""
 
+import os
 import signal
 import threading
 from urllib.parse import quote
@@ -14,7 +15,7 @@ from harness.certificates import Authority
 from harness.wait import until
 
 from .conftest import PATIENCE
-from .tasks import add, die_once, hold, large, note, succeed_at_last, total
+from .tasks import add, block, die_once, hold, kill_worker, large, note, succeed_at_last, total
 
 LEASE = 3
 DAY = 24 * 3600
@@ -65,6 +66,33 @@ def test_the_task_of_a_killed_worker_returns_within_a_lease(db, make_app):
 
     assert held.get(PATIENCE, on_message=release) is True
     assert (states[0], states[-1]) == ("HOLDING", "SUCCESS")
+
+
+@pytest.mark.parametrize("pool", ["prefork", "threads", "solo", "gevent"])
+def test_without_acks_late_a_task_kills_only_one_worker(db, make_app, pool):
+    app = make_app()
+    kill_worker.delay()
+    prefetched = add.delay(1, 2)
+    worker = app.start_worker("--concurrency=1", pool=pool)
+    assert worker.process.wait(PATIENCE) == -signal.SIGKILL
+    (job,) = db.queue("celery").items("leased")
+    assert prefetched.id in job.text and not db.queue("celery").length().ready
+
+
+def test_a_blocked_worker_skips_the_task_that_another_has_taken_over(db, make_app, tmp_path):
+    app = make_app(broker_transport_options={"lease": 1}, task_track_started=True)
+    os.mkfifo(fifo := tmp_path / "fifo")
+    first, second = block.delay(str(fifo)), note.delay("once")
+    blocked = app.start_worker("--concurrency=1", pool="gevent")
+    wait(lambda: first.state == "STARTED", "the task blocks its worker")
+    other = app.start_worker(name="other")
+    second.get(PATIENCE)
+    fifo.write_text("")
+    blocked.wait_for(f"skipping task note[{second.id}]")
+    other.kill()
+    assert add.delay(1, 2).get(PATIENCE) == 3
+    assert db.get("notes").text == "once " and first.id not in other.log.read_text()
+    assert "Traceback" not in blocked.log.read_text()
 
 
 def test_a_lost_child_and_a_worker_without_prefetch(db, make_app):

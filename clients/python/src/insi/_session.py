@@ -222,6 +222,13 @@ class Session:
         sibling._begin_process()
         return sibling
 
+    def with_timeout(self, timeout: float) -> "Session":
+        """A short-lived view that shares the connections of this session. Do not close it."""
+        self._notice_fork()
+        view = copy.copy(self)
+        view.timeout = timeout
+        return view
+
     async def disconnect(self) -> None:
         self.closed.set()
         await self.runtime.close()

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 _WORKER_WAIT = 5.0  # short, because a frozen node is noticed only after the wait
 _LAST_POP_GRACE = 0.5  # a job that is on its way when the pop is broken off waits out its lease
 _TAKEOVER_TIME = 10.0  # the pop that has got the job again has answered by then
-_SPACE_WAIT = 300.0  # for this long, a commit that gets 507 is retried
+SPACE_WAIT = 300.0  # for this long, a commit that gets 507 is retried
 _STALL_GRACE = 1.0  # for a handler that heeds `job.lost`, before the worker counts as stalled
 _STALL_REMINDER = 60.0
 _STALLED = "all handlers are overdue: they still run after their timeout"
@@ -184,7 +184,7 @@ class Worker:
         if self._stop.is_set():
             await job._give_back()
             return
-        job._stop, job._space_wait = self._stop, _SPACE_WAIT
+        job._stop, job._space_wait = self._stop, SPACE_WAIT
         self._running[job] = runtime.flag()
         try:
             if not await self._take_over(job):

@@ -5,6 +5,7 @@ app = Celery(broker="insi://", backend="insi://")
 
 from typing import Any
 
+from celery import signals
 from celery.app.backends import BACKEND_ALIASES
 from celery.loaders import default
 from celery.loaders.app import AppLoader
@@ -12,12 +13,15 @@ from kombu.transport import TRANSPORT_ALIASES
 
 from .._url import SCHEMES
 from ._backend import Backend
+from ._early_ack import wrap_pool
+from ._retries import StillFull
 from ._transport import Transport
 
-__all__ = ["Backend", "Loader", "Transport"]
+__all__ = ["Backend", "Loader", "StillFull", "Transport"]
 
 TRANSPORT_ALIASES.update(dict.fromkeys(SCHEMES, f"{__name__}:Transport"))
 BACKEND_ALIASES.update(dict.fromkeys(SCHEMES, f"{__name__}:Backend"))
+signals.task_received.connect(wrap_pool)
 
 
 class Loader(AppLoader):

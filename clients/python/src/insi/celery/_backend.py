@@ -1,8 +1,9 @@
 """The result backend: results are cache entries, and the state of an open chord is durable."""
 
 import contextlib
+import contextvars
+import functools
 import math
-import time
 import warnings
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
@@ -15,36 +16,29 @@ from celery.exceptions import ChordError
 from celery.exceptions import TimeoutError as ResultTimeout
 from celery.result import GroupResult, allow_join_result, result_from_tuple
 from celery.utils.functional import _regen
-from kombu.exceptions import OperationalError
 from kombu.utils.encoding import bytes_to_str
 
-from .. import errors
+from .. import _client, errors
 from .._background import OUTAGE
 from .._runtime import T, log, now
-from .._sync import Tx
+from .._sync import Client, Tx
 from .._url import parse
 from .._values import Entry, Json, Value
 from ._clients import client_for, hide_tokens, outbox
+from ._retries import ANY_OUTAGE, FULL, retry_during_outage, retry_while_full
 
 _DAY = 24 * 3600  # the default of cache.maxTTL
 _FOR_EVER = 3650 * _DAY
-_MARK_SECONDS = 3600  # the mark of a chord that has fired cannot be evicted
+_MARK_SECONDS = 3600  # the mark of a chord that has fired is usually not evictable
 _MOST_A_READ = 1000
-_OUTAGE = (*OUTAGE, OperationalError)  # kombu wraps the errors of a broker
+_SHORTEST_READ = 2.0  # even `get(timeout=0)` must be able to read a result that exists
 
-
-def _outlast(write: Callable[[], T]) -> T:
-    """A worker waits for the end of an outage, because nobody else has its result."""
-    while True:
-        try:
-            return write()
-        except _OUTAGE as error:
-            log.warning("cannot store a result, and will try again: %r", error)
-            time.sleep(1)
+_limited = contextvars.ContextVar[tuple["Backend", Client] | None]("limited", default=None)
+"""Within `Backend._until`: that backend, and its client with a shorter timeout."""
 
 
 class Backend(KeyValueStoreBackend):
-    """Celery's result backend for `insi://`. The library's README lists its options."""
+    """Celery's result backend for `insi://`. docs/guide/celery.md lists its options."""
 
     key_t = bytes_to_str
     supports_autoexpire = supports_native_join = supports_result_compression = True
@@ -56,7 +50,7 @@ class Backend(KeyValueStoreBackend):
         self.thread_safe = True
         options = self.app.conf.get("result_backend_transport_options") or {}
         location = parse(url)
-        self._db = client_for(location, options, {"evict"})
+        self._client = client_for(location, options, {"evict"})
         if not options.get("global_keyprefix"):  # Celery has added that one
             for name in ("task_keyprefix", "group_keyprefix", "chord_keyprefix"):
                 setattr(self, name, location.prefix + getattr(self, name))
@@ -70,6 +64,26 @@ class Backend(KeyValueStoreBackend):
 
     def exception_safe_to_retry(self, error: Exception) -> bool:
         return isinstance(error, OUTAGE)
+
+    @property
+    def _db(self) -> Client:
+        limited = _limited.get()
+        return limited[1] if limited and limited[0] is self else self._client
+
+    @contextlib.contextmanager
+    def _until(self, deadline: float) -> Iterator[None]:
+        """Limits the calls in this block, including those that Celery makes for a callback."""
+        session, left = self._client._inner._session, max(deadline - now(), _SHORTEST_READ)
+        if left >= session.timeout:
+            yield
+            return
+        token = _limited.set((self, Client(_client.Client(session.with_timeout(left)))))
+        try:
+            yield
+        except errors.Unavailable as error:
+            raise ResultTimeout(f"The operation timed out: {error}") from error
+        finally:
+            _limited.reset(token)
 
     # ---- results ----
 
@@ -126,7 +140,7 @@ class Backend(KeyValueStoreBackend):
                     return
                 old = self.get(key)
 
-        _outlast(lambda: self._with_ttl(write))
+        retry_during_outage(lambda: self._with_ttl(write))
         return result
 
     def wait_for_pending(
@@ -152,7 +166,8 @@ class Backend(KeyValueStoreBackend):
         """Watches one open result, and reads the others when it changes or `interval` passes."""
         deadline = now() + (math.inf if timeout is None else timeout)
         pending = {self.get_key_for_task(id): id for id in task_ids}
-        found = list(zip(pending, self.mget(list(pending)), strict=True))
+        with self._until(deadline):
+            found = list(zip(pending, self.mget(list(pending)), strict=True))
         seen: dict[str, bytes] = {}
         watched, rounds = "", 0
         with contextlib.ExitStack() as watchers:
@@ -172,15 +187,19 @@ class Backend(KeyValueStoreBackend):
                 if watched not in pending:
                     watchers.close()
                     watched = next(reversed(pending))
-                    stream = watchers.enter_context(self._db.watch(watched, of="cache", exact=True))
+                    with self._until(deadline):
+                        stream = watchers.enter_context(
+                            self._db.watch(watched, of="cache", exact=True)
+                        )
                 frame = stream.next(min(interval or 0.5, deadline - now()))
                 changes = frame.changes if frame else []
                 found = [(watched, it.bytes) for it in changes if isinstance(it, Entry)]
-                if found or not frame:
-                    others = [key for key in pending if key != watched]
-                    found += zip(others, self.mget(others), strict=True)
-                if on_interval and not frame:
-                    on_interval()
+                with self._until(deadline):
+                    if found or not frame:
+                        others = [key for key in pending if key != watched]
+                        found += zip(others, self.mget(others), strict=True)
+                    if on_interval and not frame:
+                        on_interval()
 
     # ---- chords ----
     # Below `<chord>/` are the values `size`, `added`, `count`, `header` and `part/<place>/<task>`.
@@ -214,7 +233,7 @@ class Backend(KeyValueStoreBackend):
     def on_chord_part_return(self, request: Any, state: str, result: Any, **rest: Any) -> None:
         if request.id and request.group:
             part = self.encode([request.id, state, self.encode_result(result, state)])
-            _outlast(lambda: self._return_part(request, part))
+            retry_during_outage(lambda: self._return_part(request, part))
 
     def _return_part(self, request: Any, part: Value) -> None:
         """Any step may be repeated, so a part that runs again completes what its worker began."""
@@ -226,7 +245,7 @@ class Backend(KeyValueStoreBackend):
             if is_new:
                 tx.create(f"{key}/part/{place}/{request.id}", part)
             try:
-                _, size, added, count, *_ = tx.commit().results
+                _, size, added, count, *_ = retry_while_full(tx.commit).results
             except errors.Conflict:
                 continue
             if not size or int(count["value"]) < int(size.value) + int(added.value if added else 0):
@@ -240,7 +259,7 @@ class Backend(KeyValueStoreBackend):
             values = self._join(key)
             if self._db.get(f"{key}/size"):  # otherwise another worker is deleting the parts
                 self._once(key, lambda: callback.delay(values))
-        except _OUTAGE:
+        except ANY_OUTAGE:
             raise
         except Exception as cause:  # noqa: BLE001 (the callback's result has it)
             log.exception("chord %r has failed", key)
@@ -256,19 +275,24 @@ class Backend(KeyValueStoreBackend):
         finally:
             outbox.reset(token)
 
-        def mark(ttl: float) -> None:
-            ttl = min(ttl, _MARK_SECONDS)
-            tx = self._db.tx().call("/cache/setnx", {"key": key, "value": "", "ttl": ttl})
-            tx.delete(f"{key}/size", exists=True)  # the entry may expire before a part runs again
+        def commit(tx: Tx) -> None:
+            tx.delete(f"{key}/size", exists=True)  # the mark may be missing when a part runs again
             tx._calls.extend(call for push in pushes for call in push._calls)
             tx.commit()
+
+        def mark(ttl: float) -> None:
+            ttl = min(ttl, _MARK_SECONDS)
+            try:
+                commit(self._db.tx().call("/cache/setnx", {"key": key, "value": "", "ttl": ttl}))
+            except FULL:  # beside a backlog, only an evictable entry fits
+                retry_while_full(lambda: commit(self._db.tx().cache_set(key, "", ttl, evict=True)))
 
         with contextlib.suppress(errors.Conflict):
             try:
                 self._with_ttl(mark)
             except (errors.PayloadTooLarge, errors.BatchTooLarge):
                 while pushes:
-                    _outlast(pushes.pop(0).commit)
+                    retry_during_outage(functools.partial(retry_while_full, pushes.pop(0).commit))
                 self._with_ttl(mark)
 
     def _join(self, key: str) -> list[Any]:

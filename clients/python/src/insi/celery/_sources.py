@@ -3,14 +3,17 @@
 import atexit
 import collections
 import contextlib
+import math
 import os
 import queue
 import threading
 import time
 from collections.abc import Callable
+from datetime import datetime
 from typing import Any
 
-from kombu.utils.json import loads
+from celery.utils.time import maybe_make_aware
+from kombu.utils.json import dumps, loads
 
 from .. import errors
 from .._background import FATAL
@@ -18,10 +21,12 @@ from .._lease import send_renewal
 from .._runtime import log, now
 from .._session import MAX_JOBS_A_CALL, Session, backoff, write_request
 from .._streams import Event, Gap
-from .._sync import Client, Queue, Stream
+from .._sync import Client, Stream
 from .._threads import run
 from .._values import Json, Value, decode
+from ._fragments import Reassembler
 
+LONGEST_LEASE = 24 * 3600
 _WAIT = 10.0  # of a pop; a frozen node is noticed only after it
 _BUSY = 0.5  # a younger pop probably has jobs on their way, so it is not broken off
 _PATIENCE = 1.0  # jobs that the consumer cannot take for this long go back, for other workers
@@ -37,6 +42,14 @@ def _parse(value: Value) -> Json:
     return {"body": value, "properties": {"delivery_info": {}, "delivery_tag": ""}}
 
 
+def seconds_to_eta(message: Json) -> float:
+    """0 without a valid ETA. Celery reports an invalid one."""
+    with contextlib.suppress(ValueError, TypeError, KeyError, OverflowError):
+        eta: datetime = maybe_make_aware(datetime.fromisoformat(message["headers"]["eta"]))
+        return eta.timestamp() - time.time()
+    return 0
+
+
 class Leases:
     """The jobs that a channel holds of one queue. The name of a job is its delivery tag.
 
@@ -44,9 +57,13 @@ class Leases:
     together, where each `Job` would take a thread and a request of its own.
     """
 
-    def __init__(self, source: Queue, seconds: float) -> None:
-        self._queue, self.session, self._seconds = source._inner, source._inner._session, seconds
+    def __init__(self, db: Client, name: str, seconds: float) -> None:
+        self.queue, self.session = db.queue(name), db._inner._session
+        self._db, self._seconds = db, seconds
         self._held: dict[str, str] = {}  # the id of each job's lease, or "" if that is lost
+        self._etas: dict[str, float] = {}  # by the id of a lease
+        self._not_before: dict[str, float] = {}  # when each long lease needs its next renewal
+        self._handed_over: set[str] = set()
         self._done: set[str] = set()
         self._removed: dict[str, float] = {}  # done without a lease, and skipped until this time
         self._has_acks, self._closed = threading.Event(), threading.Event()
@@ -57,19 +74,29 @@ class Leases:
     def pop(self, session: Session, count: int, wait: float = 0) -> list[Json]:
         """Skips a job that we hold already, whose lease has ended during an outage."""
         messages = []
-        for item in run(self._queue._pop_items(session, self._seconds, count, wait))[0]:
+        for item in run(self.queue._inner._pop_items(session, self._seconds, count, wait))[0]:
             is_new, self._held[item["job"]] = item["job"] not in self._held, item["id"]
-            message = _parse(decode(item))
+            message: Json = _parse(decode(item)) | {"leases": self}
             message["properties"]["delivery_tag"] = item["job"]
-            message["properties"]["delivery_info"]["redelivered"] = item["attempt"] > 1
+            is_again = item["attempt"] > 1 or "requeued" in message
+            message["properties"]["delivery_info"]["redelivered"] = is_again
+            if (left := seconds_to_eta(message)) > self._seconds:
+                self._etas[item["id"]] = now() + left
             if "expires" in message and message["expires"] < time.time():
                 self.ack(item["job"])
             elif is_new:
                 messages.append(message)
         return messages
 
+    def hand_over(self, job: str) -> None:
+        """The pool will remove this job. From now on, `ack` only ends its renewals."""
+        self._handed_over.add(job)
+
     def ack(self, job: str) -> None:
-        if job in self._held:
+        if job in self._handed_over:
+            self._held.pop(job, None)
+            self._handed_over.discard(job)
+        elif job in self._held:
             self._done.add(job)
             self._has_acks.set()
 
@@ -80,6 +107,24 @@ class Leases:
                 run(self._send("/queue/nack", ids, **fields))
             except errors.Error as error:
                 log.warning("%d messages return only when their leases end: %r", len(ids), error)
+
+    def requeue(self, job: str) -> None:
+        """Replaces the job by one at the end of the queue, where it cannot block the others.
+
+        With `max_attempts` it keeps its place instead, because a new job has no attempts.
+        """
+        try:
+            if (id := self._held.get(job)) and (item := self.queue.item(job)):
+                name, message = self.queue.name, _parse(item.value or "")
+                settings = next(self._db.queues(name), None)
+                if "headers" in message and settings and not settings.max_attempts:
+                    tx = self._db.tx().call("/queue/ack", {"key": name, "id": id})
+                    tx.push(name, dumps(message | {"requeued": True}), priority=item.priority)
+                    tx.commit()
+                    self._held.pop(job, None)
+        except errors.Error as error:
+            log.warning("a requeued message may keep its place in the queue: %r", error)
+        self.nack([job], error="requeued by its consumer")
 
     def close(self) -> None:
         """Sends the last acks, and gives all other jobs back."""
@@ -100,20 +145,39 @@ class Leases:
                 await self._send_acks()
                 if (began := now()) >= due:
                     with self._changing:
-                        ids = list(filter(None, self._held.copy().values()))
-                        await self._send("/queue/extend", ids, lease=self._seconds)
+                        await self._renew()
                     due = began + self._seconds / 3
                 self._closed.wait(_ACK_PAUSE)
             except errors.Error as error:
-                log.warning("cannot acknowledge or renew jobs of %r: %r", self._queue.name, error)
+                log.warning("cannot acknowledge or renew jobs of %r: %r", self.queue.name, error)
                 self._closed.wait(min(self._seconds / 10, 1))
                 self._has_acks.set()
+
+    async def _renew(self) -> None:
+        """A renewal makes each node copy the job, so a lease covers most of the time to an ETA.
+
+        Its length is `lease` times a power of two, so that many jobs share a request.
+        """
+        with_eta, began = self._etas.copy(), now()
+        held = set(filter(None, self._held.copy().values()))
+        for id in with_eta.keys() - held:
+            del self._etas[id]
+        self._not_before = {
+            id: due for id, due in self._not_before.items() if id in held and due > began
+        }
+        by_length = collections.defaultdict[float, list[str]](list)
+        for id in held - self._not_before.keys():
+            left = min(with_eta.get(id, began) - began, LONGEST_LEASE)
+            by_length[self._seconds * 2 ** int(math.log2(max(left / self._seconds, 1)))].append(id)
+        for length, ids in sorted(by_length.items()):
+            await self._send("/queue/extend", ids, lease=length)
+            self._not_before |= dict.fromkeys(ids, began + length - self._seconds)
 
     async def _send_acks(self) -> None:
         done = {job: self._held.get(job, "") for job in self._done.copy()}
         lost = {"", *await self._send("/queue/ack", list(filter(None, done.values())))}
         with contextlib.suppress(errors.QueueNotFound):  # done is done, whoever has the lease now
-            await self._queue.remove(job for job, id in done.items() if id in lost)
+            self.queue.remove(job for job, id in done.items() if id in lost)
         for job, id in done.items():
             self._done.remove(job)
             if id in lost:  # a pop of ours may be about to bring it again
@@ -127,7 +191,7 @@ class Leases:
     async def _send(self, path: str, ids: list[str], **fields: Any) -> set[str]:
         """Returns the ids whose leases were lost."""
         lost: set[str] = set()
-        count, session, name = MAX_JOBS_A_CALL, self.session, self._queue.name
+        count, session, name = MAX_JOBS_A_CALL, self.session, self.queue.name
         while part := ids[:count]:
             request = write_request(path, {"key": name, "ids": part, **fields})
             try:
@@ -141,8 +205,10 @@ class Leases:
                 raise
             ids = ids[count:]
         if lost:
-            log.warning("%d jobs of %r were removed, or have lost their lease", len(lost), name)
-            self._held |= {job: "" for job, id in self._held.copy().items() if id in lost}
+            jobs = {job for job, id in self._held.copy().items() if id in lost} - self._handed_over
+            self._held |= dict.fromkeys(jobs, "")
+            if jobs:
+                log.warning("%d jobs of %r were removed, or have lost their lease", len(jobs), name)
         return lost
 
 
@@ -229,6 +295,7 @@ class Broadcasts(Source):
     def __init__(self, wake: Callable[[], None], db: Client, topic: str, cursors: Json) -> None:
         self._db, self._topic, self._cursors = db, topic, cursors
         self._stream: Stream[Event | Gap] | None = None
+        self._fragments = Reassembler()
         super().__init__(wake)
 
     def _fetch(self, count: int) -> list[Json]:
@@ -236,8 +303,9 @@ class Broadcasts(Source):
             self._stream = self._db.subscribe(self._topic, after=self._cursors[self._topic])
         if self._closed.is_set():
             self._stream.close()
-        if isinstance(event := self._stream.next(), Event):
-            return [_parse(event.data) | {"cursor": event.cursor}]
+        while isinstance(event := self._stream.next(), Event):
+            if (data := self._fragments.add(event.data)) is not None:
+                return [_parse(data) | {"cursor": event.cursor}]
         log.warning("messages to %r may be missing: the node no longer retains them", self._topic)
         return []
 

@@ -8,11 +8,9 @@ import socket
 import time
 import warnings
 from dataclasses import dataclass
-from datetime import datetime
 from typing import Any, ClassVar, Self
 from urllib.parse import quote
 
-from celery.utils.time import maybe_make_aware
 from kombu.transport import virtual
 from kombu.utils.json import dumps, loads
 
@@ -25,8 +23,10 @@ from .._sync import Queue
 from .._threads import run
 from .._values import Json, seconds
 from ._clients import client_for, outbox, places, take_over_urls
+from ._fragments import publish_any_size
 from ._lists import Lists
-from ._sources import Broadcasts, Jobs, Leases, Source
+from ._retries import FULL, in_worker, retry_while_full
+from ._sources import LONGEST_LEASE, Broadcasts, Jobs, Leases, Source, seconds_to_eta
 
 _MOST_A_POP = 100
 _LONGEST_DELAY = 30 * 24 * 3600
@@ -57,8 +57,16 @@ class _Consumer:
         return min(qos.can_consume_max_estimate() or _MOST_A_POP, _MOST_A_POP)
 
 
+class Message(virtual.Message):
+    def __init__(self, payload: Json, *arguments: Any, **options: Any) -> None:
+        super().__init__(payload, *arguments, **options)
+        leases = payload.get("leases")  # a broadcast has none
+        self.leases = leases if isinstance(leases, Leases) else None
+
+
 class Channel(virtual.Channel):
     connection: "Transport"
+    Message = Message
     supports_fanout = True
     do_restore = False  # `close` gives the jobs themselves back
 
@@ -178,20 +186,25 @@ class Channel(virtual.Channel):
 
     def _put(self, queue: str, message: Json, **options: Any) -> None:
         how: Json = {"priority": -self._get_message_priority(message)}  # 0 is first, as on Redis
+        how["follow_up"] = in_worker()
         if task := message["headers"].get("task"):
             message = {"task": task} | message  # the console shows the beginning of a job
-            if eta := message["headers"].get("eta"):  # the worker waits for the rest of the time
-                delay = maybe_make_aware(datetime.fromisoformat(eta)).timestamp() - time.time()
-                how["delay"] = min(max(int(delay - self.connection.eta_horizon), 0), _LONGEST_DELAY)
+            if (delay := int(seconds_to_eta(message) - self.connection.eta_horizon)) > 0:
+                how["delay"] = min(delay, _LONGEST_DELAY)  # the worker waits for the rest
         elif expiration := message["properties"].get("expiration"):  # Celery expires tasks itself
             message = message | {"expires": time.time() + int(expiration) / 1000}
         if (chord := outbox.get()) and places[chord[0]] == places[self._db]:
             chord[1].append(self._db.tx().push(self._queue(queue), dumps(message), **how))
         else:
-            self._queue(queue).push(dumps(message), **how)
+            retry_while_full(lambda: self._queue(queue).push(dumps(message), **how))
 
     def _put_fanout(self, exchange: str, message: Json, routing_key: str, **options: Any) -> None:
-        self._db.publish(self._key("fanout", exchange, routing_key or ""), dumps(message))
+        topic = self._key("fanout", exchange, routing_key or "")
+        publish = functools.partial(self._db.publish, topic, follow_up=in_worker())
+        if "task" in message["headers"]:
+            retry_while_full(lambda: publish_any_size(publish, dumps(message)))
+        else:  # events and replies come from the main loop, which must continue to consume
+            publish_any_size(publish, dumps(message))
 
     # ---- receiving ----
 
@@ -199,7 +212,7 @@ class Channel(virtual.Channel):
         if queue not in self._leases:
             for name in self._ignored.get(queue, ()):  # a queue of broadcasts needs no limit
                 warnings.warn(f"{name} of a queue has no effect on INSI", stacklevel=1)
-            self._leases[queue] = Leases(self._queue(queue), self.connection.lease)
+            self._leases[queue] = Leases(self._db, self._prefix + queue, self.connection.lease)
         return self._leases[queue]
 
     def basic_get(self, queue: str, no_ack: bool = False, **options: Any) -> Any:
@@ -242,7 +255,7 @@ class Channel(virtual.Channel):
         self.qos.ack(delivery_tag)
         for leases in list(self._leases.values()):  # only one of them has the job
             if requeue:
-                leases.nack([delivery_tag], error="requeued by its consumer")
+                leases.requeue(delivery_tag)
             else:
                 leases.ack(delivery_tag)
         if self.connection and self.connection.consumers and not self.connection.hub:
@@ -275,7 +288,7 @@ class _Bell:
 
 
 class Transport(virtual.Transport):
-    """kombu's transport for `insi://`. The library's README lists its options."""
+    """kombu's transport for `insi://`. docs/guide/celery.md lists its options."""
 
     Channel = Channel
     can_parse_url = True
@@ -285,7 +298,7 @@ class Transport(virtual.Transport):
         asynchronous=True, exchange_type=frozenset(["direct", "topic", "fanout"])
     )
     connection_errors = recoverable_connection_errors = virtual.Transport.connection_errors + OUTAGE
-    recoverable_channel_errors = (errors.StorageFull, errors.QuotaExceeded)
+    recoverable_channel_errors = FULL
     channel_errors = virtual.Transport.channel_errors + recoverable_channel_errors
     default_connection_params: ClassVar[Json] = {}
 
@@ -295,7 +308,7 @@ class Transport(virtual.Transport):
         self.prefix: str = options.get("global_keyprefix") or location.prefix
         self.lease = seconds(options.get("lease", DEFAULT_LEASE))
         self.eta_horizon = seconds(options.get("eta_horizon", 3600))
-        if not 1 <= self.lease <= 24 * 3600 or self.eta_horizon < 0:
+        if not 1 <= self.lease <= LONGEST_LEASE or self.eta_horizon < 0:
             raise ValueError("lease must be a second to a day, and eta_horizon at least 0")
         if client.ssl:
             raise ValueError("broker_use_ssl is not supported; use insis://, and the option ca")

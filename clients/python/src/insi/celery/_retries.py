@@ -1,0 +1,75 @@
+"""A worker retries its writes for longer than a producer does: nobody else could repeat them."""
+
+import itertools
+import math
+import time
+from collections.abc import Callable
+from typing import Any
+
+import celery
+from celery import signals
+from celery.exceptions import Reject
+from kombu.exceptions import OperationalError
+
+from .. import errors
+from .._background import OUTAGE
+from .._runtime import T, log, now
+from .._session import backoff
+from .._worker import SPACE_WAIT
+
+ANY_OUTAGE = (*OUTAGE, OperationalError)  # kombu wraps the errors of a broker
+FULL = (errors.StorageFull, errors.QuotaExceeded)
+
+_has_worker = False
+
+
+class StillFull(errors.Error):
+    """A worker has waited five minutes for space. Celery and kombu do not retry this error."""
+
+
+def in_worker() -> bool:
+    """Also checks for a task, because Celery may import a backend only when a task needs it."""
+    task = celery.current_task
+    return _has_worker or bool(task and not (task.request.is_eager or task.request.called_directly))
+
+
+def retry_during_outage(write: Callable[[], T]) -> T:
+    while in_worker():
+        try:
+            return write()
+        except ANY_OUTAGE as error:
+            log.warning("cannot store a result, and will try again: %r", error)
+            time.sleep(1)
+    return write()
+
+
+def retry_while_full(write: Callable[[], T]) -> T:
+    deadline, refusals = math.inf, itertools.count(1)
+    while in_worker():
+        try:
+            return write()
+        except FULL as error:
+            if deadline == math.inf:
+                log.warning("retrying a write for up to %g s: %r", SPACE_WAIT, error)
+                deadline = now() + SPACE_WAIT
+            elif now() >= deadline:
+                raise StillFull(f"no space after {SPACE_WAIT:g} s: {error}") from error
+            time.sleep(backoff(next(refusals), first=0.1, longest=2))
+    return write()
+
+
+def _note_role(signal: object, **rest: Any) -> None:
+    global _has_worker
+    _has_worker = signal is not signals.beat_init  # `worker --beat` forks a producer
+
+
+def _fail_refused_retry(task: Any, retval: Any, **rest: Any) -> None:
+    """Before 5.7, Celery drops a task whose `retry` cannot be sent, and leaves it PENDING."""
+    if isinstance(retval, Reject) and isinstance(retval.reason, StillFull):
+        task.backend.mark_as_failure(task.request.id, retval.reason, request=task.request)
+
+
+for _signal in (signals.worker_init, signals.task_received, signals.beat_init):
+    _signal.connect(_note_role)
+if celery.VERSION < (5, 7):
+    signals.task_postrun.connect(_fail_refused_retry)
