@@ -6,8 +6,8 @@ from pathlib import Path
 import insi.celery  # noqa: F401
 from celery.app.backends import BACKEND_ALIASES
 
-README = (Path(__file__).parents[3] / "clients/python/README.md").read_text()
-CANNOT_HOLD = re.findall(r"`(test_\w+)`", README.split("\n## Celery\n")[1].split("\n## ")[0])
+PAGE = (Path(__file__).parents[3] / "docs/internals/testing.md").read_text()
+CANNOT_HOLD = re.findall(r"`(test_\w+)`", PAGE.split("\n### Celery\n")[1].split("\n#")[0])
 
 # Many of Celery's tests use a Redis as a notepad, and so are skipped unless the URL of the backend
 # begins with "redis". A second name for our backend lets them run.
