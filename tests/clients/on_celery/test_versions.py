@@ -8,15 +8,21 @@ import pytest
 OLDER = Path(sys.prefix) / "older"  # `make test-celery` installs them there
 SHORT = "fires_once or failed_part or no_import or a_query or never_shows and query"
 SHORT += " or kills_only_one and gevent or fails_visibly"
-# Celery 5.6 added worker_disable_prefetch, and 5.7 hides the tokens of several backend URLs.
-ALL = "not without_prefetch and not (never_shows and options)"
+MOST = "not (never_shows and options)"  # only 5.7 hides the tokens of several backend URLs
+# 5.3 has no worker_disable_prefetch, and with gevent it sends no acks during a shutdown.
+MOST_OF_OLDEST = f"{MOST} and not without_prefetch and not (warm_shutdown and gevent)"
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize("version", ["5.3", "5.6"])
 @pytest.mark.parametrize(
-    "tests", [SHORT, pytest.param(ALL, marks=pytest.mark.long)], ids=["short", "all"]
+    ("version", "tests"),
+    [
+        pytest.param("5.3", SHORT, id="5.3"),
+        pytest.param("5.6", SHORT, id="5.6"),
+        pytest.param("5.3", MOST_OF_OLDEST, id="5.3-long", marks=pytest.mark.long),
+        pytest.param("5.6", MOST, id="5.6-long", marks=pytest.mark.long),
+    ],
 )
 def test_an_older_celery(start, tmp_path, version, tests):
     assert list((OLDER / version).glob(f"celery-{version}.*"))
