@@ -39,6 +39,7 @@ type Option func(*config)
 type config struct {
 	endpoints     []string
 	token, caFile string
+	hasToken      bool // WithToken overrides the token of a URL
 	tls           *tls.Config
 	timeout       time.Duration
 	connections   int
@@ -50,19 +51,21 @@ type config struct {
 // options before it.
 func FromEnv() Option {
 	return func(c *config) {
-		list := strings.Fields(strings.ReplaceAll(os.Getenv("INSI_ENDPOINT"), ",", " "))
-		if len(list) > 0 {
+		if list := endpointsFromEnv(); len(list) > 0 {
 			c.endpoints = list
 		}
 		c.token = cmp.Or(os.Getenv("INSI_API_KEY"), c.token)
 	}
 }
 
-// WithEndpoints names the nodes by their URLs, such as "https://10.0.0.1:8443".
+// WithEndpoints names the nodes by their URLs, such as "https://10.0.0.1:8443". One text may also
+// have several nodes, the token and a CA: "insis://:TOKEN@db1;insis://db2?ca=ca.pem".
 func WithEndpoints(urls ...string) Option { return func(c *config) { c.endpoints = urls } }
 
 // WithToken sets the API key or the root token.
-func WithToken(token string) Option { return func(c *config) { c.token = token } }
+func WithToken(token string) Option {
+	return func(c *config) { c.token, c.hasToken = token, true }
+}
 
 // WithCA trusts the certificates of a PEM file instead of those of the system.
 func WithCA(file string) Option { return func(c *config) { c.caFile = file } }
@@ -116,9 +119,19 @@ func Connect(options ...Option) (*Client, error) {
 	for _, option := range options {
 		option(&cfg)
 	}
+	cluster, err := locate(cfg.endpoints)
+	if err != nil {
+		return nil, err
+	}
+	if !cfg.hasToken {
+		cfg.token = cmp.Or(cluster.token, cfg.token)
+	}
+	if cfg.tls == nil || cfg.tls.RootCAs == nil {
+		cfg.caFile = cmp.Or(cfg.caFile, cluster.caFile)
+	}
 	cfg.token = strings.TrimSpace(cfg.token)
 	switch {
-	case len(cfg.endpoints) == 0:
+	case len(cluster.endpoints) == 0:
 		return nil, errors.New("insi: no endpoint; set INSI_ENDPOINT, or use WithEndpoints")
 	case cfg.token == "":
 		return nil, errors.New("insi: no token; set INSI_API_KEY, or use WithToken")
@@ -130,6 +143,7 @@ func Connect(options ...Option) (*Client, error) {
 		return nil, errors.New("insi: the number of connections must be at least 1")
 	}
 	c := &Client{
+		endpoints:     cluster.endpoints,
 		authorization: []string{"Bearer " + cfg.token},
 		timeout:       cfg.timeout,
 		log:           cfg.log,
@@ -137,17 +151,9 @@ func Connect(options ...Option) (*Client, error) {
 		renewalTurns:  make(chan struct{}, cfg.connections),
 		workers:       newGroup(), waits: newGroup(), background: newGroup(), connections: newGroup(),
 	}
-	for i, endpoint := range cfg.endpoints {
-		u, err := url.Parse(endpoint)
-		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" ||
-			strings.ContainsAny(endpoint, "@?#") {
-			// The text might hold a token, so the error leaves it out.
-			return nil, fmt.Errorf("insi: endpoint %d is not a URL like http://127.0.0.1:8443", i+1)
-		}
-		root := strings.TrimSuffix(strings.TrimRight(endpoint, "/"), basePath)
-		c.endpoints = append(c.endpoints, root+basePath)
+	if cluster.prefix != "" {
+		c.warn("the URL's prefix is for Python's adapters; this client does not add it to keys")
 	}
-	var err error
 	if c.tls, err = cfg.tlsConfig(); err != nil {
 		return nil, err
 	}

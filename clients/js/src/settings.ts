@@ -1,5 +1,6 @@
-import { pickOptions } from "./options.js";
+import { pickOptions, warnOnce } from "./options.js";
 import { fetchStack, isPlainNodeFetch, type Fetch, type Stack } from "./stack.js";
+import { locate } from "./url.js";
 
 export interface ConnectOptions {
   /** The nodes' URLs, as an array or separated by commas. Default: `INSI_ENDPOINT`. */
@@ -29,26 +30,24 @@ export interface Settings {
 
 const OPTIONS = ["endpoints", "token", "timeout", "ca", "fetch", "onError"];
 
-const BASE_PATH = "/db/api/v1";
-
 /** Leaves the last attempt time to end within the ten minutes that an idempotency key lasts. */
 const LONGEST_TIMEOUT = 300;
 
 /** Browsers have none. */
 const { process } = globalThis as {
-  process?: { env?: Partial<Record<string, string>>; versions?: { node?: string } };
+  process?: {
+    env?: Partial<Record<string, string>>;
+    versions?: { node?: string };
+    getBuiltinModule?: (name: "fs") => { readFileSync(file: string): Uint8Array };
+  };
 };
 
 const IS_NODE = process?.versions?.node !== undefined;
 
-function nodeOf(endpoint: string): string {
-  const url = URL.canParse(endpoint) ? new URL(endpoint) : undefined;
-  // The message leaves out the endpoint, which may hold a password or a misplaced token.
-  if (!url || !/^https?:$/.test(url.protocol) || url.href !== url.origin + url.pathname) {
-    throw new TypeError("an endpoint must be a URL like https://host:8443, without user or query");
-  }
-  const base = url.href.replace(/\/+$/, "");
-  return base.endsWith(BASE_PATH) ? base : base + BASE_PATH;
+function readCa(file: string): Uint8Array {
+  const fs = process?.getBuiltinModule?.("fs");
+  if (!fs) throw new TypeError("ca in a URL needs Node.js 20.16 or later");
+  return fs.readFileSync(file);
 }
 
 function stackOf({ ca, fetch }: ConnectOptions): Stack {
@@ -81,10 +80,11 @@ export function settingsOf(given: ConnectOptions): Settings {
     throw new TypeError("connect takes an object of options, such as { endpoints }");
   }
   const options: ConnectOptions = pickOptions(`connect({ ${OPTIONS.join(", ")} })`, given, OPTIONS);
-  const { endpoints = process?.env?.INSI_ENDPOINT ?? "", timeout = 30 } = options;
-  const urls = typeof endpoints === "string" ? endpoints.split(",") : endpoints;
-  const nodes = urls.filter((url) => url.trim()).map(nodeOf);
-  const token = (options.token ?? process?.env?.INSI_API_KEY ?? "").trim();
+  const { endpoints = "insi://", timeout = 30 } = options;
+  const { nodes, ...url } = locate(endpoints, process?.env?.INSI_ENDPOINT ?? "");
+  const token = (options.token ?? (url.token || process?.env?.INSI_API_KEY) ?? "").trim();
+  const ca = options.ca ?? (url.caFile ? readCa(url.caFile) : undefined);
+  if (url.prefix) warnOnce("the URL's prefix is for Python's adapters;", "keys stay as they are");
   if (nodes.length === 0) throw new TypeError("no endpoint: pass endpoints, or set INSI_ENDPOINT");
   if (!token) throw new TypeError("no token: pass token, or set INSI_API_KEY");
   // The HTTP stack would refuse it, too, but might quote it in its message.
@@ -96,7 +96,7 @@ export function settingsOf(given: ConnectOptions): Settings {
     nodes,
     token,
     timeout,
-    stack: stackOf(options),
+    stack: stackOf({ ca, fetch: options.fetch }),
     resends: !IS_NODE,
     onError: options.onError ?? ((error, source) => console.error("insi: %s:", source, error)),
   };

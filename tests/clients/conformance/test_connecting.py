@@ -23,6 +23,17 @@ def test_endpoints_and_token_come_from_the_environment(get_driver, name, proxy, 
     assert reading.values(api) == {"k": "1"}
 
 
+def test_one_url_has_nodes_and_token(get_driver, name, proxy, token, api):
+    proxy.cut(0)
+    start = f"insi://:%{ord(token[0]):02X}{token[1:]}@"
+    nodes = ";".join(proxy.urls).replace("http://", "insi://")
+    driver = get_driver(name, INSI_ENDPOINT=nodes, INSI_API_KEY="wrong")
+    driver.connect(endpoints=[nodes.replace("insi://", start, 1)])("set", key="a", value="1")
+    driver.connect(endpoints=[f"{start}/?prefix=shop:"])("set", key="b", value="2")
+    driver.connect(endpoints=["insi://:wrong@"], token=token)("set", key="c", value="3")
+    assert reading.values(api) == {"a": "1", "b": "2", "c": "3"}
+
+
 def test_an_endpoint_may_have_the_base_path(connect, proxy, api):
     expect(api.set("k", "1"), 200)
     for end in ("/", BASE, f"{BASE}/"):
@@ -77,6 +88,9 @@ def test_tls_with_a_private_ca_and_a_backup(make_cluster, get_driver, tmp_path):
         assert mirror("mirror.read") == {}
         db("set", key=name, value="private")
         assert db("get", key=name)["value"] == "private"
+        url = f"insis://localhost:{cluster.nodes[0].http_port}?ca={tls['ca']}"
+        by_url = get_driver(name).connect(endpoints=[url], token=options["token"])
+        assert by_url("get", key=name)["value"] == "private"
 
         backup = tmp_path / f"backup-{name}"
         db("admin.backup", file=str(backup))
