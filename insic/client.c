@@ -423,15 +423,15 @@ int client_call(struct client *client, const struct call *call, json_t **out)
     return error;
 }
 
-int client_ask_level(struct client *client, struct client_level *out)
+int client_check_flag(struct client *client, const char *flag, json_int_t needed, bool *out_applies)
 {
-    json_t *answer = NULL;
-    int error =
-        client_call(client, &(struct call){.path = "/healthz", .keep_quiet = true}, &answer);
-    *out = (struct client_level){.is_known = error == 0 &&
-                                             !json_is_false(json_object_get(answer, "level_known")),
-                                 .number = json_integer_value(json_object_get(answer, "level"))};
-    json_decref(answer);
+    struct failover_round round;
+    const struct client_level *level = failover_ask_level(client, &round);
+    int error = level ? 0 : client_report_unreachable(client, round.attempts, round.made);
+    failover_round_fini(&round);
+    *out_applies = level && (level->number >= needed || level->is_checked_there);
+    if (level && !*out_applies)
+        print_error("Warning", "%s has no effect until all nodes are upgraded", flag);
     return error;
 }
 

@@ -87,8 +87,11 @@ struct call {
  * for any other refusal. With -o json it has printed the response, also that of a refusal. */
 int client_call(struct client *client, const struct call *call, json_t **out);
 
-/* Asks a server for the cluster's level. Returns an error like client_call. */
-int client_ask_level(struct client *client, struct client_level *out);
+/* For a flag that is safe to leave out: finds whether the cluster has the level that it needs, and
+ * warns if not. A node that does not know the level yet refuses the field itself. Returns an error
+ * like client_call. */
+int client_check_flag(struct client *client, const char *flag, json_int_t needed,
+                      bool *out_applies);
 
 /* Whether a refusal, which may be NULL, has this error_type. */
 bool client_refusal_is(const json_t *refusal, const char *type);

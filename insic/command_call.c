@@ -149,15 +149,11 @@ static int call_body(const struct insic_command *command, struct arguments *argu
     return error;
 }
 
-/* A lower level is not an error, because an entry that is not evictable is safe. A node that does
- * not know the level yet refuses "evict" itself. */
 static int call_mark_evictable(struct client *client, struct call *call)
 {
-    struct client_level level;
-    int error = client_ask_level(client, &level);
-    if (level.is_known && level.number < EVICTION_LEVEL) {
-        print_error("Warning", "--evict has no effect until all nodes are upgraded");
-    } else if (error == 0) {
+    bool applies;
+    int error = client_check_flag(client, "--evict", EVICTION_LEVEL, &applies);
+    if (applies) {
         CHECK(json_object_set_new(call->body, "evict", json_true()) == 0);
         call->level = EVICTION_LEVEL;
     }

@@ -67,6 +67,13 @@ static bool transaction_calls_path(struct slice call, const char *path)
     return is_same;
 }
 
+/* Programs that encode a struct send these for the fields that they have not set. */
+static bool transaction_is_default(struct slice value)
+{
+    return slice_equal(value, slice_text("null")) || slice_equal(value, slice_text("false")) ||
+           slice_equal(value, slice_text("0"));
+}
+
 /* Returns the level of the fields of jobs that an older server would ignore, or 0. */
 static json_int_t transaction_level(struct slice body)
 {
@@ -80,7 +87,7 @@ static json_int_t transaction_level(struct slice body)
     CHECK(json_text_member(body, "do", &calls));
     while (json_text_next(calls, &call))
         for (size_t i = 0; i < sizeof(newer) / sizeof(newer[0]); i++)
-            if (json_text_member(call, newer[i].field, &value) &&
+            if (json_text_member(call, newer[i].field, &value) && !transaction_is_default(value) &&
                 transaction_calls_path(call, newer[i].path))
                 return JOBS_FIELDS_LEVEL;
     return 0;

@@ -12,6 +12,7 @@
 #include "base/hash.h"
 #include "base/token.h"
 #include "base/version.h"
+#include "insic/json_text.h"
 #include "insic/print.h"
 #include "insic/value.h"
 
@@ -19,6 +20,7 @@
 #define FAILOVER_BYTES_PER_MS 256   /* the slowest link that longer bodies allow for */
 #define FAILOVER_PAUSE_MS 100       /* before a write is repeated */
 #define FAILOVER_PROBE_MS 1000      /* a node that works answers /healthz and /readyz sooner */
+#define FAILOVER_UNKNOWN_FIELD "unknown field '"
 
 /* The share of --timeout for the first node that gets a write. By default it is more than
  * limits.requestTimeout, after which a node without a leader says that nothing was written. */
@@ -88,8 +90,7 @@ bool failover_lacks_path(const struct http_answer *answer)
 /* ---- before a write ---- */
 
 /* The probe is short, so that silent servers leave FAILOVER_FIRST_SHARE to one that works. */
-static void failover_probe(const struct failover *failover, const char *path,
-                           struct client_attempt *attempt, unsigned left)
+static uint64_t failover_probe_ms(const struct failover *failover, unsigned left)
 {
     uint64_t timeout_ms = failover_share_ms(failover, left);
     if (left > 1) {
@@ -98,9 +99,35 @@ static void failover_probe(const struct failover *failover, const char *path,
         timeout_ms =
             failover_least(timeout_ms, spare_ms > FAILOVER_PROBE_MS ? spare_ms : FAILOVER_PROBE_MS);
     }
+    return timeout_ms;
+}
+
+static void failover_probe(const struct failover *failover, const char *path,
+                           struct client_attempt *attempt, unsigned left)
+{
+    uint64_t timeout_ms = failover_probe_ms(failover, left);
     attempt->error =
         http_probe(failover->client->http, attempt->target, path, timeout_ms, &attempt->answer);
     attempt->answer.sent = false; /* nothing of the write */
+}
+
+/* A proxy may hide /healthz. Since 0.5.0, each response to a request with an idempotency key has the
+ * level too. Returns 0 if this one has not. */
+static long failover_ping_level(const struct failover *failover, const struct target *target,
+                                unsigned left)
+{
+    uint64_t timeout_ms = failover_probe_ms(failover, left);
+    const struct http_request request = {.target = target,
+                                         .path = CLIENT_API "/ping",
+                                         .query = "",
+                                         .token = failover->client->token,
+                                         .key = "level",
+                                         .timeout_ms = timeout_ms,
+                                         .connect_ms = timeout_ms};
+    struct http_answer answer;
+    long level = http_send(failover->client->http, &request, &answer) == 0 ? answer.level : 0;
+    http_answer_fini(&answer);
+    return level;
 }
 
 /* Release 0.1.0 names no level. A node that has had no leader since its start does not know it,
@@ -116,6 +143,10 @@ static bool failover_learn_level(const struct failover *failover, struct client_
     level->is_known = attempt->answer.status == 200 && !is_waiting;
     level->number = json_integer_value(json_object_get(json, "level"));
     level->is_checked_there = is_waiting;
+    if (attempt->answer.status != 200 || !json_is_object(json)) {
+        level->number = failover_ping_level(failover, attempt->target, left);
+        level->is_known |= level->number > 0;
+    }
     failover->client->has_keys |= level->number >= IDEMPOTENCY_KEYS_LEVEL;
     failover->client->has_slots |= level->number >= SLOTS_LEVEL;
     json_decref(json);
@@ -256,6 +287,35 @@ static void failover_set_times(const struct failover *failover, struct http_requ
     }
 }
 
+/* Whether a field is null in each call of a transaction that has it. */
+static bool failover_is_unset(struct slice body, const char *name)
+{
+    struct slice calls = {0}, call = {0}, value;
+    bool is_found = false;
+    (void)json_text_member(body, "do", &calls);
+    while (json_text_next(calls, &call)) {
+        if (!json_text_member(call, name, &value))
+            continue;
+        if (!slice_equal(value, slice_text("null")))
+            return false;
+        is_found = true;
+    }
+    return is_found;
+}
+
+/* Whether a message names an unknown field that cannot be a misspelled condition. */
+static bool failover_may_ignore(const char *message, struct slice body)
+{
+    const char *found = strstr(message, FAILOVER_UNKNOWN_FIELD);
+    if (!found)
+        return false;
+    char name[LIMIT_KEY_BYTES + 1];
+    found += strlen(FAILOVER_UNKNOWN_FIELD);
+    snprintf(name, sizeof(name), "%.*s", (int)strcspn(found, "'"), found);
+    return strncmp(name, "if", 2) != 0 &&
+           (!strstr(message, "did you mean") || failover_is_unset(body, name));
+}
+
 /* After a strict request was refused for an unknown field, sends it without that demand, unless the
  * field may be a misspelled condition. The key is the same, so the write still happens once. */
 static void failover_try_leniently(struct client *client, struct http_request *request,
@@ -263,8 +323,7 @@ static void failover_try_leniently(struct client *client, struct http_request *r
 {
     json_t *refusal = http_answer_json(&attempt->answer);
     const char *message = json_string_value(json_object_get(refusal, "message"));
-    if (message && strstr(message, "unknown field '") && !strstr(message, "unknown field 'if") &&
-        !strstr(message, "did you mean")) {
+    if (message && failover_may_ignore(message, buf_slice(request->body))) {
         http_answer_fini(&attempt->answer);
         request->is_strict = false;
         attempt->error = http_send(client->http, request, &attempt->answer);
@@ -472,6 +531,25 @@ void failover_send(struct client *client, const struct call *call, const struct 
         failover.has_chosen = false;
         failover_run(&failover, round);
     }
+}
+
+const struct client_level *failover_ask_level(struct client *client, struct failover_round *round)
+{
+    uint64_t timeout_ms = client->options->timeout_ms;
+    const struct failover failover = {
+        .client = client, .timeout_ms = timeout_ms, .deadline_ms = clock_boot_ms() + timeout_ms};
+    unsigned count = client->targets.count;
+    round->counts = NULL;
+    for (round->made = 0; round->made < count; round->made++) {
+        unsigned index = (client->first + round->made) % count;
+        struct client_attempt *attempt = &round->attempts[round->made];
+        attempt->target = &client->targets.list[index];
+        if (failover_learn_level(&failover, attempt, &client->levels[index], count - round->made)) {
+            client->first = index;
+            return &client->levels[index];
+        }
+    }
+    return NULL;
 }
 
 bool failover_find_reason(struct client *client, const struct client_attempt *attempts,
