@@ -245,6 +245,11 @@ const struct insic_command command_table[] = {
      "--state: list the 'ready', 'leased' or 'delayed' jobs.\n"
      "--raw: print only the value of the job, byte for byte.",
      .run = command_queue_items},
+    {"queue schedules", "<key>", TOKEN,
+     "list the cron schedules of a queue\n"
+     "LAST is the last time that got a job, or else when the schedule first started. Programs run\n"
+     "the schedules, so one that no program runs any more is listed until you delete its values.",
+     .run = command_queue_schedules},
     {"queue retry", "<dead-queue> [job]...", TOKEN,
      "send dead letters back to their queues\n"
      "Their attempts start again. Without jobs, insic sends all that the queue has now.\n"

@@ -149,6 +149,7 @@ int command_queue_push(struct client *client, struct arguments *arguments);
 int command_queue_pop(struct client *client, struct arguments *arguments);
 int command_queue_peek(struct client *client, struct arguments *arguments);
 int command_queue_items(struct client *client, struct arguments *arguments);
+int command_queue_schedules(struct client *client, struct arguments *arguments);
 int command_queue_retry(struct client *client, struct arguments *arguments);
 int command_queue_move(struct client *client, struct arguments *arguments);
 int command_queue_now(struct client *client, struct arguments *arguments);

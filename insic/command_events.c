@@ -10,6 +10,7 @@
 #include "insic/json_text.h"
 #include "insic/print.h"
 #include "insic/subscription.h"
+#include "insic/topics.h"
 
 #define EVENTS_BODY_BYTES_MAX (LIMIT_BODY_MAX + (1u << 20)) /* with the topic */
 
@@ -78,6 +79,7 @@ int command_subscribe(struct client *client, struct arguments *arguments)
                     after);
         return E_USAGE;
     }
+    topics_check_pattern(arguments->list[0]);
     print_end_on_signals();
     return subscription_follow(client, arguments->list[0], after ? &position : NULL);
 }

@@ -211,6 +211,7 @@ struct jobs_change {
     const char *counted; /* the member of a response that counts the jobs: "moved" */
     const char *key, *to;
     uint64_t done;
+    json_int_t delayed, leased;            /* jobs that a move of all ready ones leaves */
     uint64_t skipped;                      /* by the last call, because they have no origin */
     char first_skipped[JOB_ID_TEXT_BYTES]; /* by any call; "": none */
 };
@@ -303,6 +304,8 @@ static int jobs_move_all(struct jobs_change *change)
     int error = client_call(change->client, &call, &answer);
     uint64_t count = (uint64_t)json_integer_value(json_object_get(answer, "length"));
     bool has_more = false;
+    change->delayed = json_integer_value(json_object_get(answer, "delayed"));
+    change->leased = json_integer_value(json_object_get(answer, "leased"));
     json_decref(answer);
     free(query);
     if (error != 0)
@@ -332,6 +335,11 @@ static int jobs_change(struct jobs_change change, const struct arguments *argume
         print_note("%" PRIu64 " %s %s before the error.", change.done, noun, verb);
     if (error == 0 && !change.client->options->json)
         printf("OK (%" PRIu64 " %s %s)\n", change.done, noun, verb);
+    if (error == 0 && (change.delayed > 0 || change.leased > 0) && !jobs_stay(&change))
+        print_error("Warning",
+                    "only ready jobs have moved: %" JSON_INTEGER_FORMAT
+                    " delayed and %" JSON_INTEGER_FORMAT " leased ones stay in '%s'",
+                    change.delayed, change.leased, change.key);
     if (error == 0 && change.first_skipped[0])
         print_error("Warning",
                     "jobs without FROM stay in '%s', such as %s; use 'queue move' for them",

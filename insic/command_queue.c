@@ -12,6 +12,7 @@
 #include "insic/condition.h"
 #include "insic/print.h"
 #include "insic/relay.h"
+#include "insic/topics.h"
 #include "insic/url.h"
 #include "insic/value.h"
 
@@ -95,6 +96,23 @@ static void queue_check_lease(struct client *client, const char *key)
     json_decref(refusal);
 }
 
+/* Makes a call of /queue/new that has topics. A token that may not read learns of no lost ones. */
+static int queue_replace_topics(struct client *client, const char *key, const struct call *call)
+{
+    json_t *queue = NULL, *refusal = NULL;
+    json_t *topics = json_incref(json_object_get(call->body, "topics"));
+    for (size_t i = 0; i < json_array_size(topics); i++)
+        topics_check_pattern(json_string_value(json_array_get(topics, i)));
+    (void)command_find_queue(client, key, &refusal, &queue);
+    int error = client_call_ok(client, call);
+    if (error == 0)
+        topics_check_replacement(key, json_object_get(queue, "topics"), topics);
+    json_decref(topics);
+    json_decref(queue);
+    json_decref(refusal);
+    return error;
+}
+
 int command_queue_new(struct client *client, struct arguments *arguments)
 {
     json_t *body = json_pack("{s:s}", "key", arguments->list[0]);
@@ -116,7 +134,10 @@ int command_queue_new(struct client *client, struct arguments *arguments)
     }
     bool may_lack_lease = json_integer_value(json_object_get(body, "max_attempts")) > 0 &&
                           json_number_value(json_object_get(body, "lease")) <= 0;
-    error = client_call_ok(client, &call);
+    if (arguments_flag(arguments, "--topic"))
+        error = queue_replace_topics(client, arguments->list[0], &call);
+    else
+        error = client_call_ok(client, &call);
     if (error == 0 && may_lack_lease)
         queue_check_lease(client, arguments->list[0]);
     return error;

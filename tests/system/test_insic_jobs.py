@@ -195,14 +195,14 @@ def test_priorities_and_names_are_pushed_and_listed(queue, api):
 
 
 def test_topics_are_replaced_kept_and_removed(queue, api):
-    def topics(*flags):
+    def topics(*flags, lost=0):
         run = queue("new", "q", *flags)
-        assert (run.status, run.error) == (0, "")
+        assert (run.status, run.error.count("\n")) == (0, lost)
         return api.get_path("/queue/list", prefix="q").data[0].get("topics", [])
 
     assert topics("--topic", "a.*", "--topic=b") == ["a.*", "b"]
     assert topics("--lease", "1m") == ["a.*", "b"]
-    assert topics("--topic", "c") == ["c"]
+    assert topics("--topic", "c", lost=2) == ["c"]
     assert topics("--no-topics") == []
 
 
@@ -262,7 +262,8 @@ def test_wrong_options_of_jobs_send_nothing(insic, words):
 def test_an_old_cluster_gets_no_option_that_it_would_ignore(insic, words):
     with FakeServer(answer(index=7), level=3) as server:
         run = insic.at(server, *words.split())
-    assert run.status == 1 and "UPGRADE_PENDING" in run.error and not server.asked
+    assert run.status == 1 and "UPGRADE_PENDING" in run.error
+    assert all(asked.path.endswith("/queue/list") for asked in server.asked)
 
 
 def test_an_old_node_without_a_level_is_not_asked_to_ignore_a_priority(insic):
@@ -328,3 +329,72 @@ def test_wrong_usage_sends_nothing(insic, words):
     with FakeServer() as server:
         assert insic.at(server, "queue", *words.split()).status == 2
     assert not server.asked
+
+
+def test_schedules_are_listed_from_their_values(queue, api):
+    values = {
+        "q/schedule/night": "1798408800000",
+        "q/cron/night": '{"cron":"0 3 * * *","tz":"Europe/Berlin","since":7}',
+        "q/schedule/old\x1b": "0",
+        "q/cron/reset": '{"cron":"* * * * *"}',
+        "q/schedule/other": "data",
+        "q/cron/other": "[1]",
+        "q2/schedule/night": "0",
+    }
+    for key, value in values.items():
+        expect(api.set(key, value), 200)
+    assert queue("schedules", "q").text.splitlines() == [
+        "NAME   CRON       ZONE           LAST",
+        "night  0 3 * * *  Europe/Berlin  2026-12-27T22:00:00.000Z",
+        "old?   -          -              1970-01-01T00:00:00.000Z",
+        "reset  * * * * *  UTC            -",
+    ]
+    assert queue("schedules", "q" * 480).text.split() == ["NAME", "CRON", "ZONE", "LAST"]
+
+
+def test_the_pages_of_schedules_become_one_json_list(insic):
+    pages = [
+        answer(data=[{"key": "q/schedule/a", "value": "1"}], next="q/schedule/a"),
+        answer(data=[{"key": "q/schedule/b", "value": "2"}]),
+        answer(data=[{"key": "q/cron/b", "value": '{"cron":"c","tz":"z","since":3}'}]),
+    ]
+    with FakeServer(*pages) as server:
+        run = insic.at(server, "-o", "json", "queue", "schedules", "q")
+    assert json.loads(run.text)["data"] == [
+        {"name": "a", "last": 1},
+        {"name": "b", "last": 2, "cron": "c", "tz": "z", "since": 3},
+    ]
+
+
+def test_a_move_names_the_jobs_that_stay_behind(queue, api):
+    push(api, "leased", "ready")
+    pop(api, 1)
+    for _ in range(2):
+        expect(api.push("q", "tomorrow", delay=86400), 200)
+    run = queue("move", "q", "dead")
+    assert (run.status, run.text) == (0, "OK (1 job moved)\n")
+    assert "2 delayed and 1 leased ones stay in 'q'" in run.error
+    assert queue("move", "dead", "q").error == ""
+
+
+def test_foreign_wildcards_and_lost_topics_get_a_warning(queue):
+    def warned_of(*topics):
+        run = queue("new", "q", *[f"--topic={topic}" for topic in topics])
+        assert (run.status, run.text) == (0, "OK\n")
+        return [line.split("'")[-2] for line in run.error.splitlines()]
+
+    assert warned_of("orders.new", "c++", "room#1", "users.*") == []
+    assert warned_of("orders.*", "c++", "users.new") == ["room#1", "users.*"]
+    foreign = ["a.>", "a.#", "a/+/b", "a.*.new", "*.new", "a.*,b.*"]
+    assert warned_of("*", *foreign) == foreign
+    assert queue("new", "q", "--no-topics").error == ""
+
+
+def test_unset_fields_of_a_transaction_refuse_nothing(insic, queue):
+    call = {"call": "/queue/push", "key": "q", "value": "v"}
+    assert insic("transaction", json.dumps([call | {"keys": None}])).status == 0
+    refused = insic("transaction", json.dumps([call | {"lok": None}, call | {"lok": "a"}]))
+    assert refused.status != 0 and "did you mean 'lock'" in refused.error
+    with FakeServer(answer(results=[{}]), level=3) as server:
+        calls = json.dumps([call | {"priority": 0, "unique": None}])
+        assert insic.at(server, "transaction", calls).status == 0
