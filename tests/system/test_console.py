@@ -3,6 +3,7 @@
 import base64
 import contextlib
 import functools
+import json
 import pathlib
 import re
 import signal
@@ -592,7 +593,10 @@ def test_counters_are_exact(console, api, token):
     console.fill("Value", str(2**63 - 1))
     console.confirm("Create", "Created.")
     console.wait_row(Key="most", Value="9,223,372,036,854,775,807")
-    for how, amount, shown in (("Subtract", "2", "9,223,372,036,854,775,805"), ("Set to", "7", "7")):
+    for how, amount, shown in (
+        ("Subtract", "2", "9,223,372,036,854,775,805"),
+        ("Set to", "7", "7"),
+    ):
         console.click("Change most")
         console.choose("Change", how)
         console.fill("Amount", amount)
@@ -835,8 +839,64 @@ def test_a_queue_becomes_a_consumer_group(console, api, token):
     console.click("mail")
     console.click("Settings")
     console.fill("Topics", "")
-    console.confirm("Save", "Saved.")
+    console.confirm("Save", "Saved. The queue no longer gets orders.*, refunds.")
     assert not api.get_path("/queue/list").data[0].get("topics")
+
+
+def test_foreign_wildcards_and_jobs_that_stay_get_a_warning(console, api, token):
+    expect(api.queue_new("old", topics=["users.*", "orders.>"]), 200)
+    expect(api.queue_new("new"), 200)
+    expect(api.push("old", "now"), 200)
+    expect(api.push("old", "tomorrow", delay=86400), 200)
+    console.sign_in(token)
+    console.visit("queues", key="old")
+    console.wait_text("“orders.>” is taken literally")
+    console.click("Move all")
+    console.fill("To the queue", "new")
+    console.confirm("Move", "Moved 1 job. 1 delayed and 0 leased ones stay")
+    console.visit("events", topic="*.new")
+    console.wait_text("“*.new” is taken literally")
+
+
+def test_a_queue_shows_its_schedules_and_the_arguments_of_tasks(console, api, token):
+    values = {
+        f"mail/schedule/{MARKUP}": "4102444800000",
+        "mail/schedule/night": "1700000000000",
+        "mail/cron/night": '{"cron":"0 3 * * *","tz":"Europe/Berlin"}',
+        "mail/schedule/other": "data",
+        "mail/cron/other": "null",
+        "mail/cron/text": "0 3 * * *",
+    }
+    for key, value in values.items():
+        expect(api.set(key, value), 200)
+    console.sign_in(token)
+    console.visit("queues", key="mail")
+    console.wait_text(f"It has the schedules {MARKUP}, night.")
+    headers = {"argsrepr": "(1, 2)", "kwargsrepr": "{'to': 'ada'}"}
+    for key in ("m" * 480, "mail"):
+        expect(api.queue_new(key), 200)
+        expect(api.push(key, json.dumps({"task": "add", "body": "[]", "headers": headers})), 200)
+        console.visit("queues", key=key)
+        console.wait_column("Value", ["add (1, 2) {'to': 'ada'}"])
+    assert console.column("Schedule") == [MARKUP, "night"]
+    night = console.wait_row(Cron="0 3 * * *", Zone="Europe/Berlin")
+    assert night["Last time"].startswith("2023-11-14 22:13 UTC")
+    assert console.wait_row(Cron="–")["Last time"] == "2100-01-01 00:00 UTC in the future"
+
+
+def test_the_cluster_shows_how_full_the_cache_is_and_where_maps_are(open_console, make_cluster):
+    node = make_cluster(cache={"maxBytes": "1MiB"}, storage={"maxMemory": 0}).start().nodes[0]
+    root, console = node.root(), open_console(node)
+    expect(root.post("/cache/set", {"key": "page", "value": "x" * 2**19, "evict": True}), 200)
+    console.sign_in(root.token)
+    assert console.wait_row(Full=" 0%")["Used"].endswith("of 1 MiB (50%)")
+    assert not console.texts(".hint")
+    console.wait_row(Worker="storage", Place="disk")
+    console.wait_row(Worker="cacheq", Place="memory")
+    console.wait_row(Worker="raft", Place="–")
+    expect(root.post("/cache/set", {"key": "kept", "value": "x" * 970_000}), 200)
+    console.wait_row(Full=" 92%")
+    console.wait_text("producers get 507")
 
 
 def test_dead_letters_are_retried_moved_and_removed(console, api, token):
@@ -918,13 +978,13 @@ def test_a_late_answer_leaves_the_user_in_the_next_view(console, api, token):
     assert console.run("location.hash") == "#usage"
 
 
-def test_a_long_error_is_listed_with_its_beginning_and_its_end(console, api, token):
+def test_an_error_is_listed_without_its_stack(console, api, token):
     stack = "send:\n" + "  at some line\n" * 50 + "KeyError: 'address'\n"
-    fail_jobs(api, "mail", [stack])
+    fail_jobs(api, "mail", [stack, "connect\n    at main.js:3\n"])
     console.sign_in(token)
     console.visit("queues", key="mail", state="dead")
     error = console.wait_row(From="mail")["Error"]
-    assert re.fullmatch("cannot send: at .{,60}….{,60} KeyError: 'address'", error)
+    assert console.column("Error") == ["KeyError: 'address'", "cannot connect"]
     assert "Purge" not in console.buttons()  # It would hit the jobs of the other tabs.
     console.click(error)
     console.wait_text(f"cannot {stack}", "dialog pre")

@@ -35,8 +35,10 @@
     X(queue_actions, js, CONSOLE_SCRIPT)                                                           \
     X(queues, js, CONSOLE_SCRIPT)                                                                  \
     X(route, js, CONSOLE_SCRIPT)                                                                   \
+    X(schedules, js, CONSOLE_SCRIPT)                                                               \
     X(stream, js, CONSOLE_SCRIPT)                                                                  \
     X(tenants, js, CONSOLE_SCRIPT)                                                                 \
+    X(topics, js, CONSOLE_SCRIPT)                                                                  \
     X(tree, js, CONSOLE_SCRIPT)                                                                    \
     X(usage, js, CONSOLE_SCRIPT)                                                                   \
     X(values, js, CONSOLE_SCRIPT)                                                                  \

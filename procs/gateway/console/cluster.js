@@ -2,9 +2,10 @@
 
 import { Chart } from "./chart.js";
 import { hasStatus, Refusal } from "./client.js";
-import { badge, card, code, empty, html, notice, table, tiles } from "./dom.js";
+import { badge, card, code, empty, hint, html, notice, table, tiles } from "./dom.js";
 import * as format from "./format.js";
 import { quantile, Reading } from "./metrics.js";
+import { share } from "./usage.js";
 import { Heading, Live } from "./view.js";
 
 /**
@@ -18,6 +19,7 @@ import { Heading, Live } from "./view.js";
 
 const POLL_MS = 1000;
 const CALLS_SPAN_MS = 10000;
+const NEARLY_FULL_PERCENT = 90;
 
 /** @param {Member} member */
 const isUp = ({ state }) => state !== "unreachable";
@@ -58,6 +60,34 @@ function nodesTable({ leader, members }) {
   ]);
 }
 
+/**
+ * Evictable entries may fill the cache without harm, so only the rest gets a meter.
+ * @param {Reading} reading
+ */
+function cacheCards(reading) {
+  const [used, spare, limit] = ["used", "spare", "limit"]
+    .map((name) => reading.value(`cache_${name}_bytes`));
+  if (used === undefined || spare === undefined || !limit) return [];
+  const percent = (/** @type {number} */ bytes) => Math.floor(100 * bytes / limit);
+  const unevictable = Math.max(used - spare, 0);
+  return [card("Cache and queues",
+    table([null], [
+      ["Used", () => `${format.bytes(used)} of ${format.bytes(limit)} (${percent(used)}%)`],
+      ["Evictable", () => format.bytes(spare), "number"],
+      ["Not evictable", () => format.bytes(unevictable), "number"],
+      ["Full", () => share(percent(unevictable))],
+    ]),
+    ...(percent(unevictable) >= NEARLY_FULL_PERCENT ? [hint("At 100%, producers get 507 " +
+      "STORAGE_FULL. Only consumers and small tenants may exceed it. Tenants shows who uses the " +
+      "space.")] : []))];
+}
+
+/** @param {number | undefined} onDisk is missing for a worker without a map */
+function placeBadge(onDisk) {
+  if (onDisk === undefined) return format.NONE;
+  return onDisk ? badge("disk", "info") : badge("memory", "good");
+}
+
 /** @param {Reading} reading */
 function workersTable(reading) {
   /** @param {string} metric @param {string} name */
@@ -68,6 +98,7 @@ function workersTable(reading) {
     ["Applied", (name) => format.count(of("worker_applied_index", name)), "number"],
     ["Lag", (name) => format.count(of("worker_lag_entries", name)), "number"],
     ["Data", (name) => format.bytes(of("map_bytes", name)), "number"],
+    ["Place", (name) => placeBadge(of("map_on_disk", name))],
     ["Memory", (name) => format.bytes(of("process_memory_bytes", name)), "number"],
     ["Restarts", (name) => format.count(of("process_restarts_total", name)), "number"],
   ]);
@@ -128,6 +159,7 @@ export function clusterView(context) {
     ...(cluster instanceof Refusal
       ? [notice(`Could not list the nodes: ${cluster.message}`)]
       : allNodes(cluster, reading)),
+    ...cacheCards(reading),
     html("div", { class: "pair" },
       card(`Workers of ${who.node}`, workersTable(reading)),
       card(`Calls at ${who.node}`, callsTable(reading.callsSince(readings[0])))),

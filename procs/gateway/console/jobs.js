@@ -14,6 +14,8 @@ import { jsonFault } from "./json.js";
 import { List, PAGE_ROWS } from "./list.js";
 import * as actions from "./queue_actions.js";
 import { address, go } from "./route.js";
+import { loadSchedules, scheduleCards } from "./schedules.js";
+import { patternWarning } from "./topics.js";
 import { FULL_LEVEL, hasLatestLevel, Heading, isUpgrading, Live, refresh } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
@@ -45,14 +47,17 @@ const TABS = {
 /** @param {string} key @param {string} [state] */
 export const queueLink = (key, state) => link(address("queues", { key, state }), code(key));
 
+/** @param {Job} job @returns {Record<string, any>} empty unless its value is a JSON object */
+function membersOf({ value = "", encoding }) {
+  const mayBeObject = !encoding && value.length <= PARSED_CHARACTERS && /^\s*\{/.test(value);
+  return mayBeObject && !jsonFault(value) ? JSON.parse(value) : {};
+}
+
 /**
  * Returns what a job is about: frameworks put that into a member of a JSON value.
- * @param {Job} job
+ * @param {Record<string, any>} members
  */
-function nameOf({ value = "", encoding }) {
-  const mayHaveName = !encoding && value.length <= PARSED_CHARACTERS && /^\s*\{/.test(value);
-  if (!mayHaveName || jsonFault(value)) return undefined;
-  const members = JSON.parse(value);
+function nameOf(members) {
   const name = NAMING_MEMBERS.map((member) => members[member])
     .find((found) => found && typeof found === "string");
   return name && format.clip(name, NAME_CHARACTERS);
@@ -62,28 +67,34 @@ function nameOf({ value = "", encoding }) {
 const wholeError = (error) => html("pre", { class: "error" }, error);
 
 /**
- * Some languages put the cause before their stack trace, and others after it.
+ * A command's stderr ends with its message. A library's error begins with it, and ends with the
+ * indented frames of a stack.
  * @param {Context} context @param {Job} job
  */
 function errorCell(context, { job, error }) {
   if (!error) return format.NONE;
-  const letters = [...error.trim().replace(/\s+/g, " ")];
-  const excess = letters.length - ERROR_CHARACTERS;
-  if (excess > 0) letters.splice(ERROR_CHARACTERS / 2, excess, "…");
+  const lines = error.trim().split(/\r?\n/);
+  const last = lines[lines.length - 1];
+  const message = /^[ \t]/.test(last) ? lines[0] : last;
   const open = () => show(context, `Error of ${job}`, [wholeError(error)]);
-  const made = button(format.visible(letters.join("")), open, "key error");
+  const made = button(format.visible(format.clip(message, ERROR_CHARACTERS)), open, "key error");
   made.title = error;
   return made;
 }
 
 /**
  * The name of a job if it has one, and its value without a beginning that would repeat the name.
+ * For a task of Celery, its arguments stand for the value.
  * @param {Job} job
  */
 function valueCell(job) {
-  const name = nameOf(job);
+  const members = membersOf(job);
+  const name = nameOf(members);
   if (!name) return preview(job);
-  const value = job.value?.replace(FIRST_MEMBER, (whole, text) => (text === name ? "…" : whole));
+  const { argsrepr, kwargsrepr } = members.headers ?? {};
+  const parts = [argsrepr, kwargsrepr].filter((part) => typeof part === "string" && part !== "{}");
+  const value = parts.join(" ") ||
+    job.value?.replace(FIRST_MEMBER, (whole, text) => (text === name ? "…" : whole));
   return html("span", {}, html("strong", { class: "name" }, code(name)), " ", preview({ value }));
 }
 
@@ -103,6 +114,7 @@ function overview(context, queue) {
   const { paused, oldest, lease, max_attempts, dead, topics = [] } = queue;
   const notes = [
     paused && "This queue is paused. It takes new jobs, but consumers get none.",
+    patternWarning(topics),
     isUpgrading(context) && `The cluster is at level ${context.cluster.level}. Retry, move, ` +
       `remove, pause and purge need level ${FULL_LEVEL}: upgrade the other nodes.`,
     context.mayWrite && !actions.mayChange(context, queue) &&
@@ -152,15 +164,35 @@ export function queueView(context, key) {
   /** @type {string[]} */
   let chosen = [];
   const search = text ? new JobSearch(context, text) : null;
+  /** @type {import("./schedules.js").Schedules} */
+  let schedules = { rows: [], hasMore: false };
+
+  /** Neither a rate limit nor a name that is too long for schedules must hide the jobs. */
+  async function updateSchedules() {
+    try {
+      schedules = await loadSchedules(context, key);
+    } catch (error) {
+      if (!hasStatus(error, 429) && !hasStatus(error, 400)) throw error;
+    }
+  }
 
   /** @param {string | undefined} after */
   async function load(after) {
     const found = await actions.findQueue(context, key);
     if (!found) {
       heading.offer();
-      throw new Error("This queue does not exist.");
+      await updateSchedules();
+      const names = format.visible(schedules.rows.map(({ name }) => name).join(", "));
+      throw new Error(`This queue does not exist.${names && ` It has the schedules ${names}.`}`);
     }
     queue = found;
+    const page = await loadJobs(after);
+    await updateSchedules();
+    return page;
+  }
+
+  /** @param {string | undefined} after */
+  function loadJobs(after) {
     if (state === "dead" && !queue.dead_length) return { data: [] };
     const query = { key: holder(), state: state === "dead" ? "ready" : state, after };
     if (search) return search.run(query, tab.count(queue));
@@ -244,7 +276,7 @@ export function queueView(context, key) {
     update(tabs, ...tabLinks(queue, state, text));
     finder.hidden = isUpgrading(context);
     const summary = search?.summary ? [paragraph(muted(search.summary))] : [];
-    return [...overview(context, queue), bar, ...summary];
+    return [...overview(context, queue), ...scheduleCards(schedules), bar, ...summary];
   }
 
   const nothing = text ? "No job of this tab has this text in its id, value or error."
@@ -276,7 +308,7 @@ export function jobView(context, key, id) {
       });
     if (job?.value !== undefined) {
       valueCard = viewer("Value", id, contentOf({ ...job, value: job.value }), context.signal);
-      name = nameOf(job);
+      name = nameOf(membersOf(job));
     }
     return { queue, job };
   }

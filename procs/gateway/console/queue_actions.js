@@ -7,6 +7,7 @@ import { countIn, field, input, isChanged, secondsIn, typed, VERBATIM } from "./
 import * as format from "./format.js";
 import { findOne, newName } from "./list.js";
 import { address, go } from "./route.js";
+import { replacementWarning } from "./topics.js";
 import { hasLatestLevel, isUpgrading, nullIfLimited } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
@@ -97,8 +98,11 @@ export function editSettings(context, queue) {
     verb: "Save",
     async run({ write }) {
       const create = isUpgrading(context) ? undefined : false;
-      await write("/queue/new", { key: queue.key, ...settings.read(), create });
-      return "Saved.";
+      const changes = settings.read();
+      // A program may have added topics since the form was opened.
+      const old = changes.topics && (await findQueue(context, queue.key))?.topics;
+      await write("/queue/new", { key: queue.key, ...changes, create });
+      return `Saved. ${replacementWarning(old, changes.topics)}`.trim();
     },
   });
 }
@@ -235,7 +239,13 @@ export function moveJobs(context, jobs, onDone) {
       field("To the queue", to),
     ],
     verb: "Move",
-    run: (tools) => inSteps(tools, "move", jobs, "Moved", to.value),
+    async run(tools) {
+      const { delayed = 0, leased = 0 } = (!jobs.ids && await findQueue(context, jobs.key)) || {};
+      const done = await inSteps(tools, "move", jobs, "Moved", to.value);
+      if (delayed + leased === 0) return done;
+      const rest = `${format.count(delayed)} delayed and ${format.count(leased)} leased`;
+      return `${done} ${rest} ones stay in this queue.`;
+    },
   }, onDone);
 }
 

@@ -25,7 +25,7 @@ export function percentUsed({ use, limits }, field) {
 }
 
 /** @param {number | null} percent */
-function share(percent) {
+export function share(percent) {
   if (percent === null) return format.NONE;
   const scale = { max: "100", low: "75", high: "90", optimum: "0" };
   return html("label", {}, html("meter", { value: String(percent), ...scale }), ` ${percent}%`);
