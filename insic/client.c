@@ -429,8 +429,8 @@ int client_check_flag(struct client *client, const char *flag, json_int_t needed
     const struct client_level *level = failover_ask_level(client, &round);
     int error = level ? 0 : client_report_unreachable(client, round.attempts, round.made);
     failover_round_fini(&round);
-    *out_applies = level && (level->number >= needed || level->is_checked_there);
-    if (level && !*out_applies)
+    *out_applies = level && (level->number >= needed || (flag && level->is_checked_there));
+    if (level && flag && !*out_applies)
         print_error("Warning", "%s has no effect until all nodes are upgraded", flag);
     return error;
 }

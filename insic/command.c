@@ -43,6 +43,9 @@
 #define OF_COUNTER .subject = "counter '%'"
 #define COMMAND_USAGE_BYTES 256
 
+#define FOLLOW_UP_HELP                                                                             \
+    "--follow-up: a consumer makes this write, so a full cache still accepts it. This is the\n"    \
+    "default within a command of 'insic work'."
 #define NEWLINE_HELP                                                                               \
     "--newline: end the value on stdin with a line break, which the shell's 'read' needs.\n"       \
     "Without it, use value=$(cat)."
@@ -208,15 +211,16 @@ const struct insic_command command_table[] = {
      "--max-attempts: an item that failed this often moves to the queue of --dead.\n"
      "--topic T: each later event of this topic also becomes a job, so the queue is a consumer\n"
      "group. 'orders.*' stands for all topics with that prefix. Repeat the flag for up to 16\n"
-     "topics; they replace those that the queue has. --no-topics: remove them all.",
-     .run = command_queue_new, .more_flags = "[--topic T]... [--no-topics]"},
+     "topics; they replace those that the queue has. --no-topics: remove them "
+     "all.\n" FOLLOW_UP_HELP,
+     .run = command_queue_new, .more_flags = "[--topic T]... [--no-topics] [--follow-up]"},
     {"queue push", "<key> <value> [--delay 10m] [--priority 5] [--unique NAME] [--print-job]",
      TOKEN,
      "add an item to the end of a queue\n--delay: nobody gets it before this time has passed.\n"
      "--priority: from -9 to 9, by default 0. Items with a higher one come first.\n"
      "--unique: add nothing if a job of this name waits for its first attempt.\n"
-     "--print-job: print only the job, which names the item for its whole life.",
-     .run = command_queue_push, .conditions = IF_LOCK},
+     "--print-job: print only the job, which names the item for its whole life.\n" FOLLOW_UP_HELP,
+     .run = command_queue_push, .more_flags = "[--follow-up]", .conditions = IF_LOCK},
     {"queue pop", "<key> [--wait 5s] [--lease 30s] [--count 10] [--raw] [--print-job]", TOKEN,
      "take and print the first item\n"
      "--wait: if the queue is empty, wait up to this long for an item (at most 60s).\n"
@@ -292,8 +296,8 @@ const struct insic_command command_table[] = {
      .run = command_work},
     {"publish", "<topic> <data> [--json]", TOKEN,
      "send an event to the subscribers of a topic\n"
-     "The data is a string, or any JSON value with --json.",
-     .run = command_publish, .conditions = IF_LOCK},
+     "The data is a string, or any JSON value with --json.\n" FOLLOW_UP_HELP,
+     .run = command_publish, .more_flags = "[--follow-up]", .conditions = IF_LOCK},
     {"subscribe", "<topic> [--after N]", TOKEN,
      "print the events of a topic as they arrive\n"
      "'news/*' stands for all topics with that prefix. --after N: begin with the retained events\n"
@@ -477,14 +481,6 @@ void command_print_help(FILE *out, const struct insic_command *command)
             fprintf(out, "  %s\n", command_conditions[i].help);
 }
 
-/* Returns the conditions or the further flags; no command has both. */
-static const char *command_more_usage(const struct insic_command *command)
-{
-    if (command->conditions)
-        return command->conditions;
-    return command->more_flags ? command->more_flags : "";
-}
-
 void command_print_overview(FILE *out)
 {
     fputs("insic - the command line of INSI\n"
@@ -499,8 +495,10 @@ void command_print_overview(FILE *out)
             width = 0;
         }
         fprintf(out, "%*s%.*s\n", 44 - width, "", (int)strcspn(command->help, "\n"), command->help);
-        if (command_more_usage(command)[0])
-            fprintf(out, "      %s\n", command_more_usage(command));
+        if (command->more_flags)
+            fprintf(out, "      %s\n", command->more_flags);
+        if (command->conditions)
+            fprintf(out, "      %s\n", command->conditions);
     }
     fputs("  help [command]                            explain one command\n"
           "\n"
@@ -620,8 +618,9 @@ static int command_run_one(const struct options *options, const struct insic_com
     unsigned count = options->word_count - name_words, plain_from = options->plain_from;
     plain_from = plain_from > name_words ? plain_from - name_words : 0;
     char usage[COMMAND_USAGE_BYTES];
-    CHECK((size_t)snprintf(usage, sizeof(usage), "%s%s", command->arguments,
-                           command_more_usage(command)) < sizeof(usage));
+    CHECK((size_t)snprintf(usage, sizeof(usage), "%s%s%s", command->arguments,
+                           command->more_flags ? command->more_flags : "",
+                           command->conditions ? command->conditions : "") < sizeof(usage));
     int error = arguments_parse(&arguments, usage, words, count, plain_from);
     error = error != 0 ? error : command_check_count(command, &arguments);
     unsigned own =

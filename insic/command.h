@@ -94,6 +94,12 @@ int command_add_duration(const struct arguments *arguments, const char *flag, js
 /* The milliseconds of --wait, for commands that ask again and again; 0 without it. E_USAGE. */
 int command_take_wait(const struct arguments *arguments, uint64_t *out_ms);
 
+/* Marks a consumer's write, with --follow-up or within a command of 'insic work', if the cluster
+ * knows that mark: it sets the call's level to ADMISSION_LEVEL, and adds the field to call->body if
+ * there is one. Returns an error like client_call. */
+int command_add_follow_up(struct client *client, const struct arguments *arguments,
+                          struct call *call);
+
 /* The body of the call that lets this node join. */
 json_t *command_join_body(const struct config_node *node);
 

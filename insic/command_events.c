@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/limits.h"
+#include "base/version.h"
 #include "insic/command.h"
 #include "insic/condition.h"
 #include "insic/input.h"
@@ -31,14 +32,14 @@ static int publish_check_json(struct slice *text)
 }
 
 /* Copies the data unchanged, so that no number is converted to a double. */
-static void publish_encode(struct buf *out, const char *topic, struct slice data)
+static void publish_encode(struct buf *out, const char *topic, struct slice data, bool is_follow_up)
 {
     json_t *name = json_string(topic);
     char *text = json_dumps(name, JSON_ENCODE_ANY);
     CHECK(text);
     CHECK(buf_printf(out, "{\"topic\":%s,\"data\":", text) == 0);
     CHECK(json_text_compact(out, data) == 0);
-    CHECK(buf_append_byte(out, '}') == 0);
+    CHECK(buf_append_text(out, is_follow_up ? ",\"follow_up\":true}" : "}") == 0);
     free(text);
     json_decref(name);
 }
@@ -55,14 +56,20 @@ int command_publish(struct client *client, struct arguments *arguments)
     if (error == 0 && is_json)
         error = publish_check_json(&text);
     error = error != 0 ? error : condition_take(arguments, call.path, &call.conditions);
+    if (error == 0 && !is_json)
+        call.body = json_pack("{s:s, s:O}", "topic", topic, "data", data);
+    error = error != 0 ? error : command_add_follow_up(client, arguments, &call);
     buf_init(&body, EVENTS_BODY_BYTES_MAX);
     if (error == 0 && is_json) {
-        publish_encode(&body, topic, text);
+        publish_encode(&body, topic, text, call.level == ADMISSION_LEVEL);
         call.text = &body;
-    } else if (error == 0) {
-        call.body = json_pack("{s:s, s:O}", "topic", topic, "data", data);
     }
-    error = error != 0 ? error : client_call_ok(client, &call);
+    if (error == 0) {
+        error = client_call_ok(client, &call);
+    } else {
+        json_decref(call.conditions);
+        json_decref(call.body);
+    }
     buf_fini(&body);
     json_decref(data);
     return error;

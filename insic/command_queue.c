@@ -56,6 +56,21 @@ static int queue_refuse_both(const struct arguments *arguments, const char *flag
     return E_USAGE;
 }
 
+int command_add_follow_up(struct client *client, const struct arguments *arguments,
+                          struct call *call)
+{
+    const char *flag = arguments_flag(arguments, "--follow-up") ? "--follow-up" : NULL;
+    bool applies;
+    if (!flag && !(getenv("INSI_QUEUE") && getenv("INSI_ATTEMPT")))
+        return 0;
+    int error = client_check_flag(client, flag, ADMISSION_LEVEL, &applies);
+    if (applies)
+        call->level = ADMISSION_LEVEL;
+    if (applies && call->body)
+        CHECK(json_object_set_new(call->body, "follow_up", json_true()) == 0);
+    return error;
+}
+
 /* ---- settings ---- */
 
 int command_find_queue(struct client *client, const char *key, json_t **refusal, json_t **out)
@@ -121,16 +136,17 @@ int command_queue_new(struct client *client, struct arguments *arguments)
     if (error == 0)
         error = queue_add_number(arguments, "--max-attempts", body, "max_attempts");
     error = error != 0 ? error : queue_refuse_both(arguments, "--topic", "--no-topics");
-    if (error != 0) {
-        json_decref(body);
-        return error;
-    }
     if (dead)
         json_object_set_new(body, "dead", json_string(dead));
     struct call call = {.path = "/queue/new", .body = body};
     if (arguments_flag(arguments, "--topic") || arguments_flag(arguments, "--no-topics")) {
         json_object_set_new(body, "topics", arguments_flag_texts(arguments, "--topic"));
         call.level = JOBS_FIELDS_LEVEL;
+    }
+    error = error != 0 ? error : command_add_follow_up(client, arguments, &call);
+    if (error != 0) {
+        json_decref(body);
+        return error;
     }
     bool may_lack_lease = json_integer_value(json_object_get(body, "max_attempts")) > 0 &&
                           json_number_value(json_object_get(body, "lease")) <= 0;
@@ -184,16 +200,18 @@ int command_queue_push(struct client *client, struct arguments *arguments)
     error = error != 0 ? error : queue_add_priority(arguments, body);
     error = error != 0 ? error : condition_take(arguments, call.path, &call.conditions);
     error = error != 0 ? error : arguments_value(arguments, 1, &value);
+    if (error == 0)
+        json_object_set_new(body, "value", value);
+    if (unique)
+        json_object_set_new(body, "unique", json_string(unique));
+    if (unique || json_object_get(body, "priority"))
+        call.level = JOBS_FIELDS_LEVEL;
+    error = error != 0 ? error : command_add_follow_up(client, arguments, &call);
     if (error != 0) {
         json_decref(call.conditions);
         json_decref(body);
         return error;
     }
-    json_object_set_new(body, "value", value);
-    if (unique)
-        json_object_set_new(body, "unique", json_string(unique));
-    if (unique || json_object_get(body, "priority"))
-        call.level = JOBS_FIELDS_LEVEL;
     error = client_call(client, &call, &answer);
     if (error != 0)
         return error;

@@ -51,7 +51,7 @@ def take_pictures(cluster, console):
     shop = clients[0]
     fill(shop)
 
-    console.use_screen((1200, 940))
+    console.use_screen((1200, 1080))
     console.sign_in(cluster.settings.root_token())
     keep_busy(clients)
     yield "cluster"

@@ -897,6 +897,9 @@ def test_the_cluster_shows_how_full_the_cache_is_and_where_maps_are(open_console
     expect(root.post("/cache/set", {"key": "kept", "value": "x" * 970_000}), 200)
     console.wait_row(Full=" 92%")
     console.wait_text("producers get 507")
+    expect(root.queue_new("q"), 200)
+    expect(root.push("q", "x" * 2**19, follow_up=True), 200)
+    console.wait_row(Full=" 142%")
 
 
 def test_dead_letters_are_retried_moved_and_removed(console, api, token):

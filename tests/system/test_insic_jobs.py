@@ -5,6 +5,7 @@ import json
 import pytest
 
 from fake_server import FakeServer, answer, refusal
+from harness import binaries
 from harness.client import expect
 
 
@@ -398,3 +399,28 @@ def test_unset_fields_of_a_transaction_refuse_nothing(insic, queue):
     with FakeServer(answer(results=[{}]), level=3) as server:
         calls = json.dumps([call | {"priority": 0, "unique": None}])
         assert insic.at(server, "transaction", calls).status == 0
+
+
+def test_a_consumer_passes_its_job_on_while_the_cache_is_full(insic, make_cluster):
+    cluster = make_cluster(cache={"maxBytes": "1MiB"}).start()
+    root, api = ["--config", cluster.config_path, "--root"], cluster.nodes[0].root()
+    expect(api.queue_new("q"), 200)
+    expect(api.queue_new("next", topics=["t"]), 200)
+    push(api, "x" * 600_000)
+    command = [binaries.INSIC, *root, "queue", "push", "next", "-"]
+    assert insic(*root, "work", "q", "--burst", "--", *command).error == ""
+    assert column(api, "next", "bytes") == [600_000]
+
+    large = json.dumps("x" * 500_000).encode()
+    for line in ("queue push q -", "publish t -", "publish t - --json", "queue new third"):
+        assert "STORAGE_FULL" in insic(*root, *line.split(), stdin=large).error
+        assert insic(*root, *line.split(), "--follow-up", stdin=large).error == ""
+
+
+@pytest.mark.parametrize("line", ["queue new q", "queue push q v", "publish t 1 --json"])
+def test_an_older_cluster_gets_a_follow_up_without_the_mark(insic, line):
+    with FakeServer(answer(new_length=1), level=4) as server:
+        assert "--follow-up has no effect" in insic.at(server, *line.split(), "--follow-up").error
+        insic.environment.update(INSI_QUEUE="q", INSI_ATTEMPT="1")
+        assert insic.at(server, *line.split()).error == ""
+    assert ["follow_up" in asked.json for asked in server.asked] == [False, False]
