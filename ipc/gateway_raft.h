@@ -112,13 +112,16 @@ struct msg_cluster_release { /* the release that a member runs, as reported to t
 #define MSG_FIGURE_LIST(X)                                                                         \
     X(data_bytes)           /* that its state workers hold */                                      \
     X(snapshot_age_seconds) /* since it made or received the newest one */                         \
-    X(memory_bytes)         /* from here on: see shm/load.h */                                     \
+    X(memory_bytes)         /* this and the next six: see shm/load.h */                            \
     X(reads_per_second)                                                                            \
     X(read_p50_us)                                                                                 \
     X(read_p99_us)                                                                                 \
     X(writes_per_second)                                                                           \
     X(write_p50_us)                                                                                \
-    X(write_p99_us)
+    X(write_p99_us)                                                                                \
+    X(storage_on_disk) /* 1 while that worker's map is on the disk, else 0 */                      \
+    X(cacheq_on_disk)                                                                              \
+    X(events_on_disk)
 
 struct msg_figures {
 #define X(name) uint64_t name;

@@ -129,4 +129,7 @@ void replica_read_figures(void *arg, struct msg_figures *out)
                                 .writes_per_second = load.writes.per_second,
                                 .write_p50_us = load.writes.p50_us,
                                 .write_p99_us = load.writes.p99_us};
+    out->storage_on_disk = board_read_place(replica->board, PROC_STORAGE) == BOARD_PLACE_DISK;
+    out->cacheq_on_disk = board_read_place(replica->board, PROC_CACHEQ) == BOARD_PLACE_DISK;
+    out->events_on_disk = board_read_place(replica->board, PROC_EVENTS) == BOARD_PLACE_DISK;
 }

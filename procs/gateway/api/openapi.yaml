@@ -2354,6 +2354,12 @@ paths:
                         writes_per_second: *figure
                         write_p50_us: *figure
                         write_p99_us: *figure
+                        storage_on_disk: &on_disk
+                          <<: *limit
+                          description: 1 if this map is on the disk, else 0. Null while unknown.
+                          x-since: 0.6.0
+                        cacheq_on_disk: *on_disk
+                        events_on_disk: *on_disk
                   node:
                     title: NodeState
                     type: object

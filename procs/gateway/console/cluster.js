@@ -10,7 +10,7 @@ import { Heading, Live } from "./view.js";
 
 /**
  * @typedef {"lag" | "data_bytes" | "memory_bytes" | "reads_per_second" | "writes_per_second" |
- *   "read_p99_us" | "write_p99_us"} Measure
+ *   "read_p99_us" | "write_p99_us" | `${typeof MAPS[number]}_on_disk`} Measure
  * @typedef {{id: string, http_address: string, role: string, state: string, version: string | null}
  *   & Record<Measure, number | null>} Member
  * @typedef {{leader: string, term: number, level: number | null, members: Member[],
@@ -20,6 +20,7 @@ import { Heading, Live } from "./view.js";
 const POLL_MS = 1000;
 const CALLS_SPAN_MS = 10000;
 const NEARLY_FULL_PERCENT = 90;
+const MAPS = /** @type {const} */ (["storage", "cacheq", "events"]);
 
 /** @param {Member} member */
 const isUp = ({ state }) => state !== "unreachable";
@@ -43,6 +44,12 @@ function stateBadge(member) {
   return badge(member.state, member.state === "leader" ? "info" : "good");
 }
 
+/** @param {Member} member */
+function mapsOnDisk(member) {
+  if (member.storage_on_disk == null) return format.NONE;
+  return MAPS.filter((name) => member[`${name}_on_disk`]).join(", ") || "none";
+}
+
 /** @param {Cluster} cluster Only a leader knows the lag. */
 function nodesTable({ leader, members }) {
   return table(members, [
@@ -57,6 +64,7 @@ function nodesTable({ leader, members }) {
     ["Write p99", ({ write_p99_us }) => format.microseconds(write_p99_us), "number"],
     ["Data", ({ data_bytes }) => format.bytes(data_bytes), "number"],
     ["Memory", ({ memory_bytes }) => format.bytes(memory_bytes), "number"],
+    ["Maps on disk", mapsOnDisk],
   ]);
 }
 
@@ -78,14 +86,8 @@ function cacheCards(reading) {
       ["Full", () => share(percent(unevictable))],
     ]),
     ...(percent(unevictable) >= NEARLY_FULL_PERCENT ? [hint("At 100%, producers get 507 " +
-      "STORAGE_FULL. Only consumers and small tenants may exceed it. Tenants shows who uses the " +
-      "space.")] : []))];
-}
-
-/** @param {number | undefined} onDisk is missing for a worker without a map */
-function placeBadge(onDisk) {
-  if (onDisk === undefined) return format.NONE;
-  return onDisk ? badge("disk", "info") : badge("memory", "good");
+      "STORAGE_FULL. Only consumers and small tenants may exceed it. See Tenants for who uses " +
+      "the space.")] : []))];
 }
 
 /** @param {Reading} reading */
@@ -98,7 +100,6 @@ function workersTable(reading) {
     ["Applied", (name) => format.count(of("worker_applied_index", name)), "number"],
     ["Lag", (name) => format.count(of("worker_lag_entries", name)), "number"],
     ["Data", (name) => format.bytes(of("map_bytes", name)), "number"],
-    ["Place", (name) => placeBadge(of("map_on_disk", name))],
     ["Memory", (name) => format.bytes(of("process_memory_bytes", name)), "number"],
     ["Restarts", (name) => format.count(of("process_restarts_total", name)), "number"],
   ]);

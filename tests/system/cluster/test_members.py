@@ -90,6 +90,14 @@ def test_every_node_shows_how_busy_all_are(three):
     client.close()
 
 
+def test_every_node_shows_where_the_maps_of_all_are(three):
+    def shows(node):
+        return [one["cacheq_on_disk"] for one in members(three, node).values()] == [0, 0, 0]
+
+    for node in three.nodes:
+        until(lambda node=node: shows(node), f"{node.id} knows the places of all maps", 30)
+
+
 def test_a_wiped_follower_gets_everything_back(three):
     with Workload(three) as work:
         leader = three.wait_leader()
