@@ -12,8 +12,9 @@
 #include "insic/output.h"
 #include "insic/print.h"
 
-/* The server responds when it has made a snapshot. That takes minutes if there is much data. */
-#define BACKUP_BEGIN_MS (35ull * 60 * 1000)
+/* The server responds when it has made a snapshot, which may take hours, or when that has stalled.
+ * TCP keepalive detects a dead host, so this limit is only for a node that is frozen. */
+#define BACKUP_BEGIN_MS (24ull * 60 * 60 * 1000)
 #define BACKUP_SILENCE_MS (5ull * 60 * 1000)
 
 static int backup_on_bytes(void *arg, const struct target *from, struct slice bytes)

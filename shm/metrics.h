@@ -50,6 +50,8 @@
     X(COUNTER, NODE, log_written_bytes_total, "Bytes that were written to the log.")               \
     X(GAUGE, NODE, log_bytes, "Size of the log on the disk.")                                      \
     X(GAUGE, LATEST, snapshot_timestamp_seconds, "When the newest snapshot was made.")             \
+    X(COUNTER, NODE, snapshot_progress_bytes_total, "Bytes of snapshots copied or checksummed.")   \
+    X(COUNTER, NODE, snapshot_failures_total, "Snapshots that were begun and not finished.")       \
     X(SECONDS, WORKER, apply_duration_seconds, "Time from a batch's first entry to its commit.")   \
     X(SIZES, WORKER, apply_batch_entries, "Log entries that a worker applied in one transaction.") \
     X(COUNTER, WORKER, map_moves_total, "Moves of a map from memory to the disk.")                 \

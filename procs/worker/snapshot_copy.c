@@ -13,6 +13,7 @@
 #include "base/error.h"
 #include "base/failpoint.h"
 #include "base/log.h"
+#include "shm/metrics.h"
 
 /* One transaction reads this much, in a millisecond or less. The thread then pauses. */
 #define COPY_STEP_BYTES (256u << 10)
@@ -134,6 +135,7 @@ static int copy_records(struct snapshot_copy *copy)
         uint64_t read = map_copy_read_bytes(copy->state);
         if (error == 0 && read == before && !is_over)
             error = copy_wait(copy);
+        metric_add(&metrics->snapshot_progress_bytes_total, read - before);
         before = read;
         if (error != 0 || read - flushed < COPY_STEP_BYTES)
             continue;
@@ -171,6 +173,7 @@ static int copy_sum(struct snapshot_copy *copy)
         hash_sum_add(sum, bytes, (size_t)got);
         (void)posix_fadvise(copy->spool.fd, (off_t)at, got, POSIX_FADV_DONTNEED);
         at += (uint64_t)got;
+        metric_add(&metrics->snapshot_progress_bytes_total, (uint64_t)got);
         duty_cycle_end_step(&cycle, (uint64_t)got);
         if (atomic_load(&copy->is_cancelled))
             error = E_CLOSED;

@@ -30,7 +30,6 @@
 #include "procs/gateway/request/hold.h"
 
 #define SOURCE_STEP_BYTES (256u << 10)
-#define BACKUP_WAIT_NS (30ull * 60 * NS_PER_S) /* for a snapshot of much data on a busy disk */
 #define BACKUP_PIECE_BYTES (256u << 10)
 
 struct backup_source { /* owned and freed by the thread */
@@ -265,6 +264,8 @@ static void backup_refuse(struct request *request, int error)
                        "this node could not read its snapshot; see its log");
 }
 
+static void backup_ask(struct request *request);
+
 static void backup_on_snapshot(struct request *request, const struct admin_result *answer)
 {
     const char *snapshots = request->shared->process->paths.snapshots;
@@ -272,7 +273,7 @@ static void backup_on_snapshot(struct request *request, const struct admin_resul
     int source, error = answer->error;
     error = error != 0 ? error : backup_source_open(snapshots, answer->index, &source, &bytes);
     if (error == E_NOT_FOUND) { /* two newer snapshots were made in the meantime */
-        request_rpc(request, request->own, backup_on_snapshot);
+        backup_ask(request);
         return;
     }
     if (error != 0) {
@@ -284,12 +285,17 @@ static void backup_on_snapshot(struct request *request, const struct admin_resul
     backup_stream_open(request->http, source, bytes, request->shared->process->paths.backup);
 }
 
+static void backup_ask(struct request *request)
+{
+    request->deadline_ns = clock_boot_ns() + ADMIN_RPC_BACKUP_MS * NS_PER_MS;
+    request_rpc(request, request->own, backup_on_snapshot);
+}
+
 void call_backup_begin(struct request *request)
 {
     struct admin_call *call = http_alloc(request->http, sizeof(*call));
     *call = (struct admin_call){.kind = ADMIN_CALL_BACKUP,
                                 .index = backup_index(request->shared->board)};
     request->own = call;
-    request->deadline_ns = clock_boot_ns() + BACKUP_WAIT_NS;
-    request_rpc(request, call, backup_on_snapshot);
+    backup_ask(request);
 }

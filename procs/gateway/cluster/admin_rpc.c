@@ -6,6 +6,11 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "shm/metrics.h"
+
+struct admin_progress { /* of this node's snapshots */
+    uint64_t bytes, failures;
+};
 
 struct admin_open_call {
     struct wait wait;
@@ -15,6 +20,8 @@ struct admin_open_call {
     uint64_t id; /* 0: it was not sent over this connection */
     admin_done_fn *done;
     void *arg;
+    struct admin_progress progress; /* when the present period of a backup began */
+    unsigned failed_periods;
 };
 
 /* If the link does not accept the call now, it is sent when the link is up, or after a moment. */
@@ -61,10 +68,35 @@ static bool admin_rpc_may_have_changed(const struct admin_open_call *open)
     return open->call.kind == ADMIN_CALL_CHANGE && open->id != 0;
 }
 
-static void admin_rpc_give_up(void *arg)
+static struct admin_progress admin_rpc_progress(void)
 {
-    const int error = admin_rpc_may_have_changed(arg) ? E_OUTCOME_UNKNOWN : E_NO_LEADER;
-    admin_rpc_finish(arg, &(struct admin_result){.error = error});
+    const struct metrics_page *page = metrics_page();
+    struct admin_progress now;
+    metrics_sum(page, offsetof(struct metrics, snapshot_progress_bytes_total), 1, &now.bytes);
+    metrics_sum(page, offsetof(struct metrics, snapshot_failures_total), 1, &now.failures);
+    return now;
+}
+
+/* The call stays open, because raft would answer a new one only with a still newer snapshot. */
+static bool admin_rpc_extend_backup(struct admin_open_call *open)
+{
+    const struct admin_progress before = open->progress;
+    open->progress = admin_rpc_progress();
+    if (open->progress.failures != before.failures)
+        open->failed_periods++;
+    if (open->progress.bytes == before.bytes || open->failed_periods == ADMIN_RPC_BACKUP_FAILURES)
+        return false;
+    timer_set_in(&open->wait.deadline, ADMIN_RPC_BACKUP_MS);
+    return true;
+}
+
+static void admin_rpc_expire(void *arg)
+{
+    struct admin_open_call *open = arg;
+    if (open->call.kind == ADMIN_CALL_BACKUP && admin_rpc_extend_backup(open))
+        return;
+    const int error = admin_rpc_may_have_changed(open) ? E_OUTCOME_UNKNOWN : E_NO_LEADER;
+    admin_rpc_finish(open, &(struct admin_result){.error = error});
 }
 
 void admin_rpc_init(struct admin_rpc *rpc, const struct admin_rpc_wire *wire)
@@ -77,11 +109,13 @@ void admin_rpc_init(struct admin_rpc *rpc, const struct admin_rpc_wire *wire)
 int admin_rpc_begin(struct admin_rpc *rpc, const struct admin_call *call, uint64_t deadline_ns,
                     admin_done_fn *done, void *arg, struct wait **out)
 {
-    static const struct wait_kind kind = {.cancel = admin_rpc_remove, .expire = admin_rpc_give_up};
+    static const struct wait_kind kind = {.cancel = admin_rpc_remove, .expire = admin_rpc_expire};
     if (rpc->count == ADMIN_RPC_MAX)
         return E_BUSY;
     struct admin_open_call *open = mem_alloc(sizeof(*open));
     *open = (struct admin_open_call){.rpc = rpc, .call = *call, .done = done, .arg = arg};
+    if (call->kind == ADMIN_CALL_BACKUP)
+        open->progress = admin_rpc_progress();
     wait_begin(&open->wait, &kind, open, rpc->wire.timers, deadline_ns);
     TAILQ_INSERT_TAIL(&rpc->calls, open, line);
     rpc->count++;

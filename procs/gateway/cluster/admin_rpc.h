@@ -19,6 +19,10 @@
 
 #define ADMIN_RPC_MAX 64       /* open at a time; above that: E_BUSY */
 #define ADMIN_RPC_RETRY_MS 100 /* after the link accepted no more */
+/* At its deadline, a backup gets another period of this length if a snapshot has made progress. */
+#define ADMIN_RPC_BACKUP_MS (30ull * 60 * 1000)
+/* Snapshots that keep failing make progress too, so it ends after this many periods with one. */
+#define ADMIN_RPC_BACKUP_FAILURES 3
 
 enum admin_call_kind {
     ADMIN_CALL_CLUSTER,

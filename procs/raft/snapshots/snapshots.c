@@ -9,6 +9,7 @@
 #include "base/failpoint.h"
 #include "base/log.h"
 #include "procs/raft/space/disk_guard.h"
+#include "shm/metrics.h"
 
 #define SNAPSHOTS_RESERVE_BYTES (8ull << 20) /* stays free even if space is short */
 /* If space is short, the log may take 1/N of it between two snapshots. */
@@ -295,6 +296,8 @@ static void snapshots_give_up(struct snapshots *snapshots, int error)
     bool is_news = error != E_STORAGE_FULL || !snapshots_lack_space(snapshots);
     if (error == E_STORAGE_FULL)
         snapshots_note_full(snapshots);
+    if (snapshots->state != SNAPSHOTS_PREPARING)
+        metric_add(&metrics->snapshot_failures_total, 1);
     if (!snapshots->is_dropped && is_news)
         LOG_WARN("snapshot_not_made", LOG_STR("error", error_text(error)),
                  LOG_U64("index", snapshots->making ? snapshots->making->index : 0));

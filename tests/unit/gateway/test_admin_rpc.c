@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "procs/gateway/cluster/admin_rpc.h"
+#include "shm/metrics.h"
 #include "tests/unit/gateway/fake_time.h"
 
 #define TIMEOUT_NS NS_PER_S
@@ -197,4 +198,35 @@ Test(admin_rpc, their_number_is_bounded)
     cr_assert_eq(begin(&callers[ADMIN_RPC_MAX], false), 0);
     answer_cluster(sent[ADMIN_RPC_MAX]);
     cr_assert_eq(callers[ADMIN_RPC_MAX].reports, 1);
+}
+
+/* Returns how many periods a backup waits. In each one a snapshot advances (a), advances and fails
+ * (f), or does nothing. */
+static unsigned periods_of_backup(const char *periods)
+{
+    const uint64_t period_ns = ADMIN_RPC_BACKUP_MS * NS_PER_MS;
+    struct caller caller = {0};
+    unsigned count = 0;
+    sent_count = 0;
+    cr_assert_eq(admin_rpc_begin(&rpc, &(struct admin_call){.kind = ADMIN_CALL_BACKUP},
+                                 fake_now_ns + period_ns, on_done, &caller, &caller.wait),
+                 0);
+    for (; caller.reports == 0 && periods[count] != '\0'; count++) {
+        metric_add(&metrics->snapshot_progress_bytes_total, periods[count] != '-');
+        metric_add(&metrics->snapshot_failures_total, periods[count] == 'f');
+        fake_now_ns += period_ns;
+        cr_assert_eq(fake_time_next_ns(), fake_now_ns);
+        timers_run(&fake_timers);
+    }
+    cr_assert_eq(caller.error, E_NO_LEADER);
+    cr_assert_eq(sent_count, 1);
+    return count;
+}
+
+Test(admin_rpc, a_backup_waits_while_its_snapshot_makes_progress)
+{
+    cr_expect_eq(periods_of_backup("aaaaaaaa--"), 9);
+    cr_expect_eq(periods_of_backup("--"), 1);
+    cr_expect_eq(periods_of_backup("ffaaa--"), 6);
+    cr_expect_eq(periods_of_backup("afafafaf"), 6);
 }
