@@ -48,6 +48,8 @@ bool disk_reserve_disk_is_full(int fd)
 static bool disk_reserve_grow(int fd, uint64_t to)
 {
     uint64_t held = disk_reserve_held(fd);
+    if (held >= to) /* another worker has refilled it meanwhile */
+        return true;
     int error = posix_fallocate(fd, (off_t)held, (off_t)(to - held));
     if (error == ENOSPC || error == EDQUOT)
         return false;

@@ -4,10 +4,8 @@
  *   <dataDir>/<node>/variables   exists if insid replaces variables (below)
  *   <dataDir>/<node>/ballast     space for a full disk          (base/disk_reserve.h)
  *   <dataDir>/<node>/log/        the write-ahead log            (raft; docs/internals/log.md)
- *   <dataDir>/<node>/values/     values.mdb, mark, unless they are on tmpfs
- *                                (storage; docs/internals/storage.md)
- *   <dataDir>/<node>/volatile/,  maps that do not fit the tmpfs (procs/worker/place.h)
- *                    events/
+ *   <dataDir>/<node>/values/,    a map and its mark, between two runs or if it does not fit the
+ *          volatile/, events/    tmpfs                          (procs/worker/place.h)
  *   <dataDir>/<node>/pages/      board, metrics, rate, seats and traffic, if the tmpfs had no space
  *                                for them when insid started
  *   <dataDir>/<node>/snapshots/  a folder per snapshot          (raft, state workers)

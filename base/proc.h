@@ -85,8 +85,8 @@ enum proc_control {
     PROC_CONTROL_RELOAD = 'L', /* supervisor -> worker, with a new sealed config memfd attached */
     /* supervisor -> raft, before a planned stop of the node: hand over leadership and do not stand
      * for election again. Raft answers once, with the same byte, when this node is not the leader
-     * or cannot hand over. The supervisor waits for the answer for a limited time. Storage gets it
-     * too, and so knows that its next stop is that of the whole node. */
+     * or cannot hand over. The supervisor waits for the answer for a limited time. State workers
+     * get it too, and so know that their next stop is that of the whole node. */
     PROC_CONTROL_YIELD = 'Y',
 };
 

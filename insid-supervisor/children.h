@@ -105,14 +105,14 @@ struct child_limits {
     uint64_t stop_gateway_ms; /* for a gateway to finish its clients' requests; in a stop of the
                                  node, this includes the time that raft took to yield */
     uint64_t stop_ms;         /* for any other worker to finish what it has accepted */
-    uint64_t save_ms;       /* for storage to save its map, from the beginning of the node's stop */
-    uint64_t end_ms;        /* between the stop's SIGKILL and the next round */
-    uint64_t stop_total_ms; /* for the node to stop; workers that still run are abandoned */
-    uint64_t delay_first_ms; /* first restart delay, doubled each time */
-    uint64_t delay_max_ms;   /* longest restart delay */
-    uint64_t delay_reset_ms; /* a worker that ran for this long begins with the first delay */
-    uint64_t operator_ms;    /* a worker that ran for this long exits cleanly only on request */
-    unsigned starts_max;     /* a worker that has never served after this many starts ends the
+    uint64_t save_ms;         /* to save the maps, from the beginning of the node's stop */
+    uint64_t end_ms;          /* between the stop's SIGKILL and the next round */
+    uint64_t stop_total_ms;   /* for the node to stop; workers that still run are abandoned */
+    uint64_t delay_first_ms;  /* first restart delay, doubled each time */
+    uint64_t delay_max_ms;    /* longest restart delay */
+    uint64_t delay_reset_ms;  /* a worker that ran for this long begins with the first delay */
+    uint64_t operator_ms;     /* a worker that ran for this long exits cleanly only on request */
+    unsigned starts_max;      /* a worker that has never served after this many starts ends the
                                  node: it cannot start on this machine */
 };
 

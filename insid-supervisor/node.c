@@ -332,15 +332,11 @@ static int node_open_sockets(struct node *node)
     return error;
 }
 
-/* Removes the maps and shared files that moved from tmpfs to the disk. They are valid for one run
- * only, but a killed insid leaves them behind. */
-static void node_remove_displaced(const struct node *node)
+/* Shared pages on the disk are valid for one run only, but a killed insid leaves them behind. */
+static void node_remove_disk_pages(const struct node *node)
 {
-    const char *folders[] = {path_of_map(&node->paths, PROC_CACHEQ, true),
-                             path_of_map(&node->paths, PROC_EVENTS, true), node->paths.disk_pages};
-    for (unsigned i = 0; i < sizeof(folders) / sizeof(folders[0]); i++)
-        if (path_remove_tree(folders[i]) != 0)
-            (void)node_refuse("cannot remove", folders[i]);
+    if (path_remove_tree(node->paths.disk_pages) != 0)
+        (void)node_refuse("cannot remove", node->paths.disk_pages);
 }
 
 /* The gateways create these files. Those of a killed insid may have counted for other data. */
@@ -363,7 +359,7 @@ static bool node_tmpfs_takes_pages(const struct node *node)
 static int node_place_pages(struct node *node)
 {
     int error = 0;
-    node_remove_displaced(node);
+    node_remove_disk_pages(node);
     for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
         if (!node_tmpfs_takes_pages(node))
             (void)path_remove_tree(path_of_map(&node->paths, worker, false));
@@ -435,7 +431,7 @@ void node_release(struct node *node)
     if (node->shm_fd >= 0 && path_remove_tree(node->paths.shm) != 0)
         fprintf(stderr, "insid: cannot remove %s: %s\n", node->paths.shm, strerror(errno));
     if (node->shm_fd >= 0)
-        node_remove_displaced(node);
+        node_remove_disk_pages(node);
     node_close(&node->shm_fd);
     node_remove_sockets(node);
     node_pid_path(node, pid);

@@ -153,10 +153,15 @@ static void supervise_back_off(struct supervisor *supervisor, struct child *chil
     LOG_INFO("child_restarting", LOG_STR("child", child->name), LOG_U64("delay_ms", delay));
 }
 
+static bool supervise_has_map(const struct child *child)
+{
+    return child->proc >= PROC_FIRST_WORKER && child->proc <= PROC_LAST_WORKER;
+}
+
 static void supervise_ask(const struct supervisor *supervisor, struct child *child)
 {
     child->asked = true;
-    if (supervisor->stopping && child->proc == PROC_STORAGE) /* so that it saves its map */
+    if (supervisor->stopping && supervise_has_map(child)) /* so that it saves its map */
         (void)child_send(child, PROC_CONTROL_YIELD, -1);
     if (child_send(child, PROC_CONTROL_STOP, -1) != 0)
         child_signal(child, SIGTERM); /* has the same meaning */
@@ -233,7 +238,7 @@ static void supervise_act(struct supervisor *supervisor, struct child *child,
 }
 
 /* Returns 0 for no deadline. When the node stops, the time that raft took to yield counts toward
- * the first round, and storage may use what earlier rounds have left. */
+ * the first round, and state workers may use what earlier rounds have left. */
 static uint64_t supervise_deadline_ms(struct supervisor *supervisor, const struct child *child)
 {
     const uint64_t limit = children_limit_ms(supervisor->options.limits, child->state, child->proc);
@@ -241,8 +246,7 @@ static uint64_t supervise_deadline_ms(struct supervisor *supervisor, const struc
         return 0;
     const uint64_t now = supervise_now_ms(supervisor), until = supervisor->stop_began_ms + limit;
     const uint64_t saved_ms = supervisor->stop_began_ms + supervisor->options.limits->save_ms;
-    if (child->state == CHILD_STATE_STOPPING && child->proc == PROC_STORAGE &&
-        now + limit < saved_ms)
+    if (child->state == CHILD_STATE_STOPPING && supervise_has_map(child) && now + limit < saved_ms)
         return saved_ms;
     if (child->state != CHILD_STATE_STOPPING || children_stop_round(child->proc) != 0)
         return now + limit;

@@ -213,7 +213,7 @@ uint32_t board_broken(const struct board *board);
 enum board_lack board_read_lack(const struct board *board, enum proc worker);
 /* What the worker copies for entries after applied_index. */
 uint64_t board_read_copying(const struct board *board, enum proc worker, uint64_t applied_index);
-/* Return UINT64_MAX until the first commit of cacheq, and until a member has connected. If a
+/* Return UINT64_MAX until cacheq has started, and until a member has connected. If a
  * small tmpfs overflows meanwhile, its maps move to the disk. */
 uint64_t board_node_limit(const struct board *board);
 uint64_t board_cluster_limit(const struct board *board);

@@ -141,13 +141,14 @@ void place_set(struct worker *worker, bool is_on_disk)
                       is_on_disk ? BOARD_PLACE_DISK : BOARD_PLACE_MEMORY);
 }
 
-/* The board does not know where the last run has left storage's map. Without one, the first map is
- * made in memory if it may be there. */
-static bool place_begins_in_memory(struct worker *worker)
+/* Until a map is shown, the board has only a default. A map that the last run has left on the disk
+ * is opened there. Without one, the first map is made in memory if it may be there. */
+static bool place_opens_on_disk(struct worker *worker, enum board_place shown)
 {
-    return board_read_generation(worker->board, worker->kind->proc) == 0 &&
-           !worker->kind->is_volatile && access(place_folder(worker, true), F_OK) != 0 &&
-           place_has_memory(worker, place_copy_bytes(0));
+    if (board_read_generation(worker->board, worker->kind->proc) != 0)
+        return shown == BOARD_PLACE_DISK;
+    return access(place_folder(worker, true), F_OK) == 0 ||
+           (shown == BOARD_PLACE_DISK && !place_has_memory(worker, place_copy_bytes(0)));
 }
 
 void place_open(struct worker *worker)
@@ -161,11 +162,12 @@ void place_open(struct worker *worker)
     place->is_tmpfs = statfs(place->source.folder, &status) == 0 && status.f_type == TMPFS_MAGIC;
     place->history.return_ns =
         (return_ms ? strtoull(return_ms, NULL, 10) : PLACE_RETURN_MS) * NS_PER_MS;
-    if (shown == BOARD_PLACE_DISK && place_begins_in_memory(worker))
-        place_set(worker, false);
-    else if (shown == BOARD_PLACE_DISK)
+    /* Not on the board yet: storage would make way for a map that is about to be copied in. */
+    if (place_opens_on_disk(worker, shown))
         place_notify(worker, PLACE_PUT_ON_DISK);
-    place->was_on_disk = place_is_on_disk(worker);
+    else if (shown == BOARD_PLACE_DISK)
+        place_set(worker, false);
+    place->was_on_disk = place_is_on_disk(worker) && shown == BOARD_PLACE_DISK;
     worker->folder = place_folder(worker, place_is_on_disk(worker));
     (void)store_remove(place_folder(worker, !place_is_on_disk(worker)));
     place_prepare(worker, place_is_on_disk(worker));
@@ -199,6 +201,19 @@ void place_settle(struct worker *worker)
            LOG_STR("folder", worker->folder), LOG_STR("reason", place->reason));
 }
 
+/* ---- between two runs ---- */
+
+/* The workers save their maps at the same time, so each leaves space for those before it. Storage
+ * comes first, because raft has kept space for its map. */
+static uint64_t place_save_bytes(const struct worker *worker)
+{
+    uint64_t bytes = map_end(worker->map);
+
+    for (enum proc proc = PROC_FIRST_WORKER; proc < worker->kind->proc; proc++)
+        bytes += path_taken(path_of_map(&worker->process.paths, proc, false));
+    return bytes;
+}
+
 static uint64_t place_copy_deadline_ns(const struct worker *worker)
 {
     const uint64_t killed_at_ms = worker->process.killed_at_ms;
@@ -212,11 +227,11 @@ static int place_copy_map(struct worker *worker, struct map **copy)
     const bool is_to_disk = !place_is_on_disk(worker);
     const char *folder = place_folder(worker, is_to_disk);
 
-    if (is_to_disk && !place_disk_takes(worker, map_end(worker->map)))
+    if (is_to_disk && !place_disk_takes(worker, place_save_bytes(worker)))
         return E_STORAGE_FULL;
     place_prepare(worker, is_to_disk);
     int error = store_stage_copy(copy, folder, worker->map, place_copy_deadline_ns(worker));
-    FAILPOINT("map_copied");
+    FAILPOINT_OF("map_copied", proc_name(worker->kind->proc));
     if (error == 0)
         error = store_place(*copy, folder);
     if (error == 0)
@@ -224,21 +239,20 @@ static int place_copy_map(struct worker *worker, struct map **copy)
     return error;
 }
 
-void place_copy(struct worker *worker)
+static void place_copy(struct worker *worker)
 {
     const bool is_to_disk = !place_is_on_disk(worker);
     const char *old_folder = worker->folder, *folder = place_folder(worker, is_to_disk);
     const uint64_t begun_ns = clock_boot_ns(), bytes = map_end(worker->map);
     struct map *copy = NULL;
 
-    if (!is_to_disk && !place_has_memory(worker, place_copy_bytes(bytes)))
-        return;
     place_notify(worker, PLACE_COPY_BEGUN);
     int error = place_copy_map(worker, &copy);
     if (error != 0) {
         place_notify(worker, PLACE_COPY_ABANDONED);
         LOG_WARN("map_not_copied", LOG_STR("folder", folder), LOG_U64("bytes", bytes),
                  LOG_STR("error", error_text(error)));
+        worker->place.reason = "the saved map could not be copied to the tmpfs";
         map_close(&copy);
         (void)store_remove(folder);
         return;
@@ -254,10 +268,25 @@ void place_copy(struct worker *worker)
              LOG_U64("ms", (clock_boot_ns() - begun_ns) / NS_PER_MS));
 }
 
-bool place_is_displaced(const struct worker *worker)
+void place_save(struct worker *worker)
 {
-    return worker->kind->is_volatile && place_is_on_disk(worker);
+    /* A snapshot that is being loaded may use the same staging folder as the copy. */
+    if (!place_is_on_disk(worker) && !worker->loading.is_running)
+        place_copy(worker);
 }
+
+void place_load_saved(struct worker *worker)
+{
+    if (!place_is_on_disk(worker) || board_read_generation(worker->board, worker->kind->proc) != 0)
+        return;
+    const struct place_space space = place_measure(worker);
+    worker->place.reason = place_saved_shortage(&space, map_end(worker->map));
+    if (worker->place.reason == NULL)
+        place_copy(worker);
+    place_set(worker, place_is_on_disk(worker));
+}
+
+/* ---- moves ---- */
 
 bool place_has_displaced_sibling(const struct worker *worker)
 {
@@ -275,8 +304,6 @@ bool place_needs_polling(const struct worker *worker)
         return !worker->place.is_too_large;
     return place_has_bound(worker) && map_end(worker->map) >= PLACE_RESERVE_BYTES;
 }
-
-/* ---- moves ---- */
 
 static void place_note_leaving(struct worker_place *place, const struct map_usage *usage,
                                const char *reason)

@@ -10,15 +10,14 @@
  * quarter to spare for a minute. The board names the place, for gateways and for the worker's next
  * process. The other folder holds nothing but a map that is being made.
  *
- * Storage's map differs from the volatile ones in two ways:
+ * When the node stops, the worker copies the file to the disk, and the next run copies it back.
+ * Either copy may fail: then the map is rebuilt, or stays on the disk.
  *
- *   - It has a bound: storage.maxMemory, or what the other maps cannot claim if that is less
- *     (base/tmpfs_budget.h). At three quarters of the bound it begins to leave by an ordinary
- *     compaction. The last sixth of the bound is released as that copy advances, so fast writers
- *     wait often and briefly, instead of once for the whole copy. If the disk has no space for the
- *     map, the bound gives way.
- *   - It outlives insid. When the node stops, the worker copies the file to the disk, and the next
- *     run copies it back. Either copy may fail: then the map is rebuilt, or stays on the disk.
+ * Storage's map also has a bound: storage.maxMemory, or what the other maps cannot claim if that is
+ * less (base/tmpfs_budget.h). At three quarters of the bound it begins to leave by an ordinary
+ * compaction. The last sixth of the bound is released as that copy advances, so fast writers wait
+ * often and briefly, instead of once for the whole copy. If the disk has no space for the map, the
+ * bound is ignored.
  */
 #ifndef INSI_PROCS_WORKER_PLACE_H
 #define INSI_PROCS_WORKER_PLACE_H
@@ -31,7 +30,7 @@ bool place_is_on_disk(const struct worker *worker);
 /* Whether nothing may be written to the map, because it moves to the disk. */
 bool place_is_frozen(const struct worker *worker);
 
-/* Finds the place that the board names, and empties the other one. */
+/* Finds the place of the map, and empties the other one. */
 void place_open(struct worker *worker);
 const char *place_folder(const struct worker *worker, bool is_on_disk);
 /* Makes the folder ready for a new map. */
@@ -41,12 +40,12 @@ void place_set(struct worker *worker, bool is_on_disk);
 /* Call after readers can see the map: logs a change of place, and removes the old map. */
 void place_settle(struct worker *worker);
 
-/* At the start and the stop of the node, while nobody reads or writes storage's map: replaces it by
- * a copy in the other place, if that has space, and if the copy takes only a few seconds. */
-void place_copy(struct worker *worker);
+/* When the node stops: replaces a map in memory by a copy on the disk, if space and time allow. */
+void place_save(struct worker *worker);
+/* The reverse, at the node's start. Call it with the map open, before readers can see it. */
+void place_load_saved(struct worker *worker);
 
-/* Whether a volatile map is on the disk. */
-bool place_is_displaced(const struct worker *worker);
+/* Whether another worker's volatile map is on the disk. */
 bool place_has_displaced_sibling(const struct worker *worker);
 
 /* Whether the map may have to move although nothing is written to it. */

@@ -67,6 +67,13 @@ uint64_t place_copy_bytes(uint64_t map_bytes)
     return map_bytes + place_headroom(map_bytes) + 2ull * PLACE_RESERVE_BYTES;
 }
 
+const char *place_saved_shortage(const struct place_space *space, uint64_t map_bytes)
+{
+    const char *shortage = place_free_shortage(space, map_bytes + 2ull * PLACE_RESERVE_BYTES);
+
+    return shortage != NULL ? shortage : place_bound_shortage(space, place_copy_bytes(map_bytes));
+}
+
 struct place_decision place_decide(enum place_state state, const struct place_space *space,
                                    uint64_t used_bytes, const struct place_history *history,
                                    uint64_t now_ns)

@@ -51,6 +51,9 @@ const char *place_shortage(const struct place_space *space, uint64_t bytes);
 
 /* The memory that a copy of this size needs, so that it has a quarter to spare. */
 uint64_t place_copy_bytes(uint64_t map_bytes);
+/* For a map of this size that the last run has saved. It needs that quarter only within its bound,
+ * so that a restart does not leave a full cache on the disk. */
+const char *place_saved_shortage(const struct place_space *space, uint64_t map_bytes);
 
 struct place_history {
     uint64_t return_ns;     /* a map must fit memory for this long before it returns */

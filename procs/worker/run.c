@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <poll.h>
+#include <unistd.h>
 
 #include "base/check.h"
 #include "base/clock.h"
@@ -39,28 +40,30 @@ static void worker_settle(struct worker *worker)
         worker_fail(worker, "settle", error);
 }
 
-/* The next run of the node serves stale reads from a clean map at once. So a map that is still
- * being rebuilt is not marked clean: only this run continues with it. Nor is a displaced one,
- * which insid removes. The tmpfs is emptied too, so storage saves its map if the node stops. */
+/* Only a map on the disk outlives the run. The next run serves stale reads from a clean map at
+ * once, so a map that is still being rebuilt is neither saved nor marked clean. */
 static void worker_finish(struct worker *worker)
 {
     const enum proc proc = worker->kind->proc;
-    const bool is_displaced = place_is_displaced(worker);
     const bool is_whole =
         board_read_applied(worker->board, proc) >= board_read_floor(worker->board, proc);
-    const bool node_stops = worker->process.yielding; /* only storage is told */
+    const bool node_stops = worker->process.yielding;
 
     worker_settle(worker);
-    /* A snapshot that is being loaded may use the same staging folder as the copy. */
-    if (node_stops && is_whole && !place_is_on_disk(worker) && !worker->loading.is_running)
-        place_copy(worker);
-    if (!is_displaced && map_sync(worker->map) != 0)
+    worker_check_written(worker);
+    if (node_stops && is_whole)
+        place_save(worker);
+    if (map_sync(worker->map) != 0)
         worker_fail(worker, "sync", E_CORRUPT); /* what was not written may be lost */
+    /* The file is sparse, and a copy of the folder with tar or rsync would fill in its 1 TiB. */
+    if (node_stops)
+        (void)!ftruncate(map_fd(worker->map), (off_t)map_end(worker->map));
     /* A copy that is being made reads the map until the process ends. */
     if (!worker->making.is_running)
         map_close(&worker->map);
     store_forget_crashes(worker->folder);
-    if (is_whole && !is_displaced && store_mark_clean(worker->folder, worker->kind->map_kind) != 0)
+    if (is_whole && place_is_on_disk(worker) &&
+        store_mark_clean(worker->folder, worker->kind->map_kind) != 0)
         process_exit(&worker->process, 1);
     LOG_INFO("map_closed", LOG_U64("applied_index", worker->applier.last_index));
     process_exit(&worker->process, 0);
@@ -197,8 +200,8 @@ static void worker_discard_leftover(struct worker *worker)
 /* Opens the map that is in its place. A new one is made in the other place if this has no space. */
 static int worker_try_map(struct worker *worker, struct store_options *options)
 {
-    const bool has_choice = worker->kind->is_volatile || !place_is_on_disk(worker) ||
-                            place_has_memory(worker, PLACE_RESERVE_BYTES);
+    const bool has_choice =
+        !place_is_on_disk(worker) || place_has_memory(worker, PLACE_RESERVE_BYTES);
 
     for (unsigned places = has_choice ? 2 : 1;; places--) {
         const bool is_on_disk = place_is_on_disk(worker);
@@ -253,11 +256,9 @@ static void worker_open_state(struct worker *worker)
     worker_discard_leftover(worker);
     place_open(worker);
     worker_open_map(worker);
+    place_load_saved(worker);
     if (!place_is_on_disk(worker) && !worker->place.is_tmpfs)
         LOG_WARN("map_not_on_tmpfs", LOG_STR("folder", worker->folder));
-    if (!kind->is_volatile && place_is_on_disk(worker) &&
-        board_read_generation(worker->board, kind->proc) == 0)
-        place_copy(worker);
     FAILPOINT("map_made");
     worker_open_applier(worker);
     if (map_is_fresh(worker->map) || board_read_generation(worker->board, kind->proc) == 0 ||
@@ -314,8 +315,8 @@ static void worker_on_reload(void *arg)
     struct worker *worker = arg;
 
     worker_configure(worker);
-    if (!worker->kind->is_volatile) /* its bound may have changed */
-        loop_timer_set(worker->loop, &worker->compaction.place_timer, loop_now_ns(worker->loop));
+    /* The bound of the map may have changed. */
+    loop_timer_set(worker->loop, &worker->compaction.place_timer, loop_now_ns(worker->loop));
 }
 
 void worker_run(const struct worker_kind *kind, int argc, char **argv)
@@ -329,6 +330,8 @@ void worker_run(const struct worker_kind *kind, int argc, char **argv)
     worker_configure(worker);
     worker_open_state(worker);
     worker_open_links(worker);
+    if (kind->committed != NULL)
+        kind->committed(kind->arg, worker);
     process_set_hooks(&worker->process, &(struct process_hooks){.on_stop = worker_on_stop,
                                                                 .on_reload = worker_on_reload,
                                                                 .arg = worker});

@@ -32,7 +32,7 @@ struct sweeper_job {
 struct worker_kind {
     enum proc proc;
     enum map_kind map_kind;
-    bool is_volatile; /* the map has the first right to memory, and ends with insid (place.h) */
+    bool is_volatile; /* the map has the first right to memory, and no bound (place.h) */
     /* The map is open, and txn reads it. Loads what the worker keeps in memory. May be NULL. */
     int (*load)(void *arg, const struct map *map, MDB_txn *txn);
     /* The map was rolled back to its last commit. Loads again what clients' commands change in
@@ -51,7 +51,7 @@ struct worker_kind {
     int (*recall)(void *arg, MDB_txn *txn, struct slice brief, struct worker_result *result);
     /* Before each commit: stores what load reads and the worker has kept in memory. May be NULL. */
     int (*store)(void *arg, const struct map *map, MDB_txn *txn);
-    /* After each commit. May be NULL. */
+    /* After each commit, and once at the start, for what the map already holds. May be NULL. */
     void (*committed)(void *arg, struct worker *worker);
     /* Before the map is opened, and after the configuration was reloaded. May be NULL. */
     void (*configured)(void *arg, const struct config *config);

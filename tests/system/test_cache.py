@@ -252,7 +252,8 @@ def test_requests_of_the_cache_are_limited_by_themselves(make_cluster):
     client.close()
 
 
-def test_entries_outlast_restarts_with_their_remaining_time(cluster, node):
+@pytest.mark.parametrize("end", ["stop", "kill"])
+def test_entries_outlast_restarts_with_their_remaining_time(cluster, node, end):
     client = node.client(cluster.create_key("restart"))
     sent = time.monotonic()
     expect(client.cache_set("long", "value", 100), 200)
@@ -263,7 +264,7 @@ def test_entries_outlast_restarts_with_their_remaining_time(cluster, node):
     answer = expect(client.cache_get("long"), 200).json
     assert answer["data"] == "value" and answer["ttl"] <= 100 - passed + 1
     client.close()
-    node.stop()
+    getattr(node, end)()
     node.start()
     client = node.client(client.token)
     passed = time.monotonic() - begun

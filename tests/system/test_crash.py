@@ -332,7 +332,7 @@ def check_written(client):
 
 
 def test_an_undamaged_log_of_several_segments_is_read_back(cluster, node, written):
-    shutil.rmtree(os.path.join(node.data, "values"))
+    maps.remove_saved(node)
     node.start()
     check_written(written)
 
@@ -365,7 +365,7 @@ def test_a_torn_tail_is_cut_and_the_node_starts(cluster, node, written, keep):
         "the header": batch.payload,
         "half the header": batch.offset + wal.BATCH_HEADER_BYTES // 2,
     }[keep]
-    shutil.rmtree(os.path.join(node.data, "values"))
+    maps.remove_saved(node)
     segment.zero_from(cut)
     node.start()
     for n in range(0, 99):  # all but the write that was torn off

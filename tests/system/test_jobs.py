@@ -302,7 +302,11 @@ def test_leases_and_delays_outlast_restarts(cluster, node):
     leases = [expect(client.pop("q"), 200).json["id"] for _ in range(2)]
     acked = expect(client.ack("q", leases[0]), 200).index
     steered = SteeredJobs(cluster, node)
-    for restart in (lambda: node.restart_worker("cacheq", 9), lambda: (node.stop(), node.start())):
+    for restart in (
+        lambda: node.restart_worker("cacheq", 9),
+        lambda: (node.stop(), node.start()),
+        lambda: (node.kill(), node.start()),
+    ):
         client.close()
         restart()
         steered.check(node)

@@ -45,7 +45,9 @@ def kill_with_clean_maps(node):
 
 
 @pytest.mark.parametrize(
-    ("kept", "lost"), [("", "xyz"), ("bcd", ""), ("bcdefg", "x")], ids=["older", "newer", "diverged"]
+    ("kept", "lost"),
+    [("", "xyz"), ("bcd", ""), ("bcdefg", "x")],
+    ids=["older", "newer", "diverged"],
 )
 def test_a_node_serves_what_its_folder_holds(cluster, node, kept, lost):
     first, second = cluster.scratch.file("first"), cluster.scratch.file("second")

@@ -159,7 +159,7 @@ def test_a_node_starts_backs_up_and_rebuilds_on_a_full_tmpfs(on_tmpfs):
     assert not node.log.find("board_on_disk"), "the old maps have made way"
 
     assert node.stop() == 0
-    assert not {"volatile", "events"} & set(os.listdir(node.data))
+    maps.remove_saved(node, *FOLDERS)
     tmpfs.fill(0)
     node.start()
     assert node.log.find("board_on_disk")
@@ -187,6 +187,70 @@ def test_a_node_starts_backs_up_and_rebuilds_on_a_full_tmpfs(on_tmpfs):
     data.check()
     assert node.log.find("snapshot_loaded", position, process="cacheq")
     wait_on_disk(node, *FOLDERS)
+
+
+def start_and_list_kept(node, **how):
+    """Starts the node, and returns the workers that continue with a map."""
+    position = node.log.size()
+    node.start(**how)
+    opened = {
+        name: node.log.wait_for("map_opened", position, process=name) for name in maps.FOLDERS
+    }
+    return {name for name, line in opened.items() if line.fields["applied_index"] != "0"}
+
+
+def test_all_maps_survive_a_stop_and_none_a_kill(cluster, node):
+    data = Data(cluster)
+    for _ in range(2):
+        assert node.stop() == 0
+        for name in maps.FOLDERS.values():  # the files are not sparse
+            assert os.path.getsize(f"{node.data}/{name}/{name}.mdb") < 8 << 20
+        assert start_and_list_kept(node) == set(maps.FOLDERS)
+        assert not set(maps.FOLDERS.values()) & set(os.listdir(node.data))
+        data.write()
+        data.check()
+    assert not node.log.find("map_moved_to_disk") and not node.log.find("map_discarded")
+    node.kill()
+    assert start_and_list_kept(node) == set()
+    data.check()
+
+
+def test_a_saved_map_that_does_not_fit_is_used_on_the_disk(on_tmpfs):
+    cluster, (tmpfs,) = on_tmpfs([64])
+    node, data = cluster.nodes[0], Data(cluster)
+    for _ in range(2):  # saved from memory, and then left on the disk
+        assert node.stop() == 0
+        tmpfs.fill(2)
+        assert start_and_list_kept(node, environment=SOON) == set(maps.FOLDERS)
+        assert on_disk(node) == set(FOLDERS)
+        data.write()
+        data.check()
+    assert node.log.find("map_moved_to_disk", process="cacheq")
+    tmpfs.empty()
+    wait_on_disk(node)
+    data.check()
+
+
+def test_a_cache_that_the_disk_cannot_take_is_rebuilt(make_cluster, disk_of):
+    cluster = make_cluster()
+    small = disk_of(cluster, lambda one: one.tmpfs(192))
+    node, data = cluster.start().nodes[0], Data(cluster)
+    write_spare(data, 20)
+    small.fill(20)
+    assert node.stop() == 0
+    assert node.log.find("map_not_copied", process="cacheq")
+    assert start_and_list_kept(node) - {"events"} == {"storage"}
+    data.check()
+
+
+def test_a_damaged_saved_map_is_rebuilt(cluster, node):
+    cluster.allow("event=map_(corrupt|failed)")
+    data = Data(cluster)
+    assert node.stop() == 0
+    os.truncate(f"{node.data}/volatile/volatile.mdb", 100)
+    os.unlink(f"{node.data}/events/mark")
+    assert start_and_list_kept(node) == {"storage"}
+    data.check()
 
 
 def test_a_write_that_finds_no_page_costs_a_restart_of_its_worker(on_tmpfs):
@@ -243,6 +307,7 @@ def test_a_map_moves_right_after_a_snapshot_was_loaded(on_tmpfs):
     node.start()
     write_spare(data, 12)
     assert node.stop() == 0
+    maps.remove_saved(node, *FOLDERS)
     tmpfs.fill(11)  # enough for the snapshot, but not for the log after it
     position = node.log.size()
     node.start()
@@ -293,6 +358,10 @@ def test_a_snapshot_without_space_for_old_records_moves_the_map(on_tmpfs, tmp_pa
         held.write_text("continue")
         assert backup.result()
     assert "work of a snapshot" in node.log.wait_for("map_moved_to_disk", process="cacheq").text
+    with closing(node.root()) as root:  # a backup that takes long watches these
+        shown = metrics.read(root)
+    assert shown.get("snapshot_failures_total") >= 1
+    assert shown.get("snapshot_progress_bytes_total") > 4 * len(data.values[-1])
     data.check()
 
 

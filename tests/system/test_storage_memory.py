@@ -105,7 +105,7 @@ def test_the_map_follows_its_size_and_the_setting(make_cluster):
     assert moves(node) == [("storage", "info", "storage.maxMemory is nearly reached")]
     assert node.stop() == 0
     node.start(environment=SOON)
-    assert place(node) == "disk" and not node.log.find("map_copied")
+    assert place(node) == "disk" and not node.log.find("map_copied", process="storage")
 
     with closing(node.root()) as root:
         expect(root.batchdelete([f"k{number}" for number in range(1, 26)]), 200)
@@ -198,17 +198,20 @@ def test_a_full_disk_costs_neither_writes_nor_a_clean_stop(make_cluster, disk_of
         expect(root.delete("k0"), 200)
     assert place(node) == "memory" and not node.log.find("apply_held")
     assert node.stop() == 0
-    assert node.log.find("map_not_copied") and node.shm_leftovers() == []
+    assert node.log.find("map_not_copied", process="storage") and node.shm_leftovers() == []
     disk.empty()
     node.start()
     check(node, range(1, 24))
 
 
+@pytest.mark.parametrize("worker", ["storage", "cacheq"])
 @pytest.mark.parametrize("when", ["stop", "start"])
-def test_a_worker_that_is_killed_while_it_copies_its_map_loses_nothing(cluster, node, when):
+def test_a_worker_that_is_killed_while_it_copies_its_map_loses_nothing(cluster, node, when, worker):
     cluster.allow("event=child_")
-    killing = {"INSI_TEST_FAIL": f"map_copied:kill:{cluster.scratch.file('passed')}"}
+    killing = {"INSI_TEST_FAIL": f"map_copied_{worker}:kill:{cluster.scratch.file('passed')}"}
     write(node, range(2))
+    with closing(node.root()) as root:
+        expect(root.cache_set("k", "v", 3000), 200)
     if when == "stop":
         node.kill()
         node.start(environment=killing)
@@ -216,6 +219,8 @@ def test_a_worker_that_is_killed_while_it_copies_its_map_loses_nothing(cluster, 
     node.start(environment=killing)
     assert os.path.exists(cluster.scratch.file("passed"))
     check(node, range(2))
+    with closing(node.root()) as root:
+        assert expect(root.cache_get("k"), 200).data == "v"
     assert place(node) == "memory"
 
 

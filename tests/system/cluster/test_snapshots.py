@@ -12,6 +12,7 @@ from contextlib import closing
 
 import pytest
 
+from harness import maps
 from harness.client import Dropped, expect
 from harness.leading import lead
 from harness.settings import PATIENT, SHORT
@@ -470,8 +471,8 @@ def damage(path):
 
 
 def lose_map(node):
-    """As after a power cut: the map of storage has to be made anew."""
-    shutil.rmtree(os.path.join(node.data, "values"))
+    """As after a power cut: the maps have to be rebuilt."""
+    maps.remove_saved(node)
 
 
 def drop_first_segment(cluster, token, node):

@@ -6,7 +6,6 @@ import concurrent.futures
 import contextlib
 import itertools
 import os
-import shutil
 import signal
 import subprocess
 
@@ -217,7 +216,7 @@ def test_a_worker_replays_entries_that_the_snapshot_of_its_siblings_covers(make_
         back_up(node)
         assert node.stop() == 0
         newer = int(node.log.find("snapshot_made")[-1].fields["index"])
-        shutil.rmtree(values)
+        maps.remove_saved(node)
         os.rename(old, values)
         position = node.log.size()
         node.start()
@@ -234,7 +233,8 @@ def test_nodes_are_stopped_killed_outrun_and_wiped(make_three):
     cluster.allow("event=rebuild_ordered")  # a wiped node still has its maps on tmpfs
     with Bank(cluster) as bank:
         node = cluster.wait_leader()
-        assert node.stop() == 0  # only storage keeps its map
+        assert node.stop() == 0
+        maps.remove_saved(node, "cacheq", "events")
         node.start()
         bank.wait_moves()
         for loss in (None, reboot, wipe):

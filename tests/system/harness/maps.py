@@ -4,6 +4,7 @@ import ctypes
 import glob
 import os
 import re
+import shutil
 import signal
 import subprocess
 
@@ -12,6 +13,7 @@ from .wait import until
 META_BYTES = 2 * os.sysconf("SC_PAGESIZE")
 WRITE_AND_WAIT = 7  # the flags of sync_file_range
 PLACED = ("map_opened", "map_moved_to_disk", "map_returned", "map_copied")
+FOLDERS = {"storage": "values", "cacheq": "volatile", "events": "events"}
 NEVER_IN_MEMORY = {"maxMemory": 0}  # the section `storage`, for tests of a map on the disk
 
 
@@ -47,6 +49,14 @@ def lose(node, *workers):
                 os.unlink(path)
     for process in stopped:
         process.signal(signal.SIGKILL)
+
+
+def remove_saved(node, *workers):
+    """The node is stopped. At its next start these workers, or all three, rebuild their maps."""
+    for worker in workers or FOLDERS:
+        path = os.path.join(node.data, FOLDERS[worker])
+        if os.path.exists(path):  # a map that was still being rebuilt is not saved
+            shutil.rmtree(path)
 
 
 def tear(node, disk):

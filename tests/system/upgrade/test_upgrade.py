@@ -7,7 +7,7 @@ import signal
 import time
 
 import pytest
-from upgrading import OLD, TOO_OLD, Contents, WaitingPop, back_up, cut_log, outrun, write_until
+from upgrading import EARLIER, OLD, TOO_OLD, Contents, WaitingPop, back_up, cut_log, outrun, write_until
 
 from harness import binaries, maps, seeds
 from harness.client import expect
@@ -188,6 +188,23 @@ def test_the_map_passes_between_the_releases_and_is_rebuilt_after_a_crash(make_o
     upgrade.install(node, OLD, kill=True)
     contents.check(node)
     upgrade.cluster.wait_equal()
+
+
+@pytest.mark.parametrize("level", sorted({0, len(EARLIER) - 1}))
+def test_saved_maps_hide_no_write_of_a_release_that_does_not_keep_them(make_old, level):
+    """0.5.0 removes the saved maps of cacheq and events. Older releases let them fall behind."""
+    upgrade = make_old(level=level)
+    contents, node = Contents(upgrade.cluster), upgrade.cluster.nodes[1]
+    client = node.client(upgrade.cluster.create_key("pusher"))
+    expect(client.queue_new("q"), 200)
+    for count, insid in enumerate([binaries.INSID, EARLIER[level], binaries.INSID], 1):
+        client.close()
+        upgrade.install(node, insid)
+        assert expect(client.push("q", "job"), 200).json["new_length"] == count
+        contents.check(node)
+        upgrade.cluster.wait_equal()
+    client.close()
+    assert node.log.find("map_copied", process="cacheq")
 
 
 def test_a_node_is_set_back_while_its_values_are_copied(make_old, tmp_path):

@@ -80,7 +80,7 @@ Test(supervise, before_a_stop_raft_hands_over_while_everything_serves)
     cr_assert_eq(fakes_traced("raft", "yielded"), 1);
     cr_assert_geq(fakes_traced_ms("gateway0", "stop", 0), fakes_traced_ms("raft", "yielded", 0));
     for (unsigned i = 1; i < WORKERS; i++)
-        cr_expect_eq(fakes_traced(names[i], "yield"), strcmp(names[i], "storage") == 0, "%s",
+        cr_expect_eq(fakes_traced(names[i], "yield"), strstr(names[i], "gateway") == NULL, "%s",
                      names[i]);
     cr_assert_eq(fakes_logged("yield_not_answered", ""), 0);
 }
@@ -184,16 +184,16 @@ Test(supervise, a_worker_that_does_not_stop_is_killed_and_the_rest_still_stops)
     cr_assert_eq(fakes_traced("raft", "end"), 1);
 }
 
-Test(supervise, storage_gets_the_time_that_the_gateways_have_left)
+Test(supervise, a_state_worker_gets_the_time_that_the_gateways_have_left)
 {
     fakes_limits.stop_ms = STOP_MS;
     fakes_limits.save_ms = 2 * fakes_limits.stop_ms;
-    fakes_script("storage", "hold");
+    fakes_script("cacheq", "hold");
     start_ready();
     uint64_t start_ms = clock_boot_ms();
     cr_assert_eq(stop(), 0);
     cr_assert_geq(clock_boot_ms() - start_ms, fakes_limits.save_ms - 10);
-    cr_assert_eq(fakes_logged("child_killed", "child=storage "), 1);
+    cr_assert_eq(fakes_logged("child_killed", "child=cacheq "), 1);
 }
 
 static void require_root(void)

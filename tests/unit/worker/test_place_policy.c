@@ -118,3 +118,11 @@ Test(place_policy, a_map_returns_when_it_has_fitted_for_a_minute)
         cr_expect_eq(decision.is_too_large, rows[i].is_too_large, "row %u", i);
     }
 }
+
+Test(place_policy, a_saved_map_needs_a_quarter_to_spare_only_within_a_bound)
+{
+    cr_expect_null(place_saved_shortage(&(struct place_space)VOLATILE(0, 44, 44), 36 * MIB));
+    cr_expect_not_null(place_saved_shortage(&(struct place_space)VOLATILE(0, 43, 44), 36 * MIB));
+    cr_expect_null(place_saved_shortage(&(struct place_space)STORAGE(0, 56, 56, 56), 36 * MIB));
+    cr_expect_not_null(place_saved_shortage(&(struct place_space)STORAGE(0, 55, 56, 56), 36 * MIB));
+}
