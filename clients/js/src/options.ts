@@ -20,15 +20,17 @@ const FILTERS =
 /** JSON turns NaN and Infinity into null, for which the server takes its default. */
 const FINITE = new Set(["ttl", "lease", "delay", "maxAttempts", "priority"]);
 
-/** Each call warns once of each kind of mistake, which also bounds this set. */
+/** Each mistake gets one warning. Topics can make any number of them, so the set has a bound. */
 const warned = new Set<string>();
+const MOST_WARNINGS = 100;
 
 export const tagOf = (value: unknown) => Object.prototype.toString.call(value).slice(8, -1);
 
 const folded = (name: string) => name.toLowerCase().replace(/[-_]/g, "");
 
 export function warnOnce(mistake: string, details: string): void {
-  if (!warned.has(mistake)) console.warn("insi: %s", `${mistake} ${details}`);
+  if (warned.has(mistake) || warned.size >= MOST_WARNINGS) return;
+  console.warn("insi: %s", `${mistake} ${details}`);
   warned.add(mistake);
 }
 

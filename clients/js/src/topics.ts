@@ -1,15 +1,13 @@
 // Warns of topics that would lose events in silence.
 
+import { warnOnce } from "./options.js";
+
 /** The wildcards of NATS, RabbitMQ, MQTT and Redis, and a list in one string. */
 const FOREIGN_PATTERN = /\*.|[,?]|(^|[./:])[>#+]($|[./:])/;
 
-const MOST_WARNINGS = 100;
-const warned = new Set<string>();
-
 export function checkPattern(topic: string): void {
-  if (!FOREIGN_PATTERN.test(topic) || warned.has(topic) || warned.size >= MOST_WARNINGS) return;
-  warned.add(topic);
-  console.warn("insi: topic '%s' is taken literally: the only wildcard is a * at the end", topic);
+  if (!FOREIGN_PATTERN.test(topic)) return;
+  warnOnce(`topic '${topic}'`, "is taken literally: the only wildcard is a * at the end");
 }
 
 export function checkReplacement(queue: string, old: readonly string[], given: readonly string[]) {

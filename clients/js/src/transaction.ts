@@ -84,6 +84,7 @@ export async function followUpField(transport: Transport, options?: FollowUpOpti
   return options?.followUp && (await transport.supports(5, options)) ? { follow_up: true } : {};
 }
 
+/** Creates a queue, or stores its settings, before the write that needs it. */
 export async function createQueue(
   transport: Transport,
   fields: object,

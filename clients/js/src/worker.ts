@@ -39,6 +39,7 @@ const LARGEST_POP = 1000;
 const STALL_GRACE = 1;
 const STALL_REMINDER = 60;
 
+/** The seconds for which a commit that gets 507 is retried. */
 const SPACE_WAIT = 300;
 
 const EXPIRED = Symbol();
