@@ -424,7 +424,7 @@ bool applier_is_full(const struct applier *applier, uint64_t weight)
 /* ---- refused parts ---- */
 
 /* LMDB can only abort a whole transaction. That restores the map, and what the worker keeps in
- * memory is loaded from there, as after a restart. Then the earlier entries of the batch are
+ * memory is undone, or loaded from there. Then the earlier entries of the batch are
  * applied again, from copies. A commit follows before the next part, so no entry is redone
  * twice. */
 
@@ -441,8 +441,9 @@ static int applier_rewind(struct applier *applier, MDB_txn *txn)
 
     usage_rewind(&applier->usage);
     idempotency_rewind(&applier->idempotency, applier->last_index);
-    int error = sessions_rewind(applier->sessions, txn);
-    if (error == 0 && applier->pieces.count != applier->began.piece_commands) {
+    sessions_rewind(applier->sessions);
+    int error = 0;
+    if (applier->pieces.count != applier->began.piece_commands) {
         pieces_free(&applier->pieces);
         error = pieces_load(&applier->pieces, applier->map, txn);
     }

@@ -23,6 +23,7 @@
 #define SESSION_HEAD_BYTES 16
 #define PENDING_KEEP_BYTES (16u << 10)
 #define GROUPS_FIRST 8
+#define UNDO_FIRST 64
 
 _Static_assert((LIMIT_SESSION_WIDE_WINDOW & (LIMIT_SESSION_WIDE_WINDOW - 1)) == 0,
                "rings are masked");
@@ -54,6 +55,11 @@ struct session {
 
     bool is_dirty; /* on the list of changed sessions */
     LIST_ENTRY(session) in_dirty;
+    uint64_t stored_floor, stored_last_used; /* from before it became dirty */
+};
+
+struct session_undo { /* what a slot held before the open transaction changed it */
+    uint64_t session, sequence, slot;
 };
 
 struct sessions {
@@ -61,7 +67,9 @@ struct sessions {
     struct table table;           /* by id */
     TAILQ_HEAD(, session) by_use; /* the oldest first */
     LIST_HEAD(, session) dirty;
-    struct buf detail; /* holds the detail that a result borrows */
+    struct buf detail;         /* holds the detail that a result borrows */
+    struct session_undo *undo; /* the oldest change first */
+    unsigned undo_count, undo_capacity;
 };
 
 /* Packs a result into 8 bytes: index, whether it has a detail, and error. */
@@ -132,6 +140,7 @@ void sessions_free(struct sessions **sessions_pointer)
     }
     table_free(&sessions->table);
     buf_fini(&sessions->detail);
+    free(sessions->undo);
     free(sessions);
 }
 
@@ -180,18 +189,27 @@ static uint64_t session_peek(const struct session *session, uint64_t sequence)
                : 0;
 }
 
-static void session_raise_floor(struct session *session, uint64_t floor)
+/* Changes the slot of a sequence of the window, so that sessions_rewind can restore it. */
+static void sessions_set_slot(struct sessions *sessions, struct session *session, uint64_t sequence,
+                              uint64_t value)
+{
+    uint64_t *slot = session_slot_for(session, sequence);
+
+    if (*slot == value)
+        return;
+    if (sessions->undo_count == sessions->undo_capacity)
+        sessions->undo =
+            mem_grow(sessions->undo, &sessions->undo_capacity, sizeof(*sessions->undo), UNDO_FIRST);
+    sessions->undo[sessions->undo_count++] = (struct session_undo){session->id, sequence, *slot};
+    *slot = value;
+}
+
+static void sessions_raise_floor(struct sessions *sessions, struct session *session, uint64_t floor)
 {
     if (floor <= session->floor)
         return;
-    uint64_t passed = floor - session->floor;
-    if (passed >= session->capacity) {
-        if (session->capacity > 0)
-            memset(session->slots, 0, session->capacity * sizeof(session->slots[0]));
-    } else {
-        for (uint64_t sequence = session->floor; sequence < floor; sequence++)
-            session->slots[sequence & (session->capacity - 1)] = 0;
-    }
+    for (uint64_t i = 0; i < floor - session->floor && i < session->capacity; i++)
+        sessions_set_slot(sessions, session, session->floor + i, 0);
     session->floor = floor;
 }
 
@@ -400,7 +418,26 @@ int sessions_store(struct sessions *sessions, MDB_txn *txn)
         LIST_REMOVE(session, in_dirty);
         session->is_dirty = false;
     }
+    sessions->undo_count = 0;
     return error;
+}
+
+void sessions_rewind(struct sessions *sessions)
+{
+    while (sessions->undo_count > 0) {
+        const struct session_undo *undo = &sessions->undo[--sessions->undo_count];
+        struct session *session = sessions_find(sessions, undo->session);
+        CHECK(session != NULL);
+        session->slots[undo->sequence & (session->capacity - 1)] = undo->slot;
+    }
+    while (!LIST_EMPTY(&sessions->dirty)) {
+        struct session *session = LIST_FIRST(&sessions->dirty);
+        LIST_REMOVE(session, in_dirty);
+        session->is_dirty = false;
+        session->floor = session->stored_floor;
+        session->last_used = session->stored_last_used;
+        buf_clear(&session->pending);
+    }
 }
 
 /* Removes all records of a session. */
@@ -507,23 +544,6 @@ static int sessions_load_all(struct sessions *sessions, MDB_txn *txn)
     return error == E_NOT_FOUND ? 0 : error;
 }
 
-int sessions_rewind(struct sessions *sessions, MDB_txn *txn)
-{
-    int error = 0;
-
-    while (!LIST_EMPTY(&sessions->dirty) && error == 0) {
-        struct session *session = LIST_FIRST(&sessions->dirty);
-        LIST_REMOVE(session, in_dirty);
-        session->is_dirty = false;
-        session->group_start = session->group_end = 0;
-        buf_clear(&session->pending);
-        if (session->capacity > 0)
-            memset(session->slots, 0, session->capacity * sizeof(session->slots[0]));
-        error = session_load(sessions, session, txn);
-    }
-    return error;
-}
-
 static int sessions_compare_use(const void *a, const void *b)
 {
     const struct session *const *left = (const struct session *const *)a;
@@ -584,16 +604,18 @@ static void sessions_mark_dirty(struct sessions *sessions, struct session *sessi
     if (session->is_dirty)
         return;
     session->is_dirty = true;
+    session->stored_floor = session->floor;
+    session->stored_last_used = session->last_used;
     LIST_INSERT_HEAD(&sessions->dirty, session, in_dirty);
 }
 
 static void sessions_use(struct sessions *sessions, struct session *session, uint64_t index,
                          uint64_t floor)
 {
+    sessions_mark_dirty(sessions, session);
     session->last_used = index;
     sessions_make_newest(sessions, session);
-    session_raise_floor(session, floor);
-    sessions_mark_dirty(sessions, session);
+    sessions_raise_floor(sessions, session, floor);
 }
 
 static int sessions_open(struct sessions *sessions, MDB_txn *txn,
@@ -660,9 +682,9 @@ void sessions_remember(struct sessions *sessions, const struct session_origin *o
     struct session *session = sessions_find(sessions, origin->session);
 
     CHECK(session != NULL && session->is_dirty && session->last_used == result->index);
-    uint64_t *slot = session_slot_for(session, origin->sequence);
-    CHECK(*slot == 0);
-    *slot = session_slot(result->index, result->error, result->detail.len > 0);
+    CHECK(session_peek(session, origin->sequence) == 0);
+    sessions_set_slot(sessions, session, origin->sequence,
+                      session_slot(result->index, result->error, result->detail.len > 0));
     session_encode(session, origin->sequence, result);
 }
 
@@ -681,11 +703,12 @@ int sessions_finish(struct sessions *sessions, uint64_t session_id, uint64_t seq
 
     if (session == NULL || !session_in_window(session, sequence))
         return E_NOT_FOUND;
-    uint64_t *slot = session_slot_for(session, sequence);
-    if (*slot != 0 && session_slot_error(*slot) != E_WAITING)
+    const uint64_t slot = session_peek(session, sequence);
+    if (slot != 0 && session_slot_error(slot) != E_WAITING)
         return E_EXISTS;
     sessions_mark_dirty(sessions, session);
-    *slot = session_slot(result->index, result->error, result->detail.len > 0);
+    sessions_set_slot(sessions, session, sequence,
+                      session_slot(result->index, result->error, result->detail.len > 0));
     session_encode(session, sequence, result);
     return 0;
 }

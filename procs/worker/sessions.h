@@ -83,9 +83,10 @@ int sessions_finish(struct sessions *sessions, uint64_t session, uint64_t sequen
 /* Writes all changes, before the transaction commits. */
 int sessions_store(struct sessions *sessions, MDB_txn *txn);
 
-/* The transaction was aborted: loads the sessions that it changed again. It must not have opened
- * one. The order of use stays, so the same entries have to be applied next. */
-int sessions_rewind(struct sessions *sessions, MDB_txn *txn);
+/* The transaction was aborted: undoes its changes, at a cost that depends only on their number. It
+ * must not have opened a session. The order of use stays, so the same entries have to be applied
+ * next. */
+void sessions_rewind(struct sessions *sessions);
 
 /* The remembered result of a sequence, or E_NOT_FOUND. */
 int sessions_recall(struct sessions *sessions, MDB_txn *txn, uint64_t session, uint64_t sequence,

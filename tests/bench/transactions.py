@@ -12,6 +12,7 @@ ratio is the median of the ratios within the turns. work.lua has the requests. T
     speed    transactions a second at 64 connections, on three nodes
     groups   a publish into ten consumer groups, next to a transaction of ten pushes; a plain
              publish beside 100 groups, next to one in a scope without groups
+    refusals the workers' processor time for a refusal among 8,000 open writes, and among 100
     plain    SETs and publishes, next to those of another build; only with --against
 """
 
@@ -21,11 +22,14 @@ import itertools
 import os
 import statistics
 import sys
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from types import SimpleNamespace
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "system"))
 
 from bench import TURNS, Table, fill, load  # noqa: E402
-from harness import binaries, quotas  # noqa: E402
+from harness import binaries, processes, quotas  # noqa: E402
 from harness.client import expect  # noqa: E402
 from harness.cluster import Cluster  # noqa: E402
 from harness.wait import until  # noqa: E402
@@ -139,6 +143,38 @@ def measure_groups(table, options):
                 measure("beside 100 other groups", "plain publish", *loads)
 
 
+def measure_refusals(table, options):
+    def worker_seconds():
+        workers = map(node.worker, ("storage", "cacheq", "events"))
+        return sum(processes.exact_cpu_seconds(worker.pid) for worker in workers)
+
+    def send(calls):
+        with contextlib.closing(node.root(timeout=120)) as client:
+            for answer in client.pipeline(*calls):
+                expect(answer, 409)
+
+    def run(pipelines, at_a_time):
+        before = worker_seconds()
+        with ThreadPoolExecutor(at_a_time) as pool:
+            list(pool.map(send, pipelines))
+        return SimpleNamespace(us=(worker_seconds() - before) * 1e6 / sum(map(len, pipelines)))
+
+    cluster = Cluster(1, gateway={"processes": 1}, limits={"requestTimeout": "60s"})
+    try:
+        node = cluster.start().nodes[0]
+        for what, path in (("one worker", "/set"), ("two workers", "/cache/set")):
+            write = {"call": path, "key": "k", "value": "v"}
+            check = {"call": "/check", "key": "missing", "exists": True}
+            call = {"call": "/transaction", "body": {"do": [write, check]}}
+            loads = partial(run, [[call] * 100] * 20, 1), partial(run, [[call] * 1000] * 8, 8)
+            base, times = take_turns(options, "us", *loads)
+            table.add(f"refusal, {what}, among 100 open writes", statistics.median(base), "us")
+            add_comparison(table, "among 8,000", times, base, "us", target_ratio="<= 2")
+    finally:
+        for problem in cluster.finish():
+            print(problem, file=sys.stderr)
+
+
 def measure_plain(table, options):
     for count, size in SIZES:
         with serving(options, count, options.against) as theirs, serving(options, count) as ours:
@@ -155,6 +191,7 @@ PARTS = {
     "latency": measure_latency,
     "speed": measure_speed,
     "groups": measure_groups,
+    "refusals": measure_refusals,
     "plain": measure_plain,
 }
 

@@ -215,3 +215,15 @@ Test(finals, nothing_depends_on_where_transactions_end)
         start();
     }
 }
+
+Test(finals, a_command_waits_again_after_its_deferred_result_was_rolled_back)
+{
+    open_both();
+    expect_here(set(SESSION, 2, 1), E_WAITING);
+    commit();
+    expect_here(finish(2, "first"), 0);
+    cr_assert_eq(applier_roll_back(&applier), 0);
+    cr_assert(sessions_wait(applier.sessions, SESSION, 2));
+    expect_here(finish(2, "second"), 0);
+    expect_final(0, "second");
+}

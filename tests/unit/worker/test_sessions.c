@@ -371,3 +371,23 @@ Test(sessions, all_that_is_remembered_of_a_session_can_be_recalled_at_once)
     cr_assert_eq(recalled_count, 2); /* what the floor has passed is forgotten */
     cr_assert_eq(recalled[0], 7);
 }
+
+/* ---- rollbacks ---- */
+
+Test(sessions, a_rollback_restores_the_floor_and_the_results_that_it_had_passed)
+{
+    open_session(ID, 1);
+    expect_result(bump(ID, 2, 1, -7), 2, E_CONFLICT);
+    commit();
+    for (unsigned round = 0; round < 2; round++) {
+        expect_here(set(ID, 3, 1), 0);
+        expect_here(set(ID, 18, 10), 0);  /* at first in the slot of 2 */
+        expect_here(set(ID, 100, 10), 0); /* the ring grows */
+        expect_here(set(ID, 1026, 1000), 0);
+        cr_assert_eq(applier_roll_back(&applier), 0);
+    }
+    const struct session_result again = bump(ID, 2, 1, -7);
+    expect_result(again, 2, E_CONFLICT);
+    cr_assert_eq(again.detail.len, 7);
+    cr_assert_eq(applied_count, 9);
+}
