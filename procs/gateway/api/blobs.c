@@ -636,11 +636,12 @@ static int download_prepare(struct request *request, const struct blob_view *blo
 {
     http_request_t *http = request->http;
     struct download *download = http_alloc(http, sizeof(*download));
-    *download = (struct download){.step = {.run = download_on_step, .arg = download},
-                                  .request = request,
-                                  .content = {request->who.scope, blob->content},
-                                  .disposition = download_keep_header(http, blob->disposition),
-                                  .cache_control = download_keep_header(http, blob->cache_control)};
+    *download = (struct download){
+        .step = {.run = download_on_step, .arg = download, .scope = &request->who.scope},
+        .request = request,
+        .content = {request->who.scope, blob->content},
+        .disposition = download_keep_header(http, blob->disposition),
+        .cache_control = download_keep_header(http, blob->cache_control)};
     request->own = download;
     request->reply = (struct reply){.status = is_cached ? 304 : 200,
                                     .body.len = blob->bytes,

@@ -410,7 +410,7 @@ void call_queues_popped(struct request *request, const struct inflight_outcome *
     }
     /* With "count":1 the answer has the item twice, which may be more than one buffer holds. */
     if (request->write.is_list && request->write.items == 1 && request->call == NULL)
-        request->long_answer = long_answer_new(request->http, &request->shared->steps);
+        long_answer_begin(request);
     struct buf *out = response_begin(request);
     json_begin(out);
     json_put_string(out, "key", request->write.key);

@@ -220,7 +220,7 @@ static void transactions_answer_results(struct request *request, uint64_t index,
     const struct transaction *transaction = request->own;
     struct buf out;
     buf_init(&out, request->shared->answer.max);
-    request->long_answer = long_answer_new(request->http, &request->shared->steps);
+    long_answer_begin(request);
     int error = 0;
     json_begin(&out);
     json_put_uint(&out, "index", index);

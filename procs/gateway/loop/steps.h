@@ -2,10 +2,10 @@
  *
  * The rule: no request holds the loop for more than about 1 ms for each 256 KiB that it sends or
  * receives. Work that may take longer does a step of STEP_NS and waits in line for the next one.
- * Each turn of the loop does the first step of the line. It does more of them while all together
- * stay below BUDGET_TURN_NS and within the usual duty cycle (base/duty_cycle.h). So all work in
- * line advances at the same rate, also when the loop is busy, and other requests wait for
- * BUDGET_TURN_NS at most.
+ * Each scope has a line, and the scopes take turns, however many steps they have. Each turn of the
+ * loop does one step. It does more of them while all together stay below BUDGET_TURN_NS and within
+ * the usual duty cycle (base/duty_cycle.h). So long work advances also when the loop is busy, and
+ * other requests wait for BUDGET_TURN_NS at most.
  *
  * Only the loop's thread uses this module.
  */
@@ -32,13 +32,15 @@ struct step {     /* embedded by its owner, zeroed before first use */
     const struct scope *scope; /* NULL: the gateway's own work */
     struct wait wait;          /* open while it is in line */
     /* private to steps.c */
-    TAILQ_ENTRY(step) line;
+    struct step_line *line;
+    TAILQ_ENTRY(step) in_line;
     struct steps *steps;
     struct share_claim place;
 };
 
 struct steps {
-    TAILQ_HEAD(, step) line;
+    TAILQ_HEAD(, step_line) turns; /* the line whose turn is next comes first */
+    struct table lines;            /* the same lines, by the account of their scope in `places` */
     struct share_ledger places;
     const struct step *running;
     struct timer timer;
@@ -47,7 +49,7 @@ struct steps {
 
 void steps_init(struct steps *steps, struct timers *timers);
 
-/* Puts the step at the end of the line. E_BUSY, but never for the step that is running. */
+/* Puts the step at the end of its scope's line. E_BUSY, but never for the running step. */
 int step_begin(struct steps *steps, struct step *step);
 void step_end(struct steps *steps, struct step *step); /* may be called if it does not wait */
 

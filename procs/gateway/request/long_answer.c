@@ -63,10 +63,12 @@ static void long_answer_on_gone(void *memory)
     buf_fini(&answer->piece);
 }
 
-struct long_answer *long_answer_new(http_request_t *http, struct steps *steps)
+static struct long_answer *long_answer_new(struct request *request)
 {
-    struct long_answer *answer = http_alloc_with_fini(http, sizeof(*answer), long_answer_on_gone);
-    *answer = (struct long_answer){.steps = steps};
+    struct long_answer *answer =
+        http_alloc_with_fini(request->http, sizeof(*answer), long_answer_on_gone);
+    *answer = (struct long_answer){.steps = &request->shared->steps,
+                                   .step = {.arg = answer, .scope = &request->who.scope}};
     TAILQ_INIT(&answer->values);
     return answer;
 }
@@ -74,7 +76,7 @@ struct long_answer *long_answer_new(http_request_t *http, struct steps *steps)
 void long_answer_begin(struct request *request)
 {
     if (request->long_answer == NULL)
-        request->long_answer = long_answer_new(request->http, &request->shared->steps);
+        request->long_answer = long_answer_new(request);
     long_answer_drop_values(request->long_answer);
     request->long_answer->value_bytes = 0;
 }
@@ -124,7 +126,7 @@ static bool long_answer_read_in_steps(struct request *request, struct buf *out, 
                                       struct slice value, uint64_t version)
 {
     if (request->long_answer == NULL)
-        request->long_answer = long_answer_new(request->http, &request->shared->steps);
+        request->long_answer = long_answer_new(request);
     struct long_answer *answer = request->long_answer;
     struct long_value *copy = TAILQ_FIRST(&answer->values);
     if (copy == NULL || copy->json.measured == copy->len || copy->len != value.len ||
@@ -235,7 +237,7 @@ void long_answer_send(struct long_answer *answer, struct reply *reply, http_requ
         response_stream_send(&answer->response, slice_of(NULL, 0), true);
         return;
     }
-    answer->step = (struct step){.run = long_answer_on_step, .arg = answer};
+    answer->step.run = long_answer_on_step;
     answer->body = reply->body;
     buf_init(&answer->piece, bytes);
     long_answer_on_step(answer);

@@ -27,8 +27,6 @@ bool long_answer_put_read(struct request *request, struct buf *out, const char *
 /* Gives the request an empty long answer. A read() may run again, if its lease has changed. */
 void long_answer_begin(struct request *request);
 
-struct long_answer *long_answer_new(http_request_t *http, struct steps *steps);
-
 /* The text that is built next, in a buffer of its own, will begin at this offset of the body. */
 void long_answer_begin_part(struct long_answer *answer, size_t offset);
 

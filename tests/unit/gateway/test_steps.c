@@ -103,3 +103,18 @@ Test(steps, a_scope_with_little_work_joins_a_full_line_and_pushes_nobody_out)
     timers_run(&fake_timers);
     cr_assert_eq(steps.places.of_all, STEPS_MAX + 1);
 }
+
+Test(steps, scopes_take_turns_however_much_work_they_have)
+{
+    struct work busy[4];
+    struct work quiet = {
+        .step = {.run = work_on_step, .arg = &quiet, .scope = &(struct scope){{1}}},
+        .name = 'Q',
+        .left = 3};
+    for (unsigned i = 0; i < 4; i++)
+        begin(&busy[i], (char)('a' + i), 2);
+    cr_assert_eq(step_begin(&steps, &quiet.step), 0);
+    while (steps.places.of_all > 0)
+        timers_run(&fake_timers);
+    cr_assert_str_eq(order, "aQbQcQdabcd");
+}
