@@ -438,3 +438,18 @@ def test_a_client_that_does_not_read_is_not_read_either(peer, client, kind):
             peer.send(*(frames[kind]() for _ in range(50)))
     assert binaries.sanitized() or gateway_mib(peer.node) - before < 32
     expect(client.ping(), 200)
+
+
+def test_a_stream_may_be_reset_while_its_calls_start(peer, client):
+    """The calls take hundreds of steps, and the reset follows the first one."""
+    expect(client.batchset([(f"k{n}", "") for n in range(1000)]), 200)
+    reads = [{"call": "/iterate/prefix?limit=1000"}] * 400
+    for count, stream in enumerate(range(3, 13, 2), 1):
+        body = {"do": [{"call": "/bump", "body": {"key": "n", "value": 1}}, *reads]}
+        data = frame(DATA, END_STREAM, stream, json.dumps(body).encode())
+        peer.send(peer.head(stream, "POST", "/pipeline", flags=0), data)
+        until(lambda n=count: client.get("n").json.get("data") == str(n), "it has begun", pause=0)
+        peer.send(reset(stream))
+        peer.catch_up()
+    assert {answer.status for answer in client.pipeline(*reads[:20])} == {200}
+    peer.expect_unharmed()

@@ -2,6 +2,7 @@
 
 import json
 import signal
+import socket
 from contextlib import closing
 
 import pytest
@@ -224,3 +225,17 @@ def test_a_client_may_leave_while_its_calls_wait(cluster, node):
         finally:
             node.signal_worker("storage", signal.SIGCONT)
         until(lambda: client.get("n").data == "100", "the writes go on without their client")
+
+
+@pytest.mark.parametrize("offset", [0, 19_000], ids=["one step each", "several steps each"])
+def test_reads_end_when_their_client_has_left(shared, api, offset):
+    for first in range(0, offset + 1000, 1000):
+        expect(api.batchset([(f"k{first + n}", "") for n in range(1000)]), 200)
+    calls = [{"call": f"/iterate/prefix?offset={offset}&limit=100"}] * 300 + [set_call("a")]
+    with Raw(shared.http_port) as raw:
+        raw.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)  # sent with the FIN
+        raw.send(request("POST", "/pipeline", api.token, json.dumps({"do": calls}).encode()))
+        raw.socket.shutdown(socket.SHUT_WR)
+        *reads, written = expect(raw.answer(), 200).json["results"]
+    assert all("has closed" in read["body"].get("message", "") for read in reads[200:])
+    assert written["status"] == 200

@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "procs/gateway/api/handlers.h"
+#include "procs/gateway/http/await.h"
 #include "procs/gateway/http/inner.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/admission.h"
@@ -41,15 +42,16 @@ struct pipeline {
     struct step step;
     struct buf results; /* in the order in which the calls have ended */
     size_t read_bytes, write_bytes;
-    unsigned next[PIPELINE_LINES];   /* no earlier call of that line has yet to start */
-    bool is_reading[PIPELINE_LINES]; /* a read of that line is running */
+    void (*refuse_read)(struct request *inner); /* refuses all further reads; NULL: they run */
+    unsigned next[PIPELINE_LINES];              /* no earlier call of that line has yet to start */
+    bool is_reading[PIPELINE_LINES];            /* a read of that line is running */
     unsigned count, ended;
     bool is_starting; /* within pipeline_start_some */
     bool lacks_step;  /* the line of steps was full, so the other calls are refused */
     struct pipeline_call calls[];
 };
 
-static void pipeline_continue(void *arg);
+static void pipeline_continue(struct pipeline *pipeline);
 
 static bool pipeline_is_read(const struct pipeline_call *call)
 {
@@ -65,7 +67,7 @@ static enum pipeline_line pipeline_line_of(const struct pipeline_call *call)
 
 /* ---- the end of a call ---- */
 
-static void pipeline_refuse_read(struct request *inner)
+static void pipeline_refuse_large(struct request *inner)
 {
     request_refuse(inner, REPLY_PAYLOAD_TOO_LARGE,
                    "the reads of this pipeline return more than 16 MiB; send this one alone");
@@ -77,10 +79,14 @@ static void pipeline_bound_answer(const struct pipeline_call *call, struct reque
     struct pipeline *pipeline = call->pipeline;
     const size_t bytes = response_bytes(inner);
     *(pipeline_is_read(call) ? &pipeline->read_bytes : &pipeline->write_bytes) += bytes;
+    if (inner->reply.closes)
+        pipeline->refuse_read = request_refuse_left;
+    else if (pipeline->read_bytes > PIPELINE_READ_BYTES)
+        pipeline->refuse_read = pipeline_refuse_large;
     if (inner->reply.status != 200)
         return;
-    if (pipeline_is_read(call) && pipeline->read_bytes > PIPELINE_READ_BYTES)
-        pipeline_refuse_read(inner);
+    if (pipeline_is_read(call) && pipeline->refuse_read != NULL)
+        pipeline->refuse_read(inner);
     else if (!pipeline_is_read(call) && pipeline->write_bytes > PIPELINE_WRITE_BYTES &&
              bytes > PIPELINE_SMALL_BYTES)
         request_refuse(inner, REPLY_OUTCOME_UNKNOWN,
@@ -159,8 +165,8 @@ static bool pipeline_check_call(const struct pipeline_call *call, struct request
     else if (call->http->entity.len > 0 && strcmp(call->route->method, "GET") == 0)
         request_refuse(inner, REPLY_BAD_REQUEST,
                        "this call takes no 'body', but a query, as in '/get?key=a'");
-    else if (pipeline_is_read(call) && pipeline->read_bytes > PIPELINE_READ_BYTES)
-        pipeline_refuse_read(inner);
+    else if (pipeline_is_read(call) && pipeline->refuse_read != NULL)
+        pipeline->refuse_read(inner);
     else if (pipeline->lacks_step)
         request_refuse_shared(inner, METRICS_BOUND_LONG_REQUESTS,
                               "too many long requests are in progress");
@@ -270,11 +276,19 @@ static bool pipeline_advance(struct pipeline *pipeline)
     return true;
 }
 
-static void pipeline_continue(void *arg)
+static void pipeline_continue(struct pipeline *pipeline)
 {
-    struct pipeline *pipeline = arg;
     if (pipeline_advance(pipeline))
         response_send(pipeline->request);
+}
+
+/* As for a single request, only long work ends: a client may close its end and still read. */
+static void pipeline_on_step(void *arg)
+{
+    struct pipeline *pipeline = arg;
+    if (http_client_has_left(pipeline->request->http))
+        pipeline->refuse_read = request_refuse_left;
+    pipeline_continue(pipeline);
 }
 
 /* ---- the request ---- */
@@ -297,7 +311,7 @@ static struct pipeline *pipeline_new(struct request *request, const struct json_
         http_alloc(request->http, sizeof(*pipeline) + count * sizeof(pipeline->calls[0]));
     *pipeline = (struct pipeline){
         .request = request,
-        .step = {.run = pipeline_continue, .arg = pipeline, .scope = &request->who.scope},
+        .step = {.run = pipeline_on_step, .arg = pipeline, .scope = &request->who.scope},
         .count = count};
     buf_init(&pipeline->results, SIZE_MAX);
     const struct json_value *object = json_first(list);

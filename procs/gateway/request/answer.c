@@ -113,6 +113,12 @@ void request_refuse_token(struct request *request)
     request_refuse(request, REPLY_AUTHENTICATION_FAILED, "the token is missing or unknown");
 }
 
+void request_refuse_left(struct request *request)
+{
+    request_refuse(request, REPLY_BAD_REQUEST, "the client has closed its connection");
+    request->reply.closes = true;
+}
+
 void request_refuse_no_leader(struct request *request, const char *why, const char *after)
 {
     char text[MISSING_TEXT_BYTES];

@@ -30,7 +30,8 @@ void request_refuse_absent(struct request *request, struct slice key);          
 void request_refuse_later(struct request *request, const char *message, uint64_t wait_ns); /* 429 */
 /* 429, counted for a bound that scopes share. */
 void request_refuse_shared(struct request *request, enum metrics_bound bound, const char *message);
-void request_refuse_token(struct request *request);              /* 401: it is missing or unknown */
+void request_refuse_token(struct request *request); /* 401: it is missing or unknown */
+void request_refuse_left(struct request *request);  /* 400: nobody waits for its long work */
 void request_refuse_outcome(struct request *request, int error); /* of a write (base/error.h) */
 /* 503. It names the nodes that are missing, if they are known, and otherwise `why`. */
 void request_refuse_no_leader(struct request *request, const char *why, const char *after);

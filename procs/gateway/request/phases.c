@@ -513,9 +513,10 @@ static void phase_wait_to_read(struct request *request)
 
 void request_resume(struct request *request)
 {
-    if (http_client_has_left(request->http)) {
-        request_refuse(request, REPLY_BAD_REQUEST, "the client has closed its connection");
-        request->reply.closes = true;
+    /* The writes of a pipeline continue without its client. */
+    const bool is_inner_read = request->outer != NULL && request->route->kind == ROUTE_READ;
+    if (http_client_has_left(is_inner_read ? request->outer->http : request->http)) {
+        request_refuse_left(request);
         response_send(request);
         return;
     }
