@@ -11,6 +11,7 @@
     X(LONG_REQUESTS, "long_requests")                                                              \
     X(RATE_LIMITERS, "rate_limiters")                                                              \
     X(READS, "reads")                                                                              \
+    X(RESPONSES, "responses")                                                                      \
     X(SUBSCRIBERS, "subscribers")                                                                  \
     X(UPLOADS, "uploads")                                                                          \
     X(WAITERS, "waiters")                                                                          \

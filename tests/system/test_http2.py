@@ -1,5 +1,6 @@
 """HTTP/2: the trouble of one stream stays with that stream, and a connection has bounds."""
 
+import itertools
 import json
 import re
 import signal
@@ -453,3 +454,68 @@ def test_a_stream_may_be_reset_while_its_calls_start(peer, client):
         peer.catch_up()
     assert {answer.status for answer in client.pipeline(*reads[:20])} == {200}
     peer.expect_unharmed()
+
+
+def test_unread_responses_have_a_bound_that_spares_other_scopes(make_cluster, tmp_path):
+    tls = Authority(tmp_path / "ca").sign()
+    cluster = make_cluster(tls=tls, gateway={"processes": 1}, limits={"maxValue": "4MiB"}).start()
+    node, value, streams = cluster.nodes[0], "x" * 4_000_000, itertools.count(3, 2)
+    read = {"do": [{"call": "/get", "key": "k"}] * 3}
+
+    def leave_unread(method, path, body=None):
+        stream = next(streams)
+        data = frame(DATA, END_STREAM, stream, json.dumps(body).encode() if body else b"")
+        peer.send(peer.head(stream, method, path, flags=0), data)
+        peer.wait(HEADERS, stream)
+
+    with closing(cluster.tenant("busy")) as busy, closing(cluster.tenant("quiet")) as quiet:
+        for client in busy, quiet:
+            expect(client.set("k", value), 200)
+            expect(client.queue_new("q"), 200)
+            expect(client.push("q", value), 200)
+        with closing(Peer(node, busy.token, window=0)) as peer:
+            for _ in range(20):
+                leave_unread("POST", "/pipeline", {"do": [{"call": "/get?key=k"}] * 3})
+                leave_unread("POST", "/batchget", {"keys": ["k"] * 2})
+                leave_unread("GET", "/iterate/prefix?values=true")
+                leave_unread("GET", "/get?key=k")
+            assert binaries.sanitized() or gateway_mib(node) < 200
+            for answer in busy.get("k"), busy.queue_items("q"), busy.iterate(values="true"):
+                assert "responses" in expect(answer, 429, "RATE_LIMITED").json["message"]
+            write = {"call": "/set", "body": {"key": "small", "value": "1"}}
+            answers = busy.pipeline(write, {"call": "/batchget", "body": {"keys": ["k"]}})
+            assert [answer.status for answer in answers] == [200, 429]
+            expect(busy.post("/transaction", read), 200)
+
+            for _ in range(2):
+                leave_unread("POST", "/transaction", read)
+            expect(busy.post("/transaction", read), 429)
+            expect(busy.post("/pipeline", {"do": [write]}), 429)
+            expect(busy.pop("q"), 429)
+            expect(busy.set("small", "2"), 200)
+            expect(busy.get("small"), 200)
+
+            assert {one.data for one in quiet.pipeline(*[{"call": "/get?key=k"}] * 4)} == {value}
+            expect(quiet.pop("q"), 200)
+        until(lambda: busy.get("k").status == 200, "the memory is free again")
+        assert expect(busy.pop("q"), 200).json["value"] == value
+
+
+@pytest.mark.long
+def test_pops_that_waited_cannot_exceed_the_bound_of_unread_responses(make_cluster, tmp_path):
+    cluster = make_cluster(tls=Authority(tmp_path / "ca").sign(), gateway={"processes": 1}).start()
+    streams = range(3, 163, 2)
+    with (
+        closing(cluster.tenant("busy")) as client,
+        closing(Peer(cluster.nodes[0], client.token, window=0)) as peer,
+    ):
+        expect(client.queue_new("q"), 200)
+        for stream in streams:
+            data = frame(DATA, END_STREAM, stream, b'{"key":"q","wait":60,"lease":600}')
+            peer.send(peer.head(stream, "POST", "/queue/pop", flags=0), data)
+            peer.catch_up()
+        for stream in streams:
+            expect(client.push("q", "\1" * (1 << 20)), 200)  # 6 MiB as JSON
+            peer.wait(HEADERS, stream)
+        peer.send(window_update(streams[-1], 1000))
+        assert peer.answer(streams[-1])["error_type"] == "OUTCOME_UNKNOWN"

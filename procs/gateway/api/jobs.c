@@ -177,7 +177,7 @@ int call_jobs_list(struct request *request, struct map *map, MDB_txn *txn)
         return error;
     error = list.only.queue != 0 ? jobs_list_only(&list, map, txn, &queue)
                                  : jobs_list_state(&list, map, txn, &queue);
-    if (request->verdict == REQUEST_UNFINISHED)
+    if (request->verdict != REQUEST_ADMITTED)
         return error;
     if (!list.has_value && request->long_answer != NULL)
         long_answer_begin(request); /* an earlier step saw a large value, which was removed since */

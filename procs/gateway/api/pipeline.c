@@ -19,6 +19,7 @@
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/phases.h"
 #include "procs/gateway/request/unknown_fields.h"
+#include "procs/gateway/request/unread.h"
 
 #define PIPELINE_CALL_DEPTH 3            /* {"do":[{ */
 #define PIPELINE_READ_BYTES (16u << 20)  /* of the answers to all reads */
@@ -73,24 +74,36 @@ static void pipeline_refuse_large(struct request *inner)
                    "the reads of this pipeline return more than 16 MiB; send this one alone");
 }
 
-/* Replaces an answer for which the response has no space. */
-static void pipeline_bound_answer(const struct pipeline_call *call, struct request *inner)
+/* Replaces the answer of a read if there is no space for it. All later reads then fail, too. */
+static void pipeline_bound_read(struct pipeline *pipeline, struct request *inner)
 {
-    struct pipeline *pipeline = call->pipeline;
     const size_t bytes = response_bytes(inner);
-    *(pipeline_is_read(call) ? &pipeline->read_bytes : &pipeline->write_bytes) += bytes;
+    pipeline->read_bytes += bytes;
+    unread_release(inner); /* its bytes become the pipeline's */
     if (inner->reply.closes)
         pipeline->refuse_read = request_refuse_left;
-    else if (pipeline->read_bytes > PIPELINE_READ_BYTES)
-        pipeline->refuse_read = pipeline_refuse_large;
     if (inner->reply.status != 200)
         return;
-    if (pipeline_is_read(call) && pipeline->refuse_read != NULL)
-        pipeline->refuse_read(inner);
-    else if (!pipeline_is_read(call) && pipeline->write_bytes > PIPELINE_WRITE_BYTES &&
-             bytes > PIPELINE_SMALL_BYTES)
+    if (pipeline->read_bytes > PIPELINE_READ_BYTES)
+        pipeline->refuse_read = pipeline_refuse_large;
+    else if (!unread_reserve(pipeline->request, pipeline->results.len + bytes, UNREAD_READ))
+        pipeline->refuse_read = request_refuse_unread;
+    else
+        return;
+    pipeline->refuse_read(inner);
+}
+
+static void pipeline_bound_write(struct pipeline *pipeline, struct request *inner)
+{
+    const size_t bytes = response_bytes(inner);
+    pipeline->write_bytes += bytes;
+    if (inner->reply.status != 200 || bytes <= PIPELINE_SMALL_BYTES)
+        return;
+    if (pipeline->write_bytes > PIPELINE_WRITE_BYTES)
         request_refuse(inner, REPLY_OUTCOME_UNKNOWN,
                        "the writes of this pipeline return more than 64 MiB; retry this one alone");
+    else if (!unread_reserve(pipeline->request, pipeline->results.len + bytes, UNREAD_WRITTEN))
+        request_refuse_unread(inner);
 }
 
 static void pipeline_put_result(struct buf *out, const struct request *inner)
@@ -111,7 +124,7 @@ static void pipeline_on_answered(void *arg, struct request *inner)
 {
     struct pipeline_call *call = arg;
     struct pipeline *pipeline = call->pipeline;
-    pipeline_bound_answer(call, inner);
+    (pipeline_is_read(call) ? pipeline_bound_read : pipeline_bound_write)(pipeline, inner);
     request_count(inner, inner->reply.status, response_bytes(inner));
     call->offset = pipeline->results.len;
     pipeline_put_result(&pipeline->results, inner);
@@ -271,6 +284,7 @@ static bool pipeline_advance(struct pipeline *pipeline)
     json_close_array(&out);
     CHECK(json_end(&out) == 0);
     pipeline_end(pipeline);
+    unread_reserve(pipeline->request, out.len, UNREAD_KEPT); /* its writes have happened */
     response_ok_with(pipeline->request, &out);
     buf_fini(&out);
     return true;

@@ -127,10 +127,18 @@ void reply_seal(struct reply *reply, h2o_req_t *http, unsigned status, struct bu
         buf_clear(built);
         return;
     }
-    void **holder = h2o_mem_alloc_shared(&http->pool, sizeof(*holder), reply_free_body);
-    *holder = built->data;
+    reply->buffer = h2o_mem_alloc_shared(&http->pool, sizeof(*reply->buffer), reply_free_body);
+    *reply->buffer = built->data;
     reply->body.base = (char *)built->data;
     buf_init(built, built->max);
+}
+
+void reply_drop(struct reply *reply)
+{
+    if (reply->buffer == NULL)
+        return;
+    free(*reply->buffer);
+    *reply->buffer = NULL;
 }
 
 static void reply_add_header(h2o_req_t *http, const h2o_token_t *name, const char *value)

@@ -83,6 +83,7 @@ struct reply_header {
 struct reply {
     unsigned status; /* 0: not built */
     h2o_iovec_t body;
+    void **buffer;            /* owns a large body; NULL for a small or a constant one */
     const char *allow;        /* of 405, else NULL */
     const char *upgrade;      /* of 426: the version of WebSocket; else NULL */
     uint64_t retry_after_s;   /* of 429, else 0 */
@@ -108,6 +109,8 @@ void reply_error_body(struct buf *out, enum reply_error error, const char *befor
 
 /* Copies what was built into the request's memory, or hands the buffer over when it is large. */
 void reply_seal(struct reply *reply, h2o_req_t *http, unsigned status, struct buf *built);
+/* Frees a large body before its request ends. The reply has to be sealed again. */
+void reply_drop(struct reply *reply);
 
 /* Whether the request has the header "Prefer: handling=strict" (RFC 7240). If so, the response gets
  * Preference-Applied, and keeps it in reply_describe. */

@@ -11,6 +11,7 @@
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/long_answer.h"
+#include "procs/gateway/request/unread.h"
 #include "procs/gateway/streams/websocket.h"
 #include "shm/metrics.h"
 #include "shm/standing.h"
@@ -46,6 +47,12 @@ void response_ok_with(struct request *request, struct buf *built)
 bool request_put_read(struct request *request, struct buf *out, const char *name,
                       struct slice value, uint64_t version)
 {
+    /* Many reads may be copying such values at a time, long before they send them. */
+    if (value.len > LONG_ANSWER_READ_BYTES && request->call == NULL &&
+        !unread_reserve(request, value.len + HTTP_ONE_WRITE_BYTES, UNREAD_READ)) {
+        request_refuse_unread(request);
+        return false;
+    }
     if (value.len > LONG_ANSWER_READ_BYTES || request->long_answer != NULL)
         return long_answer_put_read(request, out, name, value, version);
     buf_reserve(out, value.len); /* so that the buffer grows once */
@@ -106,6 +113,19 @@ void request_refuse_shared(struct request *request, enum metrics_bound bound, co
 {
     metrics_count_refusal(bound);
     request_refuse_later(request, message, 0);
+}
+
+void request_refuse_unread(struct request *request)
+{
+    if (request->route->kind != ROUTE_WRITE || request->verdict != REQUEST_ANSWERED) {
+        request_refuse_shared(request, METRICS_BOUND_RESPONSES,
+                              "too many large responses wait for their clients to read them");
+        return;
+    }
+    metrics_count_refusal(METRICS_BOUND_RESPONSES);
+    request_refuse(request, REPLY_OUTCOME_UNKNOWN,
+                   "too many large responses wait for their clients to read them, "
+                   "so the result of this write was dropped");
 }
 
 void request_refuse_token(struct request *request)
@@ -287,12 +307,31 @@ size_t response_bytes(const struct request *request)
                                         : request->reply.body.len;
 }
 
+/* Replaces an answer that does not fit. Its memory is freed at once, because the client may not
+ * read the refusal either. */
+static void response_bound(struct request *request)
+{
+    size_t bytes = long_answer_copied_bytes(request->long_answer);
+    if (request->reply.buffer != NULL)
+        bytes += request->reply.body.len;
+    if (bytes == 0 ||
+        unread_reserve(request, bytes,
+                       request->route->kind == ROUTE_WRITE ? UNREAD_WRITTEN : UNREAD_READ))
+        return;
+    reply_drop(&request->reply);
+    if (request->long_answer != NULL)
+        long_answer_begin(request);
+    unread_release(request);
+    request_refuse_unread(request);
+}
+
 void response_send(struct request *request)
 {
     if (request->outer != NULL) {
         request->answered(request->answered_arg, request);
         return;
     }
+    response_bound(request);
     request_let_page_retry(request);
     request_show_level(request);
     request->reply.origin = cors_origin(&request->shared->process->config, request->http,

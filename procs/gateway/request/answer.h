@@ -16,8 +16,8 @@ void response_ok_with(struct request *request, struct buf *built); /* 200; takes
 
 /* Like json_put_value, for the one value of a read(), or of a read in a transaction. A read()
  * copies a large value in several steps, which must all see the same write of it: `version` differs
- * for each write. False: the request needs another step, in which the handler builds its answer
- * again. */
+ * for each write. False: the request is refused, or needs another step, in which the handler builds
+ * its answer again. */
 bool request_put_read(struct request *request, struct buf *out, const char *name,
                       struct slice value, uint64_t version);
 
@@ -30,6 +30,8 @@ void request_refuse_absent(struct request *request, struct slice key);          
 void request_refuse_later(struct request *request, const char *message, uint64_t wait_ns); /* 429 */
 /* 429, counted for a bound that scopes share. */
 void request_refuse_shared(struct request *request, enum metrics_bound bound, const char *message);
+/* For an answer that does not fit (unread.h): 429, or OUTCOME_UNKNOWN in place of a write's. */
+void request_refuse_unread(struct request *request);
 void request_refuse_token(struct request *request); /* 401: it is missing or unknown */
 void request_refuse_left(struct request *request);  /* 400: nobody waits for its long work */
 void request_refuse_outcome(struct request *request, int error); /* of a write (base/error.h) */

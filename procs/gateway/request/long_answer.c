@@ -216,6 +216,17 @@ size_t long_answer_bytes(const struct long_answer *answer, const struct reply *r
     return reply->body.len + (reply->status == 200 ? answer->extra_bytes : 0);
 }
 
+size_t long_answer_copied_bytes(const struct long_answer *answer)
+{
+    const struct long_value *value;
+    size_t bytes = 0;
+    if (answer == NULL)
+        return 0;
+    TAILQ_FOREACH (value, &answer->values, link)
+        bytes += value->len;
+    return bytes;
+}
+
 void long_answer_append(struct long_answer *answer, const struct reply *reply, struct buf *out)
 {
     if (answer == NULL || reply->status != 200) {

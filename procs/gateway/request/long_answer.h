@@ -40,6 +40,9 @@ void long_answer_put_value(struct long_answer *answer, struct buf *part, const c
 /* The length of the reply's body, with the values that were left out. */
 size_t long_answer_bytes(const struct long_answer *answer, const struct reply *reply);
 
+/* The bytes of the copies that it keeps. answer may be NULL. */
+size_t long_answer_copied_bytes(const struct long_answer *answer);
+
 /* Appends the whole body at once, instead of sending it. answer may be NULL. */
 void long_answer_append(struct long_answer *answer, const struct reply *reply, struct buf *out);
 

@@ -29,6 +29,7 @@
 #include "procs/gateway/request/idempotency_key.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
+#include "procs/gateway/request/unread.h"
 #include "procs/gateway/request/write.h"
 
 #define PHASES_READ_TRIES 4 /* if the lease changes during the read; then the request waits */
@@ -423,7 +424,14 @@ static int phase_read(struct request *request)
 
 static void request_run_handler(struct request *request)
 {
-    (request->route->handle != NULL ? request->route->handle : write_call)(request);
+    const struct route *route = request->route;
+    /* A read gets here as a call of a transaction. */
+    const bool returns_data = route->kind == ROUTE_READ || route->command == COMMAND_QUEUE_TAKE ||
+                              route_has(route, ROUTE_HAS_INNER);
+    if (returns_data && unread_overflows(request))
+        request_refuse_unread(request);
+    else
+        (route->handle != NULL ? route->handle : write_call)(request);
 }
 
 static void phase_handle(struct request *request)

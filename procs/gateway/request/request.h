@@ -92,6 +92,7 @@ struct request {
     void (*pause)(struct request *request); /* of request_pause */
     struct idempotency_key *idempotency_key;
     struct long_answer *long_answer; /* the values that the reply leaves out */
+    struct unread *unread;           /* unread.h */
     void *own;                       /* for the handler, in the request's memory */
 
     struct reply reply;

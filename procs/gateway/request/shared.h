@@ -37,7 +37,8 @@ struct request_shared {
     struct blocking *blocking[BLOCKING_WORKERS];
     struct piece_sender pieces; /* large writes and blobs */
     struct admin_rpc raft_rpc, events_rpc;
-    struct share_ledger copying; /* copying.h */
+    struct share_ledger copying;                 /* copying.h */
+    struct share_ledger unread, unread_overflow; /* unread.h */
 
     struct subscribers *subscribers[PROC_WORKER_COUNT];
     struct feed *feeds[PROC_WORKER_COUNT];        /* watch/feed.h; NULL for events */
