@@ -13,6 +13,7 @@ static void gateway_reset(struct worker_gateway *gateway)
 {
     gateway->session_count = 0;
     gateway->awaited_index = 0;
+    gateway->lacks_applied = false;
     gateway->drops_results = false;
 }
 

@@ -88,6 +88,7 @@ static void gateway_send_applied(struct worker_gateway *gateway)
 
     int error = msg_applied_at_send(gateway->link, &msg);
     CHECK(error == 0 || error == E_PEER_DOWN || error == E_BUSY);
+    gateway->lacks_applied = error == E_BUSY;
     if (error == 0 && msg.index >= gateway->awaited_index)
         gateway->awaited_index = 0;
 }
@@ -96,6 +97,14 @@ void results_send_applied(struct worker *worker)
 {
     for (unsigned i = 0; i < worker->gateway_count; i++) {
         if (worker->gateways[i].awaited_index != 0)
+            gateway_send_applied(&worker->gateways[i]);
+    }
+}
+
+void results_retry_applied(struct worker *worker)
+{
+    for (unsigned i = 0; i < worker->gateway_count; i++) {
+        if (worker->gateways[i].lacks_applied)
             gateway_send_applied(&worker->gateways[i]);
     }
 }

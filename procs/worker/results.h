@@ -12,6 +12,8 @@ void results_send(struct worker *worker); /* sends the results noted in the tran
 void results_push(struct worker *worker);
 /* Reports the applied index to gateways that wait for it. */
 void results_send_applied(struct worker *worker);
+/* Repeats the reports that a full link has refused, because a gateway asks only once. */
+void results_retry_applied(struct worker *worker);
 bool results_are_idle(struct worker *worker);
 
 /* These answer one gateway. Everything that was applied must be committed. */

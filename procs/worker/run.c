@@ -139,6 +139,7 @@ static void worker_on_turn_end(void *arg)
 
     stream_run_backlog(worker);
     worker_commit(worker);
+    results_retry_applied(worker);
     siblings_send(worker);
     worker->applier.effects.copying_bytes = 0; /* raft is about to learn what is applied */
     if (worker->kind->turn_ended != NULL)

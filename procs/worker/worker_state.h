@@ -42,6 +42,7 @@ struct worker_gateway {
     uint64_t sessions[WORKER_GATEWAY_SESSIONS]; /* named on this connection, the newest last */
     unsigned session_count;
     uint64_t awaited_index; /* it waits until this index is applied; 0: it does not wait */
+    bool lacks_applied;     /* its link was too full for the last report of the applied index */
     bool drops_results;
 };
 

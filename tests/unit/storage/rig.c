@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -287,10 +288,9 @@ static void on_result(struct unpack *body)
     result->count++;
     result->index = msg.index;
     result->error = msg.error;
-    cr_assert_lt(msg.detail.len, sizeof(result->detail));
     memset(result->detail, 0, sizeof(result->detail));
     if (msg.detail.len > 0)
-        memcpy(result->detail, msg.detail.data, msg.detail.len);
+        memcpy(result->detail, msg.detail.data, MIN(msg.detail.len, sizeof(result->detail) - 1));
     rig.result_count++;
 }
 

@@ -33,7 +33,7 @@ struct rig_entry {
 struct rig_result {
     unsigned count; /* how often it came */
     uint64_t index, error;
-    char detail[24];
+    char detail[24]; /* its beginning */
 };
 
 struct rig {

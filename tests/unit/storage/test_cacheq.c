@@ -164,3 +164,27 @@ Test(cacheq, a_leader_has_a_deleted_queue_removed_step_by_step_whatever_is_lost)
     RIG_WAIT_FOR(count_records(MAP_ITEMS) == 0 && count_records(MAP_DELETED) == 0);
     cr_assert_geq(rig.proposals, 3);
 }
+
+Test(cacheq, the_applied_index_is_reported_once_a_full_link_has_space)
+{
+    static const char item[1 << 20];
+    const unsigned copies = 160; /* more than a link queues */
+    struct command command = {.operation = COMMAND_QUEUE_NEW,
+                              .scope = rig_scope,
+                              .key = slice_text("q"),
+                              .value = slice_of(item, sizeof(item)),
+                              .limit_bytes = 64 << 20};
+    rig_append(&command);
+    command.operation = COMMAND_QUEUE_PUSH;
+    rig_append(&command);
+    command.operation = COMMAND_QUEUE_POP;
+    const uint64_t sequence = rig.next_sequence, index = rig_append(&command);
+    rig_stream();
+    RIG_WAIT_FOR(rig.results[sequence].count == 1);
+    /* The worker forgets the session among the others, and so sends its results in each round. */
+    for (unsigned i = 0; i < copies * (WORKER_GATEWAY_SESSIONS + 1); i++)
+        rig_send_session(RIG_SESSION + i % (WORKER_GATEWAY_SESSIONS + 1));
+    rig_wait_applied(index);
+    RIG_WAIT_FOR(rig.applied_at_index == index);
+    cr_assert(rig.results[sequence].count > 1 && rig.results[sequence].count < copies);
+}
