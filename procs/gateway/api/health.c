@@ -74,12 +74,31 @@ void call_health_healthz(struct request *request)
     health_reply_with_names(request);
 }
 
+/* False: the request asks for a role that this node does not have, and is refused. */
+static bool health_check_role(struct request *request)
+{
+    struct board_lease lease;
+    struct slice role;
+    if (!query_find(&request->query, "role", &role) || role.len == 0)
+        return true;
+    if (!slice_equal(role, slice_text("leader")))
+        request_refuse(request, REPLY_BAD_REQUEST, "'role' must be 'leader'");
+    else if (board_read_lease(request->shared->board, &lease) != 0 ||
+             lease.role != BOARD_ROLE_LEADER)
+        request_refuse(request, REPLY_NO_LEADER, "this node is not the leader");
+    else
+        return true;
+    return false;
+}
+
 /* A linearizable read calls this, so the node is ready, unless a worker cannot start or lacks
  * space. Then the node serves what it has, and falls behind. */
 int call_health_readyz(struct request *request, struct map *map, MDB_txn *txn)
 {
     (void)map;
     (void)txn;
+    if (!health_check_role(request))
+        return 0;
     for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
         const char *broken = read_broken(request->shared->board, worker);
         if (broken) {

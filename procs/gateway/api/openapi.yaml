@@ -2487,7 +2487,14 @@ paths:
       operationId: getReadiness
       tags: [node]
       summary: Show whether the node can serve reads and writes
-      parameters: [*Consistency, *Prefer]
+      parameters:
+        - *Consistency
+        - *Prefer
+        - name: role
+          in: query
+          description: With `leader`, every other node answers 503.
+          x-since: 0.6.0
+          schema: {type: string, enum: [leader]}
       responses:
         '200': {<<: *Ok, headers: *node_headers}
         '400': *BadRequest

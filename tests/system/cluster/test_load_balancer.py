@@ -6,6 +6,7 @@ import re
 import shutil
 import socket
 import subprocess
+from contextlib import closing
 
 import pytest
 
@@ -26,11 +27,12 @@ def listens(port):
 
 
 @pytest.fixture
-def front(three, tmp_path):
+def front(three, tmp_path, request):
     """The load balancer, with the attributes of a node that clients use, and its log."""
     balancer = copy.copy(three.nodes[0])
     balancer.http_port, balancer.requests = three.ports.take(), tmp_path / "log"
-    text = re.search(r"^```haproxy\n(.*?)^```", PAGE.read_text(), re.MULTILINE | re.DOTALL)[1]
+    blocks = re.findall(r"^```haproxy\n(.*?)^```", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+    text = "".join(blocks[: getattr(request, "param", 1)])
     places = {f"db{n}.internal:8443": f"127.0.0.1:{three.nodes[n].http_port}" for n in range(3)}
     places |= {"bind :8443": f"bind 127.0.0.1:{balancer.http_port}", "/dev/log": "stdout"}
     for shown, real in places.items():
@@ -98,3 +100,20 @@ def test_clients_work_through_haproxy_and_outlast_the_leader(three, front):
         assert until(lambda key=key: bump(front, token, key), key, 30, 0.05) == str(number)
     down = f"insi/{leader.id} is DOWN"
     until(lambda: down in front.requests.read_text(), "the check has noticed", 30, 0.05)
+
+
+@pytest.mark.parametrize("front", [2], indirect=True, ids=["both blocks"])
+def test_haproxy_prefers_the_leader(three, front):
+    def reaches_only(node):
+        with closing(front.root()) as client:
+            answers = [client.call("GET", "/healthz") for _ in range(6)]
+        return all(answer.headers.get("Insi-Node") == node.id for answer in answers)
+
+    leader = three.wait_leader()
+    with closing(three.followers(leader)[0].client()) as client:
+        expect(client.get_path("/readyz", role="leader"), 503, "NO_LEADER")
+        expect(client.get_path("/readyz", role="primary"), 400, "BAD_REQUEST")
+    until(lambda: reaches_only(leader), "calls go to the leader", 30, 0.05)
+    leader.kill()
+    successor = three.wait_leader(three.followers(leader), other_than=leader)
+    until(lambda: reaches_only(successor), "calls go to the next leader", 30, 0.05)
