@@ -103,7 +103,7 @@ int client_call_ok(struct client *client, const struct call *call);
 int client_call_member(struct client *client, const struct call *call, const char *member,
                        json_type type);
 
-/* The same for a GET with "?key=...". */
+/* The same for a GET with "?key=...", and with call->hold_ms as its "wait". */
 int client_get_member(struct client *client, const struct call *call, const char *key,
                       const char *member, json_type type);
 

@@ -115,7 +115,9 @@ const struct insic_command command_table[] = {
     {"cache set", "<key> <value> [ttl] [--evict]", TOKEN,
      "set a cache entry that expires\n" TTL_HELP "\n" EVICT_HELP, .path = "/cache/set",
      BODY(KEY_FIELD, VALUE_FIELD, {"ttl", COMMAND_SECONDS}), OF_KEY, .conditions = IF_ENTRY},
-    {"cache get", "<key> [--raw]", TOKEN, "print the value of a cache entry\n" RAW,
+    {"cache get", "<key> [--wait 5s] [--raw]", TOKEN,
+     "print the value of a cache entry\n"
+     "--wait: if there is no entry, wait up to this long for one (at most 60s).\n" RAW,
      .path = "/cache/get", .prints = "data", .type = JSON_STRING, .missing = "key '%' not found"},
     {"cache setnx", "<key> <value> [ttl] [--evict]", TOKEN,
      "set a cache entry if it does not exist\n" TTL_HELP "\n" EVICT_HELP, .path = "/cache/setnx",

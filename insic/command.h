@@ -94,6 +94,9 @@ int command_add_duration(const struct arguments *arguments, const char *flag, js
 /* The milliseconds of --wait, for commands that ask again and again; 0 without it. E_USAGE. */
 int command_take_wait(const struct arguments *arguments, uint64_t *out_ms);
 
+/* The same for a call that waits at the server, which allows a minute. */
+int command_take_hold(const struct arguments *arguments, uint64_t *out_ms);
+
 /* Marks a consumer's write, with --follow-up or within a command of 'insic work', if the cluster
  * knows that mark: it sets the call's level to ADMISSION_LEVEL, and adds the field to call->body if
  * there is one. Returns an error like client_call. */

@@ -5,6 +5,7 @@
 
 #include "base/amount.h"
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/config/config.h"
 #include "base/error.h"
 #include "base/version.h"
@@ -194,6 +195,17 @@ static char *call_sentence(const char *sentence, const char *argument)
     return text;
 }
 
+int command_take_hold(const struct arguments *arguments, uint64_t *out_ms)
+{
+    const char *wait = arguments_flag(arguments, "--wait");
+    *out_ms = 0;
+    if (!wait ||
+        (config_parse_duration(slice_text(wait), out_ms) == 0 && *out_ms <= LIMIT_QUEUE_WAIT_MS))
+        return 0;
+    print_error("Error", "--wait must be a duration up to 60s such as 5s, not '%s'", wait);
+    return E_USAGE;
+}
+
 static int call_send(struct client *client, const struct insic_command *command,
                      const struct call *call, const char *key)
 {
@@ -211,7 +223,8 @@ int command_call(struct client *client, const struct insic_command *command,
         return command_delete_prefix(client, command->path, arguments);
     struct call call = {.path = command->path, .raw = arguments_flag(arguments, "--raw")};
     bool is_read = command->fields[0].name == NULL;
-    int error = is_read ? 0 : call_write(client, command, arguments, &call);
+    int error = is_read ? command_take_hold(arguments, &call.hold_ms)
+                        : call_write(client, command, arguments, &call);
     if (error != 0)
         return error;
     char *missing = call_sentence(command->missing, arguments->list[0]);
@@ -220,7 +233,10 @@ int command_call(struct client *client, const struct insic_command *command,
     call.subject = subject;
     call.missing = missing;
     call.conflict = conflict;
+    const uint64_t sent_ms = clock_boot_ms();
     error = call_send(client, command, &call, arguments->list[0]);
+    if (error == E_NOT_FOUND && clock_boot_ms() - sent_ms < call.hold_ms)
+        print_note("the node ended the wait early: it is stopping, or older than 0.6.0");
     free(missing);
     free(conflict);
     free(subject);

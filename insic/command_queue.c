@@ -16,8 +16,6 @@
 #include "insic/url.h"
 #include "insic/value.h"
 
-#define QUEUE_WAIT_FLAG "--wait"
-#define QUEUE_WAIT_MAX_MS 60000
 #define QUEUE_FIXED_COLUMNS 4
 
 /* ---- flags ---- */
@@ -344,15 +342,10 @@ int command_print_popped(json_t *answer, bool raw, bool with_jobs)
 
 int command_queue_pop(struct client *client, struct arguments *arguments)
 {
-    const char *wait = arguments_flag(arguments, QUEUE_WAIT_FLAG);
     json_t *answer = NULL;
-    uint64_t wait_ms = 0;
-    if (wait &&
-        (config_parse_duration(slice_text(wait), &wait_ms) != 0 || wait_ms > QUEUE_WAIT_MAX_MS)) {
-        print_error("Error", QUEUE_WAIT_FLAG " must be a duration up to 60s such as 5s, not '%s'",
-                    wait);
+    uint64_t wait_ms;
+    if (command_take_hold(arguments, &wait_ms) != 0)
         return E_USAGE;
-    }
     json_t *body = json_pack("{s:s}", "key", arguments->list[0]);
     if (wait_ms > 0)
         json_object_set_new(body, "wait", command_seconds(wait_ms));

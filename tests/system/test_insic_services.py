@@ -81,6 +81,14 @@ def test_cache_get_of_what_is_not_there(insic):
     assert (run.status, run.out, run.error) == (1, b"", "Error: key 'a b' not found\n")
 
 
+def test_cache_get_reports_a_node_that_does_not_wait(insic):
+    with FakeServer(refusal(404, "NOT_FOUND", "gone")) as server:
+        run = insic.at(server, "cache", "get", "k", "--wait", "59500ms")
+        assert insic.at(server, "cache", "get", "k", "--wait", "61s").status == 2
+    assert run.status == 1 and "ended the wait early" in run.error
+    assert [asked.query for asked in server.asked] == [{"key": "k", "wait": "59.500"}]
+
+
 @pytest.mark.parametrize("ttl", ["", "x", "5", "-5s", "0s", "1.5s", "s", "99999999999999999h"])
 def test_a_ttl_is_a_duration(insic, ttl):
     with FakeServer() as server:
