@@ -23,11 +23,16 @@ launcher = $(Q)mkdir -p $(CLIENTS_BIN) && \
 	printf '\#!/bin/sh\nexec %s "$$@"\n' $(call quoted,$(2)) >$(CLIENTS_BIN)/$(1).new && \
 	chmod +x $(CLIENTS_BIN)/$(1).new && mv $(CLIENTS_BIN)/$(1).new $(CLIENTS_BIN)/$(1)
 
+# conda_env(folder, package): a line of a recipe. It installs the package from conda-forge.
+conda_env = $(Q)command -v micromamba >/dev/null || \
+	{ echo "put micromamba on the PATH: it installs $(2) for these tests" >&2; exit 1; }; \
+	micromamba create --yes --quiet --prefix $(1) --override-channels --channel conda-forge $(2)
+
 deps-clients: $(CHOSEN_LANGUAGES:%=deps-clients-%) $(CLIENTS)/celery/installed
 programs-clients: $(CHOSEN_LANGUAGES:%=programs-clients-%)
 
 ## make test-clients  the client libraries: linters, their own tests, and the conformance suite
-##                    (needs Node.js 20, and installs the rest)
+##                    (needs Node.js 20 and micromamba, and installs the rest)
 CLIENT_SUITES := lint-clients $(CHOSEN_LANGUAGES:%=test-clients-%) conformance test-openapi \
 	$(if $(filter python,$(CHOSEN_LANGUAGES)),test-frameworks test-celery)
 test-clients:
@@ -99,8 +104,7 @@ $(PYTHON_VENV)/installed: clients/python/requirements-dev.txt clients/python/pyp
 
 # Django 6, and some applications, need a later Python than the library does.
 $(CLIENTS)/python3.13/bin/python:
-	$(Q)micromamba create --yes --quiet --prefix $(CLIENTS)/python3.13 --override-channels \
-	    --channel conda-forge python=3.13
+	$(call conda_env,$(CLIENTS)/python3.13,python=3.13)
 
 deps-clients-python: $(PYTHON_VENV)/installed
 
@@ -215,7 +219,7 @@ test-clients-js: all $(JS_DIST)
 .PHONY: test-newest-node
 NEWEST_NODE := 26
 $(CLIENTS)/node%/bin/node:
-	$(Q)micromamba create --yes --quiet --prefix $(CLIENTS)/node$* --channel conda-forge nodejs=$*
+	$(call conda_env,$(CLIENTS)/node$*,nodejs=$*)
 test-newest-node: all $(JS_DIST) $(CLIENTS)/node$(NEWEST_NODE)/bin/node
 	$(Q)PATH=$(CLIENTS)/node$(NEWEST_NODE)/bin:"$$PATH" $(SUITE) pytest $@ $(call PARALLEL,2) \
 	    tests/clients/test_js.py $(PYTEST_ARGS)
