@@ -33,6 +33,13 @@ async def test_of_channels_redis(db, monkeypatch, name):
     await getattr(upstream, f"test_{name}")(ChannelLayer(capacity=3))
 
 
+async def test_hosts_have_the_forms_of_channels_redis(db, shared):
+    host, port = "127.0.0.1", shared.http_port
+    channel = await (layer := ChannelLayer([(host, port)])).new_channel()
+    await ChannelLayer([{"host": host, "port": port}]).send(channel, {"n": 1})
+    assert await layer.receive(channel) == {"n": 1}
+
+
 class Chat(AsyncWebsocketConsumer):
     groups = ("chat",)
 

@@ -167,8 +167,9 @@ class _Process:
 
 
 def _url(host: Any) -> str:
-    """channels_redis also takes `{"address": url}` and `(host, port)`."""
-    host = host["address"] if isinstance(host, Mapping) else host
+    """channels_redis also takes `(host, port)`, and a dict with these two or `address`."""
+    if isinstance(host, Mapping):
+        host = host.get("address") or (host["host"], host.get("port", ""))
     return host if isinstance(host, str) else "insi://{}:{}".format(*host)
 
 
