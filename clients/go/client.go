@@ -151,8 +151,8 @@ func Connect(options ...Option) (*Client, error) {
 		renewalTurns:  make(chan struct{}, cfg.connections),
 		workers:       newGroup(), waits: newGroup(), background: newGroup(), connections: newGroup(),
 	}
-	if cluster.prefix != "" {
-		c.warn("the URL's prefix is for Python's adapters; this client does not add it to keys")
+	if cluster.hasPrefix {
+		c.warn("a URL's prefix and database are for Python's adapters; keys stay as they are")
 	}
 	if c.tls, err = cfg.tlsConfig(); err != nil {
 		return nil, err

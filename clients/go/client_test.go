@@ -42,7 +42,7 @@ func TestConnectNamesWhatIsWrong(t *testing.T) {
 
 func TestAWrongURLIsRefusedWithoutItsToken(t *testing.T) {
 	for _, url := range []string{"insi:secret", "insi://secret@a", "insi://:secret/x@a",
-		"insi://a/0", "insi://a,b", "insi://a?token=secret", "insis://:secret@"} {
+		"insi://a/0x", "insi://a,b", "insi://a?token=secret", "insis://:secret@"} {
 		_, err := insi.Connect(insi.WithEndpoints(url))
 		if text := fmt.Sprint(err); !strings.Contains(text, "URL") || strings.Contains(text, "secret") {
 			t.Errorf("%s: got %q", url, text)

@@ -12,13 +12,15 @@ import (
 
 var (
 	httpSchemes = map[string]string{"insi": "http", "insis": "https"}
+	insiPath    = regexp.MustCompile(`^(/\d+)?/*$`) // a database number, as in URLs for Redis
 	beforeURL   = regexp.MustCompile(`(?i)[;,]\s*((?:insi|http)s?://)`)
 )
 
-// A location is what URLs say about a cluster. The first token, CA and prefix count.
+// A location is what URLs say about a cluster. The first token and CA count.
 type location struct {
-	endpoints             []string // they end with basePath
-	token, caFile, prefix string
+	endpoints     []string // they end with basePath
+	token, caFile string
+	hasPrefix     bool // or a database other than 0
 }
 
 func endpointsFromEnv() []string {
@@ -65,11 +67,12 @@ func (l *location) add(text string) bool {
 	query, err := url.ParseQuery(u.RawQuery)
 	token, _ := u.User.Password()
 	l.token = cmp.Or(l.token, token)
-	l.caFile, l.prefix = cmp.Or(l.caFile, query.Get("ca")), cmp.Or(l.prefix, query.Get("prefix"))
+	l.caFile = cmp.Or(l.caFile, query.Get("ca"))
+	l.hasPrefix = l.hasPrefix || query.Get("prefix") != "" || strings.Trim(u.Path, "/0") != ""
 	query.Del("ca")
 	query.Del("prefix")
 	if err != nil || len(query) > 0 || httpSchemes[u.Scheme] == "" || u.User.Username() != "" ||
-		u.Opaque != "" || strings.Trim(u.Path, "/") != "" || strings.ContainsAny(u.Host, ",;") {
+		u.Opaque != "" || !insiPath.MatchString(u.Path) || strings.ContainsAny(u.Host, ",;") {
 		return false
 	}
 	if u.Hostname() == "" {

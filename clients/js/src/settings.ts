@@ -84,7 +84,9 @@ export function settingsOf(given: ConnectOptions): Settings {
   const { nodes, ...url } = locate(endpoints, process?.env?.INSI_ENDPOINT ?? "");
   const token = (options.token ?? (url.token || process?.env?.INSI_API_KEY) ?? "").trim();
   const ca = options.ca ?? (url.caFile ? readCa(url.caFile) : undefined);
-  if (url.prefix) warnOnce("the URL's prefix is for Python's adapters;", "keys stay as they are");
+  if (url.hasPrefix) {
+    warnOnce("a URL's prefix and database are for Python's adapters;", "keys stay as they are");
+  }
   if (nodes.length === 0) throw new TypeError("no endpoint: pass endpoints, or set INSI_ENDPOINT");
   if (!token) throw new TypeError("no token: pass token, or set INSI_API_KEY");
   // The HTTP stack would refuse it, too, but might quote it in its message.

@@ -1,12 +1,13 @@
 // Endpoints, and insi:// URLs. No message quotes one, because it may hold a token.
 
-/** What URLs say about a cluster. The first token, CA and prefix count. */
+/** What URLs say about a cluster. The first token and CA count. */
 export interface Location {
   /** The base URL of each node's API. */
   nodes: string[];
   token: string;
   caFile: string;
-  prefix: string;
+  /** A database other than 0 counts as a prefix. */
+  hasPrefix: boolean;
 }
 
 const BASE_PATH = "/db/api/v1";
@@ -23,10 +24,12 @@ function nodeOf(endpoint: string): string {
 }
 
 /** The class URL refuses a token without a host, and older browsers parse only known schemes. */
-const INSI_URL = /^insi(s?):\/\/(?::([^/?#]*)@)?(?:(\[.+\]|[\w.-]+)(:\d+)?)?\/*(\?[^#]*?)?[;,]?$/i;
+const INSI_URL =
+  /^insi(s?):\/\/(?::([^/?#]*)@)?(?:(\[.+\]|[\w.-]+)(:\d+)?)?(?:\/(\d+))?\/*(\?[^#]*?)?[;,]?$/i;
 
 function addInsiUrl(location: Location, url: string): void {
-  const [isValid, tls = "", token = "", host, port = ":8443", search] = INSI_URL.exec(url) ?? [];
+  const [isValid, tls = "", token = "", host, port = ":8443", database, search] =
+    INSI_URL.exec(url) ?? [];
   const { ca = "", prefix = "", ...others } = Object.fromEntries(new URLSearchParams(search));
   if (!isValid || (tls && !host) || Object.keys(others).length > 0) {
     throw new TypeError("a URL for INSI has the form insi[s]://[:token@]host[:port][?ca=file]");
@@ -34,12 +37,12 @@ function addInsiUrl(location: Location, url: string): void {
   if (host) location.nodes.push(nodeOf(`http${tls}://${host}${port}`));
   location.token ||= decodeURIComponent(token);
   location.caFile ||= ca;
-  location.prefix ||= prefix;
+  location.hasPrefix ||= prefix !== "" || Number(database) > 0;
 }
 
 /** Reads URLs. An `insi://` without a host stands for those of the environment. */
 export function locate(urls: string | readonly string[], environment: string): Location {
-  const location: Location = { nodes: [], token: "", caFile: "", prefix: "" };
+  const location: Location = { nodes: [], token: "", caFile: "", hasPrefix: false };
   const add = (list: string | readonly string[]) => {
     const given = (typeof list === "string" ? list.split(",") : list).filter((url) => url.trim());
     for (const url of given.flatMap((text) => text.split(BEFORE_URL))) {

@@ -29,7 +29,7 @@ def test_one_url_has_nodes_and_token(get_driver, name, proxy, token, api):
     nodes = ";".join(proxy.urls).replace("http://", "insi://")
     driver = get_driver(name, INSI_ENDPOINT=nodes, INSI_API_KEY="wrong")
     driver.connect(endpoints=[nodes.replace("insi://", start, 1)])("set", key="a", value="1")
-    driver.connect(endpoints=[f"{start}/?prefix=shop:"])("set", key="b", value="2")
+    driver.connect(endpoints=[f"{start}/1?prefix=shop:"])("set", key="b", value="2")
     driver.connect(endpoints=["insi://:wrong@"], token=token)("set", key="c", value="3")
     assert reading.values(api) == {"a": "1", "b": "2", "c": "3"}
 

@@ -338,6 +338,14 @@ def test_port_and_token_may_be_separate_settings(shared, token, host):
         assert clone.channel().client.llen("celery") == 0
 
 
+@pytest.mark.parametrize(("path", "prefix"), [("/0", ""), ("/1", "db1:"), ("/2?prefix=a", "adb2:")])
+def test_a_database_number_extends_the_prefix(make_app, shared, token, path, prefix):
+    url = f"insi://:{token}@127.0.0.1:{shared.http_port}{path}"
+    app = make_app(broker_url=url, result_backend=url)
+    assert app.connection().clone().transport.prefix == prefix
+    assert app.backend.get_key_for_task("id") == f"{prefix}celery-task-meta-id"
+
+
 def test_kombu_retries_urls_that_have_a_query(make_cluster):
     url = f"insi://:secret@127.0.0.1:{make_cluster().ports.take()}?prefix=a"
     with pytest.raises(OperationalError):
@@ -358,7 +366,7 @@ def test_no_object_shows_the_token(make_app):
 
 @pytest.mark.parametrize(
     "url",
-    ["insi://secret@host", "insi://:secret/more@host", "insi://:secret@host/0", "insis://:secret@"],
+    ["insi://secret@host", "insi://:secret/more@host", "insi://:secret@host/x", "insis://:secret@"],
 )
 def test_a_wrong_url_is_refused_without_its_token(make_app, url):
     with pytest.raises(ValueError, match="URL|host") as refusal:

@@ -163,7 +163,7 @@ class ObjectCache:
                 arguments[name] = value
         self._cluster = _cluster(location.endpoints, **arguments)
         self.db = self._cluster.client
-        self.prefix = location.prefix + prefix
+        self.prefix = location.prefix + location.database + prefix
         self._max_ttl = seconds(max_ttl)
         self._evict = evict
         self._ignores_outages = ignore_exceptions

@@ -153,8 +153,8 @@ class Session:
         if not 0 < self.timeout <= MAX_TIMEOUT:
             raise ValueError(f"timeout must be above 0 and at most {MAX_TIMEOUT:g} seconds")
         location = parse(endpoints)
-        if location.prefix:
-            log.warning("the URL's prefix is for adapters; connect() does not add it to keys")
+        if location.prefix or location.database:
+            log.warning("a URL's prefix and database are for adapters; keys stay as they are")
         self.endpoints = list(location.endpoints)
         token, ca = location.token if token is None else token, ca or location.ca
         self._headers = {

@@ -15,7 +15,8 @@ Endpoints: TypeAlias = str | Iterable[str] | None
 BASE_PATH = "/db/api/v1"
 SCHEMES = {"insi": "http", "insis": "https"}
 _DEFAULT_PORT = 8443
-_FORM = "insi[s]://[:token@][host[:port]][?ca=file&prefix=text]"
+_FORM = "insi[s]://[:token@][host[:port]][/number][?ca=file&prefix=text]"
+_PATH = re.compile(r"(?:/0*([0-9]*))?/*")
 _BEFORE_URL = re.compile(r"[;,](?=\s*(?:insis?|https?)://)", re.IGNORECASE)
 
 
@@ -29,6 +30,8 @@ class Location:
     ca: str | None = None
     prefix: str = ""
     """An adapter puts it before all its keys, queues and topics."""
+    database: str = ""
+    """Follows the prefix: `db1:` for the path `/1`. On Redis, such numbers keep sites apart."""
 
 
 def parse(urls: Endpoints) -> Location:
@@ -75,8 +78,11 @@ def _read(text: str) -> tuple[str | None, dict[str, str]]:
         return f"{url.scheme}://{url.netloc}{base}{BASE_PATH}", {}
 
     settings = dict(parse_qsl(url.query))
-    if url.username or url.path.strip("/") or settings.keys() - {"ca", "prefix"}:
+    path = _PATH.fullmatch(url.path)
+    if url.username or not path or settings.keys() - {"ca", "prefix"}:
         raise ValueError(f"a URL for INSI has the form {_FORM}")
+    if path[1]:
+        settings["database"] = f"db{path[1]}:"
     if url.password:
         settings["token"] = unquote(url.password)
     if not host:

@@ -53,7 +53,7 @@ class Backend(KeyValueStoreBackend):
         self._client = client_for(location, options, {"evict"})
         if not options.get("global_keyprefix"):  # Celery has added that one
             for name in ("task_keyprefix", "group_keyprefix", "chord_keyprefix"):
-                setattr(self, name, location.prefix + getattr(self, name))
+                setattr(self, name, location.prefix + location.database + getattr(self, name))
         self._evict: bool = options.get("evict", True)
         self._ttl: float = self.expires or _FOR_EVER
         if self.app.conf.get("result_chord_expires"):

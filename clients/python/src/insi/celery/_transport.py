@@ -305,7 +305,7 @@ class Transport(virtual.Transport):
     def __init__(self, client: Any, **rest: Any) -> None:
         super().__init__(client, **rest)
         options, location = client.transport_options, take_over_urls(client)
-        self.prefix: str = options.get("global_keyprefix") or location.prefix
+        self.prefix: str = (options.get("global_keyprefix") or location.prefix) + location.database
         self.lease = seconds(options.get("lease", DEFAULT_LEASE))
         self.eta_horizon = seconds(options.get("eta_horizon", 3600))
         if not 1 <= self.lease <= LONGEST_LEASE or self.eta_horizon < 0:
