@@ -39,6 +39,16 @@ def db(connect, shared, token):
 
 
 @pytest.fixture
+def small_db(make_cluster, connect):
+    cluster = make_cluster(cache={"maxBytes": "128KiB"}).start()
+    return connect(cluster.create_key("small"), *cluster.nodes)
+
+
+def overfill(small_db):
+    small_db.queue("backlog").push("x" * 140_000, follow_up=True)
+
+
+@pytest.fixture
 def leader(make_cluster, connect):
     """The leader of three nodes, and the first endpoint."""
     cluster = make_cluster(3).start()

@@ -19,6 +19,11 @@ def wait_for_lock():
 
 
 @task
+async def delegate():
+    return (await count.using(queue_name="queue_1").aenqueue()).id
+
+
+@task
 def crash():
     os._exit(7)
 

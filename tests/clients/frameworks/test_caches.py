@@ -17,6 +17,8 @@ from insi.flask import InsiCache
 from harness import binaries
 from harness.wait import until
 
+from .conftest import overfill
+
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
@@ -32,6 +34,24 @@ def test_djangos_own_tests_pass(node_in_memory, tmp_path):
 def test_a_lock_raises_the_error_that_applications_catch(db):
     with pytest.raises(redis.exceptions.LockError):
         insi.django.Cache("", {}).lock("lock").release()
+
+
+def test_database_numbers_keep_sites_apart(db):
+    sites = [insi.django.Cache(f"insi:///{number}?prefix=shop:", {}) for number in (0, 1, 10)]
+    assert all(site.add("k", "v") for site in sites)
+    sites[1].clear()
+    assert [entry.key for entry in db.cache.list()] == ["shop:db10:django::1:k", "shop:django::1:k"]
+
+
+def test_a_full_cache_keeps_its_locks_and_refuses_new_ones(small_db):
+    cache = insi.django.Cache("", {})
+    with cache.lock("held", timeout=1000) as lock:
+        cache.set("page", bytes(20_000))
+        overfill(small_db)
+        assert not cache.has_key("page")
+        assert lock.extend(10) and not cache.lock("held").acquire(blocking=False)
+        with pytest.raises(insi.StorageFull):
+            cache.lock("new").acquire()
 
 
 class TestFlaskCaching(upstream.GenericCacheTests):

@@ -20,7 +20,7 @@ from tasks import test_immediate_backend, test_tasks
 from harness.wait import until
 
 from . import jobs
-from .conftest import PATIENCE
+from .conftest import PATIENCE, overfill
 
 QUEUE = "tasks/default/default"
 
@@ -142,6 +142,15 @@ def test_a_task_that_kills_its_workers_fails(db, start_worker):
         assert start_worker(SITE_LEASE="2").wait(PATIENCE) == 7
     assert reaches(result, "FAILED").errors[0].exception_class is insi.JobFailed
     assert result.attempts == 2
+
+
+def test_a_worker_starts_and_enqueues_in_a_full_cache(small_db, start_worker):
+    result = jobs.delegate.enqueue()
+    overfill(small_db)
+    with pytest.raises(insi.StorageFull):
+        jobs.count.enqueue()
+    start_worker()
+    assert reaches(jobs.count.get_result(reaches(result).return_value)).return_value == 1
 
 
 def test_each_task_runs_once_through_a_failover_and_a_stop(leader, start_worker):
