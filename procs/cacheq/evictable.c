@@ -99,7 +99,7 @@ int evictable_drop(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint
 }
 
 static int evictable_first_of(const struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope,
-                              uint8_t bytes[KEY_SCOPED_BYTES], MDB_val *key)
+                              uint64_t spared_order, uint8_t bytes[KEY_SCOPED_BYTES], MDB_val *key)
 {
     uint8_t start[EVICTABLE_HEAD_BYTES] = {0}; /* sorts after the scope's sum */
     MDB_val record = {sizeof(start), start}, nothing;
@@ -110,8 +110,7 @@ static int evictable_first_of(const struct cacheq *cacheq, MDB_txn *txn, const s
         return error != 0 ? error : E_NOT_FOUND;
     if (record.mv_size <= EVICTABLE_HEAD_BYTES || record.mv_size > EVICTABLE_KEY_BYTES)
         return E_CORRUPT;
-    if (bytes_get_key_u64((const uint8_t *)record.mv_data + SCOPE_BYTES) ==
-        cacheq->applying.newest_order)
+    if (bytes_get_key_u64((const uint8_t *)record.mv_data + SCOPE_BYTES) == spared_order)
         return E_NOT_FOUND;
     const struct slice name = slice_of((const uint8_t *)record.mv_data + EVICTABLE_HEAD_BYTES,
                                        record.mv_size - EVICTABLE_HEAD_BYTES);
@@ -129,7 +128,7 @@ int evictable_first(const struct cacheq *cacheq, MDB_txn *txn, const struct scop
     int found;
 
     if (scope != NULL)
-        return evictable_first_of(cacheq, txn, scope, bytes, key);
+        return evictable_first_of(cacheq, txn, scope, 0, bytes, key);
     int error =
         map_error_unless_done("cursor", mdb_cursor_open(txn, cacheq->evictable_ranks, &cursor));
     if (error != 0)
@@ -142,7 +141,8 @@ int evictable_first(const struct cacheq *cacheq, MDB_txn *txn, const struct scop
             break;
         }
         memcpy(largest.id, (const uint8_t *)rank.mv_data + sizeof(uint64_t), SCOPE_BYTES);
-        error = evictable_first_of(cacheq, txn, &largest, bytes, key);
+        error =
+            evictable_first_of(cacheq, txn, &largest, cacheq->applying.newest_order, bytes, key);
     }
     mdb_cursor_close(cursor);
     return error;

@@ -22,8 +22,8 @@ int evictable_drop(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint
                    uint64_t cost);
 
 /* Finds the entry with the lowest order in this scope, or for NULL in the scope with the largest
- * sum. It skips applying.newest_order, so that no write evicts itself. Copies the key to `bytes`.
- * Returns E_NOT_FOUND if there is none. */
+ * sum. NULL skips applying.newest_order, so that no write evicts itself. Copies the key to
+ * `bytes`. Returns E_NOT_FOUND if there is none. */
 int evictable_first(const struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope,
                     uint8_t bytes[KEY_SCOPED_BYTES], MDB_val *key);
 

@@ -63,7 +63,7 @@ int eviction_free_own(struct cacheq *cacheq, const struct apply_context *context
         if (error == 0)
             error = cache_evictable_sum(context->txn, cacheq->evictable, scope, &sum);
     }
-    return error == E_NOT_FOUND ? 0 : error;
+    return error == E_NOT_FOUND ? E_CORRUPT : error;
 }
 
 int eviction_make_space(struct cacheq *cacheq, const struct apply_context *context, uint64_t bytes,
