@@ -25,3 +25,11 @@ def limit(node, client, **limits):
 
 def expect_full(answer, name):
     assert name in expect(answer, 507, "QUOTA_EXCEEDED").json["message"]
+
+
+def fill_queue(client, key, error_type):
+    """Pushes jobs of 1000 bytes, and then empty ones, until they get 507 with this error_type."""
+    for value in ("x" * 1000, ""):
+        while (answer := client.push(key, value)).status == 200:
+            pass
+        expect(answer, 507, error_type)

@@ -216,3 +216,18 @@ Test(eviction, items_from_below_level_3_keep_their_cost_when_they_move)
     cr_assert_eq(pop("q"), 0);
     cr_assert_eq(cacheq.used_bytes, empty + cacheq.acked_bytes);
 }
+
+Test(eviction, entries_of_level_4_go_first_by_deadline_and_later_ones_by_their_last_write)
+{
+    static const char *const left[] = {"1,a,c,d,e", "1,2,c,d,e", "1,2,3,c,d", "1,2,3,4,c"};
+    cr_assert(set_evictable("a", 9000) == 0 && set_evictable("b", 8000) == 0);
+    cr_assert_eq(set_evictable("c", 7000), 0);
+    raise_to(LAST_WRITE_LEVEL);
+    cr_assert(set_evictable("e", 3000) == 0 && set_evictable("d", 2000) == 0);
+    caching_move();
+    cr_assert_eq(set_evictable("c", 1000), 0);
+    for (unsigned i = 0; i < 4; i++) {
+        cr_assert_eq(add_to_full((char[]){(char)('1' + i), '\0'}, ENTRY), 0);
+        cr_assert_str_eq(list("", "", 0), left[i]);
+    }
+}

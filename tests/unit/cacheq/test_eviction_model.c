@@ -1,9 +1,11 @@
 /* Random writes of three scopes to a full cache, next to a slow and simple model of eviction. */
+#include <sys/param.h>
+
 #include "base/rng.h"
 #include "base/version.h"
 #include "steering.h"
 
-#define SEEDS 4
+#define SEEDS 6 /* the even ones are at level 5 */
 #define STEPS 1500
 #define SCOPES 3
 #define KEYS 12
@@ -17,13 +19,16 @@ static const char letters[5 * KEYS] = "abcdefghijkl", zeros[] = "000000000000000
 static struct scope scopes[SCOPES]; /* in the order of their ids */
 static struct rng rng;
 static unsigned outcomes[UINT8_MAX + 1], evictions;
+static bool is_level_5;
 
 static struct model {
     struct entry {
         uint64_t cost; /* 0: it does not exist */
-        uint64_t due;
+        uint64_t due, order;
         bool is_evictable, is_number;
     } entries[SCOPES][KEYS];
+    uint64_t writes, limit;
+    uint64_t added, newest; /* by the current log entry, at level 5 */
 } model;
 
 static uint64_t sum_of(unsigned owner, bool only_evictable)
@@ -56,21 +61,31 @@ static uint64_t sum_of_all(bool only_evictable)
     return sum;
 }
 
+static struct entry *first_of(unsigned owner)
+{
+    struct entry *first = NULL;
+    for (struct entry *at = model.entries[owner]; at < model.entries[owner] + KEYS; at++) {
+        if (at->is_evictable && at->order != model.newest &&
+            (first == NULL || at->order < first->order))
+            first = at;
+    }
+    return first;
+}
+
 static unsigned largest_scope(void)
 {
     unsigned largest = 0;
-    for (unsigned i = 1; i < SCOPES; i++)
-        largest = sum_of(i, true) >= sum_of(largest, true) ? i : largest;
+    for (unsigned i = 1; i < SCOPES; i++) {
+        if (first_of(i) != NULL &&
+            (first_of(largest) == NULL || sum_of(i, true) >= sum_of(largest, true)))
+            largest = i;
+    }
     return largest;
 }
 
 static bool evict_from(unsigned owner)
 {
-    struct entry *first = NULL;
-    for (struct entry *at = model.entries[owner]; at < model.entries[owner] + KEYS; at++) {
-        if (at->is_evictable && (first == NULL || at->due < first->due))
-            first = at;
-    }
+    struct entry *first = first_of(owner);
     if (first != NULL)
         *first = (struct entry){0};
     evictions += first != NULL;
@@ -95,6 +110,38 @@ static int model_put(unsigned owner, struct entry *entry, struct entry fresh, ui
     return error;
 }
 
+/* Level 5: other evictable entries do not count. With this limit, no scope is small. */
+static int model_admit(unsigned owner, struct entry *entry, struct entry fresh)
+{
+    const uint64_t number = (uint64_t)(entry - model.entries[owner]);
+    const uint64_t cost = limit_cost(&fresh, number), old_cost = limit_cost(entry, number);
+    const uint64_t freed = entry->is_evictable ? 0 : entry->cost;
+    if (owner == 0 && sum_of(0, false) - sum_of(0, true) - freed + fresh.cost > QUOTA &&
+        fresh.cost > entry->cost)
+        return E_QUOTA_EXCEEDED;
+    if (sum_of_all(false) - sum_of_all(true) - freed + cost > model.limit &&
+        cost > (fresh.is_evictable ? MAX(old_cost, freed + model.limit / 16) : freed))
+        return E_STORAGE_FULL;
+    model.added += cost - MIN(cost, old_cost);
+    model.newest = fresh.is_evictable ? fresh.order : model.newest;
+    *entry = fresh;
+    return 0;
+}
+
+/* Level 5: a log entry evicts at its end. */
+static void model_finish(void)
+{
+    const uint64_t all = sum_of_all(false), enough = MAX(model.limit, all - MIN(all, model.added));
+    bool has_more = is_level_5;
+    while (sum_of(0, false) > QUOTA) {
+        if (!evict_from(0))
+            model.newest = 0;
+    }
+    while (has_more && sum_of_all(false) > enough && sum_of_all(true) > model.limit / 16)
+        has_more = evict_from(largest_scope());
+    model.added = model.newest = 0;
+}
+
 static int model_apply(unsigned owner, const struct command *command)
 {
     const enum command_operation operation = command->operation;
@@ -110,8 +157,11 @@ static int model_apply(unsigned owner, const struct command *command)
     }
     if (operation == COMMAND_CACHE_TOUCH) {
         entry->due = fresh.due;
+        entry->order = is_level_5 ? ++model.writes : fresh.due;
+        model.newest = is_level_5 && entry->is_evictable ? entry->order : model.newest;
         return entry->cost > 0 ? 0 : E_NOT_FOUND;
     }
+    model.limit = command->limit_bytes;
     if (operation == COMMAND_CACHE_SETNX_EVICTABLE && entry->cost > 0)
         return E_CONFLICT;
     if (operation == COMMAND_CACHE_BUMP && entry->cost > 0 && !entry->is_number)
@@ -119,9 +169,11 @@ static int model_apply(unsigned owner, const struct command *command)
     if (operation == COMMAND_CACHE_BUMP) {
         const uint64_t due = cache_due(cache_due_deadline_ms(entry->due), next_index);
         fresh = (struct entry){CACHE_ENTRY_BYTES + command->key.len + 1,
-                               entry->cost > 0 ? due : fresh.due, entry->is_evictable, true};
+                               entry->cost > 0 ? due : fresh.due, 0, entry->is_evictable, true};
     }
-    return model_put(owner, entry, fresh, command->limit_bytes);
+    fresh.order = is_level_5 ? ++model.writes : fresh.due;
+    return is_level_5 ? model_admit(owner, entry, fresh)
+                      : model_put(owner, entry, fresh, model.limit);
 }
 
 static struct command some_write(unsigned owner)
@@ -146,6 +198,7 @@ static void write_alone(void)
     const unsigned owner = (unsigned)rng_below(&rng, SCOPES);
     const struct command command = some_write(owner);
     const int expected = model_apply(owner, &command);
+    model_finish();
     cr_assert_eq(apply(&command), expected, "index %u", (unsigned)last_index);
     outcomes[expected]++;
 }
@@ -159,6 +212,7 @@ static void write_together(void)
         expected = model_apply(0, &calls[i]);
     if (expected != 0)
         model = before;
+    model_finish();
     cr_assert_eq(apply_together(calls, 3), expected, "index %u", (unsigned)last_index);
 }
 
@@ -192,7 +246,7 @@ static void run(void)
 {
     caching_fini();
     caching_init();
-    raise_to(EVICTION_LEVEL);
+    raise_to(is_level_5 ? ADMISSION_LEVEL : EVICTION_LEVEL);
     set_quota(QUOTA);
     model = (struct model){0};
     for (unsigned step = 0; step < STEPS; step++) {
@@ -223,6 +277,7 @@ Test(eviction_model, entries_give_way_as_in_the_model)
     }
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
         rng_init(&rng, seed);
+        is_level_5 = seed % 2 == 0;
         run();
     }
     cr_assert(evictions > 0 && outcomes[E_STORAGE_FULL] > 0 && outcomes[E_QUOTA_EXCEEDED] > 0);

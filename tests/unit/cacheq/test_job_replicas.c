@@ -1,4 +1,4 @@
-/* A random log at level 3 or 4, with what test_job_model.c avoids: late and repeated ids, rings of
+/* A random log at level 3 to 5, with what test_job_model.c avoids: late and repeated ids, rings of
  * dead queues, deleted queues, dead waiters, and a cache and a quota that are mostly full. No
  * command may fail the worker, replicas must agree, and nothing may be left at the end. */
 #include "base/hash.h"
@@ -6,7 +6,7 @@
 #include "base/version.h"
 #include "steering.h"
 
-#define SEEDS 4 /* the even ones are at level 4 */
+#define SEEDS 6 /* two for each level */
 #define STEPS 2500
 #define CALLS 3 /* of a transaction */
 #define IDS 3   /* of a command */
@@ -99,6 +99,8 @@ static enum command_operation some_operation(bool is_call)
         return seldom[rng_below(&rng, sizeof(seldom) / sizeof(seldom[0]))];
     if (level >= EVICTION_LEVEL && chance(10))
         return COMMAND_CACHE_SET_EVICTABLE;
+    if (level >= ADMISSION_LEVEL && chance(10))
+        return COMMAND_QUEUE_PUSH_FOLLOW_UP;
     if (level >= JOBS_NOW_LEVEL && chance(5))
         return chance(4) ? COMMAND_QUEUE_NACK_DEAD : COMMAND_QUEUE_PUSH_JOB;
     if (!is_call && chance(4))
@@ -220,7 +222,7 @@ Test(job_replicas, they_agree_on_any_log_and_count_every_byte)
                                    E_REPLAYED,     E_NO_ORIGIN,      E_LEASE_LOST};
     for (unsigned seed = 1; seed <= SEEDS; seed++) {
         rng_init(&rng, seed);
-        level = seed % 2 == 0 ? EVICTION_LEVEL : JOB_ID_LEVEL;
+        level = seed > 4 ? ADMISSION_LEVEL : EVICTION_LEVEL - seed % 2;
         begin();
         lead();
         const uint64_t led = checksum();

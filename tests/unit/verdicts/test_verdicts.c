@@ -133,3 +133,40 @@ Test(verdicts, results_are_bounded_and_so_are_all_remembered_ones)
     trio_kill(STORAGE, false);
     cr_assert_eq(read_mebibytes(1), E_KEYS_FULL);
 }
+
+static struct command call_cache(const char *key)
+{
+    return (struct command){COMMAND_CACHE_SETNX_EVICTABLE, .key = slice_text(key), .ttl_ms = 60000,
+                            .limit_bytes = 300}; /* for the queue and one entry */
+}
+
+Test(verdicts, neither_a_refusal_nor_a_rehearsal_evicts)
+{
+    trio_write(call_cache("a"));
+    cr_assert(trio_settle());
+    trio_transaction((struct command[]){call_cache("b"), call_take()}, 2);
+    trio_transaction((struct command[]){call_cache("b"), call_add(-1)}, 2);
+    /* Each of these succeeds only because the one before it has evicted its key. */
+    for (unsigned i = 0; i < 6; i++)
+        trio_transaction((struct command[]){call_cache(i % 2 == 0 ? "b" : "a"), call_add(1)}, 2);
+    trio_stream(CACHEQ, 8);
+    trio_apply(CACHEQ, 8);
+    cr_assert(trio_settle());
+    cr_assert_eq(trio_counter(), 6);
+    cr_assert_eq(trio.undone_evictions + trio.disagreements, 0);
+}
+
+Test(verdicts, a_run_does_not_read_what_its_earlier_entries_evict)
+{
+    const struct command check = {COMMAND_CACHE_CHECK, .key = slice_text("a"),
+                                  .conditions = COMMAND_IF_PRESENT};
+    trio_write(call_cache("a"));
+    cr_assert(trio_settle());
+    trio_transaction((struct command[]){call_cache("b"), call_add(1)}, 2);
+    trio_transaction((struct command[]){check, call_add(1)}, 2);
+    trio_stream(CACHEQ, 2);
+    trio_apply(CACHEQ, 2);
+    cr_assert_eq(trio.workers[CACHEQ].verdicts.accepted_index, trio.last_index - 1);
+    cr_assert(trio_settle());
+    cr_assert(trio_counter() == 1 && trio.disagreements == 0);
+}

@@ -25,6 +25,7 @@ static int apply_to_storage(void *arg, const struct apply_context *context, stru
 
 static int rewind_cacheq(void *arg, const struct map *map, MDB_txn *txn)
 {
+    trio.undone_evictions += trio.cacheq.evictions;
     const uint64_t used_bytes = trio.cacheq.used_bytes;
 
     int error = cacheq_rewind(arg, map, txn);

@@ -58,6 +58,7 @@ extern struct trio {
     struct trio_entry log[TRIO_ENTRIES]; /* by index */
     uint64_t last_index;
     unsigned message_count, disagreements;
+    uint64_t undone_evictions; /* by rollbacks */
     enum trio_fault fault;
 } trio;
 
