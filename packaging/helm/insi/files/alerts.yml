@@ -94,7 +94,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Cache and queues of INSI node {{ $labels.instance }} are nearly full"
-          description: "Consume the queues, use shorter times to live or \"evict\", or raise cache.maxBytes."
+          description: "Producers get 507 at the limit. See \"A backlog fills the cache\" in docs/operations/runbook.md."
 
       - alert: InsiItemsDie
         expr: max by (job) (increase(insi_queue_dead_items_total[15m])) > 0
