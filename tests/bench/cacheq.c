@@ -56,18 +56,24 @@ static void commit(void)
     CHECK(applier_commit(&applier) == 0);
 }
 
-static void set(uint64_t number, uint64_t ttl_ms)
+static void set_within(enum command_operation operation, uint64_t number, uint64_t ttl_ms,
+                       uint64_t limit_bytes)
 {
     char key[24], value[VALUE_BYTES];
 
     snprintf(key, sizeof(key), "%016" PRIx64, (uint64_t)(number * 0x9e3779b97f4a7c15));
     memset(value, 'v', sizeof(value));
-    apply(&(struct command){.operation = COMMAND_CACHE_SET,
+    apply(&(struct command){.operation = operation,
                             .scope = scope,
                             .key = slice_of(key, 16),
                             .value = slice_of(value, sizeof(value)),
                             .ttl_ms = ttl_ms,
-                            .limit_bytes = UINT64_MAX});
+                            .limit_bytes = limit_bytes});
+}
+
+static void set(uint64_t number, uint64_t ttl_ms)
+{
+    set_within(COMMAND_CACHE_SET, number, ttl_ms, UINT64_MAX);
 }
 
 static void queue(enum command_operation operation, const char *key)
@@ -114,6 +120,25 @@ static void run_sets(unsigned batch, uint64_t entries, uint64_t sets)
     }
     commit();
     printf("batch %4u: %9.0f cache SETs/s\n", batch, (double)sets / seconds_since(start_ns));
+}
+
+/* The first half of the SETs fills the cache, and each of the others evicts an entry. */
+static void run_evictions(uint64_t entries)
+{
+    uint64_t start_ns = 0, limit_bytes = UINT64_MAX;
+
+    for (uint64_t i = 0; i < 2 * entries; i++) {
+        if (i == entries) {
+            limit_bytes = cacheq.used_bytes;
+            start_ns = now_ns();
+        }
+        stamp_ms += i % 1000 == 0;
+        set_within(COMMAND_CACHE_SET_EVICTABLE, i, 60000, limit_bytes);
+        if ((i + 1) % BATCH == 0)
+            commit();
+    }
+    commit();
+    printf("batch %4u: %9.0f evicting SETs/s\n", BATCH, (double)entries / seconds_since(start_ns));
 }
 
 static void run_pairs(unsigned batch, uint64_t pairs)
@@ -293,6 +318,7 @@ static void run_all(uint64_t entries, uint64_t items)
     static const unsigned batches[] = {1, 16, 128, 1024};
 
     apply(&(struct command){.operation = COMMAND_SESSION_OPEN});
+    apply(&(struct command){.operation = COMMAND_LEVEL_RAISE, .level = INSI_LEVEL});
     run_fill(entries, true);
     print_memory("cache entries with one time to live");
     run_expiry(entries);
@@ -304,7 +330,9 @@ static void run_all(uint64_t entries, uint64_t items)
         run_pairs(batches[i], 300000);
     }
     run_expiry(entries);
-    apply(&(struct command){.operation = COMMAND_LEVEL_RAISE, .level = INSI_LEVEL});
+    run_evictions(entries);
+    print_memory("evictable entries");
+    run_expiry(entries);
     queue(COMMAND_QUEUE_NEW, "jobs");
     for (unsigned i = 0; i < sizeof(batches) / sizeof(batches[0]); i++) {
         run_jobs(batches[i], 200000, false);
