@@ -176,6 +176,23 @@ test-celery-long: all $(CELERY_VENV)/installed
 	$(call install_missing,redis-server,redis-server)
 	$(Q)$(SUITE) pytest $@ $(call PARALLEL,2) -m long tests/clients/on_celery $(PYTEST_ARGS)
 
+# ---- applications -----------------------------------------------------------------------------
+.PHONY: test-apps
+APPS ?= airflow pretalx superset
+APP_PYTHON := /usr/bin/python3
+$(CLIENTS)/apps/pretalx/installed: APP_PYTHON := $(CLIENTS)/python3.13/bin/python
+$(CLIENTS)/apps/pretalx/installed: | $(CLIENTS)/python3.13/bin/python
+
+# The extra comes with the application's pins, so pip fails if it would need another Celery.
+$(CLIENTS)/apps/%/installed: tests/clients/apps/%.txt clients/python/pyproject.toml
+	$(Q)rm -rf $(@D) && $(APP_PYTHON) -m venv $(@D)
+	$(Q)$(@D)/bin/pip install -q --no-compile -r $< -e 'clients/python[celery]' && touch $@
+
+## make test-apps     Airflow, pretalx and Superset on three nodes, of which one is killed (APPS=)
+test-apps: SUITE_PYTHON := $(CELERY_VENV)/bin/python
+test-apps: all $(CELERY_VENV)/installed $(APPS:%=$(CLIENTS)/apps/%/installed)
+	$(Q)$(SUITE) pytest $@ --timeout=1800 $(APPS:%=tests/clients/apps/test_%.py) $(PYTEST_ARGS)
+
 # ---- TypeScript -------------------------------------------------------------------------------
 
 JS_TOOLS    := clients/js/node_modules/.bin

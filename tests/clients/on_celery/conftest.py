@@ -27,11 +27,11 @@ def endpoints(*nodes):
 class Program:
     """A Python module in a process group of its own, which ends with the test."""
 
-    def __init__(self, log, *arguments, cwd, **variables):
+    def __init__(self, log, *arguments, cwd, runner=(sys.executable, "-m"), **variables):
         self.log = log
         with log.open("w") as output:
             self.process = subprocess.Popen(
-                ["setpriv", "--pdeathsig", "KILL", sys.executable, "-m", *arguments],
+                ["setpriv", "--pdeathsig", "KILL", *runner, *arguments],
                 cwd=cwd,
                 env=os.environ | {"PYTHONDONTWRITEBYTECODE": "1"} | variables,
                 stdout=output,
