@@ -441,6 +441,7 @@ def test_a_client_that_does_not_read_is_not_read_either(peer, client, kind):
     expect(client.ping(), 200)
 
 
+@pytest.mark.sanitized
 def test_a_stream_may_be_reset_while_its_calls_start(peer, client):
     """The calls take hundreds of steps, and the reset follows the first one."""
     expect(client.batchset([(f"k{n}", "") for n in range(1000)]), 200)
