@@ -122,14 +122,16 @@ static uint64_t cache_added(const struct cache_plan *plan, uint64_t surcharge)
 }
 
 /* The old entry makes up for the new one only if admission has counted it, so if it is unevictable.
- * An evictable entry that does not grow needs no admission. */
-static struct admission_write cache_describe(const struct cache_plan *plan, uint64_t surcharge)
+ * An evictable entry that does not grow needs no admission. A transaction that has exceeded its
+ * quota must not escape eviction by making its entries unevictable. */
+static struct admission_write cache_describe(const struct cacheq *cacheq,
+                                             const struct cache_plan *plan, uint64_t surcharge)
 {
     const uint64_t old_bytes = plan->old.is_evictable ? 0 : plan->old.cost;
     struct admission_write write = {QUOTA_CACHE, .is_evictable = plan->is_evictable};
 
-    if (cache_added(plan, 0) > 0)
-        write.quota_bytes = plan->cost - old_bytes;
+    if (cache_added(plan, 0) > 0 || (!plan->is_evictable && cacheq->applying.own_need > 0))
+        write.quota_bytes = plan->cost - MIN(plan->cost, old_bytes);
     if (!plan->is_evictable)
         write.bytes = plan->cost - MIN(plan->cost, old_bytes);
     else if (cache_added(plan, surcharge) > 0)
@@ -155,10 +157,10 @@ static int cache_admit(struct cacheq *cacheq, const struct apply_context *contex
         error = cache_free_quota(cacheq, context, command, result);
     const bool exceeds_quota = result->error != 0;
     worker_result_clear(result);
+    const struct admission_write write =
+        cache_describe(cacheq, plan, evictable_surcharge(command->key.len));
     if (error == 0)
-        error =
-            admission_admit(cacheq, context, command,
-                            cache_describe(plan, evictable_surcharge(command->key.len)), result);
+        error = admission_admit(cacheq, context, command, write, result);
     if (exceeds_quota)
         cacheq->applying.own_need += cache_added(plan, 0);
     if (!plan->old.is_evictable && plan->old.cost > plan->cost)

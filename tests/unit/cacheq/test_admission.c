@@ -128,6 +128,20 @@ Test(admission, an_ack_that_frees_what_it_adds_passes_any_limit)
     cr_assert_eq(apply_together(deleting, 3), 0);
 }
 
+Test(admission, a_transaction_cannot_keep_entries_beyond_its_quota)
+{
+    const struct command calls[] = {write_of(COMMAND_CACHE_SET_EVICTABLE, "a", JOB),
+                                    write_of(COMMAND_CACHE_SET_EVICTABLE, "b", JOB),
+                                    write_of(COMMAND_CACHE_SET, "a", JOB),
+                                    write_of(COMMAND_CACHE_SET, "b", JOB)};
+    set_quota(2 * JOB);
+    cr_assert_eq(apply_together(calls, 4), E_QUOTA_EXCEEDED);
+    cr_assert_eq(apply_together(calls, 3), 0);
+    cr_assert_str_eq(list("", "", 0), "a");
+    set_quota(1);
+    cr_assert(apply(&calls[0]) == 0 && apply(&calls[2]) == 0, "these add no bytes");
+}
+
 Test(admission, expired_entries_refuse_nothing)
 {
     cr_assert_eq(run(write_of(COMMAND_CACHE_SET, "a", JOB)), 0);

@@ -88,6 +88,7 @@ Test(eviction, entries_with_long_keys_take_no_more_pages_than_the_limit_allows_f
     const uint64_t limit = 1 << 20;
     struct command command = command_for(COMMAND_CACHE_SET_EVICTABLE, "");
     char key[150] = {0};
+    raise_to(LAST_WRITE_LEVEL); /* whose records are the largest */
     command.key = slice_of(key, sizeof(key));
     command.ttl_ms = 60000;
     command.limit_bytes = limit;

@@ -117,7 +117,7 @@ static int model_admit(unsigned owner, struct entry *entry, struct entry fresh)
     const uint64_t cost = limit_cost(&fresh, number), old_cost = limit_cost(entry, number);
     const uint64_t freed = entry->is_evictable ? 0 : entry->cost;
     if (owner == 0 && sum_of(0, false) - sum_of(0, true) - freed + fresh.cost > QUOTA &&
-        fresh.cost > entry->cost)
+        fresh.cost > (fresh.is_evictable ? entry->cost : freed))
         return E_QUOTA_EXCEEDED;
     if (sum_of_all(false) - sum_of_all(true) - freed + cost > model.limit &&
         cost > (fresh.is_evictable ? MAX(old_cost, freed + model.limit / 16) : freed))
