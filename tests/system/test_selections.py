@@ -109,7 +109,7 @@ def test_a_malformed_query_hides_no_selection(kept):
 def test_fields_that_narrow_nothing_are_ignored(api, send):
     unset = dict.fromkeys(set(NAMES) - {"job", "jobs", "id", "ids"})
     expect(api.queue_new("r"), 200)
-    for fields in unset, {"dry_run": False, "offset": 0, "after": "", "from": ""}:
+    for fields in unset, {"dry_run": False, "offset": 0, "after": "", "from": "", "state": ""}:
         expect(api.set("a", "1"), 200)
         for path, body in CALLS:
             expect(api.queue_new("q"), 200)
@@ -133,6 +133,7 @@ def test_fields_that_earlier_releases_ignored_may_be_null(api, send):
     body = {"key": "q", "value": "1"} | dict.fromkeys(["evict", "priority", "unique", "topics"])
     for path in "/cache/setnx", "/cache/set", "/queue/new", "/queue/push":
         expect(send(api, path, body), 200)
+    expect(send(api, "/events", {"topic": "t", "data": 1, "follow_up": None}), 200)
     lease = expect(api.pop("q", lease=60), 200).json["id"]
     expect(send(api, "/queue/nack", {"key": "q", "id": lease, "dead": None}), 200)
     assert api.queue_length("q").json["length"] == 1

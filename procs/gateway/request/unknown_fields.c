@@ -210,11 +210,12 @@ static bool unknown_fields_is_spelt_as(struct slice name, const char *const *wor
  * do not: a program that computes them may mean to delete nothing. */
 static bool unknown_fields_selects_all(struct slice name, struct slice value)
 {
-    if (unknown_fields_is_spelt_as(name, UNKNOWN_FIELDS_LIST("dryrun", "offset")))
-        return unknown_fields_is_spelt_as(value, UNKNOWN_FIELDS_LIST("0", "false"));
-    return value.len == 0 &&
-           unknown_fields_is_spelt_as(
-               name, UNKNOWN_FIELDS_LIST("from", "to", "after", "prefix", "limit", "of"));
+    if (value.len == 0)
+        return !unknown_fields_is_spelt_as(
+            name,
+            UNKNOWN_FIELDS_LIST("key", "keys", "job", "jobs", "id", "ids", "unique", "dryrun"));
+    return unknown_fields_is_spelt_as(name, UNKNOWN_FIELDS_LIST("dryrun", "offset")) &&
+           unknown_fields_is_spelt_as(value, UNKNOWN_FIELDS_LIST("0", "false"));
 }
 
 static bool unknown_fields_field_selects(const struct request *call, const struct json_value *name)
