@@ -222,7 +222,7 @@ COMMANDS = {
     "export": "export [prefix]",
     "import": "import <file>",
     "cache set": "cache set <key> <value> [ttl] [--evict]",
-    "cache get": "cache get <key> [--raw]",
+    "cache get": "cache get <key> [--wait 5s] [--raw]",
     "cache setnx": "cache setnx <key> <value> [ttl] [--evict]",
     "cache cas": "cache cas <key> <old> <new> [ttl]",
     "cache iterate": "cache iterate <prefix> [offset] [limit] [--values]",
