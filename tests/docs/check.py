@@ -35,9 +35,10 @@ def without_code(text):
 
 
 def anchors(path):
-    """The headings of a document as links name them."""
-    headings = re.findall(r"^#+ +(.*)$", without_code(read(path)), re.M)
-    return {
+    """The headings of a document as links name them, and the anchors of former headings."""
+    text = without_code(read(path))
+    headings = re.findall(r"^#+ +(.*)$", text, re.M)
+    return set(re.findall(r'<a id="([\w-]+)"></a>', text)) | {
         re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings
     }
 
