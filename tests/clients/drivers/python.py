@@ -348,13 +348,18 @@ def receive(line):
         spawn(serve(message))
 
 
+def read_requests(deliver):
+    for line in sys.stdin.buffer:
+        deliver(line)
+
+
 async def main():
-    while line := await asyncio.to_thread(sys.stdin.buffer.readline):
-        receive(line)
+    # Reading must not wait for the loop: it may block on stdout while the suite blocks on stdin.
+    loop = asyncio.get_running_loop()
+    await asyncio.to_thread(read_requests, lambda line: loop.call_soon_threadsafe(receive, line))
 
 
 if IS_ASYNC:
     asyncio.run(main())
 else:
-    for line in sys.stdin.buffer:
-        receive(line)
+    read_requests(receive)
