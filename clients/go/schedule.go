@@ -199,8 +199,8 @@ func (s *schedule) pushIfDue(ctx context.Context) (next time.Time, err error) {
 	if err != nil {
 		return next, err
 	}
-	s.checkFuture(ms)
 	now, tx := wallClock().UTC(), s.queue.client.Tx().Check(last)
+	s.checkFuture(ms)
 	if !last.Exists() { // a new schedule has missed nothing, and a deleted value must not cost a time
 		ms = cmp.Or(s.checked, now).UnixMilli()
 	}

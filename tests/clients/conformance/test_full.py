@@ -17,6 +17,7 @@ from .driver import PATIENCE, Failed
 from .proxy import has, is_write, reply, with_json
 from .test_job_features import queue_of
 from .test_jobs import EFFECT, LEASE, wait_empty
+from .test_schedules import wait_logged
 
 FULL = reply(refusal(507, "STORAGE_FULL", "the cache is full"))
 
@@ -153,6 +154,7 @@ def test_a_refused_commit_keeps_its_lease_and_its_result(everyone, api, three, p
         jobs = queue_of(db, name=db.driver.name, lease=LEASE, results=600)
         job, work = jobs("queue.push", value="x"), jobs.start("queue.work", concurrency=2)
         work.next().answer(calls=calls, value="done")
+        wait_logged(db.driver, "retrying the commit")
         runs.append((jobs, job, work))
     proxy.wait_for(has("/queue/extend"), 4 * len(everyone))  # more than a lease has passed
     quotas.limit(three.nodes[0], api, value_bytes=10_000)

@@ -166,6 +166,7 @@ def test_probable_mistakes_get_a_warning(db, driver, api):
     wait_logged(driver, "reports/schedule/s0")
     for _ in range(2):
         db.start("every", handler=lambda ask: ask.answer(), name="tick", interval=3600)
+        until(lambda: "tick" in reading.values(api), "the first has begun", PATIENCE, 0.02)
     wait_logged(driver, "tick")
     assert driver.log().count("two schedules") == 2
 
