@@ -981,11 +981,12 @@ def test_a_late_answer_leaves_the_user_in_the_next_view(console, api, token):
 
 def test_an_error_is_listed_without_its_stack(console, api, token):
     stack = "send:\n" + "  at some line\n" * 50 + "KeyError: 'address'\n"
-    fail_jobs(api, "mail", [stack, "connect\n    at main.js:3\n"])
+    cut = "parse\nmain.parse\n\t/src/main.go:3\nmain.ha"
+    fail_jobs(api, "mail", [stack, "connect\n    at main.js:3\n", cut])
     console.sign_in(token)
     console.visit("queues", key="mail", state="dead")
     error = console.wait_row(From="mail")["Error"]
-    assert console.column("Error") == ["KeyError: 'address'", "cannot connect"]
+    assert console.column("Error") == ["KeyError: 'address'", "cannot connect", "cannot parse"]
     assert "Purge" not in console.buttons()  # It would hit the jobs of the other tabs.
     console.click(error)
     console.wait_text(f"cannot {stack}", "dialog pre")

@@ -68,14 +68,15 @@ const wholeError = (error) => html("pre", { class: "error" }, error);
 
 /**
  * A command's stderr ends with its message. A library's error begins with it, and ends with the
- * indented frames of a stack.
+ * indented frames of a stack. Go indents only every second line, and may be cut off in between.
  * @param {Context} context @param {Job} job
  */
 function errorCell(context, { job, error }) {
   if (!error) return format.NONE;
   const lines = error.trim().split(/\r?\n/);
   const last = lines[lines.length - 1];
-  const message = /^[ \t]/.test(last) ? lines[0] : last;
+  const endsWithStack = /^[ \t]/.test(last) || /^\t.*\.go:\d+$/.test(lines[lines.length - 2] ?? "");
+  const message = endsWithStack ? lines[0] : last;
   const open = () => show(context, `Error of ${job}`, [wholeError(error)]);
   const made = button(format.visible(format.clip(message, ERROR_CHARACTERS)), open, "key error");
   made.title = error;
