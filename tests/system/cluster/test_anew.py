@@ -5,6 +5,7 @@ from contextlib import closing
 
 import pytest
 
+from harness import maps
 from harness.claims import Claims, Orders
 from harness.client import expect
 from harness.nemesis import wipe
@@ -53,15 +54,21 @@ def test_writes_after_the_last_snapshot_keep_their_outcomes(three):
 
 
 @pytest.mark.varied
-@pytest.mark.parametrize("restores", [True, False], ids=["restore", "found-anew"])
-def test_transactions_stay_whole(three, tmp_path, restores):
+@pytest.mark.parametrize(
+    ("restores", "unsaved"),
+    [(True, []), (False, []), (False, ["cacheq", "events"]), (False, ["storage"])],
+    ids=["restore", "found-anew", "only-storage-saved", "storage-not-saved"],
+)
+def test_transactions_stay_whole(three, tmp_path, restores, unsaved):
     leader, orders, backup = three.wait_leader(), Orders(three), tmp_path / "backup"
     orders.place(leader)
     with closing(leader.root()) as root:  # this also makes a snapshot
         backup.write_bytes(expect(root.call("GET", "/admin/backup"), 200).body)
     if not restores:
         orders.place(leader)
-    assert leader.stop() == 0  # so cacheq and events lose their maps, and storage keeps its own
+    assert leader.stop() == 0
+    for worker in unsaved:
+        maps.remove_saved(leader, worker)
     lose_all(three)
     if restores:
         wipe(leader)

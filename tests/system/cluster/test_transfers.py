@@ -230,7 +230,6 @@ def test_a_worker_replays_entries_that_the_snapshot_of_its_siblings_covers(make_
 @pytest.mark.long
 def test_nodes_are_stopped_killed_outrun_and_wiped(make_three):
     cluster = make_three(raft=SNAPSHOTS)
-    cluster.allow("event=rebuild_ordered")  # a wiped node still has its maps on tmpfs
     with Bank(cluster) as bank:
         node = cluster.wait_leader()
         assert node.stop() == 0
