@@ -425,6 +425,10 @@ int store_open(struct map **out, const struct store_options *options)
         return error;
     store_count_crashes(options); /* LMDB's own checks of the map may crash */
     error = map_open_writer(out, folder, options->kind);
+    if (error == 0 && map_was_truncated(*out)) { /* as by an interrupted copy of the folder */
+        map_close(out);
+        error = E_CORRUPT;
+    }
     if (error == E_CORRUPT || error == E_VERSION || error == E_FOREIGN) { /* rule 3 */
         error = store_give_up(options, error_text(error));
         if (error == 0)

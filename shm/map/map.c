@@ -290,7 +290,8 @@ static int map_open_env(struct map *map)
     CHECK(map_file(path, sizeof(path), map->folder, map->kind) == 0);
     flags |= map->writable ? MDB_NOSYNC | MDB_WRITEMAP : MDB_RDONLY;
     struct stat status;
-    if (!map->writable && (stat(path, &status) != 0 || status.st_size == 0))
+    const uint64_t file_bytes = stat(path, &status) == 0 ? (uint64_t)status.st_size : 0;
+    if (!map->writable && file_bytes == 0)
         return E_NOT_FOUND; /* a reader's open would leave a lock file behind */
     if (map->writable)
         map_allocate_lock(path);
@@ -305,6 +306,7 @@ static int map_open_env(struct map *map)
         error = mdb_env_set_userctx(map->env, map); /* map_write.c */
     if (error == 0)
         error = mdb_env_open(map->env, path, flags, 0600);
+    map->was_truncated = error == 0 && file_bytes > 0 && file_bytes < map_end(map);
     return map_error(map, "env_open", error);
 }
 
@@ -393,6 +395,11 @@ enum map_kind map_kind(const struct map *map)
 bool map_is_fresh(const struct map *map)
 {
     return map->is_fresh;
+}
+
+bool map_was_truncated(const struct map *map)
+{
+    return map->was_truncated;
 }
 
 MDB_dbi map_database(const struct map *map, enum map_database database)

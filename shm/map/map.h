@@ -51,8 +51,10 @@ bool map_exists(const char *folder, enum map_kind kind); /* whatever its state *
 int map_file(char *out, size_t capacity, const char *folder, enum map_kind kind);
 const char *map_folder(const struct map *map);
 enum map_kind map_kind(const struct map *map);
-bool map_is_fresh(
-    const struct map *map); /* this opening created it, so readers have to reopen it */
+/* Whether this opening created the map, so that readers have to reopen it. */
+bool map_is_fresh(const struct map *map);
+/* Whether the file ended before its last page. A writer reads the missing part as zeros. */
+bool map_was_truncated(const struct map *map);
 
 MDB_dbi map_database(const struct map *map, enum map_database database); /* shm/keys.h */
 

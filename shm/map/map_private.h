@@ -32,6 +32,7 @@ struct map {
     enum map_kind kind;
     bool writable;
     bool is_fresh;
+    bool was_truncated;
     bool in_use;                                   /* a transaction is open */
     struct map_observer *observers[MAP_OBSERVERS]; /* NULL: none is under way */
     bool has_leftovers; /* of a copy that ended: the next commit removes them */

@@ -253,6 +253,16 @@ def test_a_damaged_saved_map_is_rebuilt(cluster, node):
     data.check()
 
 
+def test_a_saved_map_that_lacks_its_end_is_rebuilt(cluster, node):
+    """LMDB pads the file with zeros, and does not notice them in a value."""
+    cluster.allow("event=map_(corrupt|failed)")
+    data, path = Data(cluster), f"{node.data}/volatile/volatile.mdb"
+    assert node.stop() == 0
+    os.truncate(path, os.path.getsize(path) - 1)
+    assert start_and_list_kept(node) == {"storage", "events"}
+    data.check()
+
+
 def test_a_write_that_finds_no_page_costs_a_restart_of_its_worker(on_tmpfs):
     """An extend copies its items, which its command does not show."""
     cluster, (tmpfs,) = on_tmpfs([64])

@@ -532,6 +532,7 @@ def overwrite(node, scope_and_key_ends_with, old, new):
     dump = subprocess.run(
         ["mdb_dump", "-n", "-s", "values", values], capture_output=True, text=True, check=True
     ).stdout
+    os.truncate(values, 2 * os.path.getsize(values))  # mdb_load may not write its last free pages
     head, records = dump.split("HEADER=END\n")
     lines = records.splitlines()
     for key, value in zip(lines[::2], lines[1::2]):
