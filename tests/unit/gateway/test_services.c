@@ -363,17 +363,16 @@ Test(services, a_node_whose_worker_waits_for_space_is_not_ready_and_takes_no_wri
 Test(services, before_cluster_time_is_known_nothing_with_a_deadline_is_read)
 {
     const struct scope scope = root_scope();
-    static const char *const targets[] = {BASE "/cache/get?key=key",
-                                          BASE "/cache/get?key=key&consistency=stale",
-                                          BASE "/cache/iterate/prefix?prefix=key", "/readyz"};
+    static const char *const targets[] = {
+        BASE "/cache/get?key=key", BASE "/cache/get?key=key&consistency=stale",
+        BASE "/cache/iterate/prefix?prefix=key", BASE "/queue/list?consistency=stale", "/readyz"};
     fake_start(&fake, "limits: {requestTimeout: 5s}\n");
     put_entry(&scope, "key", "there", now_ms() + 60000);
     for (size_t i = 0; i < sizeof(targets) / sizeof(targets[0]); i++) {
         fake_set_time(&fake, false);
         uint64_t begin_ms = clock_boot_ms();
         int fd = begin("GET", targets[i], fake_root(), NULL);
-        expect_get(BASE "/queue/length?key=q&consistency=stale", fake_root(), 404,
-                   "QUEUE_NOT_FOUND");
+        expect_get(BASE "/get?key=k&consistency=stale", fake_root(), 404, "NOT_FOUND");
         expect_get(BASE "/get?key=k", fake_root(), 404, "NOT_FOUND");
         FAKE_WAIT(&fake, clock_boot_ms() >= begin_ms + 200);
         fake_set_time(&fake, true);
