@@ -7,6 +7,7 @@ import subprocess
 import pytest
 
 from harness import binaries
+from harness.certificates import Authority
 from system.cluster.test_load_balancer import HAPROXY, front  # noqa: F401 - a fixture
 
 LIBRARY = os.path.join(binaries.SOURCE, "clients/python")
@@ -57,6 +58,34 @@ def test_the_blocking_client_works_through_haproxy(run, three, front):  # noqa: 
     endpoint, root = f"http://127.0.0.1:{front.http_port}", three.settings.root_token()
     tests = [f"{LIBRARY}/tests/test_{name}.py" for name in ("threads", "http")]
     run(PYTHON, "-m", "pytest", *OPTIONS, *tests, INSI_ENDPOINT=endpoint, INSI_API_KEY=root)
+
+
+CHECK_NAMES = """
+import insi, socket, ssl, sys
+ca, port, *hosts = sys.argv[1:]
+connect = socket.create_connection
+socket.create_connection = lambda _, timeout: connect(("127.0.0.1", port), timeout)
+context = ssl.create_default_context(cafile=ca)
+context.check_hostname = False
+for host in hosts:
+    try:
+        insi.connect(f"https://{host}", ca=context).call("/healthz")
+        print(host)
+    except insi.Unavailable as error:
+        assert "not valid for" in str(error)
+assert not context.check_hostname
+context.verify_mode = ssl.CERT_NONE
+insi.connect("https://other.test", ca=context).call("/healthz")
+"""
+
+
+def test_a_context_without_check_hostname_still_checks_the_name(run, make_cluster, tmp_path):
+    names = ["DNS:localhost", "DNS:*.Db.test", "IP:127.0.0.1", "IP:::1"]
+    tls = Authority(tmp_path).sign(names=names)
+    port = str(make_cluster(tls=tls).start().nodes[0].http_port)
+    valid = ["localhost", "A.db.test.", "127.0.0.1", "[::1]"]
+    others = ["node", "db.test", "a.b.db.test", "127.0.0.2"]
+    assert run(PYTHON, "-c", CHECK_NAMES, tls["ca"], port, *valid, *others).split() == valid
 
 
 @pytest.mark.parametrize("source", ["wheel", "git"])

@@ -2,6 +2,7 @@
 
 import collections
 import contextlib
+import ipaddress
 import os
 import socket
 import ssl
@@ -260,6 +261,8 @@ class Pool:
                 self._all.add(connection)
             if self._tls:
                 secure.do_handshake()
+                if self._tls.verify_mode != ssl.CERT_NONE and not self._tls.check_hostname:
+                    _check_hostname(secure)
         except (OSError, UnicodeError) as error:  # the second stands for an invalid host name
             park_inherited_task()
             if sock:
@@ -278,6 +281,23 @@ class Pool:
         for connection in connections:
             connection.interrupt()
         self.drop_idle()
+
+
+def _check_hostname(sock: ssl.SSLSocket) -> None:
+    """Setting `check_hostname` instead would affect the other users of the program's context."""
+    certificate: Any = sock.getpeercert() or {}
+    host, names = str(sock.server_hostname).lower(), certificate.get("subjectAltName", ())
+    try:
+        address = ipaddress.ip_address(host.partition("%")[0])
+        matches = address in (ipaddress.ip_address(ip) for of, ip in names if of == "IP Address")
+    except ValueError:
+        if not names and sock.context.hostname_checks_common_name:
+            names = [pair for part in certificate.get("subject", ()) for pair in part]
+        valid = (host, "*." + host.partition(".")[2])
+        matches = any(name.lower() in valid for of, name in names if of in ("DNS", "commonName"))
+    if not matches:
+        message = f"the certificate is not valid for {host!r}"
+        raise ssl.SSLCertVerificationError(ssl.SSL_ERROR_SSL, message)
 
 
 def _frame(head: bytes, body: bytes | Iterator[bytes] | None, has_length: bool) -> Iterator[bytes]:
