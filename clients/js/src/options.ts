@@ -87,9 +87,11 @@ export function pickOptions(call: string, given: unknown, names: readonly string
   const picked: Record<string, unknown> = {};
   for (const name of names) {
     const value = options[name];
-    if (value === null) {
-      // A condition that is null is rather the result of a failed lookup. `ifAbsent` is a flag.
-      const isCondition = CONDITIONS.includes(folded(name)) && name !== "ifAbsent";
+    if (value === null && name === "ifAbsent") {
+      warnOnce(`${call} takes ifAbsent: null as false,`, "and replaces a blob that exists");
+    } else if (value === null) {
+      // A condition that is null is rather the result of a failed lookup.
+      const isCondition = CONDITIONS.includes(folded(name));
       if (isCondition) throw new TypeError(`the condition ${name} cannot be null`);
     } else if (typeof value === "number" && !Number.isFinite(value) && FINITE.has(name)) {
       warnOnce(`${call} ignores ${name},`, `which cannot be ${value}`);

@@ -135,7 +135,10 @@ describe("arguments", () => {
     const list = db.list("a/null", { start: none, end: none, limit: none, reverse: none });
     expect((await list.next()).value?.key).toBe("a/null");
     expect((await db.list(none, none).next()).done).toBe(false);
+    const warn = vi.spyOn(console, "warn").mockReturnValue();
     await db.blobs.put("nulls", "x", { cacheControl: none, sha256: none, ifAbsent: none });
+    expect(String(warn.mock.lastCall)).toContain("ifAbsent: null as false");
+    warn.mockRestore();
     const blob = await db.blobs.get("nulls", { offset: none, length: none });
     expect(await new Response(blob?.body).text()).toBe("x");
     expect(blob?.cacheControl).not.toBe("null");
