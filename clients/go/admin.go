@@ -47,7 +47,8 @@ func (a Admin) CreateKey(ctx context.Context, name string, options KeyOptions) (
 	if options.Rights != nil { // an empty list is a mistake, and must not give all rights
 		body["rights"] = options.Rights
 	}
-	err = a.client.post(ctx, "/admin/api/create", body.with("expires_in", options.ExpiresIn), &key)
+	body.with("expires_in", a.client.allowTiny("expiry", options.ExpiresIn))
+	err = a.client.post(ctx, "/admin/api/create", body, &key)
 	return key, err
 }
 

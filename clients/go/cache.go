@@ -34,23 +34,23 @@ func (c Cache) Set(ctx context.Context, key string, value []byte, ttl time.Durat
 
 // SetIf writes an entry if all conditions hold.
 func (c Cache) SetIf(ctx context.Context, key string, value []byte, ttl time.Duration, conditions ...Condition) (index uint64, err error) {
-	return c.store(ctx, "/cache/set", fields{"key": key, "value": value}.with("ttl", ttl), conditions)
+	return c.store(ctx, "/cache/set", fields{"key": key, "value": value}.with("ttl", c.client.allowTiny("ttl", ttl)), conditions)
 }
 
 // Create writes an entry, or returns [ErrConflict] if it exists.
 func (c Cache) Create(ctx context.Context, key string, value []byte, ttl time.Duration) (index uint64, err error) {
-	return c.store(ctx, "/cache/setnx", fields{"key": key, "value": value}.with("ttl", ttl), nil)
+	return c.store(ctx, "/cache/setnx", fields{"key": key, "value": value}.with("ttl", c.client.allowTiny("ttl", ttl)), nil)
 }
 
 // CAS replaces the value old, or returns [ErrConflict] if the entry does not have it.
 func (c Cache) CAS(ctx context.Context, key string, old, value []byte, ttl time.Duration) (index uint64, err error) {
 	body := fields{"key": key, "old_value": old, "new_value": value}
-	return c.client.write(ctx, "/cache/cas", body.with("ttl", ttl))
+	return c.client.write(ctx, "/cache/cas", body.with("ttl", c.client.allowTiny("ttl", ttl)))
 }
 
 // Touch gives an entry a new time to live, or returns [ErrNotFound].
 func (c Cache) Touch(ctx context.Context, key string, ttl time.Duration) error {
-	return c.client.post(ctx, "/cache/touch", fields{"key": key}.with("ttl", ttl), nil)
+	return c.client.post(ctx, "/cache/touch", fields{"key": key}.with("ttl", c.client.allowTiny("ttl", ttl)), nil)
 }
 
 // Add adds an amount to the decimal number in an entry, and returns the sum, which is at least 0.
@@ -103,7 +103,7 @@ func (c Cache) store(ctx context.Context, path string, body fields, conditions [
 
 func (c Cache) bump(ctx context.Context, key string, amount int64, ttl time.Duration) (int64, time.Duration, error) {
 	var result item
-	err := c.client.post(ctx, "/cache/bump", fields{"key": key, "value": amount}.with("ttl", ttl), &result)
+	err := c.client.post(ctx, "/cache/bump", fields{"key": key, "value": amount}.with("ttl", c.client.allowTiny("ttl", ttl)), &result)
 	if err != nil {
 		return 0, 0, err
 	}

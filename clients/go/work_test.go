@@ -111,12 +111,8 @@ func TestNumberWithoutAUnitIsRefused(t *testing.T) {
 		db.Queue("q", insi.WithJobTimeout(30)).Work(ctx, 1, handle),
 		job.Extend(ctx, 30),
 		second(db.Lock(ctx, "l", insi.LockOptions{TTL: 30})),
-		second(db.Cache().Set(ctx, "k", nil, -30)),
-		second(db.Tx().CacheTouch("k", 30).Commit(ctx)),
-		second(db.RateLimit(ctx, "k", 1, 30)),
 		second(db.Register(ctx, "k", nil, 30)),
 		db.Every(ctx, "e", 30, func(context.Context) error { return nil }),
-		second(root.Admin().CreateKey(ctx, "k", insi.KeyOptions{ExpiresIn: 30})),
 	} {
 		wantErr(t, err, insi.ErrBadRequest)
 		wantText(t, err.Error(), "30ns is less than 1ms")
@@ -126,7 +122,7 @@ func TestNumberWithoutAUnitIsRefused(t *testing.T) {
 }
 
 // time.Until and a random jitter can return any duration.
-func TestTinyDelaysAndWaitsOnlyCauseOneWarning(t *testing.T) {
+func TestTinyDurationsOnlyCauseOneWarning(t *testing.T) {
 	t.Parallel()
 	var logged bytes.Buffer
 	ctx, db := t.Context(), connect(t, insi.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
@@ -139,6 +135,13 @@ func TestTinyDelaysAndWaitsOnlyCauseOneWarning(t *testing.T) {
 		wantErr(t, err, insi.ErrQueueEmpty)
 		wantErr(t, must(db.Lock(ctx, "l", insi.LockOptions{Wait: d})).Release())
 	}
+	must(db.Cache().Set(ctx, "k", nil, 30))
+	must(db.Cache().Create(ctx, "new", nil, 30))
+	must(db.Tx().CacheSet("k", nil, 30).CacheTouch("k", 30).Commit(ctx))
+	must(db.RateLimit(ctx, "rate", 1, 30))
+	must(root.Admin().CreateKey(ctx, "k", insi.KeyOptions{ExpiresIn: 30}))
+	_, err := db.Cache().Set(ctx, "k", nil, -30)
+	wantErr(t, err, insi.ErrBadRequest)
 	wantText(t, logged.String(), "30*time.Second")
 	want(t, strings.Count(logged.String(), "\n"), 1)
 }
