@@ -92,7 +92,7 @@ type Client struct {
 	endpoints     []string      // with the base path
 	moves         atomic.Uint64 // how often the client has moved to the next endpoint
 	level         atomic.Int32  // of the cluster, as a node has last shown it; 0 if none was asked
-	hasWarned     atomic.Bool   // of a tiny delay or wait
+	hasWarned     atomic.Bool   // of a tiny duration
 	warnedTopics  sync.Map
 	warnedCount   atomic.Int32 // of warnedTopics
 	slots         freeSlots
@@ -106,6 +106,7 @@ type Client struct {
 	pool          atomic.Pointer[pool]
 
 	turns, renewalTurns chan struct{} // each attempt that is under way has an element
+	resultWaits         chan struct{} // and each wait for a result that has a connection
 
 	// Close stops these in this order. Workers need all the others, and the waits for locks must
 	// not be granted what the background releases.
@@ -149,6 +150,7 @@ func Connect(options ...Option) (*Client, error) {
 		log:           cfg.log,
 		turns:         make(chan struct{}, cfg.connections),
 		renewalTurns:  make(chan struct{}, cfg.connections),
+		resultWaits:   make(chan struct{}, maxResultWaits),
 		workers:       newGroup(), waits: newGroup(), background: newGroup(), connections: newGroup(),
 	}
 	if cluster.hasPrefix {

@@ -4,11 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/url"
 	"time"
 )
 
 // deadCheckInterval is how often a wait for a result checks the job, since no watch shows queues.
 const deadCheckInterval = time.Second
+
+// maxResultWaits bounds the long polls and watches for results. Further waits have only the checks.
+const maxResultWaits = 100
 
 // A JobError is the result of a job that has become a dead letter. It matches [ErrJobFailed].
 type JobError struct {
@@ -27,9 +32,41 @@ func (e *JobError) Unwrap() error { return ErrJobFailed }
 func (q *Queue) Result(ctx context.Context, id string, wait time.Duration) (Entry, error) {
 	end := time.Now().Add(time.Duration(q.client.allowTiny("wait", wait)))
 	entry, err := q.findResult(ctx, id)
-	if err != ErrJobOpen || wait <= 0 {
-		return entry, err
+	for err == ErrJobOpen && time.Now().Before(end) {
+		select {
+		case q.client.resultWaits <- struct{}{}:
+			entry, err = q.pollResult(ctx, id, end)
+			<-q.client.resultWaits
+			return entry, err
+		default:
+			q.client.sleep(ctx, min(time.Until(end), deadCheckInterval))
+			entry, err = q.findResult(ctx, id)
+		}
 	}
+	return entry, err
+}
+
+// pollResult waits with long polls. If one ends early, as at a node before 0.6.0, it watches.
+func (q *Queue) pollResult(ctx context.Context, id string, end time.Time) (Entry, error) {
+	for {
+		began, wait := time.Now(), min(max(time.Until(end), time.Millisecond), deadCheckInterval)
+		it := item{Key: q.resultKey(id)}
+		path := fmt.Sprintf("/cache/get?key=%s&wait=%.3f", url.QueryEscape(it.Key), wait.Seconds())
+		switch _, err := q.client.do(ctx, &request{method: http.MethodGet, path: path, wait: wait}, &it); {
+		case err == nil:
+			return it.entry(OfCache)
+		case isOutage(err) || ctx.Err() != nil:
+			return Entry{}, err
+		case time.Since(began) < wait/2:
+			return q.watchResult(ctx, id, end)
+		}
+		if entry, err := q.findResult(ctx, id); err != ErrJobOpen || !time.Now().Before(end) {
+			return entry, err
+		}
+	}
+}
+
+func (q *Queue) watchResult(ctx context.Context, id string, end time.Time) (Entry, error) {
 	stored := make(chan Entry, 1)
 	stop, err := q.client.background.start(func(open context.Context) error {
 		// If the watch is refused, as beyond a limit of watchers, the checks find the result.
@@ -53,7 +90,7 @@ func (q *Queue) Result(ctx context.Context, id string, wait time.Duration) (Entr
 		case <-ctx.Done():
 		case <-q.client.connections.ctx.Done():
 		}
-		if entry, err = q.findResult(ctx, id); err != ErrJobOpen || !time.Now().Before(end) {
+		if entry, err := q.findResult(ctx, id); err != ErrJobOpen || !time.Now().Before(end) {
 			return entry, err
 		}
 	}

@@ -4,20 +4,20 @@ import { JobFailed, NotFound, QueueNotFound } from "./errors.js";
 import { ifMissing } from "./failures.js";
 import type { Item } from "./queue.js";
 import { now, Scope, sleep } from "./time.js";
-import type { Transport } from "./transport.js";
+import { withQuery, type Transport } from "./transport.js";
 import { entryOf, fitsKey, type Entry, type EntryBody } from "./value.js";
 import { watch } from "./watch.js";
 
 /** The seconds between two checks. Nothing announces that a job has become a dead letter. */
 const PERIOD = 1;
 
-/** Each watch has a connection. Beyond this many, a wait has only its checks. */
-const MANY_WATCHES = 100;
+/** Each long poll or watch has a connection. Beyond this many, a wait has only its checks. */
+const MANY_CONNECTIONS = 100;
 
 /** A job can escape one check by its ack, and one more if it was a dead letter that is retried. */
 const CHECKS = 3;
 
-let watches = 0;
+let connections = 0;
 
 export const resultKey = (queue: string, id: string) => `${queue}/result/${id}`;
 
@@ -56,32 +56,51 @@ export async function waitForResult(
 
   const scope = new Scope(transport.closed, signal);
   let pause = new Scope(scope.signal);
-  void watchKey(transport, key, scope.signal, () => pause.abort());
+  let isConnected = false;
+  let isWatching = false;
   try {
     while (!entry && now() < end) {
-      await sleep(Math.min(PERIOD, end - now()), pause.signal);
-      pause.detach();
-      pause = new Scope(scope.signal);
-      entry = await check();
+      if (!isConnected && connections < MANY_CONNECTIONS && fitsKey(key)) {
+        isConnected = true;
+        connections++;
+      }
+      const [began, turn] = [now(), Math.min(PERIOD, end - now())];
+      if (isWatching || !isConnected) {
+        await sleep(turn, pause.signal);
+        pause.detach();
+        pause = new Scope(scope.signal);
+      } else {
+        entry = await pollKey(transport, key, turn, signal);
+        isWatching = !entry && now() - began < turn / 2; // A node before 0.6.0 does not wait.
+        if (isWatching) void watchKey(transport, key, scope.signal, () => pause.abort());
+      }
+      entry ??= await check();
     }
     return entry;
   } finally {
+    if (isConnected) connections--;
     scope.abort();
   }
 }
 
+/** A long poll of the cache entry. */
+async function pollKey(transport: Transport, key: string, wait: number, signal?: AbortSignal) {
+  const path = withQuery("/cache/get", { key, wait: Math.max(wait, 0.001).toFixed(3) });
+  const patience = transport.patience + wait;
+  const reply = await transport
+    .send<EntryBody>({ method: "GET", path }, { effect: "none", lane: "none", patience, signal })
+    .catch(ifMissing);
+  return reply && entryOf("cache", key, reply.body);
+}
+
 /** Calls `wake` when the cache entry exists, until the signal. */
 async function watchKey(transport: Transport, key: string, signal: AbortSignal, wake: () => void) {
-  if (watches >= MANY_WATCHES) return;
-  watches++;
   try {
     for await (const { changes } of watch(transport, key, { of: "cache", exact: true, signal })) {
       if (changes.length > 0) wake();
     }
   } catch {
     // The checks find the result without the watch, and report what is wrong with the cluster.
-  } finally {
-    watches--;
   }
 }
 

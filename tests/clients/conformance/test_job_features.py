@@ -8,7 +8,7 @@ from harness.wait import until
 
 from . import reading
 from .driver import PATIENCE
-from .proxy import drop_answer, has, is_write, relay
+from .proxy import drop_answer, has, is_stream, is_write, relay, without_parameter
 from .test_jobs import EFFECT, wait_empty
 from .test_slots import at_level_3
 
@@ -101,6 +101,21 @@ def test_results_cross_languages(everyone, api, proxy):
         stored = expect(api.get_path("/cache/get", key=f"jobs/result/{job}"), 200).json
         assert 300 < stored["ttl"] <= 600 and not stored.get("evict")
     assert reading.counter(api, "effects") == 3 * len(everyone)
+
+
+def test_a_wait_for_a_result_watches_only_at_an_older_node(db, proxy):
+    jobs = queue_of(db, results=600)
+
+    def wait_until_sent(kind, count):
+        waiting = jobs.start("queue.result", id=jobs("queue.push", value="x"), wait=600)
+        proxy.wait_for(kind, count)
+        jobs.open("queue.pop")("job.ack", result="done")
+        assert waiting.result() == {"value": "done"}
+
+    wait_until_sent(lambda request: request.has("/cache/get") and "wait=" in request.target, 2)
+    assert not proxy.seen(is_stream)
+    proxy.change_request = lambda request: without_parameter(request, "wait")
+    wait_until_sent(is_stream, 1)
 
 
 def test_a_job_is_open_or_done_or_unknown(db, proxy):

@@ -10,6 +10,7 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
+from unittest import mock
 
 import celery
 import insi
@@ -136,6 +137,18 @@ def test_a_chord_is_one_transaction_although_the_options_differ(db, make_app, mo
     monkeypatch.setattr(insi.Queue, "push", None)
     app.backend.mark_as_done(part.id, 3, part)
     assert [request.task for request in take_parts(app)] == ["total"]
+
+
+@pytest.mark.parametrize(("states", "watches"), [(["SUCCESS"], 0), (["STARTED", "SUCCESS"], 1)])
+def test_get_watches_only_a_result_that_has_a_state(db, make_app, states, watches):
+    app, left = make_app(), iter(states)
+
+    def advance():
+        app.backend.store_result("id", 7, next(left, "SUCCESS"))
+
+    with mock.patch.object(insi.Client, "watch", wraps=db.watch) as watch:
+        found = dict(app.backend.get_many(["id"], 60, interval=0.05, on_interval=advance))
+    assert (found["id"]["result"], watch.call_count) == (7, watches)
 
 
 def test_an_expired_result_is_pending(db, make_app):

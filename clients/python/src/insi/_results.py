@@ -3,13 +3,15 @@
 import contextlib
 
 from . import errors
+from ._background import OUTAGE
 from ._runtime import Mailbox, now
-from ._session import Session
+from ._session import Session, read_request
 from ._streams import Batch, Stream, watcher
 from ._tx import read_settings
-from ._values import Json, Value, read_entry
+from ._values import Entry, Json, Value, read_entry
 
 _LOOK_EVERY = 1.0  # seconds; no stream reports that a job has become a dead letter
+_CONNECTIONS = 100  # further waits of a client have only those checks
 
 
 def result_key(queue: str, job: str) -> str:
@@ -22,15 +24,38 @@ async def wait_for_result(session: Session, queue: str, job: str, wait: float) -
     if result is not None or now() >= deadline:
         return result
     stored: Mailbox[Value] = session.runtime.mailbox()
-    stream = watcher(session, result_key(queue, job), "cache", None, exact=True)
-    session.runtime.spawn(_report(stream, stored))
+    key, connected, stream = result_key(queue, job), session.result_waits, None
     try:
-        while result is None and (left := deadline - now()) > 0:
-            if (result := await stored.get(min(left, _LOOK_EVERY))) is None:
+        while result is None and (turn := min(deadline - now(), _LOOK_EVERY)) > 0:
+            if len(connected) < _CONNECTIONS:
+                connected.add(stored)
+            if stream or stored not in connected:
+                result = await stored.get(turn)
+            else:
+                entry, needs_watch = await poll_cache(session, key, turn)
+                result = entry.value if entry else None
+                if needs_watch:
+                    stream = watcher(session, key, "cache", None, exact=True)
+                    session.runtime.spawn(_report(stream, stored))
+            if result is None:
                 result = await _look(session, queue, job)
         return result
     finally:
-        await stream.close()
+        connected.discard(stored)
+        if stream:
+            await stream.close()
+
+
+async def poll_cache(session: Session, key: str, wait: float) -> tuple[Entry | None, bool]:
+    """A long poll. Also returns whether it failed early, as at a node before 0.6.0."""
+    request = read_request("/cache/get", {"key": key, "wait": f"{max(wait, 0.001):.3f}"})
+    request.wait, began = max(wait, 0), now()
+    try:
+        return read_entry(key, (await session.send(request)).json, "cache"), False
+    except (errors.Closed, *OUTAGE):
+        raise
+    except errors.Error:
+        return None, now() - began < wait / 2
 
 
 async def _report(stream: Stream[Batch], stored: Mailbox[Value]) -> None:

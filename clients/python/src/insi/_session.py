@@ -174,6 +174,7 @@ class Session:
         self._slots: list[tuple[str, int]] = []  # the idle ones, with their last numbers
         self._calls = self._runtime.semaphore(_CONNECTIONS)
         self._uploads = self._runtime.semaphore(_CONNECTIONS)
+        self.result_waits: set[object] = set()  # those that have a connection
         self.closed = self._runtime.flag()
         self._lanes = {
             (endpoint, writes): Lane(self._runtime, self.closed)

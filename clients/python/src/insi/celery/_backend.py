@@ -4,6 +4,7 @@ import contextlib
 import contextvars
 import functools
 import math
+import time
 import warnings
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
@@ -20,8 +21,10 @@ from kombu.utils.encoding import bytes_to_str
 
 from .. import _client, errors
 from .._background import OUTAGE
+from .._results import poll_cache
 from .._runtime import T, log, now
 from .._sync import Client, Tx
+from .._threads import run
 from .._url import parse
 from .._values import Entry, Json, Value
 from ._clients import client_for, hide_tokens, outbox
@@ -31,6 +34,7 @@ _DAY = 24 * 3600  # the default of cache.maxTTL
 _FOR_EVER = 3650 * _DAY
 _MARK_SECONDS = 3600  # the mark of a chord that has fired is usually not evictable
 _MOST_A_READ = 1000
+_LONGEST_POLL = 10.0  # a frozen node shows only after it
 _SHORTEST_READ = 2.0  # even `get(timeout=0)` must be able to read a result that exists
 
 _limited = contextvars.ContextVar[tuple["Backend", Client] | None]("limited", default=None)
@@ -163,13 +167,13 @@ class Backend(KeyValueStoreBackend):
         max_iterations: int | None = None,
         **rest: Any,
     ) -> Iterator[tuple[str, Json]]:
-        """Watches one open result, and reads the others when it changes or `interval` passes."""
+        """Waits for one open result, and reads the others when it changes or `interval` passes."""
         deadline = now() + (math.inf if timeout is None else timeout)
         pending = {self.get_key_for_task(id): id for id in task_ids}
         with self._until(deadline):
             found = list(zip(pending, self.mget(list(pending)), strict=True))
         seen: dict[str, bytes] = {}
-        watched, rounds = "", 0
+        awaited, rounds = "", 0
         with contextlib.ExitStack() as watchers:
             while True:
                 for key, value in found:
@@ -184,22 +188,37 @@ class Backend(KeyValueStoreBackend):
                     return
                 if now() >= deadline:
                     raise ResultTimeout("The operation timed out.")
-                if watched not in pending:
+                if awaited not in pending:
                     watchers.close()
-                    watched = next(reversed(pending))
+                    awaited, stream, needs_watch = next(reversed(pending)), None, bool(on_message)
+                # A long poll cannot follow a result through its states.
+                if not stream and (needs_watch or awaited in seen):
                     with self._until(deadline):
                         stream = watchers.enter_context(
-                            self._db.watch(watched, of="cache", exact=True)
+                            self._db.watch(awaited, of="cache", exact=True)
                         )
-                frame = stream.next(min(interval or 0.5, deadline - now()))
-                changes = frame.changes if frame else []
-                found = [(watched, it.bytes) for it in changes if isinstance(it, Entry)]
+                turn = min(interval or 0.5, deadline - now())
+                if stream:
+                    frame = stream.next(turn)
+                    changes, is_idle = frame.changes if frame else [], not frame
+                else:
+                    entry, needs_watch = self._poll(awaited, turn, deadline)
+                    changes, is_idle = [entry] if entry else [], not (entry or needs_watch)
+                found = [(awaited, it.bytes) for it in changes if isinstance(it, Entry)]
                 with self._until(deadline):
-                    if found or not frame:
-                        others = [key for key in pending if key != watched]
+                    if found or is_idle:
+                        others = [key for key in pending if key != awaited]
                         found += zip(others, self.mget(others), strict=True)
-                    if on_interval and not frame:
+                    if on_interval and is_idle:
                         on_interval()
+
+    def _poll(self, key: str, wait: float, deadline: float) -> tuple[Entry | None, bool]:
+        """An outage does not end the wait for a result."""
+        end = now() + wait
+        with self._until(deadline), contextlib.suppress(*OUTAGE):
+            return run(poll_cache(self._db._inner._session, key, min(wait, _LONGEST_POLL)))
+        time.sleep(max(end - now(), 0))  # some failures come at once
+        return None, False
 
     # ---- chords ----
     # Below `<chord>/` are the values `size`, `added`, `count`, `header` and `part/<place>/<task>`.
