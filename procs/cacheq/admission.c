@@ -5,6 +5,7 @@
 #include "procs/cacheq/entries.h"
 #include "procs/cacheq/eviction.h"
 #include "procs/cacheq/items.h"
+#include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/small_scopes.h"
 
 /* ---- the rules ---- */
@@ -83,10 +84,15 @@ void admission_credit_item(struct cacheq *cacheq, const struct queue_item *item)
 {
     struct queue_item pushed = *item;
 
-    pushed.hand = pushed.attempts = 0;
+    pushed.hand = pushed.attempts = pushed.dead_attempts = 0;
     pushed.ready_ms = pushed.pushed_ms;
-    cacheq->applying.over_quota.bytes -= (int64_t)items_quota_cost(&pushed);
-    admission_credit(cacheq, items_cost(item));
+    pushed.is_moved = false;
+    pushed.from = slice_of(NULL, 0);
+    const struct queue_timer delayed = {QUEUE_TIMER_ITEM, .item = pushed};
+    const uint64_t quota_bytes =
+        item->job.due_ms != 0 ? queue_timers_quota_cost(&delayed) : items_quota_cost(&pushed);
+    cacheq->applying.over_quota.bytes -= (int64_t)quota_bytes;
+    admission_credit(cacheq, items_cost(&pushed));
 }
 
 unsigned admission_judge_part(void *arg, struct worker_result *result)

@@ -128,6 +128,40 @@ Test(admission, an_ack_that_frees_what_it_adds_passes_any_limit)
     cr_assert_eq(apply_together(deleting, 3), 0);
 }
 
+/* The next job of this queue came from `push`, and its ack pays for no byte more. */
+static void expect_that_an_ack_frees_its_push(const char *key, struct command push)
+{
+    cr_assert_str_eq(take(key, LEASE_MS, 1), "/1");
+    struct command calls[] = {settle_command(COMMAND_QUEUE_ACK, key, leases, 1), push};
+    calls[1].limit_bytes = 1;
+    calls[1].value.len++;
+    cr_assert_eq(apply_together(calls, 2), E_STORAGE_FULL);
+    set_quota(1);
+    cr_assert_eq(apply_together(calls, 2), E_QUOTA_EXCEEDED);
+    calls[1].value.len--;
+    cr_assert_eq(apply_together(calls, 2), 0);
+}
+
+Test(admission, jobs_cannot_grow_by_becoming_dead_letters)
+{
+    const struct command push = write_of(COMMAND_QUEUE_PUSH, "q", 0);
+    cr_assert_eq(queue_set("q", -1, 1, "dead"), 0);
+    cr_assert_eq(run(push), 0);
+    cr_assert_str_eq(take("q", LEASE_MS, 1), "/1");
+    cr_assert_eq(nack("q", leases[0], 0), 0);
+    expect_that_an_ack_frees_its_push("dead", push);
+}
+
+Test(admission, a_delayed_job_can_be_passed_on_with_a_delay)
+{
+    struct command push = write_of(COMMAND_QUEUE_DELAY, "q", 0);
+    push.delay_ms = 1000;
+    cr_assert_eq(queue_set("q", LEASE_MS, -1, NULL), 0);
+    cr_assert_eq(run(push), 0);
+    now_ms += push.delay_ms;
+    expect_that_an_ack_frees_its_push("q", push);
+}
+
 Test(admission, a_transaction_cannot_keep_entries_beyond_its_quota)
 {
     const struct command calls[] = {write_of(COMMAND_CACHE_SET_EVICTABLE, "a", JOB),
