@@ -519,4 +519,27 @@ def test_pops_that_waited_cannot_exceed_the_bound_of_unread_responses(make_clust
             expect(client.push("q", "\1" * (1 << 20)), 200)  # 6 MiB as JSON
             peer.wait(HEADERS, stream)
         peer.send(window_update(streams[-1], 1000))
-        assert peer.answer(streams[-1])["error_type"] == "OUTCOME_UNKNOWN"
+        assert peer.answer(streams[-1])["error_type"] == "QUEUE_EMPTY"
+        assert client.queue_length("q").json["length"] > len(streams) / 2
+
+
+@pytest.mark.long
+def test_the_bound_of_unread_responses_drops_no_popped_item(make_cluster, tmp_path):
+    cluster = make_cluster(tls=Authority(tmp_path / "ca").sign(), gateway={"processes": 1}).start()
+    node, streams = cluster.nodes[0], range(3, 163, 2)
+    with (
+        closing(cluster.tenant("busy")) as client,
+        closing(Peer(node, client.token, window=0)) as peer,
+    ):
+        expect(client.queue_new("q"), 200)
+        for _ in streams:
+            expect(client.push("q", "\1" * (1 << 20)), 200)
+        node.signal_worker("cacheq", signal.SIGSTOP)  # so that all pops are admitted
+        for stream in streams:
+            data = frame(DATA, END_STREAM, stream, b'{"key":"q"}')
+            peer.send(peer.head(stream, "POST", "/queue/pop", flags=0), data)
+            peer.catch_up()
+        node.signal_worker("cacheq", signal.SIGCONT)
+        for stream in streams:
+            peer.send(window_update(stream, 100))
+            assert b'"value"' in peer.wait(DATA, stream)

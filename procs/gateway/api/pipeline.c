@@ -102,7 +102,8 @@ static void pipeline_bound_write(struct pipeline *pipeline, struct request *inne
     if (pipeline->write_bytes > PIPELINE_WRITE_BYTES)
         request_refuse(inner, REPLY_OUTCOME_UNKNOWN,
                        "the writes of this pipeline return more than 64 MiB; retry this one alone");
-    else if (!unread_reserve(pipeline->request, pipeline->results.len + bytes, UNREAD_WRITTEN))
+    else if (!unread_reserve(pipeline->request, pipeline->results.len + bytes,
+                             unread_kind_of(inner)))
         request_refuse_unread(inner);
 }
 

@@ -365,6 +365,7 @@ void call_queues_pop(struct request *request)
     if (request->shared->process->stopping)
         command.wait_ms = 0;
     request->write.items = (unsigned)command.count;
+    request->write.has_pop = true;
     take_propose(request, &command);
 }
 

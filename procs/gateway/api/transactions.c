@@ -505,6 +505,7 @@ static bool transactions_take_calls(struct request *request, struct transaction 
             return false;
         }
         request_need_level(request, call.write.level);
+        request->write.has_pop |= call.write.has_pop;
         transaction->next = json_next(transaction->next);
         if (transaction->next == transaction->end)
             return true;

@@ -314,9 +314,7 @@ static void response_bound(struct request *request)
     size_t bytes = long_answer_copied_bytes(request->long_answer);
     if (request->reply.buffer != NULL)
         bytes += request->reply.body.len;
-    if (bytes == 0 ||
-        unread_reserve(request, bytes,
-                       request->route->kind == ROUTE_WRITE ? UNREAD_WRITTEN : UNREAD_READ))
+    if (bytes == 0 || unread_reserve(request, bytes, unread_kind_of(request)))
         return;
     reply_drop(&request->reply);
     if (request->long_answer != NULL)

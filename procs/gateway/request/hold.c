@@ -6,6 +6,7 @@
 #include "procs/gateway/http/await.h"
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/apikeys.h"
+#include "procs/gateway/request/unread.h"
 
 struct hold {
     struct request *request;
@@ -19,7 +20,7 @@ struct long_waits {
     TAILQ_HEAD(, hold) holds;
     struct apikey_refs apikeys;
     struct apikeys_check check;
-    struct timer check_timer;
+    struct timer check_timer, shed_timer;
 };
 
 /* ---- long waits ---- */
@@ -86,12 +87,28 @@ static void long_waits_check_apikeys(void *arg)
     }
 }
 
+static void long_waits_on_shed(void *arg)
+{
+    struct long_waits *waits = arg;
+    struct hold *hold;
+    TAILQ_FOREACH (hold, &waits->holds, in_long_waits) {
+        if (hold->request->write.has_pop && unread_overflows(hold->request))
+            hold_interrupt(hold);
+    }
+}
+
+void long_waits_shed_pops(struct long_waits *waits)
+{
+    timer_set_by(&waits->shed_timer, 0);
+}
+
 struct long_waits *long_waits_new(struct request_shared *shared)
 {
     struct long_waits *waits = mem_alloc(sizeof(*waits));
     waits->shared = shared;
     TAILQ_INIT(&waits->holds);
     timer_init(&waits->check_timer, shared->timers, long_waits_check_apikeys, waits);
+    timer_init(&waits->shed_timer, shared->timers, long_waits_on_shed, waits);
     return waits;
 }
 

@@ -34,6 +34,8 @@ bool request_has_lost_apikey(const struct request *request);
 struct long_waits *long_waits_new(struct request_shared *shared);
 /* Interrupts those whose client has closed its end unnoticed, after sending something else. */
 void long_waits_sweep(struct long_waits *waits);
+/* In the next turn, ends the waiting pops of scopes whose responses overflow (unread.h). */
+void long_waits_shed_pops(struct long_waits *waits);
 void long_waits_stop(struct long_waits *waits); /* lets them all expire now */
 
 #endif

@@ -46,6 +46,7 @@ struct request_write { /* what a write remembers between its body and its answer
     struct slice key;  /* the data key of the command; in the request's memory */
     unsigned items;    /* how many a batch, a list of ids or a pop asks for */
     bool is_list;      /* the answer has a list, even of one item */
+    bool has_pop;      /* its answer may hold the only copy of an item */
     bool gives_back;   /* what it takes goes back if the client leaves (take.h) */
     bool has_bytes;    /* a value is not UTF-8, and the cluster's level may be too low for that */
     bool has_slot;     /* its idempotency key comes with a slot */

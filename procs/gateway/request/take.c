@@ -11,6 +11,7 @@
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/hold.h"
 #include "procs/gateway/request/idempotency_key.h"
+#include "procs/gateway/request/unread.h"
 #include "procs/gateway/request/write.h"
 
 /* ---- taking ---- */
@@ -38,6 +39,15 @@ static void take_without_place(struct request *request, struct command command)
     write_submit_all(request, &packed, 1, take_on_outcome_without_place);
 }
 
+/* Pops that wait were admitted long ago, and would go on taking items that nobody reads. */
+static void take_on_waited(void *arg, const struct inflight_outcome *outcome)
+{
+    struct request *request = arg;
+    if (outcome->error == 0 && unread_overflows(request))
+        long_waits_shed_pops(request->shared->long_waits);
+    write_on_outcome(request, outcome);
+}
+
 static void take_block(struct request *request, const struct command *command)
 {
     const enum proc worker = request->route->worker;
@@ -45,7 +55,7 @@ static void take_block(struct request *request, const struct command *command)
                                            .timeout_ms = request_timeout_ms(request),
                                            .origin = request->http->conn->id,
                                            .gives_back = request->write.gives_back,
-                                           .done = write_on_outcome,
+                                           .done = take_on_waited,
                                            .arg = request};
     struct wait *wait;
     if (!write_is_possible(request, worker))

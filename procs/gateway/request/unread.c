@@ -42,6 +42,13 @@ static void unread_give_back(void *memory)
     share_give_back(&unread->overflow);
 }
 
+enum unread_kind unread_kind_of(const struct request *request)
+{
+    if (request->route->kind != ROUTE_WRITE)
+        return UNREAD_READ;
+    return request->write.has_pop ? UNREAD_KEPT : UNREAD_WRITTEN;
+}
+
 bool unread_reserve(struct request *request, uint64_t bytes, enum unread_kind kind)
 {
     struct request_shared *shared = request->shared;
@@ -77,6 +84,6 @@ void unread_release(struct request *request)
 
 bool unread_overflows(const struct request *request)
 {
-    const struct share_ledger *ledger = &request->shared->unread_overflow;
-    return share_ledger_held(ledger, &request->who.scope) > UNREAD_LITTLE_BYTES;
+    const uint64_t held = share_ledger_held(&request->shared->unread_overflow, &request->who.scope);
+    return held > UNREAD_LITTLE_BYTES || (held > 0 && !unread_fits_overflow(request, 0));
 }

@@ -3,6 +3,7 @@
  * Scopes share the bound (base/share.h), and a read that does not fit is refused. A write has
  * happened by the time that its response is known. So that response may go to the *overflow*, which
  * has a bound of its own, and the scope's next requests of that kind are refused before they run.
+ * Popped items are kept even beyond that bound. What the queues hold limits them instead.
  *
  * Responses of up to HTTP_ONE_WRITE_BYTES always pass: the number of connections bounds them.
  */
@@ -16,6 +17,8 @@ enum unread_kind {
     UNREAD_WRITTEN, /* it may use the overflow */
     UNREAD_KEPT     /* it is counted even if the overflow is full */
 };
+
+enum unread_kind unread_kind_of(const struct request *request);
 
 /* Counts the response as this many bytes in all, until the request is freed. False: they do not
  * fit, and the count stays as it was. */
