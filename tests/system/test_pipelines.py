@@ -110,7 +110,6 @@ def test_a_late_copy_in_a_slot_is_refused(api):
             + ("/admin/backup", "/metrics", "/console", "/alias/set")
         ],
         ({"call": "/get?key=a&after=1&wait=1"}, "cannot wait"),
-        ({"call": "/cache/get?key=a&wait=1"}, "cannot wait"),
         ({"call": "/get?key=%"}, "query"),
         ({"call": "/get?key=" + "a" * 20000}, "too long"),
         (write("/get", {"key": "a"}), "takes no 'body'"),

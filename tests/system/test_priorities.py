@@ -209,7 +209,7 @@ def test_bad_fields_are_refused(jobs, send):
     item, lease = {"key": "q", "value": ""}, {"key": "q", "id": "1-1-1"}
     for path, body, word in [
         *[("push", item | {"priority": it}, "priority") for it in (10, -10, 1.5, "1", True, 2**40)],
-        *[("push", item | {"unique": it}, "unique") for it in ("", "é" * 241, True, 7)],
+        *[("push", item | {"unique": it}, "unique") for it in ("é" * 241, True, 7)],
         ("nack", lease | {"dead": "dead"}, "dead"),
         ("nack", lease | {"dead": True, "delay": 1}, "delay"),
         ("nack", lease | {"dead": True, "counts": False}, "counts"),
@@ -217,6 +217,7 @@ def test_bad_fields_are_refused(jobs, send):
     ]:
         refusal = expect(send(jobs, f"/queue/{path}", body), 400, "BAD_REQUEST")
         assert f"'{word}'" in refusal.json["message"]
+    expect(jobs.call("POST", "/queue/push", item | {"unique": ""}, STRICT), 400, "BAD_REQUEST")
     assert lengths(jobs) == (0, 0, 0)
     result(jobs.call("POST", "/queue/push", item | {"priority": 1, "unique": "a"}, STRICT))
     expect(jobs.call("POST", "/queue/nack", lease | {"dead": True}, STRICT), 409, "LEASE_LOST")

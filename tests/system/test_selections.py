@@ -129,13 +129,15 @@ def test_parameters_that_narrow_nothing_are_ignored(api):
 
 
 @both_ways
-def test_fields_that_earlier_releases_ignored_may_be_null(api, send):
-    body = {"key": "q", "value": "1"} | dict.fromkeys(["evict", "priority", "unique", "topics"])
+@pytest.mark.parametrize("unset", [None, False, 0, ""])
+def test_fields_that_earlier_releases_ignored_may_be_unset(api, send, unset):
+    body = {"key": "q", "value": "1"}
+    body |= dict.fromkeys(["evict", "priority", "unique", "topics", "follow_up"], unset)
     for path in "/cache/setnx", "/cache/set", "/queue/new", "/queue/push":
         expect(send(api, path, body), 200)
     expect(send(api, "/events", {"topic": "t", "data": 1, "follow_up": None}), 200)
     lease = expect(api.pop("q", lease=60), 200).json["id"]
-    expect(send(api, "/queue/nack", {"key": "q", "id": lease, "dead": None}), 200)
+    expect(send(api, "/queue/nack", {"key": "q", "id": lease, "dead": unset}), 200)
     assert api.queue_length("q").json["length"] == 1
     assert "evict" not in expect(api.cache_get("q"), 200).json
 

@@ -88,7 +88,7 @@ void call_events_publish(struct request *request)
     if (!events_take(request, &command.key, &command.value))
         return;
     const struct json_value *body = params_object(request);
-    if (json_find_nonnull(body, "follow_up") != NULL &&
+    if (params_find_added(request, body, "follow_up") != NULL &&
         !params_bool(request, body, "follow_up", &command.follows_up))
         return;
     events_date(request, &command);

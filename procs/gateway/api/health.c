@@ -81,7 +81,10 @@ static bool health_check_role(struct request *request)
     struct slice role;
     if (!query_find(&request->query, "role", &role) || role.len == 0)
         return true;
-    if (!slice_equal(role, slice_text("leader")))
+    const bool is_known = slice_equal(role, slice_text("leader"));
+    if (!is_known && !request->is_strict) /* earlier releases ignored the parameter */
+        return true;
+    if (!is_known)
         request_refuse(request, REPLY_BAD_REQUEST, "'role' must be 'leader'");
     else if (board_read_lease(request->shared->board, &lease) != 0 ||
              lease.role != BOARD_ROLE_LEADER)

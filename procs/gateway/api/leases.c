@@ -91,7 +91,8 @@ void call_leases_nack(struct request *request)
     const struct json_value *body = params_object(request);
     if (json_find(body, "counts") != NULL && !params_bool(request, body, "counts", &counts))
         return;
-    if (json_find_nonnull(body, "dead") != NULL && !params_bool(request, body, "dead", &is_dead))
+    if (params_find_added(request, body, "dead") != NULL &&
+        !params_bool(request, body, "dead", &is_dead))
         return;
     if (is_dead && (command.delay_ms > 0 || !counts)) {
         request_refuse(

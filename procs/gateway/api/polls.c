@@ -92,21 +92,32 @@ bool poll_is_wanted(const struct request *request)
            query_find(&request->query, "after", &text);
 }
 
+/* Returns 0 after a refusal, and for a request that does not wait. /cache/get once ignored `wait`,
+ * so it refuses only strict requests. */
+static uint64_t poll_take_wait_ms(struct request *request, enum change_of of)
+{
+    const struct params_seconds wanted = {"wait", "the limit", 0, LIMIT_QUEUE_WAIT_MS,
+                                          REPLY_BAD_REQUEST};
+    uint64_t wait_ms;
+    if (of == CHANGE_OF_CACHE && !request->is_strict)
+        return request->outer == NULL ? params_query_seconds_capped(request, &wanted) : 0;
+    return params_query_seconds(request, &wanted, &wait_ms) ? wait_ms : 0;
+}
+
 /* Takes `after` and `wait` when the request reads for the first time. NULL after a refusal, and for
  * a request that does not wait. */
 static struct poll *poll_take(struct request *request, const struct poll_finding *found)
 {
-    const struct params_seconds wanted = {"wait", "the limit", 0, LIMIT_QUEUE_WAIT_MS,
-                                          REPLY_BAD_REQUEST};
     struct request_shared *shared = request->shared;
     const bool needs_after = found->of != CHANGE_OF_CACHE;
-    uint64_t after = 0, wait_ms;
+    uint64_t after = 0;
     struct slice text;
     if (request->own != NULL)
         return request->own;
-    if ((needs_after && !params_number(request, "after", 0, 0, INT64_MAX, &after)) ||
-        !params_query_seconds(request, &wanted, &wait_ms) || wait_ms == 0 ||
-        (needs_after && !query_find(&request->query, "after", &text)))
+    if (needs_after && !params_number(request, "after", 0, 0, INT64_MAX, &after))
+        return NULL;
+    const uint64_t wait_ms = poll_take_wait_ms(request, found->of);
+    if (wait_ms == 0 || (needs_after && !query_find(&request->query, "after", &text)))
         return NULL;
     if (request->outer != NULL) {
         request_refuse(request, REPLY_BAD_REQUEST, "'wait' must be 0: a pipeline cannot wait");

@@ -274,7 +274,7 @@ void call_queues_new(struct request *request)
     else if (command.lease_ms != QUEUE_LEASE_KEPT || command.max_attempts != QUEUE_ATTEMPTS_KEPT ||
              command.dead.len > 0)
         command.operation = COMMAND_QUEUE_SET;
-    if (json_find_nonnull(params_object(request), "topics") != NULL)
+    if (params_find_added(request, params_object(request), "topics") != NULL)
         consumer_groups_set(request, &command);
     else
         write_propose(request, &command);
@@ -283,8 +283,9 @@ void call_queues_new(struct request *request)
 /* "priority" and "unique". The name is no key, so it need not have the token's prefix. */
 static bool queues_take_options(struct request *request, struct command *command)
 {
-    const struct json_value *priority = json_find_nonnull(params_object(request), "priority");
-    const struct json_value *unique = json_find_nonnull(params_object(request), "unique");
+    const struct json_value *priority =
+        params_find_added(request, params_object(request), "priority");
+    const struct json_value *unique = params_find_added(request, params_object(request), "unique");
     if (priority != NULL)
         command->priority = json_is(priority, JSON_KIND_INTEGER) ? priority->integer : INT64_MAX;
     if (command->priority < -LIMIT_QUEUE_PRIORITY || command->priority > LIMIT_QUEUE_PRIORITY) {
@@ -293,9 +294,8 @@ static bool queues_take_options(struct request *request, struct command *command
                            "'priority' must be an integer from -9 to 9");
         return false;
     }
-    if (unique == NULL || json_is(unique, JSON_KIND_FALSE) ||
-        (json_text(unique, &command->unique) && command->unique.len > 0 &&
-         command->unique.len <= LIMIT_KEY_BYTES))
+    if (unique == NULL || (json_text(unique, &command->unique) && command->unique.len > 0 &&
+                           command->unique.len <= LIMIT_KEY_BYTES))
         return true;
     request_refuse(request, REPLY_BAD_REQUEST,
                    "'unique' must be a name: a string of 1 to 480 bytes");

@@ -155,7 +155,8 @@ static const struct route routes_table[] = {
 
     {"/cache/get", READS, CACHE, .read = call_cache_get, .flags = ROUTE_NEEDS_TIME,
      COMMAND(CACHE_GET, KEY,
-             OPTIONAL("wait", WRITE_SECONDS, wait_ms, 0, LIMIT_QUEUE_WAIT_MS, ADDED)),
+             OPTIONAL("wait", WRITE_SECONDS, wait_ms, 0, LIMIT_QUEUE_WAIT_MS, ADDED,
+                      .is_strict_only = true)),
      .applied = call_cache_got, ALSO("key", "wait")},
     {"/cache/iterate/prefix", READS, CACHE, .read = call_cache_iterate, RANGES(ROUTE_NEEDS_TIME)},
     {"/cache/set", WRITES, CACHE, COMMAND(CACHE_SET, KEY, VALUE, TTL, EVICT),

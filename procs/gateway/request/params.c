@@ -326,6 +326,31 @@ bool params_query_seconds(struct request *request, const struct params_seconds *
            params_check_seconds(request, params_parse_seconds(text), wanted, out);
 }
 
+uint64_t params_query_seconds_capped(const struct request *request,
+                                     const struct params_seconds *wanted)
+{
+    struct slice text;
+    if (!query_find(&request->query, wanted->name, &text))
+        return 0;
+    const double ms = params_parse_seconds(text) * PARAMS_MS_PER_S;
+    if (ms > (double)wanted->max_ms)
+        return wanted->max_ms;
+    return ms > 0 ? (uint64_t)ms : 0;
+}
+
+const struct json_value *params_find_added(const struct request *request,
+                                           const struct json_value *object, const char *name)
+{
+    const struct json_value *value = json_find_nonnull(object, name);
+    struct slice text;
+    if (value == NULL || request->is_strict)
+        return value;
+    const bool is_unset = json_is(value, JSON_KIND_FALSE) ||
+                          (json_is(value, JSON_KIND_INTEGER) && value->integer == 0) ||
+                          (json_text(value, &text) && text.len == 0);
+    return is_unset ? NULL : value;
+}
+
 bool params_bool(struct request *request, const struct json_value *object, const char *name,
                  bool *out)
 {

@@ -102,6 +102,14 @@ bool params_seconds(struct request *request, const struct json_value *object,
 /* The same for a parameter of the query; 0 if it is missing. */
 bool params_query_seconds(struct request *request, const struct params_seconds *wanted,
                           uint64_t *out);
+/* Refuses nothing: returns at most max_ms, and 0 for anything but a number of seconds. */
+uint64_t params_query_seconds_capped(const struct request *request,
+                                     const struct params_seconds *wanted);
+
+/* Finds a field that earlier releases ignored, so that programs may send it unset. Returns NULL
+ * for null and, unless the request is strict, for false, 0 and an empty string. */
+const struct json_value *params_find_added(const struct request *request,
+                                           const struct json_value *object, const char *name);
 
 bool params_bool(struct request *request, const struct json_value *object, const char *name,
                  bool *out);

@@ -83,6 +83,7 @@ struct write_field {
     int64_t otherwise;
     uint64_t most, least;
     bool is_added; /* after the call was released, so near misses stay ignored (unknown_fields.h) */
+    bool is_strict_only; /* other requests ignore it, as they did before it was added */
 };
 
 enum write_result {

@@ -95,9 +95,10 @@ static void write_take_default(const struct request *request, const struct write
 static bool write_take_field(struct request *request, const struct write_field *field,
                              const struct json_value *body, void *out)
 {
-    /* Clients could send such a flag as null while the call still ignored it. */
-    const bool may_be_null = field->is_added && field->kind == WRITE_FLAG;
-    if ((may_be_null ? json_find_nonnull : json_find)(body, field->name) == NULL) {
+    const struct json_value *value = field->is_added && field->kind == WRITE_FLAG
+                                         ? params_find_added(request, body, field->name)
+                                         : json_find(body, field->name);
+    if (value == NULL || (field->is_strict_only && !request->is_strict)) {
         if (field->is_optional)
             write_take_default(request, field, out);
         else
