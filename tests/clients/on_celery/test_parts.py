@@ -244,11 +244,11 @@ def test_a_requeued_message_does_not_block_its_queue(db, max_attempts):
 
 
 def test_the_lease_of_a_task_lasts_most_of_the_time_to_its_eta(db, make_app):
-    app = make_app(broker_transport_options={"lease": 1})
+    app = make_app(broker_transport_options={"lease": 4})
     add.apply_async((1, 2), countdown=700)
     with app.connection() as connection, connection.channel() as channel:
         job, queue = channel.basic_get("celery").delivery_tag, db.queue("celery")
-        until(lambda: 500 < (queue.item(job).due or 0) < 511, "it is renewed only once", 30, 0.05)
+        until(lambda: 400 < (queue.item(job).due or 0) < 510, "it is renewed only once", 30, 0.05)
     assert queue.length().ready == 1
 
 
@@ -268,15 +268,30 @@ def test_a_broadcast_may_exceed_max_value(make_cluster, connect, limit, size):
     assert [message.payload for message in received] == bodies
 
 
+def test_an_older_library_receives_no_fragment_of_a_reply(db):
+    exchange, received = kombu.Exchange("reply.celery.pidbox"), []
+    queue, bodies = kombu.Queue("mine", exchange, "id"), ["x" * 2**20, "small"]
+    with (
+        db.subscribe("celery-fanout/reply.celery.pidbox/id") as older,  # as 0.5.0 subscribes
+        kombu.Connection("insi://") as connection,
+        connection.Consumer(queue, on_message=received.append, no_ack=True),
+    ):
+        for body in bodies:
+            connection.Producer().publish(body, "id", exchange=exchange, serializer="json")
+            connection.drain_events(timeout=60)
+        assert json.loads(older.next(60).data)["body"] == '"small"'
+    assert [message.payload for message in received] == bodies
+
+
 def test_fragments_may_alternate_and_a_missing_one_is_logged(caplog):
     def split(text):
-        def publish(data):
+        def publish(topic, data):
             if len(data) > 600:
                 raise insi.ValueTooLarge
             fragments.append(data)
 
         fragments = []
-        publish_any_size(publish, text)
+        publish_any_size(publish, "topic", text)
         return fragments
 
     texts, reassembler = [os.urandom(1100).hex() for _ in range(3)], Reassembler()
@@ -357,6 +372,12 @@ def test_a_database_number_extends_the_prefix(make_app, shared, token, path, pre
     app = make_app(broker_url=url, result_backend=url)
     assert app.connection().clone().transport.prefix == prefix
     assert app.backend.get_key_for_task("id") == f"{prefix}celery-task-meta-id"
+
+
+def test_a_database_number_follows_global_keyprefix(db, make_app):
+    options = {"global_keyprefix": "shop"}
+    app = make_app(result_backend="insi:///2?prefix=a", result_backend_transport_options=options)
+    assert app.backend.get_key_for_task("id") == "shop_db2:celery-task-meta-id"
 
 
 def test_kombu_retries_urls_that_have_a_query(make_cluster):

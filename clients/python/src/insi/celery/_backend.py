@@ -50,14 +50,13 @@ class Backend(KeyValueStoreBackend):
     def __init__(self, app: Any, url: str | None = None, **rest: Any) -> None:
         if not url:  # a pickled result does not carry it, because of the token
             url = by_url(app.conf.result_backend, app.loader)[1] or "insi://"
-        super().__init__(app, url=url, **rest)
+        options, location = app.conf.get("result_backend_transport_options") or {}, parse(url)
+        prefix = "" if options.get("global_keyprefix") else location.prefix
+        for name in ("task_keyprefix", "group_keyprefix", "chord_keyprefix"):
+            setattr(self, name, prefix + location.database + getattr(self, name))
+        super().__init__(app, url=url, **rest)  # prepends global_keyprefix
         self.thread_safe = True
-        options = self.app.conf.get("result_backend_transport_options") or {}
-        location = parse(url)
         self._client = client_for(location, options, {"evict"})
-        if not options.get("global_keyprefix"):  # Celery has added that one
-            for name in ("task_keyprefix", "group_keyprefix", "chord_keyprefix"):
-                setattr(self, name, location.prefix + location.database + getattr(self, name))
         self._evict: bool = options.get("evict", True)
         self._ttl: float = self.expires or _FOR_EVER
         if self.app.conf.get("result_chord_expires"):

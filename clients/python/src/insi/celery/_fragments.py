@@ -11,6 +11,7 @@ from typing import Any
 
 from .. import errors
 from .._runtime import log
+from .._values import Value
 
 _MAGIC = b"\xffCF1"  # not UTF-8, so subscribers receive bytes
 _HEADER = struct.Struct("!4s16sII")  # magic, message id, offset, size of the compressed message
@@ -19,17 +20,19 @@ _MAX_BYTES = 64 * 2**20  # of a message, and of all incomplete ones of a subscri
 _TOO_LARGE = (errors.ValueTooLarge, errors.PayloadTooLarge)
 
 
-def publish_any_size(publish: Callable[[str | bytes], object], message: str) -> None:
+def publish_any_size(publish: Callable[[str, Value], object], topic: str, message: str) -> None:
+    """Fragments use a subtopic, because a fragment of a reply would crash a worker of 0.5.0."""
     try:
-        publish(message)
+        publish(topic, message)
         return
     except _TOO_LARGE:
         if len(data := message.encode()) > _MAX_BYTES:
             raise
     data, id, offset, size = zlib.compress(data, 1), os.urandom(16), 0, _FRAGMENT_BYTES
     while offset < len(data):
+        header = _HEADER.pack(_MAGIC, id, offset, len(data))
         try:
-            publish(_HEADER.pack(_MAGIC, id, offset, len(data)) + data[offset : offset + size])
+            publish(f"{topic}/fragments", header + data[offset : offset + size])
             offset += size
         except _TOO_LARGE:
             if not (size := size // 2):

@@ -98,8 +98,8 @@ class Channel(virtual.Channel):
 
     def _topic(self, exchange: str, routing_key: str) -> str:
         """What a binding subscribes to. Celery's monitors select events with keys like `task.#`."""
-        if _REPLIES.fullmatch(exchange):
-            return self._key("fanout", exchange, routing_key)
+        if _REPLIES.fullmatch(exchange):  # the key is a UUID, so `*` adds only its fragments
+            return self._key("fanout", exchange, routing_key) + "*"
         start = routing_key.removesuffix("#") if re.fullmatch(r"[^*#]*#", routing_key) else ""
         return self._key("fanout", exchange, start) + "*"
 
@@ -200,11 +200,11 @@ class Channel(virtual.Channel):
 
     def _put_fanout(self, exchange: str, message: Json, routing_key: str, **options: Any) -> None:
         topic = self._key("fanout", exchange, routing_key or "")
-        publish = functools.partial(self._db.publish, topic, follow_up=in_worker())
+        publish = functools.partial(self._db.publish, follow_up=in_worker())
         if "task" in message["headers"]:
-            retry_while_full(lambda: publish_any_size(publish, dumps(message)))
+            retry_while_full(lambda: publish_any_size(publish, topic, dumps(message)))
         else:  # events and replies come from the main loop, which must continue to consume
-            publish_any_size(publish, dumps(message))
+            publish_any_size(publish, topic, dumps(message))
 
     # ---- receiving ----
 
