@@ -15,7 +15,7 @@
  *           OUTER  as FINAL, but the applier handles it for every worker, and it is never wrapped
  * growth    GROWS  it may make the data larger, so it is refused first when space is short
  *           KEEPS  it keeps an earlier promise, or frees space (ipc/growth.h)
- * quota     ASKS   it adds to its scope's usage, after it has asked (procs/worker/usage.h)
+ * quota     ASKS   it adds to its scope's usage, after it has asked (procs/worker/apply/usage.h)
  *           FREE   it may add without asking, because it moves data or serves a waiter
  *           NO     it never adds
  * watch     YES    it writes values, counters or cache entries, and reports each write for watchers
@@ -30,7 +30,7 @@
  *           has the one operand KEYS or PAIRS.
  *
  * The worker checks each command that it applies against the columns quota, watch and copies
- * (procs/worker/apply.h). command.h describes the results.
+ * (procs/worker/apply/apply.h). command.h describes the results.
  */
 #ifndef INSI_IPC_COMMAND_LIST_H
 #define INSI_IPC_COMMAND_LIST_H

@@ -42,7 +42,7 @@
  * ends. The worker replaces its state by that of the snapshot, and sends SNAPSHOT_LOADED. If that
  * succeeded, it sends RESUME. Otherwise it waits for the next message of raft.
  *
- * RESUME and APPLIED also bring state hashes (procs/worker/applier.h), so that nodes can be
+ * RESUME and APPLIED also bring state hashes (procs/worker/apply/applier.h), so that nodes can be
  * compared: the hash at the applied index, and the one at the last checkpoint, an index that is a
  * multiple of RAFT_CHECKPOINT.
  */

@@ -3,16 +3,16 @@
  * that LMDB sorts them as numbers, and little-endian in values.
  *
  *   values.mdb
- *     meta      text name                   -> see map.h and procs/worker/applier.h
- *     sessions  see procs/worker/sessions.h (only for the writer)
- *     pieces    see procs/worker/pieces.h (only for the writer)
- *     keyed     see procs/worker/idempotency.h (only for the writer)
- *     slots     and their indexes, see procs/worker/slots.h (only for the writer)
- *     refusals  see procs/worker/outcomes.h (only for the writer)
+ *     meta      text name                   -> see map.h and procs/worker/apply/applier.h
+ *     sessions  see procs/worker/apply/sessions.h (only for the writer)
+ *     pieces    see procs/worker/apply/pieces.h (only for the writer)
+ *     keyed     see procs/worker/apply/idempotency.h (only for the writer)
+ *     slots     and their indexes, see procs/worker/apply/slots.h (only for the writer)
+ *     refusals  see procs/worker/apply/outcomes.h (only for the writer)
  *     values    scope(16) key(1..480)       -> index(8) bytes       index: the write that set it
  *     apikeys   and their indexes, see shm/apikeys.h
  *     doomed    scope(16)                   -> index(8) stamp_ms(8) steps(8) is_empty(8)
- *               scopes of deleted API keys, see procs/worker/deleted_scopes.h (only for the writer)
+ *               scopes of deleted API keys, see procs/worker/apply/deleted_scopes.h (only for the writer)
  *     atomics   scope(16) key               -> index(8) number(8)
  *               locks, see shm/locks.h; blobs, see shm/blobs.h
  *     changes   see shm/changes.h

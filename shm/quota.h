@@ -2,7 +2,7 @@
  *
  *   quotas  scope(16) -> limit(8) used(8) for each quota_kind, and dropped_index(8)
  *   owners  id(8)     -> scope(16)    the scope of a queue; only in volatile.mdb
- *   meta    "census"  how much of older data is counted (procs/worker/usage.h)
+ *   meta    "census"  how much of older data is counted (procs/worker/apply/usage.h)
  *
  * Each map has all limits of a scope, but only the use of its own data. A scope without limits and
  * data has no record. Functions return 0, E_IO or E_CORRUPT.

@@ -160,7 +160,7 @@ static int ring_take(struct ring *ring, MDB_cursor *cursor, const struct ring_ev
     return map_delete_at(cursor);
 }
 
-/* Seeks the first event each time; procs/worker/deleted_scopes.c explains why. */
+/* Seeks the first event each time; procs/worker/apply/deleted_scopes.c explains why. */
 static int ring_drop_some(struct ring *ring, MDB_cursor *cursor, uint64_t limit_bytes,
                           uint64_t last_index, unsigned limit_events, ring_visit_fn *visit,
                           void *arg)

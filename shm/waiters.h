@@ -1,5 +1,5 @@
 /* waiters.h - the records of commands that wait in a line, with functions to read them. The workers
- * write them (procs/worker/waiting.h). Numbers as in shm/keys.h.
+ * write them (procs/worker/apply/waiting.h). Numbers as in shm/keys.h.
  *
  *     waiters   line(8) number(8)      -> session(8) sequence(8) deadline_ms(8) params
  *     waiting   session(8)             -> renewed_ms(8)

@@ -11,9 +11,9 @@
 #include "procs/cacheq/evictable.h"
 #include "procs/cacheq/eviction.h"
 #include "procs/cacheq/state.h"
-#include "procs/worker/number.h"
-#include "procs/worker/part.h"
-#include "procs/worker/prefix.h"
+#include "procs/worker/apply/number.h"
+#include "procs/worker/apply/part.h"
+#include "procs/worker/apply/prefix.h"
 
 #define CACHE_ROUND_EXPIRES 16 /* between two checks whether the write fits */
 #define CACHE_SEARCH_ENTRIES 16384

@@ -33,7 +33,7 @@ static const struct {
 /* ---- deleted scopes ---- */
 
 /* Removes keys of the scope until the step is over. It seeks the first key each time;
- * procs/worker/deleted_scopes.c explains why. */
+ * procs/worker/apply/deleted_scopes.c explains why. */
 static int cacheq_remove_keys(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database,
                               const struct scope *scope, struct scope_purge *step, bool *is_empty)
 {

@@ -26,7 +26,7 @@
  * it frees what a command that no limit can refuse, such as a lease, has added beyond the limit. */
 int eviction_settle(struct cacheq *cacheq, const struct apply_context *context,
                     uint64_t used_before);
-/* The hook finish (procs/worker/worker_kind.h): frees what the log entry has added beyond its
+/* The hook finish (procs/worker/apply/worker_kind.h): frees what the log entry has added beyond its
  * scope's quota and beyond the limit, as far as possible. */
 int eviction_finish(void *arg, const struct apply_context *context);
 

@@ -15,7 +15,7 @@
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/ready.h"
 #include "procs/cacheq/state.h"
-#include "procs/worker/part.h"
+#include "procs/worker/apply/part.h"
 
 static int queues_find(const struct cacheq *cacheq, const struct apply_context *context,
                        const struct command *command, struct queue_view *out)

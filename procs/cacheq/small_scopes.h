@@ -10,7 +10,7 @@
 #include "procs/cacheq/state.h"
 
 /* Whether, with `bytes` more, the scope holds at most each_bytes, and all such scopes together at
- * most all_bytes. No scope is small during the backfill (procs/worker/usage.h). */
+ * most all_bytes. No scope is small during the backfill (procs/worker/apply/usage.h). */
 int small_scopes_fit(struct cacheq *cacheq, const struct apply_context *context,
                      const struct scope *scope, uint64_t bytes, uint64_t each_bytes,
                      uint64_t all_bytes, bool *fits);

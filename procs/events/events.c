@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/error.h"
-#include "procs/worker/usage.h"
+#include "procs/worker/apply/usage.h"
 #include "shm/queue_groups.h"
 
 void events_init(struct events *events)

@@ -13,7 +13,7 @@
 
 #include "base/tmpfs_budget.h"
 #include "procs/events/fanout.h"
-#include "procs/worker/deleted_scopes.h"
+#include "procs/worker/apply/deleted_scopes.h"
 #include "procs/worker/worker.h"
 
 #define EVENTS_DROP_STEP 8192   /* events that a transaction may drop beyond those that it adds */

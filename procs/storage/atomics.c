@@ -2,9 +2,9 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "procs/storage/state.h"
-#include "procs/worker/number.h"
-#include "procs/worker/part.h"
-#include "procs/worker/prefix.h"
+#include "procs/worker/apply/number.h"
+#include "procs/worker/apply/part.h"
+#include "procs/worker/apply/prefix.h"
 #include "shm/map/map_write.h"
 
 static int atomics_put(const struct storage *storage, const struct apply_context *context,

@@ -7,7 +7,7 @@
 #ifndef INSI_PROCS_STORAGE_KEYRING_H
 #define INSI_PROCS_STORAGE_KEYRING_H
 
-#include "procs/worker/deleted_scopes.h"
+#include "procs/worker/apply/deleted_scopes.h"
 #include "shm/apikeys.h"
 
 struct keyring {

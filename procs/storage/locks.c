@@ -4,7 +4,7 @@
  * index of the entry that gave somebody the lock. So an entry gives a lock to one waiter at most;
  * if it can have another holder, the lock is due at once, and a LOCK_WAKE follows.
  *
- * Waiters are served in order (procs/worker/waiting.h). An acquisition that does not wait comes
+ * Waiters are served in order (procs/worker/apply/waiting.h). An acquisition that does not wait comes
  * after them, too.
  *
  * An acquisition with an idempotency key (LOCK_ACQUIRE_IDEMPOTENT) is remembered as long as it

@@ -11,9 +11,9 @@
 
 #include "base/buf.h"
 #include "procs/storage/keyring.h"
-#include "procs/worker/deleted_scopes.h"
-#include "procs/worker/usage.h"
-#include "procs/worker/waiting.h"
+#include "procs/worker/apply/deleted_scopes.h"
+#include "procs/worker/apply/usage.h"
+#include "procs/worker/apply/waiting.h"
 
 struct storage {
     MDB_dbi values, atomics;

@@ -6,9 +6,9 @@
 #include "base/error.h"
 #include "procs/storage/blobs.h"
 #include "procs/storage/state.h"
-#include "procs/worker/number.h"
-#include "procs/worker/part.h"
-#include "procs/worker/prefix.h"
+#include "procs/worker/apply/number.h"
+#include "procs/worker/apply/part.h"
+#include "procs/worker/apply/prefix.h"
 #include "shm/map/map_ahead.h"
 #include "shm/map/map_write.h"
 

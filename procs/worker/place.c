@@ -12,8 +12,8 @@
 #include "base/error.h"
 #include "base/failpoint.h"
 #include "base/log.h"
-#include "procs/worker/map_reserve.h"
-#include "procs/worker/store.h"
+#include "procs/worker/store/map_reserve.h"
+#include "procs/worker/store/store.h"
 #include "shm/metrics.h"
 
 #define PLACE_RETURN_MS 60000

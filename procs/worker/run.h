@@ -7,7 +7,7 @@
 #ifndef INSI_PROCS_WORKER_RUN_H
 #define INSI_PROCS_WORKER_RUN_H
 
-#include "procs/worker/worker_kind.h"
+#include "procs/worker/apply/worker_kind.h"
 
 /* Runs the whole process. */
 _Noreturn void worker_run(const struct worker_kind *kind, int argc, char **argv);

@@ -7,11 +7,11 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "ipc/link_private.h"
-#include "procs/worker/applier.h"
-#include "procs/worker/backlog.h"
-#include "procs/worker/map_reserve.h"
+#include "procs/worker/apply/applier.h"
+#include "procs/worker/apply/backlog.h"
 #include "procs/worker/place.h"
-#include "procs/worker/store.h"
+#include "procs/worker/store/map_reserve.h"
+#include "procs/worker/store/store.h"
 #include "procs/worker/worker_state.h"
 
 #define WORKER_SMALL_BYTES (1u << 20) /* of commands; the disk reserve has space for their pages */

@@ -3,7 +3,7 @@
 #define INSI_PROCS_WORKER_WORKER_H
 
 #include "base/path.h"
-#include "procs/worker/worker_kind.h"
+#include "procs/worker/apply/worker_kind.h"
 
 struct loop *worker_loop(struct worker *worker);
 struct link *worker_gateway_link(struct worker *worker, unsigned gateway);

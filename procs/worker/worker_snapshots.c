@@ -10,10 +10,10 @@
 #include "base/failpoint.h"
 #include "base/log.h"
 #include "procs/worker/commit.h"
-#include "procs/worker/map_reserve.h"
 #include "procs/worker/place.h"
 #include "procs/worker/results.h"
-#include "procs/worker/store.h"
+#include "procs/worker/store/map_reserve.h"
+#include "procs/worker/store/store.h"
 #include "procs/worker/worker.h"
 #include "procs/worker/worker_compaction.h"
 

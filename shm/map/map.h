@@ -4,7 +4,7 @@
  * Every process opens a map with the same size (the file is sparse, so the map never has to grow)
  * and with LMDB's reader table at MAP_READERS. The writer uses MDB_NOSYNC|MDB_WRITEMAP, because the
  * log provides the durability. A killed process loses nothing. After a crash of the operating
- * system, the map's owner discards it (procs/worker/store.h). With WRITEMAP, a full disk would
+ * system, the map's owner discards it (procs/worker/store/store.h). With WRITEMAP, a full disk would
  * cause a SIGBUS, so the writer checks for space before each transaction. The database "meta" holds
  * format, kind and applied index, and what else the worker stores there (map_meta_put).
  *

@@ -3,7 +3,7 @@
  * LMDB trusts its file, so a damaged page may cause a fault (SIGSEGV, SIGBUS, SIGILL, SIGFPE or
  * SIGABRT) instead of an error. A reader that dies of one during a read adds a byte to the file
  * "reader-crashes" in the map's folder. The writer counts these bytes when a reader has gone.
- * procs/worker/store.h counts the writer's own crashes.
+ * procs/worker/store/store.h counts the writer's own crashes.
  */
 #ifndef INSI_SHM_MAP_CRASHES_H
 #define INSI_SHM_MAP_CRASHES_H

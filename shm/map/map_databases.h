@@ -53,7 +53,7 @@ enum map_database {
     MAP_DATABASE_COUNT
 };
 
-/* In "meta": see procs/worker/applier.h. */
+/* In "meta": see procs/worker/apply/applier.h. */
 #define MAP_META_STATE_HASH "state_hash" /* a number */
 #define MAP_META_LINEAGE "lineage"       /* the id of the cluster whose log the state comes from */
 #define MAP_META_LEVEL "level"           /* the cluster's */

@@ -15,7 +15,7 @@
 #include "base/rng.h"
 #include "base/version.h"
 #include "procs/storage/storage.h"
-#include "procs/worker/applier.h"
+#include "procs/worker/apply/applier.h"
 
 #define SESSION 0x1234567890abcdefull
 #define WINDOW 64 /* how far the floor lags, as with this many clients */

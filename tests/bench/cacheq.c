@@ -20,7 +20,7 @@
 #include "procs/cacheq/admission.h"
 #include "procs/cacheq/cacheq.h"
 #include "procs/cacheq/eviction.h"
-#include "procs/worker/applier.h"
+#include "procs/worker/apply/applier.h"
 
 #define SESSION 0x1234567890abcdefull
 #define WINDOW 64 /* how far the floor lags, as with this many clients */

@@ -17,7 +17,7 @@
 #include "base/version.h"
 #include "ipc/link_private.h"
 #include "procs/events/events.h"
-#include "procs/worker/applier.h"
+#include "procs/worker/apply/applier.h"
 
 #define DATA_BYTES 200
 #define BATCH 64

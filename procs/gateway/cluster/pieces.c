@@ -388,7 +388,7 @@ static int command_upload_send(struct upload *super, enum upload_step step)
     return command_upload_commit(upload);
 }
 
-/* Only the first piece can be refused for lack of space (procs/worker/pieces.h, rule 1). */
+/* Only the first piece can be refused for lack of space (procs/worker/apply/pieces.h, rule 1). */
 static int command_upload_on_outcome(struct upload *super, enum upload_step step,
                                      const struct inflight_outcome *outcome)
 {

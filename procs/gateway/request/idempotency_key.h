@@ -1,6 +1,6 @@
 /* idempotency_key.h - the headers Idempotency-Key and Idempotency-Slot of a write, and how they
  * enter the command. The worker that applies the write decides what they mean
- * (procs/worker/once.h).
+ * (procs/worker/apply/once.h).
  */
 #ifndef INSI_GATEWAY_IDEMPOTENCY_KEY_H
 #define INSI_GATEWAY_IDEMPOTENCY_KEY_H

@@ -11,7 +11,7 @@
 
 #include "base/log.h"
 #include "base/path.h"
-#include "procs/worker/snapshot_copy.h"
+#include "procs/worker/store/snapshot_copy.h"
 #include "tests/unit/worker/rewriting.h"
 
 struct cacheq cacheq;

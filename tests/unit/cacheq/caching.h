@@ -7,7 +7,7 @@
 
 #include "base/error.h"
 #include "procs/cacheq/cacheq.h"
-#include "procs/worker/applier.h"
+#include "procs/worker/apply/applier.h"
 
 extern struct cacheq cacheq;
 extern struct applier applier;

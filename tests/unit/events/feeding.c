@@ -9,7 +9,7 @@
 #include "base/path.h"
 #include "base/version.h"
 #include "ipc/link_private.h"
-#include "procs/worker/snapshot_copy.h"
+#include "procs/worker/store/snapshot_copy.h"
 #include "tests/unit/worker/rewriting.h"
 
 #define TEXT_BYTES 65536

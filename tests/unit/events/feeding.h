@@ -7,7 +7,7 @@
 
 #include "base/error.h"
 #include "procs/events/events.h"
-#include "procs/worker/applier.h"
+#include "procs/worker/apply/applier.h"
 
 #define GATEWAYS 2
 #define CLIENTS 200000 /* connections 1 to CLIENTS - 1 of a gateway */

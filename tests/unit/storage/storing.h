@@ -7,7 +7,7 @@
 
 #include "base/error.h"
 #include "procs/storage/storage.h"
-#include "procs/worker/applier.h"
+#include "procs/worker/apply/applier.h"
 
 extern struct storage storage;
 extern struct applier applier;

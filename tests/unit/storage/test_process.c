@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "base/file.h"
-#include "procs/worker/deleted_scopes.h"
+#include "procs/worker/apply/deleted_scopes.h"
 #include "procs/worker/sweeper.h"
 #include "rig.h"
 

@@ -9,7 +9,7 @@
 #include "procs/cacheq/cacheq.h"
 #include "procs/events/events.h"
 #include "procs/storage/storage.h"
-#include "procs/worker/verdicts.h"
+#include "procs/worker/apply/verdicts.h"
 
 #define TRIO_ENTRIES 2048
 #define TRIO_LIMIT_BYTES (9u << 20) /* of each part */

@@ -6,7 +6,7 @@
 #include <criterion/criterion.h>
 
 #include "base/error.h"
-#include "procs/worker/applier.h"
+#include "procs/worker/apply/applier.h"
 
 extern char applying_folder[64];
 extern struct applier applier;

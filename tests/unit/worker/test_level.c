@@ -6,7 +6,7 @@
 #include "applying.h"
 #include "base/path.h"
 #include "base/version.h"
-#include "procs/worker/snapshot_copy.h"
+#include "procs/worker/store/snapshot_copy.h"
 
 TestSuite(level, .init = applying_init, .fini = applying_fini, .timeout = 60);
 

@@ -8,8 +8,8 @@
 
 #include "base/disk_reserve.h"
 #include "base/error.h"
-#include "procs/worker/map_reserve.h"
-#include "procs/worker/store.h"
+#include "procs/worker/store/map_reserve.h"
+#include "procs/worker/store/store.h"
 #include "tests/unit/lib/small_disk.h"
 
 static char disk_reserve[80], folder[80];

@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 
 #include "base/error.h"
-#include "procs/worker/number.h"
+#include "procs/worker/apply/number.h"
 
 static int parse(const char *text, int64_t *number)
 {

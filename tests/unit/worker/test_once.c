@@ -5,7 +5,7 @@
 #include "base/bytes.h"
 #include "base/rng.h"
 #include "base/share.h"
-#include "procs/worker/slots.h"
+#include "procs/worker/apply/slots.h"
 
 #define SESSION 7
 #define KEY 0 /* in place of a slot's number */

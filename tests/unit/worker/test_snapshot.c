@@ -13,9 +13,9 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "base/path.h"
-#include "procs/worker/snapshot_copy.h"
-#include "procs/worker/snapshot_load.h"
-#include "procs/worker/store.h"
+#include "procs/worker/store/snapshot_copy.h"
+#include "procs/worker/store/snapshot_load.h"
+#include "procs/worker/store/store.h"
 #include "shm/map/map_write.h"
 
 static char folder[64], values[80], file[96];

@@ -12,7 +12,7 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "base/path.h"
-#include "procs/worker/store.h"
+#include "procs/worker/store/store.h"
 
 #define NEEDED_BYTES (1u << 20)
 #define BOOT_A "aaaaaaaa-0000-4000-8000-000000000000"
