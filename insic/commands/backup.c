@@ -1,4 +1,4 @@
-/* command_backup.c - saves the state of the cluster in a file, and checks such a file. */
+/* backup.c - saves the state of the cluster in a file, and checks such a file. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>

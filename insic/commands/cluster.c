@@ -1,4 +1,4 @@
-/* command_cluster.c - the members of the cluster, and join. */
+/* cluster.c - the members of the cluster, and join. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>

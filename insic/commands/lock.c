@@ -1,4 +1,4 @@
-/* command_lock.c - runs a command while it holds a lock, which lease.h renews. The lock is released
+/* lock.c - runs a command while it holds a lock, which lease.h renews. The lock is released
  * when the command and all that it has started have ended (child.h). */
 #include <inttypes.h>
 #include <stdatomic.h>

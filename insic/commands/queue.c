@@ -1,4 +1,4 @@
-/* command_queue.c - the commands of queues that have flags, or print more than one member. */
+/* queue.c - the commands of queues that have flags, or print more than one member. */
 #include <ctype.h>
 #include <stdlib.h>
 #include <string.h>

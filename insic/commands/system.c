@@ -1,4 +1,4 @@
-/* command_system.c - ping and the API keys. */
+/* system.c - ping and the API keys. */
 #include <stdlib.h>
 #include <string.h>
 

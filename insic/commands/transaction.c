@@ -1,4 +1,4 @@
-/* command_transaction.c - transaction. The calls travel as the user wrote them, so that the numbers
+/* transaction.c - transaction. The calls travel as the user wrote them, so that the numbers
  * in an event keep their digits. The server checks each call. */
 #include <string.h>
 

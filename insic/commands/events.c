@@ -1,4 +1,4 @@
-/* command_events.c - publish and subscribe. */
+/* events.c - publish and subscribe. */
 #include <stdlib.h>
 
 #include "base/check.h"

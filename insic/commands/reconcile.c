@@ -1,4 +1,4 @@
-/* command_reconcile.c - makes the members of the cluster those of the configuration.
+/* reconcile.c - makes the members of the cluster those of the configuration.
  *
  * Each round reads the state of the cluster and makes what change it can, so any round may fail or
  * be repeated. Nodes join before any member is removed, and a member is only removed while all

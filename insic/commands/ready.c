@@ -1,4 +1,4 @@
-/* command_ready.c - which nodes are ready, and why the others are not. */
+/* ready.c - which nodes are ready, and why the others are not. */
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>

@@ -1,4 +1,4 @@
-/* command_metrics.c - the metrics of one node. */
+/* metrics.c - the metrics of one node. */
 #include <stdlib.h>
 #include <string.h>
 

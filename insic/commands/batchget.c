@@ -1,4 +1,4 @@
-/* command_batchget.c - reads several values, cache entries or counters at one moment. */
+/* batchget.c - reads several values, cache entries or counters at one moment. */
 #include "base/error.h"
 #include "insic/command.h"
 #include "insic/print.h"

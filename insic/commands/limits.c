@@ -1,4 +1,4 @@
-/* command_limits.c - shows and sets the limits of a scope. */
+/* limits.c - shows and sets the limits of a scope. */
 #include <string.h>
 
 #include "base/amount.h"

@@ -1,4 +1,4 @@
-/* command_work.c - work: runs a command for each job of a queue.
+/* work.c - work: runs a command for each job of a queue.
  *
  * Each of the --jobs slots is a process, a keeper of a pool (child.h), which pops, runs and settles
  * one job after the other. So all that a command starts has a known job, and ends with it. The

@@ -1,4 +1,4 @@
-/* command_jobs.c - the commands that list, move and remove the jobs of a queue. */
+/* jobs.c - the commands that list, move and remove the jobs of a queue. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>

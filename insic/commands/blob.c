@@ -1,4 +1,4 @@
-/* command_blob.c - stores files as blobs, fetches them, and lists them. */
+/* blob.c - stores files as blobs, fetches them, and lists them. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* command_schedules.c - queue schedules. The libraries run the schedules, and keep two values for
+/* schedules.c - queue schedules. The libraries run the schedules, and keep two values for
  * each (docs/guide/clients.md). */
 #include <stdlib.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* command_iterate.c - lists keys page by page, one on a line or in a table. */
+/* iterate.c - lists keys page by page, one on a line or in a table. */
 #include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>

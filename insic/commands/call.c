@@ -1,4 +1,4 @@
-/* command_call.c - runs the commands that are one call of the API, as described by the table. */
+/* call.c - runs the commands that are one call of the API, as described by the table. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* command_watch.c - watch: prints the changes of keys, or runs a command for each. */
+/* watch.c - watch: prints the changes of keys, or runs a command for each. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>

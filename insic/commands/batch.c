@@ -1,4 +1,4 @@
-/* command_batch.c - commands that write many keys: batchset, batchdelete and import, which send the
+/* batch.c - commands that write many keys: batchset, batchdelete and import, which send the
  * items of a file, and delete --prefix. insic checks the items, so that a message can name the
  * place. The server checks how many items a batch has. */
 #include <inttypes.h>
