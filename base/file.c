@@ -8,8 +8,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/ballast.h"
 #include "base/check.h"
-#include "base/disk_reserve.h"
 #include "base/error.h"
 #include "base/path.h"
 
@@ -128,7 +128,7 @@ int file_replace_surely(const char *path, struct slice bytes)
     int error;
     do
         error = file_replace(path, bytes);
-    while (error != 0 && disk_reserve_helps(path));
+    while (error != 0 && ballast_helps(path));
     return error;
 }
 

@@ -26,8 +26,8 @@ int file_write(int fd, struct slice bytes);
 /* Writes <path>.new (mode 0600), syncs it, renames it to path and syncs the folder. After a crash,
  * path has either the old or the new content. Returns E_IO with errno. */
 int file_replace(const char *path, struct slice bytes);
-/* Like file_replace, for files that a node cannot do without: on a full disk the disk reserve
- * provides the space (disk_reserve.h). */
+/* Like file_replace, for files that a node cannot do without: on a full disk the ballast
+ * provides the space (ballast.h). */
 int file_replace_surely(const char *path, struct slice bytes);
 
 #endif

@@ -80,7 +80,7 @@ int path_of_node(struct node_paths *out, const struct config *config, const char
     error = error != 0 ? error : path_join(out->data, base, node_id);
     error = error != 0 ? error : path_join(out->log, out->data, "log");
     error = error != 0 ? error : path_join(out->snapshots, out->data, "snapshots");
-    error = error != 0 ? error : path_join(out->disk_reserve, out->data, "ballast");
+    error = error != 0 ? error : path_join(out->ballast, out->data, "ballast");
     error = error != 0 ? error : path_join(out->restoring, out->data, "restoring");
     error = error != 0 ? error : path_join(out->backup, out->data, "backup");
     if (error == 0 && config->run_dir[0]) {

@@ -2,7 +2,7 @@
  *
  *   <dataDir>/<node>/            lock, lock.workers             (insid)
  *   <dataDir>/<node>/variables   exists if insid replaces variables (below)
- *   <dataDir>/<node>/ballast     space for a full disk          (base/disk_reserve.h)
+ *   <dataDir>/<node>/ballast     space for a full disk          (base/ballast.h)
  *   <dataDir>/<node>/log/        the write-ahead log            (raft; docs/internals/log.md)
  *   <dataDir>/<node>/values/,    a map and its mark, between two runs or if it does not fit the
  *          volatile/, events/    tmpfs                          (procs/worker/place.h)
@@ -36,7 +36,7 @@ struct node_paths {
     char log[PATH_BYTES];
     char values[PATH_BYTES];
     char snapshots[PATH_BYTES];
-    char disk_reserve[PATH_BYTES];
+    char ballast[PATH_BYTES];
     char restoring[PATH_BYTES]; /* a mark: insid --restore has begun, and has not ended */
     char backup[PATH_BYTES];    /* an empty file; its time is that of the last complete backup */
     char run[PATH_BYTES];

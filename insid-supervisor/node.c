@@ -13,9 +13,9 @@
 #include <sys/time.h>
 #include <unistd.h>
 
+#include "base/ballast.h"
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/disk_reserve.h"
 #include "base/error.h"
 #include "base/log.h"
 #include "base/memory.h"
@@ -256,7 +256,7 @@ static bool node_try_pid(const char *path)
     return fclose(file) == 0 && is_written;
 }
 
-/* On a full disk the disk reserve provides space for the file. If even that fails, the node runs
+/* On a full disk the ballast provides space for the file. If even that fails, the node runs
  * without one. */
 static int node_write_pid(const struct node *node)
 {
@@ -264,7 +264,7 @@ static int node_write_pid(const struct node *node)
     node_pid_path(node, path);
     while (!node_try_pid(path)) {
         bool is_full = errno == ENOSPC || errno == EDQUOT;
-        if (disk_reserve_helps(path))
+        if (ballast_helps(path))
             continue;
         (void)node_refuse("cannot write", path);
         return is_full ? 0 : E_IO;
@@ -278,9 +278,8 @@ void node_free_disk_space(const struct node *node)
     uint64_t free_bytes;
     node_pid_path(node, path); /* any file in the folder of the sockets would do */
     errno = ENOSPC;
-    if (path_space(node->paths.run, &free_bytes, NULL) == 0 &&
-        free_bytes < DISK_RESERVE_CRUMB_BYTES)
-        (void)disk_reserve_helps(path);
+    if (path_space(node->paths.run, &free_bytes, NULL) == 0 && free_bytes < BALLAST_CRUMB_BYTES)
+        (void)ballast_helps(path);
 }
 
 /* Raises the soft limit to the hard one, and returns that. */
@@ -407,7 +406,7 @@ int node_prepare_folder(const struct node *node)
 
 int node_prepare(struct node *node)
 {
-    disk_reserve_use(node->paths.disk_reserve);
+    ballast_use(node->paths.ballast);
     int error = node_prepare_folder(node);
     error = error != 0 ? error : node_lock_shm(node);
     error = error != 0 ? error : node_place_pages(node);

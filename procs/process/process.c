@@ -23,9 +23,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/ballast.h"
 #include "base/bytes.h"
 #include "base/check.h"
-#include "base/disk_reserve.h"
 #include "base/error.h"
 #include "base/limits.h"
 #include "base/log.h"
@@ -275,7 +275,7 @@ void process_start(struct process *process, enum proc proc, int argc, char **arg
     process_open_signals(process);
     process_load_config(process);
     process_check_release(process);
-    disk_reserve_use(process->paths.disk_reserve);
+    ballast_use(process->paths.ballast);
     if (!process->founding.prepares) /* the node does not run yet */
         process_join_metrics(process);
     while (process->start_id == 0)

@@ -106,7 +106,7 @@ static bool place_disk_takes(const struct worker *worker, uint64_t bytes)
 {
     uint64_t free_bytes;
 
-    map_reserve_open(worker->process.paths.disk_reserve);
+    map_reserve_open(worker->process.paths.ballast);
     return map_reserve_has_space() &&
            path_space(worker->process.paths.data, &free_bytes, NULL) == 0 &&
            free_bytes >= bytes + PLACE_RESERVE_BYTES;
@@ -125,7 +125,7 @@ void place_prepare(struct worker *worker, bool is_on_disk)
 
     if (!is_on_disk)
         return;
-    map_reserve_open(worker->process.paths.disk_reserve);
+    map_reserve_open(worker->process.paths.ballast);
     if (path_make_folder(folder) == 0) /* otherwise the store reports it */
         path_write_in_place(folder);
 }
@@ -171,8 +171,8 @@ void place_open(struct worker *worker)
     worker->folder = place_folder(worker, place_is_on_disk(worker));
     (void)store_remove(place_folder(worker, !place_is_on_disk(worker)));
     place_prepare(worker, place_is_on_disk(worker));
-    if (!worker->kind->is_volatile) /* raft needs the disk reserve, too */
-        map_reserve_open(worker->process.paths.disk_reserve);
+    if (!worker->kind->is_volatile) /* raft needs the ballast, too */
+        map_reserve_open(worker->process.paths.ballast);
     const struct place_space space = place_measure(worker);
     place->reason = shown == BOARD_PLACE_FULL_MEMORY ? "a write found no space on the tmpfs"
                                                      : place_shortage(&space, PLACE_RESERVE_BYTES);

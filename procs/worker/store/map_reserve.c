@@ -1,4 +1,4 @@
-/* map_reserve.c - gives the map blocks from the disk reserve when the disk is full. */
+/* map_reserve.c - gives the map blocks from the ballast when the disk is full. */
 #include "procs/worker/store/map_reserve.h"
 
 #include <errno.h>
@@ -6,7 +6,7 @@
 #include <stddef.h>
 #include <sys/param.h>
 
-#include "base/disk_reserve.h"
+#include "base/ballast.h"
 #include "base/log.h"
 
 static struct {
@@ -18,10 +18,10 @@ static struct {
 void map_reserve_refill(void)
 {
     if (map_reserve.fd < 0)
-        map_reserve.fd = disk_reserve_open(map_reserve.path);
+        map_reserve.fd = ballast_open(map_reserve.path);
     if (map_reserve.fd < 0)
         LOG_DEBUG("ballast_not_opened", LOG_STR("path", map_reserve.path), LOG_ERRNO(errno));
-    disk_reserve_fill(map_reserve.fd);
+    ballast_fill(map_reserve.fd);
 }
 
 void map_reserve_open(const char *path)
@@ -35,21 +35,20 @@ void map_reserve_open(const char *path)
 bool map_reserve_has_space(void)
 {
     map_reserve.was_used = 0;
-    if (disk_reserve_held(map_reserve.fd) < MAP_RESERVE_MIN_BYTES)
+    if (ballast_held(map_reserve.fd) < MAP_RESERVE_MIN_BYTES)
         map_reserve_refill();
-    return disk_reserve_held(map_reserve.fd) >= MAP_RESERVE_MIN_BYTES;
+    return ballast_held(map_reserve.fd) >= MAP_RESERVE_MIN_BYTES;
 }
 
 void map_reserve_make_space(uint64_t bytes)
 {
-    const uint64_t held_bytes = disk_reserve_held(map_reserve.fd);
+    const uint64_t held_bytes = ballast_held(map_reserve.fd);
     const uint64_t spare_bytes = held_bytes - MIN(held_bytes, MAP_RESERVE_MIN_BYTES);
-    const uint64_t free_bytes = disk_reserve_free_bytes(map_reserve.fd);
-    const uint64_t wanted_bytes = bytes + DISK_RESERVE_CRUMB_BYTES; /* for metadata and the mark */
+    const uint64_t free_bytes = ballast_free_bytes(map_reserve.fd);
+    const uint64_t wanted_bytes = bytes + BALLAST_CRUMB_BYTES; /* for metadata and the mark */
 
     if (free_bytes < wanted_bytes && free_bytes + spare_bytes >= bytes)
-        (void)disk_reserve_give(map_reserve.fd,
-                                (unsigned)MIN(spare_bytes, wanted_bytes - free_bytes));
+        (void)ballast_give(map_reserve.fd, (unsigned)MIN(spare_bytes, wanted_bytes - free_bytes));
 }
 
 bool map_reserve_was_used(void)
@@ -59,12 +58,12 @@ bool map_reserve_was_used(void)
 
 bool map_reserve_disk_is_full(void)
 {
-    return disk_reserve_disk_is_full(map_reserve.fd);
+    return ballast_disk_is_full(map_reserve.fd);
 }
 
 bool map_reserve_give(void)
 {
-    if (!disk_reserve_give(map_reserve.fd, DISK_RESERVE_CRUMB_BYTES))
+    if (!ballast_give(map_reserve.fd, BALLAST_CRUMB_BYTES))
         return false;
     map_reserve.was_used = 1;
     return true;

@@ -101,7 +101,7 @@ Test(followers, a_start_waits_for_space_if_tmpfs_and_disk_are_full)
     int filler = fill_tmpfs(where, 1 << 20);
     const char *disk = path_of_map(&rig.paths, PROC_CACHEQ, true);
     cr_assert(mkdir(disk, 0700) == 0 && mount("tmpfs", disk, "tmpfs", 0, "size=4k") == 0);
-    cr_assert_eq(mkdir(rig.paths.disk_reserve, 0700), 0); /* as if it were used up */
+    cr_assert_eq(mkdir(rig.paths.ballast, 0700), 0); /* as if it were used up */
     rig_spawn();
     rig_send_control(PROC_CONTROL_HEARTBEAT);
     RIG_WAIT_FOR(rig.heartbeats == 1);
@@ -131,7 +131,7 @@ Test(followers, if_tmpfs_and_disk_fill_up_applying_waits_until_there_is_space)
     rig_stream();
     RIG_WAIT_FOR(rig.applied_index == 1);
     int filler = fill_tmpfs(where, 2 << 20);
-    cr_assert_eq(mkdir(rig.paths.disk_reserve, 0700), 0); /* as if it were used up */
+    cr_assert_eq(mkdir(rig.paths.ballast, 0700), 0); /* as if it were used up */
     rig_bump("key");
     rig_bump("key");
     rig_append_other();

@@ -1,6 +1,6 @@
-/* disk_reserve.c - grows and truncates the reserve. The size of the file is the space that it still
+/* ballast.c - grows and truncates the ballast. The size of the file is the space that it still
  * holds. */
-#include "base/disk_reserve.h"
+#include "base/ballast.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -10,44 +10,44 @@
 
 #include "base/path.h"
 
-#define DISK_RESERVE_BLOCK_BYTES 512 /* unit of st_blocks */
+#define BALLAST_BLOCK_BYTES 512 /* unit of st_blocks */
 
-int disk_reserve_open(const char *path)
+int ballast_open(const char *path)
 {
     return open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
 }
 
-uint64_t disk_reserve_held(int fd)
+uint64_t ballast_held(int fd)
 {
     struct stat status;
     return fd >= 0 && fstat(fd, &status) == 0 ? (uint64_t)status.st_size : 0;
 }
 
-/* Empties a reserve with holes, for example one restored from a backup, because holes hold no
+/* Empties a ballast with holes, for example one restored from a backup, because holes hold no
  * space. */
-static void disk_reserve_drop_holes(int fd)
+static void ballast_drop_holes(int fd)
 {
     struct stat status;
-    if (fstat(fd, &status) == 0 && status.st_blocks * DISK_RESERVE_BLOCK_BYTES < status.st_size)
+    if (fstat(fd, &status) == 0 && status.st_blocks * BALLAST_BLOCK_BYTES < status.st_size)
         (void)!ftruncate(fd, 0);
 }
 
-uint64_t disk_reserve_free_bytes(int fd)
+uint64_t ballast_free_bytes(int fd)
 {
     uint64_t free_bytes;
     return path_space_of_fd(fd, &free_bytes) == 0 ? free_bytes : UINT64_MAX;
 }
 
-bool disk_reserve_disk_is_full(int fd)
+bool ballast_disk_is_full(int fd)
 {
-    return disk_reserve_free_bytes(fd) < DISK_RESERVE_PIECE_BYTES;
+    return ballast_free_bytes(fd) < BALLAST_PIECE_BYTES;
 }
 
 /* If the file system cannot allocate space in advance, the file only gets the size. Then the
- * reserve cannot help on a full disk. */
-static bool disk_reserve_grow(int fd, uint64_t to)
+ * ballast cannot help on a full disk. */
+static bool ballast_grow(int fd, uint64_t to)
 {
-    uint64_t held = disk_reserve_held(fd);
+    uint64_t held = ballast_held(fd);
     if (held >= to) /* another worker has refilled it meanwhile */
         return true;
     int error = posix_fallocate(fd, (off_t)held, (off_t)(to - held));
@@ -56,21 +56,19 @@ static bool disk_reserve_grow(int fd, uint64_t to)
     return error == 0 || ftruncate(fd, (off_t)to) == 0;
 }
 
-void disk_reserve_fill(int fd)
+void ballast_fill(int fd)
 {
     if (fd < 0)
         return;
-    disk_reserve_drop_holes(fd);
+    ballast_drop_holes(fd);
     /* Keep one piece free for a process that has just taken a crumb. */
-    for (uint64_t to = DISK_RESERVE_PIECE_BYTES; to <= DISK_RESERVE_BYTES;
-         to += DISK_RESERVE_PIECE_BYTES)
-        if (disk_reserve_held(fd) < to &&
-            (disk_reserve_free_bytes(fd) < 2ull * DISK_RESERVE_PIECE_BYTES ||
-             !disk_reserve_grow(fd, to)))
+    for (uint64_t to = BALLAST_PIECE_BYTES; to <= BALLAST_BYTES; to += BALLAST_PIECE_BYTES)
+        if (ballast_held(fd) < to &&
+            (ballast_free_bytes(fd) < 2ull * BALLAST_PIECE_BYTES || !ballast_grow(fd, to)))
             return;
 }
 
-bool disk_reserve_give(int fd, unsigned bytes)
+bool ballast_give(int fd, unsigned bytes)
 {
     struct stat status;
     if (fd < 0 || fstat(fd, &status) != 0 || status.st_size == 0)
@@ -81,16 +79,16 @@ bool disk_reserve_give(int fd, unsigned bytes)
 
 /* ---- small files ---- */
 
-static const char *disk_reserve_path;
+static const char *ballast_path;
 
-void disk_reserve_use(const char *path)
+void ballast_use(const char *path)
 {
-    disk_reserve_path = path;
+    ballast_path = path;
 }
 
-/* The reserve helps only files on its own file system. The check uses the folder, because the file
+/* The ballast helps only files on its own file system. The check uses the folder, because the file
  * may not exist. */
-static bool disk_reserve_is_beside(int fd, const char *path)
+static bool ballast_is_beside(int fd, const char *path)
 {
     char folder[PATH_BYTES];
     struct stat here, there;
@@ -102,14 +100,13 @@ static bool disk_reserve_is_beside(int fd, const char *path)
     return fstat(fd, &here) == 0 && stat(folder, &there) == 0 && here.st_dev == there.st_dev;
 }
 
-bool disk_reserve_helps(const char *path)
+bool ballast_helps(const char *path)
 {
     int saved = errno;
-    if (!disk_reserve_path || (saved != ENOSPC && saved != EDQUOT))
+    if (!ballast_path || (saved != ENOSPC && saved != EDQUOT))
         return false;
-    int fd = open(disk_reserve_path, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
-    bool helps = fd >= 0 && disk_reserve_is_beside(fd, path) &&
-                 disk_reserve_give(fd, DISK_RESERVE_CRUMB_BYTES);
+    int fd = open(ballast_path, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
+    bool helps = fd >= 0 && ballast_is_beside(fd, path) && ballast_give(fd, BALLAST_CRUMB_BYTES);
     if (fd >= 0)
         close(fd);
     errno = saved;
