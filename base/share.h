@@ -2,7 +2,7 @@
  *
  * One scope alone may use all of the limit. Beyond it there is a spare part, which only scopes that
  * hold little may use. So a scope that holds little is still served when others have used up the
- * limit, and limit + spare bounds the memory. The unit is the caller's: places or bytes.
+ * limit, and limit + spare bounds the memory. The unit is the caller's: a count or bytes.
  *
  * Workers apply this rule from level 4 on. So what share_of returns is part of the log's format.
  */

@@ -29,7 +29,7 @@ bool queue_groups_next_topic(struct slice *topics, struct slice *topic)
 
 /* E_NOT_FOUND: the queue is not a group. */
 static int queue_groups_find(const struct map *map, MDB_txn *txn, const struct scope *scope,
-                             struct slice queue, uint8_t *place, struct slice *topics)
+                             struct slice queue, uint8_t *number, struct slice *topics)
 {
     MDB_val stored;
 
@@ -40,16 +40,16 @@ static int queue_groups_find(const struct map *map, MDB_txn *txn, const struct s
     if (stored.mv_size == 0 || stored.mv_size > 1 + LIMIT_GROUP_TOPICS_BYTES)
         return E_CORRUPT;
     *topics = slice_of(stored.mv_data, stored.mv_size);
-    *place = *(const uint8_t *)slice_cut(topics, 1).data;
+    *number = *(const uint8_t *)slice_cut(topics, 1).data;
     return 0;
 }
 
 int queue_groups_get(const struct map *map, MDB_txn *txn, const struct scope *scope,
                      struct slice queue, struct slice *topics)
 {
-    uint8_t place;
+    uint8_t number;
 
-    int error = queue_groups_find(map, txn, scope, queue, &place, topics);
+    int error = queue_groups_find(map, txn, scope, queue, &number, topics);
     return error == E_NOT_FOUND ? 0 : error;
 }
 
@@ -62,7 +62,7 @@ struct queue_groups_search {
     size_t next_len; /* the search continues with the keys that share this much of the topic */
 };
 
-/* Visits the keys whose texts begin the topic, and stops at the first one whose text does not. */
+/* Visits the keys that are a prefix of the topic, and stops at the first one that is not. */
 static int queue_groups_on_key(struct slice key, const MDB_val *stored, void *arg)
 {
     struct queue_groups_search *search = arg;
@@ -102,9 +102,9 @@ int queue_groups_match(const struct map *map, MDB_txn *txn, const struct scope *
     return error;
 }
 
-static int queue_groups_on_any(unsigned place, struct slice queue, void *arg)
+static int queue_groups_on_any(unsigned number, struct slice queue, void *arg)
 {
-    (void)place;
+    (void)number;
     (void)queue;
     (void)arg;
     return E_GROUPED;
@@ -137,22 +137,22 @@ static int queue_groups_on_group(struct slice key, const MDB_val *stored, void *
     return 0;
 }
 
-/* E_CONFLICT: all places are taken. */
-static int queue_groups_find_place(const struct map *map, MDB_txn *txn, const struct scope *scope,
-                                   uint8_t *place)
+/* E_CONFLICT: all numbers are taken. */
+static int queue_groups_find_number(const struct map *map, MDB_txn *txn, const struct scope *scope,
+                                    uint8_t *number)
 {
     bool are_taken[LIMIT_GROUPS + 1] = {0};
 
     int error = key_scan_range(txn, map_database(map, MAP_GROUPS), scope, &(struct key_range){0},
                                queue_groups_on_group, are_taken);
-    for (*place = 0; are_taken[*place];)
-        ++*place;
-    return error == 0 && *place == LIMIT_GROUPS ? E_CONFLICT : error;
+    for (*number = 0; are_taken[*number];)
+        ++*number;
+    return error == 0 && *number == LIMIT_GROUPS ? E_CONFLICT : error;
 }
 
 /* Writes the records of these topics in "group_topics". An empty queue removes them. */
 static int queue_groups_index(const struct map *map, MDB_txn *txn, const struct scope *scope,
-                              uint8_t place, struct slice topics, struct slice queue)
+                              uint8_t number, struct slice topics, struct slice queue)
 {
     const MDB_dbi database = map_database(map, MAP_GROUP_TOPICS);
     uint8_t bytes[KEY_SCOPED_BYTES + QUEUE_GROUPS_TAIL_BYTES];
@@ -165,7 +165,7 @@ static int queue_groups_index(const struct map *map, MDB_txn *txn, const struct 
         MDB_val stored = {queue.len, (void *)queue.data};
         bytes[key.mv_size++] = '\0';
         bytes[key.mv_size++] = text.len < topic.len;
-        bytes[key.mv_size++] = place;
+        bytes[key.mv_size++] = number;
         error = queue.len > 0 ? map_put(txn, database, &key, &stored, 0)
                               : map_delete_any(txn, database, &key);
     }
@@ -176,24 +176,24 @@ int queue_groups_put(const struct map *map, MDB_txn *txn, const struct scope *sc
                      struct slice queue, struct slice topics)
 {
     const MDB_dbi database = map_database(map, MAP_GROUPS);
-    uint8_t key_bytes[KEY_SCOPED_BYTES], bytes[1 + LIMIT_GROUP_TOPICS_BYTES], place = 0;
+    uint8_t key_bytes[KEY_SCOPED_BYTES], bytes[1 + LIMIT_GROUP_TOPICS_BYTES], number = 0;
     MDB_val key = {key_scoped(key_bytes, scope, queue), key_bytes};
     struct slice old;
 
-    int error = queue_groups_find(map, txn, scope, queue, &place, &old);
+    int error = queue_groups_find(map, txn, scope, queue, &number, &old);
     if (error == 0) {
         old.data = memcpy(bytes, old.data, old.len);
-        error = queue_groups_index(map, txn, scope, place, old, slice_of(NULL, 0));
+        error = queue_groups_index(map, txn, scope, number, old, slice_of(NULL, 0));
     } else if (error == E_NOT_FOUND) {
-        error = topics.len > 0 ? queue_groups_find_place(map, txn, scope, &place) : 0;
+        error = topics.len > 0 ? queue_groups_find_number(map, txn, scope, &number) : 0;
     }
     if (error != 0 || topics.len == 0)
         return error != 0 ? error : map_delete_any(txn, database, &key);
-    bytes[0] = place;
+    bytes[0] = number;
     memcpy(bytes + 1, topics.data, topics.len);
     MDB_val record = {.mv_size = 1 + topics.len, .mv_data = bytes};
     error = map_put(txn, database, &key, &record, 0);
-    return error != 0 ? error : queue_groups_index(map, txn, scope, place, topics, queue);
+    return error != 0 ? error : queue_groups_index(map, txn, scope, number, topics, queue);
 }
 
 int queue_groups_clear(const struct map *map, MDB_txn *txn, const struct scope *scope,

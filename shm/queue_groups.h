@@ -2,11 +2,11 @@
  * volatile.mdb and events.mdb have the same records, because only entries that both workers share
  * change them (docs/internals/events.md).
  *
- *   groups        scope(16) queue                           -> place(1) topics
- *   group_topics  scope(16) text NUL is_prefix(1) place(1)  -> queue
+ *   groups        scope(16) queue                           -> number(1) topics
+ *   group_topics  scope(16) text NUL is_prefix(1) number(1)  -> queue
  *
  * `topics` is a list of topics, or prefixes followed by '*', each with a NUL after it. `text` is
- * one of them without its '*'. The place of a group is its number within the scope.
+ * one of them without its '*'. Each group has a number within its scope.
  *
  * Functions return 0, E_IO or E_CORRUPT unless stated otherwise. What they find is borrowed until
  * the next write.
@@ -26,7 +26,7 @@ int queue_groups_get(const struct map *map, MDB_txn *txn, const struct scope *sc
 /* Visits the groups that get the events of this topic, once for each of their topics that matches.
  * It takes at most a seek for each byte of the topic, however many groups do not match. A visit
  * that returns an error ends the search with it. */
-typedef int queue_groups_visit_fn(unsigned place, struct slice queue, void *arg);
+typedef int queue_groups_visit_fn(unsigned number, struct slice queue, void *arg);
 int queue_groups_match(const struct map *map, MDB_txn *txn, const struct scope *scope,
                        struct slice topic, queue_groups_visit_fn *visit, void *arg);
 /* Returns E_GROUPED if any group gets them. */

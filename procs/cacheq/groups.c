@@ -80,13 +80,13 @@ int groups_remove_all(struct cacheq *cacheq, const struct apply_context *context
 /* ---- jobs ---- */
 
 /* Copies the queue's name, because pushes write to the map. A group that matches twice keeps its
- * one place. */
-static int groups_on_match(unsigned place, struct slice queue, void *arg)
+ * one number. */
+static int groups_on_match(unsigned number, struct slice queue, void *arg)
 {
     struct cacheq *cacheq = arg;
 
-    cacheq->matched_lens[place] = (uint16_t)queue.len;
-    memcpy(cacheq->matched[place], queue.data, queue.len);
+    cacheq->matched_lens[number] = (uint16_t)queue.len;
+    memcpy(cacheq->matched[number], queue.data, queue.len);
     return 0;
 }
 

@@ -29,8 +29,9 @@ static int consumer_groups_read(struct map *map, MDB_txn *txn, void *arg)
 
 /* Proposes the plain form, or starts the transaction that calls the handler again. Returns the
  * companion to fill in if the request is a call already, and is grouped; otherwise NULL. */
-static struct command *consumer_groups_choose(struct request *request, const struct command *plain,
-                                              enum command_operation operation)
+static struct command *consumer_groups_propose_or_expand(struct request *request,
+                                                         const struct command *plain,
+                                                         enum command_operation operation)
 {
     request->write.key = plain->key;
     if (!request->write.is_grouped)
@@ -68,10 +69,10 @@ static struct slice consumer_groups_make_job(struct request *request, const stru
     return json_end(json) == 0 ? buf_slice(json) : slice_of(NULL, 0);
 }
 
-static int consumer_groups_count_job(unsigned place, struct slice queue, void *arg)
+static int consumer_groups_count_job(unsigned number, struct slice queue, void *arg)
 {
     struct request_write *write = arg;
-    (void)place;
+    (void)number;
     (void)queue;
     write->copied_bytes += write->companion->value.len + CONSUMER_GROUPS_JOB_BYTES;
     return 0;
@@ -88,7 +89,7 @@ static int consumer_groups_count_jobs(struct map *map, MDB_txn *txn, void *arg)
 void consumer_groups_publish(struct request *request, struct command *publish)
 {
     const bool follows_up = publish->follows_up && write_takes_hint(request, ADMISSION_LEVEL);
-    struct command *push = consumer_groups_choose(
+    struct command *push = consumer_groups_propose_or_expand(
         request, publish, follows_up ? COMMAND_GROUP_PUSH_FOLLOW_UP : COMMAND_GROUP_PUSH);
     if (push == NULL)
         return;
@@ -103,7 +104,7 @@ void call_queues_delete(struct request *request)
 {
     struct command command;
     if (!write_take(request, &command) ||
-        consumer_groups_choose(request, &command, COMMAND_GROUP_DELETE) == NULL)
+        consumer_groups_propose_or_expand(request, &command, COMMAND_GROUP_DELETE) == NULL)
         return;
     command.operation = COMMAND_GROUP_DELETE;
     write_propose(request, &command);
@@ -145,7 +146,7 @@ void consumer_groups_set(struct request *request, const struct command *setting)
         return;
     }
     request->write.is_grouped = true;
-    struct command *set = consumer_groups_choose(request, setting, COMMAND_GROUP_SET);
+    struct command *set = consumer_groups_propose_or_expand(request, setting, COMMAND_GROUP_SET);
     if (set != NULL && consumer_groups_take_topics(request, &set->topics))
         write_propose(request, setting);
 }

@@ -226,10 +226,10 @@ static enum pipeline_line pipeline_seek(struct pipeline *pipeline)
 {
     enum pipeline_line line = PIPELINE_WRITES;
     for (; line < PIPELINE_LINES; line++) {
-        unsigned *place = &pipeline->next[line];
-        while (*place < pipeline->count && pipeline_line_of(&pipeline->calls[*place]) != line)
-            ++*place;
-        if (*place < pipeline->count && !pipeline->is_reading[line])
+        unsigned *index = &pipeline->next[line];
+        while (*index < pipeline->count && pipeline_line_of(&pipeline->calls[*index]) != line)
+            ++*index;
+        if (*index < pipeline->count && !pipeline->is_reading[line])
             break;
     }
     return line;

@@ -18,14 +18,14 @@ struct poll {         /* in the request's memory, and freed with it */
     bool has_changed;    /* since `after`, or that is not known */
     bool is_over;        /* the client gets the current value */
     const char *cut_off; /* why it is refused; NULL: it is not */
-    struct share_claim place;
+    struct share_claim count;
     struct poll_line *line;
     TAILQ_ENTRY(poll) in_line;
 };
 
 struct polls {
     TAILQ_HEAD(poll_line, poll) waiting, woken;
-    struct share_ledger places;
+    struct share_ledger count;
     unsigned counts[PROC_WORKER_COUNT]; /* by PROC_WORKER_SLOT */
     struct timer turn_timer;            /* serves the woken ones */
 };
@@ -38,7 +38,7 @@ static void poll_leave(void *arg)
     wait_end(&poll->wait);
     feed_poll_end(poll->feed, &poll->change);
     TAILQ_REMOVE(poll->line, poll, in_line);
-    share_give_back(&poll->place);
+    share_give_back(&poll->count);
     poll->polls->counts[PROC_WORKER_SLOT(poll->request->route->worker)]--;
 }
 
@@ -75,7 +75,7 @@ static void poll_begin(struct request *request)
     struct poll *poll = request->own;
     poll->line = &poll->polls->waiting;
     TAILQ_INSERT_TAIL(poll->line, poll, in_line);
-    poll->place = share_take(&poll->polls->places, &request->who.scope, 1);
+    poll->count = share_take(&poll->polls->count, &request->who.scope, 1);
     poll->polls->counts[PROC_WORKER_SLOT(request->route->worker)]++;
     feed_poll_begin(poll->feed, &poll->change);
     wait_begin(&poll->wait, &kind, poll, request->shared->timers, poll->end_ns);
@@ -158,7 +158,7 @@ bool poll_waits(struct request *request, const struct poll_finding *found)
         return false;
     if (request_refuse_if_not_member(request))
         return true;
-    if (!share_ledger_admits(&poll->polls->places, share_of(POLLS_MAX), &request->who.scope, 1)) {
+    if (!share_ledger_admits(&poll->polls->count, share_of(POLLS_MAX), &request->who.scope, 1)) {
         request_refuse_shared(request, METRICS_BOUND_WAITING_GETS,
                               "too many requests wait for changes");
         return true;

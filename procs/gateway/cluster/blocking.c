@@ -32,7 +32,7 @@ struct waiter {
     struct session *session;
     TAILQ_ENTRY(waiter) in_session;
     enum waiter_state state;
-    struct share_claim place;
+    struct share_claim count;
     uint64_t ticket, cancel_ticket; /* 0: none; the second is also that of a carry */
     bool is_over;                   /* its wait has ended or has to end */
     bool is_moving;                 /* it is cancelled or carried, but continues */
@@ -69,7 +69,7 @@ struct blocking {
     enum proc worker;
     struct session sessions[BLOCKING_SESSIONS];
     unsigned current; /* the session for the next waiter */
-    struct share_ledger places;
+    struct share_ledger count;
     uint64_t timeout_ms; /* of the newest waiter */
     bool leader_is_known;
 };
@@ -324,7 +324,7 @@ static void waiter_finish(struct waiter *waiter, const struct inflight_outcome *
     if (waiter->session != NULL)
         waiter_leave_session(waiter);
     wait_end(&waiter->wait);
-    share_give_back(&waiter->place);
+    share_give_back(&waiter->count);
     if (waiter->done != NULL)
         waiter->done(waiter->arg, outcome);
     else if (waiter->gives_back && outcome->error == 0)
@@ -548,7 +548,7 @@ int blocking_begin(struct blocking *blocking, const struct blocking_params *para
     static const struct wait_kind kind = {
         .cancel = waiter_cancel, .expire = waiter_expire, .interrupt = waiter_interrupt};
     const struct command *command = params->command;
-    if (!share_ledger_admits(&blocking->places, share_of(BLOCKING_MAX), &command->scope, 1))
+    if (!share_ledger_admits(&blocking->count, share_of(BLOCKING_MAX), &command->scope, 1))
         return E_BUSY;
     CHECK(command->key.len > 0 && command->key.len <= LIMIT_KEY_BYTES && command->wait_ms > 0);
     struct waiter *waiter = mem_alloc(sizeof(*waiter));
@@ -570,7 +570,7 @@ int blocking_begin(struct blocking *blocking, const struct blocking_params *para
         free(waiter);
         return error;
     }
-    waiter->place = share_take(&blocking->places, &command->scope, 1);
+    waiter->count = share_take(&blocking->count, &command->scope, 1);
     wait_begin(&waiter->wait, &kind, waiter, blocking->wire.timers, waiter->end_ns);
     *out = &waiter->wait;
     return 0;
@@ -637,7 +637,7 @@ unsigned blocking_sessions(const struct blocking *blocking, uint64_t out[BLOCKIN
 
 unsigned blocking_count(const struct blocking *blocking)
 {
-    return (unsigned)blocking->places.of_all;
+    return (unsigned)blocking->count.of_all;
 }
 
 /* ---- life ---- */
@@ -666,7 +666,7 @@ void blocking_free(struct blocking **blocking)
         }
         session_close(session);
     }
-    share_ledger_free(&(*blocking)->places);
+    share_ledger_free(&(*blocking)->count);
     free(*blocking);
     *blocking = NULL;
 }

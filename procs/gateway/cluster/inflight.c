@@ -30,7 +30,7 @@ struct slot {
     struct wait wait; /* open as long as the proposal is, even if its client has left */
     struct inflight *inflight;
     uint64_t sequence;
-    struct share_claim place, bytes;
+    struct share_claim count, bytes;
     uint8_t *entry;
     size_t len;
     uint64_t sent_ns;       /* when it was last sent; of a waiter: last recalled */
@@ -57,7 +57,7 @@ struct inflight {
     struct slot *slots;
     uint16_t origins[INFLIGHT_ORIGINS + 1]; /* the last one is for INFLIGHT_NO_ORIGIN */
     struct buf scratch;
-    struct share_ledger places, bytes;
+    struct share_ledger count, bytes;
     unsigned parked_count, alive_count;
     bool leader_is_known;
     struct timer retry_timer;  /* sends parked proposals */
@@ -185,12 +185,12 @@ static void slot_finish(struct inflight *inflight, struct slot *slot, int error,
     const struct slot ended = *slot;
     const struct inflight_outcome outcome = {error, ended.index, detail,
                                              ended.waiting == 0 ? ended.parts : NULL};
-    share_give_back(&slot->place);
+    share_give_back(&slot->count);
     share_give_back(&slot->bytes);
     inflight->origins[ended.origin]--;
     while (inflight->floor < inflight->next && inflight_find(inflight, inflight->floor) == NULL)
         inflight->floor++;
-    if (inflight->places.of_all == 0)
+    if (inflight->count.of_all == 0)
         timer_clear(&inflight->recall_timer);
 
     if (ended.done != NULL)
@@ -530,7 +530,7 @@ static int inflight_take(struct inflight *inflight, const struct inflight_write 
                          .gives_back = write->gives_back};
 
     CHECK(write->part_count > 0 && write->part_count <= LIMIT_ENTRY_PARTS);
-    if (!share_ledger_admits(&inflight->places, share_of(INFLIGHT_MAX), write->scope, 1))
+    if (!share_ledger_admits(&inflight->count, share_of(INFLIGHT_MAX), write->scope, 1))
         return E_BUSY;
     for (uint32_t i = 0; i < write->part_count; i++) {
         uint32_t level = command_level_of(write->parts[i].command);
@@ -549,7 +549,7 @@ static int inflight_take(struct inflight *inflight, const struct inflight_write 
         free(fresh.entry);
         return E_BUSY;
     }
-    fresh.place = share_take(&inflight->places, write->scope, 1);
+    fresh.count = share_take(&inflight->count, write->scope, 1);
     fresh.bytes = share_take(&inflight->bytes, write->scope, fresh.len);
     *out = inflight_slot(inflight, inflight->next++);
     **out = fresh;
@@ -625,7 +625,7 @@ uint64_t inflight_floor(const struct inflight *inflight)
 
 unsigned inflight_open_count(const struct inflight *inflight)
 {
-    return (unsigned)inflight->places.of_all;
+    return (unsigned)inflight->count.of_all;
 }
 
 /* ---- what raft and the workers report ---- */
@@ -779,7 +779,7 @@ void inflight_free(struct inflight **inflight_pointer)
     timer_clear(&inflight->recall_timer);
     timer_clear(&inflight->opening_timer);
     timer_clear(&inflight->renewal_timer);
-    share_ledger_free(&inflight->places);
+    share_ledger_free(&inflight->count);
     share_ledger_free(&inflight->bytes);
     free(inflight->slots);
     buf_fini(&inflight->scratch);

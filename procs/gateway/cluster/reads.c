@@ -38,7 +38,7 @@ struct reads {
 
     TAILQ_HEAD(read_line, read_wait) line; /* in order of arrival */
     unsigned counts[READ_STATE_COUNT];
-    struct share_ledger places;
+    struct share_ledger count;
 
     /* raft */
     bool raft_is_up, leader_is_known;
@@ -195,7 +195,7 @@ static void read_wait_end(void *arg)
     struct read_wait *read = arg;
     wait_end(&read->wait);
     read->reads->counts[read->state]--;
-    share_give_back(&read->place);
+    share_give_back(&read->count);
     TAILQ_REMOVE(&read->reads->line, read, line);
 }
 
@@ -216,14 +216,14 @@ int read_wait_begin(struct reads *reads, struct read_wait *read, enum read_mode 
 {
     static const struct wait_kind kind = {.cancel = read_wait_end, .expire = read_wait_expire};
     CHECK(!wait_is_open(&read->wait));
-    if (!share_ledger_admits(&reads->places, share_of(READ_WAITS_MAX), &read->owner, 1))
+    if (!share_ledger_admits(&reads->count, share_of(READ_WAITS_MAX), &read->owner, 1))
         return E_BUSY;
     uint64_t floor = mode == READ_STALE ? reads_floor(reads) : 0;
     if (floor > index && floor != BOARD_INDEX_UNKNOWN)
         index = floor;
     wait_begin(&read->wait, &kind, read, reads->wire.timers, read->deadline_ns);
     read->reads = reads;
-    read->place = share_take(&reads->places, &read->owner, 1);
+    read->count = share_take(&reads->count, &read->owner, 1);
     read->mode = mode;
     read->state = (uint8_t)read_first_state(mode);
     read->index = index;
@@ -558,7 +558,7 @@ void reads_free(struct reads **reads)
     timer_clear(&(*reads)->ask_pause);
     timer_clear(&(*reads)->await_pause);
     map_close(&(*reads)->map);
-    share_ledger_free(&(*reads)->places);
+    share_ledger_free(&(*reads)->count);
     free(*reads);
     *reads = NULL;
 }

@@ -99,7 +99,7 @@ struct read_wait { /* embedded by its owner, zeroed before first use */
     /* private to reads.c */
     struct wait wait;
     struct reads *reads;
-    struct share_claim place;
+    struct share_claim count;
     TAILQ_ENTRY(read_wait) line;
     enum read_mode mode;
     uint8_t state;

@@ -38,7 +38,7 @@ void step_end(struct steps *steps, struct step *step)
         table_remove(&steps->lines, &line->entry);
         free(line);
     }
-    share_give_back(&step->place);
+    share_give_back(&step->count);
 }
 
 static void step_cancel(void *arg)
@@ -52,12 +52,12 @@ int step_begin(struct steps *steps, struct step *step)
     static const struct wait_kind kind = {.cancel = step_cancel};
     CHECK(!wait_is_open(&step->wait));
     if (step != steps->running &&
-        !share_ledger_admits(&steps->places, share_of(STEPS_MAX), step->scope, 1))
+        !share_ledger_admits(&steps->count, share_of(STEPS_MAX), step->scope, 1))
         return E_BUSY;
     wait_begin(&step->wait, &kind, step, steps->timer.timers, TIMER_NEVER);
     step->steps = steps;
-    step->place = share_take(&steps->places, step->scope, 1);
-    step->line = steps_line_of(steps, step->place.account);
+    step->count = share_take(&steps->count, step->scope, 1);
+    step->line = steps_line_of(steps, step->count.account);
     TAILQ_INSERT_TAIL(&step->line->steps, step, in_line);
     timer_set_by(&steps->timer, 0);
     return 0;

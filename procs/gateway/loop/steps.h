@@ -35,13 +35,13 @@ struct step {     /* embedded by its owner, zeroed before first use */
     struct step_line *line;
     TAILQ_ENTRY(step) in_line;
     struct steps *steps;
-    struct share_claim place;
+    struct share_claim count;
 };
 
 struct steps {
     TAILQ_HEAD(, step_line) turns; /* the line whose turn is next comes first */
-    struct table lines;            /* the same lines, by the account of their scope in `places` */
-    struct share_ledger places;
+    struct table lines;            /* the same lines, by the account of their scope in `count` */
+    struct share_ledger count;
     const struct step *running;
     struct timer timer;
     uint64_t paused_ns; /* when the last steps ended */

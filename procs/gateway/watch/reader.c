@@ -377,7 +377,7 @@ static void expiry_note_next(const struct reading *reading, uint64_t deadline_ms
         reading->feed->next_expiry_ms = deadline_ms;
 }
 
-/* A step ends only between different dues, because the reader remembers a due. */
+/* The cursor is an expiry time, so never stop between records with the same one. */
 static int expiry_on_record(struct reading *reading, uint64_t until_due, const MDB_val *key)
 {
     const uint8_t *bytes = key->mv_data;
