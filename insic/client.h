@@ -88,8 +88,8 @@ struct call {
 int client_call(struct client *client, const struct call *call, json_t **out);
 
 /* For a field that is safe to leave out: finds whether the cluster has the level that it needs. If
- * the user has asked for it with `flag`, a lower level gets a warning, and a node that does not know
- * the level yet decides itself. flag may be NULL. Returns an error like client_call. */
+ * the user has asked for it with `flag`, a lower level gets a warning, and a node that does not
+ * know the level yet decides itself. flag may be NULL. Returns an error like client_call. */
 int client_check_flag(struct client *client, const char *flag, json_int_t needed,
                       bool *out_applies);
 

@@ -111,8 +111,8 @@ static void failover_probe(const struct failover *failover, const char *path,
     attempt->answer.sent = false; /* nothing of the write */
 }
 
-/* A proxy may hide /healthz. Since 0.5.0, each response to a request with an idempotency key has the
- * level too. Returns 0 if this one has not. */
+/* A proxy may hide /healthz. Since 0.5.0, each response to a request with an idempotency key has
+ * the level too. Returns 0 if this one has not. */
 static long failover_ping_level(const struct failover *failover, const struct target *target,
                                 unsigned left)
 {

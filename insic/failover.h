@@ -47,8 +47,8 @@ bool failover_lacks_path(const struct http_answer *answer);
 bool failover_find_reason(struct client *client, const struct client_attempt *attempts,
                           unsigned count, struct client_attempt *out);
 
-/* Returns the level that the first server to respond has reported. NULL: none has responded, and the
- * round has the attempts. Call failover_round_fini in every case. */
+/* Returns the level that the first server to respond has reported. NULL: none has responded, and
+ * the round has the attempts. Call failover_round_fini in every case. */
 const struct client_level *failover_ask_level(struct client *client, struct failover_round *round);
 
 #endif

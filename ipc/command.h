@@ -58,8 +58,8 @@
  * that is held results in E_CONFLICT, or in E_WAIT_OVER after a wait.
  *
  * A command of more than COMMAND_PIECE_BYTES may be sent in pieces, so that other entries can come
- * between them in the log (procs/worker/apply/pieces.h): PIECE_PUT for each, in any order, and when all
- * are applied PIECE_RUN, whose result is that of the command.
+ * between them in the log (procs/worker/apply/pieces.h): PIECE_PUT for each, in any order, and when
+ * all are applied PIECE_RUN, whose result is that of the command.
  *
  * A *wrapper* holds a command whose client has sent an idempotency key (procs/worker/apply/once.h):
  * IDEMPOTENT_SLOT if it has sent a slot too, else IDEMPOTENT_KEY, or IDEMPOTENT below their level.

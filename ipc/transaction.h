@@ -3,7 +3,8 @@
  * A transaction is one entry with a *part* for each worker that it concerns. A part is a
  * TRANSACTION command with this worker's calls, in the client's order. It may have none. Like any
  * command, it may be inside a wrapper and travel in pieces. An entry with several such
- * parts is *shared*: all its workers apply their parts, or none does (procs/worker/apply/verdicts.h).
+ * parts is *shared*: all its workers apply their parts, or none does
+ * (procs/worker/apply/verdicts.h).
  *
  * The calls of a part, and their results, are lists: msgpack concatenated byte strings
  * (pack_bytes). Each call is an encoded command of the part's scope that transaction_allows.
@@ -16,8 +17,8 @@
  *   - An error of the session, of the idempotency key or of the pieces, as for any command.
  *
  * A short part can cause a large result, and results take space in the map. So limit_bytes bounds
- * the stored data that a part moves (E_TRANSACTION_TOO_LARGE), and procs/worker/apply/once.h bounds the
- * results that are remembered for idempotent writes. Sessions remember a result of more than
+ * the stored data that a part moves (E_TRANSACTION_TOO_LARGE), and procs/worker/apply/once.h bounds
+ * the results that are remembered for idempotent writes. Sessions remember a result of more than
  * TRANSACTION_RECALL_BYTES only as E_OUTCOME_UNKNOWN.
  *
  * An ack, nack or extend refuses a transaction with E_LEASE_LOST if any of its leases is lost or

@@ -1,7 +1,8 @@
 /* worker_worker.h - the one message between two state workers of a node.
  *
  * VERDICTS says what the sender knows of the entries that it shares with the receiver. Each message
- * replaces the one before. procs/worker/apply/verdicts.h says when it is sent, and what follows from it.
+ * replaces the one before. procs/worker/apply/verdicts.h says when it is sent, and what follows
+ * from it.
  */
 #ifndef INSI_IPC_WORKER_WORKER_H
 #define INSI_IPC_WORKER_WORKER_H

@@ -148,7 +148,8 @@ void board_withdraw_map(struct board *board, enum proc worker);
 void board_lose_map(struct board *board, enum proc worker);
 /* The worker rebuilds its map because readers found damage: see board_may_repair. */
 void board_count_repair(struct board *board, enum proc worker);
-/* A number that the worker also writes into its map's mark (procs/worker/store/store.h). 0: none. */
+/* A number that the worker also writes into its map's mark (procs/worker/store/store.h). 0:
+ * none. */
 void board_write_map_token(struct board *board, enum proc worker, uint64_t token);
 uint64_t board_read_map_token(const struct board *board, enum proc worker);
 /* Between memory and disk, the place changes only while the map is withdrawn. Safe in signal

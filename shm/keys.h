@@ -12,7 +12,8 @@
  *     values    scope(16) key(1..480)       -> index(8) bytes       index: the write that set it
  *     apikeys   and their indexes, see shm/apikeys.h
  *     doomed    scope(16)                   -> index(8) stamp_ms(8) steps(8) is_empty(8)
- *               scopes of deleted API keys, see procs/worker/apply/deleted_scopes.h (only for the writer)
+ *               scopes of deleted API keys, see procs/worker/apply/deleted_scopes.h (only for the
+ *               writer)
  *     atomics   scope(16) key               -> index(8) number(8)
  *               locks, see shm/locks.h; blobs, see shm/blobs.h
  *     changes   see shm/changes.h

@@ -46,7 +46,8 @@ int admission_fits_item(struct cacheq *cacheq, const struct apply_context *conte
 /* These count what a call has freed: an item, or unevictable bytes of cache entries. */
 void admission_credit_item(struct cacheq *cacheq, const struct queue_item *item);
 void admission_credit(struct cacheq *cacheq, uint64_t bytes);
-/* The hook judge_part (procs/worker/apply/worker_kind.h): refuses a transaction that stays overdrawn. */
+/* The hook judge_part (procs/worker/apply/worker_kind.h): refuses a transaction that stays
+ * overdrawn. */
 unsigned admission_judge_part(void *arg, struct worker_result *result);
 
 #endif

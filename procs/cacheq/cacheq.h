@@ -1,4 +1,5 @@
-/* cacheq.h - the hooks of the cacheq worker (procs/worker/apply/worker_kind.h); arg: struct cacheq. */
+/* cacheq.h - the hooks of the cacheq worker (procs/worker/apply/worker_kind.h); arg: struct
+ * cacheq. */
 #ifndef INSI_PROCS_CACHEQ_CACHEQ_H
 #define INSI_PROCS_CACHEQ_CACHEQ_H
 

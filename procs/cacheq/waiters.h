@@ -1,4 +1,5 @@
-/* waiters.h - pops that wait for an item, in the line of their queue (procs/worker/apply/waiting.h). */
+/* waiters.h - pops that wait for an item, in the line of their queue
+ * (procs/worker/apply/waiting.h). */
 #ifndef INSI_PROCS_CACHEQ_WAITERS_H
 #define INSI_PROCS_CACHEQ_WAITERS_H
 

@@ -4,8 +4,8 @@
  * index of the entry that gave somebody the lock. So an entry gives a lock to one waiter at most;
  * if it can have another holder, the lock is due at once, and a LOCK_WAKE follows.
  *
- * Waiters are served in order (procs/worker/apply/waiting.h). An acquisition that does not wait comes
- * after them, too.
+ * Waiters are served in order (procs/worker/apply/waiting.h). An acquisition that does not wait
+ * comes after them, too.
  *
  * An acquisition with an idempotency key (LOCK_ACQUIRE_IDEMPOTENT) is remembered as long as it
  * waits or holds the lock. A repeated one takes its place, or gets the same fence. */

@@ -1,4 +1,5 @@
-/* storage.h - the hooks of the storage worker (procs/worker/apply/worker_kind.h); arg: struct storage. */
+/* storage.h - the hooks of the storage worker (procs/worker/apply/worker_kind.h); arg: struct
+ * storage. */
 #ifndef INSI_PROCS_STORAGE_STORAGE_H
 #define INSI_PROCS_STORAGE_STORAGE_H
 

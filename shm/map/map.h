@@ -4,9 +4,9 @@
  * Every process opens a map with the same size (the file is sparse, so the map never has to grow)
  * and with LMDB's reader table at MAP_READERS. The writer uses MDB_NOSYNC|MDB_WRITEMAP, because the
  * log provides the durability. A killed process loses nothing. After a crash of the operating
- * system, the map's owner discards it (procs/worker/store/store.h). With WRITEMAP, a full disk would
- * cause a SIGBUS, so the writer checks for space before each transaction. The database "meta" holds
- * format, kind and applied index, and what else the worker stores there (map_meta_put).
+ * system, the map's owner discards it (procs/worker/store/store.h). With WRITEMAP, a full disk
+ * would cause a SIGBUS, so the writer checks for space before each transaction. The database "meta"
+ * holds format, kind and applied index, and what else the worker stores there (map_meta_put).
  *
  * A map belongs to one thread, except for the reader of a copy (map_copy.h). Errors are logged
  * where they happen, with folder and call (map_error.h), except E_NOT_FOUND, E_VERSION and

@@ -67,8 +67,8 @@ struct wait *upload_wait(struct upload *upload);
 
 /* ---- a large command ---- */
 
-/* The worker collects the pieces (procs/worker/apply/pieces.h). The first one opens the upload: it asks
- * the worker for space. PIECE_RUN commits it: it applies the command that the pieces make up.
+/* The worker collects the pieces (procs/worker/apply/pieces.h). The first one opens the upload: it
+ * asks the worker for space. PIECE_RUN commits it: it applies the command that the pieces make up.
  *
  * A transaction has a command for each of its workers. Those of more than one piece travel side by
  * side, so that no worker considers its pieces abandoned. The small ones go with the last entry.

@@ -101,7 +101,8 @@ unsigned applier_siblings(const struct applier *applier, const struct msg_apply 
 
 /* Applies an entry only to find the verdict, which is in applier->part. The first one is a shared
  * entry, and begins a transaction. Others may follow if applier_can_rehearse, no part was
- * refused, and effects.needs_finish is false. Then the caller rolls back, and must apply the same entries next. */
+ * refused, and effects.needs_finish is false. Then the caller rolls back, and must apply the same
+ * entries next. */
 int applier_rehearse(struct applier *applier, const struct msg_apply *entry);
 /* Whether a rollback restores everything that this command changes in memory. */
 bool applier_can_rehearse(struct slice command);

@@ -13,8 +13,8 @@
  *
  * A rehearsal covers a *run*: the following entries of the same workers too, and the plain writes
  * between them. So one exchange serves many entries. A refusal voids the rest of the run, because
- * those verdicts assumed another state. Runs then start short, and double while they hold. A run also
- * ends with an entry that needs the hook finish, which no rehearsal calls.
+ * those verdicts assumed another state. Runs then start short, and double while they hold. A run
+ * also ends with an entry that needs the hook finish, which no rehearsal calls.
  *
  * A worker owes a sibling a message (ipc/worker_worker.h) after a rehearsal, after a refusal, and
  * when it has applied an entry for which the sibling may lack its verdict. It also owes one if the

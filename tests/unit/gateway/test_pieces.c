@@ -1,5 +1,6 @@
 /* Large commands and blobs: whole at the worker whatever happens on the way, and few bytes under
- * way at a time. The worker here keeps pieces as the real one does (procs/worker/apply/pieces.h). */
+ * way at a time. The worker here keeps pieces as the real one does
+ * (procs/worker/apply/pieces.h). */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>
