@@ -43,6 +43,7 @@ type config struct {
 	tls           *tls.Config
 	timeout       time.Duration
 	connections   int
+	followLeader  bool
 	log           *slog.Logger
 }
 
@@ -82,6 +83,10 @@ func WithTimeout(d time.Duration) Option { return func(c *config) { c.timeout = 
 // streams and blobs do not count.
 func WithConnections(n int) Option { return func(c *config) { c.connections = n } }
 
+// WithFollowLeader sets whether calls move to the leader, if it is one of the endpoints. By default
+// they do. Otherwise the client stays with a node until that fails.
+func WithFollowLeader(follow bool) Option { return func(c *config) { c.followLeader = follow } }
+
 // WithLogger sets where errors of the background go, such as that of a job. The default is
 // [slog.Default].
 func WithLogger(log *slog.Logger) Option { return func(c *config) { c.log = log } }
@@ -90,11 +95,12 @@ func WithLogger(log *slog.Logger) Option { return func(c *config) { c.log = log 
 // only one.
 type Client struct {
 	endpoints     []string      // with the base path
-	moves         atomic.Uint64 // how often the client has moved to the next endpoint
+	moves         atomic.Uint64 // by how many endpoints the client has moved on
 	level         atomic.Int32  // of the cluster, as a node has last shown it; 0 if none was asked
 	hasWarned     atomic.Bool   // of a tiny duration
 	warnedTopics  sync.Map
 	warnedCount   atomic.Int32 // of warnedTopics
+	router        router
 	slots         freeSlots
 	lanes         [2]lane  // of reads and of writes
 	noPipelines   sync.Map // for an endpoint, when it has refused /pipeline
@@ -115,7 +121,7 @@ type Client struct {
 
 // Connect returns a client. It checks the options, but opens no connection before the first call.
 func Connect(options ...Option) (*Client, error) {
-	cfg := config{timeout: defaultTimeout, connections: 128}
+	cfg := config{timeout: defaultTimeout, connections: 128, followLeader: true}
 	FromEnv()(&cfg)
 	for _, option := range options {
 		option(&cfg)
@@ -153,6 +159,8 @@ func Connect(options ...Option) (*Client, error) {
 		resultWaits:   make(chan struct{}, maxResultWaits),
 		workers:       newGroup(), waits: newGroup(), background: newGroup(), connections: newGroup(),
 	}
+	c.router.follows = cfg.followLeader && len(c.endpoints) > 1
+	c.router.nextCheck = time.Now().Add(checkInterval)
 	if cluster.hasPrefix {
 		c.warn("a URL's prefix and database are for Python's adapters; keys stay as they are")
 	}

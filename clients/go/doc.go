@@ -1,7 +1,7 @@
 // Package insi is the client of INSI, a distributed database for values, a cache, counters, locks,
 // jobs, events and blobs, with one transaction over all but blobs.
 //
-// A [Client] stays with one node, and moves to the next when that one fails. It repeats a write
+// A [Client] prefers the leader, and moves to the next node when one fails. It repeats a write
 // with the same idempotency key, so the write happens once through any failover.
 //
 // # Errors

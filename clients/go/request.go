@@ -113,6 +113,7 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 		delivered, err := c.travel(ctx, r, slot, &node, r.wait+min(patience, deadline.Sub(began)), accept)
 		endTurn()
 		if err == nil {
+			c.countCall()
 			return nil
 		}
 		if r.upload != nil && r.upload.err != nil {
@@ -135,7 +136,9 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 		// Another node may have a later release.
 		asksNext := isRefusal && refusal.Code == ErrNoSuchCall && len(tried) < len(c.endpoints)
 		if isRefusal && !asksNext && (!refusal.isTemporary() || refusal.Code == r.final) {
-			if unknown && !refusal.isVerdict() {
+			if refusal.isVerdict() {
+				c.countCall()
+			} else if unknown {
 				return giveUp(true, nil, err)
 			}
 			return err
@@ -298,11 +301,6 @@ func (b *watchedBody) Close() error {
 	b.cancel(nil)
 	return b.ReadCloser.Close()
 }
-
-func (c *Client) endpoint(node uint64) string { return c.endpoints[node%uint64(len(c.endpoints))] }
-
-// leave moves to the next node, unless another call has already left this one.
-func (c *Client) leave(node uint64) { c.moves.CompareAndSwap(node, node+1) }
 
 // interrupted returns why a call must end now, or nil.
 func (c *Client) interrupted(ctx context.Context) error {

@@ -129,7 +129,7 @@ def on_one_node(measure):
 
 def measure_peers(options):
     def load(system, mode, callers):
-        # A client stays with its first endpoint, so each node has its turn, whichever leads.
+        # A client starts at its first endpoint, so each node has its turn, whichever leads.
         urls = endpoints[system] = endpoints[system][1:] + endpoints[system][:1]
         program = command("bench", "peers", system, mode, length(options, callers), callers, *urls)
         output = subprocess.check_output(program, env=environment(INSI_API_KEY=api.token))

@@ -96,6 +96,28 @@ def test_a_process_ends_by_itself_after_close(api, variables):
     expect(api.cache_get("up"), 404)
 
 
+def test_a_ping_for_the_leader_does_not_keep_a_process_alive():
+    source = """
+        import { once } from "node:events";
+        import { createServer } from "node:http";
+        import { setTimeout } from "node:timers/promises";
+        import { connect } from "insi";
+        let hasPing = false;
+        const server = createServer(({ url, socket }, response) => {
+          socket.unref();
+          if (url.endsWith("/ping")) hasPing = true;
+          else response.end("{}");
+        });
+        await once(server.listen(0, "127.0.0.1"), "listening");
+        const url = `http://127.0.0.1:${server.unref().address().port}`;
+        const db = connect({ endpoints: [`${url}/a`, `${url}/b`], token: "t" });
+        do await setTimeout(50).then(() => db.call("/limits"));
+        while (!hasPing);
+        console.log(process.getActiveResourcesInfo().filter((name) => /TCP|Timeout/.test(name)));
+    """
+    assert script(source) == "[]\n"
+
+
 def test_a_private_ca_needs_no_variable(make_cluster, tmp_path):
     tls = Authority(tmp_path).sign()
     cluster = make_cluster(tls=tls).start()

@@ -16,6 +16,7 @@ export class Exchange {
   #isClosed = false;
   #isUploading = false;
   #isReading = false;
+  #isOptional = false;
   #timer: ReturnType<typeof setTimeout> | undefined;
 
   constructor(
@@ -49,12 +50,14 @@ export class Exchange {
     this.#timer = setTimeout(() => {
       this.fail(new OutcomeUnknown(`${this.node} was silent for ${seconds.toFixed(1)} s`));
     }, seconds * 1000);
+    if (this.#isOptional) (this.#timer as { unref?(): void }).unref?.(); // Browsers lack it.
   }
 
   /** Resolves when the head of a successful response has arrived. Throws all others as errors. */
   async send(stack: Stack, request: HttpRequest, patience: number): Promise<HttpResponse> {
     this.#url = this.node + request.path;
     this.#isUploading = typeof request.body === "object";
+    this.#isOptional = request.isOptional ?? false;
     this.expect(patience);
     try {
       this.#response = await stack.send(this.node, request, this.#controller.signal);

@@ -25,7 +25,7 @@ export function disconnect(node: string): void {
 
 export function send(
   node: string,
-  { method, path, headers, body }: HttpRequest,
+  { method, path, headers, body, isOptional }: HttpRequest,
   signal: AbortSignal,
   ca: string | undefined,
 ): Promise<HttpResponse> {
@@ -57,12 +57,13 @@ export function send(
       else request.end(body);
     };
     request.once("socket", (socket) => {
+      if (isOptional) socket.unref(); // The agent reverses this when it reuses the socket.
       if (!socket.connecting) {
         start();
         return;
       }
       const silence = Object.assign(new Error("connect timed out"), { syscall: "connect" });
-      const timer = setTimeout(() => request.destroy(silence), CONNECT_MS);
+      const timer = setTimeout(() => request.destroy(silence), CONNECT_MS).unref();
       socket.once("close", () => clearTimeout(timer));
       socket.once(protocol === https ? "secureConnect" : "connect", () => {
         clearTimeout(timer);

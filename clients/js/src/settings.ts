@@ -9,6 +9,8 @@ export interface ConnectOptions {
   token?: string | undefined;
   /** The seconds after which a call makes no further attempt: 30 by default, at most 300. */
   timeout?: number | undefined;
+  /** Whether calls move to the leader, if it is one of the endpoints. Default: true. */
+  followLeader?: boolean | undefined;
   /** The certificates to trust instead of the system's, in PEM. Browsers cannot use this. */
   ca?: string | Uint8Array | undefined;
   /** Sends the requests, for example through a proxy. It must not repeat any by itself. */
@@ -22,13 +24,14 @@ export interface Settings {
   nodes: readonly string[];
   token: string;
   timeout: number;
+  followLeader: boolean;
   stack: Stack;
   /** A browser sends a request again, unseen, if a connection ends before the response. */
   resends: boolean;
   onError: (error: unknown, source: string) => void;
 }
 
-const OPTIONS = ["endpoints", "token", "timeout", "ca", "fetch", "onError"];
+const OPTIONS = ["endpoints", "token", "timeout", "ca", "fetch", "onError", "followLeader"];
 
 /** Leaves the last attempt time to end within the ten minutes that an idempotency key lasts. */
 const LONGEST_TIMEOUT = 300;
@@ -80,7 +83,7 @@ export function settingsOf(given: ConnectOptions): Settings {
     throw new TypeError("connect takes an object of options, such as { endpoints }");
   }
   const options: ConnectOptions = pickOptions(`connect({ ${OPTIONS.join(", ")} })`, given, OPTIONS);
-  const { endpoints = "insi://", timeout = 30 } = options;
+  const { endpoints = "insi://", timeout = 30, followLeader = true } = options;
   const { nodes, ...url } = locate(endpoints, process?.env?.INSI_ENDPOINT ?? "");
   const token = (options.token ?? (url.token || process?.env?.INSI_API_KEY) ?? "").trim();
   const ca = options.ca ?? (url.caFile ? readCa(url.caFile) : undefined);
@@ -98,6 +101,7 @@ export function settingsOf(given: ConnectOptions): Settings {
     nodes,
     token,
     timeout,
+    followLeader,
     stack: stackOf({ ca, fetch: options.fetch }),
     resends: !IS_NODE,
     onError: options.onError ?? ((error, source) => console.error("insi: %s:", source, error)),

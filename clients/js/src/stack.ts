@@ -9,6 +9,8 @@ export interface HttpRequest {
   headers?: Record<string, string>;
   /** A node before 0.4.0 ignores its bounds, so only the answer to a strict request counts. */
   isRange?: boolean;
+  /** It does not keep the program from exiting, as far as the stack can arrange that. */
+  isOptional?: boolean;
   body?: string | Uint8Array | Blob | ReadableStream<Uint8Array> | undefined;
 }
 

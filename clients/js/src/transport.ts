@@ -6,6 +6,7 @@ import { Exchange } from "./exchange.js";
 import { isTransient, isVerdict, mayHideSuccess, Untrusted } from "./failures.js";
 import { Lane } from "./lane.js";
 import { Pipeline, Unsent } from "./pipeline.js";
+import { PING_TIMEOUT, Router } from "./router.js";
 import type { Settings } from "./settings.js";
 import type { HttpRequest, HttpResponse } from "./stack.js";
 import { backoff, now, Scope, sleep } from "./time.js";
@@ -101,7 +102,7 @@ export class Transport {
   readonly #writes: Pipeline;
   /** The slots that carry no write now. */
   #slots: Slot[] = [];
-  #current = 0;
+  readonly #router: Router;
   /** The level that a node has last named, or 0 if one was asked in vain. */
   #level: number | undefined;
 
@@ -120,11 +121,15 @@ export class Transport {
       this.ask(node, request, { signal });
     this.#reads = new Pipeline(ask, closed);
     this.#writes = new Pipeline(ask, closed);
+    this.#router = new Router(settings.nodes, settings.followLeader, async (node) => {
+      const ping = { method: "GET", path: "/ping", isOptional: true };
+      return (await this.ask<object | null>(node, ping, { patience: PING_TIMEOUT })).body;
+    });
   }
 
   /** The node that calls go to. */
   get node(): string {
-    return this.#settings.nodes[this.#current] ?? "";
+    return this.#router.node;
   }
 
   async read<Body>(path: string, query: Query, options?: CallOptions): Promise<Body> {
@@ -344,7 +349,9 @@ export class Transport {
           if (hasToWait && now() > deadline) {
             throw new Unavailable("no connection was free in time");
           }
-          return await attempt((node = this.node));
+          const result = await attempt((node = this.node));
+          this.#router.countCall();
+          return result;
         } finally {
           lane?.leave();
         }
@@ -374,6 +381,7 @@ export class Transport {
             continue;
           }
         }
+        if (isVerdict(error)) this.#router.countCall();
         doubt ??= suspect;
         if (doubt && (error === suspect || !isVerdict(error))) {
           const details = { cause: error, retryAfter: suspect?.retryAfter };
@@ -406,6 +414,6 @@ export class Transport {
   leave(node: string): void {
     // Its other connections may be as dead, and a load balancer leads a new one to a sound node.
     this.#settings.stack.disconnect?.(node);
-    if (this.node === node) this.#current = (this.#current + 1) % this.nodeCount;
+    this.#router.leave(node);
   }
 }

@@ -59,8 +59,8 @@ def proxies():
 @pytest.fixture
 def make_proxy(servers, proxies):
     def make(cluster):
-        proxies.append(servers.enter_context(contextlib.closing(Proxy(cluster.nodes))))
-        return proxies[-1]
+        proxies.append(proxy := servers.enter_context(contextlib.closing(Proxy(cluster.nodes))))
+        return proxy
 
     return make
 
@@ -123,8 +123,10 @@ def driver(get_driver, name):
 
 @pytest.fixture
 def connect(driver, proxy, token):
-    """Makes clients that reach the nodes through the proxy."""
-    return lambda **options: driver.connect(**{"endpoints": proxy.urls, "token": token} | options)
+    """Makes clients that reach the nodes through the proxy. They stay at a node until it fails,
+    so that a test knows where to make its fault."""
+    defaults = {"endpoints": proxy.urls, "token": token, "follow_leader": False}
+    return lambda **options: driver.connect(**defaults | options)
 
 
 @pytest.fixture

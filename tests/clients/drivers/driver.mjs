@@ -135,7 +135,8 @@ function keyOperations(prefix, keysOf) {
 }
 
 const OPERATIONS = {
-  connect: (_, a, id) => keep(id, connect({ ...a, ca: a.ca && readFileSync(a.ca) })),
+  connect: (_, { follow_leader: followLeader, ...a }, id) =>
+    keep(id, connect({ ...a, followLeader, ca: a.ca && readFileSync(a.ca) })),
   clock(_, a) {
     const shift = a.now - realNow();
     Date.now = () => realNow() + shift;

@@ -140,6 +140,7 @@ class AsyncioRuntime:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._http: aiohttp.ClientSession | None = None
         self._tasks: set[asyncio.Task[None]] = set()  # the loop holds tasks only weakly
+        self._optional_tasks: set[asyncio.Task[None]] = set()
 
     def _own_loop(self) -> asyncio.AbstractEventLoop:
         self._loop = self._loop or asyncio.get_running_loop()
@@ -213,6 +214,11 @@ class AsyncioRuntime:
         task.add_done_callback(self._tasks.discard)
         return _Task(task)
 
+    def spawn_optional(self, coroutine: Coro[None]) -> None:
+        task = self._own_loop().create_task(coroutine, name="insi")
+        self._optional_tasks.add(task)
+        task.add_done_callback(self._optional_tasks.discard)
+
     async def isolate(self, coroutine: Coro[None]) -> None:
         async def catch_exit() -> BaseException | None:
             try:
@@ -242,5 +248,9 @@ class AsyncioRuntime:
             self._loop.call_soon_threadsafe(function)
 
     async def close(self) -> None:
+        for task in self._optional_tasks:
+            task.cancel()
         if self._http:
             await self._http.close()
+        if self._optional_tasks:
+            await asyncio.wait(self._optional_tasks)

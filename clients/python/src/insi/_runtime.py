@@ -101,6 +101,9 @@ class Runtime(Protocol):
 
     def spawn(self, coroutine: Coro[None]) -> Task: ...
 
+    def spawn_optional(self, coroutine: Coro[None]) -> None:
+        """Starts a task that nobody joins. It may never run, and `close` may cancel it."""
+
     async def isolate(self, coroutine: Coro[None]) -> None:
         """Runs a coroutine in a copy of the context, so that the variables it sets end with it."""
 

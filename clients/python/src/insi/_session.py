@@ -16,6 +16,7 @@ from urllib.parse import quote
 from . import errors
 from ._fork import inherited
 from ._pipeline import MAX_ITEM_BYTES, Answer, Lane
+from ._router import PING_TIMEOUT, Router
 from ._runtime import Coro, Flag, NetworkError, Response, Runtime, log, now
 from ._url import BASE_PATH, Endpoints, parse
 from ._values import Base64, Duration, Json, present, seconds
@@ -134,7 +135,7 @@ class Resource(Protocol):
 class _Cluster:
     """What a session and its siblings know about the cluster."""
 
-    endpoint: str
+    router: Router
     level: int | None = None
 
 
@@ -148,6 +149,7 @@ class Session:
         token: str | None,
         ca: Authority,
         timeout: Duration,
+        follow_leader: bool,
     ) -> None:
         self.timeout = seconds(timeout)
         if not 0 < self.timeout <= MAX_TIMEOUT:
@@ -161,7 +163,7 @@ class Session:
             "Authorization": f"Bearer {_parse_token(token)}",
             "Accept-Encoding": "identity",  # a proxy that compresses would hold back streams
         }
-        self._cluster = _Cluster(self.endpoints[0])
+        self._cluster = _Cluster(Router(self.endpoints, follow_leader))
         tls = ca if isinstance(ca, ssl.SSLContext) else None
         if not tls and any(endpoint.startswith("https:") for endpoint in self.endpoints):
             tls = ssl.create_default_context(cafile=ca)  # type: ignore[arg-type]
@@ -205,7 +207,7 @@ class Session:
     @property
     def endpoint(self) -> str:
         """The node that calls go to."""
-        return self._cluster.endpoint
+        return self._cluster.router.endpoint
 
     def leave(self, endpoint: str) -> None:
         """Moves to the next node, unless another call has done so already.
@@ -213,9 +215,19 @@ class Session:
         Behind a load balancer, only a new connection can reach another node.
         """
         self.runtime.drop_connections(endpoint)
-        following = self.endpoints[(self.endpoints.index(endpoint) + 1) % len(self.endpoints)]
-        if self._cluster.endpoint == endpoint:
-            self._cluster.endpoint = following
+        self._cluster.router.leave(endpoint)
+
+    def _count_call(self) -> None:
+        if self._cluster.router.count_call() and not self.closed.is_set():
+            self._runtime.spawn_optional(self._cluster.router.check(self._ping))
+
+    async def _ping(self, endpoint: str) -> tuple[str, str] | None:
+        with contextlib.suppress(NetworkError):
+            request = Request("GET", "/ping")
+            match (await self._exchange(self._runtime, endpoint, request, PING_TIMEOUT)).json:
+                case {"node": str(node), "leader": str(leader)}:
+                    return node, leader
+        return None
 
     def sibling(self) -> "Session":
         """A session with connections of its own, whose requests can be broken off separately."""
@@ -406,6 +418,7 @@ class Session:
                 refusal = _find_error(request, answer, endpoint)
                 self._learn(request, answer, refusal)
                 if refusal is None:
+                    self._count_call()
                     return Reply(answer.json or {}, answer.response, endpoint, began)
                 error = refusal
                 if _leaves_outcome_open(error, answer):
@@ -426,6 +439,7 @@ class Session:
                         break
                     self.leave(endpoint)  # another node may have a later release
                 elif request.is_idempotent and _is_verdict(error, answer):
+                    self._count_call()
                     raise error
                 else:
                     break

@@ -477,13 +477,15 @@ def connect(
     *,
     ca: Authority = None,
     timeout: Duration = 30,
+    follow_leader: bool = True,
 ) -> Client:
     """Makes a client, without any I/O. Threads may share it, and it survives `fork()`.
 
     `endpoints` are the URLs of nodes, as a list or separated by commas. They and `token` default to
     INSI_ENDPOINT and INSI_API_KEY. `ca` is the file of a private CA, or an SSLContext. A call gives
-    up after `timeout` seconds.
+    up after `timeout` seconds. With `follow_leader`, calls move to the leader's endpoint.
 
     URLs may also carry token and CA: `insis://:TOKEN@db1;insis://db2?ca=ca.pem`.
     """
-    return Client(_client.Client(Session(ThreadRuntime, endpoints, token, ca, timeout)))
+    session = Session(ThreadRuntime, endpoints, token, ca, timeout, follow_leader)
+    return Client(_client.Client(session))

@@ -145,6 +145,12 @@ class ThreadRuntime:
     def spawn(self, coroutine: Coro[None]) -> _Task:
         return _Task(coroutine)
 
+    def spawn_optional(self, coroutine: Coro[None]) -> None:
+        try:
+            _Task(coroutine)
+        except RuntimeError:  # the interpreter is exiting, or the process may have no more threads
+            coroutine.close()
+
     async def isolate(self, coroutine: Coro[None]) -> None:
         contextvars.copy_context().run(run, coroutine)
 

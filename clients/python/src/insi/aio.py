@@ -44,6 +44,7 @@ def connect(
     *,
     ca: Authority = None,
     timeout: Duration = 30,
+    follow_leader: bool = True,
 ) -> Client:
     """Makes a client, as `insi.connect` does. It belongs to the event loop that first uses it."""
-    return Client(Session(AsyncioRuntime, endpoints, token, ca, timeout))
+    return Client(Session(AsyncioRuntime, endpoints, token, ca, timeout, follow_leader))

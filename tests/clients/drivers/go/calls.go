@@ -133,6 +133,9 @@ func (r request) connect() error {
 	if r.Timeout != 0 {
 		options = append(options, insi.WithTimeout(r.Timeout.duration()))
 	}
+	if r.FollowLeader != nil {
+		options = append(options, insi.WithFollowLeader(*r.FollowLeader))
+	}
 	db, err := insi.Connect(options...)
 	r.keep(db)
 	return err

@@ -63,6 +63,7 @@ type arguments struct {
 	OldValue                                       *value  `json:"old_value"`
 	RetryDelay                                     seconds `json:"retry_delay"`
 	FollowUp                                       bool    `json:"follow_up"`
+	FollowLeader                                   *bool   `json:"follow_leader"`
 	MaxAttempts                                    int     `json:"max_attempts"`
 	ContentType                                    string  `json:"content_type"`
 	ContentDisposition                             string  `json:"content_disposition"`

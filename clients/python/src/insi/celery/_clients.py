@@ -27,10 +27,15 @@ _connect = functools.cache(connect)  # kombu opens and closes its connections al
 
 def client_for(location: Location, options: Mapping[str, Any], known: set[str]) -> Client:
     """The client for a cluster. An option overrides the URL."""
-    for name in options.keys() - known - {"ca", "timeout", "global_keyprefix"}:
+    for name in options.keys() - known - {"ca", "timeout", "follow_leader", "global_keyprefix"}:
         warnings.warn(f"the transport option {name} has no effect on INSI", stacklevel=1)
-    ca, timeout = options.get("ca") or location.ca, options.get("timeout", 30)
-    client = _connect(location.endpoints, location.token, ca=ca, timeout=timeout)
+    client = _connect(
+        location.endpoints,
+        location.token,
+        ca=options.get("ca") or location.ca,
+        timeout=options.get("timeout", 30),
+        follow_leader=options.get("follow_leader", True),
+    )
     places[client] = frozenset(location.endpoints), location.token
     return client
 

@@ -1,0 +1,122 @@
+package insi
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+)
+
+const (
+	callsPerCheck     = 20
+	checkInterval     = 2 * time.Second
+	pauseAfterFailure = 10 * time.Second
+	retryInterval     = 30 * time.Second
+	pingTimeout       = 2 * time.Second
+)
+
+// A router paces the checks for the leader. Calls trigger them, so an idle client sends nothing
+// and has no goroutine.
+type router struct {
+	follows bool
+
+	mu                    sync.Mutex
+	calls                 int // since the last check
+	failures              int
+	leader                string
+	nextCheck, nextSearch time.Time
+}
+
+func (c *Client) endpoint(node uint64) string { return c.endpoints[node%uint64(len(c.endpoints))] }
+
+// leave moves to the next node, unless another call has already left this one.
+func (c *Client) leave(node uint64) {
+	r := &c.router
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.failures++
+	r.nextCheck = time.Now().Add(pauseAfterFailure)
+	c.moves.CompareAndSwap(node, node+1)
+}
+
+// countCall notes a call that a node has served, and starts a check if one is due.
+func (c *Client) countCall() {
+	r := &c.router
+	if !r.follows {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.calls++; r.calls < callsPerCheck || time.Now().Before(r.nextCheck) {
+		return
+	}
+	r.calls, r.nextCheck = 0, time.Now().Add(retryInterval) // it stays if a proxy hides /ping
+	if ctx, end, err := c.connections.enter(context.Background()); err == nil {
+		go func(failures int) {
+			defer end()
+			c.checkLeader(ctx, failures)
+		}(r.failures)
+	}
+}
+
+// checkLeader moves to the leader, unless the number of failures changes meanwhile.
+func (c *Client) checkLeader(ctx context.Context, failures int) {
+	r, node := &c.router, c.moves.Load()
+	here := c.ping(ctx, node)
+	if here.Node == "" {
+		return
+	}
+	if r.beginSearch(here) {
+		for other := node + 1; other < node+uint64(len(c.endpoints)); other++ {
+			if c.ping(ctx, other) == (pingReply{here.Leader, here.Leader}) {
+				node = other
+				break
+			}
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.failures == failures {
+		c.moves.Store(node)
+		r.nextCheck = time.Now().Add(checkInterval)
+	}
+}
+
+// beginSearch reports whether to ping the other endpoints. Searches for one leader are rare: it may
+// be out of reach, or behind load balancers.
+func (r *router) beginSearch(here pingReply) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	isDue := here.Leader != r.leader || time.Now().After(r.nextSearch)
+	r.leader = here.Leader
+	if !isDue || here.Leader == "" || here.Leader == here.Node {
+		return false
+	}
+	r.nextSearch = time.Now().Add(retryInterval)
+	return true
+}
+
+type pingReply struct{ Node, Leader string }
+
+// ping returns empty names if it fails. It avoids attempt, whose failure would retire the
+// connections that calls use.
+func (c *Client) ping(ctx context.Context, node uint64) (names pingReply) {
+	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
+	defer cancel()
+	req, err := c.newHTTPRequest(ctx, &request{method: http.MethodGet, path: "/ping"}, c.endpoint(node))
+	if err != nil {
+		return pingReply{}
+	}
+	resp, err := c.pool.Load().calls.RoundTrip(req)
+	if err != nil {
+		return pingReply{}
+	}
+	defer resp.Body.Close()
+	data, err := io.ReadAll(resp.Body)
+	if err != nil || json.Unmarshal(data, &names) != nil {
+		return pingReply{}
+	}
+	return names
+}
