@@ -79,8 +79,8 @@ int groups_remove_all(struct cacheq *cacheq, const struct apply_context *context
 
 /* ---- jobs ---- */
 
-/* Copies the queue's name, because pushes write to the map. A group that matches twice keeps its
- * one number. */
+/* Copies the queue's name, because pushes write to the map. A group that matches twice is
+ * listed once. */
 static int groups_on_match(unsigned number, struct slice queue, void *arg)
 {
     struct cacheq *cacheq = arg;
