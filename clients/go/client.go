@@ -102,9 +102,9 @@ type Client struct {
 	warnedCount   atomic.Int32 // of warnedTopics
 	router        router
 	slots         freeSlots
-	lanes         [2]lane  // of reads and of writes
-	noPipelines   sync.Map // for an endpoint, when it has refused /pipeline
-	schedules     sync.Map // for the key of each running schedule, its context
+	batchers      [2]batcher // of reads and of writes
+	noPipelines   sync.Map   // for an endpoint, when it has refused /pipeline
+	schedules     sync.Map   // for the key of each running schedule, its context
 	authorization []string
 	timeout       time.Duration
 	log           *slog.Logger

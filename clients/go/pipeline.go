@@ -13,210 +13,210 @@ import (
 )
 
 const (
-	laneWidth = 2 // requests of one class that may be under way before calls wait
+	maxInFlight = 2 // requests of one class that may be in flight before calls wait
 	// longestHold is how long calls wait for requests that are slow, or hang.
 	longestHold      = 20 * time.Millisecond
-	maxRiderBytes    = 16 << 10 // a larger call would delay its neighbours
+	maxCallBytes     = 16 << 10 // a larger call would delay its neighbours
 	maxPipelineBytes = 256 << 10
 	maxPipelineCalls = 1000
 	pipelineMemory   = time.Minute // until a node without pipelines is asked again
 )
 
 // errAlone is the result of a call that no node has applied, and that must be sent by itself.
-var errAlone = errors.New("the call must travel alone")
+var errAlone = errors.New("the call must be sent alone")
 
-// A lane lets the attempts of one class, reads or writes, travel together in POST /pipeline. An
-// attempt waits only while the lane is full. Retries, slots and timeouts stay with each call.
-type lane struct {
-	mu       sync.Mutex
-	underWay int
-	era      int // only requests that began in this era count
-	waiting  []*rider
-	hold     *time.Timer // runs while calls wait
+// A batcher combines the attempts of one class, reads or writes, in POST /pipeline. An
+// attempt waits only while the batcher is full. Retries, slots and timeouts stay with each call.
+type batcher struct {
+	mu         sync.Mutex
+	inFlight   int
+	generation int // only requests that began in this generation count
+	waiting    []*call
+	hold       *time.Timer // runs while calls wait
 }
 
-// A rider is one attempt of a call, on its way through a lane.
-type rider struct {
+// A call is one attempt of a request, on its way through a batcher.
+type call struct {
 	request *request
 	slot    *slot
 	done    chan struct{} // closed when the fields below it are set
 
-	hasLeft bool  // guarded by the lane
-	trip    *trip // guarded by the lane; nil before the departure
+	hasLeft bool   // guarded by the batcher
+	batch   *batch // guarded by the batcher; nil before the flush
 
 	response  response
 	delivered bool
 	err       error
 }
 
-// A trip is one request to /pipeline.
-type trip struct {
+// A batch is one request to /pipeline.
+type batch struct {
 	node   uint64
 	pool   *pool
-	riders []*rider
+	calls  []*call
 	body   []byte
-	aboard atomic.Int32 // the riders that have not left
+	active atomic.Int32 // the calls that have not left
 	ctx    context.Context
 	cancel context.CancelFunc
 }
 
-// canRide reports whether the call may travel with others. A node applies the header Prefer to all
-// calls of a pipeline, so reads ride only without it, and writes only with it.
-func (r *request) canRide() bool {
+// canBatch reports whether the call may share a batch. A node applies the header Prefer to all
+// calls of a pipeline, so reads are batched only without it, and writes only with it.
+func (r *request) canBatch() bool {
 	if r.effect == reads {
-		return r.isSmall && len(r.path) <= maxRiderBytes
+		return r.isSmall && len(r.path) <= maxCallBytes
 	}
 	return r.effect == writes && r.isStrict && !r.isRenewal && !r.isLone &&
-		len(r.body) <= maxRiderBytes
+		len(r.body) <= maxCallBytes
 }
 
-// travel is attempt, in a pipeline if the call finds its lane full. It updates node, because the
+// attemptBatched is attempt, in a pipeline if the call finds its batcher full. It updates node, because the
 // client may move on while the call waits.
-func (c *Client) travel(ctx context.Context, r *request, slot *slot, node *uint64, limit time.Duration,
+func (c *Client) attemptBatched(ctx context.Context, r *request, slot *slot, node *uint64, limit time.Duration,
 	accept func(*response) error) (delivered bool, err error) {
-	if !r.canRide() || c.lacksPipelines(*node) {
+	if !r.canBatch() || c.lacksPipelines(*node) {
 		return c.attempt(ctx, r, slot, *node, limit, accept)
 	}
-	l := &c.lanes[r.effect]
-	l.mu.Lock()
-	if l.underWay < laneWidth {
-		l.underWay++
-		defer c.arrive(l, l.era)
-		l.mu.Unlock()
+	q := &c.batchers[r.effect]
+	q.mu.Lock()
+	if q.inFlight < maxInFlight {
+		q.inFlight++
+		defer c.release(q, q.generation)
+		q.mu.Unlock()
 		return c.attempt(ctx, r, slot, *node, limit, accept)
 	}
-	me := &rider{request: r, slot: slot, done: make(chan struct{})}
-	if l.waiting = append(l.waiting, me); len(l.waiting) == 1 {
-		l.hold = time.AfterFunc(longestHold, func() { c.overtake(l, me) })
+	me := &call{request: r, slot: slot, done: make(chan struct{})}
+	if q.waiting = append(q.waiting, me); len(q.waiting) == 1 {
+		q.hold = time.AfterFunc(longestHold, func() { c.flushStalled(q, me) })
 	}
-	l.mu.Unlock()
+	q.mu.Unlock()
 
 	began, silence := time.Now(), time.NewTimer(limit)
 	defer silence.Stop()
-	select { // Close ends the requests ahead, and then the trip
+	select { // Close ends the requests ahead, and then the batch
 	case <-me.done:
 	case <-silence.C:
-		return c.abandon(l, me, node, errSilent)
+		return c.abandon(q, me, node, errSilent)
 	case <-ctx.Done():
-		return c.abandon(l, me, node, ctx.Err())
+		return c.abandon(q, me, node, ctx.Err())
 	}
 	if me.err == errAlone {
 		*node = c.moves.Load()
 		return c.attempt(ctx, r, slot, *node, limit-time.Since(began), accept)
 	}
-	if *node = me.trip.node; me.err != nil {
+	if *node = me.batch.node; me.err != nil {
 		r.isLone = errors.Is(me.err, ErrOutcomeUnknown) // its result may be too large for a pipeline
 		return me.delivered, me.err
 	}
 	return true, accept(&me.response)
 }
 
-// abandon takes a call out of its lane or its trip. The last one to leave ends the request.
-func (c *Client) abandon(l *lane, me *rider, node *uint64, cause error) (delivered bool, _ error) {
-	l.mu.Lock()
+// abandon takes a call out of its batcher or its batch. The last one to leave ends the request.
+func (c *Client) abandon(q *batcher, me *call, node *uint64, cause error) (delivered bool, _ error) {
+	q.mu.Lock()
 	me.hasLeft = true
-	t := me.trip
-	l.mu.Unlock()
-	if t == nil {
+	b := me.batch
+	q.mu.Unlock()
+	if b == nil {
 		return false, cause
 	}
-	if t.aboard.Add(-1) == 0 {
-		t.cancel()
+	if b.active.Add(-1) == 0 {
+		b.cancel()
 	}
-	if *node = t.node; cause == errSilent || cause == context.DeadlineExceeded && t.pool.isOld() {
-		c.retire(t.pool)
+	if *node = b.node; cause == errSilent || cause == context.DeadlineExceeded && b.pool.isOld() {
+		c.retire(b.pool)
 	}
 	return true, cause
 }
 
-// arrive frees the place of a request for the calls that wait.
-func (c *Client) arrive(l *lane, era int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if era == l.era {
-		l.underWay--
-		c.depart(l)
+// release ends a request in flight, and flushes the calls that wait.
+func (c *Client) release(q *batcher, generation int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if generation == q.generation {
+		q.inFlight--
+		c.flush(q)
 	}
 }
 
-// overtake stops counting the requests that have held up first, so that later calls do not wait for
+// flushStalled stops counting the requests that have held up first, so that later calls do not wait for
 // them either.
-func (c *Client) overtake(l *lane, first *rider) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.waiting) > 0 && l.waiting[0] == first {
-		l.era, l.underWay = l.era+1, 0
-		c.depart(l)
+func (c *Client) flushStalled(q *batcher, first *call) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.waiting) > 0 && q.waiting[0] == first {
+		q.generation, q.inFlight = q.generation+1, 0
+		c.flush(q)
 	}
 }
 
-// depart sends all calls that wait. l.mu must be held.
-func (c *Client) depart(l *lane) {
-	if len(l.waiting) == 0 {
+// flush sends all calls that wait. q.mu must be held.
+func (c *Client) flush(q *batcher) {
+	if len(q.waiting) == 0 {
 		return
 	}
-	l.hold.Stop()
-	var t *trip
-	for _, one := range l.waiting {
+	q.hold.Stop()
+	var b *batch
+	for _, one := range q.waiting {
 		if one.hasLeft {
 			continue
 		}
-		if t == nil {
-			t = &trip{node: c.moves.Load(), pool: c.pool.Load()}
-			t.ctx, t.cancel = context.WithCancel(context.Background())
+		if b == nil {
+			b = &batch{node: c.moves.Load(), pool: c.pool.Load()}
+			b.ctx, b.cancel = context.WithCancel(context.Background())
 		}
-		if t.board(one); len(t.riders) == maxPipelineCalls || len(t.body) >= maxPipelineBytes {
-			c.launch(l, t)
-			t = nil
+		if b.add(one); len(b.calls) == maxPipelineCalls || len(b.body) >= maxPipelineBytes {
+			c.launch(q, b)
+			b = nil
 		}
 	}
-	if l.waiting = nil; t != nil {
-		c.launch(l, t)
+	if q.waiting = nil; b != nil {
+		c.launch(q, b)
 	}
 }
 
-func (c *Client) launch(l *lane, t *trip) {
-	if len(t.riders) == 1 {
-		t.cancel()
-		t.riders[0].trip = nil
-		t.riders[0].finish(false, errAlone)
+func (c *Client) launch(q *batcher, b *batch) {
+	if len(b.calls) == 1 {
+		b.cancel()
+		b.calls[0].batch = nil
+		b.calls[0].finish(false, errAlone)
 		return
 	}
-	l.underWay++
-	go func(era int) {
-		defer t.cancel()
-		data, delivered, err := c.sendTrip(t)
-		c.arrive(l, era)
-		t.distribute(data, delivered, err)
-	}(l.era)
+	q.inFlight++
+	go func(generation int) {
+		defer b.cancel()
+		data, delivered, err := c.sendBatch(b)
+		c.release(q, generation)
+		b.distribute(data, delivered, err)
+	}(q.generation)
 }
 
-// board adds a call to the body. Its path, key and slot are the library's own, and need no escapes.
+// add appends a call to the body. Its path, key and slot are the library's own, and need no escapes.
 // The slot is read now, because the call hands it on when it leaves.
-func (t *trip) board(one *rider) {
+func (b *batch) add(one *call) {
 	r, separator := one.request, `,{"call":"`
-	if len(t.riders) == 0 {
+	if len(b.calls) == 0 {
 		separator = `{"do":[{"call":"`
 	}
-	t.body = append(append(append(t.body, separator...), r.path...), '"')
+	b.body = append(append(append(b.body, separator...), r.path...), '"')
 	if r.effect == writes {
-		t.body = append(append(t.body, `,"body":`...), r.body...)
-		t.body = append(append(append(t.body, `,"idempotency_key":"`...), r.key...), '"')
+		b.body = append(append(b.body, `,"body":`...), r.body...)
+		b.body = append(append(append(b.body, `,"idempotency_key":"`...), r.key...), '"')
 	}
 	if one.slot != nil {
-		t.body = append(append(append(t.body, `,"slot":"`...), one.slot.String()...), '"')
+		b.body = append(append(append(b.body, `,"slot":"`...), one.slot.String()...), '"')
 	}
-	t.body = append(t.body, '}')
-	one.trip, t.riders = t, append(t.riders, one)
-	t.aboard.Add(1)
+	b.body = append(b.body, '}')
+	one.batch, b.calls = b, append(b.calls, one)
+	b.active.Add(1)
 }
 
-// sendTrip makes the request. Each rider keeps its own time limit.
-func (c *Client) sendTrip(t *trip) (data []byte, delivered bool, err error) {
-	first := t.riders[0].request
-	r := &request{method: http.MethodPost, path: "/pipeline", body: append(t.body, "]}"...),
+// sendBatch makes the request. Each call keeps its own time limit.
+func (c *Client) sendBatch(b *batch) (data []byte, delivered bool, err error) {
+	first := b.calls[0].request
+	r := &request{method: http.MethodPost, path: "/pipeline", body: append(b.body, "]}"...),
 		effect: first.effect, isStrict: first.isStrict}
-	delivered, err = c.attempt(t.ctx, r, nil, t.node, c.timeout, func(resp *response) (err error) {
+	delivered, err = c.attempt(b.ctx, r, nil, b.node, c.timeout, func(resp *response) (err error) {
 		data, err = resp.read()
 		return err
 	})
@@ -224,7 +224,7 @@ func (c *Client) sendTrip(t *trip) (data []byte, delivered bool, err error) {
 		// An older node lacks the path, and a proxy may forbid it.
 		isForeign := refusal.Code == ErrBadResponse && refusal.Status != http.StatusRequestEntityTooLarge
 		if refusal.Status == http.StatusNotFound || isForeign {
-			c.noPipelines.Store(c.endpoint(t.node), time.Now())
+			c.noPipelines.Store(c.endpoint(b.node), time.Now())
 		}
 		err = errAlone // each call gets its own response then
 	}
@@ -236,8 +236,8 @@ func (c *Client) lacksPipelines(node uint64) bool {
 	return ok && time.Since(since.(time.Time)) < pipelineMemory
 }
 
-// distribute gives each rider its result, or the failure of the whole request.
-func (t *trip) distribute(data []byte, delivered bool, err error) {
+// distribute gives each call its result, or the failure of the whole request.
+func (b *batch) distribute(data []byte, delivered bool, err error) {
 	var answer struct {
 		Results []struct {
 			Status     int             `json:"status"`
@@ -245,10 +245,10 @@ func (t *trip) distribute(data []byte, delivered bool, err error) {
 			RetryAfter seconds         `json:"retry_after"`
 		} `json:"results"`
 	}
-	if err == nil && (json.Unmarshal(data, &answer) != nil || len(answer.Results) != len(t.riders)) {
-		err = fmt.Errorf("the response to a pipeline lacks its %d results", len(t.riders))
+	if err == nil && (json.Unmarshal(data, &answer) != nil || len(answer.Results) != len(b.calls)) {
+		err = fmt.Errorf("the response to a pipeline lacks its %d results", len(b.calls))
 	}
-	for i, one := range t.riders {
+	for i, one := range b.calls {
 		path, _, _ := strings.Cut(one.request.path, "?")
 		if whole, ok := err.(*Error); ok {
 			own := *whole
@@ -269,7 +269,7 @@ func (t *trip) distribute(data []byte, delivered bool, err error) {
 	}
 }
 
-func (me *rider) finish(delivered bool, err error) {
+func (me *call) finish(delivered bool, err error) {
 	me.delivered, me.err = delivered, err
 	close(me.done)
 }

@@ -91,12 +91,12 @@ func TestCallsOfARefusedPipelineTravelAlone(t *testing.T) {
 
 func TestCallsLeaveAPipelineThatHangs(t *testing.T) {
 	t.Parallel()
-	var pipelines, riders, unknown atomic.Int32
+	var pipelines, batched, unknown atomic.Int32
 	var cancel atomic.Value
 	ended := make(chan bool, 100)
 	db := pipelineNode(t, func(_ http.ResponseWriter, r *http.Request, calls []string) {
 		pipelines.Add(1)
-		riders.Add(int32(len(calls)))
+		batched.Add(int32(len(calls)))
 		cancel.Load().(context.CancelFunc)()
 		<-r.Context().Done()
 		ended <- true
@@ -112,5 +112,5 @@ func TestCallsLeaveAPipelineThatHangs(t *testing.T) {
 		})
 	})
 	<-ended
-	want(t, unknown.Load() >= riders.Load(), true)
+	want(t, unknown.Load() >= batched.Load(), true)
 }

@@ -110,7 +110,7 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 			slot = c.slots.take()
 		}
 		node, began := c.moves.Load(), time.Now()
-		delivered, err := c.travel(ctx, r, slot, &node, r.wait+min(patience, deadline.Sub(began)), accept)
+		delivered, err := c.attemptBatched(ctx, r, slot, &node, r.wait+min(patience, deadline.Sub(began)), accept)
 		endTurn()
 		if err == nil {
 			c.countCall()

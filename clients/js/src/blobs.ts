@@ -166,23 +166,26 @@ export class Blobs {
       }
       await this.#checkAhead(key, options);
       // A stream's source sets the pace, and may depend on another upload.
-      const lane = upload ? "none" : "uploads";
-      return await transport.retry({ effect: "once", signal, mayRepeat, lane }, async (node) => {
-        const exchange = new Exchange(node, transport.closed, signal);
-        // A node slows uploads down while it serves others, so silence means less here.
-        const patience = transport.timeout + size / SLOWEST_UPLOAD;
-        try {
-          const body = whole ?? upload?.body(exchange, patience);
-          await transport.start(exchange, { method: "PUT", path, headers, body }, patience);
-          return (await exchange.json<{ index: number }>(transport.patience)).index;
-        } catch (error) {
-          // A node stores nothing of an upload that breaks off.
-          const isCut = error instanceof OutcomeUnknown && upload && upload.state !== "ended";
-          throw isCut ? new Unavailable(error.message, { cause: error }) : error;
-        } finally {
-          exchange.close();
-        }
-      });
+      const semaphore = upload ? "none" : "uploads";
+      return await transport.retry(
+        { effect: "once", signal, mayRepeat, semaphore },
+        async (node) => {
+          const exchange = new Exchange(node, transport.closed, signal);
+          // A node slows uploads down while it serves others, so silence means less here.
+          const patience = transport.timeout + size / SLOWEST_UPLOAD;
+          try {
+            const body = whole ?? upload?.body(exchange, patience);
+            await transport.start(exchange, { method: "PUT", path, headers, body }, patience);
+            return (await exchange.json<{ index: number }>(transport.patience)).index;
+          } catch (error) {
+            // A node stores nothing of an upload that breaks off.
+            const isCut = error instanceof OutcomeUnknown && upload && upload.state !== "ended";
+            throw isCut ? new Unavailable(error.message, { cause: error }) : error;
+          } finally {
+            exchange.close();
+          }
+        },
+      );
     } finally {
       upload?.close();
     }

@@ -168,7 +168,7 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
       effect,
       signal: options?.signal,
       patience,
-      lane: hold ? "none" : "calls",
+      semaphore: hold ? "none" : "calls",
     });
     return (await reply).body;
   }

@@ -123,7 +123,7 @@ export class Lease {
   #renew(signal: AbortSignal | undefined, cut?: AbortSignal): Promise<void> {
     const { path, fields, ttl } = this.#terms;
     const patience = Math.min(ttl / 4, this.#transport.patience);
-    const policy = { effect: "keyed", signal, cut, patience, lane: "renewals" } as const;
+    const policy = { effect: "keyed", signal, cut, patience, semaphore: "renewals" } as const;
     return this.#moveEnd(ttl, () => this.#transport.send(post(path, fields), policy));
   }
 

@@ -77,7 +77,7 @@ async function lineUp<Body>(
     if (hold) waits++;
     try {
       if (!hold) return await transport.send<Body>(request, { ...policy, cut });
-      return await transport.retry({ ...policy, lane: "none" }, (node) =>
+      return await transport.retry({ ...policy, semaphore: "none" }, (node) =>
         keepPlace(hold, end, signal, cut, (signal) =>
           transport.ask<Body>(node, request, { signal, patience }),
         ),

@@ -6,7 +6,7 @@ import type { HttpRequest } from "./stack.js";
 import { now, onAbort } from "./time.js";
 import type { Reply } from "./transport.js";
 
-/** Calls wait for each other only while this many requests of their method are under way. */
+/** Calls wait for each other only while this many requests of their method are in flight. */
 const WIDTH = 4;
 
 /** The milliseconds after which they leave anyway, and those requests count no longer. */
@@ -49,8 +49,8 @@ function itemOf({ request: { path, headers = {}, body } }: Call): string {
 }
 
 /**
- * Gathers either reads or keyed writes. The lane of the transport bounds the calls, and so the size
- * of a pipeline.
+ * Gathers either reads or keyed writes. The semaphore of the transport bounds the calls, and so the
+ * size of a pipeline.
  */
 export class Pipeline {
   readonly #ask: Ask;
@@ -58,7 +58,7 @@ export class Pipeline {
   readonly #waiting = new Set<Call>();
   /** Until when each node counts as one without the path. */
   readonly #lacking = new Map<string, number>();
-  readonly #underWay = new Set<Call[]>();
+  readonly #inFlight = new Set<Call[]>();
   #timer: ReturnType<typeof setTimeout> | undefined;
 
   constructor(ask: Ask, closed: AbortSignal) {
@@ -77,18 +77,18 @@ export class Pipeline {
       this.#waiting.add({ node, request, signal, resolve, reject });
       if (this.#waiting.size > 1) return;
       // A microtask costs a lone call no time, and lets those of one `Promise.all` join it.
-      if (this.#underWay.size < WIDTH) void Promise.resolve().then(this.#depart);
-      else this.#timer = setTimeout(this.#overtake, STALL_MS);
+      if (this.#inFlight.size < WIDTH) void Promise.resolve().then(this.#flush);
+      else this.#timer = setTimeout(this.#flushStalled, STALL_MS);
     });
   }
 
-  /** The requests under way may hang, and must not use up the time of other calls. */
-  readonly #overtake = (): void => {
-    this.#underWay.clear();
-    this.#depart();
+  /** The requests in flight may hang, and must not use up the time of other calls. */
+  readonly #flushStalled = (): void => {
+    this.#inFlight.clear();
+    this.#flush();
   };
 
-  readonly #depart = (): void => {
+  readonly #flush = (): void => {
     clearTimeout(this.#timer);
     const byNode = new Map<string, Call[]>();
     for (const call of this.#waiting) {
@@ -101,7 +101,7 @@ export class Pipeline {
   };
 
   async #carry(node: string, calls: Call[]): Promise<void> {
-    this.#underWay.add(calls);
+    this.#inFlight.add(calls);
     try {
       const [first] = calls as [Call];
       if (calls.length > 1) await this.#share(node, calls);
@@ -109,8 +109,8 @@ export class Pipeline {
     } catch (error) {
       for (const call of calls) call.reject(error);
     }
-    this.#underWay.delete(calls);
-    if (this.#underWay.size < WIDTH && this.#waiting.size > 0) this.#depart();
+    this.#inFlight.delete(calls);
+    if (this.#inFlight.size < WIDTH && this.#waiting.size > 0) this.#flush();
   }
 
   async #share(node: string, calls: Call[]): Promise<void> {

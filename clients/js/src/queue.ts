@@ -7,7 +7,7 @@ import { waitForResult } from "./result.js";
 import { schedule } from "./schedule.js";
 import { checkDuration, now } from "./time.js";
 import { checkPattern, checkReplacement } from "./topics.js";
-import { createQueue, followUpField, noveltyOfMove, pushFields } from "./transaction.js";
+import { createQueue, followUpField, newFeatureOfMove, pushFields } from "./transaction.js";
 import type { FollowUpOptions, JobOptions, Tx } from "./transaction.js";
 import type { CallOptions, Reply, Transport } from "./transport.js";
 import { decode, fitsKey, Payload, type Entry, type Value } from "./value.js";
@@ -164,8 +164,8 @@ export class Queue {
   /** Resolves to the job's id, or to undefined while the cluster has a node before 0.4.0. */
   async push(value: Value, options?: PushOptions): Promise<string | undefined> {
     const { transport } = this.#context;
-    const { fields, novelty } = pushFields(this.name, value, options);
-    if (novelty) await transport.needLevel(4, novelty, options);
+    const { fields, newFeature } = pushFields(this.name, value, options);
+    if (newFeature) await transport.needLevel(4, newFeature, options);
     Object.assign(fields, await followUpField(transport, options));
     const push = () => transport.write<{ job?: string }>("/queue/push", fields, options);
     return (await this.#use(options, push)).job;
@@ -346,8 +346,8 @@ export class Queue {
     options?: CallOptions,
   ): Promise<number> {
     const { transport } = this.#context;
-    const novelty = noveltyOfMove(route.key, route.to);
-    if (novelty) await transport.needLevel(4, novelty, options);
+    const newFeature = newFeatureOfMove(route.key, route.to);
+    if (newFeature) await transport.needLevel(4, newFeature, options);
     const fields = ids === undefined ? { ...route } : { ...route, jobs: checkIds(ids) };
     const jobs = ids ? undefined : await this.length(options);
     const moved = await transport.writeInSteps(

@@ -65,7 +65,12 @@ export async function register(
     while (await sleep(sentAt + period - now(), scope.signal)) {
       sentAt = now();
       await transport
-        .send(post("/cache/set", fields), { effect: "keyed", patience, timeout, lane: "renewals" })
+        .send(post("/cache/set", fields), {
+          effect: "keyed",
+          patience,
+          timeout,
+          semaphore: "renewals",
+        })
         .catch((error: unknown) => context.report(error, `registration '${key}'`));
     }
   })();

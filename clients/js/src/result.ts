@@ -88,7 +88,10 @@ async function pollKey(transport: Transport, key: string, wait: number, signal?:
   const path = withQuery("/cache/get", { key, wait: Math.max(wait, 0.001).toFixed(3) });
   const patience = transport.patience + wait;
   const reply = await transport
-    .send<EntryBody>({ method: "GET", path }, { effect: "none", lane: "none", patience, signal })
+    .send<EntryBody>(
+      { method: "GET", path },
+      { effect: "none", semaphore: "none", patience, signal },
+    )
     .catch(ifMissing);
   return reply && entryOf("cache", key, reply.body);
 }

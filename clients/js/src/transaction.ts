@@ -56,7 +56,7 @@ interface Step extends FollowUpOptions {
   job?: Job;
   isConditional?: boolean;
   /** What the call has that needs level 4. */
-  novelty?: string | undefined;
+  newFeature?: string | undefined;
   evict?: boolean | undefined;
 }
 
@@ -75,8 +75,8 @@ export function pushFields(key: string, value: Value, options: JobOptions | unde
   const { delay, priority: rank, unique } = options ?? {};
   const priority = rank === 0 ? undefined : rank;
   const isNew = priority !== undefined || unique !== undefined;
-  const novelty = isNew ? "a push with priority or unique" : undefined;
-  return { fields: { key, ...encode({ value }), delay, priority, unique }, novelty };
+  const newFeature = isNew ? "a push with priority or unique" : undefined;
+  return { fields: { key, ...encode({ value }), delay, priority, unique }, newFeature };
 }
 
 /** The field `follow_up`. Below level 5, the write counts as that of a producer. */
@@ -95,7 +95,7 @@ export async function createQueue(
 }
 
 /** What a move has that needs level 4. */
-export const noveltyOfMove = (from: string, to: string | undefined) =>
+export const newFeatureOfMove = (from: string, to: string | undefined) =>
   from === to ? "making jobs ready now" : undefined;
 
 /** Calls that happen together or not at all. Nothing is sent before `commit`. */
@@ -187,10 +187,10 @@ export class Tx {
   /** Pushes a job. Creates a queue that is missing. */
   push(queue: Queue | string, value: Value, options?: JobOptions): this {
     const key = nameOf(queue);
-    const { fields, novelty } = pushFields(key, value, options);
+    const { fields, newFeature } = pushFields(key, value, options);
     const result = (body: { job?: string }) => body.job;
     const followUp = options?.followUp;
-    return this.#add("push", key, "/queue/push", fields, { queue, result, novelty, followUp });
+    return this.#add("push", key, "/queue/push", fields, { queue, result, newFeature, followUp });
   }
 
   /** Makes these jobs ready, if they are delayed or leased. */
@@ -301,8 +301,8 @@ export class Tx {
     if (steps.some((step) => step.isConditional)) {
       await transport.needLevel(3, "a write with conditions", options);
     }
-    const novelty = steps.find((step) => step.novelty)?.novelty;
-    if (novelty) await transport.needLevel(4, novelty, options);
+    const newFeature = steps.find((step) => step.newFeature)?.newFeature;
+    if (newFeature) await transport.needLevel(4, newFeature, options);
     const acks = steps.some((step) => step.job);
     const optionsOf = (step: Step) => ({
       signal: options?.signal,
@@ -392,7 +392,7 @@ export class Tx {
       key,
       call,
       { key, ...fields },
-      { novelty: noveltyOfMove(key, fields.to) },
+      { newFeature: newFeatureOfMove(key, fields.to) },
     );
   }
 

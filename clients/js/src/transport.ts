@@ -4,7 +4,7 @@ import { InsiError, KeyReused, NoSuchCall, OutcomeUnknown, RateLimited } from ".
 import { BadResponse, Unavailable, UpgradePending } from "./errors.js";
 import { Exchange } from "./exchange.js";
 import { isTransient, isVerdict, mayHideSuccess, Untrusted } from "./failures.js";
-import { Lane } from "./lane.js";
+import { Semaphore } from "./semaphore.js";
 import { Pipeline, Unsent } from "./pipeline.js";
 import { PING_TIMEOUT, Router } from "./router.js";
 import type { Settings } from "./settings.js";
@@ -25,7 +25,7 @@ export interface Policy extends CallOptions {
   /** How long a node may be silent before it counts as frozen. */
   patience?: number | undefined;
   /** The bound on connections that the call counts for. Default: `calls`. */
-  lane?: "calls" | "renewals" | "uploads" | "none";
+  semaphore?: "calls" | "renewals" | "uploads" | "none";
   /** Ends the request that is under way. If present, `signal` only prevents further ones. */
   cut?: AbortSignal | undefined;
   /** The first attempt may share a request with others. It then has the default `patience`. */
@@ -96,7 +96,11 @@ export class Transport {
   readonly resends: boolean;
   readonly #settings: Settings;
   /** Calls that hang, and long uploads, must not hold up a renewal or each other. */
-  readonly #lanes = { calls: new Lane(100), renewals: new Lane(32), uploads: new Lane(32) };
+  readonly #semaphores = {
+    calls: new Semaphore(100),
+    renewals: new Semaphore(32),
+    uploads: new Semaphore(32),
+  };
   /** Reads travel apart from writes, which wait for the disks. */
   readonly #reads: Pipeline;
   readonly #writes: Pipeline;
@@ -330,7 +334,8 @@ export class Transport {
   /** Runs `attempt` with the current node, and again as far as the policy allows. */
   async retry<Result>(policy: Policy, attempt: (node: string) => Promise<Result>): Promise<Result> {
     const { effect, signal, timeout = this.timeout } = policy;
-    const lane = policy.lane === "none" ? undefined : this.#lanes[policy.lane ?? "calls"];
+    const semaphore =
+      policy.semaphore === "none" ? undefined : this.#semaphores[policy.semaphore ?? "calls"];
     let deadline = now() + timeout;
     let doubt: Error | undefined; // why an attempt may have written
     let suspect: InsiError | undefined; // the last refusal that may have answered a browser's copy
@@ -341,11 +346,11 @@ export class Transport {
       try {
         this.closed.throwIfAborted();
         signal?.throwIfAborted();
-        const hasToWait = lane?.tryEnter() === false;
-        if (hasToWait) await this.#unlessStopped(signal, (stop) => lane.wait(stop));
+        const hasToWait = semaphore?.tryEnter() === false;
+        if (hasToWait) await this.#unlessStopped(signal, (stop) => semaphore.wait(stop));
         try {
           // The uploads before this one may rightly take any time.
-          if (policy.lane === "uploads" && failures === 1) deadline = now() + timeout;
+          if (policy.semaphore === "uploads" && failures === 1) deadline = now() + timeout;
           if (hasToWait && now() > deadline) {
             throw new Unavailable("no connection was free in time");
           }
@@ -353,7 +358,7 @@ export class Transport {
           this.#router.countCall();
           return result;
         } finally {
-          lane?.leave();
+          semaphore?.leave();
         }
       } catch (failure) {
         if (failure instanceof Unsent) node = undefined;

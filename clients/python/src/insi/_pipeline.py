@@ -1,4 +1,4 @@
-"""Lets calls that pile up travel together, in one request to /pipeline.
+"""Batches calls that pile up into one request to /pipeline.
 
 Only single attempts meet here. So each call keeps its own key, slot, retries and timeout.
 """
@@ -13,8 +13,8 @@ from ._values import Json
 
 MAX_ITEM_BYTES = 8 * 1024  # a larger call would delay its neighbours
 
-_UNDER_WAY = 2  # requests of a lane, before further calls wait for one of them
-_PATIENCE = 0.02  # then they leave anyway, because those requests may hang
+_MAX_IN_FLIGHT = 2  # requests of a batcher, before further calls wait for one of them
+_MAX_WAIT = 0.02  # then they leave anyway, because those requests may hang
 _MISSING_FOR = 60.0  # a node that lacks the path is asked again after this time
 
 
@@ -42,7 +42,7 @@ class _Call:
     """True asks the caller to send the call itself."""
 
 
-class Lane:
+class Batcher:
     """The reads, or the writes, that a session sends to one node.
 
     Nothing bounds it here: the session lets only a limited number of calls begin.
@@ -52,7 +52,7 @@ class Lane:
         self._runtime = runtime
         self._closed = closed
         self._lock = threading.Lock()  # never held across an await
-        self._under_way: set[object] = set()  # the requests that calls wait for
+        self._in_flight: set[object] = set()  # the requests that calls wait for
         self._waiting: list[_Call] = []
         self._missing_until = 0.0
 
@@ -67,7 +67,7 @@ class Lane:
         turn, call = object(), None
         with self._lock:
             if not self._waiting and self._has_room():
-                self._under_way.add(turn)
+                self._in_flight.add(turn)
             else:
                 call = _Call(item(), now() + timeout, self._runtime.mailbox())
                 is_first = not self._waiting
@@ -77,19 +77,19 @@ class Lane:
                 return answer
             timeout = max(call.deadline - now(), 0.001)
             with self._lock:
-                self._under_way.add(turn)
+                self._in_flight.add(turn)
         try:
             return await alone(timeout)
         finally:
             if calls := self._take_waiting(turn):
-                self._start(calls, post)
+                self._flush(calls, post)
 
     def _has_room(self) -> bool:
-        return len(self._under_way) < _UNDER_WAY or now() < self._missing_until
+        return len(self._in_flight) < _MAX_IN_FLIGHT or now() < self._missing_until
 
     def _take_waiting(self, ended: object = None) -> list[_Call]:
         with self._lock:
-            self._under_way.discard(ended)
+            self._in_flight.discard(ended)
             calls, self._waiting = self._waiting, []
         return calls
 
@@ -98,16 +98,16 @@ class Lane:
         outcome = None
         try:
             if is_first:
-                outcome = await call.outcome.get(min(_PATIENCE, (call.deadline - now()) / 2))
+                outcome = await call.outcome.get(min(_MAX_WAIT, (call.deadline - now()) / 2))
                 if outcome is None and call in self._waiting:
                     with self._lock:
-                        self._under_way.clear()  # later calls need not wait for them either
-                    self._start(self._take_waiting(), post)
+                        self._in_flight.clear()  # later calls need not wait for them either
+                    self._flush(self._take_waiting(), post)
             outcome = outcome or await call.outcome.get(max(call.deadline - now(), 0))
         finally:
             was_sent = outcome is not None or not self._withdraw(call)
             if is_first and not was_sent:
-                self._start(self._take_waiting(), post)
+                self._flush(self._take_waiting(), post)
         if isinstance(outcome, Answer):
             return outcome
         if isinstance(outcome, NetworkError):
@@ -124,12 +124,12 @@ class Lane:
                 self._waiting.remove(call)
         return is_waiting
 
-    def _start(self, calls: list[_Call], post: Post) -> None:
+    def _flush(self, calls: list[_Call], post: Post) -> None:
         """A task carries the calls, so that no caller's timeout or cancellation hits the others."""
         if self._may_carry(calls):
             turn = object()
             with self._lock:
-                self._under_way.add(turn)
+                self._in_flight.add(turn)
             carrier = self._carry(calls, turn, post)
             try:
                 self._runtime.spawn(carrier)
@@ -146,7 +146,7 @@ class Lane:
     async def _carry(self, calls: list[_Call], turn: object, post: Post) -> None:
         while self._may_carry(calls):
             with self._lock:
-                self._under_way.add(turn)
+                self._in_flight.add(turn)
             body = b'{"do":[%b]}' % b",".join(call.item for call in calls)
             outcomes: list[Any]
             try:

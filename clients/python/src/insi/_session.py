@@ -15,7 +15,7 @@ from urllib.parse import quote
 
 from . import errors
 from ._fork import inherited
-from ._pipeline import MAX_ITEM_BYTES, Answer, Lane
+from ._pipeline import MAX_ITEM_BYTES, Answer, Batcher
 from ._router import PING_TIMEOUT, Router
 from ._runtime import Coro, Flag, NetworkError, Response, Runtime, log, now
 from ._url import BASE_PATH, Endpoints, parse
@@ -178,8 +178,8 @@ class Session:
         self._uploads = self._runtime.semaphore(_CONNECTIONS)
         self.result_waits: set[object] = set()  # those that have a connection
         self.closed = self._runtime.flag()
-        self._lanes = {
-            (endpoint, writes): Lane(self._runtime, self.closed)
+        self._batchers = {
+            (endpoint, writes): Batcher(self._runtime, self.closed)
             for endpoint in self.endpoints
             for writes in (False, True)
         }
@@ -465,7 +465,7 @@ class Session:
             return self._exchange(runtime, endpoint, request, timeout)
         alone = functools.partial(self._exchange, runtime, endpoint, request)
         post = functools.partial(self._post_pipeline, runtime, endpoint, request.writes)
-        return self._lanes[endpoint, request.writes].send(alone, request.as_item, post, timeout)
+        return self._batchers[endpoint, request.writes].send(alone, request.as_item, post, timeout)
 
     async def _post_pipeline(
         self, runtime: Runtime, endpoint: str, writes: bool, body: bytes, timeout: float

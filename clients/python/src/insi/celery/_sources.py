@@ -29,7 +29,7 @@ from ._fragments import Reassembler
 LONGEST_LEASE = 24 * 3600
 _WAIT = 10.0  # of a pop; a frozen node is noticed only after it
 _BUSY = 0.5  # a younger pop probably has jobs on their way, so it is not broken off
-_PATIENCE = 1.0  # jobs that the consumer cannot take for this long go back, for other workers
+_MAX_WAIT = 1.0  # jobs that the consumer cannot take for this long go back, for other workers
 _ACK_PAUSE = 0.01  # lets the acks of a busy worker gather; a lone one is sent at once
 
 
@@ -249,7 +249,7 @@ class Source:
         failures = 0
         while not self._closed.is_set():
             try:
-                if count := self._wanted.get(timeout=_PATIENCE if self.ready else None):
+                if count := self._wanted.get(timeout=_MAX_WAIT if self.ready else None):
                     self.ready.extend(self._fetch(count))
                 failures = 0
             except queue.Empty:

@@ -28,7 +28,7 @@ from ._lists import Lists
 from ._retries import FULL, in_worker, retry_while_full
 from ._sources import LONGEST_LEASE, Broadcasts, Jobs, Leases, Source, seconds_to_eta
 
-_MOST_A_POP = 100
+_MAX_PER_POP = 100
 _LONGEST_DELAY = 30 * 24 * 3600
 _OPTIONS = {"lease", "eta_horizon", *virtual.Channel.from_transport_options}
 _OPTIONS |= {"max_retries", "retry_errors", "connect_retries_timeout", "errback", "callback"}
@@ -54,7 +54,7 @@ class _Consumer:
             return 0
         if "can_consume" in vars(qos):  # this is how worker_disable_prefetch works
             return 1
-        return min(qos.can_consume_max_estimate() or _MOST_A_POP, _MOST_A_POP)
+        return min(qos.can_consume_max_estimate() or _MAX_PER_POP, _MAX_PER_POP)
 
 
 class Message(virtual.Message):

@@ -1,7 +1,7 @@
 import { onAbort } from "./time.js";
 
-/** Bounds the requests that are under way, and so the connections. The others wait in order. */
-export class Lane {
+/** Bounds the requests that are in flight, and so the connections. The others wait in order. */
+export class Semaphore {
   readonly #waiting = new Set<() => void>();
   /** A new iterator would have to skip all deleted entries. This one also sees later ones. */
   readonly #order = this.#waiting.values();
