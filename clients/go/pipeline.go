@@ -70,8 +70,8 @@ func (r *request) canBatch() bool {
 		len(r.body) <= maxCallBytes
 }
 
-// attemptBatched is attempt, in a pipeline if the call finds its batcher full. It updates node, because the
-// client may move on while the call waits.
+// attemptBatched is attempt, in a pipeline if the call finds its batcher full. It updates node,
+// because the client may move on while the call waits.
 func (c *Client) attemptBatched(ctx context.Context, r *request, slot *slot, node *uint64, limit time.Duration,
 	accept func(*response) error) (delivered bool, err error) {
 	if !r.canBatch() || c.lacksPipelines(*node) {
@@ -139,8 +139,8 @@ func (c *Client) release(q *batcher, generation int) {
 	}
 }
 
-// flushStalled stops counting the requests that have held up first, so that later calls do not wait for
-// them either.
+// flushStalled stops counting the requests that have held up first, so that later calls do not
+// wait for them either.
 func (c *Client) flushStalled(q *batcher, first *call) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
