@@ -53,7 +53,7 @@ Test(steps, a_turn_does_one_step_and_all_work_advances_at_the_same_pace)
         cr_assert_eq(done, turn);
     }
     cr_assert_str_eq(order, "abcaca");
-    cr_assert_eq(steps.places.of_all, 0);
+    cr_assert_eq(steps.count.of_all, 0);
 }
 
 Test(steps, a_busy_loop_gives_a_part_of_its_time_and_never_more_than_the_bound)
@@ -88,7 +88,7 @@ Test(steps, the_line_is_bounded_but_whoever_is_in_it_stays)
         begin(&all[i], 'a', 2);
     cr_assert_eq(step_begin(&steps, &other.step), E_BUSY);
     timers_run(&fake_timers);
-    cr_assert_eq(steps.places.of_all, STEPS_MAX);
+    cr_assert_eq(steps.count.of_all, STEPS_MAX);
     step_end(&steps, &all[7].step);
     cr_assert_eq(step_begin(&steps, &other.step), 0);
 }
@@ -101,7 +101,7 @@ Test(steps, a_scope_with_little_work_joins_a_full_line_and_pushes_nobody_out)
         begin(&all[i], 'a', 2);
     cr_assert_eq(step_begin(&steps, &quiet.step), 0);
     timers_run(&fake_timers);
-    cr_assert_eq(steps.places.of_all, STEPS_MAX + 1);
+    cr_assert_eq(steps.count.of_all, STEPS_MAX + 1);
 }
 
 Test(steps, scopes_take_turns_however_much_work_they_have)
@@ -114,7 +114,7 @@ Test(steps, scopes_take_turns_however_much_work_they_have)
     for (unsigned i = 0; i < 4; i++)
         begin(&busy[i], (char)('a' + i), 2);
     cr_assert_eq(step_begin(&steps, &quiet.step), 0);
-    while (steps.places.of_all > 0)
+    while (steps.count.of_all > 0)
         timers_run(&fake_timers);
     cr_assert_str_eq(order, "aQbQcQdabcd");
 }
