@@ -1,18 +1,19 @@
 #!/usr/bin/python3
 """What programs get from the client libraries on this machine: prints tables, leaves nothing.
 
-    make bench-clients                        the first four parts, in about six minutes
+    make bench-clients                        the first five parts, in about seven minutes
     make bench-clients PEERS=/opt/new/bin     with etcd, nats-server or redis-server from there
     make bench-clients DRIVERS=go BENCH_ARGS='--only memory --calls 100000 --blob-mib 64'
 
     peers    the Go library on three nodes, next to etcd and NATS through their own Go libraries
+    large    the same for SETs of 100 KB
     redis    Python and TypeScript, next to redis-py and ioredis on a Redis that syncs each write
     jobs     each library's worker, next to those of BullMQ and RQ on such a Redis
     celery   Celery with INSI as its broker and backend, next to Celery on such a Redis
     calls    each library, next to a bare loop over its HTTP library
     memory   its private memory early and late in many reads, and with a small and a large blob
 
-All parts but the first have one node. Settings are the defaults, and values have 64 bytes. The
+All parts but the first two have one node. Settings are the defaults, and values have 64 bytes. The
 programs of a comparison run in turn, and figures are medians. tests/clients/README.md describes the
 programs.
 """
@@ -46,7 +47,14 @@ CALLERS = 64
 SPARE_JOBS = 4 * CONCURRENCY
 RIVALS = {"bullmq": "BullMQ", "rq": "RQ"}
 REDIS_CLIENTS = {"python": "redis-py", "asyncio": "redis-asyncio", "js": "ioredis"}
-GOALS = {"set": "3 x etcd", "get": "2 x NATS", "jobs": "3 x NATS"}  # with many callers
+PEER_ROWS = [  # mode, callers, goal
+    ("set", CALLERS, "1.5 x NATS"),
+    ("set", 1, ""),
+    ("get", CALLERS, "2 x NATS"),
+    ("get", 1, ""),
+    ("jobs", CALLERS, "1.5 x NATS"),
+    ("jobs", 1, ""),
+]
 CELERY_PROCESSES = 4
 TRIAL = 300  # calls or jobs, which show how many a program does in a second
 
@@ -127,7 +135,7 @@ def on_one_node(measure):
     return part
 
 
-def measure_peers(options):
+def measure_peers(rows, options):
     def load(system, mode, callers):
         # A client starts at its first endpoint, so each node has its turn, whichever leads.
         urls = endpoints[system] = endpoints[system][1:] + endpoints[system][:1]
@@ -148,15 +156,14 @@ def measure_peers(options):
             "etcd": [f"http://127.0.0.1:{port}" for port in etcd.client_ports],
             "nats": [f"nats://127.0.0.1:{port}" for port in nats.client_ports],
         }
-        for mode, goal in GOALS.items():
+        for mode, callers, goal in rows:
             systems = [name for name in endpoints if (name, mode) != ("etcd", "jobs")]
-            for callers in (CALLERS, 1):
-                loads = [functools.partial(load, name, mode, callers) for name in systems]
-                turns = dict(zip(systems, take_turns(options, "figures", *loads), strict=True))
-                rate, *rates = medians_of(turns, endpoints, "rate")
-                table.add(f"{mode}, {callers} at a time", rate, "/s", rates, goal * (callers > 1))
-                cpu, *cpus = medians_of(turns, endpoints, "cpu")
-                table.add("  processor time of the program", cpu, "µs", cpus, "", False)
+            loads = [functools.partial(load, name, mode, callers) for name in systems]
+            turns = dict(zip(systems, take_turns(options, "figures", *loads), strict=True))
+            rate, *rates = medians_of(turns, endpoints, "rate")
+            table.add(f"{mode}, {callers} at a time", rate, "/s", rates, goal)
+            cpu, *cpus = medians_of(turns, endpoints, "cpu")
+            table.add("  processor time of the program", cpu, "µs", cpus, "", False)
     table.print()
 
 
@@ -277,14 +284,15 @@ def measure_memory(options, api, run):
 
 
 PARTS = {
-    "peers": measure_peers,
+    "peers": functools.partial(measure_peers, PEER_ROWS),
+    "large": functools.partial(measure_peers, [("large", CONCURRENCY, "1 x NATS")]),
     "redis": measure_redis,
     "jobs": measure_jobs,
     "celery": measure_celery,
     "calls": measure_calls,
     "memory": measure_memory,
 }
-USUAL = ["peers", "redis", "jobs", "celery"]
+USUAL = ["peers", "large", "redis", "jobs", "celery"]
 
 
 def main():

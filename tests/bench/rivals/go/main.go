@@ -1,10 +1,10 @@
 // Peers puts the same load on INSI, etcd or NATS, each through its own Go library.
 //
-//	peers insi|etcd|nats get|set|jobs SECONDS CALLERS ENDPOINT...
+//	peers insi|etcd|nats get|set|large|jobs SECONDS CALLERS ENDPOINT...
 //
 // It prints the rate, and its own microseconds of processor time for each call.
 // Each caller waits for the result of a call before the next. For jobs it pushes one, and waits
-// until a worker's ack is confirmed.
+// until a worker's ack is confirmed. The mode large sets values of 100 KB.
 package main
 
 import (
@@ -23,6 +23,7 @@ import (
 const (
 	keyCount  = 1000
 	valueSize = 64
+	largeSize = 100_000
 	warmUp    = 300 * time.Millisecond
 )
 
@@ -38,7 +39,7 @@ type system struct {
 func main() {
 	connect := map[string]func([]string) system{"insi": connectINSI, "etcd": connectEtcd, "nats": connectNATS}
 	if len(os.Args) < 6 || connect[os.Args[1]] == nil {
-		log.Fatal("usage: peers insi|etcd|nats get|set|jobs SECONDS CALLERS ENDPOINT...")
+		log.Fatal("usage: peers insi|etcd|nats get|set|large|jobs SECONDS CALLERS ENDPOINT...")
 	}
 	length, callers := must(time.ParseDuration(os.Args[3]+"s")), must(strconv.Atoi(os.Args[4]))
 	call := connect[os.Args[1]](os.Args[5:]).prepare(os.Args[2], callers)
@@ -55,6 +56,9 @@ func (s system) prepare(mode string, callers int) func(caller int, number int64)
 		keys[i] = fmt.Sprint("key", i)
 	}
 	switch {
+	case mode == "large":
+		value = []byte(strings.Repeat("x", largeSize))
+		fallthrough
 	case mode == "set":
 		return func(_ int, number int64) { check(s.set(keys[number%keyCount], value)) }
 	case mode == "get":
