@@ -272,16 +272,17 @@ test-clients-go: all programs-clients-go
 	$(Q)$(GO_ENV) $(SUITE) pytest $@ tests/clients/test_go.py $(PYTEST_ARGS)
 
 # ---- measuring --------------------------------------------------------------------------------
-.PHONY: bench-clients bench-rivals
+.PHONY: bench-clients bench-peers bench-rivals bench-zones
 RIVALS := $(CLIENTS)/rivals
 REDIS_PY := $(RIVALS)/rq/bin/python $(abspath tests/bench/rivals/redis_py.py)
 $(RIVALS)/installed: clients/clients.mk
 	$(Q)/usr/bin/python3 -m venv $(RIVALS)/rq && $(RIVALS)/rq/bin/pip install -q rq==3.1.0 'redis[hiredis]==8.2.1'
 	$(Q)npm install --silent --prefix $(RIVALS) bullmq@6.9.0 ioredis@6.2.0
 	@touch $@
-# Node.js looks for packages beside the script.
-bench-rivals: $(RIVALS)/installed $(CELERY_VENV)/installed | $(GO_ROOT)/bin/go
+bench-peers: | $(GO_ROOT)/bin/go
 	$(call go_build,tests/bench/rivals/go,bench-peers)
+# Node.js looks for packages beside the script.
+bench-rivals: bench-peers $(RIVALS)/installed $(CELERY_VENV)/installed
 	$(Q)cp tests/bench/rivals/*.mjs $(RIVALS)
 	$(call launcher,bench-ioredis,node $(RIVALS)/ioredis.mjs)
 	$(call launcher,bench-redis-py,$(REDIS_PY) threads)
@@ -296,3 +297,11 @@ bench-clients: deps-bench
 	+$(Q)$(submake) all programs-clients bench-rivals
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) $(CHOSEN_PROGRAMS) \
 	    /usr/bin/python3 tests/bench/clients.py $(BENCH_ARGS)
+
+## make bench-zones   three zones 1 and 10 ms apart, beside etcd and NATS (PEERS=, BENCH_ARGS=--help)
+$(eval $(call program,$(CLIENTS_BIN)/bench-delay,tests/bench/delay.c,$(LIB_BASE),$(SYS_BASE)))
+bench-zones: deps-bench
+	$(call install_missing,$(DEPS_TEST) etcd-server,$(NEEDS_TEST) ip nft etcd)
+	+$(Q)$(submake) all bench-peers $(CLIENTS_BIN)/bench-delay
+	$(Q)INSI_BUILD=$(abspath $(BUILD)) $(CHOSEN_PROGRAMS) \
+	    /usr/bin/python3 tests/bench/zones.py $(BENCH_ARGS)

@@ -151,11 +151,7 @@ def measure_peers(rows, options):
             print(
                 "THIS NATS CANNOT SYNC EACH WRITE, unlike the others. Name 2.10 or later in PEERS."
             )
-        endpoints = {
-            "insi": ours,
-            "etcd": [f"http://127.0.0.1:{port}" for port in etcd.client_ports],
-            "nats": [f"nats://127.0.0.1:{port}" for port in nats.client_ports],
-        }
+        endpoints = {"insi": ours, "etcd": etcd.urls, "nats": nats.urls}
         for mode, callers, goal in rows:
             systems = [name for name in endpoints if (name, mode) != ("etcd", "jobs")]
             loads = [functools.partial(load, name, mode, callers) for name in systems]

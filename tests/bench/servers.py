@@ -10,6 +10,7 @@ import subprocess
 import tempfile
 
 from harness.client import Client, Dropped
+from harness.network import address
 from harness.ports import Ports
 from harness.wait import until
 
@@ -71,8 +72,31 @@ def nats():
     return Server("nats", "nats-server", lambda port: ["--addr", "127.0.0.1", "--port", str(port)])
 
 
+class Hosts:
+    """Where the members of a cluster run: on the nodes of a Network, or else on loopback."""
+
+    def __init__(self, network):
+        self.network = network
+
+    def address(self, number):
+        return address(number) if self.network else "127.0.0.1"
+
+    def urls(self, scheme, ports):
+        return [f"{scheme}://{self.address(number)}:{port}" for number, port in enumerate(ports)]
+
+    def launch(self, number, command, folder):
+        return launch(self.network.enter(number) + command if self.network else command, folder)
+
+    def client(self, number, port):
+        connect = self.network and self.network.connect
+        return Client(port, timeout=2, host=self.address(number), connect=connect)
+
+
 class JetStream:
     """Three servers of NATS. They sync each write if they can, which is from 2.10 on."""
+
+    def __init__(self, network=None):
+        self.hosts = Hosts(network)
 
     def start(self):
         self.syncs = tuple(map(int, version("nats-server").split("."))) >= (2, 10)
@@ -80,32 +104,43 @@ class JetStream:
         scratch = os.environ.get("INSI_TEST_TMP")
         self.folder = tempfile.mkdtemp(prefix="insi-bench-nats-", dir=scratch)
         ports = [self.ports.take() for _ in range(9)]
-        self.client_ports, routes, monitors = ports[:3], ports[3:6], ports[6:]
+        self.client_ports, routes, self.monitors = ports[:3], ports[3:6], ports[6:]
+        self.urls = self.hosts.urls("nats", self.client_ports)
         self.processes = []
         for number, port in enumerate(self.client_ports):
+            host = self.hosts.address(number)
             settings = {
                 "server_name": f"server{number}",
-                "listen": f"127.0.0.1:{port}",
-                "http": f"127.0.0.1:{monitors[number]}",
+                "listen": f"{host}:{port}",
+                "http": f"{host}:{self.monitors[number]}",
                 "jetstream": {"store_dir": f"{self.folder}/{number}"}
                 | ({"sync_interval": "always"} if self.syncs else {}),
                 "cluster": {
                     "name": "bench",
-                    "listen": f"127.0.0.1:{routes[number]}",
-                    "routes": [f"nats://127.0.0.1:{route}" for route in routes],
+                    "listen": f"{host}:{routes[number]}",
+                    "routes": self.hosts.urls("nats", routes),
                 },
             }
             with open(f"{self.folder}/{number}.conf", "w") as file:
                 json.dump(settings, file, indent=1)
-            program = shutil.which("nats-server", path=PATH)
-            self.processes.append(launch([program, "--config", file.name], self.folder))
-        until(lambda: all(map(self.is_healthy, monitors)), "JetStream is ready", 30, 0.05)
+            command = [shutil.which("nats-server", path=PATH), "--config", file.name]
+            self.processes.append(self.hosts.launch(number, command, self.folder))
+        until(lambda: all(map(self.is_healthy, range(3))), "JetStream is ready", 30, 0.05)
         return self
 
-    @staticmethod
-    def is_healthy(port):
-        with contextlib.closing(Client(port, timeout=2)) as client, contextlib.suppress(Dropped):
-            return client.call("GET", "/healthz", base="").status == 200
+    def ask(self, number, path):
+        with contextlib.closing(self.hosts.client(number, self.monitors[number])) as client:
+            return client.call("GET", path, base="")
+
+    def is_healthy(self, number):
+        with contextlib.suppress(Dropped):
+            return self.ask(number, "/healthz").status == 200
+
+    def leader(self, stream):
+        """The number of the server that leads this stream."""
+        [account] = self.ask(0, "/jsz?streams=true").json["account_details"]
+        [found] = [one for one in account["stream_detail"] if one["name"] == stream]
+        return int(found["cluster"]["leader"].removeprefix("server"))
 
     def stop(self):
         stop_all(self)
@@ -123,8 +158,9 @@ def stop_all(cluster):
 class Etcd:
     """etcd with one member or several. After start, `port` is that of the leader's HTTP gateway."""
 
-    def __init__(self, members=1):
+    def __init__(self, members=1, network=None):
         self.members = members
+        self.hosts = Hosts(network)
 
     @staticmethod
     def is_there():
@@ -134,17 +170,18 @@ class Etcd:
         self.ports = Ports()
         self.folder = tempfile.mkdtemp(prefix="insi-bench-etcd-", dir=os.environ.get("INSI_TEST_TMP"))
         self.client_ports = [self.ports.take() for _ in range(self.members)]
-        peers = [f"http://127.0.0.1:{self.ports.take()}" for _ in range(self.members)]
+        self.urls = self.hosts.urls("http", self.client_ports)
+        peers = self.hosts.urls("http", [self.ports.take() for _ in range(self.members)])
         cluster = ",".join(f"member{number}={peer}" for number, peer in enumerate(peers))
         self.processes = [
-            launch(self.command(number, peer, cluster), self.folder)
+            self.hosts.launch(number, self.command(number, peer, cluster), self.folder)
             for number, peer in enumerate(peers)
         ]
         until(self.find_leader, "etcd has a leader", 30, 0.05)
         return self
 
     def command(self, number, peer, cluster):
-        client = f"http://127.0.0.1:{self.client_ports[number]}"
+        client = self.urls[number]
         settings = {
             "name": f"member{number}",
             "data-dir": f"member{number}",
@@ -159,8 +196,8 @@ class Etcd:
         return [self.is_there(), *(f"--{name}={value}" for name, value in settings.items())]
 
     def find_leader(self):
-        for port in self.client_ports:
-            client = Client(port, timeout=2)
+        for number, port in enumerate(self.client_ports):
+            client = self.hosts.client(number, port)
             try:
                 status = client.call("POST", "/v3/maintenance/status", {}, base="").json
                 if status.get("leader") == status["header"]["member_id"]:

@@ -1,10 +1,11 @@
 // Peers puts the same load on INSI, etcd or NATS, each through its own Go library.
 //
-//	peers insi|etcd|nats get|set|large|jobs SECONDS CALLERS ENDPOINT...
+//	peers insi|insi-fixed|etcd|nats get|set|large|jobs SECONDS CALLERS ENDPOINT...
 //
 // It prints the rate, and its own microseconds of processor time for each call.
 // Each caller waits for the result of a call before the next. For jobs it pushes one, and waits
 // until a worker's ack is confirmed. The mode large sets values of 100 KB.
+// With insi-fixed, the client does not follow the leader.
 package main
 
 import (
@@ -37,9 +38,14 @@ type system struct {
 }
 
 func main() {
-	connect := map[string]func([]string) system{"insi": connectINSI, "etcd": connectEtcd, "nats": connectNATS}
+	connect := map[string]func([]string) system{
+		"insi":       func(endpoints []string) system { return connectINSI(endpoints, true) },
+		"insi-fixed": func(endpoints []string) system { return connectINSI(endpoints, false) },
+		"etcd":       connectEtcd,
+		"nats":       connectNATS,
+	}
 	if len(os.Args) < 6 || connect[os.Args[1]] == nil {
-		log.Fatal("usage: peers insi|etcd|nats get|set|large|jobs SECONDS CALLERS ENDPOINT...")
+		log.Fatal("usage: peers insi|insi-fixed|etcd|nats get|set|large|jobs SECONDS CALLERS ENDPOINT...")
 	}
 	length, callers := must(time.ParseDuration(os.Args[3]+"s")), must(strconv.Atoi(os.Args[4]))
 	call := connect[os.Args[1]](os.Args[5:]).prepare(os.Args[2], callers)

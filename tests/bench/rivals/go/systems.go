@@ -11,8 +11,16 @@ import (
 	"insi.internal/insi"
 )
 
-func connectINSI(endpoints []string) system {
-	db := must(insi.Connect(insi.WithEndpoints(endpoints...)))
+func connectINSI(endpoints []string, followLeader bool) system {
+	db := must(insi.Connect(insi.WithEndpoints(endpoints...), insi.WithFollowLeader(followLeader)))
+	if followLeader {
+		// Finding the leader takes 20 calls and a few round trips, which may exceed the warm-up.
+		together(20, func(int) {
+			for range 5 {
+				must(db.Set(ctx, "warm-up", nil))
+			}
+		})
+	}
 	return system{
 		get: func(key string) ([]byte, error) {
 			entry, err := db.Get(ctx, key)
