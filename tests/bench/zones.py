@@ -25,6 +25,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 sys.path[1:1] = [str(Path(__file__).parents[1] / folder) for folder in ("system", "clients")]
@@ -88,7 +89,7 @@ class Zones:
         delay.enter_context(delayed(self.network, ms))
         self.cluster.start().wait_voters()
         self.token = self.cluster.create_key("bench")
-        self.round_trip = statistics.median(handshake_seconds(self.cluster) for _ in range(21))
+        self.round_trip = min(handshake_seconds(self.cluster) for _ in range(21))
         print(
             f"Three zones, with a round trip of {ms:g} ms ({1000 * self.round_trip:.2f} measured)"
         )
@@ -119,14 +120,17 @@ class Zones:
 
     def rate(self, zone: int, *arguments: object) -> float:
         program = self.network.enter(zone) + command("bench", "peers", *arguments)
-        output = subprocess.check_output(program, env=environment(INSI_API_KEY=self.token))
-        return json.loads(output)["rate"]
+        variables = environment(
+            INSI_API_KEY=self.token, BENCH_LOCK=self.cluster.scratch.file("turn")
+        )
+        return json.loads(subprocess.check_output(program, env=variables))["rate"]
 
     def measure(self, system: str, mode: str, seconds: float, callers: int) -> float | None:
         if (system, mode) == ("etcd", "jobs"):
             return None
-        load = system.removesuffix("-leader"), mode, seconds, callers
-        rates = [self.rate(zone, *load, *self.endpoints(system, mode)) for zone in ZONES]
+        load = system.removesuffix("-leader"), mode, seconds, callers, *self.endpoints(system, mode)
+        with ThreadPoolExecutor(len(ZONES)) as pool:  # they take turns by the lock
+            rates = list(pool.map(lambda zone: self.rate(zone, *load), ZONES))
         if callers > 1:
             return statistics.mean(rates)
         return statistics.mean(1 / rate for rate in rates) / self.round_trip

@@ -5,7 +5,8 @@
 // It prints the rate, and its own microseconds of processor time for each call.
 // Each caller waits for the result of a call before the next. For jobs it pushes one, and waits
 // until a worker's ack is confirmed. The mode large sets values of 100 KB.
-// With insi-fixed, the client does not follow the leader.
+// With insi-fixed, the client does not follow the leader. Programs with the same file in
+// BENCH_LOCK connect at the same time, and then measure in turn.
 package main
 
 import (
@@ -48,7 +49,11 @@ func main() {
 		log.Fatal("usage: peers insi|insi-fixed|etcd|nats get|set|large|jobs SECONDS CALLERS ENDPOINT...")
 	}
 	length, callers := must(time.ParseDuration(os.Args[3]+"s")), must(strconv.Atoi(os.Args[4]))
-	call := connect[os.Args[1]](os.Args[5:]).prepare(os.Args[2], callers)
+	connected := connect[os.Args[1]](os.Args[5:])
+	if path := os.Getenv("BENCH_LOCK"); path != "" {
+		check(syscall.Flock(must(syscall.Open(path, syscall.O_CREAT, 0o600)), syscall.LOCK_EX))
+	}
+	call := connected.prepare(os.Args[2], callers)
 	repeat(warmUp, callers, call)
 	began, used := time.Now(), processorTime()
 	count := float64(repeat(length, callers, call))

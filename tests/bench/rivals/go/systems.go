@@ -13,8 +13,9 @@ import (
 
 func connectINSI(endpoints []string, followLeader bool) system {
 	db := must(insi.Connect(insi.WithEndpoints(endpoints...), insi.WithFollowLeader(followLeader)))
-	if followLeader {
-		// Finding the leader takes 20 calls and a few round trips, which may exceed the warm-up.
+	if followLeader && len(endpoints) > 1 {
+		// A client looks for the leader after 2 s and 20 calls, and then needs a few round trips.
+		time.Sleep(2 * time.Second)
 		together(20, func(int) {
 			for range 5 {
 				must(db.Set(ctx, "warm-up", nil))
