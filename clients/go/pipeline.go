@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -13,10 +14,11 @@ import (
 )
 
 const (
-	maxInFlight = 2 // requests of one class that may be in flight before calls wait
+	batchFrom   = 2 // requests of one class in flight, from which further calls are batched
+	maxInFlight = 8 // from this many, a batch also waits for a response
 	// longestHold is how long calls wait for requests that are slow, or hang.
 	longestHold      = 20 * time.Millisecond
-	maxCallBytes     = 16 << 10 // a larger call would delay its neighbours
+	maxCallBytes     = 8 << 10 // a larger call would delay its neighbours
 	maxPipelineBytes = 256 << 10
 	maxPipelineCalls = 1000
 	pipelineMemory   = time.Minute // until a node without pipelines is asked again
@@ -25,8 +27,8 @@ const (
 // errAlone is the result of a call that no node has applied, and that must be sent by itself.
 var errAlone = errors.New("the call must be sent alone")
 
-// A batcher combines the attempts of one class, reads or writes, in POST /pipeline. An
-// attempt waits only while the batcher is full. Retries, slots and timeouts stay with each call.
+// A batcher combines the attempts of one class, reads or writes, in POST /pipeline. Retries,
+// slots and timeouts stay with each call.
 type batcher struct {
 	mu         sync.Mutex
 	inFlight   int
@@ -63,14 +65,16 @@ type batch struct {
 // canBatch reports whether the call may share a batch. A node applies the header Prefer to all
 // calls of a pipeline, so reads are batched only without it, and writes only with it.
 func (r *request) canBatch() bool {
-	if r.effect == reads {
-		return r.isSmall && len(r.path) <= maxCallBytes
+	if len(r.path)+len(r.body) > maxCallBytes {
+		return false
 	}
-	return r.effect == writes && r.isStrict && !r.isRenewal && !r.isLone &&
-		len(r.body) <= maxCallBytes
+	if r.effect == reads {
+		return r.isSmall
+	}
+	return r.effect == writes && r.isStrict && !r.isRenewal && !r.skipsBatch
 }
 
-// attemptBatched is attempt, in a pipeline if the call finds its batcher full. It updates node,
+// attemptBatched is attempt, in a pipeline if the call finds its batcher busy. It updates node,
 // because the client may move on while the call waits.
 func (c *Client) attemptBatched(ctx context.Context, r *request, slot *slot, node *uint64, limit time.Duration,
 	accept func(*response) error) (delivered bool, err error) {
@@ -78,18 +82,11 @@ func (c *Client) attemptBatched(ctx context.Context, r *request, slot *slot, nod
 		return c.attempt(ctx, r, slot, *node, limit, accept)
 	}
 	q := &c.batchers[r.effect]
-	q.mu.Lock()
-	if q.inFlight < maxInFlight {
-		q.inFlight++
-		defer c.release(q, q.generation)
-		q.mu.Unlock()
+	me, generation := c.join(q, r, slot)
+	if me == nil {
+		defer c.release(q, generation)
 		return c.attempt(ctx, r, slot, *node, limit, accept)
 	}
-	me := &call{request: r, slot: slot, done: make(chan struct{})}
-	if q.waiting = append(q.waiting, me); len(q.waiting) == 1 {
-		q.hold = time.AfterFunc(longestHold, func() { c.flushStalled(q, me) })
-	}
-	q.mu.Unlock()
 
 	began, silence := time.Now(), time.NewTimer(limit)
 	defer silence.Stop()
@@ -105,11 +102,51 @@ func (c *Client) attemptBatched(ctx context.Context, r *request, slot *slot, nod
 		return c.attempt(ctx, r, slot, *node, limit-time.Since(began), accept)
 	}
 	if *node = me.batch.node; me.err != nil {
-		r.isLone = errors.Is(me.err, ErrOutcomeUnknown) // its result may be too large for a pipeline
+		r.skipsBatch = errors.Is(me.err, ErrOutcomeUnknown) // its result may be too large for a pipeline
 		return me.delivered, me.err
 	}
 	return true, accept(&me.response)
 }
+
+// join adds a call to the next batch. It returns nil if the caller must send the request itself,
+// and then release it.
+func (c *Client) join(q *batcher, r *request, slot *slot) (_ *call, generation int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.inFlight >= batchFrom || len(q.waiting) > 0 {
+		me := &call{request: r, slot: slot, done: make(chan struct{})}
+		if q.waiting = append(q.waiting, me); len(q.waiting) > 1 {
+			return me, 0
+		}
+		q.hold = time.AfterFunc(longestHold, func() { c.flushStalled(q, me) })
+		if q.inFlight >= maxInFlight || !q.gather(me) {
+			return me, 0
+		}
+		if len(q.waiting) > 1 {
+			c.flush(q)
+			return me, 0
+		}
+		q.hold.Stop()
+		q.waiting = nil
+	}
+	q.inFlight++
+	return nil, q.generation
+}
+
+// gather yields the processor, and q.mu, for as long as that brings further calls. So batches grow
+// when the processor is busy, and leave at once when it is idle. It reports whether first still
+// waits.
+func (q *batcher) gather(first *call) bool {
+	for count := 0; q.isFirst(first) && count < len(q.waiting); {
+		count = len(q.waiting)
+		q.mu.Unlock()
+		runtime.Gosched()
+		q.mu.Lock()
+	}
+	return q.isFirst(first)
+}
+
+func (q *batcher) isFirst(one *call) bool { return len(q.waiting) > 0 && q.waiting[0] == one }
 
 // abandon takes a call out of its batcher or its batch. The last one to leave ends the request.
 func (c *Client) abandon(q *batcher, me *call, node *uint64, cause error) (delivered bool, _ error) {
@@ -144,7 +181,7 @@ func (c *Client) release(q *batcher, generation int) {
 func (c *Client) flushStalled(q *batcher, first *call) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.waiting) > 0 && q.waiting[0] == first {
+	if q.isFirst(first) {
 		q.generation, q.inFlight = q.generation+1, 0
 		c.flush(q)
 	}

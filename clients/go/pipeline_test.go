@@ -15,7 +15,7 @@ import (
 	"insi.internal/insi"
 )
 
-// pipelineNode plays a node that answers lone calls with "alone". It passes
+// pipelineNode plays a node that answers single calls with "alone". It passes
 // the calls of a pipeline to answer.
 func pipelineNode(t *testing.T, answer func(http.ResponseWriter, *http.Request, []string)) *insi.Client {
 	return fakeNode(t, func(_ int32, w http.ResponseWriter, r *http.Request) {
@@ -43,10 +43,10 @@ func concurrently(count int, call func(int)) {
 	all.Wait()
 }
 
-// untilTogether repeats a burst of calls until two have shared a pipeline. On a busy machine, each
+// untilBatched repeats a burst of calls until two have shared a pipeline. On a busy machine, each
 // may have its response before the next one begins.
-func untilTogether(t *testing.T, pipelines *atomic.Int32, burst func()) {
-	eventually(t, func() string { return "no calls travel together" }, func() bool { burst(); return pipelines.Load() > 0 })
+func untilBatched(t *testing.T, pipelines *atomic.Int32, burst func()) {
+	eventually(t, func() string { return "no calls are batched" }, func() bool { burst(); return pipelines.Load() > 0 })
 }
 
 func TestEachCallOfAPipelineGetsItsOwnResult(t *testing.T) {
@@ -64,7 +64,7 @@ func TestEachCallOfAPipelineGetsItsOwnResult(t *testing.T) {
 		}
 		fmt.Fprintf(w, `{"results":[%s]}`, strings.Join(results, ","))
 	})
-	untilTogether(t, &pipelines, func() {
+	untilBatched(t, &pipelines, func() {
 		concurrently(30, func(i int) {
 			entry, err := db.Get(t.Context(), fmt.Sprint(i%3))
 			got := fmt.Sprint(entry.Text(), err)
@@ -75,7 +75,7 @@ func TestEachCallOfAPipelineGetsItsOwnResult(t *testing.T) {
 	})
 }
 
-func TestCallsOfARefusedPipelineTravelAlone(t *testing.T) {
+func TestCallsOfARefusedPipelineAreSentAlone(t *testing.T) {
 	t.Parallel()
 	for _, status := range []int{400, 403, 404, 413} {
 		var pipelines atomic.Int32
@@ -83,7 +83,7 @@ func TestCallsOfARefusedPipelineTravelAlone(t *testing.T) {
 			pipelines.Add(1)
 			w.WriteHeader(status)
 		})
-		untilTogether(t, &pipelines, func() {
+		untilBatched(t, &pipelines, func() {
 			concurrently(30, func(int) { must(db.Set(t.Context(), "k", nil)) })
 		})
 	}
@@ -101,7 +101,7 @@ func TestCallsLeaveAPipelineThatHangs(t *testing.T) {
 		<-r.Context().Done()
 		ended <- true
 	})
-	untilTogether(t, &pipelines, func() {
+	untilBatched(t, &pipelines, func() {
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		cancel.Store(stop)

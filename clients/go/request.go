@@ -51,7 +51,7 @@ type request struct {
 	isBulk       bool          // it transfers a blob or a backup
 	isStream     bool          // its response has no end
 	isRenewal    bool          // a lease depends on it
-	isLone       bool          // it must not travel in a pipeline
+	skipsBatch   bool          // it must not be batched
 	isSmall      bool          // it reads one key or job, which is fast
 	triesOnce    bool          // it is not retried
 	deadline     time.Time     // replaces the client's timeout
@@ -76,7 +76,7 @@ func (r *request) fitsSlot() bool {
 type response struct {
 	*http.Response
 	body *watchedBody
-	node uint64    // Client.moves at the time
+	node uint64    // Client.nodeFor at the time
 	sent time.Time // when this attempt began
 	data []byte    // instead of all that, if it came in a pipeline
 }
@@ -109,7 +109,7 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 		if failures == 1 && r.fitsSlot() && c.level.Load() >= level4 {
 			slot = c.slots.take()
 		}
-		node, began := c.moves.Load(), time.Now()
+		node, began := c.nodeFor(r), time.Now()
 		delivered, err := c.attemptBatched(ctx, r, slot, &node, r.wait+min(patience, deadline.Sub(began)), accept)
 		endTurn()
 		if err == nil {
@@ -346,7 +346,7 @@ func giveUp(unknown bool, interruption, last error) error {
 	return fmt.Errorf("%w: %w", ErrUnavailable, cause)
 }
 
-// isMisconfigured reports whether TLS has failed in a way that waiting does not mend.
+// isMisconfigured reports whether TLS has failed in a way that waiting does not fix.
 func isMisconfigured(err error) bool {
 	return errors.As(err, new(*tls.CertificateVerificationError)) ||
 		errors.As(err, new(tls.RecordHeaderError))

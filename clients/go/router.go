@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -31,14 +32,30 @@ type router struct {
 
 func (c *Client) endpoint(node uint64) string { return c.endpoints[node%uint64(len(c.endpoints))] }
 
-// leave moves to the next node, unless another call has already left this one.
+// nodeFor returns where a request goes. Streams do not follow the leader, because a node limits
+// their number.
+func (c *Client) nodeFor(r *request) uint64 {
+	if r.isStream {
+		return c.home.Load()
+	}
+	return c.moves.Load()
+}
+
+// leave moves calls and streams from this node to the next, unless they have already left it.
 func (c *Client) leave(node uint64) {
 	r := &c.router
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.failures++
 	r.nextCheck = time.Now().Add(pauseAfterFailure)
-	c.moves.CompareAndSwap(node, node+1)
+	if node != c.moves.Load() && node != c.home.Load() {
+		return
+	}
+	for _, position := range []*atomic.Uint64{&c.moves, &c.home} {
+		if c.endpoint(position.Load()) == c.endpoint(node) {
+			position.Add(1)
+		}
+	}
 }
 
 // countCall notes a call that a node has served, and starts a check if one is due.

@@ -290,7 +290,7 @@ func (tx *Tx) commit(ctx context.Context) (Commit, error) {
 
 	for created := 0; ; created++ {
 		r := newPost("/transaction", body) // with a new key: the old one has its refusal
-		r.isStrict, r.isLone = true, takes
+		r.isStrict, r.skipsBatch = true, takes
 		result := Commit{calls: tx.calls}
 		_, err := tx.client.do(ctx, r, &result)
 		if err == nil {

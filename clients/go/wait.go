@@ -91,7 +91,7 @@ func await[T any](ctx context.Context, w waiter, path string, body func() fields
 		if err != nil {
 			return result, sent, err
 		}
-		r.wait, r.isLone = wait, true
+		r.wait, r.skipsBatch = wait, true
 		if wait < waitStep {
 			sent, err = w.client.do(ctx, r, &result)
 		} else {

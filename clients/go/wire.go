@@ -184,7 +184,7 @@ func (c *Client) get(ctx context.Context, path string, query url.Values, result 
 	return err
 }
 
-// getSmall is get for one key or job. Unlike a list, that may travel with other reads.
+// getSmall is get for one key or job. Unlike a list, that may be batched with other reads.
 func (c *Client) getSmall(ctx context.Context, path string, query url.Values, result any) error {
 	_, err := c.do(ctx, &request{method: http.MethodGet, path: path + "?" + query.Encode(), isSmall: true}, result)
 	return err
