@@ -1,18 +1,14 @@
 /* system.c - ping and the API keys. */
-#include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
 #include "base/error.h"
 #include "base/limits.h"
 #include "base/token.h"
 #include "insic/command.h"
 #include "insic/print.h"
 #include "insic/target.h"
-#include "insic/url.h"
 
 #define API_LIST_FIXED_COLUMNS 3
-#define API_LIST_QUERY_BYTES 4096
 
 static void system_print_ping(const json_t *answer)
 {
@@ -167,35 +163,6 @@ int command_alias_list(struct client *client, struct arguments *arguments)
     return error;
 }
 
-/* Adds a page of the list to keys. *next is where the next page begins; NULL: no more pages. */
-static int api_list_page(struct client *client, json_t *keys, char **next)
-{
-    struct buf query;
-    json_t *answer = NULL;
-    buf_init(&query, API_LIST_QUERY_BYTES);
-    url_add_number(&query, "limit", LIMIT_SCAN_ITEMS);
-    if (*next)
-        url_add_text(&query, "after", *next);
-    CHECK(buf_append_byte(&query, '\0') == 0);
-    const struct call call = {.path = "/admin/api/list", .query = (const char *)query.data};
-    int error = client_call(client, &call, &answer);
-    buf_fini(&query);
-    free(*next);
-    *next = NULL;
-    if (error != 0)
-        return error;
-    json_t *data = json_object_get(answer, "data");
-    const char *after = json_string_value(json_object_get(answer, "next"));
-    if (!json_is_array(data))
-        error = client_refuse_answer();
-    else
-        json_array_extend(keys, data);
-    if (error == 0 && after)
-        *next = mem_copy_string(after);
-    json_decref(answer);
-    return error;
-}
-
 /* Turns the members of a row into what the table shows. */
 static void api_list_describe(json_t *row)
 {
@@ -229,11 +196,12 @@ static void api_list_print(json_t *rows)
 /* Fetches the list page by page. A node of release 0.1.0 sends all keys at once. */
 static int api_list_table(struct client *client)
 {
+    const struct call call = {.path = "/admin/api/list", .query = ""};
     json_t *keys = json_array();
     char *next = NULL;
     int error;
     do {
-        error = api_list_page(client, keys, &next);
+        error = command_fetch_page(client, call, LIMIT_SCAN_ITEMS, keys, &next);
     } while (error == 0 && next);
     if (error == 0)
         api_list_print(keys);
