@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import ssl
 
 import pytest
@@ -272,3 +273,33 @@ def test_certificates_and_their_authority_are_renewed_and_no_request_fails(certi
     for node in cluster.nodes:
         details = [line.fields["detail"] for line in node.log.find("peer_refused")]
         assert not [one for one in details if "refused" in one], "a node's certificate was refused"
+
+
+@pytest.mark.long
+def test_nodes_refuse_a_leaked_tls_key_after_its_rotation(certificates):
+    cluster, made, used = certificates.cluster, certificates.made, certificates.used
+    security = Manual(cluster, "A leaked TLS key", folder=made, document="operations/security.md")
+    leaked_key = read(used / "server.key")
+    leaked = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    leaked.load_cert_chain(used / "server.crt", used / "server.key")
+
+    security.run(0, on=cluster.nodes[0])
+    certificates.manual.run(2, on=cluster.nodes[0])
+    list(certificates.install("both.crt", "ca.crt", 3))
+    certificates.manual.run(4)
+    shutil.copy(made / "server.key", used)
+    list(certificates.install("server.crt", "server.crt", 3))
+    list(certificates.install("new-ca.crt", "ca.crt", 3))
+    for node in cluster.nodes:
+        assert is_ready(node, security.run(1, on=node))
+
+    assert read(used / "server.key") != leaked_key
+    leaked.load_verify_locations(used / "ca.crt")
+    for settings in cluster.settings.values["nodes"].values():
+        host, port = settings["raftBinding"].split(":")
+        with (
+            socket.create_connection((host, int(port)), 30) as connection,
+            pytest.raises(ssl.SSLError, match="ALERT_UNKNOWN_CA"),
+            leaked.wrap_socket(connection, server_hostname=host) as peer,
+        ):
+            peer.recv(1)
