@@ -1,7 +1,8 @@
-"""examples/django, with the commands of its README."""
+"""examples/django, with the commands of its README and the settings of the main README."""
 
 import json
 import re
+import runpy
 import shlex
 import shutil
 import urllib.request
@@ -9,13 +10,27 @@ from pathlib import Path
 
 from harness import binaries
 from harness.ports import Ports
+from harness.shell import scripts
 from harness.wait import until
 
 from .conftest import PATIENCE
 
+SITE = Path(binaries.SOURCE, "examples/django")
+
+
+def test_the_readme_has_the_settings_that_the_site_runs_with(monkeypatch, tmp_path):
+    def insi_settings(path):
+        settings = runpy.run_path(path).items()
+        return {name: value for name, value in settings if name.isupper() and "insi" in str(value)}
+
+    monkeypatch.setenv("DJANGO_SECRET_KEY", "test")
+    (shown,) = scripts("../README.md", "py")
+    (tmp_path / "settings.py").write_text(shown)
+    assert insi_settings(tmp_path / "settings.py") == insi_settings(SITE / "mysite/settings.py")
+
 
 def test_the_site_runs_under_gunicorn(db, start, tmp_path):
-    site = shutil.copytree(Path(binaries.SOURCE, "examples/django"), tmp_path / "site")
+    site = shutil.copytree(SITE, tmp_path / "site")
     ports = Ports()
     address = f"127.0.0.1:{ports.take()}"
     readme = (site / "README.md").read_text().replace("127.0.0.1:8000", address)
