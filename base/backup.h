@@ -21,7 +21,7 @@
 #define BACKUP_HEAD_BYTES (24 + BACKUP_FILES * (BACKUP_NAME_BYTES + 8))
 
 struct backup_file {
-    char name[BACKUP_NAME_BYTES]; /* with a NUL */
+    char name[BACKUP_NAME_BYTES]; /* NUL-terminated */
     uint64_t bytes;
 };
 
@@ -36,7 +36,7 @@ void backup_file_name(char out[BACKUP_NAME_BYTES], unsigned file);
 void backup_encode_head(uint8_t out[BACKUP_HEAD_BYTES], const struct backup_head *head);
 /* E_CORRUPT: this is not a backup. E_VERSION: a later release made it. */
 int backup_decode_head(struct backup_head *head, const uint8_t bytes[BACKUP_HEAD_BYTES]);
-uint64_t backup_bytes(const struct backup_head *head); /* of the whole backup */
+uint64_t backup_bytes(const struct backup_head *head); /* size of the whole backup */
 
 /* Checks a backup that arrives in pieces. */
 struct backup_check {
@@ -57,7 +57,8 @@ int backup_check_end(struct backup_check *check);
  * errno, or an error of the functions above. */
 int backup_check_file(struct backup_check *check, int fd,
                       void (*progress)(void *arg, const struct backup_check *check), void *arg);
-/* The same for a check that has begun: reads the rest of the file, and ends the check. */
+/* Like backup_check_file, for a check that has begun: reads the rest of the file, and ends the
+ * check. */
 int backup_check_rest(struct backup_check *check, int fd,
                       void (*progress)(void *arg, const struct backup_check *check), void *arg);
 /* Describes what is wrong with the file, in words such as "is incomplete". */

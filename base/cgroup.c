@@ -8,7 +8,7 @@
 #include "base/buf.h"
 #include "base/file.h"
 
-#define CGROUP_TEXT_BYTES (1u << 20) /* of one file; hosts of containers have thousands of mounts */
+#define CGROUP_TEXT_BYTES (1u << 20) /* per file; hosts of containers have thousands of mounts */
 
 char *cgroup_read(const char *path)
 {

@@ -6,7 +6,7 @@
 
 #include "base/slice.h"
 
-#define DECIMAL_BYTES 20 /* of the largest number */
+#define DECIMAL_BYTES 20 /* length of the largest number */
 
 /* Writes the digits at the end of `out`, without a NUL, and returns them. */
 static inline struct slice decimal_format(uint64_t number, char out[DECIMAL_BYTES])

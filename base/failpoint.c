@@ -15,7 +15,7 @@
 #include "base/log.h"
 
 #define FAILPOINT_TEXT_BYTES 512
-#define FAILPOINT_POLL_NS (5 * NS_PER_MS) /* between two checks of the file */
+#define FAILPOINT_POLL_NS (5 * NS_PER_MS) /* interval between two checks of the file */
 
 static struct {
     char text[FAILPOINT_TEXT_BYTES];

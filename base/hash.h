@@ -16,7 +16,8 @@ void hash_sha256(struct slice data, uint8_t out[SHA256_BYTES]);
 /* SHA-256 of data that arrives in pieces. hash_sum_end frees it; out may be NULL. */
 struct hash_sum;
 struct hash_sum *hash_sum_begin(void);
-/* The same with MD5 (MD5_BYTES), which detects only accidental damage. NULL: OpenSSL lacks it. */
+/* Like hash_sum_begin, with MD5 (MD5_BYTES), which detects only accidental damage. NULL: OpenSSL
+ * lacks it. */
 struct hash_sum *hash_sum_begin_md5(void);
 void hash_sum_add(struct hash_sum *sum, const void *data, size_t len);
 void hash_sum_end(struct hash_sum **sum, uint8_t out[SHA256_BYTES]);

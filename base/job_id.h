@@ -15,13 +15,13 @@
 
 #include "base/slice.h"
 
-#define JOB_ID_BYTES 34                          /* at most; mostly about 10 */
+#define JOB_ID_BYTES 34                          /* maximum; typically about 10 */
 #define JOB_ID_TEXT_BYTES (2 * JOB_ID_BYTES + 2) /* with the NUL */
 
 struct job_id {
     uint64_t queue;  /* the id that its queue had; 0: there is no job */
-    uint64_t number; /* in that queue */
-    uint64_t index;  /* of the entry that put it there */
+    uint64_t number; /* the job's number in that queue */
+    uint64_t index;  /* log index of the entry that put it there */
     uint64_t due_ms; /* the end of the delay of its push; 0: it had none */
 };
 

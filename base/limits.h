@@ -7,8 +7,8 @@
 
 #define LIMIT_KEY_BYTES 480           /* 400 KEY_TOO_LONG; with the scope it fits LMDB's 511 */
 #define LIMIT_BATCH_ITEMS 1000        /* 400 BATCH_TOO_LARGE */
-#define LIMIT_SCAN_ITEMS 1000         /* of a page; 400 */
-#define LIMIT_RANGE_ITEMS 10000       /* the same for values, cache entries and counters */
+#define LIMIT_SCAN_ITEMS 1000         /* items per page; 400 */
+#define LIMIT_RANGE_ITEMS 10000       /* items per page of values, cache entries or counters */
 #define LIMIT_JSON_DEPTH 32           /* 400 BAD_REQUEST */
 #define LIMIT_HEADER_BYTES (16 << 10) /* request line and headers together; 400 BAD_REQUEST */
 #define LIMIT_APIKEY_ALIASES 100
@@ -19,13 +19,13 @@
 #define LIMIT_QUEUE_DELAY_MS (30ull * 24 * 3600 * 1000) /* longest delay; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_ATTEMPTS 1000000                    /* largest max_attempts; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_PRIORITY 9                          /* from -9 to 9; 400 BAD_REQUEST */
-#define LIMIT_QUEUE_ERROR_BYTES 1024                    /* of a nack; 400 BAD_REQUEST */
+#define LIMIT_QUEUE_ERROR_BYTES 1024                    /* error text of a nack; 400 BAD_REQUEST */
 
 #define LIMIT_GROUPS 100      /* consumer groups of a scope; 409 CONFLICT */
-#define LIMIT_GROUP_TOPICS 16 /* of one group; 400 BAD_REQUEST */
+#define LIMIT_GROUP_TOPICS 16 /* topics per group; 400 BAD_REQUEST */
 #define LIMIT_GROUP_TOPICS_BYTES (LIMIT_GROUP_TOPICS * (LIMIT_KEY_BYTES + sizeof("*")))
-#define LIMIT_GROUP_JOBS 5000              /* that the events of one entry make; 413 */
-#define LIMIT_GROUP_JOBS_BYTES (16u << 20) /* of these jobs, without the largest one; 413 */
+#define LIMIT_GROUP_JOBS 5000              /* jobs created by the events of one entry; 413 */
+#define LIMIT_GROUP_JOBS_BYTES (16u << 20) /* their total size, without the largest; 413 */
 
 #define LIMIT_BODY_MAX (64u << 20) /* largest valid limits.maxBody */
 #define LIMIT_NODES 64             /* nodes in a configuration, and members of a cluster */
@@ -33,10 +33,10 @@
 #define LIMIT_GATEWAYS 64          /* gateway processes per node */
 
 #define LIMIT_BLOB_MAX (64ull << 30)   /* largest valid limits.maxBlob */
-#define LIMIT_BULK_RATE_MIN (1u << 20) /* of limits.bulkRate; less would let transfers time out */
+#define LIMIT_BULK_RATE_MIN (1u << 20) /* lowest limits.bulkRate; below it, transfers time out */
 #define LIMIT_BLOB_TYPE_BYTES 255      /* Content-Type; 400 BAD_REQUEST */
 #define LIMIT_BLOB_HEADER_BYTES 255    /* Content-Disposition, Cache-Control; 400 BAD_REQUEST */
-#define LIMIT_BLOB_TAGS 32             /* in If-Match or If-None-Match; 400 BAD_REQUEST */
+#define LIMIT_BLOB_TAGS 32             /* ETags in If-Match or If-None-Match; 400 BAD_REQUEST */
 
 #define LIMIT_COMMAND_BYTES (2 * LIMIT_BODY_MAX + (1u << 20)) /* two values, sent in pieces */
 #define LIMIT_ENTRY_BYTES (LIMIT_BODY_MAX + (1u << 20))       /* payload of a log entry */

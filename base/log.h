@@ -56,7 +56,7 @@ void log_write(enum log_level level, const char *event, const struct log_field *
 
 /* From now on, lines that this process prints to stdout or stderr by other means are events, too:
  * `text_printed`, with the line as `text`. They come from libraries, and from insid for people.
- * What the C library writes when it aborts stays as it is. */
+ * The C library's abort messages stay as they are. */
 void log_take_streams(void);
 
 /* The first line of level error that this process wrote, as "event key=value ...", without time and

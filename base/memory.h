@@ -39,14 +39,15 @@ void memory_measure(const struct memory_places *places, struct memory *out);
 
 unsigned memory_nodes(void);
 
-/* What a process needs for itself, without the files that it maps; 0: it does not exist. */
+/* Returns the memory that a process uses, excluding mapped files; 0: it does not exist. */
 uint64_t memory_of_process(uint64_t pid);
 
 /* The address space that each map reserves, which is also the size of its sparse file:
  * LIMIT_MAP_BYTES, or less if the kernel's addresses are short. The same in all processes of a
  * node. INSI_TEST_MAP_BYTES overrides it. */
 uint64_t memory_map_bytes(void);
-/* The same for a process whose stack is at this address, near the top of its address space. */
+/* Like memory_map_bytes, for a process whose stack is at this address, near the top of its address
+ * space. */
 uint64_t memory_map_bytes_below(uint64_t stack_address);
 
 #endif

@@ -79,7 +79,7 @@ int path_sync_folder(const char *path);
  * size=0 and some FUSE file systems do. Returns E_IO with errno. */
 #define PATH_UNLIMITED UINT64_MAX
 int path_space(const char *path, uint64_t *free_bytes, uint64_t *total_bytes);
-/* The same for an open file. Safe in signal handlers. */
+/* Like path_space, for an open file. Safe in signal handlers. */
 int path_space_of_fd(int fd, uint64_t *free_bytes);
 
 /* Returns how much space the files in a folder take, without those in its folders; 0: the folder is

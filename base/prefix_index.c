@@ -12,7 +12,7 @@
 
 struct prefix_length {
     unsigned len;
-    unsigned entries; /* that are prefixes of this length */
+    unsigned entries; /* entries that are prefixes of this length */
 };
 
 struct prefix_scope { /* a scope with entries */

@@ -36,7 +36,7 @@ void prefix_index_fini(struct prefix_index *index, prefix_visit_fn *end);
  * that are otherwise zeros. A prefix may be empty. */
 struct prefix_entry *prefix_index_get(struct prefix_index *index, const struct scope *scope,
                                       struct slice text, bool is_prefix, size_t size);
-void prefix_index_remove(struct prefix_index *index, struct prefix_entry *entry); /* and frees it */
+void prefix_index_remove(struct prefix_index *index, struct prefix_entry *entry); /* frees entry */
 
 const struct scope *prefix_entry_scope(const struct prefix_entry *entry);
 

@@ -70,7 +70,7 @@ enum proc_fd {
  * --exit. It adds --read-only unless it has locked the node's folder. Status 0 lets insid
  * continue. */
 #define PROC_FOUNDING_ARGUMENTS 6
-#define PROC_NOT_EMPTY /* what both programs say about a node's folder */                          \
+#define PROC_NOT_EMPTY /* message of both programs about a node's folder */                        \
     "is not empty: start the node without --restore, which never overwrites data. If the data is " \
     "lost or damaged, see 'All lost, with a backup' in the runbook"
 

@@ -44,7 +44,7 @@ static inline bool share_admits(struct share share, uint64_t of_all, uint64_t of
  * itself, which counts as one more scope. */
 struct share_ledger { /* zeroed before first use */
     uint64_t of_all;
-    struct table accounts; /* of the scopes that hold something */
+    struct table accounts; /* one for each scope that holds something */
 };
 
 struct share_claim { /* zeroed: it holds nothing */
@@ -56,7 +56,7 @@ struct share_claim { /* zeroed: it holds nothing */
 bool share_ledger_admits(const struct share_ledger *ledger, struct share share,
                          const struct scope *scope, uint64_t amount);
 uint64_t share_ledger_held(const struct share_ledger *ledger, const struct scope *scope);
-void share_ledger_free(struct share_ledger *ledger); /* and all claims, which must not be used */
+void share_ledger_free(struct share_ledger *ledger); /* also frees and invalidates all claims */
 
 /* Records an amount, whether or not the ledger admits it. */
 struct share_claim share_take(struct share_ledger *ledger, const struct scope *scope,

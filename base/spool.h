@@ -23,7 +23,7 @@
 #include "base/duty_cycle.h"
 
 #define SPOOL_STEP_BYTES (1u << 20)
-#define SPOOL_CHECK_BYTES (16u << 20) /* between two checks of the free space */
+#define SPOOL_CHECK_BYTES (16u << 20) /* bytes between two checks of the free space */
 #define SPOOL_BACKGROUND_BYTES (256u << 10)
 #define SPOOL_LEAST_SPEED (16u << 20) /* bytes a second, of a file that is not urgent */
 

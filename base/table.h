@@ -11,7 +11,7 @@
 #include <stdint.h>
 
 struct table_entry {
-    struct table_entry *next; /* in its chain */
+    struct table_entry *next; /* next entry in its chain */
     uint64_t hash;
 };
 

@@ -34,7 +34,7 @@ void token_id_format(struct token_id id, char out[TOKEN_ID_TEXT_BYTES]);
 bool token_id_equal(const struct token_id *a, const struct token_id *b);
 bool token_id_is_set(const struct token_id *id); /* not all zero */
 
-/* What an API key may do. The numbers are stored. */
+/* The rights of an API key. The numbers are stored. */
 enum token_right {
     TOKEN_READ = 1,
     TOKEN_WRITE = 2,
@@ -42,7 +42,7 @@ enum token_right {
     TOKEN_SUBSCRIBE = 8,
     TOKEN_ALL_RIGHTS = 15
 };
-const char *token_right_name(unsigned rights); /* of the lowest bit: "read" */
+const char *token_right_name(unsigned rights); /* name of the lowest bit: "read" */
 
 /* Fills out with random bytes from the kernel; aborts if the kernel cannot provide them. */
 void token_random(void *out, size_t len);

@@ -1,8 +1,8 @@
-/* window.h - how many bytes of large writes may be under way, so that they do not delay the writes
+/* window.h - how many bytes of large writes may be in flight, so that they do not delay the writes
  * of other clients.
  *
  * The window grows while it is in use and pieces are quick. A quick piece may take twice as long as
- * the quickest one, because it may have to wait for a sync of the log that is under way. The window
+ * the quickest one, because it may have to wait for a sync of the log that is in flight. The window
  * is halved when no piece was quick for a whole round trip, because then they queue. So a disk or
  * network with little bandwidth gets few bytes at a time, and one with long delays gets many.
  *
@@ -19,7 +19,7 @@
 struct window {
     size_t least, most;
     size_t bytes, flying_bytes;
-    uint64_t quickest_ns; /* of the pieces that were sent since probed_ns */
+    uint64_t quickest_ns; /* shortest latency of a piece sent since probed_ns */
     uint64_t probed_ns;   /* when it last restarted */
     uint64_t judged_ns;   /* when it was last halved, or a piece was quick */
 };

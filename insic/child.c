@@ -45,7 +45,7 @@ static struct {
     char children[CHILD_PATH_BYTES]; /* the file that lists the children of this process */
     /* Children that the guard had from the program before exec, such as tee in "> >(tee log)". */
     struct child_list inherited;
-    struct child_list keepers; /* of the guard of a pool */
+    struct child_list keepers; /* used by the guard of a pool */
 
     bool is_in_pool; /* as a keeper */
     _Atomic bool is_stopping;

@@ -60,8 +60,8 @@ struct child { /* zeroed before first use */
  * of SIGINT, because only that ends a loop of a shell. */
 void child_split(void);
 
-/* The same for a pool. It returns in each keeper, where those signals stay blocked. insic exits
- * with the first status of a keeper that is not 0, or with 1 if a keeper was killed. */
+/* Like child_split, for a pool. It returns in each keeper, where those signals stay blocked. insic
+ * exits with the first status of a keeper that is not 0, or with 1 if a keeper was killed. */
 void child_split_pool(unsigned keepers);
 
 /* Whether this keeper of a pool is to start no more commands. Any thread may call it. */

@@ -17,7 +17,7 @@
 
 #define CLIENT_BODY_BYTES_MAX (512u << 20)
 #define CLIENT_QUERY_BYTES_MAX (1u << 20)
-#define CLIENT_CHECK_PARTS 5 /* of --timeout; one is for checking which node responds */
+#define CLIENT_CHECK_PARTS 5 /* 1/N of --timeout is for checking which node responds */
 #define CLIENT_PLACE_BYTES 128
 #define CLIENT_PLACE_PATH_BYTES 64 /* a longer text is not a path */
 

@@ -13,7 +13,7 @@
 #define CLIENT_PATH_BYTES 128
 #define CLIENT_PROBLEM_BYTES 1024
 
-struct client_level { /* of the cluster, as one server has reported it */
+struct client_level { /* the cluster's level, as one server reported it */
     bool is_known;
     bool is_checked_there; /* unknown, but the server refuses what its level forbids */
     json_int_t number;
@@ -24,7 +24,7 @@ struct client_level { /* of the cluster, as one server has reported it */
 struct client_slot { /* one is enough, because a client makes one call at a time */
     pid_t owner;     /* a process that was forked needs its own; 0: there is none yet */
     char name[2 * CLIENT_NAME_BYTES + 1];
-    uint64_t number; /* of the last write */
+    uint64_t number; /* sequence number of the last write */
 };
 
 struct client {
@@ -35,12 +35,12 @@ struct client {
     unsigned first; /* the server to ask first: it responded last */
     char token[TARGET_TOKEN_BYTES];
     struct insic_http *http;
-    struct client_level levels[LIMIT_NODES]; /* by target */
+    struct client_level levels[LIMIT_NODES]; /* indexed by target */
     bool has_called; /* so the next call may get a connection that has died since */
     bool has_keys;   /* the cluster knows idempotency keys */
     bool has_slots;  /* the cluster knows slots */
     struct client_slot slot;
-    /* What went wrong with the last call that had `refusal` and failed, for the caller's report. */
+    /* The error text of the last failed call that had `refusal`, for the caller's report. */
     char problem[CLIENT_PROBLEM_BYTES];
 };
 
@@ -53,18 +53,18 @@ void client_close(struct client *client);
 void client_prefer(struct client *client, const char *id);
 
 struct call {
-    const char *path;           /* "/get" */
-    const char *query;          /* "?key=a", or the key of a blob; NULL: none */
-    json_t *body;               /* of a POST; the call frees it. NULL: see text */
-    const struct buf *text;     /* of a POST, as JSON text; if NULL too: a GET */
-    json_t *conditions;         /* of body or text (condition.h); the call frees it. NULL: none */
-    json_int_t level;           /* of a write with fields that a lower level lacks; 0: any */
-    const char *method;         /* "DELETE", with an empty text; NULL: GET, POST or PUT */
-    const char *header;         /* one more, such as "If-Match: *"; NULL: none */
-    struct http_upload *upload; /* of a PUT; --timeout then limits each pause */
+    const char *path;       /* "/get" */
+    const char *query;      /* "?key=a", or the key of a blob; NULL: none */
+    json_t *body;           /* POST body; the call frees it. NULL: see text */
+    const struct buf *text; /* POST body as JSON text; if NULL too: a GET */
+    json_t *conditions;     /* apply to body or text (condition.h); the call frees it. NULL: none */
+    json_int_t level;       /* cluster level that the write's fields need; 0: any */
+    const char *method;     /* "DELETE", with an empty text; NULL: GET, POST or PUT */
+    const char *header;     /* one more, such as "If-Match: *"; NULL: none */
+    struct http_upload *upload; /* PUT body; --timeout then limits each pause */
     const char *token;          /* NULL: the client's */
-    const char *missing;        /* what 404 NOT_FOUND means; NULL: the server's message */
-    const char *conflict;       /* what 409 CONFLICT or 412 means; NULL: the server's message */
+    const char *missing;        /* message for 404 NOT_FOUND; NULL: use the server's */
+    const char *conflict;       /* message for 409 CONFLICT or 412; NULL: use the server's */
     const char *subject; /* "key 'a'", for a CONFLICT that names its reason; NULL: see conflict */
     uint64_t timeout_ms; /* instead of --timeout; 0: --timeout */
     json_t **refusal;    /* takes a refusal, and errors are not reported; NULL: they are */
@@ -103,7 +103,7 @@ int client_call_ok(struct client *client, const struct call *call);
 int client_call_member(struct client *client, const struct call *call, const char *member,
                        json_type type);
 
-/* The same for a GET with "?key=...", and with call->hold_ms as its "wait". */
+/* Like client_call_member, for a GET with "?key=...", and with call->hold_ms as its "wait". */
 int client_get_member(struct client *client, const struct call *call, const char *key,
                       const char *member, json_type type);
 

@@ -40,11 +40,11 @@ struct insic_command {
      * the command is one call of the API, described by the members below (command_call). */
     int (*run)(struct client *client, struct arguments *arguments);
     const char *alone;      /* a flag with which the command needs no server; client is NULL then */
-    const char *more_flags; /* that do not fit on the line of the usage text; NULL: none */
+    const char *more_flags; /* flags that do not fit on the usage line; NULL: none */
     const char *conditions; /* more of the usage text: the flags of condition.h; NULL: none */
 
     const char *path;                                /* "/set" */
-    struct command_field fields[COMMAND_FIELDS_MAX]; /* of a POST; without fields: a GET of a key */
+    struct command_field fields[COMMAND_FIELDS_MAX]; /* POST fields; if none: a GET of a key */
     const char *prints;                              /* a member of the response; NULL: "OK" */
     json_type type;                                  /* its type: JSON_STRING, JSON_INTEGER */
     /* Messages for 404 NOT_FOUND and 409 CONFLICT, with '%' for the first argument. NULL: print the
@@ -94,7 +94,7 @@ int command_add_duration(const struct arguments *arguments, const char *flag, js
 /* The milliseconds of --wait, for commands that ask again and again; 0 without it. E_USAGE. */
 int command_take_wait(const struct arguments *arguments, uint64_t *out_ms);
 
-/* The same for a call that waits at the server, which allows a minute. */
+/* Like command_take_wait, for a call that waits at the server, which allows a minute. */
 int command_take_hold(const struct arguments *arguments, uint64_t *out_ms);
 
 /* Marks a consumer's write, with --follow-up or within a command of 'insic work', if the cluster
@@ -129,7 +129,7 @@ int command_fetch_page(struct client *client, struct call call, uint64_t limit, 
 int command_fetch_list(struct client *client, const char *path, const struct arguments *arguments,
                        json_t *rows);
 
-/* The same, and prints them as a table (print.h). */
+/* Fetches all items of a list, and prints them as a table (print.h). */
 int command_list(struct client *client, const char *path, const struct arguments *arguments,
                  const char *const *members, const char *const *titles);
 

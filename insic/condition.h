@@ -22,7 +22,7 @@ void condition_add(json_t **conditions, const char *name, json_t *value);
 
 struct condition_checks {
     struct buf body; /* for /transaction; empty if no transaction can hold the conditions */
-    size_t place;    /* of the write among its calls */
+    size_t place;    /* index of the write among the transaction's calls */
 };
 
 /* key: the member "key" of the write, if it has one. write: its body, without the conditions. */

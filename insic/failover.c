@@ -36,7 +36,7 @@ struct failover {
     char slot[2 * CLIENT_NAME_BYTES + 22]; /* "<name>:<number>"; "": the call takes none */
     bool has_chosen;                       /* whether it takes a slot */
     uint64_t timeout_ms, deadline_ms;
-    bool may_be_disconnected; /* to the only server, so time has to be left for a new one */
+    bool may_be_disconnected; /* the only server's connection may be dead: leave time to redial */
     bool is_repeated;         /* the write may have happened, so its request must stay the same */
 };
 

@@ -22,7 +22,7 @@
 #include "insic/client.h"
 #include "insic/condition.h"
 
-struct failover_round { /* of attempts, at most one at each server */
+struct failover_round { /* a round of attempts, at most one per server */
     struct client_attempt attempts[LIMIT_NODES];
     unsigned made;
     /* The attempt that decides the outcome: the last one with a response, or a write that may have

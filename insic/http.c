@@ -36,7 +36,7 @@ struct insic_http {
     CURL *easy;
     struct http_options options;
     char error[CURL_ERROR_SIZE];
-    struct slice rest; /* of the body, that libcurl has not taken yet */
+    struct slice rest; /* the part of the body that libcurl has not read yet */
 };
 
 struct insic_http *http_new(const struct http_options *options)
@@ -361,7 +361,7 @@ static void repeat_take_results(CURLM *multi)
     }
 }
 
-/* Returns the copy that decides. While the next copy is under way, a 409 to the present one means
+/* Returns the copy that decides. While the next copy is in flight, a 409 to the present one means
  * that it was replaced. A next copy that the server has not handled changes nothing. */
 static struct repeat *repeat_run(struct repeat copies[2], CURLM *multi, struct insic_http *http,
                                  const struct http_request *request)

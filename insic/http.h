@@ -36,8 +36,8 @@ struct http_upload { /* the body of a PUT, which is read while it is sent */
     const char *type, *disposition, *cache_control, *digest; /* its headers; NULL: none */
     struct buf ahead; /* its first bytes, if they were read from fd before the request */
     int64_t length;   /* -1: not known; then fd can be read only once */
-    int64_t taken;    /* by the last request */
-    bool has_ended;   /* that request has taken all of it */
+    int64_t taken;    /* bytes read by the last request */
+    bool has_ended;   /* that request has read the whole body */
     int error;        /* errno of a failed read */
 };
 
@@ -50,7 +50,7 @@ struct http_request {
     const char *path;           /* after the URL of the target: "/db/api/v1/get" */
     const char *query;          /* "?key=a", or "" */
     const char *token;          /* "": none */
-    const struct buf *body;     /* of a POST; NULL: a GET */
+    const struct buf *body;     /* POST body; NULL: a GET */
     struct http_upload *upload; /* in place of body; NULL: none */
     const char *key;            /* Idempotency-Key of a POST; NULL: none */
     const char *slot;           /* its Idempotency-Slot; NULL: none */
@@ -59,7 +59,7 @@ struct http_request {
     bool is_strict;             /* the server is to refuse fields that it would ignore */
     const char *last_event_id;  /* the last event of a stream that arrived; NULL: none */
     uint64_t timeout_ms;        /* for the whole request; for a stream, until it begins */
-    uint64_t connect_ms;        /* for the connection alone */
+    uint64_t connect_ms;        /* timeout for the connection alone */
     uint64_t stall_ms;          /* give up if no bytes move for this long; 0: never */
     /* A POST that waits in a line is sent again this often, with the same key, while the one before
      * it is still open. So it takes the place of that one. timeout_ms applies to each. 0: never. */
@@ -69,14 +69,14 @@ struct http_request {
 
 struct http_answer {
     long status;     /* 0 unless the response is complete */
-    uint64_t length; /* that a stream has announced; 0: none */
+    uint64_t length; /* announced length of a stream; 0: none */
     struct buf body;
     bool sent;         /* without a response: a part of the request may have reached the server */
     bool is_down;      /* without a response: the name is unknown, or the connection failed */
     char problem[512]; /* without a response: the reason */
     bool is_strict;    /* the server confirms that it has ignored no field or parameter */
-    long level;        /* of the cluster, from Insi-Level; 0: the response has none */
-    uint64_t retry_ms; /* of a 429 with Retry-After; otherwise 0 */
+    long level;        /* cluster level, from Insi-Level; 0: the response has none */
+    uint64_t retry_ms; /* Retry-After of a 429; otherwise 0 */
     /* From /healthz and /readyz since 0.4.0, otherwise "": the node that responds, and the voters
      * that it cannot reach, with ", " between them. */
     char node[LIMIT_NODE_ID_BYTES], absent[MISSING_LIST_BYTES];
@@ -87,11 +87,12 @@ struct http_answer {
 int http_send(struct insic_http *http, const struct http_request *request,
               struct http_answer *answer);
 
-/* The same for a GET without a token, such as /healthz. */
+/* Like http_send, for a GET without a token, such as /healthz. */
 int http_probe(struct insic_http *http, const struct target *target, const char *path,
                uint64_t timeout_ms, struct http_answer *answer);
 
-/* The same at all targets at once, with an answer for each. Its status is 0 without a response. */
+/* Like http_probe, at all targets at once, with an answer for each. Its status is 0 without a
+ * response. */
 void http_probe_all(const struct insic_http *http, const struct targets *targets, const char *path,
                     uint64_t timeout_ms, struct http_answer *answers);
 
@@ -109,10 +110,10 @@ struct http_stream {
     int (*on_bytes)(void *arg, struct slice bytes);
     void *arg;
     uint64_t silence_ms;        /* give up if nothing arrives for this long */
-    uint64_t pinged_silence_ms; /* the same if the response has the header Ping-Interval */
+    uint64_t pinged_silence_ms; /* applies instead if the response has the header Ping-Interval */
 };
 
-/* The same for a stream: status 200 and its type. Any other response returns 0, as from
+/* Like http_send, for a stream: status 200 and its type. Any other response returns 0, as from
  * http_send. A stream always ends with an error: E_PEER_DOWN (also if the server ended it cleanly)
  * or E_TIMEOUT with the reason in the answer, E_CLOSED if the reader of stdout has gone, or the
  * result of on_bytes. */

@@ -17,14 +17,14 @@ enum items_kind {
 };
 
 struct items {
-    uint64_t count; /* of the items that were read */
-    uint64_t bytes; /* that were read */
+    uint64_t count; /* items read so far */
+    uint64_t bytes; /* bytes read so far */
 
     /* private to items.c */
     enum items_kind kind;
     const char *name;
     FILE *file;
-    uint64_t line, column; /* of the last character */
+    uint64_t line, column; /* position of the last character */
     uint64_t item_begin;   /* in bytes */
     bool is_array;
 };

@@ -44,7 +44,7 @@ static struct slice cursor_take_value(struct cursor *cursor)
 {
     size_t depth = 0;
     cursor_skip_blanks(cursor);
-    const char *begin = cursor->at, *end = begin; /* of the value without white space after it */
+    const char *begin = cursor->at, *end = begin; /* end excludes trailing white space */
     while (cursor->at < cursor->end) {
         char byte = *cursor->at;
         bool closes = byte == '}' || byte == ']';

@@ -17,7 +17,7 @@
  * member, or is not an object. The name must be written as in the text, escapes included. */
 bool json_text_member(struct slice object, const char *name, struct slice *out);
 
-/* The same for the n-th element of an array, counted from 0. */
+/* Like json_text_member, for the n-th element of an array, counted from 0. */
 bool json_text_element(struct slice array, uint64_t n, struct slice *out);
 
 /* Moves to the next element of an array, or from an empty slice to the first. Returns false after

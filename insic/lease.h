@@ -20,12 +20,12 @@
 struct lease { /* zeroed before first use */
     /* set by the caller */
     struct client *client;
-    const char *path; /* of a renewal */
+    const char *path; /* API path that renews the lease */
     uint64_t ttl_ms;
 
     _Atomic uint64_t end_ms; /* boot time until which nobody else can hold it */
     _Atomic bool is_lost;    /* a server has refused a renewal for good */
-    int error;               /* of the last renewal; the client has its `problem` */
+    int error;               /* result of the last renewal; the client has its `problem` */
 
     /* private to lease.c */
     json_t *renewal;

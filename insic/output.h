@@ -19,10 +19,10 @@
 struct output {
     int fd;
     FILE *terminal;       /* filters what goes to fd (terminal.h); NULL: fd is no terminal */
-    char name[PATH_MAX];  /* of fd, for messages */
+    char name[PATH_MAX];  /* name of fd, for messages */
     bool is_pending;      /* nothing is saved before output_keep */
     bool has_part;        /* name has yet to be renamed or removed */
-    char path[PATH_MAX];  /* of the file, after all links */
+    char path[PATH_MAX];  /* the file's path, with symlinks resolved */
     int old_fd;           /* the regular file that exists; -1: none */
     bool keeps_old_inode; /* a rename would lose something of that file */
 };

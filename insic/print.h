@@ -53,8 +53,8 @@ void print_members(FILE *out, const json_t *object);
 void print_table(FILE *out, const json_t *rows, const char *const *members,
                  const char *const *titles);
 
-/* The same, but a column after the first `fixed` ones appears only if a row has text for it. Rows
- * that lack its member get `missing` there, unless that is NULL. */
+/* Like print_table, but a column after the first `fixed` ones appears only if a row has text for
+ * it. Rows that lack its member get `missing` there, unless that is NULL. */
 void print_table_sparse(FILE *out, json_t *rows, const char *const *members,
                         const char *const *titles, size_t fixed, const char *missing);
 

@@ -5,10 +5,10 @@
 #include "base/config/config.h"
 #include "insic/options.h"
 
-#define TARGET_TOKEN_BYTES 1024 /* of the longest token, with its NUL */
+#define TARGET_TOKEN_BYTES 1024 /* size of the longest token, with its NUL */
 
 struct target {
-    const char *id;   /* of the node, from the configuration; NULL: --endpoint */
+    const char *id;   /* node id from the configuration; NULL: --endpoint */
     char *name;       /* for messages: the node's id and URL, or the URL of --endpoint */
     char *url;        /* scheme, host, port and path up to the API's own, without a last '/' */
     char *connect_to; /* for CURLOPT_CONNECT_TO: the address of the host; NULL: ask DNS */

@@ -18,7 +18,7 @@
 #include "base/packet.h"
 #include "insid-supervisor/spawn.h"
 
-#define CHILD_ARGUMENTS 7    /* that every worker gets, including argv[0] */
+#define CHILD_ARGUMENTS 7    /* arguments that every worker gets, including argv[0] */
 #define CHILD_PACKETS_MAX 64 /* per turn, so that one worker cannot block the others */
 
 void child_init(struct child *child, enum proc proc, unsigned index)
@@ -124,8 +124,8 @@ bool child_receive(struct child *child, enum child_event *out)
     for (unsigned i = 0; child->control_fd >= 0 && i < CHILD_PACKETS_MAX; i++) {
         char text[1 + PROC_REASON_BYTES] = "", byte;
         ssize_t got = recv(child->control_fd, text, sizeof(text) - 1, MSG_DONTWAIT);
-        /* The kernel reports once that the worker exited without reading everything. What it has
-         * sent before comes after that. */
+        /* The kernel reports once that the worker exited without reading everything. Its earlier
+         * messages follow that error. */
         if (got < 0 && (errno == EINTR || errno == ECONNRESET))
             continue;
         if (got < 0 && errno == EAGAIN)

@@ -97,17 +97,17 @@ const char *children_event_name(enum child_event event);
 
 /* Time limits and delays. */
 struct child_limits {
-    uint64_t beat_ms;         /* between heartbeats */
-    uint64_t answer_ms;       /* a READY worker without an answer for this long hangs */
-    uint64_t start_ms;        /* a STARTING worker without a sign of life for this long hangs */
-    uint64_t leave_ms;        /* between SIGABRT and SIGKILL */
-    uint64_t yield_ms;        /* for raft to hand over leadership, before the rounds of a stop */
+    uint64_t beat_ms;   /* interval between heartbeats */
+    uint64_t answer_ms; /* a READY worker without an answer for this long hangs */
+    uint64_t start_ms;  /* a STARTING worker without a sign of life for this long hangs */
+    uint64_t leave_ms;  /* delay between SIGABRT and SIGKILL */
+    uint64_t yield_ms;  /* time for raft to hand over leadership, before the rounds of a stop */
     uint64_t stop_gateway_ms; /* for a gateway to finish its clients' requests; in a stop of the
                                  node, this includes the time that raft took to yield */
-    uint64_t stop_ms;         /* for any other worker to finish what it has accepted */
-    uint64_t save_ms;         /* to save the maps, from the beginning of the node's stop */
-    uint64_t end_ms;          /* between the stop's SIGKILL and the next round */
-    uint64_t stop_total_ms;   /* for the node to stop; workers that still run are abandoned */
+    uint64_t stop_ms;         /* time for any other worker to finish what it has accepted */
+    uint64_t save_ms;         /* time to save the maps, from the beginning of the node's stop */
+    uint64_t end_ms;          /* delay between the stop's SIGKILL and the next round */
+    uint64_t stop_total_ms;   /* time for the node to stop; workers that still run are abandoned */
     uint64_t delay_first_ms;  /* first restart delay, doubled each time */
     uint64_t delay_max_ms;    /* longest restart delay */
     uint64_t delay_reset_ms;  /* a worker that ran for this long begins with the first delay */

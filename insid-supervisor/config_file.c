@@ -79,7 +79,7 @@ static int config_file_load(struct config_file *file, struct buf *text)
     return error;
 }
 
-/* Frees the text. error: of reading it. */
+/* Frees the text. error is the result of reading it. */
 static int config_file_parse(struct config_file *file, struct buf *text, int error,
                              config_error_fn *report, void *arg)
 {

@@ -27,7 +27,7 @@ int config_file_read_as(struct config_file *file, const char *path,
                         const struct config_reading *reading, config_file_choose_fn *choose,
                         config_error_fn *report, void *arg);
 
-/* The same for a file that was read before. A pipe gives the same text as then. */
+/* Like config_file_read, for a file that was read before. A pipe gives the same text as then. */
 int config_file_read_again(struct config_file *fresh, const struct config_file *file,
                            config_error_fn *report, void *arg);
 

@@ -49,7 +49,7 @@ void control_drain(struct control *control);
 
 /* Call after every turn: answers clients whose worker serves again, and drops silent clients. */
 void control_poll(struct control *control, bool is_stopping);
-uint64_t control_due_ms(const struct control *control); /* of control_poll; 0: none */
+uint64_t control_due_ms(const struct control *control); /* next control_poll; 0: none */
 
 void control_stopped(struct control *control, bool failed); /* call when all workers have exited */
 

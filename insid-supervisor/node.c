@@ -24,10 +24,10 @@
 #include "shm/board.h"
 #include "shm/metrics.h"
 
-#define NODE_DYING_MS 500             /* for a killed insid to disappear */
-#define NODE_LEFTOVER_MS 10000        /* for its workers to disappear */
-#define NODE_ALARM_US 50000           /* between checks of the time while waiting for a lock */
-#define NODE_PAGES_BYTES (256u << 10) /* of shared pages: for the node, and for each gateway */
+#define NODE_DYING_MS 500      /* for a killed insid to disappear */
+#define NODE_LEFTOVER_MS 10000 /* for its workers to disappear */
+#define NODE_ALARM_US 50000    /* interval between checks of the time while waiting for a lock */
+#define NODE_PAGES_BYTES (256u << 10) /* shared pages for the node, and for each gateway */
 
 static void node_close(int *fd)
 {

@@ -129,7 +129,8 @@ static int restore_run_raft(struct node *node, const struct config_file *file,
     return E_IO;
 }
 
-/* The same with the locks of the node's folder, so that the worker may write there. */
+/* Like restore_run_raft, with the locks of the node's folder, so that the worker may write
+ * there. */
 static int restore_run_locked(struct node *node, const struct config_file *file,
                               const struct insid_options *options, const char *workers)
 {

@@ -105,8 +105,8 @@
 #define COMMAND_LIMITS_BYTES 56 /* 8 for each quota_kind (shm/quota.h), little-endian */
 #define QUEUE_LEASE_KEPT (LIMIT_LEASE_MS + 1)          /* lease_ms: the one that the queue has */
 #define QUEUE_ATTEMPTS_KEPT (LIMIT_QUEUE_ATTEMPTS + 1) /* max_attempts: that of the queue */
-#define QUEUE_SETTLE_BYTES (16u << 20) /* of items per nack or extend, besides the largest */
-#define QUEUE_MOVE_BYTES (4u << 20)    /* of items per QUEUE_MOVE; the last item may exceed it */
+#define QUEUE_SETTLE_BYTES (16u << 20) /* item bytes per nack or extend, besides the largest */
+#define QUEUE_MOVE_BYTES (4u << 20)    /* item bytes per QUEUE_MOVE; the last item may exceed it */
 #define IDEMPOTENCY_HASH_BYTES 16
 #define SLOT_NUMBER_MAX (1ull << 53)
 #define CACHE_TTL_MAX_MS (1ull << 53) /* so that stamp + ttl cannot overflow */
@@ -132,11 +132,11 @@ enum command_pause { COMMAND_PAUSE_KEPT, COMMAND_PAUSE, COMMAND_RESUME };
 struct command {
     enum command_operation operation;
     struct scope scope;
-    struct slice key;    /* of a value, counter, cache entry, queue, lock or blob; or a topic */
+    struct slice key;    /* names a value, counter, cache entry, queue, lock or blob; or a topic */
     struct slice value;  /* also an item, the data of an event, or a piece */
-    struct slice prefix; /* of the keys to delete, or of an API key */
-    int64_t delta;       /* to add; the first value of ATOMIC_NEW_AT */
-    uint64_t ttl_ms;     /* from the entry's stamp */
+    struct slice prefix; /* key prefix to delete, or an API key's prefix */
+    int64_t delta;       /* amount to add; the initial value for ATOMIC_NEW_AT */
+    uint64_t ttl_ms;     /* counted from the entry's stamp */
     uint64_t created_ms; /* a date (shm/board.h) */
     /* cache.maxBytes, or limits.maxValue for VALUE_APPEND, of the node that took the write. Nodes
      * may be configured differently, and applying must depend on the log alone. In a wrapper, it
@@ -144,8 +144,8 @@ struct command {
     uint64_t limit_bytes;
     bool overwrite;  /* reset a counter that exists */
     bool is_exact;   /* not an operand: makes the gateway choose a ..._EXACT command */
-    bool evicts;     /* the same for a ..._EVICTABLE command */
-    bool follows_up; /* the same for a ..._FOLLOW_UP command */
+    bool evicts;     /* not an operand: selects a ..._EVICTABLE command */
+    bool follows_up; /* not an operand: selects a ..._FOLLOW_UP command */
     bool uncounted;  /* a gateway's QUEUE_NACK for a client that has left */
     bool refunds;    /* QUEUE_NACK_ERROR gives the attempt back, as QUEUE_NACK_REFUND does */
     bool must_exist; /* QUEUE_CONFIGURE does not create its queue: E_QUEUE_NOT_FOUND */
@@ -158,13 +158,13 @@ struct command {
     /* Conditions and transactions */
     struct slice expected;                /* the old value */
     uint64_t conditions;                  /* enum command_condition */
-    uint64_t index;                       /* at which the key was last written */
+    uint64_t index;                       /* log index at which the key was last written */
     struct slice if_match, if_none_match; /* tags as in shm/blobs.h; empty: no condition */
     struct slice calls;                   /* a list, as in transaction.h */
 
     /* Idempotency keys */
-    struct slice idempotency_hash; /* of the key, or of the slot */
-    uint64_t body_hash;            /* of the request; with a slot, also of the key */
+    struct slice idempotency_hash; /* hash of the idempotency key, or of the slot */
+    uint64_t body_hash;            /* hash of the request; with a slot, also of the key */
     uint64_t slot_number;
     uint64_t max_idempotency_keys; /* the setting of the node that took the write */
     struct slice inner;            /* the wrapped command; only decoding sets it */
@@ -183,33 +183,33 @@ struct command {
     struct slice error;    /* why the attempt has failed */
     struct slice jobs;     /* ids (base/job_id.h); empty in a move: the first ready items */
     struct slice to;       /* the target of a move; empty: the `from` of each item */
-    struct slice topics;   /* of a consumer group, as in shm/queue_groups.h */
-    uint64_t sequence;     /* of this session's waiting command, which is cancelled */
+    struct slice topics;   /* a consumer group's topics, as in shm/queue_groups.h */
+    uint64_t sequence;     /* identifies this session's waiting command to cancel */
     struct slice owner;
     uint64_t fence;
 
     /* API keys and scopes */
     struct slice apikey_hash; /* APIKEY_INDEX continues after it */
-    struct slice apikey_ids;  /* of the keys that were used */
+    struct slice apikey_ids;  /* the API keys that were used */
     struct slice name;
     struct slice target;  /* the id of an API key, or a scope: the length says which */
     struct slice parent;  /* if not empty, the target must be an alias of the key with this id */
     uint64_t withheld;    /* the rights that the key lacks: enum token_right */
     uint64_t lifetime_ms; /* 0: the key never expires */
     struct slice limits;  /* COMMAND_LIMITS_BYTES */
-    uint64_t step;        /* of a purge: how many went before it */
+    uint64_t step;        /* number of purge steps before this one */
 
     /* Pieces and blobs */
     /* The id of the upload. That of a large command is random. That of a blob is the index of its
      * BLOB_BEGIN, or 0 if it has only one piece. */
     uint64_t pieces;
-    uint64_t total_bytes; /* of the command that the pieces make */
-    uint64_t offset;      /* of a piece in it */
+    uint64_t total_bytes; /* size of the command when its pieces are joined */
+    uint64_t offset;      /* offset of a piece in that command */
     struct slice content_type;
     struct slice content_disposition, cache_control; /* without NUL; empty: none */
     uint64_t blob_bytes; /* BLOB_BEGIN: the announced length; otherwise where the piece ends */
 
-    uint64_t level; /* to raise to */
+    uint64_t level; /* the new cluster level */
 };
 
 /* ---- rows: command_list.h explains the columns ---- */

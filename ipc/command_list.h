@@ -22,7 +22,7 @@
  *           MUTE   it writes them and reports nothing, because nobody can watch any more
  *           NO     it writes none of them, not even to remove an expired or evictable entry
  * copies    VALUE, ENTRY, ITEM  it copies the value, the cache entry or the first item of its key,
- *                  so gateways bound how many such commands are under way
+ *                  so gateways bound how many such commands are in flight
  *           NAMED, MOVED  the same for the items that it names, or that it moves
  *           STEP   it copies or rewrites stored data, within a bound of its own
  *           NO     it writes only its own operands

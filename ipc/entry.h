@@ -42,7 +42,7 @@ int entry_encode(struct buf *out, const struct entry *entry);      /* appends; E
 int entry_decode(struct entry *entry, struct slice bytes);         /* parts borrow from bytes */
 int entry_patch_stamp(void *bytes, size_t len, uint64_t stamp_ms); /* E_INVALID if not an entry */
 int entry_stamp(struct slice bytes, uint64_t *stamp_ms);           /* E_INVALID if not an entry */
-uint32_t entry_level(struct slice bytes); /* of an entry whose stamp could be read */
+uint32_t entry_level(struct slice bytes); /* the entry's stamp must be readable */
 
 /* Appends the entry that raises the cluster to this level, at every state worker. */
 void entry_encode_raise(struct buf *out, uint32_t level);

@@ -25,8 +25,8 @@
  * EVENT_SUBSCRIBERS_MAX. EVENT_GAP comes next, at most once, if the worker no longer retains
  * everything after `after`. The events with indexes `from` to `to` (both included) were dropped,
  * and it is unknown whether any of them was of this topic. All later events have indexes above
- * `to`. UNSUBSCRIBE ends a subscription, and may name one that has ended. Events that were under
- * way still arrive.
+ * `to`. UNSUBSCRIBE ends a subscription, and may name one that has ended. Events that were in
+ * flight still arrive.
  *
  * EVENT lists its recipients: the subscribers of this link that get the event now. Subscribers that
  * are behind get it later, and one message has at most EVENT_RECIPIENTS_MAX. So a link may carry an
@@ -76,13 +76,13 @@
 
 #define EVENT_LINK_WINDOW_BYTES (8u << 20)
 #define EVENT_LINK_CREDIT_BYTES (EVENT_LINK_WINDOW_BYTES / 8)
-#define EVENT_SUBSCRIBERS_MAX (1u << 20)          /* of one link */
-#define EVENT_RECIPIENTS_MAX (1u << 16)           /* of one EVENT */
+#define EVENT_SUBSCRIBERS_MAX (1u << 20)          /* per link */
+#define EVENT_RECIPIENTS_MAX (1u << 16)           /* per EVENT */
 #define EVENT_RECIPIENT_BYTES 8                   /* a number in an EVENT's list: little-endian */
-#define EVENT_COST_BYTES 128                      /* of an event, besides topic and data */
+#define EVENT_COST_BYTES 128                      /* overhead per event, besides topic and data */
 #define EVENT_PATTERN_BYTES (LIMIT_KEY_BYTES + 1) /* the longest topic of a SUBSCRIBE */
 
-/* What an event costs each recipient: about its length as a frame. */
+/* Returns an event's cost for each recipient: roughly its length as a frame. */
 static inline uint64_t event_cost(size_t topic_len, size_t data_len)
 {
     return EVENT_COST_BYTES + (uint64_t)topic_len + data_len;
@@ -164,7 +164,7 @@ static inline uint64_t msg_event_recipient(const struct msg_event *msg, size_t n
     return bytes_get_u64((const uint8_t *)msg->recipients.data + number * EVENT_RECIPIENT_BYTES);
 }
 
-/* What the message costs the link. */
+/* Returns the message's cost for the link's window. */
 static inline uint64_t event_message_cost(const struct msg_event *msg)
 {
     return event_cost(msg->topic.len, msg->data.len) + msg->recipients.len;

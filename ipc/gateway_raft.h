@@ -3,7 +3,7 @@
  * PROPOSE brings an entry, whose session is one of the gateway's. Raft answers only if it refuses
  * the entry; the result of an accepted entry comes from the state worker (worker_gateway.h). After
  * a reconnect, the gateway proposes all open entries again. Workers apply each (session, sequence)
- * once. A REFUSE is about one copy of a proposal, and others may be under way.
+ * once. A REFUSE is about one copy of a proposal, and others may be in flight.
  *
  * LEADER comes after every connect, and whenever the leader or the term changes. With is_known, the
  * gateway has to propose all open entries again, also those that got E_NO_LEADER, until the
@@ -37,8 +37,8 @@
 #define MSG_CLUSTER_MEMBERS 64      /* at most */
 #define MSG_CLUSTER_ID_BYTES 16     /* shown as hex */
 #define MSG_STATE_HASH_BYTES 32     /* at most; shown as hex */
-#define MSG_RELEASE_BYTES 32        /* of a release's version, with a NUL */
-#define MSG_ADDRESS_BYTES 272       /* of "host:port", with a NUL */
+#define MSG_RELEASE_BYTES 32        /* size of a version string, with its NUL */
+#define MSG_ADDRESS_BYTES 272       /* size of "host:port", with a NUL */
 #define MSG_CHANGE_DETAIL_BYTES 512 /* at most */
 
 struct msg_propose {
@@ -110,8 +110,8 @@ struct msg_cluster_release { /* the release that a member runs, as reported to t
  * new one goes to the end, because nodes ignore those that they do not know. /admin/cluster shows
  * each by its name. */
 #define MSG_FIGURE_LIST(X)                                                                         \
-    X(data_bytes)           /* that its state workers hold */                                      \
-    X(snapshot_age_seconds) /* since it made or received the newest one */                         \
+    X(data_bytes)           /* size of the node's data in its state workers */                     \
+    X(snapshot_age_seconds) /* age of the newest one made or received */                           \
     X(memory_bytes)         /* this and the next six: see shm/load.h */                            \
     X(reads_per_second)                                                                            \
     X(read_p50_us)                                                                                 \
@@ -129,14 +129,14 @@ struct msg_figures {
 #undef X
 };
 #define MSG_FIGURES (sizeof(struct msg_figures) / sizeof(uint64_t))
-#define MSG_FIGURES_MAX 64 /* of any release */
+#define MSG_FIGURES_MAX 64 /* upper bound for all releases */
 #define MSG_FIGURE_UNKNOWN UINT64_MAX
 void msg_figures_set_unknown(struct msg_figures *figures); /* all of them */
 void msg_figures_fields(const struct fields *fields, struct msg_figures *figures);
 
-struct msg_cluster_worker { /* of this node */
+struct msg_cluster_worker { /* a state worker of this node */
     uint64_t applied_index;
-    uint64_t hash_index;     /* of the state hash; 0: none is known yet */
+    uint64_t hash_index;     /* log index of the state hash; 0: none is known yet */
     struct slice state_hash; /* at most MSG_STATE_HASH_BYTES; empty: none */
 };
 
@@ -148,9 +148,9 @@ struct msg_cluster_answer { /* slices are borrowed */
     bool is_of_leader; /* the members are as the leader sees them, else as this node does */
     uint32_t member_count;
     struct msg_cluster_member members[MSG_CLUSTER_MEMBERS];
-    struct msg_cluster_release releases[MSG_CLUSTER_MEMBERS]; /* of the members */
-    struct msg_figures figures[MSG_CLUSTER_MEMBERS];          /* of the members */
-    uint64_t commit_index;                                    /* of this node */
+    struct msg_cluster_release releases[MSG_CLUSTER_MEMBERS]; /* one per member */
+    struct msg_figures figures[MSG_CLUSTER_MEMBERS];          /* one per member */
+    uint64_t commit_index;                                    /* this node's commit index */
     struct msg_cluster_worker workers[PROC_WORKER_COUNT];     /* by PROC_WORKER_SLOT */
 };
 int msg_cluster_answer_send(struct link *link, const struct msg_cluster_answer *msg);
@@ -178,7 +178,7 @@ struct msg_change_answer {
     /* 0. E_NOT_FOUND: there is no member of that name. E_CONFLICT: the node is already a member,
      * belongs to another cluster, is a learner or too far behind, or the voters that answer would
      * not be a majority. E_BAD_COMMAND: the address cannot be used. E_NO_LEADER: nobody leads, or
-     * the node cannot be reached, and nothing was done. E_BUSY: another change is under way.
+     * the node cannot be reached, and nothing was done. E_BUSY: another change is in progress.
      * E_OUTCOME_UNKNOWN. */
     uint64_t error;
     struct slice detail; /* for people: a sentence without a full stop; may be empty */
@@ -198,7 +198,7 @@ struct msg_backup_answer {
     uint64_t id;
     /* 0. E_STORAGE_FULL: the disk has no space for a snapshot. E_BUSY: too many wait for one. */
     uint64_t error;
-    uint64_t index; /* of the snapshot; it may be removed when two newer ones exist */
+    uint64_t index; /* index of the snapshot, which may be removed once two newer ones exist */
 };
 int msg_backup_answer_send(struct link *link, const struct msg_backup_answer *msg);
 int msg_backup_answer_decode(struct msg_backup_answer *msg, struct unpack *body);

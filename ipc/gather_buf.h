@@ -23,7 +23,7 @@ struct gather_buf {
     size_t borrowed_bytes;
 };
 
-void gather_buf_init(struct gather_buf *gather_buf, size_t max);   /* of own bytes */
+void gather_buf_init(struct gather_buf *gather_buf, size_t max);   /* max limits its own bytes */
 void gather_buf_fini(struct gather_buf *gather_buf);               /* may be initialised again */
 void gather_buf_clear(struct gather_buf *gather_buf, size_t keep); /* keep: bytes of memory */
 

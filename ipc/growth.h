@@ -20,7 +20,8 @@
  * grows nothing. An entry, or a command in it, that is not understood counts as one that grows. */
 uint32_t growth_of_entry(struct slice bytes);
 
-/* The same for the pieces of large commands, and for the entries that apply these commands. */
+/* Like growth_of_entry, for the pieces of large commands, and for the entries that apply these
+ * commands. */
 uint32_t growth_of_pieces(struct slice bytes);
 
 #endif

@@ -44,8 +44,8 @@ struct link_handlers {
     void (*on_up)(void *arg, const struct link_peer *peer);
     void (*on_down)(void *arg);
     /* body: the message's elements after the type; the handler must consume it to its end. The link
-     * checks: what does not decode is logged with type and peer, and the link goes down. Bytes are
-     * borrowed until the handler returns. */
+     * checks: a message that does not decode is logged with type and peer, and the link goes down.
+     * Bytes are borrowed until the handler returns. */
     void (*on_message)(void *arg, enum msg type, struct unpack *body);
     /* the last message of one received batch was handled (may be NULL) */
     void (*on_batch_end)(void *arg);
@@ -56,7 +56,7 @@ struct link_options {
     const char *node;     /* must be equal on both sides */
     enum proc self, peer; /* the one that comes first in PROC_LIST listens */
     unsigned self_index, peer_index;
-    uint64_t start_id; /* of this process */
+    uint64_t start_id; /* identifies this run of the process */
     struct link_handlers handlers;
     void *arg;
 };
@@ -64,7 +64,7 @@ struct link_options {
 /* Starts listening or dialing; returns at once. E_IO, E_TOO_LARGE (socket path). */
 int link_open(struct link **out, const struct link_options *options);
 
-/* Sends nothing more and calls no handler; what was queued is lost. Detaches from its loop, which
+/* Sends nothing more and calls no handler; queued messages are lost. Detaches from its loop, which
  * must still exist. Not from within this link's handlers, nor from a runner. */
 void link_close(struct link **link);
 

@@ -50,7 +50,7 @@ static bool operation_take_end(struct link_operation *operation)
 }
 
 /* Call it after closing the operation's stream, listener or dialer, which ends the operation.
- * Returns whether it had been under way. */
+ * Returns whether it had been pending. */
 static bool operation_wait(struct link_operation *operation)
 {
     nng_aio_wait(operation->aio);
@@ -77,7 +77,7 @@ static int stream_listen(struct link_stream *stream)
         nng_stream_listener_free(listener);
         return stream_fail(stream, rv);
     }
-    (void)stat(stream_path(stream), &status); /* if it is gone, the next check notices */
+    (void)stat(stream_path(stream), &status); /* if it is missing, the next check notices */
     stream->device = status.st_dev;
     stream->inode = status.st_ino;
     stream->listener = listener;
@@ -91,7 +91,7 @@ static bool stream_has_its_file(const struct link_stream *stream)
            status.st_dev == stream->device && status.st_ino == stream->inode;
 }
 
-/* Listener and dialer are closed first: that ends the accept or dial that is under way. */
+/* Listener and dialer are closed first: that ends a pending accept or dial. */
 static void stream_stop(struct link_stream *stream)
 {
     if (stream->listener != NULL)

@@ -40,7 +40,7 @@ struct link_stream {
     bool listens;
     nng_stream_listener *listener;
     nng_stream_dialer *dialer;
-    dev_t device; /* of the listener's socket file */
+    dev_t device; /* device of the listener's socket file */
     ino_t inode;
     struct link_operation connecting;
     nng_stream *connection; /* NULL: none */
@@ -52,7 +52,7 @@ struct link_stream {
 int link_stream_init(struct link_stream *stream, const char *url, bool listens, int wake_fd);
 void link_stream_fini(struct link_stream *stream);
 
-/* Asks for a connection, unless that is under way, and checks the socket file. */
+/* Requests a connection, unless a request is pending, and checks the socket file. */
 void link_stream_ask(struct link_stream *stream);
 
 /* Takes the connection that was asked for. False: there is none yet, or it failed, or it came from

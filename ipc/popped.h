@@ -23,7 +23,7 @@
 /* Names one attempt: the item, and how often it was handed out so far. */
 struct lease_id {
     uint64_t queue;  /* its id; another queue of the same name has another one */
-    uint64_t number; /* of the item in the queue */
+    uint64_t number; /* the item's number in its queue */
     uint32_t hand;   /* how often it was handed out, from 1 */
 };
 

@@ -8,7 +8,7 @@
  * Raft then streams everything after the applied index: an APPLY for each part of an entry that is
  * for this worker, and APPLY_END with the last index of the batch. The worker applies what it has
  * received in one transaction, wherever batches end, and sends APPLIED. At most
- * RAFT_WORKER_WINDOW_BYTES beyond APPLIED are under way. From one RESUME to the next, indexes only
+ * RAFT_WORKER_WINDOW_BYTES beyond APPLIED are in flight. From one RESUME to the next, indexes only
  * grow. A worker ignores entries at or below its applied index. After a time in which it could not
  * apply, it may send RESUME again on the same connection. Then it ignores everything until
  * RESUME_OK.
@@ -81,7 +81,7 @@ struct msg_apply {
     uint64_t index, term, stamp_ms;
     uint64_t session, sequence, floor;
     struct slice command; /* ipc/command.h */
-    unsigned workers;     /* that share the entry, as PROC_WORKER_BIT; 0: it is not shared */
+    unsigned workers;     /* workers sharing the entry, as PROC_WORKER_BIT; 0: it is not shared */
 };
 int msg_apply_send(struct link *link, const struct msg_apply *msg);
 int msg_apply_decode(struct msg_apply *msg, struct unpack *body);
@@ -94,9 +94,9 @@ int msg_apply_end_decode(struct msg_apply_end *msg, struct unpack *body);
 
 struct msg_applied {
     uint64_t index;
-    uint64_t state_hash;       /* at index */
+    uint64_t state_hash;       /* hash of the state at index */
     uint64_t checkpoint_index; /* 0: the worker has passed none since its start */
-    uint64_t checkpoint_hash;  /* at checkpoint_index */
+    uint64_t checkpoint_hash;  /* hash of the state at checkpoint_index */
 };
 int msg_applied_send(struct link *link, const struct msg_applied *msg);
 int msg_applied_decode(struct msg_applied *msg, struct unpack *body);
@@ -122,7 +122,7 @@ int msg_role_decode(struct msg_role *msg, struct unpack *body);
 struct msg_snapshot_make {
     uint64_t index;
     uint64_t reserve_bytes; /* this much must stay free on the file system */
-    struct slice path;      /* of the new file, in an existing folder */
+    struct slice path;      /* the file to create, in an existing folder */
 };
 int msg_snapshot_make_send(struct link *link, const struct msg_snapshot_make *msg);
 int msg_snapshot_make_decode(struct msg_snapshot_make *msg, struct unpack *body);

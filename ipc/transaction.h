@@ -44,7 +44,7 @@
 #include "ipc/command.h"
 #include "ipc/entry.h"
 
-#define TRANSACTION_CALLS 1000 /* of a client */
+#define TRANSACTION_CALLS 1000 /* maximum calls in a client's transaction */
 /* From CONDITIONS_LEVEL on, a part can hold the checks of a lock and of a key before each call, and
  * takes TRANSACTION_ONE_WRITE. Below it, a part has at most TRANSACTION_CALLS commands. */
 #define TRANSACTION_COMMANDS (3 * TRANSACTION_CALLS)
@@ -72,7 +72,7 @@ bool transaction_next(struct slice *list, struct slice *element);
 
 struct transaction_refusal {
     uint64_t call;       /* its place in the part, from 0 */
-    struct slice detail; /* of that call's result */
+    struct slice detail; /* detail of that call's result */
 };
 void transaction_refusal_encode(struct buf *out, const struct transaction_refusal *refusal);
 /* Borrows from bytes. Returns an error of ipc/pack.h if they are not a refusal. */

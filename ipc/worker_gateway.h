@@ -38,7 +38,7 @@ int msg_session_decode(struct msg_session *msg, struct unpack *body);
 
 struct msg_result {
     uint64_t session, sequence;
-    uint64_t index;      /* of the entry that applied it */
+    uint64_t index;      /* log index of the entry that applied it */
     uint64_t error;      /* 0 or a stored code of base/error.h */
     struct slice detail; /* see ipc/command.h; mostly empty */
 };
@@ -64,7 +64,7 @@ int msg_applied_at_send(struct link *link, const struct msg_applied_at *msg);
 int msg_applied_at_decode(struct msg_applied_at *msg, struct unpack *body);
 
 struct msg_map_damaged {
-    uint64_t generation; /* of the map, on the board */
+    uint64_t generation; /* the map's generation on the board */
 };
 int msg_map_damaged_send(struct link *link, const struct msg_map_damaged *msg);
 int msg_map_damaged_decode(struct msg_map_damaged *msg, struct unpack *body);

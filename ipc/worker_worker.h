@@ -12,7 +12,7 @@
 #define VERDICTS_REFUSED_MAX 256
 
 struct msg_verdicts {
-    uint64_t applied_index;   /* of the sender; it needs no verdicts up to here */
+    uint64_t applied_index;   /* the sender has applied, and needs no verdicts, up to here */
     uint64_t forgotten_index; /* the sender no longer knows the outcomes up to here */
     /* The entries in (from_index, decided_index] were applied, except those in `refused`. */
     uint64_t from_index, decided_index;

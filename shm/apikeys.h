@@ -27,7 +27,7 @@ struct apikey_view {
     struct slice name, prefix; /* borrowed from the map */
     uint32_t withheld;         /* the rights that it lacks: enum token_right */
     uint64_t deadline_ms;      /* in cluster time; 0: it never expires */
-    uint64_t expires_ms;       /* the same as a date */
+    uint64_t expires_ms;       /* deadline_ms as a date */
     uint64_t used_ms;          /* the date of its last use, to the hour; 0: none is known */
     struct token_id parent;    /* the key whose alias it is; all zero: none */
     union {                    /* set by the functions that read; all zero for a keyless scope */

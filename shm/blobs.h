@@ -28,7 +28,7 @@ struct blob_content {
 };
 
 struct blob_view {
-    uint64_t index; /* of the write that set it: its ETag */
+    uint64_t index; /* log index of the write that set it: its ETag */
     uint64_t content, bytes;
     struct slice type;
     struct slice disposition, cache_control; /* empty: it has none */

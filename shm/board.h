@@ -86,7 +86,7 @@ enum board_place {
     BOARD_PLACE_DISK
 };
 
-/* What a state worker has no space for on this node's disk. */
+/* The work that a state worker has no space for on this node's disk. */
 enum board_lack {
     BOARD_LACKS_NOTHING,
     BOARD_LACKS_ALL,  /* the worker applies nothing until there is space */
@@ -160,8 +160,8 @@ void board_raise_generation(struct board *board, enum proc worker);
 void board_write_data(struct board *board, enum proc worker, uint64_t bytes);
 void board_write_lack(struct board *board, enum proc worker, enum board_lack lack);
 /* To be called before the worker copies stored values that a command does not show by its size,
- * such as the item of a pop. index: of the entry. bytes: of all entries since the worker last
- * reported what it has applied. */
+ * such as the item of a pop. index is the entry's. bytes is the total of all entries since the
+ * worker last reported what it has applied. */
 void board_write_copying(struct board *board, enum proc worker, uint64_t index, uint64_t bytes);
 /* The worker is about to show a transaction that it shares with the sibling. To be called before
  * the commit. A lower index than before changes nothing. */
@@ -212,7 +212,7 @@ uint64_t board_read_data(const struct board *board, enum proc worker); /* 0: unk
 /* The next two only let a request fail sooner. While they are unknown, it waits for the worker. */
 uint32_t board_broken(const struct board *board);
 enum board_lack board_read_lack(const struct board *board, enum proc worker);
-/* What the worker copies for entries after applied_index. */
+/* Returns the bytes that the worker copies for entries after applied_index. */
 uint64_t board_read_copying(const struct board *board, enum proc worker, uint64_t applied_index);
 /* Return UINT64_MAX until cacheq has started, and until a member has connected. If a
  * small tmpfs overflows meanwhile, its maps move to the disk. */

@@ -14,11 +14,11 @@
 #define CHANGES_KEY_BYTES 12
 #define CHANGES_TAIL_KEY 24 /* where the key of the record begins in "meta" */
 #define CHANGES_TAIL_BYTES (CHANGES_TAIL_KEY + CHANGES_KEY_BYTES) /* without the record */
-#define CHANGES_HEAD_BYTES 8                                      /* of a record */
+#define CHANGES_HEAD_BYTES 8                                      /* size of a record's header */
 #define CHANGES_RECORD_BYTES 1984 /* two of these fill a page; one fits into that of "meta" */
 #define CHANGES_MAX_BYTES (CHANGES_TAIL_BYTES + CHANGES_RECORD_BYTES + CHANGE_MOST_BYTES)
-#define CHANGES_SLACK_PART 16 /* of the retention */
-#define CHANGES_ENTRY_PART 8  /* of the retention, for the values of one entry */
+#define CHANGES_SLACK_PART 16 /* the slack is 1/N of the retention */
+#define CHANGES_ENTRY_PART 8  /* one entry's values may take 1/N of the retention */
 #define CHANGE_SHORT_BYTES 32 /* a value this short is stored even beyond that part */
 
 #define CHANGE_HEAD_BYTES 9

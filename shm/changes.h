@@ -36,21 +36,21 @@
 
 #define CHANGE_VALUE_BYTES 4096
 
-/* What kind of data changed. The numbers are stored. */
+/* The kind of data that changed. The numbers are stored. */
 enum change_of { CHANGE_OF_VALUES = 0, CHANGE_OF_ATOMICS = 1, CHANGE_OF_CACHE = 2 };
 
 enum change_kind { /* stored, too */
                    CHANGE_SET = 0,
                    CHANGE_DELETED = 1,
                    CHANGE_EXPIRED = 2,     /* the worker removed an entry after its deadline */
-                   CHANGE_VALUE_IN_MAP = 3 /* as CHANGE_SET, but `value` is empty */
+                   CHANGE_VALUE_IN_MAP = 3 /* like CHANGE_SET, but `value` is empty */
 };
 
 struct change {
     enum change_of of;
     enum change_kind kind;
     bool is_eviction; /* a CHANGE_DELETED that has freed space for another write */
-    uint64_t index;   /* of the log entry that made it */
+    uint64_t index;   /* index of the log entry that made it */
     struct scope scope;
     struct slice key;   /* borrowed */
     struct slice value; /* borrowed; an atomic's is its number (8 bytes, little-endian) */
@@ -78,11 +78,11 @@ struct changes { /* embedded, zeroed before changes_load */
     uint64_t retention_bytes; /* the owner may change it at any time */
     uint64_t from;            /* as in "meta" */
     struct buf pending;       /* the record in "meta" */
-    uint64_t pending_index;   /* of its first change */
+    uint64_t pending_index;   /* log index of that record's first change */
     uint32_t pending_part;
-    struct scope pending_scope; /* of its last change */
-    uint64_t last_index;        /* of the last change */
-    uint64_t index_bytes;       /* what the changes of that index take, roughly */
+    struct scope pending_scope; /* scope of that record's last change */
+    uint64_t last_index;        /* log index of the last change */
+    uint64_t index_bytes;       /* approximate size of the changes at that index */
     uint64_t added_bytes;       /* since the last commit */
     bool has_more;              /* records may be left that the last commits should have removed */
 };

@@ -17,7 +17,7 @@
 
 #include "shm/map/map.h"
 
-#define ERAS_KEPT 64 /* a lease that outlasts this many restores is lost */
+#define ERAS_KEPT 64 /* a lease that spans this many restores is lost */
 
 struct eras {
     uint64_t count;

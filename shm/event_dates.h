@@ -27,7 +27,7 @@
 struct event_dates {               /* zeroed: no event has had a date yet */
     uint64_t stamp_ms, emitted_ms; /* cluster time and date of the last event */
     struct event_correction {      /* oldest first; index and date ascend; index 0: unused */
-        uint64_t index, date_ms;   /* of the first event with a right date */
+        uint64_t index, date_ms;   /* the first event with a correct date */
     } corrections[EVENT_DATES_CORRECTIONS];
 };
 

@@ -64,7 +64,7 @@ typedef int key_visit_fn(struct slice key, const MDB_val *stored, void *arg);
 int key_scan_range(MDB_txn *txn, MDB_dbi database, const struct scope *scope,
                    const struct key_range *range, key_visit_fn *visit, void *arg);
 
-/* The same in byte order, for a range that has only these two bounds. */
+/* Like key_scan_range, in byte order, for a range that has only these two bounds. */
 int key_scan(MDB_txn *txn, MDB_dbi database, const struct scope *scope, struct slice prefix,
              struct slice after, key_visit_fn *visit, void *arg);
 

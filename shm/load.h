@@ -14,7 +14,7 @@ struct load {
         /* The median and the 99th percentile of latency. LOAD_UNKNOWN: there was no request. */
         uint64_t p50_us, p99_us;
     } reads, writes;
-    uint64_t memory_bytes; /* of its workers, with their files on tmpfs */
+    uint64_t memory_bytes; /* memory of its workers, including their files on tmpfs */
 };
 
 /* Reads shared memory and a few small files of the kernel, which takes about 0.1 ms. */

@@ -21,8 +21,8 @@
 #include "shm/keys.h"
 
 #define LOCK_HEAD_BYTES 24
-#define LOCK_HOLDER_BYTES 24 /* without owner and idempotency */
-#define LOCK_PARAMS_BYTES 12 /* of a waiter, without owner and idempotency */
+#define LOCK_HOLDER_BYTES 24 /* record size without owner and idempotency */
+#define LOCK_PARAMS_BYTES 12 /* parameters of a waiter, without owner and idempotency */
 #define LOCK_IDEMPOTENCY_BYTES 24
 #define LOCK_IDEMPOTENCY_BIT (1u << 31)
 #define LOCK_IDEMPOTENCY_LINE_BIT (1ull << 63)
@@ -30,7 +30,7 @@
 
 struct lock_view {
     uint64_t wake_ms; /* its record in lock_wakes */
-    uint64_t line;    /* of the waiters */
+    uint64_t line;    /* identifies the line of waiters */
     uint64_t waiters;
     struct slice holders; /* for lock_holder_next; borrowed until the transaction ends */
 };

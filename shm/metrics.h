@@ -116,7 +116,7 @@ struct metric_sizes {
 #define METRICS_TYPE_SECONDS struct metric_seconds
 #define METRICS_TYPE_SIZES struct metric_sizes
 
-struct metrics {     /* of one process */
+struct metrics {     /* the metrics of one process */
     metric_word pid; /* 0: it has not started yet */
 #define X(kind, of, name, help) METRICS_TYPE_##kind name;
     METRICS_LIST(X)
@@ -127,8 +127,8 @@ struct metrics {     /* of one process */
 #define METRICS_ROUTES 128
 #define METRICS_NO_ROUTE METRICS_ROUTES /* requests that belong to no row */
 #define METRICS_STATUSES 24             /* metric_statuses */
-#define METRICS_SCOPES 1000             /* with counters of their own, in the order of arrival */
-#define METRICS_SCOPE_SLOTS 2048        /* a hash table; the last slot has all other scopes */
+#define METRICS_SCOPES 1000      /* scopes with counters of their own, in the order of arrival */
+#define METRICS_SCOPE_SLOTS 2048 /* a hash table; the last slot has all other scopes */
 
 struct metrics_route {
     struct metric_counter requests[METRICS_STATUSES]; /* by status */
@@ -169,7 +169,7 @@ struct metrics_page {
     metric_word peer_count;
     metric_word peers[LIMIT_NODES * METRICS_PEER_WORDS];
     metric_word scope_count;
-    struct metrics_scope_id scope_ids[METRICS_SCOPE_SLOTS]; /* of the slots in all gateways */
+    struct metrics_scope_id scope_ids[METRICS_SCOPE_SLOTS]; /* by slot, shared by all gateways */
     struct metrics_gateway gateways[];
 };
 

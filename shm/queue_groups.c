@@ -7,9 +7,9 @@
 #include "shm/keys.h"
 #include "shm/map/map_write.h"
 
-#define QUEUE_GROUPS_TAIL_BYTES 3    /* of a key in "group_topics", after its text */
-#define QUEUE_GROUPS_COPIES 4        /* of a topic and its queue's name: two records in two maps */
-#define QUEUE_GROUPS_TOPIC_BYTES 256 /* what a topic counts for besides these copies */
+#define QUEUE_GROUPS_TAIL_BYTES 3 /* bytes of a key in "group_topics", after its text */
+#define QUEUE_GROUPS_COPIES 4 /* copies of a topic and its queue's name: two records in two maps */
+#define QUEUE_GROUPS_TOPIC_BYTES 256 /* overhead per topic, besides these copies */
 
 static struct slice queue_groups_text(struct slice topic)
 {

@@ -8,7 +8,7 @@
  * `topics` is a list of topics, or prefixes followed by '*', each with a NUL after it. `text` is
  * one of them without its '*'. Each group has a number within its scope.
  *
- * Functions return 0, E_IO or E_CORRUPT unless stated otherwise. What they find is borrowed until
+ * Functions return 0, E_IO or E_CORRUPT unless stated otherwise. Their results are borrowed until
  * the next write.
  */
 #ifndef INSI_SHM_QUEUE_GROUPS_H
@@ -35,7 +35,7 @@ int queue_groups_check(const struct map *map, MDB_txn *txn, const struct scope *
 
 /* ---- for the writer ---- */
 
-/* What the records of a group in both maps count for. */
+/* Returns the cost of a group's records in both maps. */
 uint64_t queue_groups_cost(struct slice queue, struct slice topics);
 
 /* Replaces the topics of a queue; none remove its group. They must not lie in the map. E_CONFLICT:

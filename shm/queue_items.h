@@ -18,12 +18,12 @@ enum queue_state { QUEUE_READY, QUEUE_LEASED, QUEUE_DELAYED };
 struct queue_job {
     struct queue_item item;
     enum queue_state state;
-    uint64_t until_ms; /* of its lease or delay, and it may have passed; 0: it is ready */
+    uint64_t until_ms; /* end of its lease or delay, possibly in the past; 0: it is ready */
     uint64_t since_ms; /* when its lease began; 0: it has none, or that is not known */
 };
 
-/* What clients are shown of an item. A dead letter shows the attempts of its old queue until it is
- * handed out. The error is empty if none is known. */
+/* The properties of an item as clients see them. A dead letter shows the attempts of its old queue
+ * until it is handed out. The error is empty if none is known. */
 uint32_t queue_item_attempts(const struct queue_item *item);
 struct slice queue_item_error(const struct queue_item *item);
 

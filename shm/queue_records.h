@@ -1,5 +1,5 @@
 /* queue_records.h - the records that hold items of queues in volatile.mdb (volatile.h), as structs.
- * It touches no map. What is read borrows from the record. Readers return 0 or E_CORRUPT.
+ * It touches no map. A decoded struct borrows from the record. Readers return 0 or E_CORRUPT.
  *
  * An item is stored in the same way in "items", "held" and "later":
  *
@@ -26,7 +26,7 @@
 #define QUEUE_TIMER_KEY_BYTES 24
 #define QUEUE_JOB_KEY_BYTES (8 + JOB_ID_BYTES) /* the longest one */
 #define QUEUE_UNIQUE_KEY_BYTES (8 + LIMIT_KEY_BYTES)
-#define QUEUE_HASH_BYTES 16 /* of an idempotency key */
+#define QUEUE_HASH_BYTES 16 /* size of an idempotency key's hash */
 
 /* The number of an item has its *lane* above the count that its queue gave it. The lane is the
  * negated priority, modulo 32, so priority 0 leaves a number as it is. Keys sort by the priorities
@@ -51,18 +51,18 @@ static inline int8_t queue_number_priority(uint64_t number)
 }
 
 struct queue_item {
-    uint64_t number, index; /* index: of its push, or of its move to this queue */
+    uint64_t number, index; /* log index of its push, or of its move to this queue */
     struct job_id job;
-    uint64_t pushed_ms;     /* 0: it was pushed below level 3 */
-    uint64_t ready_ms;      /* since when it is ready; 0: it is not, or since below level 3 */
-    uint32_t hand;          /* how often it was handed out with a lease */
-    uint32_t attempts;      /* how many of these count */
-    uint32_t dead_attempts; /* of a dead letter, in the queue that it came from */
+    uint64_t pushed_ms; /* 0: it was pushed below level 3 */
+    uint64_t ready_ms;  /* when it became ready; 0: it is not ready, or became so below level 3 */
+    uint32_t hand;      /* number of deliveries with a lease */
+    uint32_t attempts;  /* deliveries that count as attempts */
+    uint32_t dead_attempts; /* a dead letter's attempts in its original queue */
     bool is_refunded;       /* the last attempt no longer counts, because a nack gave it back */
     bool is_moved;          /* it has left the place that its job names, so "jobs" has its number */
     bool keeps_cost;        /* that record does not count for the limit (procs/cacheq/items.c) */
     bool has_lease_ended;   /* in place of an error */
-    struct slice error;     /* of its last attempt; empty: none */
+    struct slice error;     /* error text of its last attempt; empty: none */
     struct slice from;      /* the queue that a dead letter came from; empty: none */
     struct slice unique;    /* its name, until it is handed out or leaves; empty: none */
     struct slice data;
@@ -82,7 +82,7 @@ enum queue_timer_kind { QUEUE_TIMER_RETURN, QUEUE_TIMER_ITEM, QUEUE_TIMER_FORGET
 
 enum queue_line {
     QUEUE_LINE_SHARED = 0, /* leases and nacks from below level 3; in the oldest maps, all kinds */
-    QUEUE_LINE_DELAYS = 1, /* of pushes, and from level 3 on of nacks */
+    QUEUE_LINE_DELAYS = 1, /* delays of pushes, and from level 3 on of nacks */
     QUEUE_LINE_ACKS = 2,
     QUEUE_LINE_LEASES = 3 /* from level 3 on */
 };
@@ -93,8 +93,8 @@ struct queue_timer {
     enum queue_timer_kind kind;
     enum queue_line line;
     uint64_t time_ms;       /* UINT64_MAX: there is none */
-    uint64_t number;        /* of the item, or of the block of acks */
-    struct queue_item item; /* of a QUEUE_TIMER_ITEM */
+    uint64_t number;        /* number of the item, or of the block of acks */
+    struct queue_item item; /* set for QUEUE_TIMER_ITEM */
 };
 
 MDB_val queue_timer_key(uint8_t bytes[QUEUE_TIMER_KEY_BYTES], uint64_t queue_id,
@@ -111,16 +111,16 @@ struct leased_item {
     struct queue_item item;
     uint64_t until_ms;
     uint64_t since_ms;  /* when its lease began; 0: it is delayed, or was leased below level 4 */
-    bool is_delayed;    /* by a nack; otherwise it is leased */
+    bool is_delayed;    /* delayed by a nack; otherwise it is leased */
     bool has_own_line;  /* its timer is not in QUEUE_LINE_SHARED */
-    bool is_idempotent; /* by a pop with this idempotency key */
+    bool is_idempotent; /* leased by a pop with this idempotency key */
     uint8_t idempotency_hash[QUEUE_HASH_BYTES];
 };
 
 size_t leased_item_len(const struct leased_item *leased);
 void leased_item_write(uint8_t *out, const struct leased_item *leased);
 int leased_item_read(const MDB_val *key, const MDB_val *stored, struct leased_item *out);
-enum queue_line leased_item_line(const struct leased_item *leased); /* of its timer */
+enum queue_line leased_item_line(const struct leased_item *leased); /* the line of its timer */
 
 /* ---- "jobs" and "unique" ---- */
 

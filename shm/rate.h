@@ -40,7 +40,7 @@ void rate_close(struct rate **rate);
  * call this at the same time. */
 bool rate_allow(struct rate *rate, enum rate_class class, const struct rate_limit *limit,
                 unsigned count, uint64_t now_ns, uint64_t *wait_ns);
-/* The same with a word of the caller's, in shared memory. */
+/* Like rate_allow, with a word of the caller's, in shared memory. */
 bool rate_advance(_Atomic uint64_t *cell, const struct rate_limit *limit, unsigned count,
                   uint64_t now_ns, uint64_t *wait_ns);
 

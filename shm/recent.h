@@ -32,12 +32,12 @@ enum recent_service {
 #define RECENT_SERVICES 6
 
 struct recent_second {
-    _Atomic uint64_t second; /* of boot time; 0: nothing was counted */
+    _Atomic uint64_t second; /* seconds since boot; 0: nothing was counted */
     _Atomic uint32_t answers[RECENT_KINDS][RECENT_BUCKETS];
     _Atomic uint32_t requests[RECENT_SERVICES];
 };
 
-struct recent { /* of one gateway process; zeroed before first use */
+struct recent { /* recent counts of one gateway process; zeroed before first use */
     struct recent_second seconds[RECENT_SLOTS];
 };
 

@@ -22,7 +22,7 @@
 #include "shm/map/map.h"
 
 #define RING_EVENT_BYTES 64
-#define RING_HEAD_BYTES (8 + SCOPE_BYTES + 8) /* of a record */
+#define RING_HEAD_BYTES (8 + SCOPE_BYTES + 8) /* size of a record's header */
 
 struct ring {
     MDB_dbi events;
@@ -30,7 +30,7 @@ struct ring {
     uint64_t dropped_index;
     struct event_dates dates;
     /* These are not stored, and ring_load clears them. */
-    uint64_t appended_index; /* of the event that was appended last */
+    uint64_t appended_index; /* index of the event that was appended last */
     unsigned appended_number;
     unsigned appended_count; /* events since the last ring_drop */
 };
@@ -95,7 +95,7 @@ struct ring_shift {
     /* The end of the old log, and the index that stands for it in the new one. They differ by at
      * least RING_SHIFT_SPAN and the number of events. */
     uint64_t last_index, to_index;
-    uint64_t old_index, new_index; /* of the event that was moved last; 0 at first */
+    uint64_t old_index, new_index; /* indexes of the last moved event; 0 at first */
     bool is_done;
 };
 /* Moves at most limit_events; call it again, in any transaction, until shift->is_done. */

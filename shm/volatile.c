@@ -5,11 +5,11 @@
 #include "base/error.h"
 #include "shm/map/map_error.h"
 
-#define QUEUE_MORE_BYTES 40               /* of a long record, before `dead` */
+#define QUEUE_MORE_BYTES 40               /* bytes of a long record, before `dead` */
 #define QUEUE_PAUSED (1ull << 63)         /* in the number of waiters */
 #define QUEUE_HAS_LINE (1ull << 62)       /* in the number of waiters */
 #define QUEUE_HAS_PRIORITIES (1ull << 61) /* in the number of waiters */
-#define QUEUE_PRIORITY_SHIFT 48           /* of delayed_priority, in the number of waiters */
+#define QUEUE_PRIORITY_SHIFT 48 /* bit offset of delayed_priority in the number of waiters */
 
 /* ---- cache ---- */
 

@@ -93,14 +93,14 @@ struct queue_view {
     uint64_t id;
     uint64_t head, tail; /* its length is tail - head */
     uint64_t waiters, next_waiter;
-    uint64_t line; /* of the waiters */
+    uint64_t line; /* identifies the line of waiters */
     bool is_paused;
     bool has_priorities;     /* a ready item may have another priority than 0 */
     int8_t delayed_priority; /* no delayed item has a higher one */
     uint64_t leased, delayed;
     uint64_t wake_ms;      /* 0: never */
     uint64_t next_ms;      /* for the writer: what wake_ms becomes when the record is written */
-    uint64_t lease_ms;     /* of pops that name none; 0: they have none */
+    uint64_t lease_ms;     /* default lease of pops; 0: no lease */
     uint64_t max_attempts; /* then an item moves to the queue `dead`; 0: any number */
     size_t dead_len;       /* 0: none */
     uint8_t dead[LIMIT_KEY_BYTES];

@@ -11,7 +11,7 @@
 #include "shm/keys.h"
 
 #define WAITER_KEY_BYTES 16
-#define WAITER_HEAD_BYTES 24 /* of its record, before the parameters */
+#define WAITER_HEAD_BYTES 24 /* size of a waiter's record before the parameters */
 
 struct waiter_view {
     uint64_t line, number;

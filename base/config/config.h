@@ -38,17 +38,17 @@ struct config_node {
 
 struct config_rate {
     uint64_t limit; /* requests per second; 0: unlimited */
-    uint64_t burst; /* the same as limit if not set */
+    uint64_t burst; /* defaults to limit */
 };
 
 enum config_reads { CONFIG_READS_LEASE, CONFIG_READS_READINDEX };
 
 struct config_pem {
     char *path; /* NULL if not set */
-    char *text; /* what the file contains; NULL until config_load_certificates */
+    char *text; /* the file's contents; NULL until config_load_certificates */
 };
 
-struct config_origins { /* of web pages, as listed */
+struct config_origins { /* the web origins that the configuration lists */
     char **texts;
     unsigned count;
 };
@@ -57,7 +57,7 @@ struct config {
     char *instance_secret;      /* NULL if insic cannot read the file */
     char *instance_secret_file; /* NULL if not set, or already read */
     char *root_prefix;
-    char *root_prefix_file; /* as instance_secret_file */
+    char *root_prefix_file; /* like instance_secret_file */
     char *default_leader;
     char *data_dir;
     char *run_dir; /* "" if not set: <dataDir>/<node-id>/run */

@@ -14,7 +14,7 @@
 #include "base/config/config_yaml.h"
 #include "base/file.h"
 
-#define FILL_BYTES_MAX 65536 /* of one setting */
+#define FILL_BYTES_MAX 65536 /* maximum size of one setting */
 #define FILL_LEFT_OVER                                                                             \
     " a placeholder that nobody has filled in; only ${NAME} and ${NAME:-default} are replaced"
 #define FILL_UPPER "ABCDEFGHIJKLMNOPQRSTUVWXYZ_"
@@ -29,7 +29,7 @@
 struct variable {
     char name[128];
     struct slice otherwise; /* the default; data NULL: none */
-    size_t len;             /* of the whole placeholder */
+    size_t len;             /* length of the whole placeholder */
 };
 
 /* Finds "${NAME}" or "${NAME:-default}" at the beginning of a text. */

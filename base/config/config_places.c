@@ -14,10 +14,10 @@
 struct places {
     struct config *config;
     yaml_parser_t parser;
-    unsigned depth;  /* of sections and lists that are open */
-    char *key;       /* of the setting whose value comes next; NULL: a key comes next */
+    unsigned depth;  /* number of open sections and lists */
+    char *key;       /* the setting whose value comes next; NULL: a key comes next */
     bool in_nodes;   /* the section that is open at depth 2 */
-    size_t key_line; /* of the last setting at depth 1, from 0 on */
+    size_t key_line; /* zero-based line of the last setting at depth 1 */
 };
 
 static void places_store(char **out, const char *value)

@@ -27,7 +27,7 @@ struct config_reader {
 void config_report(struct config_reader *reader, unsigned line, const char *path,
                    const char *format, ...) __attribute__((format(printf, 4, 5)));
 
-/* Returns whether the file has so many errors that no more are reported. Loops over the file then
+/* Returns whether the file has reached the limit of reported errors. Loops over the file then
  * end. */
 bool config_gave_up(const struct config_reader *reader);
 

@@ -39,7 +39,7 @@ struct setting {
 /* Returns whether the setting is a char *. */
 bool config_is_text(const struct setting *setting);
 
-extern const struct setting config_settings[];      /* of the cluster; ends with path NULL */
-extern const struct setting config_node_settings[]; /* of one node; ends with path NULL */
+extern const struct setting config_settings[];      /* cluster-wide; ends with path NULL */
+extern const struct setting config_node_settings[]; /* per node; ends with path NULL */
 
 #endif

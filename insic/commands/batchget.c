@@ -6,7 +6,7 @@
 
 struct batchget_kind {
     const char *command, *of;
-    const char *member; /* of an item, with its value */
+    const char *member; /* the JSON member that has an item's value */
     json_type type;
 };
 

@@ -15,7 +15,7 @@
 #include "insic/value.h"
 
 #define ITERATE_QUERY_BYTES_MAX (1u << 20)
-#define ITERATE_LIMIT_DEFAULT 100 /* of the API */
+#define ITERATE_LIMIT_DEFAULT 100 /* the API's default */
 
 struct iteration {
     const char *path, *prefix;

@@ -20,7 +20,7 @@
 #define JOBS_VALUE_WIDTH 40          /* in the table, in characters */
 #define JOBS_ERROR_WIDTH 72
 #define JOBS_FIXED_COLUMNS 2
-#define JOBS_NAME_WIDTH 10 /* of "attempts: " */
+#define JOBS_NAME_WIDTH 10 /* width of "attempts: " */
 
 /* ---- items ---- */
 

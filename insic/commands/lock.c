@@ -18,8 +18,8 @@
 #include "insic/url.h"
 
 #define LOCK_TTL_MAX_MS (24ull * 3600 * 1000)
-#define LOCK_WAIT_MAX_MS 60000 /* of one request */
-#define LOCK_PAUSE_MS 200      /* between two attempts */
+#define LOCK_WAIT_MAX_MS 60000 /* longest wait of one request */
+#define LOCK_PAUSE_MS 200      /* interval between two attempts */
 #define LOCK_MS_PER_S 1000.0
 #define LOCK_QUERY_BYTES_MAX 4096
 

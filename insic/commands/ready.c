@@ -12,7 +12,7 @@
 
 #define READY_WAIT_FLAG "--wait"
 #define READY_WAIT_MAX_MS (24ull * 3600 * 1000)
-#define READY_PAUSE_NS (NS_PER_S / 2) /* between two rounds of questions */
+#define READY_PAUSE_NS (NS_PER_S / 2) /* interval between two rounds of questions */
 #define READY_ASK_MS 1000             /* at least this long for each node */
 #define READY_STATE "ready"
 

@@ -16,7 +16,7 @@
 #include "insic/command.h"
 #include "insic/print.h"
 
-#define RECONCILE_PAUSE_MS 500 /* between two rounds */
+#define RECONCILE_PAUSE_MS 500 /* interval between two rounds */
 #define RECONCILE_TEXT_BYTES 768
 
 struct reconcile {
@@ -25,7 +25,7 @@ struct reconcile {
     bool is_dry;   /* --dry-run */
     bool has_printed_plan;
     const char *any_node;                   /* --if-up; NULL: not given */
-    struct http_answer probes[LIMIT_NODES]; /* of this round, by target */
+    struct http_answer probes[LIMIT_NODES]; /* this round's responses, indexed by target */
     bool was_member[LIMIT_NODES];           /* in any round, by target */
     bool is_off;                         /* in this round, --if-up has found nothing that listens */
     bool has_removed;                    /* in this round, so another one follows */

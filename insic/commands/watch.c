@@ -26,10 +26,10 @@ struct watch {
     struct following following;
     char *const *words; /* the command; NULL: print lines */
     bool ends_line;     /* --newline */
-    json_t *known;      /* of each key that exists, a hash of the value that was reported last */
-    json_t *old;        /* the same from before a reset, without the keys that have come again */
+    json_t *known;      /* maps each existing key to the hash of its last reported value */
+    json_t *old;        /* `known` from before a reset, less the keys received again */
     bool knows_all;     /* known has all keys: the state was sent since the beginning */
-    int status;         /* of a command that cannot run */
+    int status;         /* exit status of a command that cannot run */
 };
 
 /* ---- the command ---- */

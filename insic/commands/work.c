@@ -270,8 +270,8 @@ static int work_take(struct work *work)
 
 /* ---- settling it ---- */
 
-/* Sends an ack or a nack with these fields, which it takes. It outlasts an outage, but only for
- * --timeout once insic stops. Returns E_CONFLICT if the lease is lost. */
+/* Sends an ack or a nack with these fields, which it takes. It retries during an outage, but only
+ * for --timeout once insic stops. Returns E_CONFLICT if the lease is lost. */
 static int work_settle(struct work *work, const char *path, json_t *body)
 {
     uint64_t timeout_ms = work->client->options->timeout_ms;

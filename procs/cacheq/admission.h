@@ -28,8 +28,8 @@
 
 struct admission_write {
     enum quota_kind kind; /* QUOTA_CACHE or QUOTA_QUEUES */
-    uint64_t quota_bytes; /* that it adds for the quota; 0 always fits */
-    uint64_t bytes;       /* the same for the limit */
+    uint64_t quota_bytes; /* bytes that it adds to the quota's usage; 0 always fits */
+    uint64_t bytes;       /* bytes that count against the cache limit */
     bool is_follow_up;    /* it is a consumer's write even without an ack */
     bool is_evictable;
 };

@@ -15,7 +15,7 @@
 #include "procs/worker/apply/part.h"
 #include "procs/worker/apply/prefix.h"
 
-#define CACHE_ROUND_EXPIRES 16 /* between two checks whether the write fits */
+#define CACHE_ROUND_EXPIRES 16 /* expirations between two checks whether the write fits */
 #define CACHE_SEARCH_ENTRIES 16384
 
 /* ---- the scope's quota, which expired entries must not use up ---- */
@@ -26,7 +26,7 @@ struct cache_search {
     unsigned left; /* entries left to read */
     bool has_found;
     size_t key_len;
-    uint8_t key[LIMIT_KEY_BYTES]; /* of the last entry found */
+    uint8_t key[LIMIT_KEY_BYTES]; /* key of the last entry found */
 };
 
 static int cache_search_visit(struct slice key, const MDB_val *stored, void *arg)
@@ -105,8 +105,8 @@ static int cache_free_quota(struct cacheq *cacheq, const struct apply_context *c
 
 struct cache_plan {
     struct entries_record old;
-    bool is_evictable;   /* of the new entry */
-    uint64_t cost;       /* of the new entry */
+    bool is_evictable;   /* the new entry is evictable */
+    uint64_t cost;       /* cost of the new entry */
     uint64_t own_need;   /* bytes that the scope must evict for its quota */
     uint64_t limit_need; /* bytes to evict for the limit of the cache */
 };
@@ -227,8 +227,8 @@ static int cache_plan_limit(struct cacheq *cacheq, const struct apply_context *c
 
 /* ---- commands ---- */
 
-/* Only a plan from below level 5 evicts here, after both limits have accepted the write. What the
- * scope evicts for its quota also counts for the limit. */
+/* Only a plan from below level 5 evicts here, after both limits have accepted the write. Bytes
+ * evicted for the scope's quota also count for the limit. */
 static int cache_run_plan(struct cacheq *cacheq, const struct apply_context *context,
                           const struct command *command, MDB_val *key,
                           const struct cache_plan *plan)

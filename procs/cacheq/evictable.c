@@ -9,7 +9,7 @@
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
-#define EVICTABLE_HEAD_BYTES (SCOPE_BYTES + 8) /* of a key: scope and order */
+#define EVICTABLE_HEAD_BYTES (SCOPE_BYTES + 8) /* key prefix: scope and order */
 #define EVICTABLE_KEY_BYTES (EVICTABLE_HEAD_BYTES + LIMIT_KEY_BYTES)
 #define EVICTABLE_RANK_BYTES (8 + SCOPE_BYTES)
 

@@ -11,8 +11,9 @@
 
 #define EVICTABLE_FREE_KEY_BYTES 24 /* CACHE_ENTRY_BYTES pays for a key this long */
 
-/* What an evictable entry adds to used_bytes besides its cost. Its key is stored three times, and a
- * cache that evicts is always full. Quotas and the sums of scopes leave this out. */
+/* Returns the bytes that an evictable entry adds to used_bytes besides its cost. Its key is stored
+ * three times, and a cache that evicts is always full. Quotas and the sums of scopes leave this
+ * out. */
 uint64_t evictable_surcharge(size_t key_len);
 
 /* Both also update used_bytes by the surcharge. */

@@ -87,7 +87,7 @@ static uint64_t eviction_due_bytes(const struct cacheq *cacheq)
     return MIN(cacheq->applying.added_bytes, cacheq->used_bytes - cacheq->limit_bytes);
 }
 
-/* What the scope evicts for its quota also counts for the limit. */
+/* Bytes evicted for the scope's quota also count for the limit. */
 int eviction_finish(void *arg, const struct apply_context *context)
 {
     struct cacheq *cacheq = arg;

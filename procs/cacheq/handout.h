@@ -21,7 +21,8 @@ struct lease_id handout_resolve(const struct cacheq *cacheq, struct lease_id id)
 int handout_give(struct cacheq *cacheq, const struct apply_context *context,
                  struct queue_view *queue, const struct queue_item *item,
                  const struct take_params *params, struct worker_result *result);
-/* The same for an item whose data are in the result's detail, after popped_begin at this place. */
+/* Like handout_give, for an item whose data are in the result's detail, after popped_begin at this
+ * place. */
 int handout_complete(struct cacheq *cacheq, const struct apply_context *context,
                      struct queue_view *queue, const struct queue_item *item,
                      const struct take_params *params, size_t place, struct worker_result *result);

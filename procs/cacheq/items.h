@@ -8,8 +8,8 @@
 
 #include "procs/cacheq/state.h"
 
-uint64_t items_cost(const struct queue_item *item);       /* as a part of used_bytes */
-uint64_t items_quota_cost(const struct queue_item *item); /* of queue_bytes, while it is ready */
+uint64_t items_cost(const struct queue_item *item);       /* its share of used_bytes */
+uint64_t items_quota_cost(const struct queue_item *item); /* its share of queue_bytes while ready */
 
 /* Takes the next number of the queue for a new item, which is in no database yet. */
 uint64_t items_number(struct queue_view *queue);

@@ -120,10 +120,10 @@ struct jobs_plan {
     const struct apply_context *context;
     const struct command *command;
     struct worker_result *result; /* an error here refuses the move */
-    int error;                    /* of the map */
+    int error;                    /* an error from the map */
     bool stays;                   /* in its queue, where the items become ready */
     struct slice checked;         /* the last target that was checked */
-    unsigned queues_read;         /* to check targets */
+    unsigned queues_read;         /* queues read to check targets */
     uint64_t bytes;
     bool has_more;
     unsigned count, skipped;

@@ -10,7 +10,7 @@
 
 _Static_assert(QUEUE_HASH_BYTES == IDEMPOTENCY_HASH_BYTES, "the record has the command's hash");
 
-/* What a record in "held" adds to used_bytes, besides the cost of its item. */
+/* Returns the bytes that a record in "held" adds to used_bytes, besides the cost of its item. */
 static uint64_t leased_cost(const struct leased_item *leased)
 {
     return QUEUE_LEASED_BYTES + (leased->is_idempotent ? QUEUE_TAKEN_BYTES : 0);

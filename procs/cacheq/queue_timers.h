@@ -31,7 +31,7 @@ int queue_timers_drop(const struct cacheq *cacheq, MDB_txn *txn, const struct qu
 int queue_timers_drop_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
                            const struct queue_item *item);
 
-uint64_t queue_timers_quota_cost(const struct queue_timer *timer); /* of its scope's queue_bytes */
+uint64_t queue_timers_quota_cost(const struct queue_timer *timer); /* its share of queue_bytes */
 
 /* Makes sure that QUEUE_WAKE visits the queue at time_ms or earlier. */
 static inline void queue_timers_wake_by(struct queue_view *queue, uint64_t time_ms)

@@ -12,7 +12,7 @@ int queues_open(const struct cacheq *cacheq, const struct apply_context *context
 /* Writes the queue's record, and its record in "wakes". */
 int queues_put(struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope, struct slice key,
                const struct queue_view *queue);
-/* The same for the queue of a command. */
+/* Like queues_put, for the queue of a command. */
 int queues_save(struct cacheq *cacheq, const struct apply_context *context,
                 const struct command *command, const struct queue_view *queue);
 
@@ -28,7 +28,7 @@ int queues_empty(struct cacheq *cacheq, const struct apply_context *context,
 
 #define QUEUES_NO_LINE 0 /* a line that never has a waiter */
 
-uint64_t queues_cost(size_t key_len, const struct queue_view *queue); /* as a part of used_bytes */
-uint64_t queues_quota_cost(size_t key_len, const struct queue_view *queue); /* of queue_bytes */
+uint64_t queues_cost(size_t key_len, const struct queue_view *queue); /* its share of used_bytes */
+uint64_t queues_quota_cost(size_t key_len, const struct queue_view *queue); /* in queue_bytes */
 
 #endif

@@ -15,7 +15,7 @@
 
 struct ready_step {
     unsigned parts; /* timers and waiters left to handle */
-    uint64_t bytes; /* of items; the last one may exceed it */
+    uint64_t bytes; /* budget for items; the last one may exceed it */
 };
 
 /* ---- items that arrive ---- */
@@ -240,8 +240,8 @@ int ready_resume(struct cacheq *cacheq, const struct apply_context *context,
 
 /* ---- QUEUE_WAKE ---- */
 
-/* Does a part of what is due in the first queue. Whatever is left has to wait until the other
- * queues had their turn. Returns E_NOT_FOUND if no queue has something due. */
+/* Does some of the first queue's due work. The rest waits until the other queues have
+ * had their turn. Returns E_NOT_FOUND if no queue has something due. */
 static int ready_wake_first(struct cacheq *cacheq, const struct apply_context *context,
                             struct ready_step *step)
 {

@@ -9,9 +9,9 @@
 
 #include "procs/cacheq/state.h"
 
-struct take_params {    /* what a QUEUE_TAKE asks for, as a waiter keeps it */
+struct take_params {    /* the parameters of a QUEUE_TAKE, as a waiter stores them */
     uint64_t lease_ms;  /* as in the command */
-    bool is_idempotent; /* with an idempotency key */
+    bool is_idempotent; /* the pop has an idempotency key */
     uint8_t idempotency_hash[IDEMPOTENCY_HASH_BYTES];
     uint64_t body_hash;
 };

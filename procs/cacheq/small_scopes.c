@@ -22,7 +22,7 @@ static int small_scopes_held(const struct cacheq *cacheq, MDB_txn *txn, const st
     return error != 0 ? error : small_scopes_measure(cacheq, txn, scope, quota, bytes);
 }
 
-/* What a scope that holds `bytes` adds to the sum. */
+/* Returns the contribution to the sum of a scope that holds `bytes`. */
 static uint64_t small_scopes_share(const struct cacheq *cacheq, uint64_t bytes)
 {
     return bytes <= cacheq->small.each_bytes ? bytes : 0;

@@ -32,40 +32,40 @@
 #define QUEUE_BYTES 128             /* size of a queue in addition to its key */
 #define QUEUE_ITEM_BYTES 64         /* size of an item in addition to its bytes */
 #define CACHE_WRITE_EXPIRES 4       /* expired entries that each write removes */
-#define CACHE_FULL_EXPIRES 4096     /* at most, for a write that exceeds the limit */
+#define CACHE_FULL_EXPIRES 4096     /* base budget of expirations for a write above the limit */
 #define EXPIRE_STEP_ENTRIES 512     /* per CACHE_EXPIRE */
 #define EXPIRE_STEP_WAITERS 256     /* per CACHE_EXPIRE */
 #define SWEEP_STEP_PARTS 1024       /* items and waiters per QUEUE_SWEEP */
-#define SWEEP_STEP_BYTES (1u << 20) /* of items per QUEUE_SWEEP; the last item may exceed it */
+#define SWEEP_STEP_BYTES (1u << 20) /* item bytes per QUEUE_SWEEP; the last item may exceed it */
 #define QUEUE_LEASED_BYTES 64       /* size of a leased item in addition to that of an item */
-#define QUEUE_JOB_BYTES 64          /* the same for an item with a record in "jobs" */
-#define QUEUE_UNIQUE_BYTES 64       /* the same for a record in "unique", besides the name */
-#define QUEUE_TAKEN_BYTES 128       /* the same for a lease by a pop with an idempotency key */
+#define QUEUE_JOB_BYTES 64          /* overhead of an item with a record in "jobs" */
+#define QUEUE_UNIQUE_BYTES 64       /* overhead of a record in "unique", besides the name */
+#define QUEUE_TAKEN_BYTES 128       /* overhead of a lease by a pop with an idempotency key */
 #define QUEUE_ACKED_BYTES 128       /* size of a block of remembered acks in addition to them */
 #define QUEUE_ACKED_MS 600000       /* how long an ack is remembered, if there is space */
-#define QUEUE_TAKE_BYTES (4u << 20) /* of items per pop; the last item may exceed it */
+#define QUEUE_TAKE_BYTES (4u << 20) /* item bytes per pop; the last item may exceed it */
 #define QUEUE_MOVE_CHECKS 1024      /* queues that a move checks; the last chain may exceed it */
 #define QUEUE_MOVED_BYTES 1024      /* work that is counted for moving an item, besides its bytes */
 #define QUEUE_DUE_PARTS 16          /* due timers that a push or pop runs first */
 #define WAKE_STEP_PARTS 256         /* due timers that a QUEUE_WAKE runs */
-#define WAKE_STEP_BYTES (1u << 20)  /* of items per QUEUE_WAKE */
+#define WAKE_STEP_BYTES (1u << 20)  /* item bytes per QUEUE_WAKE */
 #define WAKE_TURN_PARTS 64          /* timers of one queue before the next one's turn */
 #define QUEUE_WAITERS 8192          /* per queue; further pops do not wait: E_QUEUE_EMPTY */
-#define CACHEQ_KEEP_BYTES (64u << 10) /* of cacheq.item, for reuse */
+#define CACHEQ_KEEP_BYTES (64u << 10) /* capacity that cacheq.item keeps for reuse */
 #define CACHEQ_NUMBERS 5
 
-struct cacheq_overdraft { /* of a transaction that acks a job (admission.h) */
+struct cacheq_overdraft { /* the overdraft of a transaction that acks a job (admission.h) */
     int64_t bytes;        /* added, less those freed */
     bool is_used;         /* a call did not fit */
     unsigned call;        /* the one that a refusal names */
 };
 
-struct cacheq_applying { /* what the commands of the current log entry have done so far */
+struct cacheq_applying { /* effects of the current log entry's commands so far */
     uint64_t index;
     struct scope scope;
-    uint64_t added_bytes;  /* to used_bytes */
+    uint64_t added_bytes;  /* growth of used_bytes */
     uint64_t own_need;     /* added by cache writes that exceeded the scope's quota */
-    uint64_t newest_order; /* of the last evictable entry; 0: none */
+    uint64_t newest_order; /* eviction order of the last evictable entry; 0: none */
     bool is_follow_up;     /* its /queue/new is a consumer's write, and so are the topics */
     struct cacheq_overdraft over_limit, over_quota;
 };
@@ -106,7 +106,7 @@ struct cacheq {
     struct usage *usage; /* the applier's, once small_scopes.c has needed it */
 
     struct buf item; /* an item or a value on its way from one record to another */
-    uint8_t item_error[LIMIT_QUEUE_ERROR_BYTES]; /* of that item */
+    uint8_t item_error[LIMIT_QUEUE_ERROR_BYTES]; /* error text of that item */
     uint8_t item_from[LIMIT_KEY_BYTES], item_unique[LIMIT_KEY_BYTES];
     uint8_t matched[LIMIT_GROUPS][LIMIT_KEY_BYTES]; /* the groups of an event, by their places */
     uint16_t matched_lens[LIMIT_GROUPS];

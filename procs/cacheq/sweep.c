@@ -27,7 +27,7 @@ struct sweep_queue { /* a record of "deleted" */
     uint64_t owner, id, line;
 };
 
-struct sweep_work { /* of one command */
+struct sweep_work { /* the work of one command */
     unsigned removed;
     uint64_t bytes;
 };

@@ -25,7 +25,7 @@ struct event_quota { /* zeroed before first use */
     const struct map *map;
     struct ring *ring;
     struct table table;
-    STAILQ_HEAD(, event_account) due; /* to be compared with their limits, and stored */
+    STAILQ_HEAD(, event_account) due; /* accounts to check against their limits, and store */
     size_t due_count;
     struct position counted; /* the accounts have the events up to here */
     bool is_active;          /* the cluster's level has limits */

@@ -7,7 +7,7 @@
 #include "procs/worker/commit.h"
 #include "procs/worker/run.h"
 
-#define EVENTS_REACHED_NS (250 * NS_PER_MS) /* between two EVENT_REACHED */
+#define EVENTS_REACHED_NS (250 * NS_PER_MS) /* interval between two EVENT_REACHED */
 
 static struct events events;
 static struct loop_timer reached_timer;

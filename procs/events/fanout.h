@@ -51,8 +51,9 @@ void fanout_init(struct fanout *fanout);
 void fanout_begin(struct fanout *fanout, struct link *link, uint64_t applied_index);
 void fanout_end(struct fanout *fanout);
 
-/* These functions handle messages of the gateway. applied_index: of the worker; all events up to it
- * are in the ring or have been dropped. E_INVALID means that the message violates the protocol. */
+/* These functions handle messages of the gateway. applied_index is the worker's; all events up to
+ * it are in the ring or have been dropped. E_INVALID means that the message violates the
+ * protocol. */
 int fanout_subscribe(struct fanout *fanout, const struct event_quota *quotas,
                      const struct msg_subscribe *msg, uint64_t applied_index);
 void fanout_unsubscribe(struct fanout *fanout, uint64_t number);

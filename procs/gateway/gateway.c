@@ -24,7 +24,7 @@
  * /append may have more such bytes than any body could bring. A page of several values ends after
  * about 4 MiB. A list of API keys may be longer. */
 #define GATEWAY_ANSWER_BYTES (7 * (size_t)LIMIT_BODY_MAX)
-#define GATEWAY_KEEP_BYTES (64u << 10) /* what the buffers keep between requests */
+#define GATEWAY_KEEP_BYTES (64u << 10) /* buffer capacity kept between requests */
 
 struct gateway {
     struct process process;

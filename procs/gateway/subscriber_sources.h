@@ -20,7 +20,7 @@ struct subscriber_source {
     enum proc worker;
     struct apikeys_check apikeys_check;
     struct read_wait probe;
-    uint64_t unverified_ns; /* since when no probe has succeeded; 0: the last one has */
+    uint64_t unverified_ns; /* start of the current run of failed probes; 0: the last succeeded */
 };
 
 /* Makes the worker's subscribers, feed and probe timer in links->shared. count is borrowed. */

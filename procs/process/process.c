@@ -34,7 +34,7 @@
 #include "shm/board.h"
 #include "shm/metrics.h"
 
-#define PROCESS_ARENAS 2 /* of malloc: threads that only help need none of their own */
+#define PROCESS_ARENAS 2 /* malloc arenas: helper threads need none of their own */
 /* Freed blocks above the first size, and free memory above the second at the end of the heap, go
  * back to the system at once. Other processes need the memory that a burst of large values took. */
 #define PROCESS_LARGE_BYTES (512 << 10)

@@ -19,7 +19,7 @@
 #include "procs/raft/recovery/seal.h"
 #include "procs/raft/replica_state.h"
 
-#define REPLICA_LOAD_BYTES (4u << 20) /* between two checks for the supervisor's messages */
+#define REPLICA_LOAD_BYTES (4u << 20) /* bytes between checks for supervisor messages */
 
 /* ---- the log ---- */
 
@@ -223,7 +223,7 @@ static void replica_open_snapshots(struct replica *replica, const struct wal_sta
 struct replica_loader {
     struct replica *replica;
     uint64_t snapshot_index;
-    uint64_t next_index, term; /* term: of the previous entry */
+    uint64_t next_index, term; /* term is the previous entry's */
     uint64_t max_term;
     struct members found;
     int error;

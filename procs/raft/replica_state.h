@@ -44,18 +44,18 @@
 #include "procs/raft/wal/wal.h"
 #include "procs/raft/workers/worker_streams.h"
 
-#define REPLICA_LOAD_NS 1000000000ull  /* between two attempts of a worker to load a snapshot */
+#define REPLICA_LOAD_NS 1000000000ull  /* delay between a worker's attempts to load a snapshot */
 #define REPLICA_LACK_NS 60000000000ull /* between two log lines about a missing snapshot */
 
 struct replica {
     struct process *process;
     struct loop *loop;
     struct board *board;
-    uint64_t epoch; /* of the board */
+    uint64_t epoch; /* the board's epoch */
     struct wal *wal;
     struct raft *raft;
-    struct group group;                   /* what the parts may know of the core */
-    uint8_t unfounded[WAL_CLUSTER_BYTES]; /* of an interrupted founding; zeros: none */
+    struct group group;                   /* the core's state, as far as the parts may see it */
+    uint8_t unfounded[WAL_CLUSTER_BYTES]; /* id of an interrupted founding; zeros: none */
     struct peers *peers;
     struct gateways gateways;
     struct worker_streams streams;
@@ -126,8 +126,8 @@ struct replica {
     /* replica_snapshots.c */
     uint64_t installing; /* index of the snapshot that the log is being reset to; 0: none */
     struct loop_timer load_timer;
-    struct log_limit lack_log_limit;     /* of log lines about a missing snapshot */
-    char load_path[SNAPSHOT_PATH_BYTES]; /* of the file that a worker has to load */
+    struct log_limit lack_log_limit;     /* throttles log lines about a missing snapshot */
+    char load_path[SNAPSHOT_PATH_BYTES]; /* the file that a worker has to load */
 };
 
 /* ---- replica_parts.c ---- */
@@ -136,7 +136,7 @@ void replica_make_parts(struct replica *replica, bool has_log); /* after the lin
 
 /* ---- replica_load.c ---- */
 
-/* Finishes a recovery that is under way, opens log and snapshots, and makes the core. Returns
+/* Finishes a pending recovery, opens log and snapshots, and makes the core. Returns
  * whether there was a log. Ends the process on an error. */
 bool replica_load(struct replica *replica, struct wal_state *state);
 void replica_start_core(struct replica *replica); /* after the parts are created */
@@ -164,7 +164,7 @@ void replica_hook_workers(struct replica *replica, struct worker_streams_hooks *
 /* ---- replica_peers.c ---- */
 
 int replica_open_peers(struct replica *replica);      /* E_INVALID, logged */
-void replica_update_peers(struct replica *replica);   /* which nodes to connect to */
+void replica_update_peers(struct replica *replica);   /* decides which nodes to connect to */
 void replica_publish_absent(struct replica *replica); /* the voters, on the board */
 void replica_on_tick_timer(void *arg); /* once a second, while the group has other members */
 
@@ -210,7 +210,7 @@ void replica_count_leader(struct replica *replica, const struct raft_update *upd
 /* Shows sizes, times and peers within a second, and every second while there are other members. */
 void replica_show_metrics_soon(struct replica *replica);
 void replica_on_metrics_timer(void *arg);
-uint64_t replica_data_bytes(const struct replica *replica);    /* of the workers; 0: unknown */
+uint64_t replica_data_bytes(const struct replica *replica);    /* the workers' total; 0: unknown */
 void replica_read_figures(void *arg, struct msg_figures *out); /* for figures.h */
 
 #endif

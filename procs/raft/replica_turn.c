@@ -12,7 +12,7 @@
 
 #define REPLICA_TRIM_BYTES (1u << 20)
 #define REPLICA_TRIM_QUIET_NS NS_PER_S
-#define REPLICA_STOP_POLL_NS NS_PER_MS      /* between two checks for unsent messages */
+#define REPLICA_STOP_POLL_NS NS_PER_MS      /* interval between two checks for unsent messages */
 #define REPLICA_STOP_WAIT_NS (NS_PER_S / 2) /* for workers that do not apply */
 
 /* ---- proposals ---- */

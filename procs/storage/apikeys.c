@@ -10,7 +10,7 @@
 #include "base/error.h"
 #include "shm/map/map_write.h"
 
-#define APIKEYS_STEP_KEYS 256 /* that one command indexes, or removes after their deadline */
+#define APIKEYS_STEP_KEYS 256 /* keys that one command indexes, or removes after their deadline */
 
 static int apikeys_end(struct storage *storage, const struct apply_context *context, int error,
                        struct worker_result *result)

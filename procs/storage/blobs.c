@@ -31,7 +31,7 @@ static int blobs_charge(const struct apply_context *context, const struct scope 
     return error != 0 ? error : usage_charge(context, scope, QUOTA_BLOBS, new_bytes - old_bytes);
 }
 
-/* What a blob counts for its scope's limit. */
+/* Returns the bytes that a blob counts against its scope's quota. */
 static uint64_t blobs_cost(struct slice key, const struct blob_view *blob)
 {
     const size_t headers = blob->type.len + blob->disposition.len + blob->cache_control.len;

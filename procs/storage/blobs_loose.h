@@ -23,8 +23,8 @@ struct loose {
     struct blob_content content;
     enum loose_state state;
     uint64_t due_ms;
-    uint64_t bytes;         /* of its pieces */
-    uint64_t charged_bytes; /* to its scope, for an upload */
+    uint64_t bytes;         /* total size of its pieces */
+    uint64_t charged_bytes; /* bytes charged to its scope for an upload */
 };
 
 /* Reads the record of loose->content into the other members. Also returns E_NOT_FOUND. */

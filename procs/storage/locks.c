@@ -22,7 +22,7 @@
 
 #define LOCKS_WAITERS 8192   /* for a lock; further acquisitions do not wait: E_CONFLICT */
 #define LOCKS_WAKE_STEPS 256 /* locks, and waiters, that a LOCK_WAKE handles */
-#define LOCKS_WAKE_BYTES_MAX (1u << 20) /* of their records; the last one may exceed it */
+#define LOCKS_WAKE_BYTES_MAX (1u << 20) /* size of their records; the last one may exceed it */
 #define LOCKS_IDEMPOTENCY_KEY_BYTES (8 + IDEMPOTENCY_HASH_BYTES)
 #define LOCKS_HOLDERS_BYTES                                                                        \
     (LIMIT_BATCH_ITEMS * (LOCK_HOLDER_BYTES + LOCK_OWNER_BYTES + LOCK_IDEMPOTENCY_BYTES))
@@ -31,7 +31,7 @@ _Static_assert(LOCK_PARAMS_BYTES + LOCK_IDEMPOTENCY_BYTES + LOCK_OWNER_BYTES <=
                    WAITING_PARAMS_BYTES,
                "the parameters of a waiter fit");
 
-/* What an acquisition asks for. */
+/* The parameters of an acquisition. */
 struct lock_params {
     uint64_t ttl_ms, limit;
     struct slice owner;     /* borrowed */

@@ -5,7 +5,7 @@
 #include "procs/storage/state.h"
 #include "shm/locks.h"
 
-#define LOCKS_WAKE_BYTES 8 /* of the keys of lock_wakes, before scope and key */
+#define LOCKS_WAKE_BYTES 8 /* key prefix in lock_wakes, before scope and key */
 
 /* A lock while a command changes it. Its holders are in storage->record, after the head. */
 struct lock {

@@ -20,13 +20,13 @@ struct storage {
     struct keyring keyring;
     struct deleted_scopes deleted_scopes;
     uint64_t purge_steps;              /* how many SCOPE_PURGE were applied */
-    const struct apply_context *purge; /* of the SCOPE_PURGE that is being applied */
+    const struct apply_context *purge; /* the SCOPE_PURGE that is being applied */
 
     MDB_dbi locks, lock_wakes;
     struct waiting waiting; /* acquisitions that wait */
     uint64_t lock_wake_ms;  /* no lock has something to do earlier; UINT64_MAX: there is none */
     uint64_t lock_wakings;  /* how many LOCK_WAKE were applied */
-    struct buf record;      /* of the lock that a command changes */
+    struct buf record;      /* record of the lock that a command changes */
 
     const struct map *map;
     MDB_dbi blob_loose, blob_dues;

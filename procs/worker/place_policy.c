@@ -55,7 +55,7 @@ const char *place_shortage(const struct place_space *space, uint64_t bytes)
     return shortage != NULL ? shortage : place_bound_shortage(space, bytes);
 }
 
-/* What to add to these bytes so that a quarter of the sum is spare. */
+/* Returns the headroom to add to `bytes` so that a quarter of the sum is spare. */
 static uint64_t place_headroom(uint64_t bytes)
 {
     return bytes / 3;

@@ -11,7 +11,7 @@
 
 #include "base/clock.h"
 
-#define PLACE_RESERVE_BYTES (4u << 20) /* of tmpfs and memory, for the pages of a transaction */
+#define PLACE_RESERVE_BYTES (4u << 20) /* tmpfs and memory kept for a transaction's pages */
 #define PLACE_PROBATION_NS (600 * NS_PER_S)
 
 enum place_state {
@@ -25,7 +25,7 @@ enum place_state {
 enum place_event {
     PLACE_SHORTAGE,   /* the next transaction does not fit */
     PLACE_RELIEF,     /* the copy has advanced, so a transaction may fit again */
-    PLACE_COPY_BEGUN, /* to the other place */
+    PLACE_COPY_BEGUN, /* a copy to the other place has begun */
     PLACE_COPY_ABANDONED,
     PLACE_PUT_IN_MEMORY, /* a copy, a snapshot or an empty map has become the map */
     PLACE_PUT_ON_DISK,
@@ -35,13 +35,14 @@ enum place_event {
 enum place_state place_next_state(enum place_state state, enum place_event event);
 bool place_state_is_on_disk(enum place_state state);
 
-/* What a map has, and may take. UINT64_MAX: no limit. Only storage's map has the last three. */
+/* The space that a map uses, and its limits. UINT64_MAX: no limit. Only storage's map has the last
+ * three. */
 struct place_space {
     uint64_t map_bytes; /* in memory; 0 on the disk */
     uint64_t tmpfs_free_bytes, memory_free_bytes;
     uint64_t setting_bytes;   /* storage.maxMemory */
-    uint64_t spare_bytes;     /* what the other maps cannot claim; the lower one is the *bound* */
-    uint64_t max_spare_bytes; /* the same if no other program took tmpfs or memory */
+    uint64_t spare_bytes;     /* space no other map can claim; the lower of these is the *bound* */
+    uint64_t max_spare_bytes; /* spare_bytes if no other program took tmpfs or memory */
 };
 
 /* For this many more bytes: the shortage of free space, that of the bound, and either. */
@@ -68,9 +69,9 @@ enum place_move { PLACE_STAY, PLACE_LEAVE, PLACE_RETURN };
 
 struct place_decision {
     enum place_move move;
-    const char *shortage;   /* of PLACE_LEAVE */
+    const char *shortage;   /* the reason for PLACE_LEAVE */
     uint64_t fits_since_ns; /* for the history of the next decision */
-    bool is_too_large;      /* to return, unless the data or the settings change */
+    bool is_too_large;      /* the map cannot return to memory unless data or settings change */
 };
 
 /* Whether a map should begin to move while its worker applies. used_bytes: without free pages. */

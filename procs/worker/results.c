@@ -165,7 +165,7 @@ void results_send(struct worker *worker)
 
 /* ---- earlier results ---- */
 
-struct results_recall { /* of one session */
+struct results_recall { /* a recall for the results of one session */
     struct worker_gateway *gateway;
     uint64_t session;
 };

@@ -27,8 +27,8 @@
 #include "procs/worker/worker_state.h"
 #include "procs/worker/writeback.h"
 
-#define WORKER_SPACE_POLL_MS 1000             /* between two checks for space to make a map */
-#define WORKER_STOP_POLL_NS NS_PER_MS         /* between two checks of the links */
+#define WORKER_SPACE_POLL_MS 1000     /* interval between two checks for space to make a map */
+#define WORKER_STOP_POLL_NS NS_PER_MS /* interval between two checks of the links */
 #define WORKER_STOP_WAIT_NS (300 * NS_PER_MS) /* for gateways that do not read */
 
 /* ---- stop ---- */
@@ -54,7 +54,7 @@ static void worker_finish(struct worker *worker)
     if (node_stops && is_whole)
         place_save(worker);
     if (map_sync(worker->map) != 0)
-        worker_fail(worker, "sync", E_CORRUPT); /* what was not written may be lost */
+        worker_fail(worker, "sync", E_CORRUPT); /* unwritten pages may be lost */
     /* The file is sparse, and a copy of the folder with tar or rsync would fill in its 1 TiB. */
     if (node_stops)
         (void)!ftruncate(map_fd(worker->map), (off_t)map_end(worker->map));

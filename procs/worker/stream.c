@@ -202,7 +202,7 @@ void stream_run_backlog(struct worker *worker)
 
 /* ---- reports and roles ---- */
 
-/* What this turn has applied so far may not be committed yet. */
+/* The entries that this turn has applied so far may not be committed yet. */
 static void stream_on_report_timer(void *arg)
 {
     worker_commit(arg);

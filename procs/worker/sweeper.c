@@ -6,8 +6,8 @@
 #include "base/error.h"
 #include "procs/worker/worker.h"
 
-#define SWEEPER_TIME_MS 100    /* between two checks whether cluster time is known */
-#define SWEEPER_OWN_PAUSE_MS 1 /* of the jobs that all workers have */
+#define SWEEPER_TIME_MS 100    /* interval between two checks whether cluster time is known */
+#define SWEEPER_OWN_PAUSE_MS 1 /* pause between steps of the jobs that all workers have */
 
 struct sweeper {
     struct sweeper_job job;

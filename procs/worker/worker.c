@@ -14,8 +14,8 @@
 #include "procs/worker/store/store.h"
 #include "procs/worker/worker_state.h"
 
-#define WORKER_SMALL_BYTES (1u << 20) /* of commands; the ballast has space for their pages */
-#define WORKER_COMMAND_BYTES 128      /* of a command that a worker proposes */
+#define WORKER_SMALL_BYTES (1u << 20) /* command bytes whose pages the ballast has space for */
+#define WORKER_COMMAND_BYTES 128      /* maximum size of a command that a worker proposes */
 
 /* ---- how a worker ends ---- */
 

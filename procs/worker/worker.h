@@ -13,7 +13,7 @@ struct board *worker_board(struct worker *worker);
 uint64_t worker_applied_index(const struct worker *worker);
 
 /* Reads committed data, in hooks that run without an open transaction: committed, turn_ended and
- * those of gateways. What was read is borrowed until the transaction ends. On an error, the process
+ * those of gateways. The data is borrowed until the transaction ends. On an error, the process
  * ends. */
 MDB_txn *worker_read_begin(struct worker *worker);
 void worker_read_end(struct worker *worker);
@@ -45,7 +45,7 @@ void worker_show_lack(struct worker *worker);
 
 /* If map_check_written returns E_CORRUPT, removes the map and ends the process. */
 void worker_check_written(struct worker *worker);
-void worker_release_readers(struct worker *worker); /* that died while they read the map */
+void worker_release_readers(struct worker *worker); /* frees the slots of dead readers */
 /* Removes the map and ends the process. After the restart, raft sends everything again. */
 _Noreturn void worker_restart_empty(struct worker *worker, const char *reason);
 /* Raft or this worker found that the state does not belong to this log. Removes it. */

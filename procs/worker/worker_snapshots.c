@@ -17,7 +17,7 @@
 #include "procs/worker/worker.h"
 #include "procs/worker/worker_compaction.h"
 
-#define LOADING_WAIT_NS NS_PER_S /* between two checks for space */
+#define LOADING_WAIT_NS NS_PER_S /* interval between two checks for space */
 
 static void loading_finish(struct worker *worker);
 

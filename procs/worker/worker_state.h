@@ -51,9 +51,9 @@ struct worker_sibling {
     struct link *link; /* NULL in the worker's own slot */
 };
 
-struct worker_place {       /* of the map (place.h) */
+struct worker_place {       /* the map's location (place.h) */
     enum place_state state; /* only place_notify changes it */
-    bool was_on_disk;       /* until place_settle has reported the change */
+    bool was_on_disk;       /* the old location, until place_settle reports the change */
     const char *reason;     /* why the map leaves memory */
     uint64_t retry_ns;      /* the map is not frozen earlier */
     struct place_history history;
@@ -110,7 +110,7 @@ struct worker_compaction { /* replaces the map by one without free pages */
     bool is_to_disk;               /* the place of `to` */
     struct map *left;              /* no longer needed: the helper will close it */
     bool is_over;                  /* complete, but the old map is being copied */
-    struct map_usage before;       /* of the old map */
+    struct map_usage before;       /* usage of the old map */
     uint64_t begun_ns, worked_ns;  /* worked_ns: in steps, since the last pause */
 
     bool is_helped;     /* the helper's thread owns the fields below */
@@ -126,20 +126,20 @@ struct worker_writeback { /* writes the changed pages of the map to the disk */
     bool is_due;           /* another walk follows the running one */
     bool is_running;       /* the helper's thread owns the fields below */
     int fd;
-    uint64_t end; /* of the map, in its file */
+    uint64_t end; /* offset of the map's end in its file */
     int failure;  /* errno of a write; 0: none has failed */
 };
 
 struct worker_reply { /* a result that is sent after the commit */
     uint64_t session, sequence, index;
     int error;
-    size_t detail_at, detail_len; /* in worker->details */
+    size_t detail_at, detail_len; /* location in worker->details */
 };
 
 struct worker {
     struct process process;
     const struct worker_kind *kind;
-    const char *folder; /* of the map */
+    const char *folder; /* the map's folder */
     struct worker_place place;
     struct loop *loop;
     struct map *map;
@@ -147,7 +147,7 @@ struct worker {
     struct applier applier;
     struct sweeper *sweepers;
     unsigned sweeper_count;
-    uint64_t retention_bytes; /* of changes for watchers */
+    uint64_t retention_bytes; /* bytes of changes retained for watchers */
 
     /* raft */
     struct link *raft;
@@ -158,7 +158,7 @@ struct worker {
     struct {              /* since the last APPLIED */
         unsigned batches;
         size_t bytes;
-        uint64_t checkpoint_index; /* of the last APPLIED */
+        uint64_t checkpoint_index; /* as sent in the last APPLIED */
     } unreported;
     struct loop_timer report_timer;
     uint64_t held_bytes; /* STREAM_HELD: size of the command that waits for space */
@@ -179,7 +179,7 @@ struct worker {
     /* gateways */
     struct worker_gateway gateways[LIMIT_GATEWAYS];
     unsigned gateway_count;
-    struct worker_reply *replies; /* of the open transaction */
+    struct worker_reply *replies; /* replies of the open transaction */
     unsigned reply_count, reply_capacity;
     struct buf details;
 

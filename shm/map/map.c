@@ -29,7 +29,7 @@
 
 #define MAP_RENEW_TRIES 100
 #define MAP_META_PAGES 2
-#define MAP_LOCK_BYTES (16u << 10) /* of the lock file: the slots of 250 readers */
+#define MAP_LOCK_BYTES (16u << 10) /* size of the lock file: the slots of 250 readers */
 
 static const char map_meta_format[] = "format";
 static const char map_meta_kind[] = "kind";

@@ -78,7 +78,7 @@ int map_sync(struct map *map); /* everything committed is on the device; E_IO */
  * to be discarded. This is reported once. Costs one system call and never blocks. Without
  * spool_has_ranges (base/spool.h) it finds nothing, and only a sync does. */
 int map_check_written(const struct map *map);
-uint64_t map_applied_index(const struct map *map); /* of the last committed transaction */
+uint64_t map_applied_index(const struct map *map); /* as of the last committed transaction */
 /* Whether the map's file system has this many free bytes. Applying must not depend on it (I2): the
  * worker holds back a whole batch, and the leader refuses writes long before. */
 bool map_has_space(const struct map *map, uint64_t reserve_bytes);

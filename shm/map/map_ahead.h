@@ -15,7 +15,7 @@
 
 #include <lmdb.h>
 
-#define MAP_AHEAD_BYTES (256u << 10)      /* of a piece */
+#define MAP_AHEAD_BYTES (256u << 10)      /* size of a piece */
 #define MAP_AHEAD_SHORT_BYTES (32u << 10) /* shorter values are not read ahead */
 
 struct map_ahead {

@@ -15,12 +15,12 @@
 
 #define COMPACTION_STEP_BYTES (256u << 10)
 #define COMPACTION_NOTED_BYTES (1u << 30) /* more keys than any transaction changes */
-#define COMPACTION_KEEP_BYTES (64u << 10) /* of memory for them, between transactions */
+#define COMPACTION_KEEP_BYTES (64u << 10) /* memory kept for those keys between transactions */
 
 /* How LMDB fills the leaf pages of a database whose records are appended. */
 struct leaf {
     size_t page_bytes, capacity, node_max;
-    size_t used; /* of the last page */
+    size_t used; /* bytes used in the last page */
 };
 
 struct map_compaction {
@@ -28,7 +28,7 @@ struct map_compaction {
     struct map *map, *to;
     struct map_place place;
     struct leaf leaf;
-    uint64_t pages;       /* that the records so far would fill */
+    uint64_t pages;       /* pages that the records so far would fill */
     struct buf noted;     /* changed by the open transaction: database(1) len(2) key */
     struct map_gaps gaps; /* large values that the new map does not have yet */
     struct map_ahead ahead;

@@ -19,14 +19,14 @@
 #include "shm/map/map.h"
 
 struct map_usage {
-    uint64_t file_bytes;    /* what the file takes */
+    uint64_t file_bytes;    /* space that the file occupies */
     uint64_t page_bytes;    /* the pages that hold the state */
-    uint64_t changes_bytes; /* those that hold changes (changes.h); the others are free */
-    uint64_t records;       /* of the state */
-    uint64_t changed;       /* of these, since the map was opened or the last compaction began */
+    uint64_t changes_bytes; /* the pages that hold changes (changes.h); the others are free */
+    uint64_t records;       /* number of records in the state */
+    uint64_t changed; /* records changed since the map was opened or the last compaction began */
 };
 int map_usage(struct map *map, struct map_usage *out);
-uint64_t map_used_bytes(const struct map_usage *usage); /* of the pages that are not free */
+uint64_t map_used_bytes(const struct map_usage *usage); /* size of the pages in use */
 /* The new map of a compaction is hardly larger than this. */
 uint64_t map_compaction_new_bytes(const struct map_usage *usage);
 
@@ -41,7 +41,7 @@ int map_compaction_step(struct map_compaction *compaction, uint64_t limit_ns, bo
 bool map_compaction_is_over(const struct map_compaction *compaction);
 /* Returns the bytes of large values that have pages in the new map, but are not copied yet. */
 uint64_t map_compaction_missing_bytes(const struct map_compaction *compaction);
-/* What the records that the walk has passed take in full pages. */
+/* Returns the size of the records walked so far, packed into full pages. */
 uint64_t map_compaction_data_bytes(const struct map_compaction *compaction);
 /* May be called at any point. Accepts NULL. */
 void map_compaction_end(struct map_compaction **compaction);

@@ -17,7 +17,7 @@
 #include "shm/map/map_private.h"
 #include "shm/map/map_walk.h"
 
-#define COPY_HEAD_BYTES 16           /* what LMDB adds to a record, roughly */
+#define COPY_HEAD_BYTES 16           /* LMDB's approximate overhead per record */
 #define COPY_SWEEP_FIRST 16          /* records that a commit removes, plus two for each one kept */
 #define COPY_SWEEP_NS NS_PER_MS      /* per commit, once the copy has been read */
 #define COPY_CHECK_BYTES (1u << 20)  /* bytes kept between two checks for space */
@@ -494,5 +494,5 @@ int map_copy_read(struct map_copy *copy, uint64_t bytes, map_copy_visit_fn *visi
     copy->passed = copy->place;
     pthread_mutex_unlock(&copy->mutex);
     *is_over = copy->place.database == MAP_DATABASE_COUNT;
-    return copy->is_lost ? E_BUSY : error; /* what was read may be of another state */
+    return copy->is_lost ? E_BUSY : error; /* the data read may belong to another state */
 }

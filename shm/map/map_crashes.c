@@ -18,7 +18,7 @@ static const int map_faults[] = {SIGSEGV, SIGBUS, SIGILL, SIGFPE, SIGABRT};
 static struct {
     bool is_catching;
     struct sigaction before[MAP_FAULTS];
-    const char *volatile reading; /* the map's folder; NULL: no read is under way */
+    const char *volatile reading; /* the map's folder; NULL: no read is in progress */
 } map_crashes;
 
 void map_crashes_catch(void (*handler)(int signal_number))

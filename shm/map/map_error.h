@@ -6,7 +6,7 @@
  * Logs nothing. */
 int map_error_of(int lmdb_error);
 
-/* Logs map_corrupt or map_failed, with LMDB's text. call: such as "put". folder: of the map; may be
+/* Logs map_corrupt or map_failed, with LMDB's text. call: such as "put". folder: the map's; may be
  * NULL in a process that has only one. */
 void map_error_log(const char *folder, const char *call, int lmdb_error);
 

@@ -10,7 +10,7 @@
 #include "shm/map/map_error.h"
 #include "shm/map/map_private.h"
 
-#define MAP_BLOCK_BYTES 512 /* what stat counts in */
+#define MAP_BLOCK_BYTES 512 /* the unit of st_blocks */
 
 /* ---- sizes ---- */
 

@@ -29,7 +29,7 @@ struct map_pinned_value {
 };
 
 struct map_pinned { /* zeros: none */
-    MDB_txn *txn;   /* that pins the pages; NULL if there is no value */
+    MDB_txn *txn;   /* pins the pages; NULL if there is no value */
     struct map_pinned_value *list;
     unsigned count, capacity;
     unsigned committed; /* the others are of the open transaction */

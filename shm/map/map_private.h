@@ -27,15 +27,15 @@ struct map {
     MDB_env *env;
     MDB_txn *txn; /* reader: kept and renewed; writer: the open one */
     MDB_dbi databases[MAP_DATABASE_COUNT];
-    uint8_t numbers[MAP_HANDLES]; /* of a database, by its handle */
+    uint8_t numbers[MAP_HANDLES]; /* database numbers, indexed by handle */
     uint64_t applied_index;
     enum map_kind kind;
     bool writable;
     bool is_fresh;
     bool was_truncated;
     bool in_use;                                   /* a transaction is open */
-    struct map_observer *observers[MAP_OBSERVERS]; /* NULL: none is under way */
-    bool has_leftovers; /* of a copy that ended: the next commit removes them */
+    struct map_observer *observers[MAP_OBSERVERS]; /* NULL: none is active */
+    bool has_leftovers; /* an ended copy has left records: the next commit removes them */
     uint64_t changed;   /* records of the state, without "meta" */
     struct map_meter meter;
     char folder[PATH_BYTES];
@@ -46,7 +46,7 @@ const char *map_database_name(unsigned database);
 bool map_is_state(enum map_kind kind, unsigned database);
 /* Whether maps of this kind keep it from one opening to the next: the state and "changes". */
 bool map_persists(enum map_kind kind, unsigned database);
-uint64_t map_stat_bytes(const MDB_stat *stat); /* of the pages of a database */
+uint64_t map_stat_bytes(const MDB_stat *stat); /* size of a database's pages */
 /* Logs E_CORRUPT and E_IO; the others are for the caller to judge. */
 int map_error(const struct map *map, const char *what, int lmdb_error);
 /* Renews a read transaction, and repeats that until its number and its roots belong together. LMDB

@@ -48,7 +48,7 @@ struct map_gap {
 struct map_gaps { /* zeros: none */
     struct map_gap *list;
     unsigned count, capacity;
-    uint64_t missing_bytes; /* of all values */
+    uint64_t missing_bytes; /* total over all values */
 };
 
 void map_gaps_free(struct map_gaps *gaps);

@@ -13,7 +13,7 @@ static struct map *write_map(MDB_txn *txn)
     return mdb_env_get_userctx(mdb_txn_env(txn));
 }
 
-/* A copy that is under way may need the record as it is, and a compaction has to follow. */
+/* A copy in progress may need the old record, and a compaction has to track the write. */
 static int write_prepare(struct map *map, MDB_txn *txn, unsigned number, const MDB_val *key)
 {
     if (number != MAP_META && number != MAP_CHANGES)

@@ -20,7 +20,7 @@
 
 #define APIKEY_SORT_FIRST 16
 #define APIKEY_SORT_ROWS 64   /* rows that one call of apikey_sort_continue puts in their place */
-#define API_KEYS_SCAN_KEYS 64 /* that one call of api_keys_advance scans */
+#define API_KEYS_SCAN_KEYS 64 /* keys that one call of api_keys_advance scans */
 #define API_KEYS_ROW_BYTES 8192u /* more than a row and the end of the answer take */
 
 /* ---- fields of requests ---- */
@@ -187,7 +187,7 @@ static void api_keys_propose_key(struct request *request, struct command *comman
     write_propose(request, command);
 }
 
-/* Ends an answer that has begun in out. name: of the member that shows the key. */
+/* Ends an answer that has begun in out. name is the JSON member that shows the key. */
 static void api_keys_show_key(struct request *request, struct buf *out, const char *name,
                               uint64_t index)
 {

@@ -11,7 +11,7 @@
 #include "procs/gateway/request/phases.h"
 #include "shm/volatile.h"
 
-#define BATCHGET_BYTES (16u << 20) /* of all values; above that: 413 */
+#define BATCHGET_BYTES (16u << 20) /* total size of all values; above that: 413 */
 
 struct batchget {
     enum change_of of;

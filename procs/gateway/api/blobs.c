@@ -118,8 +118,8 @@ void call_blobs_stored(struct request *request, const struct inflight_outcome *o
 
 struct blob_put {            /* request->own, or its first member */
     struct upload *upload;   /* valid while the request waits for it */
-    uint64_t bytes;          /* that were pushed to it */
-    struct digests *digests; /* of the body */
+    uint64_t bytes;          /* bytes pushed to it */
+    struct digests *digests; /* checksums of the body */
 };
 
 static struct upload *blob_put_upload(const struct request *request)
@@ -431,12 +431,12 @@ struct download { /* in the request's memory, and freed with it */
     struct step step;
     struct read_wait read; /* for a map that is being rebuilt */
     struct blob_content content;
-    uint64_t offset, end; /* of the bytes that are not sent yet */
+    uint64_t offset, end; /* the byte range that is not sent yet */
     uint64_t ahead;       /* the disk was asked for everything before this offset */
     char range[DOWNLOAD_RANGE_BYTES];
     const char *disposition, *cache_control; /* NULL: the blob has none */
     uint8_t *bytes;
-    size_t len; /* of the bytes at `offset` that were copied */
+    size_t len; /* number of bytes copied from `offset` */
 };
 
 static void download_read_ahead(struct download *download, const struct map *map, MDB_txn *txn)

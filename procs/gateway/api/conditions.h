@@ -8,7 +8,7 @@
 
 #include "procs/gateway/request/request.h"
 
-#define CONDITIONS_MAX 3 /* of the lock, the headers and the key, in this order */
+#define CONDITIONS_MAX 3 /* one each for the lock, the headers and the key, in this order */
 
 struct conditions {
     struct {

@@ -7,7 +7,7 @@
 
 struct limits_account { /* zeroed before first use, except for the scope */
     struct scope scope;
-    struct quota quota; /* with the use in the maps that were read so far */
+    struct quota quota; /* includes the usage in the maps read so far */
     bool is_counting;
 };
 

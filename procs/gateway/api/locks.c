@@ -19,7 +19,7 @@ struct locks_reading {
     /* These describe the lock that was read last. */
     struct lock_view lock;
     uint64_t holding, waiting; /* now */
-    uint64_t records;          /* of holders and waiters, also those that have ended */
+    uint64_t records;          /* holder and waiter records, including ended ones */
     struct buf *line;          /* takes the first waiters as JSON; NULL: they are only counted */
 };
 

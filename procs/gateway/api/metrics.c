@@ -20,11 +20,11 @@
 #define METRICS_QUOTAS_READ 20000 /* scopes of a map, with or without limits */
 #define METRICS_QUEUES 1000
 #define METRICS_QUEUES_OF_SCOPE 50
-#define METRICS_LEASES_OF_QUEUE 1000 /* that a scrape reads to find the one held longest */
+#define METRICS_LEASES_OF_QUEUE 1000 /* leases that a scrape reads to find the oldest */
 #define METRICS_LEASES 20000         /* in all; the remaining queues then share as many again */
 #define METRICS_TEXT_TYPE "text/plain; version=0.0.4; charset=utf-8"
 #define METRICS_LABELS_BYTES 192
-#define METRICS_WORDS (METRICS_BUCKETS + 1) /* of a histogram */
+#define METRICS_WORDS (METRICS_BUCKETS + 1) /* words per histogram */
 
 /* ---- Prometheus' text format, version 0.0.4 ---- */
 

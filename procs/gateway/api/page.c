@@ -9,7 +9,7 @@
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/params.h"
 
-#define PAGE_BYTES (4u << 20) /* of keys and values; above that, a page ends early */
+#define PAGE_BYTES (4u << 20) /* key and value bytes; above that, a page ends early */
 #define PAGE_LIMIT_OTHERWISE 100
 
 void page_note_last(struct page *page, struct slice key)

@@ -14,7 +14,7 @@
 #define PAGE_OFFSET_MAX 1000000 /* above that: 400. About 50 ms of work */
 #define PAGE_UNLISTED_MAX 20000 /* records that a page reads besides its items: about 1 ms */
 #define PAGE_DISK_READS_MAX 100 /* after its first LIMIT_SCAN_ITEMS items; then the page ends */
-#define PAGE_BATCH_KEYS 64      /* between two checks of the clock, or of page faults */
+#define PAGE_BATCH_KEYS 64      /* keys between two checks of the clock, or of page faults */
 
 struct page_place {  /* how far a walk has come */
     uint64_t passed; /* keys that count for the offset */
@@ -31,7 +31,7 @@ struct page {
     long faults;       /* the thread's major faults when the page had LIMIT_SCAN_ITEMS items */
     struct page_place place;
     uint64_t seen, unlisted, count; /* keys in this batch; PAGE_UNLISTED_MAX; items */
-    size_t left_out_bytes;          /* of a value that is not in `out` (long_answer.h) */
+    size_t left_out_bytes;          /* size of a value that is not in `out` (long_answer.h) */
     bool has_more, is_unfinished;
     int error;
 };
@@ -62,7 +62,7 @@ bool page_on_key(struct slice key, const struct value_view *value, void *arg);
  * next page may be empty. False: the walk has to end. */
 bool page_count_records(struct page *page, struct slice key, uint64_t records);
 
-/* The same for one expired entry, as a cache_gone_fn; arg: the page. */
+/* Like page_count_records, for one expired entry, as a cache_gone_fn; arg: the page. */
 bool page_on_expired(struct slice key, void *arg);
 
 /* Builds the answer, or asks for the next step. error: the walk's. Returns 0, E_IO or E_CORRUPT. */

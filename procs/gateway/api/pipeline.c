@@ -22,8 +22,8 @@
 #include "procs/gateway/request/unread.h"
 
 #define PIPELINE_CALL_DEPTH 3            /* {"do":[{ */
-#define PIPELINE_READ_BYTES (16u << 20)  /* of the answers to all reads */
-#define PIPELINE_WRITE_BYTES (64u << 20) /* of those to all writes, but ... */
+#define PIPELINE_READ_BYTES (16u << 20)  /* limit for the responses to all reads */
+#define PIPELINE_WRITE_BYTES (64u << 20) /* limit for the responses to all writes, but ... */
 #define PIPELINE_SMALL_BYTES 4096        /* ... an answer of this size is always kept */
 
 enum pipeline_line { PIPELINE_WRITES, PIPELINE_STORAGE, PIPELINE_CACHEQ, PIPELINE_LINES };
@@ -34,7 +34,7 @@ struct pipeline_call {
     const struct route *route; /* NULL: there is no such path */
     struct slice target;
     http_request_t *http; /* while it runs; otherwise NULL */
-    size_t offset, len;   /* of its result in pipeline->results */
+    size_t offset, len;   /* location of its result in pipeline->results */
 };
 
 struct pipeline {
@@ -255,7 +255,7 @@ static void pipeline_start_some(struct pipeline *pipeline)
     pipeline->is_starting = false;
 }
 
-/* Also when the client has left: writes that were proposed then go on without it. */
+/* Also runs when the client has left: writes that were already proposed then continue. */
 static void pipeline_end(void *arg)
 {
     struct pipeline *pipeline = arg;

@@ -15,7 +15,7 @@ struct poll {         /* in the request's memory, and freed with it */
     struct feed *feed;
     struct feed_poll change;
     uint64_t after, end_ns;
-    bool has_changed;    /* since `after`, or that is not known */
+    bool has_changed;    /* the key has changed since `after`, or may have */
     bool is_over;        /* the client gets the current value */
     const char *cut_off; /* why it is refused; NULL: it is not */
     struct share_claim count;

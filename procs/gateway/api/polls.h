@@ -24,8 +24,8 @@ struct poll_finding { /* the result of reading the key */
     enum change_of of;
     struct slice key; /* in the request's memory */
     bool exists;
-    uint64_t index;       /* of the write that set it; a cache entry has none */
-    uint64_t state_index; /* of the state that was read */
+    uint64_t index;       /* log index of the write that set it; a cache entry has none */
+    uint64_t state_index; /* applied index of the state that was read */
 };
 
 /* True: the request waits, or was refused. False: the caller answers with what it has found. */

@@ -20,7 +20,7 @@
 #include "shm/queue_items.h"
 #include "shm/volatile.h"
 
-#define QUEUES_COUNTS_BYTES 24 /* of the detail of QUEUE_LENGTH: all of it below level 3 */
+#define QUEUES_COUNTS_BYTES 24 /* counts in QUEUE_LENGTH's detail: all of it below level 3 */
 
 /* ---- reads ---- */
 

@@ -87,7 +87,7 @@
 #define NUMBER(name) {name, WRITE_RESULT_NUMBER}
 #define TEXT(name) {name, WRITE_RESULT_TEXT}
 
-/* What E_CONFLICT means. */
+/* The reason and message for E_CONFLICT. */
 #define CONFLICT(name, message) .conflict = {REPLY_CONFLICT_##name, (message)}
 #define EXISTS CONFLICT(EXISTS, "the key already exists")
 #define DIFFERS CONFLICT(DIFFERS, "the key does not have the expected value")

@@ -36,17 +36,17 @@
 #define TRANSACTIONS_MARKS (3 * JSON_VALUES_MAX) /* enough for the most calls and items together */
 #define TRANSACTIONS_CALL_DEPTH 3                /* {"do":[{ */
 #define TRANSACTIONS_PACKING_BYTES (1u << 20)    /* more than packing adds to all calls */
-/* Of calls and companions together. The rest of LIMIT_COMMAND_BYTES is for checks and packing. */
+/* Limit for calls plus companions. The rest of LIMIT_COMMAND_BYTES is for checks and packing. */
 #define TRANSACTIONS_GROUPED_BYTES (2 * LIMIT_BODY_MAX - TRANSACTIONS_PACKING_BYTES)
 
-/* What the answer needs to know about a call, the check for a condition, or a companion. */
+/* A call, a condition's check or a companion, as needed to build the response. */
 struct transaction_command {
     const struct route *route;
     const struct json_value *object;
     struct slice key;
-    const struct command *companion; /* of a call; NULL: none */
+    const struct command *companion; /* set if a call has one; otherwise NULL */
     enum proc worker;
-    unsigned place; /* of the call in the client's list */
+    unsigned place; /* index of the call in the client's list */
     unsigned items;
     bool is_list;
     bool is_condition;
@@ -54,19 +54,19 @@ struct transaction_command {
 
 struct transaction {                             /* request->own */
     const struct json_value *first, *next, *end; /* the calls; from next on, not packed yet */
-    struct gather_buf lists[PROC_WORKER_COUNT];  /* of packed commands, by PROC_WORKER_SLOT */
-    unsigned lengths[PROC_WORKER_COUNT];         /* of those lists, in commands */
-    unsigned workers;                            /* that get a part, as PROC_WORKER_BIT */
-    unsigned silent_workers;                     /* those of them that get only companions */
-    unsigned rated[RATE_CLASS_COUNT];            /* calls for each rate limit */
-    unsigned items;                              /* of all batches, lists of ids and pops */
-    bool writes;                                 /* it has more than reads and checks */
-    bool is_one_write;                           /* the client has sent the call alone */
-    size_t bytes;                                /* of the calls and their jobs */
-    bool has_companions;                         /* so TRANSACTIONS_GROUPED_BYTES applies */
-    uint64_t copied_bytes;                       /* an estimate */
+    struct gather_buf lists[PROC_WORKER_COUNT];  /* packed commands, by PROC_WORKER_SLOT */
+    unsigned lengths[PROC_WORKER_COUNT];         /* number of commands in each list */
+    unsigned workers;                            /* workers that get a part, as PROC_WORKER_BIT */
+    unsigned silent_workers;          /* the subset of workers that get only companions */
+    unsigned rated[RATE_CLASS_COUNT]; /* calls for each rate limit */
+    unsigned items;                   /* total over all batches, lists of ids and pops */
+    bool writes;                      /* it has more than reads and checks */
+    bool is_one_write;                /* the client has sent the call alone */
+    size_t bytes;                     /* size of the calls and their jobs */
+    bool has_companions;              /* so TRANSACTIONS_GROUPED_BYTES applies */
+    uint64_t copied_bytes;            /* an estimate */
     struct copying *copying;
-    unsigned calls, count; /* that are packed; count: of commands */
+    unsigned calls, count; /* numbers of calls and of commands packed so far */
     unsigned answered;     /* commands before the companions */
     bool is_counted; /* for rate limits and metrics, which a second form does not pass again */
     struct transaction_command commands[];
@@ -88,7 +88,7 @@ enum part_rank {
 
 struct part_result {
     enum part_rank rank;
-    struct inflight_outcome outcome; /* of a replay: the first one; of a refusal: the call's */
+    struct inflight_outcome outcome; /* for a replay: the first one; for a refusal: the call's */
     unsigned call; /* the refused one in transaction->commands, or TRANSACTIONS_NO_CALL */
     uint64_t age_ms;
 };
@@ -349,7 +349,7 @@ static struct transaction *transactions_parse(struct request *request)
     if (request->steps == 0) {
         json_parse_begin(body, &request->http->pool, request->http->entity.base,
                          request->http->entity.len);
-        json_keep_raw(body, "data", TRANSACTIONS_CALL_DEPTH); /* of events */
+        json_keep_raw(body, "data", TRANSACTIONS_CALL_DEPTH); /* event payloads */
         body->most_marks = TRANSACTIONS_MARKS;
     }
     if (!params_parse_calls(request))

@@ -8,7 +8,7 @@
 #include "base/error.h"
 #include "shm/metrics.h"
 
-struct admin_progress { /* of this node's snapshots */
+struct admin_progress { /* progress of this node's snapshots */
     uint64_t bytes, failures;
 };
 

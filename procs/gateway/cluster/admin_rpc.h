@@ -18,7 +18,7 @@
 #include "procs/gateway/loop/wait.h"
 
 #define ADMIN_RPC_MAX 64       /* open at a time; above that: E_BUSY */
-#define ADMIN_RPC_RETRY_MS 100 /* after the link accepted no more */
+#define ADMIN_RPC_RETRY_MS 100 /* retry delay while the link is full */
 /* At its deadline, a backup gets another period of this length if a snapshot has made progress. */
 #define ADMIN_RPC_BACKUP_MS (30ull * 60 * 1000)
 /* Snapshots that keep failing make progress too, so it ends after this many periods with one. */
@@ -42,8 +42,8 @@ struct admin_result { /* borrowed during the callback */
     /* 0, an error of msg_change_answer or msg_backup_answer, E_NO_LEADER or E_OUTCOME_UNKNOWN */
     int error;
     const struct msg_cluster_answer *cluster; /* the answer to a CLUSTER_ASK, or NULL */
-    struct slice detail;                      /* of a change: a text for people; may be empty */
-    uint64_t index;                           /* of the snapshot for a backup */
+    struct slice detail;                      /* human-readable result of a change; may be empty */
+    uint64_t index;                           /* log index of the snapshot for a backup */
     uint64_t count;                           /* subscribers that were dismissed */
 };
 

@@ -51,7 +51,7 @@ struct session {
     struct blocking *blocking;
     struct inflight *inflight; /* NULL: the place is free */
     TAILQ_HEAD(, waiter) waiters;
-    unsigned count, waiting_count; /* of all its waiters, and of those in WAITER_WAITING */
+    unsigned count, waiting_count; /* all its waiters, and those in WAITER_WAITING */
     uint64_t newest;               /* the sequence of the newest waiter */
     uint64_t kept_since; /* the newest waiter when counting began; until the floor passes it, ... */
     uint64_t kept_bytes; /* ... the worker keeps these bytes of items */
@@ -61,7 +61,7 @@ struct session {
     bool is_renewing;
     bool is_broken;   /* the outcome of its waiters is unknown */
     bool is_emptying; /* its waiters move to another session */
-    bool is_ending;   /* its last renewal is under way */
+    bool is_ending;   /* its last renewal is in flight */
 };
 
 struct blocking {
@@ -70,7 +70,7 @@ struct blocking {
     struct session sessions[BLOCKING_SESSIONS];
     unsigned current; /* the session for the next waiter */
     struct share_ledger count;
-    uint64_t timeout_ms; /* of the newest waiter */
+    uint64_t timeout_ms; /* timeout of the newest waiter */
     bool leader_is_known;
 };
 

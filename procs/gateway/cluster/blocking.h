@@ -1,6 +1,6 @@
 /* blocking.h - commands that block in a worker: pops that wait for an item, and acquisitions that
  * wait for a lock. Each is a *waiter*. A gateway has one struct blocking for cacheq, and one for
- * storage. What follows is true for both: read "lock" for "item", and LOCK_... for QUEUE_....
+ * storage. This description applies to both: read "lock" for "item", and LOCK_... for QUEUE_....
  *
  * Waiters are served in the order of the log. So a waiter is an entry like any other: the worker
  * remembers it (E_WAITING), and the push that serves it gives it its deferred result, on
@@ -38,7 +38,7 @@
  *
  * Limits: BLOCKING_MAX waiters at a time, which scopes share (base/share.h), and BLOCKING_SESSIONS
  * sessions that are not used up; above that E_BUSY. So the worker keeps for a gateway at most
- * BLOCKING_SESSIONS times BLOCKING_HEAVY_BYTES, and the items of the waiters that are under way.
+ * BLOCKING_SESSIONS times BLOCKING_HEAVY_BYTES, and the items of the waiters that are in flight.
  * Only the loop's thread uses this module. It knows neither HTTP nor links.
  */
 #ifndef INSI_GATEWAY_BLOCKING_H
@@ -55,7 +55,7 @@ _Static_assert(PROC_WORKER_SLOT(PROC_EVENTS) == BLOCKING_WORKERS, "the others ha
 #define BLOCKING_HEAVY_BYTES (16u << 20)
 #define BLOCKING_RENEW_MS 500
 #define BLOCKING_MIN_WAIT_MS 10 /* if less is left of a wait, the gateway does not repeat it */
-#define BLOCKING_AGAIN_MS 25    /* until a refused cancel is tried again */
+#define BLOCKING_AGAIN_MS 25    /* delay before a refused cancel is retried */
 
 struct blocking_params {
     /* A pop or an acquisition with wait_ms, from now on. Its key and the hash of its idempotency

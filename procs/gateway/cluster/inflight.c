@@ -3,7 +3,7 @@
  *
  * A slot counts the copies of its entry that may still be applied. `alive` copies were sent over
  * the current connection to raft and not refused. `is_lost` means that an earlier connection was
- * lost with copies under way, so nobody will report their outcome. If there are neither, the entry
+ * lost with copies in flight, so nobody will report their outcome. If there are neither, the entry
  * can never be applied, and the client gets a definite error. */
 #include "procs/gateway/cluster/inflight.h"
 
@@ -33,7 +33,7 @@ struct slot {
     struct share_claim count, bytes;
     uint8_t *entry;
     size_t len;
-    uint64_t sent_ns;       /* when it was last sent; of a waiter: last recalled */
+    uint64_t sent_ns;       /* when it was last sent; for a waiter: last recalled */
     inflight_done_fn *done; /* NULL: the client has left */
     void *arg;
     uint64_t index;
@@ -46,8 +46,8 @@ struct slot {
     bool is_parked, is_lost, is_recalled;
     bool gives_back, may_wait;
     bool is_waiter; /* it was applied, and waits for its deferred result */
-    int error;      /* of the first worker that reported one */
-    int refusal;    /* of the last REFUSE */
+    int error;      /* from the first worker that reported one */
+    int refusal;    /* error of the last REFUSE */
 };
 
 struct inflight {
@@ -70,7 +70,7 @@ struct inflight {
     struct timer opening_timer;
     uint64_t opening_interval_ms;
     bool is_expired;            /* a worker has forgotten the session */
-    struct timer renewal_timer; /* replaces it, when nothing of it is under way any more */
+    struct timer renewal_timer; /* replaces the session once it has nothing in flight */
 };
 
 /* ---- slots ---- */

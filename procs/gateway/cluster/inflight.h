@@ -30,7 +30,7 @@
  * proposes nothing else to a worker that has not confirmed the session. Otherwise raft could refuse
  * the opening and accept the command after it, which would then find the session unknown.
  * E_SESSION_EXPIRED would have two meanings. This way it has one: the worker has forgotten the
- * session. The gateway then sends nothing more, and waits for what is still under way. Then it
+ * session. The gateway then sends nothing more, and waits for the entries in flight. Then it
  * begins a new session. A command that got E_SESSION_EXPIRED is proposed
  * again there if it cannot have been applied before: its only copy reached the worker after the
  * worker had forgotten the session, and no result can have been lost.
@@ -40,7 +40,7 @@
  * gateway asks the worker for it after INFLIGHT_RECALL_MS (RECALL).
  *
  * Abandoned sequences. Once a client got E_OUTCOME_UNKNOWN, the floor of later entries is above its
- * sequence, and a worker applies nothing below the floor. So a copy that is still under way has no
+ * sequence, and a worker applies nothing below the floor. So a copy that is still in flight has no
  * effect after the next write of this session to the same worker.
  *
  * Waiters. E_WAITING is a first result of a pop or an acquisition. It was applied, and gets
@@ -76,7 +76,7 @@
 #define INFLIGHT_RECALL_MS 100          /* without a result: ask the worker for it, and again ... */
 #define INFLIGHT_RECALL_MAX_MS 1600     /* ... after twice the time, up to this */
 #define INFLIGHT_RECALL_WAITING_MS 2000 /* for a waiter, whose deferred result may be lost */
-#define INFLIGHT_OPEN_MIN_MS 250        /* until it tries again to open the session, doubling ... */
+#define INFLIGHT_OPEN_MIN_MS 250        /* backoff for opening the session; it doubles ... */
 #define INFLIGHT_OPEN_MAX_MS 5000       /* ... up to this */
 
 struct inflight_outcome {
@@ -95,10 +95,10 @@ struct inflight_outcome {
 typedef void inflight_done_fn(void *arg, const struct inflight_outcome *outcome);
 
 struct inflight_wire {
-    int (*propose)(void *arg, struct slice entry); /* to raft; 0, E_PEER_DOWN, E_BUSY */
+    int (*propose)(void *arg, struct slice entry); /* sends to raft; 0, E_PEER_DOWN, E_BUSY */
     /* to a worker; the same errors */
     int (*recall)(void *arg, enum proc worker, uint64_t session, uint64_t sequence);
-    uint32_t (*level)(void *arg); /* of the cluster, or INFLIGHT_LEVEL_UNKNOWN */
+    uint32_t (*level)(void *arg); /* the cluster's level, or INFLIGHT_LEVEL_UNKNOWN */
     /* A session was replaced or added. The owner reports its sessions to the workers (SESSION). */
     void (*session_begun)(void *arg);
     /* A command with gives_back has succeeded after its client has left. */
@@ -113,7 +113,7 @@ struct inflight_write {
     uint32_t part_count;
     uint32_t level;            /* the level it needs, if its commands need less; otherwise 0 */
     uint64_t origin;           /* the client's connection, or INFLIGHT_NO_ORIGIN */
-    const struct scope *scope; /* for whose share it counts; NULL: the gateway's own */
+    const struct scope *scope; /* the scope whose share it uses; NULL: the gateway's own */
     uint64_t deadline_ns;
     bool may_wait;   /* E_WAITING is not final, and removes the deadline */
     bool gives_back; /* its one command takes an item or a lock, which must not stay unclaimed */

@@ -12,7 +12,7 @@
 enum upload_step { UPLOAD_WAIT, UPLOAD_OPEN, UPLOAD_PIECE, UPLOAD_RENEW, UPLOAD_COMMIT };
 
 struct upload_source { /* has the bytes, and knows the commands */
-    uint64_t slack_ns; /* of its pieces (base/window.h) */
+    uint64_t slack_ns; /* latency slack of its pieces (base/window.h) */
     bool renews;       /* it needs UPLOAD_RENEW when it has sent nothing for its timeout */
     /* Returns the step that it could send now; never UPLOAD_RENEW. */
     enum upload_step (*next)(struct upload *upload);
@@ -22,7 +22,7 @@ struct upload_source { /* has the bytes, and knows the commands */
      * UPLOAD_OPEN means to try again. */
     int (*on_outcome)(struct upload *upload, enum upload_step step,
                       const struct inflight_outcome *outcome);
-    /* The upload has ended, and nothing is under way. Drops what the workers still have, and frees
+    /* The upload has ended, and nothing is in flight. Drops what the workers still have, and frees
      * the upload. */
     void (*release)(struct upload *upload);
 };
@@ -31,12 +31,12 @@ struct upload { /* the first member of its source's struct */
     struct piece_sender *sender;
     const struct upload_source *source;
     struct upload_owner owner;
-    uint32_t level; /* that the cluster needs, if the entries do not show it */
+    uint32_t level; /* required cluster level, if the entries do not show it */
     struct share_claim claim;
     /* private to the sender */
     struct wait wait;
     TAILQ_ENTRY(upload) line;
-    unsigned flying;   /* entries that are under way */
+    unsigned flying;   /* entries in flight */
     uint64_t sent_ns;  /* when the last entry was proposed; 0: none yet */
     uint64_t busy_ns;  /* start of its run of E_BUSY; 0: there is none */
     uint64_t retry_ns; /* it sends nothing before this time */
@@ -46,11 +46,11 @@ struct upload_entry {
     enum upload_step step;
     struct entry_part parts[PROC_WORKER_COUNT];
     unsigned part_count;
-    size_t piece_bytes; /* that count for the window and for limits.bulkRate */
+    size_t piece_bytes; /* bytes that count for the window and for limits.bulkRate */
     uint64_t extra_ms;  /* time that it may take beyond the timeout */
 };
 
-struct upload_flight { /* an entry that is under way */
+struct upload_flight { /* an entry in flight */
     struct upload *upload;
     enum upload_step step;
     struct window_piece piece; /* no bytes: the window does not count it */
@@ -289,17 +289,17 @@ void piece_sender_fini(struct piece_sender *sender)
 struct command_part {
     enum proc worker;
     struct gather_buf command;
-    size_t len;    /* of the command; 0: it is small, and needs no pieces */
-    size_t offset; /* of the next piece */
+    size_t len;    /* command size; 0: it is small, and needs no pieces */
+    size_t offset; /* start of the next piece */
 };
 
 struct command_upload {
     struct upload super;
     struct command_part parts[PROC_WORKER_COUNT];
     unsigned count;
-    size_t len; /* of all commands */
+    size_t len; /* total size of all commands */
     uint64_t id;
-    struct command_part *opening; /* its first piece is under way; NULL: none is */
+    struct command_part *opening; /* its first piece is in flight; NULL: none is */
     bool is_whole;                /* the cluster's level has no pieces */
     bool is_committing;           /* the last entry was proposed */
 };
@@ -467,7 +467,7 @@ struct blob_upload {
     struct command blob;
     void (*ready)(void *arg);
     uint64_t content; /* the index of its BLOB_BEGIN; 0: storage has no such upload */
-    uint64_t offset;  /* of the piece */
+    uint64_t offset;  /* the piece's offset in the blob */
     struct buf piece;
     bool has_more; /* the owner has bytes that did not fit into the piece */
     bool is_finished, is_one_of_few;

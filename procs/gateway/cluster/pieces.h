@@ -27,9 +27,9 @@
 #include "procs/gateway/cluster/inflight.h"
 #include "procs/gateway/loop/wait.h"
 
-#define PIECES_WINDOW_MIN (32u << 10) /* bytes under way: one piece at a time */
+#define PIECES_WINDOW_MIN (32u << 10) /* bytes in flight: one piece at a time */
 #define PIECES_WINDOW_MAX (4u << 20)
-#define PIECES_RETRY_MS 50 /* after E_BUSY */
+#define PIECES_RETRY_MS 50 /* retry delay after E_BUSY */
 
 /* Counts these bytes for limits.bulkRate. Returns when the next ones may leave. */
 typedef uint64_t piece_sender_count_fn(void *arg, size_t bytes);
@@ -43,7 +43,7 @@ struct piece_sender {
     unsigned count;
     struct share_ledger command_bytes, blobs;
     struct window window;
-    uint64_t next_piece_ns; /* what count_bulk has returned */
+    uint64_t next_piece_ns; /* the last result of count_bulk */
     struct buf scratch;
 };
 
@@ -78,7 +78,7 @@ struct wait *upload_wait(struct upload *upload);
  */
 
 #define COMMAND_UPLOAD_FROM_BYTES (1u << 20) /* a smaller command is one entry of the log */
-#define COMMAND_UPLOADS_BYTES (320ull << 20) /* of a gateway; scopes share them */
+#define COMMAND_UPLOADS_BYTES (320ull << 20) /* per gateway; scopes share them */
 
 struct upload_command {
     enum proc worker;
@@ -87,9 +87,9 @@ struct upload_command {
 };
 
 struct command_upload_params {
-    const struct upload_command *commands; /* of one entry; if several, not all are small */
+    const struct upload_command *commands; /* for one entry; if several, not all are small */
     unsigned count;
-    uint32_t level; /* that the commands need */
+    uint32_t level; /* cluster level that the commands need */
     const struct scope *scope;
     struct upload_owner owner;
 };

@@ -33,8 +33,8 @@ struct reads {
 
     struct map *map; /* NULL: not open */
     uint64_t generation;
-    int open_error;                      /* of the last attempt, so that it is logged once */
-    bool is_damaged, is_damage_reported; /* of this generation */
+    int open_error;                      /* from the last attempt, so that it is logged once */
+    bool is_damaged, is_damage_reported; /* both refer to this generation of the map */
 
     TAILQ_HEAD(read_line, read_wait) line; /* in order of arrival */
     unsigned counts[READ_STATE_COUNT];

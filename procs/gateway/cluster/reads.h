@@ -25,7 +25,7 @@
  *   results when a worker has applied them, before raft learns of it and announces the index. And
  *   while a worker rebuilds its state, the lease may end and return between steps 1 and 5.
  *
- *   What the transaction sees: the board shows an index only after everything up to it was
+ *   Visibility: the board shows an index only after everything up to it was
  *   committed to the map of that generation. So a transaction that begins after step 2 sees at
  *   least that. (The index in the map may be lower, because it is not stored for entries of other
  *   workers.)
@@ -72,11 +72,11 @@
 #include "shm/map/map.h"
 
 #define READ_WAITS_MAX 16384 /* their owners share them (base/share.h) */
-#define READ_RETRY_MS 25     /* after a refused question, or if the map could not be opened */
+#define READ_RETRY_MS 25 /* retry delay after a refused question, or a failure to open the map */
 
 enum read_mode {
     READ_STALE,
-    READ_LINEARIZABLE, /* by lease */
+    READ_LINEARIZABLE, /* under the leader's lease */
     READ_AT_INDEX      /* by read index, when a wait has ended */
 };
 
@@ -139,7 +139,7 @@ bool read_wait_has_index(const struct read_wait *read);
 
 /* Returns a message that names what a failed wait last waited for. */
 const char *read_wait_obstacle(const struct reads *reads, const struct read_wait *read);
-/* The same for a write that waits now. */
+/* Like read_wait_obstacle, for a write that waits now. */
 const char *reads_obstacle(const struct reads *reads);
 /* NULL, unless this worker or raft cannot start on this node (`insid ctl status` says why). */
 const char *read_broken(const struct board *board, enum proc worker);

@@ -18,7 +18,8 @@ void http_notify_left(h2o_req_t *request, http_left_fn *left, void *arg);
 /* Whether a waiting client has closed its end. Polls only if input has arrived. HTTP/2: false. */
 bool http_client_has_left(h2o_req_t *request);
 
-/* The same, but it always polls the socket. Use it where a stale result would do harm. */
+/* Like http_client_has_left, but it always polls the socket. Use it where a stale result would do
+ * harm. */
 bool http_client_has_ended(h2o_req_t *request);
 
 /* Call while a request is freed: whether all of its answer was sent, as far as we know. */

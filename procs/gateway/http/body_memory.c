@@ -16,7 +16,7 @@
 #include "procs/gateway/http/reply.h"
 #include "shm/metrics.h"
 
-#define BODY_MEMORY_MS 10 /* between two checks, at least */
+#define BODY_MEMORY_MS 10 /* minimum interval between two checks */
 /* The longest pause of the duty cycle. A check also takes long when the process is preempted. */
 #define BODY_MEMORY_PAUSE_NS NS_PER_S
 #define BODY_MEMORY_SMALL_BYTES (64u << 10)
@@ -63,7 +63,7 @@ static bool body_memory_admits(struct body_memory_sum *sum, const h2o_req_t *req
                                uint64_t bytes)
 {
     struct share share = share_of(sum->max_bytes);
-    share.little = BODY_MEMORY_SMALL_BYTES - 1; /* of one body, because its scope is not known */
+    share.little = BODY_MEMORY_SMALL_BYTES - 1; /* per body, because its scope is not known */
     bool is_arriving = request->processed_at.at.tv_sec == 0 && bytes > 0;
     sum->bytes += bytes;
     if (!is_arriving || share_admits(share, sum->bytes, bytes))

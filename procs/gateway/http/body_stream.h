@@ -46,7 +46,7 @@ typedef void body_stream_fn(void *arg);
  * it. */
 struct body_stream *body_stream_of(h2o_req_t *request);
 
-/* What the client has announced, or BODY_STREAM_UNKNOWN_LENGTH. The handler limits the size. */
+/* Returns the announced length, or BODY_STREAM_UNKNOWN_LENGTH. The handler limits the size. */
 uint64_t body_stream_length(const struct body_stream *body_stream);
 
 /* Begins to read, if not begun. The loop calls `ready` soon, and again whenever bytes have arrived,
@@ -87,19 +87,19 @@ struct body_stream {
     const struct body_stream_source *source;
     uint64_t length, arrived;
     struct buf bytes;
-    size_t taken;      /* from the front of bytes */
+    size_t taken;      /* bytes consumed from the front of bytes */
     size_t reserved;   /* its part of http->streamed_bytes */
     size_t early;      /* its part of http->early_bytes */
     int64_t credit_ns; /* how long the client may still keep the handler waiting */
     bool wants_continue, is_complete, is_answered;
-    struct body_stream_fault fault; /* without a message: none */
+    struct body_stream_fault fault; /* no fault if it has no message */
     body_stream_fn *ready;          /* NULL: not started */
     void *arg;
     h2o_timeout_entry_t wake;
 };
 
-/* size: of the source's own struct, which begins with a struct body_stream. The rest starts as
- * zeros. */
+/* size is that of the source's own struct, which begins with a struct body_stream. The rest starts
+ * as zeros. */
 struct body_stream *body_stream_new(h2o_req_t *request, const struct body_stream_source *source,
                                     size_t size, uint64_t length);
 struct body_stream *body_stream_find(const h2o_req_t *request); /* NULL: its body is not streamed */

@@ -36,10 +36,10 @@
 #define HTTP_RESERVED_FDS 128u
 #define HTTP_REQUEST_FDS 1024u /* besides sessions.maxConnections: wanted for all other clients */
 #define HTTP_PIPELINE_MAX 64
-#define HTTP_ONE_WRITE_BYTES (16u << 10) /* of an answer: a socket takes that much at once */
-#define HTTP_STOP_IDLE_MS 100            /* for idle connections when the process stops */
-#define HTTP_STOP_MS 6000                /* for all, unless the supervisor allows less */
-#define HTTP_STOP_EXIT_MS 500            /* to exit, before the supervisor would kill the process */
+#define HTTP_ONE_WRITE_BYTES (16u << 10) /* response size that a socket accepts in one write */
+#define HTTP_STOP_IDLE_MS 100 /* grace period for idle connections when the process stops */
+#define HTTP_STOP_MS 6000 /* grace period for all connections, unless the supervisor allows less */
+#define HTTP_STOP_EXIT_MS 500   /* time to exit before the supervisor kills the process */
 #define HTTP_STOP_ANSWER_MS 500 /* before that, to answer requests that wait for the cluster */
 
 struct http;
@@ -69,7 +69,7 @@ struct http {
     struct process *process;
     h2o_loop_t *loop;
     struct timers *timers;
-    struct buf *answer; /* to build answers in, one at a time (reply.h) */
+    struct buf *answer; /* scratch buffer for one response at a time (reply.h) */
     struct http_hooks hooks;
     /* private to http/ */
     h2o_globalconf_t config;
@@ -84,7 +84,7 @@ struct http {
     uint64_t memory_due_ns; /* body_memory.c: no check before */
     uint64_t dropped;       /* requests that it refused, and has not logged yet */
     struct log_limit dropped_log_limit;
-    struct log_limit pause_log_limit; /* of the log event accept_paused */
+    struct log_limit pause_log_limit; /* throttles the log event accept_paused */
     h2o_timeout_t linger_timeout;     /* for http_linger */
     unsigned lingering;
     h2o_linklist_t answered;   /* http1.c: connections to watch again */
@@ -112,7 +112,7 @@ struct http_connection { /* a socket's on_close.data */
     bool ignores_input; /* input came while a request waits, so reading has stopped */
     h2o_socket_cb read; /* h2o's, for HTTP/1; called with an error, it closes the connection */
     uint64_t idle_since_ns, idle_written; /* http1.c: when, and after how many bytes */
-    struct timeval accepted_at;           /* of the TCP connection */
+    struct timeval accepted_at;           /* when the TCP connection was accepted */
     h2o_timeout_entry_t handshake;        /* limits the handshake of TLS */
     h2o_linklist_t answered;              /* http1.c: in http->answered */
     struct http_framing hidden;           /* http1.c: the body that is hidden from h2o */

@@ -35,7 +35,7 @@ void cors_describe(h2o_req_t *http, struct slice origin, const char *methods);
  * it protects people's browsers, not the server.
  */
 
-/* host: of the request, empty when there is none. */
+/* host is the request's host, or empty if it has none. */
 bool origin_is_allowed(struct slice origin, struct slice host,
                        const struct config_origins *allowed);
 

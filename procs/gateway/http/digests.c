@@ -13,7 +13,7 @@
 #define DIGESTS_BASE64 DIGESTS_LOWER DIGESTS_DIGITS "ABCDEFGHIJKLMNOPQRSTUVWXYZ+/="
 
 struct digest {
-    size_t len; /* of its algorithm */
+    size_t len; /* digest size of its algorithm */
     bool is_announced;
     uint8_t announced[SHA256_BYTES];
     struct hash_sum *sum; /* NULL: it is not being computed */

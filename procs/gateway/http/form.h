@@ -11,7 +11,7 @@
 #include "base/slice.h"
 
 #define FORM_BOUNDARY_BYTES 70
-#define FORM_HEAD_BYTES 8192 /* of one field; the parser never waits for more bytes than this */
+#define FORM_HEAD_BYTES 8192 /* per field; the parser never waits for more bytes than this */
 
 enum form_kind {
     FORM_INCOMPLETE, /* ask again with more bytes */
@@ -24,8 +24,8 @@ enum form_kind {
 struct form_item {
     enum form_kind kind;
     size_t len;              /* bytes at the front of the input */
-    struct slice name, type; /* of a FORM_FIELD, within the input; the type may be empty */
-    const char *wrong;       /* of FORM_MALFORMED */
+    struct slice name, type; /* for FORM_FIELD; they point into the input; the type may be empty */
+    const char *wrong;       /* the reason for FORM_MALFORMED */
 };
 
 enum form_state { FORM_AT_START, FORM_IN_PREAMBLE, FORM_AT_HEAD, FORM_IN_FIELD, FORM_ENDED };

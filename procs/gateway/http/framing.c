@@ -14,7 +14,7 @@
 
 struct http_field {
     unsigned count;
-    struct slice line, value; /* of the last one */
+    struct slice line, value; /* the field's last occurrence */
 };
 
 struct http_fields {

@@ -287,8 +287,8 @@ void http1_body_open(h2o_req_t *request)
 /* ---- h2o's own errors ---- */
 
 /* h2o answers a body that is too large, broken chunks, a broken Content-Length and an unknown
- * Expect by itself, as text. A filter puts our error body in their place. What is not HTTP at all
- * gets a bare 400 that passes no filter, and the connection is closed. */
+ * Expect by itself, as text. A filter puts our error body in their place. Input that is not HTTP at
+ * all gets a bare 400 that passes no filter, and the connection is closed. */
 
 struct http_errors_filter {
     h2o_filter_t super;
@@ -435,7 +435,7 @@ void http1_sweep(struct http *http)
 static int http1_close_if_idle(h2o_req_t *request, void *arg)
 {
     (void)arg;
-    /* What has arrived meanwhile is still read and answered. */
+    /* A request that has arrived meanwhile is still read and answered. */
     if (request->timestamps.request_begin_at.tv_sec == 0)
         http1_shut(request, SHUT_RD);
     return 0;

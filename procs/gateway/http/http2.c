@@ -8,8 +8,8 @@
 #include "base/clock.h"
 #include "shm/rate.h"
 
-#define HTTP2_READ_BYTES (16u << 10)     /* of input, between two rounds of output */
-#define HTTP2_BACKLOG_BYTES (256u << 10) /* of output; above that, nothing is read */
+#define HTTP2_READ_BYTES (16u << 10)     /* input read between two rounds of output */
+#define HTTP2_BACKLOG_BYTES (256u << 10) /* pending output; above that, nothing is read */
 #define HTTP2_OUTPUT_BYTES (8u << 20)    /* the backlog, and the heads of all open streams */
 #define HTTP2_STOP_NOTICE_MS 1000        /* for requests sent before our GOAWAY arrived */
 

@@ -20,7 +20,7 @@
 #define HTTP2_RESETS_BURST 1000
 #define HTTP2_RESETS_PER_S 100
 #define HTTP2_CONTINUATIONS 16
-#define HTTP2_CUT_MS 500 /* from an early answer to the reset that stops the body */
+#define HTTP2_CUT_MS 500 /* delay from an early answer to the reset that stops the body */
 
 /* Takes over a socket whose TLS handshake has chosen HTTP/2. It may be closed on return. */
 void http2_accept(h2o_accept_ctx_t *accept, h2o_socket_t *socket);

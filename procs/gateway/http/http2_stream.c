@@ -19,7 +19,7 @@
 #define HTTP2_WRITE_BYTES (112u << 10) /* no DATA frame is added beyond this output */
 #define HTTP2_OWN_FIELDS 4             /* :status, server, date and content-length */
 
-#define HTTP2_CONNECTION_PART 4 /* of the memory of all bodies, for those of one connection */
+#define HTTP2_CONNECTION_PART 4 /* one connection gets 1/N of the memory for bodies */
 #define HTTP2_DROP_TIMES 2      /* the largest body: a refused one is dropped up to this length */
 
 /* ---- life ---- */

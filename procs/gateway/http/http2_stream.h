@@ -13,7 +13,7 @@
 #include "procs/gateway/http/body_stream.h"
 
 struct http2_head {      /* starts as zeros */
-    size_t bytes;        /* of all fields so far */
+    size_t bytes;        /* total size of the header fields so far */
     unsigned pseudo;     /* a bit for each pseudo-header that has arrived */
     bool has_regular;    /* no pseudo-header may follow */
     bool has_length;     /* Content-Length has arrived */
@@ -21,7 +21,7 @@ struct http2_head {      /* starts as zeros */
     const char *refusal; /* NULL, or the message of a 400 */
 };
 
-#define HTTP2_WINDOW_BYTES (16u << 20) /* of a connection, and of a body that is not streamed */
+#define HTTP2_WINDOW_BYTES (16u << 20) /* window of a connection, and of an unstreamed body */
 
 struct http2_session {
     h2o_conn_t super;
@@ -35,9 +35,9 @@ struct http2_session {
     unsigned stream_count;
     h2o_linklist_t ready;    /* line of requests to start */
     h2o_linklist_t framed;   /* line of streams whose pieces are all in `output` */
-    h2o_linklist_t written;  /* the same for the write in progress */
+    h2o_linklist_t written;  /* line of streams whose pieces are all in the current write */
     h2o_linklist_t closed;   /* line of streams to free */
-    uint64_t arriving_bytes; /* in the incomplete bodies that are not streamed */
+    uint64_t arriving_bytes; /* total size of incomplete, unstreamed bodies */
     _Atomic uint64_t resets; /* for rate_advance */
     uint64_t idle_ms;
     uint64_t notice_ns; /* when the client was notified of the stop; 0: it was not */
@@ -64,7 +64,7 @@ struct http2_stream {
     struct buf body;
     struct body_stream *body_stream;  /* NULL: the body is not streamed */
     uint64_t arrived;                 /* bytes of the body, dropped or not */
-    struct body_stream_fault refusal; /* without a message: none */
+    struct body_stream_fault refusal; /* no refusal if it has no message */
     /* the answer */
     h2o_ostream_t output;
     H2O_VECTOR(h2o_iovec_t) pieces; /* borrowed from the handler until it is asked for more */
@@ -86,7 +86,7 @@ static inline struct http2_stream *http2_stream_of(const h2o_req_t *request)
     return H2O_STRUCT_FROM_MEMBER(struct http2_stream, request, request);
 }
 
-/* NULL: the stream was closed or reset. Most calls ask for the newest stream. */
+/* Returns NULL if the stream was closed or reset. Most calls ask for the newest stream. */
 static inline struct http2_stream *http2_stream_find(struct http2_session *session, int32_t id)
 {
     if (h2o_linklist_is_empty(&session->streams))
@@ -102,7 +102,7 @@ static inline struct http2_stream *http2_stream_find(struct http2_session *sessi
 void http2_request_set_callbacks(nghttp2_session_callbacks *callbacks);
 void http2_answer_set_callbacks(nghttp2_session_callbacks *callbacks);
 
-void http2_stream_free(struct http2_stream *stream); /* and its request */
+void http2_stream_free(struct http2_stream *stream); /* also frees its request */
 void http2_stream_queue(struct http2_stream *stream, h2o_linklist_t *line);
 struct http2_stream *http2_stream_dequeue(h2o_linklist_t *line); /* NULL: it is empty */
 

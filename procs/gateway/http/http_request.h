@@ -15,7 +15,7 @@
 #define HTTP_VERSION_1_1 0x101
 #define HTTP_VERSION_2 0x200
 
-#define HTTP_WRITE_PIECES 160 /* of one write, at most */
+#define HTTP_WRITE_PIECES 160 /* maximum buffers per write */
 
 typedef h2o_req_t http_request_t;
 typedef h2o_iovec_t http_bytes_t; /* `base` and `len`; unlike a slice, its bytes may be changed */
@@ -105,7 +105,7 @@ static inline bool http_has_tags(const h2o_req_t *request)
 
 /* ---- the response ---- */
 
-/* length: of the body, or SIZE_MAX if that is not known. */
+/* length is the body's size, or SIZE_MAX if that is not known. */
 static inline void http_set_status(h2o_req_t *request, int status, const char *reason,
                                    size_t length)
 {
@@ -209,7 +209,7 @@ static inline bool http_cut_until(struct slice *text, char mark, struct slice *f
     return true;
 }
 
-/* The same for a line. Like h2o, it accepts LF as well as CR LF. */
+/* Like http_cut_until, for a line. Like h2o, it accepts LF as well as CR LF. */
 static inline bool http_cut_line(struct slice *text, struct slice *line)
 {
     if (!http_cut_until(text, '\n', line))

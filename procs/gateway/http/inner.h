@@ -16,6 +16,6 @@ http_request_t *http_inner_new(const http_request_t *outer, struct slice target,
 /* The name is in lower case. Both are borrowed. */
 void http_inner_add_header(http_request_t *inner, const char *name, struct slice value);
 
-void http_inner_free(http_request_t *inner); /* and all that is in its memory */
+void http_inner_free(http_request_t *inner); /* also frees all that is in its memory */
 
 #endif

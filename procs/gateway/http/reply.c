@@ -14,7 +14,7 @@
 #include "procs/gateway/json/write.h"
 
 #define REPLY_COPY_BYTES (16u << 10) /* a larger answer takes over the buffer */
-#define REPLY_PIECE_BYTES (1u << 20) /* of an answer that is sent at once */
+#define REPLY_PIECE_BYTES (1u << 20) /* larger responses are sent in pieces of this size */
 
 struct reply_cause {
     enum reply_error type;

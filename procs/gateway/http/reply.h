@@ -66,7 +66,7 @@ enum reply_error {
 #define X(name, status) REPLY_##name,
     REPLY_ERRORS(X)
 #undef X
-    REPLY_ERROR_COUNT, /* of the types; those with a reason follow */
+    REPLY_ERROR_COUNT, /* number of error types; those with a reason follow */
 #define X(type, name, reason) REPLY_##type##_##name,
     REPLY_REASONS(X)
 #undef X
@@ -84,20 +84,20 @@ struct reply {
     unsigned status; /* 0: not built */
     h2o_iovec_t body;
     void **buffer;            /* owns a large body; NULL for a small or a constant one */
-    const char *allow;        /* of 405, else NULL */
-    const char *upgrade;      /* of 426: the version of WebSocket; else NULL */
-    uint64_t retry_after_s;   /* of 429, else 0 */
+    const char *allow;        /* Allow header of 405, else NULL */
+    const char *upgrade;      /* WebSocket version for 426, else NULL */
+    uint64_t retry_after_s;   /* Retry-After header of 429, else 0 */
     uint64_t etag;            /* the index of a blob, else 0 */
     const char *range;        /* Content-Range of 206 and 416, else NULL */
-    bool wants_authorization; /* of 401 */
+    bool wants_authorization; /* set for 401 */
     bool is_replay;           /* the answer to an earlier request with this idempotency key */
     bool has_level;           /* the header Insi-Level ... */
     uint32_t level;           /* ... with the cluster's level */
     bool closes;              /* close the connection afterwards */
     bool is_stream;           /* the body is of Server-Sent Events, not JSON */
     const char *type;         /* Content-Type of any other body; NULL: JSON */
-    struct slice origin;      /* of a page that may read the answer (cors.h); else empty */
-    const char *methods;      /* of the answer to a preflight; else NULL */
+    struct slice origin;      /* origin that may read the response (cors.h); else empty */
+    const char *methods;      /* allowed methods for a CORS preflight; else NULL */
 
     const struct reply_header *headers; /* further ones, up to one without a name; or NULL */
 };

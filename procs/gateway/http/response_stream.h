@@ -1,6 +1,6 @@
 /* response_stream.h - sends the body of a response in pieces, as fast as the client takes them.
  *
- * One write is under way at a time. Its bytes must stay valid until `more` is called, or the
+ * One write is in flight at a time. Its bytes must stay valid until `more` is called, or the
  * request is freed. If the client leaves, h2o frees the request and `more` is not called.
  */
 #ifndef INSI_GATEWAY_HTTP_RESPONSE_STREAM_H
@@ -31,7 +31,8 @@ void response_stream_begin(struct response_stream *stream, h2o_req_t *http,
  * and `more` does not follow. */
 void response_stream_send(struct response_stream *stream, struct slice bytes, bool is_last);
 
-/* The same for several pieces, which are not the last. The array is not needed after the call. */
+/* Like response_stream_send, for several pieces, which are not the last. The array is not needed
+ * after the call. */
 void response_stream_send_all(struct response_stream *stream, const struct slice *pieces,
                               unsigned count);
 

@@ -298,7 +298,7 @@ static h2o_hostconf_t *http_host(struct http *http, const char *name, enum http_
 static void http_set_limits(struct http *http)
 {
     /* Some calls may have two values, and h2o has one limit for all calls. So a body that is
-     * somewhat too large is read and refused by the handler. What is larger still is refused at
+     * somewhat too large is read and refused by the handler. An even larger body is refused at
      * once over HTTP/1, by h2o, and dropped over HTTP/2 (http2_stream.c). */
     http->config.max_request_entity_size = http_body_max(http) + HTTP_BODY_SLACK_BYTES;
 }

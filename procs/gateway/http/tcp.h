@@ -7,7 +7,7 @@
 /* Bytes that the other machine has acknowledged so far; 0 if the kernel does not report it. */
 uint64_t tcp_acknowledged(int fd);
 
-/* Limits the bytes that wait in the kernel to be sent, not counting those under way. The others
+/* Limits the bytes that wait in the kernel to be sent, not counting those in flight. The others
  * wait in the gateway, where they are counted. */
 void tcp_limit_unsent(int fd, uint64_t bytes);
 

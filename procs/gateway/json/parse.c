@@ -1,4 +1,4 @@
-/* parse.c - the JSON parser. What comes next depends on parser->expected and the brackets that are
+/* parse.c - the JSON parser. The next step depends on parser->expected and the brackets that are
  * open, so parsing can stop after any byte between two tokens, or within a string. */
 #include "procs/gateway/json/parse.h"
 
@@ -13,7 +13,7 @@
 #include "procs/gateway/json/scan.h"
 
 #define JSON_HEX_DIGITS 4
-#define JSON_UTF8_BYTES 4 /* of one character at most */
+#define JSON_UTF8_BYTES 4 /* maximum length of one character */
 
 #define JSON_FEW_NAMES 8
 

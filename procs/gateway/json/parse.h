@@ -62,19 +62,19 @@ struct json_parser {
     char *start, *at, *end;
     char *to;          /* where the current string or member is written; never beyond `at` */
     const char *wrong; /* the first error; NULL: none */
-    uint8_t expected;  /* what may come next (parse.c) */
-    bool is_name;      /* of the string that is being read */
+    uint8_t expected;  /* the tokens that may come next (parse.c) */
+    bool is_name;      /* the current string is a member name */
     bool is_too_much;
     unsigned depth;   /* brackets that are open */
-    uint64_t objects; /* which of them are objects: a bit each, the innermost lowest */
+    uint64_t objects; /* one bit per open bracket, set for an object; innermost lowest */
     uint32_t open[LIMIT_JSON_DEPTH]; /* their values */
     unsigned marks;                  /* brackets, commas and colons so far */
     unsigned most_marks;             /* JSON_VALUES_MAX, unless the caller raises it */
     unsigned raw_depth;              /* values at this depth stay as written now; 0: none */
-    unsigned kept_depth;             /* of json_keep_raw; 0: none */
+    unsigned kept_depth;             /* depth given to json_keep_raw; 0: none */
     const char *kept_name;
     bool is_verbatim;          /* json_keep_verbatim */
-    unsigned place;            /* of the item that is being read, within the second bracket */
+    unsigned place;            /* index of the current item within the second bracket */
     struct json_value *values; /* in the order of the text: each name precedes its value */
     uint32_t count, capacity;
     struct json_value first[JSON_VALUES_FIRST];
@@ -87,8 +87,8 @@ void json_parse_begin(struct json_parser *parser, pool_t *pool, char *text, size
  * may have any number of values, and numbers of any size. */
 void json_keep_raw(struct json_parser *parser, const char *name, unsigned depth);
 
-/* The same for a body that is parsed again later: it keeps its blanks, and may have a lone
- * surrogate. */
+/* Like json_keep_raw, for a body that is parsed again later: it keeps its blanks, and may have a
+ * lone surrogate. */
 void json_keep_verbatim(struct json_parser *parser, const char *name, unsigned depth);
 
 /* Parses about `bytes` more of the text. */
@@ -105,7 +105,7 @@ bool json_is_wrong_in(const struct json_parser *parser, const char *name, unsign
 
 const struct json_value *json_root(const struct json_parser *parser);
 const struct json_value *json_find(const struct json_value *object, const char *name);
-/* The same, but a member that is null counts as missing. */
+/* Like json_find, but a member that is null counts as missing. */
 const struct json_value *json_find_nonnull(const struct json_value *object, const char *name);
 unsigned json_count(const struct json_value *array); /* items */
 static inline const struct json_value *json_first(const struct json_value *array)

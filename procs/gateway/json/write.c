@@ -17,7 +17,7 @@
 
 /* ---- escapes ---- */
 
-/* What follows the backslash; 0: the byte is written as \u00xx, or as it is. */
+/* The character after the backslash; 0: the byte is written as \u00xx, or as it is. */
 static const uint8_t json_shorts[256] = {['\b'] = 'b', ['\f'] = 'f', ['\n'] = 'n', ['\r'] = 'r',
                                          ['\t'] = 't', ['"'] = '"',  ['\\'] = '\\'};
 

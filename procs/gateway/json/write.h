@@ -57,12 +57,12 @@ void json_put_value(struct buf *out, const char *name, struct slice value);
  * the same bytes. */
 struct json_pieces {          /* starts as zeros */
     size_t measured, written; /* bytes of the value; the work is done when they reach its length */
-    size_t escaped_len;       /* of the measured bytes */
+    size_t escaped_len;       /* length of the measured bytes after escaping */
     bool is_binary;
 };
 
 void json_measure_piece(struct json_pieces *pieces, struct slice value);
-size_t json_measured_len(const struct json_pieces *pieces); /* of all that will be written */
+size_t json_measured_len(const struct json_pieces *pieces); /* total output length */
 void json_write_piece(struct json_pieces *pieces, struct buf *out, struct slice value);
 
 /* In place of json_write_piece, without a copy: returns up to `max` bytes of the value that are

@@ -21,7 +21,7 @@ typedef void socket_fn(socket_t *socket, const char *error); /* error is NULL on
 #define socket_read_start(socket, ready) h2o_socket_read_start(socket, ready)
 #define socket_read_stop(socket) h2o_socket_read_stop(socket)
 #define socket_input(socket) slice_of((socket)->input->bytes, (socket)->input->size)
-#define socket_consume(socket, len) h2o_buffer_consume(&(socket)->input, len) /* of that input */
+#define socket_consume(socket, len) h2o_buffer_consume(&(socket)->input, len) /* drops input */
 #define socket_is_writing(socket) h2o_socket_is_writing(socket)
 #define socket_close(socket) h2o_socket_close(socket)
 

@@ -25,15 +25,15 @@ struct timer { /* embedded by its owner, which clears it before it moves or free
     timer_fn *fire;
     void *arg;
     uint64_t due_ns;           /* TIMER_NEVER: it is not set */
-    unsigned slot;             /* in the heap; 0: it is not set, or ... */
-    TAILQ_ENTRY(timer) firing; /* ... it fires in the run that is under way */
+    unsigned slot;             /* heap position; 0: it is not set, or ... */
+    TAILQ_ENTRY(timer) firing; /* ... it fires in the current run */
     bool is_deadline;          /* timers_cut_deadlines applies to it */
 };
 
 struct timers {
     uint64_t (*now_ns)(void);
     struct heap heap;
-    uint64_t last_deadline_ns; /* of timers_cut_deadlines */
+    uint64_t last_deadline_ns; /* latest deadline allowed (timers_cut_deadlines) */
     TAILQ_HEAD(, timer) firing;
 };
 

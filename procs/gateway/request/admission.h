@@ -25,7 +25,8 @@ bool admission_check_rights(struct request *request, unsigned rights);
 
 /* Counts this many requests for a rate limit. */
 bool admission_pass_limiter(struct request *request, enum rate_class class, unsigned count);
-/* The same for the limit of its scope, which has already counted some of the request's calls. */
+/* Like admission_pass_limiter, for the limit of its scope, which has already counted some of the
+ * request's calls. */
 bool admission_pass_scope_limiter(struct request *request, unsigned calls, unsigned counted);
 
 #endif

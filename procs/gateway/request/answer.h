@@ -34,7 +34,7 @@ void request_refuse_shared(struct request *request, enum metrics_bound bound, co
 void request_refuse_unread(struct request *request);
 void request_refuse_token(struct request *request); /* 401: it is missing or unknown */
 void request_refuse_left(struct request *request);  /* 400: nobody waits for its long work */
-void request_refuse_outcome(struct request *request, int error); /* of a write (base/error.h) */
+void request_refuse_outcome(struct request *request, int error); /* for a write (base/error.h) */
 /* 503. It names the nodes that are missing, if they are known, and otherwise `why`. */
 void request_refuse_no_leader(struct request *request, const char *why, const char *after);
 /* Refuses a transaction with the refusal of the call at this place. call may be request. */
@@ -53,7 +53,7 @@ bool request_refuse_if_not_member(struct request *request); /* true: it has buil
 
 /* Sends the answer that was built. The request may be freed before this returns. */
 void response_send(struct request *request);
-size_t response_bytes(const struct request *request); /* of that answer's body */
+size_t response_bytes(const struct request *request); /* size of that answer's body */
 
 /* Counts the request (shm/metrics.h). To be called just before its response begins, by handlers
  * that send it themselves. */

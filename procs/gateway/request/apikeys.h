@@ -36,9 +36,9 @@ void apikeys_note_use(struct request *request);
 /* For a request that lasts: whether its token is no longer valid, as far as this node knows. */
 bool apikeys_has_ended(struct request *request);
 
-struct apikeys_check {    /* of one set of API keys; zeroed before first use */
-    uint64_t index;       /* of storage, at which all were last checked */
-    uint64_t round_index; /* the same for the round that is under way */
+struct apikeys_check {    /* progress of rechecking a set of API keys; zeroed before first use */
+    uint64_t index;       /* storage's index when all keys were last checked */
+    uint64_t round_index; /* storage's index for the current round */
 };
 
 /* Marks the API keys of the set that were deleted or revoked, or have expired, for one step. Costs

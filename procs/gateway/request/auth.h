@@ -23,11 +23,11 @@ struct auth {
 struct identity {
     bool is_root;
     struct scope scope;
-    char name[LIMIT_APIKEY_NAME_BYTES + 1]; /* of the API key, or "root" */
+    char name[LIMIT_APIKEY_NAME_BYTES + 1]; /* name of the API key, or "root" */
     size_t name_len;
-    uint64_t requests_per_second, most_subscribers; /* of its scope, or QUOTA_NONE */
+    uint64_t requests_per_second, most_subscribers; /* its scope's quotas, or QUOTA_NONE */
     unsigned rights;                                /* enum token_right */
-    char prefix[LIMIT_KEY_BYTES]; /* of all keys and topics that it may use (params.h) */
+    char prefix[LIMIT_KEY_BYTES]; /* required prefix of its keys and topics (params.h) */
     size_t prefix_len;
     bool is_alias;
     bool expires;

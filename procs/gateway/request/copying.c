@@ -11,7 +11,7 @@
 #include "shm/volatile.h"
 
 #define COPYING_FROM_BYTES (64u << 10)
-#define COPYING_BYTES (512ull << 20) /* of a node, in equal parts for its gateways */
+#define COPYING_BYTES (512ull << 20) /* per node, divided equally among its gateways */
 
 struct copying {
     struct share_claim bytes;
@@ -87,7 +87,7 @@ static int copying_measure_named(struct map *map, MDB_txn *txn, void *arg)
     return 0;
 }
 
-/* Moves that are under way may still bring any job into the queue. So a job that is not there
+/* Moves in flight may still bring any job into the queue. So a job that is not there
  * counts as the largest, and a move that names none counts as a whole step. */
 static int copying_measure_moved(struct map *map, MDB_txn *txn, void *arg)
 {

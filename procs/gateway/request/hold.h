@@ -15,7 +15,7 @@
 /* The answer comes later. Between this and response_send, the client's socket is watched. */
 void request_hold(struct request *request);
 
-/* The same, until this open wait has ended. Its callback then continues the request. */
+/* Like request_hold, until this open wait has ended. Its callback then continues the request. */
 void request_await(struct request *request, struct wait *wait);
 
 /* Sends the answer that was built, but not before this time. */

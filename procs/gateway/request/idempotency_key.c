@@ -11,7 +11,7 @@
 #include "procs/gateway/request/params.h"
 
 #define IDEMPOTENCY_KEY_BYTES 128
-#define IDEMPOTENCY_SLOT_LEAST_BYTES 16 /* of its name */
+#define IDEMPOTENCY_SLOT_LEAST_BYTES 16 /* minimum length of a slot's name */
 #define IDEMPOTENCY_SLOT_MOST_BYTES 64
 
 /* Admin calls, PUT and DELETE take no key, and ignore the header like any other. */

@@ -9,7 +9,7 @@
 
 struct idempotency_key { /* in the request's memory */
     struct slice text;
-    uint64_t body_hash; /* of the body as it arrived */
+    uint64_t body_hash; /* hash of the body as it arrived */
     struct slice slot;  /* its name; empty: there is none */
     uint64_t slot_number;
 };
@@ -22,10 +22,10 @@ bool idempotency_key_take(struct request *request);
 void idempotency_key_hash(const struct request *request, uint8_t out[IDEMPOTENCY_HASH_BYTES]);
 
 /* Packs the beginning of a wrapper (ipc/command.h), if the request has an idempotency key.
- * limit_bytes: of the large results that the worker remembers. */
+ * limit_bytes bounds the large results that the worker remembers. */
 void idempotency_key_pack(struct request *request, uint64_t limit_bytes, struct pack *pack);
 
-/* *first: what the client gets. True: it is the answer to an earlier request with the same
+/* Sets *first to the client's outcome. True: it is the answer to an earlier request with the same
  * idempotency key, and *age_ms is set. */
 bool idempotency_key_take_replay(const struct inflight_outcome *outcome,
                                  struct inflight_outcome *first, uint64_t *age_ms);

@@ -10,22 +10,22 @@
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/request.h"
 
-#define LONG_ANSWER_RESULT_BYTES (128u << 10) /* of a list's values; more are left out */
+#define LONG_ANSWER_RESULT_BYTES (128u << 10) /* value bytes per list; more are left out */
 #define LONG_ANSWER_PIECE_BYTES (256u << 10)  /* a step ends when it has this much to send */
 #define LONG_ANSWER_TRIES 4 /* after that, a value that keeps changing is copied at once */
 
 struct long_value { /* a value that was left out of the body */
     TAILQ_ENTRY(long_value) link;
-    size_t offset;           /* of its place in the body */
+    size_t offset;           /* its position in the body */
     struct json_pieces json; /* the measured bytes are copied */
     size_t len;
     uint8_t bytes[];
 };
 
 struct long_answer {
-    TAILQ_HEAD(, long_value) values; /* that are still to be sent */
+    TAILQ_HEAD(, long_value) values; /* values that are still to be sent */
     size_t part_offset, value_bytes, extra_bytes;
-    /* of a read */
+    /* Used only for a read. */
     uint64_t version;
     unsigned tries;
     unsigned valid_steps; /* request->steps, if what was copied so far counts */

@@ -14,7 +14,7 @@
 #include "procs/gateway/request/unknown_fields.h"
 #include "shm/volatile.h"
 
-#define PARAMS_PIECE_BYTES (64u << 10) /* of a body, between two reads of the clock */
+#define PARAMS_PIECE_BYTES (64u << 10) /* body bytes parsed between two clock reads */
 #define PARAMS_MS_PER_S 1000.0
 #define PARAMS_MS_MAX 1e15     /* far beyond any limit, and exact as a double */
 #define PARAMS_MS_ROUNDED 1e-6 /* tolerance: 0.3 * 1000 is not exactly 300 */
@@ -208,7 +208,7 @@ bool params_checks_dead(const struct request *request)
             (route->rate_class == RATE_QUEUES && route->kind == ROUTE_WRITE));
 }
 
-struct params_chain { /* of queues, each of which is the `dead` of the one before */
+struct params_chain { /* a chain of queues, each of which is the `dead` of the one before */
     const struct identity *who;
     struct slice first;
     const char *fault; /* follows the name of the first one in a refusal; NULL: none */

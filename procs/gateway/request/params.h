@@ -16,7 +16,8 @@ bool params_body(struct request *request, enum reply_error too_many, const struc
 
 /* Continues with request->body, which the handler has begun in its first step. */
 bool params_parse(struct request *request, enum reply_error too_many);
-/* The same for a body with calls in "do". A refusal names the call whose JSON is invalid. */
+/* Like params_parse, for a body with calls in "do". A refusal names the call whose JSON is
+ * invalid. */
 bool params_parse_calls(struct request *request);
 
 /* Returns the object that params_body has parsed. */
@@ -28,7 +29,7 @@ const struct json_value *params_array(struct request *request, const struct json
 
 /* Parses the text of "of": values, counters or the cache. */
 bool params_of(struct request *request, struct slice text, enum change_of *out);
-/* The same for the member of a body; values if it is missing. */
+/* Like params_of, for the member of a body; values if it is missing. */
 bool params_body_of(struct request *request, const struct json_value *body, enum change_of *out);
 
 /* Checks only the form of a key: 1 to LIMIT_KEY_BYTES bytes without NUL. name is the field's. This
@@ -76,7 +77,7 @@ bool params_check_value(struct request *request, const char *name, struct slice 
 bool params_decode(struct request *request, const struct json_value *encoding,
                    const struct json_value *value, const char *name);
 
-/* The same for a member of an object. */
+/* Like params_decode, for a member of an object. */
 bool params_decode_member(struct request *request, const struct json_value *object,
                           const char *name);
 
@@ -99,7 +100,7 @@ struct params_seconds {
 };
 bool params_seconds(struct request *request, const struct json_value *object,
                     const struct params_seconds *wanted, uint64_t *out);
-/* The same for a parameter of the query; 0 if it is missing. */
+/* Like params_seconds, for a parameter of the query; 0 if it is missing. */
 bool params_query_seconds(struct request *request, const struct params_seconds *wanted,
                           uint64_t *out);
 /* Refuses nothing: returns at most max_ms, and 0 for anything but a number of seconds. */

@@ -233,7 +233,7 @@ static void request_answer_unrouted(struct request *request, const char *allow)
                cors_origin(config, request->http, false).len > 0) {
         buf_append_text(response_begin(request), "{}");
         response_ok(request);
-        request->reply.methods = allow; /* what pages of this origin may send */
+        request->reply.methods = allow; /* the methods allowed for this origin */
     } else {
         request_refuse(request, REPLY_METHOD_NOT_ALLOWED,
                        "method not allowed; see the Allow header");

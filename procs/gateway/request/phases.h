@@ -9,8 +9,8 @@
 void request_begin(struct request_shared *shared, http_request_t *http, enum http_port port,
                    const struct route *route, const char *allow);
 
-/* The same in two halves, for an inner request (http/inner.h) with the token and the deadline of
- * `outer`. The caller may refuse it with response_send instead of starting it. */
+/* Like request_begin, in two halves, for an inner request (http/inner.h) with the token and the
+ * deadline of `outer`. The caller may refuse it with response_send instead of starting it. */
 struct request *request_new_inner(struct request *outer, http_request_t *http,
                                   const struct route *route, request_answered_fn *answered,
                                   void *arg);

@@ -34,7 +34,7 @@ enum request_verdict {
 
 struct request_read { /* how the maps are read for it (cluster/reads.h) */
     enum read_mode mode;
-    uint64_t index;        /* of READ_AT_INDEX; otherwise 0 */
+    uint64_t index;        /* the read index for READ_AT_INDEX; otherwise 0 */
     enum proc worker;      /* whose data it reads */
     uint64_t shared_index; /* the last transaction that this data must show */
     bool has_read_fn;      /* the row has a read(), and it is known which map that reads */
@@ -42,22 +42,22 @@ struct request_read { /* how the maps are read for it (cluster/reads.h) */
     enum proc obstacle;    /* whose map could not be read last time */
 };
 
-struct request_write { /* what a write remembers between its body and its answer (write.h) */
+struct request_write { /* state of a write between its body and its response (write.h) */
     struct slice key;  /* the data key of the command; in the request's memory */
     unsigned items;    /* how many a batch, a list of ids or a pop asks for */
     bool is_list;      /* the answer has a list, even of one item */
     bool has_pop;      /* its answer may hold the only copy of an item */
-    bool gives_back;   /* what it takes goes back if the client leaves (take.h) */
+    bool gives_back;   /* its items or lock are given back if the client leaves (take.h) */
     bool has_bytes;    /* a value is not UTF-8, and the cluster's level may be too low for that */
     bool has_slot;     /* its idempotency key comes with a slot */
     bool has_origin;   /* a pipeline counts as a write of its connection already */
-    uint32_t level;    /* that the cluster needs */
-    size_t decoded_bytes;    /* from base64, in this step */
-    uint64_t age_ms;         /* of the outcome, if that was the answer to an earlier request */
-    route_outcome_fn *ended; /* of write_submit_all */
+    uint32_t level;    /* cluster level that the write needs */
+    size_t decoded_bytes;    /* bytes decoded from base64 in this step */
+    uint64_t age_ms;         /* age of the outcome, if it is replayed from an earlier request */
+    route_outcome_fn *ended; /* callback of write_submit_all */
     bool is_grouped;         /* its form, and what goes with it (api/consumer_groups.h) */
     const struct command *companion;
-    uint64_t copied_bytes; /* what it will make a worker copy (copying.h) */
+    uint64_t copied_bytes; /* bytes that it will make a worker copy (copying.h) */
 };
 
 /* Takes the answer of an inner request, in place of its client. It may free the request. */
@@ -67,13 +67,13 @@ struct request {
     struct request_shared *shared;
     http_request_t *http;
     const struct route *route;
-    const struct json_value *call; /* of a transaction: its JSON object; otherwise NULL */
-    struct request *outer;         /* of an inner request: its pipeline; otherwise NULL */
+    const struct json_value *call; /* JSON object of a transaction's call; otherwise NULL */
+    struct request *outer;         /* the pipeline of an inner request; otherwise NULL */
     request_answered_fn *answered; /* the same */
     void *answered_arg;
     enum http_port port;
     uint64_t began_ns;    /* when it had arrived completely */
-    uint64_t deadline_ns; /* of its waits for the cluster */
+    uint64_t deadline_ns; /* ends its waits for the cluster */
     uint8_t token_hash[SHA256_BYTES];
     struct identity who;
 
@@ -82,24 +82,24 @@ struct request {
     bool is_stale;   /* consistency=stale */
     bool is_strict;  /* Prefer: handling=strict */
     bool has_body;   /* params_body has parsed and checked it */
-    bool is_counted; /* for the rate limit */
-    bool may_wait;   /* for its client, so its latency is not the node's */
+    bool is_counted; /* it was counted for the rate limit */
+    bool may_wait;   /* it may wait for its client, so its latency is not the node's */
     struct request_read read;
     struct request_write write;
 
-    struct wait *wait;                      /* what it waits for now (hold.h) */
-    struct hold *hold;                      /* from its first wait on */
+    struct wait *wait;                      /* its current wait (hold.h) */
+    struct hold *hold;                      /* exists from its first wait on */
     struct request_retry *retry;            /* phases.c */
-    void (*pause)(struct request *request); /* of request_pause */
+    void (*pause)(struct request *request); /* callback of request_pause */
     struct idempotency_key *idempotency_key;
     struct long_answer *long_answer; /* the values that the reply leaves out */
     struct unread *unread;           /* unread.h */
-    void *own;                       /* for the handler, in the request's memory */
+    void *own;                       /* the handler's state, in the request's memory */
 
     struct reply reply;
     /* These two are large, and not zeroed. */
     struct query query;
-    struct json_parser body; /* of a write */
+    struct json_parser body; /* parses the body of a write */
 };
 
 /* Ends a step of a handler that needs another one. The handler is called again after the token was

@@ -19,7 +19,7 @@ enum route_kind {
     ROUTE_LOCAL,    /* handle(); the map is read only for the token */
     ROUTE_READ,     /* read(), in a linearizable (or stale) read of one worker's map */
     ROUTE_WRITE,    /* handle(), which proposes a command */
-    ROUTE_SUBSCRIBE /* handle(), when this node is up to date; the answer may last */
+    ROUTE_SUBSCRIBE /* handle(), when this node is up to date; the response may stream */
 };
 
 /* The right that a token needs. docs/reference/http.md has a table of them. */
@@ -51,7 +51,7 @@ enum route_flag {
     ROUTE_PAGES_AS_GO = 1 << 8,      /* a list ignores a limit of 0, and a '*' after its prefix */
     ROUTE_RANGES = 1 << 9,           /* a list takes "from", "to", "reverse" and "details" */
     ROUTE_APIKEY_IN_QUERY = 1 << 10, /* a read takes ?token=, but not the root token */
-    /* What read() reads. */
+    /* These flags select the data that read() reads. */
     ROUTE_BODY_FIRST = 1 << 11, /* handle() runs before it, and says which map: request_read_next */
     ROUTE_BOTH_MAPS = 1 << 12,  /* storage's and cacheq's, to show that both can be read now */
     ROUTE_ALL_MAPS = 1 << 13,   /* the map of each worker in turn, until it answers */
@@ -63,7 +63,7 @@ enum route_flag {
     ROUTE_HAS_INNER = 1 << 18 /* its inner requests count for rate limits and metrics instead */
 };
 
-/* What the JSON field holds, and the type of its place in struct command. */
+/* The type of a JSON field, and of its member in struct command. */
 enum write_kind {
     WRITE_KEY,     /* a string of 1 to LIMIT_KEY_BYTES bytes without NUL: a slice */
     WRITE_STRING,  /* any string of at most limits.maxValue bytes: a slice */
@@ -78,17 +78,17 @@ enum write_kind {
 struct write_field {
     const char *name; /* NULL: there are no more */
     enum write_kind kind;
-    size_t place;     /* in struct command */
+    size_t place;     /* offset in struct command */
     bool is_optional; /* may be missing: `otherwise`, or an empty slice */
     int64_t otherwise;
     uint64_t most, least;
-    bool is_added; /* after the call was released, so near misses stay ignored (unknown_fields.h) */
+    bool is_added; /* added after the call's release: near misses stay ignored (unknown_fields.h) */
     bool is_strict_only; /* other requests ignore it, as they did before it was added */
 };
 
 enum write_result {
-    WRITE_RESULT_INDEX,  /* of the log */
-    WRITE_RESULT_KEY,    /* of the command */
+    WRITE_RESULT_INDEX,  /* the log index */
+    WRITE_RESULT_KEY,    /* the command's key */
     WRITE_RESULT_NUMBER, /* the detail of the result, which is a number in decimal */
     WRITE_RESULT_TEXT    /* the detail as a value (json_put_value) */
 };
@@ -105,7 +105,7 @@ struct write_answer_field {
 #define ROUTE_UNLIMITED (-1)
 #define ROUTES_BASE "/db/api/v1"
 
-struct route_conditions { /* that a write takes (api/conditions.h) */
+struct route_conditions { /* the conditions that a write accepts (api/conditions.h) */
     /* Runs in place of handle(), except for a call of a transaction. False: the request has no
      * conditions, so handle() follows. If it is set, the write takes "lock" and "fence". */
     bool (*handle)(struct request *request);
@@ -160,7 +160,7 @@ struct routes {                /* all rows; handlers reach them through struct r
     const struct route *table; /* the calls that clients can make */
     unsigned count;
     /* Checks exist only in transactions, so the table does not have their rows. */
-    const struct route *key_checks; /* by enum change_of */
+    const struct route *key_checks; /* indexed by enum change_of */
     const struct route *lock_check;
     const struct route *tags_check;     /* If-Match and If-None-Match of a value */
     const struct route *prefix_deletes; /* by enum change_of; the table has the first one */

@@ -45,8 +45,8 @@ struct request_shared {
     struct polls *polls;                          /* api/polls.h */
     struct timer probe_timers[PROC_WORKER_COUNT]; /* subscriber_sources.h */
 
-    struct buf answer;         /* to build answers in, one at a time (reply.h) */
-    struct gather_buf command; /* to pack commands in, one at a time */
+    struct buf answer;         /* scratch buffer for one response at a time (reply.h) */
+    struct gather_buf command; /* scratch buffer for packing one command at a time */
     struct pack command_pack;
 };
 

@@ -39,7 +39,7 @@ static void take_without_place(struct request *request, struct command command)
     write_submit_all(request, &packed, 1, take_on_outcome_without_place);
 }
 
-/* Pops that wait were admitted long ago, and would go on taking items that nobody reads. */
+/* Pops that wait were admitted long ago, and would keep taking items that nobody reads. */
 static void take_on_waited(void *arg, const struct inflight_outcome *outcome)
 {
     struct request *request = arg;
@@ -70,7 +70,7 @@ static void take_block(struct request *request, const struct command *command)
         request_refuse_outcome(request, error);
 }
 
-/* What a client takes is given back if it leaves. So only the worker knows whether a remembered
+/* A take is given back if its client leaves. So only the worker knows whether a remembered
  * answer is still valid. */
 void take_propose(struct request *request, const struct command *wanted)
 {

@@ -432,7 +432,7 @@ bool unknown_fields_check_query(struct request *request)
 
 static const struct unknown_fields_restriction {
     const char *field;
-    const char *words[9]; /* that other names for it contain; ends with NULL */
+    const char *words[9]; /* words that other names for it contain; ends with NULL */
 } unknown_fields_restrictions[] = {
     {"scope", {"scope"}},
     {"rights", {"right", "perm", "read", "write", "publish", "subscribe", "access", "role"}},

@@ -30,7 +30,7 @@ bool unknown_fields_check_body(struct request *request, const struct json_value 
 bool unknown_fields_check_field(struct request *request,
                                 struct slice name); /* one field, as of a form */
 bool unknown_fields_check_item(struct request *request,
-                               const struct json_value *item); /* of /batchset */
+                               const struct json_value *item); /* an item of /batchset */
 bool unknown_fields_check_query(struct request *request);
 /* Refuses a call that takes all keys or items, if its transaction asks for a dry run, or has a
  * selection in its query. */

@@ -3,7 +3,7 @@
  * Scopes share the bound (base/share.h), and a read that does not fit is refused. A write has
  * happened by the time that its response is known. So that response may go to the *overflow*, which
  * has a bound of its own, and the scope's next requests of that kind are refused before they run.
- * Popped items are kept even beyond that bound. What the queues hold limits them instead.
+ * Popped items are kept even beyond that bound. The size of the queues limits them instead.
  *
  * Responses of up to HTTP_ONE_WRITE_BYTES always pass: the number of connections bounds them.
  */
@@ -25,7 +25,7 @@ enum unread_kind unread_kind_of(const struct request *request);
 bool unread_reserve(struct request *request, uint64_t bytes, enum unread_kind kind);
 void unread_release(struct request *request); /* the response was dropped */
 
-/* Whether the scope has so much in the overflow that it may begin no write that returns data. */
+/* Whether the scope's use of the overflow bars it from starting a write that returns data. */
 bool unread_overflows(const struct request *request);
 
 #endif

@@ -18,7 +18,7 @@
 #include "shm/metrics.h"
 
 #define WRITE_RESULTS_DISK_BYTES (64u << 20)
-#define WRITE_RESULTS_TMPFS_PART 16          /* of the limit of the cache, but at least ... */
+#define WRITE_RESULTS_TMPFS_PART 16          /* 1/N of the cache limit, but at least ... */
 #define WRITE_RESULTS_TMPFS_BYTES (3u << 19) /* ... enough for 1 MiB, or a pop of 1000 items */
 
 /* ---- from JSON to a command ---- */

@@ -10,7 +10,7 @@
 #include "base/hash.h"
 #include "base/table.h"
 
-#define APIKEY_REFS_CHECK_MS 200 /* between two checks for deleted API keys */
+#define APIKEY_REFS_CHECK_MS 200 /* interval between two checks for deleted API keys */
 
 struct subscriber;
 
@@ -18,9 +18,9 @@ struct apikey_ref { /* shared by the subscribers that came with it */
     struct table_entry entry;
     uint8_t hash[SHA256_BYTES];
     unsigned users;
-    uint64_t round; /* in which it was checked last */
+    uint64_t round; /* the round in which it was last checked */
     TAILQ_ENTRY(apikey_ref) in_order, gone;
-    TAILQ_HEAD(, subscriber) subscribers; /* that end when the key is deleted */
+    TAILQ_HEAD(, subscriber) subscribers; /* they are closed when the key is deleted */
     bool is_gone;                         /* the key was deleted */
 };
 
@@ -28,7 +28,7 @@ TAILQ_HEAD(apikey_ref_list, apikey_ref);
 
 struct apikey_refs { /* zeroed before first use */
     struct table table;
-    struct apikey_ref_list in_order; /* those that this round has not checked come first */
+    struct apikey_ref_list in_order; /* keys that this round has not checked come first */
     struct apikey_ref_list gone;     /* deleted, and there are still subscribers */
     uint64_t round;
     bool is_in_round;

@@ -13,12 +13,12 @@
 #define FRAME_LENGTH_64 127 /* eight bytes with the length follow */
 #define FRAME_HEADER_BYTES 10
 #define FRAME_HEAD_BYTES 48  /* more than the part of a stream's frame before the JSON */
-#define FRAME_JSON_BYTES 160 /* of the JSON, without topic and data */
+#define FRAME_JSON_BYTES 160 /* size of the JSON, without topic and data */
 #define FRAME_MAX_BYTES (2 * (size_t)LIMIT_ENTRY_BYTES) /* escaping can make a topic longer */
 #define FRAME_ESCAPED_GROWTH 3                          /* the two bytes of U+0085 become six */
 
 #define OUTBOX_FIRST_CAPACITY 8
-#define OUTBOX_KEEP_CAPACITY 64 /* of the ring that an empty outbox keeps */
+#define OUTBOX_KEEP_CAPACITY 64 /* ring slots that an empty outbox keeps */
 #define OUTBOX_CREDIT_STEPS 4
 
 struct frame {
@@ -26,7 +26,7 @@ struct frame {
     uint64_t cost;
     bool forgets_index;
     uint8_t *bytes;
-    uint32_t head_len; /* of the part before the JSON that a stream sends */
+    uint32_t head_len; /* length of the part before the JSON that a stream sends */
     size_t header_at;  /* where the WebSocket header begins */
     size_t text_at, text_len;
 };

@@ -62,7 +62,7 @@ void frame_of_stream(const struct frame *frame, struct slice out[FRAME_STREAM_PI
 struct outbox {          /* embedded by its owner, zeroed before first use */
     struct frame **ring; /* its capacity is a power of two */
     unsigned first, count, capacity;
-    unsigned gathered; /* how many of the first ones the socket has */
+    unsigned gathered; /* number of leading frames handed to the socket */
     uint64_t queued;   /* the cost of all frames here */
     uint64_t due;      /* the cost of written frames that was not returned as credit yet */
 };
@@ -71,7 +71,7 @@ void outbox_fini(struct outbox *outbox);
 
 void outbox_add(struct outbox *outbox, struct frame *frame); /* takes a reference of its own */
 
-/* Begins a write; no other one may be under way. Fills out with the next frames, at most max, and
+/* Begins a write; no other one may be in flight. Fills out with the next frames, at most max, and
  * returns their number. Together they cost at most bytes, but the first one may cost more. out
  * borrows them. */
 unsigned outbox_gather(struct outbox *outbox, struct frame **out, unsigned max, uint64_t bytes);

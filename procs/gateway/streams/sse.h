@@ -10,10 +10,10 @@
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/streams/subscriber.h"
 
-#define SSE_RETRY_MS 1000 /* until a browser reconnects */
+#define SSE_RETRY_MS 1000 /* a browser's reconnect delay */
 
-/* Begins the answer. The subscriber is OPENING. origin: of a page that is allowed to read it, or
- * empty. */
+/* Begins the answer. The subscriber is OPENING. origin is the web origin that is allowed to read
+ * it, or empty. */
 void sse_open(http_request_t *http, struct subscriber *subscriber, struct slice origin);
 
 #endif

@@ -39,12 +39,12 @@
 
 #define SUBSCRIBER_STALL_MS 1000
 #define SUBSCRIBER_STALL_CHECK_MS 250
-#define SUBSCRIBER_RETRY_MS 25 /* after the link did not accept a subscription, or its credit */
+#define SUBSCRIBER_RETRY_MS 25 /* retry delay if the link refused a subscription or its credit */
 /* For the socket to take the goodbye. A slow client has to read everything before it first. */
 #define SUBSCRIBER_GOODBYE_MS 5000
 #define SUBSCRIBER_GOODBYE_SLOW_MS 30000
 #define SUBSCRIBER_GOODBYE_STOP_MS 2000 /* when the process is about to end */
-#define SUBSCRIBER_LINGER_MS 2000       /* for the client to close, after that */
+#define SUBSCRIBER_LINGER_MS 2000       /* time for the client to close, after that */
 /* The bounds of one write; an event that is larger goes alone. */
 #define SUBSCRIBER_WRITE_FRAMES 64
 #define SUBSCRIBER_WRITE_BYTES (64u << 10)
@@ -79,7 +79,7 @@ struct subscriber_transport {
     /* Writes. subscriber_written or subscriber_lost follows, but never from within this call. The
      * bytes stay valid until then, the array of pieces does not. */
     void (*write)(struct subscriber *subscriber, const struct slice *pieces, unsigned count);
-    /* Sends the goodbye; no write is under way. subscriber_goodbye_sent may follow. subscriber_lost
+    /* Sends the goodbye; no write is in flight. subscriber_goodbye_sent may follow. subscriber_lost
      * does, perhaps from within this call. */
     void (*close)(struct subscriber *subscriber, unsigned code);
     /* Ends it now; subscriber_lost does not follow. Frames that are being written are released,
@@ -98,7 +98,7 @@ typedef void subscriber_placed_fn(void *arg, int error);
 
 struct subscriber_params {
     struct scope scope;
-    const uint8_t *token_hash; /* of an API key; NULL: the root token, which nobody deletes */
+    const uint8_t *token_hash; /* API key hash; NULL: the root token, which nobody deletes */
     struct slice topic;
     bool from_now;
     uint64_t after, after_extra; /* as in struct position */
@@ -129,16 +129,16 @@ struct subscriber {
     bool is_touched, is_full;
     bool is_subscribed;           /* it was sent to the worker on this connection of the link */
     bool is_known;                /* SUBSCRIBED has arrived once, so it resumes after `position` */
-    bool is_live;                 /* as of ipc/events_gateway.h */
+    bool is_live;                 /* "live" is defined in ipc/events_gateway.h */
     bool is_opened;               /* the transport takes bytes */
     bool is_writing, was_writing; /* now; at the last check */
     bool wants_ping, awaits_sign; /* awaits_sign: since the last check */
     bool has_sent_goodbye;
     unsigned code;
-    unsigned place;  /* in the table */
-    uint64_t number; /* on the link; 0: none */
+    unsigned place;  /* index in the table */
+    uint64_t number; /* its id on the link; 0: none */
     struct scope scope;
-    struct traffic_count *scope_count; /* of its scope */
+    struct traffic_count *scope_count; /* its scope's subscriber count */
     struct apikey_ref *apikey;         /* NULL: root's, or CLOSING */
     TAILQ_ENTRY(subscriber) same_apikey;
     uint8_t *topic;
@@ -151,16 +151,16 @@ struct subscriber {
     struct frame *urgent_written; /* is with the socket */
     uint64_t deadline_ns;         /* in all states except OPEN */
     uint64_t ping_ms;             /* as in its params */
-    unsigned ping_slot;           /* in the heap of pings */
+    unsigned ping_slot;           /* position in the heap of pings */
     uint64_t pinged_ns;           /* the last ping, or the opening */
     uint64_t checked_ns;          /* the last check for a sign of life, or the opening */
-    uint64_t taken, taken_full;   /* at the last check; when its window was last seen to move */
+    uint64_t taken, taken_full;   /* bytes taken: at the last check; when its window last moved */
     uint64_t full_since_ns;
     subscriber_placed_fn *placed;
     void *arg;
 };
 
-struct subscribers_wire { /* to the worker: 0, E_PEER_DOWN, E_BUSY */
+struct subscribers_wire { /* sends to the worker: 0, E_PEER_DOWN, E_BUSY */
     int (*subscribe)(void *arg, const struct msg_subscribe *msg);
     int (*unsubscribe)(void *arg, uint64_t number);
     int (*credit)(void *arg, uint64_t number, uint64_t bytes);
@@ -179,9 +179,9 @@ struct subscriber_place {
     unsigned next_free;
 };
 
-struct subscribers {                     /* what the subscribers of one worker's data share */
+struct subscribers {                     /* state shared by the subscribers of one worker's data */
     const struct config *config;         /* borrowed */
-    struct subscriber_count *node_count; /* of the node's subscribers; borrowed */
+    struct subscriber_count *node_count; /* counts the node's subscribers; borrowed */
     struct subscribers_wire wire;
     struct timer timer; /* the earliest of all the times below */
     struct subscriber_place *places;
@@ -193,14 +193,14 @@ struct subscribers {                     /* what the subscribers of one worker's
     struct heap pings;         /* the OPEN ones, by the time of their next ping */
     uint64_t ping_interval_ms; /* the setting by which those times were planned */
     bool is_unfinished;        /* the last turn had no time for some touched subscribers */
-    struct budget budget;      /* of this turn */
+    struct budget budget;      /* time budget of this turn */
     uint64_t paused_ns;        /* when the last unfinished turn ended */
     struct apikey_refs apikeys;
     uint64_t late_ns;                        /* no deadline is earlier */
     uint64_t stall_ns, apikeys_ns, retry_ns; /* when to check next; TIMER_NEVER: no need */
     uint64_t reached;                        /* EVENT_REACHED of this connection of the link */
-    uint64_t link_due;                       /* of the link's window, not paid back yet */
-    struct log_limit slow_log_limit;         /* of the log lines about slow clients */
+    uint64_t link_due;                       /* credit not yet returned to the link's window */
+    struct log_limit slow_log_limit;         /* throttles log lines about slow clients */
     uint64_t slow_count; /* slow clients that were closed since the last such line */
     bool link_is_up, is_stopping;
 };
@@ -269,6 +269,6 @@ void subscriber_placed(struct subscriber *subscriber, int error);
 void subscriber_plan_ping(struct subscriber *subscriber);             /* it is OPEN */
 void subscriber_ping(struct subscriber *subscriber, uint64_t now_ns); /* may free it */
 void subscriber_abort(struct subscriber *subscriber);                 /* ends and frees it */
-void subscriber_free(struct subscriber *subscriber); /* and removes it from all lists */
+void subscriber_free(struct subscriber *subscriber); /* also unlinks it from all lists */
 
 #endif

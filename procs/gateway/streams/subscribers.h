@@ -10,7 +10,7 @@
  * Many at once. An event, a deleted key or a timer can concern many subscribers. Each turn of the
  * loop serves them for BUDGET_TURN_NS, or for as long as other work took since, up to
  * SUBSCRIBERS_TURN_MAX_NS. The others wait in line, and events that arrive until their turn leave
- * in the same write. So a lone event is never delayed, and the more there are, the fewer writes
+ * in the same write. So a single event is never delayed, and the more there are, the fewer writes
  * each of them needs. When the first in line has a full write queued (subscribers_are_behind), the
  * gateway should take nothing more from the worker, so publishers wait for their subscribers.
  *

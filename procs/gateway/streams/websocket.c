@@ -33,11 +33,11 @@ struct websocket_in {
     struct slice left;         /* bytes that wslay has not read yet */
     uint64_t taken;            /* bytes that wslay has read since nothing was incomplete ... */
     uint64_t framed;           /* ... and those of them in complete frames */
-    uint64_t frame_bytes;      /* of the current frame; 0: its head is not complete */
-    bool is_control, is_final; /* of the current frame */
+    uint64_t frame_bytes;      /* size of the current frame; 0: its head is not complete */
+    bool is_control, is_final; /* flags of the current frame */
     bool is_in_message;        /* fragments have arrived, but not the last one */
     bool is_cut_close;         /* a close has only half a code */
-    bool is_close, is_whole;   /* of the current frame */
+    bool is_close, is_whole;   /* flags of the current frame */
     uint8_t code[WEBSOCKET_CODE_BYTES]; /* its first bytes: the code, if it is a close */
     unsigned code_len;
     uint8_t

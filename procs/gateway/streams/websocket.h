@@ -39,7 +39,7 @@ void websocket_open(http_request_t *http, struct subscriber *subscriber);
  */
 #define WEBSOCKET_MESSAGE_BYTES 4096
 #define WEBSOCKET_PING_BYTES 125
-#define WEBSOCKET_CODE_BYTES 2 /* of a close, the high byte first */
+#define WEBSOCKET_CODE_BYTES 2 /* size of a close code, which is big-endian */
 
 struct websocket_in;
 
@@ -48,8 +48,8 @@ struct websocket_news {
     uint8_t ping[WEBSOCKET_PING_BYTES];
     uint8_t ping_len;
     bool is_over;    /* ignore everything that follows */
-    bool was_closed; /* by the client's close; else it broke the protocol */
-    unsigned code;   /* for our close; 0: send it without a code */
+    bool was_closed; /* the client sent a close frame; else it broke the protocol */
+    unsigned code;   /* code for our close frame; 0: send none */
 };
 
 /* Takes all the bytes. *in is NULL before the first call, and whenever nothing is incomplete. */

@@ -11,13 +11,13 @@
 #include "procs/gateway/watch/walk.h"
 
 #define FEED_RETRY_MS 1000      /* after an error */
-#define FEED_POLL_NS 1000000ull /* between two reads of changes without watchers */
+#define FEED_POLL_NS 1000000ull /* interval between two reads of changes without watchers */
 #define FEED_KEEP_BYTES (64u << 10)
 
 /* ---- where watchers begin ---- */
 
 /* Like a linearizable read (reads.h), a watcher begins with everything that anybody knew of when it
- * asked. All that arrive while one question is under way share the next one. */
+ * asked. All that arrive while one question is in flight share the next one. */
 
 static int feed_visit_start(const struct feed_state *state, void *arg)
 {

@@ -12,7 +12,7 @@
 #include "ipc/events_gateway.h"
 #include "shm/changes.h"
 
-/* What a watcher asks for. The subscriber's topic contains it (feed_pattern_encode). */
+/* A watcher's filter. The subscriber's topic contains it (feed_pattern_encode). */
 struct feed_pattern {
     enum change_of of;
     bool is_prefix; /* else one key */
@@ -36,7 +36,7 @@ struct group {
     struct prefix_entry keys; /* its scope, and its key or prefix */
     enum change_of of;
     bool with_values;
-    unsigned watchers; /* in any state */
+    unsigned watchers; /* number of watchers, in any state */
     struct group_part parts[READER_COUNT];
 };
 

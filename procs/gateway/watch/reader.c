@@ -22,14 +22,14 @@ struct reading { /* a step of a reader */
     struct reader *reader;
     const struct feed_state *state;
     struct budget budget, merge_budget;
-    uint64_t state_index; /* of the transaction */
-    uint64_t index;       /* of the collected changes; FEED_NEVER: expirations */
+    uint64_t state_index; /* the read transaction's applied index */
+    uint64_t index;       /* index of the collected changes; FEED_NEVER: expirations */
     uint64_t done_index;  /* everything up to it was read */
     uint64_t expired_due; /* the reader's next one, if the step succeeds */
     bool has_expired;     /* the step has read all that has expired by now */
-    uint64_t bytes;       /* of the frames */
+    uint64_t bytes;       /* total size of the frames */
     struct slice key;     /* for reading_on_group */
-    bool is_done;         /* what follows is read only for parts that are merging */
+    bool is_done;         /* later changes are read only for parts that are merging */
     bool is_too_long;     /* that further reading has used up merge_budget */
 };
 

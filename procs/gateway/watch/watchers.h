@@ -18,7 +18,7 @@
 struct feed_poll;
 
 enum watcher_state {
-    WATCHER_STARTING, /* until the node knows an index that every earlier write is below */
+    WATCHER_STARTING, /* waits until the node knows an index above every earlier write */
     WATCHER_WALKING,  /* waits for the first step of the state */
     WATCHER_PASSING,  /* gets the rest of the state in steps, and live changes at the same time */
     WATCHER_WAITING,  /* is behind, and waits for the next sweep */
@@ -30,10 +30,10 @@ enum watcher_state {
 };
 
 struct walk {
-    uint64_t index;    /* of the last state that was seen; no step may see an older one */
+    uint64_t index;    /* index of the last state seen; no step may see an older one */
     bool has_begun;    /* the frame with "reset" was sent */
     bool is_done;      /* all keys were sent */
-    size_t passed_len; /* of the last key that was sent; 0: none */
+    size_t passed_len; /* length of the last key that was sent; 0: none */
     uint8_t passed[LIMIT_KEY_BYTES];
 };
 
@@ -51,8 +51,8 @@ struct watcher {
     bool is_asked;           /* STARTING: the awaited index is valid for it */
     struct walk *walk;       /* NULL: it needs none */
     struct group *group;
-    TAILQ_ENTRY(watcher) members; /* of the group's part, if live or in a sweep */
-    TAILQ_ENTRY(watcher) queue;   /* of its state */
+    TAILQ_ENTRY(watcher) members; /* in the group's part, if live or in a sweep */
+    TAILQ_ENTRY(watcher) queue;   /* in the queue of its state */
 };
 
 TAILQ_HEAD(watcher_queue, watcher);
@@ -65,7 +65,7 @@ static inline struct watcher *watchers_find(const struct table *all, uint64_t nu
 #define FEED_NEVER UINT64_MAX
 #define FEED_JSON_BYTES (6 * (size_t)LIMIT_ENTRY_BYTES) /* without the head: \u0001 is one byte */
 #define FEED_HEAD_BYTES 256
-#define FEED_STEP_BYTES (1u << 20) /* of the frames that a step builds; it ends a whole index */
+#define FEED_STEP_BYTES (1u << 20) /* frame bytes per step; a step completes its index */
 
 struct reader {
     enum reader_kind kind;
@@ -77,7 +77,7 @@ struct reader {
 struct pending_frame {
     struct group_part *part;
     struct frame *frame; /* NULL: they get the state again */
-    struct frame *bare;  /* the same without index, for members with a walk; NULL: there is none */
+    struct frame *bare;  /* variant without index, for members with a walk; NULL: there is none */
     uint64_t after;      /* members have been sent everything up to here */
     uint64_t index;      /* then they have this; FEED_NEVER: the frame has no index */
 };
@@ -85,7 +85,7 @@ struct pending_frame {
 struct feed_match { /* a change concerns a group */
     struct group *group;
     unsigned change;  /* its place in the list */
-    bool is_replaced; /* by a later change of the same index */
+    bool is_replaced; /* a later change at the same index replaces it */
 };
 
 struct feed_merged { /* a change of a part that is merging (reader.c) */
@@ -99,7 +99,7 @@ struct feed {
     struct reads *reads;
     const struct board *board;
     struct subscribers *subscribers;
-    int (*wait_applied)(void *arg, uint64_t index); /* of its wire */
+    int (*wait_applied)(void *arg, uint64_t index); /* callback from its wire */
     void *arg;
     struct timer timer;
 
@@ -113,7 +113,7 @@ struct feed {
     bool is_start_known;  /* the answer has arrived for the watchers that were asked for */
     uint64_t start_index; /* the answer */
 
-    struct frame *first_step; /* of the last walk that began, while an outbox has it */
+    struct frame *first_step; /* first frame of the newest walk, while an outbox has it */
 
     uint64_t next_expiry_ms; /* the next deadline in the cache; FEED_NEVER: there is none */
 
@@ -123,7 +123,7 @@ struct feed {
     uint64_t poll_ns;  /* when to poll for changes that may not concern anybody */
     uint64_t retry_ns; /* the map cannot be read until then; 0: it can */
 
-    /* of the current step; kept to reuse their memory */
+    /* Scratch arrays of the current step, kept to reuse their memory. */
     struct change *changes;
     struct feed_match *matches;
     struct feed_merged *merged;
@@ -150,7 +150,7 @@ uint64_t feed_cluster_time_ms(const struct feed *feed); /* 0: unknown, or nothin
 uint64_t expiry_due_of(uint64_t now_ms); /* the last due of what has expired; now_ms may be 0 */
 uint64_t expiry_due_now(const struct feed *feed);
 
-struct feed_state { /* what a transaction sees */
+struct feed_state { /* the state that a read transaction sees */
     const struct map *map;
     MDB_txn *txn;
     uint64_t index;  /* everything up to it */
@@ -176,7 +176,7 @@ void feed_go_live(struct feed *feed, struct watcher *watcher);
 /* The changes that it needs are not retained. */
 void feed_reset(struct feed *feed, struct watcher *watcher, uint64_t state_index);
 void feed_begin_walk(struct feed *feed, struct watcher *watcher, uint64_t state_index);
-void feed_remove(struct feed *feed, struct watcher *watcher); /* and frees it */
+void feed_remove(struct feed *feed, struct watcher *watcher); /* also frees the watcher */
 /* Sends what a step has collected. */
 void feed_send_pending(struct feed *feed);
 void feed_park(struct feed *feed, struct watcher *watcher, uint64_t position);

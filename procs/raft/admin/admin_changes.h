@@ -40,7 +40,7 @@ struct admin_changes_options {
 
 enum admin_change_stage {
     ADMIN_CHANGE_FREE,
-    ADMIN_CHANGE_PASSED_ON,   /* to the leader */
+    ADMIN_CHANGE_PASSED_ON,   /* forwarded to the leader */
     ADMIN_CHANGE_BEGINNING,   /* the core has not accepted it yet */
     ADMIN_CHANGE_COMMITTING,  /* the core has accepted it */
     ADMIN_CHANGE_INVITING,    /* the node was invited to join */

@@ -24,7 +24,7 @@ struct figures {
     void (*read_own)(void *arg, struct msg_figures *out);
     void *arg;
 
-    struct peer_figures known; /* of other members */
+    struct peer_figures known; /* the figures of other members */
     uint64_t known_ns[RAFT_MEMBERS_MAX];
 };
 

@@ -34,7 +34,8 @@ void cluster_date_check(struct cluster_date *date);
 /* This node leads, and has to send the others a new date. */
 bool cluster_date_is_news(struct cluster_date *date);
 
-/* What this node reports together with this cluster time (PEER_TIME). */
+/* Returns the time to report with cluster_ns (PEER_TIME): the date if leading, else the wall
+ * clock. */
 uint64_t cluster_date_report_ms(const struct cluster_date *date, uint64_t cluster_ns);
 /* A report of a node that knows cluster time: the leader's date, or a member's wall clock. */
 void cluster_date_hear(struct cluster_date *date, uint64_t id, const struct peer_time *report);

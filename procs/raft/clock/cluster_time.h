@@ -22,7 +22,7 @@
 struct cluster_time_options {
     struct peers *peers;
     struct loop *loop;
-    const char *folder;          /* of the log */
+    const char *folder;          /* the log's folder */
     void (*on_known)(void *arg); /* cluster time is known: entries can be stamped from now on */
     void *arg;
 };

@@ -2,7 +2,7 @@
  *
  *   1. At its start a node does not know cluster time. Until it does, it serves no reads of the
  *      cache, and as a leader it adds no commands to the log. It asks all nodes that it can reach,
- *      many times a second. A restarted node does so long before it may stand for election, so a
+ *      many times a second. A restarted node asks long before it may stand for election, so a
  *      new leader usually knows.
  *   2. The leader's answers count (clock_sync.h). While no leader is known, answers of nodes that
  *      followed one count, too.

@@ -19,7 +19,7 @@ struct raft_log {
     uint64_t last_index;
     struct raft_run *runs;
     uint32_t run_count, run_capacity;
-    uint32_t *bytes; /* of entry bytes_first + i */
+    uint32_t *bytes; /* bytes[i] is the size of entry bytes_first + i */
     uint64_t bytes_first, bytes_capacity;
 };
 

@@ -54,7 +54,7 @@ struct raft_member {
 
 struct raft_config { /* all members; the payload of a config entry contains them */
     uint32_t count;
-    struct raft_member members[RAFT_MEMBERS_MAX]; /* by id, ascending */
+    struct raft_member members[RAFT_MEMBERS_MAX]; /* sorted by id, ascending */
 };
 
 enum raft_change_kind {
@@ -81,17 +81,17 @@ struct raft_options {
     bool manual_promotion; /* learners are promoted only by CHANGE_PROMOTE */
 
     /* Bounds; 0 means the default in parentheses. */
-    uint32_t append_entries;    /* of one APPEND (1024) */
-    uint32_t append_bytes;      /* of one APPEND; a single larger entry is allowed (1 MiB) */
+    uint32_t append_entries;    /* entries per APPEND (1024) */
+    uint32_t append_bytes;      /* bytes per APPEND; a single larger entry is allowed (1 MiB) */
     uint32_t window_messages;   /* unanswered APPENDs per peer (64) */
-    uint32_t window_bytes;      /* and their bytes (16 MiB) */
-    uint64_t uncommitted_bytes; /* of proposals; more get RAFT_REFUSED_BUSY (64 MiB) */
+    uint32_t window_bytes;      /* unanswered bytes per peer (16 MiB) */
+    uint64_t uncommitted_bytes; /* limit for proposals; more get RAFT_REFUSED_BUSY (64 MiB) */
     uint32_t promote_lag;       /* entries that a caught-up learner may lack (256) */
 
     /* The state on the disk. */
     uint64_t term, vote;
     uint64_t base_index, base_term; /* the log begins after it: 0, 0 or a snapshot's */
-    uint64_t snapshot_index;        /* of the newest snapshot, at or above base_index */
+    uint64_t snapshot_index;        /* index of the newest snapshot, at or above base_index */
     /* At base_index. To bootstrap: this node as the only voter, on an empty log. To join: count
      * 0. */
     struct raft_config config;
@@ -102,8 +102,8 @@ struct raft_options {
 
 struct raft_entry {
     uint64_t term;
-    uint32_t bytes;                   /* of the payload, for windows and limits */
-    const struct raft_config *config; /* what a config entry contains; NULL: not a config entry */
+    uint32_t bytes;                   /* payload size, for windows and limits */
+    const struct raft_config *config; /* content of a config entry; NULL: not a config entry */
 };
 
 /* ---- messages ---- */
@@ -122,18 +122,18 @@ enum raft_message_kind {
 struct raft_message { /* all fields but the entries of an APPEND travel as they are */
     enum raft_message_kind kind;
     uint64_t from, to;
-    uint64_t term; /* of the sender */
+    uint64_t term; /* the sender's term */
     union {
         struct {
             bool pre;      /* a pre-vote: changes nothing at the voter (E1) */
             bool transfer; /* follows a TIMEOUT_NOW, for which the leader gave up its lease */
-            uint64_t transfer_term, transfer_round; /* of that TIMEOUT_NOW */
+            uint64_t transfer_term, transfer_round; /* identify that TIMEOUT_NOW */
             uint64_t asked_term;                    /* the term to lead */
             uint64_t last_index, last_term;
         } vote;
         struct {
             bool pre, granted;
-            uint64_t asked_term; /* of the request */
+            uint64_t asked_term; /* copied from the request */
         } vote_reply;
         struct {
             uint64_t prev_index, prev_term;
@@ -144,7 +144,7 @@ struct raft_message { /* all fields but the entries of an APPEND travel as they 
             uint32_t count; /* entries prev_index + 1 ...; the replica adds the payloads */
             const struct raft_entry *entries; /* RECEIVE: count entries. In an update: NULL */
             uint64_t commit; /* announced: all of the leader's workers have applied it (I3) */
-            uint64_t match;  /* what the leader knows to be on the receiver's disk */
+            uint64_t match;  /* last index that the leader knows to be on the receiver's disk */
             /* Returned unchanged in the reply, for lease and read index. Round 0 needs no reply. */
             uint64_t round, sent_ns;
             uint64_t round_floor; /* answers to earlier rounds no longer count */
@@ -215,7 +215,7 @@ struct raft_event {
             uint64_t id;
         } change;
         struct {
-            uint64_t index;       /* of the snapshot; applied here */
+            uint64_t index;       /* the snapshot's index; applied here */
             uint64_t floor_index; /* <= index: the core cuts the log up to here, and nowhere else */
         } snapshot_made;
         struct {
@@ -225,7 +225,7 @@ struct raft_event {
         struct {
             uint64_t from, leader_term; /* the leader that sent it, and its term */
             uint64_t index, term;
-            const struct raft_config *config; /* at index */
+            const struct raft_config *config; /* the members at index */
             uint64_t config_index;
         } snapshot_received;
         uint64_t installed_index; /* SNAPSHOT_INSTALLED */
@@ -277,7 +277,7 @@ enum raft_damage {
 
 struct raft_read {
     uint64_t id;
-    uint64_t index; /* to read at, once the workers have applied it */
+    uint64_t index; /* the read index: read once the workers have applied it */
     bool refused;   /* there is no answer: ask again */
 };
 
@@ -291,7 +291,7 @@ struct raft_update {
     uint64_t term, vote; /* always valid */
     enum raft_append_kind append_kind;
     uint64_t append_first, append_last; /* first > last: no entries */
-    uint32_t append_skip;               /* of APPEND_RECEIVED */
+    uint32_t append_skip;               /* entries of the message to skip (APPEND_RECEIVED) */
     bool truncated;                     /* the log has lost entries at or above append_first */
 
     bool board_changed; /* duty 3: term or one of the four below has changed; always after START */
@@ -307,7 +307,7 @@ struct raft_update {
 
     const struct raft_read *reads; /* duty 6 */
     uint32_t read_count;
-    enum raft_refusal refusal; /* of this PROPOSE, READ, CHANGE or TRANSFER */
+    enum raft_refusal refusal; /* why this PROPOSE, READ, CHANGE or TRANSFER was refused */
     enum raft_transfer_result transfer;
     bool may_stop;       /* after STOP: the core has nothing left to do */
     bool config_changed; /* another config is in effect, or the same one is now committed */
@@ -351,7 +351,7 @@ uint64_t raft_durable_index(const struct raft *raft);
 const struct raft_config *raft_config_at(const struct raft *raft, uint64_t index,
                                          uint64_t *config_index);
 
-struct raft_peer_status { /* as this leader knows it; followers know only id and voter */
+struct raft_peer_status { /* the leader's view; followers know only id and voter */
     uint64_t id;
     bool voter;
     bool active;   /* it has answered within an election timeout */

@@ -3,7 +3,7 @@
  * The leader answers a request with its commit index at the time of the request, under two
  * conditions: an entry of its own term is committed, and it knows that it still led after the
  * request arrived. It knows that by its lease, or by a majority's answers to a round that began
- * later (L10, G4). Requests that arrive while such a round is under way share the next one.
+ * later (L10, G4). Requests that arrive while such a round is in flight share the next one.
  *
  * A follower forwards its requests to the leader in a READ with a nonce. Nonces count up from a
  * random start, so none is used twice, not even after a restart (L10). The answer to a nonce is
@@ -99,7 +99,7 @@ static void raft_read_expire(struct raft *raft)
     raft->request_count = kept;
 }
 
-/* Requests without a round join the one that this step begins, unless another is under way. */
+/* Requests without a round join the one that this step begins, unless another is in flight. */
 static void raft_read_join_round(struct raft *raft, uint64_t confirmed)
 {
     bool waiting = false;

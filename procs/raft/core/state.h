@@ -29,13 +29,13 @@ struct raft_flight { /* an unanswered APPEND */
     uint32_t bytes;
 };
 
-struct raft_peer { /* what a leader knows of another node */
+struct raft_peer { /* the leader's state for another node */
     uint64_t id;
     bool voter;
     bool leaving; /* removed; still gets the log for a while, but does not count */
     uint64_t leaving_until_ns;
     enum raft_peer_state state;
-    uint64_t match;             /* on its disk and equal to this log */
+    uint64_t match;             /* last index on its disk that matches this log */
     uint64_t next;              /* the next index to send */
     bool probe_sent;            /* PROBE: waits for an answer, or for the length of a heartbeat */
     uint64_t reset_round;       /* when next was last reduced; earlier refusals are ignored */
@@ -47,7 +47,7 @@ struct raft_peer { /* what a leader knows of another node */
     struct raft_flight *window; /* ring */
     uint32_t window_head, window_count, window_bytes;
     uint32_t window_limit; /* bytes in flight; less while its answers take long */
-    uint64_t timed_round;  /* of the APPEND without entries that is being timed; 0: none */
+    uint64_t timed_round;  /* round of the empty APPEND that is being timed; 0: none */
     uint64_t quickest_ns;  /* the fastest answer to such an APPEND; 0: none yet */
     uint64_t catch_up_index, catch_up_since_ns; /* a learner's round (thesis 4.2.1) */
     bool caught_up;                             /* a round took less than an election timeout */
@@ -74,10 +74,10 @@ struct raft_parked {
 
 struct raft_read_request { /* a read-index request that waits */
     uint64_t id;
-    uint64_t from;     /* at the leader: who asked; self: this node */
+    uint64_t from;     /* at the leader: the requesting node; self: this node */
     uint64_t index;    /* at the leader: the commit index when its round began; 0: no round yet */
     uint64_t round;    /* at the leader: answers to this or a later round confirm it */
-    uint64_t nonce;    /* at a follower: of the first READ that carried it; 0: not sent yet */
+    uint64_t nonce;    /* at a follower: identifies its first READ; 0: not sent yet */
     uint64_t until_ns; /* then it is refused */
 };
 
@@ -85,8 +85,8 @@ struct raft {
     struct raft_options options; /* with defaults filled in */
     uint64_t self;
     struct rng rng;
-    uint64_t now_ns;            /* of this step */
-    struct raft_update *update; /* of this step */
+    uint64_t now_ns;            /* time of this step */
+    struct raft_update *update; /* output of this step */
     bool started, stopping, workers_ok;
     uint64_t workers_since_ns; /* since when a worker has been down or stalled */
     enum raft_damage damage;
@@ -99,16 +99,16 @@ struct raft {
     uint64_t durable_index;    /* this node's disk has the log up to here */
     uint64_t commit_index;     /* known to be committed */
     uint64_t apply_index;      /* given to the replica: committed, and durable on this node */
-    uint64_t applied_index;    /* by all of this node's workers */
-    uint64_t applied_floor;    /* by at least one of them, before it lost its map */
+    uint64_t applied_index;    /* applied by all of this node's workers */
+    uint64_t applied_floor;    /* applied by at least one worker before it lost its map */
     uint64_t announced_index;  /* clients of any node may know of entries up to here */
-    uint64_t term_first_index; /* of the leader's first entry in its term */
+    uint64_t term_first_index; /* index of the leader's first entry in its term */
     uint64_t uncommitted_bytes;
 
     struct raft_write *writes; /* in order; the first writes_head are complete */
     uint32_t writes_head, writes_count, writes_capacity;
     uint64_t write_last, write_durable;
-    uint64_t write_bytes; /* of this step's write */
+    uint64_t write_bytes; /* size of this step's write */
     uint64_t term_write;  /* the write that holds term and vote */
 
     struct raft_message *messages;
@@ -124,7 +124,7 @@ struct raft {
     bool stands;             /* it has stood for election since it last knew a leader ... */
     uint32_t elections_lost; /* ... and has lost this many elections before that one */
     uint64_t grace_until_ns; /* after a restart: no votes until then */
-    struct {                 /* to a leader: no vote for any other node until then */
+    struct {                 /* promise to a leader: no vote for another node before until_ns */
         uint64_t until_ns, to, term, round_floor;
     } promise;
     struct {
@@ -147,12 +147,12 @@ struct raft {
         bool sent;
     } transfer;
     uint64_t hand_over_after_ns; /* E8: no further attempt before then */
-    uint64_t lead_since_ns;      /* at the leader */
+    uint64_t lead_since_ns;      /* when this node became leader */
 
     struct raft_read_request *requests;
     uint32_t request_count;
     uint64_t read_round;     /* at the leader: the round that was begun for read-index requests */
-    uint64_t read_nonce;     /* at a follower: of the last READ */
+    uint64_t read_nonce;     /* at a follower: nonce of the last READ */
     uint64_t read_retry_ns;  /* at a follower: when to send the READ again */
     struct raft_read *reads; /* the answers of this step */
     uint32_t read_count;
@@ -161,7 +161,7 @@ struct raft {
     bool installing;
     uint64_t snapshot_peers[RAFT_MEMBERS_MAX];
 
-    struct { /* what the last update showed */
+    struct { /* the state that the last update reported */
         enum raft_role role;
         uint64_t term, leader, lease, announced, conf_changes;
         bool config_committed;

@@ -280,7 +280,7 @@ static void raft_step_timers(struct raft *raft)
         raft_step_election(raft);
 }
 
-/* What follows from a change of role, term or leader. */
+/* Handles the consequences of a change of role, term or leader. */
 static void raft_step_settle(struct raft *raft)
 {
     if (raft->role != RAFT_LEADER) {

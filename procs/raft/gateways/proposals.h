@@ -8,9 +8,9 @@
 #include "base/buf.h"
 #include "base/limits.h"
 
-#define PROPOSALS_MAX 4096            /* in one event */
-#define PROPOSALS_BYTES (4u << 20)    /* in one event; a single entry may be larger */
-#define PROPOSALS_KEEP (256u << 10)   /* of the buffer, between turns */
+#define PROPOSALS_MAX 4096            /* maximum proposals per event */
+#define PROPOSALS_BYTES (4u << 20)    /* bytes per event; a single entry may be larger */
+#define PROPOSALS_KEEP (256u << 10)   /* buffer capacity kept between turns */
 #define PROPOSAL_OF_WORKER UINT32_MAX /* proposed by a worker of this node: refusals are dropped */
 #define PROPOSAL_OF_PEER (UINT32_MAX - 1)
 

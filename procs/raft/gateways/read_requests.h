@@ -19,10 +19,10 @@ struct request_origin {  /* where the answer goes */
 };
 
 struct read_requests {
-    struct read_request *list; /* by read_id, ascending; requests without one come last */
+    struct read_request *list; /* in ascending order of read_id; requests without one come last */
     size_t count;
     unsigned capacity;
-    size_t asked;     /* how many have a read_id */
+    size_t asked;     /* number of requests that have a read_id */
     uint64_t read_id; /* the last one given */
 };
 

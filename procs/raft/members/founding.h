@@ -33,7 +33,7 @@ struct founding {
     uint64_t since_ns;                  /* the start of this process */
     uint64_t agreed_ns[LIMIT_NODES];    /* when each node of the file last agreed */
     uint64_t rival_ns;                  /* when a node with --found that goes first last answered */
-    struct log_limit dispute_log_limit; /* of log lines about nodes that disagree */
+    struct log_limit dispute_log_limit; /* throttles log lines about nodes that disagree */
 };
 
 /* An answer to JOIN. */

@@ -14,10 +14,10 @@
 #define JOINING_ASK_NEW_NS (NS_PER_S / 4)
 #define JOINING_ASK_NS NS_PER_S
 #define JOINING_SILENCE_NS (3 * JOINING_ASK_NS)
-#define JOINING_LOG_NS (60 * NS_PER_S) /* between two equal log lines */
+#define JOINING_LOG_NS (60 * NS_PER_S) /* interval between two equal log lines */
 /* Before a log line about missing nodes: most starts need none. */
 #define JOINING_WAIT_NS (3 * NS_PER_S)
-#define JOINING_NEWS_NS (10 * NS_PER_S) /* between two different log lines */
+#define JOINING_NEWS_NS (10 * NS_PER_S) /* interval between two different log lines */
 #define JOINING_MEET_MS 10000           /* for a leader that another node named */
 
 /* ---- this node's standing ---- */

@@ -60,7 +60,7 @@ struct joining_options {
 
 struct joining_minority {        /* zeros: most members answer */
     uint64_t since_ns, since_ms; /* boot time, wall time */
-    struct log_limit log_limit;  /* of log lines about it */
+    struct log_limit log_limit;  /* throttles log lines about it */
 };
 
 struct joining {
@@ -71,11 +71,11 @@ struct joining {
     struct founding founding;           /* for nodes that belong to no cluster */
     uint64_t asks_since_ns;             /* it asks all peers while it has no leader; 0: not yet */
     bool knows_cluster;                 /* it has logged that a cluster exists */
-    uint64_t logged_missing, logged_ns; /* of the last log line about missing nodes */
+    uint64_t logged_missing, logged_ns; /* from the last log line about missing nodes */
     bool was_member;           /* a config with this node was committed, or may have been */
     enum peer_verdict refusal; /* the last REMOVED, FOREIGN, NAME_TAKEN, FULL or OLD */
-    struct log_limit refusal_log_limit; /* of log lines about that */
-    struct log_limit foreign_log_limit; /* of log lines about peers of another cluster */
+    struct log_limit refusal_log_limit; /* throttles log lines about refusals */
+    struct log_limit foreign_log_limit; /* throttles log lines about foreign peers */
     struct joining_minority minority;
 };
 

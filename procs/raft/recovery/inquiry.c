@@ -16,7 +16,7 @@
 #include "procs/raft/recovery/survivors.h"
 
 #define INQUIRY_ASK_NS (NS_PER_S / 10)
-#define INQUIRY_LOG_NS (60 * NS_PER_S) /* between two log lines about a missing node */
+#define INQUIRY_LOG_NS (60 * NS_PER_S) /* interval between two log lines about a missing node */
 
 struct inquirer {
     const struct config *config;

@@ -31,7 +31,7 @@ enum inquiry_finding {
 struct inquiry {
     enum inquiry_finding finding;
     char node[LIMIT_NODE_ID_BYTES];     /* the node that the finding is about; "": none */
-    uint8_t cluster[WAL_CLUSTER_BYTES]; /* of that node */
+    uint8_t cluster[WAL_CLUSTER_BYTES]; /* that node's cluster id */
 };
 
 /* Blocks for some seconds, and writes no file. */

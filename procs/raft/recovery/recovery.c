@@ -19,7 +19,7 @@
 
 #define RECOVERY_FOLDER "anew"
 #define RECOVERY_WHOLE RECOVERY_FOLDER "/whole"
-#define RECOVERY_WAIT_MS 100                  /* between two checks for the supervisor's messages */
+#define RECOVERY_WAIT_MS 100 /* interval between two checks for the supervisor's messages */
 #define RECOVERY_EARLIEST_MS 1577836800000ull /* 2020: a clock before it was never set */
 #define RECOVERY_LATEST_MS 7258118400000ull   /* 2200: leaves 2^50 indexes */
 #define RECOVERY_JUMP_LEAST (1ull << 40)

@@ -27,7 +27,7 @@ struct recovery {
     char log[PATH_BYTES], snapshots[PATH_BYTES]; /* in the folder "anew" */
     struct wal *wal;
     uint64_t write;     /* number of the last write */
-    struct snapshot to; /* what the new log continues from */
+    struct snapshot to; /* the snapshot that the new log continues from */
     struct recovery_parts parts;
 };
 
@@ -45,8 +45,8 @@ int recovery_begin(struct recovery *recovery, struct process *process, const str
 /* When recovery->parts has made all files: adds the manifest and begins the log. term: no earlier
  * log had a higher one. */
 int recovery_begin_log(struct recovery *recovery, uint64_t term);
-/* error: of the steps before. 0: everything is complete, and recovery_finish will put it in place.
- * Otherwise removes it. Returns error, or its own. */
+/* error is the result of the earlier steps. 0: everything is complete, and recovery_finish will put
+ * it in place. Otherwise removes it. Returns error, or its own. */
 int recovery_end(struct recovery *recovery, int error);
 
 /* Reads the cluster of the node's log; zeros: none. E_CORRUPT, E_FOREIGN, E_VERSION, E_IO. */

@@ -30,7 +30,7 @@ struct backup_restore {
     int fd;
     struct backup_check check; /* has seen everything that was read */
     struct snapshot snapshot;  /* the backup's manifest */
-    struct scope root_scope;   /* of the backup's data, as far as they show it */
+    struct scope root_scope;   /* the root scope in the backup's data, if they show it */
     struct inquiry inquiry;
     struct recovery recovery;
 };

@@ -22,7 +22,7 @@
 
 #define RECOVERY_CLOCK_BYTES 4096
 
-struct recovery_log { /* what the node has */
+struct recovery_log { /* the node's existing data */
     struct process *process;
     struct wal *wal;
     struct wal_state state;

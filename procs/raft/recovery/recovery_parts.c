@@ -18,7 +18,7 @@
 #include "shm/ring.h"
 
 #define PARTS_READ_BYTES (1u << 20)
-#define PARTS_SHIFT_EVENTS 64u /* of up to a megabyte each, in a transaction */
+#define PARTS_SHIFT_EVENTS 64u /* events per transaction, up to a megabyte each */
 #define PARTS_MAPS "maps"      /* a folder, because a map's file has a name of its own */
 
 static const enum map_kind parts_kinds[] = {

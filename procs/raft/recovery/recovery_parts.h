@@ -21,8 +21,8 @@ struct recovery_parts {
     const char *snapshots;       /* the folder in which the new snapshot is being made */
     const struct snapshot *from; /* the snapshot of the earlier cluster */
     struct snapshot *to;         /* its cluster and index are set; this module adds the parts */
-    uint64_t reserve_bytes;      /* of the file system */
-    struct backup_check *check;  /* of the backup that the old files are in; NULL: none */
+    uint64_t reserve_bytes;      /* space to leave free on the file system */
+    struct backup_check *check;  /* verifies the backup that has the old files; NULL: none */
     /* The root token's scope; NULL: not needed. If it has no values, counters or blobs, but another
      * scope without an API key has, this module stores that one here. */
     struct scope *root_scope;

@@ -51,7 +51,7 @@ struct survivors {
     uint64_t due_ns;
     struct survivor known[RAFT_MEMBERS_MAX];
     unsigned count;
-    struct log_limit wait_log_limit; /* of log lines about rule 2 */
+    struct log_limit wait_log_limit; /* throttles log lines about rule 2 */
 };
 
 void survivors_init(struct survivors *survivors, const struct survivors_options *options);

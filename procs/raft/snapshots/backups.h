@@ -10,7 +10,7 @@
 #include "procs/raft/gateways/gateways.h"
 #include "procs/raft/snapshots/snapshots.h"
 
-#define BACKUPS_MAX 64 /* that wait; more get E_BUSY */
+#define BACKUPS_MAX 64 /* waiting requests; more get E_BUSY */
 
 struct backup_params {
     struct request_origin origin;

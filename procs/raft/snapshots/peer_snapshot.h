@@ -26,7 +26,7 @@ struct peer; /* peers.h */
 
 struct peer_snapshot_offer {
     uint64_t transfer;     /* a number that the sender chooses */
-    uint64_t term;         /* in which the sender leads */
+    uint64_t term;         /* the term in which the sender leads */
     struct slice manifest; /* snapshot_decode */
 };
 void peer_snapshot_offer_pack(struct pack *pack, const struct peer_snapshot_offer *offer);

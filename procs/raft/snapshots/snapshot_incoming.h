@@ -17,7 +17,7 @@
 #include "procs/raft/snapshots/snapshot_store.h"
 
 struct incoming {
-    const char *folder;        /* of the snapshots; borrowed */
+    const char *folder;        /* the snapshot folder; borrowed */
     struct snapshot *snapshot; /* NULL: nothing is being received */
     struct buf manifest;       /* as it was offered */
     uint64_t position;         /* bytes written so far, in all files together */

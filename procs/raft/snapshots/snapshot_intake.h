@@ -26,7 +26,7 @@ struct snapshot_intake_hooks {
 };
 
 struct snapshot_intake_options {
-    const char *folder; /* of the snapshots */
+    const char *folder; /* the snapshot folder */
     const struct group *group;
     struct peers *peers;
     struct snapshots *snapshots;

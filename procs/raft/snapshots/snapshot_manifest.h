@@ -17,7 +17,7 @@
 struct snapshot_part { /* the file of one state worker */
     uint64_t bytes;
     uint8_t sum[SHA256_BYTES];
-    uint64_t state_hash; /* of the worker's state at index */
+    uint64_t state_hash; /* hash of the worker's state at index */
 };
 
 struct snapshot { /* the content of a manifest, and since when it is on this disk */
@@ -37,7 +37,7 @@ struct snapshot { /* the content of a manifest, and since when it is on this dis
 /* Appends to out. A valid snapshot fits into SNAPSHOT_MANIFEST_BYTES. */
 void snapshot_encode(struct buf *out, const struct snapshot *snapshot);
 int snapshot_decode(struct snapshot *snapshot, struct slice bytes); /* E_CORRUPT, E_VERSION */
-uint64_t snapshot_bytes(const struct snapshot *snapshot);           /* of all its files */
+uint64_t snapshot_bytes(const struct snapshot *snapshot);           /* total size of its files */
 /* Finds the file at this position of all files together, and the offset in it. Returns the index of
  * the part, or PROC_WORKER_COUNT at the end of the last file. */
 unsigned snapshot_part_at(const struct snapshot *snapshot, uint64_t position, uint64_t *offset);

@@ -15,9 +15,9 @@ struct receive_job { /* belongs to the helper while it runs; freed afterwards */
     struct snapshot_receive *receive;
     uint64_t generation, from, term;
     struct snapshot *snapshot; /* to begin with; later NULL, or the complete snapshot */
-    uint64_t position;         /* of the chunk; later: how much is written */
+    uint64_t position;         /* the chunk's offset; afterwards: the bytes written */
     int error;
-    struct slice bytes; /* of the chunk, or the manifest */
+    struct slice bytes; /* the chunk, or the manifest */
     uint8_t storage[];
 };
 
@@ -210,7 +210,7 @@ static void receive_on_begun(struct helper_job *job)
 
 /* ---- offers ---- */
 
-/* The current transfer gives way to a newer leader, and to a new offer of the same sender. */
+/* A newer leader, or a new offer from the same sender, replaces the current transfer. */
 static bool receive_gives_way(struct snapshot_receive *receive, uint64_t from, uint64_t term)
 {
     if (!receive->snapshot)
@@ -275,7 +275,7 @@ int snapshot_receive_on_chunk(struct snapshot_receive *receive, uint64_t from,
                               const struct peer_snapshot_chunk *chunk)
 {
     if (!receive->snapshot || from != receive->from || chunk->transfer != receive->transfer)
-        return 0; /* of a transfer that has ended */
+        return 0; /* the chunk's transfer has ended */
     if (!receive->is_prepared || chunk->position != receive->expected ||
         receive->queued_bytes + chunk->bytes.len > SNAPSHOT_RECEIVE_QUEUE_BYTES) {
         receive_give_up(receive, E_INVALID);

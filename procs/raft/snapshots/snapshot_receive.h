@@ -14,7 +14,7 @@
 #include "procs/raft/snapshots/snapshot_incoming.h"
 
 #define SNAPSHOT_RECEIVE_QUEUE_BYTES (16u << 20)
-#define SNAPSHOT_RECEIVE_ACK_MS 1000      /* at least this often during a transfer */
+#define SNAPSHOT_RECEIVE_ACK_MS 1000      /* maximum interval between acks during a transfer */
 #define SNAPSHOT_RECEIVE_SILENCE_MS 30000 /* without a message for this long, a transfer ends */
 
 struct snapshot_receive_hooks {
@@ -41,8 +41,8 @@ struct snapshot_receive {
     uint64_t from, transfer, term;
     bool is_prepared;         /* the sender knows where to continue */
     uint64_t expected;        /* the position of the next chunk */
-    uint64_t written;         /* as the helper last reported */
-    struct receive_job *jobs; /* at the helper, of all transfers, oldest first */
+    uint64_t written;         /* bytes written, as the helper last reported */
+    struct receive_job *jobs; /* the helper's jobs for all transfers, oldest first */
     uint64_t queued_bytes;
     uint64_t begin_ns, begin_position, heard_ns, acked_ns;
     struct loop_timer timer;

@@ -21,7 +21,7 @@
 #define SNAPSHOT_RECIPIENTS_AT_ONCE 4
 
 struct snapshot_recipients_options {
-    const char *folder; /* of the snapshots */
+    const char *folder; /* the snapshot folder */
     const struct group *group;
     struct peers *peers;
     struct snapshots *snapshots;
@@ -33,9 +33,9 @@ struct snapshot_recipients_options {
 
 enum recipient_state {
     RECIPIENT_NONE,
-    RECIPIENT_WAITS, /* for its turn */
+    RECIPIENT_WAITS, /* waits for its turn */
     RECIPIENT_RUNS,
-    RECIPIENT_ENDED /* until that is reported to the core */
+    RECIPIENT_ENDED /* the end is not yet reported to the core */
 };
 
 struct snapshot_recipient {
@@ -43,7 +43,7 @@ struct snapshot_recipient {
     uint64_t to; /* raft id; RAFT_NONE: this entry is free */
     enum recipient_state state;
     bool for_core;     /* the core asked for the transfer, and gets its result */
-    unsigned failures; /* in a row */
+    unsigned failures; /* consecutive failures */
     struct snapshot_send *send;
     uint64_t index, due_ns;
     int error;
@@ -55,7 +55,7 @@ struct snapshot_recipients {
     struct snapshot_recipient list[RAFT_MEMBERS_MAX];
     struct loop_timer timer;
     uint64_t last;     /* number of the last transfer */
-    uint64_t term;     /* of all transfers; 0: this node does not lead */
+    uint64_t term;     /* term of all transfers; 0: this node does not lead */
     uint64_t bytes;    /* sent, since the start */
     bool is_verifying; /* a recipient found damage, and this node verifies its own files */
 };

@@ -51,7 +51,7 @@ struct snapshot_send *snapshot_send_new(const struct snapshot_send_options *opti
 /* To be called after ended, or instead of it. No hook is called any more. Memory that a job still
  * needs is freed when the job is done. */
 void snapshot_send_cancel(struct snapshot_send **send);
-/* The same after the helper was freed, when no job will be completed. */
+/* Like snapshot_send_cancel, after the helper was freed, when no job will be completed. */
 void snapshot_send_free(struct snapshot_send **send);
 
 /* At the end of a turn: continues if the connection's buffer was full. */

@@ -41,7 +41,7 @@ int snapshot_store_begin(const char *folder, const char *name, uint64_t bytes,
  * snapshot's name. E_EXISTS: there is one of this index, so this one stays in <name>/.
  * E_STORAGE_FULL, E_IO. */
 int snapshot_store_finish(const char *folder, const char *name, const struct snapshot *snapshot);
-/* The same, if the manifest is already among the files. */
+/* Like snapshot_store_finish, if the manifest is already among the files. */
 int snapshot_store_name(const char *folder, const char *name, const struct snapshot *snapshot);
 
 /* Reads a file from the descriptor's position to its end. out: SHA-256. Calls progress after each

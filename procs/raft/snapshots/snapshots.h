@@ -72,7 +72,7 @@ struct snapshots {
     struct helper *helper;
     struct snapshot_list list;
     uint64_t grown_bytes; /* bytes of log since the newest one was begun */
-    uint64_t kept_bytes;  /* those of them since the current one was begun */
+    uint64_t kept_bytes;  /* the part of grown_bytes since the current one was begun */
     bool is_wanted;       /* make one even if the log has hardly grown: one was damaged */
     unsigned full_tries;  /* attempts in a row that found no space */
     bool relies;          /* the node relies on the newest one alone */
@@ -115,10 +115,10 @@ void snapshots_note_log(struct snapshots *snapshots, uint64_t bytes);
 /* A snapshot is needed, even if the log has hardly grown. */
 void snapshots_want(struct snapshots *snapshots);
 struct snapshots_space {
-    uint64_t free_bytes; /* of a disk that is nearly full; otherwise UINT64_MAX */
-    uint64_t log_bytes;  /* of the log, if the disk is nearly full */
+    uint64_t free_bytes; /* free space if the disk is nearly full; otherwise UINT64_MAX */
+    uint64_t log_bytes;  /* size of the log, if the disk is nearly full */
     bool is_full;        /* nothing is written any more, not even what frees space */
-    uint64_t data_bytes; /* what the workers' data takes now; 0: not known */
+    uint64_t data_bytes; /* current size of the workers' data; 0: unknown */
 };
 /* At the end of a turn: begins a snapshot if one is due. */
 void snapshots_consider(struct snapshots *snapshots, const struct snapshots_space *space);

@@ -4,7 +4,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 
-#define STATE_LOG_NS (60 * NS_PER_S) /* between two log lines about states that differ */
+#define STATE_LOG_NS (60 * NS_PER_S) /* interval between two log lines about states that differ */
 
 static void state_watch_rebuild(struct state_watch *watch, const struct peer_state_hash *right)
 {

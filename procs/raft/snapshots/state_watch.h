@@ -28,7 +28,7 @@ struct state_watch {
     struct state_watch_options options;
     struct state_check *check;
     uint64_t term;              /* whose reports are compared; 0: this node does not lead */
-    struct log_limit log_limit; /* of log lines about states that differ */
+    struct log_limit log_limit; /* throttles log lines about states that differ */
 };
 
 void state_watch_init(struct state_watch *watch, const struct state_watch_options *options);

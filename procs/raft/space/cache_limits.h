@@ -24,8 +24,8 @@
 struct cache_limits {
     const struct group *group;
     struct board *board;
-    struct peer_limits known; /* of other members */
-    bool has_heard;           /* from a member, since this process started */
+    struct peer_limits known; /* the limits of other members */
+    bool has_heard;           /* a member has reported since this process started */
     uint64_t sent_bytes;      /* the smallest limit when it was last sent */
     uint64_t max_bytes;       /* cache.maxBytes: a smaller limit of a member is logged ... */
     uint64_t logged_bytes;    /* ... and logged again if it shrinks notably further */

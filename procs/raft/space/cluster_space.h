@@ -17,7 +17,7 @@
 #include "procs/raft/wal/wal.h"
 #include "shm/board.h"
 
-/* What a node has no space for. These bits travel between nodes, so the numbers must not change. */
+/* The writes that a node has no space for. Nodes exchange these bits, so they must not change. */
 enum space_lack {
     SPACE_LACKS_GROWTH = 1, /* entries that may make the data larger (ipc/growth.h) */
     SPACE_LACKS_LOG = 2,    /* any entry except configs and the first of a term */
@@ -31,7 +31,7 @@ struct cluster_space_options {
     struct wal *wal;
     const struct board *board;
     struct loop *loop;
-    struct disk_needs (*needs)(void *arg); /* what has to stay free */
+    struct disk_needs (*needs)(void *arg); /* returns the space that has to stay free */
     void *arg;
 };
 

@@ -18,7 +18,7 @@
 /* The second floor has space for the log's next two segments. The maps have the ballast
  * (base/ballast.h). */
 #define GUARD_LAST_BYTES (16ull << 20)
-/* 1/N of a map stays free, for deletes, for changes and for writes that are under way. */
+/* 1/N of a map stays free, for deletes, for changes and for writes in flight. */
 #define GUARD_MAP_PART 8
 
 enum disk_state { DISK_HAS_SPACE, DISK_NEARLY_FULL, DISK_FULL };
@@ -45,7 +45,7 @@ struct disk_guard {
     uint64_t free_bytes; /* at the last measurement, less aside_bytes */
     bool measured;       /* the last disk_guard_state measured the disk */
     uint64_t measured_ns;
-    size_t bytes; /* of writes since then */
+    size_t bytes; /* bytes written since measured_ns */
 };
 
 void disk_guard_init(struct disk_guard *guard, const char *folder);

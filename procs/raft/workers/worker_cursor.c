@@ -84,7 +84,7 @@ bool worker_cursor_window_is_open(const struct worker_cursor *cursor)
            cursor->count < WORKER_BATCHES_MAX;
 }
 
-/* Everything before the first batch that is under way is applied. */
+/* Everything before the first batch in flight is applied. */
 static void worker_cursor_settle(struct worker_cursor *cursor)
 {
     uint64_t done_index =

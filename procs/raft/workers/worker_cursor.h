@@ -74,8 +74,8 @@ void worker_cursor_sent(struct worker_cursor *cursor, const struct worker_batch 
 /* False: the index is impossible, and nothing has changed. */
 bool worker_cursor_applied(struct worker_cursor *cursor, uint64_t index, uint64_t now_ns);
 
-/* When the worker counts as stalled unless it makes progress; 0: it has no work. copied_bytes: what
- * it copies in addition to its commands. */
+/* When the worker counts as stalled unless it makes progress; 0: it has no work. copied_bytes is
+ * the amount that it copies in addition to its commands. */
 uint64_t worker_cursor_stalls_ns(const struct worker_cursor *cursor, uint64_t limit_ns,
                                  uint64_t copied_bytes);
 

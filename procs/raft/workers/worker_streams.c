@@ -10,8 +10,8 @@
 #include "ipc/command.h"
 #include "ipc/transaction.h"
 
-#define STREAM_READ_BYTES (256u << 10) /* of the log, in one step */
-#define STREAM_COMMAND_COST 64         /* of a command in addition to its bytes */
+#define STREAM_READ_BYTES (256u << 10) /* log bytes read per step */
+#define STREAM_COMMAND_COST 64         /* overhead per command, in addition to its bytes */
 
 /* Only a link that is down refuses messages: the window is much smaller than a link's queue. */
 static void worker_stream_check_sent(int error)
@@ -213,7 +213,7 @@ static void worker_stream_on_loaded(struct worker_stream *stream, struct unpack 
     struct worker_streams *streams = stream->owner;
     struct msg_snapshot_loaded loaded;
     if (msg_snapshot_loaded_decode(&loaded, body) != 0 || loaded.index != stream->loads_index)
-        return; /* of a snapshot that is no longer wanted */
+        return; /* that snapshot is no longer wanted */
     stream->loads_index = 0;
     stream->lacks_snapshot = loaded.error != 0;
     streams->hooks.loaded(streams->hooks.arg, stream->worker, loaded.index, (int)loaded.error);
@@ -559,7 +559,7 @@ void worker_streams_pump(struct worker_streams *streams)
     if (streams->stall_timer.due_ns == 0)
         worker_streams_watch(streams);
     worker_streams_judge(streams);
-    if (streams->applied_index != applied_index) /* what follows from it leaves in the next turn */
+    if (streams->applied_index != applied_index) /* resulting messages leave in the next turn */
         loop_run_again(streams->loop);
 }
 

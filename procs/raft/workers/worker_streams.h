@@ -48,7 +48,7 @@ struct worker_streams_options {
     const char *run_dir, *node;
     uint64_t start_id;
     uint64_t stall_ns;   /* a worker that has work and makes no progress for this long is stalled */
-    uint64_t last_index; /* of the log as it was recovered */
+    uint64_t last_index; /* end of the log as it was recovered */
     struct board *board; /* borrowed */
     struct worker_streams_hooks hooks;
 };
@@ -80,11 +80,11 @@ struct worker_stream {
     /* Gateways may wait for indexes between these. Meanwhile the worker is notified of each step of
      * the stream, because new reads keep raising the last one. */
     uint64_t wanted_first, wanted_last;
-    uint64_t shared_index;         /* of the last shared entry that it was sent */
-    uint64_t unnotified_bytes;     /* of the log, since it learned how far the stream is */
+    uint64_t shared_index;         /* index of the last shared entry that it was sent */
+    uint64_t unnotified_bytes;     /* log bytes since it was last sent the stream's position */
     uint64_t shown_from, shown_to; /* as the board has them */
 
-    uint64_t state_hash;       /* at cursor.applied_index */
+    uint64_t state_hash;       /* hash of the state at cursor.applied_index */
     uint64_t checkpoint_index; /* the last one since it resumed; 0: none */
 
     enum worker_part part;
@@ -103,7 +103,7 @@ struct worker_streams {
     uint64_t commit_index, applied_index; /* applied_index: by all workers, as last reported */
     bool is_ok;
     struct msg_role role; /* as last sent to the workers */
-    uint64_t sent_bytes;  /* of commands, since the start */
+    uint64_t sent_bytes;  /* command bytes sent since the start */
     struct worker_streams_snapshot snapshot;
     struct worker_stream list[PROC_WORKER_COUNT];
 };
@@ -150,7 +150,7 @@ bool worker_streams_rebuild(struct worker_streams *streams, enum proc worker,
 
 struct worker_streams_status {
     uint64_t applied_index;
-    uint64_t state_hash; /* at applied_index */
+    uint64_t state_hash; /* hash of the state at applied_index */
     bool is_known;       /* the worker has reported it since this process started */
 };
 struct worker_streams_status worker_streams_status(const struct worker_streams *streams,

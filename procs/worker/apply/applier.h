@@ -39,9 +39,9 @@
 #include "procs/worker/apply/worker_kind.h"
 #include "shm/changes.h"
 
-#define APPLIER_LAG 4096         /* indexes */
-#define APPLIER_ENTRIES 4096     /* of one transaction */
-#define APPLIER_BYTES (4u << 20) /* of one transaction: commands, details, kept_bytes, changes */
+#define APPLIER_LAG 4096               /* indexes */
+#define APPLIER_ENTRIES 4096           /* maximum entries per transaction */
+#define APPLIER_BYTES (4u << 20)       /* per transaction: commands, details, kept_bytes, changes */
 #define APPLIER_LARGE_BYTES (1u << 20) /* a command that gets a transaction of its own */
 
 struct board;
@@ -56,26 +56,26 @@ struct applier {
     struct map *map;
     const struct worker_kind *kind;
     struct sessions *sessions;
-    struct pieces pieces;           /* of commands that are not complete yet */
+    struct pieces pieces;           /* pieces of incomplete commands */
     struct idempotency idempotency; /* results of writes, by their keys */
     uint64_t slots_due_ms;          /* as of the last commit (slots.h) */
     uint64_t slot_steps;            /* SLOTS_EXPIRE, since the map was opened */
     struct changes changes;         /* for watchers; the maps of events have none */
-    struct outcomes outcomes;       /* of shared entries */
+    struct outcomes outcomes;       /* outcomes of shared entries */
     struct usage usage;             /* use and limits of scopes */
-    struct part part;               /* of the last entry */
+    struct part part;               /* this worker's part of the last entry */
     MDB_txn *txn;                   /* NULL: none is open */
     uint64_t last_index;            /* applied, including the open transaction */
-    uint64_t last_stamp_ms;         /* of the last entry; 0: none since the map was opened */
-    uint64_t state_hash;            /* at last_index */
+    uint64_t last_stamp_ms;         /* stamp of the last entry; 0: none since the map was opened */
+    uint64_t state_hash;            /* hash of the state at last_index */
     uint32_t level;            /* the cluster's at last_index (docs/internals/architecture.md) */
     uint64_t checkpoint_index; /* 0: none */
     uint64_t checkpoint_hash;
     uint8_t lineage[RAFT_LINEAGE_BYTES]; /* zeros: none yet */
     bool lineage_changed;
-    struct worker_result result; /* of the last command */
+    struct worker_result result; /* result of the last command */
     struct apply_effects effects;
-    unsigned entries; /* in the open transaction */
+    unsigned entries; /* entries in the open transaction */
     uint64_t began_ns;
     struct applier_mark began;
     struct backlog redo; /* copies of all entries of the open transaction, or none */
@@ -93,7 +93,7 @@ bool applier_must_commit(const struct applier *applier, struct slice command);
  * transaction if none is open. */
 int applier_apply(struct applier *applier, const struct msg_apply *entry,
                   struct session_result *result);
-/* The same for a shared entry that is refused, whatever this worker's verdict is. */
+/* Like applier_apply, for a shared entry that is refused, whatever this worker's verdict is. */
 int applier_veto(struct applier *applier, const struct msg_apply *entry,
                  struct session_result *result);
 /* The other workers that share an entry, as PROC_WORKER_BIT. */

@@ -1,6 +1,6 @@
 /* apply.h - the entry that is being applied: what a command gets, and what it must report.
  *
- * A command writes to the map in context->txn, and builds its result. What it writes may
+ * A command writes to the map in context->txn, and builds its result. Its writes may
  * depend only on the context, the command and the map (I2).
  *
  * apply_command checks each command against its row (ipc/command_list.h): it has asked the quota
@@ -38,7 +38,7 @@ void worker_result_add(struct worker_result *result, struct slice bytes);
 void worker_result_add_u64(struct worker_result *result, uint64_t number); /* little-endian */
 void worker_result_add_text(struct worker_result *result, int64_t number); /* as in number.h */
 
-/* What sessions have to remember of a result that has this brief. */
+/* Returns the form in which sessions remember a result that has this brief. */
 struct session_result worker_result_shorten(const struct session_result *result,
                                             struct slice brief);
 
@@ -48,23 +48,23 @@ struct session_result worker_result_shorten(const struct session_result *result,
 struct apply_deferred {
     uint64_t session, sequence;
     int error;
-    size_t detail_at, detail_len; /* in deferred_details */
+    size_t detail_at, detail_len; /* location in deferred_details */
 };
 
-struct apply_tally { /* what one command has done, to be checked against its row */
+struct apply_tally { /* the actions of one command, to be checked against its row */
     unsigned watched_writes, changes;
     bool has_asked_quota, has_added_usage, has_copied;
 };
 
-/* What commands cause besides their writes and results. The applier owns it. */
+/* Side effects of commands, besides their writes and results. The applier owns it. */
 struct apply_effects {
-    /* of the current entry */
+    /* Effects of the current entry. */
     struct apply_deferred *deferred;
     unsigned deferred_count, deferred_capacity;
     struct buf deferred_details;
     size_t kept_bytes;                         /* stored bytes that are written again */
     size_t change_bytes;                       /* reported for watchers */
-    size_t jobs, job_bytes, largest_job_bytes; /* that its events have made in consumer groups */
+    size_t jobs, job_bytes, largest_job_bytes; /* jobs created by its events in consumer groups */
     bool needs_finish;                         /* it has left work for the hook finish */
 
     struct apply_tally tally;
@@ -81,7 +81,7 @@ struct apply_context {
     uint64_t index;             /* log index */
     uint64_t stamp_ms;          /* cluster time, stamped by the leader */
     uint32_t level;             /* the cluster's at this index; the outcome may depend on it */
-    uint64_t session, sequence; /* of the command; session 0: none */
+    uint64_t session, sequence; /* identify the command; session 0: none */
     bool is_transaction;        /* the command is one call of several (ipc/transaction.h) */
     bool has_ack;               /* one of those calls is a QUEUE_ACK; false below level 5 */
     unsigned call;              /* the command's place among them */
@@ -129,7 +129,7 @@ int apply_missing(const struct apply_context *context);
 bool apply_waits(const struct apply_context *context, uint64_t session, uint64_t sequence);
 int apply_finish(const struct apply_context *context, uint64_t session, uint64_t sequence,
                  int error, struct slice detail);
-/* The same for a result that may have a brief. */
+/* Like apply_finish, for a result that may have a brief. */
 int apply_finish_with(const struct apply_context *context, uint64_t session, uint64_t sequence,
                       const struct worker_result *result);
 

@@ -30,7 +30,7 @@ struct deleted_scope {
     uint64_t steps; /* done so far */
 };
 
-/* What one purge step has removed so far. */
+/* The amount that one purge step has removed so far. */
 struct scope_purge {
     unsigned removed; /* keys */
     uint64_t bytes;
@@ -59,7 +59,7 @@ int deleted_scopes_load(struct deleted_scopes *scopes, const struct map *map, MD
                         deleted_scopes_remove_fn *remove, void *arg);
 void deleted_scopes_free(struct deleted_scopes *scopes);
 
-/* E_SCOPE_GONE: its key was deleted. */
+/* Returns E_SCOPE_GONE if the scope's key was deleted. */
 int deleted_scopes_check(struct deleted_scopes *scopes, MDB_txn *txn, const struct scope *scope);
 
 /* Refuses a command whose row needs a LIVE scope with E_SCOPE_GONE, if the scope was deleted. */

@@ -68,7 +68,7 @@ static void idempotency_insert(struct idempotency *idempotency, uint64_t value)
     idempotency->buckets[bucket] = value;
 }
 
-/* What the bucket of a result holds. */
+/* Returns the value stored in a result's bucket. */
 static uint64_t idempotency_value(const struct idempotency *idempotency, uint64_t number)
 {
     return idempotency_tag(idempotency_at(idempotency, number)->hash) |
@@ -198,7 +198,7 @@ struct remembered_uses idempotency_uses(struct idempotency *idempotency, uint32_
 struct idempotency_reader {
     struct unpack unpack;
     uint64_t base_stamp_ms, first_index;
-    struct slice detail; /* of the last result */
+    struct slice detail; /* detail of the last result */
 };
 
 static int idempotency_read_begin(struct idempotency_reader *reader, const MDB_val *key,

@@ -24,7 +24,7 @@
 #include "shm/map/map.h"
 
 #define IDEMPOTENCY_LATE_MS 1000       /* records are removed this late, many at a time */
-#define IDEMPOTENCY_STEP_RECORDS 64    /* of the map, for each commit */
+#define IDEMPOTENCY_STEP_RECORDS 64    /* maximum records removed per commit */
 #define IDEMPOTENCY_RECORD_BYTES 1024u /* a record of the map is complete at this size */
 
 struct idempotency_result;
@@ -39,7 +39,7 @@ struct idempotency {
     struct remembered_use use;
     struct table holders;
     struct buf pending;                       /* a record that is not in the map yet */
-    uint64_t pending_index, pending_stamp_ms; /* of its first result */
+    uint64_t pending_index, pending_stamp_ms; /* from that record's first result */
 };
 
 int idempotency_load(struct idempotency *idempotency, const struct map *map, MDB_txn *txn);
@@ -60,7 +60,7 @@ struct remembered_uses idempotency_uses(struct idempotency *idempotency, uint32_
 /* The transaction was aborted: forgets the results after this index. */
 void idempotency_rewind(struct idempotency *idempotency, uint64_t applied_index);
 
-/* Before each commit. stamp_ms: of the last entry. */
+/* Call before each commit, with the stamp of the last entry. */
 int idempotency_store(struct idempotency *idempotency, MDB_txn *txn, uint64_t stamp_ms);
 
 #endif

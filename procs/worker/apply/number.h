@@ -12,7 +12,7 @@
 #include "base/decimal.h"
 #include "base/slice.h"
 
-#define NUMBER_TEXT_BYTES DECIMAL_BYTES /* of the longest number, with its sign */
+#define NUMBER_TEXT_BYTES DECIMAL_BYTES /* length of the longest number, with its sign */
 
 /* Returns E_NOT_A_NUMBER, or E_OVERFLOW if the number is out of range. */
 int number_parse(struct slice text, int64_t *out);

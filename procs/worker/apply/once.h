@@ -39,7 +39,7 @@ struct once { /* an idempotent write that is being applied */
     struct idempotency *keys;
     const struct command *wrapper;
     uint64_t stamp_ms;
-    uint32_t replaced_bytes; /* of the large result that its slot has; once_judge sets it */
+    uint32_t replaced_bytes; /* size of its slot's large result; once_judge sets it */
 };
 
 /* *is_new: the command in the wrapper has to be applied, and once_remember follows. Otherwise

@@ -9,7 +9,7 @@
 #define OUTCOMES_BLOCK 64 /* indexes in one record */
 #define OUTCOMES_KEY_BYTES 9
 #define OUTCOMES_WITH_BYTES 24
-#define OUTCOMES_STEP_BLOCKS 256 /* that one commit removes for each sibling */
+#define OUTCOMES_STEP_BLOCKS 256 /* blocks that one commit removes for each sibling */
 
 static const char outcomes_meta[] = "outcomes";
 

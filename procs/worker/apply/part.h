@@ -15,11 +15,11 @@ enum part_state {
     PART_ROLLED_BACK, /* the refusal only has to be remembered */
 };
 
-struct part { /* of the entry that is being applied */
+struct part { /* this worker's part of the entry that is being applied */
     enum part_state state;
     int error;
     struct buf detail;
-    struct worker_result call; /* of the last call */
+    struct worker_result call; /* result of the last call */
 };
 
 void part_init(struct part *part);
@@ -36,7 +36,7 @@ void part_refuse(struct part *part, int error);
 void part_veto(struct part *part);
 
 struct part_found {
-    uint64_t number;    /* what the detail of a read begins with, mostly the index */
+    uint64_t number;    /* first number in the detail of a read, usually the index */
     struct slice value; /* may lie in the map */
 };
 /* For the kinds of workers: makes the result of a read or a check. NULL: it found nothing. */

@@ -35,14 +35,14 @@
 #include "shm/map/map.h"
 
 #define PIECES_COMMANDS 64
-#define PIECES_BYTES (256ull << 20) /* of all commands together */
+#define PIECES_BYTES (256ull << 20) /* limit for all commands together */
 #define PIECES_GATHERED_BYTES (LIMIT_COMMAND_BYTES)
 #define PIECES_IDLE_MS 60000
 
 struct pieces_command {
     uint64_t id;
     uint64_t total_bytes, received_bytes;
-    uint64_t last_stamp_ms; /* of the last piece */
+    uint64_t last_stamp_ms; /* stamp of the last piece */
     uint8_t *gathered;      /* total_bytes long; NULL: has to be read from the map */
 };
 
@@ -51,7 +51,7 @@ struct pieces {
     struct pieces_command commands[PIECES_COMMANDS];
     unsigned count;
     uint64_t reserved_bytes; /* the sum of total_bytes of all commands */
-    uint64_t gathered_bytes; /* the same for those that are collected in memory */
+    uint64_t gathered_bytes; /* that sum for the commands that are collected in memory */
     uint8_t *joined;         /* the last joined command; NULL: it was released */
 };
 

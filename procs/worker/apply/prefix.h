@@ -1,7 +1,7 @@
 /* prefix.h - deletes the keys with a prefix, as many as one entry may.
  *
  * The limits are a part of the log's format, because they decide what a command deletes. A step
- * counts the bytes of values too: a snapshot that is under way copies each record that changes.
+ * counts the bytes of values too: a snapshot in progress copies each record that changes.
  */
 #ifndef INSI_PROCS_WORKER_APPLY_PREFIX_H
 #define INSI_PROCS_WORKER_APPLY_PREFIX_H
@@ -9,8 +9,8 @@
 #include "procs/worker/apply/apply.h"
 
 #define PREFIX_STEP_KEYS 5000
-#define PREFIX_STEP_BYTES (8u << 20) /* of keys and values; the last value may exceed it */
-#define PREFIX_KEY_COST_BYTES 256    /* what a key adds to kept_bytes, besides its record */
+#define PREFIX_STEP_BYTES (8u << 20) /* key and value bytes; the last value may exceed it */
+#define PREFIX_KEY_COST_BYTES 256    /* overhead of a key in kept_bytes, besides its record */
 
 /* Removes the record of a key of the command's scope, and reports the change. *counts is false if
  * clients no longer saw the key. */

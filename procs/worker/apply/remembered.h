@@ -10,13 +10,13 @@
 
 struct remembered {  /* the result of one write */
     uint32_t holder; /* a hash of its scope; 0: it names none */
-    uint64_t number; /* in its slot; 0 for a key */
+    uint64_t number; /* sequence number in its slot; 0 for a key */
     uint64_t body_hash;
     uint64_t stamp_ms;
     struct session_result result;
 };
 
-struct remembered_use { /* of a table */
+struct remembered_use { /* usage of a table */
     uint64_t count, large_bytes;
 };
 

@@ -58,7 +58,7 @@ struct session {
     uint64_t stored_floor, stored_last_used; /* from before it became dirty */
 };
 
-struct session_undo { /* what a slot held before the open transaction changed it */
+struct session_undo { /* a slot's content before the open transaction changed it */
     uint64_t session, sequence, slot;
 };
 

@@ -51,11 +51,11 @@ struct sessions;
 struct session_origin {
     uint64_t session; /* never 0 here */
     uint64_t sequence, floor;
-    uint32_t level; /* of the cluster, at this entry */
+    uint32_t level; /* the cluster's level at this entry */
 };
 
 struct session_result {
-    uint64_t index; /* of the entry that applied or refused it */
+    uint64_t index; /* log index of the entry that applied or refused it */
     int error;
     struct slice detail; /* borrowed until the next call */
 };

@@ -9,7 +9,7 @@
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
-#define SLOTS_HEAD_BYTES 37 /* of a record, before its detail */
+#define SLOTS_HEAD_BYTES 37 /* size of a record, before its detail */
 #define SLOTS_DUE_BYTES (8 + IDEMPOTENCY_HASH_BYTES)
 #define SLOTS_USE_BYTES 16
 

@@ -33,18 +33,18 @@ typedef int usage_change_fn(void *arg, MDB_txn *txn, const struct scope *scope, 
 
 struct usage {
     const struct map *map;
-    struct apply_tally *tally; /* of the command that is being applied */
+    struct apply_tally *tally; /* tally of the command that is being applied */
     struct quota_backfill backfill;
-    uint64_t steps;             /* of the backfill, since the map was opened */
+    uint64_t steps;             /* backfill steps since the map was opened */
     usage_change_fn *on_change; /* may be NULL */
     void *arg;
     uint64_t loaded, changed;
-    struct usage_account accounts[USAGE_ACCOUNTS]; /* of the open transaction */
+    struct usage_account accounts[USAGE_ACCOUNTS]; /* used by the open transaction */
 };
 
 /* ---- for commands ---- */
 
-/* What a record counts as. The lengths are those of its key and value in the database. */
+/* Returns a record's quota cost. The lengths are those of its key and value in the database. */
 uint64_t usage_cost(enum map_database database, size_t key_len, size_t stored_len);
 
 /* The limits and the use of a scope. *out is valid until the next write or call of this module. */
@@ -61,7 +61,8 @@ void usage_refuse(enum quota_kind kind, struct worker_result *result);
 /* Refuses unless the scope has quota left for more_bytes. 0 bytes always fit. */
 int usage_admit(const struct apply_context *context, const struct scope *scope,
                 enum quota_kind kind, uint64_t more_bytes, struct worker_result *result);
-/* The same for a record of stored_len bytes, which replaces the one with the command's key. */
+/* Like usage_admit, for a record of stored_len bytes, which replaces the one with the command's
+ * key. */
 int usage_admit_put(const struct apply_context *context, enum map_database database,
                     const struct command *command, size_t stored_len, struct worker_result *result);
 

@@ -28,7 +28,7 @@ struct waiting_session {
 
 struct waiting {
     MDB_dbi waiters, waiting;
-    struct waiting_session *sessions; /* that have waiters; unordered */
+    struct waiting_session *sessions; /* sessions that have waiters; unordered */
     unsigned session_count, session_capacity;
 };
 
@@ -36,7 +36,7 @@ struct waiter {
     uint64_t line, number; /* its place */
     uint64_t session, sequence;
     uint64_t deadline_ms;
-    size_t params_len; /* what the worker needs to know in order to serve it */
+    size_t params_len; /* size of the parameters that the worker needs to serve it */
     uint8_t params[WAITING_PARAMS_BYTES];
 };
 
@@ -58,7 +58,7 @@ int waiting_add(struct waiting *waiting, const struct apply_context *context,
 
 /* The first waiter of a line, live or not; E_NOT_FOUND. */
 int waiting_first(const struct waiting *waiting, MDB_txn *txn, uint64_t line, struct waiter *out);
-/* The same from this number on. */
+/* Like waiting_first, from this number on. */
 int waiting_from(const struct waiting *waiting, MDB_txn *txn, uint64_t line, uint64_t number,
                  struct waiter *out);
 bool waiting_is_live(const struct waiting *waiting, const struct apply_context *context,

@@ -25,7 +25,7 @@ struct sweeper_job {
     uint64_t (*next)(const void *state, struct command *command);
     const void *state;
     const uint64_t *applied; /* how many of these commands were applied */
-    unsigned pause_ms;       /* between two of them */
+    unsigned pause_ms;       /* interval between two of them */
     bool is_for_all;         /* all state workers apply them, in one entry */
 };
 

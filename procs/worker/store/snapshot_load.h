@@ -13,11 +13,11 @@
 #include "base/hash.h"
 
 struct snapshot_load {
-    char path[PATH_MAX]; /* of the file */
+    char path[PATH_MAX]; /* the snapshot file */
     char copy[PATH_MAX]; /* the place of the new map, which must not exist */
     uint64_t bytes;
     uint8_t sum[SHA256_BYTES];
-    uint64_t reserve_bytes; /* of the map's file system */
+    uint64_t reserve_bytes; /* space to leave free on the map's file system */
     atomic_bool is_cancelled;
 
     int error; /* set by snapshot_load_run */

@@ -196,7 +196,7 @@ int store_remove(const char *folder)
 /* The state of rule 5. The signal handler can use only these variables. */
 
 static struct {
-    int fd; /* of the file "crashes"; -1: faults are not counted */
+    int fd; /* the file "crashes"; -1: faults are not counted */
     uint8_t count;
     bool (*faulted)(void *arg, int signal_number);
     void *arg;
@@ -249,7 +249,7 @@ static void store_count_crashes(const struct store_options *options)
     char path[STORE_FILE_BYTES];
 
     if (store_crash.fd >= 0)
-        close(store_crash.fd); /* of another map; only in tests */
+        close(store_crash.fd); /* left from another map; only in tests */
     store_crash.count = (uint8_t)(store_read_crashes(folder) + 1);
     store_crash_file(path, folder);
     store_crash.fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);

@@ -49,7 +49,7 @@
 struct store_options {
     const char *folder;
     enum map_kind kind;
-    uint64_t token;        /* of this run */
+    uint64_t token;        /* identifies this run */
     uint64_t needed_bytes; /* needed to make a map (a full disk would cause a SIGBUS later) */
     /* Called before an existing map is replaced by an empty one, and before the first one is made.
      * May be NULL. */

@@ -11,8 +11,8 @@
 #include "procs/gateway/request/params.h"
 #include "shm/apikeys.h"
 
-#define GO_STEP_KEYS 256               /* that a step of the list may pass */
-#define GO_STEP_ENTITIES 16            /* that a step may show */
+#define GO_STEP_KEYS 256               /* keys that a step of the list may pass */
+#define GO_STEP_ENTITIES 16            /* entities that a step may show */
 #define GO_ENTITY_BYTES ((size_t)8192) /* more than the JSON of one takes */
 
 struct go_entity {
