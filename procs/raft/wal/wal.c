@@ -73,7 +73,7 @@ static void wal_free(struct wal *wal)
 /* Creates the first segment, then the floor. The floor completes the log's beginning. */
 static int wal_begin(struct wal *wal)
 {
-    int error = wal_prepare_segment(wal->folder, wal->segment_bytes, 0, &wal->reserve_is_awaited);
+    int error = wal_prepare_segment(wal->folder, wal->segment_bytes, 0, &wal->reserve_skips_zeros);
     if (error != 0) {
         LOG_ERROR("log_not_made", LOG_STR("folder", wal->folder), LOG_ERRNO(errno));
         return error;

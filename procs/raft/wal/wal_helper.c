@@ -41,7 +41,7 @@ static void wal_helper_make_reserve(struct wal *wal)
     if (sequence > WAL_CACHED_SEGMENTS)
         wal_evict_segment(wal->folder, sequence - WAL_CACHED_SEGMENTS);
     int error =
-        wal_prepare_segment(wal->folder, wal->segment_bytes, spare_ns, &wal->reserve_is_awaited);
+        wal_prepare_segment(wal->folder, wal->segment_bytes, spare_ns, &wal->reserve_skips_zeros);
     if (error != 0 && error != E_STORAGE_FULL)
         wal_fail(wal, "prepare", errno);
     if (error != 0)
@@ -75,7 +75,7 @@ void wal_take_reserve(struct wal *wal)
     bool tried = false;
     pthread_mutex_lock(&wal->mutex);
     while (wal->reserve != WAL_RESERVE_READY) {
-        atomic_store(&wal->reserve_is_awaited, true);
+        atomic_store(&wal->reserve_skips_zeros, true);
         if (wal->reserve == WAL_RESERVE_FAILED) {
             if (tried)
                 wal_wait_for_space(wal);
@@ -86,7 +86,6 @@ void wal_take_reserve(struct wal *wal)
         pthread_cond_wait(&wal->reserved, &wal->mutex);
     }
     wal->lacks_space = false;
-    atomic_store(&wal->reserve_is_awaited, false);
     pthread_mutex_unlock(&wal->mutex);
 }
 

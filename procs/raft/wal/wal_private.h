@@ -61,10 +61,10 @@ struct wal {
         uint64_t write; /* this write and earlier ones have nothing left to write */
     } reset;
     enum wal_reserve reserve;
-    uint64_t reserve_sequence;      /* the number that the reserve will get; 0: not known */
-    uint64_t reserve_spare_ns;      /* how much longer than needed the next reserve may take */
-    atomic_bool reserve_is_awaited; /* the writer has no segment to write to */
-    struct wal_floor floor;         /* the wanted one; stored_sequence is the one on disk */
+    uint64_t reserve_sequence;       /* the number that the reserve will get; 0: not known */
+    uint64_t reserve_spare_ns;       /* how much longer than needed the next reserve may take */
+    atomic_bool reserve_skips_zeros; /* the writer waits for it, or its batches are large */
+    struct wal_floor floor;          /* the wanted one; stored_sequence is the one on disk */
     uint64_t stored_sequence;
     bool removal_due;
     struct wal_identity identity;
@@ -76,8 +76,9 @@ struct wal {
     struct wal_tail tail;
     struct wal_tail unsealed; /* the previous segment, until it has its seal */
     uint64_t sequence;
-    size_t size;       /* of the segment */
-    uint64_t begun_ns; /* when the segment was begun; 0: by another process */
+    size_t size;          /* of the segment */
+    uint64_t begun_ns;    /* when the segment was begun; 0: by another process */
+    uint64_t begun_batch; /* tail.next_batch at that time */
     uint64_t term, vote;
     bool is_marked;   /* a mark is written, or not needed */
     bool lacks_space; /* the writer waits for disk space */

@@ -118,10 +118,9 @@ static int wal_close_synced(int fd, int error)
 }
 
 /* Writes zeros instead of only allocating: syncing an overwritten block changes no metadata. Each
- * piece is synced on its own, or the log's next sync would queue after all of them. If the writer
- * is already waiting for the segment, the rest is left to the file system, which knows that the
- * blocks are empty. */
-static int wal_fill_zeros(int fd, size_t bytes, uint64_t spare_ns, const atomic_bool *is_awaited)
+ * piece is synced on its own, or the log's next sync would queue after all of them. Blocks that
+ * are only allocated also read as zeros. */
+static int wal_fill_zeros(int fd, size_t bytes, uint64_t spare_ns, const atomic_bool *skips_zeros)
 {
     static const uint8_t zeros[WAL_FILL_BYTES];
     int failed = posix_fallocate(fd, 0, (off_t)bytes);
@@ -131,8 +130,9 @@ static int wal_fill_zeros(int fd, size_t bytes, uint64_t spare_ns, const atomic_
     }
     uint64_t pause_ns = spare_ns / (bytes / sizeof(zeros) + 1);
     int error = 0;
-    for (size_t done = 0; done < bytes && error == 0 && !atomic_load(is_awaited);
-         done += sizeof(zeros)) {
+    for (size_t done = 0; done < bytes && error == 0; done += sizeof(zeros)) {
+        if (failed == 0 && atomic_load(skips_zeros))
+            break;
         if (done > 0)
             duty_cycle_sleep(pause_ns < WAL_FILL_PAUSE_NS ? pause_ns : WAL_FILL_PAUSE_NS);
         error =
@@ -158,7 +158,7 @@ bool wal_prepared_is_unused(const char *folder, size_t bytes)
 }
 
 int wal_prepare_segment(const char *folder, size_t bytes, uint64_t spare_ns,
-                        const atomic_bool *is_awaited)
+                        const atomic_bool *skips_zeros)
 {
     char name[WAL_NAME_BYTES], fresh[WAL_NAME_BYTES + 8];
     if (wal_prepared_is_unused(folder, bytes))
@@ -169,7 +169,7 @@ int wal_prepare_segment(const char *folder, size_t bytes, uint64_t spare_ns,
     int fd = open(fresh, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0)
         return errno == ENOSPC || errno == EDQUOT ? E_STORAGE_FULL : E_IO;
-    int error = wal_close_synced(fd, wal_fill_zeros(fd, bytes, spare_ns, is_awaited));
+    int error = wal_close_synced(fd, wal_fill_zeros(fd, bytes, spare_ns, skips_zeros));
     if (error == 0 && rename(fresh, name) != 0)
         error = E_IO;
     if (error == 0)

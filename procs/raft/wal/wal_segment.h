@@ -31,10 +31,10 @@ bool wal_prepared_is_unused(const char *folder, size_t bytes);
 
 /* Makes <folder>/prepared, unless it exists with this size and unused. A used one is replaced, so
  * recovery must have seen it. E_STORAGE_FULL, E_IO with errno. It pauses for up to spare_ns in all,
- * so that the zeros do not delay the log's syncs. When is_awaited becomes true in the meantime, the
- * remaining zeros are left to the file system. */
+ * so that the zeros do not delay the log's syncs. As soon as skips_zeros is true, the rest of the
+ * file is only allocated. */
 int wal_prepare_segment(const char *folder, size_t bytes, uint64_t spare_ns,
-                        const atomic_bool *is_awaited);
+                        const atomic_bool *skips_zeros);
 
 /* Renames prepared to the segment of this sequence. The folder must be synced before the next one
  * is prepared, and before a floor names this one. E_IO with errno. */

@@ -20,6 +20,10 @@
 #include "procs/raft/wal/wal_meta.h"
 #include "shm/metrics.h"
 
+/* Zeros save each sync a write of metadata, but double the bytes that reach the disk. From about
+ * this mean size of a batch on, they cost more than they save. */
+#define WAL_LARGE_BATCH_BYTES (128u << 10)
+
 /* ---- batches, which the owner fills ---- */
 
 void wal_batch_init(struct wal_batch *batch)
@@ -166,8 +170,12 @@ static void wal_writer_link_segment(struct wal *wal)
     if (wal_use_prepared(wal->folder, wal->sequence) != 0)
         wal_fail(wal, "rename", errno);
     uint64_t now_ns = clock_boot_ns(), lasted_ns = wal->begun_ns != 0 ? now_ns - wal->begun_ns : 0;
+    const uint64_t batches = wal->tail.next_batch - wal->begun_batch;
+    const bool were_large = lasted_ns != 0 && wal->unsealed.end / batches >= WAL_LARGE_BATCH_BYTES;
     wal->begun_ns = now_ns;
+    wal->begun_batch = wal->tail.next_batch;
     pthread_mutex_lock(&wal->mutex);
+    atomic_store(&wal->reserve_skips_zeros, were_large);
     wal->reserve_sequence = wal->sequence + 1;
     wal->reserve_spare_ns = lasted_ns / 2; /* the new segment may well last as long */
     wal->reserve = WAL_RESERVE_WANTED;

@@ -219,11 +219,44 @@ Test(disk, a_prepared_segment_that_fills_the_disk_is_replaced)
     cr_assert_eq(log_segment_count(&folder, NULL), 2);
 }
 
+/* Fills two segments with such batches. Returns whether zeros were written to the reserve: tmpfs
+ * reports pages that are only allocated as a hole. */
+static bool disk_reserve_is_written_after(size_t batch_bytes)
+{
+    char prepared[WAL_NAME_BYTES];
+    for (uint64_t end = log_segment_count(&folder, NULL) + 2;
+         log_segment_count(&folder, NULL) < end;) {
+        log_add(&folder, wal_last_index(folder.wal) + 1, 1, 1, batch_bytes);
+        log_sync(&folder);
+    }
+    wal_prepared_name(prepared, folder.path);
+    for (unsigned i = 0; i < 10000 && access(prepared, F_OK) != 0; i++)
+        nanosleep(&(struct timespec){0, 1000000}, NULL);
+    int fd = open(prepared, O_RDONLY | O_CLOEXEC);
+    cr_assert_eq(lseek(fd, 0, SEEK_END), (off_t)folder.options.segment_bytes);
+    const bool is_written = lseek(fd, 0, SEEK_HOLE) > 0;
+    close(fd);
+    return is_written;
+}
+
+Test(disk, large_batches_are_not_written_twice)
+{
+    if (mount("none", folder.path, "tmpfs", 0, "size=20m") != 0)
+        cr_skip_test("needs tmpfs");
+    folder.options.segment_bytes = 2u << 20;
+    cr_assert_eq(log_open(&folder), 0);
+    cr_assert_not(disk_reserve_is_written_after(500000));
+    cr_assert(disk_reserve_is_written_after(30000));
+    const uint64_t last = wal_last_index(folder.wal);
+    log_reopen(&folder);
+    cr_assert_eq(folder.state.last_index, last);
+}
+
 /* A volume that promises more than its pool has: only the writeback of the zeros fails. */
 Test(disk, a_segment_whose_zeros_the_device_refused_is_not_prepared)
 {
     char command[768], inner[96];
-    const atomic_bool is_awaited = false;
+    const atomic_bool skips_zeros = false;
     if (mount("none", folder.path, "tmpfs", 0, "size=8m") != 0)
         cr_skip_test("needs tmpfs");
     snprintf(inner, sizeof(inner), "%s/volume", folder.path);
@@ -234,7 +267,7 @@ Test(disk, a_segment_whose_zeros_the_device_refused_is_not_prepared)
              folder.path);
     if (system(command) != 0) // NOLINT(cert-env33-c): a test, with names of its own making
         cr_skip_test("needs loop devices and mkfs.ext4");
-    cr_assert_neq(wal_prepare_segment(inner, 16u << 20, 0, &is_awaited), 0);
+    cr_assert_neq(wal_prepare_segment(inner, 16u << 20, 0, &skips_zeros), 0);
     cr_assert_not(wal_prepared_is_unused(inner, 16u << 20));
 }
 
