@@ -81,21 +81,35 @@ void hash_hmac_sha256(struct slice key, struct slice data, uint8_t out[SHA256_BY
 }
 
 struct hash_key {
-    EVP_MAC *mac;
-    EVP_MAC_CTX *context;
+    EVP_MAC_CTX *hmac, *gmac;
 };
+
+static EVP_MAC_CTX *hash_mac_new(const char *name, const char *parameter, char *value)
+{
+    const OSSL_PARAM parameters[] = {OSSL_PARAM_construct_utf8_string(parameter, value, 0),
+                                     OSSL_PARAM_construct_end()};
+    EVP_MAC *algorithm = EVP_MAC_fetch(NULL, name, NULL);
+    CHECK(algorithm);
+    EVP_MAC_CTX *context = EVP_MAC_CTX_new(algorithm);
+    CHECK(context && EVP_MAC_CTX_set_params(context, parameters));
+    EVP_MAC_free(algorithm); /* the context has a reference of its own */
+    return context;
+}
+
+static void hash_mac_finish(EVP_MAC_CTX *context, struct slice data, uint8_t *out, size_t out_bytes)
+{
+    size_t len = 0;
+    CHECK(EVP_MAC_update(context, data.data, data.len));
+    CHECK(EVP_MAC_final(context, out, &len, out_bytes) && len == out_bytes);
+}
 
 struct hash_key *hash_key_new(struct slice key)
 {
-    char digest[] = "SHA256";
-    const OSSL_PARAM parameters[] = {
-        OSSL_PARAM_construct_utf8_string(OSSL_MAC_PARAM_DIGEST, digest, 0),
-        OSSL_PARAM_construct_end()};
+    char digest[] = "SHA256", cipher[] = "AES-256-GCM";
     struct hash_key *out = mem_alloc(sizeof(*out));
-    out->mac = EVP_MAC_fetch(NULL, "HMAC", NULL);
-    CHECK(out->mac);
-    out->context = EVP_MAC_CTX_new(out->mac);
-    CHECK(out->context && EVP_MAC_init(out->context, key.data, key.len, parameters));
+    out->hmac = hash_mac_new("HMAC", OSSL_MAC_PARAM_DIGEST, digest);
+    out->gmac = hash_mac_new("GMAC", OSSL_MAC_PARAM_CIPHER, cipher);
+    CHECK(EVP_MAC_init(out->hmac, key.data, key.len, NULL));
     return out;
 }
 
@@ -105,17 +119,27 @@ void hash_key_free(struct hash_key **key)
     *key = NULL;
     if (!old)
         return;
-    EVP_MAC_CTX_free(old->context);
-    EVP_MAC_free(old->mac);
+    EVP_MAC_CTX_free(old->hmac);
+    EVP_MAC_CTX_free(old->gmac);
     free(old);
 }
 
 void hash_key_mac(struct hash_key *key, struct slice data, uint8_t out[SHA256_BYTES])
 {
-    size_t len = 0;
-    CHECK(EVP_MAC_init(key->context, NULL, 0, NULL)); /* keeps the key */
-    CHECK(EVP_MAC_update(key->context, data.data, data.len));
-    CHECK(EVP_MAC_final(key->context, out, &len, SHA256_BYTES) && len == SHA256_BYTES);
+    CHECK(EVP_MAC_init(key->hmac, NULL, 0, NULL)); /* keeps the key */
+    hash_mac_finish(key->hmac, data, out, SHA256_BYTES);
+}
+
+void hash_key_gmac(struct hash_key *key, struct slice nonce, struct slice data,
+                   uint8_t out[GMAC_BYTES])
+{
+    uint8_t one_time_key[SHA256_BYTES], iv[12] = {0};
+    const OSSL_PARAM parameters[] = {
+        OSSL_PARAM_construct_octet_string(OSSL_MAC_PARAM_IV, iv, sizeof(iv)),
+        OSSL_PARAM_construct_end()};
+    hash_key_mac(key, nonce, one_time_key);
+    CHECK(EVP_MAC_init(key->gmac, one_time_key, sizeof(one_time_key), parameters));
+    hash_mac_finish(key->gmac, data, out, GMAC_BYTES);
 }
 
 uint32_t hash_crc32c(uint32_t seed, const void *data, size_t len)

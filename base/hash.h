@@ -1,5 +1,5 @@
-/* hash.h - SHA-256 and HMAC (OpenSSL), CRC-32C and CRC-64 (ISA-L) and hex. No function returns an
- * error: a failure in OpenSSL is a failed check. Only tokens use base64: see token.c. */
+/* hash.h - SHA-256, HMAC and GMAC (OpenSSL), CRC-32C and CRC-64 (ISA-L) and hex. No function
+ * returns an error: a failure in OpenSSL is a failed check. For base64, see token.c. */
 #ifndef INSI_BASE_HASH_H
 #define INSI_BASE_HASH_H
 
@@ -10,6 +10,7 @@
 
 #define SHA256_BYTES 32
 #define MD5_BYTES 16
+#define GMAC_BYTES 16
 
 void hash_sha256(struct slice data, uint8_t out[SHA256_BYTES]);
 
@@ -30,6 +31,10 @@ struct hash_key;
 struct hash_key *hash_key_new(struct slice key);
 void hash_key_free(struct hash_key **key);
 void hash_key_mac(struct hash_key *key, struct slice data, uint8_t out[SHA256_BYTES]);
+/* AES-256-GMAC, which is many times as fast for long data. Its one-time key is the HMAC of `nonce`.
+ * So never reveal that HMAC, or the tags of two different messages with the same nonce. */
+void hash_key_gmac(struct hash_key *key, struct slice nonce, struct slice data,
+                   uint8_t out[GMAC_BYTES]);
 
 /* CRC-32C (Castagnoli). Continue with the previous result as seed; start with 0. */
 uint32_t hash_crc32c(uint32_t seed, const void *data, size_t len);

@@ -47,5 +47,6 @@
 /* Release 0.6.0 */
 #define ADMISSION_LEVEL 5 /* some writes may exceed the cache's limit; an entry evicts at its end */
 #define LAST_WRITE_LEVEL 5 /* eviction goes by the last write, not by the deadline */
+#define PEER_GMAC_LEVEL 5  /* a peer accepts frames with a GMAC */
 
 #endif

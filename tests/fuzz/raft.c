@@ -168,6 +168,7 @@ static void try_frame(struct slice input)
     memcpy(&head.nonce, input.data,
            input.len < sizeof(head.nonce) ? input.len : sizeof(head.nonce));
     head.number = input.len;
+    head.has_gmac = input.len % 2 == 1;
     peer_frame_seal(&frame, key, &head);
     CHECK(peer_frame_length(frame.data, &length) == 0);
     CHECK(length == frame.len - PEER_LENGTH_BYTES);

@@ -96,6 +96,18 @@ static void peer_put_length(uint8_t out[PEER_LENGTH_BYTES], uint32_t length)
     peer_put_u32(out + 4, hash_crc32c(0, out, 4));
 }
 
+/* covered: the head and the messages. The version in the head keeps the HMAC of a frame apart from
+ * the one-time key of a GMAC. */
+static void peer_frame_mac(struct hash_key *key, struct slice covered, uint8_t out[SHA256_BYTES])
+{
+    const uint8_t *head = covered.data;
+    memset(out, 0, SHA256_BYTES);
+    if (peer_get_u32(head + PEER_AT_VERSION) == PEER_VERSION_GMAC)
+        hash_key_gmac(key, slice_of(head, PEER_HEAD_BYTES), covered, out);
+    else
+        hash_key_mac(key, covered, out);
+}
+
 void peer_frame_seal(struct buf *out, struct hash_key *key, const struct peer_head *head)
 {
     CHECK(out->len >= PEER_BEFORE_BYTES);
@@ -103,7 +115,7 @@ void peer_frame_seal(struct buf *out, struct hash_key *key, const struct peer_he
     CHECK(mac && out->len - PEER_LENGTH_BYTES <= UINT32_MAX - SHA256_BYTES);
     uint8_t *at = out->data + PEER_LENGTH_BYTES;
     peer_put_length(out->data, (uint32_t)(out->len - PEER_LENGTH_BYTES + SHA256_BYTES));
-    peer_put_u32(at + PEER_AT_VERSION, PEER_VERSION);
+    peer_put_u32(at + PEER_AT_VERSION, head->has_gmac ? PEER_VERSION_GMAC : PEER_VERSION);
     peer_put_u32(at + PEER_AT_GROUP, PEER_GROUP);
     peer_put_u32(at + PEER_AT_DIRECTION, (uint32_t)head->direction);
     peer_put_u32(at + PEER_AT_LEVEL, head->level);
@@ -112,7 +124,7 @@ void peer_frame_seal(struct buf *out, struct hash_key *key, const struct peer_he
     peer_put_u64(at + PEER_AT_RECEIVER, head->receiver);
     memcpy(at + PEER_AT_NONCE, head->nonce, PEER_NONCE_BYTES);
     peer_put_u64(at + PEER_AT_NUMBER, head->number);
-    hash_key_mac(key, slice_of(at, out->len - PEER_LENGTH_BYTES), mac);
+    peer_frame_mac(key, slice_of(at, out->len - PEER_LENGTH_BYTES), mac);
     out->len += SHA256_BYTES;
 }
 
@@ -132,10 +144,11 @@ int peer_frame_open(struct slice frame, struct hash_key *key, struct peer_head *
         return E_TRUNCATED;
     const uint8_t *at = frame.data;
     size_t covered = frame.len - SHA256_BYTES;
-    if (peer_get_u32(at + PEER_AT_VERSION) != PEER_VERSION ||
+    const uint32_t version = peer_get_u32(at + PEER_AT_VERSION);
+    if ((version != PEER_VERSION && version != PEER_VERSION_GMAC) ||
         peer_get_u32(at + PEER_AT_GROUP) != PEER_GROUP)
         return E_VERSION;
-    hash_key_mac(key, slice_of(at, covered), mac);
+    peer_frame_mac(key, slice_of(at, covered), mac);
     if (!hash_equal_constant_time(slice_of(mac, sizeof(mac)), slice_of(at + covered, SHA256_BYTES)))
         return E_DENIED;
     head->direction = (enum peer_direction)peer_get_u32(at + PEER_AT_DIRECTION);
@@ -145,6 +158,7 @@ int peer_frame_open(struct slice frame, struct hash_key *key, struct peer_head *
     head->receiver = peer_get_u64(at + PEER_AT_RECEIVER);
     memcpy(head->nonce, at + PEER_AT_NONCE, PEER_NONCE_BYTES);
     head->number = peer_get_u64(at + PEER_AT_NUMBER);
+    head->has_gmac = version == PEER_VERSION_GMAC;
     *messages = slice_of(at + PEER_HEAD_BYTES, covered - PEER_HEAD_BYTES);
     return 0;
 }

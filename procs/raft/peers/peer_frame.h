@@ -9,10 +9,10 @@
  *     3. listener -> dialer   frame 1: WELCOME
  *     4. dialer -> listener   frames 2, 3, 4, ...: messages
  *
- * A frame contains the receiver's nonce, its number and its direction, and ends with an HMAC-SHA256
- * of all of it. So a recorded frame is not valid on another connection, at another position, or in
- * the other direction. The receiver uses nothing of a frame before it has verified the HMAC. All
- * numbers are little-endian. Pure.
+ * A frame contains the receiver's nonce, its number and its direction, and ends with a MAC of all
+ * of it. So a recorded frame is not valid on another connection, at another position, or in the
+ * other direction. The receiver uses nothing of a frame before it has verified the MAC. All numbers
+ * are little-endian. Pure.
  */
 #ifndef INSI_RAFT_PEER_FRAME_H
 #define INSI_RAFT_PEER_FRAME_H
@@ -22,7 +22,8 @@
 #include "procs/raft/wal/wal_format.h"
 
 #define PEER_VERSION 1
-#define PEER_GROUP 0 /* one Raft group per cluster today */
+#define PEER_VERSION_GMAC 2 /* the version of a frame that has a GMAC instead of an HMAC */
+#define PEER_GROUP 0        /* one Raft group per cluster today */
 #define PEER_NONCE_BYTES 16
 #define PEER_GREETING_BYTES 32
 #define PEER_LENGTH_BYTES 8 /* the number of bytes that follow, and its CRC32C */
@@ -40,6 +41,9 @@ struct peer_head {
     uint8_t nonce[PEER_NONCE_BYTES]; /* the receiver's */
     uint64_t number;                 /* 1, 2, 3, ... */
     uint32_t level;                  /* the highest that the sender knows (base/version.h) */
+    /* A GMAC is safe only if no other frame has this head. So set this only after WELCOME, which
+     * proves that the listener's nonce is fresh: anybody can replay a greeting. */
+    bool has_gmac;
 };
 
 /* The key that authenticates all frames of a cluster. The caller frees it. */

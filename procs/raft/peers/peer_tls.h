@@ -2,7 +2,7 @@
  *
  * Both ends show the configured certificate, and accept any certificate that the configured CA has
  * signed, whatever its purpose. The node that dials also requires that the certificate is for the
- * host that it dialed, or for the node's clientDomain. The HMAC of the frames proves which node it
+ * host that it dialed, or for the node's clientDomain. The MAC of the frames proves which node it
  * is, and that it belongs to the cluster.
  */
 #ifndef INSI_RAFT_PEER_TLS_H

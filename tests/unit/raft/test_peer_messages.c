@@ -162,6 +162,32 @@ Test(peer_messages, greetings_and_frames_travel_as_they_always_did)
     hash_key_free(&key);
 }
 
+/* `openssl mac` gives the same tag with the key and the IV of docs/internals/peers.md. */
+Test(peer_messages, a_gmac_covers_every_bit_of_its_frame)
+{
+    struct hash_key *key = peer_frame_key("a secret of the cluster");
+    struct peer_head head = {
+        .direction = PEER_SPOKEN, .nonce = "0123456789abcdef", .number = 3, .has_gmac = true};
+    struct slice messages;
+    peer_frame_begin(&bytes);
+    cr_assert_eq(buf_append_text(&bytes, "messages"), 0);
+    peer_frame_seal(&bytes, key, &head);
+    expect_hex(slice_of(bytes.data + bytes.len - SHA256_BYTES, SHA256_BYTES),
+               "013d27d571e3906c45ffc7eed61c0faa00000000000000000000000000000000", "tag");
+    uint8_t *at = bytes.data + PEER_LENGTH_BYTES;
+    const struct slice frame = slice_of(at, bytes.len - PEER_LENGTH_BYTES);
+    for (size_t bit = 0; bit < 8 * frame.len; bit++) {
+        at[bit / 8] ^= (uint8_t)(1u << bit % 8);
+        cr_assert_neq(peer_frame_open(frame, key, &head, &messages), 0, "bit %zu", bit);
+        at[bit / 8] ^= (uint8_t)(1u << bit % 8);
+    }
+    cr_assert_eq(peer_frame_open(frame, key, &head, &messages), 0);
+    cr_assert(slice_equal(messages, slice_text("messages")));
+    at[0] = PEER_VERSION;
+    cr_assert_eq(peer_frame_open(frame, key, &head, &messages), E_DENIED);
+    hash_key_free(&key);
+}
+
 /* ---- APPEND, whose entries come from the log ---- */
 
 static struct log_folder folder;

@@ -237,7 +237,8 @@ static int peers_stuck_listener(unsigned i)
 }
 
 /* Reads a frame, and answers WELCOME with the key. */
-static int peers_accept_and_welcome(int listener, const char *name, uint64_t raft_id)
+static int peers_accept_and_welcome(int listener, const char *name, uint64_t raft_id,
+                                    uint32_t level)
 {
     static const uint8_t nonce[PEER_NONCE_BYTES] = {7};
     uint8_t greeting[PEER_GREETING_BYTES], frame[PEER_STRANGER_BYTES];
@@ -267,6 +268,7 @@ static int peers_accept_and_welcome(int listener, const char *name, uint64_t raf
         peer_frame_open(slice_of(frame + PEER_LENGTH_BYTES, length), key, &head, &messages), 0);
     hash_key_free(&key);
     cr_assert_arr_eq(head.nonce, nonce, sizeof(nonce));
+    cr_assert_not(head.has_gmac, "the nonce of a greeting may repeat");
     unpack_init(&outer, messages);
     unpack_init(&body, unpack_bytes(&outer));
     unpack_array(&body);
@@ -277,8 +279,11 @@ static int peers_accept_and_welcome(int listener, const char *name, uint64_t raf
                              .name = slice_text(name),
                              .raft_address = slice_text("127.0.0.1:1"),
                              .http_address = slice_text("127.0.0.1:2")};
-    struct peer_head answer = {
-        .direction = PEER_ANSWERED, .sender = raft_id, .receiver = head.sender, .number = 1};
+    struct peer_head answer = {.direction = PEER_ANSWERED,
+                               .sender = raft_id,
+                               .receiver = head.sender,
+                               .number = 1,
+                               .level = level};
     struct buf inner, packed, out;
     struct pack pack;
     memcpy(answer.cluster, head.cluster, sizeof(answer.cluster));
@@ -300,12 +305,32 @@ static int peers_accept_and_welcome(int listener, const char *name, uint64_t raf
     return fd;
 }
 
+Test(peers, a_gmac_goes_only_to_a_peer_that_knows_it)
+{
+    nodes_init(2, NULL);
+    int listener = peers_stuck_listener(1);
+    node_open(0, "c");
+    for (unsigned round = 0; round < 3; round++) {
+        const bool is_new = round == 1; /* an upgrade, and its rollback */
+        uint8_t front[PEER_BEFORE_BYTES];
+        int fd = peers_accept_and_welcome(listener, "node1", 101,
+                                          is_new ? PEER_GMAC_LEVEL : PEER_GMAC_LEVEL - 1);
+        NODES_WAIT(node_is_up(0, 1));
+        node_send(0, 1, 7);
+        NODES_WAIT(recv(fd, front, sizeof(front), MSG_PEEK) == (ssize_t)sizeof(front));
+        cr_assert_eq(front[PEER_LENGTH_BYTES], is_new ? PEER_VERSION_GMAC : PEER_VERSION);
+        close(fd);
+        NODES_WAIT(!node_is_up(0, 1));
+    }
+    close(listener);
+}
+
 Test(peers, a_peer_that_takes_nothing_costs_its_bound_and_is_given_up)
 {
     nodes_init(2, NULL);
     int listener = peers_stuck_listener(1);
     node_open(0, "c");
-    int fd = peers_accept_and_welcome(listener, "node1", 101);
+    int fd = peers_accept_and_welcome(listener, "node1", 101, 0);
     NODES_WAIT(node_is_up(0, 1));
     struct peer *peer = node_peer(0, 1);
     cr_assert_eq(peer_info(peer)->level, 0, "a node of level 0 sends zeros in the head");
@@ -365,9 +390,9 @@ Test(peers, another_node_at_the_address_is_not_taken_for_the_one_that_was_dialed
     nodes_init(2, NULL);
     int listener = peers_stuck_listener(1);
     node_open(0, "c");
-    close(peers_accept_and_welcome(listener, "node7", 107));
+    close(peers_accept_and_welcome(listener, "node7", 107, 0));
     NODES_WAIT(peers_faults(nodes.list[0].peers, PEER_FAULT_IDENTITY) == 1);
-    close(peers_accept_and_welcome(listener, "node1", 100));
+    close(peers_accept_and_welcome(listener, "node1", 100, 0));
     NODES_WAIT(peers_faults(nodes.list[0].peers, PEER_FAULT_IDENTITY) == 2);
     cr_assert_not(node_is_up(0, 1));
     close(listener);
