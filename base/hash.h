@@ -1,5 +1,5 @@
 /* hash.h - SHA-256, HMAC and GMAC (OpenSSL), CRC-32C and CRC-64 (ISA-L) and hex. No function
- * returns an error: a failure in OpenSSL is a failed check. For base64, see token.c. */
+ * returns an error: a failure in OpenSSL is a failed check. */
 #ifndef INSI_BASE_HASH_H
 #define INSI_BASE_HASH_H
 
