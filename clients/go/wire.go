@@ -57,9 +57,7 @@ func (f fields) encode() ([]byte, error) {
 			}
 			f[name] = seconds(value)
 		case []byte:
-			if isBinary {
-				f[name] = base64.StdEncoding.EncodeToString(value)
-			} else {
+			if !isBinary || value == nil { // encoding/json writes base64 itself, but null for nil
 				f[name] = string(value)
 			}
 		}
