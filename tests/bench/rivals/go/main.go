@@ -11,6 +11,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"log"
 	"os"
@@ -68,7 +69,8 @@ func (s system) prepare(mode string, callers int) func(caller int, number int64)
 	}
 	switch {
 	case mode == "large":
-		value = []byte(strings.Repeat("x", largeSize))
+		value = make([]byte, largeSize)
+		must(rand.Read(value)) // NATS would compress a repeated letter to almost nothing
 		fallthrough
 	case mode == "set":
 		return func(_ int, number int64) { check(s.set(keys[number%keyCount], value)) }
