@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
-	"sync"
 	"time"
 )
 
@@ -24,6 +24,9 @@ const (
 // [Job.Stopping] shows that. If the cache or a quota is full, Work retries the commit for five
 // minutes before the attempt fails.
 //
+// While an ack is in flight, Work already pops the next job. That job starts once the ack has
+// committed. After a second of waiting, it returns to the queue without losing an attempt.
+//
 // Work outlasts any outage. When ctx ends or the client is closed, it takes no more jobs, lets the
 // running ones finish, and returns nil. It returns an error if the cluster refuses it for good,
 // for example because its API key was revoked.
@@ -36,29 +39,19 @@ func (q *Queue) Work(ctx context.Context, concurrency int, handle func(context.C
 		return err
 	}
 	defer leave()
-	var running sync.WaitGroup
-	defer running.Wait()
+	d := newDispatcher(concurrency)
+	defer d.running.Wait()
 	ctx, stop := context.WithCancel(ctx) // handlers also see a stop for an error
 	defer stop()
 	overdue := &overdueJobs{concurrency: concurrency, jobs: map[*Job]bool{}}
-	busy := make(chan struct{}, concurrency) // only this goroutine adds to it
 	for failures := 0; ; {
-		select {
-		case busy <- struct{}{}:
-			<-busy
-		case <-ctx.Done():
-		}
-		if ctx.Err() != nil {
+		count := d.awaitDemand(ctx)
+		if count == 0 {
 			return nil
 		}
-		jobs, err := q.popForWork(ctx, min(concurrency-len(busy), maxJobsPerCall))
-		for _, job := range jobs {
-			busy <- struct{}{}
-			running.Add(1)
-			go func() {
-				defer func() { <-busy; running.Done() }()
-				job.work(ctx, overdue, handle)
-			}()
+		jobs, err := q.popForWork(ctx, min(count, maxJobsPerCall))
+		if err == nil {
+			d.start(ctx, jobs, func(job *Job) { job.work(ctx, d, overdue, handle) })
 		}
 		switch {
 		case err == nil || ctx.Err() != nil || isAny(err, ErrQueueEmpty, ErrQueueNotFound):
@@ -82,7 +75,8 @@ func (q *Queue) popForWork(ctx context.Context, count int) ([]*Job, error) {
 }
 
 // work takes a job from its pop to its ack or nack. The worker stops when its context ends.
-func (j *Job) work(worker context.Context, overdue *overdueJobs, handle func(context.Context, *Job) error) {
+func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs,
+	handle func(context.Context, *Job) error) {
 	c, ctx := j.queue.client, context.WithoutCancel(worker)
 	if worker.Err() != nil {
 		j.giveBack()
@@ -121,7 +115,12 @@ func (j *Job) work(worker context.Context, overdue *overdueJobs, handle func(con
 		err = *reason
 	}
 	if err == nil && !j.isDone.Load() {
-		err = persist(func() error { return j.Ack(ctx) })
+		ack := func() error { return persist(func() error { return j.Ack(ctx) }) }
+		if j.canOverlap() {
+			err = d.overlap(j, ack)
+		} else {
+			err = ack()
+		}
 		if isAny(err, ErrLeaseLost, ErrUnavailable, ErrOutcomeUnknown) {
 			// If it is still open, its lease returns it.
 			j.report("cannot complete a job", errors.Join(err, j.lease.err()))
@@ -136,6 +135,16 @@ func (j *Job) work(worker context.Context, overdue *overdueJobs, handle func(con
 			j.report("cannot return a job", err)
 		}
 	}
+}
+
+// canOverlap reports whether the next pop may overtake the job's ack. It may not if the Tx changes
+// which job is next, if the pop could get this job again, or if giving a job back costs an attempt.
+func (j *Job) canOverlap() bool {
+	changesQueue := func(call txCall) bool { // the key of a Tx.Call is not known
+		return strings.HasPrefix(call.path, "/queue/") && (call.key == j.queue.name || call.key == "")
+	}
+	return !slices.ContainsFunc(j.Tx.calls, changesQueue) && j.lease.err() == nil &&
+		j.queue.client.level.Load() >= level3
 }
 
 // run returns the error of the handler, or that of its time limit. In that case, overdue gets the

@@ -32,8 +32,8 @@ func connectINSI(endpoints []string, followLeader bool) system {
 			queue := db.Queue("jobs", insi.WithLease(30*time.Second))
 			go func() {
 				check(queue.Work(ctx, concurrency, func(ctx context.Context, job *insi.Job) error {
-					check(job.Ack(ctx))
-					done(job.Value)
+					// The context ends when the ack has committed. The client logs any other outcome.
+					context.AfterFunc(ctx, func() { done(job.Value) })
 					return nil
 				}))
 			}()

@@ -376,7 +376,7 @@ func (r request) queue(queue queue, op string) (any, error) {
 		return nil, queue.Delete(r.ctx)
 	case "work":
 		options := []insi.QueueOption{insi.WithJobTimeout(r.Timeout.duration())}
-		if r.RetryDelay != 0 {
+		if r.RetryDelay != nil {
 			options = append(options, insi.WithRetryDelay(func(job *insi.Job) time.Duration {
 				return r.RetryDelay.duration() * time.Duration(job.Attempt)
 			}))

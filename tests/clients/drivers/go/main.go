@@ -59,18 +59,18 @@ type arguments struct {
 	Data, Body                                     json.RawMessage
 	Base64                                         []byte
 	Calls                                          []arguments
-	Amount                                         int64   `json:",string"`
-	OldValue                                       *value  `json:"old_value"`
-	RetryDelay                                     seconds `json:"retry_delay"`
-	FollowUp                                       bool    `json:"follow_up"`
-	FollowLeader                                   *bool   `json:"follow_leader"`
-	MaxAttempts                                    int     `json:"max_attempts"`
-	ContentType                                    string  `json:"content_type"`
-	ContentDisposition                             string  `json:"content_disposition"`
-	CacheControl                                   string  `json:"cache_control"`
-	IfIndex                                        uint64  `json:"if_index"`
-	IfAbsent                                       bool    `json:"if_absent"`
-	ValueBytes                                     int64   `json:"value_bytes"`
+	Amount                                         int64    `json:",string"`
+	OldValue                                       *value   `json:"old_value"`
+	RetryDelay                                     *seconds `json:"retry_delay"`
+	FollowUp                                       bool     `json:"follow_up"`
+	FollowLeader                                   *bool    `json:"follow_leader"`
+	MaxAttempts                                    int      `json:"max_attempts"`
+	ContentType                                    string   `json:"content_type"`
+	ContentDisposition                             string   `json:"content_disposition"`
+	CacheControl                                   string   `json:"cache_control"`
+	IfIndex                                        uint64   `json:"if_index"`
+	IfAbsent                                       bool     `json:"if_absent"`
+	ValueBytes                                     int64    `json:"value_bytes"`
 }
 
 type seconds float64

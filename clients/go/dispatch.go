@@ -1,0 +1,109 @@
+package insi
+
+import (
+	"context"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// longestAckWait is how long jobs that were popped during acks wait for them.
+const longestAckWait = time.Second
+
+// A dispatcher decides how many jobs a worker pops, and when they start. A job counts toward the
+// concurrency until its ack has committed, but its successor is popped while that ack is in flight.
+type dispatcher struct {
+	busy      chan struct{} // has an element for each running job
+	running   sync.WaitGroup
+	changed   chan struct{} // wakes awaitDemand
+	ackFailed atomic.Bool   // since the last pop began
+
+	mu     sync.Mutex
+	acking map[*Job]bool // each counts for one pop only, so a slow ack holds up at most one job
+}
+
+func newDispatcher(concurrency int) *dispatcher {
+	return &dispatcher{busy: make(chan struct{}, concurrency), changed: make(chan struct{}, 1),
+		acking: map[*Job]bool{}}
+}
+
+// awaitDemand waits until the worker can take jobs, and returns how many; or 0 once ctx has ended.
+func (d *dispatcher) awaitDemand(ctx context.Context) int {
+	for {
+		runtime.Gosched() // so that handlers which are about to return share one pop
+		if ctx.Err() != nil {
+			return 0
+		}
+		d.mu.Lock()
+		count := cap(d.busy) - len(d.busy) + len(d.acking)
+		clear(d.acking)
+		d.ackFailed.Store(false)
+		d.mu.Unlock()
+		if count > 0 {
+			return count
+		}
+		select {
+		case <-d.changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// start runs the jobs of a pop in their order, and gives back those that cannot start in time.
+func (d *dispatcher) start(ctx context.Context, jobs []*Job, work func(*Job)) {
+	// Nothing renews the lease of a job that waits.
+	ctx, cancel := context.WithTimeout(ctx, min(longestAckWait, jobs[0].left/3))
+	defer cancel()
+	for ; len(jobs) > 0 && d.admit(ctx); jobs = jobs[1:] {
+		d.running.Add(1)
+		go func(job *Job) {
+			defer d.running.Done()
+			work(job)
+			d.update(func() { delete(d.acking, job); <-d.busy })
+		}(jobs[0])
+	}
+	var returning sync.WaitGroup
+	returning.Add(len(jobs))
+	for _, job := range jobs {
+		go func() { job.giveBack(); returning.Done() }()
+	}
+	returning.Wait()
+}
+
+// admit counts one more job as running, or reports that it must not start.
+func (d *dispatcher) admit(ctx context.Context) bool {
+	if len(d.busy) < cap(d.busy) { // only this goroutine adds to it
+		ctx = context.Background()
+	}
+	select {
+	case d.busy <- struct{}{}:
+	case <-ctx.Done():
+		return false
+	}
+	if cap(d.busy) == 1 && d.ackFailed.Load() { // a retry without a delay must stay first
+		<-d.busy
+		return false
+	}
+	return true
+}
+
+// overlap calls ack, and lets the worker pop the job's successor meanwhile.
+func (d *dispatcher) overlap(job *Job, ack func() error) error {
+	d.update(func() { d.acking[job] = true })
+	err := ack()
+	if err != nil {
+		d.update(func() { delete(d.acking, job); d.ackFailed.Store(true) })
+	}
+	return err
+}
+
+func (d *dispatcher) update(change func()) {
+	d.mu.Lock()
+	change()
+	d.mu.Unlock()
+	select {
+	case d.changed <- struct{}{}:
+	default:
+	}
+}
