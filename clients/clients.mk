@@ -275,20 +275,27 @@ test-clients-go: all programs-clients-go
 .PHONY: bench-clients bench-peers bench-rivals bench-zones
 RIVALS := $(CLIENTS)/rivals
 REDIS_PY := $(RIVALS)/rq/bin/python $(abspath tests/bench/rivals/redis_py.py)
-$(RIVALS)/installed: clients/clients.mk
-	$(Q)/usr/bin/python3 -m venv $(RIVALS)/rq && $(RIVALS)/rq/bin/pip install -q rq==3.1.0 'redis[hiredis]==8.2.1'
+DJANGO_CACHE := $(RIVALS)/rq/bin/python $(abspath tests/bench/clients/django_cache.py)
+# Django and Celery run in this environment too, so that they use Redis with hiredis.
+# Kombu's Redis transport imports packaging.
+$(RIVALS)/installed: tests/clients/on_celery/requirements.txt clients/python/pyproject.toml \
+		clients/clients.mk
+	$(Q)/usr/bin/python3 -m venv $(RIVALS)/rq && $(RIVALS)/rq/bin/pip install -q -c $< rq==3.1.0 \
+	    packaging 'redis[hiredis]' -e 'clients/python[celery,django]'
 	$(Q)npm install --silent --prefix $(RIVALS) bullmq@6.9.0 ioredis@6.2.0
 	@touch $@
 bench-peers: | $(GO_ROOT)/bin/go
 	$(call go_build,tests/bench/rivals/go,bench-peers)
 # Node.js looks for packages beside the script.
-bench-rivals: bench-peers $(RIVALS)/installed $(CELERY_VENV)/installed
+bench-rivals: bench-peers $(RIVALS)/installed
 	$(Q)cp tests/bench/rivals/*.mjs $(RIVALS)
 	$(call launcher,bench-ioredis,node $(RIVALS)/ioredis.mjs)
 	$(call launcher,bench-redis-py,$(REDIS_PY) threads)
 	$(call launcher,bench-redis-asyncio,$(REDIS_PY) asyncio)
 	$(call launcher,bench-bullmq,node $(RIVALS)/bullmq.mjs)
-	$(call launcher,bench-celery,$(CELERY_VENV)/bin/python $(abspath tests/bench/clients/celery_tasks.py))
+	$(call launcher,bench-django,$(DJANGO_CACHE) insi)
+	$(call launcher,bench-django-redis-cache,$(DJANGO_CACHE) redis)
+	$(call launcher,bench-celery,$(RIVALS)/rq/bin/python $(abspath tests/bench/clients/celery_tasks.py))
 	$(call launcher,bench-rq,$(RIVALS)/rq/bin/python $(abspath tests/bench/rivals/rq_workers.py))
 
 ## make bench-clients  the libraries beside those of etcd, NATS and Redis (PEERS=, BENCH_ARGS=--help)

@@ -52,7 +52,7 @@ class Table:
             ratio = ""
             if value and other:
                 times = value / other if higher_is_better else other / value
-                ratio = f"{times:.1f}" if times >= 1 else f"{times:.2f}"
+                ratio = f"{times:.1f}" if times >= 2 else f"{times:.2f}"
             cells += [show(other, unit), ratio]
         self.rows.append((what, show(value, unit), *cells, target))
 

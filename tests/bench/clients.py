@@ -1,13 +1,14 @@
 #!/usr/bin/python3
 """What programs get from the client libraries on this machine: prints tables, leaves nothing.
 
-    make bench-clients                        the first five parts, in about seven minutes
+    make bench-clients                        the first six parts, in about eight minutes
     make bench-clients PEERS=/opt/new/bin     with etcd, nats-server or redis-server from there
     make bench-clients DRIVERS=go BENCH_ARGS='--only memory --calls 100000 --blob-mib 64'
 
     peers    the Go library on three nodes, next to etcd and NATS through their own Go libraries
     large    the same for SETs of 100 KB
     redis    Python and TypeScript, next to redis-py and ioredis on a Redis that syncs each write
+    single   the same with one caller, and Django's cache next to its RedisCache
     jobs     each library's worker, next to those of BullMQ and RQ on such a Redis
     celery   Celery with INSI as its broker and backend, next to Celery on such a Redis
     calls    each library, next to a bare loop over its HTTP library
@@ -46,7 +47,16 @@ CALLERS = 64
 # A worker whose pop waits takes up to a second to stop, which must not count as work.
 SPARE_JOBS = 4 * CONCURRENCY
 RIVALS = {"bullmq": "BullMQ", "rq": "RQ"}
-REDIS_CLIENTS = {"python": "redis-py", "asyncio": "redis-asyncio", "js": "ioredis"}
+REDIS_PAIRS = [  # driver, its program, that for Redis, callers
+    ("python", "python", "redis-py", CALLERS),
+    ("asyncio", "asyncio", "redis-asyncio", CALLERS),
+    ("js", "js", "ioredis", CALLERS),
+]
+SINGLE_PAIRS = [
+    ("python", "python", "redis-py", 1),
+    ("python", "django", "django-redis-cache", 1),
+    ("js", "js", "ioredis", 1),
+]
 PEER_ROWS = [  # mode, callers, goal
     ("set", CALLERS, "1.5 x NATS"),
     ("set", 1, ""),
@@ -170,13 +180,12 @@ def medians_of(turns, systems, figure):
     ]
 
 
-@on_one_node
-def measure_redis(options, api, run):
+def measure_redis(pairs, options, api, run):
     table = Table("Redis")
     with syncing_redis() as server:
         theirs = functools.partial(Run, {"REDIS_PORT": str(server.port)})
-        for name, mode, callers in itertools.product(NAMES, ("set", "get"), (CALLERS, 1)):
-            if name not in REDIS_CLIENTS or (name, callers) == ("asyncio", 1):
+        for (driver, name, rival, callers), mode in itertools.product(pairs, ("set", "get")):
+            if driver not in NAMES:
                 continue
 
             def load(start, program, count, mode=mode, callers=callers):
@@ -184,10 +193,10 @@ def measure_redis(options, api, run):
 
             loads = [
                 sized(functools.partial(load, *side), length(options, callers))
-                for side in ((run, name), (theirs, REDIS_CLIENTS[name]))
+                for side in ((run, name), (theirs, rival))
             ]
             rate, base = map(statistics.median, take_turns(options, "rate", *loads))
-            what = f"{name} and {REDIS_CLIENTS[name]}: {mode}, {callers} at a time"
+            what = f"{name} and {rival}: {mode}, {callers} at a time"
             table.add(what, rate, "/s", base)
     table.print()
 
@@ -256,7 +265,7 @@ def measure_celery(options):
             for runs in take_turns(options, "figures", *map(load, urls))
         )
     table, what = Table("Redis"), f"Celery: tasks, prefork with {CELERY_PROCESSES} processes"
-    table.add(what, count / ours["seconds"], "/s", count / theirs["seconds"], target="level")
+    table.add(what, count / ours["seconds"], "/s", count / theirs["seconds"], target="1.5 x Redis")
     for name in ("median", "p99"):
         what = f"Celery: from delay to the result, {name}"
         table.add(what, ours[name] * 1000, "ms", theirs[name] * 1000, higher_is_better=False)
@@ -282,13 +291,14 @@ def measure_memory(options, api, run):
 PARTS = {
     "peers": functools.partial(measure_peers, PEER_ROWS),
     "large": functools.partial(measure_peers, [("large", CONCURRENCY, "1 x NATS")]),
-    "redis": measure_redis,
+    "redis": on_one_node(functools.partial(measure_redis, REDIS_PAIRS)),
+    "single": on_one_node(functools.partial(measure_redis, SINGLE_PAIRS)),
     "jobs": measure_jobs,
     "celery": measure_celery,
     "calls": measure_calls,
     "memory": measure_memory,
 }
-USUAL = ["peers", "large", "redis", "jobs", "celery"]
+USUAL = ["peers", "large", "redis", "single", "jobs", "celery"]
 
 
 def main():

@@ -10,6 +10,7 @@ const db = connect();
 const api = `${process.env.INSI_ENDPOINT}/db/api/v1`;
 const authorization = `Bearer ${process.env.INSI_API_KEY}`;
 const value = "x".repeat(64);
+const WARM_UP = 5000; // calls, until V8 has optimized the code
 
 async function bare(path, { body, ...options }) {
   const [response] = await once(request(api + path, options).end(body), "response");
@@ -74,7 +75,7 @@ async function soak(seconds, tasks) {
 }
 
 async function measure(mode, count, tasks) {
-  if (mode in CALLS) await repeat(CALLS[mode], Math.floor(count / 10), tasks);
+  if (mode in CALLS) await repeat(CALLS[mode], Math.max(count / 10, WARM_UP), tasks);
   const begun = performance.now();
   await (mode in CALLS ? repeat(CALLS[mode], count, tasks) : { work, blob }[mode](count, tasks));
   return { seconds: (performance.now() - begun) / 1000 };

@@ -6,6 +6,7 @@ const [count, callers] = process.argv.slice(3).map(Number);
 const port = Number(process.env.REDIS_PORT);
 const db = new Redis({ host: "127.0.0.1", port, enableAutoPipelining: callers > 1 });
 const value = "x".repeat(64);
+const WARM_UP = 5000; // calls, until V8 has optimized the code
 const call = { get: () => db.get("bench"), set: () => db.set("bench", value) }[process.argv[2]];
 
 async function repeat(left) {
@@ -16,7 +17,7 @@ async function repeat(left) {
 }
 
 await db.set("bench", value);
-await repeat(Math.floor(count / 10));
+await repeat(Math.max(count / 10, WARM_UP));
 const begun = performance.now();
 await repeat(count);
 console.log(JSON.stringify({ seconds: (performance.now() - begun) / 1000 }));
