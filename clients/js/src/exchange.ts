@@ -1,14 +1,15 @@
 import { Closed, OutcomeUnknown } from "./errors.js";
 import { breakdownOf, refusalOf } from "./failures.js";
-import type { HttpRequest, HttpResponse, Stack } from "./stack.js";
+import type { HttpRequest, HttpResponse, Sender, Stack } from "./stack.js";
 import { LONGEST_TIMER, now, onAbort } from "./time.js";
 
 const UTF8 = new TextDecoder();
 
 /** One request to one node, and its response. Whoever creates it must close it. */
-export class Exchange {
+export class Exchange implements Sender {
   readonly sentAt = now();
-  readonly #controller = new AbortController();
+  #controller: AbortController | undefined;
+  #abort: (() => void) | undefined;
   readonly #links: (() => void)[] = [];
   #failure: { error: unknown } | undefined;
   #url = "";
@@ -37,9 +38,25 @@ export class Exchange {
     return Number(this.#response?.headers.get("insi-level")) || 0;
   }
 
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController();
+    if (this.#failure) this.#controller.abort(this.#failure.error);
+    return this.#controller.signal;
+  }
+
+  onAbort(listener: () => void): void {
+    this.#abort = listener;
+    if (this.#failure) listener();
+  }
+
+  progress(): void {
+    (this.#timer as { refresh?(): void } | undefined)?.refresh?.();
+  }
+
   fail(error: unknown): void {
     this.#failure ??= { error };
-    this.#controller.abort(error);
+    this.#abort?.();
+    this.#controller?.abort(error);
     this.#detach();
   }
 
@@ -60,13 +77,13 @@ export class Exchange {
     this.#isOptional = request.isOptional ?? false;
     this.expect(patience);
     try {
-      this.#response = await stack.send(this.node, request, this.#controller.signal);
+      this.#response = await stack.send(this.node, request, this);
     } catch (error) {
       // The fetch of Next.js throws this to stop prerendering a page, and must get it back.
       if (error instanceof Error && "digest" in error) throw error;
       throw this.#failure ? this.#failure.error : breakdownOf(this.node, error);
     }
-    this.#isReading = true;
+    this.#isReading = this.#response.text === undefined;
     if (this.#response.status >= 200 && this.#response.status < 300) return this.#response;
     throw refusalOf(this.#url, this.#response, await this.#text(patience));
   }
@@ -108,6 +125,7 @@ export class Exchange {
   }
 
   async #text(patience: number): Promise<string> {
+    if (this.#response?.text !== undefined && !this.#failure) return this.#response.text;
     const pieces: Uint8Array[] = [];
     for (let piece; (piece = await this.read(patience));) pieces.push(piece);
     return pieces.length === 1 ? UTF8.decode(pieces[0]) : new Blob(pieces as BlobPart[]).text();

@@ -111,7 +111,7 @@ export class KeyvInsi {
     const name = this.#base + key;
     const isValid = fitsKey(name) && !/[\0\p{Surrogate}]/u.test(name);
     if (isValid && !name.startsWith(this.#base + HASHED)) return name;
-    // JSON keeps lone surrogates apart.
+    // JSON keeps unpaired surrogates apart.
     const bytes = new TextEncoder().encode(JSON.stringify(key));
     const digest = await crypto.subtle.digest("SHA-256", bytes);
     return this.#base + HASHED + base64(new Uint8Array(digest));

@@ -6,57 +6,81 @@
 import { once } from "node:events";
 import http from "node:http";
 import https from "node:https";
+import { urlToHttpOptions } from "node:url";
 
-import type { HttpRequest, HttpResponse } from "./stack.js";
+import type { HttpRequest, HttpResponse, Sender } from "./stack.js";
 
 /** An idle connection is closed after this time, which is before common proxies close it. */
 const IDLE_MS = 4000;
 
 const CONNECT_MS = 10_000;
 
+/** A path that may need escapes, or have dot segments. Parsing would change no other one. */
+const IRREGULAR = /[^\w%&./=?-]|\/(\.|%2e)/i;
+
+const UTF8 = new TextDecoder();
+
+type Target = http.RequestOptions & { agent: http.Agent; path: string };
+
 /** All clients share the connections to a node, so one that is dropped leaves none behind. */
-const agents = new Map<string, http.Agent>();
+const targets = new Map<string, Target>();
+
+function targetOf(node: string): Target {
+  let target = targets.get(node);
+  if (!target) {
+    const url = new URL(node);
+    const { Agent } = url.protocol === "https:" ? https : http;
+    const agent = new Agent({ keepAlive: true, timeout: IDLE_MS });
+    targets.set(node, (target = { ...urlToHttpOptions(url), path: url.pathname, agent }));
+  }
+  return target;
+}
 
 export function disconnect(node: string): void {
-  for (const sockets of Object.values(agents.get(node)?.freeSockets ?? {})) {
+  for (const sockets of Object.values(targets.get(node)?.agent.freeSockets ?? {})) {
     for (const socket of sockets?.slice() ?? []) socket.destroy();
   }
 }
 
 export function send(
   node: string,
-  { method, path, headers, body, isOptional }: HttpRequest,
-  signal: AbortSignal,
+  { method, path, headers, body, isOptional, isBuffered }: HttpRequest,
+  sender: Sender,
   ca: string | undefined,
 ): Promise<HttpResponse> {
-  signal.throwIfAborted();
   const protocol = node.startsWith("https:") ? https : http;
-  const agent = agents.get(node) ?? new protocol.Agent({ keepAlive: true, timeout: IDLE_MS });
-  agents.set(node, agent);
+  const { hostname, port, path: base, agent } = targetOf(node);
   if (body instanceof Blob) {
     const type = body.type ? { "content-type": body.type } : {};
     headers = { ...type, ...headers, "content-length": String(body.size) };
     body = body.stream();
   }
   headers = { "user-agent": "node", ...headers }; // Some firewalls refuse a request without one.
-  const request = protocol.request(node + path, { method, headers, agent, ca });
-  signal.addEventListener("abort", () => request.destroy());
+  const request = IRREGULAR.test(path)
+    ? protocol.request(node + path, { method, headers, agent, ca })
+    : protocol.request({ hostname, port, path: base + path, method, headers, agent, ca });
 
   return new Promise((resolve, reject) => {
-    request.on("error", reject).once("response", (response) => {
-      const pieces: AsyncIterator<Uint8Array, undefined> = response[Symbol.asyncIterator]();
-      resolve({
-        status: response.statusCode ?? 0,
-        headers: { get: (name) => response.headers[name]?.toString() ?? null },
-        read: async () => (await pieces.next()).value,
+    request.on("error", reject).on("response", (response) => {
+      if (!isBuffered) {
+        resolve(responseOf(response));
+        return;
+      }
+      const pieces: Buffer[] = [];
+      sender.progress();
+      response.on("error", reject).on("data", (piece: Buffer) => {
+        pieces.push(piece);
+        if (!response.complete) sender.progress();
       });
+      response.on("end", () => resolve(responseOf(response, UTF8.decode(Buffer.concat(pieces)))));
     });
+    sender.onAbort(() => request.destroy());
     // A stream can be read only once, so it stays untouched until a node has accepted.
     const start = () => {
-      if (body instanceof ReadableStream) upload(body, request, signal).catch(reject);
+      if (body instanceof ReadableStream) upload(body, request, sender.signal).catch(reject);
       else request.end(body);
     };
-    request.once("socket", (socket) => {
+    request.on("socket", (socket) => {
       if (isOptional) socket.unref(); // The agent reverses this when it reuses the socket.
       if (!socket.connecting) {
         start();
@@ -71,6 +95,19 @@ export function send(
       });
     });
   });
+}
+
+function responseOf(response: http.IncomingMessage, text?: string): HttpResponse {
+  let pieces: AsyncIterator<Uint8Array, undefined> | undefined;
+  return {
+    status: response.statusCode ?? 0,
+    headers: { get: (name) => response.headers[name]?.toString() ?? null },
+    read: async () => {
+      pieces ??= response[Symbol.asyncIterator]();
+      return (await pieces.next()).value;
+    },
+    text,
+  };
 }
 
 /** `pipeline` would destroy the request after an error, and with it a refusal that has arrived. */

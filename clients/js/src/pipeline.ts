@@ -7,7 +7,7 @@ import { now, onAbort } from "./time.js";
 import type { Reply } from "./transport.js";
 
 /** Calls wait for each other only while this many requests of their method are in flight. */
-const WIDTH = 4;
+const MAX_IN_FLIGHT = 8;
 
 /** The milliseconds after which they leave anyway, and those requests count no longer. */
 const STALL_MS = 20;
@@ -40,7 +40,7 @@ interface Result {
   retry_after?: number;
 }
 
-/** The body keeps its bytes, so that the cluster recognizes a retry that travels alone. */
+/** The body keeps its bytes, so that the cluster recognizes a retry that is sent alone. */
 function itemOf({ request: { path, headers = {}, body } }: Call): string {
   if (typeof body !== "string") return `{"call":${JSON.stringify(path)}}`;
   const { "idempotency-key": key = "", "idempotency-slot": slot } = headers;
@@ -69,15 +69,15 @@ export class Pipeline {
   /** One attempt of a call. It has the same outcomes as `ask`, or rejects with Unsent. */
   send(node: string, request: HttpRequest, signal?: AbortSignal): Promise<Reply<unknown>> {
     const { path, body } = request;
-    const size = typeof body === "string" ? body.length : path.length;
+    const size = path.length + (typeof body === "string" ? body.length : 0);
     if (size > LARGEST_CALL || ALONE.test(path) || now() < (this.#lacking.get(node) ?? 0)) {
       return this.#ask(node, request, signal);
     }
     return new Promise((resolve, reject) => {
       this.#waiting.add({ node, request, signal, resolve, reject });
       if (this.#waiting.size > 1) return;
-      // A microtask costs a lone call no time, and lets those of one `Promise.all` join it.
-      if (this.#inFlight.size < WIDTH) void Promise.resolve().then(this.#flush);
+      // A microtask costs a single call no time, and lets those of one `Promise.all` join it.
+      if (this.#inFlight.size < MAX_IN_FLIGHT) void Promise.resolve().then(this.#flush);
       else this.#timer = setTimeout(this.#flushStalled, STALL_MS);
     });
   }
@@ -110,7 +110,7 @@ export class Pipeline {
       for (const call of calls) call.reject(error);
     }
     this.#inFlight.delete(calls);
-    if (this.#inFlight.size < WIDTH && this.#waiting.size > 0) this.#flush();
+    if (this.#inFlight.size < MAX_IN_FLIGHT && this.#waiting.size > 0) this.#flush();
   }
 
   async #share(node: string, calls: Call[]): Promise<void> {

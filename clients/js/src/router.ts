@@ -17,6 +17,7 @@ export class Router {
   readonly #follows: boolean;
   readonly #ping: Ping;
   #current = 0;
+  #home = 0;
   /** The calls since the last check. */
   #calls = 0;
   #failures = 0;
@@ -34,11 +35,17 @@ export class Router {
     return this.#nodes[this.#current] ?? "";
   }
 
+  /** For streams and blob URLs. Only failures move it, because a node limits its streams. */
+  get home(): string {
+    return this.#nodes[this.#home] ?? "";
+  }
+
   /** Moves on to the next node, unless another call has already left this one. */
   leave(node: string): void {
     this.#failures++;
     this.#nextCheck = now() + PAUSE_AFTER_FAILURE;
     if (this.node === node) this.#current = (this.#current + 1) % this.#nodes.length;
+    if (this.home === node) this.#home = (this.#home + 1) % this.#nodes.length;
   }
 
   /** Notes a call that a node has served, and starts a check if one is due. */

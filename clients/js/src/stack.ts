@@ -11,6 +11,8 @@ export interface HttpRequest {
   isRange?: boolean;
   /** It does not keep the program from exiting, as far as the stack can arrange that. */
   isOptional?: boolean;
+  /** The response is read as one text, so the stack may buffer it. */
+  isBuffered?: boolean;
   body?: string | Uint8Array | Blob | ReadableStream<Uint8Array> | undefined;
 }
 
@@ -19,18 +21,30 @@ export interface HttpResponse {
   headers: Pick<Headers, "get">;
   /** The next piece of the body, or undefined at its end. */
   read(): Promise<Uint8Array | undefined>;
+  /** The whole body, if the stack has buffered it. */
+  text?: string | undefined;
+}
+
+/** The sender of a request, as a stack sees it. */
+export interface Sender {
+  /** Ends the request and the body of its response. It is costly, and created on first use. */
+  readonly signal: AbortSignal;
+  /** A cheap replacement for `signal`, for one listener. It may be called at once. */
+  onAbort(listener: () => void): void;
+  /** Restarts the timeout, because a part of a buffered response has arrived. */
+  progress(): void;
 }
 
 export interface Stack {
-  /** Resolves with the head of the response. The signal also ends its body. */
-  send(node: string, request: HttpRequest, signal: AbortSignal): Promise<HttpResponse>;
+  /** Resolves with the head of the response, or with all of a buffered one. */
+  send(node: string, request: HttpRequest, sender: Sender): Promise<HttpResponse>;
   /** Closes the idle connections to a node, if the stack can do that. */
   disconnect?(node: string): void;
 }
 
 export function fetchStack(fetch: Fetch): Stack {
   return {
-    async send(node, { method, path, headers, body }, signal) {
+    async send(node, { method, path, headers, body }, { signal }) {
       // Where fetch may follow a redirect, it keeps a copy of the whole upload. Browsers and
       // frameworks such as Next.js must neither cache responses nor queue equal requests.
       const init = { method, headers, body, signal, redirect: "error", cache: "no-store" };

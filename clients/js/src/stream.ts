@@ -120,7 +120,7 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
     let wasOpen = false;
     try {
       for (let failures = 1; !isOver(); failures++) {
-        const exchange = new Exchange(transport.node, scope.signal);
+        const exchange = new Exchange(transport.home, scope.signal);
         try {
           const target = withQuery(path, { ...query, ping: PING, after: this.#cursor });
           let count = 0;

@@ -9,7 +9,7 @@ import { Pipeline, Unsent } from "./pipeline.js";
 import { PING_TIMEOUT, Router } from "./router.js";
 import type { Settings } from "./settings.js";
 import type { HttpRequest, HttpResponse } from "./stack.js";
-import { backoff, now, Scope, sleep } from "./time.js";
+import { backoff, now, onAbort, Scope, sleep } from "./time.js";
 
 export interface CallOptions {
   /** Cancels the call. A write that may have happened rejects with OutcomeUnknown. */
@@ -51,7 +51,7 @@ interface Slot {
 /** Longer than `limits.requestTimeout`, after which a node without a leader answers by itself. */
 const PATIENCE = 6;
 
-/** A large body gets time to travel at this many bytes a second. */
+/** A large body gets time to be sent at this many bytes a second. */
 const SLOW_LINK = 256 * 1024;
 
 /** The server's limit for `jobs`. */
@@ -74,7 +74,7 @@ export function withQuery(path: string, query: Query): string {
   let separator = "?";
   for (const [name, value] of Object.entries(query)) {
     if (value === undefined) continue;
-    // URLSearchParams would turn a lone surrogate into another key. This refuses it.
+    // URLSearchParams would turn an unpaired surrogate into another key. This refuses it.
     path += `${separator}${name}=${encodeURIComponent(value)}`;
     separator = "&";
   }
@@ -101,7 +101,7 @@ export class Transport {
     renewals: new Semaphore(32),
     uploads: new Semaphore(32),
   };
-  /** Reads travel apart from writes, which wait for the disks. */
+  /** Reads are batched apart from writes, which wait for the disks. */
   readonly #reads: Pipeline;
   readonly #writes: Pipeline;
   /** The slots that carry no write now. */
@@ -116,6 +116,7 @@ export class Transport {
     readonly closed: AbortSignal,
   ) {
     this.#settings = settings;
+    onAbort(closed, () => undefined); // Otherwise each single call adds and removes a listener.
     this.timeout = settings.timeout;
     this.resends = settings.resends;
     this.nodeCount = settings.nodes.length;
@@ -134,6 +135,11 @@ export class Transport {
   /** The node that calls go to. */
   get node(): string {
     return this.#router.node;
+  }
+
+  /** The node for streams and blob URLs. */
+  get home(): string {
+    return this.#router.home;
   }
 
   async read<Body>(path: string, query: Query, options?: CallOptions): Promise<Body> {
@@ -267,8 +273,8 @@ export class Transport {
         // Only the first attempt chooses: the cluster would not find a key's write in a slot.
         if (!chosen && (this.#level ?? 0) >= LEVEL_4) {
           slot = this.#slots.pop() ?? { name: randomName(), number: 0 };
-          const header = { "idempotency-slot": `${slot.name}:${++slot.number}` };
-          chosen = { ...request, headers: { ...request.headers, ...header } };
+          const place = `${slot.name}:${++slot.number}`;
+          chosen = { ...request, headers: { "idempotency-slot": place, ...request.headers } };
         }
         try {
           chosen ??= request;
@@ -303,9 +309,9 @@ export class Transport {
     const exchange = new Exchange(node, this.closed, cut ?? signal);
     const text = typeof request.body === "string" ? request.body : "";
     // A character has up to three bytes, which are worth counting only in a large body.
-    const travel = (text.length > 10_000 ? new Blob([text]).size : text.length) / SLOW_LINK;
+    const upload = (text.length > 10_000 ? new Blob([text]).size : text.length) / SLOW_LINK;
     try {
-      const { headers } = await this.start(exchange, request, patience + travel);
+      const { headers } = await this.start(exchange, request, patience + upload, true);
       const body = await exchange.json<Body>(patience);
       if (request.isRange && !headers.get("preference-applied")) {
         const message = `a list with start, end or reverse needs release 0.4.0 at ${node}`;
@@ -318,11 +324,21 @@ export class Transport {
   }
 
   /** Sends the request of an exchange with the token. The exchange is closed if that fails. */
-  async start(exchange: Exchange, request: HttpRequest, patience: number): Promise<HttpResponse> {
+  async start(
+    exchange: Exchange,
+    request: HttpRequest,
+    patience: number,
+    isBuffered = false,
+  ): Promise<HttpResponse> {
     const { stack, token } = this.#settings;
-    const headers = { ...request.headers, authorization: `Bearer ${token}` };
+    const { method, path, body, isOptional = false } = request;
+    const headers = { authorization: `Bearer ${token}`, ...request.headers };
     try {
-      return await exchange.send(stack, { ...request, headers }, patience);
+      return await exchange.send(
+        stack,
+        { method, path, headers, body, isOptional, isBuffered },
+        patience,
+      );
     } catch (error) {
       exchange.close();
       throw error;

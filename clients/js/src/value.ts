@@ -78,7 +78,11 @@ export function encode(fields: Record<string, Value>): Record<string, Value> {
   return encoded;
 }
 
+/** Browsers lack it. It is many times as fast as `btoa` and `atob`. */
+const { Buffer } = globalThis as Partial<typeof globalThis>;
+
 export function base64(bytes: Uint8Array): string {
+  if (Buffer) return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("base64");
   let binary = "";
   // A call takes only so many arguments.
   for (let at = 0; at < bytes.length; at += 8192) {
@@ -89,6 +93,8 @@ export function base64(bytes: Uint8Array): string {
 
 export function decode(value: string, encoding: string | undefined): Value {
   if (encoding !== "base64") return value;
+  // The copy is a plain array, and shares no memory with other buffers.
+  if (Buffer) return new Uint8Array(Buffer.from(value, "base64"));
   const binary = atob(value);
   const bytes = new Uint8Array(binary.length);
   for (let at = 0; at < bytes.length; at++) bytes[at] = binary.charCodeAt(at);

@@ -1,7 +1,7 @@
 // The HTTP stack under Node.js, the bound on connections, pipelines, and slots.
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
-import { setImmediate } from "node:timers/promises";
+import { setImmediate, setTimeout } from "node:timers/promises";
 
 import { connect, KeyReused, OutcomeUnknown, PreconditionFailed, Unavailable } from "insi";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
@@ -83,12 +83,43 @@ describe("connections", () => {
       if (fault === "leaderless") refuse(response, 503, "NO_LEADER");
     });
     const db = client({ endpoints });
-    await times(8, () => db.call("/get?key=k")); // These travel alone.
+    await times(8, () => db.call("/get?key=k")); // These are not batched.
     old = new Set(sockets);
     const impatient = client({ endpoints, timeout: 0.5 });
     if (fault === "silent") await impatient.get("k").catch(() => undefined);
     await db.set("k", "1");
     expect(inVain).toBeLessThan(2);
+  });
+
+  test("a path gets the escapes of a URL", async () => {
+    const endpoints = await serve(({ url }, response) => response.end(JSON.stringify({ url })));
+    const db = client({ endpoints });
+    expect(await db.call("/get?key=é ü")).toEqual({ url: "/db/api/v1/get?key=%C3%A9%20%C3%BC" });
+    expect(await db.call("/a/../get")).toEqual({ url: "/db/api/v1/get" });
+  });
+
+  test("a response may take longer than the timeout while its bytes keep coming", async () => {
+    async function trickle(response: ServerResponse) {
+      for (const byte of Buffer.from('{"data":"€€€€"}')) {
+        response.write(Buffer.of(byte));
+        await setTimeout(100);
+      }
+      response.end();
+    }
+    const endpoints = await serve((_, response) => void trickle(response));
+    expect((await client({ endpoints, timeout: 2 }).get("k"))?.text).toBe("€€€€");
+  });
+
+  test("a response that stalls in its body times out", async () => {
+    const endpoints = await serve((_, response) => response.write("{"));
+    await expect(client({ endpoints, timeout: 0.2 }).get("k")).rejects.toThrow("was silent");
+  });
+
+  test("a view of bytes returns as a plain array with its own memory", async () => {
+    const db = client();
+    await db.set("view", Uint8Array.of(1, 255, 254, 2).subarray(1, 3));
+    const bytes = (await db.get("view"))?.bytes;
+    expect([bytes, bytes?.buffer.byteLength]).toStrictEqual([Uint8Array.of(255, 254), 2]);
   });
 
   test("a global fetch that the program has replaced gets the requests", async () => {
