@@ -424,6 +424,13 @@ while workers() != 8:
     assert shell.run(python(examples("watch")[0], change)) == "4\n"
 
 
+def test_a_mirror_serves_a_hot_key(shell):
+    program = python(
+        'db.cache.set("hot/banner", "sale", 60)', examples("watch")[1], "print(banner)"
+    )
+    assert shell.run(program) == "sale\n"
+
+
 def test_a_folder_follows_a_prefix(shell, api, tmp_path):
     folder = tmp_path / "site-copy"
     folder.mkdir()
@@ -435,7 +442,7 @@ def test_a_folder_follows_a_prefix(shell, api, tmp_path):
         return None
 
     expect(api.batchset([("site/index", "old"), ("site/css/main", "body {}")]), 200)
-    shell.start(python(examples("watch")[1]))
+    shell.start(python(examples("watch")[2]))
     until(lambda: files() == {"site/index": "old", "site/css/main": "body {}"}, "a copy", 30)
     expect(api.batchset([("site/index", "new"), ("site/about", "us")]), 200)
     expect(api.delete("site/css/main"), 200)
