@@ -3,6 +3,7 @@
 import concurrent.futures
 import contextlib
 import itertools
+import json
 import select
 import socket
 from unittest import mock
@@ -166,6 +167,15 @@ def test_a_line_break_is_refused(server, text):
     for path, headers in [("/" + text, {}), ("/", {"A": text}), ("/", {text: "a"})]:
         with pytest.raises(ValueError, match="line break"):
             Pool(server.url, None).request("GET", path, headers, None, 30)
+
+
+def test_base64_bypasses_the_json_encoder(db):
+    value, encoder = b"\x80" * 3000, json.JSONEncoder
+    with mock.patch.object(encoder, "encode", autospec=True, side_effect=encoder.encode) as encode:
+        db.cache.set("a", value, 60)  # as Django's set
+        db.tx().cache_set("b", value, 60).commit()  # as its set_many
+    assert max(len(str(call.args[1])) for call in encode.call_args_list) < len(value)
+    assert db.cache.get("a").bytes == db.cache.get("b").bytes == value
 
 
 def test_chunks_of_an_upload_may_be_empty_or_wide(db):

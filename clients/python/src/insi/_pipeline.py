@@ -13,8 +13,10 @@ from ._values import Json
 
 MAX_ITEM_BYTES = 8 * 1024  # a larger call would delay its neighbours
 
-_MAX_IN_FLIGHT = 2  # requests of a batcher, before further calls wait for one of them
-_MAX_WAIT = 0.02  # then they leave anyway, because those requests may hang
+_BATCH_FROM = 2  # requests of a batcher in flight, from which further calls are batched
+_MAX_IN_FLIGHT = 8  # from this many, a batch also waits for a response
+_MAX_GAP = 0.0005  # a batch is complete when no call has joined it for this long
+_MAX_WAIT = 0.02  # the longest wait of a batch, because the requests in flight may hang
 _MISSING_FOR = 60.0  # a node that lacks the path is asked again after this time
 
 
@@ -85,7 +87,7 @@ class Batcher:
                 self._flush(calls, post)
 
     def _has_room(self) -> bool:
-        return len(self._in_flight) < _MAX_IN_FLIGHT or now() < self._missing_until
+        return len(self._in_flight) < _BATCH_FROM or now() < self._missing_until
 
     def _take_waiting(self, ended: object = None) -> list[_Call]:
         with self._lock:
@@ -94,15 +96,11 @@ class Batcher:
         return calls
 
     async def _wait(self, call: _Call, is_first: bool, post: Post) -> Answer | None:
-        """None if the call has to travel alone. The first in line watches the time for all."""
+        """None if the call has to be sent alone. The first in line watches the time for all."""
         outcome = None
         try:
             if is_first:
-                outcome = await call.outcome.get(min(_MAX_WAIT, (call.deadline - now()) / 2))
-                if outcome is None and call in self._waiting:
-                    with self._lock:
-                        self._in_flight.clear()  # later calls need not wait for them either
-                    self._flush(self._take_waiting(), post)
+                outcome = await self._gather(call, post)
             outcome = outcome or await call.outcome.get(max(call.deadline - now(), 0))
         finally:
             was_sent = outcome is not None or not self._withdraw(call)
@@ -117,6 +115,22 @@ class Batcher:
         if self._closed.is_set():
             raise NetworkError(ConnectionAbortedError("the client is closed"), sent=False)
         return None
+
+    async def _gather(self, first: _Call, post: Post) -> Answer | NetworkError | bool | None:
+        """Sends the batch when it stops growing, unless the end of a request does so earlier."""
+        stalled = now() + min(_MAX_WAIT, (first.deadline - now()) / 2)
+        while True:
+            count, left = len(self._waiting), max(stalled - now(), 0)
+            is_full = len(self._in_flight) >= _MAX_IN_FLIGHT
+            outcome = await first.outcome.get(left if is_full else min(left, _MAX_GAP))
+            if outcome is not None or first not in self._waiting:
+                return outcome
+            if is_full:
+                with self._lock:
+                    self._in_flight.clear()  # later calls need not wait for them either
+            if is_full or len(self._waiting) <= count or now() >= stalled:
+                self._flush(self._take_waiting(), post)
+                return None
 
     def _withdraw(self, call: _Call) -> bool:
         with self._lock:

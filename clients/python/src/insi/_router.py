@@ -20,6 +20,8 @@ class Router:
 
     def __init__(self, endpoints: list[str], follow_leader: bool) -> None:
         self.endpoint = endpoints[0]
+        self.home = endpoints[0]
+        """For streams and blob URLs. Only failures move it, because a node limits its streams."""
         self._endpoints = endpoints
         self._follows = follow_leader and len(endpoints) > 1
         self._calls = 0  # since the last check
@@ -34,6 +36,8 @@ class Router:
         following = self._endpoints[(self._endpoints.index(endpoint) + 1) % len(self._endpoints)]
         if self.endpoint == endpoint:
             self.endpoint = following
+        if self.home == endpoint:
+            self.home = following
 
     def count_call(self) -> bool:
         """Notes a call that a node has served. Returns whether to start `check` now."""

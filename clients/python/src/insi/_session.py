@@ -71,12 +71,14 @@ class Request:
     """Seconds for which the node may hold back its response."""
     streams: bool = False
     """The caller reads the body of a success itself."""
+    stays_home: bool = False
+    """It does not follow the leader."""
     is_range: bool = False
     """A node before 0.4.0 ignores its bounds, so only the answer to a strict request counts."""
     may_be_written: bool = False
     """An attempt has had an unknown outcome."""
     may_share: bool = False
-    """Its attempts may travel in a pipeline."""
+    """Its attempts may be batched."""
 
     @property
     def is_idempotent(self) -> bool:
@@ -208,6 +210,14 @@ class Session:
     def endpoint(self) -> str:
         """The node that calls go to."""
         return self._cluster.router.endpoint
+
+    @property
+    def home(self) -> str:
+        """The node for streams and blob URLs."""
+        return self._cluster.router.home
+
+    def _endpoint_for(self, request: Request) -> str:
+        return self.home if request.stays_home else self.endpoint
 
     def leave(self, endpoint: str) -> None:
         """Moves to the next node, unless another call has done so already.
@@ -399,7 +409,7 @@ class Session:
         failures, tried, untrusted = 0, set(), set()
         margin = (deadline - now()) / 20  # an attempt may be slower than the one before it
         while not self.closed.is_set() and (began := now()) < deadline:
-            tried.add(endpoint := self.endpoint)
+            tried.add(endpoint := self._endpoint_for(request))
             pause = reserve = 0.0
             timeout = deadline - began
             if request.is_idempotent:  # leave time for other nodes
@@ -443,7 +453,7 @@ class Session:
                     raise error
                 else:
                     break
-            if self.endpoint in tried:
+            if self._endpoint_for(request) in tried:
                 failures += 1
                 pause += backoff(failures)
             if (

@@ -105,7 +105,7 @@ class Stream(Closing, Generic[T]):
 
     async def _connect(self) -> None:
         request = read_request(self._path, self._query | {"after": self.cursor, "ping": str(_PING)})
-        request.streams = True
+        request.streams = request.stays_home = True
         deadline = now() + self._session.timeout
         reply = await self._session.send_until(request, deadline, stop=self._stop)
         if not reply.response.headers.get("Content-Type", "").startswith("text/event-stream"):
