@@ -5,7 +5,7 @@ requests: proxy.on(is_write, drop_answer). harness/proxy.py is for the links bet
 knows no requests.
 
 Rules and records see each call of a pipeline as if it came alone, so a test holds however its calls
-travel. The neighbours of a call share what happens to its connection: they wait with it, and lose
+are sent. The neighbours of a call share what happens to its connection: they wait with it, and lose
 their answers with it."""
 
 import asyncio

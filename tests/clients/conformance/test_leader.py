@@ -70,6 +70,22 @@ def test_calls_follow_each_new_leader_and_streams_stay(with_each):
     with_each(scenario, {*NAMES, *FORKING})
 
 
+def test_new_streams_and_blob_urls_move_only_when_their_own_endpoint_fails(with_each):
+    def scenario(make):
+        caller = make()
+        caller.wait_at(2)
+        caller.db.open("mirror", prefix="")
+        assert caller.db("blobs.url", key="b", token="t").startswith(caller.proxy.urls[0])
+        caller.proxy.on(is_stream, reply(refusal(503, "NO_LEADER", "no leader")))
+        for _ in range(2):
+            caller.db.open("mirror", prefix="")
+        assert [request.node for request in caller.proxy.seen(is_stream)] == [0, 0, 1, 1]
+        caller.db("get", key="missing")
+        assert caller.reads()[-1] == 2
+
+    with_each(scenario)
+
+
 def test_clients_that_have_no_reason_or_no_way_to_move_stay(with_each):
     def scenario(make):
         idle, unwilling, single = make(), make(follow_leader=False), make(endpoints=1)

@@ -1,8 +1,9 @@
-"""Calls that pile up travel together, and each still succeeds or fails alone."""
+"""Calls that pile up are batched, and each still succeeds or fails alone."""
 
 import asyncio
 import json
 import threading
+import time
 
 import pytest
 
@@ -23,7 +24,7 @@ is_add = has("/atomic/add")
 
 
 class Jam:
-    """Holds the requests that travel alone, so that further calls pile up."""
+    """Holds the requests that are not batched, so that further calls pile up."""
 
     def __init__(self, proxy, concerns=is_any):
         self.proxy, self.is_over = proxy, threading.Event()
@@ -40,7 +41,7 @@ class Jam:
                 calls.extend(map(start, range(len(calls), len(calls) + BURST)))
             return False
 
-        until(add_burst, "calls travel together", PATIENCE, 0.1)
+        until(add_burst, "calls are batched", PATIENCE, 0.1)
         return calls
 
     def results(self, calls):
@@ -65,7 +66,7 @@ def expect_each_once(api, sums):
     assert reading.counter(api, "n") == len(sums)
 
 
-def test_calls_that_pile_up_travel_together_and_reads_apart_from_writes(db, api, proxy):
+def test_calls_that_pile_up_are_batched_and_reads_apart_from_writes(db, api, proxy):
     texts = [f'{number} "body": \\ é\u2028' for number in range(6 * BURST)]
     items = [{"key": f"old/{text}", "value": text} for text in texts]
     expect(api.post("/batchset", {"items": items}), 200)
@@ -78,7 +79,7 @@ def test_calls_that_pile_up_travel_together_and_reads_apart_from_writes(db, api,
     def methods():
         return {frozenset(call.method for call in one.calls) for one in proxy.pipelines[:]}
 
-    assert not proxy.pipelines, "a lone call must travel alone"
+    assert not proxy.pipelines, "a single call must not be batched"
     jam = Jam(proxy)
     results = jam.results(jam.pile_up(start, lambda: len(methods()) > 1))
     assert methods() == {frozenset(["GET"]), frozenset(["POST"])}
@@ -226,7 +227,28 @@ def test_requests_that_hang_do_not_hold_back_later_calls(db, proxy):
         call.result()
 
 
-def test_renewals_pops_and_large_calls_travel_alone(db, proxy):
+@also_green
+def test_a_call_does_not_wait_for_a_few_requests_in_flight(db, proxy):
+    """A call that waited would leave after 20 ms. A busy machine only adds to a delay."""
+    is_over, least = threading.Event(), [PATIENCE] * 6
+    proxy.always(is_add, hold(is_over))
+
+    def measure():
+        is_over.clear()
+        calls, before = [], len(proxy.seen(is_add))
+        for ahead, delay in enumerate(least):
+            began = time.monotonic()
+            calls.append(adding(db)(ahead))
+            least[ahead] = min(delay, proxy.wait_for(is_add, before + len(calls)).at - began)
+        is_over.set()
+        for call in calls:
+            call.result()
+        return max(least) < 0.018
+
+    until(measure, "each call is sent at once", PATIENCE)
+
+
+def test_renewals_pops_and_large_calls_are_not_batched(db, proxy):
     jobs = db.open("queue", name="jobs", lease=60)
     for _ in range(4):
         jobs("queue.push", value="x")
@@ -237,14 +259,14 @@ def test_renewals_pops_and_large_calls_travel_alone(db, proxy):
     for number, job in enumerate(popped):
         own.append(job.start("job.extend", lease=60))
         own.append(jobs.start("queue.pop"))
-        own.append(db.start("set", key="large", value="x" * 300_000))
+        own.append(db.start("set", key="large", value="x" * 8192))
         own.append(db.start("lock", key=f"lock/{number}", ttl=3))
     proxy.wait_for(has("/lock/renew"), 2)
     jam.results(calls + own)
     assert {call.call for one in proxy.pipelines for call in one.calls} == {"/atomic/add"}
 
 
-def test_the_acks_of_a_worker_travel_together_and_outlast_a_lost_answer(db, api, proxy):
+def test_the_acks_of_a_worker_are_batched_and_survive_a_lost_answer(db, api, proxy):
     jobs = db.open("queue", name="jobs", lease=600)
     db("tx", calls=[{"op": "push", "queue": jobs, "value": "x"}] * 2 * BURST)
     work = jobs.start("queue.work", concurrency=2 * BURST)
@@ -253,7 +275,7 @@ def test_the_acks_of_a_worker_travel_together_and_outlast_a_lost_answer(db, api,
     jam = Jam(proxy, has("/queue/ack"))
     for ask in asks:
         ask.answer(calls=EFFECT)
-    until(lambda: proxy.pipelines, "acks travel together", PATIENCE, 0.02)
+    until(lambda: proxy.pipelines, "acks are batched", PATIENCE, 0.02)
     jam.is_over.set()
     wait_empty(api)
     work.stop()

@@ -178,4 +178,4 @@ def test_each_effect_happens_once_and_everybody_sees_it(storm):
     run(NAMES, JOBS, ROUNDS)
     acks = proxy.seen(lambda request: not request.is_alone and request.has("/queue/ack"))
     queues = {one["key"] for ack in acks for one in ack.json["do"] if one["call"] == "/queue/ack"}
-    assert queues == set(NAMES), "the acks of each library must have travelled together"
+    assert queues == set(NAMES), "the acks of each library must have been batched"
