@@ -19,6 +19,7 @@ import pytest
 from celery import chord, group
 from celery.app.task import Context
 from celery.exceptions import ChordError
+from insi._session import read_request
 from insi.celery._fragments import Reassembler, publish_any_size
 from kombu.exceptions import OperationalError
 
@@ -149,6 +150,26 @@ def test_get_watches_only_a_result_that_has_a_state(db, make_app, states, watche
     with mock.patch.object(insi.Client, "watch", wraps=db.watch) as watch:
         found = dict(app.backend.get_many(["id"], 60, interval=0.05, on_interval=advance))
     assert (found["id"]["result"], watch.call_count) == (7, watches)
+
+
+def test_get_watches_if_an_older_node_ignores_wait(db, make_app):
+    app, watch, polls = make_app(), db.watch, []
+
+    def without_wait(path, query):
+        polls.append(query.pop("wait"))
+        return read_request(path, query)
+
+    def watch_and_finish(*arguments, **options):
+        stream = watch(*arguments, **options)
+        app.backend.mark_as_done("id", 7)
+        return stream
+
+    with (
+        mock.patch("insi._results.read_request", without_wait),
+        mock.patch.object(insi.Client, "watch", side_effect=watch_and_finish),
+    ):
+        assert app.AsyncResult("id").get(timeout=60, interval=60) == 7
+    assert len(polls) == 1
 
 
 def test_an_expired_result_is_pending(db, make_app):
