@@ -41,9 +41,13 @@ export class Lease {
     return this.#lost.signal;
   }
 
+  get ttl(): number {
+    return this.#terms.ttl;
+  }
+
   /** Whether too little time is certain for a renewal in the background, as after a long wait. */
   get isStale(): boolean {
-    return this.#end - now() < this.#terms.ttl / 3;
+    return this.#end - now() < this.ttl / 3;
   }
 
   /** Renews a lease that is not yet watched, or loses it. */
@@ -92,7 +96,7 @@ export class Lease {
   }
 
   get #renewalTime(): number {
-    return this.#end - (this.#terms.ttl * 2) / 3;
+    return this.#end - (this.ttl * 2) / 3;
   }
 
   #checkEnd(): void {

@@ -50,7 +50,7 @@ type CacheSetOptions = { ttl?: number | undefined } & EvictOptions & CacheCondit
 interface Step extends FollowUpOptions {
   /** The method and its subject, for messages. */
   label: string;
-  body: object;
+  body: { call: string; key?: unknown };
   result?: (body: never) => unknown;
   queue?: Queue | string;
   job?: Job;
@@ -113,6 +113,16 @@ export class Tx {
   /** The number of calls so far. */
   get size(): number {
     return this.#steps.length;
+  }
+
+  /**
+   * Whether a call other than an ack concerns this queue.
+   * @internal
+   */
+  changesQueue(name: string): boolean {
+    return this.#steps.some(
+      ({ body, job }) => !job && body.key === name && body.call.startsWith("/queue/"),
+    );
   }
 
   /** @internal */

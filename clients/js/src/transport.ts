@@ -218,11 +218,16 @@ export class Transport {
     what: string,
     { signal }: CallOptions = {},
   ): Promise<void> {
-    if ((this.#level ?? 0) >= level) return;
+    if (this.hasLevel(level)) return;
     await this.retry({ effect: "none", signal }, async (node) => {
-      if ((this.#level ?? 0) >= level || (await this.#askLevel(node, signal)) >= level) return;
+      if (this.hasLevel(level) || (await this.#askLevel(node, signal)) >= level) return;
       throw new UpgradePending(`${what} needs release ${RELEASES[level]} on all nodes`);
     });
+  }
+
+  /** Whether the cluster is known to have a level. */
+  hasLevel(level: keyof typeof RELEASES): boolean {
+    return (this.#level ?? 0) >= level;
   }
 
   /** Whether the cluster has a level. This asks once; responses to writes show a later raise. */
@@ -236,7 +241,7 @@ export class Transport {
         if (!(error instanceof BadResponse)) throw error;
       }
     }
-    return (this.#level ?? 0) >= level;
+    return this.hasLevel(level);
   }
 
   /** Throws what /healthz has answered if a proxy hides that path of a node before 0.5.0. */

@@ -42,6 +42,9 @@ const STALL_REMINDER = 60;
 /** The seconds for which a commit that gets 507 is retried. */
 const SPACE_WAIT = 300;
 
+/** The seconds for which jobs that were popped during acks wait for them. */
+const LONGEST_ACK_WAIT = 1;
+
 const EXPIRED = Symbol();
 
 /** A job that the worker has begun. */
@@ -64,6 +67,9 @@ export function work(
   const recent = new Map<string, Run>(); // by the job's id and attempt
   /** Handlers that continue after their timeout. Each keeps its place, but no stop waits for it. */
   const overdue = new Set<Job>();
+  /** Jobs whose successors may be popped. Each counts for one pop, so a slow ack holds up one job. */
+  const acking = new Set<Job>();
+  let hasAckFailed = false; // since the last pop began
   let alarm: ReturnType<typeof setTimeout> | undefined;
   let wake: (() => void) | undefined;
   const nameOf = (job: Job, attempt: number) => `${job.id ?? job.attemptId} ${attempt}`;
@@ -115,6 +121,23 @@ export function work(
   }
 
   /**
+   * Pops the job's successor during its ack. The pop may overtake the ack. So there is none if `tx`
+   * changes which job is next, if it could get this job again, or if giving back costs an attempt.
+   */
+  async function overlap(job: Job, ack: Promise<void>): Promise<void> {
+    if (job.tx.changesQueue(queue) || job.lease.isStale || !context.transport.hasLevel(3))
+      return ack;
+    acking.add(job);
+    wake?.();
+    try {
+      await ack;
+    } finally {
+      acking.delete(job);
+      hasAckFailed ||= !job.isSettled;
+    }
+  }
+
+  /**
    * A handler that blocks the event loop loses its lease, often to this worker's own waiting pop.
    * Another run would end in the same way, so the new attempt commits the work of the earlier one.
    */
@@ -143,7 +166,7 @@ export function work(
       if (!hasWorked) job.result = (await runHandler(job)) ?? job.result;
       if (job.returning) await job.returning;
       hasWorked = true;
-      await complete(job, stop);
+      await overlap(job, complete(job, stop));
     } catch (error) {
       // The calls after the first may have the ack of another job.
       const isLate = hasWorked && error instanceof LeaseLost && !error.call;
@@ -183,18 +206,39 @@ export function work(
       });
     }
     const isStopped = () => stop.aborted;
+    const idle = () => concurrency - runs.size - overdue.size;
+    const change = () => new Promise<void>((resolve) => (wake = resolve));
+    /** Begins the jobs of a pop in their order, and gives back those that cannot begin in time. */
+    async function start(jobs: Job[]): Promise<void> {
+      // Nothing renews the lease of a job that waits.
+      const end = now() + Math.min(LONGEST_ACK_WAIT, (jobs[0]?.lease.ttl ?? 0) / 3);
+      // With a concurrency of 1, a retry without a delay must stay first.
+      while (concurrency > 1 || !hasAckFailed) {
+        jobs.splice(0, idle()).forEach(begin);
+        const left = end - now();
+        if (jobs.length === 0 || left <= 0 || isStopped()) break;
+        const timer = setTimeout(() => wake?.(), left * 1000);
+        await change();
+        clearTimeout(timer);
+      }
+      await Promise.all(
+        jobs.map((job) => job.giveBack().catch((error: unknown) => report(error, job))),
+      );
+    }
     try {
       for (let failures = 0; !isStopped();) {
-        const free = Math.min(concurrency - runs.size - overdue.size, LARGEST_POP);
+        const free = Math.min(idle() + acking.size, LARGEST_POP);
         if (free <= 0) {
           if (overdue.size >= concurrency) alarm = setTimeout(reportStall, STALL_GRACE * 1000);
-          await new Promise<void>((resolve) => (wake = resolve));
+          await change();
           clearTimeout(alarm);
           continue;
         }
+        acking.clear();
+        hasAckFailed = false;
         try {
           const wait = { wait: HOLD, signal: stop, cut: popping.signal };
-          (await take(free, wait, worker)).forEach(begin);
+          await start(await take(free, wait, worker));
           failures = 0;
         } catch (error) {
           if (isStopped()) break;

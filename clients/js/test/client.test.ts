@@ -160,7 +160,7 @@ describe("arguments", () => {
         }
       }
     }
-    const internal = ["adopt", "prepare", "seal", "send"];
+    const internal = ["adopt", "changesQueue", "prepare", "seal", "send"];
     expect(unguarded).toEqual(new Set(["close", ...internal]));
   });
 

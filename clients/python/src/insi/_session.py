@@ -324,7 +324,7 @@ class Session:
             if isinstance(failure, errors.BadResponse | errors.NoSuchCall):
                 raise failure
 
-    def _has_level(self, level: int) -> bool:
+    def has_level(self, level: int) -> bool:
         return (self._cluster.level or 0) >= level
 
     async def supports(self, level: int) -> bool:
@@ -332,15 +332,15 @@ class Session:
         if self._cluster.level is None:
             with contextlib.suppress(errors.BadResponse):
                 await self._ask_for_level()
-        return self._has_level(level)
+        return self.has_level(level)
 
     async def need_level(self, level: int, what: str) -> None:
         """Waits until the cluster has no node of a lower level, which would ignore `what`."""
         deadline, failures = now() + self.timeout, 0
-        while not self._has_level(level):
+        while not self.has_level(level):
             asked = self.endpoint
             await self._ask_for_level()
-            if self._has_level(level):
+            if self.has_level(level):
                 return
             self.leave(asked)  # another node may know better
             failures += 1
@@ -377,7 +377,7 @@ class Session:
         self._notice_fork()
         repeat = functools.partial(self._repeat, request, deadline, attempt_timeout, stop, final)
         # A write that began without a slot never gets one: the cluster would not find its key.
-        if not (request.takes_slot and self._has_level(4)):
+        if not (request.takes_slot and self.has_level(4)):
             return await repeat()
         # KeyReused means that no attempt has written, and a clone of this machine has the slot.
         with contextlib.suppress(errors.KeyReused), _lend_slot(self._slots, request):

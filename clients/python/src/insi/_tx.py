@@ -82,6 +82,8 @@ class Call:
     queue: QueueSpec | None = None
     result: Callable[[Any], Any] = lambda body: body
     takes: bool = False
+    queue_name: str | None = None
+    """The key of any call below /queue/."""
     needs: tuple[int, str] | None = None
     """The level that the call needs, and what an older node would ignore."""
     evict: bool = False
@@ -117,7 +119,8 @@ def push_body(
 
 
 def make_call(label: str, path: str, body: Json, **traits: Any) -> Call:
-    return Call(label, dumps({**body, "call": path}), **traits)
+    queue_name = body.get("key") if path.startswith("/queue/") else None
+    return Call(label, dumps({**body, "call": path}), queue_name=queue_name, **traits)
 
 
 def push_call(queue: QueueSpec, body: Json, needs: tuple[int, str] | None, **traits: Any) -> Call:

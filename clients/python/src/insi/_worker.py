@@ -2,7 +2,7 @@
 
 import contextlib
 import math
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from typing import TYPE_CHECKING, TypeAlias
 
 from . import errors
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 _WORKER_WAIT = 5.0  # short, because a frozen node is noticed only after the wait
 _LAST_POP_GRACE = 0.5  # a job that is on its way when the pop is broken off waits out its lease
+_LONGEST_ACK_WAIT = 1.0  # for this long, jobs that were popped during acks wait for them
 _TAKEOVER_TIME = 10.0  # the pop that has got the job again has answered by then
 SPACE_WAIT = 300.0  # for this long, a commit that gets 507 is retried
 _STALL_GRACE = 1.0  # for a handler that heeds `job.lost`, before the worker counts as stalled
@@ -36,7 +37,10 @@ def delay_in_seconds(delay: Duration) -> float:
 
 
 class Worker:
-    """One task pops as many jobs as runners are idle. Another one watches leases and timeouts."""
+    """One task pops jobs for the runners. Another one watches leases and timeouts.
+
+    A runner is busy until its ack has committed, but its next job is popped during that ack.
+    """
 
     def __init__(
         self, queue: "Queue", handler: Handler, retry_delay: RetryDelay, timeout: float, stop: Flag
@@ -49,7 +53,12 @@ class Worker:
         self._timeout = timeout
         self._stop = stop
         self._jobs: Mailbox[Job | None] = self._session.runtime.mailbox()  # None ends a runner
-        self._idle: Mailbox[None] = self._session.runtime.mailbox()
+        # An item wakes the task that pops, and is the number of runners that have become idle.
+        self._freed: Mailbox[int] = self._session.runtime.mailbox()
+        self._idle = 0  # only that task uses it
+        # Each ack counts for one pop only, so a slow one holds up at most one job.
+        self._acking: set[Job] = set()
+        self._has_ack_failed = False  # since the last pop began
         self._running: dict[Job, Flag] = {}  # the flag is set at the end of the attempt
         # The jobs whose handlers are running. Whoever removes a job here ends its attempt.
         self._timed: dict[Job, Flag] = {}
@@ -65,7 +74,7 @@ class Worker:
         popped = runtime.flag()
         breaker = runtime.spawn(self._break_off_last_pop(popped))
         try:
-            await self._pop_jobs()
+            await self._pop_jobs(concurrency)
         finally:
             popped.set()
             self._stop.set()
@@ -94,19 +103,16 @@ class Worker:
     async def _break_off_last_pop(self, popped: Flag) -> None:
         try:
             await self._stop.wait()
-            self._idle.put(None)  # wakes _pop_jobs, even if all handlers hang
+            self._freed.put(0)  # wakes _pop_jobs, even if all handlers hang
             await popped.wait(_LAST_POP_GRACE)
         finally:
             await self._pops.disconnect()
 
-    async def _pop_jobs(self) -> None:
-        idle = failures = 0
-        while not self._stop.is_set():
-            while not idle or not self._idle.empty():
-                await self._idle.get()
-                idle += 1
+    async def _pop_jobs(self, concurrency: int) -> None:
+        failures = 0
+        while count := await self._await_demand():
             try:
-                jobs = [] if self._stop.is_set() else await self._pop(min(idle, MAX_JOBS_A_CALL))
+                jobs = await self._pop(min(count, MAX_JOBS_A_CALL))
             except errors.Error as error:
                 if self._stop.is_set():
                     return
@@ -116,9 +122,42 @@ class Worker:
                 log.warning("cannot pop from queue %r: %r", self._queue.name, error)
                 await self._stop.wait(backoff(failures, first=0.2, longest=5))
                 continue
-            idle, failures = idle - len(jobs), 0
-            for job in jobs:
-                self._jobs.put(job)
+            failures = 0
+            if jobs and (rest := await self._start(jobs, concurrency)):
+                await self._give_back(rest)
+
+    async def _await_demand(self) -> int:
+        """Waits until the worker can take jobs, and returns how many; or 0 once it stops."""
+        while not self._stop.is_set():
+            self._has_ack_failed = False
+            if self._freed.empty() and (count := self._idle + len(self._acking)):
+                self._acking.clear()
+                return count
+            self._idle += await self._freed.get() or 0
+        return 0
+
+    async def _start(self, jobs: list[Job], concurrency: int) -> list[Job]:
+        """Hands jobs to the runners in their order. Returns those that cannot start in time."""
+        # Nothing renews the lease of a job that waits.
+        deadline = now() + min(_LONGEST_ACK_WAIT, jobs[0]._lease.ttl / 3)
+        for number, job in enumerate(jobs):
+            while not self._idle:
+                left = deadline - now()
+                if self._stop.is_set() or left <= 0:
+                    return jobs[number:]
+                self._idle += await self._freed.get(left) or 0
+            if concurrency == 1 and self._has_ack_failed:  # a retry without a delay must stay first
+                return jobs
+            self._idle -= 1
+            self._jobs.put(job)
+        return []
+
+    async def _give_back(self, jobs: list[Job]) -> None:
+        name, ids = self._queue.name, [job._name["id"] for job in jobs]
+        try:
+            await self._session.write("/queue/nack", key=name, ids=ids, counts=False)
+        except errors.Error as error:
+            log.warning("cannot give %d jobs back to queue %r: %r", len(jobs), name, error)
 
     async def _pop(self, count: int) -> list[Job]:
         queue, lease = self._queue, await self._queue._find_lease(self._pops)
@@ -163,7 +202,7 @@ class Worker:
 
     async def _run_jobs(self) -> None:
         try:
-            self._idle.put(None)
+            self._freed.put(1)
             while job := await self._jobs.get():
                 try:
                     await self._session.runtime.isolate(self._run(job))
@@ -173,10 +212,10 @@ class Worker:
                     job._settle()
                     if ended := self._running.pop(job, None):
                         ended.set()
-                self._idle.put(None)
+                self._freed.put(1)
         finally:  # also after a handler has called sys.exit()
             self._stop.set()
-            self._idle.put(None)
+            self._freed.put(0)
 
     async def _run(self, job: Job) -> None:
         runtime = self._session.runtime
@@ -190,7 +229,8 @@ class Worker:
             if not await self._take_over(job):
                 await self._handle(job)
             if job._failure is None:
-                await self._ack(job)
+                with self._overlap(job):
+                    await self._ack(job)
             else:
                 await self._nack(job, job._failure)
         except BaseException as error:  # a failed job must not end the worker
@@ -261,6 +301,26 @@ class Worker:
             except Exception:  # noqa: BLE001 (the job must still get its error)
                 log.exception("retry_delay failed for %s", job._label)
         return round(backoff(job.attempt, first=1, longest=300), 3)
+
+    @contextlib.contextmanager
+    def _overlap(self, job: Job) -> Iterator[None]:
+        """Lets the worker pop the job's successor during its ack.
+
+        The pop may overtake the ack. So there is none if `job.tx` changes which job is next, if it
+        could get this job again, or if giving a job back costs an attempt.
+        """
+        changes_queue = any(call.queue_name == job.queue for call in job._calls)
+        if changes_queue or job._lease.lost or not self._session.has_level(3):
+            yield
+            return
+        self._acking.add(job)
+        self._freed.put(0)
+        try:
+            yield
+        finally:
+            self._acking.discard(job)
+            if not job._is_settled:
+                self._has_ack_failed = True
 
     async def _ack(self, job: Job) -> None:
         """Outlasts an outage. Repeating is safe, because a job is acknowledged only once."""
