@@ -15,6 +15,8 @@ const longestAckWait = time.Second
 // concurrency until its ack has committed, but its successor is popped while that ack is in flight.
 type dispatcher struct {
 	busy      chan struct{} // has an element for each running job
+	next      chan *Job     // to the runners
+	runners   int           // goroutines are reused, because growing a new stack for each ack is costly
 	running   sync.WaitGroup
 	changed   chan struct{} // wakes awaitDemand
 	ackFailed atomic.Bool   // since the last pop began
@@ -25,7 +27,7 @@ type dispatcher struct {
 
 func newDispatcher(concurrency int) *dispatcher {
 	return &dispatcher{busy: make(chan struct{}, concurrency), changed: make(chan struct{}, 1),
-		acking: map[*Job]bool{}}
+		next: make(chan *Job, min(concurrency, maxJobsPerCall)), acking: map[*Job]bool{}}
 }
 
 // awaitDemand waits until the worker can take jobs, and returns how many; or 0 once ctx has ended.
@@ -56,12 +58,12 @@ func (d *dispatcher) start(ctx context.Context, jobs []*Job, work func(*Job)) {
 	ctx, cancel := context.WithTimeout(ctx, min(longestAckWait, jobs[0].left/3))
 	defer cancel()
 	for ; len(jobs) > 0 && d.admit(ctx); jobs = jobs[1:] {
-		d.running.Add(1)
-		go func(job *Job) {
-			defer d.running.Done()
-			work(job)
-			d.update(func() { delete(d.acking, job); <-d.busy })
-		}(jobs[0])
+		if d.runners < len(d.busy) {
+			d.runners++
+			d.running.Add(1)
+			go d.run(work)
+		}
+		d.next <- jobs[0]
 	}
 	var returning sync.WaitGroup
 	returning.Add(len(jobs))
@@ -69,6 +71,20 @@ func (d *dispatcher) start(ctx context.Context, jobs []*Job, work func(*Job)) {
 		go func() { job.giveBack(); returning.Done() }()
 	}
 	returning.Wait()
+}
+
+func (d *dispatcher) run(work func(*Job)) {
+	defer d.running.Done()
+	for job := range d.next {
+		work(job)
+		d.update(func() { delete(d.acking, job); <-d.busy })
+	}
+}
+
+// close waits for the jobs that have started.
+func (d *dispatcher) close() {
+	close(d.next)
+	d.running.Wait()
 }
 
 // admit counts one more job as running, or reports that it must not start.

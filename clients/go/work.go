@@ -40,7 +40,7 @@ func (q *Queue) Work(ctx context.Context, concurrency int, handle func(context.C
 	}
 	defer leave()
 	d := newDispatcher(concurrency)
-	defer d.running.Wait()
+	defer d.close()
 	ctx, stop := context.WithCancel(ctx) // handlers also see a stop for an error
 	defer stop()
 	overdue := &overdueJobs{concurrency: concurrency, jobs: map[*Job]bool{}}
