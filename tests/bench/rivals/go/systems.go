@@ -89,7 +89,8 @@ func connectNATS(endpoints []string) system {
 					done(job.Data())
 				}()
 			}))
-			return func(value []byte) error { _, err := js.Publish(ctx, "jobs", value); return err }
+			retries := jetstream.WithRetryAttempts(16) // a new stream may not respond yet
+			return func(value []byte) error { _, err := js.Publish(ctx, "jobs", value, retries); return err }
 		},
 	}
 }
