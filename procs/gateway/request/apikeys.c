@@ -160,8 +160,8 @@ static int apikeys_find_ended(struct map *map, MDB_txn *txn, void *arg)
     return 0;
 }
 
-/* A map that is being rebuilt lacks keys that were not deleted. So this trusts a map only if it is
- * as far as any map of this node has ever been. */
+/* A map that is being rebuilt lacks keys that were not deleted. So this trusts a map only if it has
+ * reached the highest index that this node has ever applied. */
 bool apikeys_check(const struct request_shared *shared, struct apikeys_check *check,
                    struct apikey_refs *keys)
 {

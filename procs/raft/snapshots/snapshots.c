@@ -284,6 +284,7 @@ static void snapshots_set_retry(struct snapshots *snapshots)
     loop_timer_set(snapshots->loop, &snapshots->retry, loop_now_ns(snapshots->loop) + wait_ns);
 }
 
+/* The folder of an unfinished snapshot has been removed. */
 static void snapshots_on_forgotten(struct helper_job *job)
 {
     struct snapshots *snapshots = ((struct snapshots_job *)job)->snapshots;

@@ -3,7 +3,7 @@
  *
  * All calls below are for one thread, the loop of insi-raft. The log has two threads of its own.
  * One writes and syncs. Everything that is queued during one sync goes into the next batch (group
- * commit). The other one prepares the next segment (preallocated, zero-filled, synced) and removes
+ * commit). The other one prepares the next segment (see wal_prepare_segment) and removes
  * segments that are no longer needed, so that a batch waits for neither. If nothing arrives for
  * WAL_MARK_MS after a batch, a mark is written, which says that the batch is durable. Then both
  * threads sleep.

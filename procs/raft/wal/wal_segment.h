@@ -32,7 +32,7 @@ bool wal_prepared_is_unused(const char *folder, size_t bytes);
 /* Makes <folder>/prepared, unless it exists with this size and unused. A used one is replaced, so
  * recovery must have seen it. E_STORAGE_FULL, E_IO with errno. It pauses for up to spare_ns in all,
  * so that the zeros do not delay the log's syncs. As soon as skips_zeros is true, the rest of the
- * file is only allocated. */
+ * file is only allocated, if the file system can do that. */
 int wal_prepare_segment(const char *folder, size_t bytes, uint64_t spare_ns,
                         const atomic_bool *skips_zeros);
 

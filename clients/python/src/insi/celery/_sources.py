@@ -30,7 +30,7 @@ LONGEST_LEASE = 24 * 3600
 _WAIT = 10.0  # of a pop; a frozen node is noticed only after it
 _BUSY = 0.5  # a younger pop probably has jobs on their way, so it is not broken off
 _MAX_WAIT = 1.0  # jobs that the consumer cannot take for this long go back, for other workers
-_ACK_PAUSE = 0.01  # lets the acks of a busy worker gather; a lone one is sent at once
+_ACK_PAUSE = 0.01  # lets the acks of a busy worker gather; a single one is sent at once
 
 
 def _parse(value: Value) -> Json:
