@@ -99,7 +99,7 @@ func (b Blobs) Get(ctx context.Context, key string) (*BlobReader, error) {
 // URL returns the address of a blob for a web page. Whoever sees it has the token, so pass an API
 // key that may only read, within a prefix.
 func (b Blobs) URL(key, token string) string {
-	return b.client.endpoint(b.client.home.Load()) + blobPath(key) + "?token=" + url.QueryEscape(token)
+	return b.client.endpoint(b.client.moves.Load()) + blobPath(key) + "?token=" + url.QueryEscape(token)
 }
 
 // Stat describes a blob, or returns [ErrNotFound].

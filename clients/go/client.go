@@ -96,7 +96,7 @@ func WithLogger(log *slog.Logger) Option { return func(c *config) { c.log = log 
 type Client struct {
 	endpoints     []string      // with the base path
 	moves         atomic.Uint64 // by how many endpoints the calls have moved on
-	home          atomic.Uint64 // the same for streams and blob URLs, which only failures move
+	home          atomic.Uint64 // the same for streams, which only failures move
 	level         atomic.Int32  // of the cluster, as a node has last shown it; 0 if none was asked
 	hasWarned     atomic.Bool   // of a tiny duration
 	warnedTopics  sync.Map

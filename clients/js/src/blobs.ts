@@ -219,7 +219,7 @@ export class Blobs {
    * may only read, within a prefix.
    */
   url(key: string, token: string): string {
-    return withQuery(this.#transport.home + pathOf(key), { token });
+    return withQuery(this.#transport.node + pathOf(key), { token });
   }
 
   async stat(key: string, options?: CallOptions): Promise<BlobInfo | undefined> {

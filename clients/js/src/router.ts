@@ -35,7 +35,7 @@ export class Router {
     return this.#nodes[this.#current] ?? "";
   }
 
-  /** For streams and blob URLs. Only failures move it, because a node limits its streams. */
+  /** For streams. Only failures move it, because a node limits its streams. */
   get home(): string {
     return this.#nodes[this.#home] ?? "";
   }

@@ -137,7 +137,7 @@ export class Transport {
     return this.#router.node;
   }
 
-  /** The node for streams and blob URLs. */
+  /** The node for streams. */
   get home(): string {
     return this.#router.home;
   }

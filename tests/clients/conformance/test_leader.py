@@ -70,12 +70,13 @@ def test_calls_follow_each_new_leader_and_streams_stay(with_each):
     with_each(scenario, {*NAMES, *FORKING})
 
 
-def test_new_streams_and_blob_urls_move_only_when_their_own_endpoint_fails(with_each):
+def test_new_streams_move_only_when_their_endpoint_fails_and_blob_urls_with_calls(with_each):
     def scenario(make):
         caller = make()
         caller.wait_at(2)
         caller.db.open("mirror", prefix="")
-        assert caller.db("blobs.url", key="b", token="t").startswith(caller.proxy.urls[0])
+        # A client without streams would never notice that node 0 has died.
+        assert caller.db("blobs.url", key="b", token="t").startswith(caller.proxy.urls[2])
         caller.proxy.on(is_stream, reply(refusal(503, "NO_LEADER", "no leader")))
         for _ in range(2):
             caller.db.open("mirror", prefix="")

@@ -244,7 +244,7 @@ class Blobs:
 
         Whoever sees it has `token`, so pass an API key that may only read, within a prefix.
         """
-        return f"{self._session.home}{_path(key)}?token={quote(token, safe='')}"
+        return f"{self._session.endpoint}{_path(key)}?token={quote(token, safe='')}"
 
     async def stat(self, key: str) -> BlobInfo | None:
         """Describes a blob, or returns None if it does not exist."""

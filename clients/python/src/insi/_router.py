@@ -21,7 +21,7 @@ class Router:
     def __init__(self, endpoints: list[str], follow_leader: bool) -> None:
         self.endpoint = endpoints[0]
         self.home = endpoints[0]
-        """For streams and blob URLs. Only failures move it, because a node limits its streams."""
+        """For streams. Only failures move it, because a node limits its streams."""
         self._endpoints = endpoints
         self._follows = follow_leader and len(endpoints) > 1
         self._calls = 0  # since the last check

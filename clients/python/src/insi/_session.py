@@ -211,13 +211,8 @@ class Session:
         """The node that calls go to."""
         return self._cluster.router.endpoint
 
-    @property
-    def home(self) -> str:
-        """The node for streams and blob URLs."""
-        return self._cluster.router.home
-
     def _endpoint_for(self, request: Request) -> str:
-        return self.home if request.stays_home else self.endpoint
+        return self._cluster.router.home if request.stays_home else self.endpoint
 
     def leave(self, endpoint: str) -> None:
         """Moves to the next node, unless another call has done so already.
