@@ -140,8 +140,9 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs,
 // canOverlap reports whether the next pop may overtake the job's ack. It may not if the Tx changes
 // which job is next, if the pop could get this job again, or if giving a job back costs an attempt.
 func (j *Job) canOverlap() bool {
-	changesQueue := func(call txCall) bool { // the key of a Tx.Call is not known
-		return strings.HasPrefix(call.path, "/queue/") && (call.key == j.queue.name || call.key == "")
+	changesQueue := func(call txCall) bool {
+		pushesElsewhere := call.pushed != nil && call.key != j.queue.name
+		return strings.HasPrefix(call.path, "/queue/") && !pushesElsewhere
 	}
 	return !slices.ContainsFunc(j.Tx.calls, changesQueue) && j.lease.err() == nil &&
 		j.queue.client.level.Load() >= level3

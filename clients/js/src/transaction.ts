@@ -116,12 +116,12 @@ export class Tx {
   }
 
   /**
-   * Whether a call other than an ack concerns this queue.
+   * Whether a call may change which job of this queue is next, as a move from any queue can.
    * @internal
    */
   changesQueue(name: string): boolean {
-    return this.#steps.some(
-      ({ body, job }) => !job && body.key === name && body.call.startsWith("/queue/"),
+    return this.#steps.some(({ body, job }) =>
+      body.call === "/queue/push" ? body.key === name : !job && body.call.startsWith("/queue/"),
     );
   }
 

@@ -1,6 +1,7 @@
 """A worker pops its next job while the ack of the last one is in flight."""
 
 import asyncio
+import json
 import threading
 
 import pytest
@@ -11,7 +12,7 @@ from harness.wait import until
 
 from . import reading
 from .driver import PATIENCE, also_green
-from .proxy import delay, has, hold, relay, reply
+from .proxy import delay, has, hold, relay, reply, with_json
 from .test_full import FULL
 from .test_jobs import EFFECT, fill, wait_empty
 
@@ -58,7 +59,8 @@ def test_a_job_does_not_wait_for_an_ack_that_takes_long(db, api, proxy, fault):
     is_over = threading.Event()
     actions = {"slow": hold(is_over), "no leader": reply(refusal(503, "NO_LEADER")), "full": FULL}
     proxy.always(lambda sent: is_ack(sent) and not is_over.is_set(), actions[fault])
-    work = fill(db, "abc", lease=600).start("queue.work", concurrency=1)
+    jobs = fill(db, "abc", lease=600, max_attempts=1, dead="dead")
+    work = jobs.start("queue.work", concurrency=1)
     work.next().answer(calls=EFFECT)
     proxy.wait_for(is_given_back)
     rival = expect(api.pop("jobs"), 200).json
@@ -105,19 +107,37 @@ def test_a_job_that_is_retried_at_once_stays_first(db, proxy, failure):
         job.answer()
 
 
-@pytest.mark.parametrize("change", ["push", "remove", "call"])
+@pytest.mark.parametrize("change", ["push", "remove", "move", "call"])
 def test_no_pop_overtakes_a_transaction_that_changes_the_queue(db, proxy, change):
     jobs = db.open("queue", name="jobs")
     ids = [jobs("queue.push", value=value) for value in "abc"]
+    other = db.open("queue", name="other")
+    urgent = other("queue.push", value="c", priority=1)
     arguments = {
         "push": {"queue": jobs, "value": "c", "priority": 1},
         "remove": {"queue": jobs, "ids": [ids[1]]},
+        "move": {"queue": other, "to": "jobs", "ids": [urgent]},
         "call": {"path": "/queue/remove", "body": {"key": "jobs", "jobs": [ids[1]]}},
     }
     proxy.on(is_ack, delay(request_by=0.2))
     work = jobs.start("queue.work", concurrency=1)
     work.next().answer(calls=[{"op": change, **arguments[change]}])
     assert work.next().value == "c"
+
+
+def test_no_pop_overtakes_an_ack_where_giving_back_costs_an_attempt(db, proxy):
+    def at_level_2(request, answer):
+        answer.headers.pop("insi-level", None)
+        if request.call == "/healthz":
+            return with_json(answer, json.loads(answer.body) | {"level": 2})
+        return answer
+
+    proxy.change_answer = at_level_2
+    proxy.on(is_ack, delay(request_by=0.2))
+    work = fill(db, "ab").start("queue.work", concurrency=1)
+    work.next().answer()
+    assert work.next().value == "b"
+    assert proxy.seen(is_served_pop)[1].at >= proxy.wait_for(is_ack).at + 0.2
 
 
 @pytest.mark.parametrize("how", ["stop", "close"])

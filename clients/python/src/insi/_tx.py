@@ -82,8 +82,7 @@ class Call:
     queue: QueueSpec | None = None
     result: Callable[[Any], Any] = lambda body: body
     takes: bool = False
-    queue_name: str | None = None
-    """The key of any call below /queue/."""
+    is_queue_call: bool = False
     needs: tuple[int, str] | None = None
     """The level that the call needs, and what an older node would ignore."""
     evict: bool = False
@@ -119,8 +118,8 @@ def push_body(
 
 
 def make_call(label: str, path: str, body: Json, **traits: Any) -> Call:
-    queue_name = body.get("key") if path.startswith("/queue/") else None
-    return Call(label, dumps({**body, "call": path}), queue_name=queue_name, **traits)
+    is_queue_call = path.startswith("/queue/")
+    return Call(label, dumps({**body, "call": path}), is_queue_call=is_queue_call, **traits)
 
 
 def push_call(queue: QueueSpec, body: Json, needs: tuple[int, str] | None, **traits: Any) -> Call:

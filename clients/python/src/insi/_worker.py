@@ -309,7 +309,10 @@ class Worker:
         The pop may overtake the ack. So there is none if `job.tx` changes which job is next, if it
         could get this job again, or if giving a job back costs an attempt.
         """
-        changes_queue = any(call.queue_name == job.queue for call in job._calls)
+        changes_queue = any(
+            call.queue.name == job.queue if call.queue else call.is_queue_call
+            for call in job._calls
+        )
         if changes_queue or job._lease.lost or not self._session.has_level(3):
             yield
             return
