@@ -118,8 +118,7 @@ OWN_RAFT    := $(LIB_CORE) $(OWN_GATEWAY)
 OWN_STATE   := $(LIB_WORKER) $(OWN_GATEWAY)
 SYS_SSL     := $(call libs,libssl)
 SYS_JSON    := $(call libs,jansson)
-# Each test is a process, which starts and checks for leaks faster with static sanitizers.
-SYS_TEST    := $(call libs,criterion) $(if $(SAN),$(call accepted,-static-libasan -static-libubsan))
+SYS_TEST    := $(call libs,criterion)
 SYS_BASE    := $(call libs,yaml-0.1 libcrypto libisal) -lpthread
 SYS_INSID   := $(SYS_SSL) $(SYS_BASE)
 SYS_INSIC   := $(call libs,libcurl) $(SYS_JSON) $(SYS_BASE)
