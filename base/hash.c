@@ -124,7 +124,7 @@ void hash_key_free(struct hash_key **key)
     free(old);
 }
 
-void hash_key_mac(struct hash_key *key, struct slice data, uint8_t out[SHA256_BYTES])
+void hash_key_hmac(struct hash_key *key, struct slice data, uint8_t out[SHA256_BYTES])
 {
     CHECK(EVP_MAC_init(key->hmac, NULL, 0, NULL)); /* keeps the key */
     hash_mac_finish(key->hmac, data, out, SHA256_BYTES);
@@ -137,7 +137,7 @@ void hash_key_gmac(struct hash_key *key, struct slice nonce, struct slice data,
     const OSSL_PARAM parameters[] = {
         OSSL_PARAM_construct_octet_string(OSSL_MAC_PARAM_IV, iv, sizeof(iv)),
         OSSL_PARAM_construct_end()};
-    hash_key_mac(key, nonce, one_time_key);
+    hash_key_hmac(key, nonce, one_time_key);
     CHECK(EVP_MAC_init(key->gmac, one_time_key, sizeof(one_time_key), parameters));
     hash_mac_finish(key->gmac, data, out, GMAC_BYTES);
 }

@@ -30,7 +30,7 @@ void hash_hmac_sha256(struct slice key, struct slice data, uint8_t out[SHA256_BY
 struct hash_key;
 struct hash_key *hash_key_new(struct slice key);
 void hash_key_free(struct hash_key **key);
-void hash_key_mac(struct hash_key *key, struct slice data, uint8_t out[SHA256_BYTES]);
+void hash_key_hmac(struct hash_key *key, struct slice data, uint8_t out[SHA256_BYTES]);
 /* AES-256-GMAC, which is many times as fast for long data. Its one-time key is the HMAC of `nonce`.
  * So never reveal that HMAC, or the tags of two different messages with the same nonce. */
 void hash_key_gmac(struct hash_key *key, struct slice nonce, struct slice data,

@@ -105,7 +105,7 @@ static void peer_frame_mac(struct hash_key *key, struct slice covered, uint8_t o
     if (peer_get_u32(head + PEER_AT_VERSION) == PEER_VERSION_GMAC)
         hash_key_gmac(key, slice_of(head, PEER_HEAD_BYTES), covered, out);
     else
-        hash_key_mac(key, covered, out);
+        hash_key_hmac(key, covered, out);
 }
 
 void peer_frame_seal(struct buf *out, struct hash_key *key, const struct peer_head *head)

@@ -36,7 +36,7 @@ Test(hash, a_key_that_is_kept_gives_the_same_macs)
     for (size_t len = 0; len < 200; len++) {
         static const char text[200] = "what do ya want for nothing?";
         hash_hmac_sha256(slice_text("Jefe"), slice_of(text, len), once);
-        hash_key_mac(key, slice_of(text, len), kept);
+        hash_key_hmac(key, slice_of(text, len), kept);
         cr_assert_arr_eq(once, kept, SHA256_BYTES, "%zu bytes", len);
     }
     hash_key_free(&key);
