@@ -94,6 +94,7 @@ static uint64_t failover_probe_ms(const struct failover *failover, unsigned left
 {
     uint64_t timeout_ms = failover_share_ms(failover, left);
     if (left > 1) {
+        CHECK(failover->client->targets.count > 1);
         uint64_t spare_ms = (failover->timeout_ms - FAILOVER_FIRST_SHARE(failover->timeout_ms)) /
                             (failover->client->targets.count - 1);
         timeout_ms =
@@ -321,6 +322,7 @@ static bool failover_may_ignore(const char *message, struct slice body)
 static void failover_try_leniently(struct client *client, struct http_request *request,
                                    struct client_attempt *attempt)
 {
+    CHECK(request->body != NULL);
     json_t *refusal = http_answer_json(&attempt->answer);
     const char *message = json_string_value(json_object_get(refusal, "message"));
     if (message && failover_may_ignore(message, buf_slice(request->body))) {

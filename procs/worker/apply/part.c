@@ -133,6 +133,7 @@ int part_apply(struct part *part, const struct worker_kind *kind,
     if (calls.len > 0) {
         part_refuse(part, E_BAD_COMMAND);
     } else if (each.has_ack) {
+        CHECK(kind->judge_part != NULL);
         worker_result_clear(result);
         (void)part_refuse_if_failed(part, kind->judge_part(kind->arg, result));
     }
