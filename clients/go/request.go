@@ -156,7 +156,9 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 		var pause, reserve time.Duration
 		rounds := failures / len(c.endpoints)
 		if isRefusal && refusal.Status == http.StatusTooManyRequests {
-			pause = refusal.RetryAfter + backoff(failures, firstPause, longestPause)
+			if c.returnHome(node); c.nodeFor(r) == node {
+				pause = refusal.RetryAfter + backoff(failures, firstPause, longestPause)
+			}
 		} else if c.leave(node); rounds > 0 {
 			pause = backoff(rounds, firstPause, min(longestPause, patience))
 		}

@@ -58,6 +58,22 @@ func (c *Client) leave(node uint64) {
 	}
 }
 
+// returnHome follows a 429. Limits count per node, so clients must not all stay at the leader.
+func (c *Client) returnHome(node uint64) {
+	r := &c.router
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if node != c.moves.Load() {
+		return
+	}
+	r.failures++
+	r.nextCheck = time.Now().Add(retryInterval)
+	for c.endpoint(node) != c.endpoint(c.home.Load()) {
+		node++
+	}
+	c.moves.Store(node)
+}
+
 // countCall notes a call that a node has served, and starts a check if one is due.
 func (c *Client) countCall() {
 	r := &c.router

@@ -48,6 +48,14 @@ export class Router {
     if (this.home === node) this.#home = (this.#home + 1) % this.#nodes.length;
   }
 
+  /** After a 429. Limits count per node, so clients must not all stay at the leader. */
+  returnHome(node: string): void {
+    if (this.node !== node) return;
+    this.#failures++;
+    this.#nextCheck = now() + RETRY_INTERVAL;
+    this.#current = this.#home;
+  }
+
   /** Notes a call that a node has served, and starts a check if one is due. */
   countCall(): void {
     if (!this.#follows || ++this.#calls < CALLS_PER_CHECK || now() < this.#nextCheck) return;

@@ -394,9 +394,12 @@ export class Transport {
         // Another node may have a later release.
         const mayPass = isTransient(error) || (error instanceof NoSuchCall && untried.size > 0);
         if (node && !stopped && mayPass) {
-          if (!(error instanceof RateLimited)) this.leave(node);
+          const isLimited = error instanceof RateLimited;
+          if (isLimited) this.#router.returnHome(node);
+          else this.leave(node);
           untrusted = error instanceof Untrusted ? untrusted + 1 : 0;
-          const pause = this.pause(error, failures, policy.patience);
+          const pause =
+            isLimited && this.node !== node ? 0 : this.pause(error, failures, policy.patience);
           const mayRepeat =
             !(doubt && effect === "once") &&
             untrusted < this.nodeCount &&

@@ -151,6 +151,28 @@ def test_calls_return_to_a_leader_that_has_failed_only_after_ten_seconds(with_ea
     with_each(scenario)
 
 
+def test_a_call_that_the_leader_limits_returns_to_the_first_endpoint_at_once(with_each):
+    limited = refusal(429, "RATE_LIMITED")
+    limited.headers["Retry-After"] = "3600"
+
+    def scenario(make):
+        caller = make()
+        caller.leader = 1  # so that the first endpoint is not the next one
+        caller.wait_at(1)
+        caller.proxy.always(lambda request: request.node == 1 and is_get(request), reply(limited))
+        before, later = len(caller.reads()), make()
+
+        def has_checked_twice():
+            caller.db("get", key="missing")
+            return later.pings().count(2) >= 2
+
+        later.read_until(has_checked_twice, "a second check of another client")
+        first, *rest = caller.reads()[before:]
+        assert (first, set(rest)) == (1, {0})
+
+    with_each(scenario)
+
+
 def test_a_client_closes_during_a_ping(with_each):
     def scenario(make):
         caller = make()

@@ -39,6 +39,12 @@ class Router:
         if self.home == endpoint:
             self.home = following
 
+    def return_home(self, endpoint: str) -> None:
+        """After a 429. Limits count per node, so clients must not all stay at the leader."""
+        if self.endpoint == endpoint:
+            self._failures += 1
+            self.endpoint, self._next_check = self.home, now() + _RETRY_INTERVAL
+
     def count_call(self) -> bool:
         """Notes a call that a node has served. Returns whether to start `check` now."""
         self._calls += 1

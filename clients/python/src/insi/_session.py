@@ -435,8 +435,10 @@ class Session:
                 if isinstance(error, final):
                     break
                 if answer.status == 429:
-                    after = answer.headers.get("Retry-After", "")
-                    pause = int(after) if after.isdecimal() else 1
+                    self._cluster.router.return_home(endpoint)
+                    if self._endpoint_for(request) == endpoint:
+                        after = answer.headers.get("Retry-After", "")
+                        pause = int(after) if after.isdecimal() else 1
                 elif answer.status in (502, 503, 504) or isinstance(error, errors.UpgradePending):
                     self.leave(endpoint)
                 elif isinstance(error, errors.NoSuchCall):
