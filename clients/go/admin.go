@@ -152,11 +152,11 @@ func (a Admin) Transfer(ctx context.Context, id string) error {
 	return a.client.post(ctx, "/admin/cluster/transfer", fields{"id": id}, nil)
 }
 
-// Backup writes a backup of the whole cluster to w, and verifies its checksum. It waits up to half
-// an hour for the node's snapshot. After an error, what it has written is worthless.
+// Backup writes a backup of the whole cluster to w, and verifies its checksum. It waits up to 24
+// hours for the node's snapshot. After an error, what it has written is worthless.
 func (a Admin) Backup(ctx context.Context, w io.Writer) error {
 	var resp *response
-	r := &request{method: http.MethodGet, path: "/admin/backup", isBulk: true, wait: 30 * time.Minute}
+	r := &request{method: http.MethodGet, path: "/admin/backup", isBulk: true, wait: 24 * time.Hour}
 	if err := a.client.send(ctx, r, func(opened *response) error { resp = opened; return nil }); err != nil {
 		return err
 	}

@@ -7,7 +7,7 @@ from ._blobs import Download
 from ._session import Request, Session, write_request
 from ._values import Duration, Json, present
 
-_BACKUP_WAIT = 35 * 60  # the node answers when it has made a snapshot
+_BACKUP_WAIT = 24 * 3600  # the node answers when it has made a snapshot
 _CLUSTER_WAIT = 10
 
 
