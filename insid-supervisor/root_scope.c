@@ -1,4 +1,4 @@
-/* root_scope.c - compares the scope of the root token with the one that the data has. */
+/* root_scope.c - warns if rootPrefix has changed since the data was written. */
 #include "insid-supervisor/root_scope.h"
 
 #include <errno.h>

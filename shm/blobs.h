@@ -22,6 +22,7 @@
 #define BLOB_READ_BYTES (64u << 10) /* a download copies this much in one transaction */
 #define BLOB_TAG_ANY UINT64_MAX
 
+/* Identifies the bytes of one version of a blob. */
 struct blob_content {
     struct scope scope;
     uint64_t id;

@@ -52,6 +52,7 @@ func (o *overdueJobs) add(worker context.Context, job *Job, ended <-chan error) 
 	return removed
 }
 
+// has reports whether any attempt of this job still runs after its timeout.
 func (o *overdueJobs) has(id string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -79,7 +79,7 @@ static int cache_ask_quota(const struct apply_context *context, const struct com
                            result);
 }
 
-/* Removes entries in the order of their deadlines until the write fits. Other scopes may have
+/* Removes expired entries, the earliest first, until the write fits. Other scopes may have
  * millions that come first, so after some of them it searches the scope's own keys instead. */
 static int cache_free_quota(struct cacheq *cacheq, const struct apply_context *context,
                             const struct command *command, struct worker_result *result)

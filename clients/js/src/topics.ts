@@ -2,7 +2,7 @@
 
 import { warnOnce } from "./options.js";
 
-/** The wildcards of NATS, RabbitMQ, MQTT and Redis, and a list in one string. */
+/** Topics that get a warning: the wildcards of NATS, RabbitMQ, MQTT and Redis, and comma lists. */
 const FOREIGN_PATTERN = /\*.|[,?]|(^|[./:])[>#+]($|[./:])/;
 
 export function checkPattern(topic: string): void {

@@ -12,7 +12,8 @@ static void cache_answer(struct request *request, const struct cache_view *entry
 {
     struct buf *out = response_begin(request);
     json_begin(out);
-    /* Two writes may have the same due, but not within the time of a few steps. */
+    /* `due` (the deadline, and the low bits of the write's index) serves as the version that
+     * reveals an overwrite during a long copy. It can repeat, but not that soon. */
     if (!request_put_read(request, out, "data", entry->data, entry->due))
         return;
     json_put_seconds(out, "ttl", entry->deadline_ms - now_ms);

@@ -39,6 +39,7 @@ void raft_read_on_request(struct raft *raft, uint64_t id)
         raft->update->refusal = RAFT_REFUSED_BUSY;
 }
 
+/* A follower's request for a read index. */
 void raft_read_on_message(struct raft *raft, const struct raft_message *message)
 {
     if (raft->role == RAFT_LEADER && message->term == raft->term)

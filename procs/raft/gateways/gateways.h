@@ -59,7 +59,7 @@ void gateways_set_leader(struct gateways *gateways, uint64_t term, bool is_known
 void gateways_refuse(struct gateways *gateways, const struct proposal_origin *origin, int error);
 /* Refuses a proposal to the gateway that used this session, if it is connected. */
 void gateways_refuse_session(struct gateways *gateways, const struct msg_refuse *refuse);
-/* error: 0 or E_NO_LEADER */
+/* Answers a request for a read index. error: 0 or E_NO_LEADER. */
 void gateways_answer(struct gateways *gateways, const struct request_origin *origin, int error,
                      uint64_t index);
 

@@ -31,7 +31,8 @@ struct recovery_parts {
     void *arg;
 };
 
-/* The lowest index of the new snapshot that leaves an unused index for each retained event. */
+/* Recovery gives each retained event a new index above the old snapshot's. Returns an index for the
+ * new snapshot that is high enough for all of them. */
 uint64_t recovery_parts_least_index(const struct snapshot *from);
 
 /* Makes the worker's file. Reads the old one from fd, from its current position on, and compares it

@@ -82,6 +82,7 @@ static uint32_t cluster_space_others(const struct cluster_space *space)
 
 /* ---- this node ---- */
 
+/* The SPACE_LACKS_LARGE bits of the workers that have no space for large commands. */
 static uint32_t cluster_space_large(const struct cluster_space *space)
 {
     uint32_t lacks = 0;

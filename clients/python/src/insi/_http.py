@@ -301,7 +301,7 @@ def _check_hostname(sock: ssl.SSLSocket) -> None:
 
 
 def _frame(head: bytes, body: bytes | Iterator[bytes] | None, has_length: bool) -> Iterator[bytes]:
-    """The pieces of a request. Head and body share one if they can, which saves a packet."""
+    """The buffers of a request. A body of bytes joins the head, which saves a packet."""
     if isinstance(body, bytes):
         yield b"%b\r\nContent-Length: %d\r\n\r\n%b" % (head, len(body), body)
     elif body is None or has_length:

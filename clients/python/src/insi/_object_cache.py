@@ -61,7 +61,10 @@ class _Cluster:
         return bool(recovery and recovery.is_alive())  # it is not in the child of a fork
 
     def skips(self, changes: Sequence[str]) -> bool:
-        """Changes resume first. Otherwise steady ones would add stale keys for ever."""
+        """Whether to skip a call during an outage.
+
+        Writes resume before reads. Otherwise steady ones would add stale keys for ever.
+        """
         return self.is_down and not (changes and self._answers)
 
     def delete_after_outage(self, keys: Sequence[str]) -> None:
