@@ -129,7 +129,7 @@ static uint64_t replica_log_term(struct replica *replica, const struct wal_state
     return term;
 }
 
-/* Rule 1. */
+/* Rule 1: starts an empty log after the newest snapshot. */
 static void replica_reset_log(struct replica *replica, struct wal_state *state,
                               const struct snapshot *newest)
 {
@@ -150,7 +150,7 @@ static void replica_repair_term(struct wal_state *state)
     state->vote = 0;
 }
 
-/* Rule 3. */
+/* Rule 3: the log begins after every good snapshot. */
 static void replica_miss_snapshots(struct replica *replica, const struct wal_state *state)
 {
     bool is_alone = replica->process->config.node_count == 1;
@@ -165,7 +165,7 @@ static void replica_miss_snapshots(struct replica *replica, const struct wal_sta
              LOG_U64("first_index", state->base_index + 1));
 }
 
-/* Rule 2. */
+/* Rule 2: the snapshot at which the core's log begins. */
 static const struct snapshot *replica_oldest_in_log(struct replica *replica,
                                                     const struct wal_state *state)
 {

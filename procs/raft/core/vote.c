@@ -173,7 +173,7 @@ static bool raft_vote_is_up_to_date(const struct raft *raft, const struct raft_m
             message->vote.last_index >= raft->log.last_index);
 }
 
-/* Rule 6. */
+/* Rule 6: whether the request belongs to a leadership transfer that is still valid. */
 static bool raft_vote_is_transfer(const struct raft *raft, const struct raft_message *message)
 {
     if (!message->vote.transfer)

@@ -146,7 +146,7 @@ static bool joining_is_of_most(const struct joining *joining, const uint8_t *clu
     return count > config->node_count / 2;
 }
 
-/* Rule 5. */
+/* Rule 5: stops serving for good, because a recovered cluster has replaced this one. */
 static void joining_be_replaced(struct joining *joining, const struct peer_info *info)
 {
     if (joining->is_replaced)

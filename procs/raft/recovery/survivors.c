@@ -91,7 +91,7 @@ static bool survivors_is_learner(const struct members *members, uint64_t id)
     return member && !member->voter;
 }
 
-/* Rule 2. NULL: there is none. */
+/* Rule 2: a connected node that has not yet reported its log, or NULL. */
 static const struct peer_info *survivors_silent(const struct survivors *survivors)
 {
     const struct group *group = survivors->options.group;
@@ -105,7 +105,7 @@ static const struct peer_info *survivors_silent(const struct survivors *survivor
     return NULL;
 }
 
-/* Rule 3. */
+/* Rule 3: a node whose log is newer than ours, or NULL. */
 static const struct survivor *survivors_newer(const struct survivors *survivors)
 {
     const struct raft *core = survivors->options.group->core;
