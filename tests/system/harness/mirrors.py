@@ -74,7 +74,8 @@ class SlowSocket(Socket):
     async def _read(self):
         chance = random.Random(seeds.draw())
         kept = self.socket.transport.get_extra_info("socket")
-        kept.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        with contextlib.suppress(OSError):  # the node may have died just after the handshake
+            kept.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         try:
             async for text in self.socket:
                 self._add(text)
