@@ -156,7 +156,10 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 		var pause, reserve time.Duration
 		rounds := failures / len(c.endpoints)
 		if isRefusal && refusal.Status == http.StatusTooManyRequests {
-			if c.returnHome(node); c.nodeFor(r) == node {
+			if !r.isStream {
+				c.returnHome(node)
+			}
+			if c.endpoint(c.nodeFor(r)) == c.endpoint(node) {
 				pause = refusal.RetryAfter + backoff(failures, firstPause, longestPause)
 			}
 		} else if c.leave(node); rounds > 0 {

@@ -58,7 +58,7 @@ func (c *Client) leave(node uint64) {
 	}
 }
 
-// returnHome follows a 429. Limits count per node, so clients must not all stay at the leader.
+// returnHome moves calls back to the streams' node after a 429, because limits count per node.
 func (c *Client) returnHome(node uint64) {
 	r := &c.router
 	r.mu.Lock()

@@ -48,7 +48,7 @@ export class Router {
     if (this.home === node) this.#home = (this.#home + 1) % this.#nodes.length;
   }
 
-  /** After a 429. Limits count per node, so clients must not all stay at the leader. */
+  /** Moves calls back to the streams' node after a 429, because limits count per node. */
   returnHome(node: string): void {
     if (this.node !== node) return;
     this.#failures++;

@@ -173,6 +173,17 @@ def test_a_call_that_the_leader_limits_returns_to_the_first_endpoint_at_once(wit
     with_each(scenario)
 
 
+def test_a_stream_that_is_limited_does_not_keep_calls_from_the_leader(with_each):
+    def scenario(make):
+        caller, began = make(), time.monotonic()
+        caller.proxy.on(is_stream, reply(refusal(429, "RATE_LIMITED")))
+        caller.db.open("mirror", prefix="")
+        caller.wait_at(2)
+        assert time.monotonic() - began < 30, "the pause after a limited call"
+
+    with_each(scenario)
+
+
 def test_a_client_closes_during_a_ping(with_each):
     def scenario(make):
         caller = make()

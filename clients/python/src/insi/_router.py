@@ -40,7 +40,7 @@ class Router:
             self.home = following
 
     def return_home(self, endpoint: str) -> None:
-        """After a 429. Limits count per node, so clients must not all stay at the leader."""
+        """Moves calls back to the streams' node after a 429, because limits count per node."""
         if self.endpoint == endpoint:
             self._failures += 1
             self.endpoint, self._next_check = self.home, now() + _RETRY_INTERVAL

@@ -435,7 +435,8 @@ class Session:
                 if isinstance(error, final):
                     break
                 if answer.status == 429:
-                    self._cluster.router.return_home(endpoint)
+                    if not request.stays_home:
+                        self._cluster.router.return_home(endpoint)
                     if self._endpoint_for(request) == endpoint:
                         after = answer.headers.get("Retry-After", "")
                         pause = int(after) if after.isdecimal() else 1
