@@ -150,7 +150,7 @@ static void replica_repair_term(struct wal_state *state)
     state->vote = 0;
 }
 
-/* Rule 3: the log begins after every good snapshot. */
+/* Rule 3: reports that no good snapshot reaches the start of the log. */
 static void replica_miss_snapshots(struct replica *replica, const struct wal_state *state)
 {
     bool is_alone = replica->process->config.node_count == 1;

@@ -13,7 +13,7 @@ static void cache_answer(struct request *request, const struct cache_view *entry
     struct buf *out = response_begin(request);
     json_begin(out);
     /* `due` (the deadline, and the low bits of the write's index) serves as the version that
-     * reveals an overwrite during a long copy. It can repeat, but not that soon. */
+     * reveals an overwrite during a long copy. It can repeat, but not within one copy. */
     if (!request_put_read(request, out, "data", entry->data, entry->due))
         return;
     json_put_seconds(out, "ttl", entry->deadline_ms - now_ms);

@@ -41,7 +41,7 @@ static struct raft_message raft_follow_reply(const struct raft_message *message)
     return reply;
 }
 
-/* Rule 5: an APPEND of round 0 gets no answer. */
+/* Rule 5: drops the reply to an APPEND of round 0. */
 static void raft_follow_send(struct raft *raft, struct raft_message *reply, uint64_t after_write)
 {
     if (reply->append_reply.round != 0)

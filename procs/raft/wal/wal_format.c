@@ -167,7 +167,7 @@ int wal_encode_hard_state(struct buf *out, uint64_t term, uint64_t vote)
     return 0;
 }
 
-/* The entry replaces all from its index on. E_CORRUPT: it is invalid, or leaves a gap. */
+/* Replaces all entries from this one on. E_CORRUPT: it is invalid, or leaves a gap. */
 static int wal_span_add(struct wal_span *span, const struct wal_entry *entry)
 {
     if (entry->index == 0 || entry->term == 0 || entry->kind < WAL_COMMAND ||

@@ -95,7 +95,7 @@ static int once_replay(const struct once *once, const struct remembered *first, 
     return 0;
 }
 
-/* Rule 4: refuses a new idempotency key or slot if its table is full. */
+/* Rule 4: refuses a new idempotency key or slot if its table, or the scope's share, is full. */
 static int once_admit_place(const struct once *once, int *refusal)
 {
     const struct share share = once_share(once, once->wrapper->max_idempotency_keys);

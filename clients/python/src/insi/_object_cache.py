@@ -63,7 +63,7 @@ class _Cluster:
     def skips(self, changes: Sequence[str]) -> bool:
         """Whether to skip a call during an outage.
 
-        Writes resume before reads. Otherwise steady ones would add stale keys for ever.
+        Writes resume before reads. Otherwise steady writes would add stale keys for ever.
         """
         return self.is_down and not (changes and self._answers)
 
