@@ -181,11 +181,11 @@ void sim_time_on_leader(struct sim_world *world, struct sim_node *node)
 void sim_time_hear(struct sim_world *world, struct sim_node *node,
                    const struct clock_answer *answer)
 {
-    bool admin_rpc_again;
-    if (!node_clock_hear(&node->time.clock, answer, sim_node_clock(world, node), &admin_rpc_again))
+    bool ask_again;
+    if (!node_clock_hear(&node->time.clock, answer, sim_node_clock(world, node), &ask_again))
         sim_fail(world, "cluster time", "node %lu refuses an answer of node %lu", node->id,
                  answer->id);
-    if (admin_rpc_again)
+    if (ask_again)
         sim_time_ask(world, node, answer->id);
     if (sim_node_leads(node) && !node->time.clock.is_known)
         sim_time_decide(world, node);

@@ -130,7 +130,7 @@ Test(feed, starts_many_watchers_in_parts)
     cr_assert_leq(most, 100);
 }
 
-Test(feed, event_quota_a_frame_for_a_batch)
+Test(feed, shares_a_frame_for_a_batch)
 {
     const struct feeding_write writes[] = {{1, false}, {2, false}, {FEEDING_KEYS - 1, false}};
     watching_begin(&client, &all_a);

@@ -146,10 +146,9 @@ static void hear(const struct question *question)
 {
     struct machine *machine = &world.machines[question->from];
     struct clock_electorate electorate;
-    bool admin_rpc_again;
-    cr_assert(
-        node_clock_hear(&machine->clock, &question->answer, boot_ns(machine), &admin_rpc_again));
-    if (admin_rpc_again)
+    bool ask_again;
+    cr_assert(node_clock_hear(&machine->clock, &question->answer, boot_ns(machine), &ask_again));
+    if (ask_again)
         ask(question->from, question->to);
     electorate_of(question->from, &electorate);
     if (machine->clock.leads && !machine->clock.is_known)
