@@ -4,6 +4,7 @@
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/check.h"
 #include "base/clock.h"
@@ -278,8 +279,11 @@ static struct buf make_bytes(size_t len, unsigned kind)
     buf_init(&bytes, len);
     cr_assert_not_null(buf_reserve(&bytes, len));
     bytes.len = len;
-    for (size_t i = 0; i < len; i++)
+    const size_t period = (size_t)251 * 256; /* the pattern repeats after this many bytes */
+    for (size_t i = 0; i < MIN(len, period); i++)
         bytes.data[i] = (uint8_t)(kind + i * i / 251);
+    for (size_t i = period; i < len; i += period)
+        memcpy(bytes.data + i, bytes.data, MIN(len - i, period));
     return bytes;
 }
 

@@ -44,7 +44,8 @@ static struct {
     unsigned count;
     struct machine machines[NODES];
     struct question questions[QUESTIONS];
-    int leader; /* -1: none */
+    unsigned questions_end; /* no slot from here on has been used */
+    int leader;             /* -1: none */
     uint64_t elect_ns, committed_ms;
     unsigned changes;  /* of leaders: each may add half of a round trip to the error */
     int64_t zero_ms;   /* cluster time - real time, as the cluster began */
@@ -107,6 +108,8 @@ static void send(struct question question)
     for (unsigned i = 0; i < QUESTIONS; i++) {
         if (world.questions[i].due_ns == 0) {
             world.questions[i] = question;
+            if (i == world.questions_end)
+                world.questions_end++;
             return;
         }
     }
@@ -157,7 +160,7 @@ static void hear(const struct question *question)
 
 static void deliver(void)
 {
-    for (unsigned i = 0; i < QUESTIONS; i++) {
+    for (unsigned i = 0; i < world.questions_end; i++) {
         struct question question = world.questions[i];
         if (question.due_ns == 0 || question.due_ns > world.now_ns)
             continue;
