@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"log"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -11,8 +13,18 @@ import (
 	"insi.internal/insi"
 )
 
+// fatalWriter ends the program with what is written to it.
+type fatalWriter struct{}
+
+func (fatalWriter) Write(line []byte) (int, error) {
+	log.Fatalf("%s", line)
+	return len(line), nil
+}
+
 func connectINSI(endpoints []string, followLeader bool) system {
-	db := must(insi.Connect(insi.WithEndpoints(endpoints...), insi.WithFollowLeader(followLeader)))
+	// A worker logs a failed ack and continues. End the run, so that the job does not count.
+	logger := slog.New(slog.NewTextHandler(fatalWriter{}, nil))
+	db := must(insi.Connect(insi.WithEndpoints(endpoints...), insi.WithFollowLeader(followLeader), insi.WithLogger(logger)))
 	if followLeader && len(endpoints) > 1 {
 		// A client looks for the leader after 2 s and 20 calls, and then needs a few round trips.
 		time.Sleep(2 * time.Second)
@@ -32,7 +44,7 @@ func connectINSI(endpoints []string, followLeader bool) system {
 			queue := db.Queue("jobs", insi.WithLease(30*time.Second))
 			go func() {
 				check(queue.Work(ctx, concurrency, func(ctx context.Context, job *insi.Job) error {
-					// The context ends when the ack has committed. The client logs any other outcome.
+					// The context ends when the ack has committed. Any other outcome ends the run.
 					context.AfterFunc(ctx, func() { done(job.Value) })
 					return nil
 				}))
