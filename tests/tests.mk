@@ -3,8 +3,8 @@
 .PHONY: test test-more test-long test-programs test-ahead unit units fakes sim sim-short core-pure \
 	system system-quick system-more system-long system-san test-upgrade releases wakeups nemesis \
 	soak check check-ahead lint docs-check format format-check tidy cppcheck ruff shellcheck san \
-	san-quick failures-are-found bench bench-apply bench-cacheq bench-publish bench-blobs \
-	bench-cluster bench-events bench-large bench-transactions bench-wakeups bench-watch
+	san-ahead san-quick failures-are-found bench bench-apply bench-cacheq bench-publish \
+	bench-blobs bench-cluster bench-events bench-large bench-transactions bench-wakeups bench-watch
 
 C_FILES := $(sort $(shell git ls-files '*.c' '*.h' 2>/dev/null || \
 	find . -name '*.[ch]' -not -path './build*'))
@@ -35,13 +35,14 @@ test: deps
 	$(call suites,unit 'fuzz-short FUZZ_INPUTS=20000' sim-short system-quick)
 
 ## make test-more     all else that must hold before a change lands (.ci/run calls both; as root)
-# TEST_AHEAD, CHECK_AHEAD: processes that run `make test-ahead` and `make check-ahead`. Each must
-# end before the same files are built here.
+# TEST_AHEAD, SAN_AHEAD, CHECK_AHEAD: the processes that run `make test-ahead`, `make san-ahead` and
+# `make check-ahead`. Each must end before the same files are built here. Suites that leave the
+# processors idle come before the last wait, so that the linters can use that time.
 test-more: deps-more
 	$(call suites,system-more $(TEST_AHEAD:%=wait-for-%) test-upgrade \
 	    $(patsubst conformance,'conformance JOBS=2500',$(CLIENT_SUITES)) \
-	    interfaces released-conformance $(CHECK_AHEAD:%=wait-for-%) wakeups 'sim SEEDS=2000' \
-	    'lint SHORT=1' san san-quick)
+	    released-conformance $(SAN_AHEAD:%=wait-for-%) san san-quick \
+	    $(CHECK_AHEAD:%=wait-for-%) interfaces wakeups 'sim SEEDS=2000' 'lint SHORT=1')
 wait-for-%:
 	$(Q)tail --pid=$* -f /dev/null
 
@@ -260,10 +261,11 @@ lint: deps-check
 	+$(Q)status=0; for linter in $(LINTERS); do \
 	    $(SUITE) command $$linter $(submake) -k -j $$(nproc) $$linter || status=1; done; exit $$status
 
-# All that `make test-more` builds or lints, without its tests: .ci/run does it while tests wait.
-test-ahead: releases deps-clients programs-clients deps-compatibility
-check-ahead: tidy cppcheck $(BUILD)/tests/raft-mutants
+# The slow builds and linters of `make test-more`. .ci/run makes them in order while tests wait.
+test-ahead: releases deps-clients programs-clients
+san-ahead:
 	+$(Q)$(sanitized) all units fuzzers $(SAN_BUILD)/tests/planted
+check-ahead: deps-compatibility cppcheck tidy $(BUILD)/tests/raft-mutants
 
 ## make format        rewrite every C file in the project's style
 format:

@@ -9,7 +9,7 @@ COMPARERS := $(CLIENTS)/comparers
 ##                    release's conformance suite on today's libraries and server
 test-compatibility:
 	$(call suites,interfaces released-conformance)
-deps-compatibility: $(COMPARERS)/installed released-programs
+deps-compatibility: $(COMPARERS)/installed
 
 $(RELEASED)/Makefile:
 	$(Q)mkdir -p $(@D) && git archive $(notdir $(@D)) | tar -x -C $(@D)
