@@ -30,6 +30,9 @@ const recordOut = (record) =>
 
 const pick = (args, ...names) => Object.fromEntries(names.map((name) => [name, args[name]]));
 const followUp = (a) => ({ followUp: a.follow_up });
+const deadline = (a) => ({
+  signal: a.deadline && AbortSignal.timeout(Math.ceil(a.deadline * 1000)),
+});
 const pushOptions = (a) => ({ ...pick(a, "delay", "priority", "unique"), ...followUp(a) });
 const writeOptions = (a) => ({
   ...pick(a, "ttl", "evict", "exists", "index"),
@@ -115,7 +118,7 @@ function addCalls(tx, calls) {
 function keyOperations(prefix, keysOf) {
   const operations = {
     async get(keys, a, id) {
-      const entry = await keys.get(a.key);
+      const entry = await keys.get(a.key, deadline(a));
       return keep(id, entry, entryOut(entry));
     },
     set: (keys, a) => keys.set(a.key, valueIn(a.value), writeOptions(a)),
@@ -155,7 +158,7 @@ const OPERATIONS = {
   "cache.touch": (db, a) => db.cache.touch(a.key, a.ttl),
   "cache.add": (db, a) => db.cache.add(a.key, BigInt(a.amount), { ttl: a.ttl }),
   "counter.get": (db, a) => db.counter(a.key).get(),
-  "counter.add": (db, a) => db.counter(a.key).add(BigInt(a.amount)),
+  "counter.add": (db, a) => db.counter(a.key).add(BigInt(a.amount), deadline(a)),
   "counter.take": (db, a) => db.counter(a.key).take(BigInt(a.amount)),
   "counter.set": (db, a) => db.counter(a.key).set(BigInt(a.amount)),
   "counter.delete": (db, a) => db.counter(a.key).delete(),
