@@ -20,6 +20,11 @@ import (
 )
 
 func (r request) run(on int64, op string) (any, error) {
+	if r.Deadline != 0 {
+		var cancel context.CancelFunc
+		r.ctx, cancel = context.WithTimeout(r.ctx, r.Deadline.duration())
+		defer cancel()
+	}
 	switch kind, call, _ := strings.Cut(op, "."); {
 	case op == "connect":
 		return nil, r.connect()

@@ -43,7 +43,7 @@ type arguments struct {
 	Topics                                         *[]string
 	Priority                                       int
 	Now                                            int64
-	Results                                        seconds
+	Results, Deadline                              seconds
 	Keys, IDs                                      []string
 	Reverse, Exact, All, Evict, Events             bool
 	Values, Exists                                 *bool
