@@ -34,7 +34,7 @@ programs-clients: $(CHOSEN_LANGUAGES:%=programs-clients-%)
 ## make test-clients  the client libraries: linters, their own tests, and the conformance suite
 ##                    (needs Node.js 20 and micromamba, and installs the rest)
 CLIENT_SUITES := lint-clients $(CHOSEN_LANGUAGES:%=test-clients-%) conformance test-openapi \
-	$(if $(filter python,$(CHOSEN_LANGUAGES)),test-frameworks test-celery)
+	$(if $(filter python,$(CHOSEN_LANGUAGES)),test-frameworks test-celery) test-faults
 test-clients:
 	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST) $(DEPS_CLIENTS),$(NEEDS_TEST))
 	+$(Q)$(submake) all programs-clients
@@ -270,6 +270,20 @@ lint-clients-go: deps-clients-go
 # Building the driver fills the cache for -race, which would take much of a test's time limit.
 test-clients-go: all programs-clients-go
 	$(Q)$(GO_ENV) $(SUITE) pytest $@ tests/clients/test_go.py $(PYTEST_ARGS)
+
+# ---- programs against faults ------------------------------------------------------------------
+.PHONY: test-faults adapters-python
+PYTHON_ADAPTERS := $(CURDIR)/tests/clients/drivers/adapters.py
+adapters-python: $(FRAMEWORKS_VENV)/installed $(CELERY_VENV)/installed
+	$(call launcher,adapter-django,$(FRAMEWORKS_VENV)/bin/python $(PYTHON_ADAPTERS) django)
+	$(call launcher,adapter-channels,$(FRAMEWORKS_VENV)/bin/python $(PYTHON_ADAPTERS) channels)
+	$(call launcher,adapter-celery,$(CELERY_VENV)/bin/python $(PYTHON_ADAPTERS) celery)
+FAULT_PROGRAMS := programs-clients $(addprefix adapters-,$(filter python,$(CHOSEN_LANGUAGES)))
+
+## make test-faults   all kinds of programs at once, against each fault of a node (DRIVERS=,
+##                    PYTEST_ARGS='-k leader-frozen')
+test-faults: all $(FAULT_PROGRAMS)
+	$(Q)$(CHOSEN_PROGRAMS) $(SUITE) pytest $@ tests/clients/faults $(PYTEST_ARGS)
 
 # ---- measuring --------------------------------------------------------------------------------
 .PHONY: bench-clients bench-peers bench-rivals bench-zones

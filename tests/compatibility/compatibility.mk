@@ -32,6 +32,8 @@ released-programs: private CLIENTS_BIN := $(RELEASED)/bin
 released-programs: programs-clients $(RELEASED)/Makefile
 	$(call launcher,driver-python,$(VENV_PYTHON) $(RELEASED)/tests/clients/drivers/python.py threads)
 	$(call launcher,driver-asyncio,$(VENV_PYTHON) $(RELEASED)/tests/clients/drivers/python.py asyncio)
+	$(call launcher,driver-gevent,$(VENV_PYTHON) $(RELEASED)/tests/clients/drivers/green.py gevent)
+	$(call launcher,driver-eventlet,$(VENV_PYTHON) $(RELEASED)/tests/clients/drivers/green.py eventlet)
 	$(call launcher,shop-python,$(VENV_PYTHON) $(RELEASED)/examples/shop/python/shop.py)
 	$(Q)ln -sfn $(CLIENTS)/js/node_modules $(RELEASED)/node_modules
 	$(call launcher,driver-js,node $(RELEASED)/$(JS_DRIVER))

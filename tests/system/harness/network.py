@@ -52,6 +52,11 @@ class Namespace:
         with _visit(self.path):
             return socket.socket(type=kind)
 
+    def adopt_thread(self):
+        """Moves the calling thread here for the rest of its life."""
+        with open(self.path, "rb") as there:
+            _visit(self.path)._set(there.fileno())
+
     def close(self):
         self.holder.kill()
         self.holder.communicate()

@@ -1,0 +1,1 @@
+"""All kinds of programs against each fault of one node."""
