@@ -9,8 +9,9 @@
 
 #include "base/check.h"
 
-/* The default limits.maxBody is this many times limits.maxValue: JSON may need six bytes for each
- * byte of a value (\u0041), and the other fields need space too. */
+/* The default limits.maxBody grows to this many times a given limits.maxValue: JSON may need six
+ * bytes for each byte of a value (\u0041), and the other fields need space too. It does not grow for
+ * the default limits.maxValue, because the bounds on memory would grow with it. */
 #define CONFIG_BODY_TIMES 8
 
 #define CHECK_NO_REACH                                                                             \
@@ -237,7 +238,8 @@ void config_settle(const struct config_reader *reader, struct config *config)
     if (!config_is_given(reader, "cache.defaultTTL") &&
         config->cache.default_ttl_ms > config->cache.max_ttl_ms)
         config->cache.default_ttl_ms = config->cache.max_ttl_ms;
-    if (!config_is_given(reader, "limits.maxBody") && config->limits.max_body_bytes < ample_bytes)
+    if (!config_is_given(reader, "limits.maxBody") && config_is_given(reader, "limits.maxValue") &&
+        config->limits.max_body_bytes < ample_bytes)
         config->limits.max_body_bytes = ample_bytes < LIMIT_BODY_MAX ? ample_bytes : LIMIT_BODY_MAX;
     if (!config_is_given(reader, "limits.maxValue") &&
         config->limits.max_value_bytes > config->limits.max_body_bytes)

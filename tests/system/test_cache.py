@@ -8,7 +8,8 @@ from harness.client import Client, expect
 from harness.wait import until
 from harness.watcher import WatchSocket
 
-VALUE_MAX = 1 << 20
+VALUE_MAX = 4 << 20
+TTL_MAX = 400 * 86400
 
 
 # ---- set, get, delete
@@ -117,7 +118,7 @@ def test_cas_finds_nothing_once_it_has_expired(api):
 # ---- ttl
 
 
-@pytest.mark.parametrize("ttl", [0.001, 0.25, 1, 1.5, 86400, 86400.0, 1e-9])
+@pytest.mark.parametrize("ttl", [0.001, 0.25, 1, 1.5, TTL_MAX, float(TTL_MAX), 1e-9])
 def test_times_that_are_taken(api, ttl):
     expect(api.cache_set("key", "value", ttl), 200)
 
@@ -129,15 +130,18 @@ def test_times_that_are_none(api, ttl):
     expect(api.cache_get("key"), 404)
 
 
-@pytest.mark.parametrize("ttl", [86400.001, 86401, 1e9, 1e300, 9223372036854775807])
+@pytest.mark.parametrize("ttl", [TTL_MAX + 0.001, TTL_MAX + 1, 1e9, 1e300, 9223372036854775807])
 def test_times_beyond_the_limit_are_refused_with_the_limit(api, ttl):
     answer = expect(api.cache_set("key", "value", ttl), 400, "TTL_TOO_LONG")
-    assert "cache.maxTTL" in answer.json["message"] and "86400 seconds" in answer.json["message"]
+    assert "cache.maxTTL" in answer.json["message"] and "34560000 seconds" in answer.json["message"]
+    assert answer.json["max_ttl"] == TTL_MAX
     for path, body in [
         ("/cache/setnx", {"key": "k", "value": "v", "ttl": ttl}),
         ("/cache/cas", {"key": "k", "old_value": "v", "new_value": "w", "ttl": ttl}),
+        ("/cache/bump", {"key": "k", "value": 1, "ttl": ttl}),
+        ("/transaction", {"do": [{"call": "/cache/touch", "key": "k", "ttl": ttl}]}),
     ]:
-        expect(api.post(path, body), 400, "TTL_TOO_LONG")
+        assert expect(api.post(path, body), 400, "TTL_TOO_LONG").json["max_ttl"] == TTL_MAX
 
 
 # ---- what is refused

@@ -571,9 +571,9 @@ def test_data_nested_without_end_harm_nobody(api):
 
 def test_data_up_to_the_limit_can_be_published(api, listen):
     subscriber = listen("t")
-    expect(api.publish("t", "x" * ((1 << 20) - 2)), 200)
-    assert len(subscriber.wait(1)[0]["data"]) == (1 << 20) - 2
-    expect(api.publish("t", "x" * (1 << 20)), 400, "VALUE_TOO_LARGE")
+    expect(api.publish("t", "x" * ((4 << 20) - 2)), 200)
+    assert len(subscriber.wait(1)[0]["data"]) == (4 << 20) - 2
+    expect(api.publish("t", "x" * (4 << 20)), 400, "VALUE_TOO_LARGE")
     answer = api.publish("t", "x" * (8 << 20))
     expect(answer, 413, "PAYLOAD_TOO_LARGE")
 

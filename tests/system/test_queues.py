@@ -122,7 +122,7 @@ def test_what_is_too_long(queue):
     assert expect(queue.push("k" * 480, "v"), 200).json["key"] == "k" * 480
     expect(queue.queue_new("k" * 481), 400, "KEY_TOO_LONG")
     expect(queue.queue_length("k" * 481), 400, "KEY_TOO_LONG")
-    expect(queue.push("q", "v" * ((1 << 20) + 1)), 400, "VALUE_TOO_LARGE")
+    expect(queue.push("q", "v" * ((4 << 20) + 1)), 400, "VALUE_TOO_LARGE")
     expect(queue.get_path("/queue/length"), 400, "BAD_REQUEST")
 
 

@@ -7,7 +7,7 @@ import pytest
 from harness.client import Client, expect
 
 KEY_MAX = 480
-VALUE_MAX = 1 << 20
+VALUE_MAX = 4 << 20
 
 
 # ---- set, get, delete

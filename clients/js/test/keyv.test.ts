@@ -79,7 +79,7 @@ test("keys of any length work, also in getMany and the iterator", async () => {
 test("a value that cannot be stored takes the old one away", async () => {
   const keyv = new Keyv({ store: store(), namespace: "large" });
   await keyv.set("k", "old");
-  expect(await keyv.set("k", "x".repeat(1_200_000))).toBe(false);
+  expect(await keyv.set("k", "x".repeat(4_200_000))).toBe(false);
   expect(await keyv.get("k")).toBeUndefined();
 });
 

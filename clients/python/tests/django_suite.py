@@ -86,7 +86,7 @@ class OwnTests(SimpleTestCase):
         self.assertEqual(cache.decr("n", 2**64), -(2**63))
 
     def test_a_timeout_above_the_servers_limit_is_shortened(self):
-        for timeout in (None, 14 * 86400):
+        for timeout in (None, 500 * 86400):
             cache.set("k", "v", timeout)
             self.assertAlmostEqual(self.db.cache.get("django::1:k").ttl, 86400, delta=100)
 
@@ -120,7 +120,7 @@ class OwnTests(SimpleTestCase):
 
     def test_a_value_that_cannot_be_stored_leaves_no_old_one(self):
         with self.assertLogs("insi", "WARNING"):
-            for size in (2 << 20, 9 << 20):  # above limits.maxValue, and above limits.maxBody
+            for size in (5 << 20, 9 << 20):  # above limits.maxValue, and above limits.maxBody
                 cache.set_many({"a": "old", "b": "old", "c": "old"})
                 cache.set("a", bytes(size))
                 self.assertEqual(cache.set_many({"b": bytes(size), "c": "new"}), ["b"])

@@ -232,7 +232,7 @@ def test_a_hung_handler_holds_up_neither_other_jobs_nor_the_end(db):
     freed.set()
 
 
-@pytest.mark.parametrize("size", [None, 2 << 20, 40 << 20])
+@pytest.mark.parametrize("size", [None, 5 << 20, 40 << 20])
 def test_a_job_commits_without_a_result_that_cannot_be_stored(db, caplog, size):
     def handle(job):
         job.tx.add("runs", 1)

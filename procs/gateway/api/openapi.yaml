@@ -72,7 +72,7 @@ components:
       description: The beginning of keys. An empty one stands for all keys.
       minLength: 0
     Value: &Value
-      description: Text or base64, for up to `limits.maxValue` bytes (1 MiB by default).
+      description: Text or base64, for up to `limits.maxValue` bytes (4 MiB by default).
       type: string
     Encoding: &Encoding
       x-since: 0.3.0
@@ -198,6 +198,7 @@ components:
         index: {<<: *Count, description: The state in which `/get` found nothing., x-since: 0.2.0}
         owner: {type: string, description: A holder of the lock., x-since: 0.2.0}
         ttl: {<<: *Seconds, description: The time that this holder has left., x-since: 0.2.0}
+        max_ttl: {<<: *Seconds, description: The limit of a TTL_TOO_LONG., x-since: 0.7.0}
 
   parameters:
     Prefer: &Prefer

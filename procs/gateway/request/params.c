@@ -10,6 +10,7 @@
 #include "base/utf8.h"
 #include "base/version.h"
 #include "procs/gateway/http/preconditions.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/unknown_fields.h"
 #include "shm/volatile.h"
@@ -266,6 +267,10 @@ static bool params_refuse_seconds(struct request *request, enum reply_error erro
     snprintf(text, sizeof(text), "' %s: %s is %.15g seconds", words, wanted->limit,
              (double)wanted->max_ms / PARAMS_MS_PER_S);
     request_refuse_about(request, error, "'", slice_text(wanted->name), text);
+    if (error == REPLY_TTL_TOO_LONG) {
+        json_put_seconds(request_reopen_refusal(request), "max_ttl", wanted->max_ms);
+        request_close_refusal(request);
+    }
     return false;
 }
 

@@ -143,7 +143,7 @@ def test_a_job_is_open_or_done_or_unknown(db, proxy):
 
 
 def test_a_job_commits_although_its_result_is_refused(db, api, driver):
-    jobs = queue_of(db, results=10**7)  # above cache.maxTTL
+    jobs = queue_of(db, results=10**8)  # above cache.maxTTL
     job = jobs("queue.push", value="x")
     work = jobs.start("queue.work", concurrency=1)
     work.next().answer(calls=EFFECT, value="done")

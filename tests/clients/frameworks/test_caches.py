@@ -98,5 +98,5 @@ def test_flask_counts_atomically_and_reports_what_does_not_fit(db):
     cache = InsiCache()
     with ThreadPoolExecutor(4) as threads:
         assert sorted(threads.map(cache.inc, "n" * 20)) == list(range(1, 21))
-    assert not cache.set("n", bytes(2 << 20)) and not cache.has("n")
-    assert cache.set_many({"large": bytes(2 << 20), "small": 1}) == ["small"]
+    assert not cache.set("n", bytes(5 << 20)) and not cache.has("n")
+    assert cache.set_many({"large": bytes(5 << 20), "small": 1}) == ["small"]

@@ -141,7 +141,7 @@ async def test_errors_reach_the_caller(db, shared_cluster):
         layer = ChannelLayer(token=(key := root.admin.create_key("revoked")).key)
         channel = await layer.new_channel()
         with pytest.raises(MessageTooLarge):
-            await layer.send(channel, {"data": bytes(2 << 20)})
+            await layer.send(channel, {"data": bytes(5 << 20)})
         with pytest.raises(ValueError, match="of this process"):
             await ChannelLayer().receive(channel)
         waiting = asyncio.create_task(layer.receive(channel))

@@ -119,7 +119,7 @@ def test_a_finished_task_does_not_run_again_if_its_ack_is_lost(db):
 
 
 def test_a_result_that_is_too_large_fails_its_task(db):
-    result = jobs.repeat.enqueue("x", times=2 << 20)
+    result = jobs.repeat.enqueue("x", times=5 << 20)
     run_next(db)
     assert "does not fit" in reaches(result, "FAILED").errors[0].traceback
 

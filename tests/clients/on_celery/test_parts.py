@@ -108,7 +108,7 @@ def test_a_failed_part_fails_its_chord_and_a_success_stays(db, make_app):
     assert not list(db.list("chord-")) and not take_parts(app)
 
 
-@pytest.mark.parametrize(("expires", "ttl"), [(60, 60), (7 * 86400, 86400), (None, 86400)])
+@pytest.mark.parametrize(("expires", "ttl"), [(60, 60), (7 * 86400, 7 * 86400), (None, 86400)])
 def test_results_expire(db, make_app, expires, ttl):
     make_app(result_expires=expires).backend.mark_as_done("id", 1)
     assert ttl - 60 < db.cache.get("celery-task-meta-id").ttl <= ttl
@@ -291,7 +291,7 @@ def test_a_broadcast_may_exceed_max_value(make_cluster, connect, limit, size):
 
 def test_an_older_library_receives_no_fragment_of_a_reply(db):
     exchange, received = kombu.Exchange("reply.celery.pidbox"), []
-    queue, bodies = kombu.Queue("mine", exchange, "id"), ["x" * 2**20, "small"]
+    queue, bodies = kombu.Queue("mine", exchange, "id"), ["x" * 2**22, "small"]
     with (
         db.subscribe("celery-fanout/reply.celery.pidbox/id") as older,  # as 0.5.0 subscribes
         kombu.Connection("insi://") as connection,

@@ -135,11 +135,11 @@ def test_priorities_routes_retries_and_times(db, make_app):
     assert db.get("notes").text == "None 3 6 9 "
 
     with pytest.raises(insi.ValueTooLarge):
-        note.delay("x" * 2**20)
+        note.delay("x" * 2**22)
     with pytest.raises(insi.ValueTooLarge):
-        large.delay(2**20).get(PATIENCE)
+        large.delay(2**22).get(PATIENCE)
     with pytest.raises(Exception, match="ValueTooLarge"):
-        chord([large.s(600_000), large.s(600_000)], note.s()).delay().get(PATIENCE)
+        chord([large.s(2_400_000), large.s(2_400_000)], note.s()).delay().get(PATIENCE)
     with pytest.raises(TaskRevokedError):
         add.apply_async((1, 2), countdown=0.2, expires=0.1).get(PATIENCE)
 

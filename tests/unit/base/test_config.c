@@ -31,13 +31,13 @@ Test(config, a_minimal_file_gets_the_documented_defaults)
     struct config config;
     cr_assert_eq(parse(&config, REQUIRED NODES), 0, "%s", reported);
     cr_assert_eq(config.cache.default_ttl_ms, 300000);
-    cr_assert_eq(config.cache.max_ttl_ms, 86400000);
+    cr_assert_eq(config.cache.max_ttl_ms, 400 * 86400000ull);
     cr_assert_eq(config.cache.max_bytes, 256ull << 20);
     cr_assert_eq(config.events.retention_bytes, 64ull << 20);
     cr_assert_eq(config.sessions.max_connections, 1000);
     cr_assert_eq(config.sessions.send_buffer_bytes, 256 << 10);
     cr_assert_eq(config.limits.max_body_bytes, 8 << 20);
-    cr_assert_eq(config.limits.max_value_bytes, 1 << 20);
+    cr_assert_eq(config.limits.max_value_bytes, 4 << 20);
     cr_assert_eq(config.limits.request_timeout_ms, 5000);
     cr_assert_eq(config.raft.election_timeout_ms, 1000);
     cr_assert_eq(config.raft.heartbeat_ms, 100);
@@ -65,6 +65,26 @@ Test(config, a_changed_limit_takes_the_defaults_below_it_along)
     config_fini(&config);
 }
 
+Test(config, the_body_grows_only_with_a_value_that_is_given)
+{
+    static const struct {
+        const char *text;
+        uint64_t body_mib, value_mib;
+    } rows[] = {
+        {REQUIRED NODES "limits: {maxValue: ~}\n", 8, 4},
+        {REQUIRED NODES "limits: {maxValue: 1MiB}\n", 8, 1},
+        {REQUIRED NODES "limits: {maxValue: 4MiB}\n", 32, 4},
+        {REQUIRED NODES "limits: {maxBody: 2MiB}\n", 2, 2},
+    };
+    for (unsigned i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        struct config config;
+        cr_assert_eq(parse(&config, rows[i].text), 0, "%s", reported);
+        cr_expect_eq(config.limits.max_body_bytes, rows[i].body_mib << 20, "row %u", i);
+        cr_expect_eq(config.limits.max_value_bytes, rows[i].value_mib << 20, "row %u", i);
+        config_fini(&config);
+    }
+}
+
 Test(config, a_rate_without_a_burst_may_burst_for_a_second)
 {
     struct config config;
@@ -83,7 +103,7 @@ Test(config, a_section_or_setting_of_which_nothing_is_left_has_its_defaults)
     cr_assert_eq(parse(&config, REQUIRED NODES "cache:\n#  maxTTL: 1h\nrunDir:\nshmDir: ~\n"
                                                "gateway: {processes: null}\n"),
                  0, "%s", reported);
-    cr_expect_eq(config.cache.max_ttl_ms, 86400000);
+    cr_expect_eq(config.cache.max_ttl_ms, 400 * 86400000ull);
     cr_expect_str_eq(config.run_dir, "");
     cr_expect_str_eq(config.shm_dir, "/dev/shm");
     config_fini(&config);

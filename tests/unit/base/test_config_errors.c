@@ -215,7 +215,7 @@ Test(config_errors, settings_that_do_not_fit_each_other)
          "f.yaml:7: raft.electionTimeout: must be at least twice raft.heartbeat\n"},
         {GOOD "raft:\n  heartbeat: 100ms\n  electionTimeout: 150ms\n",
          "f.yaml:9: raft.electionTimeout: must be at least twice raft.heartbeat\n"},
-        {GOOD "cache: {defaultTTL: 25h}\n",
+        {GOOD "cache: {defaultTTL: 9601h}\n",
          "f.yaml:7: cache.defaultTTL: must not be longer than cache.maxTTL\n"},
         {GOOD "limits: {bulkRate: 50}\n",
          "f.yaml:7: limits.bulkRate: must be at least 1MiB, or 0 for no limit\n"},
@@ -226,7 +226,7 @@ Test(config_errors, settings_that_do_not_fit_each_other)
         {GOOD "rateLimiters:\n  queues:\n    limit: 0\n    burst: 5\n",
          "f.yaml:10: rateLimiters.queues.burst: requires a limit greater than 0\n"},
         /* an invalid setting is not also compared with another one */
-        {GOOD "cache: {defaultTTL: 25h, maxTTL: 5}\n",
+        {GOOD "cache: {defaultTTL: 9601h, maxTTL: 5}\n",
          "f.yaml:7: cache.maxTTL: must be a duration such as 250ms, 30s, 5m or 1h30m, not '5'\n"},
     };
     EXPECT_ALL(cases);

@@ -204,6 +204,7 @@ Test(services, a_time_beyond_the_limit_is_refused_and_exactly_the_limit_is_not)
                                        "{\"key\":\"k\",\"value\":\"v\",\"ttl\":1.101}");
     answer_expect(&answer, 400, "TTL_TOO_LONG");
     cr_assert_not_null(strstr(answer.body, "cache.maxTTL is 1.1 seconds"), "%s", answer.body);
+    cr_assert_not_null(strstr(answer.body, "\"max_ttl\":1.1}"), "%s", answer.body);
     answer_fini(&answer);
     buf_fini(&kept);
 }
