@@ -88,6 +88,12 @@ enum proc_control {
      * or cannot hand over. The supervisor waits for the answer for a limited time. State workers
      * get it too, and so know that their next stop is that of the whole node. */
     PROC_CONTROL_YIELD = 'Y',
+    /* supervisor -> raft: begin a scrub. Raft answers with one of the next three. If it gets
+     * another request meanwhile, one answer serves both. */
+    PROC_CONTROL_SCRUB = 'C',
+    PROC_CONTROL_SCRUB_CLEAN = 'c',
+    PROC_CONTROL_SCRUB_REPAIRED = 'r',
+    PROC_CONTROL_SCRUB_FAILED = 'f',
 };
 
 #endif

@@ -122,14 +122,16 @@ int msg_role_decode(struct msg_role *msg, struct unpack *body);
 struct msg_snapshot_make {
     uint64_t index;
     uint64_t reserve_bytes; /* this much must stay free on the file system */
-    struct slice path;      /* the file to create, in an existing folder */
+    struct slice path;      /* the file to create, in an existing folder; empty: only verify */
 };
 int msg_snapshot_make_send(struct link *link, const struct msg_snapshot_make *msg);
 int msg_snapshot_make_decode(struct msg_snapshot_make *msg, struct unpack *body);
 
 struct msg_snapshot_made {
     uint64_t index;
-    uint64_t error; /* 0: the file is complete and on the disk. E_BUSY, E_STORAGE_FULL, E_IO */
+    /* 0: the file is complete and on the disk. E_CORRUPT: the map is damaged. Also E_BUSY,
+     * E_STORAGE_FULL, E_IO. */
+    uint64_t error;
     uint64_t bytes;
     struct slice sum; /* SHA-256 of the file; empty with an error */
     uint64_t state_hash;

@@ -40,6 +40,7 @@ struct board_slot {
     board_word map_token;
     board_word repairs;
     board_word place; /* 0: not written yet */
+    board_word health;
 };
 
 struct board_passed { /* raft writes it */
@@ -352,6 +353,17 @@ void board_count_repair(struct board *board, enum proc worker)
 bool board_may_repair(const struct board *board, enum proc worker)
 {
     return board_get(&board_slot(board, worker)->repairs) < BOARD_REPAIRS;
+}
+
+void board_write_health(struct board *board, enum proc worker, enum board_health health)
+{
+    CHECK(board->writable);
+    board_put(&board_slot(board, worker)->health, health);
+}
+
+enum board_health board_read_health(const struct board *board, enum proc worker)
+{
+    return (enum board_health)board_get(&board_slot(board, worker)->health);
 }
 
 void board_write_map_token(struct board *board, enum proc worker, uint64_t token)

@@ -93,6 +93,14 @@ enum board_lack {
     BOARD_LACKS_LARGE /* the leader must refuse the pieces of large commands */
 };
 
+/* What a state worker knows about damage of its map. Anything but TRUSTED starts a scrub. */
+enum board_health {
+    BOARD_MAP_TRUSTED,
+    BOARD_MAP_UNVERIFIED, /* it has no checksum yet, or was too large to verify at the start */
+    BOARD_MAP_DAMAGED,    /* it serves until raft has verified a source for a rebuild */
+    BOARD_MAP_REBUILT     /* it replaces a damaged one, and has not been verified yet */
+};
+
 struct board;
 
 /* For the supervisor: creates a new file (mode 0600), zeroed except for version and size. Returns
@@ -148,6 +156,7 @@ void board_withdraw_map(struct board *board, enum proc worker);
 void board_lose_map(struct board *board, enum proc worker);
 /* The worker rebuilds its map because readers found damage: see board_may_repair. */
 void board_count_repair(struct board *board, enum proc worker);
+void board_write_health(struct board *board, enum proc worker, enum board_health health);
 /* A number that the worker also writes into its map's mark (procs/worker/store/store.h). 0:
  * none. */
 void board_write_map_token(struct board *board, enum proc worker, uint64_t token);
@@ -185,6 +194,7 @@ uint64_t board_read_floor(const struct board *board, enum proc worker);
 /* Whether damage that readers find leads to a rebuild. A snapshot may bring the damage back, or the
  * cause may be a bug, so that happens only BOARD_REPAIRS times until insid is started again. */
 bool board_may_repair(const struct board *board, enum proc worker);
+enum board_health board_read_health(const struct board *board, enum proc worker);
 /* Returns the index of board_write_caught_up, or BOARD_INDEX_UNKNOWN. */
 uint64_t board_caught_up(const struct board *board);
 /* Returns the last transaction with a part for this worker that another worker may have shown.

@@ -44,6 +44,7 @@
     X(COUNTER, PROCESS, process_restarts_total, "Restarts since the node was started.")            \
     X(GAUGE, NODE, raft_commit_index, "Last log index that this node knows to be committed.")      \
     X(COUNTER, NODE, raft_leader_changes_total, "Leaders that followed another one.")              \
+    X(COUNTER, NODE, raft_slow_handovers_total, "Handovers because this leader was slow.")         \
     X(SECONDS, NODE, raft_commit_duration_seconds, "Time from a proposal to its commit.")          \
     X(SECONDS, NODE, log_fsync_duration_seconds, "Duration of an fsync of the log.")               \
     X(SIZES, NODE, log_batch_entries, "Log entries that were written and synced together.")        \
@@ -52,6 +53,12 @@
     X(GAUGE, LATEST, snapshot_timestamp_seconds, "When the newest snapshot was made.")             \
     X(COUNTER, NODE, snapshot_progress_bytes_total, "Bytes of snapshots copied or checksummed.")   \
     X(COUNTER, NODE, snapshot_failures_total, "Snapshots that were begun and not finished.")       \
+    X(GAUGE, LATEST, scrub_timestamp_seconds, "When the last scrub succeeded.")                    \
+    X(COUNTER, WORKER, map_repairs_total, "Damaged maps that were discarded and rebuilt.")         \
+    X(COUNTER, NODE, snapshot_repairs_total, "Damaged snapshots that were set aside.")             \
+    X(COUNTER, NODE, log_repairs_total, "Repairs of a damaged log.")                               \
+    X(COUNTER, NODE, repair_failures_total, "Scrubs and rebuilds that did not succeed.")           \
+    X(COUNTER, NODE, state_differences_total, "Times that the states of nodes differed.")          \
     X(SECONDS, WORKER, apply_duration_seconds, "Time from a batch's first entry to its commit.")   \
     X(SIZES, WORKER, apply_batch_entries, "Log entries that a worker applied in one transaction.") \
     X(COUNTER, WORKER, map_moves_total, "Moves of a map from memory to the disk.")                 \

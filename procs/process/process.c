@@ -284,7 +284,7 @@ void process_start(struct process *process, enum proc proc, int argc, char **arg
 
 /* ---- the supervisor's messages ---- */
 
-static void process_send(struct process *process, enum proc_control what)
+void process_send(struct process *process, enum proc_control what)
 {
     char byte = (char)what;
     ssize_t sent = send(process->control_fd, &byte, 1, MSG_NOSIGNAL | MSG_DONTWAIT);
@@ -366,6 +366,10 @@ static bool process_receive(struct process *process)
         break;
     case PROC_CONTROL_YIELD:
         process_yield(process);
+        break;
+    case PROC_CONTROL_SCRUB:
+        if (process->hooks.on_scrub)
+            process->hooks.on_scrub(process->hooks.arg);
         break;
     default:
         LOG_WARN("control_not_understood", LOG_U64("byte", bytes[0]));

@@ -28,6 +28,7 @@ struct process_hooks {
      * no pointers to them. May be NULL. */
     void (*on_reload)(void *arg);
     void (*on_yield)(void *arg); /* called once: hand over leadership; may be NULL */
+    void (*on_scrub)(void *arg); /* may be NULL */
     void *arg;
 };
 
@@ -71,6 +72,9 @@ void process_ready(struct process *process);
 /* Answers a YIELD, once, from on_yield or later. A worker that stops in the meantime need not
  * answer. */
 void process_yielded(struct process *process);
+
+/* Sends a message of one byte to the supervisor, such as the answer to a SCRUB. */
+void process_send(struct process *process, enum proc_control what);
 
 /* Logs the end and exits, even if other threads still run. Status 0: the worker was asked to stop.
  * 1: it failed, and insid restarts it. PROC_EXIT_STOP_NODE: no restart can help. A worker that

@@ -59,5 +59,6 @@ enum map_database {
 #define MAP_META_LEVEL "level"           /* the cluster's */
 #define MAP_META_RAISED "raised_ms"      /* the stamp of the raise that reached level 3 */
 #define MAP_META_CHANGES "changes"       /* not part of the state either */
+#define MAP_META_CHECKSUM "checksum"     /* nor is this one */
 
 #endif
