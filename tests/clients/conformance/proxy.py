@@ -210,7 +210,11 @@ class Detour(Connection):
 
 
 def is_any(request):
-    return request.call != "/healthz"
+    return request.call not in ("/healthz", "/readyz")
+
+
+def is_probe(request):
+    return request.call == "/readyz"
 
 
 def is_write(request):
@@ -273,6 +277,14 @@ async def cut_answer(connection, request):
     """The connection ends in the middle of the body."""
     answer = await connection.forward(request)
     await connection.respond(request, dataclasses.replace(answer, cut=True))
+
+
+async def stall_answer(connection, request):
+    """The node falls silent in the middle of the body."""
+    answer = await connection.forward(request)
+    first, length = f"HTTP/1.1 {answer.status} Status", f"content-length: {len(answer.body)}"
+    connection.writer.write(format_head(first, answer.headers, length) + answer.body[:1])
+    await swallow(connection, request)
 
 
 async def swallow(connection, request):

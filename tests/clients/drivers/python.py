@@ -59,6 +59,22 @@ async def result_of(future):
     return await asyncio.wrap_future(future) if IS_ASYNC else future.result()
 
 
+@contextlib.asynccontextmanager
+async def own_deadline(seconds):
+    if seconds is None or sys.argv[1] == "threads":
+        yield
+    elif IS_ASYNC:
+        async with asyncio.timeout(seconds):
+            yield
+    else:
+        timeout = sys.modules[sys.argv[1]].Timeout  # gevent's or eventlet's
+        try:
+            with timeout(seconds):
+                yield
+        except timeout:
+            raise TimeoutError from None
+
+
 async def each(items):
     if IS_ASYNC:
         async for item in items:
@@ -310,7 +326,8 @@ async def perform(request, on, op, arguments):
                 on = on.counter(arguments.pop("key"))
             elif group in ("cache", "counters", "blobs", "admin"):
                 on = getattr(on, group)
-            result = await done(getattr(on, name)(**arguments))
+            async with own_deadline(arguments.pop("deadline", None)):
+                result = await done(getattr(on, name)(**arguments))
             if name in ("list", "items", "queues", "locks"):
                 return [item async for item in each(result)]
             return str(result) if group == "counter" or op == "cache.add" else result
