@@ -12,6 +12,7 @@ import insi
 import kombu.pools
 import pytest
 from celery import Celery
+from conformance.proxy import Proxy
 
 from harness.wait import until
 
@@ -84,6 +85,14 @@ def connect(monkeypatch):
 @pytest.fixture
 def db(connect, shared, token):
     return connect(token, shared)
+
+
+@pytest.fixture
+def proxy(db, shared, monkeypatch):
+    """Applications and workers go through it, and `db` does not."""
+    with contextlib.closing(Proxy([shared])) as proxy:
+        monkeypatch.setenv("INSI_ENDPOINT", proxy.urls[0])
+        yield proxy
 
 
 @pytest.fixture

@@ -4,9 +4,10 @@ import functools
 import json
 import os
 import signal
+import threading
 
 import insi.celery
-from celery import Celery, chord, shared_task
+from celery import Celery, chord, shared_task, signals
 
 SETTINGS = {"broker_url": "insi://", "result_backend": "insi://"}
 app = Celery("tests", set_as_current=False)
@@ -14,6 +15,12 @@ app.conf.update(SETTINGS | json.loads(os.environ.get("INSI_TEST_CELERY", "{}")))
 database = functools.cache(insi.connect)
 if "space_wait" in app.conf:
     insi.celery._retries.SPACE_WAIT = app.conf.space_wait
+
+
+@signals.worker_process_init.connect
+def make_second_app(**rest):
+    if "second_broker" in app.conf:
+        Celery("second", broker=app.conf.second_broker).set_default()
 
 
 @shared_task(name="add")
@@ -75,6 +82,11 @@ def kill_worker():
 def block(fifo):
     """Waits for a writer without yielding to gevent, as a call into a C library does."""
     os.close(os.open(fifo, os.O_RDONLY))
+
+
+@shared_task(name="hang")
+def hang():
+    threading.Event().wait()
 
 
 @shared_task(name="grow", bind=True)

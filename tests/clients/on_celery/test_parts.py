@@ -387,6 +387,13 @@ def test_port_and_token_may_be_separate_settings(shared, token, host):
         assert clone.channel().client.llen("celery") == 0
 
 
+def test_a_url_may_have_the_options_of_kombu(db):
+    with pytest.warns(UserWarning, match="login_method has no effect"):
+        clone = kombu.Connection("insi://?connect_timeout=30&prefix=a&login_method=PLAIN").clone()
+    with clone:
+        assert (clone.connect().prefix, clone.connect_timeout) == ("a", 30)
+
+
 @pytest.mark.parametrize(("path", "prefix"), [("/0", ""), ("/1", "db1:"), ("/2?prefix=a", "adb2:")])
 def test_a_database_number_extends_the_prefix(make_app, shared, token, path, prefix):
     url = f"insi://:{token}@127.0.0.1:{shared.http_port}{path}"

@@ -8,14 +8,26 @@ from urllib.parse import quote
 import insi
 import pytest
 from celery import chord, group
-from celery.exceptions import TaskRevokedError
+from celery.exceptions import TaskRevokedError, TimeLimitExceeded
+from conformance import proxy as faults
 from kombu import Exchange, Queue
 
 from harness.certificates import Authority
 from harness.wait import until
 
 from .conftest import PATIENCE
-from .tasks import add, block, die_once, hold, kill_worker, large, note, succeed_at_last, total
+from .tasks import (
+    add,
+    block,
+    die_once,
+    hang,
+    hold,
+    kill_worker,
+    large,
+    note,
+    succeed_at_last,
+    total,
+)
 
 LEASE = 3
 DAY = 24 * 3600
@@ -93,6 +105,34 @@ def test_a_blocked_worker_skips_the_task_that_another_has_taken_over(db, make_ap
     assert add.delay(1, 2).get(PATIENCE) == 3
     assert db.get("notes").text == "once " and first.id not in other.log.read_text()
     assert "Traceback" not in blocked.log.read_text()
+
+
+@pytest.mark.parametrize("pool", ["prefork", "gevent"])
+def test_a_time_limit_starts_after_the_ack(db, proxy, make_app, pool):
+    proxy.always(faults.has("/queue/remove"), faults.delay(answer_by=3))
+    worker = make_app(task_time_limit=2).start_worker(pool=pool)
+    quick, endless = add.apply_async((1, 2), ignore_result=True), hang.delay()
+    with pytest.raises(TimeLimitExceeded):
+        endless.get(PATIENCE)
+    worker.wait_for(f"add[{quick.id}] succeeded")
+
+
+def test_a_child_that_waits_for_its_ack_survives_a_shrink_and_a_stop(
+    db, proxy, make_app, monkeypatch
+):
+    monkeypatch.setenv("MP_LOG", "1")  # shows billiard's log
+    proxy.on(faults.has("/queue/remove"), faults.hold(passes := threading.Event()))
+    app = make_app(second_broker=f"insi://:wrong@{proxy.urls[0].removeprefix('http://')}")
+    worker = app.start_worker("--loglevel=DEBUG", pool="prefork")
+    result = add.apply_async((1, 2), soft_time_limit=PATIENCE)
+    proxy.wait_for(faults.has("/queue/remove"), timeout=PATIENCE)
+    assert "cannot shrink" in str(app.control.pool_shrink(reply=True, limit=1, timeout=PATIENCE))
+    worker.process.send_signal(signal.SIGTERM)
+    worker.wait_for("Stopping Pool")
+    passes.set()
+    assert worker.process.wait(PATIENCE) == 0 and result.get(0) == 3
+    assert worker.log.read_text().count("ensured messages consumed") == 2  # of both children
+    assert db.queue("celery").length() == insi.QueueLength()
 
 
 def test_a_lost_child_and_a_worker_without_prefetch(db, make_app):

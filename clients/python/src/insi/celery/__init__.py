@@ -13,7 +13,7 @@ from kombu.transport import TRANSPORT_ALIASES
 
 from .._url import SCHEMES
 from ._backend import Backend
-from ._early_ack import wrap_pool
+from ._early_ack import note_app, wrap_pool
 from ._retries import StillFull
 from ._transport import Transport
 
@@ -21,6 +21,7 @@ __all__ = ["Backend", "Loader", "StillFull", "Transport"]
 
 TRANSPORT_ALIASES.update(dict.fromkeys(SCHEMES, f"{__name__}:Transport"))
 BACKEND_ALIASES.update(dict.fromkeys(SCHEMES, f"{__name__}:Backend"))
+signals.worker_init.connect(note_app)
 signals.task_received.connect(wrap_pool)
 
 

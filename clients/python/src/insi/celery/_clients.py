@@ -14,7 +14,10 @@ from .._url import Location, parse
 
 _TOKEN = re.compile(r"(?<=://)[^/?#]*@")
 _HOST_WITHOUT_PORT = re.compile(r"(://|@)[\w.-]+(?=$|[/?,])")
-_HEARTBEAT = re.compile(r"(?<=[?&])heartbeat=[\d.]*")  # kombu takes it in any URL, for AMQP
+# kombu takes these in any broker's URL.
+_KOMBU_OPTION = re.compile(
+    r"(?<=[?&])(connect_timeout|credential_provider|heartbeat|insist|login_method)=([^&,;]*)"
+)
 
 outbox = contextvars.ContextVar[tuple[Client, list[Tx]] | None]("outbox", default=None)
 """While a chord fires, a broker at this client's place adds its pushes to the list, uncommitted."""
@@ -50,7 +53,16 @@ def take_over_urls(connection: Any) -> Location:
     The token moves to `password`, the only field that Celery always hides. All nodes move to
     `hostname`: the library fails over by itself, and kombu cannot switch to a URL with a query.
     """
-    urls = _HEARTBEAT.sub("", ",".join(connection.alt) or connection.hostname or "")
+    urls = ",".join(connection.alt) or connection.hostname or ""
+    for name, value in reversed(_KOMBU_OPTION.findall(urls)):
+        if name != "connect_timeout":
+            warnings.warn(f"the URL option {name} has no effect on INSI", stacklevel=1)
+        elif value:
+            try:
+                connection.connect_timeout = float(value)
+            except ValueError:
+                raise ValueError("connect_timeout in the broker's URL is not a number") from None
+    urls = _KOMBU_OPTION.sub("", urls)
     if "://" not in urls:
         urls = as_url(connection.transport_cls, urls, connection.port)
     elif connection.port:

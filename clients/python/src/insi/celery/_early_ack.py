@@ -3,18 +3,21 @@
 Celery acknowledges such a task from its main loop, while the task already runs. If the task blocks
 or kills the worker, that ack is never sent. So the pool removes the job itself, just before the
 task begins, and only the worker whose call has removed it runs the task.
+
+A time limit must not interrupt that call: the cluster could remove a job whose task never runs.
 """
 
+import contextlib
 import functools
+import weakref
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
 from billiard.einfo import ExceptionInfo
-from celery import current_app
+from celery.app import default_app
 from celery.exceptions import Ignore
 
-from .. import errors
 from .._runtime import log, now
 from .._session import Session, write_request
 from .._threads import run
@@ -22,28 +25,19 @@ from ._transport import Message
 
 _LONGEST_OUTAGE = 24 * 3600
 
+_worker_app: Any = default_app  # a child that was spawned instead of forked has only this
+
+
+def note_app(sender: Any, **rest: Any) -> None:
+    """Receives the signal `worker_init`. Any later `Celery()` replaces `current_app`."""
+    global _worker_app
+    _worker_app = sender.app
+
 
 def wrap_pool(sender: Any, request: Any, **rest: Any) -> None:
     """Receives the signal `task_received`. No signal of Celery can keep a task from running."""
     if isinstance(request.message, Message) and not isinstance(sender.pool.on_apply, _Apply):
-        sender.pool.on_apply = _Apply(sender.pool.on_apply)
-
-
-@dataclass(slots=True)
-class _Apply:
-    on_apply: Callable[..., Any]
-
-    def __call__(self, trace: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
-        request: Any = getattr(options.get("accept_callback"), "__self__", None)
-        message = getattr(request, "message", None)
-        if (
-            isinstance(message, Message)
-            and (leases := message.leases)
-            and not request.task.acks_late
-        ):
-            leases.hand_over(job := message.delivery_tag)
-            trace = _Trace(trace, leases.queue.name, job, leases.session)
-        return self.on_apply(trace, *arguments, **options)
+        sender.pool.on_apply = _Apply(sender.pool)
 
 
 @dataclass(slots=True)
@@ -54,32 +48,101 @@ class _Trace:
     queue: str
     job: str
     session: Session | None = None
+    acks_when_unpickled: bool = False
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _Trace, (self.trace, self.queue, self.job)  # a pool's child has its own session
+        fields = self.trace, self.queue, self.job  # a pool's child has its own session
+        return (_Trace.ack, (_Trace(*fields),)) if self.acks_when_unpickled else (_Trace, fields)
 
-    def __call__(self, name: str, id: str, *arguments: Any, **options: Any) -> Any:
-        try:
-            self._remove_job()
-        except Ignore as reason:
-            log.warning("skipping task %s[%s]: %s", name, id, reason)
-            return True, ExceptionInfo(internal=True), 0  # as if the task had raised it
-        return self.trace(name, id, *arguments, **options)
+    def __call__(self, *arguments: Any, **options: Any) -> Any:
+        return self.ack()(*arguments, **options)
 
-    def _remove_job(self) -> None:
-        """All attempts share an idempotency key, or a lost response would lose the task."""
-        session = self.session or _session_of_child()
+    def ack(self) -> Callable[..., Any]:
+        """Removes the job, and returns a function that runs the task, or one that skips it.
+
+        All attempts share an idempotency key, or a lost response would lose the task.
+        """
         request = write_request("/queue/remove", {"key": self.queue, "jobs": [self.job]})
         request.may_share = True
         try:
-            reply = run(session.send_until(request, now() + _LONGEST_OUTAGE))
-        except errors.Error as error:
-            raise Ignore(f"cannot acknowledge it: {error!r}") from error
-        if not reply.json["removed"]:
-            raise Ignore("another worker has begun it, or it was removed from its queue")
+            session = self.session or _session_of_child()
+            if run(session.send_until(request, now() + _LONGEST_OUTAGE)).json["removed"]:
+                return self.trace
+            reason = "another worker has begun it, or it was removed from its queue"
+        except Exception as error:  # noqa: BLE001 (during unpickling, it would end the child)
+            reason = f"cannot acknowledge it: {error!r}"
+        return functools.partial(_skip, reason)
+
+
+def _skip(reason: str, name: str, id: str, *arguments: Any, **options: Any) -> Any:
+    log.warning("skipping task %s[%s]: %s", name, id, reason)
+    try:
+        raise Ignore(reason)
+    except Ignore:
+        return True, ExceptionInfo(internal=True), 0  # as if the task had raised it
 
 
 @functools.cache
 def _session_of_child() -> Session:
-    session: Session = current_app.connection_for_read().transport.db._inner._session
+    session: Session = _worker_app.connection_for_read().transport.db._inner._session
     return session
+
+
+class _Apply:
+    """Stands for `on_apply` of a pool. Only prefork and gevent enforce time limits."""
+
+    def __init__(self, pool: Any) -> None:
+        self._pool, self._on_apply = pool, pool.on_apply
+        self._in_children: weakref.WeakSet[Any] = weakref.WeakSet()
+        if pool.uses_semaphore:  # only prefork does
+            pool.shrink = functools.partial(self._shrink, pool.shrink)
+
+    def __call__(self, trace: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
+        request: Any = getattr(options.get("accept_callback"), "__self__", None)
+        message, pool = getattr(request, "message", None), self._pool
+        if not isinstance(message, Message) or not message.leases or request.task.acks_late:
+            return self._on_apply(trace, *arguments, **options)
+        message.leases.hand_over(job := message.delivery_tag)
+        trace = _Trace(trace, message.leases.queue.name, job, message.leases.session)
+        if pool.uses_semaphore:
+            if any(options.get(it) or pool.options.get(it) for it in ("timeout", "soft_timeout")):
+                return self._apply_in_child(trace, *arguments, **options)
+        elif pool.is_green and hasattr(pool, "timeout"):  # eventlet's has none
+            if limit := pool.timeout if options.get("timeout") is None else options["timeout"]:
+                return self._apply_in_greenlet(trace, limit, *arguments, **options)
+        return self._on_apply(trace, *arguments, **options)
+
+    def _apply_in_child(self, trace: _Trace, *arguments: Any, **options: Any) -> Any:
+        """A child unpickles a task before it accepts it, and the limits start only then."""
+        trace.acks_when_unpickled = True
+        if result := self._on_apply(trace, *arguments, **options):
+            self._in_children.add(result)
+            # When the consumer stops, the pool discards all tasks that are not yet accepted. This
+            # one may still run, so the pool must enforce its limits and read its outcome.
+            result.discard = self._in_children.clear
+        return result
+
+    def _shrink(self, shrink: Callable[[int], None], n: int = 1) -> None:
+        """A child that waits for its ack seems idle. After ValueError, the autoscaler retries."""
+        if not all(result.accepted() for result in self._in_children):
+            raise ValueError("cannot shrink the pool while a task is about to begin")
+        shrink(n)
+
+    def _apply_in_greenlet(
+        self, trace: _Trace, limit: float, *arguments: Any, **options: Any
+    ) -> Any:
+        """The pool would start the limit together with the greenlet, so we enforce it instead."""
+        from gevent import Timeout
+
+        def run_task(*task: Any, **how: Any) -> Any:
+            function = trace.ack()
+            with contextlib.suppress(Timeout), Timeout(limit):
+                return function(*task, **how)
+
+        def report(outcome: Any) -> None:
+            if outcome is None:
+                options["timeout_callback"](False, limit)
+            else:
+                options["callback"](outcome)
+
+        return self._on_apply(run_task, *arguments, **options | {"timeout": 0, "callback": report})
