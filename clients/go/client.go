@@ -98,15 +98,17 @@ type Client struct {
 	moves         atomic.Uint64 // by how many endpoints the calls have moved on
 	home          atomic.Uint64 // the same for streams, which only failures move
 	level         atomic.Int32  // of the cluster, as a node has last shown it; 0 if none was asked
+	wasServed     atomic.Bool   // by the cluster, so the token and an endpoint were right
 	hasWarned     atomic.Bool   // of a tiny duration
 	warnedTopics  sync.Map
 	warnedCount   atomic.Int32 // of warnedTopics
 	router        router
+	prober        prober
 	slots         freeSlots
 	batchers      [2]batcher // of reads and of writes
 	noPipelines   sync.Map   // for an endpoint, when it has refused /pipeline
 	schedules     sync.Map   // for the key of each running schedule, its context
-	authorization []string
+	authorization *[]string  // a pointer, so that printing a client does not show the token
 	timeout       time.Duration
 	log           *slog.Logger
 	tls           *tls.Config
@@ -152,7 +154,7 @@ func Connect(options ...Option) (*Client, error) {
 	}
 	c := &Client{
 		endpoints:     cluster.endpoints,
-		authorization: []string{"Bearer " + cfg.token},
+		authorization: &[]string{"Bearer " + cfg.token},
 		timeout:       cfg.timeout,
 		log:           cfg.log,
 		turns:         make(chan struct{}, cfg.connections),
@@ -162,6 +164,9 @@ func Connect(options ...Option) (*Client, error) {
 	}
 	c.router.follows = cfg.followLeader && len(c.endpoints) > 1
 	c.router.nextCheck = time.Now().Add(checkInterval)
+	for range c.endpoints {
+		c.prober.endpoints = append(c.prober.endpoints, endpointState{open: map[*openAttempt]bool{}})
+	}
 	if cluster.hasPrefix {
 		c.warn("a URL's prefix and database are for Python's adapters; keys stay as they are")
 	}
@@ -268,7 +273,7 @@ func (c *Client) askLevel(ctx context.Context) error {
 	var health struct{ Level int32 }
 	deadline := time.Now().Add(c.timeout)
 	// A proxy that hides the path may look like an outage.
-	_, failure := c.do(ctx, &request{method: http.MethodGet, path: "/healthz", triesOnce: true}, &health)
+	_, failure := c.do(ctx, &request{method: http.MethodGet, path: "/healthz", isOptional: true}, &health)
 	if health.Level > 0 {
 		c.level.Store(health.Level)
 		return nil
@@ -279,7 +284,7 @@ func (c *Client) askLevel(ctx context.Context) error {
 	// Any token may read this, and a request with a key gets the level in a header.
 	limits := &request{method: http.MethodGet, path: "/limits", deadline: deadline,
 		header: http.Header{"Idempotency-Key": {"level"}}}
-	if _, err := c.do(ctx, limits, nil); err != nil && !lacksPath(err) {
+	if _, err := c.do(ctx, limits, &struct{}{}); err != nil && !lacksPath(err) {
 		return err
 	}
 	c.level.CompareAndSwap(0, levelNotShown)

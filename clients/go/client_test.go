@@ -50,6 +50,11 @@ func TestAWrongURLIsRefusedWithoutItsToken(t *testing.T) {
 	}
 }
 
+func TestPrintingAClientShowsNoToken(t *testing.T) {
+	db := connect(t, insi.WithToken("secret"))
+	want(t, strings.Contains(fmt.Sprintf("%+v %#v", db, db), "secret"), false)
+}
+
 func TestStringsThatAreNotUTF8AreRefused(t *testing.T) {
 	t.Parallel()
 	ctx, db := t.Context(), connect(t)

@@ -52,25 +52,36 @@ func (d *dispatcher) awaitDemand(ctx context.Context) int {
 	}
 }
 
-// start runs the jobs of a pop in their order, and gives back those that cannot start in time.
-func (d *dispatcher) start(ctx context.Context, jobs []*Job, work func(*Job)) {
+// start runs the jobs of a pop in their order, and gives back those that cannot start in time. It
+// returns the others.
+func (d *dispatcher) start(ctx context.Context, jobs []*Job, work func(*Job)) []*Job {
+	if len(jobs) == 0 {
+		return nil
+	}
 	// Nothing renews the lease of a job that waits.
 	ctx, cancel := context.WithTimeout(ctx, min(longestAckWait, jobs[0].left/3))
 	defer cancel()
-	for ; len(jobs) > 0 && d.admit(ctx); jobs = jobs[1:] {
+	started := 0
+	for ; started < len(jobs) && d.admit(ctx); started++ {
 		if d.runners < len(d.busy) {
 			d.runners++
 			d.running.Add(1)
 			go d.run(work)
 		}
-		d.next <- jobs[0]
+		d.next <- jobs[started]
 	}
-	var returning sync.WaitGroup
-	returning.Add(len(jobs))
+	concurrently(jobs[started:], func(job *Job) { job.giveBack(0) })
+	return jobs[:started]
+}
+
+// concurrently calls do for all jobs at once, so that its calls are batched, and waits for them.
+func concurrently(jobs []*Job, do func(*Job)) {
+	var all sync.WaitGroup
+	all.Add(len(jobs))
 	for _, job := range jobs {
-		go func() { job.giveBack(); returning.Done() }()
+		go func() { do(job); all.Done() }()
 	}
-	returning.Wait()
+	all.Wait()
 }
 
 func (d *dispatcher) run(work func(*Job)) {

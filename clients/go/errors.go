@@ -12,6 +12,8 @@ import (
 	"time"
 )
 
+const maxMessageBytes = 64 << 10 // of a response that has no data, such as a refusal
+
 // A Code is a kind of error. Test for one with [errors.Is].
 type Code string
 
@@ -96,6 +98,8 @@ type Error struct {
 	Path       string        `json:"-"`       // of the refused call
 	Status     int           `json:"-"`       // of the HTTP response
 	RetryAfter time.Duration `json:"-"`
+
+	isUnanimous bool // every endpoint has refused the token
 }
 
 func (e *Error) Error() string {
@@ -112,7 +116,7 @@ func (e *Error) Unwrap() error { return e.Code }
 // readRefusal reads and closes a response that is not a success.
 func readRefusal(resp *http.Response, path string) (*Error, error) {
 	defer resp.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxMessageBytes))
 	if err != nil {
 		return nil, err
 	}

@@ -40,7 +40,7 @@ func (c *Client) Every(ctx context.Context, name string, interval time.Duration,
 }
 
 // repeat calls claim, after the pause that it returns, and through outages. It ends with ctx or the
-// client, or at any other error. name is the key that has the claims.
+// client, or at a fatal error. name is the key that has the claims.
 func (c *Client) repeat(ctx context.Context, what, name string, claim func(context.Context) (time.Duration, error)) error {
 	ctx, leave, err := c.workers.enter(ctx)
 	if err != nil {
@@ -58,7 +58,7 @@ func (c *Client) repeat(ctx context.Context, what, name string, claim func(conte
 		case err == nil:
 			failures = 0
 			c.sleep(ctx, pause)
-		case isOutage(err):
+		case !c.isFatal(err):
 			failures++
 			c.report("cannot claim "+what, err, "name", name)
 			c.sleep(ctx, backoff(failures, 100*time.Millisecond, 2*time.Second))

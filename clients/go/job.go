@@ -34,6 +34,8 @@ type Job struct {
 	isOverdue atomic.Bool           // only the worker's nack may follow
 	isSealed  atomic.Bool           // a further call of Tx would come too late
 	isDone    atomic.Bool
+	isSuspect bool          // see quarantine
+	settled   chan struct{} // closed when a worker has ended the attempt
 
 	spaceWait    time.Duration // for retries of a commit; only a worker keeps the lease meanwhile
 	refusals     int

@@ -52,16 +52,17 @@ func (o *overdueJobs) add(worker context.Context, job *Job, ended <-chan error) 
 	return removed
 }
 
-// has reports whether any attempt of this job still runs after its timeout.
-func (o *overdueJobs) has(id string) bool {
+// holdsHalf reports whether the overdue attempts of this job have half of the handlers, or more.
+func (o *overdueJobs) holdsHalf(id string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	count := 0
 	for job := range o.jobs {
 		if job.ID == id && id != "" {
-			return true
+			count++
 		}
 	}
-	return false
+	return 2*count >= o.concurrency
 }
 
 func (q *Queue) reportStall(stall context.Context) {

@@ -253,6 +253,9 @@ func (c *Client) sendBatch(b *batch) (data []byte, delivered bool, err error) {
 	first := b.calls[0].request
 	r := &request{method: http.MethodPost, path: "/pipeline", body: append(b.body, "]}"...),
 		effect: first.effect, isStrict: first.isStrict}
+	for _, one := range b.calls {
+		r.movedFrom = append(r.movedFrom, one.request.movedFrom...)
+	}
 	delivered, err = c.attempt(b.ctx, r, nil, b.node, c.timeout, func(resp *response) (err error) {
 		data, err = resp.read()
 		return err

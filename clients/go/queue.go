@@ -13,7 +13,7 @@ import (
 const (
 	maxJobsPerCall = 1000
 	maxPriority    = 9
-	leaseMemory    = 10 * time.Second // until a consumer follows a change of its queue's lease
+	settingsMemory = 10 * time.Second // until a consumer follows a change of its queue
 )
 
 // A QueueOption is a setting of a queue. One that is left out stays as the cluster has it.
@@ -50,8 +50,8 @@ func WithResults(ttl time.Duration) QueueOption { return func(q *Queue) { q.resu
 
 // WithJobTimeout limits how long the handler of [Queue.Work] runs. Then the attempt fails, the
 // context of the handler ends, and its Tx never commits. A handler that continues still counts for
-// the concurrency, but Work does not wait for it when it stops. Meanwhile Work fails further attempts
-// of that job without running them. The cluster does not store the option.
+// the concurrency, but Work does not wait for it when it stops. While one job has half of the
+// handlers, Work fails its further attempts without running them. The cluster does not store the option.
 func WithJobTimeout(d time.Duration) QueueOption { return func(q *Queue) { q.timeout = d } }
 
 // WithRetryDelay sets how long a job waits after it has failed in [Queue.Work]. By default, that
@@ -70,13 +70,14 @@ type Queue struct {
 	retryDelay func(*Job) time.Duration
 	results    time.Duration
 	timeout    time.Duration
-	stored     atomic.Pointer[storedLease]
+	stored     atomic.Pointer[storedSettings]
 }
 
-// A storedLease is the lease of a queue as the cluster had it.
-type storedLease struct {
-	lease time.Duration
-	read  time.Time
+// storedSettings are the settings of a queue as the cluster had them.
+type storedSettings struct {
+	lease       time.Duration
+	maxAttempts int
+	read        time.Time
 }
 
 // Queue returns the queue of a name. It does no I/O: the first push or pop creates the queue, and
@@ -173,7 +174,7 @@ func (q *Queue) Pop(ctx context.Context, wait time.Duration) (*Job, error) {
 		return jobs[0], jobs[0].begin(ctx)
 	}, func(late *Job) {
 		late.finish()
-		late.giveBack()
+		late.giveBack(0)
 	})
 }
 
@@ -255,16 +256,21 @@ func (q *Queue) leaseTime(ctx context.Context) (time.Duration, error) {
 	if q.settings.lease != 0 {
 		return q.settings.lease, nil
 	}
-	if stored := q.stored.Load(); stored != nil && time.Since(stored.read) < leaseMemory {
-		return stored.lease, nil
+	stored, err := q.storedSettings(ctx)
+	return stored.lease, err
+}
+
+func (q *Queue) storedSettings(ctx context.Context) (storedSettings, error) {
+	if stored := q.stored.Load(); stored != nil && time.Since(stored.read) < settingsMemory {
+		return *stored, nil
 	}
 	listed, err := q.listed(ctx)
 	if err != nil {
-		return 0, err
+		return storedSettings{}, err
 	}
-	lease := cmp.Or(time.Duration(listed.Lease), defaultTTL)
-	q.stored.Store(&storedLease{lease, time.Now()})
-	return lease, nil
+	stored := storedSettings{cmp.Or(time.Duration(listed.Lease), defaultTTL), listed.MaxAttempts, time.Now()}
+	q.stored.Store(&stored)
+	return stored, nil
 }
 
 // pop returns 1 to count jobs, whose leases have yet to begin.
@@ -309,7 +315,7 @@ func (q *Queue) pop(ctx context.Context, w waiter, count int) ([]*Job, error) {
 			return nil, err
 		}
 		job := &Job{ID: one.Job, Value: entry.Value, Attempt: one.Attempt, Priority: one.Priority,
-			queue: q, attemptID: one.ID, stopping: q.client.workers.ctx.Done(),
+			queue: q, attemptID: one.ID, stopping: q.client.workers.ctx.Done(), settled: make(chan struct{}),
 			sent: sent, left: time.Duration(one.Lease), lease: lease{lost: ErrLeaseLost, ttl: ttl}}
 		job.Tx = &Tx{client: q.client, job: job}
 		jobs = append(jobs, job)

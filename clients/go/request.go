@@ -53,11 +53,12 @@ type request struct {
 	isRenewal    bool          // a lease depends on it
 	skipsBatch   bool          // it must not be batched
 	isSmall      bool          // it reads one key or job, which is fast
-	triesOnce    bool          // it is not retried
+	isOptional   bool          // it needs no token, and a proxy may hide it, so it is not retried
 	deadline     time.Time     // replaces the client's timeout
 	wait         time.Duration // how long the node may hold it back on purpose
 	patience     time.Duration // replaces attemptTimeout
 	final        Code          // a temporary refusal that the caller handles
+	movedFrom    []int         // the endpoints that a probe has taken it from; each only once
 }
 
 func newPost(path string, body []byte) *request {
@@ -91,12 +92,13 @@ func (r *response) read() ([]byte, error) {
 }
 
 // send tries a request at one node after the other, until it has a result or the time is over.
-// accept must close the body sooner or later. Its error counts as a broken connection.
+// accept must close the body sooner or later. Its error counts as a broken connection, unless it is
+// an *Error.
 func (c *Client) send(ctx context.Context, r *request, accept func(*response) error) error {
 	deadline, patience := cmp.Or(r.deadline, time.Now().Add(c.timeout)), c.patienceFor(ctx, r)
 	var last error
 	unknown := false // an attempt may have written
-	tried := map[uint64]bool{}
+	tried := tally{}
 	var slot *slot
 	defer func() { c.slots.put(slot) }()
 	for failures := 1; c.interrupted(ctx) == nil; failures++ {
@@ -110,10 +112,12 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 			slot = c.slots.take()
 		}
 		node, began := c.nodeFor(r), time.Now()
-		delivered, err := c.attemptBatched(ctx, r, slot, &node, r.wait+min(patience, deadline.Sub(began)), accept)
+		delivered, err := c.attemptNext(ctx, r, slot, &node, tried, r.wait+min(patience, deadline.Sub(began)), accept)
 		endTurn()
 		if err == nil {
-			c.countCall()
+			if !r.isOptional {
+				c.countCall()
+			}
 			return nil
 		}
 		if r.upload != nil && r.upload.err != nil {
@@ -132,9 +136,17 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 			}
 			slot = nil
 		}
-		tried[node%uint64(len(c.endpoints))] = true
+		if tried[c.index(node)] = err; errors.Is(err, errMoved) {
+			moved := *r // the copies of a wait share r
+			moved.movedFrom = append(moved.movedFrom, c.index(node))
+			r = &moved
+		}
 		// Another node may have a later release.
 		asksNext := isRefusal && refusal.Code == ErrNoSuchCall && len(tried) < len(c.endpoints)
+		if isEndpointRefusal(err) && !r.isOptional {
+			c.leave(node)
+			asksNext = r.effect != writesOnce || refusal.Status >= 300 && r.upload.rewind()
+		}
 		if isRefusal && !asksNext && (!refusal.isTemporary() || refusal.Code == r.final) {
 			if refusal.isVerdict() {
 				c.countCall()
@@ -148,6 +160,12 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 				c.leave(node) // or calls with short deadlines would stay with a frozen node
 			}
 			break
+		}
+		if final := c.finalRefusal(tried); final != nil {
+			if unknown {
+				return giveUp(true, nil, final)
+			}
+			return final
 		}
 		if _, wasRefusal := last.(*Error); !wasRefusal || !errors.Is(err, errSilent) {
 			last = err // silence says less than a refusal before it
@@ -173,12 +191,28 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 			reserve = time.Since(began) + c.timeout/20
 		}
 		isHopeless := time.Until(deadline) <= pause+reserve || rounds > 0 && isMisconfigured(err)
-		if isHopeless || r.triesOnce || unknown && r.effect == writesOnce || !r.upload.rewind() {
+		if isHopeless || r.isOptional || unknown && r.effect == writesOnce || !r.upload.rewind() {
 			break
 		}
 		c.sleep(ctx, pause)
 	}
+	if refusal, _ := tried.refusal(); refusal != nil && !errors.As(last, new(*Error)) {
+		last = refusal
+	}
 	return giveUp(unknown, c.interrupted(ctx), last)
+}
+
+// attemptNext is attemptBatched, except that a call which an endpoint has refused asks each of the
+// others itself. Concurrent calls move the client, too, and would make it skip some.
+func (c *Client) attemptNext(ctx context.Context, r *request, slot *slot, node *uint64, tried tally,
+	limit time.Duration, accept func(*response) error) (delivered bool, err error) {
+	if _, count := tried.refusal(); count == 0 || len(tried) == len(c.endpoints) {
+		return c.attemptBatched(ctx, r, slot, node, limit, accept)
+	}
+	for isEndpointRefusal(tried[c.index(*node)]) {
+		*node++
+	}
+	return c.attempt(ctx, r, slot, *node, limit, accept)
 }
 
 // patienceFor returns how long a node may take to respond, beyond the wait of the request.
@@ -222,16 +256,17 @@ func (c *Client) attempt(ctx context.Context, r *request, slot *slot, node uint6
 	if r.isBulk {
 		transport, silence = pool.bulk, c.timeout/2
 	}
+	open := c.newOpenAttempt(r, node, cancel)
 	r.upload.attach(req, watchdog, silence)
 	sent := time.Now()
-	resp, err := transport.RoundTrip(req) // unlike http.Client, it follows no redirect
+	resp, err := open.roundTrip(transport, r, req) // unlike http.Client, it follows no redirect
 	isComplete := r.upload.detach()
 	watchdog.Stop()
 	if err == nil {
 		if level, err := strconv.ParseInt(resp.Header.Get("Insi-Level"), 10, 32); err == nil {
 			c.level.Store(int32(level))
 		}
-		body := &watchedBody{resp.Body, ctx, cancel, watchdog, silence}
+		body := &watchedBody{resp.Body, ctx, cancel, watchdog, silence, open}
 		resp.Body = body
 		path, _, _ := strings.Cut(r.path, "?")
 		if resp.StatusCode/100 == 2 {
@@ -243,6 +278,8 @@ func (c *Client) attempt(ctx context.Context, r *request, slot *slot, node uint6
 			}
 			if err = accept(&response{resp, body, node, sent, nil}); err == nil {
 				return true, nil
+			} else if isEndpointRefusal(err) {
+				return false, err
 			}
 		} else {
 			var refusal *Error
@@ -263,7 +300,7 @@ func (c *Client) newHTTPRequest(ctx context.Context, r *request, endpoint string
 	if err != nil {
 		return nil, err
 	}
-	req.Header["Authorization"] = c.authorization
+	req.Header["Authorization"] = *c.authorization
 	maps.Copy(req.Header, r.header)
 	if r.body != nil {
 		// GetBody stays nil. With it, net/http would itself repeat a request that has an
@@ -290,11 +327,14 @@ type watchedBody struct {
 	cancel   context.CancelCauseFunc
 	watchdog *time.Timer
 	silence  time.Duration
+	open     *openAttempt
 }
 
 func (b *watchedBody) Read(p []byte) (int, error) {
 	b.watchdog.Reset(b.silence)
+	b.open.beginWait()
 	n, err := b.ReadCloser.Read(p)
+	b.open.endWait(n > 0 || err == io.EOF)
 	b.watchdog.Stop()
 	if err != nil && err != io.EOF {
 		err = cmp.Or(context.Cause(b.ctx), err)

@@ -30,7 +30,9 @@ type router struct {
 	nextCheck, nextSearch time.Time
 }
 
-func (c *Client) endpoint(node uint64) string { return c.endpoints[node%uint64(len(c.endpoints))] }
+func (c *Client) index(node uint64) int { return int(node % uint64(len(c.endpoints))) }
+
+func (c *Client) endpoint(node uint64) string { return c.endpoints[c.index(node)] }
 
 // nodeFor returns where a request goes. Streams do not follow the leader, because a node limits
 // their number.
@@ -58,6 +60,20 @@ func (c *Client) leave(node uint64) {
 	}
 }
 
+// leaveFor moves the calls and streams that use one endpoint to another.
+func (c *Client) leaveFor(from, to int) {
+	r := &c.router
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.failures++
+	r.nextCheck = time.Now().Add(pauseAfterFailure)
+	for _, position := range []*atomic.Uint64{&c.moves, &c.home} {
+		if c.index(position.Load()) == from {
+			position.Add(uint64((to - from + len(c.endpoints)) % len(c.endpoints)))
+		}
+	}
+}
+
 // returnHome moves calls back to the streams' node after a 429, because limits count per node.
 func (c *Client) returnHome(node uint64) {
 	r := &c.router
@@ -76,6 +92,9 @@ func (c *Client) returnHome(node uint64) {
 
 // countCall notes a call that a node has served, and starts a check if one is due.
 func (c *Client) countCall() {
+	if !c.wasServed.Load() {
+		c.wasServed.Store(true)
+	}
 	r := &c.router
 	if !r.follows {
 		return
@@ -133,23 +152,31 @@ func (r *router) beginSearch(here pingReply) bool {
 
 type pingReply struct{ Node, Leader string }
 
-// ping returns empty names if it fails. It avoids attempt, whose failure would retire the
-// connections that calls use.
+// ping returns empty names if it fails.
 func (c *Client) ping(ctx context.Context, node uint64) (names pingReply) {
-	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
-	defer cancel()
-	req, err := c.newHTTPRequest(ctx, &request{method: http.MethodGet, path: "/ping"}, c.endpoint(node))
-	if err != nil {
-		return pingReply{}
-	}
-	resp, err := c.pool.Load().calls.RoundTrip(req)
-	if err != nil {
-		return pingReply{}
-	}
-	defer resp.Body.Close()
-	data, err := io.ReadAll(resp.Body)
-	if err != nil || json.Unmarshal(data, &names) != nil {
+	if _, data := c.inquire(ctx, c.endpoint(node)+"/ping", *c.authorization); json.Unmarshal(data, &names) != nil {
 		return pingReply{}
 	}
 	return names
+}
+
+// inquire makes a GET about a node itself. The status is 0 without a response. It avoids attempt,
+// whose failure would retire the connections that calls use.
+func (c *Client) inquire(ctx context.Context, url string, authorization []string) (status int, body []byte) {
+	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return 0, nil
+	}
+	req.Header["Authorization"] = authorization
+	resp, err := c.pool.Load().calls.RoundTrip(req)
+	if err != nil {
+		return 0, nil
+	}
+	defer resp.Body.Close()
+	if body, err = io.ReadAll(io.LimitReader(resp.Body, maxMessageBytes)); err != nil {
+		return 0, nil
+	}
+	return resp.StatusCode, body
 }

@@ -48,6 +48,7 @@ func (s *stream) open(ctx context.Context) error {
 		if resp.Header.Get("Ping-Interval") == "" {
 			resp.body.silence = oldSilence
 		}
+		resp.body.open = nil // its pings do not show that the node can serve calls
 		s.isOpen.Store(true)
 		return nil
 	})
@@ -96,7 +97,7 @@ func (s *stream) next(ctx context.Context) ([]byte, error) {
 			if err == nil || s.client.interrupted(ctx) != nil {
 				continue
 			}
-			if !isOutage(err) {
+			if s.client.isFatal(err) {
 				return nil, err
 			}
 			s.client.report("cannot resume a stream", err, "path", s.path)

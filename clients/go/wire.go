@@ -15,6 +15,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 )
@@ -169,6 +170,11 @@ func (c *Client) do(ctx context.Context, r *request, result any) (sent time.Time
 	err = c.send(ctx, r, func(resp *response) (err error) {
 		sent = resp.sent
 		data, err = resp.read()
+		needsJSON := err == nil && resp.Response != nil && (result != nil || r.effect != reads)
+		if needsJSON && !bytes.HasPrefix(data, []byte("{")) && !json.Valid(data) { // such as a login page
+			path, _, _ := strings.Cut(r.path, "?")
+			return newRefusal(resp.StatusCode, data, path, resp.Request.Host, path)
+		}
 		return err
 	})
 	if err != nil || result == nil {

@@ -27,6 +27,9 @@ const (
 // While an ack is in flight, Work already pops the next job. That job starts once the ack has
 // committed. After a second of waiting, it returns to the queue without losing an attempt.
 //
+// Jobs whose consumers have died repeatedly get their last attempts one at a time, so that one which
+// kills the program takes no others to the dead letters.
+//
 // Work outlasts any outage. When ctx ends or the client is closed, it takes no more jobs, lets the
 // running ones finish, and returns nil. It returns an error if the cluster refuses it for good,
 // for example because its API key was revoked.
@@ -44,6 +47,13 @@ func (q *Queue) Work(ctx context.Context, concurrency int, handle func(context.C
 	ctx, stop := context.WithCancel(ctx) // handlers also see a stop for an error
 	defer stop()
 	overdue := &overdueJobs{concurrency: concurrency, jobs: map[*Job]bool{}}
+	work := func(job *Job) {
+		ended := job.work(ctx, d, overdue, handle)
+		if close(job.settled); ended != nil {
+			<-ended // the handler keeps its place, so that those that hang do not pile up
+		}
+	}
+	var suspects quarantine
 	for failures := 0; ; {
 		count := d.awaitDemand(ctx)
 		if count == 0 {
@@ -51,12 +61,13 @@ func (q *Queue) Work(ctx context.Context, concurrency int, handle func(context.C
 		}
 		jobs, err := q.popForWork(ctx, min(count, maxJobsPerCall))
 		if err == nil {
-			d.start(ctx, jobs, func(job *Job) { job.work(ctx, d, overdue, handle) })
+			started := d.start(ctx, suspects.screen(ctx, jobs), work)
+			suspects.await(ctx, started)
 		}
 		switch {
 		case err == nil || ctx.Err() != nil || isAny(err, ErrQueueEmpty, ErrQueueNotFound):
 			failures = 0
-		case isOutage(err):
+		case !q.client.isFatal(err):
 			failures++
 			q.client.report("cannot take jobs", err, "queue", q.name)
 			q.client.sleep(ctx, backoff(failures, 100*time.Millisecond, 2*time.Second))
@@ -74,42 +85,43 @@ func (q *Queue) popForWork(ctx context.Context, count int) ([]*Job, error) {
 	return q.pop(popping, waiter{q.client, ctx, time.Now().Add(waitStep / 2)}, count)
 }
 
-// work takes a job from its pop to its ack or nack. The worker stops when its context ends.
+// work takes a job from its pop to its ack or nack. The worker stops when its context ends. If the
+// handler is overdue, work returns a channel that is closed when it ends.
 func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs,
-	handle func(context.Context, *Job) error) {
+	handle func(context.Context, *Job) error) (ended <-chan struct{}) {
 	c, ctx := j.queue.client, context.WithoutCancel(worker)
 	if worker.Err() != nil {
-		j.giveBack()
-		return
+		j.giveBack(0)
+		return nil
 	}
 	if err := j.begin(ctx); err != nil {
 		j.report("cannot begin a job", err)
-		return
+		return nil
 	}
 	defer j.lease.end()
 	go j.lease.keep(ctx)
 
 	// Repeating is safe even after an unknown outcome, because only one ack can succeed.
 	persist := func(call func() error) error {
-		for {
+		for began := time.Now(); ; {
 			err := call()
-			isDown := isAny(err, ErrUnavailable, ErrOutcomeUnknown)
-			if !isDown || j.lease.err() != nil || !c.sleep(worker, time.Second) {
+			// If the renewals get through for a whole lease, a firewall refuses this very request.
+			isBlocked := isEndpointRefusal(err) && time.Since(began) > j.left
+			if isBlocked || !c.isUnreachable(err) || j.lease.err() != nil || !c.sleep(worker, time.Second) {
 				return err
 			}
 		}
 	}
 	j.stopping, j.spaceWait = worker.Done(), spaceWait
 	var minDelay time.Duration
-	if overdue.has(j.ID) { // another run would probably hang too, and one job would take all places
+	if overdue.holdsHalf(j.ID) { // another run would probably hang too, and one job would take all places
 		handle = func(context.Context, *Job) error { return errStillRuns }
 		minDelay = backoff(j.Attempt, firstPause, longestPause)
 	}
 	late, err := j.run(handle)
 	j.isSealed.Store(true)
 	if late != nil {
-		removed := overdue.add(worker, j, late)
-		defer func() { <-removed }() // the handler keeps its place, so that those that hang do not pile up
+		ended = overdue.add(worker, j, late)
 	}
 	if reason := j.dropped.Load(); reason != nil && err == nil && !j.isDone.Load() {
 		err = *reason
@@ -124,7 +136,7 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs,
 		if isAny(err, ErrLeaseLost, ErrUnavailable, ErrOutcomeUnknown) {
 			// If it is still open, its lease returns it.
 			j.report("cannot complete a job", errors.Join(err, j.lease.err()))
-			return
+			return ended
 		}
 	}
 	j.report("a job has failed", err)
@@ -135,6 +147,7 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs,
 			j.report("cannot return a job", err)
 		}
 	}
+	return ended
 }
 
 // canOverlap reports whether the next pop may overtake the job's ack. It may not if the Tx changes
@@ -190,9 +203,9 @@ func (j *Job) retryDelay() (delay time.Duration) {
 }
 
 // giveBack returns a job that has not begun. Below level 3, that costs it an attempt.
-func (j *Job) giveBack() {
+func (j *Job) giveBack(delay time.Duration) {
 	c, ctx := j.queue.client, context.Background()
-	body := j.fields()
+	body := j.fields().with("delay", delay)
 	body["counts"] = false
 	r, err := body.request("/queue/nack")
 	if err == nil {

@@ -1,0 +1,73 @@
+package insi
+
+import (
+	"errors"
+	"net/http"
+)
+
+// isEndpointRefusal reports whether an endpoint has refused the client rather than this request:
+// a proxy has lost its route, or leads to another cluster.
+func isEndpointRefusal(err error) bool {
+	var e *Error
+	if !errors.As(err, &e) {
+		return false
+	}
+	switch e.Status {
+	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusRequestURITooLong,
+		http.StatusRequestHeaderFieldsTooLarge:
+		return false
+	}
+	return e.Status == http.StatusUnauthorized || e.Code == ErrBadResponse && !e.isTemporary()
+}
+
+// A tally has the last failure of a call at each endpoint that it has tried, by index.
+type tally map[int]error
+
+// refusal returns the most telling refusal by an endpoint, or nil, and how many there are.
+func (t tally) refusal() (best *Error, count int) {
+	for _, err := range t {
+		if e, ok := err.(*Error); ok && isEndpointRefusal(e) {
+			if count++; best == nil || e.Code == ErrAuthenticationFailed {
+				best = e
+			}
+		}
+	}
+	return best, count
+}
+
+// finalRefusal returns the refusal that ends a call, or nil while another endpoint may yet serve
+// it, as after an election.
+func (c *Client) finalRefusal(tried tally) *Error {
+	refusal, count := tried.refusal()
+	if refusal == nil || len(tried) < len(c.endpoints) {
+		return nil
+	}
+	mayRecover, isUnanimous := c.wasServed.Load(), true
+	for _, err := range tried {
+		e, ok := err.(*Error)
+		mayRecover = mayRecover || ok && (e.Status == http.StatusServiceUnavailable || e.Code == ErrRateLimited)
+		isUnanimous = isUnanimous && ok && e.Code == ErrAuthenticationFailed
+	}
+	if mayRecover && count <= len(c.endpoints)/2 {
+		return nil
+	}
+	refusal.isUnanimous = isUnanimous
+	return refusal
+}
+
+// isFatal reports whether an error ends background work. After any other, a task tries again.
+func (c *Client) isFatal(err error) bool {
+	switch {
+	case isAny(err, ErrUnavailable, ErrOutcomeUnknown):
+		return false
+	case isAny(err, ErrAuthenticationFailed, ErrBadResponse):
+		var refusal *Error
+		return !c.wasServed.Load() || errors.As(err, &refusal) && refusal.isUnanimous
+	}
+	return isAny(err, ErrClosed, ErrBadRequest, ErrForbidden, ErrNoSuchCall, ErrNotANumber)
+}
+
+// isUnreachable reports whether a call has failed on its way to the cluster, and that may pass.
+func (c *Client) isUnreachable(err error) bool {
+	return isAny(err, ErrUnavailable, ErrOutcomeUnknown) || isEndpointRefusal(err) && !c.isFatal(err)
+}

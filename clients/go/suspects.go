@@ -1,0 +1,94 @@
+package insi
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+// riskyAttempt is the first attempt that may follow repeated crashes. Recovery from one is parallel.
+const riskyAttempt = 3
+
+// A quarantine keeps suspects apart: jobs on their last attempt whose lease has ended before. One of
+// them may kill its consumer, which would make dead letters of all. Only the loop of Work uses it.
+type quarantine struct {
+	running []riskyRun
+	isOn    bool // the last pop had a suspect, so the next one waits for the runs
+}
+
+type riskyRun struct {
+	*Job
+	until time.Time // a longer run does not hold up the worker
+}
+
+func (j *Job) isRisky() bool { return j.Attempt >= riskyAttempt }
+
+// screen returns the jobs of a pop that may start, once it has given back the others.
+func (q *quarantine) screen(ctx context.Context, jobs []*Job) []*Job {
+	if !slices.ContainsFunc(jobs, (*Job).isRisky) {
+		return jobs
+	}
+	markSuspects(ctx, jobs)
+	q.running = slices.DeleteFunc(q.running, riskyRun.isSettled)
+	first := slices.IndexFunc(jobs, func(job *Job) bool { return job.isSuspect })
+	if first < 0 {
+		return jobs
+	}
+	var delay time.Duration
+	chosen, mustReturn := jobs[first], (*Job).isRisky
+	if slices.ContainsFunc(q.running, func(run riskyRun) bool { return run.isSuspect }) {
+		delay, mustReturn = chosen.lease.ttl, func(job *Job) bool { return job.isSuspect }
+	} else if !slices.ContainsFunc(q.running, func(run riskyRun) bool { return time.Now().Before(run.until) }) {
+		mustReturn = func(job *Job) bool { return job.isRisky() && job != chosen }
+	}
+	q.isOn = delay == 0
+	concurrently(jobs, func(job *Job) {
+		if mustReturn(job) {
+			job.giveBack(delay)
+		}
+	})
+	return slices.DeleteFunc(jobs, mustReturn)
+}
+
+// await notes the jobs that have started, and returns when the worker may pop again.
+func (q *quarantine) await(ctx context.Context, started []*Job) {
+	for _, job := range started {
+		if job.isRisky() {
+			q.running = append(q.running, riskyRun{job, time.Now().Add(job.left)})
+		}
+	}
+	if !q.isOn {
+		return
+	}
+	q.isOn = false
+	for _, run := range q.running {
+		select {
+		case <-run.settled:
+		case <-time.After(time.Until(run.until)):
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (r riskyRun) isSettled() bool {
+	select {
+	case <-r.settled:
+		return true
+	default:
+		return false
+	}
+}
+
+// markSuspects counts a job as a suspect, too, if it cannot find out.
+func markSuspects(ctx context.Context, jobs []*Job) {
+	ctx, cancel := context.WithTimeout(ctx, jobs[0].left/3) // nothing renews their leases yet
+	defer cancel()
+	stored, err := jobs[0].queue.storedSettings(ctx)
+	concurrently(jobs, func(job *Job) {
+		isLast := err != nil || stored.maxAttempts > 0 && job.Attempt >= stored.maxAttempts
+		if job.isRisky() && isLast && job.ID != "" { // below level 3, giving back costs the attempt
+			item, err := job.queue.item(ctx, job.ID, false)
+			job.isSuspect = err != nil || item.Error == "lease ended"
+		}
+	})
+}
