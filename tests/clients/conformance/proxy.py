@@ -167,7 +167,7 @@ class Connection:
     async def respond(self, request, answer):
         await self.proxy.thawed[self.node].wait()
         request.status = answer.status
-        if request.calls and answer.status == 200:
+        if request.calls and answer.status == 200 and answer.body.startswith(b"{"):
             for call, own in zip(request.calls, pipelines.answers_of(answer), strict=True):
                 call.status = own.status
         first = f"HTTP/1.1 {answer.status} Status"
@@ -420,6 +420,11 @@ class Proxy:
     def cut(self, *nodes):
         """The connections to these nodes, or all, break; new ones too."""
         self._run(self._set(nodes, is_cut=True))
+
+    def disconnect(self):
+        """The connections that exist break. New ones work."""
+        for connection in list(self.connections):
+            self.loop.call_soon_threadsafe(connection.abort)
 
     def doom(self, action):
         """The connections that exist meet each further request with this action. New ones work."""

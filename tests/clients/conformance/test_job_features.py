@@ -3,6 +3,8 @@
 import asyncio
 import threading
 
+import pytest
+
 from harness.client import expect
 from harness.wait import until
 
@@ -175,11 +177,12 @@ def test_a_job_that_times_out_is_done_by_another_worker(everyone, api):
     assert reading.counter(api, "effects") == 0
 
 
-def test_a_job_that_hangs_takes_only_one_handler(db, api):
+@pytest.mark.parametrize("concurrency, half", [(2, 1), (3, 2), (4, 2)])
+def test_a_job_that_hangs_runs_again_until_it_has_half_of_the_handlers(db, api, concurrency, half):
     jobs = queue_of(db, max_attempts=4, dead="dead")
     jobs("queue.push", value="hangs")
-    work = jobs.start("queue.work", concurrency=2, timeout=0.2, retry_delay=0)
-    work.next()
+    work = jobs.start("queue.work", concurrency=concurrency, timeout=0.2, retry_delay=0)
+    assert [job.attempt for job in work.take(half)] == [1, 2][:half]
     until(lambda: reading.items(api, "dead") == (1, 0, 0), "the job is dead", PATIENCE, 0.02)
     dead = db.open("queue", name="dead")
     (letter,) = dead("queue.items")

@@ -180,7 +180,7 @@ def test_every_other_error_has_its_type_and_is_not_repeated(db, proxy):
         (int(status), error_type)
         for status, types in rows
         for error_type in types.split(", ")
-        if status not in ("429", "503")
+        if status not in ("401", "429", "503")
     ]
     assert len(errors) > 20
     for number, (status, error_type) in enumerate(errors, 1):

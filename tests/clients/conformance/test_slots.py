@@ -87,7 +87,7 @@ def test_late_and_repeated_copies_write_nothing(db, api, proxy):
 
     # No attempt of this write reaches a node before the client gives up.
     proxy.on(is_add, reply(refusal(503, "OUTCOME_UNKNOWN")))
-    proxy.on(is_add, reply(refusal(401, "AUTHENTICATION_FAILED")))
+    proxy.on(is_add, reply(refusal(403, "FORBIDDEN")))
     db.fails("counter.add", "OutcomeUnknown", key="n", amount="100")
     stuck = proxy.seen(is_add)[-1]
     assert add(db) == "2"

@@ -1,0 +1,191 @@
+"""Endpoints that refuse a client, and which errors end background work."""
+
+import pytest
+
+from fake_server import NO_LEADER, Answer, ClosedPort, refusal
+from harness.client import expect
+from harness.wait import until
+
+from . import reading
+from .driver import PATIENCE
+from .proxy import has, is_any, reply
+from .test_jobs import EFFECT, LEASE, fill, wait_empty
+from .test_streams import wait_equal
+
+
+def page(status: int) -> Answer:
+    return Answer(status, b"<html>a proxy</html>", {"content-type": "text/html"})
+
+
+WRONG_TOKEN = refusal(401, "AUTHENTICATION_FAILED")
+REFUSALS = {"token": WRONG_TOKEN} | {str(code): page(code) for code in (200, 302, 401, 403, 404)}
+
+
+def at(*nodes: int):
+    return lambda request: request.node in nodes
+
+
+# ---- calls
+
+
+@pytest.mark.parametrize("kind", REFUSALS)
+def test_a_client_leaves_an_endpoint_that_refuses_it(connect, proxy, api, kind):
+    proxy.always(at(0, 1), reply(REFUSALS[kind]))
+    db = connect()
+    adds = [db.start("counter.add", key="n", amount="1") for _ in range(9)]
+    assert sorted(add.result() for add in adds) == list("123456789")
+    assert db("get", key="k") is None
+    assert [request.node for request in proxy.seen(has("/get"))] == [2]
+
+    connect()("set", key="k", value="1", exists=False)  # it asks for the level first
+    assert connect().open("mirror", prefix="")("mirror.read") == {"k": "1"}
+
+
+def test_a_request_that_a_proxy_finds_too_large_is_not_repeated(db, proxy):
+    proxy.always(has("/set"), reply(page(413)))
+    db.fails("set", key="k", value="1")
+    assert len(proxy.seen(has("/set"))) == 1
+
+
+@pytest.mark.parametrize(
+    "kind, error", [("token", "AuthenticationFailed"), ("404", "BadResponse")], ids=["token", "404"]
+)
+def test_a_wrong_token_or_address_fails_fast_with_a_node_down(connect, proxy, servers, kind, error):
+    proxy.always(is_any, reply(REFUSALS[kind]))
+    closed = servers.enter_context(ClosedPort())
+    db = connect(endpoints=[proxy.urls[0], closed.url], timeout=300)
+    db.fails("set", error, key="k", value="1")
+    db.fails("mirror", error, prefix="")
+    if kind == "token":  # Python's consumers wait for the route of a proxy
+        db.open("queue", name="jobs").fails("queue.work", error, concurrency=1)
+
+
+def test_a_call_fails_once_most_endpoints_refuse_it(connect, proxy):
+    db = connect(timeout=300)
+    db("set", key="k", value="1")
+    for node, answer in enumerate([WRONG_TOKEN, page(404), NO_LEADER]):
+        proxy.always(at(node), reply(answer))
+    db.fails("get", "AuthenticationFailed", key="k")
+    assert [request.node for request in proxy.seen(has("/get"))] == [0, 1, 2]
+
+
+@pytest.mark.parametrize("kind", ["token", "404"])
+def test_one_refusal_does_not_end_a_call_during_an_election(db, proxy, kind):
+    proxy.always(at(0), reply(REFUSALS[kind]))
+    proxy.on(has("/atomic/add"), reply(NO_LEADER), times=4)
+    assert db("counter.add", key="n", amount="1") == "1"
+
+
+# ---- background work
+
+
+def reads(prefix: str):
+    return lambda request: request.call == "/get" and request.query["key"].startswith(prefix)
+
+
+REQUESTS = {  # that a task repeats
+    "consumer": lambda request: request.call in ("/queue/pop", "/queue/list"),
+    "subscriber": has("/events/stream"),
+    "watcher": lambda request: request.call == "/watch" and request.query["prefix"] == "watched",
+    "mirror": lambda request: request.call == "/watch" and request.query["prefix"] == "mirrored",
+    "every": reads("tick"),
+    "schedule": reads("reports/"),
+    "registration": has("/cache/set"),
+}
+
+# What each endpoint answers.
+TEMPORARY = {kind: [REFUSALS[kind]] for kind in ("200", "401", "403", "404")} | {
+    "internal": [refusal(500, "INTERNAL")],
+    "unknown type": [refusal(409, "OF_A_LATER_RELEASE")],
+    "token at most endpoints": [WRONG_TOKEN, WRONG_TOKEN, NO_LEADER],
+}
+FATAL = {
+    "AuthenticationFailed": [WRONG_TOKEN] * 3,
+    "Forbidden": [refusal(403, "FORBIDDEN")],
+    "BadRequest": [refusal(400, "BAD_REQUEST")],
+    "NoSuchCall": [refusal(404, "NOT_FOUND", "no such path")],
+}
+
+
+def start_tasks(connect, proxy, answers: list[Answer]):
+    """Starts each task, and then the fault. Returns the calls that last, and the mirror."""
+    db = connect(endpoints=proxy.urls[: len(answers)])
+    mirror = db.open("mirror", prefix="mirrored")
+    db("register", key="up", value="1", ttl=2)
+    tasks = {
+        "consumer": fill(db, ["before"], lease=LEASE).start("queue.work", concurrency=1),
+        "subscriber": db.start("subscribe", topic="t", after="0"),
+        "watcher": db.start("watch", prefix="watched"),
+    }
+    db("publish", topic="t", data="before")
+    tasks["subscriber"].next()
+    tasks["watcher"].next()
+    tasks["consumer"].next().answer()
+    proxy.wait_for(lambda request: request.has("/queue/ack") and request.status)
+
+    for node, answer in enumerate(answers):
+        proxy.always(at(node), reply(answer))
+    proxy.disconnect()
+    # These two are mostly asleep, so they meet the fault with their first call.
+    tasks["every"] = db.start("every", name="tick", interval=1)
+    reports = db.open("queue", name="reports")
+    tasks["schedule"] = reports.start("queue.schedule", name="n", cron="0 0 1 1 *", value="x")
+    return tasks, mirror
+
+
+@pytest.mark.parametrize("kind", TEMPORARY)
+def test_background_work_survives(connect, proxy, api, kind):
+    tasks, mirror = start_tasks(connect, proxy, TEMPORARY[kind])
+    proxy.requests.clear()
+
+    def have_all_retried() -> bool:
+        """The first failure may be an unknown outcome, so it takes two."""
+        for task in tasks.values():
+            assert not task.ended.is_set(), f"{task} has ended with {task.reply}"
+        return all(len(proxy.seen(own)) > 2 * len(TEMPORARY[kind]) for own in REQUESTS.values())
+
+    until(have_all_retried, "each task retries", PATIENCE, 0.05)
+    expect(api.cache_delete("up"), 200)
+    proxy.heal()
+    expect(api.push("jobs", "after"), 200)
+    expect(api.batchset([("watched", "after"), ("mirrored", "after")]), 200)
+    connect()("publish", topic="t", data="after")
+    assert tasks["consumer"].next().value == "after"
+    assert tasks["subscriber"].next()["data"] == "after"
+    assert tasks["watcher"].next()["value"] == "after"
+    wait_equal(mirror, {"mirrored": "after"})
+    tasks["every"].next().answer()
+    until(lambda: api.get("reports/schedule/n").status == 200, "it is scheduled", PATIENCE, 0.05)
+    until(lambda: api.cache_get("up").status == 200, "it is registered", PATIENCE, 0.05)
+
+
+@pytest.mark.parametrize("error", FATAL)
+def test_background_work_ends(connect, proxy, error):
+    tasks, mirror = start_tasks(connect, proxy, FATAL[error])
+    for task in tasks.values():
+        task.error(error)
+    assert not mirror("mirror.state")["connected"]
+
+
+def test_a_brief_refusal_costs_no_lease_no_attempt_and_no_result(connect, proxy, api):
+    db = connect(endpoints=proxy.urls[:1])
+    for call in ("/lock/renew", "/queue/extend", "/queue/ack"):
+        proxy.on(has(call), reply(page(404)))
+    lock = db.open("lock", key="l", ttl=6)
+    jobs = db.open("queue", name="jobs", lease=6, results=600)
+    pushed = jobs("queue.push", value="x")
+    job = jobs.start("queue.work", concurrency=1).next()
+    for call in ("/lock/renew", "/queue/extend"):
+        proxy.wait_for(has(call), 2)
+    assert not lock("lock.lost") and not job.lost.is_set()
+    job.answer(calls=EFFECT, value="done")
+    wait_empty(api)
+    assert jobs("queue.result", id=pushed) == {"value": "done"}
+    assert reading.counter(api, "effects") == 1
+
+
+def test_an_ack_that_a_firewall_always_refuses_does_not_hold_its_job(db, proxy):
+    proxy.always(has("/queue/ack"), reply(page(403)))
+    work = fill(db, ["x"], lease=2).start("queue.work", concurrency=1, retry_delay=0)
+    work.next().answer(calls=EFFECT)
+    assert work.next().attempt > 1
