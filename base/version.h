@@ -49,4 +49,7 @@
 #define LAST_WRITE_LEVEL 5 /* eviction goes by the last write, not by the deadline */
 #define PEER_GMAC_LEVEL 5  /* a peer accepts frames with a GMAC */
 
+/* Release 0.7.0 */
+#define PEER_DELAY_LEVEL 6 /* a follower reports how long its disk and its workers take */
+
 #endif

@@ -49,6 +49,7 @@ enum board_standing {
     BOARD_STANDING_FOREIGN,  /* its data belongs to a different cluster than its peers' data */
     BOARD_STANDING_REPLACED, /* its cluster was replaced by a new one (insid --found-anew) */
     BOARD_STANDING_MINORITY, /* most members of its cluster do not answer */
+    BOARD_STANDING_DAMAGED,  /* its log is damaged; it waits to rejoin as a new member */
 };
 
 struct board_lease { /* raft writes it as one record */

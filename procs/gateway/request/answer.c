@@ -195,6 +195,8 @@ const char *request_why_not_member(const struct request_shared *shared)
         return "this node was removed from its cluster; an operator has to add it again";
     if (lease.standing == BOARD_STANDING_REPLACED)
         return "this node's cluster was replaced by a new one; see its log";
+    if (lease.standing == BOARD_STANDING_DAMAGED)
+        return "this node's log is damaged; it rejoins when the other nodes have a leader";
     if (lease.standing == BOARD_STANDING_FOREIGN)
         return "this node's data belongs to a different cluster; see its log";
     return NULL;
