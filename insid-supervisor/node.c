@@ -17,17 +17,19 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
+#include "base/failpoint.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/proc.h"
 #include "insid-supervisor/listen.h"
 #include "shm/board.h"
 #include "shm/metrics.h"
+#include "shm/rate.h"
+#include "shm/traffic.h"
 
 #define NODE_DYING_MS 500      /* for a killed insid to disappear */
 #define NODE_LEFTOVER_MS 10000 /* for its workers to disappear */
 #define NODE_ALARM_US 50000    /* interval between checks of the time while waiting for a lock */
-#define NODE_PAGES_BYTES (256u << 10) /* shared pages for the node, and for each gateway */
 
 static void node_close(int *fd)
 {
@@ -40,6 +42,11 @@ static int node_refuse(const char *what, const char *path)
 {
     fprintf(stderr, "insid: %s %s: %s\n", what, path, strerror(errno));
     return E_IO;
+}
+
+static bool node_lacks_space(void)
+{
+    return errno == ENOSPC || errno == EDQUOT;
 }
 
 int node_check_paths(const struct config *config, const char *id, const char *config_name)
@@ -263,7 +270,7 @@ static int node_write_pid(const struct node *node)
     char path[PATH_BYTES + 16];
     node_pid_path(node, path);
     while (!node_try_pid(path)) {
-        bool is_full = errno == ENOSPC || errno == EDQUOT;
+        bool is_full = node_lacks_space();
         if (ballast_helps(path))
             continue;
         (void)node_refuse("cannot write", path);
@@ -338,57 +345,75 @@ static void node_remove_disk_pages(const struct node *node)
         (void)node_refuse("cannot remove", node->paths.disk_pages);
 }
 
-/* The gateways create these files. Those of a killed insid may have counted for other data. */
-static void node_remove_counters(const struct node *node)
+/* Opens the counters as each gateway will, which allocates their memory. Returns the file that
+ * failed, with errno, or NULL. */
+static const char *node_make_counters(const struct node *node)
 {
-    (void)unlink(node->paths.rate);
-    (void)unlink(node->paths.seats);
-    (void)unlink(node->paths.traffic);
+    const struct node_paths *paths = &node->paths;
+    struct rate *rate;
+    struct subscriber_count *seats;
+    struct traffic *traffic;
+
+    (void)unlink(paths->rate); /* those of a killed insid may have counted for other data */
+    (void)unlink(paths->seats);
+    (void)unlink(paths->traffic);
+    if (rate_open(&rate, paths->rate) != 0)
+        return paths->rate;
+    rate_close(&rate);
+    for (unsigned i = 0; i < node->gateway_count; i++) {
+        if (subscriber_count_open(&seats, paths->seats, i) != 0)
+            return paths->seats;
+        int error = traffic_open(&traffic, paths->traffic, seats, i), saved = errno;
+        traffic_close(&traffic);
+        subscriber_count_close(&seats);
+        errno = saved;
+        if (error != 0)
+            return paths->traffic;
+    }
+    return NULL;
 }
 
-static bool node_tmpfs_takes_pages(const struct node *node)
+/* Creates all shared pages, because the tmpfs may be full by the time that a worker starts. Returns
+ * the file that failed, with errno, or NULL. */
+static const char *node_make_pages(struct node *node)
 {
-    uint64_t free_bytes;
-    return path_space(node->paths.shm, &free_bytes, NULL) != 0 ||
-           free_bytes >= (node->gateway_count + 2ull) * NODE_PAGES_BYTES;
+    struct stat info;
+
+    CHECK(path_of_node(&node->paths, node->config, node->self->id) == 0);
+    if (board_create(node->paths.board) != 0 || stat(node->paths.board, &info) != 0)
+        return node->paths.board;
+    node->board_device = info.st_dev;
+    node->board_inode = info.st_ino;
+    FAILPOINT("board_made");
+    if (metrics_create(node->paths.metrics, node->gateway_count) != 0 ||
+        metrics_join(node->paths.metrics, PROC_SUPERVISOR, 0) != 0)
+        return node->paths.metrics;
+    return node_make_counters(node);
 }
 
 /* The maps of a killed insid may fill the tmpfs, and the workers would discard them anyway. If
  * others have filled it, the board and the other shared pages go to the data folder. */
 static int node_place_pages(struct node *node)
 {
-    int error = 0;
     node_remove_disk_pages(node);
-    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
-        if (!node_tmpfs_takes_pages(node))
+    const char *failed = node_make_pages(node);
+    if (failed != NULL && node_lacks_space()) {
+        for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
             (void)path_remove_tree(path_of_map(&node->paths, worker, false));
-    if (!node_tmpfs_takes_pages(node)) {
+        failed = node_make_pages(node);
+    }
+    if (failed != NULL && node_lacks_space()) {
         LOG_WARN("board_on_disk", LOG_STR("folder", node->paths.disk_pages),
                  LOG_STR("reason", "the tmpfs is full"));
-        error = node_make_private(node->paths.disk_pages);
+        if (node_make_private(node->paths.disk_pages) != 0)
+            return E_IO;
         path_write_in_place(node->paths.disk_pages);
+        failed = node_make_pages(node);
     }
-    CHECK(path_of_node(&node->paths, node->config, node->self->id) == 0);
-    node_remove_counters(node);
-    return error;
-}
-
-static int node_make_board(struct node *node)
-{
-    struct stat info;
-    if (board_create(node->paths.board) != 0 || stat(node->paths.board, &info) != 0)
-        return node_refuse("cannot create", node->paths.board);
-    node->board_device = info.st_dev;
-    node->board_inode = info.st_ino;
+    if (failed != NULL)
+        return node_refuse("cannot create", failed);
+    FAILPOINT("pages_placed");
     return 0;
-}
-
-static int node_make_metrics(const struct node *node)
-{
-    const char *path = node->paths.metrics;
-    int error = metrics_create(path, node->gateway_count);
-    error = error != 0 ? error : metrics_join(path, PROC_SUPERVISOR, 0);
-    return error != 0 ? node_refuse("cannot create", path) : 0;
 }
 
 bool node_has_board(const struct node *node)
@@ -412,8 +437,6 @@ int node_prepare(struct node *node)
     error = error != 0 ? error : node_place_pages(node);
     error = error != 0 ? error : node_make_folders(node);
     error = error != 0 ? error : node_write_pid(node);
-    error = error != 0 ? error : node_make_board(node);
-    error = error != 0 ? error : node_make_metrics(node);
     error = error != 0 ? error : node_open_sockets(node);
     if (error != 0)
         node_release(node);

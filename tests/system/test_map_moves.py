@@ -149,6 +149,22 @@ def test_free_pages_make_way_for_the_map_of_a_sibling(on_tmpfs):
     data.check()
 
 
+@pytest.mark.parametrize("moment", ["board_made", "pages_placed"])
+def test_a_node_starts_although_the_tmpfs_fills_meanwhile(on_tmpfs, tmp_path, moment):
+    cluster, (tmpfs,) = on_tmpfs([64], gateway={"processes": 3})
+    node, data, held = cluster.nodes[0], Data(cluster), tmp_path / "held"
+    assert node.stop() == 0
+    position = node.log.size()
+    node.start(wait=False, environment={"INSI_TEST_FAIL": f"{moment}:hold:{held}"})
+    until(held.exists, "the start is held")
+    tmpfs.fill(0)
+    held.write_text("continue")
+    node.log.wait_for("node_ready", position)
+    data.write()
+    data.check()
+    assert bool(node.log.find("board_on_disk")) == (moment == "board_made")
+
+
 def test_a_node_starts_backs_up_and_rebuilds_on_a_full_tmpfs(on_tmpfs):
     cluster, (tmpfs,) = on_tmpfs([64])
     node, data = cluster.nodes[0], Data(cluster)
