@@ -67,6 +67,7 @@
     X(GAUGE, WORKER, idempotency_result_bytes, "Large results that keys and slots hold.")          \
     X(GAUGE, NODE, cache_used_bytes, "Size of cache and queues, as cache.maxBytes counts it.")     \
     X(GAUGE, NODE, cache_spare_bytes, "The part of that which gives way to other writes.")         \
+    X(GAUGE, NODE, cache_unevictable_bytes, "Size of the cache entries that cannot be evicted.")   \
     X(COUNTER, NODE, cache_evictions_total, "Cache entries that were evicted.")                    \
     X(COUNTER, NODE, queue_acks_dropped_total, "Acks that were forgotten early to free space.")    \
     X(GAUGE, NODE, http_connections, "Open connections of clients.")                               \

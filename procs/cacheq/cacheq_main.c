@@ -1,7 +1,11 @@
 /* cacheq_main.c - insi-cacheq: cache entries and queues in volatile.mdb, on tmpfs. */
 #include <stddef.h>
+#include <sys/param.h>
 
+#include "base/clock.h"
+#include "base/log.h"
 #include "base/tmpfs_budget.h"
+#include "ipc/loop.h"
 #include "procs/cacheq/admission.h"
 #include "procs/cacheq/cacheq.h"
 #include "procs/cacheq/eviction.h"
@@ -10,10 +14,13 @@
 #include "procs/worker/run.h"
 #include "procs/worker/worker.h"
 #include "shm/board.h"
+#include "shm/metrics.h"
 
 #define CACHEQ_LATE_MS 1000 /* expiry waits this long, to remove many entries at once */
 #define CACHEQ_SWEEP_PAUSE_MS 5
 #define CACHEQ_WAKE_PAUSE_MS 2
+#define CACHEQ_MEASURE_NS                                                                          \
+    (5 * NS_PER_S) /* after a commit; measuring reads the quotas of all scopes */
 
 static struct cacheq cacheq;
 static struct tmpfs_gauge gauge;
@@ -55,6 +62,64 @@ static void cacheq_configured(void *arg, const struct config *config)
         (struct tmpfs_retention){config->events.retention_bytes, config->watch.retention_bytes};
 }
 
+/* ---- unevictable entries ---- */
+
+/* Entries such as sessions may pile up for weeks until the cache refuses jobs, so the node warns
+ * early. Queues do not count: their backlog comes and goes. */
+static struct {
+    struct loop_timer timer;
+    bool is_due, has_warned;
+} unevictable = {.is_due = true};
+
+struct cacheq_sum {
+    MDB_txn *txn;
+    uint64_t bytes;
+    int error;
+};
+
+static bool cacheq_add_unevictable(const struct scope *scope, const struct quota *quota, void *arg)
+{
+    struct cacheq_sum *sum = arg;
+    const uint64_t bytes = quota->used[QUOTA_CACHE]; /* too few during the backfill */
+    uint64_t evictable_bytes = 0;
+
+    if (bytes > 0)
+        sum->error = cache_evictable_sum(sum->txn, cacheq.evictable, scope, &evictable_bytes);
+    sum->bytes += bytes - MIN(bytes, evictable_bytes);
+    return sum->error == 0;
+}
+
+static void cacheq_measure_unevictable(void *arg, struct worker *worker)
+{
+    (void)arg;
+    if (!unevictable.is_due)
+        return;
+    unevictable.is_due = false;
+    struct cacheq_sum sum = {.txn = worker_read_begin(worker)};
+    int error = quota_scan(cacheq.map, sum.txn, cacheq_add_unevictable, &sum);
+    worker_read_end(worker);
+    if (error != 0 || sum.error != 0)
+        worker_fail(worker, "read", error != 0 ? error : sum.error);
+
+    const uint64_t limit_bytes = cacheq.limit_bytes;
+    const uint64_t high_bytes = limit_bytes / (unevictable.has_warned ? 3 : 2); /* no flapping */
+    const bool is_high = limit_bytes != 0 && sum.bytes > high_bytes;
+    if (is_high && !unevictable.has_warned)
+        LOG_WARN("cache_mostly_unevictable", LOG_U64("bytes", sum.bytes),
+                 LOG_U64("limit_bytes", limit_bytes));
+    unevictable.has_warned = is_high;
+    metric_set(&metrics->cache_unevictable_bytes, sum.bytes);
+}
+
+/* A transaction may be open, so the end of the turn measures. */
+static void cacheq_on_measure_due(void *arg)
+{
+    (void)arg;
+    unevictable.is_due = true;
+}
+
+/* ---- the process ---- */
+
 /* Publishes this node's limit of the cache. An operator may resize the tmpfs or the memory at any
  * time, so this runs after every commit, even that of a refused write. */
 static void cacheq_on_committed(void *arg, struct worker *worker)
@@ -62,6 +127,9 @@ static void cacheq_on_committed(void *arg, struct worker *worker)
     const struct tmpfs_budget *budget = tmpfs_gauge_read(&gauge);
 
     (void)arg;
+    if (unevictable.timer.due_ns == 0)
+        loop_timer_set(worker_loop(worker), &unevictable.timer,
+                       clock_boot_ns() + CACHEQ_MEASURE_NS);
     if (budget == NULL)
         return;
     worker_set_retention(worker, tmpfs_changes_bytes(budget, retention.watch_bytes));
@@ -91,10 +159,12 @@ int main(int argc, char **argv)
         .finish = eviction_finish,
         .recall = pops_recall,
         .committed = cacheq_on_committed,
+        .turn_ended = cacheq_measure_unevictable,
         .sweepers = cacheq_sweepers,
         .configured = cacheq_configured,
         .arg = &cacheq,
     };
 
+    unevictable.timer.fire = cacheq_on_measure_due;
     worker_run(&kind, argc, argv);
 }

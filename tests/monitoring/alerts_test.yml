@@ -36,6 +36,8 @@ tests:
       - {series: 'insi_cache_used_bytes{instance="a"}', values: "100x30"}
       - {series: 'insi_cache_spare_bytes{instance="a"}', values: "20x30"}
       - {series: 'insi_cache_limit_bytes{instance="a"}', values: "100x30"}
+      - {series: 'insi_cache_unevictable_bytes{instance="a"}', values: "50x30"}
+      - {series: 'insi_cache_unevictable_bytes{instance="b"}', values: "51x30"}
       - {series: 'insi_cache_used_bytes{instance="b"}', values: "95x30"}
       - {series: 'insi_cache_limit_bytes{instance="b"}', values: "100x30"}
       - {series: 'insi_queue_dead_items_total{job="insi",instance="a"}', values: "0+1x30"}
@@ -74,6 +76,7 @@ tests:
           - {labels: '{alertname="InsiDiskFills",instance="b"}', value: 1}
           - {labels: '{alertname="InsiMapOnDisk",instance="b"}', value: 1}
           - {labels: '{alertname="InsiCacheFills",instance="b"}', value: 1}
+          - {labels: '{alertname="InsiCacheMostlyUnevictable",instance="b"}', value: 1}
           - {labels: '{alertname="InsiSharedBoundRefuses",instance="b"}', value: 1}
           - {labels: '{alertname="InsiSubscribersAtLimit",instance="b"}', value: 1}
           - {labels: '{alertname="InsiCacheFills",instance="c"}', value: 1}

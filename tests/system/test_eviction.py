@@ -7,6 +7,7 @@ import pytest
 from harness import metrics
 from harness.client import expect
 from harness.quotas import CACHE_ENTRY, expect_full, limit, use
+from harness.wait import until
 from harness.watcher import WatchSocket
 
 LIMIT = 64 << 10
@@ -112,6 +113,23 @@ def test_a_full_page_cache_stops_nobody(small):
         assert shown.get("cache_spare_bytes") == use(billing, "cache_bytes") + pages * (
             CACHE_ENTRY + len("page/00") + len(PAGE)
         )
+
+
+def test_a_node_warns_when_unevictable_entries_take_half_of_the_cache(small):
+    node = small.nodes[0]
+    with closing(small.tenant("site")) as site, closing(node.root()) as root:
+
+        def warnings_with(sessions: int) -> int:
+            for number in range(sessions):
+                expect((site, root)[number % 2].cache_set(str(number), PAGE), 200)
+            size = sessions * (CACHE_ENTRY + 1 + len(PAGE))
+            until(lambda: metrics.read(root).get("cache_unevictable_bytes") == size, "sum", 30, 0.2)
+            return len(node.log.find("cache_mostly_unevictable", limit_bytes=str(LIMIT)))
+
+        expect(put(site, "page", PAGE * 2), 200)
+        expect(site.queue_new("q"), 200)
+        expect(site.push("q", PAGE * 2), 200)
+        assert [warnings_with(sessions) for sessions in (7, 8, 9)] == [0, 1, 1]
 
 
 def test_acks_give_way_the_oldest_first(small):

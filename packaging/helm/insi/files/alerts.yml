@@ -96,6 +96,22 @@ groups:
           summary: "Cache and queues of INSI node {{ $labels.instance }} are nearly full"
           description: "Producers get 507 at the limit. See \"A backlog fills the cache\" in docs/operations/runbook.md."
 
+      - alert: InsiCacheMostlyUnevictable
+        expr: insi_cache_unevictable_bytes > 0.5 * insi_cache_limit_bytes
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Unevictable entries take over half of the cache of INSI node {{ $labels.instance }}"
+          description: "At the limit, sessions and jobs get 507. See \"Sessions fill the cache\" in docs/operations/runbook.md."
+
+      - alert: InsiCacheMostlyUnevictable
+        expr: insi_cache_unevictable_bytes > 0.5 * insi_cache_limit_bytes
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Unevictable entries take over half of the cache of INSI node {{ $labels.instance }}"
+          description: "At the limit, sessions and jobs get 507. See \"Sessions fill the cache\" in docs/operations/runbook.md."
+
       - alert: InsiItemsDie
         expr: max by (job) (increase(insi_queue_dead_items_total[15m])) > 0
         labels: {severity: warning}
