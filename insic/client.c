@@ -58,6 +58,7 @@ static int client_open_http(struct client *client)
         }
     }
     client->http = http_new(&http);
+    client->probe = probe_new(&client->targets, CLIENT_API "/readyz", &http);
     return 0;
 }
 
@@ -93,10 +94,17 @@ int client_open(struct client *client, const struct options *options, bool needs
 
 void client_close(struct client *client)
 {
+    probe_free(&client->probe);
     http_free(&client->http);
     targets_fini(&client->targets);
     config_fini(&client->config);
     explicit_bzero(client->token, sizeof(client->token));
+}
+
+void client_disconnect(struct client *client)
+{
+    probe_disconnect(client->probe);
+    http_disconnect(client->http);
 }
 
 void client_prefer(struct client *client, const char *id)
@@ -369,6 +377,22 @@ static void client_note_problem(struct client *client, const struct client_attem
                  attempt->target->url);
 }
 
+/* The error of a refusal, for a caller that tries again unless it is final. Once the cluster has
+ * served this client, neither a proxy nor a part of the servers can deny it for good. */
+static int client_judge_refusal(const struct client *client, const struct failover_round *round,
+                                const char *type)
+{
+    int error = client_code_of(&round->counts->answer, type);
+    if (!http_answer_refuses_client(&round->counts->answer))
+        return error;
+    if (error != E_DENIED)
+        return E_IO;
+    unsigned denials = 0;
+    for (unsigned i = 0; i < round->made; i++)
+        denials += http_answer_refuses_token(&round->attempts[i].answer);
+    return client->was_served && denials < client->targets.count ? E_BUSY : E_DENIED;
+}
+
 /* Handles the outcome of a call that has `refusal`: it stores errors instead of printing them. */
 static int client_take_quietly(struct client *client, const struct call *call,
                                const struct failover_round *round, json_t **out)
@@ -385,7 +409,7 @@ static int client_take_quietly(struct client *client, const struct call *call,
     json_t *json = http_answer_json(&counts->answer);
     bool good = counts->answer.status == 200 && json_is_object(json);
     *(good ? out : call->refusal) = json;
-    return good ? 0 : client_code_of(&counts->answer, client_text_of(json, "error_type"));
+    return good ? 0 : client_judge_refusal(client, round, client_text_of(json, "error_type"));
 }
 
 int client_call(struct client *client, const struct call *call, json_t **out)

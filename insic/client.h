@@ -7,6 +7,7 @@
 #include "base/config/config.h"
 #include "insic/http.h"
 #include "insic/options.h"
+#include "insic/probe.h"
 #include "insic/target.h"
 
 #define CLIENT_API "/db/api/v1" /* every path begins with it */
@@ -35,8 +36,10 @@ struct client {
     unsigned first; /* the server to ask first: it responded last */
     char token[TARGET_TOKEN_BYTES];
     struct insic_http *http;
+    struct probe *probe;
     struct client_level levels[LIMIT_NODES]; /* indexed by target */
     bool has_called; /* so the next call may get a connection that has died since */
+    bool was_served; /* by the cluster, so the token and an endpoint were right */
     bool has_keys;   /* the cluster knows idempotency keys */
     bool has_slots;  /* the cluster knows slots */
     struct client_slot slot;
@@ -48,6 +51,9 @@ struct client {
  * E_IO or E_PEER_DOWN after reporting the error. Call client_close in every case. */
 int client_open(struct client *client, const struct options *options, bool needs_token);
 void client_close(struct client *client);
+
+/* Closes all connections. Call it before a fork. */
+void client_disconnect(struct client *client);
 
 /* Makes a node the first one to ask, if it is one of the targets. */
 void client_prefer(struct client *client, const char *id);
@@ -74,17 +80,19 @@ struct call {
     uint64_t line_ms;
     bool is_urgent; /* the caller soon tries again, so the call waits for nothing but responses */
     bool is_read;   /* it writes nothing although it has a body, so any server may get it again */
-    bool needs_strict; /* skip older servers, which would ignore a part of it */
-    bool is_by_user;   /* the user wrote the text, so report a field that the server ignores */
-    bool is_leased;    /* a pop with a lease, which takes an idempotency key */
-    bool raw;          /* print the member without a newline */
-    bool is_text;      /* the response is text: a JSON string in *out, never printed */
-    bool keep_quiet;   /* do not print the response with -o json, unless it is a refusal */
+    bool may_break_off; /* although it has no key, because the caller finds out its outcome */
+    bool needs_strict;  /* skip older servers, which would ignore a part of it */
+    bool is_by_user;    /* the user wrote the text, so report a field that the server ignores */
+    bool is_leased;     /* a pop with a lease, which takes an idempotency key */
+    bool raw;           /* print the member without a newline */
+    bool is_text;       /* the response is text: a JSON string in *out, never printed */
+    bool keep_quiet;    /* do not print the response with -o json, unless it is a refusal */
 };
 
 /* Returns 0 with the response in *out; the caller decrefs it. Otherwise it has reported the error:
  * E_NOT_FOUND, E_CONFLICT, E_DENIED (401, 403), E_TIMEOUT, E_PEER_DOWN, E_OUTCOME_UNKNOWN, or E_IO
- * for any other refusal. With -o json it has printed the response, also that of a refusal. */
+ * for any other refusal. With -o json it has printed the response, also that of a refusal.
+ * A call with `refusal` gets E_BUSY in place of an E_DENIED that may pass. */
 int client_call(struct client *client, const struct call *call, json_t **out);
 
 /* For a field that is safe to leave out: finds whether the cluster has the level that it needs. If

@@ -97,7 +97,8 @@ static int download_run(struct download *download)
         if (attempt->error == 0)
             refused = made;
         made++;
-        if (download->error != 0 || (attempt->error == 0 && attempt->answer.status < 500))
+        if (download->error != 0 || (attempt->error == 0 && attempt->answer.status < 500 &&
+                                     !http_answer_refuses_client(&attempt->answer)))
             break;
     }
     print_progress_end();

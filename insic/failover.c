@@ -38,6 +38,12 @@ struct failover {
     uint64_t timeout_ms, deadline_ms;
     bool may_be_disconnected; /* the only server's connection may be dead: leave time to redial */
     bool is_repeated;         /* the write may have happened, so its request must stay the same */
+
+    /* indexes of targets */
+    unsigned present;           /* of this attempt */
+    unsigned better;            /* for which this attempt was broken off; or PROBE_NONE */
+    bool is_tried[LIMIT_NODES]; /* in this round */
+    bool is_left[LIMIT_NODES];  /* after a probe; only once, so that a call does not bounce */
 };
 
 static bool failover_writes_body(const struct failover *failover)
@@ -87,6 +93,12 @@ bool failover_lacks_path(const struct http_answer *answer)
     return lacks;
 }
 
+/* Whether a proxy has responded itself, although it may have passed the request on. */
+static bool failover_is_lost(const struct http_answer *answer)
+{
+    return (answer->status < 300 || answer->status >= 500) && http_answer_is_foreign(answer);
+}
+
 /* ---- before a write ---- */
 
 /* The probe is short, so that silent servers leave FAILOVER_FIRST_SHARE to one that works. */
@@ -113,26 +125,24 @@ static void failover_probe(const struct failover *failover, const char *path,
 }
 
 /* A proxy may hide /healthz. Since 0.5.0, each response to a request with an idempotency key has
- * the level too. Returns 0 if this one has not. */
-static long failover_ping_level(const struct failover *failover, const struct target *target,
-                                unsigned left)
+ * the level too. */
+static void failover_ping(const struct failover *failover, struct client_attempt *attempt,
+                          unsigned left)
 {
     uint64_t timeout_ms = failover_probe_ms(failover, left);
-    const struct http_request request = {.target = target,
+    const struct http_request request = {.target = attempt->target,
                                          .path = CLIENT_API "/ping",
                                          .query = "",
                                          .token = failover->client->token,
                                          .key = "level",
                                          .timeout_ms = timeout_ms,
                                          .connect_ms = timeout_ms};
-    struct http_answer answer;
-    long level = http_send(failover->client->http, &request, &answer) == 0 ? answer.level : 0;
-    http_answer_fini(&answer);
-    return level;
+    http_answer_fini(&attempt->answer);
+    (void)http_send(failover->client->http, &request, &attempt->answer);
 }
 
 /* Release 0.1.0 names no level. A node that has had no leader since its start does not know it,
- * and is the last choice. False: the attempt has failed. */
+ * and is the last choice. So is a proxy that reaches no node, where a write would have no key and an unknown outcome. False: the attempt has failed. */
 static bool failover_learn_level(const struct failover *failover, struct client_attempt *attempt,
                                  struct client_level *level, unsigned left)
 {
@@ -145,16 +155,18 @@ static bool failover_learn_level(const struct failover *failover, struct client_
     level->number = json_integer_value(json_object_get(json, "level"));
     level->is_checked_there = is_waiting;
     if (attempt->answer.status != 200 || !json_is_object(json)) {
-        level->number = failover_ping_level(failover, attempt->target, left);
+        failover_ping(failover, attempt, left);
+        level->number = attempt->answer.level;
         level->is_known |= level->number > 0;
     }
     failover->client->has_keys |= level->number >= IDEMPOTENCY_KEYS_LEVEL;
     failover->client->has_slots |= level->number >= SLOTS_LEVEL;
     json_decref(json);
-    if (is_waiting && left > 1) {
+    if (left > 1 && (is_waiting || failover_is_lost(&attempt->answer))) {
+        level->is_known = false;
         attempt->error = E_NO_LEADER;
         snprintf(attempt->answer.problem, sizeof(attempt->answer.problem),
-                 "it has had no leader since its start");
+                 is_waiting ? "it has had no leader since its start" : "its proxy reaches no node");
         return false;
     }
     http_answer_fini(&attempt->answer);
@@ -335,6 +347,21 @@ static void failover_try_leniently(struct client *client, struct http_request *r
     json_decref(refusal);
 }
 
+static bool failover_must_leave(void *arg, uint64_t silent_ms, int *out_wait_ms)
+{
+    struct failover *failover = arg;
+    unsigned better =
+        probe_step(failover->client->probe, failover->present, silent_ms, out_wait_ms);
+    if (better == PROBE_NONE || failover->is_tried[better])
+        return false;
+    failover->better = better;
+    failover->is_left[failover->present] = true;
+    if (failover->call->line_ms == 0) /* the next server begins the wait again */
+        failover->deadline_ms +=
+            failover_least(clock_boot_ms() - silent_ms, failover->call->hold_ms);
+    return true;
+}
+
 static void failover_try(struct failover *failover, struct client_attempt *attempt, unsigned left)
 {
     struct client *client = failover->client;
@@ -365,11 +392,18 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
         return;
     }
     failover_set_times(failover, &request, left);
+    bool writes = failover_writes_body(failover) || strcmp(call->path, "/alias/set") == 0;
+    bool can_move = !writes || request.key || call->may_break_off;
+    if (can_move && left > 1 && !failover->is_left[failover->present]) {
+        request.must_leave = failover_must_leave;
+        request.arg = failover;
+    }
     attempt->error = http_send(client->http, &request, &attempt->answer);
     /* A server that does not know its level yet may be too old for a field that the call needs. */
     bool has_level = client->levels[attempt->target - client->targets.list].number >= call->level;
     if (call->is_by_user && has_level && attempt->error == 0 && attempt->answer.status == 400)
         failover_try_leniently(client, &request, attempt);
+    probe_stop(client->probe);
     failover_learn_from(failover, attempt);
     if (attempt->error == 0 && failover->uses_checks)
         condition_unwrap(&attempt->answer.body, failover->checks->place);
@@ -394,34 +428,72 @@ static bool failover_is_worth_trying(const struct failover *failover,
     return true;
 }
 
+/* Chooses the response to report when no server has served a call. A node says more than a proxy,
+ * and a 401 of most servers says the most. */
+static void failover_choose_refusal(struct failover_round *round)
+{
+    struct client_attempt *denied = NULL, *of_node = NULL;
+    unsigned denials = 0;
+    for (struct client_attempt *at = round->attempts; at < round->attempts + round->made; at++) {
+        if (at->error == 0 && http_answer_refuses_token(&at->answer)) {
+            denied = at;
+            denials++;
+        } else if (at->error == 0 && !http_answer_is_foreign(&at->answer)) {
+            of_node = at;
+        }
+    }
+    if (denied && (!of_node || 2 * denials > round->made))
+        round->counts = denied;
+    else if (of_node)
+        round->counts = of_node;
+}
+
+static bool failover_is_served(const struct call *call, const struct client_attempt *attempt)
+{
+    const struct http_answer *answer = &attempt->answer;
+    if (attempt->error != 0 || failover_is_refusal(attempt, 503, "NO_LEADER") ||
+        failover_lacks_path(answer))
+        return false;
+    return (call->is_text && answer->status == 200) || !http_answer_refuses_client(answer);
+}
+
 /* Asks the servers in turn. */
 static void failover_try_all(struct failover *failover, struct failover_round *round)
 {
     struct client *client = failover->client;
-    unsigned count = client->targets.count, first = client->first;
+    unsigned count = client->targets.count, index = client->first;
     round->made = 0;
     round->counts = NULL;
+    memset(failover->is_tried, 0, sizeof(failover->is_tried));
     while (round->made < count && failover_can_send_again(failover->call->upload)) {
-        unsigned index = (first + round->made) % count, left = count - round->made;
+        unsigned left = count - round->made;
+        while (failover->is_tried[index])
+            index = (index + 1) % count;
         struct client_attempt *attempt = &round->attempts[round->made++];
         attempt->target = &client->targets.list[index];
+        failover->is_tried[index] = true;
+        failover->present = index;
+        failover->better = PROBE_NONE;
         if (!failover_is_worth_trying(failover, round, attempt, left))
             continue;
         failover_try(failover, attempt, left);
         if (attempt->error == 0)
             round->counts = attempt;
-        if (attempt->error == 0 && !failover_is_refusal(attempt, 503, "NO_LEADER") &&
-            !failover_lacks_path(&attempt->answer)) {
+        if (failover_is_served(failover->call, attempt)) {
             client->first = index;
-            break;
+            client->was_served |= !http_answer_is_foreign(&attempt->answer);
+            return;
         }
-        if (attempt->error != 0 && (failover_writes_body(failover) || failover->call->upload) &&
-            attempt->answer.sent) {
+        index = failover->better != PROBE_NONE ? failover->better : (index + 1) % count;
+        bool may_have_arrived =
+            attempt->error != 0 ? attempt->answer.sent : failover_is_lost(&attempt->answer);
+        if (may_have_arrived && (failover_writes_body(failover) || failover->call->upload)) {
             round->counts = attempt;
-            client->first = (index + 1) % count;
-            break;
+            client->first = index;
+            return;
         }
     }
+    failover_choose_refusal(round);
 }
 
 void failover_round_fini(struct failover_round *round)
@@ -442,12 +514,11 @@ static bool failover_takes_key(const struct call *call, const struct buf *body)
            strncmp(call->path, "/alias/", 7) != 0 && strcmp(call->path, "/queue/pop") != 0;
 }
 
-/* A proxy that lost the response answers with 502 or 504. */
 static bool failover_is_unknown(const struct client_attempt *attempt)
 {
     if (!attempt || attempt->error != 0)
         return attempt != NULL;
-    return attempt->answer.status == 502 || attempt->answer.status == 504 ||
+    return failover_is_lost(&attempt->answer) ||
            failover_is_refusal(attempt, 503, "OUTCOME_UNKNOWN");
 }
 
@@ -456,7 +527,7 @@ static bool failover_is_unknown(const struct client_attempt *attempt)
 static bool failover_is_decided(const struct client_attempt *attempt)
 {
     return attempt && attempt->error == 0 && attempt->answer.status < 500 &&
-           attempt->answer.status != 401 && attempt->answer.status != 429;
+           !http_answer_refuses_client(&attempt->answer) && attempt->answer.status != 429;
 }
 
 /* Repeats a write until its outcome is known. The round is then the one that shows it. */
@@ -540,18 +611,19 @@ const struct client_level *failover_ask_level(struct client *client, struct fail
     uint64_t timeout_ms = client->options->timeout_ms;
     const struct failover failover = {
         .client = client, .timeout_ms = timeout_ms, .deadline_ms = clock_boot_ms() + timeout_ms};
-    unsigned count = client->targets.count;
+    unsigned count = client->targets.count, first = client->first;
     round->counts = NULL;
-    for (round->made = 0; round->made < count; round->made++) {
-        unsigned index = (client->first + round->made) % count;
+    const struct client_level *found = NULL;
+    for (round->made = 0; round->made < count && !(found && found->is_known); round->made++) {
+        unsigned index = (first + round->made) % count;
         struct client_attempt *attempt = &round->attempts[round->made];
         attempt->target = &client->targets.list[index];
         if (failover_learn_level(&failover, attempt, &client->levels[index], count - round->made)) {
             client->first = index;
-            return &client->levels[index];
+            found = &client->levels[index];
         }
     }
-    return NULL;
+    return found;
 }
 
 bool failover_find_reason(struct client *client, const struct client_attempt *attempts,

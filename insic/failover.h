@@ -1,7 +1,7 @@
 /* failover.h - takes one call to a server that responds to it. Nothing here prints.
  *
  * A call tries one server after the other. It goes to the next one if a server cannot be reached,
- * lacks the call, or responds with 503 NO_LEADER. It repeats a read also if no response comes.
+ * lacks the call, refuses the client (http.h), or responds with 503 NO_LEADER. It repeats a read also if no response comes. What is safe to repeat leaves a silent server early (probe.h).
  * After a 429 it waits as long as the server asks. --timeout applies to one call, over all servers
  * that it tries.
  *
@@ -25,7 +25,7 @@
 struct failover_round { /* a round of attempts, at most one per server */
     struct client_attempt attempts[LIMIT_NODES];
     unsigned made;
-    /* The attempt that decides the outcome: the last one with a response, or a write that may have
+    /* The attempt that decides the outcome: the most telling response, or a write that may have
      * arrived. NULL: no server got the request. */
     struct client_attempt *counts;
 };
@@ -47,7 +47,7 @@ bool failover_lacks_path(const struct http_answer *answer);
 bool failover_find_reason(struct client *client, const struct client_attempt *attempts,
                           unsigned count, struct client_attempt *out);
 
-/* Returns the level that the first server to respond has reported. NULL: none has responded, and
+/* Returns the level of the first server that knows it, or of the last to respond. NULL: none has responded, and
  * the round has the attempts. Call failover_round_fini in every case. */
 const struct client_level *failover_ask_level(struct client *client, struct failover_round *round);
 

@@ -106,7 +106,8 @@ static void following_request(struct following *following, struct client_attempt
 static bool following_is_final(const struct client_attempt *attempt)
 {
     if (attempt->error == 0)
-        return attempt->answer.status < 500 && attempt->answer.status != 429;
+        return attempt->answer.status < 500 && attempt->answer.status != 429 &&
+               !http_answer_refuses_client(&attempt->answer);
     return attempt->error == E_IO || attempt->error == E_CLOSED;
 }
 
@@ -120,7 +121,8 @@ static bool following_try(struct following *following, struct client_attempt *at
     following->is_open = false;
     following->has_moved = false;
     following_request(following, attempt);
-    if (following_is_final(attempt))
+    following->denials = http_answer_refuses_token(&attempt->answer) ? following->denials + 1 : 0;
+    if (following_is_final(attempt) || following->denials == targets->count)
         return true;
     following->failed++;
     if (!following->is_open)

@@ -1,7 +1,7 @@
 /* following.h - follows a stream of the API across servers.
  *
  * The stream comes from one server at a time. If the connection is lost, or the server refuses for
- * now (429 and 5xx), insic asks the next one: each once without a pause, then with growing pauses.
+ * now (429, 5xx, a proxy, or a 401 that not all give), insic asks the next one: each once without a pause, then with growing pauses.
  * It resumes from the position that the caller has set. Before the first server has accepted the
  * request, insic asks each one only once, unless one responds with 429. A server that misses two
  * pings counts as lost.
@@ -30,6 +30,7 @@ struct following { /* zeroed before first use */
     struct sse sse;
     unsigned next;               /* the target to ask next */
     unsigned failed;             /* attempts since the last stream that worked */
+    unsigned denials;            /* attempts in a row that got a 401 from INSI */
     const struct target *target; /* the target of this attempt */
     bool was_open;               /* a server has accepted the request before */
     bool is_lost;                /* the connection is lost, and insic has reported it */

@@ -31,36 +31,66 @@
 #define HTTP_RETRY_LEAST_MS 100 /* for Retry-After: 0 */
 #define HTTP_RETRY_TAKES_MS 500 /* with less time, the outcome of a write might remain unknown */
 #define HTTP_REPEAT_PAUSE_MS 1000
+#define HTTP_POLL_MS 1000 /* as in curl_easy_perform */
 
 struct insic_http {
     CURL *easy;
+    CURLM *multi; /* keeps the connections */
     struct http_options options;
+
+    /* the open request */
+    struct curl_slist *headers, *connect_to;
+    const char *fallback; /* that of its target, until it is used */
+    bool is_added;        /* to multi */
     char error[CURL_ERROR_SIZE];
     struct slice rest; /* the part of the body that libcurl has not read yet */
 };
+
+static void http_open_handles(struct insic_http *http)
+{
+    http->easy = curl_easy_init();
+    http->multi = curl_multi_init();
+    CHECK(http->easy && http->multi);
+}
+
+static void http_drop_request(struct insic_http *http)
+{
+    if (http->is_added)
+        CHECK(curl_multi_remove_handle(http->multi, http->easy) == CURLM_OK);
+    http->is_added = false;
+    curl_easy_reset(http->easy); /* its options point to memory that is freed here */
+    curl_slist_free_all(http->headers);
+    curl_slist_free_all(http->connect_to);
+    http->headers = http->connect_to = NULL;
+}
+
+static void http_close_handles(struct insic_http *http)
+{
+    http_drop_request(http);
+    curl_easy_cleanup(http->easy);
+    CHECK(curl_multi_cleanup(http->multi) == CURLM_OK);
+}
 
 struct insic_http *http_new(const struct http_options *options)
 {
     struct insic_http *http = mem_alloc(sizeof(*http));
     CHECK(curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK);
-    http->easy = curl_easy_init();
     http->options = *options;
-    CHECK(http->easy);
+    http_open_handles(http);
     return http;
 }
 
 void http_disconnect(struct insic_http *http)
 {
-    curl_easy_cleanup(http->easy);
-    http->easy = curl_easy_init();
-    CHECK(http->easy);
+    http_close_handles(http);
+    http_open_handles(http);
 }
 
 void http_free(struct insic_http **http)
 {
     if (!*http)
         return;
-    curl_easy_cleanup((*http)->easy);
+    http_close_handles(*http);
     curl_global_cleanup();
     free(*http);
     *http = NULL;
@@ -87,7 +117,7 @@ static void http_set_tls(struct insic_http *http)
         HTTP_SET(http, CURLOPT_CAPATH, NULL);
 }
 
-/* Sets the options that all requests share. A reset handle keeps its connections. */
+/* Sets the options that all requests share. */
 static void http_set_defaults(struct insic_http *http)
 {
     curl_easy_reset(http->easy);
@@ -368,6 +398,7 @@ static struct repeat *repeat_run(struct repeat copies[2], CURLM *multi, struct i
 {
     struct repeat *present = &copies[0], *next = &copies[1];
     uint64_t due_ms = request->repeat_ms > 0 ? clock_boot_ms() + request->repeat_ms : UINT64_MAX;
+    uint64_t silent_ms = clock_boot_ms();
     repeat_start(present, multi, http, request->body);
     for (;;) {
         repeat_take_results(multi);
@@ -378,7 +409,9 @@ static struct repeat *repeat_run(struct repeat copies[2], CURLM *multi, struct i
             present = next;
             next = replaced;
         }
-        if (present->is_done || now_ms >= request->end_ms)
+        int wait_ms = INT_MAX;
+        if (present->is_done || now_ms >= request->end_ms ||
+            (request->must_leave && request->must_leave(request->arg, silent_ms, &wait_ms)))
             return present;
         if (next->is_done && next->status != 0 && next->status != 429 && next->status < 500)
             return next;
@@ -390,7 +423,8 @@ static struct repeat *repeat_run(struct repeat copies[2], CURLM *multi, struct i
             due_ms = now_ms + request->repeat_ms;
         }
         uint64_t wake_ms = next->easy || due_ms > request->end_ms ? request->end_ms : due_ms;
-        int wait_ms = wake_ms - now_ms < INT_MAX ? (int)(wake_ms - now_ms) : INT_MAX;
+        if (wake_ms - now_ms < (uint64_t)wait_ms)
+            wait_ms = (int)(wake_ms - now_ms);
         CHECK(curl_multi_poll(multi, NULL, 0, wait_ms, NULL) == CURLM_OK);
     }
 }
@@ -420,28 +454,57 @@ static CURLcode repeat_perform(struct insic_http *http, const struct http_reques
 
 /* ---- one request ---- */
 
-static CURLcode http_perform_at(struct insic_http *http, const struct http_request *request,
-                                struct follow *follow, struct http_answer *answer)
+/* Continues the request without blocking. Returns CURLE_AGAIN until it is over. */
+static CURLcode http_step(struct insic_http *http)
 {
-    if (request->end_ms > 0)
-        return repeat_perform(http, request, answer);
-    return follow ? follow_perform(follow) : curl_easy_perform(http->easy);
+    int running, messages;
+    if (!http->is_added)
+        CHECK(curl_multi_add_handle(http->multi, http->easy) == CURLM_OK);
+    CHECK(curl_multi_perform(http->multi, &running) == CURLM_OK);
+    const CURLMsg *message = curl_multi_info_read(http->multi, &messages);
+    http->is_added = message == NULL;
+    if (!message)
+        return CURLE_AGAIN;
+    CURLcode code = message->data.result;
+    CHECK(curl_multi_remove_handle(http->multi, http->easy) == CURLM_OK);
+    return code;
 }
 
-static CURLcode http_perform(struct insic_http *http, const struct http_request *request,
-                             struct follow *follow, struct http_answer *answer)
+static CURLcode http_perform(struct insic_http *http, const struct http_request *request)
 {
-    CURLcode code = http_perform_at(http, request, follow, answer);
-    if (code != CURLE_COULDNT_RESOLVE_HOST || !request->target->fallback)
-        return code;
-    struct curl_slist *connect_to = http_append(NULL, request->target->fallback);
-    HTTP_SET(http, CURLOPT_CONNECT_TO, connect_to);
-    buf_clear(&answer->body);
-    http->error[0] = '\0';
-    code = http_perform_at(http, request, follow, answer);
-    HTTP_SET(http, CURLOPT_CONNECT_TO, NULL);
-    curl_slist_free_all(connect_to);
+    uint64_t silent_ms = clock_boot_ms();
+    curl_off_t moved = 0, up, down;
+    CURLcode code;
+    while ((code = http_step(http)) == CURLE_AGAIN) {
+        int wait_ms = HTTP_POLL_MS;
+        CHECK(curl_easy_getinfo(http->easy, CURLINFO_SIZE_UPLOAD_T, &up) == CURLE_OK);
+        CHECK(curl_easy_getinfo(http->easy, CURLINFO_SIZE_DOWNLOAD_T, &down) == CURLE_OK);
+        if (up + down != moved)
+            silent_ms = clock_boot_ms();
+        moved = up + down;
+        if (request->must_leave && request->must_leave(request->arg, silent_ms, &wait_ms))
+            return CURLE_OPERATION_TIMEDOUT;
+        CHECK(curl_multi_poll(http->multi, NULL, 0, wait_ms, NULL) == CURLM_OK);
+    }
     return code;
+}
+
+static void http_connect_to(struct insic_http *http, const char *address)
+{
+    curl_slist_free_all(http->connect_to);
+    http->connect_to = address ? http_append(NULL, address) : NULL;
+    http->error[0] = '\0';
+    HTTP_SET(http, CURLOPT_CONNECT_TO, http->connect_to);
+}
+
+/* Returns whether the request has to run again, at the fallback of its target. */
+static bool http_falls_back(struct insic_http *http, CURLcode code)
+{
+    if (code != CURLE_COULDNT_RESOLVE_HOST || !http->fallback)
+        return false;
+    http_connect_to(http, http->fallback);
+    http->fallback = NULL;
+    return true;
 }
 
 static size_t http_on_send(char *out, size_t size, size_t count, void *arg)
@@ -529,44 +592,41 @@ static void http_set_answer(struct insic_http *http, const struct http_request *
     }
 }
 
-static int http_exchange(struct insic_http *http, const struct http_request *request,
-                         struct follow *follow, struct http_answer *answer)
+static void http_begin(struct insic_http *http, const struct http_request *request,
+                       struct follow *follow, struct http_answer *answer)
 {
     struct buf url;
     const struct target *target = request->target;
-    struct curl_slist *headers = http_headers(request, follow ? follow->stream : NULL),
-                      *connect_to = NULL;
     *answer = (struct http_answer){0};
     buf_init(&answer->body, HTTP_ANSWER_BYTES_MAX);
     buf_init(&url, HTTP_URL_BYTES_MAX);
     CHECK(buf_printf(&url, "%s%s%s", target->url, request->path, request->query) == 0);
     CHECK(buf_append_byte(&url, '\0') == 0);
-    http->error[0] = '\0';
     if ((request->body && request->body->len == 0) ||
         (request->upload && request->upload->length == 0))
         http_disconnect(http); /* see http_set_body */
     http_set_defaults(http);
     http_set_answer(http, request, follow, answer);
     HTTP_SET(http, CURLOPT_URL, (const char *)url.data);
-    HTTP_SET(http, CURLOPT_HTTPHEADER, headers);
+    buf_fini(&url);
+    http->headers = http_headers(request, follow ? follow->stream : NULL);
+    HTTP_SET(http, CURLOPT_HTTPHEADER, http->headers);
     HTTP_SET(http, CURLOPT_CUSTOMREQUEST, request->method);
-    if (target->connect_to) {
-        connect_to = http_append(NULL, target->connect_to);
-        HTTP_SET(http, CURLOPT_CONNECT_TO, connect_to);
-    }
+    http_connect_to(http, target->connect_to);
+    http->fallback = target->fallback;
     if (request->body)
         http_set_body(http, request->body);
     else if (request->upload)
         http_set_upload(http, request);
-    CURLcode code = http_perform(http, request, follow, answer);
+}
+
+static int http_end(struct insic_http *http, CURLcode code, struct http_answer *answer)
+{
     if (code == CURLE_OK)
         http_take_headers(http, answer);
     else
         http_explain(http, code, answer);
-    curl_easy_reset(http->easy); /* its options point to memory that is freed here */
-    curl_slist_free_all(headers);
-    curl_slist_free_all(connect_to);
-    buf_fini(&url);
+    http_drop_request(http);
     if (code == CURLE_SEND_FAIL_REWIND) /* libcurl 8.14 would fail the next request with it, too */
         http_disconnect(http);
     if (code == CURLE_OK)
@@ -574,6 +634,20 @@ static int http_exchange(struct insic_http *http, const struct http_request *req
     return code == CURLE_OPERATION_TIMEDOUT ? E_TIMEOUT
            : code == CURLE_WRITE_ERROR      ? E_TOO_LARGE
                                             : E_PEER_DOWN;
+}
+
+static int http_exchange(struct insic_http *http, const struct http_request *request,
+                         struct follow *follow, struct http_answer *answer)
+{
+    CURLcode code;
+    http_begin(http, request, follow, answer);
+    do {
+        if (request->end_ms > 0)
+            code = repeat_perform(http, request, answer);
+        else
+            code = follow ? follow_perform(follow) : http_perform(http, request);
+    } while (http_falls_back(http, code));
+    return http_end(http, code, answer);
 }
 
 int http_send(struct insic_http *http, const struct http_request *request,
@@ -593,16 +667,38 @@ int http_stream(struct insic_http *http, const struct http_request *request,
     return follow_result(&follow, error);
 }
 
+static struct http_request http_probe_request(const struct target *target, const char *path,
+                                              uint64_t timeout_ms)
+{
+    return (struct http_request){.target = target,
+                                 .path = path,
+                                 .query = "",
+                                 .token = "",
+                                 .timeout_ms = timeout_ms,
+                                 .connect_ms = timeout_ms};
+}
+
 int http_probe(struct insic_http *http, const struct target *target, const char *path,
                uint64_t timeout_ms, struct http_answer *answer)
 {
-    const struct http_request request = {.target = target,
-                                         .path = path,
-                                         .query = "",
-                                         .token = "",
-                                         .timeout_ms = timeout_ms,
-                                         .connect_ms = timeout_ms};
+    const struct http_request request = http_probe_request(target, path, timeout_ms);
     return http_send(http, &request, answer);
+}
+
+void http_probe_begin(struct insic_http *http, const struct target *target, const char *path,
+                      uint64_t timeout_ms, struct http_answer *answer)
+{
+    const struct http_request request = http_probe_request(target, path, timeout_ms);
+    http_begin(http, &request, NULL, answer);
+}
+
+bool http_probe_poll(struct insic_http *http, struct http_answer *answer)
+{
+    CURLcode code = http_step(http);
+    if (code == CURLE_AGAIN || http_falls_back(http, code))
+        return false;
+    (void)http_end(http, code, answer);
+    return true;
 }
 
 struct http_prober {
@@ -648,6 +744,29 @@ json_t *http_answer_json(const struct http_answer *answer)
     if (answer->body.len == 0)
         return NULL;
     return json_loadb((const char *)answer->body.data, answer->body.len, JSON_ALLOW_NUL, NULL);
+}
+
+bool http_answer_is_foreign(const struct http_answer *answer)
+{
+    if (answer->status / 100 == 2) /* it may be large, so its first byte decides */
+        return answer->body.len == 0 || answer->body.data[0] != '{';
+    json_t *json = http_answer_json(answer);
+    bool has_type = json_string_length(json_object_get(json, "error_type")) > 0;
+    json_decref(json);
+    return answer->status != 0 && !has_type;
+}
+
+bool http_answer_refuses_client(const struct http_answer *answer)
+{
+    long status = answer->status;
+    if (status == 400 || status == 413 || status == 414 || status == 429 || status == 431)
+        return false;
+    return status == 401 || http_answer_is_foreign(answer);
+}
+
+bool http_answer_refuses_token(const struct http_answer *answer)
+{
+    return answer->status == 401 && !http_answer_is_foreign(answer);
 }
 
 bool http_await_retry(const struct http_answer *answer, uint64_t deadline_ms)

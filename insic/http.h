@@ -65,6 +65,10 @@ struct http_request {
      * it is still open. So it takes the place of that one. timeout_ms applies to each. 0: never. */
     uint64_t repeat_ms;
     uint64_t end_ms; /* boot time at which insic closes all of them; 0: never */
+    /* Called while the request waits, with the boot time at which bytes last moved. True breaks it
+     * off with E_TIMEOUT. Otherwise it sets the time until the next call. NULL: none. */
+    bool (*must_leave)(void *arg, uint64_t silent_ms, int *out_wait_ms);
+    void *arg;
 };
 
 struct http_answer {
@@ -91,6 +95,12 @@ int http_send(struct insic_http *http, const struct http_request *request,
 int http_probe(struct insic_http *http, const struct target *target, const char *path,
                uint64_t timeout_ms, struct http_answer *answer);
 
+/* Like http_probe, without blocking. Poll until that returns true, or call http_free. The status is
+ * 0 without a response. */
+void http_probe_begin(struct insic_http *http, const struct target *target, const char *path,
+                      uint64_t timeout_ms, struct http_answer *answer);
+bool http_probe_poll(struct insic_http *http, struct http_answer *answer);
+
 /* Like http_probe, at all targets at once, with an answer for each. Its status is 0 without a
  * response. */
 void http_probe_all(const struct insic_http *http, const struct targets *targets, const char *path,
@@ -98,6 +108,17 @@ void http_probe_all(const struct insic_http *http, const struct targets *targets
 
 /* The body as JSON, which the caller decrefs; NULL if it is not JSON. Strings may contain NUL. */
 json_t *http_answer_json(const struct http_answer *answer);
+
+/* Whether the response is not one of an INSI server: a success that is not a JSON object, or a
+ * refusal without an error_type. */
+bool http_answer_is_foreign(const struct http_answer *answer);
+
+/* Whether the response says nothing about the request, so that another server may serve it: a 401,
+ * or a proxy's own, unless that finds the request invalid or too large. */
+bool http_answer_refuses_client(const struct http_answer *answer);
+
+/* Whether an INSI server has responded with 401. */
+bool http_answer_refuses_token(const struct http_answer *answer);
 
 /* Waits as long as a 429 asks, if that leaves time for another request before the deadline (boot
  * time). False: it has not waited. */

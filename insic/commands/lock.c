@@ -57,7 +57,7 @@ static void lock_report(const struct lock *lock, int error, const json_t *refusa
 static bool lock_may_ask_again(int error, const json_t *refusal)
 {
     const char *type = json_string_value(json_object_get(refusal, "error_type"));
-    return error == E_CONFLICT || !type || strcmp(type, "NO_LEADER") == 0 ||
+    return error == E_CONFLICT || error == E_BUSY || !type || strcmp(type, "NO_LEADER") == 0 ||
            strcmp(type, "OUTCOME_UNKNOWN") == 0 || strcmp(type, "RATE_LIMITED") == 0;
 }
 
@@ -151,6 +151,7 @@ static int lock_ask(struct lock *lock, uint64_t wait_ms, json_t **refusal)
                               .body = body,
                               .hold_ms = hold_ms,
                               .line_ms = wait_ms > hold_ms ? wait_ms : 0,
+                              .may_break_off = hold_ms > 0,
                               .refusal = refusal};
     uint64_t sent_ms = clock_boot_ms();
     int error = client_call(lock->client, &call, &answer);
@@ -195,7 +196,7 @@ static int lock_run(struct lock *lock, char *const *words)
     char fence[24];
     snprintf(fence, sizeof(fence), "%" PRIu64, lock->fence);
     CHECK(setenv("INSI_LOCK", lock->key, 1) == 0 && setenv("INSI_FENCE", fence, 1) == 0);
-    http_disconnect(lock->client->http); /* the command must not inherit a connection */
+    client_disconnect(lock->client); /* the command must not inherit a connection */
     child_split();
     int failure = child_start(&child);
     CHECK(lease_start_renewals(&lock->lease) == 0);

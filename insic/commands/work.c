@@ -22,6 +22,7 @@
 #include "insic/lease.h"
 #include "insic/print.h"
 #include "insic/relay.h"
+#include "insic/url.h"
 #include "insic/value.h"
 
 #define WORK_SLOTS_MAX 1000
@@ -34,12 +35,15 @@
 #define WORK_DELAY_MS 1000 /* after an attempt that failed */
 #define WORK_DELAY_MAX_MS 300000
 #define WORK_SETTINGS_MS 10000 /* then a slot reads the lease of the queue again */
+#define WORK_SUSPECT_ATTEMPT 3 /* the first, so that recovery from one crash is parallel */
 #define WORK_TEXT_BYTES 64
 
-struct work_pool {            /* in memory that all slots share */
-    _Atomic uint64_t problem; /* a hash of the error_type that was reported last; 0: none */
-    _Atomic unsigned running; /* slots that have a job */
-    _Atomic unsigned awake;   /* in a burst: slots that do not rest after an empty pop */
+struct work_pool {               /* in memory that all slots share */
+    _Atomic uint64_t problem;    /* a hash of the error_type that was reported last; 0: none */
+    _Atomic unsigned running;    /* slots that have a job */
+    _Atomic unsigned awake;      /* in a burst: slots that do not rest after an empty pop */
+    _Atomic unsigned screening;  /* slots that hold a job which they may have to give back */
+    _Atomic uint64_t suspect_ms; /* boot time since which a slot has a suspect; 0: none has */
 };
 
 struct work { /* one slot */
@@ -54,6 +58,8 @@ struct work { /* one slot */
     struct work_pool *pool;
     uint64_t run_until_ms;      /* boot time at which the command exceeds --job-timeout */
     uint64_t settings_until_ms; /* boot time until which the lease counts as that of the queue */
+    json_int_t max_attempts;    /* of the queue; 0: no limit */
+    bool has_suspect;
     struct lease lease;
 
     /* results of the thread that takes a job */
@@ -139,6 +145,7 @@ static int work_learn_lease(struct work *work, json_t **refusal)
     int error = command_find_queue(work->client, work->queue, refusal, &queue);
     uint64_t ms = (uint64_t)(json_number_value(json_object_get(queue, "lease")) * 1000);
     work->lease.ttl_ms = ms == 0 ? LEASE_TTL_MS : ms < LEASE_TTL_MIN_MS ? LEASE_TTL_MIN_MS : ms;
+    work->max_attempts = json_integer_value(json_object_get(queue, "max_attempts"));
     work->settings_until_ms = queue ? clock_boot_ms() + WORK_SETTINGS_MS : 0;
     json_decref(queue);
     return error;
@@ -235,39 +242,6 @@ static int work_confirm_lease(struct work *work)
     }
 }
 
-static void *work_run_take(void *arg)
-{
-    struct work *work = arg;
-    work->error = work_await_job(work);
-    work_name_subject(work);
-    if (work->job)
-        work->error = work_open_input(work);
-    if (work->job && work->error == 0)
-        work->error = work_confirm_lease(work);
-    atomic_store(&work->has_results, true);
-    child_wake();
-    return NULL;
-}
-
-/* The calls take seconds, so a thread makes them. After a signal, the slot does not wait for it. */
-static int work_take(struct work *work)
-{
-    pthread_t thread;
-    uint64_t until_ms = CHILD_NEVER;
-    atomic_store(&work->has_results, false);
-    if (work_check_thread(pthread_create(&thread, NULL, work_run_take, work)) != 0)
-        return E_IO;
-    while (!atomic_load(&work->has_results)) {
-        if (clock_boot_ms() >= until_ms)
-            _exit(0);
-        if (until_ms == CHILD_NEVER && child_is_stopping())
-            until_ms = clock_boot_ms() + WORK_GRACE_MS;
-        child_pause(until_ms);
-    }
-    CHECK(pthread_join(thread, NULL) == 0);
-    return work->error;
-}
-
 /* ---- settling it ---- */
 
 /* Sends an ack or a nack with these fields, which it takes. It retries during an outage, but only
@@ -283,7 +257,9 @@ static int work_settle(struct work *work, const char *path, json_t *body)
         json_t *answer = NULL, *refusal = NULL;
         const struct call call = {.path = path, .body = json_incref(body), .refusal = &refusal};
         error = client_call(work->client, &call, &answer);
-        if (client_refusal_is(refusal, "QUEUE_NOT_FOUND"))
+        /* A firewall may refuse this very request for ever. */
+        bool is_blocked = error == E_BUSY && clock_boot_ms() > atomic_load(&work->lease.end_ms);
+        if (is_blocked || client_refusal_is(refusal, "QUEUE_NOT_FOUND"))
             error = E_CONFLICT;
         /* Below level 3 every attempt counts. */
         bool counts_now =
@@ -329,7 +305,105 @@ static int work_nack(struct work *work, json_t *error, const char *ending)
                        json_pack("{s:o, s:O}", "delay", command_seconds(delay_ms), "error", error));
 }
 
+/* ---- suspects ---- */
+
+/* A job can kill all slots, as when their container runs out of memory. Its neighbours would then
+ * always return with it, and become dead letters. So the last two attempts of a job whose lease has
+ * ended run one at a time; two, because the neighbours may be one attempt ahead. */
+static bool work_is_suspect(const struct work *work)
+{
+    json_int_t attempt = json_integer_value(json_object_get(work->job, "attempt"));
+    const char *job = work_text(work, "job");
+    if (!job || work->max_attempts == 0 || attempt < WORK_SUSPECT_ATTEMPT ||
+        attempt + 1 < work->max_attempts)
+        return false;
+    char *query = URL_QUERY("key", work->queue, "job", job, "values", "false");
+    json_t *answer = NULL, *refusal = NULL;
+    const struct call call = {.path = "/queue/items", .query = query, .refusal = &refusal};
+    int error = client_call(work->client, &call, &answer);
+    const json_t *item = json_array_get(json_object_get(answer, "data"), 0);
+    const char *last = json_string_value(json_object_get(item, "error"));
+    bool is_suspect = error != 0 || (last && strcmp(last, "lease ended") == 0);
+    json_decref(answer);
+    json_decref(refusal);
+    free(query);
+    return is_suspect;
+}
+
+/* Whether a slot has had a suspect for less than one lease. */
+static bool work_awaits_suspect(const struct work *work)
+{
+    uint64_t since_ms = atomic_load(&work->pool->suspect_ms);
+    return since_ms > 0 && clock_boot_ms() < since_ms + work->lease.ttl_ms && !child_is_stopping();
+}
+
+/* Gives a suspect back, and drops it, if another slot has one. */
+static int work_screen(struct work *work)
+{
+    struct work_pool *pool = work->pool;
+    uint64_t since_ms = 0;
+    int error = 0;
+    atomic_fetch_add(&pool->screening, 1);
+    bool is_suspect = work_is_suspect(work);
+    work->has_suspect =
+        is_suspect && atomic_compare_exchange_strong(&pool->suspect_ms, &since_ms, clock_boot_ms());
+    if (is_suspect && !work->has_suspect) {
+        bool is_long = clock_boot_ms() >= since_ms + work->lease.ttl_ms;
+        error = work_settle(work, "/queue/nack",
+                            json_pack("{s:b, s:o}", "counts", false, "delay",
+                                      command_seconds(is_long ? work->lease.ttl_ms : 0)));
+        json_decref(work->job);
+        work->job = NULL;
+    }
+    atomic_fetch_sub(&pool->screening, 1);
+    while (!work->job && work_awaits_suspect(work))
+        work_pause(1);
+    /* Its neighbours reach their slots at about the same time, and must be back before it runs. */
+    uint64_t until_ms = clock_boot_ms() + work->lease.ttl_ms / 3;
+    for (bool waits = work->has_suspect; waits;) {
+        work_pause(1);
+        waits =
+            atomic_load(&pool->screening) > 0 && clock_boot_ms() < until_ms && !child_is_stopping();
+    }
+    return error == E_CONFLICT ? 0 : error;
+}
+
 /* ---- running it ---- */
+
+static void *work_run_take(void *arg)
+{
+    struct work *work = arg;
+    work->error = work_await_job(work);
+    work_name_subject(work);
+    if (work->job)
+        work->error = work_screen(work);
+    if (work->job)
+        work->error = work_open_input(work);
+    if (work->job && work->error == 0)
+        work->error = work_confirm_lease(work);
+    atomic_store(&work->has_results, true);
+    child_wake();
+    return NULL;
+}
+
+/* The calls take seconds, so a thread makes them. After a signal, the slot does not wait for it. */
+static int work_take(struct work *work)
+{
+    pthread_t thread;
+    uint64_t until_ms = CHILD_NEVER;
+    atomic_store(&work->has_results, false);
+    if (work_check_thread(pthread_create(&thread, NULL, work_run_take, work)) != 0)
+        return E_IO;
+    while (!atomic_load(&work->has_results)) {
+        if (clock_boot_ms() >= until_ms)
+            _exit(0);
+        if (until_ms == CHILD_NEVER && child_is_stopping())
+            until_ms = clock_boot_ms() + WORK_GRACE_MS;
+        child_pause(until_ms);
+    }
+    CHECK(pthread_join(thread, NULL) == 0);
+    return work->error;
+}
 
 static void work_set_variables(const struct work *work)
 {
@@ -482,13 +556,16 @@ int command_work(struct client *client, struct arguments *arguments)
         mmap(NULL, sizeof(*work.pool), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     CHECK(work.pool != MAP_FAILED);
     atomic_store(&work.pool->awake, slots);
-    http_disconnect(client->http); /* the slots must not share a connection */
+    client_disconnect(client); /* the slots must not share a connection */
     child_split_pool(slots);
     int error = work_check_thread(relay_start(&work.errors));
     while (error == 0 && !child_is_stopping() && !work.has_ended_burst) {
         error = work_take(&work);
         if (error == 0 && work.job)
             error = work_run(&work);
+        if (work.has_suspect)
+            atomic_store(&work.pool->suspect_ms, 0);
+        work.has_suspect = false;
         json_decref(work.job);
         work.job = NULL;
         work_name_subject(&work);

@@ -28,7 +28,7 @@ WRITE = ("set", "k", "v")
 
 
 def counts(servers):
-    return [len(server.asked) for server in servers]
+    return [sum(not one.path.endswith("/readyz") for one in server.asked) for server in servers]
 
 
 # ---- order
@@ -83,7 +83,8 @@ def test_the_next_node_is_asked_when_one_is_down_or_without_leader(insic, comman
         refusal(507, "STORAGE_FULL"),
         refusal(429, "RATE_LIMITED"),
         refusal(409, "CONFLICT"),
-        refusal(401, "AUTHENTICATION_FAILED"),
+        refusal(403, "FORBIDDEN"),
+        Answer(413, b"too large"),
         Answer(503, b"busy"),
     ],
     ids=lambda reply: f"{reply.status}",

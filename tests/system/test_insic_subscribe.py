@@ -369,15 +369,12 @@ def test_comments_keep_a_stream(insic):
 @pytest.mark.parametrize(
     "refused, message",
     [
-        (refusal(401, "AUTHENTICATION_FAILED", "who?"), "who? (AUTHENTICATION_FAILED)"),
         (refusal(403, "FORBIDDEN", "no"), "no (FORBIDDEN)"),
         (refusal(400, "BAD_REQUEST", "no topic"), "no topic (BAD_REQUEST)"),
         (refusal(404, "NOT_FOUND", "no such path"),
          "URL has no path /db/api/v1/events/stream (NOT_FOUND)"),
-        (Answer(200, b"hello"), "HTTP 200 from URL did not come from an INSI server"),
-        (Answer(302, b"", {"Location": "/"}), "HTTP 302 from URL did not come from an INSI server"),
     ],
-    ids=["401", "403", "400", "404", "200", "302"],
+    ids=["403", "400", "404"],
 )
 @pytest.mark.parametrize("when", ["at once", "later"])
 def test_a_refusal_ends_it(insic, refused, message, when):
@@ -389,6 +386,18 @@ def test_a_refusal_ends_it(insic, refused, message, when):
     refusing = servers[1 if before else 0]
     assert run.error.splitlines()[-1] == "Error: " + message.replace("URL", refusing.url)
     assert asked == ([1, 1, 0] if before else [1, 0, 0])
+
+
+@pytest.mark.parametrize("status", [200, 302, 401, 404])
+def test_a_proxy_ends_it_only_at_the_start_and_a_401_only_from_all(insic, status):
+    page, denied = Answer(status, b"hello"), refusal(401, "AUTHENTICATION_FAILED", "who?")
+    with three(insic, [page], [page], [page]) as servers:
+        run = insic("--root", "subscribe", "t")
+    assert run.error == f"Error: HTTP {status} from {servers[2].url} did not come from an INSI server\n"
+    with three(insic, [page, denied], [denied], [stream(text(1)), page, stream(text(2)), denied]):
+        run = insic("--root", "subscribe", "t")
+    assert (run.status, run.text.splitlines()) == (1, [line(1), line(2)])
+    assert run.error.endswith("Error: who? (AUTHENTICATION_FAILED)\n")
 
 
 def test_as_json_the_refusal_is_on_stdout_too(insic):

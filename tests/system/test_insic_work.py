@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from fake_server import DROP, HANG, NO_LEADER, ClosedPort, FakeServer, answer, refusal
+from fake_server import DROP, HANG, NO_LEADER, Answer, ClosedPort, FakeServer, answer, refusal
 from harness.client import expect
 from harness.wait import until
 from insic_tool import INSIC, KEY
@@ -294,6 +294,32 @@ def test_a_key_that_is_revoked_during_a_wait_stops_the_worker(insic):
     with Script(insic, {"lease": 1}, pop=[late], extend=[REVOKED] * 1000):
         run = insic("work", "q", "--", "echo", "began")
     assert (run.status, run.out) == (1, b"") and "AUTHENTICATION_FAILED" in run.error
+
+
+@pytest.mark.parametrize("refused", [REVOKED, Answer(403, b"a page"), Answer(409, b"a page")])
+def test_only_a_401_from_all_endpoints_stops_a_worker_that_was_served(insic, refused):
+    answers = {"pop": [refused, popped(), REVOKED], "ack": [refused]}
+    with Script(insic, **answers) as server, FakeServer(level=3) as other:
+        other.respond = lambda _: REVOKED if not server.left["pop"] else Answer(404, b"a page")
+        run = insic("--endpoint", f"{server.url},{other.url}", "work", "q", "--", "cat")
+    assert (run.status, run.out, len(server.calls("ack"))) == (1, b"v", 2)
+    assert run.error.endswith("(AUTHENTICATION_FAILED)\n")
+
+
+@pytest.mark.parametrize("crashes", [1, 2, 3])
+def test_jobs_that_have_died_together_repeatedly_run_apart(work, api, insic, crashes):
+    fill(api, *"abc", lease=600, max_attempts=4, dead="dead")
+    for _ in range(crashes):
+        expect(api.pop("q", count=3, lease=0.1), 200)
+        until(lambda: len(attempts(api)) == 3, "the leases end")
+    with work(f"echo $INSI_ATTEMPT; {HOLD}", "--jobs", "4") as running:
+        at_once = 3 if crashes == 1 else 1
+        running.wait_lines(at_once)
+        until(lambda: len(attempts(api, "leased")) == at_once, "the others are back")
+        assert len(running.lines) == at_once
+        (insic.folder / "go").touch()
+        assert running.wait_lines(3) == [str(crashes + 1)] * 3
+        await_empty(api)
 
 
 def test_a_pop_and_an_ack_outlast_an_outage(insic):
