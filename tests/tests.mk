@@ -40,7 +40,7 @@ test: deps
 # processors idle come before the last wait, so that the linters can use that time.
 test-more: deps-more
 	$(call suites,system-more $(TEST_AHEAD:%=wait-for-%) test-upgrade \
-	    $(patsubst conformance,'conformance JOBS=2500',$(CLIENT_SUITES)) \
+	    $(patsubst conformance,'changed-conformance JOBS=2500',$(CLIENT_SUITES)) \
 	    released-conformance $(SAN_AHEAD:%=wait-for-%) san san-quick \
 	    $(CHECK_AHEAD:%=wait-for-%) interfaces wakeups 'sim SEEDS=2000' 'lint SHORT=1')
 wait-for-%:

@@ -3,6 +3,7 @@ has a scope, a proxy and clients of its own. A test that takes `driver` or `db` 
 driver."""
 
 import contextlib
+import os
 
 import pytest
 
@@ -10,10 +11,16 @@ from fake_server import FakeServer
 from harness.cluster import Cluster
 from system.conftest import FAILED
 
+from . import released
 from .driver import NAMES, Driver
 from .proxy import Proxy
 
 NO_ELECTIONS = {"electionTimeout": "3s"}  # when a busy machine holds up the leader
+
+
+def pytest_collection_modifyitems(items):
+    if release := os.environ.get("INSI_TEST_CHANGED_SINCE"):
+        items[:] = [it for it in items if not released.has_test(release, it.path, it.originalname)]
 
 
 def run_three(name, **settings):
