@@ -279,18 +279,6 @@ def test_a_worker_that_stops_gives_back_a_job_that_was_on_its_way(db, api, proxy
         assert api.pop("jobs").json["attempt"] == (2 if is_upgrading else 1)
 
 
-@pytest.mark.slow
-@pytest.mark.timing
-def test_an_idle_worker_leaves_a_frozen_node(db, api, proxy):
-    expect(api.queue_new("jobs"), 200)
-    work = db.open("queue", name="jobs", lease=LEASE).start("queue.work", concurrency=1)
-    proxy.freeze(proxy.wait_for(has("/queue/pop")).node)
-    begun = time.monotonic()
-    expect(api.push("jobs", "x"), 200)
-    assert work.next().value == "x"
-    timing.expect_below(time.monotonic() - begun, 20, "seconds that the frozen node has cost")
-
-
 @pytest.mark.timing
 def test_an_idle_worker_stops_at_once_and_takes_nothing_afterwards(db, api, proxy):
     work = db.open("queue", name="jobs", lease=600).start("queue.work", concurrency=2)

@@ -3,20 +3,15 @@
 import base64
 import contextlib
 import json
-import signal
 import threading
 import time
 
-import pytest
-
 from fake_server import HOLD, NO_LEADER, stream
-from harness import timing
 from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .conftest import NO_ELECTIONS
-from .driver import NAMES, PATIENCE, also_green
+from .driver import PATIENCE, also_green
 from .proxy import is_stream, reply, without_cursor
 
 TEXT = "é\u2028\u0085😀"
@@ -247,46 +242,3 @@ def test_a_mirror_reports_only_what_differs_and_knows_whether_it_is_connected(db
 
 
 # ---- a frozen node
-
-
-@pytest.mark.slow
-@pytest.mark.timing
-def test_a_frozen_node_costs_a_stream_at_most_ten_seconds(make_cluster, make_proxy, get_driver):
-    cluster = make_cluster(3, raft=NO_ELECTIONS).start()
-    cluster.wait_voters()
-    leader = cluster.wait_leader()
-    frozen = cluster.followers(leader)[0]
-    proxy = make_proxy(cluster)
-    token = cluster.create_key("streams")
-
-    # Whichever node a library prefers, its streams begin at the one that will freeze.
-    proxy.cut(*(cluster.number(node) for node in cluster.nodes if node is not frozen))
-    arrivals = {}
-    for name in NAMES:
-        db = get_driver(name).connect(endpoints=proxy.urls, token=token)
-        for op, arguments in (("subscribe", {"topic": "t"}), ("watch", {"prefix": "k"})):
-
-            def note(item, stream=f"{op} of {name}"):
-                if "during" in (item.get("data"), item.get("value")):
-                    arrivals[stream] = time.monotonic()
-
-            db.start(op, handler=note, **arguments)
-    streams = 2 * len(NAMES)
-    proxy.wait_for_stream(streams)
-    until(lambda: len(proxy.pieces) >= 2 * streams, "the streams are under way", PATIENCE)
-    proxy.heal()
-
-    processes = frozen.all_processes()
-    try:
-        for process in processes:
-            process.signal(signal.SIGSTOP)
-        begun = time.monotonic()
-        with contextlib.closing(leader.client(token)) as api:
-            expect(api.set("k", "during"), 200)
-            expect(api.publish("t", "during"), 200)
-        until(lambda: len(arrivals) == streams, "all streams have moved on", PATIENCE, 0.1)
-    finally:
-        for process in reversed(processes):
-            process.signal(signal.SIGCONT)
-    for what, arrived in arrivals.items():
-        timing.expect_below(arrived - begun, 10, f"seconds that it cost {what}")

@@ -6,6 +6,7 @@ import signal
 import time
 
 from conformance.proxy import Proxy, delay, relay, reply
+
 from fake_server import Answer
 
 FIRST, LEADER, HEALTHY = range(3)  # the nodes, in the order of every program's endpoints

@@ -11,12 +11,14 @@ import time
 
 from conformance import reading
 from conformance.driver import PATIENCE, Failed, command, environment
+
 from harness import binaries
 from harness.client import expect
 from harness.wait import until
 
 from .faults import HEALTHY, LEADER
 
+INSIC = os.environ.get("INSI_TEST_INSIC", binaries.INSIC)
 CALLS, STREAMS = 2, 6  # seconds that these may pause for longer than the cluster
 PACE = 0.25  # seconds between steps
 WARM_UP = 20  # calls after which a client looks for the leader
@@ -207,7 +209,7 @@ class Subscriber(Program):
         self.task = self.db.start("subscribe", topic="news", after="0")
 
     def step(self, number):
-        self.post("/event", topic="news", data=number)
+        self.post("/events", topic="news", data=number)
         assert self.task.next().get("data") == number
 
     def judge(self):
@@ -275,7 +277,7 @@ class Process(Program):
 class Work(Consumer, Process):
     def open(self):
         super().open()
-        insic = ["setpriv", "--pdeathsig", "KILL", binaries.INSIC]
+        insic = ["setpriv", "--pdeathsig", "KILL", INSIC]
         self.spawn([*insic, "work", "jobs", "--", "sh", "-c", 'cat >>"$EFFECTS"'])
 
 

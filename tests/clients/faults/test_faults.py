@@ -17,7 +17,7 @@ from harness.wait import Timeout, until
 from . import faults, programs
 
 LIBRARIES = NAMES + ["gevent"] * ("python" in NAMES)
-# Nothing interrupts a thread. The drivers of older releases may lack deadlines, too.
+# Nothing interrupts a thread. The drivers of older releases may lack deadlines, and adapters.
 WITHOUT_DEADLINES = ["python", *os.environ.get("INSI_TEST_NO_DEADLINES", "").split()]
 LEFT_OUT = os.environ.get("INSI_TEST_NO_ADAPTERS", "").split()
 RECOVERY_SECONDS = 20  # a program that has not continued by then is stuck
