@@ -18,6 +18,7 @@
 #define LIMIT_LEASE_MS (24ull * 3600 * 1000)            /* longest lease; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_DELAY_MS (30ull * 24 * 3600 * 1000) /* longest delay; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_ATTEMPTS 1000000                    /* largest max_attempts; 400 BAD_REQUEST */
+#define LIMIT_QUEUE_LEASED 1000000                      /* largest max_leased; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_PRIORITY 9                          /* from -9 to 9; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_ERROR_BYTES 1024                    /* error text of a nack; 400 BAD_REQUEST */
 

@@ -51,5 +51,6 @@
 
 /* Release 0.7.0 */
 #define PEER_DELAY_LEVEL 6 /* a follower reports how long its disk and its workers take */
+#define ORDER_KEYS_LEVEL 6 /* queues know "order_key", "order_by_topic" and "max_leased" */
 
 #endif

@@ -37,6 +37,7 @@
     X(ERROR,                BYTES, error,                0, LIMIT_QUEUE_ERROR_BYTES)               \
     X(EXPECTED,             BYTES, expected,             0, LIMIT_BODY_MAX)                        \
     X(FENCE,                U64,   fence,                0, UINT64_MAX)                            \
+    X(FOLLOWS_UP,           BOOL,  follows_up,           0, 0)                                     \
     X(IDEMPOTENCY_HASH,     BYTES, idempotency_hash,                                               \
         IDEMPOTENCY_HASH_BYTES, IDEMPOTENCY_HASH_BYTES)                                            \
     X(IF_MATCH,             BYTES, if_match,             0, LIMIT_BLOB_TAGS * sizeof(uint64_t))    \
@@ -57,9 +58,12 @@
     X(LIMIT_BYTES,          U64,   limit_bytes,          0, UINT64_MAX)                            \
     X(MAX_ATTEMPTS,         U64,   max_attempts,         0, QUEUE_ATTEMPTS_KEPT)                   \
     X(MAX_IDEMPOTENCY_KEYS, U64,   max_idempotency_keys, 0, UINT64_MAX)                            \
+    X(MAX_LEASED,           U64,   max_leased,           0, QUEUE_LEASED_ANY)                      \
     X(MUST_EXIST,           BOOL,  must_exist,           0, 0)                                     \
     X(NAME,                 BYTES, name,                 1, LIMIT_APIKEY_NAME_BYTES)               \
     X(OFFSET,               U64,   offset,               0, LIMIT_COMMAND_BYTES)                   \
+    X(ORDER_BY_TOPIC,       U64,   order_by_topic,       0, COMMAND_SWITCH_OFF)                    \
+    X(ORDER_KEY,            BYTES, order_key,            0, LIMIT_KEY_BYTES)                       \
     X(OVERWRITE,            BOOL,  overwrite,            0, 0)                                     \
     X(OWNER,                BYTES, owner,                0, LOCK_OWNER_BYTES)                      \
     X(PAIRS,                ITEMS, items,                0, 0)                                     \
@@ -86,6 +90,7 @@
 
 enum operand_name {
     NOTHING,
+    OPTIONS,
 #define X(name, ...) name,
     COMMAND_OPERANDS(X)
 #undef X
@@ -198,6 +203,15 @@ bool command_is_wrapper(int operation)
            operation == COMMAND_IDEMPOTENT_SLOT;
 }
 
+/* The number of operands before OPTIONS, or of all. */
+static unsigned command_fixed_count(const struct command_row *row)
+{
+    unsigned count = 0;
+    while (count < row->operand_count && row->operands[count] != OPTIONS)
+        count++;
+    return count;
+}
+
 /* The elements of an item of a batch. */
 static uint32_t command_item_width(enum command_operation operation)
 {
@@ -232,16 +246,46 @@ static bool command_pack_operand(struct pack *pack, enum operand_name name,
     return command_operand_fits(command, name);
 }
 
+static bool command_has_option(const struct command *command, enum operand_name name)
+{
+    const struct command_operand *operand = &command_operands[name];
+    const void *member = (const char *)command + operand->place;
+    if (operand->kind == OPERAND_BYTES)
+        return ((const struct slice *)member)->len > 0;
+    return operand->kind == OPERAND_BOOL ? *(const bool *)member : *(const uint64_t *)member != 0;
+}
+
+static bool command_pack_options(struct pack *pack, const struct command_row *row, unsigned fixed,
+                                 const struct command *command)
+{
+    uint32_t count = 0;
+    for (unsigned i = fixed + 1; i < row->operand_count; i++)
+        count += command_has_option(command, row->operands[i]);
+    pack_array(pack, 2 * count);
+    for (unsigned i = fixed + 1; i < row->operand_count; i++) {
+        if (!command_has_option(command, row->operands[i]))
+            continue;
+        pack_u64(pack, i - fixed);
+        if (!command_pack_operand(pack, row->operands[i], command))
+            return false;
+    }
+    return true;
+}
+
 int command_pack(struct pack *pack, const struct command *command)
 {
     const struct command_row *row = command_row((int)command->operation);
     CHECK(row != NULL && !command_is_batch((int)command->operation));
-    pack_array(pack, 2u + row->operand_count);
+    const unsigned fixed = command_fixed_count(row);
+    const bool has_options = fixed < row->operand_count;
+    pack_array(pack, 2 + fixed + has_options);
     pack_u64(pack, (uint64_t)command->operation);
     pack_bytes(pack, slice_of(command->scope.id, SCOPE_BYTES));
     bool fits = true;
-    for (unsigned i = 0; i < row->operand_count; i++)
+    for (unsigned i = 0; i < fixed; i++)
         fits = command_pack_operand(pack, row->operands[i], command) && fits;
+    if (has_options)
+        fits = command_pack_options(pack, row, fixed, command) && fits;
     return fits ? pack_result(pack) : E_TOO_LARGE;
 }
 
@@ -355,6 +399,21 @@ static bool command_unpack_operand(struct unpack *unpack, enum operand_name name
     return command_operand_fits(command, name);
 }
 
+/* Tags must ascend, so no option comes twice. */
+static bool command_unpack_options(struct unpack *unpack, const struct command_row *row,
+                                   unsigned fixed, struct command *command)
+{
+    uint32_t elements = unpack_array(unpack);
+    for (uint64_t last = 0; elements >= 2; elements -= 2) {
+        const uint64_t tag = unpack_u64(unpack);
+        if (tag <= last || tag >= row->operand_count - fixed ||
+            !command_unpack_operand(unpack, row->operands[fixed + tag], command))
+            return false;
+        last = tag;
+    }
+    return elements == 0;
+}
+
 uint32_t command_level_of(struct slice bytes)
 {
     uint32_t outer = command_level(command_operation(bytes));
@@ -372,17 +431,22 @@ int command_decode(struct command *command, struct slice bytes)
     uint64_t operation = unpack_u64(&unpack);
     struct slice scope = unpack_bytes(&unpack);
     const struct command_row *row = operation <= INT_MAX ? command_row((int)operation) : NULL;
-    if (unpack.error != 0 || row == NULL || scope.len != SCOPE_BYTES ||
-        elements != 2u + row->operand_count)
+    if (unpack.error != 0 || row == NULL || scope.len != SCOPE_BYTES)
+        return E_BAD_COMMAND;
+    const unsigned fixed = command_fixed_count(row);
+    const bool has_options = fixed < row->operand_count;
+    if (elements != 2 + fixed + has_options)
         return E_BAD_COMMAND;
     command->operation = (enum command_operation)operation;
     memcpy(command->scope.id, scope.data, SCOPE_BYTES);
     if (row->scope == COMMAND_SCOPE_NONE && memcmp(scope.data, no_scope.id, SCOPE_BYTES) != 0)
         return E_BAD_COMMAND;
-    for (unsigned i = 0; i < row->operand_count; i++) {
+    for (unsigned i = 0; i < fixed; i++) {
         if (!command_unpack_operand(&unpack, row->operands[i], command))
             return E_BAD_COMMAND;
     }
+    if (has_options && !command_unpack_options(&unpack, row, fixed, command))
+        return E_BAD_COMMAND;
     return unpack_end(&unpack) == 0 ? 0 : E_BAD_COMMAND;
 }
 

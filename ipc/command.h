@@ -83,7 +83,8 @@
  *   - GROUP_PUSH goes with it. It pushes its value into each group that matches the topic. An empty
  *     value stands for one that is too large: E_JOB_TOO_LARGE. Also E_TOO_MANY_JOBS.
  *
- * A ..._FOLLOW_UP command has the results of its plain form. Only its limits are higher.
+ * A ..._FOLLOW_UP command has the results of its plain form. Only its limits are higher. The
+ * ..._OPTIONS commands have those of QUEUE_PUSH_JOB and QUEUE_CONFIGURE.
  *
  * transaction.h describes TRANSACTION, and the reads and checks that exist for it.
  */
@@ -105,6 +106,7 @@
 #define COMMAND_LIMITS_BYTES 56 /* 8 for each quota_kind (shm/quota.h), little-endian */
 #define QUEUE_LEASE_KEPT (LIMIT_LEASE_MS + 1)          /* lease_ms: the one that the queue has */
 #define QUEUE_ATTEMPTS_KEPT (LIMIT_QUEUE_ATTEMPTS + 1) /* max_attempts: that of the queue */
+#define QUEUE_LEASED_ANY (LIMIT_QUEUE_LEASED + 1)      /* max_leased: removes the limit */
 #define QUEUE_SETTLE_BYTES (16u << 20) /* item bytes per nack or extend, besides the largest */
 #define QUEUE_MOVE_BYTES (4u << 20)    /* item bytes per QUEUE_MOVE; the last item may exceed it */
 #define IDEMPOTENCY_HASH_BYTES 16
@@ -127,6 +129,7 @@ enum command_condition {
 };
 
 enum command_pause { COMMAND_PAUSE_KEPT, COMMAND_PAUSE, COMMAND_RESUME };
+enum command_switch { COMMAND_SWITCH_KEPT, COMMAND_SWITCH_ON, COMMAND_SWITCH_OFF };
 
 /* A command uses only the members that its row names. Decoding zeroes the others. */
 struct command {
@@ -145,7 +148,7 @@ struct command {
     bool overwrite;  /* reset a counter that exists */
     bool is_exact;   /* not an operand: makes the gateway choose a ..._EXACT command */
     bool evicts;     /* not an operand: selects a ..._EVICTABLE command */
-    bool follows_up; /* not an operand: selects a ..._FOLLOW_UP command */
+    bool follows_up; /* an option, or it selects a ..._FOLLOW_UP command */
     bool uncounted;  /* a gateway's QUEUE_NACK for a client that has left */
     bool refunds;    /* QUEUE_NACK_ERROR gives the attempt back, as QUEUE_NACK_REFUND does */
     bool must_exist; /* QUEUE_CONFIGURE does not create its queue: E_QUEUE_NOT_FOUND */
@@ -176,15 +179,18 @@ struct command {
     struct slice leases; /* ids, as in popped.h */
     uint64_t delay_ms;
     int64_t priority;
-    struct slice unique;   /* the name of a pushed job; empty: none */
-    uint64_t max_attempts; /* 0: any number; or QUEUE_ATTEMPTS_KEPT */
-    struct slice dead;     /* the queue for items that had max_attempts; empty: as it is */
-    uint64_t pause;        /* enum command_pause */
-    struct slice error;    /* why the attempt has failed */
-    struct slice jobs;     /* ids (base/job_id.h); empty in a move: the first ready items */
-    struct slice to;       /* the target of a move; empty: the `from` of each item */
-    struct slice topics;   /* a consumer group's topics, as in shm/queue_groups.h */
-    uint64_t sequence;     /* identifies this session's waiting command to cancel */
+    struct slice order_key;  /* empty: none */
+    uint64_t order_by_topic; /* enum command_switch */
+    uint64_t max_leased;     /* 0: as it is; or QUEUE_LEASED_ANY */
+    struct slice unique;     /* the name of a pushed job; empty: none */
+    uint64_t max_attempts;   /* 0: any number; or QUEUE_ATTEMPTS_KEPT */
+    struct slice dead;       /* the queue for items that had max_attempts; empty: as it is */
+    uint64_t pause;          /* enum command_pause */
+    struct slice error;      /* why the attempt has failed */
+    struct slice jobs;       /* ids (base/job_id.h); empty in a move: the first ready items */
+    struct slice to;         /* the target of a move; empty: the `from` of each item */
+    struct slice topics;     /* a consumer group's topics, as in shm/queue_groups.h */
+    uint64_t sequence;       /* identifies this session's waiting command to cancel */
     struct slice owner;
     uint64_t fence;
 
@@ -229,7 +235,7 @@ enum command_copies {
     COMMAND_COPIES_MOVED
 };
 
-#define COMMAND_OPERANDS_MAX 10
+#define COMMAND_OPERANDS_MAX 11
 
 struct command_row {
     const char *name;

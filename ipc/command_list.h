@@ -28,6 +28,9 @@
  *           NO     it writes only its own operands
  * operands  Rows of COMMAND_OPERANDS (command.c), named after members of struct command. A batch
  *           has the one operand KEYS or PAIRS.
+ *           Those after OPTIONS share one array of tags and values, which omits all that are 0 or
+ *           empty. A tag is the place after OPTIONS, from 1. A later level may append an option
+ *           whose 0 changes nothing. Gateway and worker must refuse other values below that level.
  *
  * The worker checks each command that it applies against the columns quota, watch and copies
  * (procs/worker/apply/apply.h). command.h describes the results.
@@ -133,7 +136,7 @@
     X(QUEUE_SWEEP,              56, 0, NONE, FINAL, KEEPS, NO,   NO,   NO,    NOTHING)             \
     X(QUEUE_LENGTH,             57, 2, LIVE, CALL,  KEEPS, FREE, YES,  STEP,  KEY)                 \
     X(QUEUE_PEEK,               58, 2, LIVE, CALL,  KEEPS, FREE, YES,  ITEM,  KEY)                 \
-    X(QUEUE_SET,                80, 1, LIVE, CALL,  GROWS, ASKS, YES,  NO,                         \
+    X(QUEUE_SET,                80, 1, LIVE, CALL,  GROWS, ASKS, YES,  STEP,                       \
         KEY, LEASE_MS, MAX_ATTEMPTS, DEAD, LIMIT_BYTES)                                            \
     X(QUEUE_DELAY,              81, 1, LIVE, CALL,  GROWS, ASKS, YES,  STEP,                       \
         KEY, VALUE, DELAY_MS, LIMIT_BYTES)                                                         \
@@ -158,7 +161,7 @@
     /* No limit bounds it, and small items may take several times their space afterwards. */       \
     X(QUEUE_MOVE,              125, 3, LIVE, CALL,  GROWS, FREE, YES,  MOVED,                      \
         KEY, TO, JOBS, PREFIX)                                                                     \
-    X(QUEUE_REMOVE,            126, 3, LIVE, CALL,  KEEPS, NO,   NO,   STEP,  KEY, JOBS)           \
+    X(QUEUE_REMOVE,            126, 3, LIVE, CALL,  KEEPS, FREE, NO,   STEP,  KEY, JOBS)           \
     /* It asks the quota for a new job, but not to move the one that has its name. */              \
     X(QUEUE_PUSH_JOB,          160, 4, LIVE, CALL,  GROWS, FREE, YES,  NAMED,                      \
         KEY, VALUE, DELAY_MS, PRIORITY, UNIQUE, LIMIT_BYTES)                                       \
@@ -169,6 +172,12 @@
         KEY, VALUE, DELAY_MS, PRIORITY, UNIQUE, LIMIT_BYTES)                                       \
     X(QUEUE_NEW_FOLLOW_UP,     163, 5, LIVE, CALL,  GROWS, ASKS, YES,  STEP,                       \
         KEY, LEASE_MS, MAX_ATTEMPTS, DEAD, LIMIT_BYTES, PAUSE)                                     \
+    /* The general forms of a push and of QUEUE_CONFIGURE. New fields become their options. */     \
+    X(QUEUE_PUSH_OPTIONS,      164, 6, LIVE, CALL,  GROWS, FREE, YES,  NAMED,                      \
+        KEY, VALUE, LIMIT_BYTES, OPTIONS, DELAY_MS, PRIORITY, UNIQUE, FOLLOWS_UP, ORDER_KEY)       \
+    X(QUEUE_NEW_OPTIONS,       165, 6, LIVE, CALL,  KEEPS, ASKS, YES,  STEP,                       \
+        KEY, LEASE_MS, MAX_ATTEMPTS, LIMIT_BYTES, OPTIONS, DEAD, PAUSE, MUST_EXIST, FOLLOWS_UP,    \
+        MAX_LEASED, ORDER_BY_TOPIC)                                                                \
     /* Events                          scope runs   growth quota watch copies operands */          \
     X(EVENT_PUBLISH,            70, 0, LIVE, CALL,  GROWS, FREE, NO,   NO,    KEY, VALUE)          \
     X(EVENT_PUBLISH_AT,         71, 1, LIVE, CALL,  GROWS, FREE, NO,   NO,                         \

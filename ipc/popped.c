@@ -6,6 +6,7 @@
 #define POPPED_HEAD_BYTES (LEASE_ID_BYTES + 16)
 #define POPPED_PRIORITY_SHIFT 56  /* in lease_ms */
 #define POPPED_HAS_JOB (1u << 31) /* in the length */
+#define POPPED_HAS_ORDER_KEY (1u << 30)
 
 void lease_id_put(uint8_t out[LEASE_ID_BYTES], const struct lease_id *id)
 {
@@ -32,14 +33,30 @@ int popped_end(struct buf *out, size_t place, const struct popped *popped)
 {
     const uint32_t len = (uint32_t)(out->len - place - POPPED_HEAD_BYTES);
     const bool has_job = popped->job.queue != 0;
-    uint8_t *head = out->data + place, job[JOB_ID_BYTES];
+    const struct slice key = popped->order_key;
+    uint8_t *head = out->data + place, job[JOB_ID_BYTES], key_len[sizeof(uint32_t)];
 
     lease_id_put(head, &popped->id);
     bytes_put_u32(head + LEASE_ID_BYTES, popped->attempt);
     bytes_put_u64(head + LEASE_ID_BYTES + 4,
                   (uint64_t)(uint8_t)popped->priority << POPPED_PRIORITY_SHIFT | popped->lease_ms);
-    bytes_put_u32(head + LEASE_ID_BYTES + 12, len | (has_job ? POPPED_HAS_JOB : 0));
-    return has_job ? buf_append(out, job, job_id_put(job, &popped->job)) : 0;
+    bytes_put_u32(head + LEASE_ID_BYTES + 12,
+                  len | (has_job ? POPPED_HAS_JOB : 0) | (key.len > 0 ? POPPED_HAS_ORDER_KEY : 0));
+    int error = has_job ? buf_append(out, job, job_id_put(job, &popped->job)) : 0;
+    if (error != 0 || key.len == 0)
+        return error;
+    bytes_put_u32(key_len, (uint32_t)key.len);
+    error = buf_append(out, key_len, sizeof(key_len));
+    return error != 0 ? error : buf_append(out, key.data, key.len);
+}
+
+static bool popped_next_order_key(struct slice *rest, struct slice *out)
+{
+    if (rest->len < sizeof(uint32_t))
+        return false;
+    const size_t len = bytes_get_u32(slice_cut(rest, sizeof(uint32_t)).data);
+    *out = slice_cut(rest, len);
+    return out->len == len;
 }
 
 bool popped_next(struct slice *rest, struct popped *out)
@@ -50,7 +67,7 @@ bool popped_next(struct slice *rest, struct popped *out)
         return false;
     const uint32_t stored_len = bytes_get_u32(head + LEASE_ID_BYTES + 12);
     const uint64_t lease = bytes_get_u64(head + LEASE_ID_BYTES + 4);
-    const size_t len = stored_len & ~POPPED_HAS_JOB;
+    const size_t len = stored_len & ~(POPPED_HAS_JOB | POPPED_HAS_ORDER_KEY);
     if (len > rest->len - POPPED_HEAD_BYTES)
         return false;
     *out = (struct popped){.id = lease_id_get(head),
@@ -59,7 +76,9 @@ bool popped_next(struct slice *rest, struct popped *out)
                            .priority = (int8_t)(lease >> POPPED_PRIORITY_SHIFT),
                            .value = slice_of(head + POPPED_HEAD_BYTES, len)};
     *rest = slice_of(head + POPPED_HEAD_BYTES + len, rest->len - POPPED_HEAD_BYTES - len);
-    return (stored_len & POPPED_HAS_JOB) == 0 || job_id_next(rest, &out->job);
+    return ((stored_len & POPPED_HAS_JOB) == 0 || job_id_next(rest, &out->job)) &&
+           ((stored_len & POPPED_HAS_ORDER_KEY) == 0 ||
+            popped_next_order_key(rest, &out->order_key));
 }
 
 struct slice pushed_split(struct slice detail, struct job_id *job)

@@ -2,9 +2,10 @@
  *
  * The detail of a pop's result is one record for each item:
  *
- *     queue(8) number(8) hand(4) attempt(4) lease_ms(7) priority(1) length(4) bytes job
+ *     queue(8) number(8) hand(4) attempt(4) lease_ms(7) priority(1) length(4) bytes job order_key
  *
- * Only a leased item from level 3 on has its job, and the highest bit of length says so.
+ * Only a leased item from level 3 on has its job, and the highest bit of length says so. The next bit
+ * says that it has an order key: length(4) bytes.
  *
  * The first 20 bytes are the id, as QUEUE_ACK, QUEUE_NACK and QUEUE_EXTEND take it. They are a part
  * of the log's format. Numbers are little-endian.
@@ -36,7 +37,8 @@ struct popped {
     uint64_t lease_ms; /* 0: the item was deleted when it was handed out */
     struct job_id job; /* job.queue is 0 if it has none */
     int8_t priority;
-    struct slice value; /* ignored by popped_end */
+    struct slice order_key; /* empty: none */
+    struct slice value;     /* ignored by popped_end */
 };
 
 /* To append a record: begin it, append the bytes of the value, and end it. E_TOO_LARGE. */

@@ -65,6 +65,27 @@ static int queue_get_held(const struct map *map, MDB_txn *txn, const struct queu
     return error;
 }
 
+/* Like queue_read_ready, for "blocked". */
+static int queue_read_blocked(const struct queue_view *queue, const MDB_val *key,
+                              const MDB_val *stored, struct queue_job *out)
+{
+    if (bytes_get_key_u64(key->mv_data) != queue->id)
+        return E_NOT_FOUND;
+    out->state = QUEUE_BLOCKED;
+    out->since_ms = 0;
+    return blocked_item_read(key, stored, &out->item, &out->until_ms);
+}
+
+int queue_find_blocked(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                       uint64_t number, struct queue_job *out)
+{
+    uint8_t bytes[QUEUE_PART_BYTES];
+    MDB_val key = queue_part_key(bytes, queue->id, queue_number_with(number, 0)), stored;
+
+    int error = map_error_of(mdb_get(txn, map_database(map, MAP_BLOCKED), &key, &stored));
+    return error != 0 ? error : queue_read_blocked(queue, &key, &stored, out);
+}
+
 int queue_peek(MDB_txn *txn, MDB_dbi items, const struct queue_view *queue, struct value_view *out)
 {
     struct queue_job first;
@@ -107,6 +128,8 @@ int queue_find_number(const struct map *map, MDB_txn *txn, const struct queue_vi
                       uint64_t number, struct queue_job *out)
 {
     int error = queue_get_held(map, txn, queue, number, out);
+    if (error == E_NOT_FOUND && queue->blocked > 0)
+        error = queue_find_blocked(map, txn, queue, number, out);
     if (error == E_NOT_FOUND)
         error = queue_seek_ready(txn, map_database(map, MAP_ITEMS), queue, number, out);
     return error == 0 && out->item.number != number ? E_NOT_FOUND : error;
@@ -200,7 +223,7 @@ static bool queue_scan_visit(const struct queue_scan *scan, struct queue_job *jo
     return scan->visit(job, scan->arg);
 }
 
-/* Visits the ready items whose numbers are at least `first`, and below `end`. */
+/* Visits the ready or blocked items whose keys have numbers from `first` on, and below `end`. */
 static int queue_scan_numbers(const struct queue_scan *scan, MDB_cursor *cursor, uint64_t first,
                               uint64_t end)
 {
@@ -211,12 +234,17 @@ static int queue_scan_numbers(const struct queue_scan *scan, MDB_cursor *cursor,
     for (MDB_cursor_op step = MDB_SET_RANGE;; step = MDB_NEXT) {
         int error = map_error_of(mdb_cursor_get(cursor, &key, &stored, step));
         if (error == 0)
-            error = queue_read_ready(scan->queue, &key, &stored, &job);
-        if (error != 0 || job.item.number >= end)
-            return error != 0 ? error : E_NOT_FOUND;
+            error = scan->state == QUEUE_READY
+                        ? queue_read_ready(scan->queue, &key, &stored, &job)
+                        : queue_read_blocked(scan->queue, &key, &stored, &job);
+        if (error != 0)
+            return error;
+        const uint64_t number = bytes_get_key_u64((const uint8_t *)key.mv_data + 8);
+        if (number >= end)
+            return E_NOT_FOUND;
         if (!queue_scan_visit(scan, &job))
             return E_CLOSED;
-        *scan->place = (struct queue_place){0, job.item.number + 1};
+        *scan->place = (struct queue_place){0, number + 1};
     }
 }
 
@@ -306,7 +334,9 @@ int queue_scan_items(const struct map *map, MDB_txn *txn, const struct queue_vie
                      enum queue_state state, struct queue_place *place, queue_job_fn *visit,
                      void *arg, bool *has_more)
 {
-    const MDB_dbi database = map_database(map, state == QUEUE_READY ? MAP_ITEMS : MAP_QUEUE_TIMERS);
+    const MDB_dbi database = map_database(map, state == QUEUE_READY     ? MAP_ITEMS
+                                               : state == QUEUE_BLOCKED ? MAP_BLOCKED
+                                                                        : MAP_QUEUE_TIMERS);
     struct queue_scan scan = {map, txn, queue, state, place, .visit = visit, .arg = arg};
     MDB_cursor *cursor;
 
@@ -316,8 +346,9 @@ int queue_scan_items(const struct map *map, MDB_txn *txn, const struct queue_vie
         error = map_error_of(mdb_cursor_open(txn, database, &cursor));
     if (error != 0)
         return error;
-    error =
-        state == QUEUE_READY ? queue_scan_ready(&scan, cursor) : queue_scan_timers(&scan, cursor);
+    error = state == QUEUE_READY     ? queue_scan_ready(&scan, cursor)
+            : state == QUEUE_BLOCKED ? queue_scan_numbers(&scan, cursor, place->number, UINT64_MAX)
+                                     : queue_scan_timers(&scan, cursor);
     mdb_cursor_close(cursor);
     *has_more = error == E_CLOSED;
     return error == E_CLOSED || error == E_NOT_FOUND ? 0 : error;

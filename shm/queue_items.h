@@ -13,12 +13,12 @@
 
 #define QUEUE_SCAN_SKIPS 1000
 
-enum queue_state { QUEUE_READY, QUEUE_LEASED, QUEUE_DELAYED };
+enum queue_state { QUEUE_READY, QUEUE_LEASED, QUEUE_DELAYED, QUEUE_BLOCKED };
 
 struct queue_job {
     struct queue_item item;
     enum queue_state state;
-    uint64_t until_ms; /* end of its lease or delay, possibly in the past; 0: it is ready */
+    uint64_t until_ms; /* end of its lease or delay, possibly in the past; 0: it has none */
     uint64_t since_ms; /* when its lease began; 0: it has none, or that is not known */
 };
 
@@ -42,9 +42,12 @@ int queue_find_job(const struct map *map, MDB_txn *txn, const struct queue_view 
 /* E_NOT_FOUND: the name is free, or empty. */
 int queue_find_unique(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                       struct slice name, struct queue_job *out);
-/* A ready item, or one that was handed out, by its number. E_NOT_FOUND. */
+/* An item that is ready, blocked or in "held", by its number. E_NOT_FOUND. */
 int queue_find_number(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                       uint64_t number, struct queue_job *out);
+/* A blocked item by its number, whatever lane that has. E_NOT_FOUND. */
+int queue_find_blocked(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                       uint64_t number, struct queue_job *out);
 
 /* A place among the items of one state, which stays valid whatever happens to them. Zeros are the
  * beginning, and any other numbers do no harm. */
@@ -57,7 +60,7 @@ typedef bool queue_job_fn(const struct queue_job *job, void *arg);
 
 /* Visits the items in this state from *place on, in the order in which they will come. Afterwards,
  * *place is after the last one that visit has taken, and *has_more shows whether to continue there.
- * Below level 3, item.job.queue is 0.
+ * Blocked items are in the order of their arrival. Below level 3, item.job.queue is 0.
  *
  * Leases and nacks from below level 3 share one line. After QUEUE_SCAN_SKIPS of the other state the
  * scan ends with *has_more, even if it has visited nothing. */

@@ -7,11 +7,12 @@
 #define RECORD_PART_BYTES 16  /* id and number, with which the keys of "items" and "held" begin */
 #define RECORD_INDEX_BYTES 8  /* with the flags */
 #define RECORD_FLAGS_SHIFT 56 /* indexes stay below 2^53 */
-#define RECORD_UNIQUE (1ull << 55) /* in the index */
-#define RECORD_NOTE_BYTES 2        /* the length of error, from or unique */
-#define RECORD_REFUNDED (1u << 31) /* in the stored attempts */
-#define RECORD_LINE_SHIFT 62       /* the highest bits of the time in a key name its line */
-#define RECORD_HELD_BYTES 17       /* before the index */
+#define RECORD_UNIQUE (1ull << 55)    /* in the index */
+#define RECORD_ORDER_KEY (1ull << 54) /* in the index */
+#define RECORD_NOTE_BYTES 2           /* the length of error, from, unique or order_key */
+#define RECORD_REFUNDED (1u << 31)    /* in the stored attempts */
+#define RECORD_LINE_SHIFT 62          /* the highest bits of the time in a key name its line */
+#define RECORD_HELD_BYTES 17          /* before the index */
 
 enum record_flag {
     RECORD_PUSHED = 1,
@@ -104,7 +105,7 @@ static size_t record_len(const struct queue_item *item, uint64_t ready_ms)
            (flags & RECORD_JOB ? job_id_put(job, &item->job) : 0) +
            (flags & RECORD_DEAD_ATTEMPTS ? sizeof(item->dead_attempts) : 0) +
            record_note_len(item->error) + record_note_len(item->from) +
-           record_note_len(item->unique) + item->data.len;
+           record_note_len(item->unique) + record_note_len(item->order_key) + item->data.len;
 }
 
 /* "held" may have a hash after the index. */
@@ -115,7 +116,8 @@ static void record_write(uint8_t *out, const struct queue_item *item, uint64_t r
     uint8_t job[JOB_ID_BYTES];
 
     bytes_put_u64(out, (uint64_t)flags << RECORD_FLAGS_SHIFT |
-                           (item->unique.len > 0 ? RECORD_UNIQUE : 0) | item->index);
+                           (item->unique.len > 0 ? RECORD_UNIQUE : 0) |
+                           (item->order_key.len > 0 ? RECORD_ORDER_KEY : 0) | item->index);
     out = record_put_bytes(out + RECORD_INDEX_BYTES, hash);
     if (flags & RECORD_PUSHED)
         out = record_put_number(out, item->pushed_ms, QUEUE_TIME_BYTES);
@@ -126,6 +128,7 @@ static void record_write(uint8_t *out, const struct queue_item *item, uint64_t r
     out = record_put_note(out, item->error);
     out = record_put_note(out, item->from);
     out = record_put_note(out, item->unique);
+    out = record_put_note(out, item->order_key);
     record_put_bytes(out, item->data);
 }
 
@@ -138,7 +141,7 @@ static int record_read(struct slice rest, size_t hash_len, struct queue_item *it
         return E_CORRUPT;
     const uint64_t head = bytes_get_u64(slice_cut(&rest, RECORD_INDEX_BYTES + hash_len).data);
     const unsigned flags = (unsigned)(head >> RECORD_FLAGS_SHIFT);
-    item->index = item->job.index = head & (RECORD_UNIQUE - 1);
+    item->index = item->job.index = head & (RECORD_ORDER_KEY - 1);
     item->job.number = item->number;
     item->is_moved = (flags & RECORD_JOB) != 0;
     item->keeps_cost = (flags & RECORD_KEEPS_COST) != 0;
@@ -150,7 +153,8 @@ static int record_read(struct slice rest, size_t hash_len, struct queue_item *it
          !record_cut_number(&rest, sizeof(item->dead_attempts), &dead_attempts)) ||
         (flags & RECORD_ERROR && !record_cut_note(&rest, LIMIT_QUEUE_ERROR_BYTES, &item->error)) ||
         (flags & RECORD_FROM && !record_cut_note(&rest, LIMIT_KEY_BYTES, &item->from)) ||
-        (head & RECORD_UNIQUE && !record_cut_note(&rest, LIMIT_KEY_BYTES, &item->unique)))
+        (head & RECORD_UNIQUE && !record_cut_note(&rest, LIMIT_KEY_BYTES, &item->unique)) ||
+        (head & RECORD_ORDER_KEY && !record_cut_note(&rest, LIMIT_KEY_BYTES, &item->order_key)))
         return E_CORRUPT;
     item->dead_attempts = (uint32_t)dead_attempts;
     item->data = rest;
@@ -328,6 +332,35 @@ enum queue_line leased_item_line(const struct leased_item *leased)
     if (!leased->has_own_line)
         return QUEUE_LINE_SHARED;
     return leased->is_delayed ? QUEUE_LINE_DELAYS : QUEUE_LINE_LEASES;
+}
+
+/* ---- "blocked" ---- */
+
+size_t blocked_item_len(const struct queue_item *item)
+{
+    return QUEUE_TIME_BYTES + 1 + record_len(item, 0);
+}
+
+void blocked_item_write(uint8_t *out, const struct queue_item *item, uint64_t due_ms)
+{
+    out = record_put_number(out, due_ms, QUEUE_TIME_BYTES);
+    out[0] = (uint8_t)queue_number_priority(item->number);
+    record_write(out + 1, item, 0, slice_of(NULL, 0));
+}
+
+int blocked_item_read(const MDB_val *key, const MDB_val *stored, struct queue_item *out,
+                      uint64_t *due_ms)
+{
+    const uint8_t *place = key->mv_data;
+    struct slice rest = slice_of(stored->mv_data, stored->mv_size);
+    uint64_t priority;
+
+    if (key->mv_size != RECORD_PART_BYTES || !record_cut_number(&rest, QUEUE_TIME_BYTES, due_ms) ||
+        !record_cut_number(&rest, 1, &priority))
+        return E_CORRUPT;
+    const uint64_t number = queue_number_with(bytes_get_key_u64(place + 8), (int8_t)priority);
+    *out = (struct queue_item){.job.queue = bytes_get_key_u64(place), .number = number};
+    return record_read(rest, 0, out);
 }
 
 /* ---- "jobs" ---- */

@@ -1,7 +1,7 @@
 /* queue_records.h - the records that hold items of queues in volatile.mdb (volatile.h), as structs.
  * It touches no map. A decoded struct borrows from the record. Readers return 0 or E_CORRUPT.
  *
- * An item is stored in the same way in "items", "held" and "later":
+ * An item is stored in the same way in "items", "held", "later" and "blocked":
  *
  *     index(7) flags(1), what the flags name, and its bytes
  *
@@ -11,7 +11,8 @@
  *           8  error: length(2) bytes   128  nothing: it keeps its cost; from level 4 on
  *
  * Below level 3 there are no flags. From level 4 on, the highest bit of the index says that the
- * item's unique name follows its `from`: length(2) bytes.
+ * item's unique name follows its `from`: length(2) bytes. From level 6 on, the next bit says that
+ * its order key follows in the same form.
  */
 #ifndef INSI_SHM_QUEUE_RECORDS_H
 #define INSI_SHM_QUEUE_RECORDS_H
@@ -65,6 +66,7 @@ struct queue_item {
     struct slice error;     /* error text of its last attempt; empty: none */
     struct slice from;      /* the queue that a dead letter came from; empty: none */
     struct slice unique;    /* its name, until it is handed out or leaves; empty: none */
+    struct slice order_key; /* empty: none */
     struct slice data;
 };
 
@@ -121,6 +123,14 @@ size_t leased_item_len(const struct leased_item *leased);
 void leased_item_write(uint8_t *out, const struct leased_item *leased);
 int leased_item_read(const MDB_val *key, const MDB_val *stored, struct leased_item *out);
 enum queue_line leased_item_line(const struct leased_item *leased); /* the line of its timer */
+
+/* ---- "blocked" ---- */
+
+/* due_ms is the end of the item's own delay; 0: it has none. */
+size_t blocked_item_len(const struct queue_item *item);
+void blocked_item_write(uint8_t *out, const struct queue_item *item, uint64_t due_ms);
+int blocked_item_read(const MDB_val *key, const MDB_val *stored, struct queue_item *out,
+                      uint64_t *due_ms);
 
 /* ---- "jobs" and "unique" ---- */
 

@@ -9,6 +9,8 @@
 #define QUEUE_PAUSED (1ull << 63)         /* in the number of waiters */
 #define QUEUE_HAS_LINE (1ull << 62)       /* in the number of waiters */
 #define QUEUE_HAS_PRIORITIES (1ull << 61) /* in the number of waiters */
+#define QUEUE_HAS_ORDER (1ull << 60)      /* in the number of waiters */
+#define QUEUE_ORDER_BY_TOPIC (1ull << 59) /* in the number of waiters */
 #define QUEUE_PRIORITY_SHIFT 48 /* bit offset of delayed_priority in the number of waiters */
 
 /* ---- cache ---- */
@@ -115,7 +117,9 @@ int queue_view_of(const MDB_val *stored, struct queue_view *out)
     if (stored->mv_size < QUEUE_HEAD_BYTES)
         return E_CORRUPT;
     const uint64_t waiters = bytes_get_u64(record + 24);
-    const size_t head_len = QUEUE_HEAD_BYTES + (waiters & QUEUE_HAS_LINE ? sizeof(out->line) : 0);
+    const size_t order_at = QUEUE_HEAD_BYTES + (waiters & QUEUE_HAS_LINE ? sizeof(out->line) : 0);
+    const bool has_order = (waiters & QUEUE_HAS_ORDER) != 0;
+    const size_t head_len = order_at + (has_order ? QUEUE_ORDER_BYTES : 0);
     const size_t long_len = head_len + QUEUE_MORE_BYTES;
     const bool is_long =
         stored->mv_size >= long_len && stored->mv_size <= long_len + LIMIT_KEY_BYTES;
@@ -132,6 +136,10 @@ int queue_view_of(const MDB_val *stored, struct queue_view *out)
     out->delayed_priority = (int8_t)(waiters >> QUEUE_PRIORITY_SHIFT);
     out->next_waiter = bytes_get_u64(record + 32);
     out->line = waiters & QUEUE_HAS_LINE ? bytes_get_u64(record + QUEUE_HEAD_BYTES) : out->id;
+    out->order_by_topic = (waiters & QUEUE_ORDER_BY_TOPIC) != 0;
+    out->blocked = has_order ? bytes_get_u64(record + order_at) : 0;
+    out->successors = has_order ? bytes_get_u64(record + order_at + 8) : 0;
+    out->max_leased = has_order ? bytes_get_u64(record + order_at + 16) : 0;
     out->leased = is_long ? bytes_get_u64(more) : 0;
     out->delayed = is_long ? bytes_get_u64(more + 8) : 0;
     out->wake_ms = out->next_ms = is_long ? bytes_get_u64(more + 16) : 0;
@@ -146,7 +154,9 @@ int queue_view_of(const MDB_val *stored, struct queue_view *out)
 size_t queue_record(uint8_t out[QUEUE_RECORD_BYTES], const struct queue_view *queue)
 {
     const bool has_line = queue->waiters > 0 && queue->line != queue->id;
-    const size_t head_len = QUEUE_HEAD_BYTES + (has_line ? sizeof(queue->line) : 0);
+    const bool has_order = queue->blocked > 0 || queue->max_leased > 0;
+    const size_t order_at = QUEUE_HEAD_BYTES + (has_line ? sizeof(queue->line) : 0);
+    const size_t head_len = order_at + (has_order ? QUEUE_ORDER_BYTES : 0);
     uint8_t *more = out + head_len;
 
     bytes_put_u64(out, queue->id);
@@ -155,10 +165,17 @@ size_t queue_record(uint8_t out[QUEUE_RECORD_BYTES], const struct queue_view *qu
     bytes_put_u64(out + 24, queue->waiters | (queue->is_paused ? QUEUE_PAUSED : 0) |
                                 (has_line ? QUEUE_HAS_LINE : 0) |
                                 (queue->has_priorities ? QUEUE_HAS_PRIORITIES : 0) |
+                                (has_order ? QUEUE_HAS_ORDER : 0) |
+                                (queue->order_by_topic ? QUEUE_ORDER_BY_TOPIC : 0) |
                                 (uint64_t)(uint8_t)queue->delayed_priority << QUEUE_PRIORITY_SHIFT);
     bytes_put_u64(out + 32, queue->next_waiter);
     if (has_line)
         bytes_put_u64(out + QUEUE_HEAD_BYTES, queue->line);
+    if (has_order) {
+        bytes_put_u64(out + order_at, queue->blocked);
+        bytes_put_u64(out + order_at + 8, queue->successors);
+        bytes_put_u64(out + order_at + 16, queue->max_leased);
+    }
     if ((queue->leased | queue->delayed | queue->next_ms | queue->lease_ms | queue->max_attempts |
          queue->dead_len) == 0)
         return head_len;

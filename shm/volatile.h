@@ -11,8 +11,10 @@
  *                                              and, if any of these is not 0: leased(8) delayed(8)
  *                                              wake_ms(8) lease_ms(8) max_attempts(8) dead
  *                                              The highest bits of waiters: it is paused; line(8)
- *                                              follows next_waiter; has_priorities; and in its
- *                                              second highest byte, delayed_priority
+ *                                              follows next_waiter; has_priorities; blocked(8)
+ *                                              successors(8) max_leased(8) precede leased;
+ *                                              order_by_topic; and in its second highest byte,
+ *                                              delayed_priority
  *   items      id(8) number(8)              -> item (queue_records.h)    those that are ready
  *              then hand(4) attempts(4) if it came back, and from level 3 on ready_ms(6)
  *   held       id(8) number(8)              -> until_ms(8) hand(4) attempts(4) kind(1) item
@@ -26,6 +28,11 @@
  *                                              such a pop that waits
  *   jobs       id(8) job                    -> number(8)         items that have moved
  *   unique     id(8) name                   -> job               items that have a name
+ *   blocked    id(8) number(8)              -> due_ms(6) priority(1) item    This number, and
+ *                                              those in order_keys, are without their lane
+ *   order_keys id(8) length(4) key          -> nothing           an item holds this order key
+ *              id(8) length(4) key number(8)  -> nothing         the items that wait for it
+ *              id(8) 0(4) number(8)         -> nothing           successors (procs/cacheq/order.h)
  *   later      id(8) time_ms(8) number(8)   -> kind(1) ...       what happens to a queue at a time:
  *                                              0                 the leased item comes back
  *                                              1 item            a delayed item can be popped
@@ -55,8 +62,8 @@
  * The id of a queue is the index of the entry that created or purged it, or somewhat higher if the
  * entry did so to several. tail is the number of the next item, and tail - head is how many are
  * ready. waiters is the number of waiting pops. Their line is the id, or the id before a purge. A
- * queue with ready items has waiters only while it is paused, or its wake_ms has come. wake_ms is
- * at or before the first time of the queue in "later", or it has come already.
+ * queue with ready items has waiters only while it is paused or at max_leased, or its wake_ms has
+ * come. wake_ms is at or before the first time of the queue in "later", or it has come already.
  */
 #ifndef INSI_SHM_VOLATILE_H
 #define INSI_SHM_VOLATILE_H
@@ -97,7 +104,10 @@ struct queue_view {
     bool is_paused;
     bool has_priorities;     /* a ready item may have another priority than 0 */
     int8_t delayed_priority; /* no delayed item has a higher one */
-    uint64_t leased, delayed;
+    bool order_by_topic;
+    uint64_t leased, delayed, blocked;
+    uint64_t successors;   /* blocked items that already hold their keys */
+    uint64_t max_leased;   /* 0: any number */
     uint64_t wake_ms;      /* 0: never */
     uint64_t next_ms;      /* for the writer: what wake_ms becomes when the record is written */
     uint64_t lease_ms;     /* default lease of pops; 0: no lease */
@@ -113,6 +123,11 @@ int queue_get(MDB_txn *txn, MDB_dbi queues, const struct scope *scope, struct sl
 static inline bool queue_can_pop(const struct queue_view *queue)
 {
     return !queue->is_paused && queue->head < queue->tail;
+}
+
+static inline bool queue_can_lease(const struct queue_view *queue)
+{
+    return queue->max_leased == 0 || queue->leased < queue->max_leased;
 }
 
 /* Follows the chain of queues that begins with `key`, each of which is the `dead` of the one
@@ -131,9 +146,10 @@ int queue_scan(MDB_txn *txn, MDB_dbi queues, const struct scope *scope, struct s
 
 #define CACHE_HEAD_BYTES 8
 #define CACHE_EVICTABLE (1ull << 63) /* in the due of a record, and in the result of CACHE_GET */
-#define QUEUE_RECORD_BYTES (QUEUE_HEAD_BYTES + 48 + LIMIT_KEY_BYTES) /* the longest one */
-#define QUEUE_HEAD_BYTES 40                                          /* the shortest one */
-#define QUEUE_PART_BYTES 16                                          /* key of items and waiters */
+#define QUEUE_RECORD_BYTES (QUEUE_HEAD_BYTES + QUEUE_ORDER_BYTES + 48 + LIMIT_KEY_BYTES) /* most */
+#define QUEUE_HEAD_BYTES 40  /* the shortest record */
+#define QUEUE_ORDER_BYTES 24 /* blocked, successors and max_leased */
+#define QUEUE_PART_BYTES 16  /* key of items and waiters */
 
 int cache_view_of(const MDB_val *stored, struct cache_view *out); /* E_CORRUPT */
 uint64_t cache_due(uint64_t deadline_ms, uint64_t index);

@@ -89,8 +89,9 @@ void admission_credit_item(struct cacheq *cacheq, const struct queue_item *item)
     pushed.is_moved = false;
     pushed.from = slice_of(NULL, 0);
     const struct queue_timer delayed = {QUEUE_TIMER_ITEM, .item = pushed};
-    const uint64_t quota_bytes =
-        item->job.due_ms != 0 ? queue_timers_quota_cost(&delayed) : items_quota_cost(&pushed);
+    const uint64_t quota_bytes = item->job.due_ms != 0 && item->order_key.len == 0
+                                     ? queue_timers_quota_cost(&delayed)
+                                     : items_quota_cost(&pushed);
     cacheq->applying.over_quota.bytes -= (int64_t)quota_bytes;
     admission_credit(cacheq, items_cost(&pushed));
 }

@@ -167,6 +167,8 @@ int cacheq_load(void *arg, const struct map *map, MDB_txn *txn)
     cacheq->taken = map_database(map, MAP_TAKEN);
     cacheq->jobs = map_database(map, MAP_JOBS);
     cacheq->unique = map_database(map, MAP_UNIQUE);
+    cacheq->blocked = map_database(map, MAP_BLOCKED);
+    cacheq->order_keys = map_database(map, MAP_ORDER_KEYS);
     cacheq->evictable = map_database(map, MAP_EVICTABLE);
     cacheq->evictable_ranks = map_database(map, MAP_EVICTABLE_RANKS);
     cacheq->acked_order = map_database(map, MAP_ACKED_ORDER);

@@ -119,7 +119,7 @@ static int groups_push(struct cacheq *cacheq, const struct apply_context *contex
         if (result->error != 0)
             break;
         apply_copies(context, push.value.len);
-        error = queues_push_quietly(cacheq, context, &push, result);
+        error = queues_push_event(cacheq, context, &push, command->key, result);
     }
     return error;
 }

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/version.h"
 #include "procs/cacheq/leased.h"
+#include "procs/cacheq/order.h"
 
 struct lease_id handout_id(const struct cacheq *cacheq, uint64_t queue_id, uint64_t number,
                            uint32_t hand)
@@ -31,12 +32,22 @@ struct take_params handout_params(const struct command *command)
     return params;
 }
 
+static uint64_t handout_lease_ms(const struct queue_view *queue, const struct take_params *params)
+{
+    return params->lease_ms == QUEUE_LEASE_KEPT ? queue->lease_ms : params->lease_ms;
+}
+
+bool handout_is_allowed(const struct queue_view *queue, const struct take_params *params)
+{
+    return queue_can_lease(queue) || handout_lease_ms(queue, params) == 0;
+}
+
 int handout_complete(struct cacheq *cacheq, const struct apply_context *context,
                      struct queue_view *queue, const struct queue_item *item,
                      const struct take_params *params, size_t place, struct worker_result *result)
 {
-    struct popped popped = {.lease_ms = params->lease_ms == QUEUE_LEASE_KEPT ? queue->lease_ms
-                                                                             : params->lease_ms,
+    struct popped popped = {.lease_ms = handout_lease_ms(queue, params),
+                            .order_key = item->order_key,
                             .priority = queue_number_priority(item->number)};
     struct leased_item leased = {.item = *item,
                                  .until_ms = context->stamp_ms + popped.lease_ms,
@@ -51,13 +62,14 @@ int handout_complete(struct cacheq *cacheq, const struct apply_context *context,
     popped.attempt = leased.item.attempts;
     if (popped.lease_ms == 0) {
         CHECK(popped_end(&result->detail, place, &popped) == 0);
-        return 0;
+        return order_release(cacheq, context->txn, queue, item);
     }
     memcpy(leased.idempotency_hash, params->idempotency_hash, IDEMPOTENCY_HASH_BYTES);
     int error = leased_put(cacheq, context, queue, &leased); /* first: popped_end moves the data */
     if (context->level >= JOB_ID_LEVEL)
         popped.job = item->job;
     CHECK(popped_end(&result->detail, place, &popped) == 0);
+    popped.order_key = slice_of(NULL, 0); /* "held" has it, like the data */
     CHECK(popped_begin(&result->brief, &place) == 0);
     CHECK(popped_end(&result->brief, place, &popped) == 0);
     return error != 0 || !params->is_idempotent

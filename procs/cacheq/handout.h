@@ -10,6 +10,8 @@
 #include "procs/cacheq/repeats.h"
 
 struct take_params handout_params(const struct command *command);
+/* Whether max_leased lets such a pop have an item now. */
+bool handout_is_allowed(const struct queue_view *queue, const struct take_params *params);
 
 /* The id that clients know. After a restore, its number is not that of the item (shm/eras.h). */
 struct lease_id handout_id(const struct cacheq *cacheq, uint64_t queue_id, uint64_t number,

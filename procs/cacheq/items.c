@@ -1,4 +1,4 @@
-/* items.c - the records of the databases "items" and "jobs". */
+/* items.c - the records of the databases "items", "jobs" and "unique". */
 #include "procs/cacheq/items.h"
 
 #include <string.h>
@@ -6,29 +6,37 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/version.h"
-#include "procs/cacheq/unique.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
 /* ---- sizes ---- */
 
+/* A unique name or an order key is stored twice. */
+static uint64_t items_name_cost(struct slice name)
+{
+    return name.len > 0 ? 2 * name.len + QUEUE_NAME_BYTES : 0;
+}
+
 /* A delayed item is charged for its record in "jobs" from its push on, because no limit can refuse
  * the end of a delay. An item from below level 3 was not, and from level 4 on it keeps its cost.
- * A name is stored twice, and another push with it may move its item. */
+ * An item may also move at another push with its name, or when it gets its order key. */
 uint64_t items_cost(const struct queue_item *item)
 {
     const bool moves = (item->is_moved && !item->keeps_cost) || item->unique.len > 0 ||
-                       (item->job.due_ms != 0 && item->pushed_ms != 0);
+                       item->order_key.len > 0 || (item->job.due_ms != 0 && item->pushed_ms != 0);
 
     return item->data.len + item->error.len + item->from.len + QUEUE_ITEM_BYTES +
-           (moves ? QUEUE_JOB_BYTES : 0) +
-           (item->unique.len > 0 ? 2 * item->unique.len + QUEUE_UNIQUE_BYTES : 0);
+           (moves ? QUEUE_JOB_BYTES : 0) + items_name_cost(item->unique) +
+           items_name_cost(item->order_key);
 }
 
 uint64_t items_quota_cost(const struct queue_item *item)
 {
     uint8_t bytes[QUEUE_ITEM_KEY_BYTES];
 
+    if (item->order_key.len > 0)
+        return usage_cost(MAP_BLOCKED, QUEUE_PART_BYTES, blocked_item_len(item)) +
+               QUEUE_ORDER_BYTES;
     return usage_cost(MAP_ITEMS, queue_item_key(bytes, 0, item).mv_size, queue_item_len(item));
 }
 
@@ -57,13 +65,36 @@ void items_renumber(const struct apply_context *context, struct queue_view *queu
     item->is_refunded = false;
 }
 
+static int items_add_name(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
+                          const struct queue_item *item)
+{
+    uint8_t bytes[QUEUE_UNIQUE_KEY_BYTES], job[JOB_ID_BYTES];
+
+    if (item->unique.len == 0)
+        return 0;
+    MDB_val key = queue_unique_key(bytes, queue_id, item->unique);
+    MDB_val stored = {job_id_put(job, &item->job), job};
+    return map_put(txn, cacheq->unique, &key, &stored, 0);
+}
+
+static int items_drop_name(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
+                           const struct queue_item *item)
+{
+    uint8_t bytes[QUEUE_UNIQUE_KEY_BYTES];
+
+    if (item->unique.len == 0)
+        return 0;
+    MDB_val key = queue_unique_key(bytes, queue_id, item->unique);
+    return map_delete(txn, cacheq->unique, &key);
+}
+
 int items_enter(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
                 const struct queue_item *item)
 {
     uint8_t bytes[QUEUE_JOB_KEY_BYTES], number[sizeof(item->number)];
 
     cacheq->used_bytes += items_cost(item);
-    int error = unique_add(cacheq, txn, queue_id, item);
+    int error = items_add_name(cacheq, txn, queue_id, item);
     if (error != 0 || !item->is_moved)
         return error;
     MDB_val key = queue_job_key(bytes, queue_id, &item->job), stored = {sizeof(number), number};
@@ -78,7 +109,7 @@ int items_leave(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
 
     int error = cacheq_give_back(cacheq, items_cost(item));
     if (error == 0)
-        error = unique_drop(cacheq, txn, queue_id, item);
+        error = items_drop_name(cacheq, txn, queue_id, item);
     if (error != 0 || !item->is_moved)
         return error;
     MDB_val key = queue_job_key(bytes, queue_id, &item->job);
@@ -97,10 +128,12 @@ void items_copy(struct cacheq *cacheq, const struct apply_context *context, stru
                 struct queue_item *item)
 {
     apply_move(context, to, &item->data);
-    apply_keeps(context, QUEUE_MOVED_BYTES + item->error.len + item->from.len + item->unique.len);
+    apply_keeps(context, QUEUE_MOVED_BYTES + item->error.len + item->from.len + item->unique.len +
+                             item->order_key.len);
     items_copy_note(cacheq->item_error, &item->error);
     items_copy_note(cacheq->item_from, &item->from);
     items_copy_note(cacheq->item_unique, &item->unique);
+    items_copy_note(cacheq->item_order_key, &item->order_key);
 }
 
 void items_keep(struct cacheq *cacheq, const struct apply_context *context, struct queue_item *item)

@@ -8,8 +8,10 @@
 
 #include "procs/cacheq/state.h"
 
-uint64_t items_cost(const struct queue_item *item);       /* its share of used_bytes */
-uint64_t items_quota_cost(const struct queue_item *item); /* its share of queue_bytes while ready */
+uint64_t items_cost(const struct queue_item *item); /* its share of used_bytes */
+/* Its share of queue_bytes while ready. With an order key, it is the most that its push can add in
+ * any state, so that an ack pays for passing the item on. */
+uint64_t items_quota_cost(const struct queue_item *item);
 
 /* Takes the next number of the queue for a new item, which is in no database yet. */
 uint64_t items_number(struct queue_view *queue);

@@ -7,11 +7,12 @@
 #include "procs/cacheq/admission.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/leased.h"
+#include "procs/cacheq/order.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/ready.h"
 
-/* Removes an item that was found. If it is neither ready nor in "held", its push has delayed it. */
+/* Removes an item that was found. If no other database has it, its push has delayed it. */
 static int jobs_drop(struct cacheq *cacheq, const struct apply_context *context,
                      struct queue_view *queue, const struct queue_job *job)
 {
@@ -19,6 +20,8 @@ static int jobs_drop(struct cacheq *cacheq, const struct apply_context *context,
 
     if (job->state == QUEUE_READY)
         return items_drop(cacheq, context, queue, &job->item);
+    if (job->state == QUEUE_BLOCKED)
+        return order_drop_item(cacheq, context->txn, queue, &job->item);
     int error = leased_get(cacheq, context->txn, queue, job->item.number, &leased);
     if (error == E_NOT_FOUND)
         return queue_timers_drop_item(cacheq, context->txn, queue, &job->item);
@@ -71,10 +74,12 @@ int jobs_merge(struct cacheq *cacheq, const struct apply_context *context,
     job.item.is_moved = true;
     if (job.state == QUEUE_READY)
         return items_put(cacheq, context, queue, &job.item);
+    const uint64_t until_ms = is_earlier ? due_ms : job.until_ms;
+    if (job.state == QUEUE_BLOCKED)
+        return order_put_item(cacheq, context->txn, queue, &job.item, until_ms);
     if (is_earlier && push->delay_ms == 0)
         return jobs_make_ready(cacheq, context, queue, &job.item);
-    struct leased_item delayed = {job.item, .until_ms = is_earlier ? due_ms : job.until_ms,
-                                  .is_delayed = true};
+    struct leased_item delayed = {job.item, until_ms, .is_delayed = true};
     return leased_put(cacheq, context, queue, &delayed);
 }
 
@@ -99,6 +104,8 @@ static int jobs_remove(struct cacheq *cacheq, const struct apply_context *contex
         if (error == E_NOT_FOUND)
             continue;
         if (error == 0)
+            error = order_leave(cacheq, context->txn, &queue, &job);
+        if (error == 0)
             error = jobs_drop(cacheq, context, &queue, &job);
         if (error != 0)
             return error;
@@ -106,7 +113,7 @@ static int jobs_remove(struct cacheq *cacheq, const struct apply_context *contex
         removed++;
     }
     worker_result_add_u64(result, removed);
-    return queues_save(cacheq, context, command, &queue);
+    return ready_save(cacheq, context, command, &queue);
 }
 
 /* ---- QUEUE_MOVE ---- */
@@ -175,13 +182,20 @@ static bool jobs_is_planned(const struct jobs_plan *plan, const struct job_id *i
     return false;
 }
 
+static bool jobs_plan_is_full(const struct jobs_plan *plan)
+{
+    return plan->count == LIMIT_BATCH_ITEMS || plan->bytes >= QUEUE_MOVE_BYTES ||
+           plan->queues_read >= QUEUE_MOVE_CHECKS;
+}
+
 /* Implements queue_job_fn. A job that stays must be planned only once, because a waiter may have it
  * by the second time. */
 static bool jobs_plan_one(const struct queue_job *job, void *arg)
 {
     struct jobs_plan *plan = arg;
 
-    if (plan->stays && (job->state == QUEUE_READY || jobs_is_planned(plan, &job->item.job)))
+    if (plan->stays && (job->state == QUEUE_READY || job->state == QUEUE_BLOCKED ||
+                        jobs_is_planned(plan, &job->item.job)))
         return true;
     if (plan->command->to.len == 0 && job->item.from.len == 0 &&
         plan->context->level >= JOBS_SKIP_LEVEL) {
@@ -189,8 +203,7 @@ static bool jobs_plan_one(const struct queue_job *job, void *arg)
             plan->first_skipped = job->item.job;
         return plan->skipped < JOBS_SKIPS_MAX;
     }
-    plan->has_more = plan->count == LIMIT_BATCH_ITEMS || plan->bytes >= QUEUE_MOVE_BYTES ||
-                     plan->queues_read >= QUEUE_MOVE_CHECKS;
+    plan->has_more = jobs_plan_is_full(plan);
     if (plan->has_more || (plan->command->to.len == 0 && !jobs_check_target(plan, job->item.from)))
         return false;
     plan->ids[plan->count++] = job->item.job;
@@ -239,17 +252,48 @@ static int jobs_move_one(struct cacheq *cacheq, const struct apply_context *cont
     if (slice_equal(command->to, command->key))
         return jobs_make_ready(cacheq, context, queue, &job.item);
     const struct slice key = command->to.len > 0 ? command->to : job.item.from;
-    error = queue_get(context->txn, cacheq->queues, &command->scope, key, &target);
+    error = order_leave(cacheq, context->txn, queue, &job);
+    if (error == 0)
+        error = queue_get(context->txn, cacheq->queues, &command->scope, key, &target);
     if (error != 0)
         return error == E_QUEUE_NOT_FOUND ? E_CORRUPT : error;
     struct queue_item moved = {.number = job.item.number,
                                .index = context->index,
                                .job = *id,
                                .pushed_ms = job.item.pushed_ms,
+                               .order_key = job.item.order_key,
                                .data = job.item.data};
     items_renumber(context, &target, &moved);
-    error = ready_offer(cacheq, context, &target, &moved);
+    error = order_acquire(cacheq, context->txn, &target, moved.order_key);
+    if (error == 0)
+        error = ready_offer(cacheq, context, &target, &moved);
+    else if (error == E_EXISTS)
+        error = order_block(cacheq, context->txn, &target, &moved, 0);
     return error != 0 ? error : queues_put(cacheq, context->txn, &command->scope, key, &target);
+}
+
+/* A move of all ready items continues with those that would become ready next. Otherwise each call
+ * would move only one item of a key. Clients take "more" without progress for an error. */
+static int jobs_move_successors(struct cacheq *cacheq, struct jobs_plan *plan,
+                                struct queue_view *queue, uint64_t *moved)
+{
+    const struct apply_context *context = plan->context;
+
+    for (; queue->successors > 0 && !jobs_plan_is_full(plan); plan->count++) {
+        struct queue_job job;
+        int error = order_first_successor(cacheq, context->txn, queue, &job);
+        if (error == 0 && job.until_ms > context->stamp_ms) {
+            error = ready_unblock(cacheq, context, queue, &plan->bytes);
+        } else if (error == 0) {
+            plan->bytes += job.item.data.len;
+            ++*moved;
+            error = jobs_move_one(cacheq, context, plan->command, queue, &job.item.job);
+        }
+        if (error != 0)
+            return error == E_NOT_FOUND ? E_CORRUPT : error;
+    }
+    plan->has_more |= queue->successors > 0 && *moved > 0;
+    return 0;
 }
 
 static void jobs_add_skipped(const struct jobs_plan *plan)
@@ -286,13 +330,18 @@ static int jobs_move(struct cacheq *cacheq, const struct apply_context *context,
             return error;
         moved += error == 0;
     }
+    if (command->jobs.len == 0 && command->to.len > 0) {
+        error = jobs_move_successors(cacheq, &plan, &queue, &moved);
+        if (error != 0)
+            return error;
+    }
     /* After skips, a client that repeats the call gets a refusal, which names a skipped job. */
     const uint8_t has_more = plan.has_more || plan.skipped > 0;
     worker_result_add_u64(result, moved);
     worker_result_add(result, slice_of(&has_more, 1));
     if (plan.skipped > 0)
         jobs_add_skipped(&plan);
-    return queues_save(cacheq, context, command, &queue);
+    return ready_save(cacheq, context, command, &queue);
 }
 
 const struct cacheq_command jobs_commands[] = {

@@ -1,6 +1,6 @@
 /* leased.h - items that cannot be popped for a while: leased ones, nacked ones that are delayed,
- * and delayed ones that a push with their name has changed. Each has a timer, which brings it back
- * when its time is over. */
+ * and delayed ones that were blocked, or that a push with their name has changed. Each has a timer,
+ * which brings it back when its time is over. */
 #ifndef INSI_PROCS_CACHEQ_LEASED_H
 #define INSI_PROCS_CACHEQ_LEASED_H
 

@@ -7,6 +7,7 @@
 #include "procs/cacheq/handout.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/leased.h"
+#include "procs/cacheq/order.h"
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/ready.h"
 #include "procs/cacheq/repeats.h"
@@ -40,11 +41,13 @@ static int lease_ack(struct cacheq *cacheq, const struct apply_context *context,
 
     (void)command;
     int error = leases_find_leased(cacheq, context, queue, lease, &leased);
-    if (error == 0) {
-        error = leased_drop(cacheq, context, queue, &leased);
-    } else if (error == E_NOT_FOUND) {
+    const bool is_held = error == 0;
+    if (error == E_NOT_FOUND)
         error = items_take(cacheq, context, queue, lease, cacheq_empty_item(cacheq), &leased.item);
-    }
+    if (error == 0)
+        error = order_release(cacheq, context->txn, queue, &leased.item);
+    if (error == 0 && is_held)
+        error = leased_drop(cacheq, context, queue, &leased);
     if (error == 0 && context->has_ack)
         admission_credit_item(cacheq, &leased.item);
     if (error == E_NOT_FOUND && !context->is_transaction)
@@ -181,7 +184,7 @@ static int lease_bury(struct cacheq *cacheq, const struct apply_context *context
     return error != 0 ? error : ready_bury(cacheq, context, &command->scope, queue, &leased.item);
 }
 
-/* A lease that has ended begins again, if nobody else has got the item. */
+/* A lease that has ended begins again, if nobody else has got the item or its place. */
 static int lease_extend(struct cacheq *cacheq, const struct apply_context *context,
                         const struct command *command, struct queue_view *queue,
                         const struct lease_id *lease, uint64_t *index)
@@ -195,7 +198,7 @@ static int lease_extend(struct cacheq *cacheq, const struct apply_context *conte
     const uint64_t until_ms = context->stamp_ms + command->lease_ms;
     if (error == 0)
         return leased_extend(cacheq, context, queue, &leased, until_ms);
-    if (error != E_NOT_FOUND)
+    if (error != E_NOT_FOUND || !queue_can_lease(queue))
         return error;
     error = leases_take_returned(cacheq, context, queue, lease, &leased);
     leased.until_ms = until_ms;
@@ -265,8 +268,7 @@ static int leases_do(struct cacheq *cacheq, const struct apply_context *context,
     bytes_put_u64(result->detail.data, first_index);
     if (context->is_transaction && result->detail.len > sizeof(first_index))
         result->error = E_LEASE_LOST;
-    return error != 0 ? error
-                      : queues_put(cacheq, context->txn, &command->scope, command->key, &queue);
+    return error != 0 ? error : ready_save(cacheq, context, command, &queue);
 }
 
 static int leases_ack(struct cacheq *cacheq, const struct apply_context *context,

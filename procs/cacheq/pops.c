@@ -7,6 +7,7 @@
 #include "procs/cacheq/handout.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/leased.h"
+#include "procs/cacheq/order.h"
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/ready.h"
 #include "procs/cacheq/repeats.h"
@@ -30,7 +31,7 @@ static int pops_wait(struct cacheq *cacheq, const struct apply_context *context,
     result->error = queue->waiters < QUEUE_WAITERS ? E_WAITING : E_QUEUE_EMPTY;
     if (error == 0 && result->error == E_WAITING)
         error = waiters_add(cacheq, context, command, queue);
-    return error != 0 ? error : queues_save(cacheq, context, command, queue);
+    return error != 0 ? error : ready_save(cacheq, context, command, queue);
 }
 
 static int pops_pop(struct cacheq *cacheq, const struct apply_context *context,
@@ -53,9 +54,11 @@ static int pops_pop(struct cacheq *cacheq, const struct apply_context *context,
     if (!queue_can_pop(&queue))
         return pops_wait(cacheq, context, command, &queue, result);
     error = items_take(cacheq, context, &queue, NULL, &result->detail, &item);
+    if (error == 0)
+        error = order_release(cacheq, context->txn, &queue, &item);
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
-    return queues_save(cacheq, context, command, &queue);
+    return ready_save(cacheq, context, command, &queue);
 }
 
 /* ---- a repeated pop ---- */
@@ -74,6 +77,7 @@ static int pops_append_repeated(struct cacheq *cacheq, const struct apply_contex
         .id = handout_id(cacheq, queue->id, number, leased.item.hand),
         .attempt = leased.item.attempts,
         .priority = queue_number_priority(number),
+        .order_key = leased.item.order_key,
         .job = context->level >= JOB_ID_LEVEL ? leased.item.job : (struct job_id){0},
         .lease_ms = leased.until_ms > context->stamp_ms ? leased.until_ms - context->stamp_ms : 1};
     CHECK(popped_begin(out, &place) == 0);
@@ -128,7 +132,7 @@ static int pops_repeat(struct cacheq *cacheq, const struct apply_context *contex
 
 /* ---- pops with leases ---- */
 
-#define POPS_HEADS_BYTES 1024 /* more than the last item's head and job, and those of a replay */
+#define POPS_HEADS_BYTES 1024 /* more than the last item's other fields, and a replay's head */
 _Static_assert(QUEUE_TAKE_BYTES + LIMIT_BODY_MAX + POPS_HEADS_BYTES <= LIMIT_RESULT_BYTES,
                "a pop can return all that it takes");
 
@@ -149,10 +153,11 @@ static int pops_take(struct cacheq *cacheq, const struct apply_context *context,
         return queues_put(cacheq, context->txn, &command->scope, command->key, &queue);
     if (error != 0)
         return error;
-    if (!queue_can_pop(&queue) || is_waiting)
+    if (!queue_can_pop(&queue) || !handout_is_allowed(&queue, &params) || is_waiting)
         return pops_wait(cacheq, context, command, &queue, result);
-    for (uint64_t i = 0; i < command->count && error == 0 && queue.head < queue.tail &&
-                         result->detail.len < QUEUE_TAKE_BYTES;
+    for (uint64_t i = 0;
+         i < command->count && error == 0 && queue.head < queue.tail &&
+         handout_is_allowed(&queue, &params) && result->detail.len < QUEUE_TAKE_BYTES;
          i++) {
         struct queue_item item;
         size_t place;
@@ -163,7 +168,7 @@ static int pops_take(struct cacheq *cacheq, const struct apply_context *context,
     }
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
-    return queues_put(cacheq, context->txn, &command->scope, command->key, &queue);
+    return ready_save(cacheq, context, command, &queue);
 }
 
 /* A gateway asks for a result again after a restart of this process, for example. Items that are no
@@ -183,6 +188,7 @@ int pops_recall(void *arg, MDB_txn *txn, struct slice brief, struct worker_resul
             return error;
         if (error != 0 || leased.is_delayed || leased.item.hand != popped.id.hand)
             continue;
+        popped.order_key = leased.item.order_key;
         CHECK(popped_begin(&result->detail, &place) == 0);
         CHECK(buf_append(&result->detail, leased.item.data.data, leased.item.data.len) == 0);
         CHECK(popped_end(&result->detail, place, &popped) == 0);

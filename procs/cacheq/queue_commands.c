@@ -11,6 +11,7 @@
 #include "procs/cacheq/admission.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/jobs.h"
+#include "procs/cacheq/order.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/ready.h"
@@ -63,6 +64,10 @@ static void queues_configure(const struct command *command, struct queue_view *q
         queue->lease_ms = command->lease_ms;
     if (command->max_attempts != QUEUE_ATTEMPTS_KEPT)
         queue->max_attempts = command->max_attempts;
+    if (command->max_leased != 0)
+        queue->max_leased = command->max_leased == QUEUE_LEASED_ANY ? 0 : command->max_leased;
+    if (command->order_by_topic != COMMAND_SWITCH_KEPT)
+        queue->order_by_topic = command->order_by_topic == COMMAND_SWITCH_ON;
     if (command->dead.len == 0)
         return;
     queue->dead_len = command->dead.len;
@@ -90,7 +95,8 @@ static int queues_admit_set(struct cacheq *cacheq, const struct apply_context *c
     } else if (error != 0) {
         return error;
     }
-    cacheq->applying.is_follow_up = !is_new || command->operation == COMMAND_QUEUE_NEW_FOLLOW_UP;
+    cacheq->applying.is_follow_up =
+        !is_new || command->follows_up || command->operation == COMMAND_QUEUE_NEW_FOLLOW_UP;
     const struct admission_write write = {QUOTA_QUEUES, quota_bytes - MIN(quota_bytes, old_bytes),
                                           bytes, .is_follow_up = cacheq->applying.is_follow_up};
     return admission_admit(cacheq, context, command, write, result);
@@ -128,16 +134,22 @@ static int queues_set(struct cacheq *cacheq, const struct apply_context *context
     queue.is_paused |= command->pause == COMMAND_PAUSE;
     if (error == 0 && command->pause == COMMAND_RESUME)
         error = ready_resume(cacheq, context, &command->scope, &queue);
-    return error != 0 ? error : queues_save(cacheq, context, command, &queue);
+    return error != 0 ? error : ready_save(cacheq, context, command, &queue);
 }
 
 /* ---- pushes ---- */
+
+static bool queues_is_follow_up(const struct command *push)
+{
+    return push->follows_up || push->operation == COMMAND_QUEUE_PUSH_FOLLOW_UP ||
+           push->operation == COMMAND_GROUP_PUSH_FOLLOW_UP;
+}
 
 /* The first delayed item also makes the queue's record longer. */
 static uint64_t queues_push_quota_cost(const struct queue_view *queue,
                                        const struct queue_timer *pushed, bool is_delayed)
 {
-    if (!is_delayed)
+    if (!is_delayed || pushed->item.order_key.len > 0)
         return items_quota_cost(&pushed->item);
     struct queue_view changed = *queue;
     changed.delayed++;
@@ -159,6 +171,7 @@ static struct queue_timer queues_make_item(const struct apply_context *context,
                                     .pushed_ms = now_ms,
                                     .ready_ms = is_delayed ? 0 : now_ms,
                                     .unique = command->unique,
+                                    .order_key = command->order_key,
                                     .data = command->value};
 
     return (struct queue_timer){QUEUE_TIMER_ITEM, QUEUE_LINE_DELAYS, due_ms, item.number, item};
@@ -166,19 +179,18 @@ static struct queue_timer queues_make_item(const struct apply_context *context,
 
 /* If ready_catch_up has left delayed items that are due, the item is delayed to follow them. An
  * item that a waiting pop gets needs quota, because the pop may lease it, but passes the limit. */
-static int queues_push_item(struct cacheq *cacheq, const struct apply_context *context,
-                            const struct command *command, struct queue_view *queue,
-                            struct worker_result *result, struct job_id *job)
+static int queues_push_unblocked(struct cacheq *cacheq, const struct apply_context *context,
+                                 const struct command *command, struct queue_view *queue,
+                                 struct worker_result *result, struct job_id *job)
 {
     bool is_delayed = command->delay_ms > 0, is_fed = false;
     int error = is_delayed
                     ? 0
                     : ready_has_due_delays(cacheq, context, queue, command->priority, &is_delayed);
     const struct queue_timer pushed = queues_make_item(context, command, queue, is_delayed);
-    struct admission_write write = {
-        QUOTA_QUEUES, queues_push_quota_cost(queue, &pushed, is_delayed),
-        .is_follow_up = command->operation == COMMAND_QUEUE_PUSH_FOLLOW_UP ||
-                        command->operation == COMMAND_GROUP_PUSH_FOLLOW_UP};
+    struct admission_write write = {QUOTA_QUEUES,
+                                    queues_push_quota_cost(queue, &pushed, is_delayed),
+                                    .is_follow_up = queues_is_follow_up(command)};
 
     *job = pushed.item.job;
     if (error == 0)
@@ -201,6 +213,38 @@ static int queues_push_item(struct cacheq *cacheq, const struct apply_context *c
     }
     return is_delayed ? queue_timers_put(cacheq, context->txn, queue, &pushed)
                       : items_put(cacheq, context, queue, &pushed.item);
+}
+
+static int queues_push_blocked(struct cacheq *cacheq, const struct apply_context *context,
+                               const struct command *command, struct queue_view *queue,
+                               struct worker_result *result, struct job_id *job)
+{
+    const struct queue_item item = queues_make_item(context, command, queue, false).item;
+    const struct admission_write write = {QUOTA_QUEUES, items_quota_cost(&item), items_cost(&item),
+                                          .is_follow_up = queues_is_follow_up(command)};
+
+    *job = item.job;
+    int error = admission_admit(cacheq, context, command, write, result);
+    if (error != 0 || result->error != 0)
+        return error;
+    (void)items_number(queue);
+    return order_block(cacheq, context->txn, queue, &item,
+                       command->delay_ms > 0 ? context->stamp_ms + command->delay_ms : 0);
+}
+
+static int queues_push_item(struct cacheq *cacheq, const struct apply_context *context,
+                            const struct command *command, struct queue_view *queue,
+                            struct worker_result *result, struct job_id *job)
+{
+    int error = order_acquire(cacheq, context->txn, queue, command->order_key);
+    if (error == E_EXISTS)
+        return queues_push_blocked(cacheq, context, command, queue, result, job);
+    if (error == 0)
+        error = queues_push_unblocked(cacheq, context, command, queue, result, job);
+    if (error != 0 || result->error == 0)
+        return error;
+    const struct queue_item refused = {.order_key = command->order_key};
+    return order_release(cacheq, context->txn, queue, &refused);
 }
 
 static int queues_push(struct cacheq *cacheq, const struct apply_context *context,
@@ -229,11 +273,11 @@ static int queues_push(struct cacheq *cacheq, const struct apply_context *contex
         worker_result_add(result, slice_of(job_bytes, 1 + job_id_put(job_bytes + 1, &job)));
     if (existed)
         worker_result_add(result, slice_text("1"));
-    return queues_save(cacheq, context, command, &queue);
+    return ready_save(cacheq, context, command, &queue);
 }
 
-int queues_push_quietly(struct cacheq *cacheq, const struct apply_context *context,
-                        const struct command *command, struct worker_result *result)
+int queues_push_event(struct cacheq *cacheq, const struct apply_context *context,
+                      struct command *command, struct slice topic, struct worker_result *result)
 {
     struct queue_view queue;
     struct job_id job;
@@ -242,6 +286,7 @@ int queues_push_quietly(struct cacheq *cacheq, const struct apply_context *conte
     int error = queues_open(cacheq, context, command, &queue, result, &found);
     if (!found)
         return error;
+    command->order_key = queue.order_by_topic ? topic : slice_of(NULL, 0);
     error = queues_push_item(cacheq, context, command, &queue, result, &job);
     return error != 0 ? error : queues_save(cacheq, context, command, &queue);
 }
@@ -264,7 +309,7 @@ static int queues_length(struct cacheq *cacheq, const struct apply_context *cont
                          struct command *command, struct worker_result *result)
 {
     struct queue_view queue;
-    uint8_t others[25];
+    uint8_t others[33];
     uint64_t since_ms;
 
     int error = queues_open_to_read(cacheq, context, command, &queue);
@@ -276,7 +321,10 @@ static int queues_length(struct cacheq *cacheq, const struct apply_context *cont
     bytes_put_u64(others + 16,
                   since_ms != 0 && since_ms < context->stamp_ms ? context->stamp_ms - since_ms : 0);
     others[24] = queue.is_paused;
-    const size_t len = context->level >= JOB_ID_LEVEL ? sizeof(others) : 16;
+    bytes_put_u64(others + 25, queue.blocked);
+    const size_t len = context->level >= ORDER_KEYS_LEVEL ? sizeof(others)
+                       : context->level >= JOB_ID_LEVEL   ? 25
+                                                          : 16;
     const struct part_found found = {queue.tail - queue.head, slice_of(others, len)};
     part_answer(context, command, &found, result);
     return error;
@@ -307,5 +355,7 @@ const struct cacheq_command queues_commands[] = {
     {COMMAND_QUEUE_PUSH_JOB, queues_push},
     {COMMAND_QUEUE_PUSH_FOLLOW_UP, queues_push},
     {COMMAND_QUEUE_NEW_FOLLOW_UP, queues_set},
+    {COMMAND_QUEUE_PUSH_OPTIONS, queues_push},
+    {COMMAND_QUEUE_NEW_OPTIONS, queues_set},
     {0, NULL},
 };

@@ -5,8 +5,9 @@
 #include "procs/cacheq/state.h"
 
 /* Pushes the command's value, and adds nothing to the result but a refusal. It leaves what is due
- * to QUEUE_WAKE, so that the work of an entry with many jobs depends only on these jobs. */
-int queues_push_quietly(struct cacheq *cacheq, const struct apply_context *context,
-                        const struct command *command, struct worker_result *result);
+ * to QUEUE_WAKE, so that the work of an entry with many jobs depends only on these jobs. It sets
+ * the command's order key, to the topic or to none. */
+int queues_push_event(struct cacheq *cacheq, const struct apply_context *context,
+                      struct command *command, struct slice topic, struct worker_result *result);
 
 #endif

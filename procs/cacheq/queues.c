@@ -135,6 +135,6 @@ int queues_empty(struct cacheq *cacheq, const struct apply_context *context,
     if (error == 0)
         error = queues_new_id(cacheq, context, &queue->id);
     queue->head = queue->tail;
-    queue->leased = queue->delayed = 0;
+    queue->leased = queue->delayed = queue->blocked = queue->successors = 0;
     return error != 0 ? error : usage_add_queue(context, queue->id, scope);
 }

@@ -9,6 +9,7 @@
 #include "procs/cacheq/acked.h"
 #include "procs/cacheq/admission.h"
 #include "procs/cacheq/leased.h"
+#include "procs/cacheq/order.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/waiters.h"
@@ -60,8 +61,7 @@ static int ready_note_origin(struct cacheq *cacheq, const struct apply_context *
 }
 
 int ready_bury(struct cacheq *cacheq, const struct apply_context *context,
-               const struct scope *scope, const struct queue_view *queue,
-               const struct queue_item *item)
+               const struct scope *scope, struct queue_view *queue, const struct queue_item *item)
 {
     const struct slice key = slice_of(queue->dead, queue->dead_len);
     struct queue_item moved = *item;
@@ -70,6 +70,8 @@ int ready_bury(struct cacheq *cacheq, const struct apply_context *context,
     int error = queue_get(context->txn, cacheq->queues, scope, key, &dead);
     if (error == E_QUEUE_NOT_FOUND)
         error = queues_create(cacheq, context, scope, key.len, &dead);
+    if (error == 0)
+        error = order_release(cacheq, context->txn, queue, item);
     if (error != 0)
         return error;
     moved.index = context->index;
@@ -100,6 +102,82 @@ int ready_take_back(struct cacheq *cacheq, const struct apply_context *context,
     return ready_bury(cacheq, context, scope, queue, item);
 }
 
+/* ---- handovers ---- */
+
+/* Gives the first item to the first live waiter. Without one, the item stays ready. */
+static int ready_serve(struct cacheq *cacheq, const struct apply_context *context,
+                       struct queue_view *queue, uint64_t *bytes)
+{
+    struct queue_item item;
+    bool is_fed;
+
+    int error = items_take(cacheq, context, queue, NULL, cacheq_empty_item(cacheq), &item);
+    if (error != 0)
+        return error == E_NOT_FOUND ? E_CORRUPT : error;
+    *bytes += item.data.len;
+    error = waiters_feed(cacheq, context, queue, &item, &is_fed);
+    return error != 0 || is_fed ? error : items_put(cacheq, context, queue, &item);
+}
+
+int ready_unblock(struct cacheq *cacheq, const struct apply_context *context,
+                  struct queue_view *queue, uint64_t *bytes)
+{
+    struct queue_job job;
+
+    int error = order_take_successor(cacheq, context, queue, &job);
+    if (error != 0)
+        return error;
+    *bytes += job.item.data.len;
+    if (job.until_ms > context->stamp_ms) {
+        struct leased_item delayed = {job.item, job.until_ms, .is_delayed = true};
+        return leased_put(cacheq, context, queue, &delayed);
+    }
+    items_renumber(context, queue, &job.item);
+    return ready_offer(cacheq, context, queue, &job.item);
+}
+
+/* Does one handover. E_NOT_FOUND: none is due. E_TOO_LARGE: this entry has done enough of them.
+ * Successors come first, because they may have a higher priority than the ready items. */
+static int ready_hand_over(struct cacheq *cacheq, const struct apply_context *context,
+                           struct queue_view *queue, uint64_t *bytes)
+{
+    struct cacheq_handover *done = &cacheq->applying.handover;
+    struct apply_effects *effects = context->effects;
+    const size_t kept_bytes = effects->kept_bytes, deferred_bytes = effects->deferred_details.len;
+    const uint64_t bytes_before = *bytes;
+    bool is_due = queue->successors > 0;
+
+    int error = is_due ? 0 : waiters_are_owed(cacheq, context->txn, queue, &is_due);
+    if (error != 0 || !is_due)
+        return error != 0 ? error : E_NOT_FOUND;
+    if (context->level < ORDER_KEYS_LEVEL)
+        return ready_serve(cacheq, context, queue, bytes);
+    if (done->parts >= WAKE_STEP_PARTS || done->bytes >= WAKE_STEP_BYTES)
+        return E_TOO_LARGE;
+    error = queue->successors > 0 ? ready_unblock(cacheq, context, queue, bytes)
+                                  : ready_serve(cacheq, context, queue, bytes);
+    done->parts++;
+    done->bytes += *bytes - bytes_before;
+    effects->exempt_kept_bytes += effects->kept_bytes - kept_bytes;
+    effects->exempt_deferred_bytes += effects->deferred_details.len - deferred_bytes;
+    return error;
+}
+
+int ready_save(struct cacheq *cacheq, const struct apply_context *context,
+               const struct command *command, struct queue_view *queue)
+{
+    uint64_t bytes = 0;
+    int error = context->level < ORDER_KEYS_LEVEL ? E_NOT_FOUND : 0;
+
+    while (error == 0)
+        error = ready_hand_over(cacheq, context, queue, &bytes);
+    if (error == E_TOO_LARGE)
+        queue_timers_wake_by(queue, context->stamp_ms);
+    else if (error != E_NOT_FOUND)
+        return error;
+    return queues_save(cacheq, context, command, queue);
+}
+
 /* ---- what is due ---- */
 
 static int ready_end_delay(struct cacheq *cacheq, const struct apply_context *context,
@@ -126,33 +204,14 @@ static int ready_end_lease(struct cacheq *cacheq, const struct apply_context *co
     error = leased_take(cacheq, context, queue, &leased);
     if (error != 0)
         return error;
-    if (leased.item.unique.len > 0) /* it was never handed out, so it has no place to keep */
+    /* An item that was never handed out has no place to keep. */
+    if (leased.item.unique.len > 0 || (leased.item.order_key.len > 0 && leased.item.hand == 0))
         items_renumber(context, queue, &leased.item);
     if (leased.is_delayed)
         return ready_offer(cacheq, context, queue, &leased.item);
     leased.item.error = slice_of(NULL, 0);
     leased.item.has_lease_ended = context->level >= JOB_ID_LEVEL;
     return ready_take_back(cacheq, context, scope, queue, &leased.item);
-}
-
-static bool ready_owes_waiters(const struct queue_view *queue)
-{
-    return queue->waiters > 0 && queue_can_pop(queue);
-}
-
-/* Gives the first item to the first live waiter. Without one, the item stays ready. */
-static int ready_serve(struct cacheq *cacheq, const struct apply_context *context,
-                       struct queue_view *queue, uint64_t *bytes)
-{
-    struct queue_item item;
-    bool is_fed;
-
-    int error = items_take(cacheq, context, queue, NULL, cacheq_empty_item(cacheq), &item);
-    if (error != 0)
-        return error == E_NOT_FOUND ? E_CORRUPT : error;
-    *bytes += item.data.len;
-    error = waiters_feed(cacheq, context, queue, &item, &is_fed);
-    return error != 0 || is_fed ? error : items_put(cacheq, context, queue, &item);
 }
 
 int ready_has_due_delays(const struct cacheq *cacheq, const struct apply_context *context,
@@ -168,8 +227,8 @@ int ready_has_due_delays(const struct cacheq *cacheq, const struct apply_context
     return error;
 }
 
-/* Serves one waiter, or runs the first timer that is due. If nothing is due, it updates
- * queue->next_ms and returns E_NOT_FOUND. */
+/* Does one handover, or runs the first timer that is due. If nothing is due, it updates
+ * queue->next_ms and returns E_NOT_FOUND. E_TOO_LARGE: see ready_hand_over. */
 static int ready_do_first(struct cacheq *cacheq, const struct apply_context *context,
                           const struct scope *scope, struct queue_view *queue, uint64_t *bytes)
 {
@@ -178,10 +237,11 @@ static int ready_do_first(struct cacheq *cacheq, const struct apply_context *con
     struct queue_timer timer = {0};
     uint64_t next_ms = UINT64_MAX;
 
-    if (ready_owes_waiters(queue))
-        return ready_serve(cacheq, context, queue, bytes);
+    int error = ready_hand_over(cacheq, context, queue, bytes);
+    if (error != E_NOT_FOUND)
+        return error;
     for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]) && next_ms > context->stamp_ms; i++) {
-        int error = queue_timers_first(cacheq, context->txn, queue, lines[i], &timer);
+        error = queue_timers_first(cacheq, context->txn, queue, lines[i], &timer);
         if (error != 0)
             return error;
         next_ms = timer.time_ms < next_ms ? timer.time_ms : next_ms;
@@ -194,8 +254,7 @@ static int ready_do_first(struct cacheq *cacheq, const struct apply_context *con
         return ready_end_delay(cacheq, context, queue, &timer);
     if (timer.kind == QUEUE_TIMER_RETURN)
         return ready_end_lease(cacheq, context, scope, queue, timer.number, bytes);
-    int error =
-        queue_timers_drop(cacheq, context->txn, queue, timer.line, timer.time_ms, timer.number);
+    error = queue_timers_drop(cacheq, context->txn, queue, timer.line, timer.time_ms, timer.number);
     return error != 0 ? error : acked_forget(cacheq, context, queue, timer.number);
 }
 
@@ -210,7 +269,7 @@ static int ready_run(struct cacheq *cacheq, const struct apply_context *context,
         error = ready_do_first(cacheq, context, scope, queue, &step->bytes);
         step->parts -= error == 0;
     }
-    return error == E_NOT_FOUND ? 0 : error;
+    return error == E_NOT_FOUND || error == E_TOO_LARGE ? 0 : error;
 }
 
 /* If more is due, the queue keeps its place in "wakes". Otherwise a few large queues would stay at
@@ -230,10 +289,12 @@ int ready_resume(struct cacheq *cacheq, const struct apply_context *context,
                  const struct scope *scope, struct queue_view *queue)
 {
     struct ready_step step = {.parts = QUEUE_DUE_PARTS};
+    bool is_owed;
 
     queue->is_paused = false;
-    if (!ready_owes_waiters(queue))
-        return 0;
+    int error = waiters_are_owed(cacheq, context->txn, queue, &is_owed);
+    if (error != 0 || !is_owed)
+        return error;
     queue_timers_wake_by(queue, context->stamp_ms);
     return ready_run(cacheq, context, scope, queue, &step);
 }

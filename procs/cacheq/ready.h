@@ -1,4 +1,4 @@
-/* ready.h - how an item becomes ready: it is pushed, its lease ends, or its delay ends.
+/* ready.h - how an item becomes ready: it is pushed, its lease or delay ends, or it gets its key.
  *
  * QUEUE_WAKE does what is due in all queues, in steps, and takes turns between them. A push or pop
  * first does some of what is due in its own queue. So it finds the items in their order, however
@@ -8,8 +8,10 @@
  * keep their numbers, so a push need not wait for them, however many of them turn out to be dead.
  * Acks can wait.
  *
- * A queue that was resumed may have both ready items and waiters. Serving these is due at once, and
- * comes before all else. Meanwhile, items that arrive get in line.
+ * A *handover* gives a ready item to a waiter, after a pause or at max_leased, or unblocks a
+ * successor (order.h). Handovers are due at once, and come before all else. Meanwhile, items that
+ * arrive get in line. From level 6 on, a log entry does at most as many as a QUEUE_WAKE, and they
+ * count toward no limit of a transaction: a large successor must not make an ack fail.
  */
 #ifndef INSI_PROCS_CACHEQ_READY_H
 #define INSI_PROCS_CACHEQ_READY_H
@@ -24,14 +26,21 @@ int ready_offer(struct cacheq *cacheq, const struct apply_context *context,
                 struct queue_view *queue, const struct queue_item *item);
 /* Moves an item that is in no database to the queue's `dead`. No limit can refuse that. */
 int ready_bury(struct cacheq *cacheq, const struct apply_context *context,
-               const struct scope *scope, const struct queue_view *queue,
-               const struct queue_item *item);
+               const struct scope *scope, struct queue_view *queue, const struct queue_item *item);
 /* Whether an item whose attempt has failed must move to the queue for dead items. */
 bool ready_must_bury(const struct queue_view *queue, const struct queue_item *item);
 /* Returns an item to its queue, or after max_attempts moves it to the queue for dead items. */
 int ready_take_back(struct cacheq *cacheq, const struct apply_context *context,
                     const struct scope *scope, struct queue_view *queue,
                     const struct queue_item *item);
+
+/* Makes the oldest successor ready, or delayed. Adds its size to *bytes. */
+int ready_unblock(struct cacheq *cacheq, const struct apply_context *context,
+                  struct queue_view *queue, uint64_t *bytes);
+/* Like queues_save, for a command that may have freed a key or a place. It first does the
+ * handovers, or leaves them to QUEUE_WAKE. */
+int ready_save(struct cacheq *cacheq, const struct apply_context *context,
+               const struct command *command, struct queue_view *queue);
 
 /* Runs some of the queue's timers that are due. Call before a push, a pop or a read. */
 int ready_catch_up(struct cacheq *cacheq, const struct apply_context *context,

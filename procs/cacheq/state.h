@@ -8,7 +8,7 @@
  *
  * The files form layers, and each calls only those before it:
  *
- *   records    small_scopes.c, evictable.c, entries.c; unique.c, items.c, queue_timers.c, queues.c,
+ *   records    small_scopes.c, evictable.c, entries.c; items.c, order.c, queue_timers.c, queues.c,
  *              repeats.c, leased.c, acked.c
  *   movement   eviction.c, admission.c, handout.c, waiters.c, ready.c
  *   commands   cache.c; jobs.c, queue_commands.c, pops.c, leases.c, groups.c, sweep.c; cacheq.c
@@ -39,7 +39,7 @@
 #define SWEEP_STEP_BYTES (1u << 20) /* item bytes per QUEUE_SWEEP; the last item may exceed it */
 #define QUEUE_LEASED_BYTES 64       /* size of a leased item in addition to that of an item */
 #define QUEUE_JOB_BYTES 64          /* overhead of an item with a record in "jobs" */
-#define QUEUE_UNIQUE_BYTES 64       /* overhead of a record in "unique", besides the name */
+#define QUEUE_NAME_BYTES 64         /* overhead of a record in "unique" or "order_keys" */
 #define QUEUE_TAKEN_BYTES 128       /* overhead of a lease by a pop with an idempotency key */
 #define QUEUE_ACKED_BYTES 128       /* size of a block of remembered acks in addition to them */
 #define QUEUE_ACKED_MS 600000       /* how long an ack is remembered, if there is space */
@@ -60,6 +60,11 @@ struct cacheq_overdraft { /* the overdraft of a transaction that acks a job (adm
     unsigned call;        /* the one that a refusal names */
 };
 
+struct cacheq_handover { /* work that freed keys and places have caused (ready.h) */
+    unsigned parts;
+    uint64_t bytes;
+};
+
 struct cacheq_applying { /* effects of the current log entry's commands so far */
     uint64_t index;
     struct scope scope;
@@ -68,6 +73,7 @@ struct cacheq_applying { /* effects of the current log entry's commands so far *
     uint64_t newest_order; /* eviction order of the last evictable entry; 0: none */
     bool is_follow_up;     /* its /queue/new is a consumer's write, and so are the topics */
     struct cacheq_overdraft over_limit, over_quota;
+    struct cacheq_handover handover;
 };
 
 struct cacheq_small {    /* see small_scopes.h */
@@ -78,7 +84,7 @@ struct cacheq_small {    /* see small_scopes.h */
 struct cacheq {
     const struct map *map;
     MDB_dbi cache, deadlines, queues, items, deleted;
-    MDB_dbi leased, timers, wakes, acked, taken, jobs, unique;
+    MDB_dbi leased, timers, wakes, acked, taken, jobs, unique, blocked, order_keys;
     MDB_dbi evictable, evictable_ranks, acked_order;
     struct deleted_scopes deleted_scopes;
     struct eras eras;
@@ -108,6 +114,7 @@ struct cacheq {
     struct buf item; /* an item or a value on its way from one record to another */
     uint8_t item_error[LIMIT_QUEUE_ERROR_BYTES]; /* error text of that item */
     uint8_t item_from[LIMIT_KEY_BYTES], item_unique[LIMIT_KEY_BYTES];
+    uint8_t item_order_key[LIMIT_KEY_BYTES];
     uint8_t matched[LIMIT_GROUPS][LIMIT_KEY_BYTES]; /* the groups of an event, by their places */
     uint16_t matched_lens[LIMIT_GROUPS];
     struct worker_result deferred; /* for the waiter that gets an item */

@@ -8,6 +8,8 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "procs/cacheq/handout.h"
+#include "procs/cacheq/order.h"
+#include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/repeats.h"
 
@@ -80,7 +82,7 @@ static int waiters_give(struct cacheq *cacheq, const struct apply_context *conte
     *is_fed = true;
     if (!takes) {
         CHECK(waiters_finish(context, waiter, 0, item->data));
-        return 0;
+        return order_release(cacheq, context->txn, queue, item);
     }
     worker_result_clear(&cacheq->deferred);
     int error = handout_give(cacheq, context, queue, item, &params, &cacheq->deferred);
@@ -97,6 +99,26 @@ static int waiters_remove(struct cacheq *cacheq, const struct apply_context *con
     return error != 0 ? error : repeats_end_wait(cacheq, context->txn, waiter->line, &params);
 }
 
+static bool waiters_may_take(const struct queue_view *queue, const struct waiter *waiter)
+{
+    const struct take_params params = waiters_read_params(waiter->params, waiter->params_len);
+
+    return handout_is_allowed(queue, &params);
+}
+
+int waiters_are_owed(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
+                     bool *is_owed)
+{
+    struct waiter waiter;
+
+    *is_owed = queue->waiters > 0 && queue_can_pop(queue);
+    if (!*is_owed || queue_can_lease(queue))
+        return 0;
+    int error = waiting_first(&cacheq->waiting, txn, queue->line, &waiter);
+    *is_owed = error == 0 && waiters_may_take(queue, &waiter);
+    return error == E_NOT_FOUND ? E_CORRUPT : error;
+}
+
 int waiters_feed(struct cacheq *cacheq, const struct apply_context *context,
                  struct queue_view *queue, const struct queue_item *item, bool *is_fed)
 {
@@ -107,7 +129,7 @@ int waiters_feed(struct cacheq *cacheq, const struct apply_context *context,
         if (error != 0)
             return error == E_NOT_FOUND ? E_CORRUPT : error;
         bool is_live = waiting_is_live(&cacheq->waiting, context, &waiter);
-        if (is_live && item == NULL)
+        if (is_live && (item == NULL || !waiters_may_take(queue, &waiter)))
             return 0;
         error = waiters_remove(cacheq, context, &waiter);
         if (error != 0)
@@ -161,7 +183,12 @@ static int waiters_end(struct cacheq *cacheq, const struct apply_context *contex
     if (queue.waiters == 0)
         return E_CORRUPT;
     queue.waiters--;
-    return queues_put(cacheq, context->txn, &place->scope, key, &queue);
+    bool is_owed = false;
+    if (!queue_can_lease(&queue)) /* the next waiter may need no lease */
+        error = waiters_are_owed(cacheq, context->txn, &queue, &is_owed);
+    if (is_owed)
+        queue_timers_wake_by(&queue, context->stamp_ms);
+    return error != 0 ? error : queues_put(cacheq, context->txn, &place->scope, key, &queue);
 }
 
 static int waiters_cancel(struct cacheq *cacheq, const struct apply_context *context,

@@ -8,8 +8,11 @@
 /* Adds the current pop to the line of its queue. */
 int waiters_add(struct cacheq *cacheq, const struct apply_context *context,
                 const struct command *command, struct queue_view *queue);
+/* Sets *is_owed if the queue has a ready item that its first waiter may take. */
+int waiters_are_owed(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
+                     bool *is_owed);
 /* Gives the item to the first live waiter of the queue, with a lease if it wants one, and drops the
- * waiters before it. If item is NULL, it only drops those. */
+ * waiters before it. It only drops those if item is NULL, or max_leased forbids that lease. */
 int waiters_feed(struct cacheq *cacheq, const struct apply_context *context,
                  struct queue_view *queue, const struct queue_item *item, bool *is_fed);
 /* Ends waiters of a deleted queue with E_QUEUE_NOT_FOUND, until *removed reaches limit. */

@@ -39,6 +39,8 @@ enum map_database {
     MAP_TAKEN,
     MAP_JOBS,
     MAP_UNIQUE,
+    MAP_BLOCKED,
+    MAP_ORDER_KEYS,
     MAP_EVICTABLE,
     MAP_EVICTABLE_RANKS,
     MAP_ACKED_ORDER,

@@ -264,7 +264,7 @@ def test_a_list_of_queues_comes_in_pages(jobs):
     push_all(jobs, "xyz", "list/b")
     expect(jobs.push("list/b", "w", delay=60), 200)
     expect(jobs.pop("list/b", lease=60), 200)
-    empty = {"length": 0, "leased": 0, "delayed": 0, "oldest": 0, "paused": False}
+    empty = {"length": 0, "leased": 0, "delayed": 0, "blocked": 0, "oldest": 0, "paused": False}
     page = expect(jobs.get_path("/queue/list", prefix="list/", limit=2), 200).json
     assert page == {
         "data": [
@@ -280,7 +280,7 @@ def test_a_list_of_queues_comes_in_pages(jobs):
 def test_a_list_of_queues_shows_settings_and_dead_letters(api):
     dead = "\x01" * 480  # the longest name that JSON can have
     settings = {"lease": 90.5, "max_attempts": 1, "dead": dead}
-    listed = {"key": "mail", "length": 0, "leased": 0, "delayed": 0, "oldest": 0, "paused": False}
+    listed = {"key": "mail", "length": 0, "leased": 0, "delayed": 0, "blocked": 0, "oldest": 0, "paused": False}
     listed |= settings
     expect(api.queue_new("mail", **settings), 200)
     expect(api.push("mail", "x"), 200)

@@ -490,12 +490,15 @@ def test_metrics_show_a_bounded_number_of_queues(cluster, node, insic):
     expect(root.queue_new("q", lease=LONG, max_attempts=1, dead=odd), 200)
     kill(root, "x")
     in_each_state(root)
-    push(root, "ab")
+    for value in "abaa":
+        expect(root.push("q", value, order_key=value), 200)
     expect(root.queue_new("q", paused=True), 200)
     until(lambda: root.queue_length("q").json["oldest"] > 0, "the first item has waited")
     seen, labels = metrics.read(root), {"scope": "root", "queue": "q"}
     states = [seen.get("queue_items", state=it, **labels) for it in ("ready", "leased", "delayed")]
     assert states == [3, 1, 1] and seen.get("queue_items", queue=odd) == 1
+    assert seen.get("queue_items", state="blocked", **labels) == 2
+    assert seen.get("stored_items", kind="blocked_items") == 2
     assert seen.get("queue_oldest_seconds", **labels) > 0
     assert seen.get("queue_paused", **labels) == seen.get("queue_paused") == 1
     assert seen.samples["insi_queue_dead_letters"] == [(labels | {"dead": odd}, 1)]

@@ -15,8 +15,10 @@
 #define JOBS_NEXT_PARTS 3 /* "next" is the state, and the two numbers of a queue_place */
 #define JOBS_NEXT_TEXT_BYTES 64
 
-static const char *const jobs_states[] = {
-    [QUEUE_READY] = "ready", [QUEUE_LEASED] = "leased", [QUEUE_DELAYED] = "delayed"};
+static const char *const jobs_states[] = {[QUEUE_READY] = "ready",
+                                          [QUEUE_LEASED] = "leased",
+                                          [QUEUE_DELAYED] = "delayed",
+                                          [QUEUE_BLOCKED] = "blocked"};
 
 /* ---- GET /queue/items ---- */
 
@@ -37,11 +39,12 @@ static bool jobs_take_state(struct request *request, enum queue_state *out)
     *out = QUEUE_READY;
     if (!query_find(&request->query, "state", &text))
         return true;
-    for (; *out <= QUEUE_DELAYED; ++*out) {
+    for (; *out <= QUEUE_BLOCKED; ++*out) {
         if (slice_equal(text, slice_text(jobs_states[*out])))
             return true;
     }
-    request_refuse(request, REPLY_BAD_REQUEST, "'state' must be 'ready', 'leased' or 'delayed'");
+    request_refuse(request, REPLY_BAD_REQUEST,
+                   "'state' must be 'ready', 'leased', 'delayed' or 'blocked'");
     return false;
 }
 
@@ -128,9 +131,11 @@ static bool jobs_list_one(const struct queue_job *job, void *arg)
     queues_put_priority(out, queue_number_priority(item->number));
     if (item->unique.len > 0)
         json_put_string(out, "unique", item->unique);
+    if (item->order_key.len > 0)
+        json_put_string(out, "order_key", item->order_key);
     if (item->pushed_ms != 0)
         jobs_put_span(out, "age", item->pushed_ms, list->now_ms);
-    if (job->state != QUEUE_READY)
+    if (job->state == QUEUE_BLOCKED ? job->until_ms > list->now_ms : job->state != QUEUE_READY)
         jobs_put_span(out, "due", list->now_ms, job->until_ms);
     if (job->since_ms != 0)
         jobs_put_span(out, "held", job->since_ms, list->now_ms);

@@ -336,6 +336,7 @@ static const struct metrics_items {
     {PROC_CACHEQ, MAP_CACHE, "cache_entries"},
     {PROC_CACHEQ, MAP_QUEUES, "queues"},
     {PROC_CACHEQ, MAP_ITEMS, "queue_items"},
+    {PROC_CACHEQ, MAP_BLOCKED, "blocked_items"},
     {PROC_CACHEQ, MAP_WAITERS, "waiting_pops"},
     {PROC_EVENTS, MAP_RING, "events"},
     /* clang-format on */
@@ -530,6 +531,8 @@ static bool metrics_print_queue(struct slice key, const struct queue_view *queue
     metrics_queue_line(walk, METRICS_QUEUE_ITEMS, labels, state.leased);
     metrics_add_label(end, "state", slice_text("delayed"));
     metrics_queue_line(walk, METRICS_QUEUE_ITEMS, labels, state.delayed);
+    metrics_add_label(end, "state", slice_text("blocked"));
+    metrics_queue_line(walk, METRICS_QUEUE_ITEMS, labels, state.blocked);
     if (queue->dead_len > 0) {
         metrics_add_label(end, "dead", slice_of(queue->dead, queue->dead_len));
         metrics_queue_line(walk, METRICS_QUEUE_DEAD, labels, dead_letters);

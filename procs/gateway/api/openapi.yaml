@@ -134,7 +134,13 @@ components:
       minLength: 1
       maxLength: 480
     Jobs: &Jobs {type: array, minItems: 1, maxItems: 1000, items: *Job}
-    JobState: &JobState {type: string, enum: [ready, leased, delayed]}
+    JobState: &JobState {type: string, enum: [ready, leased, delayed, blocked]}
+    OrderKey: &OrderKey
+      type: string
+      minLength: 1
+      maxLength: 480
+      description: A queue hands out the jobs with one order key one at a time, oldest first.
+      x-since: 0.7.0
     Position: &Position
       {type: string, pattern: '^[0-9]+(-[0-9]+)?$', description: The index or position of an event.}
     ApiKeyId: &ApiKeyId {type: string, pattern: '^key_[0-9a-fA-F]{24}$', x-since: 0.3.0}
@@ -1211,7 +1217,7 @@ paths:
       operationId: createQueue
       tags: [queues]
       summary: Create a queue, or change its settings
-      description: A setting that is missing stays as it is. 0 removes `lease` or `max_attempts`.
+      description: A setting that is missing stays as it is. 0 removes a lease or a limit.
       requestBody:
         required: true
         content:
@@ -1233,6 +1239,10 @@ paths:
                         max_attempts: {<<: *Count, maximum: 1000000, description: Needs `dead`.}
                         dead:
                           {<<: *Key, description: Gets the items that failed `max_attempts` times.}
+                        max_leased: {<<: *Count, maximum: 1000000, x-since: 0.7.0,
+                                     description: How many jobs may be leased at a time.}
+                        order_by_topic: {type: boolean, x-since: 0.7.0,
+                                         description: An event's topic is its job's order key.}
                   properties:
                     paused: &paused {type: boolean, description: Pops find a paused queue empty.,
                                      x-since: 0.4.0}
@@ -1273,7 +1283,7 @@ paths:
               title: PushRequest
               allOf: [*Item, *LockCondition]
               properties: {delay: *Delay, priority: {<<: *Priority, default: 0}, unique: *Unique,
-                           follow_up: *FollowUp}
+                           follow_up: *FollowUp, order_key: *OrderKey}
       responses:
         <<: *write_results
         '200':
@@ -1336,7 +1346,8 @@ paths:
                     type: object
                     properties: {value: *Value, encoding: *Encoding, index: *Index, id: *LeaseId,
                                  job: *Job, attempt: {<<: *Count, x-since: 0.2.0},
-                                 lease: {<<: *Seconds, x-since: 0.2.0}, priority: *Priority}
+                                 lease: {<<: *Seconds, x-since: 0.2.0}, priority: *Priority,
+                                 order_key: *OrderKey}
                 properties:
                   items: {type: array, items: *PoppedItem, description: If the pop has `count`.,
                           x-since: 0.2.0}
@@ -1544,6 +1555,7 @@ paths:
                         attempts: *Count
                         priority: *Priority
                         unique: *Unique
+                        order_key: *OrderKey
                         age: {<<: *Seconds, description: Since the push.}
                         due: {<<: *Seconds, description: Until the lease or delay ends.}
                         held: {<<: *Seconds, description: Since the lease began., x-since: 0.5.0}
@@ -1555,7 +1567,7 @@ paths:
       <<: *read
       operationId: getQueueLength
       tags: [queues]
-      summary: Count the items that are available, leased and delayed
+      summary: Count the items that are available, leased, delayed and blocked
       responses:
         <<: *errors
         '200':
@@ -1571,6 +1583,7 @@ paths:
                   length: *Count
                   leased: {<<: *Count, x-since: 0.2.0}
                   delayed: {<<: *Count, x-since: 0.2.0}
+                  blocked: {<<: *Count, x-since: 0.7.0}
                   oldest: {<<: *Seconds, description: The longest wait in any priority.,
                            x-since: 0.4.0}
                   paused: *paused

@@ -21,6 +21,7 @@
 #include "shm/volatile.h"
 
 #define QUEUES_COUNTS_BYTES 24 /* counts in QUEUE_LENGTH's detail: all of it below level 3 */
+#define QUEUES_BLOCKED_AT 33   /* in that detail, from level 6 on */
 
 /* ---- reads ---- */
 
@@ -56,6 +57,7 @@ int queues_measure(const struct board *board, struct map *map, MDB_txn *txn,
     *out = (struct queues_state){.ready = queue->tail - queue->head,
                                  .leased = queue->leased,
                                  .delayed = queue->delayed,
+                                 .blocked = queue->blocked,
                                  .is_paused = queue->is_paused};
     if (board_level(board) < JOB_ID_LEVEL || !board_has_cluster_time(board))
         return 0;
@@ -83,6 +85,7 @@ static void queues_put_state(struct buf *out, const struct queues_state *state)
     json_put_uint(out, "length", state->ready);
     json_put_uint(out, "leased", state->leased);
     json_put_uint(out, "delayed", state->delayed);
+    json_put_uint(out, "blocked", state->blocked);
     if (state->knows_oldest)
         json_put_seconds(out, "oldest", state->oldest_ms);
     json_put_bool(out, "paused", state->is_paused);
@@ -124,6 +127,8 @@ void call_queues_measured(struct request *request, const struct inflight_outcome
         state.oldest_ms = bytes_get_u64(numbers + QUEUES_COUNTS_BYTES);
         state.is_paused = numbers[QUEUES_COUNTS_BYTES + sizeof(uint64_t)] != 0;
     }
+    if (outcome->detail.len > QUEUES_BLOCKED_AT)
+        state.blocked = bytes_get_u64(numbers + QUEUES_BLOCKED_AT);
     queues_answer_length(request, request->write.key, &state);
 }
 
@@ -152,6 +157,10 @@ static void queues_put_members(struct buf *out, const void *item)
         json_put_seconds(out, "lease", queue->lease_ms);
     if (queue->max_attempts > 0)
         json_put_uint(out, "max_attempts", queue->max_attempts);
+    if (queue->max_leased > 0)
+        json_put_uint(out, "max_leased", queue->max_leased);
+    if (queue->order_by_topic)
+        json_put_bool(out, "order_by_topic", true);
     consumer_groups_put_topics(out, listed->who, listed->topics);
     if (listed->dead.len == 0)
         return;
@@ -251,11 +260,45 @@ static bool queues_take_flags(struct request *request, struct command *command)
     return true;
 }
 
+/* Like params_find_added, for a setting that the unset value of its kind removes. Below its level
+ * there is nothing to remove. */
+static const struct json_value *queues_find_setting(struct request *request, const char *name,
+                                                    enum json_kind kind)
+{
+    const struct json_value *value = json_find(params_object(request), name);
+    if (json_is(value, kind) && write_takes_hint(request, ORDER_KEYS_LEVEL))
+        return value;
+    return params_find_added(request, params_object(request), name);
+}
+
+/* "order_by_topic" and "max_leased" */
+static bool queues_take_concurrency(struct request *request, struct command *command)
+{
+    bool is_on;
+    if (queues_find_setting(request, "order_by_topic", JSON_KIND_FALSE) != NULL) {
+        if (!params_bool(request, params_object(request), "order_by_topic", &is_on))
+            return false;
+        command->order_by_topic = is_on ? COMMAND_SWITCH_ON : COMMAND_SWITCH_OFF;
+    }
+    const struct json_value *most = queues_find_setting(request, "max_leased", JSON_KIND_INTEGER);
+    if (most == NULL)
+        return true;
+    if (json_is(most, JSON_KIND_INTEGER) && (uint64_t)most->integer <= LIMIT_QUEUE_LEASED) {
+        command->max_leased = most->integer > 0 ? (uint64_t)most->integer : QUEUE_LEASED_ANY;
+        return true;
+    }
+    if (!params_refuse_quoted(request, most, "max_leased", "a number"))
+        request_refuse(request, REPLY_BAD_REQUEST,
+                       "'max_leased' must be an integer from 0 to 1000000");
+    return false;
+}
+
 /* Uses the oldest command that has all the given fields, so that it needs the lowest level. */
 void call_queues_new(struct request *request)
 {
     struct command command;
-    if (!write_take(request, &command) || !queues_take_flags(request, &command))
+    if (!write_take(request, &command) || !queues_take_flags(request, &command) ||
+        !queues_take_concurrency(request, &command))
         return;
     bool is_limited = command.max_attempts > 0 && command.max_attempts != QUEUE_ATTEMPTS_KEPT;
     if (is_limited && command.dead.len == 0) {
@@ -267,7 +310,10 @@ void call_queues_new(struct request *request)
         request_refuse(request, REPLY_BAD_REQUEST, "'dead' must be another queue than 'key'");
         return;
     }
-    if (command.follows_up && write_takes_hint(request, ADMISSION_LEVEL) && !command.must_exist)
+    if (command.max_leased != 0 || command.order_by_topic != COMMAND_SWITCH_KEPT)
+        command.operation = COMMAND_QUEUE_NEW_OPTIONS;
+    else if (command.follows_up && write_takes_hint(request, ADMISSION_LEVEL) &&
+             !command.must_exist)
         command.operation = COMMAND_QUEUE_NEW_FOLLOW_UP;
     else if (command.pause != COMMAND_PAUSE_KEPT || command.must_exist)
         command.operation = COMMAND_QUEUE_CONFIGURE;
@@ -280,12 +326,22 @@ void call_queues_new(struct request *request)
         write_propose(request, &command);
 }
 
-/* "priority" and "unique". The name is no key, so it need not have the token's prefix. */
+/* A name gives access to nothing, so it need not have the token's prefix. */
+static bool queues_take_name(struct request *request, const char *field, struct slice *out)
+{
+    const struct json_value *name = params_find_added(request, params_object(request), field);
+    if (name == NULL || (json_text(name, out) && out->len > 0 && out->len <= LIMIT_KEY_BYTES))
+        return true;
+    request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(field),
+                         "' must be a name: a string of 1 to 480 bytes");
+    return false;
+}
+
+/* "priority", "unique" and "order_key" */
 static bool queues_take_options(struct request *request, struct command *command)
 {
     const struct json_value *priority =
         params_find_added(request, params_object(request), "priority");
-    const struct json_value *unique = params_find_added(request, params_object(request), "unique");
     if (priority != NULL)
         command->priority = json_is(priority, JSON_KIND_INTEGER) ? priority->integer : INT64_MAX;
     if (command->priority < -LIMIT_QUEUE_PRIORITY || command->priority > LIMIT_QUEUE_PRIORITY) {
@@ -294,12 +350,8 @@ static bool queues_take_options(struct request *request, struct command *command
                            "'priority' must be an integer from -9 to 9");
         return false;
     }
-    if (unique == NULL || (json_text(unique, &command->unique) && command->unique.len > 0 &&
-                           command->unique.len <= LIMIT_KEY_BYTES))
-        return true;
-    request_refuse(request, REPLY_BAD_REQUEST,
-                   "'unique' must be a name: a string of 1 to 480 bytes");
-    return false;
+    return queues_take_name(request, "unique", &command->unique) &&
+           queues_take_name(request, "order_key", &command->order_key);
 }
 
 void call_queues_push(struct request *request)
@@ -307,7 +359,9 @@ void call_queues_push(struct request *request)
     struct command command;
     if (!write_take(request, &command) || !queues_take_options(request, &command))
         return;
-    if (command.follows_up && write_takes_hint(request, ADMISSION_LEVEL))
+    if (command.order_key.len > 0)
+        command.operation = COMMAND_QUEUE_PUSH_OPTIONS;
+    else if (command.follows_up && write_takes_hint(request, ADMISSION_LEVEL))
         command.operation = COMMAND_QUEUE_PUSH_FOLLOW_UP;
     else if (command.priority != 0 || command.unique.len > 0)
         command.operation = COMMAND_QUEUE_PUSH_JOB;
@@ -375,6 +429,8 @@ static void queues_put_item(const struct request *request, struct buf *out,
     long_answer_put_value(request->long_answer, out, "value", item->value);
     write_put_index(request, out, index);
     queues_put_priority(out, item->priority);
+    if (item->order_key.len > 0)
+        json_put_string(out, "order_key", item->order_key);
     if (item->lease_ms == 0)
         return;
     leases_put_id(out, "id", &item->id);

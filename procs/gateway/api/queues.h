@@ -12,7 +12,7 @@ int queues_find(struct request *request, struct map *map, MDB_txn *txn, struct q
 void queues_refuse_missing(struct request *request, struct slice key);
 
 struct queues_state {
-    uint64_t ready, leased, delayed;
+    uint64_t ready, leased, delayed, blocked;
     uint64_t oldest_ms; /* as queue_ready_since (shm/queue_items.h) finds it; 0: none is ready */
     bool knows_oldest;  /* not below level 3, and not before the node knows cluster time */
     bool is_paused;

@@ -215,7 +215,7 @@ static const struct route routes_table[] = {
 
     {"/queue/push", WRITES, QUEUES, COMMAND(QUEUE_PUSH, KEY, VALUE, DELAY, FOLLOW_UP), KEEPS,
      .handle = call_queues_push, .applied = call_queues_pushed, IF_LOCK,
-     ALSO("priority", "unique")},
+     ALSO("priority", "unique", "order_key")},
     {"/queue/pop", POPS, QUEUES, COMMAND(QUEUE_TAKE, KEY, WAIT, LEASE, COUNT),
      ANSWER(ITS_KEY, TEXT("value"), ITS_INDEX), .handle = call_queues_pop,
      .applied = call_queues_popped, REPLACED},
@@ -234,7 +234,7 @@ static const struct route routes_table[] = {
     {"/queue/list", READS, QUEUES, .read = call_queues_list, .flags = ROUTE_NEEDS_TIME,
      TAKES("prefix", "limit", "after"), ALSO("offset")},
     {"/queue/new", WRITES, QUEUES, COMMAND(QUEUE_NEW, KEY, LEASE, MAX_ATTEMPTS, DEAD, FOLLOW_UP),
-     .handle = call_queues_new, ALSO("paused", "create", "topics"),
+     .handle = call_queues_new, ALSO("paused", "create", "topics", "max_leased", "order_by_topic"),
      CONFLICT(EXISTS, "this scope has 100 consumer groups; delete one first")},
     {"/queue/delete", WRITES, QUEUES, COMMAND(QUEUE_DELETE, KEY), .handle = call_queues_delete},
     {"/queue/items", READS, QUEUES, .read = call_jobs_list, .flags = ROUTE_NEEDS_TIME,

@@ -170,8 +170,9 @@ static bool unknown_fields_check_name(struct request *request, const char *what,
 /* ---- selections ---- */
 
 static const char *const unknown_fields_selections[] = {
-    "from", "to", "after", "limit", "offset",   "count",  "key",       "keys",   "prefix", "job",
-    "jobs", "id", "ids",   "state", "priority", "unique", "olderthan", "dryrun", "of",     NULL};
+    "from",     "to",     "after",    "limit",     "offset", "count", "key",
+    "keys",     "prefix", "job",      "jobs",      "id",     "ids",   "state",
+    "priority", "unique", "orderkey", "olderthan", "dryrun", "of",    NULL};
 
 /* If the call takes all keys or items, returns what to advise a client that selects some. */
 static const char *unknown_fields_selection_advice(const struct request *request)
@@ -211,9 +212,9 @@ static bool unknown_fields_is_spelt_as(struct slice name, const char *const *wor
 static bool unknown_fields_selects_all(struct slice name, struct slice value)
 {
     if (value.len == 0)
-        return !unknown_fields_is_spelt_as(
-            name,
-            UNKNOWN_FIELDS_LIST("key", "keys", "job", "jobs", "id", "ids", "unique", "dryrun"));
+        return !unknown_fields_is_spelt_as(name, UNKNOWN_FIELDS_LIST("key", "keys", "job", "jobs",
+                                                                     "id", "ids", "unique",
+                                                                     "orderkey", "dryrun"));
     return unknown_fields_is_spelt_as(name, UNKNOWN_FIELDS_LIST("dryrun", "offset")) &&
            unknown_fields_is_spelt_as(value, UNKNOWN_FIELDS_LIST("0", "false"));
 }

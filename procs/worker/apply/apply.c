@@ -83,6 +83,7 @@ void apply_effects_clear(struct apply_effects *effects)
     effects->deferred_count = 0;
     effects->needs_finish = false;
     effects->kept_bytes = effects->change_bytes = 0;
+    effects->exempt_kept_bytes = effects->exempt_deferred_bytes = 0;
     effects->jobs = effects->job_bytes = effects->largest_job_bytes = 0;
     apply_clear_buf(&effects->deferred_details);
 }

@@ -66,6 +66,8 @@ struct apply_effects {
     size_t change_bytes;                       /* reported for watchers */
     size_t jobs, job_bytes, largest_job_bytes; /* jobs created by its events in consumer groups */
     bool needs_finish;                         /* it has left work for the hook finish */
+    /* The parts of kept_bytes and deferred_details that count toward no limit of a transaction. */
+    size_t exempt_kept_bytes, exempt_deferred_bytes;
 
     struct apply_tally tally;
     uint64_t copying_bytes; /* see board_write_copying */

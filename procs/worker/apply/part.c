@@ -116,12 +116,12 @@ int part_apply(struct part *part, const struct worker_kind *kind,
             return error;
         if (result->error == 0 && part_is_group_push(call))
             continue; /* it has bounds of its own, and must add nothing to the result */
-        size_t returned_bytes =
-            part->detail.len + result->detail.len + effects->deferred_details.len;
+        size_t returned_bytes = part->detail.len + result->detail.len +
+                                effects->deferred_details.len - effects->exempt_deferred_bytes;
+        size_t kept_bytes = effects->kept_bytes - effects->exempt_kept_bytes;
         if (result->error == 0 && is_bounded &&
-            (returned_bytes > TRANSACTION_TOUCHED_BYTES ||
-             effects->kept_bytes > TRANSACTION_TOUCHED_BYTES ||
-             effects->kept_bytes > command->limit_bytes)) {
+            (returned_bytes > TRANSACTION_TOUCHED_BYTES || kept_bytes > TRANSACTION_TOUCHED_BYTES ||
+             kept_bytes > command->limit_bytes)) {
             worker_result_clear(result);
             result->error = E_TRANSACTION_TOO_LARGE;
         }

@@ -27,6 +27,7 @@ static const struct usage_source {
     bool has_index;
     bool is_by_queue; /* keys begin with the id of a queue instead of a scope */
     bool is_watched;  /* each write needs an apply_report_change */
+    bool is_added;    /* older releases lack it, so it must not take a step while it is empty */
 } usage_sources[] = {
     {MAP_VALUES_DB, MAP_VALUES, QUOTA_VALUES, .is_watched = true},
     {MAP_ATOMICS, MAP_VALUES, QUOTA_VALUES, .is_watched = true},
@@ -36,6 +37,8 @@ static const struct usage_source {
     {MAP_ITEMS, MAP_VOLATILE, QUOTA_QUEUES, .is_by_queue = true},
     {MAP_LEASED, MAP_VOLATILE, QUOTA_QUEUES, .has_index = true, .is_by_queue = true},
     {MAP_QUEUE_TIMERS, MAP_VOLATILE, QUOTA_QUEUES, .is_by_queue = true},
+    {MAP_BLOCKED, MAP_VOLATILE, QUOTA_QUEUES, .has_index = true, .is_by_queue = true,
+     .is_added = true},
 };
 #define USAGE_SOURCES (sizeof(usage_sources) / sizeof(usage_sources[0]))
 
@@ -261,12 +264,14 @@ int usage_count(struct usage *usage, MDB_txn *txn)
     unsigned left = USAGE_STEP_RECORDS;
 
     usage->steps++;
-    while (backfill->stage < USAGE_SOURCES && left > 0) {
+    while (backfill->stage < USAGE_SOURCES &&
+           (left > 0 || usage_sources[backfill->stage].is_added)) {
         int error = usage_count_stage(usage, txn, &left);
-        if (error == E_NOT_FOUND)
-            *backfill = (struct quota_backfill){.stage = (uint8_t)(backfill->stage + 1)};
-        else if (error != 0)
+        if (error == 0)
+            break;
+        if (error != E_NOT_FOUND)
             return error;
+        *backfill = (struct quota_backfill){.stage = (uint8_t)(backfill->stage + 1)};
     }
     if (backfill->stage >= USAGE_SOURCES)
         backfill->stage = QUOTA_BACKFILL_DONE;

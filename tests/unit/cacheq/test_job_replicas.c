@@ -1,4 +1,4 @@
-/* A random log at level 3 to 5, with what test_job_model.c avoids: late and repeated ids, rings of
+/* A random log at level 3 to 6, with what test_job_model.c avoids: late and repeated ids, rings of
  * dead queues, deleted queues, dead waiters, and a cache and a quota that are mostly full. No
  * command may fail the worker, replicas must agree, and nothing may be left at the end. */
 #include "base/hash.h"
@@ -6,7 +6,7 @@
 #include "base/version.h"
 #include "steering.h"
 
-#define SEEDS 6 /* two for each level */
+#define SEEDS 8 /* two for each level */
 #define STEPS 2500
 #define CALLS 3 /* of a transaction */
 #define IDS 3   /* of a command */
@@ -67,7 +67,8 @@ static void choose_ids(struct command *command, uint8_t *lease_ids, uint8_t *job
     command->leases = slice_of(lease_ids, 0);
     command->jobs = slice_of(job_ids, 0);
     for (uint64_t left = rng_between(&rng, 1, IDS); left > 0; left--) {
-        const enum queue_state state = (enum queue_state)rng_below(&rng, QUEUE_DELAYED + 1);
+        const enum queue_state state =
+            (enum queue_state)rng_below(&rng, QUEUE_BLOCKED + (level >= ORDER_KEYS_LEVEL));
         struct queue_place place = {0};
         bool has_more;
         sample.seen = 0;
@@ -97,6 +98,8 @@ static enum command_operation some_operation(bool is_call)
         COMMAND_QUEUE_REMOVE,     COMMAND_QUEUE_LENGTH};
     if (chance(60))
         return seldom[rng_below(&rng, sizeof(seldom) / sizeof(seldom[0]))];
+    if (level >= ORDER_KEYS_LEVEL && chance(4))
+        return chance(5) ? COMMAND_QUEUE_NEW_OPTIONS : COMMAND_QUEUE_PUSH_OPTIONS;
     if (level >= EVICTION_LEVEL && chance(10))
         return COMMAND_CACHE_SET_EVICTABLE;
     if (level >= ADMISSION_LEVEL && chance(10))
@@ -125,6 +128,9 @@ static void make_call(struct step *step, unsigned place)
     command->delay_ms = rng_below(&rng, 3) * 100;
     command->priority = (int64_t)rng_below(&rng, 3) - 1;
     command->unique = slice_of(text, rng_below(&rng, 3));
+    command->order_key = slice_of(text, rng_below(&rng, 3));
+    command->max_leased = rng_below(&rng, 3);
+    command->follows_up = chance(2);
     command->count = rng_between(&rng, 1, 3);
     command->max_attempts = rng_below(&rng, 3);
     command->dead = slice_text(some_name());
@@ -155,6 +161,30 @@ static void begin(void)
     caching_commit();
 }
 
+/* The order keys differ in their lengths. Blocked items come last. */
+static bool check_holder(const struct queue_job *job, void *arg)
+{
+    bool *is_held = (bool *)arg + job->item.order_key.len;
+    if (job->item.order_key.len == 0 || job->item.from.len > 0)
+        return true;
+    if (*is_held != (job->state == QUEUE_BLOCKED))
+        cr_assert_fail("a key has no holder, or two, at index %u", (unsigned)last_index);
+    *is_held = true;
+    return true;
+}
+
+static void check_holders(const char *name)
+{
+    struct queue_view queue = {0};
+    bool is_held[3] = {false}, has_more;
+    MDB_txn *txn = begin_reading(NULL, NULL);
+    (void)queue_get(txn, cacheq.queues, &scope, slice_text(name), &queue);
+    for (enum queue_state state = QUEUE_READY; state <= QUEUE_BLOCKED; state++)
+        (void)queue_scan_items(applier.map, txn, &queue, state, &(struct queue_place){0},
+                               check_holder, is_held, &has_more);
+    end_reading();
+}
+
 /* Makes each step when it knows the items that the earlier ones have left. */
 static void lead(void)
 {
@@ -165,6 +195,8 @@ static void lead(void)
         for (unsigned place = 0; place < step->count; place++)
             make_call(step, place);
         outcomes[apply_step(step)]++;
+        for (unsigned i = 0; i < QUEUES && level >= ORDER_KEYS_LEVEL; i++)
+            check_holders(names[i]);
     }
     caching_commit();
 }
@@ -186,9 +218,10 @@ static void follow(void)
 /* Covers the results so far, and the records of queues. */
 static uint64_t checksum(void)
 {
-    const MDB_dbi databases[] = {cacheq.queues,      cacheq.items,     cacheq.leased, cacheq.timers,
-                                 cacheq.wakes,       cacheq.acked,     cacheq.taken,  cacheq.jobs,
-                                 cacheq.acked_order, cacheq.evictable, cacheq.unique};
+    const MDB_dbi databases[] = {
+        cacheq.queues, cacheq.items,   cacheq.leased,    cacheq.timers,      cacheq.wakes,
+        cacheq.acked,  cacheq.taken,   cacheq.jobs,      cacheq.acked_order, cacheq.evictable,
+        cacheq.unique, cacheq.blocked, cacheq.order_keys};
     uint64_t sum = applier.state_hash + cacheq.used_bytes + quota_used();
     MDB_txn *txn = begin_reading(NULL, NULL);
     for (size_t i = 0; i < sizeof(databases) / sizeof(databases[0]); i++) {
@@ -213,6 +246,7 @@ static void expect_that_deletes_free_all(void)
     cr_assert_eq(cacheq.used_bytes + cacheq.leased_count + quota_used(), 0);
     cr_assert_eq(count(cacheq.leased) + count(cacheq.timers) + count(cacheq.wakes), 0);
     cr_assert_eq(count(cacheq.acked) + count(cacheq.taken) + count(cacheq.jobs), 0);
+    cr_assert_eq(count(cacheq.blocked) + count(cacheq.order_keys), 0);
     cr_assert_eq(cacheq_spare_bytes(&cacheq) + count(cacheq.acked_order) + count(cacheq.unique), 0);
 }
 
@@ -222,7 +256,9 @@ Test(job_replicas, they_agree_on_any_log_and_count_every_byte)
                                    E_REPLAYED,     E_NO_ORIGIN,      E_LEASE_LOST};
     for (unsigned seed = 1; seed <= SEEDS; seed++) {
         rng_init(&rng, seed);
-        level = seed > 4 ? ADMISSION_LEVEL : EVICTION_LEVEL - seed % 2;
+        level = seed > 6   ? ORDER_KEYS_LEVEL
+                : seed > 4 ? ADMISSION_LEVEL
+                           : EVICTION_LEVEL - seed % 2;
         begin();
         lead();
         const uint64_t led = checksum();

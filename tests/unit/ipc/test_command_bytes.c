@@ -1,6 +1,7 @@
 /* The bytes of each command in the log. Releases have written these, so a row never changes. */
 #include <criterion/criterion.h>
 
+#include "base/error.h"
 #include "ipc/command.h"
 #include "tests/unit/lib/hex.h"
 
@@ -112,6 +113,9 @@ static const struct {
     {COMMAND_QUEUE_PUSH_FOLLOW_UP, 5, "98cca2" SCOPE "c4016bc4017608fdc4017504"},
     {COMMAND_QUEUE_NEW_FOLLOW_UP, 5, "98cca3" SCOPE "c4016b0609c404646561640402"},
     {COMMAND_GROUP_PUSH_FOLLOW_UP, 5, "95ccae" SCOPE "c4016bc4017604"},
+    {COMMAND_QUEUE_PUSH_OPTIONS, 6, "96cca4" SCOPE "c4016bc40176049a010802fd03c4017504c305c4016f"},
+    {COMMAND_QUEUE_NEW_OPTIONS, 6,
+     "97cca5" SCOPE "c4016b0609049c01c40464656164020203c304c305170601"},
     {COMMAND_LOCK_ACQUIRE, 1, "975a" SCOPE "c4016b030507c4056f776e6572"},
     {COMMAND_LOCK_RENEW, 1, "955b" SCOPE "c4016b0b03"},
     {COMMAND_LOCK_RELEASE, 1, "945c" SCOPE "c4016b0b"},
@@ -163,6 +167,10 @@ static struct command sample(enum command_operation operation)
         .delay_ms = 8,
         .priority = -3,
         .unique = slice_text("u"),
+        .order_key = slice_text("o"),
+        .order_by_topic = COMMAND_SWITCH_ON,
+        .max_leased = 23,
+        .follows_up = true,
         .max_attempts = 9,
         .dead = slice_text("dead"),
         .sequence = 10,
@@ -237,6 +245,25 @@ Test(command_bytes, every_command_has_its_level_and_bytes_and_is_decoded_from_th
         buf_fini(&first);
         buf_fini(&second);
     }
+}
+
+Test(command_bytes, options_are_omitted_if_unset_and_need_known_tags_that_ascend)
+{
+    static const char *const wrong[] = {
+        "\x92\x06\x01", "\x91\x01", "\x94\x01\x01\x01\x01", "\x94\x02\x01\x01\x01", "\x92\x02\x0a",
+        "\x92\x05\x01", ""};
+    struct command command = {COMMAND_QUEUE_PUSH_OPTIONS, .key = slice_text("k")};
+    struct buf bytes;
+    encode(&bytes, &command);
+    expect_hex(buf_slice(&bytes), "96cca4" SCOPE "c4016bc4000090", "no options");
+    cr_assert_eq(command_decode(&command, buf_slice(&bytes)), 0);
+    const size_t options_at = bytes.len - 1;
+    for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++) {
+        bytes.len = options_at;
+        cr_assert_eq(buf_append(&bytes, wrong[i], strlen(wrong[i])), 0);
+        cr_assert_eq(command_decode(&command, buf_slice(&bytes)), E_BAD_COMMAND, "%zu", i);
+    }
+    buf_fini(&bytes);
 }
 
 Test(command_bytes, no_command_lacks_a_row_here)
