@@ -88,6 +88,24 @@ def test_a_context_without_check_hostname_still_checks_the_name(run, make_cluste
     assert run(PYTHON, "-c", CHECK_NAMES, tls["ca"], port, *valid, *others).split() == valid
 
 
+PATCH_LATE = """
+import insi, ssl, sys
+patch, url, ca = sys.argv[1:]
+own = ssl.create_default_context(cafile=ca)
+early = insi.connect(url, ca=ca)
+exec(patch)
+for db in early, insi.connect(url, ca=own):
+    db.call("/healthz")
+"""
+
+
+def test_a_context_from_before_a_monkey_patch_works(run, make_cluster, tmp_path):
+    tls = Authority(tmp_path).sign()
+    url = f"https://localhost:{make_cluster(tls=tls).start().nodes[0].http_port}"
+    for patch in ("gevent.monkey; gevent.monkey.patch_all()", "eventlet; eventlet.monkey_patch()"):
+        run(PYTHON, "-c", PATCH_LATE, f"import {patch}", url, tls["ca"])
+
+
 @pytest.mark.parametrize("source", ["wheel", "git"])
 def test_it_installs_outside_the_checkout(run, tmp_path, source):
     copy, site = tmp_path / "repository", tmp_path / "site"

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import gzip
 import itertools
 import json
 import select
@@ -16,6 +17,7 @@ from insi._http import Pool
 OK = b"HTTP/1.1 200 OK\r\n"
 WHOLE = OK + b'Content-Length: 7\r\n\r\n{"n":1}'
 CHUNKED = OK + b"Transfer-Encoding: chunked\r\n\r\n"
+PACKED = gzip.compress(b'{"n":1}')
 STREAM = OK + b"content-TYPE: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n"
 
 
@@ -78,8 +80,13 @@ def test_head_and_body_are_sent_together(server):
         WHOLE,
         CHUNKED + b'3;x=y\r\n{"n\r\n4\r\n":1}\r\n0\r\nA-Trailer: 1\r\n\r\n',
         b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\nLink: <a>\r\n\r\n" + WHOLE,
+        WHOLE.replace(OK, OK + b"A: b;\r\n  c;\n\td\r\n"),
+        WHOLE.replace(OK, OK + b"A: \x01\x7f\xff\r\nB : c\r\n"),
+        WHOLE.replace(b"\r", b""),
+        CHUNKED.replace(OK, OK + b"Content-Length: 1\r\n") + b'7 \r\n{"n":1}\r\n0\r\n\r\n',
+        OK + b"Content-Encoding: gzip\r\nContent-Length: %d\r\n\r\n%b" % (len(PACKED), PACKED),
     ],
-    ids=["length", "chunked", "1xx"],
+    ids=["length", "chunked", "1xx", "folded", "odd bytes", "bare LF", "two framings", "gzip"],
 )
 def test_a_response_arrives_in_any_pieces_and_its_connection_is_kept(server, response, size):
     server.answer(WHOLE)
@@ -188,3 +195,11 @@ def test_a_node_refuses_a_large_upload_early(db):
     with pytest.raises(insi.PreconditionFailed):
         db.blobs.put("b", bytes(8 << 20), if_absent=True)
     assert db.blobs.get("b").read() == b"first"
+
+
+@pytest.mark.parametrize(
+    ("query", "key"), [("5%", "5%"), ("5% é", "5% é"), ("%41%", "%41%"), ("5%25", "5%")]
+)
+def test_the_path_of_a_call_may_be_quoted_or_not(db, query, key):
+    db.set(key, "v")
+    assert db.call(f"/get?key={query}")["data"] == "v"

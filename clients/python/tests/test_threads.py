@@ -15,11 +15,13 @@ import time
 import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
+from unittest import mock
 
 import pytest
 from conftest import until
 
 import insi
+from insi._background import own_signals
 from insi._threads import run
 
 
@@ -224,6 +226,19 @@ def test_a_signal_ends_work_after_the_running_job(db, number):
     db.queue("q").work(handle)
     assert db.get("done").value == "first"
     assert db.queue("q").pop().attempt == 1
+
+
+def test_a_command_that_owns_its_signals_stops_and_calls_the_foreign_handler(db):
+    def handle(job):
+        until(lambda: signal.getsignal(signal.SIGTERM) != signal.SIG_DFL)
+        signal.raise_signal(signal.SIGTERM)
+
+    signal.signal(signal.SIGTERM, foreign := mock.Mock(side_effect=SystemExit))
+    db.queue("q").push("x")
+    with own_signals():
+        db.queue("q").work(handle)
+    assert signal.signal(signal.SIGTERM, signal.SIG_DFL) is foreign
+    foreign.assert_called_once()
 
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")

@@ -1,13 +1,23 @@
-"""The URLs that `connect` and all adapters take."""
+"""The URLs that `connect` and all adapters take, and the secrecy of their token."""
 
 import asyncio
 import os
+import socket
 import traceback
 
 import pytest
 
 import insi
 from insi._url import BASE_PATH, Location, parse
+
+
+def report(error):
+    """What Django and Sentry show of an error, except for the frames of this file."""
+    if not error:
+        return ""
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+    variables = [frame.f_locals for frame in frames if frame.f_code.co_filename != __file__]
+    return f"{error} {error!r} {variables} {report(error.__cause__)} {report(error.__context__)}"
 
 
 @pytest.mark.parametrize(
@@ -51,8 +61,42 @@ def test_what_a_url_means(monkeypatch, urls, endpoints, settings):
 )
 def test_a_wrong_url_is_refused_without_its_token(url):
     with pytest.raises(ValueError, match="URL|endpoint") as refusal:
-        parse(url)
-    assert "secret" not in "".join(traceback.format_exception(refusal.value))
+        insi.connect([url])
+    assert "secret" not in report(refusal.value)
+
+
+@pytest.mark.parametrize("connect", [insi.connect, insi.aio.connect])
+@pytest.mark.parametrize("options", [{"timeout": 0}, {"ca": "missing"}, {"token": "secret\0"}])
+def test_a_wrong_option_is_refused_without_the_token(connect, options):
+    with pytest.raises((ValueError, OSError)) as refusal:
+        connect("insis://:secret@127.0.0.1", **options)
+    assert "secret" not in report(refusal.value)
+
+
+@pytest.mark.parametrize("size", [1, 8 << 20])
+def test_a_call_that_times_out_does_not_show_the_token(size, monkeypatch):
+    async def write(deadline):
+        async with insi.aio.connect(url, timeout=0.2) as db, asyncio.timeout(deadline):
+            await db.set("k", "x" * size)
+
+    monkeypatch.setattr("insi._session._SLOWEST_BYTES_PER_SECOND", 1 << 40)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        url = f"insi://:secret@127.0.0.1:{silent.getsockname()[1]}"
+        for call in (
+            lambda: insi.connect(url, timeout=0.2).set("k", "x" * size),
+            lambda: asyncio.run(write(None)),
+            lambda: asyncio.run(write(0.1)),
+        ):
+            with pytest.raises((insi.Error, TimeoutError)) as failure:
+                call()
+            assert report(failure.value).count("secret") == 0
+
+
+def test_an_unknown_parameter_gets_one_warning(caplog):
+    for _ in range(2):
+        assert parse("insi://a?connect_timeout=3&database=secret") == parse("insi://a")
+    assert caplog.text.count("connect_timeout") == 1
+    assert "secret" not in caplog.text
 
 
 def test_connect_takes_a_url(monkeypatch, balancer, caplog):

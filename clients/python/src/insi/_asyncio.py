@@ -214,10 +214,11 @@ class AsyncioRuntime:
         task.add_done_callback(self._tasks.discard)
         return _Task(task)
 
-    def spawn_optional(self, coroutine: Coro[None]) -> None:
+    def spawn_optional(self, coroutine: Coro[None]) -> bool:
         task = self._own_loop().create_task(coroutine, name="insi")
         self._optional_tasks.add(task)
         task.add_done_callback(self._optional_tasks.discard)
+        return True
 
     async def isolate(self, coroutine: Coro[None]) -> None:
         async def catch_exit() -> BaseException | None:

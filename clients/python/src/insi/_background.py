@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Callable, Generator, Iterator
 from typing import Any, Generic, Self, TypeVar
 
 from . import errors
+from ._callbacks import EXITS
 from ._runtime import Coro, Flag, T, log
 from ._session import Resource, Session
 
@@ -151,7 +152,8 @@ class Background(Closing):
         stopped: list[Background] = []
 
         def stop_all() -> None:
-            stopped.extend(_workers.copy())
+            # A fork without hooks leaves the parent's workers in the set.
+            stopped.extend(task for task in _workers.copy() if task in task._session.resources)
             for task in stopped:
                 task._session.runtime.call_from_signal(task._stop.set)
 
@@ -198,6 +200,31 @@ _DEFAULT_HANDLERS: dict[int, Any] = {
     signal.SIGTERM: signal.SIG_DFL,
 }
 _signal_callbacks: list[Callable[[], None]] = []
+_foreign_handlers: dict[int, Callable[[int, Any], object]] = {}  # set aside by `own_signals`
+
+
+@contextlib.contextmanager
+def own_signals() -> Iterator[None]:
+    """Lets `work` handle signals although an import has set handlers, which it then calls too.
+
+    This is for a command that owns its process.
+    """
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    for number, default in _DEFAULT_HANDLERS.items():
+        if callable(handler := signal.getsignal(number)) and handler != default:
+            _foreign_handlers[number] = handler
+            signal.signal(number, default)
+    try:
+        yield
+    finally:
+        _restore_foreign_handlers()
+
+
+def _restore_foreign_handlers() -> None:
+    while _foreign_handlers:
+        signal.signal(*_foreign_handlers.popitem())
 
 
 def _swap_handlers(install: bool) -> None:
@@ -211,6 +238,9 @@ def _handle_signal(number: int, frame: object) -> None:
     _swap_handlers(install=False)  # a second signal ends the program as usual
     for callback in _signal_callbacks:
         callback()
+    if handler := _foreign_handlers.get(number):
+        with contextlib.suppress(*EXITS):  # the program ends anyway, after its running jobs
+            handler(number, frame)
 
 
 def _forget_workers() -> None:
@@ -218,6 +248,7 @@ def _forget_workers() -> None:
     _workers.clear()
     _signal_callbacks.clear()
     _swap_handlers(install=False)
+    _restore_foreign_handlers()
 
 
 if hasattr(os, "register_at_fork"):

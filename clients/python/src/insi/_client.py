@@ -2,6 +2,7 @@
 
 import contextlib
 import math
+import re
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterable
 from typing import Any, Self
@@ -42,8 +43,17 @@ from ._values import (
 
 # The server ignores an idempotency key here, so the client must not repeat these.
 _WITHOUT_IDEMPOTENCY = ("/admin/", "/alias/", "/blob", "/join")
-_URL_SAFE = "/?&=%+:*,"
+_URL_SAFE = "/?&=+:*,"
+_BARE_PERCENT = re.compile(r"%(?![0-9A-Fa-f]{2})")
 _RUN_TTL = 30  # of the lock that a run of `every` holds
+
+
+def _quote_path(path: str) -> str:
+    """Keeps the escapes of a path and of its query, unless a bare % shows that it has none."""
+    return "?".join(
+        quote(part, safe=_URL_SAFE if _BARE_PERCENT.search(part) else _URL_SAFE + "%")
+        for part in path.split("?", 1)
+    )
 
 
 class Client(Values, Closing):
@@ -249,12 +259,12 @@ class Client(Values, Closing):
         if not path.startswith("/"):
             raise ValueError(f"path must begin with a slash: {path!r}")
         if body is None:
-            request = Request("GET", quote(path, safe=_URL_SAFE), writes=path == "/alias/set")
+            request = Request("GET", _quote_path(path), writes=path == "/alias/set")
             wait = dict(parse_qsl(path.partition("?")[2])).get("wait", 0)
         else:
             loses_item = path == "/queue/pop" and not body.get("lease")
             idempotent = not (loses_item or path.startswith(_WITHOUT_IDEMPOTENCY))
-            request = write_request(quote(path, safe=_URL_SAFE), body, idempotent=idempotent)
+            request = write_request(_quote_path(path), body, idempotent=idempotent)
             del request.headers["Prefer"]
             wait = body.get("wait", 0)
         with contextlib.suppress(TypeError, ValueError):  # the server names the mistake

@@ -7,6 +7,7 @@ the child: they would renew the parent's locks, take jobs, and read the parent's
 import contextvars
 import os
 import socket
+import sys
 import threading
 import weakref
 from dataclasses import dataclass, field
@@ -26,6 +27,14 @@ inherited: list[object] = []
 
 # The sockets that a child must not share.
 private_sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
+
+
+def may_start_threads() -> bool:
+    """False in uWSGI's master. It forks without the GIL, so its workers hang if a thread has it."""
+    uwsgi = sys.modules.get("uwsgi")
+    if not (uwsgi and hasattr(uwsgi, "worker_id")):
+        return True
+    return bool(uwsgi.worker_id()) or uwsgi.masterpid() not in (0, os.getpid())  # or a mule
 
 
 def park_inherited_task() -> None:

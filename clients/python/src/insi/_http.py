@@ -8,6 +8,7 @@ import socket
 import ssl
 import threading
 import weakref
+import zlib
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 from urllib.parse import quote, urlsplit
@@ -16,9 +17,17 @@ import httptools
 
 from ._fork import park_inherited_task, private_sockets
 from ._runtime import CHUNK_BYTES, CONNECT_TIMEOUT, NetworkError
+from ._url import Secret
 
 _IDLE_CONNECTIONS = 100
 _MAX_HEAD_BYTES = 64 * 1024
+
+
+class _SecretBytes(bytes):
+    """A buffer with the token."""
+
+    def __repr__(self) -> str:
+        return repr(Secret())
 
 
 class _Headers(Mapping[str, str]):
@@ -50,6 +59,13 @@ class _Parser:
         self.body: list[bytes] = []  # the pieces that were not read yet
         self.on_body = self.body.append
         self._parser = httptools.HttpResponseParser(self)
+        # Proxies send such responses, and other clients accept them. The danger is for servers.
+        self._parser.set_dangerous_leniencies(
+            lenient_headers=True,
+            lenient_chunked_length=True,
+            lenient_optional_cr_before_lf=True,
+            lenient_spaces_after_chunk_size=True,
+        )
         self.expect_response()
 
     def expect_response(self) -> None:
@@ -157,6 +173,9 @@ class Response:
         pieces = []
         while self._connection:
             pieces.append(self._read(timeout))
+        if self.headers.get("Content-Encoding") in ("gzip", "deflate"):  # a proxy may insist on it
+            with contextlib.suppress(zlib.error):  # the caller reports a body that is not JSON
+                return zlib.decompress(b"".join(pieces), wbits=32 + zlib.MAX_WBITS)
         return b"".join(pieces)
 
     def _read(self, timeout: float) -> bytes:
@@ -214,15 +233,14 @@ class Pool:
         timeout: float,
     ) -> Response:
         """Sends a request once, and waits for the head of its response. `path` must be quoted."""
-        lines = [
+        start = (
             f"{method} {self._base}{path} HTTP/1.1",
             f"Host: {self._host}",
             "User-Agent: insi-python",  # some firewalls refuse a request without one
-            *map(": ".join, headers.items()),
-        ]
-        if "\n" in (text := "".join(lines)) or "\r" in text:
+        )
+        head = _SecretBytes("\r\n".join([*start, *map(": ".join, headers.items())]), "latin-1")
+        if not head.count(b"\r") == head.count(b"\n") == len(start) + len(headers) - 1:
             raise ValueError("a path or header must not contain a line break")
-        head = "\r\n".join(lines).encode("latin-1")
         connection = self._take_idle() or self._connect(min(timeout, CONNECT_TIMEOUT))
         try:
             connection.socket.settimeout(timeout)
@@ -248,6 +266,7 @@ class Pool:
             park_inherited_task()
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if self._tls:
+                _follow_monkey_patch(self._tls)
                 self._tls.set_alpn_protocols(["http/1.1"])
                 sock = secure = self._tls.wrap_socket(
                     sock,
@@ -283,6 +302,16 @@ class Pool:
         self.drop_idle()
 
 
+def _follow_monkey_patch(tls: ssl.SSLContext) -> None:
+    """A context from before the patch, as under `gunicorn --preload`, cannot wrap any socket.
+
+    It cannot be copied either. But the patched class only overrides methods of the original one.
+    """
+    patched = ssl.SSLContext
+    if patched.__base__ is type(tls) and patched.__module__.startswith(("gevent.", "eventlet.")):
+        tls.__class__ = patched
+
+
 def _check_hostname(sock: ssl.SSLSocket) -> None:
     """Setting `check_hostname` instead would affect the other users of the program's context."""
     certificate: Any = sock.getpeercert() or {}
@@ -303,12 +332,12 @@ def _check_hostname(sock: ssl.SSLSocket) -> None:
 def _frame(head: bytes, body: bytes | Iterator[bytes] | None, has_length: bool) -> Iterator[bytes]:
     """The buffers of a request. A body of bytes joins the head, which saves a packet."""
     if isinstance(body, bytes):
-        yield b"%b\r\nContent-Length: %d\r\n\r\n%b" % (head, len(body), body)
+        yield _SecretBytes(b"%b\r\nContent-Length: %d\r\n\r\n%b" % (head, len(body), body))
     elif body is None or has_length:
-        yield head + b"\r\n\r\n"
+        yield _SecretBytes(head + b"\r\n\r\n")
         yield from body or ()
     else:
-        yield head + b"\r\nTransfer-Encoding: chunked\r\n\r\n"
+        yield _SecretBytes(head + b"\r\nTransfer-Encoding: chunked\r\n\r\n")
         for chunk in body:
             if size := memoryview(chunk).nbytes:  # an empty one would end the body
                 yield b"%x\r\n%b\r\n" % (size, chunk)

@@ -101,8 +101,8 @@ class Runtime(Protocol):
 
     def spawn(self, coroutine: Coro[None]) -> Task: ...
 
-    def spawn_optional(self, coroutine: Coro[None]) -> None:
-        """Starts a task that nobody joins. It may never run, and `close` may cancel it."""
+    def spawn_optional(self, coroutine: Coro[None]) -> bool:
+        """Starts a task that nobody joins, and that `close` may cancel. False if it cannot."""
 
     async def isolate(self, coroutine: Coro[None]) -> None:
         """Runs a coroutine in a copy of the context, so that the variables it sets end with it."""

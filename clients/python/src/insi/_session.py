@@ -18,7 +18,7 @@ from ._fork import inherited
 from ._pipeline import MAX_ITEM_BYTES, Answer, Batcher
 from ._router import PING_TIMEOUT, Router
 from ._runtime import Coro, Flag, NetworkError, Response, Runtime, log, now
-from ._url import BASE_PATH, Endpoints, parse
+from ._url import BASE_PATH, Endpoints, Secret, parse
 from ._values import Base64, Duration, Json, present, seconds
 
 Authority: TypeAlias = str | os.PathLike[str] | ssl.SSLContext | None
@@ -162,11 +162,12 @@ class Session:
         self.endpoints = list(location.endpoints)
         token, ca = location.token if token is None else token, ca or location.ca
         self._headers = {
-            "Authorization": f"Bearer {_parse_token(token)}",
+            "Authorization": Secret(f"Bearer {_parse_token(token)}"),
             "Accept-Encoding": "identity",  # a proxy that compresses would hold back streams
         }
         self._cluster = _Cluster(Router(self.endpoints, follow_leader))
-        tls = ca if isinstance(ca, ssl.SSLContext) else None
+        # A context from before a monkey patch is not an instance of today's ssl.SSLContext.
+        tls = None if isinstance(ca, str | bytes | os.PathLike) else ca
         if not tls and any(endpoint.startswith("https:") for endpoint in self.endpoints):
             tls = ssl.create_default_context(cafile=ca)  # type: ignore[arg-type]
         self._make_runtime = functools.partial(make_runtime, self.endpoints, tls)
@@ -548,7 +549,7 @@ def _is_verdict(error: errors.Error, answer: Answer) -> bool:
 
 
 def _parse_token(token: str | None) -> str:
-    if not (token := (token or "").strip()):
+    if not (token := Secret((token or "").strip())):
         raise ValueError("no token: pass one to connect(), or set INSI_API_KEY")
     if not (token.isascii() and token.isprintable()):  # the HTTP libraries would print it
         raise ValueError("the token has characters that are not printable ASCII")

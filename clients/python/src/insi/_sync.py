@@ -15,7 +15,7 @@ from ._session import Authority, Resource, Session
 from ._streams import Batch, Event, Gap, MirrorView, OnChange, Replica
 from ._threads import NEEDS_ASYNCIO, ThreadRuntime, iterate, run
 from ._tx import Call, Commit, TxBuilder
-from ._url import Endpoints
+from ._url import Endpoints, hide
 from ._values import Duration, Entry, HasValue, JobEvent, Kind, Value
 
 P = ParamSpec("P")
@@ -487,5 +487,6 @@ def connect(
 
     URLs may also carry token and CA: `insis://:TOKEN@db1;insis://db2?ca=ca.pem`.
     """
+    endpoints, token = hide(endpoints), hide(token)
     session = Session(ThreadRuntime, endpoints, token, ca, timeout, follow_leader)
     return Client(_client.Client(session))

@@ -1,5 +1,6 @@
 """The runtime for threads. Its coroutines block, and never suspend."""
 
+import contextlib
 import contextvars
 import queue
 import ssl
@@ -7,7 +8,7 @@ import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Mapping
 from typing import Any, Generic, cast
 
-from ._fork import Owner, park_inherited_task, task_owner
+from ._fork import Owner, may_start_threads, park_inherited_task, task_owner
 from ._http import Pool, Response
 from ._runtime import Coro, T
 
@@ -145,11 +146,13 @@ class ThreadRuntime:
     def spawn(self, coroutine: Coro[None]) -> _Task:
         return _Task(coroutine)
 
-    def spawn_optional(self, coroutine: Coro[None]) -> None:
-        try:
-            _Task(coroutine)
-        except RuntimeError:  # the interpreter is exiting, or the process may have no more threads
-            coroutine.close()
+    def spawn_optional(self, coroutine: Coro[None]) -> bool:
+        if may_start_threads():
+            with contextlib.suppress(RuntimeError):  # at the exit, or at a limit of threads
+                _Task(coroutine)
+                return True
+        coroutine.close()
+        return False
 
     async def isolate(self, coroutine: Coro[None]) -> None:
         contextvars.copy_context().run(run, coroutine)

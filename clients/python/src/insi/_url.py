@@ -3,12 +3,15 @@
 No error quotes its input, because any part of a malformed URL may be the token.
 """
 
+import functools
 import os
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import TypeAlias
+from typing import TypeAlias, cast
 from urllib.parse import parse_qsl, unquote, urlsplit
+
+from ._runtime import T, log
 
 Endpoints: TypeAlias = str | Iterable[str] | None
 
@@ -18,6 +21,22 @@ _DEFAULT_PORT = 8443
 _FORM = "insi[s]://[:token@][host[:port]][/number][?ca=file&prefix=text]"
 _PATH = re.compile(r"(?:/0*([0-9]*))?/*")
 _BEFORE_URL = re.compile(r"[;,](?=\s*(?:insis?|https?)://)", re.IGNORECASE)
+
+
+class Secret(str):
+    """Text that may hold a token. Django and Sentry report the `repr` of all local variables."""
+
+    def __repr__(self) -> str:
+        return "<hidden>"
+
+
+def hide(value: T) -> T:
+    """Makes a Secret of a text, or of each in a collection. Rebind the variable to the result."""
+    if isinstance(value, str):
+        return cast(T, Secret(str.__str__(value)))  # str() would give the name of an enum's member
+    if isinstance(value, list | tuple | set | frozenset):
+        return cast(T, (list if isinstance(value, list) else tuple)(map(hide, value)))
+    return value
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +59,24 @@ def parse(urls: Endpoints) -> Location:
     The first token, `ca` and `prefix` count for all nodes. None and `insi://` without a host stand
     for INSI_ENDPOINT, and the token's default is INSI_API_KEY.
     """
+    urls = hide(urls)
+    try:
+        location, unknown = _parse(urls)
+    except Exception as error:  # noqa: BLE001 (the inner frames have the token in plain text)
+        error.__context__ = None
+        raise error.with_traceback(None) from None
+    for name in unknown:
+        _warn_once(name)
+    return location
+
+
+@functools.lru_cache
+def _warn_once(parameter: str) -> None:
+    log.warning("the URL parameter %r has no effect on INSI", parameter)
+
+
+def _parse(urls: Endpoints) -> tuple[Location, list[str]]:
+    """Also returns the names of unknown parameters."""
     nodes = [_read(text) for text in _split("insi://" if urls is None else urls)]
     if nodes and not any(endpoint for endpoint, _ in nodes):
         nodes += map(_read, _split(os.environ.get("INSI_ENDPOINT", "")))
@@ -48,7 +85,9 @@ def parse(urls: Endpoints) -> Location:
     settings = {"token": os.environ.get("INSI_API_KEY", "")}
     for _, own in reversed(nodes):
         settings |= own
-    return Location(endpoints, **{name: value for name, value in settings.items() if value})
+    token, database = hide(settings.pop("token") or None), settings.pop("database", "")
+    ca, prefix = settings.pop("?ca", None), settings.pop("?prefix", "")
+    return Location(endpoints, token, ca, prefix, database), [name[1:] for name in settings]
 
 
 def _split(urls: str | Iterable[str]) -> Iterator[str]:
@@ -61,7 +100,7 @@ def _split(urls: str | Iterable[str]) -> Iterator[str]:
 
 
 def _read(text: str) -> tuple[str | None, dict[str, str]]:
-    """The endpoint and the settings of one URL."""
+    """The endpoint and the settings of one URL. Those of its query begin with `?`."""
     try:
         url = urlsplit(text)
         host, port = url.hostname, url.port
@@ -77,9 +116,10 @@ def _read(text: str) -> tuple[str | None, dict[str, str]]:
         base = url.path.rstrip("/").removesuffix(BASE_PATH)
         return f"{url.scheme}://{url.netloc}{base}{BASE_PATH}", {}
 
-    settings = dict(parse_qsl(url.query))
+    settings = {f"?{name}": value for name, value in parse_qsl(url.query)}
     path = _PATH.fullmatch(url.path)
-    if url.username or not path or settings.keys() - {"ca", "prefix"}:
+    # Ignoring a misplaced token would use INSI_API_KEY, and so perhaps another tenant's data.
+    if url.username or not path or "?token" in settings:
         raise ValueError(f"a URL for INSI has the form {_FORM}")
     if path[1]:
         settings["database"] = f"db{path[1]}:"

@@ -12,7 +12,7 @@ from ._lock import Lock
 from ._queue import Queue
 from ._session import Authority, Session
 from ._streams import Mirror, Stream
-from ._url import Endpoints
+from ._url import Endpoints, hide
 from ._values import Duration
 
 __all__ = [
@@ -47,4 +47,5 @@ def connect(
     follow_leader: bool = True,
 ) -> Client:
     """Makes a client, as `insi.connect` does. It belongs to the event loop that first uses it."""
+    endpoints, token = hide(endpoints), hide(token)
     return Client(Session(AsyncioRuntime, endpoints, token, ca, timeout, follow_leader))
