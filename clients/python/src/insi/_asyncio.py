@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import contextvars
+import io
 import ssl
 import weakref
 from collections import Counter
@@ -13,9 +14,10 @@ import aiohttp
 from yarl import URL
 
 from ._callbacks import EXITS
-from ._runtime import CONNECT_TIMEOUT, Coro, NetworkError, T
+from ._runtime import CONNECT_TIMEOUT, Coro, Exchange, NetworkError, T
 
 _FAILURES = (aiohttp.ClientError, OSError)
+_LARGE_BODY_BYTES = 1 << 20  # aiohttp warns of larger bytes
 
 _is_connecting = contextvars.ContextVar("insi_is_connecting", default=False)
 
@@ -59,15 +61,57 @@ async def _send_once(
         raise _failure(error) from error
 
 
+class _Wait:
+    """A timeout that first reports silence, and that its exchange can end early."""
+
+    def __init__(self, timeout: float, exchange: Exchange) -> None:
+        self._timeout, self._exchange = timeout, exchange
+        self._limit = asyncio.timeout(None)
+        self.is_over = False
+
+    async def __aenter__(self) -> None:
+        self._exchange.check()
+        await self._limit.__aenter__()
+        self._exchange.interrupt = self._expire
+        self.start()
+
+    def __aexit__(self, *exception: Any) -> Awaitable[object]:
+        self.is_over, self._exchange.interrupt = True, None
+        self.pause()
+        return self._limit.__aexit__(*exception)
+
+    def start(self) -> None:
+        first = min(self._timeout, self._exchange.patience)
+        action = self._report if first < self._timeout else self._expire
+        self._timer = asyncio.get_running_loop().call_later(first, action)
+
+    def pause(self) -> None:
+        self._timer.cancel()
+
+    def _report(self) -> None:
+        rest = self._timeout - self._exchange.patience
+        self._timer = asyncio.get_running_loop().call_later(rest, self._expire)
+        self._exchange.on_silence()
+
+    def _expire(self) -> None:
+        if not self.is_over:
+            self.is_over = True
+            self._limit.reschedule(0)
+
+
 class _Response:
-    def __init__(self, response: aiohttp.ClientResponse) -> None:
+    def __init__(self, response: aiohttp.ClientResponse, exchange: Exchange) -> None:
         self.status = response.status
         self.headers: Mapping[str, str] = response.headers
-        self._response = response
+        self._response, self._exchange = response, exchange
 
     async def read(self, timeout: float) -> bytes:
+        return await self._read(timeout, Exchange())
+
+    async def _read(self, timeout: float, exchange: Exchange) -> bytes:
+        exchange.on_data()
         try:
-            async with asyncio.timeout(timeout):
+            async with _Wait(timeout, exchange):
                 return await self._response.content.readany()
         except _FAILURES as error:
             raise _failure(error) from error
@@ -75,8 +119,10 @@ class _Response:
     async def read_all(self, timeout: float) -> bytes:
         content, chunks = self._response.content, []
         while not content.at_eof():
-            arrived = content.is_eof() and not content.exception()
-            chunks.append(content.read_nowait() if arrived else await self.read(timeout))
+            if content.is_eof() and not content.exception():
+                chunks.append(content.read_nowait())
+            else:
+                chunks.append(await self._read(timeout, self._exchange))
         return b"".join(chunks)
 
     def close(self) -> None:
@@ -156,31 +202,34 @@ class AsyncioRuntime:
         headers: Mapping[str, str],
         body: bytes | AsyncIterator[bytes] | None,
         timeout: float,
+        exchange: Exchange,
     ) -> _Response:
-        loop = self._own_loop()
+        self._own_loop()
         self._http = self._http or aiohttp.ClientSession(
             connector=_Connector(self._tls),
             timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT),
             cookie_jar=aiohttp.DummyCookieJar(),
         )
-        limit, is_sending = asyncio.timeout(timeout), True
+        wait = _Wait(timeout, exchange)
 
         async def paced(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
             """Gives the node `timeout` for each chunk. The time of the source does not count."""
-            while is_sending and not limit.expired():
-                limit.reschedule(None)
+            while not wait.is_over:
+                wait.pause()
                 chunk = await anext(chunks, None)
-                if is_sending:
-                    limit.reschedule(loop.time() + timeout)
+                if not wait.is_over:
+                    wait.start()
                 if chunk is None:
                     return
                 yield chunk
             raise ConnectionAbortedError  # a normal end would complete the truncated body
 
         url = URL(endpoint + path, encoded=True)
-        data = body if body is None or isinstance(body, bytes) else paced(body)
+        data: object = body if body is None or isinstance(body, bytes) else paced(body)
+        if isinstance(body, bytes) and len(body) > _LARGE_BODY_BYTES:
+            data = io.BytesIO(body)
         try:
-            async with limit:
+            async with wait:
                 response = await self._http.request(
                     method,
                     url,
@@ -191,9 +240,7 @@ class AsyncioRuntime:
                 )
         except _FAILURES as error:
             raise _failure(error) from error
-        finally:
-            is_sending = False
-        return _Response(response)
+        return _Response(response, exchange)
 
     def drop_connections(self, endpoint: str) -> None:
         if self._http and isinstance(self._http.connector, _Connector):

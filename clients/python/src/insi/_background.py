@@ -14,7 +14,7 @@ from ._runtime import Coro, Flag, T, log
 from ._session import Resource, Session
 
 OUTAGE = (errors.Unavailable, errors.OutcomeUnknown)
-FATAL = (
+_FATAL = (
     errors.AuthenticationFailed,
     errors.BadRequest,
     errors.Closed,
@@ -22,7 +22,6 @@ FATAL = (
     errors.NoSuchCall,
     errors.NotANumber,
 )
-"""Errors that no repetition cures. All others make a background task pause and try again."""
 
 # Python runs signal handlers only in the main thread. A signal does not wake it if it reaches
 # another thread, or comes just before the wait. So a long wait ends after this many seconds.
@@ -34,6 +33,11 @@ _enclosing: contextvars.ContextVar[tuple["Background", ...]]
 _enclosing = contextvars.ContextVar("insi_enclosing", default=())
 
 _workers: set["Background"] = set()  # the running workers and schedules of all clients
+
+
+def is_fatal(error: BaseException) -> bool:
+    """Whether no repetition cures the error. After all others, background work tries again."""
+    return isinstance(error, _FATAL) and not error._is_transient
 
 
 class Closing:
@@ -188,6 +192,7 @@ async def close_session(session: Session) -> None:
         for lock in reversed(locks):
             await lock.close()
         await last.disconnect()
+        await last.stop_probing()
 
     if any(task in tasks for task in _enclosing.get()):
         session.runtime.spawn(finish())  # a handler cannot wait for its own end

@@ -10,15 +10,16 @@ from urllib.parse import parse_qsl, quote
 
 from . import _lock, _streams, errors
 from ._admin import Admin
-from ._background import FATAL, Background, Closing, Opening, OpeningStream, close_session
+from ._background import Background, Closing, Opening, OpeningStream, close_session, is_fatal
 from ._blobs import Blobs
 from ._callbacks import EXITS, check_callback, run_callback
 from ._claims import FutureCheck, start_schedule
 from ._data import Cache, Counter, Counters, Values
 from ._lock import Lock
 from ._queue import Queue
+from ._request import Request, write_request
 from ._runtime import Flag, log, now
-from ._session import ATTEMPT_TIMEOUT, Request, Session, backoff, write_request
+from ._session import ATTEMPT_TIMEOUT, Session, backoff
 from ._streams import Batch, Event, Gap, Mirror, OnChange, Stream
 from ._topics import check_pattern
 from ._tx import event_body, follow_up_field
@@ -183,9 +184,9 @@ class Client(Values, Closing):
                 renewed = now()
                 try:
                     await send(write_request("/cache/set", body), stop)
-                except FATAL:
-                    raise
                 except errors.Error as error:
+                    if is_fatal(error):
+                        raise
                     log.warning("cannot renew the registration %r: %r", key, error)
             await send(write_request("/cache/delete", {"key": key}))
 
@@ -219,9 +220,9 @@ class Client(Values, Closing):
                     failures, longest = 0, math.inf
                 except errors.Conflict:  # the other program may die before it claims this interval
                     failures, longest = 0, 1
-                except FATAL:
-                    raise
                 except errors.Error as error:
+                    if is_fatal(error):
+                        raise
                     log.warning("cannot claim a run of %r: %r", name, error)
                     failures += 1
                     pause = backoff(failures, first=0.2, longest=5)

@@ -6,7 +6,8 @@ from typing import Any, Unpack
 
 from . import errors
 from ._job import Tx
-from ._session import Session, backoff, write_request
+from ._request import write_request
+from ._session import Session, backoff
 from ._tx import CacheConditions, Conditions, as_insufficient, commit, make_call, with_conditions
 from ._values import (
     Duration,

@@ -2,6 +2,7 @@
 
 import collections
 import contextlib
+import functools
 import ipaddress
 import os
 import socket
@@ -9,18 +10,19 @@ import ssl
 import threading
 import weakref
 import zlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 from urllib.parse import quote, urlsplit
 
 import httptools
 
 from ._fork import park_inherited_task, private_sockets
-from ._runtime import CHUNK_BYTES, CONNECT_TIMEOUT, NetworkError
+from ._runtime import CHUNK_BYTES, CONNECT_TIMEOUT, Exchange, NetworkError, T
 from ._url import Secret
 
 _IDLE_CONNECTIONS = 100
 _MAX_HEAD_BYTES = 64 * 1024
+_SEND_BUFFER_BYTES = 8 * 1024  # any socket takes this much without a wait
 
 
 class _SecretBytes(bytes):
@@ -124,41 +126,69 @@ class _Connection:
             return isinstance(error, (BlockingIOError, ssl.SSLWantReadError, TimeoutError))
         return False
 
-    def send(self, pieces: Iterable[bytes]) -> None:
-        for piece in pieces:
+    def wait(self, timeout: float, exchange: Exchange, call: Callable[..., T], *args: Any) -> T:
+        """Makes a blocking call of the socket, which must be safe to repeat after a timeout."""
+        try:
+            if exchange.patience < timeout:
+                self.socket.settimeout(exchange.patience)
+                try:
+                    return call(*args)
+                except TimeoutError as error:
+                    if error.errno:  # the system has given the connection up
+                        raise
+                park_inherited_task()
+                exchange.on_silence()
+                timeout -= exchange.patience
+            self.socket.settimeout(timeout)
+            return call(*args)
+        finally:
+            exchange.check()  # an interruption looks like the end of the response
+
+    def send(self, pieces: Iterable[bytes], timeout: float, exchange: Exchange) -> None:
+        for number, piece in enumerate(pieces):
             try:
-                self.socket.sendall(piece)
+                if number == 0 and len(piece) <= _SEND_BUFFER_BYTES:
+                    self.socket.sendall(piece)
+                    continue
+                rest = memoryview(piece).cast("B")
+                while rest:
+                    rest = rest[self.wait(timeout, exchange, self.socket.send, rest) :]
             except (ConnectionError, ssl.SSLEOFError, ssl.SSLZeroReturnError):
                 self.is_broken = True  # the peer may have sent a refusal before it closed
                 return
 
-    def receive(self, size: int) -> None:
+    def receive(self, size: int, timeout: float, exchange: Exchange) -> None:
         """Waits for the head of the response, or after that for more of its body, or its end."""
         parser, received = self.parser, 0
         status = parser.status
         while parser.status == status and not (parser.body or parser.is_complete):
             if received >= _MAX_HEAD_BYTES:
                 raise ConnectionError(f"the response's headers exceed {_MAX_HEAD_BYTES} bytes")
-            parser.feed(data := self.socket.recv(size))
+            parser.feed(data := self.wait(timeout, exchange, self.socket.recv, size))
             received += len(data)
 
     def interrupt(self) -> None:
-        """Wakes the thread that uses the connection. SSLSocket.shutdown is not safe for that."""
-        sock = self.socket
-        plain: Any = super(ssl.SSLSocket, sock) if isinstance(sock, ssl.SSLSocket) else sock
         if self.pid == os.getpid():
-            with contextlib.suppress(OSError):
-                plain.shutdown(socket.SHUT_RDWR)
+            _interrupt(self.socket)
+
+
+def _interrupt(sock: socket.socket) -> None:
+    """Wakes the thread that uses a socket. SSLSocket.shutdown is not safe for that."""
+    plain: Any = super(ssl.SSLSocket, sock) if isinstance(sock, ssl.SSLSocket) else sock
+    with contextlib.suppress(OSError):
+        plain.shutdown(socket.SHUT_RDWR)
 
 
 class Response:
     """Owns its connection until the body is read, and then adds it to `idle`."""
 
-    def __init__(self, connection: _Connection, idle: collections.deque[_Connection]) -> None:
+    def __init__(
+        self, connection: _Connection, idle: collections.deque[_Connection], exchange: Exchange
+    ) -> None:
         self.status = connection.parser.status
         self.headers: Mapping[str, str] = _Headers(connection.parser.fields)
         self._connection: _Connection | None = connection
-        self._idle = idle
+        self._idle, self._exchange = idle, exchange
         self._reading = threading.Lock()
         self._is_closed = False
 
@@ -167,25 +197,25 @@ class Response:
             park_inherited_task()
             raise NetworkError(ConnectionError("the connection belongs to the parent process"))
         with self._reading:
-            return self._read(timeout)
+            return self._read(timeout, Exchange())
 
     async def read_all(self, timeout: float) -> bytes:
         pieces = []
         while self._connection:
-            pieces.append(self._read(timeout))
+            pieces.append(self._read(timeout, self._exchange))
         if self.headers.get("Content-Encoding") in ("gzip", "deflate"):  # a proxy may insist on it
             with contextlib.suppress(zlib.error):  # the caller reports a body that is not JSON
                 return zlib.decompress(b"".join(pieces), wbits=32 + zlib.MAX_WBITS)
         return b"".join(pieces)
 
-    def _read(self, timeout: float) -> bytes:
+    def _read(self, timeout: float, exchange: Exchange) -> bytes:
         if not (connection := self._connection):
             return b""
         parser = connection.parser
         try:
             if not parser.is_complete:
-                connection.socket.settimeout(timeout)
-                connection.receive(CHUNK_BYTES)
+                exchange.on_data()
+                connection.receive(CHUNK_BYTES, timeout, exchange)
         except BaseException as error:  # received bytes may be lost
             self._connection = None
             _abandon(connection, error)
@@ -193,8 +223,10 @@ class Response:
         data = b"".join(parser.body)
         parser.body.clear()
         if parser.is_complete:
-            self._connection = None  # first, so that `close` cannot interrupt its next user
-            if parser.keeps_alive and not (connection.is_broken or self._is_closed):
+            # First, so that nobody can interrupt the connection's next user.
+            self._connection = self._exchange.interrupt = None
+            is_interrupted = self._is_closed or self._exchange.is_broken_off
+            if parser.keeps_alive and not (connection.is_broken or is_interrupted):
                 parser.expect_response()
                 self._idle.append(connection)
         return data
@@ -231,6 +263,7 @@ class Pool:
         headers: Mapping[str, str],
         body: bytes | Iterator[bytes] | None,
         timeout: float,
+        exchange: Exchange | None = None,
     ) -> Response:
         """Sends a request once, and waits for the head of its response. `path` must be quoted."""
         start = (
@@ -241,15 +274,18 @@ class Pool:
         head = _SecretBytes("\r\n".join([*start, *map(": ".join, headers.items())]), "latin-1")
         if not head.count(b"\r") == head.count(b"\n") == len(start) + len(headers) - 1:
             raise ValueError("a path or header must not contain a line break")
-        connection = self._take_idle() or self._connect(min(timeout, CONNECT_TIMEOUT))
+        exchange = exchange or Exchange()
+        connection = self._take_idle() or self._connect(min(timeout, CONNECT_TIMEOUT), exchange)
         try:
+            exchange.interrupt = connection.interrupt
+            exchange.check()
             connection.socket.settimeout(timeout)
-            connection.send(_frame(head, body, has_length="Content-Length" in headers))
-            connection.receive(_MAX_HEAD_BYTES)
+            connection.send(_frame(head, body, "Content-Length" in headers), timeout, exchange)
+            connection.receive(_MAX_HEAD_BYTES, timeout, exchange)
         except BaseException as error:
             _abandon(connection, error)
             raise
-        return Response(connection, self._idle)
+        return Response(connection, self._idle, exchange)
 
     def _take_idle(self) -> _Connection | None:
         try:
@@ -259,10 +295,35 @@ class Pool:
             return None
         return connection
 
-    def _connect(self, timeout: float) -> _Connection:
+    def _dial(self, timeout: float, exchange: Exchange) -> socket.socket:
+        """Nothing can interrupt `create_connection`, so a slow connect begins again without it."""
+        address = self._hostname, self._port
+        try:
+            return socket.create_connection(address, min(timeout, exchange.patience))
+        except TimeoutError as error:
+            if timeout <= exchange.patience:
+                raise
+            failure: OSError = error
+        park_inherited_task()
+        exchange.on_silence()
+        for family, kind, _, _, target in socket.getaddrinfo(*address, type=socket.SOCK_STREAM):
+            try:
+                with contextlib.ExitStack() as on_failure:
+                    sock = on_failure.enter_context(socket.socket(family, kind))
+                    exchange.interrupt = functools.partial(_interrupt, sock)
+                    exchange.check()
+                    sock.settimeout(timeout - exchange.patience)
+                    sock.connect(target)
+                    on_failure.pop_all()
+                    return sock
+            except OSError as error:
+                failure = error
+        raise failure
+
+    def _connect(self, timeout: float, exchange: Exchange) -> _Connection:
         sock = None
         try:
-            sock = socket.create_connection((self._hostname, self._port), timeout)
+            sock = self._dial(timeout, exchange)
             park_inherited_task()
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if self._tls:
@@ -279,7 +340,8 @@ class Pool:
                     raise ConnectionAbortedError("the client is closed")
                 self._all.add(connection)
             if self._tls:
-                secure.do_handshake()
+                exchange.interrupt = connection.interrupt
+                connection.wait(timeout, exchange, secure.do_handshake)
                 if self._tls.verify_mode != ssl.CERT_NONE and not self._tls.check_hostname:
                     _check_hostname(secure)
         except (OSError, UnicodeError) as error:  # the second stands for an invalid host name

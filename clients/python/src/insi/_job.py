@@ -9,9 +9,10 @@ from . import errors
 from ._callbacks import describe_error
 from ._lease import Lease, Lost, Signal
 from ._lock import Lock
+from ._request import write_request
 from ._results import result_key
 from ._runtime import log, now
-from ._session import Session, backoff, write_request
+from ._session import Session, backoff
 from ._tx import Call, Commit, TxBuilder, commit, make_call
 from ._values import Duration, HasValue, JobEvent, Json, Value, decode, encode, seconds
 

@@ -3,8 +3,9 @@
 import math
 
 from . import errors
+from ._request import Request, write_request
 from ._runtime import Flag, Task, log, now
-from ._session import ATTEMPT_TIMEOUT, Reply, Request, Session, backoff, write_request
+from ._session import ATTEMPT_TIMEOUT, Reply, Session, backoff
 from ._values import Duration, Json, seconds
 
 _SHORTEST_ATTEMPT = 0.25  # otherwise no renewal of a very short lease would ever succeed
@@ -104,8 +105,9 @@ class Lease:
         began = now()  # a replayed response stands for the first attempt
         try:
             await send_renewal(self._session, request, ttl, timeout, stop)
-        except _GONE:
-            self.lost._flag.set()
+        except _GONE as error:
+            if not error._is_transient:
+                self.lost._flag.set()
             raise
         self.ttl, self.lost._expiry = ttl, began + ttl
 

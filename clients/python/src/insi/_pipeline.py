@@ -201,5 +201,6 @@ def _own_failure(error: Exception) -> NetworkError:
     """Several threads must not raise the same exception."""
     shared = error if isinstance(error, NetworkError) else NetworkError(error)
     failure = NetworkError(shared, sent=shared.sent, untrusted=shared.untrusted)
+    failure.moved = shared.moved
     failure.__cause__ = error.__cause__ or error
     return failure

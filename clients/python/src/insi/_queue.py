@@ -10,9 +10,10 @@ from ._background import Background
 from ._callbacks import check_callback
 from ._claims import start_schedule
 from ._job import Job
+from ._request import read_request, write_request
 from ._results import wait_for_result
 from ._runtime import Flag, log, now
-from ._session import ATTEMPT_TIMEOUT, Reply, Session, read_request, write_request
+from ._session import ATTEMPT_TIMEOUT, Reply, Session
 from ._tx import NEEDS_NOW, QueueSpec, follow_up_field, push_body, push_call
 from ._values import (
     MAX_KEY_BYTES,

@@ -4,8 +4,9 @@ import contextlib
 
 from . import errors
 from ._background import OUTAGE
+from ._request import read_request
 from ._runtime import Mailbox, now
-from ._session import Session, read_request
+from ._session import Session
 from ._streams import Batch, Stream, watcher
 from ._tx import read_settings
 from ._values import Entry, Json, Value, read_entry

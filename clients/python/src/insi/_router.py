@@ -22,18 +22,23 @@ class Router:
         self.endpoint = endpoints[0]
         self.home = endpoints[0]
         """For streams. Only failures move it, because a node limits its streams."""
-        self._endpoints = endpoints
+        self.endpoints = endpoints
         self._follows = follow_leader and len(endpoints) > 1
         self._calls = 0  # since the last check
         self._failures = 0
         self._next_check = now() + _CHECK_INTERVAL
         self._leader, self._next_search = "", 0.0
 
-    def leave(self, endpoint: str) -> None:
-        """Moves to the next endpoint, unless another call has done so already."""
+    def others(self, endpoint: str) -> list[str]:
+        """All other endpoints, beginning with the next one."""
+        place = self.endpoints.index(endpoint)
+        return self.endpoints[place + 1 :] + self.endpoints[:place]
+
+    def leave(self, endpoint: str, to: str | None = None) -> None:
+        """Moves to `to` or the next endpoint, unless another call has done so already."""
         self._failures += 1
         self._next_check = now() + _PAUSE_AFTER_FAILURE
-        following = self._endpoints[(self._endpoints.index(endpoint) + 1) % len(self._endpoints)]
+        following = to or next(iter(self.others(endpoint)), endpoint)
         if self.endpoint == endpoint:
             self.endpoint = following
         if self.home == endpoint:
@@ -63,7 +68,7 @@ class Router:
         # Searches for one leader are rare: it may be out of reach, or behind load balancers.
         if leader not in ("", node) and (leader != self._leader or now() >= self._next_search):
             self._next_search = now() + _RETRY_INTERVAL
-            for other in self._endpoints:
+            for other in self.endpoints:
                 if other != endpoint and await ping(other) == (leader, leader):
                     endpoint = other
                     break

@@ -5,7 +5,9 @@ on the event loop. With threads, the runtime blocks instead of suspending, so a 
 its beginning to its end in one step of the calling thread.
 """
 
+import json
 import logging
+import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from contextlib import AbstractAsyncContextManager
@@ -34,6 +36,38 @@ class NetworkError(Exception):
         super().__init__("timed out" if isinstance(cause, TimeoutError) else str(cause))
         self.sent = sent
         self.untrusted = untrusted
+        self.moved = False
+        """The client has broken the request off, because another node is ready."""
+
+
+class Exchange:
+    """A request in flight, until its response is read or handed to the caller.
+
+    Through it a runtime reports a silent node, without any thread or timer beside the request's
+    own. This base class is for requests that nobody observes.
+    """
+
+    patience = math.inf
+    """After this many seconds without progress, the runtime calls `on_silence`, and waits on."""
+    is_broken_off = False
+    interrupt: Callable[[], None] | None = None
+    """Set by the runtime. It ends the current wait."""
+
+    def on_silence(self) -> None:
+        pass
+
+    def on_data(self) -> None:
+        """A part of the response has arrived, and more will follow."""
+
+    def break_off(self) -> None:
+        """Makes the request fail with NetworkError. Another thread or task calls this."""
+        self.is_broken_off = True
+        if interrupt := self.interrupt:
+            interrupt()
+
+    def check(self) -> None:
+        if self.is_broken_off:
+            raise ConnectionAbortedError("the node is silent")
 
 
 class Response(Protocol):
@@ -45,10 +79,22 @@ class Response(Protocol):
     async def read(self, timeout: float) -> bytes:
         """The next bytes that arrive; empty at the end."""
 
-    async def read_all(self, timeout: float) -> bytes: ...
+    async def read_all(self, timeout: float) -> bytes:
+        """Unlike `read`, this is a part of the request's exchange."""
 
     def close(self) -> None:
         """Also ends a read that another task or thread waits for."""
+
+
+async def read_json(response: Response, timeout: float) -> Any:
+    """None if the body is not JSON."""
+    try:
+        return json.loads((await response.read_all(timeout)).decode())
+    except ValueError:
+        return None
+    except BaseException:
+        response.close()
+        raise
 
 
 class Flag(Protocol):
@@ -87,6 +133,7 @@ class Runtime(Protocol):
         headers: Mapping[str, str],
         body: bytes | AsyncIterator[bytes] | None,
         timeout: float,
+        exchange: Exchange,
     ) -> Response:
         """Sends a request exactly once, without proxies or redirects."""
 

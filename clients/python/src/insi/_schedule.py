@@ -11,7 +11,7 @@ from zoneinfo import ZoneInfo
 from cronsim import CronSim, CronSimError
 
 from . import errors
-from ._background import FATAL
+from ._background import is_fatal
 from ._claims import FutureCheck
 from ._data import Values
 from ._runtime import Flag, log
@@ -128,9 +128,9 @@ class Schedule:
                 await self._claim(since, int(moment * 1000))
             except errors.Conflict:  # another program was faster, perhaps with an earlier time
                 continue
-            except FATAL:
-                raise
             except errors.Error as error:
+                if is_fatal(error):
+                    raise
                 log.warning("cannot claim a time of %r: %r", self.key, error)
                 failures += 1
                 await stop.wait(backoff(failures, first=0.2, longest=5))

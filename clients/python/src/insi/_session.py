@@ -3,23 +3,23 @@
 import contextlib
 import copy
 import functools
-import json
 import math
 import os
 import random
 import ssl
 from collections.abc import AsyncIterator, Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias
-from urllib.parse import quote
 
 from . import errors
 from ._fork import inherited
-from ._pipeline import MAX_ITEM_BYTES, Answer, Batcher
+from ._pipeline import Answer, Batcher
+from ._prober import Prober
+from ._request import Failures, Request, find_error, is_verdict, read_request, write_request
 from ._router import PING_TIMEOUT, Router
-from ._runtime import Coro, Flag, NetworkError, Response, Runtime, log, now
-from ._url import BASE_PATH, Endpoints, Secret, parse
-from ._values import Base64, Duration, Json, present, seconds
+from ._runtime import Coro, Exchange, Flag, NetworkError, Response, Runtime, log, now, read_json
+from ._url import Endpoints, Secret, parse
+from ._values import Duration, Json, present, seconds
 
 Authority: TypeAlias = str | os.PathLike[str] | ssl.SSLContext | None
 
@@ -28,96 +28,12 @@ MAX_TIMEOUT = 300.0  # the cluster remembers an idempotency key for ten minutes
 MAX_JOBS_A_CALL = 1000
 _SLOWEST_BYTES_PER_SECOND = 256 * 1024
 _CONNECTIONS = 100  # for short calls, and as many for uploads
-_SUCCESS = (200, 206)
 _RELEASES = {3: "0.4.0", 4: "0.5.0", 5: "0.6.0"}  # by level
-# The server refuses these in a pipeline.
-_ALONE = ("/admin/", "/alias/", "/blob", "/healthz", "/join", "/lock/acquire", "/queue/pop")
-_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
-
-
-def dumps(body: Any) -> bytes:
-    if isinstance(body, dict) and isinstance(body.get("value"), Base64):
-        others = body.copy()  # never empty: it has `encoding`
-        value = others.pop("value").encode()  # the encoder would scan it twice
-        return b'%b,"value":"%b"}' % (dumps(others)[:-1], value)
-    return _ENCODER.encode(body).encode()
 
 
 def backoff(failures: int, first: float = 0.025, longest: float = 1.0) -> float:
     """Seconds to pause after this many failures in a row, with jitter."""
     return min(first * 2.0 ** min(failures - 1, 32), longest) * random.uniform(0.5, 1)
-
-
-class Source(Protocol):
-    """A body that is too large for memory."""
-
-    def chunks(self) -> AsyncIterator[bytes]: ...
-
-    def can_repeat(self) -> bool:
-        """Called after a failed attempt. Raises the source's own error, if that was the cause."""
-
-
-@dataclass(slots=True)
-class Request:
-    """One call. Every attempt sends the same bytes and headers."""
-
-    method: str
-    path: str
-    body: bytes | None = None
-    headers: dict[str, str] = field(default_factory=dict)
-    source: Source | None = None
-    writes: bool = False
-    wait: float = 0
-    """Seconds for which the node may hold back its response."""
-    streams: bool = False
-    """The caller reads the body of a success itself."""
-    stays_home: bool = False
-    """It does not follow the leader."""
-    is_range: bool = False
-    """A node before 0.4.0 ignores its bounds, so only the answer to a strict request counts."""
-    may_be_written: bool = False
-    """An attempt has had an unknown outcome."""
-    may_share: bool = False
-    """Its attempts may be batched."""
-
-    @property
-    def is_idempotent(self) -> bool:
-        return not self.writes or "Idempotency-Key" in self.headers
-
-    @property
-    def takes_slot(self) -> bool:
-        """The cluster remembers pops and waiting acquisitions only by their key."""
-        return self.writes and self.is_idempotent and not self.wait and self.path != "/queue/pop"
-
-    @property
-    def fits_pipeline(self) -> bool:
-        is_special = self.streams or self.is_range or self.path.startswith(_ALONE)
-        is_small = len(self.path) + len(self.body or b"") <= MAX_ITEM_BYTES
-        return is_small and self.is_idempotent and not is_special
-
-    def as_item(self) -> bytes:
-        """The call in a pipeline. The cluster recognizes a retry by the bytes of its body."""
-        key, slot = self.headers.get("Idempotency-Key"), self.headers.get("Idempotency-Slot")
-        item = dumps(present(call=self.path, idempotency_key=key, slot=slot))
-        return b'%b,"body":%b}' % (item[:-1], self.body) if self.body else item
-
-
-def read_request(path: str, query: Json) -> Request:
-    fields = []
-    for name, value in query.items():
-        if isinstance(value, str):
-            fields.append(f"{name}={quote(value)}")
-        elif value is not None:
-            raise TypeError(f"{name} must be str, not {type(value).__name__}")
-    return Request("GET", f"{path}?{'&'.join(fields)}" if fields else path)
-
-
-def write_request(path: str, body: Json | bytes, *, idempotent: bool = True) -> Request:
-    headers = {"Content-Type": "application/json", "Prefer": "handling=strict"}
-    if idempotent:
-        headers["Idempotency-Key"] = os.urandom(16).hex()
-    data = body if isinstance(body, bytes) else dumps(body)
-    return Request("POST", path, data, headers, writes=True)
 
 
 @dataclass(slots=True)
@@ -138,7 +54,10 @@ class _Cluster:
     """What a session and its siblings know about the cluster."""
 
     router: Router
+    prober: Prober
     level: int | None = None
+    has_served: bool = False
+    """It has accepted the token, so endpoints and token were right once."""
 
 
 class Session:
@@ -165,15 +84,19 @@ class Session:
             "Authorization": Secret(f"Bearer {_parse_token(token)}"),
             "Accept-Encoding": "identity",  # a proxy that compresses would hold back streams
         }
-        self._cluster = _Cluster(Router(self.endpoints, follow_leader))
         # A context from before a monkey patch is not an instance of today's ssl.SSLContext.
         tls = None if isinstance(ca, str | bytes | os.PathLike) else ca
         if not tls and any(endpoint.startswith("https:") for endpoint in self.endpoints):
             tls = ssl.create_default_context(cafile=ca)  # type: ignore[arg-type]
         self._make_runtime = functools.partial(make_runtime, self.endpoints, tls)
+        router = Router(self.endpoints, follow_leader)
+        self._cluster = _Cluster(router, Prober(self._make_runtime(), router))
         self._begin_process()
 
     def _begin_process(self) -> None:
+        if (cluster := self._cluster).prober.pid != os.getpid():
+            inherited.append(cluster.prober)
+            cluster.prober = Prober(self._make_runtime(), cluster.router)
         self._runtime = self._make_runtime()
         self._resources: dict[Resource, None] = {}
         self._slots: list[tuple[str, int]] = []  # the idle ones, with their last numbers
@@ -221,16 +144,21 @@ class Session:
         Behind a load balancer, only a new connection can reach another node.
         """
         self.runtime.drop_connections(endpoint)
-        self._cluster.router.leave(endpoint)
+        if not self.closed.is_set():  # otherwise the session has broken the connection itself
+            self._cluster.router.leave(endpoint)
 
-    def _count_call(self) -> None:
+    def _count_call(self, request: Request) -> None:
+        if request.path != "/healthz":  # it needs no token
+            self._cluster.has_served = True
         if self._cluster.router.count_call() and not self.closed.is_set():
             self._runtime.spawn_optional(self._cluster.router.check(self._ping))
 
     async def _ping(self, endpoint: str) -> tuple[str, str] | None:
         with contextlib.suppress(NetworkError):
-            request = Request("GET", "/ping")
-            match (await self._exchange(self._runtime, endpoint, request, PING_TIMEOUT)).json:
+            response = await self._runtime.request(
+                endpoint, "GET", "/ping", self._headers, None, PING_TIMEOUT, Exchange()
+            )
+            match await read_json(response, PING_TIMEOUT):
                 case {"node": str(node), "leader": str(leader)}:
                     return node, leader
         return None
@@ -251,6 +179,10 @@ class Session:
     async def disconnect(self) -> None:
         self.closed.set()
         await self.runtime.close()
+
+    async def stop_probing(self) -> None:
+        """Concerns the siblings too, so it is the last step of closing a client."""
+        await self._cluster.prober.close()
 
     async def read(self, path: str, **query: str | None) -> Json:
         return (await self.send(read_request(path, query))).json
@@ -399,126 +331,103 @@ class Session:
         stop: Flag | None,
         final: tuple[type[errors.Error], ...],
     ) -> Reply:
-        runtime = self.runtime
+        cluster, endpoint = self._cluster, self._endpoint_for(request)
         extra = request.wait + len(request.body or b"") / _SLOWEST_BYTES_PER_SECOND
-        error: errors.Error = errors.Unavailable("the call timed out before it could be sent")
-        failures, tried, untrusted = 0, set(), set()
+        failures: Failures | None = None  # most calls have none
+        pauses, is_last, may_move = 0, len(self.endpoints) == 1, request.is_idempotent
         margin = (deadline - now()) / 20  # an attempt may be slower than the one before it
         while not self.closed.is_set() and (began := now()) < deadline:
-            tried.add(endpoint := self._endpoint_for(request))
             pause = reserve = 0.0
             timeout = deadline - began
             if request.is_idempotent:  # leave time for other nodes
-                share = 1 if len(tried) == len(self.endpoints) else 0.5
-                timeout = min(attempt_timeout, timeout * share)
+                timeout = min(attempt_timeout, timeout if is_last else timeout / 2)
             try:
-                answer = await self._attempt(runtime, endpoint, request, timeout + extra)
+                answer = await self._attempt(endpoint, request, may_move, timeout + extra)
             except NetworkError as failure:
-                error = errors.Unavailable(f"{endpoint.removesuffix(BASE_PATH)}: {failure}")
-                error.__cause__ = failure.__cause__
-                request.may_be_written |= request.writes and failure.sent
-                if failure.untrusted:
-                    untrusted.add(endpoint)
+                failures = failures or Failures(request, self.endpoints)
+                failures.add_network_error(endpoint, failure)
+                if failure.moved:  # a long poll may have outlasted the timeout
+                    deadline += min(now() - began, request.wait)
                 self.leave(endpoint)
             else:
-                refusal = _find_error(request, answer, endpoint)
-                self._learn(request, answer, refusal)
-                if refusal is None:
-                    self._count_call()
+                error = find_error(request, answer, endpoint)
+                self._learn(request, answer, error)
+                if error is None:
+                    self._count_call(request)
                     return Reply(answer.json or {}, answer.response, endpoint, began)
-                error = refusal
-                if _leaves_outcome_open(error, answer):
-                    request.may_be_written |= request.writes
-                    request.may_share = False  # its result may be too large for a pipeline
-                elif request.writes and not request.may_be_written:
-                    # Breaking off the next attempt would make a known outcome unknown.
-                    reserve = now() - began + margin
+                if request.is_idempotent and is_verdict(error, answer):
+                    self._count_call(request)
+                    raise error
+                failures = failures or Failures(request, self.endpoints)
+                failures.add_answer(endpoint, answer, error)
                 if isinstance(error, final):
                     break
                 if answer.status == 429:
-                    if not request.stays_home:
-                        self._cluster.router.return_home(endpoint)
-                    if self._endpoint_for(request) == endpoint:
-                        after = answer.headers.get("Retry-After", "")
-                        pause = int(after) if after.isdecimal() else 1
-                elif answer.status in (502, 503, 504) or isinstance(error, errors.UpgradePending):
+                    pause = self._heed_limit(request, answer, endpoint)
+                elif failures.blames(endpoint, answer, error):
                     self.leave(endpoint)
-                elif isinstance(error, errors.NoSuchCall):
-                    if len(tried) == len(self.endpoints):
-                        break
-                    self.leave(endpoint)  # another node may have a later release
-                elif request.is_idempotent and _is_verdict(error, answer):
-                    self._count_call()
-                    raise error
                 else:
                     break
-            if self._endpoint_for(request) in tried:
-                failures += 1
-                pause += backoff(failures)
+                if request.writes and not request.may_be_written:
+                    # Breaking off the next attempt would make a known outcome unknown.
+                    reserve = now() - began + margin
+            if failures.choose(self._endpoint_for(request)) in failures.tried:
+                pauses += 1
+                pause += backoff(pauses)
             if (
-                (request.source and not request.source.can_repeat())
-                or (request.may_be_written and not request.is_idempotent)
-                or len(untrusted) == len(self.endpoints)
+                failures.are_final(cluster.has_served)
                 or now() + pause + reserve >= deadline
                 or await (stop or self.closed).wait(pause)
             ):
                 break
+            endpoint = failures.choose(self._endpoint_for(request))
+            is_last = len(failures.tried | {endpoint}) == len(self.endpoints)
+            may_move = request.is_idempotent and endpoint not in failures.moved_from
+        error = errors.Unavailable("the call timed out before it could be sent")
+        if failures:
+            error = failures.error(cluster.has_served)
         if request.may_be_written:
             raise errors.OutcomeUnknown(f"the write may have happened: {error}") from error
         raise errors.Closed("the client is closed") if self.closed.is_set() else error
 
+    def _heed_limit(self, request: Request, answer: Answer, endpoint: str) -> float:
+        """Leaves a leader that has answered 429, or else returns the seconds to pause."""
+        if not request.stays_home:
+            self._cluster.router.return_home(endpoint)
+        if self._endpoint_for(request) != endpoint:
+            return 0
+        after = answer.headers.get("Retry-After", "")
+        return int(after) if after.isdecimal() else 1
+
     def _attempt(
-        self, runtime: Runtime, endpoint: str, request: Request, timeout: float
+        self, endpoint: str, request: Request, may_move: bool, timeout: float
     ) -> Coro[Answer]:
-        if not request.may_share:
-            return self._exchange(runtime, endpoint, request, timeout)
-        alone = functools.partial(self._exchange, runtime, endpoint, request)
-        post = functools.partial(self._post_pipeline, runtime, endpoint, request.writes)
+        if not (request.may_share and may_move):
+            return self._exchange(endpoint, request, may_move, timeout)
+        alone = functools.partial(self._exchange, endpoint, request, may_move)
+        post = functools.partial(self._post_pipeline, endpoint, request.writes)
         return self._batchers[endpoint, request.writes].send(alone, request.as_item, post, timeout)
 
     async def _post_pipeline(
-        self, runtime: Runtime, endpoint: str, writes: bool, body: bytes, timeout: float
+        self, endpoint: str, writes: bool, body: bytes, timeout: float
     ) -> Answer:
         pipeline = write_request("/pipeline", body, idempotent=False)
         if not writes:
             del pipeline.headers["Prefer"]  # a read is not strict alone, either
-        return await self._exchange(runtime, endpoint, pipeline, timeout)
+        return await self._exchange(endpoint, pipeline, True, timeout)
 
     async def _exchange(
-        self, runtime: Runtime, endpoint: str, request: Request, timeout: float
+        self, endpoint: str, request: Request, may_move: bool, timeout: float
     ) -> Answer:
         body = request.source.chunks() if request.source else request.body
-        headers = self._headers | request.headers
-        response = await runtime.request(
-            endpoint, request.method, request.path, headers, body, timeout
-        )
-        content = None
-        if not (request.streams and response.status in _SUCCESS):
-            try:
-                content = json.loads((await response.read_all(timeout)).decode())
-            except ValueError:
-                pass
-            except BaseException:
-                response.close()
-                raise
+        headers, content = self._headers | request.headers, None
+        with self._cluster.prober.observe(endpoint, may_move) as exchange:
+            response = await self._runtime.request(
+                endpoint, request.method, request.path, headers, body, timeout, exchange
+            )
+            if not request.hands_over(response):
+                content = await read_json(response, timeout)
         return Answer(response.status, response.headers, content, response)
-
-
-def _find_error(request: Request, answer: Answer, endpoint: str) -> errors.Error | None:
-    is_object = isinstance(answer.json, dict)
-    if answer.status in _SUCCESS and (is_object or request.streams):
-        if request.is_range and "Preference-Applied" not in answer.headers:
-            message = f"a list with start, end or reverse needs release 0.4.0 at {endpoint}"
-            return errors.UpgradePending(message)
-        return None
-    if is_object and "error_type" in answer.json:
-        error = errors.Error.from_response(answer.json)
-        if isinstance(error, errors.NoSuchCall):
-            error.args = (f"no such path: {endpoint}{request.path.partition('?')[0]}",)
-        return error
-    if answer.status in (429, 502, 503, 504):
-        return errors.Unavailable(f"a proxy at {endpoint} answered {answer.status}")
-    return errors.BadResponse(f"{endpoint} is not an INSI server ({answer.status})")
 
 
 @contextlib.contextmanager
@@ -533,19 +442,6 @@ def _lend_slot(idle: list[tuple[str, int]], request: Request) -> Iterator[None]:
         yield
     finally:  # the next number also shuts out a late copy of a write that was given up
         idle.append((name, number + 1))
-
-
-def _leaves_outcome_open(error: errors.Error, answer: Answer) -> bool:
-    """A node says so itself. A proxy that fails cannot know what the node has done."""
-    is_from_proxy = error.error_type is None
-    return isinstance(error, errors.OutcomeUnknown) or (is_from_proxy and answer.status >= 500)
-
-
-def _is_verdict(error: errors.Error, answer: Answer) -> bool:
-    """Whether a refusal came from the log, and so also speaks for earlier attempts."""
-    if error.error_type is None:
-        return False
-    return answer.status in (404, 409, 412) or "Idempotency-Replayed" in answer.headers
 
 
 def _parse_token(token: str | None) -> str:

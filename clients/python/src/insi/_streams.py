@@ -9,10 +9,11 @@ from datetime import datetime
 from typing import Any, Generic, Self, TypeAlias
 
 from . import errors
-from ._background import FATAL, Closing
+from ._background import Closing, is_fatal
 from ._callbacks import run_callback
+from ._request import read_request
 from ._runtime import Mailbox, NetworkError, Runtime, T, log, now
-from ._session import Reply, Session, backoff, read_request
+from ._session import Reply, Session, backoff
 from ._values import Duration, Entry, Json, Kind, Value, decode, kind_name, read_entry, seconds
 
 _PING = 2
@@ -108,9 +109,6 @@ class Stream(Closing, Generic[T]):
         request.streams = request.stays_home = True
         deadline = now() + self._session.timeout
         reply = await self._session.send_until(request, deadline, stop=self._stop)
-        if not reply.response.headers.get("Content-Type", "").startswith("text/event-stream"):
-            reply.response.close()
-            raise errors.BadResponse(f"{reply.endpoint} did not answer with a stream")
         self._reply, self._parser = reply, _Parser()
 
     async def _receive(self) -> None:
@@ -137,9 +135,9 @@ class Stream(Closing, Generic[T]):
                 await self._connect()
             except errors.Closed:
                 pass
-            except FATAL:
-                raise
             except errors.Error as error:
+                if is_fatal(error):
+                    raise
                 log.warning("cannot resume %s, and will try again: %r", self._path, error)
 
     async def _has_message(self) -> bool:

@@ -10,7 +10,7 @@ from typing import Any, Generic, cast
 
 from ._fork import Owner, may_start_threads, park_inherited_task, task_owner
 from ._http import Pool, Response
-from ._runtime import Coro, T
+from ._runtime import Coro, Exchange, T
 
 NEEDS_ASYNCIO = "asynchronous code needs a client of insi.aio.connect()"
 
@@ -126,10 +126,11 @@ class ThreadRuntime:
         headers: Mapping[str, str],
         body: bytes | AsyncIterator[bytes] | None,
         timeout: float,
+        exchange: Exchange,
     ) -> Response:
         park_inherited_task()
         content = body if body is None or isinstance(body, bytes) else iterate(body)
-        return self._pools[endpoint].request(method, path, headers, content, timeout)
+        return self._pools[endpoint].request(method, path, headers, content, timeout, exchange)
 
     def drop_connections(self, endpoint: str) -> None:
         self._pools[endpoint].drop_idle()

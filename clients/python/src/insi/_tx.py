@@ -7,8 +7,9 @@ from typing import Any, Generic, Protocol, Self, TypedDict, TypeVar, Unpack
 
 from . import errors
 from ._background import OUTAGE
+from ._request import dumps, write_request
 from ._runtime import Coro, T, log
-from ._session import Session, dumps, write_request
+from ._session import Session
 from ._topics import check_pattern, check_replacement
 from ._values import (
     Duration,

@@ -11,8 +11,9 @@ from collections.abc import Callable
 
 from . import errors
 from ._background import OUTAGE
+from ._request import Request, write_request
 from ._runtime import Coro, Flag, Mailbox, T, log, now
-from ._session import Reply, Request, Session, backoff, write_request
+from ._session import Reply, Session, backoff
 from ._values import Json
 
 _TURN = 10.0  # seconds that one request waits at most

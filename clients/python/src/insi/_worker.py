@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from typing import TYPE_CHECKING, TypeAlias
 
 from . import errors
-from ._background import FATAL, OUTAGE
+from ._background import OUTAGE, is_fatal
 from ._callbacks import EXITS, run_callback
 from ._job import Job
 from ._runtime import Flag, Mailbox, Task, log, now
@@ -116,7 +116,7 @@ class Worker:
             except errors.Error as error:
                 if self._stop.is_set():
                     return
-                if isinstance(error, FATAL):
+                if is_fatal(error):
                     raise
                 failures += 1
                 log.warning("cannot pop from queue %r: %r", self._queue.name, error)

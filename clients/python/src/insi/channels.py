@@ -23,7 +23,7 @@ from channels.exceptions import ChannelFull, MessageTooLarge
 from channels.layers import BaseChannelLayer
 
 from . import Event, Gap, Queue, Stream, errors
-from ._background import FATAL
+from ._background import is_fatal
 from ._object_cache import TOO_LARGE, ObjectCache, in_parts, list_keys
 from ._runtime import T, log, now
 from ._session import backoff
@@ -93,7 +93,7 @@ class _Process:
                 self._pop_one(channel, queue)
                 failures = 0
             except Exception as error:  # noqa: BLE001 (the receivers raise it)
-                if isinstance(error, FATAL) or not isinstance(error, errors.Error):
+                if is_fatal(error) or not isinstance(error, errors.Error):
                     self._wake(channel, error)
                 else:
                     log.warning(

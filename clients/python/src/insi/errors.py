@@ -16,6 +16,7 @@ class Error(Exception):
     details: Mapping[str, Any] = {}
     """The server's whole response, such as the `owner` of a lock that is held."""
 
+    _is_transient = False  # endpoints have refused a client that the cluster has served before
     _classes: ClassVar[dict[str, type["Error"]]] = {}
 
     def __init_subclass__(cls, error_type: str | None = None) -> None:

@@ -18,8 +18,9 @@ from billiard.einfo import ExceptionInfo
 from celery.app import default_app
 from celery.exceptions import Ignore
 
+from .._request import write_request
 from .._runtime import log, now
-from .._session import Session, write_request
+from .._session import Session
 from .._threads import run
 from ._transport import Message
 

@@ -16,10 +16,11 @@ from celery.utils.time import maybe_make_aware
 from kombu.utils.json import dumps, loads
 
 from .. import errors
-from .._background import FATAL
+from .._background import is_fatal
 from .._lease import send_renewal
+from .._request import write_request
 from .._runtime import log, now
-from .._session import MAX_JOBS_A_CALL, Session, backoff, write_request
+from .._session import MAX_JOBS_A_CALL, Session, backoff
 from .._streams import Event, Gap
 from .._sync import Client, Stream
 from .._threads import run
@@ -257,7 +258,7 @@ class Source:
                 wake()
                 continue
             except Exception as error:  # noqa: BLE001 (the consumer raises it)
-                if isinstance(error, FATAL) or not isinstance(error, errors.Error):
+                if is_fatal(error) or not isinstance(error, errors.Error):
                     self.error = error
                 elif not self._closed.is_set():
                     failures += 1

@@ -17,8 +17,8 @@ from kombu.utils.json import dumps, loads
 from .. import errors
 from .._background import OUTAGE
 from .._queue import DEFAULT_LEASE
+from .._request import read_request
 from .._runtime import now
-from .._session import read_request
 from .._sync import Queue
 from .._threads import run
 from .._values import Json, seconds

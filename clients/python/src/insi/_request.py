@@ -1,0 +1,236 @@
+"""A call's request, and what the answers to its attempts mean."""
+
+import json
+import os
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, field
+from typing import Any, Protocol
+from urllib.parse import quote
+
+from . import errors
+from ._pipeline import MAX_ITEM_BYTES, Answer
+from ._runtime import NetworkError, Response
+from ._url import BASE_PATH
+from ._values import Base64, Json, present
+
+UNAVAILABLE = (502, 503, 504)
+_SUCCESS = (200, 206)
+_ABOUT_THE_REQUEST = (400, 413, 414, 431)  # other endpoints would refuse it, too
+_OPTIONAL = ("/healthz", "/ping", "/readyz")  # a proxy may hide these, and pass all other paths
+# The server refuses these in a pipeline.
+_ALONE = ("/admin/", "/alias/", "/blob", "/healthz", "/join", "/lock/acquire", "/queue/pop")
+_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+
+
+def dumps(body: Any) -> bytes:
+    if isinstance(body, dict) and isinstance(body.get("value"), Base64):
+        others = body.copy()  # never empty: it has `encoding`
+        value = others.pop("value").encode()  # the encoder would scan it twice
+        return b'%b,"value":"%b"}' % (dumps(others)[:-1], value)
+    return _ENCODER.encode(body).encode()
+
+
+class Source(Protocol):
+    """A body that is too large for memory."""
+
+    def chunks(self) -> AsyncIterator[bytes]: ...
+
+    def can_repeat(self) -> bool:
+        """Called after a failed attempt. Raises the source's own error, if that was the cause."""
+
+
+@dataclass(slots=True)
+class Request:
+    """One call. Every attempt sends the same bytes and headers."""
+
+    method: str
+    path: str
+    body: bytes | None = None
+    headers: dict[str, str] = field(default_factory=dict)
+    source: Source | None = None
+    writes: bool = False
+    wait: float = 0
+    """Seconds for which the node may hold back its response."""
+    streams: bool = False
+    """The caller reads the body of a success itself."""
+    stays_home: bool = False
+    """It opens a stream of events, and so does not follow the leader."""
+    is_range: bool = False
+    """A node before 0.4.0 ignores its bounds, so only the answer to a strict request counts."""
+    may_be_written: bool = False
+    """An attempt has had an unknown outcome."""
+    may_share: bool = False
+    """Its attempts may be batched."""
+    outlasts_refusals: bool = False
+    """Of the refusals by endpoints, only a 401 from each ends it before its deadline."""
+
+    @property
+    def is_idempotent(self) -> bool:
+        return not self.writes or "Idempotency-Key" in self.headers
+
+    @property
+    def takes_slot(self) -> bool:
+        """The cluster remembers pops and waiting acquisitions only by their key."""
+        return self.writes and self.is_idempotent and not self.wait and self.path != "/queue/pop"
+
+    @property
+    def fits_pipeline(self) -> bool:
+        is_special = self.streams or self.is_range or self.path.startswith(_ALONE)
+        is_small = len(self.path) + len(self.body or b"") <= MAX_ITEM_BYTES
+        return is_small and self.is_idempotent and not is_special
+
+    def hands_over(self, response: Response) -> bool:
+        """Whether this is the body that the caller reads itself."""
+        if not (self.streams and response.status in _SUCCESS):
+            return False
+        has_events = response.headers.get("Content-Type", "").startswith("text/event-stream")
+        return has_events or not self.stays_home
+
+    def as_item(self) -> bytes:
+        """The call in a pipeline. The cluster recognizes a retry by the bytes of its body."""
+        key, slot = self.headers.get("Idempotency-Key"), self.headers.get("Idempotency-Slot")
+        item = dumps(present(call=self.path, idempotency_key=key, slot=slot))
+        return b'%b,"body":%b}' % (item[:-1], self.body) if self.body else item
+
+
+def read_request(path: str, query: Json) -> Request:
+    fields = []
+    for name, value in query.items():
+        if isinstance(value, str):
+            fields.append(f"{name}={quote(value)}")
+        elif value is not None:
+            raise TypeError(f"{name} must be str, not {type(value).__name__}")
+    return Request("GET", f"{path}?{'&'.join(fields)}" if fields else path)
+
+
+def write_request(path: str, body: Json | bytes, *, idempotent: bool = True) -> Request:
+    headers = {"Content-Type": "application/json", "Prefer": "handling=strict"}
+    if idempotent:
+        headers["Idempotency-Key"] = os.urandom(16).hex()
+    data = body if isinstance(body, bytes) else dumps(body)
+    return Request("POST", path, data, headers, writes=True)
+
+
+def find_error(request: Request, answer: Answer, endpoint: str) -> errors.Error | None:
+    is_object = isinstance(answer.json, dict)
+    if answer.status in _SUCCESS and (
+        request.hands_over(answer.response) if request.streams else is_object
+    ):
+        if request.is_range and "Preference-Applied" not in answer.headers:
+            message = f"a list with start, end or reverse needs release 0.4.0 at {endpoint}"
+            return errors.UpgradePending(message)
+        return None
+    if is_object and "error_type" in answer.json:
+        error = errors.Error.from_response(answer.json)
+        if isinstance(error, errors.NoSuchCall):
+            error.args = (f"no such path: {endpoint}{request.path.partition('?')[0]}",)
+        return error
+    if answer.status in (429, *UNAVAILABLE):
+        return errors.Unavailable(f"a proxy at {endpoint} answered {answer.status}")
+    return errors.BadResponse(f"{endpoint} is not an INSI server ({answer.status})")
+
+
+def _leaves_outcome_open(error: errors.Error, answer: Answer) -> bool:
+    """A node says so itself. A proxy that fails cannot know what the node has done."""
+    is_from_proxy = error.error_type is None
+    return isinstance(error, errors.OutcomeUnknown) or (is_from_proxy and answer.status >= 500)
+
+
+def is_verdict(error: errors.Error, answer: Answer) -> bool:
+    """Whether a refusal came from the log, and so also speaks for earlier attempts."""
+    is_retried = isinstance(error, errors.NoSuchCall) or answer.status in (429, *UNAVAILABLE)
+    if error.error_type is None or is_retried:
+        return False
+    return answer.status in (404, 409, 412) or "Idempotency-Replayed" in answer.headers
+
+
+class Failures:
+    """The failed attempts of one call. They decide whether it continues, and with which error."""
+
+    def __init__(self, request: Request, endpoints: list[str]) -> None:
+        self.tried: set[str] = set()
+        self.moved_from: set[str] = set()
+        self._refusals: dict[str, errors.Error] = {}
+        """By endpoint, if its last answer was a 401, or did not come from INSI."""
+        self._request, self._endpoints = request, endpoints
+        self._untrusted: set[str] = set()
+        self._last: errors.Error | None = None  # except for refusals
+        self._has_met_node = False  # one has answered 503, so the address is right
+        self._has_foreign_success = False  # a proxy may have replaced a node's response
+
+    def add_network_error(self, endpoint: str, failure: NetworkError) -> None:
+        error = errors.Unavailable(f"{endpoint.removesuffix(BASE_PATH)}: {failure}")
+        error.__cause__ = failure.__cause__
+        self._add(endpoint, error)
+        self._request.may_be_written |= self._request.writes and failure.sent
+        if failure.untrusted:
+            self._untrusted.add(endpoint)
+        if failure.moved:
+            self.moved_from.add(endpoint)
+
+    def add_answer(self, endpoint: str, answer: Answer, error: errors.Error) -> None:
+        request, status = self._request, answer.status
+        if _leaves_outcome_open(error, answer):
+            request.may_be_written |= request.writes
+            request.may_share = False  # its result may be too large for a pipeline
+        is_foreign = isinstance(error, errors.BadResponse) and status not in _ABOUT_THE_REQUEST
+        if isinstance(error, errors.AuthenticationFailed) or (
+            is_foreign and request.path not in _OPTIONAL
+        ):
+            self.tried.add(endpoint)
+            self._refusals[endpoint] = error
+            self._has_foreign_success |= request.writes and status < 300
+        else:
+            self._add(endpoint, error)
+            self._has_met_node |= status == 503 and error.error_type is not None
+
+    def _add(self, endpoint: str, error: errors.Error) -> None:
+        self.tried.add(endpoint)
+        self._refusals.pop(endpoint, None)
+        self._last = error
+
+    def blames(self, endpoint: str, answer: Answer, error: errors.Error) -> bool:
+        """Whether the answer that was just added is a reason to try another endpoint."""
+        if isinstance(error, errors.NoSuchCall):  # another node may have a later release
+            return len(self.tried) < len(self._endpoints)
+        is_unavailable = answer.status in UNAVAILABLE or isinstance(error, errors.UpgradePending)
+        return is_unavailable or endpoint in self._refusals
+
+    def choose(self, current: str) -> str:
+        """Calls that are refused together move the client, and so could skip an endpoint."""
+        if not self._refusals or current not in self.tried:
+            return current
+        return next((other for other in self._endpoints if other not in self.tried), current)
+
+    def are_final(self, was_served: bool) -> bool:
+        """`was_served`: the cluster has ever accepted a call of this client."""
+        request = self._request
+        if request.source and not request.source.can_repeat():
+            return True
+        if not request.is_idempotent and (request.may_be_written or self._has_foreign_success):
+            return True
+        return len(self._untrusted) == len(self._endpoints) or self._is_refused(was_served)
+
+    def _is_refused(self, was_served: bool) -> bool:
+        """A minority of refusals proves nothing while the other nodes may be electing."""
+        if not self._refusals or len(self.tried) < len(self._endpoints):
+            return False
+        if self._request.outlasts_refusals:
+            return len(self._token_refusals()) == len(self._endpoints)
+        is_majority = len(self._refusals) > len(self._endpoints) / 2
+        return is_majority or not (was_served or self._has_met_node)
+
+    def _token_refusals(self) -> list[errors.Error]:
+        refusals = self._refusals.values()
+        return [error for error in refusals if isinstance(error, errors.AuthenticationFailed)]
+
+    def error(self, was_served: bool) -> errors.Error:
+        """The error of the whole call. Afterwards `may_be_written` of the request is final."""
+        is_outage = isinstance(self._last, errors.Unavailable | errors.OutcomeUnknown)
+        if self._last and not (is_outage and self._is_refused(was_served)):
+            self._request.may_be_written |= self._has_foreign_success
+            return self._last
+        of_token = self._token_refusals()
+        error = next(iter(of_token or self._refusals.values()))
+        error._is_transient = was_served and len(of_token) < len(self._endpoints)
+        return error
