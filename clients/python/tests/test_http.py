@@ -81,12 +81,12 @@ def test_head_and_body_are_sent_together(server):
         CHUNKED + b'3;x=y\r\n{"n\r\n4\r\n":1}\r\n0\r\nA-Trailer: 1\r\n\r\n',
         b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\nLink: <a>\r\n\r\n" + WHOLE,
         WHOLE.replace(OK, OK + b"A: b;\r\n  c;\n\td\r\n"),
-        WHOLE.replace(OK, OK + b"A: \x01\x7f\xff\r\n"),
+        WHOLE.replace(OK, OK + b"A: \x01\x7f\xff\r\nB c : d\r\ne\r\nContent-Length: 7\r\n"),
         WHOLE.replace(b"\r", b""),
         CHUNKED.replace(OK, OK + b"Content-Length: 1\r\n") + b'7 \r\n{"n":1}\r\n0\r\n\r\n',
         OK + b"Content-Encoding: gzip\r\nContent-Length: %d\r\n\r\n%b" % (len(PACKED), PACKED),
     ],
-    ids=["length", "chunked", "1xx", "folded", "odd bytes", "bare LF", "two framings", "gzip"],
+    ids=["length", "chunked", "1xx", "folded", "malformed", "bare LF", "two framings", "gzip"],
 )
 def test_a_response_arrives_in_any_pieces_and_its_connection_is_kept(server, response, size):
     server.answer(WHOLE)

@@ -5,6 +5,7 @@ import contextlib
 import functools
 import ipaddress
 import os
+import re
 import socket
 import ssl
 import threading
@@ -23,6 +24,8 @@ from ._url import Secret
 _IDLE_CONNECTIONS = 100
 _MAX_HEAD_BYTES = 64 * 1024
 _SEND_BUFFER_BYTES = 8 * 1024  # any socket takes this much without a wait
+_HEAD = re.compile(rb"(.*?)\r?\n\r?\n(.*)", re.DOTALL)
+_FIELD_NAME = re.compile(rb"[\w-]+:")
 
 
 class _SecretBytes(bytes):
@@ -60,6 +63,9 @@ class _Parser:
     def __init__(self) -> None:
         self.body: list[bytes] = []  # the pieces that were not read yet
         self.on_body = self.body.append
+        self._restart()
+
+    def _restart(self) -> None:
         self._parser = httptools.HttpResponseParser(self)
         # Proxies send such responses, and other clients accept them. The danger is for servers.
         self._parser.set_dangerous_leniencies(
@@ -72,6 +78,7 @@ class _Parser:
 
     def expect_response(self) -> None:
         self.status = 0  # until the final head is complete
+        self._head = b""  # what has arrived until then
         self.fields: dict[bytes, bytes] = {}
         self.is_complete = self.keeps_alive = False
 
@@ -82,12 +89,26 @@ class _Parser:
                 raise ConnectionError("the connection was closed before the end of the response")
             self.is_complete = True
             return
+        if not self.status:
+            self._head += data
         try:
             self._parser.feed_data(data)
         except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
             self.keeps_alive = False
-            if not self.is_complete:
+            if not (self.is_complete or self._repair_head()):
                 raise ConnectionError(f"the response is not valid HTTP: {error}") from error
+
+    def _repair_head(self) -> bool:
+        """Parses again without malformed and repeated headers. False if that cannot help."""
+        if self.status or not self._head.startswith(b"HTTP/"):
+            return False
+        if parts := _HEAD.match(self._head):  # otherwise the next data raises the error again
+            first, *lines = parts[1].splitlines()
+            if (valid := list(dict.fromkeys(filter(_FIELD_NAME.match, lines)))) == lines:
+                return False
+            self._restart()
+            self.feed(b"\r\n".join([first, *valid, b"", parts[2]]))
+        return True
 
     def on_message_begin(self) -> None:
         if self.is_complete:
