@@ -267,7 +267,7 @@ class Queue:
         return Background(
             self._session,
             f"the worker of queue {self.name!r}",
-            lambda stop: Worker(self, handler, retry_delay, limit, stop).run(concurrency),
+            lambda stop: Worker(self, handler, concurrency, retry_delay, limit, stop).run(),
             is_worker=True,
         )
 

@@ -2,7 +2,10 @@
 
 import contextlib
 import math
+import threading
 from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import dataclass, field
+from enum import Enum, auto
 from typing import TYPE_CHECKING, TypeAlias
 
 from . import errors
@@ -36,6 +39,26 @@ def delay_in_seconds(delay: Duration) -> float:
     return round(number, 3)
 
 
+class _State(Enum):
+    WAITING = auto()  # for its runner; nothing renews its lease
+    PREPARING = auto()  # it may wait for an earlier attempt of its job
+    RUNNING = auto()  # whoever changes this state settles the job
+    OVERDUE = auto()  # the handler continues after its timeout
+    SETTLING = auto()
+    ACKING = auto()  # as SETTLING, but the next pop may take a job for its runner
+
+
+@dataclass(slots=True, eq=False)
+class _Attempt:
+    """A job, for as long as it occupies a runner."""
+
+    job: Job
+    ended: Flag
+    """The job is settled, although an overdue handler may still run."""
+    state: _State = _State.WAITING
+    began: float = field(default_factory=now)
+
+
 class Worker:
     """One task pops jobs for the runners. Another one watches leases and timeouts.
 
@@ -43,43 +66,56 @@ class Worker:
     """
 
     def __init__(
-        self, queue: "Queue", handler: Handler, retry_delay: RetryDelay, timeout: float, stop: Flag
+        self,
+        queue: "Queue",
+        handler: Handler,
+        concurrency: int,
+        retry_delay: RetryDelay,
+        timeout: float,
+        stop: Flag,
     ) -> None:
         self._queue = queue
         self._session = queue._session
         self._pops = queue._session.sibling()
         self._handler = handler
+        self._concurrency = concurrency
         self._retry_delay = retry_delay
         self._timeout = timeout
         self._stop = stop
-        self._jobs: Mailbox[Job | None] = self._session.runtime.mailbox()  # None ends a runner
+        self._starts: Mailbox[_Attempt | None] = self._session.runtime.mailbox()  # None: the end
         # An item wakes the task that pops, and is the number of runners that have become idle.
         self._freed: Mailbox[int] = self._session.runtime.mailbox()
         self._idle = 0  # only that task uses it
-        # Each ack counts for one pop only, so a slow one holds up at most one job.
-        self._acking: set[Job] = set()
         self._has_ack_failed = False  # since the last pop began
-        self._running: dict[Job, Flag] = {}  # the flag is set at the end of the attempt
-        # The jobs whose handlers are running. Whoever removes a job here ends its attempt.
-        self._timed: dict[Job, Flag] = {}
-        self._overdue: set[Job] = set()  # their handlers continue after the timeout
+        self._attempts: set[_Attempt] = set()
+        self._lock = threading.Lock()  # for `_change`
         # Runs whose ack came too late, by job: until when they count, their calls and result.
         self._refused: dict[str | None, tuple[float, list[Call], object]] = {}
 
-    async def run(self, concurrency: int) -> None:
+    def _in_state(self, state: _State) -> list[_Attempt]:
+        return [attempt for attempt in self._attempts.copy() if attempt.state is state]
+
+    def _change(self, attempt: _Attempt, old: _State, new: _State) -> bool:
+        """Returns False if another task has changed the state first."""
+        with self._lock:
+            if is_first := attempt.state is old:
+                attempt.state = new
+        return is_first
+
+    async def run(self) -> None:
         runtime = self._session.runtime
-        runners = [runtime.spawn(self._run_jobs()) for _ in range(concurrency)]
+        runners = [runtime.spawn(self._run_jobs()) for _ in range(self._concurrency)]
         finished = runtime.flag()
-        keeper = runtime.spawn(self._watch_jobs(finished, concurrency))
+        keeper = runtime.spawn(self._watch_jobs(finished))
         popped = runtime.flag()
         breaker = runtime.spawn(self._break_off_last_pop(popped))
         try:
-            await self._pop_jobs(concurrency)
+            await self._pop_jobs()
         finally:
             popped.set()
             self._stop.set()
             for _ in runners:
-                self._jobs.put(None)
+                self._starts.put(None)
             try:
                 async with contextlib.AsyncExitStack() as joins:  # joins all, even if one raises
                     joins.push_async_callback(breaker.join)
@@ -95,7 +131,7 @@ class Worker:
             return runners
         while True:
             ended = [runner for runner in runners if runner.has_ended()]
-            overdue = sum(flag.is_set() for flag in self._running.copy().values())
+            overdue = sum(attempt.ended.is_set() for attempt in self._in_state(_State.OVERDUE))
             if len(ended) + overdue == len(runners):
                 return ended
             await pause.wait(0.02)
@@ -108,7 +144,7 @@ class Worker:
         finally:
             await self._pops.disconnect()
 
-    async def _pop_jobs(self, concurrency: int) -> None:
+    async def _pop_jobs(self) -> None:
         failures = 0
         while count := await self._await_demand():
             try:
@@ -123,20 +159,24 @@ class Worker:
                 await self._stop.wait(backoff(failures, first=0.2, longest=5))
                 continue
             failures = 0
-            if jobs and (rest := await self._start(jobs, concurrency)):
+            if jobs and (rest := await self._start(jobs)):
                 await self._give_back(rest)
 
     async def _await_demand(self) -> int:
         """Waits until the worker can take jobs, and returns how many; or 0 once it stops."""
         while not self._stop.is_set():
             self._has_ack_failed = False
-            if self._freed.empty() and (count := self._idle + len(self._acking)):
-                self._acking.clear()
-                return count
+            if self._freed.empty():
+                # Each ack counts for one pop only, so a slow one holds up at most one job.
+                acking = self._in_state(_State.ACKING)
+                for attempt in acking:
+                    attempt.state = _State.SETTLING
+                if count := self._idle + len(acking):
+                    return count
             self._idle += await self._freed.get() or 0
         return 0
 
-    async def _start(self, jobs: list[Job], concurrency: int) -> list[Job]:
+    async def _start(self, jobs: list[Job]) -> list[Job]:
         """Hands jobs to the runners in their order. Returns those that cannot start in time."""
         # Nothing renews the lease of a job that waits.
         deadline = now() + min(_LONGEST_ACK_WAIT, jobs[0]._lease.ttl / 3)
@@ -146,10 +186,11 @@ class Worker:
                 if self._stop.is_set() or left <= 0:
                     return jobs[number:]
                 self._idle += await self._freed.get(left) or 0
-            if concurrency == 1 and self._has_ack_failed:  # a retry without a delay must stay first
+            if self._concurrency == 1 and self._has_ack_failed:  # an instant retry must stay first
                 return jobs
             self._idle -= 1
-            self._jobs.put(job)
+            self._attempts.add(attempt := _Attempt(job, self._session.runtime.flag()))
+            self._starts.put(attempt)
         return []
 
     async def _give_back(self, jobs: list[Job]) -> None:
@@ -164,20 +205,21 @@ class Worker:
         items, sent = await queue._pop_items(self._pops, lease, count, _WORKER_WAIT, self._stop)
         return [Job(self._session, queue, item, lease, sent) for item in items]
 
-    async def _watch_jobs(self, finished: Flag, concurrency: int) -> None:
+    async def _watch_jobs(self, finished: Flag) -> None:
         """Most jobs end long before their first renewal, and never need a task for it."""
         due, alarm = now() + self._timeout, None
         try:
             while not await finished.wait(min((self._queue._lease or 1) / 6, 1, due - now())):
                 due = now() + self._timeout  # no job that begins from now on is due earlier
-                for job in self._timed.copy():
-                    if now() < job._deadline:
-                        due = min(due, job._deadline)
-                    else:
-                        self._expire(job)
-                for job in self._running.copy():
-                    job._lease.keep()
-                if len(self._overdue) < concurrency:
+                for attempt in self._in_state(_State.RUNNING):
+                    if now() < attempt.job._deadline:
+                        due = min(due, attempt.job._deadline)
+                    elif self._change(attempt, _State.RUNNING, _State.OVERDUE):
+                        self._session.runtime.spawn(self._time_out(attempt))
+                for attempt in self._attempts.copy():
+                    if attempt.state is not _State.WAITING:
+                        attempt.job._lease.keep()
+                if len(self._in_state(_State.OVERDUE)) < self._concurrency:
                     alarm = None
                 elif now() >= (alarm := alarm or now() + _STALL_GRACE):
                     alarm = now() + _STALL_REMINDER
@@ -185,51 +227,45 @@ class Worker:
         finally:  # also if no thread can be started
             self._stop.set()
 
-    def _expire(self, job: Job) -> None:
-        self._overdue.add(job)  # first, because the handler's thread removes it after the pop
-        if ended := self._timed.pop(job, None):
-            self._session.runtime.spawn(self._time_out(job, ended))
-        else:
-            self._overdue.discard(job)
-
-    async def _time_out(self, job: Job, ended: Flag) -> None:
+    async def _time_out(self, attempt: _Attempt) -> None:
+        job = attempt.job
         error = f"the handler has exceeded its timeout of {self._timeout:g} s"
         log.error("attempt %d of %s: %s", job.attempt, job._label, error)
         try:
             await self._nack(job, error)
         finally:
-            ended.set()
+            attempt.ended.set()
 
     async def _run_jobs(self) -> None:
         try:
             self._freed.put(1)
-            while job := await self._jobs.get():
+            while attempt := await self._starts.get():
                 try:
-                    await self._session.runtime.isolate(self._run(job))
+                    await self._session.runtime.isolate(self._run(attempt))
                 except errors.Error as error:
-                    log.warning("cannot settle %s: %r", job._label, error)
+                    log.warning("cannot settle %s: %r", attempt.job._label, error)
                 finally:
-                    job._settle()
-                    if ended := self._running.pop(job, None):
-                        ended.set()
+                    attempt.job._settle()
+                    self._attempts.remove(attempt)
+                    attempt.ended.set()
                 self._freed.put(1)
         finally:  # also after a handler has called sys.exit()
             self._stop.set()
             self._freed.put(0)
 
-    async def _run(self, job: Job) -> None:
-        runtime = self._session.runtime
+    async def _run(self, attempt: _Attempt) -> None:
+        runtime, job = self._session.runtime, attempt.job
         await job._lease.confirm()
         if self._stop.is_set():
             await job._give_back()
             return
         job._stop, job._space_wait = self._stop, SPACE_WAIT
-        self._running[job] = runtime.flag()
+        attempt.state = _State.PREPARING
         try:
             if not await self._take_over(job):
-                await self._handle(job)
+                await self._handle(attempt)
             if job._failure is None:
-                with self._overlap(job):
+                with self._overlap(attempt):
                     await self._ack(job)
             else:
                 await self._nack(job, job._failure)
@@ -241,26 +277,26 @@ class Worker:
             if isinstance(error, EXITS):
                 raise
 
-    async def _handle(self, job: Job) -> None:
+    async def _handle(self, attempt: _Attempt) -> None:
         """The job is settled afterwards if the handler has taken too long."""
-        if job.id and any(other.id == job.id for other in self._overdue.copy()):
+        job = attempt.job
+        if job.id and any(other.job.id == job.id for other in self._in_state(_State.OVERDUE)):
             # Another run would probably hang too, and one job would use up all runners.
             error = "an earlier attempt still runs after its timeout"
             log.error("attempt %d of %s: %s", job.attempt, job._label, error)
             await self._nack(job, error, min_delay=round(backoff(job.attempt), 3))
             return
-        ended = self._running[job]
-        job._deadline, self._timed[job] = now() + self._timeout, ended
+        job._deadline, attempt.state = now() + self._timeout, _State.RUNNING
         try:
             result = await run_callback(self._session.runtime, self._handler, job)
             if result is not None and job._result_ttl:
                 job._result = result
         finally:
-            if not self._timed.pop(job, None):
-                self._overdue.discard(job)
-                await ended.wait()
+            if not self._change(attempt, _State.RUNNING, _State.SETTLING):
+                attempt.state = _State.SETTLING
+                await attempt.ended.wait()
             elif now() >= job._deadline:  # the handler has blocked the watcher, too
-                await self._time_out(job, ended)
+                await self._time_out(attempt)
             else:
                 job._deadline = math.inf
 
@@ -272,9 +308,9 @@ class Worker:
         """
         if job.attempt == 1 or not job.id:
             return False
-        for other, ended in self._running.copy().items():
-            if other.id == job.id and other.attempt < job.attempt:
-                await ended.wait()
+        for other in self._attempts.copy():
+            if other.job.id == job.id and other.job.attempt < job.attempt:
+                await other.ended.wait()
         until, calls, result = self._refused.pop(job.id, (0, [], None))
         if is_done := now() < until:
             job._result = result
@@ -303,12 +339,13 @@ class Worker:
         return round(backoff(job.attempt, first=1, longest=300), 3)
 
     @contextlib.contextmanager
-    def _overlap(self, job: Job) -> Iterator[None]:
+    def _overlap(self, attempt: _Attempt) -> Iterator[None]:
         """Lets the worker pop the job's successor during its ack.
 
         The pop may overtake the ack. So there is none if `job.tx` changes which job is next, if it
         could get this job again, or if giving a job back costs an attempt.
         """
+        job = attempt.job
         changes_queue = any(
             call.queue.name == job.queue if call.queue else call.is_queue_call
             for call in job._calls
@@ -316,12 +353,12 @@ class Worker:
         if changes_queue or job._lease.lost or not self._session.has_level(3):
             yield
             return
-        self._acking.add(job)
+        attempt.state = _State.ACKING
         self._freed.put(0)
         try:
             yield
         finally:
-            self._acking.discard(job)
+            attempt.state = _State.SETTLING
             if not job._is_settled:
                 self._has_ack_failed = True
 
