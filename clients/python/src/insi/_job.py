@@ -66,6 +66,7 @@ class Job(HasValue):
         self._deadline = math.inf  # the end of the handler's time
         self._result_ttl = queue._results
         self._result: object = None
+        self._keeps_result_until = 0.0  # although the endpoints refuse its commit
         self._failure: str | BaseException | None = None  # why it must not be acknowledged
 
     @functools.cached_property
@@ -114,6 +115,7 @@ class Job(HasValue):
             sequel=self._result_call,
             result=self._acknowledged,
             wait_for_space=self._wait_for_space,
+            keeps_sequel=now() < self._keeps_result_until,
         )
 
     async def _wait_for_space(self, error: errors.Error) -> bool:

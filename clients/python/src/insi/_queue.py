@@ -11,10 +11,10 @@ from ._callbacks import check_callback
 from ._claims import start_schedule
 from ._job import Job
 from ._request import read_request, write_request
-from ._results import wait_for_result
+from ._results import find_job, wait_for_result
 from ._runtime import Flag, log, now
 from ._session import ATTEMPT_TIMEOUT, Reply, Session
-from ._tx import NEEDS_NOW, QueueSpec, follow_up_field, push_body, push_call
+from ._tx import NEEDS_NOW, QueueSpec, follow_up_field, push_body, push_call, read_settings
 from ._values import (
     MAX_KEY_BYTES,
     Duration,
@@ -30,11 +30,11 @@ from ._values import (
     seconds,
 )
 from ._waiting import wait_in_line
-from ._worker import Handler, RetryDelay, Worker, delay_in_seconds
+from ._worker import SUSPECT_FROM, Handler, RetryDelay, Worker, delay_in_seconds
 
 DEFAULT_LEASE = 30.0
 
-_SETTINGS_AGE = 5.0  # after this many seconds, a pop reads the lease of its queue again
+_SETTINGS_AGE = 5.0  # after this many seconds, a consumer reads a setting of its queue again
 
 
 class Queue:
@@ -50,6 +50,8 @@ class Queue:
         self._spec = QueueSpec(name, settings)
         self._lease: float | None = settings.get("lease")
         self._lease_due = math.inf if self._lease else 0
+        self._max_attempts: int | None = settings.get("max_attempts")
+        self._max_attempts_due = 0.0
 
     async def create(self, *, follow_up: bool = False) -> None:
         """Creates the queue, or applies its settings, now instead of at its first use.
@@ -238,7 +240,7 @@ class Queue:
 
         After `timeout` seconds the attempt fails, `job.lost` is set, and `job.tx` never commits.
         The handler counts for `concurrency` until it returns, but nobody waits for it at the end.
-        Until then, this worker fails further attempts of that job without running them.
+        While one job holds half of the handlers that way, its attempts fail without running.
 
         Each job runs in its own copy of the caller's `contextvars`.
         """
@@ -304,3 +306,19 @@ class Queue:
                 raise
         self._lease_due = now() + _SETTINGS_AGE
         return self._lease
+
+    async def _is_suspect(self, session: Session, item: Json) -> bool:
+        """Whether this is the last attempt of a job that may have killed its consumers."""
+        if item["attempt"] < SUSPECT_FROM or not item.get("job"):
+            return False
+        if now() >= self._max_attempts_due:
+            with contextlib.suppress(errors.Error):  # the last known setting stays
+                self._max_attempts = (await read_settings(session, self.name)).get("max_attempts")
+            self._max_attempts_due = now() + _SETTINGS_AGE
+        if item["attempt"] < (self._max_attempts or math.inf):
+            return False
+        try:
+            found = await find_job(session, self.name, item["job"])
+        except errors.Error:
+            return True
+        return found is not None and found.get("error") == "lease ended"

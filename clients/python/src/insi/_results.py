@@ -72,19 +72,19 @@ async def _look(session: Session, queue: str, job: str) -> Value | None:
     """Follows the way of a job: queue, dead letters, result. A retry leads back, so look twice."""
     key = result_key(queue, job)
     for _ in range(2):
-        if await _find(session, queue, job):
+        if await find_job(session, queue, job):
             return None
         with contextlib.suppress(errors.NotFound, errors.KeyTooLong):
             return read_entry(key, await session.read("/cache/get", key=key), "cache").value
         dead = (await read_settings(session, queue)).get("dead")
-        if dead and (letter := await _find(session, dead, job)):
+        if dead and (letter := await find_job(session, dead, job)):
             failure = errors.JobFailed(f"job {job} is in {dead!r}: {letter.get('error', 'failed')}")
             failure.error = letter.get("error")
             raise failure
     raise errors.NotFound(f"queue {queue!r} has no job {job}, and no result of it")
 
 
-async def _find(session: Session, queue: str, job: str) -> Json | None:
+async def find_job(session: Session, queue: str, job: str) -> Json | None:
     with contextlib.suppress(errors.QueueNotFound):
         found = await session.read("/queue/items", key=queue, job=job, values="false")
         return next(iter(found["data"]), None)

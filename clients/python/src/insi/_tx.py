@@ -92,6 +92,8 @@ class Call:
     """Called as the commit begins. The call that it returns is added, unless it is refused."""
     wait_for_space: Callable[[errors.Error], Coro[bool]] | None = None
     """Only an ack has it. It pauses after 507, and returns whether to retry the commit."""
+    keeps_sequel: bool = False
+    """The commit is retried if the endpoints refuse it, so that is no reason to drop the sequel."""
 
     async def encode(self, session: Session) -> bytes:
         """`data`, with the options that the cluster's level allows."""
@@ -163,6 +165,8 @@ async def _commit_with_sequels(session: Session, calls: list[Call], first: Call 
         raise
     except errors.Error as error:
         if error.call is not None and error.call < len(calls):
+            raise
+        if error._is_transient and first and first.keeps_sequel:
             raise
         done = await _commit(session, calls, first)  # fails too, unless a sequel was the cause
         labels = ", ".join(call.label for call in sequels)

@@ -1,6 +1,7 @@
 """Runs a handler for the jobs of a queue."""
 
 import contextlib
+import functools
 import math
 import threading
 from collections.abc import Awaitable, Callable, Iterator
@@ -12,7 +13,7 @@ from . import errors
 from ._background import OUTAGE, is_fatal
 from ._callbacks import EXITS, run_callback
 from ._job import Job
-from ._runtime import Flag, Mailbox, Task, log, now
+from ._runtime import Coro, Flag, Mailbox, Task, log, now
 from ._session import MAX_JOBS_A_CALL, backoff
 from ._tx import Call
 from ._values import Duration, seconds
@@ -25,6 +26,7 @@ _LAST_POP_GRACE = 0.5  # a job that is on its way when the pop is broken off wai
 _LONGEST_ACK_WAIT = 1.0  # for this long, jobs that were popped during acks wait for them
 _TAKEOVER_TIME = 10.0  # the pop that has got the job again has answered by then
 SPACE_WAIT = 300.0  # for this long, a commit that gets 507 is retried
+SUSPECT_FROM = 3  # this attempt on, so that recovery from a single crash stays parallel
 _STALL_GRACE = 1.0  # for a handler that heeds `job.lost`, before the worker counts as stalled
 _STALL_REMINDER = 60.0
 _STALLED = "all handlers are overdue: they still run after their timeout"
@@ -58,6 +60,12 @@ class _Attempt:
     state: _State = _State.WAITING
     began: float = field(default_factory=now)
 
+    def probation(self) -> float:
+        """For how many more seconds it counts as likely to kill the process."""
+        if self.job.attempt < SUSPECT_FROM or self.ended.is_set():
+            return 0
+        return max(self.began + self.job._lease.ttl - now(), 0)
+
 
 class Worker:
     """One task pops jobs for the runners. Another one watches leases and timeouts.
@@ -89,6 +97,8 @@ class Worker:
         self._has_ack_failed = False  # since the last pop began
         self._attempts: set[_Attempt] = set()
         self._lock = threading.Lock()  # for `_change`
+        self._suspect: Job | None = None  # the last one that was allowed to start
+        self._is_isolating = False  # pops wait for the end of all probations
         # Runs whose ack came too late, by job: until when they count, their calls and result.
         self._refused: dict[str | None, tuple[float, list[Call], object]] = {}
 
@@ -159,6 +169,7 @@ class Worker:
                 await self._stop.wait(backoff(failures, first=0.2, longest=5))
                 continue
             failures = 0
+            jobs = await self._keep_suspects_apart(jobs)
             if jobs and (rest := await self._start(jobs)):
                 await self._give_back(rest)
 
@@ -166,15 +177,54 @@ class Worker:
         """Waits until the worker can take jobs, and returns how many; or 0 once it stops."""
         while not self._stop.is_set():
             self._has_ack_failed = False
-            if self._freed.empty():
+            pause = self._probation() if self._is_isolating else 0
+            self._is_isolating = pause > 0
+            if self._freed.empty() and not pause:
                 # Each ack counts for one pop only, so a slow one holds up at most one job.
                 acking = self._in_state(_State.ACKING)
                 for attempt in acking:
                     attempt.state = _State.SETTLING
                 if count := self._idle + len(acking):
                     return count
-            self._idle += await self._freed.get() or 0
+            self._idle += await self._freed.get(pause or None) or 0
         return 0
+
+    def _probation(self) -> float:
+        return max(map(_Attempt.probation, self._attempts.copy()), default=0)
+
+    async def _keep_suspects_apart(self, jobs: list[Job]) -> list[Job]:
+        """Returns the jobs of a pop that may start, and gives the others back.
+
+        Jobs that die with their process return together, and would all become dead letters. The
+        culprit may be an attempt behind, so a suspect avoids all jobs that have failed repeatedly.
+        """
+        risky = [job for job in jobs if job.attempt >= SUSPECT_FROM]
+        if not risky or self._concurrency == 1:
+            return jobs
+        attempts, lease = self._attempts.copy(), jobs[0]._lease.ttl
+        has_one = any(one.job is self._suspect and not one.ended.is_set() for one in attempts)
+        if not (suspects := await self._find_suspects(risky, len(risky) if has_one else 1)):
+            return jobs
+        if has_one:  # it has outlasted its probation, and must not hold up the queue
+            returned, delay = suspects, lease
+        else:
+            self._is_isolating = True
+            self._suspect = None if self._probation() else suspects[0]
+            returned, delay = [job for job in risky if job is not self._suspect], None
+        if returned:
+            await self._give_back(returned, delay)
+        return [job for job in jobs if job not in returned]
+
+    async def _find_suspects(self, jobs: list[Job], enough: int) -> list[Job]:
+        suspects: list[Job] = []
+        deadline = now() + min(jobs[0]._lease.ttl / 3, self._pops.timeout)  # nothing renews yet
+        for job in jobs:
+            session = self._pops.with_timeout(deadline - now())
+            if await self._queue._is_suspect(session, {"job": job.id, "attempt": job.attempt}):
+                suspects.append(job)
+                if len(suspects) == enough:
+                    break
+        return suspects
 
     async def _start(self, jobs: list[Job]) -> list[Job]:
         """Hands jobs to the runners in their order. Returns those that cannot start in time."""
@@ -193,10 +243,28 @@ class Worker:
             self._starts.put(attempt)
         return []
 
-    async def _give_back(self, jobs: list[Job]) -> None:
+    async def _outlast_refusals(self, job: Job, call: Callable[[], Coro[object]]) -> None:
+        """Retries for only one lease, because a firewall may refuse this very body for ever."""
+        deadline, failures = now() + job._lease.ttl, 0
+        while True:
+            try:
+                await call()
+                return
+            except errors.Error as error:
+                if not error._is_transient or now() >= deadline:
+                    raise
+                if (failures := failures + 1) == 1:
+                    log.warning("retrying a call for %s: %r", job._label, error)
+                if await self._stop.wait(backoff(failures, first=0.1)):
+                    raise
+
+    async def _give_back(self, jobs: list[Job], delay: float | None = None) -> None:
         name, ids = self._queue.name, [job._name["id"] for job in jobs]
+        nack = functools.partial(
+            self._session.write, "/queue/nack", key=name, ids=ids, counts=False, delay=delay
+        )
         try:
-            await self._session.write("/queue/nack", key=name, ids=ids, counts=False)
+            await self._outlast_refusals(jobs[0], nack)
         except errors.Error as error:
             log.warning("cannot give %d jobs back to queue %r: %r", len(jobs), name, error)
 
@@ -235,6 +303,7 @@ class Worker:
             await self._nack(job, error)
         finally:
             attempt.ended.set()
+            self._freed.put(0)  # pops may have waited for it
 
     async def _run_jobs(self) -> None:
         try:
@@ -255,7 +324,7 @@ class Worker:
 
     async def _run(self, attempt: _Attempt) -> None:
         runtime, job = self._session.runtime, attempt.job
-        await job._lease.confirm()
+        await self._outlast_refusals(job, job._lease.confirm)
         if self._stop.is_set():
             await job._give_back()
             return
@@ -280,7 +349,8 @@ class Worker:
     async def _handle(self, attempt: _Attempt) -> None:
         """The job is settled afterwards if the handler has taken too long."""
         job = attempt.job
-        if job.id and any(other.job.id == job.id for other in self._in_state(_State.OVERDUE)):
+        overdue = self._in_state(_State.OVERDUE) if job.id and self._timeout < math.inf else []
+        if sum(other.job.id == job.id for other in overdue) >= self._concurrency / 2:
             # Another run would probably hang too, and one job would use up all runners.
             error = "an earlier attempt still runs after its timeout"
             log.error("attempt %d of %s: %s", job.attempt, job._label, error)
@@ -326,7 +396,8 @@ class Worker:
     async def _nack(self, job: Job, cause: str | BaseException, min_delay: float = 0) -> None:
         try:
             if not job._is_settled:
-                await job._nack(max(self._delay_after(job), min_delay), cause)
+                delay = max(self._delay_after(job), min_delay)
+                await self._outlast_refusals(job, lambda: job._nack(delay, cause))
         except errors.Error as error:
             log.warning("cannot return %s: %r", job._label, error)
 
@@ -366,8 +437,10 @@ class Worker:
         """Outlasts an outage. Repeating is safe, because a job is acknowledged only once."""
         is_whole_run = not job._heeds_loss
         while not job._is_settled:
+            # The later retries go without the result, which may be what a firewall refuses.
+            job._keeps_result_until = now() + job._lease.ttl / 2
             try:
-                await job.ack()
+                await self._outlast_refusals(job, job.ack)
             except errors.LeaseLost as error:
                 if error.call is not None:  # job.tx has the ack of another job
                     raise
