@@ -4,6 +4,7 @@ PYTHONPATH must have the folder `tests` of Django's source distribution.
 """
 
 import asyncio
+import math
 import os
 import sys
 import unittest
@@ -21,6 +22,7 @@ from django.test import SimpleTestCase, TestCase, override_settings
 from django.test.runner import DiscoverRunner
 
 import insi
+from insi._adapter import Cluster
 from insi._object_cache import _delete_all
 from insi.django import Cache, LockError, LockNotOwnedError, SessionStore
 
@@ -63,6 +65,10 @@ class CacheDBSessionTests(session_tests.CacheDBSessionTests):
     pass
 
 
+def days(*keys):
+    return [round(cache.ttl(key) / 86400) for key in keys]
+
+
 class OwnTests(SimpleTestCase):
     def setUp(self):
         self.db = self.enterContext(insi.connect())
@@ -86,9 +92,19 @@ class OwnTests(SimpleTestCase):
         self.assertEqual(cache.decr("n", 2**64), -(2**63))
 
     def test_a_timeout_above_the_servers_limit_is_shortened(self):
-        for timeout in (None, 500 * 86400):
-            cache.set("k", "v", timeout)
-            self.assertAlmostEqual(self.db.cache.get("django::1:k").ttl, 86400, delta=100)
+        cache.set("weeks", "v", 14 * 86400)
+        cache.add("years", "v", 1000 * 86400)
+        Cache("", {"OPTIONS": {"max_ttl": 2 * 86400}}).set("own", "v", 1000 * 86400)
+        self.assertEqual(days("weeks", "years", "own"), [14, 400, 2])
+
+    def test_without_a_timeout_only_an_evictable_entry_lasts_long(self):
+        cache.set("set", 1, None)
+        cache.decr("set", 2)  # the server cannot compute this
+        cache.add("added", "v", None)
+        cache.lock("lock").acquire()
+        self.assertEqual(days("set", "added", "lock"), [400, 1, 1])
+        self.assertTrue(cache.touch("set", None) and cache.touch("lock", None))
+        self.assertEqual(days("set", "lock"), [400, 1])
 
     def test_keys_that_the_server_refuses_stay_distinct(self):
         values = {"x" * 500 + "a": 1, "x" * 500 + "b": 2, "nul\0": 3}
@@ -111,12 +127,17 @@ class OwnTests(SimpleTestCase):
             self.assertEqual(cache.get_many(["missing", "k"]), {"k": "v"})
         get_many.assert_called_once()
 
-    def test_a_timeout_that_was_too_long_is_tried_again(self):
-        with mock.patch.object(insi.Cache, "set", side_effect=[insi.TtlTooLong, 1, 1, 1]) as write:
-            cache.set("k", "v", 100_000)
-            with mock.patch("insi._object_cache._REFUSAL_AGE", -1):
-                cache.set("k", "v", 100_000)
-        self.assertEqual([call.args[2] for call in write.mock_calls][-2:], [86400, 100_000])
+    def test_the_limit_of_an_older_node_is_guessed_and_tried_again(self):
+        def write(ttl):
+            tried.append(ttl / 3600)
+            if ttl > 10 * 3600:
+                raise insi.TtlTooLong
+
+        cluster, tried = Cluster(("http://127.0.0.1",), token="unused"), []
+        for age in (1000, 1000, -1):
+            with mock.patch("insi._adapter._REFUSAL_AGE", age):
+                cluster.with_ttl(100 * 3600, write)
+        self.assertEqual(tried, [100, 24, 12, 6, 6, 100, 24, 12, 6])
 
     def test_a_value_that_cannot_be_stored_leaves_no_old_one(self):
         with self.assertLogs("insi", "WARNING"):
@@ -174,8 +195,29 @@ class OwnTests(SimpleTestCase):
 
         patient, delete_all = Cache("", {"OPTIONS": {"ignore_exceptions": True}}), _delete_all
         with mock.patch("insi._object_cache._delete_all", write_meanwhile):
-            patient._cache._cluster.delete_after_outage(["a", *map(str, range(1000))])
-            until(lambda: not patient._cache._cluster.is_down)
+            patient._cache._breaker.delete_after_outage(["a", *map(str, range(1000))])
+            until(lambda: not patient._cache._breaker.is_open)
+
+    def test_without_threads_a_call_ends_the_outage(self):
+        patient = Cache("", {"OPTIONS": {"ignore_exceptions": True}})
+        patient.set_many({"deleted": 1, "kept": 1})
+        master = mock.Mock(worker_id=lambda: 0, masterpid=os.getpid)
+        with mock.patch.dict(sys.modules, uwsgi=master), mock.patch("threading.Thread") as thread:
+            with mock.patch("insi._session.Session.send", side_effect=insi.NoLeader) as send:
+                self.assertFalse(patient.delete("deleted") or patient.get("kept"))
+            with mock.patch("insi._object_cache.now", lambda: math.inf):
+                self.assertEqual(patient.get_many(["deleted", "kept"]), {"kept": 1})
+        self.assertEqual((send.call_count, thread.call_count), (1, 0))
+
+    def test_an_outage_ends_in_a_child_that_has_lost_the_thread(self):
+        patient = Cache("", {"OPTIONS": {"ignore_exceptions": True, "timeout": 29}})
+        patient.set_many({"deleted": 1, "kept": 1})
+        outage = mock.patch("insi._session.Session.send", side_effect=insi.NoLeader)
+        with outage, mock.patch("threading.Thread"):
+            patient.delete("deleted")
+        with mock.patch("insi._object_cache.os", getpid=lambda: -1):
+            until(lambda: patient.has_key("kept"))
+        self.assertIsNone(cache.get("deleted"))
 
     def test_an_outage_logs_nobody_out(self):
         session = cache_engine.SessionStore()
@@ -193,7 +235,7 @@ class OwnTests(SimpleTestCase):
         cache.set(key, "old")
         with mock.patch("insi._session.Session.send", side_effect=insi.NoLeader):
             self.assertRaises(insi.NoLeader, cache.set, key, "new")
-        until(lambda: not cache._cache._cluster.is_down)
+        until(lambda: not cache._cache._breaker.is_open)
         self.assertIsNone(cache.get(key))
 
     def test_clear_leaves_other_entries_alone(self):

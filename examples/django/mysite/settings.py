@@ -9,7 +9,6 @@ MIDDLEWARE = ["django.contrib.sessions.middleware.SessionMiddleware"]
 
 CACHES = {"default": {"BACKEND": "insi.django.Cache"}}
 SESSION_ENGINE = "insi.django"
-SESSION_COOKIE_AGE = 24 * 3600  # for longer sessions, raise the cluster's cache.maxTTL
 
 CELERY_BROKER_URL = "insi://"
 CELERY_RESULT_BACKEND = "insi://"

@@ -1,6 +1,8 @@
 """The settings of the tests and their workers."""
 
 import os
+import signal
+from pathlib import Path
 
 INSTALLED_APPS = ["insi"]
 TASKS = {
@@ -10,3 +12,6 @@ TASKS = {
         "OPTIONS": {"lease": int(os.environ.get("SITE_LEASE", "30")), "max_attempts": 2},
     }
 }
+
+if path := os.environ.get("SITE_TOUCH_ON_SIGTERM"):
+    signal.signal(signal.SIGTERM, lambda *_: Path(path).touch())

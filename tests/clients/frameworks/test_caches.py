@@ -12,6 +12,8 @@ import pytest
 import redis
 import test_backend_cache as upstream
 from cachelib.serializers import JSONSerializer
+from insi.channels import ChannelLayer
+from insi.django_tasks import Backend
 from insi.flask import InsiCache
 
 from harness import binaries
@@ -84,6 +86,39 @@ def test_the_settings_of_flask_caching_apply(db, setting):
     assert (entry.value, entry.ttl) == ("[1]", pytest.approx(1000, abs=100))
     cache.clear()
     assert (cache.get("k"), other.get("k")) == (None, b"\xff")
+
+
+@pytest.mark.parametrize(
+    ("warning", "make"),
+    [
+        ("CACHE_REDIS_DB .*insi://host/N", lambda: flask_cache(CACHE_REDIS_DB=2)),
+        ("CACHE_REDIS_URL .*insi://host/N", lambda: flask_cache(CACHE_REDIS_URL="redis:///2")),
+        ("CACHE_REDIS_PORT", lambda: flask_cache(CACHE_REDIS_PORT=1)),
+        ("db .*insi://host/N", lambda: insi.django.Cache("", {"OPTIONS": {"db": 2}})),
+        ("max_entries", lambda: insi.django.Cache("", {"OPTIONS": {"MAX_ENTRIES": 2}})),
+        ("db .*insi://host/N", lambda: ChannelLayer([{"address": "insi://", "db": 2}])),
+        ("ignore_exceptions", lambda: ChannelLayer(ignore_exceptions=True)),
+    ],
+)
+def test_no_option_is_dropped_in_silence(db, warning, make):
+    with pytest.warns(UserWarning, match=warning):
+        make()
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda url, options: insi.django.Cache([url], {"OPTIONS": options}),
+        lambda url, options: flask_cache(CACHE_INSI_URL=url, CACHE_OPTIONS=options),
+        lambda url, options: ChannelLayer([{"address": url}], **options),
+        lambda url, options: Backend("a", {"OPTIONS": {"URL": url} | options}).get_result(""),
+    ],
+)
+def test_no_frame_of_an_adapter_shows_the_token(make):
+    with pytest.raises(ValueError, match="timeout") as raised:
+        make("insi://:s3cret@127.0.0.1", {"token": "s3cret", "timeout": -1})
+    ours = [entry.locals for entry in raised.traceback if "/src/insi/" in str(entry.path)]
+    assert ours and "s3cret" not in repr(ours)
 
 
 def test_a_function_is_memoized(db):

@@ -2,9 +2,11 @@
 
 import asyncio
 import functools
+import itertools
 import os
 
 import insi.channels
+import msgpack
 import pytest
 import test_core as upstream
 from asgiref.sync import async_to_sync
@@ -50,7 +52,7 @@ class Chat(AsyncWebsocketConsumer):
 async def test_websockets_share_one_stream_and_their_groups_expire(make_cluster, connect):
     cluster = make_cluster(sessions={"maxConnections": 1}).start()
     db = connect(cluster.create_key("chat"), *cluster.nodes)
-    config = {"hosts": ["insi://?prefix=shop:"], "group_expiry": 1000}
+    config = {"hosts": ["insi://?prefix=shop:"], "group_expiry": 1000, "expiry": 20}
     layers = {"default": {"BACKEND": "insi.channels.ChannelLayer", "CONFIG": config}}
     with override_settings(CHANNEL_LAYERS=layers):
         sockets = [ApplicationCommunicator(Chat(), {"type": "websocket"}) for _ in range(30)]
@@ -64,7 +66,7 @@ async def test_websockets_share_one_stream_and_their_groups_expire(make_cluster,
         assert (await socket.receive_output(PATIENCE))["bytes"] == b"\xff"
         await socket.send_input({"type": "websocket.disconnect", "code": 1000})
         await socket.wait(PATIENCE)
-    assert not [*db.cache.list(), *db.queues(), *db.list()]
+    until(lambda: not [*db.cache.list(), *db.queues(), *db.list()], "the ping expires", PATIENCE)
 
 
 async def test_a_failover_loses_and_repeats_no_message(leader):
@@ -107,7 +109,8 @@ async def test_a_cancelled_receiver_leaves_the_message_to_others(db):
     assert await other.receive("worker") == {"n": 1}
 
 
-async def test_expired_messages_free_a_queue_and_are_not_received(db):
+async def test_expired_messages_free_a_queue_and_are_not_received(db, monkeypatch):
+    monkeypatch.setattr(insi.channels, "may_start_threads", lambda: False)  # so nothing sweeps
     hasty, layer = ChannelLayer(expiry=0.001, capacity=1), ChannelLayer(capacity=2)
     for n in (1, 2):
         await hasty.send("worker", {"n": n})
@@ -118,6 +121,74 @@ async def test_expired_messages_free_a_queue_and_are_not_received(db):
     assert await layer.receive("worker") == {"n": 3}
     await layer.flush()
     assert not list(db.queues())
+
+
+async def test_unread_messages_expire_and_channels_leave_no_queues(db):
+    await ChannelLayer(expiry=1000).send("patient", {})
+    await ChannelLayer(expiry=1000).send("read", {})
+    db.queue("asgi/foreign").push("no message")
+    layer = ChannelLayer(expiry=1)
+    await layer.send("unread", {})
+    await layer.receive("read")
+    kept = {"asgi/foreign": 1, "asgi/patient": 1}
+    until(lambda: {it.name: it.ready for it in db.queues()} == kept, "a sweep", PATIENCE, 0.1)
+
+
+def abandon_message(db, size):
+    """Leaves an expired message, as a sender does that has ended."""
+    (queue := db.queue("asgi/unread")).push(msgpack.packb([0, bytes(size)]), follow_up=True)
+    until(lambda: queue.length().oldest > 0.01, "the message expires")
+
+
+async def test_a_new_process_frees_a_cache_that_is_full_of_expired_messages(small_db):
+    abandon_message(small_db, 140_000)
+    await ChannelLayer(expiry=0.01).group_add("room", "worker")
+    assert not list(small_db.queues())
+
+
+def test_a_sweep_keeps_a_message_that_arrives_meanwhile(db, monkeypatch):
+    abandon_message(db, 1)
+    remove = insi.Queue.remove
+    monkeypatch.setattr(insi.Queue, "remove", lambda it, ids: it.push("new") and remove(it, ids))
+    ChannelLayer(expiry=0.01)._process.sweeper._sweep(db)
+    assert [job.value for job in db.queue("asgi/unread").items()] == ["new"]
+
+
+async def test_groups_skip_a_process_until_it_answers_its_ping(db, monkeypatch, caplog):
+    monkeypatch.setattr(insi.channels, "_SHORTEST_PING_TIMEOUT", 0)
+    sender, alive, absent = ChannelLayer(expiry=0.05), ChannelLayer(expiry=1000), ChannelLayer()
+    await alive.new_channel()
+    ids = [alive._process.id, absent._process.id, "0" * 16]  # the last is of release 0.6.0
+    for id in ids:
+        await sender.group_add("room", f"specific.{id}!name")
+
+    async def recipients():
+        with db.subscribe("asgi/*") as stream:
+            await sender.group_send("room", {})
+            db.publish("asgi/end", b"")
+            events = itertools.takewhile(lambda event: event.data, stream)
+            return {it.topic.removeprefix("asgi/") for it in events if b"name" in it.data}
+
+    def wait_for_answer(id):
+        until(lambda: db.cache.get(f"asgi/!{id}").value == "0", "it answers", PATIENCE)
+
+    assert await recipients() == {*ids}
+    wait_for_answer(ids[0])
+    until(lambda: db.cache.get(f"asgi/!{ids[1]}").ttl < 86400 - 0.1, "the ping times out")
+    assert await recipients() == {ids[0], ids[2]}
+    await absent.new_channel()
+    wait_for_answer(ids[1])
+    assert await recipients() == {*ids} and "was unreachable" in caplog.text
+
+
+async def test_the_wait_for_a_thread_counts_toward_the_timeout(make_cluster, connect, monkeypatch):
+    monkeypatch.setattr(insi.channels, "_THREADS", 1)
+    connect("token", *make_cluster().nodes)  # it never starts
+    layer = ChannelLayer(timeout=0.5)
+    calls = [layer.group_add("room", "worker") for _ in range(200)]
+    async with asyncio.timeout(20):
+        outcomes = await asyncio.gather(*calls, layer.new_channel(), return_exceptions=True)
+    assert {type(outcome) for outcome in outcomes} == {insi.Unavailable}
 
 
 async def test_messages_for_an_ended_consumer_are_bounded_and_expire(db, monkeypatch, caplog):

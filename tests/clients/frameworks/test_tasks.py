@@ -124,6 +124,23 @@ def test_a_result_that_is_too_large_fails_its_task(db):
     assert "does not fit" in reaches(result, "FAILED").errors[0].traceback
 
 
+@pytest.mark.parametrize(
+    ("text", "times"), [("ж" * 800_000, 1), ("\\\udcff", 2)], ids=["long", "odd"]
+)
+def test_text_is_stored_as_utf8_where_possible(db, text, times):
+    result = jobs.repeat.enqueue(text, times)
+    run_next(db)
+    result.refresh()
+    assert result.return_value == text * times
+
+
+def test_a_worker_stops_although_an_import_handles_sigterm(db, start_worker, tmp_path):
+    worker = start_worker(SITE_TOUCH_ON_SIGTERM=str(tmp_path / "flushed"))
+    reaches(jobs.count.using(queue_name="queue_1").enqueue())
+    worker.terminate()
+    assert worker.wait(PATIENCE) == 0 and (tmp_path / "flushed").exists()
+
+
 def test_a_worker_calls_only_tasks(db):
     db.queue(QUEUE).push('{"task": "os.getpid", "nonce": ""}')
     with pytest.raises(InvalidTask):

@@ -3,6 +3,7 @@
 import base64
 import contextlib
 import functools
+import itertools
 import json
 import os
 import pickle
@@ -108,9 +109,13 @@ def test_a_failed_part_fails_its_chord_and_a_success_stays(db, make_app):
     assert not list(db.list("chord-")) and not take_parts(app)
 
 
-@pytest.mark.parametrize(("expires", "ttl"), [(60, 60), (7 * 86400, 7 * 86400), (None, 86400)])
-def test_results_expire(db, make_app, expires, ttl):
-    make_app(result_expires=expires).backend.mark_as_done("id", 1)
+@pytest.mark.parametrize(
+    ("expires", "evict", "ttl"),
+    [(7 * 86400, False, 7 * 86400), (None, True, 400 * 86400), (None, False, 86400)],
+)
+def test_results_expire(db, make_app, expires, evict, ttl):
+    app = make_app(result_expires=expires, result_backend_transport_options={"evict": evict})
+    app.backend.mark_as_done("id", 1)
     assert ttl - 60 < db.cache.get("celery-task-meta-id").ttl <= ttl
 
 
@@ -118,7 +123,7 @@ def test_results_fit_a_short_max_ttl(make_cluster, connect, make_app):
     cluster = make_cluster(cache={"maxTTL": "1h"}).start()
     db = connect(cluster.create_key("short"), *cluster.nodes)
     make_app().backend.mark_as_done("id", 1)
-    assert 1800 < db.cache.get("celery-task-meta-id").ttl <= 3600
+    assert 3500 < db.cache.get("celery-task-meta-id").ttl <= 3600
 
 
 def test_an_eta_without_a_zone_is_in_utc(db, make_app, monkeypatch, request):
@@ -264,6 +269,26 @@ def test_a_requeued_message_does_not_block_its_queue(db, max_attempts):
     assert lengths == ([1, 1] if max_attempts else [2, 0])
 
 
+@pytest.mark.parametrize(("max_attempts", "together"), [(3, 1), (4, 3), (None, 3)])
+def test_tasks_whose_workers_have_died_get_their_last_attempt_apart(db, max_attempts, together):
+    queue = db.queue("jobs", max_attempts=max_attempts, dead="dead")
+    for body in "abc":
+        queue.push(body)
+    for _ in range(2):
+        db.call("/queue/pop", {"key": "jobs", "count": 3, "lease": 0.01})
+        until(lambda: queue.length().ready == 3, "the leases end")
+    options = {"transport_options": {"lease": 600}}
+    with kombu.Connection("insi://", **options) as connection, connection.channel() as channel:
+        while queue.length().ready:
+            messages = list(iter(lambda: channel.basic_get("jobs"), None))
+            assert len(messages) == together
+            for message in messages:
+                message.ack()
+            until(lambda: not channel._leases["jobs"]._held, "the acks are committed")
+            queue.now(job.id for job in queue.items("delayed"))
+    assert queue.length() == db.queue("dead").length() == insi.QueueLength()
+
+
 def test_the_lease_of_a_task_lasts_most_of_the_time_to_its_eta(db, make_app):
     app = make_app(broker_transport_options={"lease": 4})
     add.apply_async((1, 2), countdown=700)
@@ -359,6 +384,14 @@ def test_an_option_without_effect_is_reported(db, make_app):
         make_app(broker_use_ssl=True).connection().connect()
 
 
+@pytest.mark.parametrize("setting", ["broker_vhost", "redis_db"])
+def test_a_database_number_outside_the_url_is_reported(db, make_app, setting):
+    make_app(**{setting: "2"})
+    with pytest.warns(UserWarning, match=f"{setting} has no effect.*insi://host/N") as warnings:
+        add.delay(1, 2)
+    assert all(setting in str(it.message) for it in warnings if it.category is UserWarning)
+
+
 def test_a_queue_reads_like_a_list_of_redis(db, make_app):
     with make_app(broker_url="insi://?prefix=a/").connection() as connection:
         client = connection.channel().client
@@ -369,6 +402,10 @@ def test_a_queue_reads_like_a_list_of_redis(db, make_app):
         bodies = [json.loads(client.lindex("celery", index))["body"] for index in range(-3, 3)]
         assert [json.loads(base64.b64decode(body))[0][0] for body in bodies] == [2, 1, 0] * 2
         assert client.lindex("celery", 3) is client.lindex("celery", -4) is None
+        items = [client.lindex("celery", index) for index in range(3)]
+        for start, end in itertools.product(range(-4, 5), repeat=2):
+            assert client.lrange("celery", start, end) == items[start : end + 1 or None]
+        assert client.lrange("other", 0, -1) == [] and client.exists("celery", "other") == 1
 
 
 def test_urls_need_no_import(db, start, tmp_path):
@@ -387,11 +424,11 @@ def test_port_and_token_may_be_separate_settings(shared, token, host):
         assert clone.channel().client.llen("celery") == 0
 
 
-def test_a_url_may_have_the_options_of_kombu(db):
-    with pytest.warns(UserWarning, match="login_method has no effect"):
-        clone = kombu.Connection("insi://?connect_timeout=30&prefix=a&login_method=PLAIN").clone()
+def test_a_url_may_have_the_options_of_kombu(db, caplog):
+    clone = kombu.Connection("insi://?connect_timeout=30&prefix=a&login_method=PLAIN").clone()
     with clone:
         assert (clone.connect().prefix, clone.connect_timeout) == ("a", 30)
+    assert "login_method" in caplog.text and "connect_timeout" not in caplog.text
 
 
 @pytest.mark.parametrize(("path", "prefix"), [("/0", ""), ("/1", "db1:"), ("/2?prefix=a", "adb2:")])
@@ -433,4 +470,8 @@ def test_no_object_shows_the_token(make_app):
 def test_a_wrong_url_is_refused_without_its_token(make_app, url):
     with pytest.raises(ValueError, match="URL|host") as refusal:
         make_app(result_backend=url).backend.as_uri()
-    assert "secret" not in str(refusal.value)
+    with pytest.raises(ValueError, match="URL|host") as other:
+        kombu.Connection(url).connect()
+    ours = [it for it in refusal.traceback + other.traceback if "/src/insi/" in str(it.path)]
+    texts = [value for it in ours for value in it.locals.values() if isinstance(value, str | list)]
+    assert texts and "secret" not in f"{refusal.value} {other.value} {texts}"

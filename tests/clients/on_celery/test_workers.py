@@ -12,6 +12,7 @@ from celery.exceptions import TaskRevokedError, TimeLimitExceeded
 from conformance import proxy as faults
 from kombu import Exchange, Queue
 
+from fake_server import Answer
 from harness.certificates import Authority
 from harness.wait import until
 
@@ -133,6 +134,16 @@ def test_a_child_that_waits_for_its_ack_survives_a_shrink_and_a_stop(
     assert worker.process.wait(PATIENCE) == 0 and result.get(0) == 3
     assert worker.log.read_text().count("ensured messages consumed") == 2  # of both children
     assert db.queue("celery").length() == insi.QueueLength()
+
+
+def test_a_worker_outlasts_the_refusals_of_a_proxy(db, proxy, make_app):
+    app = make_app()
+    result = (add.s(1, 2) | add.s(4)).delay()
+    proxy.on(faults.has("/queue/remove"), faults.drop_answer)
+    for call in ("/queue/pop", "/queue/remove", "/queue/push", "/cache/setnx"):
+        proxy.on(faults.has(call), faults.reply(Answer(404)))
+    app.start_worker()
+    assert result.get(PATIENCE) == 7 and result.parent.get(PATIENCE) == 3
 
 
 def test_a_lost_child_and_a_worker_without_prefetch(db, make_app):

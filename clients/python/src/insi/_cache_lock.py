@@ -15,7 +15,8 @@ from collections.abc import Iterator
 from typing import Self
 
 from . import errors
-from ._object_cache import Key, ObjectCache, to_ttl
+from ._adapter import to_ttl
+from ._object_cache import Key, ObjectCache
 from ._runtime import now
 from ._values import Value
 

@@ -3,32 +3,37 @@
 import contextlib
 import functools
 import hashlib
-import inspect
 import itertools
-import math
+import os
 import pickle
 import threading
 import time
-import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, cast
 from urllib.parse import quote
 
 from . import _glob, errors
-from ._background import OUTAGE
+from ._adapter import (
+    BATCH,
+    FULL,
+    NO_TIMEOUT,
+    TOO_LARGE,
+    cluster_for,
+    hide_secrets,
+    in_parts,
+    is_outage,
+    list_keys,
+)
+from ._fork import may_start_threads
 from ._runtime import T, log, now
-from ._sync import Client, Tx, connect
-from ._url import Endpoints, parse
-from ._values import MAX_KEY_BYTES, Duration, Entry, Value, seconds
+from ._sync import Client, Tx
+from ._url import Endpoints, hide, parse
+from ._values import MAX_KEY_BYTES, Duration, Entry, Json, Value
 
-_LONGEST_TTL = 87600 * 3600  # the highest cache.maxTTL that a server accepts
 _INTEGERS = range(-(2**63), 2**63)
-_BATCH = 1000
 _MAX_STALE_KEYS = 100_000
-_REFUSAL_AGE = 5.0  # after this many seconds, a timeout that was too long is tried again
-TOO_LARGE = (errors.BatchTooLarge, errors.PayloadTooLarge, errors.ValueTooLarge)
-_CANNOT_STORE = (*TOO_LARGE, errors.QuotaExceeded, errors.StorageFull)
-_CONNECT_OPTIONS = inspect.signature(connect).parameters.keys() - {"endpoints"}
+_RETRY_IN_CALL = 5.0  # seconds between attempts that make a caller wait
+_CANNOT_STORE = (*TOO_LARGE, *FULL)
 _BEFORE_KEY = b"\xff"  # UTF-8 never has this byte
 
 
@@ -43,101 +48,86 @@ class Key(NamedTuple):
     """A database has the session, too."""
 
 
-class _Cluster:
-    """What the backends of all threads share. Django makes one backend for each."""
+class _Breaker:
+    """A circuit breaker. It is open until the keys that an outage kept from changing are deleted.
 
-    def __init__(self, client: Client) -> None:
-        self.client = client
-        self.refused_ttl, self.refused_at = math.inf, -math.inf
-        self._lock = threading.Lock()
-        self._stale: set[str] = set()  # keys that an outage has kept from changing
+    A thread deletes them. In a process that may have none, or has inherited the keys, a call does.
+    """
+
+    def __init__(self, db: Client) -> None:
+        self._db = db
+        self._stale: set[str] = set()
         self._has_lost_keys = False
-        self._answers = False  # the last attempt to delete some has succeeded
-        self._recovery: threading.Thread | None = None
+        self._retry_at = 0.0  # without a thread
+        self._pid = 0
+
+    def _notice_fork(self) -> None:
+        """uWSGI forks without Python's hooks, so the parent's thread would seem alive."""
+        if self._pid != os.getpid():
+            self._lock = threading.Lock()
+            self._has_thread = False
+            self._answers = False  # the last attempt to delete some keys has succeeded
+            self._pid = os.getpid()
 
     @property
-    def is_down(self) -> bool:
-        recovery = self._recovery
-        return bool(recovery and recovery.is_alive())  # it is not in the child of a fork
+    def is_open(self) -> bool:
+        self._notice_fork()
+        return self._has_thread or bool(self._stale)
 
     def skips(self, changes: Sequence[str]) -> bool:
         """Whether to skip a call during an outage.
 
         Writes resume before reads. Otherwise steady writes would add stale keys for ever.
         """
-        return self.is_down and not (changes and self._answers)
+        while self.is_open and not self._has_thread and now() >= self._retry_at:
+            self._delete_some()
+        return self.is_open and not (changes and self._answers)
 
     def delete_after_outage(self, keys: Sequence[str]) -> None:
-        """The cluster counts as down until these keys are deleted."""
+        self._notice_fork()
         with self._lock:
+            if not self.is_open:
+                self._has_lost_keys = self._answers = False
+                self._retry_at = now() + _RETRY_IN_CALL
             if len(self._stale) < _MAX_STALE_KEYS:
                 self._stale.update(keys)
             elif keys and not self._has_lost_keys:
                 self._has_lost_keys = True
                 log.error("too many cache keys have changed in the outage; some keep old values")
-            if self._stale and not self.is_down:
-                self._has_lost_keys = self._answers = False
-                self._recovery = threading.Thread(target=self._recover, name="insi", daemon=True)
-                self._recovery.start()
+            if self._stale and not self._has_thread and may_start_threads():
+                threading.Thread(target=self._recover, name="insi", daemon=True).start()
+                self._has_thread = True
 
     def _recover(self) -> None:
         while True:
             with self._lock:
-                keys = [self._stale.pop() for _ in range(min(len(self._stale), _BATCH))]
-                if not keys:
-                    self._recovery = None
+                if not self._stale:
+                    self._has_thread = False
                     return
-            try:
-                _delete_all(self.client, keys)
-                self._answers = True
-            except OUTAGE:
-                self._answers = False
-                with self._lock:
-                    self._stale.update(keys)
+            self._delete_some()
+            if not self._answers:
                 time.sleep(0.5)
-            except errors.Error as error:
+
+    def _delete_some(self) -> None:
+        with self._lock:
+            keys = [self._stale.pop() for _ in range(min(len(self._stale), BATCH))]
+        try:
+            _delete_all(self._db, keys)
+            self._answers = True
+        except Exception as error:  # noqa: BLE001 (the breaker would stay open without its thread)
+            if is_outage(error):
+                with self._lock:
+                    self._answers, self._retry_at = False, now() + _RETRY_IN_CALL
+                    self._stale.update(keys)
+            else:
                 log.error("cannot delete cache keys that have changed in an outage: %r", error)
 
 
-@functools.cache
-def _cluster(endpoints: tuple[str, ...], **options: Any) -> _Cluster:
-    return _Cluster(connect(endpoints, **options))
-
-
-def to_ttl(timeout: Duration | None) -> float:
-    """The time to live for a timeout, or for none. 0 means that the entry expires at once."""
-    if timeout is None:
-        return _LONGEST_TTL
-    ttl = float(seconds(timeout))
-    return min(max(ttl, 0.001), _LONGEST_TTL) if ttl > 0 else 0
-
-
-def in_parts(keys: Sequence[str], call: Callable[[Sequence[str]], list[T]]) -> list[T]:
-    """Makes a call for all keys, in as few parts as the server's limits allow."""
-    if not keys:
-        return []
-    if len(keys) <= _BATCH:
-        try:
-            return call(keys)
-        except TOO_LARGE:
-            if len(keys) == 1:
-                raise
-    half = len(keys) // 2
-    return in_parts(keys[:half], call) + in_parts(keys[half:], call)
+_breaker = functools.cache(_Breaker)
 
 
 def _delete_all(db: Client, keys: Sequence[str]) -> None:
     in_parts(keys, lambda part: functools.reduce(Tx.cache_delete, part, db.tx()).commit().results)
-
-
-def list_keys(db: Client, prefix: str) -> Iterator[str]:
-    """Unlike `db.cache.list`, this transfers no values."""
-    path = f"/cache/iterate/prefix?prefix={quote(prefix)}&limit={_BATCH}"
-    page = db.call(path)
-    yield from page["data"]
-    while after := page.get("next"):
-        page = db.call(f"{path}&after={quote(after)}")
-        yield from page["data"]
 
 
 class ObjectCache:
@@ -152,22 +142,18 @@ class ObjectCache:
         /,
         *,
         prefix: str,
-        max_ttl: Duration = 24 * 3600,
+        max_ttl: Duration | None = None,
         evict: bool = True,
         ignore_exceptions: bool = False,
         **options: Any,
     ) -> None:
+        urls, options = hide(urls), hide_secrets(options)
         location = parse(urls or None)
-        arguments: dict[str, Any] = {"token": location.token, "ca": location.ca}
-        for name, value in options.items():
-            if name not in _CONNECT_OPTIONS:  # applications pass those of Redis
-                warnings.warn(f"the option {name} has no effect on INSI", stacklevel=1)
-            elif value is not None:
-                arguments[name] = value
-        self._cluster = _cluster(location.endpoints, **arguments)
-        self.db = self._cluster.client
+        self._cluster = cluster_for(location, options)
+        self.db = self._cluster.db
+        self._breaker = _breaker(self.db)
         self.prefix = location.prefix + location.database + prefix
-        self._max_ttl = seconds(max_ttl)
+        self._max_ttl = max_ttl
         self._evict = evict
         self._ignores_outages = ignore_exceptions
 
@@ -193,22 +179,8 @@ class ObjectCache:
             return self.serializer.loads(entry.bytes)
         return int(entry.value) if isinstance(entry.value, str) else pickle.loads(entry.value)
 
-    def with_ttl(self, ttl: float, write: Callable[[float], T]) -> T:
-        """Writes with `ttl`, or with the option `max_ttl` if the server finds that too long."""
-        cluster = self._cluster
-        if ttl < cluster.refused_ttl or now() > cluster.refused_at + _REFUSAL_AGE:
-            try:
-                return write(ttl)
-            except errors.TtlTooLong:
-                if ttl <= self._max_ttl:
-                    raise
-                if cluster.refused_ttl == math.inf:
-                    log.warning(
-                        "a timeout is above cache.maxTTL; such entries expire after %g seconds",
-                        self._max_ttl,
-                    )
-                cluster.refused_ttl, cluster.refused_at = ttl, now()
-        return write(self._max_ttl)
+    def with_ttl(self, ttl: float, write: Callable[[float], T], evictable: bool = False) -> T:
+        return self._cluster.with_ttl(ttl, write, evictable=evictable, max_ttl=self._max_ttl)
 
     def _unless_down(
         self, call: Callable[[], T], instead: T, key: Key | None = None, changes: Sequence[str] = ()
@@ -219,36 +191,41 @@ class ObjectCache:
         """
         is_session, has_copy = key and key.is_session, key and key.has_copy
         may_skip = self._ignores_outages and (has_copy or not is_session)
-        if not (may_skip and self._cluster.skips(changes)):
+        if not (may_skip and self._breaker.skips(changes)):
             try:
                 return call()
-            except OUTAGE as error:
+            except errors.Error as error:
+                if not is_outage(error):
+                    raise
                 if not may_skip:
                     if has_copy:  # Django only logs the error, and would read the old session
-                        self._cluster.delete_after_outage(changes)
+                        self._breaker.delete_after_outage(changes)
                     raise
                 log.warning("the cache counts as empty until the cluster answers: %r", error)
                 changes = [*changes, f"{self.prefix}#"]  # so that there is something to try
-        self._cluster.delete_after_outage(changes)
+        self._breaker.delete_after_outage(changes)
         return instead
 
-    def _store(self, names: Sequence[str], ttl: float, write: Callable[[float], object]) -> bool:
+    def _store(self, keys: Sequence[Key], ttl: float, write: Callable[[float], object]) -> bool:
         """Sets keys, or else deletes them, so that nobody reads their old values."""
         try:
-            self.with_ttl(ttl, write)
+            self.with_ttl(ttl, write, all(map(self._marks, keys)))
             return True
         except (*_CANNOT_STORE, errors.TtlTooLong) as error:
-            if isinstance(error, TOO_LARGE) and len(names) > 1:
+            if isinstance(error, TOO_LARGE) and len(keys) > 1:
                 raise
-            _delete_all(self.db, names)
-            if isinstance(error, errors.TtlTooLong):  # the option max_ttl is wrong
-                raise
+            _delete_all(self.db, [key.name for key in keys])
             # Without the keys: that of a session is a secret.
-            log.warning("cannot store %d cache entries, and deleted them: %r", len(names), error)
+            log.warning("cannot store %d cache entries, and deleted them: %r", len(keys), error)
             return False
 
     def _marks(self, key: Key) -> bool:
         return self._evict and not key.is_session
+
+    def _is_evictable(self, name: str) -> bool:
+        with contextlib.suppress(errors.NotFound):
+            return bool(self.db.call(f"/cache/get?key={quote(name)}").get("evict"))
+        return False
 
     def _check(self, key: str) -> Tx:
         return self.db.tx().call("/check", {"key": key, "of": "cache", "exists": True})
@@ -268,7 +245,7 @@ class ObjectCache:
                 self.db.cache.delete(name)
                 return True
             write = functools.partial(self.db.cache.set, name, data, evict=self._marks(key))
-            return self._store([name], ttl, write)
+            return self._store([key], ttl, write)
 
         return self._unless_down(store, False, key, [name])
 
@@ -294,8 +271,12 @@ class ObjectCache:
     def touch(self, key: Key, ttl: float) -> bool:
         if not ttl:
             return self.delete(key)
-        touch = functools.partial(self.db.cache.touch, key.name)
-        return self._unless_down(lambda: self.with_ttl(ttl, touch), False, key)
+
+        def touch() -> bool:
+            evictable = ttl == NO_TIMEOUT and self._is_evictable(key.name)  # only then it matters
+            return self.with_ttl(ttl, functools.partial(self.db.cache.touch, key.name), evictable)
+
+        return self._unless_down(touch, False, key)
 
     def delete(self, key: Key) -> bool:
         def delete() -> bool:
@@ -320,10 +301,10 @@ class ObjectCache:
         # The server's sums are 64-bit integers, and never negative. Python's may be anything.
         while entry := self.db.cache.get(name):
             value = self._load(entry) + delta
+            how: Json = {"old_value": entry.value, "evict": self._is_evictable(name)}
+            write = functools.partial(self.db.cache.set, name, self.dump(key, value), **how)
             with contextlib.suppress(errors.Conflict):
-                self.db.cache.cas(
-                    name, entry.value, self.dump(key, value), max(entry.ttl or 0, 0.001)
-                )
+                self.with_ttl(max(entry.ttl or 0, 0.001), write)
                 return value
         return None
 
@@ -354,7 +335,7 @@ class ObjectCache:
                     tx.cache_set(name, values[name], ttl, evict=self._marks(keys[name]))
                 tx.commit()
 
-            return [] if self._store(part, ttl, write) else list(part)
+            return [] if self._store([keys[name] for name in part], ttl, write) else list(part)
 
         failed = self._unless_down(lambda: in_parts(names, store), names, changes=names)
         return [keys[name] for name in failed]
@@ -386,7 +367,7 @@ class ObjectCache:
     def delete_pattern(self, pattern: str) -> int:
         def delete() -> int | None:
             count, texts = 0, self._scan(pattern)
-            while names := [self.key(text).name for text in itertools.islice(texts, _BATCH)]:
+            while names := [self.key(text).name for text in itertools.islice(texts, BATCH)]:
                 _delete_all(self.db, names)
                 count += len(names)
             return count

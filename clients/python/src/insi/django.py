@@ -12,8 +12,10 @@ from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.utils.module_loading import import_string
 
 from . import _glob, errors
+from ._adapter import hide_secrets, to_ttl, warn_of_options
 from ._cache_lock import CacheLock, LockError, LockNotOwnedError
-from ._object_cache import Key, ObjectCache, to_ttl
+from ._object_cache import Key, ObjectCache
+from ._url import hide
 
 __all__ = ["Cache", "CacheLock", "LockError", "LockNotOwnedError", "SessionStore"]
 
@@ -35,10 +37,11 @@ class Cache(BaseCache):
     """
 
     def __init__(self, location: str | Sequence[str], params: dict[str, Any]) -> None:
+        location, params = hide(location), hide_secrets(params)
         super().__init__(params)
         options = {name.lower(): value for name, value in params.get("OPTIONS", {}).items()}
-        for name in ("max_entries", "cull_frequency"):  # Django's own, for backends that count
-            options.pop(name, None)
+        if settings.configured and getattr(settings, "DJANGO_REDIS_IGNORE_EXCEPTIONS", False):
+            warn_of_options(["DJANGO_REDIS_IGNORE_EXCEPTIONS"])
         self._cache = ObjectCache(location, prefix=options.pop("prefix", "django:"), **options)
         reverse = params.get("REVERSE_KEY_FUNCTION")
         self._reverse_key = import_string(reverse) if isinstance(reverse, str) else reverse

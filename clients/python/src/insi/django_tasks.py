@@ -14,6 +14,7 @@ import secrets
 import socket
 import time
 import traceback
+import types
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Any
@@ -28,8 +29,8 @@ from django.utils.json import normalize_json
 from django.utils.module_loading import import_string
 
 from . import Item, Job, Queue, errors
-from ._background import OUTAGE
-from ._object_cache import ObjectCache, to_ttl
+from ._adapter import hide_secrets, is_outage, to_ttl
+from ._object_cache import ObjectCache
 from ._runtime import log
 from ._values import Json
 
@@ -39,6 +40,11 @@ _LONGEST_DELAY = 30 * 86400
 _PRIORITY_STEPS = (1, 2, 3, 5, 10, 20, 50, 75, 100)
 
 _in_worker = contextvars.ContextVar("insi_in_worker", default=False)
+
+
+def _dumps(record: Json) -> str:
+    """Escapes only what UTF-8 cannot hold: lone surrogates, as in the names of some files."""
+    return json.dumps(record, ensure_ascii=False).encode(errors="backslashreplace").decode()
 
 
 def _priority(priority: int) -> int:
@@ -70,7 +76,7 @@ class Backend(BaseTaskBackend):
     supports_async_task = supports_defer = supports_get_result = supports_priority = True
 
     def __init__(self, alias: str, params: dict[str, Any]) -> None:
-        super().__init__(alias, params)
+        super().__init__(alias, params := hide_secrets(params))
         options = {name.lower(): value for name, value in self.options.items()}
         self._url = options.pop("url", None)
         self._lease, self._max_attempts = options.pop("lease", 30), options.pop("max_attempts", 5)
@@ -81,7 +87,7 @@ class Backend(BaseTaskBackend):
     def _records(self) -> ObjectCache:
         """Importing a task makes its backend, also in a build that has no endpoint or token."""
         records = ObjectCache(self._url, **self._cache_options)
-        records.serializer = json
+        records.serializer = types.SimpleNamespace(dumps=_dumps, loads=json.loads)
         return records
 
     def _queue(self, name: str, **settings: Any) -> Queue:
@@ -102,7 +108,7 @@ class Backend(BaseTaskBackend):
             "nonce": secrets.token_hex(12),  # sites show ids to users, who must not guess others
         }
         job_id = self._queue(task.queue_name).push(
-            json.dumps(record),
+            _dumps(record),
             delay=_delay(record) or None,
             priority=_priority(task.priority),
             follow_up=_in_worker.get(),
@@ -228,7 +234,9 @@ class Backend(BaseTaskBackend):
         while True:
             try:
                 return self._records.set(self._records.key(result_id), record, self._result_ttl)
-            except OUTAGE as error:
+            except errors.Error as error:
+                if not is_outage(error):
+                    raise
                 log.warning("cannot store the result of %s yet: %r", record["task"], error)
                 if job.stopping.wait(1):
                     raise

@@ -5,8 +5,9 @@ from typing import Any, Self
 
 from flask_caching.backends.base import BaseCache
 
-from ._object_cache import Key, ObjectCache, to_ttl
-from ._url import Endpoints
+from ._adapter import hide_secrets, to_ttl, warn_of_options
+from ._object_cache import Key, ObjectCache
+from ._url import Endpoints, hide
 from ._values import Duration
 
 
@@ -25,6 +26,7 @@ class InsiCache(BaseCache):
         prefix: str = "flask:",
         **options: Any,
     ) -> None:
+        url, options = hide(url), hide_secrets(options)
         super().__init__(default_timeout)
         options.pop("ignore_delete_many_errors", None)  # no single key fails to be deleted
         self.key_prefix = key_prefix or ""
@@ -34,11 +36,13 @@ class InsiCache(BaseCache):
     def factory(
         cls, app: object, config: dict[str, Any], args: list[Any], kwargs: dict[str, Any]
     ) -> Self:
+        config, kwargs = hide_secrets(config), hide_secrets(kwargs)
         settings: dict[str, Any] = {"key_prefix": config.get("CACHE_KEY_PREFIX")}
         if url := config.get("CACHE_INSI_URL"):
             settings["url"] = url
         elif str(config.get("CACHE_REDIS_URL")).startswith("insi"):  # some only offer this setting
-            settings["url"] = config["CACHE_REDIS_URL"]
+            settings["url"] = config.pop("CACHE_REDIS_URL")
+        warn_of_options(name for name in config if name.startswith("CACHE_REDIS_") and config[name])
         return cls(*args, **settings | kwargs)
 
     @property

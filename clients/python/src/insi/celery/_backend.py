@@ -5,12 +5,12 @@ import contextvars
 import functools
 import math
 import time
-import warnings
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from celery import states
 from celery.app.backends import by_url
+from celery.app.defaults import DEFAULTS
 from celery.backends.base import KeyValueStoreBackend
 from celery.canvas import maybe_signature
 from celery.exceptions import ChordError
@@ -19,23 +19,21 @@ from celery.result import GroupResult, allow_join_result, result_from_tuple
 from celery.utils.functional import _regen
 from kombu.utils.encoding import bytes_to_str
 
-from .. import _client, errors
-from .._background import OUTAGE
+from .. import errors
+from .._adapter import FULL, in_parts, is_outage, to_ttl, warn_of_options
 from .._results import poll_cache
 from .._runtime import T, log, now
 from .._sync import Client, Tx
 from .._threads import run
-from .._url import parse
+from .._url import hide, parse
 from .._values import Entry, Json, Value
-from ._clients import client_for, hide_tokens, outbox
-from ._retries import ANY_OUTAGE, FULL, retry_during_outage, retry_while_full
+from ._clients import cluster_of, hide_tokens, outbox
+from ._retries import is_any_outage, retry_during_outage, retry_while_full
 
-_DAY = 24 * 3600  # the default of cache.maxTTL
-_FOR_EVER = 3650 * _DAY
 _MARK_SECONDS = 3600  # the mark of a chord that has fired is usually not evictable
-_MOST_A_READ = 1000
 _LONGEST_POLL = 10.0  # a frozen node shows only after it
 _SHORTEST_READ = 2.0  # even `get(timeout=0)` must be able to read a result that exists
+_UNUSED = ["result_chord_expires", *(name for name in DEFAULTS if name.startswith("redis_"))]
 
 _limited = contextvars.ContextVar[tuple["Backend", Client] | None]("limited", default=None)
 """Within `Backend._until`: that backend, and its client with a shorter timeout."""
@@ -48,39 +46,37 @@ class Backend(KeyValueStoreBackend):
     supports_autoexpire = supports_native_join = supports_result_compression = True
 
     def __init__(self, app: Any, url: str | None = None, **rest: Any) -> None:
-        if not url:  # a pickled result does not carry it, because of the token
-            url = by_url(app.conf.result_backend, app.loader)[1] or "insi://"
+        # A pickled result does not carry the URL, because of the token.
+        url = hide(url or by_url(app.conf.result_backend, app.loader)[1] or "insi://")
         options, location = app.conf.get("result_backend_transport_options") or {}, parse(url)
         prefix = "" if options.get("global_keyprefix") else location.prefix
         for name in ("task_keyprefix", "group_keyprefix", "chord_keyprefix"):
             setattr(self, name, prefix + location.database + getattr(self, name))
         super().__init__(app, url=url, **rest)  # prepends global_keyprefix
         self.thread_safe = True
-        self._client = client_for(location, options, {"evict"})
+        self._cluster = cluster_of(location, options, {"evict"})
         self._evict: bool = options.get("evict", True)
-        self._ttl: float = self.expires or _FOR_EVER
-        if self.app.conf.get("result_chord_expires"):
-            warnings.warn("result_chord_expires has no effect on INSI", stacklevel=1)
+        self._ttl = to_ttl(self.expires or None)
+        warn_of_options(name for name in _UNUSED if app.conf.get(name) != DEFAULTS.get(name))
 
     def as_uri(self, include_password: bool = False) -> str:
         return str(self.url) if include_password else hide_tokens(self.url)
 
     def exception_safe_to_retry(self, error: Exception) -> bool:
-        return isinstance(error, OUTAGE)
+        return is_outage(error)
 
     @property
     def _db(self) -> Client:
         limited = _limited.get()
-        return limited[1] if limited and limited[0] is self else self._client
+        return limited[1] if limited and limited[0] is self else self._cluster.db
 
     @contextlib.contextmanager
     def _until(self, deadline: float) -> Iterator[None]:
         """Limits the calls in this block, including those that Celery makes for a callback."""
-        session, left = self._client._inner._session, max(deadline - now(), _SHORTEST_READ)
-        if left >= session.timeout:
+        if (left := max(deadline - now(), _SHORTEST_READ)) >= self._cluster.timeout:
             yield
             return
-        token = _limited.set((self, Client(_client.Client(session.with_timeout(left)))))
+        token = _limited.set((self, self._cluster.with_timeout(left)))
         try:
             yield
         except errors.Unavailable as error:
@@ -91,14 +87,7 @@ class Backend(KeyValueStoreBackend):
     # ---- results ----
 
     def _with_ttl(self, write: Callable[[float], T]) -> T:
-        while True:
-            try:
-                return write(ttl := self._ttl)
-            except errors.TtlTooLong:
-                if ttl <= 1:
-                    raise
-                self._ttl = _DAY if ttl > _DAY else max(ttl // 2, 1)
-                log.warning("result_expires exceeds cache.maxTTL; trying %d seconds", self._ttl)
+        return self._cluster.with_ttl(self._ttl, write, evictable=self._evict)
 
     def get(self, key: str) -> bytes | None:
         entry = self._db.cache.get(key)
@@ -107,10 +96,7 @@ class Backend(KeyValueStoreBackend):
     def mget(self, keys: list[str]) -> list[bytes | None]:
         if len(keys) == 1:
             return [self.get(keys[0])]
-        if len(keys) <= _MOST_A_READ:
-            with contextlib.suppress(errors.PayloadTooLarge, errors.BatchTooLarge):
-                return [entry.bytes if entry else None for entry in self._db.cache.get_many(keys)]
-        return self.mget(keys[: len(keys) // 2]) + self.mget(keys[len(keys) // 2 :])
+        return [entry.bytes if entry else None for entry in in_parts(keys, self._db.cache.get_many)]
 
     def set(self, key: str, value: Value) -> None:
         self._with_ttl(lambda ttl: self._db.cache.set(key, value, ttl, evict=self._evict))
@@ -214,8 +200,12 @@ class Backend(KeyValueStoreBackend):
     def _poll(self, key: str, wait: float, deadline: float) -> tuple[Entry | None, bool]:
         """An outage does not end the wait for a result."""
         end = now() + wait
-        with self._until(deadline), contextlib.suppress(*OUTAGE):
-            return run(poll_cache(self._db._inner._session, key, min(wait, _LONGEST_POLL)))
+        with self._until(deadline):
+            try:
+                return run(poll_cache(self._db._inner._session, key, min(wait, _LONGEST_POLL)))
+            except errors.Error as error:
+                if not is_outage(error):
+                    raise
         time.sleep(max(end - now(), 0))  # some failures come at once
         return None, False
 
@@ -277,9 +267,9 @@ class Backend(KeyValueStoreBackend):
             values = self._join(key)
             if self._db.get(f"{key}/size"):  # otherwise another worker is deleting the parts
                 self._once(key, lambda: callback.delay(values))
-        except ANY_OUTAGE:
-            raise
-        except Exception as cause:  # noqa: BLE001 (the callback's result has it)
+        except Exception as cause:  # the callback's result has it
+            if is_any_outage(cause):
+                raise
             log.exception("chord %r has failed", key)
             error = cause if isinstance(cause, ChordError) else ChordError(f"Join error: {cause!r}")
             self._once(key, lambda: self.chord_error_from_stack(callback, error))
@@ -287,7 +277,7 @@ class Backend(KeyValueStoreBackend):
     def _once(self, key: str, send: Callable[[], object]) -> None:
         """Commits the pushes of `send` together with the mark, unless the chord has one."""
         pushes: list[Tx] = []
-        token = outbox.set((self._db, pushes))
+        token = outbox.set((self._cluster, pushes))
         try:
             send()
         finally:
@@ -299,7 +289,6 @@ class Backend(KeyValueStoreBackend):
             tx.commit()
 
         def mark(ttl: float) -> None:
-            ttl = min(ttl, _MARK_SECONDS)
             try:
                 commit(self._db.tx().call("/cache/setnx", {"key": key, "value": "", "ttl": ttl}))
             except FULL:  # beside a backlog, only an evictable entry fits
@@ -307,11 +296,11 @@ class Backend(KeyValueStoreBackend):
 
         with contextlib.suppress(errors.Conflict):
             try:
-                self._with_ttl(mark)
+                self._cluster.with_ttl(min(self._ttl, _MARK_SECONDS), mark)
             except (errors.PayloadTooLarge, errors.BatchTooLarge):
                 while pushes:
                     retry_during_outage(functools.partial(retry_while_full, pushes.pop(0).commit))
-                self._with_ttl(mark)
+                self._cluster.with_ttl(min(self._ttl, _MARK_SECONDS), mark)
 
     def _join(self, key: str) -> list[Any]:
         if header := self._db.get(f"{key}/header"):

@@ -64,7 +64,7 @@ class _Trace:
         All attempts share an idempotency key, or a lost response would lose the task.
         """
         request = write_request("/queue/remove", {"key": self.queue, "jobs": [self.job]})
-        request.may_share = True
+        request.may_share = request.outlasts_refusals = True
         try:
             session = self.session or _session_of_child()
             if run(session.send_until(request, now() + _LONGEST_OUTAGE)).json["removed"]:
@@ -109,7 +109,8 @@ class _Apply:
             if any(options.get(it) or pool.options.get(it) for it in ("timeout", "soft_timeout")):
                 return self._apply_in_child(trace, *arguments, **options)
         elif pool.is_green and hasattr(pool, "timeout"):  # eventlet's has none
-            if limit := pool.timeout if options.get("timeout") is None else options["timeout"]:
+            limit = pool.timeout if options.get("timeout") is None else options["timeout"]
+            if limit:
                 return self._apply_in_greenlet(trace, limit, *arguments, **options)
         return self._on_apply(trace, *arguments, **options)
 

@@ -9,7 +9,7 @@ import zlib
 from collections.abc import Callable
 from typing import Any
 
-from .. import errors
+from .._adapter import TOO_LARGE
 from .._runtime import log
 from .._values import Value
 
@@ -17,7 +17,6 @@ _MAGIC = b"\xffCF1"  # not UTF-8, so subscribers receive bytes
 _HEADER = struct.Struct("!4s16sII")  # magic, message id, offset, size of the compressed message
 _FRAGMENT_BYTES = 512 * 1024
 _MAX_BYTES = 64 * 2**20  # of a message, and of all incomplete ones of a subscriber
-_TOO_LARGE = (errors.ValueTooLarge, errors.PayloadTooLarge)
 
 
 def publish_any_size(publish: Callable[[str, Value], object], topic: str, message: str) -> None:
@@ -25,7 +24,7 @@ def publish_any_size(publish: Callable[[str, Value], object], topic: str, messag
     try:
         publish(topic, message)
         return
-    except _TOO_LARGE:
+    except TOO_LARGE:
         if len(data := message.encode()) > _MAX_BYTES:
             raise
     data, id, offset, size = zlib.compress(data, 1), os.urandom(16), 0, _FRAGMENT_BYTES
@@ -34,7 +33,7 @@ def publish_any_size(publish: Callable[[str, Value], object], topic: str, messag
         try:
             publish(f"{topic}/fragments", header + data[offset : offset + size])
             offset += size
-        except _TOO_LARGE:
+        except TOO_LARGE:
             if not (size := size // 2):
                 raise
 

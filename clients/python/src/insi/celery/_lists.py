@@ -4,10 +4,11 @@ import base64
 import contextlib
 import itertools
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from .. import errors
 from .._sync import Queue
+from .._values import Item
 
 
 class Lists:
@@ -19,16 +20,28 @@ class Lists:
     def llen(self, name: str) -> int:
         return self._find_queue(name).length().ready
 
+    def exists(self, *names: str) -> int:
+        """Redis has no empty lists."""
+        return sum(self.llen(name) > 0 for name in names)
+
     def lindex(self, name: str, index: int) -> bytes | None:
-        """The message as kombu stores it in Redis, or None if the index is out of range."""
-        queue = self._find_queue(name)
-        ahead = -index - 1 if index < 0 else self.llen(name) - index - 1
-        if ahead >= 0:
-            with contextlib.suppress(errors.QueueNotFound):
-                for listed in itertools.islice(queue.items(values=False), ahead, None):
-                    if item := queue.item(listed.id):  # a worker may have finished it since
-                        return _with_base64(item.bytes)
-        return None
+        return next(iter(self.lrange(name, index, index)), None)
+
+    def lrange(self, name: str, start: int, end: int) -> list[bytes]:
+        """The messages as kombu stores them in Redis. The range includes `end`."""
+        queue, length = self._find_queue(name), self.llen(name)
+        skip = max((0 if end < 0 else length) - end - 1, 0)
+        count = max((0 if start < 0 else length) - start - skip, 0)
+        items: Iterable[Item | None]
+        with contextlib.suppress(errors.QueueNotFound):
+            if skip + 1 < count:
+                items = itertools.islice(queue.items(), skip, None)
+            else:  # most values would be transferred in vain
+                listed = itertools.islice(queue.items(values=False), skip, None)
+                items = (queue.item(it.id) for it in listed)  # None if a worker has finished it
+            found = itertools.islice(filter(None, items), count)
+            return [_with_base64(item.bytes) for item in found][::-1]
+        return []
 
 
 def _with_base64(value: bytes) -> bytes:

@@ -1,9 +1,10 @@
 """A worker retries its writes for longer than a producer does: nobody else could repeat them."""
 
+import contextlib
 import itertools
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import celery
@@ -12,13 +13,10 @@ from celery.exceptions import Reject
 from kombu.exceptions import OperationalError
 
 from .. import errors
-from .._background import OUTAGE
+from .._adapter import FULL, is_outage
 from .._runtime import T, log, now
 from .._session import backoff
 from .._worker import SPACE_WAIT
-
-ANY_OUTAGE = (*OUTAGE, OperationalError)  # kombu wraps the errors of a broker
-FULL = (errors.StorageFull, errors.QuotaExceeded)
 
 _has_worker = False
 
@@ -33,11 +31,28 @@ def in_worker() -> bool:
     return _has_worker or bool(task and not (task.request.is_eager or task.request.called_directly))
 
 
+def is_any_outage(error: Exception) -> bool:
+    return is_outage(error) or isinstance(error, OperationalError)  # kombu wraps a broker's errors
+
+
+@contextlib.contextmanager
+def refusals_as_outages() -> Iterator[None]:
+    """kombu retries by an error's class. Any other error ends a worker, or fails its task."""
+    try:
+        yield
+    except (errors.AuthenticationFailed, errors.BadResponse) as error:
+        if in_worker() and is_outage(error):
+            raise errors.Unavailable(str(error)) from error
+        raise
+
+
 def retry_during_outage(write: Callable[[], T]) -> T:
     while in_worker():
         try:
             return write()
-        except ANY_OUTAGE as error:
+        except Exception as error:
+            if not is_any_outage(error):
+                raise
             log.warning("cannot store a result, and will try again: %r", error)
             time.sleep(1)
     return write()

@@ -8,7 +8,7 @@ import os
 import queue
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -16,15 +16,17 @@ from celery.utils.time import maybe_make_aware
 from kombu.utils.json import dumps, loads
 
 from .. import errors
+from .._adapter import in_parts
 from .._background import is_fatal
 from .._lease import send_renewal
 from .._request import write_request
 from .._runtime import log, now
-from .._session import MAX_JOBS_A_CALL, Session, backoff
+from .._session import Session, backoff
 from .._streams import Event, Gap
 from .._sync import Client, Stream
 from .._threads import run
 from .._values import Json, Value, decode
+from .._worker import SUSPECT_FROM
 from ._fragments import Reassembler
 
 LONGEST_LEASE = 24 * 3600
@@ -64,6 +66,7 @@ class Leases:
         self._held: dict[str, str] = {}  # the id of each job's lease, or "" if that is lost
         self._etas: dict[str, float] = {}  # by the id of a lease
         self._not_before: dict[str, float] = {}  # when each long lease needs its next renewal
+        self._retried: dict[str, bool] = {}  # whether each is a suspect
         self._handed_over: set[str] = set()
         self._done: set[str] = set()
         self._removed: dict[str, float] = {}  # done without a lease, and skipped until this time
@@ -74,7 +77,7 @@ class Leases:
 
     def pop(self, session: Session, count: int, wait: float = 0) -> list[Json]:
         """Skips a job that we hold already, whose lease has ended during an outage."""
-        messages = []
+        messages, deferred = [], []
         for item in run(self.queue._inner._pop_items(session, self._seconds, count, wait))[0]:
             is_new, self._held[item["job"]] = item["job"] not in self._held, item["id"]
             message: Json = _parse(decode(item)) | {"leases": self}
@@ -85,9 +88,29 @@ class Leases:
                 self._etas[item["id"]] = now() + left
             if "expires" in message and message["expires"] < time.time():
                 self.ack(item["job"])
+            elif is_new and left <= self._seconds and not self._admit(session, item):
+                deferred.append(item["job"])
             elif is_new:
                 messages.append(message)
+        if deferred:
+            self.nack(deferred, counts=False, delay=self._seconds / 10)
         return messages
+
+    def _admit(self, session: Session, item: Json) -> bool:
+        """Keeps a suspect apart from other jobs that have failed repeatedly.
+
+        Otherwise a task that kills its worker would take them to the dead-letter queue.
+        """
+        if item["attempt"] < SUSPECT_FROM:
+            return True
+        others = [job for job in self._retried if job in self._held and job != item["job"]]
+        self._retried = {job: self._retried[job] for job in others}
+        if any(self._retried.values()):
+            return False
+        if (is_suspect := run(self.queue._inner._is_suspect(session, item))) and others:
+            return False
+        self._retried[item["job"]] = is_suspect
+        return True
 
     def hand_over(self, job: str) -> None:
         """The pool will remove this job. From now on, `ack` only ends its renewals."""
@@ -105,7 +128,7 @@ class Leases:
         with self._changing:
             ids = [id for job in jobs if (id := self._held.pop(job, ""))]
             try:
-                run(self._send("/queue/nack", ids, **fields))
+                self._send("/queue/nack", ids, **fields)
             except errors.Error as error:
                 log.warning("%d messages return only when their leases end: %r", len(ids), error)
 
@@ -143,10 +166,10 @@ class Leases:
             self._has_acks.clear()
             is_last = self._closed.is_set()
             try:
-                await self._send_acks()
+                self._send_acks()
                 if (began := now()) >= due:
                     with self._changing:
-                        await self._renew()
+                        self._renew()
                     due = began + self._seconds / 3
                 self._closed.wait(_ACK_PAUSE)
             except errors.Error as error:
@@ -154,7 +177,7 @@ class Leases:
                 self._closed.wait(min(self._seconds / 10, 1))
                 self._has_acks.set()
 
-    async def _renew(self) -> None:
+    def _renew(self) -> None:
         """A renewal makes each node copy the job, so a lease covers most of the time to an ETA.
 
         Its length is `lease` times a power of two, so that many jobs share a request.
@@ -171,12 +194,12 @@ class Leases:
             left = min(with_eta.get(id, began) - began, LONGEST_LEASE)
             by_length[self._seconds * 2 ** int(math.log2(max(left / self._seconds, 1)))].append(id)
         for length, ids in sorted(by_length.items()):
-            await self._send("/queue/extend", ids, lease=length)
+            self._send("/queue/extend", ids, lease=length)
             self._not_before |= dict.fromkeys(ids, began + length - self._seconds)
 
-    async def _send_acks(self) -> None:
+    def _send_acks(self) -> None:
         done = {job: self._held.get(job, "") for job in self._done.copy()}
-        lost = {"", *await self._send("/queue/ack", list(filter(None, done.values())))}
+        lost = {"", *self._send("/queue/ack", list(filter(None, done.values())))}
         with contextlib.suppress(errors.QueueNotFound):  # done is done, whoever has the lease now
             self.queue.remove(job for job, id in done.items() if id in lost)
         for job, id in done.items():
@@ -189,23 +212,18 @@ class Leases:
             del self._removed[job]
             self._held.pop(job, None)
 
-    async def _send(self, path: str, ids: list[str], **fields: Any) -> set[str]:
+    def _send(self, path: str, ids: list[str], **fields: Any) -> set[str]:
         """Returns the ids whose leases were lost."""
-        lost: set[str] = set()
-        count, session, name = MAX_JOBS_A_CALL, self.session, self.queue.name
-        while part := ids[:count]:
+        session, name = self.session, self.queue.name
+
+        def send(part: Sequence[str]) -> list[str]:
             request = write_request(path, {"key": name, "ids": part, **fields})
-            try:
-                reply = await send_renewal(session, request, self._seconds, session.timeout)
-                lost.update(reply.json["lost"])
-            except errors.QueueNotFound:
-                lost.update(part)
-            except errors.PayloadTooLarge:
-                if count := len(part) // 2:
-                    continue
-                raise
-            ids = ids[count:]
-        if lost:
+            with contextlib.suppress(errors.QueueNotFound):
+                reply = run(send_renewal(session, request, self._seconds, session.timeout))
+                return list(reply.json["lost"])
+            return list(part)
+
+        if lost := set(in_parts(ids, send)):
             jobs = {job for job, id in self._held.copy().items() if id in lost} - self._handed_over
             self._held |= dict.fromkeys(jobs, "")
             if jobs:

@@ -15,6 +15,7 @@ from kombu.transport import virtual
 from kombu.utils.json import dumps, loads
 
 from .. import errors
+from .._adapter import FULL
 from .._background import OUTAGE
 from .._queue import DEFAULT_LEASE
 from .._request import read_request
@@ -22,10 +23,10 @@ from .._runtime import now
 from .._sync import Queue
 from .._threads import run
 from .._values import Json, seconds
-from ._clients import client_for, outbox, places, take_over_urls
+from ._clients import cluster_of, outbox, take_over_urls
 from ._fragments import publish_any_size
 from ._lists import Lists
-from ._retries import FULL, in_worker, retry_while_full
+from ._retries import in_worker, refusals_as_outages, retry_while_full
 from ._sources import LONGEST_LEASE, Broadcasts, Jobs, Leases, Source, seconds_to_eta
 
 _MAX_PER_POP = 100
@@ -33,7 +34,6 @@ _LONGEST_DELAY = 30 * 24 * 3600
 _OPTIONS = {"lease", "eta_horizon", *virtual.Channel.from_transport_options}
 _OPTIONS |= {"max_retries", "retry_errors", "connect_retries_timeout", "errback", "callback"}
 _OPTIONS |= {"interval_start", "interval_step", "interval_max"}  # kombu reads these itself
-_QUEUE_LIMITS = {"expires", "message_ttl", "max_length", "max_length_bytes"}
 _REPLIES = re.compile(r"reply\..+\.pidbox")  # the exchange for answers to `inspect` and `control`
 
 
@@ -75,7 +75,7 @@ class Channel(virtual.Channel):
         self._db, self._prefix = connection.db, connection.prefix
         self.client = Lists(self._queue)
         self._leases: dict[str, Leases] = {}
-        self._ignored: dict[str, list[str]] = {}  # the limits that each queue was declared with
+        self._ignored: dict[str, list[str]] = {}  # the arguments that each queue was declared with
 
     def close(self) -> None:
         super().close()
@@ -87,6 +87,7 @@ class Channel(virtual.Channel):
     def _key(self, kind: str, *names: str) -> str:
         return "/".join([f"{self._prefix}celery-{kind}", *(quote(name, "") for name in names)])
 
+    @refusals_as_outages()
     def typeof(self, exchange: str, default: str = "direct") -> Any:
         if _REPLIES.fullmatch(exchange):  # as events, they leave nothing behind
             return self.exchange_types["fanout"]
@@ -115,6 +116,7 @@ class Channel(virtual.Channel):
             key = self._key("binding", exchange, queue, routing_key)
             self._db.set(key, dumps([routing_key, pattern, queue]))
 
+    @refusals_as_outages()
     def queue_bind(
         self, queue: str, exchange: str = "", routing_key: str = "", **rest: Any
     ) -> None:
@@ -124,6 +126,7 @@ class Channel(virtual.Channel):
             self.state.binding_delete(queue, exchange, routing_key)
             raise
 
+    @refusals_as_outages()
     def queue_unbind(
         self, queue: str, exchange: str = "", routing_key: str = "", **rest: Any
     ) -> None:
@@ -133,6 +136,7 @@ class Channel(virtual.Channel):
         else:
             self._db.delete(self._key("binding", exchange, queue, routing_key or ""))
 
+    @refusals_as_outages()
     def get_table(self, exchange: str) -> list[Any]:
         return [loads(entry.text) for entry in self._db.list(self._key("binding", exchange, ""))]
 
@@ -147,12 +151,14 @@ class Channel(virtual.Channel):
         return arguments | {name: value for name, value in limits.items() if value is not None}
 
     def _new_queue(self, queue: str, arguments: Json | None = None, **options: Any) -> None:
-        self._ignored[queue] = sorted((arguments or {}).keys() & _QUEUE_LIMITS)
+        self._ignored[queue] = sorted((arguments or {}).keys() - {"x-max-priority"})
 
+    @refusals_as_outages()
     def _has_queue(self, queue: str, **options: Any) -> bool:
         name, is_bound = self._prefix + queue, bool(self.state.queue_index.get(queue))
         return is_bound or any(found.name == name for found in self._db.queues(name))
 
+    @refusals_as_outages()
     def _size(self, queue: str) -> int:
         length = self._queue(queue).length()
         return length.ready + length.delayed
@@ -162,6 +168,7 @@ class Channel(virtual.Channel):
             self._queue(queue).purge()
         return size
 
+    @refusals_as_outages()
     def queue_delete(
         self, queue: str, if_unused: bool = False, if_empty: bool = False, **options: Any
     ) -> None:
@@ -184,6 +191,7 @@ class Channel(virtual.Channel):
         """Older releases of kombu know only base64."""
         return body if encoding == "utf-8" else super().decode_body(body, encoding)
 
+    @refusals_as_outages()
     def _put(self, queue: str, message: Json, **options: Any) -> None:
         how: Json = {"priority": -self._get_message_priority(message)}  # 0 is first, as on Redis
         how["follow_up"] = in_worker()
@@ -193,11 +201,12 @@ class Channel(virtual.Channel):
                 how["delay"] = min(delay, _LONGEST_DELAY)  # the worker waits for the rest
         elif expiration := message["properties"].get("expiration"):  # Celery expires tasks itself
             message = message | {"expires": time.time() + int(expiration) / 1000}
-        if (chord := outbox.get()) and places[chord[0]] == places[self._db]:
+        if (chord := outbox.get()) and chord[0].place == self.connection.cluster.place:
             chord[1].append(self._db.tx().push(self._queue(queue), dumps(message), **how))
         else:
             retry_while_full(lambda: self._queue(queue).push(dumps(message), **how))
 
+    @refusals_as_outages()
     def _put_fanout(self, exchange: str, message: Json, routing_key: str, **options: Any) -> None:
         topic = self._key("fanout", exchange, routing_key or "")
         publish = functools.partial(self._db.publish, follow_up=in_worker())
@@ -312,7 +321,8 @@ class Transport(virtual.Transport):
             raise ValueError("lease must be a second to a day, and eta_horizon at least 0")
         if client.ssl:
             raise ValueError("broker_use_ssl is not supported; use insis://, and the option ca")
-        self.db = client_for(location, options, _OPTIONS)
+        self.cluster = cluster_of(location, options, _OPTIONS)
+        self.db = self.cluster.db
         self.exchange_types: dict[str, str] = {}  # of exchanges that only others have declared
         self.cursors: dict[str, dict[str, str | None]] = {}  # by queue and topic
         self.consumers: list[_Consumer] = []
@@ -329,6 +339,7 @@ class Transport(virtual.Transport):
     def bell(self) -> _Bell:
         return _Bell()
 
+    @refusals_as_outages()
     def establish_connection(self) -> Self:
         request = read_request("/queue/list", {"prefix": self.prefix, "limit": "1"})
         session = self.db._inner._session

@@ -8,6 +8,7 @@ from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, DEFAULT_TASK_QUEUE_NAME, task_backends
 
+from ..._background import own_signals
 from ...django_tasks import Backend
 
 
@@ -35,4 +36,5 @@ class Command(BaseCommand):
         if not (settings.DEBUG or settings.LOGGING):  # Django would not even print failures
             logging.basicConfig(format="%(asctime)s %(levelname)s %(message)s")
         self.stdout.write(f"Running tasks of the queues: {', '.join(queues)}")
-        backend.work(queues, options["concurrency"])
+        with own_signals():
+            backend.work(queues, options["concurrency"])
