@@ -48,8 +48,7 @@ static void replica_open_links(struct replica *replica, const struct wal_state *
         replica_give_up(replica, error);
     if (replica->group.is_sealed)
         snapshots_want(&replica->snapshots);
-    else
-        peers_listen(replica->peers);
+    replica_check_maps(replica);
 }
 
 struct replica *replica_start(struct process *process, struct loop *loop, struct board *board,

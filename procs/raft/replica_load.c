@@ -14,8 +14,10 @@
 #include "ipc/entry.h"
 #include "procs/raft/members/discard.h"
 #include "procs/raft/members/found_once.h"
+#include "procs/raft/recovery/damage.h"
 #include "procs/raft/recovery/recovery.h"
 #include "procs/raft/recovery/recovery_log.h"
+#include "procs/raft/recovery/rejoin.h"
 #include "procs/raft/recovery/seal.h"
 #include "procs/raft/replica_state.h"
 
@@ -53,9 +55,12 @@ static void replica_open_log(struct replica *replica, struct wal_state *state)
         LOG_ERROR("log_not_made", LOG_STR("folder", paths->log), LOG_ERRNO(errno));
         replica_give_up(replica, E_IO);
     }
+    rejoin_if_recorded(replica->process, replica->board);
     int error = wal_open(&replica->wal, &options, state);
-    if (error != 0)
-        replica_give_up(replica, error);
+    if (error == 0)
+        return;
+    rejoin_if_damaged(replica->process, replica->board, error);
+    replica_give_up(replica, error);
 }
 
 /* ---- the cluster ---- */
@@ -375,6 +380,7 @@ bool replica_load(struct replica *replica, struct wal_state *state)
     const uint64_t begin_ns = clock_boot_ns();
     struct replica_base base;
     int error = discard_finish(&process->paths);
+    error = error != 0 ? error : damage_finish(&process->paths);
     error = error != 0 ? error : recovery_finish(&process->paths);
     if (error != 0)
         replica_give_up(replica, error);
@@ -393,6 +399,7 @@ bool replica_load(struct replica *replica, struct wal_state *state)
                                                     "start it without --found"));
     replica_make_core(replica, state, &base);
     replica_load_entries(replica, state, &base);
+    replica_expect_maps(replica, state);
     LOG_INFO("log_recovered", LOG_U64("last_index", state->last_index),
              LOG_U64("term", state->term), LOG_U64("torn_bytes", state->torn_bytes),
              LOG_U64("after_ms", (clock_boot_ns() - begin_ns) / NS_PER_MS));

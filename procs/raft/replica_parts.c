@@ -3,6 +3,7 @@
 #include "base/hash.h"
 #include "base/log.h"
 #include "procs/raft/members/found_once.h"
+#include "procs/raft/recovery/damage.h"
 #include "procs/raft/recovery/replaced.h"
 #include "procs/raft/replica_state.h"
 
@@ -12,7 +13,9 @@ static void replica_enter(void *arg, const uint8_t cluster[WAL_CLUSTER_BYTES])
 {
     struct replica *replica = arg;
     char id[2 * WAL_CLUSTER_BYTES + 1];
-    int error = wal_set_cluster(replica->wal, cluster, false);
+    replica->maps.may_be_old = true;
+    int error = damage_mark(&replica->process->paths, DAMAGE_OLD_MAPS, "");
+    error = error != 0 ? error : wal_set_cluster(replica->wal, cluster, false);
     if (error != 0)
         replica_give_up(replica, error);
     memcpy(replica->group.cluster, cluster, WAL_CLUSTER_BYTES);

@@ -189,6 +189,8 @@ void replica_on_tick_timer(void *arg)
 
 void replica_update_peers(struct replica *replica)
 {
+    if (!replica->group.is_verified)
+        return;
     if (replica->members_are_new) {
         peers_set_members(replica->peers, &replica->group.members);
         replica_publish_absent(replica);

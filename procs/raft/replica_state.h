@@ -8,6 +8,7 @@
  *   replica_peers.c      hands messages of peers to the core or to a part
  *   replica_snapshots.c  when snapshots are made, loaded, sent and received
  *   replica_step.c       a step of the core, and the duties that its update asks for
+ *   replica_damage.c     compares the log with the maps and the leader; fatal errors
  *   replica_metrics.c    what only the replica can count
  *
  * The parts are modules with headers of their own. They do not know the replica: they read the
@@ -110,6 +111,14 @@ struct replica {
     bool members_are_new; /* the peers get the new members at the end of the turn */
     struct loop_timer tick_timer;
 
+    /* replica_damage.c: the log and the maps as they were at the start */
+    struct replica_maps {
+        uint8_t lineage[RAFT_LINEAGE_BYTES];
+        uint64_t last_index; /* of the log */
+        unsigned awaited;    /* workers that have not reported yet, as PROC_WORKER_BIT */
+        bool may_be_old;     /* the log has the mark DAMAGE_OLD_MAPS, so maps prove nothing */
+    } maps;
+
     /* replica_metrics.c */
     struct {
         uint64_t index; /* the last entry of the proposals whose commit is timed; 0: none */
@@ -199,8 +208,19 @@ void replica_on_timer(void *arg);
 void replica_answer_reads(struct replica *replica, uint64_t read_id, int error, uint64_t index);
 /* The members in the config entry of this index. E_NOT_FOUND: the log no longer holds it. */
 int replica_members_at(struct replica *replica, uint64_t config_index, struct members *out);
+
+/* ---- replica_damage.c ---- */
+
 /* Logs the error and ends the process. */
 _Noreturn void replica_give_up(struct replica *replica, int error);
+/* The same for an error of wal_read. After damage, the next process rejoins the cluster. */
+_Noreturn void replica_fail_read(struct replica *replica, int error);
+/* These three end the process if they find damage (recovery/rejoin.h). */
+void replica_expect_maps(struct replica *replica, const struct wal_state *state); /* at the start */
+void replica_on_worker_resumes(void *arg, enum proc worker, const struct msg_resume *resume);
+void replica_check_update(struct replica *replica, const struct raft_update *update);
+/* In every turn: starts to listen to peers when all maps have been compared with the log. */
+void replica_check_maps(struct replica *replica);
 
 /* ---- replica_metrics.c ---- */
 

@@ -12,14 +12,6 @@
 #include "ipc/entry.h"
 #include "shm/metrics.h"
 
-/* A restart cannot repair a damaged log, or the log of another node. */
-void replica_give_up(struct replica *replica, int error)
-{
-    bool is_final = error == E_CORRUPT || error == E_FOREIGN || error == E_VERSION;
-    LOG_ERROR("raft_failed", LOG_STR("error", error_text(error)));
-    process_exit(replica->process, is_final ? PROC_EXIT_STOP_NODE : 1);
-}
-
 static const char *replica_role_name(enum raft_role role)
 {
     static const char *const names[] = {"follower", "pre-candidate", "candidate", "leader"};
@@ -187,7 +179,7 @@ static int replica_pack(struct replica *replica, struct pack *pack,
     }
     int error = peer_append_pack(pack, message, replica->wal);
     if (error != 0 && error != E_NOT_FOUND)
-        replica_give_up(replica, error);
+        replica_fail_read(replica, error);
     return error;
 }
 
@@ -292,6 +284,7 @@ static void replica_carry_out(struct replica *replica, const struct raft_update 
         board_drop_lease(replica->board);
         replica->lease.lease_end_ns = 0;
     }
+    replica_check_update(replica, update);
     if (update->role == RAFT_LEADER &&
         (!group_leads(&replica->group) || replica->group.term != update->term)) {
         FAILPOINT("leader_unwritten"); /* its vote is on the disk, but its first entry is not */
@@ -325,8 +318,6 @@ static void replica_carry_out(struct replica *replica, const struct raft_update 
     for (uint32_t i = 0; i < update->snapshot_peer_count; i++)
         snapshot_recipients_add(&replica->recipients, update->snapshot_peers[i], true);
     replica_set_timer(replica, update->next_deadline_ns);
-    if (update->damage != RAFT_DAMAGE_NONE)
-        replica_give_up(replica, E_CORRUPT);
 }
 
 /* ---- steps ---- */

@@ -154,7 +154,7 @@ static void replica_on_workers_ok(void *arg, bool ok)
 
 static void replica_on_failed(void *arg, int error)
 {
-    replica_give_up(arg, error);
+    replica_fail_read(arg, error);
 }
 
 static void replica_on_gateway_asks_cluster(void *arg, const struct request_origin *origin)
@@ -197,6 +197,7 @@ void replica_hook_workers(struct replica *replica, struct worker_streams_hooks *
 {
     *hooks = (struct worker_streams_hooks){.applied = replica_on_applied,
                                            .workers_ok = replica_on_workers_ok,
+                                           .resumes = replica_on_worker_resumes,
                                            .propose = replica_on_worker_proposes,
                                            .failed = replica_on_failed,
                                            .choose = replica_on_worker_lacks,
@@ -278,6 +279,7 @@ void replica_on_turn_end(void *arg)
     replica_ask(replica);
     cluster_time_check(&replica->time);
     admin_changes_serve(&replica->changes);
+    replica_check_maps(replica);
     replica_update_peers(replica);
     replica_report_space(replica);
     if (cache_limits_have_news(&replica->limits))

@@ -43,6 +43,8 @@
     X(raft_killed, "raft processes killed")                                                        \
     X(machine_killed, "machines without power")                                                    \
     X(writes_lost, "crashes that lost a queued write")                                             \
+    X(loss_proven, "nodes whose maps proved that the end of their log was lost")                   \
+    X(rejoined, "... and that the leader let in under a new id")                                   \
     X(write_torn, "crashes that kept a part of a write")                                           \
     X(old_suffix_back, "crashes that brought overridden entries back")                             \
     X(vote_in_grace, "votes asked of a node that has just started")                                \

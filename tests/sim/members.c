@@ -45,6 +45,15 @@ static bool sim_members_change(struct sim_world *world, struct sim_node *leader,
     return update.refusal == RAFT_TAKEN;
 }
 
+static struct sim_node *sim_members_new(struct sim_world *world)
+{
+    sim_node_init(world, world->node_count + 1,
+                  sim_keep_config(world, &(struct raft_config){.count = 0}));
+    struct sim_node *node = &world->nodes[world->node_count - 1];
+    sim_node_start_machine(world, node);
+    return node;
+}
+
 /* A node that was never a member; a new one when there is none. */
 static struct sim_node *sim_members_spare(struct sim_world *world, const struct raft_config *config)
 {
@@ -59,11 +68,7 @@ static struct sim_node *sim_members_spare(struct sim_world *world, const struct 
     if (world->node_count >= world->profile.voters + world->profile.spares ||
         world->node_count == SIM_NODES_MAX)
         return NULL;
-    sim_node_init(world, world->node_count + 1,
-                  sim_keep_config(world, &(struct raft_config){.count = 0}));
-    struct sim_node *node = &world->nodes[world->node_count - 1];
-    sim_node_start_machine(world, node);
-    return node;
+    return sim_members_new(world);
 }
 
 static void sim_members_add(struct sim_world *world, struct sim_node *leader)
@@ -114,8 +119,8 @@ static void sim_members_transfer(struct sim_world *world, struct sim_node *leade
         leader->asked_transfer = asked;
 }
 
-/* A machine whose disk is lost for ever. */
-static void sim_members_wipe(struct sim_world *world)
+/* A machine whose disk is lost for ever, or that restarts without the end of its log. */
+static void sim_members_wipe(struct sim_world *world, enum sim_fault fault)
 {
     struct sim_node *victim = sim_nemesis_pick(world);
     if (!victim || sim_calm_is_learner(world, victim->id))
@@ -126,15 +131,50 @@ static void sim_members_wipe(struct sim_world *world)
         world->core[i] = !world->nodes[i].gone;
     if (!sim_calm_can_spare(world, sim_node_number(world, victim)))
         return;
-    sim_trace(world, "%lu is gone", victim->id);
     sim_node_kill_machine(world, victim);
-    victim->gone = true;
+    if (fault == SIM_FAULT_wipe) {
+        sim_trace(world, "%lu is gone", victim->id);
+        victim->gone = true;
+        return;
+    }
+    if (sim_worker_applied(victim) > victim->disk.newest.index)
+        victim->saved_index = sim_worker_applied(victim);
+    sim_node_start_machine(world, victim);
+}
+
+/* As procs/raft/members/admission.c: removes the old id once it is silent. True: that is committed. */
+static bool sim_members_replace(struct sim_world *world, struct sim_node *leader, uint64_t id)
+{
+    struct raft_peer_status peers[RAFT_MEMBERS_MAX];
+    uint32_t count = raft_peers(leader->raft, sim_node_clock(world, leader), peers);
+    if (!leader->config_committed)
+        return false;
+    for (uint32_t i = 0; i < count; i++) {
+        if (peers[i].id != id)
+            continue;
+        if (!peers[i].active)
+            sim_members_change(world, leader, RAFT_CHANGE_REMOVE, id);
+        return false;
+    }
+    return true;
+}
+
+void sim_members_rejoin(struct sim_world *world, struct sim_node *node)
+{
+    struct sim_node *leader = sim_members_leader(world);
+    if (!leader || !sim_members_replace(world, leader, node->id))
+        sim_push(world, (struct sim_event){.time = world->now_ns + world->profile.heartbeat_ns,
+                                           .kind = SIM_REJOIN,
+                                           .node = sim_node_number(world, node)});
+    else if (world->node_count < SIM_NODES_MAX &&
+             sim_members_change(world, leader, RAFT_CHANGE_ADD, sim_members_new(world)->id))
+        SIM_MARK(world, rejoined);
 }
 
 void sim_members_act(struct sim_world *world, enum sim_fault fault)
 {
-    if (fault == SIM_FAULT_wipe) {
-        sim_members_wipe(world);
+    if (fault == SIM_FAULT_wipe || fault == SIM_FAULT_damage_log) {
+        sim_members_wipe(world, fault);
         return;
     }
     struct sim_node *leader = sim_members_leader(world);

@@ -37,7 +37,7 @@ static void sim_node_check_maps(struct sim_world *world, struct sim_node *node)
 {
     for (uint32_t i = 0; i < SIM_WORKERS; i++) {
         uint64_t applied = node->workers[i].machine.applied;
-        if (applied > sim_log_last(&node->log))
+        if (!raft_load_applied(node->raft, applied))
             sim_fail(world, "durability", "node %lu applied %lu, its log ends at %lu", node->id,
                      applied, sim_log_last(&node->log));
         if (applied < node->log.base && node->workers[i].running)
@@ -74,6 +74,28 @@ static struct raft_options sim_node_options(const struct sim_world *world,
     };
 }
 
+/* The node never uses its id again. Its disk keeps the lost entries, because the oracle counts them
+ * for acknowledgements that are still in flight. */
+static void sim_node_leave(struct sim_world *world, struct sim_node *node)
+{
+    SIM_MARK(world, loss_proven);
+    sim_trace(world, "%lu finds that its log ends before %lu", node->id, node->saved_index);
+    sim_node_kill_machine(world, node);
+    node->gone = true;
+    sim_push(world, (struct sim_event){.time = world->now_ns,
+                                       .kind = SIM_REJOIN,
+                                       .node = sim_node_number(world, node)});
+}
+
+/* A damaged log ends anywhere between the newest snapshot and what the saved maps have applied. */
+static uint64_t sim_node_readable_entries(struct sim_world *world, const struct sim_node *node)
+{
+    const struct sim_disk *disk = &node->disk;
+    if (node->saved_index == 0)
+        return disk->log.count;
+    return rng_between(&world->rng, disk->newest.index, node->saved_index - 1) - disk->log.base;
+}
+
 void sim_node_start_raft(struct sim_world *world, struct sim_node *node)
 {
     CHECK(!node->raft && node->up);
@@ -94,13 +116,20 @@ void sim_node_start_raft(struct sim_world *world, struct sim_node *node)
     node->role = RAFT_FOLLOWER;
     node->raft = raft_new(&options);
     sim_log_reset(&node->log, node->disk.floor.index);
-    for (uint64_t i = 0; i < node->disk.log.count; i++) {
+    const uint64_t count = sim_node_readable_entries(world, node);
+    for (uint64_t i = 0; i < count; i++) {
         const struct sim_entry *entry = &node->disk.log.entries[i];
         sim_log_append(&node->log, node->log.base + i + 1, entry);
         raft_load(node->raft, node->log.base + i + 1,
                   &(struct raft_entry){
                       .term = entry->term, .bytes = entry->bytes, .config = entry->config});
     }
+    if (!raft_load_applied(node->raft, node->saved_index)) {
+        sim_node_leave(world, node);
+        return;
+    }
+    node->disk.log.count = count;
+    node->saved_index = 0;
     sim_node_check_maps(world, node);
     sim_trace(world, "%lu starts term=%lu log=%lu..%lu", node->id, options.term, node->log.base + 1,
               sim_log_last(&node->log));

@@ -129,14 +129,15 @@ struct sim_making {                /* a snapshot whose parts are being collected
 
 struct sim_node {
     uint64_t id;
-    bool exists;                /* it was started once */
-    bool up;                    /* the machine runs */
-    bool never_whole;           /* its first worker does not come back */
-    bool gone;                  /* for good: its disk is lost, and its id is not used again */
-    uint64_t started_ns;        /* the raft process, this time */
-    uint64_t boot, incarnation; /* how often machine and raft process were started */
-    uint64_t paused_until;      /* the whole machine's processes */
-    uint64_t raft_paused_until; /* the raft process alone */
+    bool exists;          /* it was started once */
+    bool up;              /* the machine runs */
+    bool never_whole;     /* its first worker does not come back */
+    bool gone;            /* for good: its disk is lost, and its id is not used again */
+    uint64_t saved_index; /* what its saved maps have applied, if its log has lost that; else 0 */
+    uint64_t started_ns;  /* the raft process, this time */
+    uint64_t boot, incarnation;        /* how often machine and raft process were started */
+    uint64_t paused_until;             /* the whole machine's processes */
+    uint64_t raft_paused_until;        /* the raft process alone */
     uint64_t clock_offset, clock_rate; /* its boot clock: world time times rate / 2^20 + offset */
     int64_t wall_ahead_ms;             /* the error of its wall clock */
     const struct raft_config *genesis;
@@ -219,6 +220,7 @@ enum sim_event_kind {
     SIM_RETRY, /* open writes once more */
     /* For the world. */
     SIM_MACHINE_START,
+    SIM_REJOIN, /* a node with a damaged log asks the leader to replace it */
     SIM_CLIENT,
     SIM_NEMESIS, /* a: the fault's number plus 1; 0: any */
     SIM_HEAL,    /* a, b: the link; node: unused */
@@ -265,7 +267,8 @@ struct sim_event {
     X(remove)                                                                                      \
     X(promote)                                                                                     \
     X(renew)                                                                                       \
-    X(wipe)
+    X(wipe)                                                                                        \
+    X(damage_log)
 
 enum sim_fault {
 #define X(name) SIM_FAULT_##name,
@@ -496,6 +499,7 @@ void sim_links_break(struct sim_world *world, enum sim_fault fault, uint64_t unt
 void sim_links_isolate(struct sim_world *world, uint32_t victim, bool deaf, bool mute,
                        uint64_t until);
 void sim_members_act(struct sim_world *world, enum sim_fault fault);
+void sim_members_rejoin(struct sim_world *world, struct sim_node *node);
 bool sim_calm_can_spare(struct sim_world *world, uint32_t number); /* and takes it from the core */
 bool sim_calm_is_learner(const struct sim_world *world, uint64_t id); /* by any disk */
 void sim_calm_begin(struct sim_world *world);

@@ -210,6 +210,10 @@ static bool sim_dispatch_world(struct sim_world *world, struct sim_node *node,
         if (!node->up && !node->gone && (!world->calm || world->core[event->node]))
             sim_node_start_machine(world, node);
         return false;
+    case SIM_REJOIN:
+        if (!world->calm)
+            sim_members_rejoin(world, node);
+        return false;
     case SIM_CLIENT:
         if (!world->calm)
             sim_client_act(world);

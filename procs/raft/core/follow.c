@@ -4,7 +4,7 @@
  *      below the commit index always match, because every leader's log holds them (leader
  *      completeness).
  *   2. The log is cut only at the first entry whose term differs, never because a message is short
- *      or old (G1), and never at or below the commit index.
+ *      or old (G1), and never at or below the commit index, or what a map has applied.
  *   3. commit = min(announced index, last entry that this message showed to be the leader's) (G5).
  *   4. An "ok" names what is on the disk. If there is nothing new to write, it leaves at once, so
  *      that a slow disk is not taken for a dead node. A parked answer follows when entries that
@@ -73,7 +73,7 @@ static uint32_t raft_follow_first_new(const struct raft *raft, const struct raft
             continue;
         if (RAFT_MUTANT(KEEP_CONFLICT))
             continue;
-        *damage = index <= raft->commit_index;
+        *damage = index <= raft->commit_index || index <= raft->proven_index;
         return i;
     }
     return message->append.count;

@@ -25,6 +25,7 @@
     X(COMMIT_UNMATCHED, "a follower commits beyond what matches its leader's log")                 \
     X(COMMIT_BY_LEARNERS, "learners count for commit")                                             \
     X(APPLY_UNDURABLE, "entries are applied before they are on the disk")                          \
+    X(LOSS_UNNOTICED, "a node takes part although its maps are ahead of its log")                  \
     X(TRUNCATE_SHORT, "a short or old append cuts the log behind it")                              \
     X(KEEP_CONFLICT, "a conflicting suffix is kept")                                               \
     X(ANNOUNCE_UNAPPLIED, "a commit is announced that the leader has not applied")                 \

@@ -336,6 +336,10 @@ void raft_free(struct raft **raft);
 /* Before START: the log's entries, in the order in which they were written. An index at or below an
  * earlier one overrides that entry and everything after it. */
 void raft_load(struct raft *raft, uint64_t index, const struct raft_entry *entry);
+/* After raft_load, and before the first message: a map has applied this index in an earlier run, so
+ * the entries up to it were committed and durable here (P8). False: the loaded log lacks some, and
+ * the core must not be stepped any more. A leader that contradicts them causes a conflict. */
+bool raft_load_applied(struct raft *raft, uint64_t index);
 
 /* Returns 0, or E_INVALID if the message or snapshot makes no sense (wrong sender, impossible
  * numbers). Then the core has dropped it. The update contains what the passing of time has caused,

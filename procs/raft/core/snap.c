@@ -87,6 +87,8 @@ int raft_snap_on_received(struct raft *raft, const struct raft_event *event)
     bool old = term < raft->term || index <= raft->commit_index || raft->installing;
     if (!old && covered)
         raft->commit_index = raft->announced_index = index;
+    if (!old && !covered && index <= raft->proven_index)
+        raft->damage = RAFT_DAMAGE_CONFLICT;
     if (!old && !covered && raft->damage == RAFT_DAMAGE_NONE)
         raft_snap_install(raft, event);
     else

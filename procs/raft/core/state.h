@@ -90,6 +90,8 @@ struct raft {
     bool started, stopping, workers_ok;
     uint64_t workers_since_ns; /* since when a worker has been down or stalled */
     enum raft_damage damage;
+    uint64_t loaded_index; /* the end of the log at the start */
+    uint64_t proven_index; /* committed before the start, as a map proves */
 
     uint64_t term, vote;
     enum raft_role role;

@@ -48,7 +48,7 @@ struct raft *raft_new(const struct raft_options *options)
     raft->workers_ok = true;
     raft->snapshot_index = options->snapshot_index;
     raft->commit_index = raft->apply_index = options->base_index;
-    raft->announced_index = raft->durable_index = options->base_index;
+    raft->announced_index = raft->durable_index = raft->loaded_index = options->base_index;
     rng_init(&raft->rng, options->seed);
     /* An answer may belong to an earlier run of this process. */
     if (!RAFT_MUTANT(READ_NONCE_REUSED))
@@ -90,7 +90,14 @@ void raft_load(struct raft *raft, uint64_t index, const struct raft_entry *entry
     raft_log_append(&raft->log, entry->term, entry->bytes);
     if (entry->config)
         raft_conf_append(raft, index, entry->config);
-    raft->durable_index = index;
+    raft->durable_index = raft->loaded_index = index;
+}
+
+bool raft_load_applied(struct raft *raft, uint64_t index)
+{
+    if (index > raft->proven_index)
+        raft->proven_index = index;
+    return index <= raft->loaded_index || RAFT_MUTANT(LOSS_UNNOTICED);
 }
 
 /* ---- events ---- */

@@ -20,6 +20,7 @@ struct group {
     bool config_committed;              /* whether that config is committed */
     enum raft_role role;
     uint64_t term, leader; /* leader: its raft id, or RAFT_NONE */
+    bool is_verified;      /* no map proves a loss in the log; until then it talks to no peer */
     bool is_transferring;  /* leadership is being handed over */
     bool is_stopping;      /* this process accepts no new work */
     bool is_apart;         /* its cluster is the wrong one, so it serves nobody (joining.h) */

@@ -312,14 +312,15 @@ void joining_on_up(struct joining *joining, struct peer *peer)
 
 /* ---- answers ---- */
 
-static void joining_meet_leader(struct joining *joining, const struct peer_join_answer *answer)
+void joining_meet_leader(struct peers *peers, const char *node,
+                         const struct peer_join_answer *answer)
 {
     char address[MEMBER_ADDRESS_BYTES];
-    if (answer->leader.len == 0 || slice_equal(answer->leader, slice_text(joining->options.node)))
+    if (answer->leader.len == 0 || slice_equal(answer->leader, slice_text(node)))
         return;
     snprintf(address, sizeof(address), "%.*s", (int)answer->leader_address.len,
              (const char *)answer->leader_address.data);
-    (void)peers_meet(joining->options.peers, answer->leader, address, JOINING_MEET_MS);
+    (void)peers_meet(peers, answer->leader, address, JOINING_MEET_MS);
 }
 
 static void joining_on_answer(struct joining *joining, const struct peer *from, struct unpack *body)
@@ -335,7 +336,7 @@ static void joining_on_answer(struct joining *joining, const struct peer *from, 
         joining->refusal = PEER_VERDICT_NO_CLUSTER;
     switch (answer.verdict) {
     case PEER_VERDICT_ASK_LEADER:
-        joining_meet_leader(joining, &answer);
+        joining_meet_leader(joining->options.peers, joining->options.node, &answer);
         break;
     case PEER_VERDICT_ACCEPTED:
         if (!group_has_cluster(joining->options.group) && group_is_cluster(answer.cluster))

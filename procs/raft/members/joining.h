@@ -97,5 +97,8 @@ void joining_on_heard(struct joining *joining, const struct peer *peer);
 /* JOIN_ANSWER or INVITE. The body is consumed or refused. */
 void joining_on_message(struct joining *joining, struct peer *from, enum peer_message number,
                         struct unpack *body);
+/* Dials the leader that the answer names, unless it is this node. */
+void joining_meet_leader(struct peers *peers, const char *node,
+                         const struct peer_join_answer *answer);
 
 #endif

@@ -156,6 +156,8 @@ static void survivors_on_timer(void *arg)
     const struct group *group = survivors->options.group;
     if (!survivors->is_asked || group->is_stopping)
         return;
+    if (!group->is_verified) /* it cannot hear the others yet */
+        survivors->due_ns = now_ns + survivors_wait_ns(&survivors->options.process->config);
     const struct peer_info *silent = survivors_silent(survivors);
     bool is_over = group->is_apart || group->leader != RAFT_NONE || survivors_newer(survivors);
     if (is_over || (now_ns >= survivors->due_ns && !silent)) {

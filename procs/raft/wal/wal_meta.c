@@ -1,6 +1,7 @@
 /* wal_meta.c - the small files: identity, floor, and the mark "suspect". */
 #include "procs/raft/wal/wal_meta.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -131,4 +132,48 @@ void wal_clear_suspect(const char *folder)
     char name[WAL_NAME_BYTES];
     wal_meta_name(name, folder, "suspect");
     unlink(name);
+}
+
+/* ---- a damaged log ---- */
+
+int wal_salvage_identity(const char *folder, const char *node, struct wal_identity *out)
+{
+    uint8_t self[SHA256_BYTES];
+    uint64_t *sequences;
+    size_t count;
+    int error = wal_load_identity(folder, node, out);
+    if ((error != E_CORRUPT && error != E_IO) || wal_list_segments(folder, &sequences, &count) != 0)
+        return error;
+    hash_sha256(slice_text(node), self);
+    for (; count > 0 && error != 0; count--) {
+        char path[WAL_NAME_BYTES];
+        struct wal_segment_header header;
+        struct wal_file file;
+        wal_segment_name(path, folder, sequences[count - 1]);
+        if (wal_file_read(&file, path, false) == 0 && file.len >= WAL_HEADER_BYTES &&
+            wal_decode_segment_header(&header, file.data) == 0) {
+            *out = header.identity;
+            error = memcmp(self, out->node, sizeof(self)) == 0 ? 0 : E_FOREIGN;
+        }
+        wal_file_free(&file);
+    }
+    free(sequences);
+    return error;
+}
+
+bool wal_has_bad_sector(const char *folder)
+{
+    bool is_bad = false;
+    DIR *files = opendir(folder);
+    if (!files)
+        return false;
+    for (const struct dirent *entry; !is_bad && (entry = readdir(files));) {
+        char path[WAL_NAME_BYTES];
+        struct wal_file file;
+        wal_meta_name(path, folder, entry->d_name);
+        is_bad = wal_file_read(&file, path, false) != 0 && errno == EIO;
+        wal_file_free(&file);
+    }
+    closedir(files);
+    return is_bad;
 }

@@ -27,4 +27,10 @@ void wal_mark_suspect(const char *folder);
 bool wal_is_suspect(const char *folder);
 void wal_clear_suspect(const char *folder);
 
+/* For a log that wal_open refuses: the identity from its file, or else from the newest intact
+ * segment header, which may name no cluster. Errors as for wal_load_identity. */
+int wal_salvage_identity(const char *folder, const char *node, struct wal_identity *out);
+/* Reads all files in the folder, and returns whether the device fails to read one (EIO). */
+bool wal_has_bad_sector(const char *folder);
+
 #endif

@@ -338,6 +338,7 @@ static void worker_stream_on_resume(struct worker_stream *stream, struct unpack 
     struct msg_resume resume;
     if (msg_resume_decode(&resume, body) != 0 || stream->loads_index != 0)
         return;
+    stream->owner->hooks.resumes(stream->owner->hooks.arg, stream->worker, &resume);
     stream->resume = resume;
     worker_stream_lose_part(stream);
     stream->lacks_snapshot = false;
@@ -450,7 +451,7 @@ static bool worker_stream_visit(const struct wal_entry *from, void *arg)
         if (error != 0) {
             LOG_ERROR("entry_not_understood", LOG_U64("index", from->index),
                       LOG_STR("error", error_text(error)));
-            streams->hooks.failed(streams->hooks.arg, E_CORRUPT);
+            streams->hooks.failed(streams->hooks.arg, E_VERSION); /* its checksum is right */
             return false;
         }
         for (uint32_t i = 0; i < entry.part_count; i++)

@@ -25,9 +25,11 @@ struct worker_streams_hooks {
     void (*applied)(void *arg, uint64_t index);
     /* ok: all workers run and make progress. Otherwise one is down or stalled. */
     void (*workers_ok)(void *arg, bool ok);
+    /* A worker reports its state, which has not been judged yet. */
+    void (*resumes)(void *arg, enum proc worker, const struct msg_resume *resume);
     /* A worker proposes this command, which is borrowed. is_for_all: every worker applies it. */
     void (*propose)(void *arg, enum proc worker, struct slice command, bool is_for_all);
-    /* The log cannot be read, or an entry cannot be decoded. Does not return. */
+    /* The log cannot be read, or an entry cannot be decoded (E_VERSION). Does not return. */
     void (*failed)(void *arg, int error);
     /* Chooses the snapshot for a worker that has applied this index. The slices in load stay valid
      * until the loop's turn ends. False: there is none yet, and the worker waits until

@@ -197,3 +197,15 @@ Test(refusal, of_a_leader_that_contradicts_what_is_decided)
     node_receive(&node, &message);
     cr_assert_eq(node_count_sent(&node, RAFT_MESSAGE_VOTE_REPLY), 0, "nor vote");
 }
+
+/* After a restart, only the maps know what was committed. */
+Test(refusal, of_a_leader_that_contradicts_what_a_map_has_applied)
+{
+    cr_assert_lt(node.update.commit_index, 3);
+    cr_assert(raft_load_applied(node.raft, 3));
+    struct raft_entry entry = {.term = 3};
+    struct raft_message message = node_append(3, 4, 2, 2, &entry, 1, 0);
+    node_receive(&node, &message);
+    cr_assert_eq(node.update.damage, RAFT_DAMAGE_CONFLICT);
+    cr_assert_eq(raft_term_at(node.raft, 3), 2);
+}

@@ -87,6 +87,7 @@ Test(founding, killed_at_any_moment_it_is_done_once)
     rig_init("# node1\n");
     friend_open(0);
     cluster_answer_joins(PEER_VERDICT_NO_CLUSTER, 0);
+    rig_open_workers();
     for (unsigned i = 0; i < sizeof(moments) / sizeof(moments[0]); i++) {
         snprintf(mark, sizeof(mark), "%s/%s", rig.dir, moments[i]);
         snprintf(fail, sizeof(fail), "%s:kill:%s", moments[i], mark);
@@ -98,7 +99,6 @@ Test(founding, killed_at_any_moment_it_is_done_once)
     }
     unsetenv("INSI_TEST_FAIL");
     rig_start();
-    rig_open_workers();
     friend_join(false);
     FRIEND_WAIT(rig_lease().role == BOARD_ROLE_LEADER);
     FRIEND_WAIT(rig_applied_index(PROC_STORAGE) >= RIG_BEGINNING); /* later: a new member */

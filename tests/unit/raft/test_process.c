@@ -363,8 +363,8 @@ Test(process, a_worker_that_is_ahead_of_the_log_has_to_rebuild)
     cr_assert_eq(storage->count, 20);
 }
 
-/* The log may have grown past the worker's index when it resumes. Its state is still foreign. */
-Test(process, a_worker_that_was_ahead_when_raft_started_has_to_rebuild)
+/* The log may have grown past the worker's index when it resumes. It still lacks those entries. */
+Test(process, a_worker_that_was_ahead_when_raft_started_proves_a_loss)
 {
     rig_start_all();
     rig_fill(30);
@@ -378,7 +378,11 @@ Test(process, a_worker_that_was_ahead_when_raft_started_has_to_rebuild)
         rig_propose(PROC_EVENTS, 50);
     RIG_WAIT(rig_applied_index(PROC_EVENTS) >= 60 + RIG_BEGINNING);
     rig_open_worker(PROC_STORAGE);
-    RIG_WAIT(storage->rebuilt == 1);
+    RIG_WAIT(rig_logged("the log ends at entry 32, but storage has applied entry 35") == 1);
+    cr_assert_eq(rig_wait_exit(), 1);
+    rig_launch();
+    cr_assert_eq(rig_wait_exit(), PROC_EXIT_STOP_NODE);
+    cr_assert_eq(storage->rebuilt, 0);
 }
 
 Test(process, a_worker_of_another_log_has_to_rebuild)

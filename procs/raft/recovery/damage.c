@@ -1,0 +1,143 @@
+/* damage.c - marks a damaged log, and sets it aside. */
+#include "procs/raft/recovery/damage.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/error.h"
+#include "base/failpoint.h"
+#include "base/file.h"
+#include "base/log.h"
+#include "procs/raft/space/disk_guard.h"
+#include "procs/raft/wal/wal_meta.h"
+
+#define DAMAGE_PATH_BYTES (PATH_BYTES + 256)
+#define DAMAGE_RECENT_S 86400
+
+static const char *damage_path(char out[DAMAGE_PATH_BYTES], const char *folder, const char *name)
+{
+    snprintf(out, DAMAGE_PATH_BYTES, "%s/%s", folder, name);
+    return out;
+}
+
+static int damage_failed(const char *path)
+{
+    LOG_ERROR("rejoin_failed", LOG_STR("path", path), LOG_ERRNO(errno));
+    return E_IO;
+}
+
+/* ---- marks ---- */
+
+int damage_mark(const struct node_paths *paths, const char *mark, const char *text)
+{
+    char path[DAMAGE_PATH_BYTES];
+    int error = file_replace_surely(damage_path(path, paths->log, mark), slice_text(text));
+    return error != 0 ? damage_failed(path) : 0;
+}
+
+bool damage_is_marked(const struct node_paths *paths, const char *mark)
+{
+    char path[DAMAGE_PATH_BYTES];
+    return access(damage_path(path, paths->log, mark), F_OK) == 0;
+}
+
+void damage_read_mark(const struct node_paths *paths, const char *mark, char out[DAMAGE_TEXT_BYTES])
+{
+    char path[DAMAGE_PATH_BYTES];
+    FILE *file = fopen(damage_path(path, paths->log, mark), "re");
+    if (!file || !fgets(out, DAMAGE_TEXT_BYTES, file))
+        out[0] = '\0';
+    if (file)
+        fclose(file);
+}
+
+int damage_unmark(const struct node_paths *paths, const char *mark)
+{
+    char path[DAMAGE_PATH_BYTES];
+    return path_remove_tree(damage_path(path, paths->log, mark)) == 0 ? 0 : damage_failed(path);
+}
+
+/* The clock may have been set back since. */
+bool damage_is_recent(const struct node_paths *paths)
+{
+    char path[DAMAGE_PATH_BYTES];
+    struct stat info;
+    return stat(damage_path(path, paths->data, "damaged"), &info) == 0 &&
+           llabs((long long)(clock_wall_ms() / 1000) - info.st_mtime) < DAMAGE_RECENT_S;
+}
+
+/* ---- the next log ---- */
+
+int damage_store_next(const struct node_paths *paths, const struct wal_identity *identity)
+{
+    char path[DAMAGE_PATH_BYTES];
+    if (path_remove_tree(damage_path(path, paths->data, "damaged")) != 0 ||
+        path_sync_folder(paths->data) != 0 ||
+        path_make_folder(damage_path(path, paths->log, "next")) != 0 ||
+        path_sync_folder(paths->log) != 0)
+        return damage_failed(path);
+    int error = damage_mark(paths, "next/" DAMAGE_OLD_MAPS, "");
+    FAILPOINT("rejoin_unnamed");
+    return error != 0 ? error : wal_store_identity(path, identity);
+}
+
+int damage_load_next(const struct process *process, struct wal_identity *out)
+{
+    char path[DAMAGE_PATH_BYTES];
+    return wal_load_identity(damage_path(path, process->paths.log, "next"), process->node, out);
+}
+
+/* ---- setting the files aside ---- */
+
+/* The new member needs as much space again, and more while it makes a snapshot. */
+static bool damage_can_keep_snapshots(const struct node_paths *paths)
+{
+    char path[DAMAGE_PATH_BYTES];
+    uint64_t free_bytes, bytes = path_taken(paths->log);
+    DIR *folder = opendir(paths->snapshots);
+    for (const struct dirent *entry; folder && (entry = readdir(folder));)
+        if (entry->d_name[0] != '.')
+            bytes += path_taken(damage_path(path, paths->snapshots, entry->d_name));
+    if (folder)
+        closedir(folder);
+    return path_space(paths->data, &free_bytes, NULL) != 0 ||
+           free_bytes >= 2 * bytes + disk_guard_reserve(paths->data);
+}
+
+/* The log moves last, because a start repeats all this while the log is in its place. */
+int damage_set_aside(const struct node_paths *paths)
+{
+    char folder[DAMAGE_PATH_BYTES], to[DAMAGE_PATH_BYTES];
+    if (path_make_folder(damage_path(folder, paths->data, "damaged")) != 0)
+        return damage_failed(folder);
+    /* One full disk would make the whole cluster refuse writes. */
+    bool moves = access(damage_path(to, paths->data, "damaged/snapshots"), F_OK) != 0 &&
+                 damage_can_keep_snapshots(paths);
+    if ((moves && rename(paths->snapshots, to) != 0 && errno != ENOENT) ||
+        path_remove_tree(paths->snapshots) != 0 || path_sync_folder(paths->data) != 0)
+        return damage_failed(paths->snapshots);
+    FAILPOINT("rejoin_snapshots_moved");
+    if (rename(paths->log, damage_path(to, paths->data, "damaged/log")) != 0 ||
+        path_sync_folder(folder) != 0 || path_sync_folder(paths->data) != 0)
+        return damage_failed(paths->log);
+    LOG_WARN("log_set_aside", LOG_STR("folder", folder));
+    FAILPOINT("rejoin_log_moved");
+    return 0;
+}
+
+int damage_finish(const struct node_paths *paths)
+{
+    char next[DAMAGE_PATH_BYTES];
+    if (access(damage_path(next, paths->data, "damaged/log/next"), F_OK) != 0)
+        return 0;
+    if (rename(next, paths->log) == 0)
+        return path_sync_folder(paths->data) == 0 ? 0 : damage_failed(paths->data);
+    /* An older release, or an operator, may have put another log there. */
+    bool is_taken = errno == ENOTEMPTY || errno == EEXIST;
+    return is_taken && path_remove_tree(next) == 0 ? 0 : damage_failed(next);
+}

@@ -1,0 +1,43 @@
+/* damage.h - the files of a node whose log is damaged (docs/internals/log.md#rejoining).
+ *
+ *     log/lost       the log lacks entries, although it may open. The text says what was found
+ *     log/halted     the node waits for the operator. The text says why
+ *     log/old-maps   this log is new, and the maps may still be those of an earlier one
+ *     log/next/      the log of the new member, which has only its identity so far
+ *     damaged/       log/ and snapshots/ of the old member, until the next damage
+ *
+ * The marks are in the log's folder, so whatever replaces the log removes them in the same step.
+ * Everything blocks. Errors are E_IO, and logged.
+ */
+#ifndef INSI_RAFT_DAMAGE_H
+#define INSI_RAFT_DAMAGE_H
+
+#include "procs/process/process.h"
+#include "procs/raft/wal/wal_format.h"
+
+#define DAMAGE_LOST "lost"
+#define DAMAGE_HALTED "halted"
+#define DAMAGE_OLD_MAPS "old-maps"
+#define DAMAGE_NEXT "next/identity"
+#define DAMAGE_TEXT_BYTES 256
+
+int damage_mark(const struct node_paths *paths, const char *mark, const char *text);
+bool damage_is_marked(const struct node_paths *paths, const char *mark);
+/* out is empty if the mark cannot be read. */
+void damage_read_mark(const struct node_paths *paths, const char *mark,
+                      char out[DAMAGE_TEXT_BYTES]);
+int damage_unmark(const struct node_paths *paths, const char *mark);
+
+/* Whether the node has set a log aside within the last day. */
+bool damage_is_recent(const struct node_paths *paths);
+
+/* Makes log/next/ with this identity, and removes what an earlier damage has left. */
+int damage_store_next(const struct node_paths *paths, const struct wal_identity *identity);
+int damage_load_next(const struct process *process, struct wal_identity *out); /* wal_meta.h */
+
+/* Moves log and snapshots to damaged/. After a crash, it can be called again. */
+int damage_set_aside(const struct node_paths *paths);
+/* At every start: if the log was set aside, puts the next one in its place. */
+int damage_finish(const struct node_paths *paths);
+
+#endif

@@ -1,0 +1,109 @@
+/* replica_damage.c - compares the log with the maps and the leader, and acts on damage.
+ *
+ * A worker applies only entries that are committed, and durable on this node (P8). So its map
+ * proves that the log had them. Recovery cannot know that: it takes a lost end for a torn write.
+ */
+#include <inttypes.h>
+
+#include "base/error.h"
+#include "base/log.h"
+#include "procs/raft/recovery/damage.h"
+#include "procs/raft/recovery/rejoin.h"
+#include "procs/raft/replica_state.h"
+
+/* A restart cannot repair a damaged log, or the log of another node. */
+void replica_give_up(struct replica *replica, int error)
+{
+    bool is_final = error == E_CORRUPT || error == E_FOREIGN || error == E_VERSION;
+    LOG_ERROR("raft_failed", LOG_STR("error", error_text(error)));
+    process_exit(replica->process, is_final ? PROC_EXIT_STOP_NODE : 1);
+}
+
+void replica_fail_read(struct replica *replica, int error)
+{
+    if (error == E_CORRUPT && replica->group.members.count >= REJOIN_MEMBERS)
+        rejoin_record(replica->process, DAMAGE_LOST,
+                      "a segment is damaged; log_not_readable names it");
+    replica_give_up(replica, error);
+}
+
+/* ---- the maps ---- */
+
+static void replica_compare_map(struct replica *replica, enum proc worker, uint64_t applied_index)
+{
+    if (!raft_load_applied(replica->raft, applied_index))
+        rejoin_record(replica->process, DAMAGE_LOST,
+                      "the log ends at entry %" PRIu64 ", but %s has applied entry %" PRIu64,
+                      replica->maps.last_index, proc_name(worker), applied_index);
+}
+
+void replica_expect_maps(struct replica *replica, const struct wal_state *state)
+{
+    struct replica_maps *maps = &replica->maps;
+    /* A founder that has lost all its entries believes that its founding was interrupted. */
+    const uint8_t *cluster =
+        group_is_cluster(replica->unfounded) ? replica->unfounded : state->identity.cluster;
+    memcpy(maps->lineage, cluster, sizeof(maps->lineage));
+    maps->last_index = state->last_index;
+    maps->may_be_old = damage_is_marked(&replica->process->paths, DAMAGE_OLD_MAPS);
+    if (maps->may_be_old || !group_is_cluster(cluster))
+        return;
+    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
+        maps->awaited |= PROC_WORKER_BIT(worker);
+        replica_compare_map(replica, worker, board_read_applied(replica->board, worker));
+    }
+}
+
+void replica_on_worker_resumes(void *arg, enum proc worker, const struct msg_resume *resume)
+{
+    struct replica *replica = arg;
+    struct replica_maps *maps = &replica->maps;
+    if ((maps->awaited & PROC_WORKER_BIT(worker)) &&
+        memcmp(resume->lineage, maps->lineage, sizeof(maps->lineage)) == 0)
+        replica_compare_map(replica, worker, resume->applied_index);
+    maps->awaited &= ~PROC_WORKER_BIT(worker);
+    loop_run_again(replica->loop);
+}
+
+/* A worker that hangs, or has no space for a map, must not keep the node from voting. So the board
+ * answers for it, if it shows the map's index or that there is no saved map. */
+static bool replica_awaits_map(const struct replica *replica, enum proc worker)
+{
+    return (replica->maps.awaited & PROC_WORKER_BIT(worker)) &&
+           board_read_applied(replica->board, worker) == 0 &&
+           board_read_floor(replica->board, worker) == 0 &&
+           board_read_lack(replica->board, worker) != BOARD_LACKS_ALL;
+}
+
+void replica_check_maps(struct replica *replica)
+{
+    if (replica->maps.may_be_old && replica->streams.is_ok) {
+        replica->maps.may_be_old = false;
+        (void)damage_unmark(&replica->process->paths, DAMAGE_OLD_MAPS);
+    }
+    if (replica->group.is_verified)
+        return;
+    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
+        if (replica_awaits_map(replica, worker))
+            return;
+    replica->group.is_verified = true;
+    if (!replica->group.is_sealed)
+        peers_listen(replica->peers);
+}
+
+/* ---- the leader ---- */
+
+void replica_check_update(struct replica *replica, const struct raft_update *update)
+{
+    if (update->damage == RAFT_DAMAGE_CONFLICT)
+        rejoin_record(replica->process, DAMAGE_HALTED,
+                      "a conflict: the leader %s of term %" PRIu64
+                      " contradicts committed entries of this log, which ends at entry %" PRIu64,
+                      group_name_of(&replica->group, replica->peers, update->leader), update->term,
+                      raft_last_index(replica->raft));
+    if (update->damage == RAFT_DAMAGE_LOST_ENTRIES)
+        rejoin_record(replica->process, DAMAGE_LOST,
+                      "the log ends at entry %" PRIu64
+                      ", but this node has acknowledged entry %" PRIu64,
+                      raft_durable_index(replica->raft), replica->received.message.append.match);
+}

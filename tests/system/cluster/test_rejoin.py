@@ -1,0 +1,257 @@
+"""A node with a damaged log rejoins as a new member, unless its data may be the only good copy."""
+
+import os
+import shutil
+import signal
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from harness import maps, wal
+from harness.client import expect
+from harness.cluster import Cluster
+from harness.leading import lead
+from harness.metrics import read
+from harness.node import Node
+from harness.wait import until
+
+KEYS = [f"key{number}" for number in range(10)]
+long = pytest.mark.long
+
+
+@pytest.fixture
+def three(three: Cluster) -> Cluster:
+    three.allow("event=(log_refused|log_damaged|rebuild_ordered)")
+    return three
+
+
+def write(node: Node, value: str = "paid") -> None:
+    with closing(node.root()) as client:
+        for key in KEYS:
+            expect(client.set(key, value), 200)
+
+
+def stop(*nodes: Node) -> None:
+    for node in nodes:
+        assert node.stop() == 0
+
+
+def flip_bit(node: Node) -> None:
+    segment = wal.segments(node)[0]
+    segment.flip_bit(segment.batches()[0].payload)
+
+
+def lose_end(node: Node) -> None:
+    """Recovery takes this for a torn write."""
+    segment = wal.segments(node)[-1]
+    segment.zero_from(Path(segment.path).read_bytes().index(KEYS[5].encode()))
+
+
+def lose_all_entries(node: Node) -> None:
+    wal.segments(node)[0].zero_from(wal.HEADER_BYTES)
+
+
+def lose_identity(node: Node) -> None:
+    os.truncate(Path(node.data, "log/identity"), 50)
+
+
+def check_rejoined(three: Cluster, node: Node) -> None:
+    node.log.wait_for("log_set_aside", timeout=30)
+    node.wait_ready()
+    three.wait_voters(node=node)
+    for one in three.nodes:
+        with closing(one.root()) as client:
+            assert {expect(client.get(key), 200).data for key in KEYS} == {"paid"}
+    three.wait_equal()
+    assert list(Path(node.data, "damaged/log").glob("*.log"))
+
+
+def check_stops(three: Cluster, node: Node, words: str) -> None:
+    three.allow("event=(rejoin_refused|child_gave_up)")
+    position, identity = node.log.size(), Path(node.data, "log/identity").read_bytes()
+    node.start(wait=False)
+    assert node.wait_exit(30) == 1
+    assert words in node.log.wait_for("rejoin_refused", position).text
+    assert Path(node.data, "log/identity").read_bytes() == identity
+
+
+@pytest.mark.varied
+@pytest.mark.parametrize("damage", [flip_bit, lose_end, lose_all_entries, lose_identity])
+def test_a_node_rejoins_once_a_day(three: Cluster, damage: Callable[[Node], None]) -> None:
+    founder = three.nodes[0]
+    write(founder)
+    stop(founder)
+    damage(founder)
+    founder.start(wait=False)
+    check_rejoined(three, founder)
+    with closing(founder.root()) as client:
+        assert read(client).get("log_repairs_total") == 1
+    stop(founder)
+    flip_bit(founder)
+    check_stops(three, founder, "second damage within a day")
+
+
+@long
+def test_a_node_rejoins_again_after_a_day(three: Cluster) -> None:
+    node = three.nodes[1]
+    write(node)
+    for _ in range(2):
+        stop(node)
+        flip_bit(node)
+        node.start()
+        check_rejoined(three, node)
+        os.utime(Path(node.data, "damaged"), (0, 0))
+
+
+def test_a_lost_end_keeps_a_node_from_voting_even_without_its_maps(three: Cluster) -> None:
+    whole, damaged, behind = three.nodes
+    lead(whole)
+    stop(behind)
+    write(damaged)
+    stop(damaged, whole)
+    lose_end(damaged)
+    position = damaged.log.size()
+    behind.start(wait=False)
+    damaged.start(wait=False)
+    assert "has applied entry" in damaged.log.wait_for("rejoin_begun").text
+    events = [line.event for line in damaged.log.lines(position)]
+    assert "peers_listening" not in events[: events.index("log_damaged")]
+    damaged.kill()
+    maps.remove_saved(damaged)
+    position = damaged.log.size()
+    damaged.start(wait=False)
+    damaged.log.wait_for("rejoin_begun", position)
+    damaged.log.wait_for("node_ready", position)
+    with closing(damaged.root()) as client:
+        assert "log is damaged" in expect(client.set("k", "v"), 503).json["message"]
+        expect(client.call("GET", "/healthz"), 200)
+    assert not Path(damaged.data, "damaged").exists()
+    whole.start(wait=False)
+    check_rejoined(three, damaged)
+
+
+@long
+def test_the_leader_proves_a_loss_after_a_crash(three: Cluster) -> None:
+    node = three.followers(three.wait_leader())[0]
+    write(node)
+    node.kill()
+    lose_end(node)
+    node.start(wait=False)
+    assert "has acknowledged entry" in node.log.wait_for("log_damaged").text
+    check_rejoined(three, node)
+
+
+@long
+def test_a_running_node_that_cannot_read_its_log_rejoins(three: Cluster) -> None:
+    three.allow("event=log_not_readable")
+    leader, new = three.nodes[0], three.add_node()
+    write(leader)
+    leader.restart_worker("raft", signal.SIGTERM)  # which empties its cache of entries
+    lead(leader)
+    segment = wal.segments(leader)[0]
+    segment.flip_bit(Path(segment.path).read_bytes().index(KEYS[5].encode()))
+    new.start()
+    check_rejoined(three, leader)
+
+
+@pytest.mark.varied
+@pytest.mark.parametrize("point", ["log_moved", "unnamed", "named", "accepted", "snapshots_moved"])
+def test_a_crash_does_not_end_the_rejoin(three: Cluster, tmp_path: Path, point: str) -> None:
+    node, reached = three.nodes[0], tmp_path / "reached"
+    write(node)
+    with closing(node.root()) as client:
+        expect(client.call("GET", "/admin/backup"), 200)  # makes a snapshot
+    stop(node)
+    flip_bit(node)
+    node.start(wait=False, environment={"INSI_TEST_FAIL": f"rejoin_{point}:stop:{reached}"})
+    until(reached.exists, "the node reaches the failpoint", 30)
+    node.kill()
+    node.start(wait=False, found=True)
+    check_rejoined(three, node)
+    assert node.log.find("found_ignored")
+    assert list(Path(node.data, "damaged/snapshots").glob("*/manifest"))
+
+
+@long
+@pytest.mark.parametrize("count", [2, 3])
+def test_a_damaged_majority_changes_nothing(three: Cluster, count: int) -> None:
+    damaged = three.nodes[:count]
+    write(damaged[0])
+    stop(*damaged)
+    for node in damaged:
+        flip_bit(node)
+        node.start(wait=False)
+    for node in damaged:
+        node.log.wait_for("rejoin_waits", timeout=30)
+    for node in damaged[1:]:
+        stop(node)
+        flip_bit(node)  # repairs it
+        node.start(wait=False)
+    check_rejoined(three, damaged[0])
+
+
+@long
+def test_waiting_nodes_do_not_hold_up_a_recovery(three: Cluster) -> None:
+    survivor, *damaged = three.nodes
+    write(survivor)
+    stop(*three.nodes)
+    for node in damaged:
+        flip_bit(node)
+        node.start(wait=False)
+    survivor.start(wait=False, options=["--found-anew"])
+    survivor.wait_ready(60)
+    assert not any(Path(node.data, "damaged").exists() for node in damaged)
+
+
+@long
+def test_a_removed_node_stays_out_and_one_of_two_members_waits(three: Cluster) -> None:
+    leader, second, removed = three.nodes
+    lead(leader)
+    write(removed)
+    stop(removed)
+    with closing(leader.root()) as client:
+        expect(client.remove(removed.id), 200)
+    flip_bit(removed)
+    check_stops(three, removed, "not a member")
+    flip_bit(second)
+    second.signal_worker("raft", signal.SIGKILL)
+    second.log.wait_for("rejoin_waits", timeout=30)
+    assert not Path(second.data, "log/next").exists()
+
+
+@long
+def test_the_only_good_copy_survives_a_conflict(three: Cluster, tmp_path: Path) -> None:
+    """An old copy of one disk makes a majority with a node that lags."""
+    good, restored, behind = three.nodes
+    stop(behind, restored)
+    shutil.copytree(restored.data, tmp_path / "old")
+    restored.start()
+    write(good)
+    stop(good, restored)
+    shutil.rmtree(restored.data)
+    shutil.copytree(tmp_path / "old", restored.data)
+    restored.start(wait=False)
+    behind.start()
+    for node in (behind, restored, behind):  # to a term that the good node has not seen
+        lead(node)
+    write(behind, "other")
+    check_stops(three, good, "a conflict")
+    maps.remove_saved(good)
+    check_stops(three, good, "a conflict")
+    assert b"other" not in Path(wal.segments(good)[-1].path).read_bytes()
+
+
+def test_a_single_node_keeps_the_map_that_proves_a_loss(cluster: Cluster, node: Node) -> None:
+    cluster.allow("event=log_damaged")
+    write(node)
+    stop(node)
+    lose_end(node)
+    check_stops(cluster, node, "fewer than three nodes")
+    assert KEYS[-1].encode() in Path(node.data, "values/values.mdb").read_bytes()
+    Path(node.data, "log/lost").unlink()  # the operator accepts the loss
+    maps.remove_saved(node)
+    node.start()
+    with closing(node.root()) as client:
+        assert [client.get(key).status for key in KEYS] == [200] * 5 + [404] * 5
