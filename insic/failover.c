@@ -142,7 +142,8 @@ static void failover_ping(const struct failover *failover, struct client_attempt
 }
 
 /* Release 0.1.0 names no level. A node that has had no leader since its start does not know it,
- * and is the last choice. So is a proxy that reaches no node, where a write would have no key and an unknown outcome. False: the attempt has failed. */
+ * and is the last choice. So is a proxy that reaches no node, where a write would have no key and
+ * an unknown outcome. False: the attempt has failed. */
 static bool failover_learn_level(const struct failover *failover, struct client_attempt *attempt,
                                  struct client_level *level, unsigned left)
 {

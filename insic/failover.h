@@ -1,9 +1,10 @@
 /* failover.h - takes one call to a server that responds to it. Nothing here prints.
  *
  * A call tries one server after the other. It goes to the next one if a server cannot be reached,
- * lacks the call, refuses the client (http.h), or responds with 503 NO_LEADER. It repeats a read also if no response comes. What is safe to repeat leaves a silent server early (probe.h).
- * After a 429 it waits as long as the server asks. --timeout applies to one call, over all servers
- * that it tries.
+ * lacks the call, refuses the client (http.h), or responds with 503 NO_LEADER. It repeats a read
+ * also if no response comes. What is safe to repeat leaves a silent server early (probe.h). After a
+ * 429 it waits as long as the server asks. --timeout applies to one call, over all servers that it
+ * tries.
  *
  * A write that may have happened is repeated only with an idempotency key, until its outcome is
  * known. Servers of releases that don't know such keys would apply it again. So before its first
@@ -47,8 +48,8 @@ bool failover_lacks_path(const struct http_answer *answer);
 bool failover_find_reason(struct client *client, const struct client_attempt *attempts,
                           unsigned count, struct client_attempt *out);
 
-/* Returns the level of the first server that knows it, or of the last to respond. NULL: none has responded, and
- * the round has the attempts. Call failover_round_fini in every case. */
+/* Returns the level of the first server that knows it, or of the last to respond. NULL: none has
+ * responded, and the round has the attempts. Call failover_round_fini in every case. */
 const struct client_level *failover_ask_level(struct client *client, struct failover_round *round);
 
 #endif

@@ -1,10 +1,10 @@
 /* following.h - follows a stream of the API across servers.
  *
  * The stream comes from one server at a time. If the connection is lost, or the server refuses for
- * now (429, 5xx, a proxy, or a 401 that not all give), insic asks the next one: each once without a pause, then with growing pauses.
- * It resumes from the position that the caller has set. Before the first server has accepted the
- * request, insic asks each one only once, unless one responds with 429. A server that misses two
- * pings counts as lost.
+ * now (429, 5xx, a proxy, or a 401 that not all give), insic asks the next one: each once without a
+ * pause, then with growing pauses. It resumes from the position that the caller has set. Before the
+ * first server has accepted the request, insic asks each one only once, unless one responds with
+ * 429. A server that misses two pings counts as lost.
  */
 #ifndef INSI_INSIC_FOLLOWING_H
 #define INSI_INSIC_FOLLOWING_H
