@@ -35,7 +35,7 @@
 
 struct insic_http {
     CURL *easy;
-    CURLM *multi; /* keeps the connections */
+    CURLM *multi; /* keeps the connections; NULL until it is used, because it opens sockets */
     struct http_options options;
 
     /* the open request */
@@ -45,13 +45,6 @@ struct insic_http {
     char error[CURL_ERROR_SIZE];
     struct slice rest; /* the part of the body that libcurl has not read yet */
 };
-
-static void http_open_handles(struct insic_http *http)
-{
-    http->easy = curl_easy_init();
-    http->multi = curl_multi_init();
-    CHECK(http->easy && http->multi);
-}
 
 static void http_drop_request(struct insic_http *http)
 {
@@ -68,7 +61,9 @@ static void http_close_handles(struct insic_http *http)
 {
     http_drop_request(http);
     curl_easy_cleanup(http->easy);
-    CHECK(curl_multi_cleanup(http->multi) == CURLM_OK);
+    if (http->multi)
+        CHECK(curl_multi_cleanup(http->multi) == CURLM_OK);
+    http->multi = NULL;
 }
 
 struct insic_http *http_new(const struct http_options *options)
@@ -76,14 +71,16 @@ struct insic_http *http_new(const struct http_options *options)
     struct insic_http *http = mem_alloc(sizeof(*http));
     CHECK(curl_global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK);
     http->options = *options;
-    http_open_handles(http);
+    http->easy = curl_easy_init();
+    CHECK(http->easy);
     return http;
 }
 
 void http_disconnect(struct insic_http *http)
 {
     http_close_handles(http);
-    http_open_handles(http);
+    http->easy = curl_easy_init();
+    CHECK(http->easy);
 }
 
 void http_free(struct insic_http **http)
@@ -458,6 +455,8 @@ static CURLcode repeat_perform(struct insic_http *http, const struct http_reques
 static CURLcode http_step(struct insic_http *http)
 {
     int running, messages;
+    if (!http->multi)
+        http->multi = curl_multi_init();
     if (!http->is_added)
         CHECK(curl_multi_add_handle(http->multi, http->easy) == CURLM_OK);
     CHECK(curl_multi_perform(http->multi, &running) == CURLM_OK);
