@@ -207,22 +207,29 @@ const struct insic_command command_table[] = {
      .conditions = "[--if-index N]"},
     {"blob list", "[prefix]", TOKEN, "list blobs with their sizes and types",
      .run = command_blob_list},
-    {"queue new", "<key> [--lease 30s] [--max-attempts 5] [--dead jobs.dead]", TOKEN,
+    {"queue new", "<key> [--lease 30s] [--max-attempts 5] [--dead jobs.dead] [--max-leased N]",
+     TOKEN,
      "create a queue or change it\n"
      "--lease: pops get items for this long, and have to acknowledge them with 'queue ack'.\n"
      "--max-attempts: an item that failed this often moves to the queue of --dead.\n"
+     "--max-leased N: all consumers together hold at most N jobs. 0 removes the limit.\n"
      "--topic T: each later event of this topic also becomes a job, so the queue is a consumer\n"
      "group. 'orders.*' stands for all topics with that prefix. Repeat the flag for up to 16\n"
-     "topics; they replace those that the queue has. --no-topics: remove them "
-     "all.\n" FOLLOW_UP_HELP,
-     .run = command_queue_new, .more_flags = "[--topic T]... [--no-topics] [--follow-up]"},
+     "topics; they replace those that the queue has. --no-topics: remove them all.\n"
+     "--order-by-topic: its topic is the order key of such a job, until "
+     "--no-order-by-topic.\n" FOLLOW_UP_HELP,
+     .run = command_queue_new,
+     .more_flags = "[--topic T]... [--no-topics] [--order-by-topic] "
+                   "[--no-order-by-topic] [--follow-up]"},
     {"queue push", "<key> <value> [--delay 10m] [--priority 5] [--unique NAME] [--print-job]",
      TOKEN,
      "add an item to the end of a queue\n--delay: nobody gets it before this time has passed.\n"
      "--priority: from -9 to 9, by default 0. Items with a higher one come first.\n"
      "--unique: add nothing if a job of this name waits for its first attempt.\n"
+     "--order-key K: the job is blocked until earlier ones with this key have left the queue.\n"
      "--print-job: print only the job, which names the item for its whole life.\n" FOLLOW_UP_HELP,
-     .run = command_queue_push, .more_flags = "[--follow-up]", .conditions = IF_LOCK},
+     .run = command_queue_push, .more_flags = "[--order-key K] [--follow-up]",
+     .conditions = IF_LOCK},
     {"queue pop", "<key> [--wait 5s] [--lease 30s] [--count 10] [--raw] [--print-job]", TOKEN,
      "take and print the first item\n"
      "--wait: if the queue is empty, wait up to this long for an item (at most 60s).\n"
@@ -248,7 +255,7 @@ const struct insic_command command_table[] = {
     {"queue items", "<key> [job] [--state ready] [--limit 100] [--raw]", TOKEN,
      "list the jobs of a queue, or show one\n"
      "The list has the order in which they will come, and shortens values and errors.\n"
-     "--state: list the 'ready', 'leased' or 'delayed' jobs.\n"
+     "--state: list the 'ready', 'leased', 'delayed' or 'blocked' jobs.\n"
      "--raw: print only the value of the job, byte for byte.",
      .run = command_queue_items},
     {"queue schedules", "<key>", TOKEN,
@@ -263,7 +270,8 @@ const struct insic_command command_table[] = {
      .run = command_queue_retry},
     {"queue move", "<key> <to> [job]...", TOKEN,
      "move jobs to the end of another queue\n"
-     "Their attempts start again. Without jobs, insic moves all that are ready now.",
+     "Their attempts start again. Without jobs, insic moves all that are ready now, and those\n"
+     "that are blocked behind them.",
      .run = command_queue_move},
     {"queue now", "<key> <job>...", TOKEN,
      "make delayed or leased jobs ready now\n"

@@ -89,10 +89,12 @@ static void jobs_describe(json_t *item)
 static int jobs_print_table(struct client *client, const char *key, const char *state,
                             uint64_t limit)
 {
-    static const char *const members[] = {"job",    "attempts", "priority", "age",   "due", "held",
-                                          "unique", "from",     "value",    "error", NULL};
-    static const char *const titles[] = {"JOB",    "ATTEMPTS", "PRIORITY", "AGE",   "DUE", "HELD",
-                                         "UNIQUE", "FROM",     "VALUE",    "ERROR", NULL};
+    static const char *const members[] = {"job",  "attempts", "priority", "age",
+                                          "due",  "held",     "unique",   "order_key",
+                                          "from", "value",    "error",    NULL};
+    static const char *const titles[] = {"JOB",  "ATTEMPTS", "PRIORITY", "AGE",
+                                         "DUE",  "HELD",     "UNIQUE",   "ORDER-KEY",
+                                         "FROM", "VALUE",    "ERROR",    NULL};
     bool is_json = client->options->json;
     char *query =
         URL_QUERY("key", key, "state", state, "max_bytes", is_json ? NULL : JOBS_VALUE_BYTES_MAX);
@@ -108,6 +110,7 @@ static int jobs_print_table(struct client *client, const char *key, const char *
             jobs_describe(item);
             jobs_shorten(item, "value", JOBS_VALUE_WIDTH, false);
             jobs_shorten(item, "unique", JOBS_VALUE_WIDTH, false);
+            jobs_shorten(item, "order_key", JOBS_VALUE_WIDTH, false);
             jobs_shorten_error(item);
         }
     } while (error == 0 && after && json_array_size(rows) < limit && !print_failed());
@@ -139,14 +142,16 @@ static void jobs_print_text(struct slice text)
 
 static void jobs_print_members(json_t *item)
 {
-    static const char *const members[] = {"job",  "state",  "attempts", "priority", "age",   "due",
-                                          "held", "unique", "from",     "value",    "error", NULL};
+    static const char *const members[] = {"job",   "state", "attempts", "priority",  "age",
+                                          "due",   "held",  "unique",   "order_key", "from",
+                                          "value", "error", NULL};
     jobs_describe(item);
     for (const char *const *member = members; *member; member++) {
         const json_t *value = json_object_get(item, *member);
         if (!value)
             continue;
-        printf("%s:%*s", *member, JOBS_NAME_WIDTH - 1 - (int)strlen(*member), "");
+        int padding = JOBS_NAME_WIDTH - 2 - (int)strlen(*member);
+        printf("%s: %*s", *member, padding > 0 ? padding : 0, "");
         if (json_is_string(value))
             jobs_print_text(jobs_bytes(item, *member));
         else
@@ -212,6 +217,7 @@ struct jobs_change {
     const char *key, *to;
     uint64_t done;
     json_int_t delayed, leased;            /* jobs that a move of all ready ones leaves */
+    uint64_t blocked;                      /* at its start; afterwards, those that it leaves */
     uint64_t skipped;                      /* by the last call, because they have no origin */
     char first_skipped[JOB_ID_TEXT_BYTES]; /* by any call; "": none */
 };
@@ -294,6 +300,21 @@ static int jobs_move_first(struct jobs_change *change, uint64_t count)
     return error;
 }
 
+/* Moves until count jobs have left. Blocked ones are never named, because they could overtake a job
+ * that stays. */
+static int jobs_move_ordered(struct jobs_change *change, uint64_t count)
+{
+    bool has_more;
+    int error;
+    do
+        error = jobs_send(change, NULL, &has_more);
+    while (error == 0 && has_more && change->done + change->skipped < count);
+    uint64_t rest = change->done < count ? count - change->done : 0;
+    if (rest < change->blocked)
+        change->blocked = rest;
+    return error;
+}
+
 /* Moves the jobs that are ready now. Those that fail again at once return to the end of the queue
  * meanwhile, so the last of several calls names its jobs. */
 static int jobs_move_all(struct jobs_change *change)
@@ -306,10 +327,13 @@ static int jobs_move_all(struct jobs_change *change)
     bool has_more = false;
     change->delayed = json_integer_value(json_object_get(answer, "delayed"));
     change->leased = json_integer_value(json_object_get(answer, "leased"));
+    change->blocked = (uint64_t)json_integer_value(json_object_get(answer, "blocked"));
     json_decref(answer);
     free(query);
     if (error != 0)
         return error;
+    if (change->blocked > 0)
+        return jobs_move_ordered(change, count + change->blocked);
     do
         error = jobs_send(change, NULL, &has_more);
     while (error == 0 && has_more && change->done + change->skipped + LIMIT_BATCH_ITEMS <= count);
@@ -340,6 +364,8 @@ static int jobs_change(struct jobs_change change, const struct arguments *argume
                     "only ready jobs have moved: %" JSON_INTEGER_FORMAT
                     " delayed and %" JSON_INTEGER_FORMAT " leased ones stay in '%s'",
                     change.delayed, change.leased, change.key);
+    if (error == 0 && change.blocked > 0)
+        print_error("Warning", "%" PRIu64 " blocked jobs stay in '%s'", change.blocked, change.key);
     if (error == 0 && change.first_skipped[0])
         print_error("Warning",
                     "jobs without FROM stay in '%s', such as %s; use 'queue move' for them",

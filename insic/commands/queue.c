@@ -62,7 +62,7 @@ int command_add_follow_up(struct client *client, const struct arguments *argumen
     if (!flag && !(getenv("INSI_QUEUE") && getenv("INSI_ATTEMPT")))
         return 0;
     int error = client_check_flag(client, flag, ADMISSION_LEVEL, &applies);
-    if (applies)
+    if (applies && call->level < ADMISSION_LEVEL)
         call->level = ADMISSION_LEVEL;
     if (applies && call->body)
         CHECK(json_object_set_new(call->body, "follow_up", json_true()) == 0);
@@ -126,6 +126,18 @@ static int queue_replace_topics(struct client *client, const char *key, const st
     return error;
 }
 
+static int queue_add_concurrency(const struct arguments *arguments, struct call *call)
+{
+    bool orders = arguments_flag(arguments, "--order-by-topic");
+    if (orders || arguments_flag(arguments, "--no-order-by-topic"))
+        json_object_set_new(call->body, "order_by_topic", json_boolean(orders));
+    if (json_object_get(call->body, "order_by_topic") || arguments_flag(arguments, "--max-leased"))
+        call->level = ORDER_KEYS_LEVEL;
+    int error = queue_refuse_both(arguments, "--order-by-topic", "--no-order-by-topic");
+    return error != 0 ? error
+                      : queue_add_number(arguments, "--max-leased", call->body, "max_leased");
+}
+
 int command_queue_new(struct client *client, struct arguments *arguments)
 {
     json_t *body = json_pack("{s:s}", "key", arguments->list[0]);
@@ -141,6 +153,7 @@ int command_queue_new(struct client *client, struct arguments *arguments)
         json_object_set_new(body, "topics", arguments_flag_texts(arguments, "--topic"));
         call.level = JOBS_FIELDS_LEVEL;
     }
+    error = error != 0 ? error : queue_add_concurrency(arguments, &call);
     error = error != 0 ? error : command_add_follow_up(client, arguments, &call);
     if (error != 0) {
         json_decref(body);
@@ -194,6 +207,7 @@ int command_queue_push(struct client *client, struct arguments *arguments)
     json_t *body = json_pack("{s:s}", "key", arguments->list[0]);
     int error = command_add_duration(arguments, "--delay", body, "delay");
     const char *unique = arguments_flag(arguments, "--unique");
+    const char *order_key = arguments_flag(arguments, "--order-key");
     struct call call = {.path = "/queue/push", .body = body};
     error = error != 0 ? error : queue_add_priority(arguments, body);
     error = error != 0 ? error : condition_take(arguments, call.path, &call.conditions);
@@ -204,6 +218,10 @@ int command_queue_push(struct client *client, struct arguments *arguments)
         json_object_set_new(body, "unique", json_string(unique));
     if (unique || json_object_get(body, "priority"))
         call.level = JOBS_FIELDS_LEVEL;
+    if (order_key) {
+        json_object_set_new(body, "order_key", json_string(order_key));
+        call.level = ORDER_KEYS_LEVEL;
+    }
     error = error != 0 ? error : command_add_follow_up(client, arguments, &call);
     if (error != 0) {
         json_decref(call.conditions);
@@ -400,34 +418,45 @@ static void queue_describe_topics(json_t *row)
     buf_fini(&text);
 }
 
+/* Turns a count or a switch into text, or removes it if it is 0 or off. */
+static void queue_describe_optional(json_t *row, const char *member)
+{
+    const json_t *value = json_object_get(row, member);
+    json_int_t count = json_integer_value(value);
+    if (count > 0)
+        json_object_set_new(row, member, json_sprintf("%" JSON_INTEGER_FORMAT, count));
+    else if (json_is_true(value))
+        json_object_set_new(row, member, json_string("yes"));
+    else
+        json_object_del(row, member);
+}
+
 /* Turns the members of a row into text, and removes those without information. */
 static void queue_describe(json_t *row)
 {
     double lease = json_number_value(json_object_get(row, "lease"));
-    json_int_t attempts = json_integer_value(json_object_get(row, "max_attempts"));
     if (json_integer_value(json_object_get(row, "length")) == 0)
         json_object_del(row, "oldest");
     command_describe_seconds(row, "oldest");
     command_describe_seconds(row, "lease");
     if (lease > 0 && lease < UINT32_MAX && lease > (uint32_t)lease)
         json_object_set_new(row, "lease", json_sprintf("%.0fms", lease * 1000));
-    if (attempts > 0)
-        json_object_set_new(row, "max_attempts", json_sprintf("%" JSON_INTEGER_FORMAT, attempts));
-    if (json_is_true(json_object_get(row, "paused")))
-        json_object_set_new(row, "paused", json_string("yes"));
-    else
-        json_object_del(row, "paused");
+    queue_describe_optional(row, "blocked");
+    queue_describe_optional(row, "max_attempts");
+    queue_describe_optional(row, "max_leased");
+    queue_describe_optional(row, "paused");
+    queue_describe_optional(row, "order_by_topic");
     queue_describe_topics(row);
 }
 
 int command_queue_list(struct client *client, struct arguments *arguments)
 {
-    static const char *const members[] = {"key",   "length",       "leased", "delayed", "oldest",
-                                          "lease", "max_attempts", "dead",   "paused",  "topics",
-                                          NULL};
-    static const char *const titles[] = {"QUEUE", "LENGTH",       "LEASED", "DELAYED", "OLDEST",
-                                         "LEASE", "MAX-ATTEMPTS", "DEAD",   "PAUSED",  "TOPICS",
-                                         NULL};
+    static const char *const members[] = {
+        "key",          "length", "leased",     "delayed", "blocked",        "oldest", "lease",
+        "max_attempts", "dead",   "max_leased", "paused",  "order_by_topic", "topics", NULL};
+    static const char *const titles[] = {
+        "QUEUE",        "LENGTH", "LEASED",     "DELAYED", "BLOCKED",        "OLDEST", "LEASE",
+        "MAX-ATTEMPTS", "DEAD",   "MAX-LEASED", "PAUSED",  "ORDER-BY-TOPIC", "TOPICS", NULL};
     json_t *rows = json_array();
     int error = command_fetch_list(client, "/queue/list", arguments, rows);
     for (size_t i = 0; i < json_array_size(rows); i++)

@@ -79,18 +79,23 @@ static json_int_t transaction_level(struct slice body)
 {
     static const struct {
         const char *path, *field;
-    } newer[] = {{"/queue/push", "priority"},
-                 {"/queue/push", "unique"},
-                 {"/queue/nack", "dead"},
-                 {"/queue/new", "topics"}};
+        json_int_t level;
+    } newer[] = {{"/queue/push", "priority", JOBS_FIELDS_LEVEL},
+                 {"/queue/push", "unique", JOBS_FIELDS_LEVEL},
+                 {"/queue/nack", "dead", JOBS_FIELDS_LEVEL},
+                 {"/queue/new", "topics", JOBS_FIELDS_LEVEL},
+                 {"/queue/push", "order_key", ORDER_KEYS_LEVEL},
+                 {"/queue/new", "max_leased", ORDER_KEYS_LEVEL},
+                 {"/queue/new", "order_by_topic", ORDER_KEYS_LEVEL}};
     struct slice calls, call = {0}, value;
+    json_int_t level = 0;
     CHECK(json_text_member(body, "do", &calls));
     while (json_text_next(calls, &call))
         for (size_t i = 0; i < sizeof(newer) / sizeof(newer[0]); i++)
-            if (json_text_member(call, newer[i].field, &value) && !transaction_is_default(value) &&
-                transaction_calls_path(call, newer[i].path))
-                return JOBS_FIELDS_LEVEL;
-    return 0;
+            if (newer[i].level > level && json_text_member(call, newer[i].field, &value) &&
+                !transaction_is_default(value) && transaction_calls_path(call, newer[i].path))
+                level = newer[i].level;
+    return level;
 }
 
 /* ---- results ---- */

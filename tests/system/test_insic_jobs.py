@@ -267,6 +267,52 @@ def test_an_old_cluster_gets_no_option_that_it_would_ignore(insic, words):
     assert all(asked.path.endswith("/queue/list") for asked in server.asked)
 
 
+@pytest.mark.parametrize(
+    "words",
+    [
+        "queue push q v --order-key k --priority 1 --follow-up",
+        "queue new q --max-leased 1 --no-topics",
+        "queue new q --order-by-topic",
+        'transaction [{"call":"/queue/push","unique":"n"},{"call":"/queue/push","order_key":"k"}]',
+        'transaction [{"call":"/queue/new","key":"q","max_leased":1}]',
+    ],
+)
+def test_a_cluster_of_0_6_gets_no_order_key_and_no_limit(insic, words):
+    with FakeServer(answer(index=7), level=5) as server:
+        assert "UPGRADE_PENDING" in insic.at(server, *words.split()).error
+    assert not server.asked
+
+
+def test_order_keys_and_the_limit_are_set_shown_and_removed(queue, api):
+    def listed():
+        return dict(zip(*map(str.split, queue("list", "q").text.splitlines()), strict=True))
+
+    assert queue("new", "q", "--max-leased", "2", "--order-by-topic").status == 0
+    for value in "ab":
+        assert queue("push", "q", value, "--order-key", "ada").status == 0
+    assert listed().items() >= {"BLOCKED": "1", "MAX-LEASED": "2", "ORDER-BY-TOPIC": "yes"}.items()
+    titles, row = cells(queue("items", "q", "--state", "blocked"))
+    assert (titles[3], row[3:]) == ("ORDER-KEY", ["ada", "b"])
+    assert "\norder_key: ada\n" in queue("items", "q", row[0]).text
+    assert queue("new", "q", "--max-leased", "0", "--no-order-by-topic").status == 0
+    assert not listed().keys() & {"MAX-LEASED", "ORDER-BY-TOPIC"}
+    assert queue("new", "q", "--order-by-topic", "--no-order-by-topic").status == 2
+    for wrong in ("", "k" * 481, b"\xff"):
+        assert queue("push", "q", "v", "--order-key", wrong).status != 0
+
+
+def test_a_move_takes_blocked_jobs_along_and_warns_of_those_that_stay(queue, api):
+    values = [str(number) for number in range(1200)]
+    for key, part in (("held", "xyz"), ("free", values[:600]), ("free", values[600:])):
+        calls = [{"call": "/queue/push", "key": "q", "value": v, "order_key": key} for v in part]
+        expect(api.post("/transaction", {"do": calls}), 200)
+    pop(api, 1)
+    expect(api.queue_new("other"), 200)
+    run = queue("move", "q", "other")
+    assert run.text == "OK (1200 jobs moved)\n" and "2 blocked jobs stay in 'q'" in run.error
+    assert column(api, "other", "value", state="blocked") == values[1:]
+
+
 def test_an_old_node_without_a_level_is_not_asked_to_ignore_a_priority(insic):
     with FakeServer(refusal(400, "BAD_REQUEST", "unknown field 'priority'")) as server:
         server.health = answer(status="ok", level_known=False)
