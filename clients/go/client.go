@@ -29,9 +29,10 @@ const (
 	level3 = 3 // it has conditions, and calls that steer jobs
 	level4 = 4 // it has slots, eviction, priorities, unique jobs and consumer groups
 	level5 = 5 // it has follow-up writes
+	level6 = 6 // it has order keys, and a limit on leased jobs
 )
 
-var releases = map[int32]string{level3: "0.4.0", level4: "0.5.0", level5: "0.6.0"}
+var releases = map[int32]string{level3: "0.4.0", level4: "0.5.0", level5: "0.6.0", level6: "0.7.0"}
 
 // An Option configures a [Client].
 type Option func(*config)
@@ -255,6 +256,19 @@ func (c *Client) needLevel(ctx context.Context, level int32, what string) error 
 		}
 	}
 	return nil
+}
+
+// A requirement has the arguments of needLevel. The zero value needs nothing.
+type requirement struct {
+	level int32
+	what  string
+}
+
+func (r requirement) await(ctx context.Context, c *Client) error {
+	if r.level == 0 {
+		return nil
+	}
+	return c.needLevel(ctx, r.level, r.what)
 }
 
 // supports reports whether the cluster has a level. Only a client that knows no level

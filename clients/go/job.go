@@ -18,6 +18,7 @@ type Job struct {
 	Value    []byte
 	Attempt  int // from 1
 	Priority int
+	OrderKey string
 	// Tx commits together with the ack, so its calls happen exactly once, however often the job runs.
 	// A call that it gets after the ack, or after the handler has returned, is logged as an error.
 	Tx *Tx

@@ -20,10 +20,12 @@ const (
 type QueueOption func(*Queue)
 
 type queueSettings struct {
-	lease       time.Duration
-	maxAttempts int
-	dead        string
-	topics      *[]string
+	lease        time.Duration
+	maxAttempts  int
+	dead         string
+	topics       *[]string
+	maxLeased    *int
+	orderByTopic *bool
 }
 
 // WithLease sets for how long a consumer gets a job, and so how soon the job of a dead one
@@ -43,6 +45,13 @@ func WithTopics(topics ...string) QueueOption {
 	topics = slices.Clone(topics)
 	return func(q *Queue) { q.settings.topics = &topics }
 }
+
+// WithOrderByTopic sets whether the jobs of a consumer group get their topic as their order key; see
+// [PushOptions].
+func WithOrderByTopic(on bool) QueueOption { return func(q *Queue) { q.settings.orderByTopic = &on } }
+
+// WithMaxLeased limits how many jobs all consumers together hold at a time. 0 removes the limit.
+func WithMaxLeased(n int) QueueOption { return func(q *Queue) { q.settings.maxLeased = &n } }
 
 // WithResults keeps the result of each job for this long; see [Job.SetResult] and [Queue.Result].
 // The cluster does not store the option, so each consumer needs it.
@@ -113,29 +122,34 @@ type PushOptions struct {
 	// FollowUp is for handlers: the push continues accepted work, so a full cache still takes it. A
 	// push in [Job.Tx] does not need it.
 	FollowUp bool
+	// OrderKey keeps the job [Blocked] until all earlier jobs with this key have left the queue.
+	OrderKey string
 }
 
 func (o PushOptions) check() error {
 	if o.Priority < -maxPriority || o.Priority > maxPriority {
 		return fmt.Errorf("%w: the priority must be from -9 to 9, not %d", ErrBadRequest, o.Priority)
 	}
-	if len(o.Unique) > maxKeyBytes {
-		return fmt.Errorf("%w: the unique name has more than %d bytes", ErrKeyTooLong, maxKeyBytes)
+	if max(len(o.Unique), len(o.OrderKey)) > maxKeyBytes {
+		return fmt.Errorf("%w: the unique name or the order key has more than %d bytes", ErrKeyTooLong, maxKeyBytes)
 	}
 	return nil
 }
 
-func (o PushOptions) needs4() string {
-	if o.Priority != 0 || o.Unique != "" {
-		return "a push with a priority or a unique name"
+func (o PushOptions) needs() requirement {
+	switch {
+	case o.OrderKey != "":
+		return requirement{level6, "a push with an order key"}
+	case o.Priority != 0 || o.Unique != "":
+		return requirement{level4, "a push with a priority or a unique name"}
 	}
-	return ""
+	return requirement{}
 }
 
 // PushWith is Push with options.
 func (q *Queue) PushWith(ctx context.Context, value []byte, options PushOptions) (id string, err error) {
-	if err = options.check(); err == nil && options.needs4() != "" {
-		err = q.client.needLevel(ctx, level4, options.needs4())
+	if err = options.check(); err == nil {
+		err = options.needs().await(ctx, q.client)
 	}
 	if err != nil {
 		return "", err
@@ -159,7 +173,7 @@ func (c *Client) postWork(ctx context.Context, path string, body fields, followU
 
 func (q *Queue) pushFields(value []byte, o PushOptions) fields {
 	return fields{"key": q.name, "value": value}.with("delay", q.client.allowTiny("delay", o.Delay)).
-		with("priority", o.Priority).with("unique", o.Unique)
+		with("priority", o.Priority).with("unique", o.Unique).with("order_key", o.OrderKey)
 }
 
 // Pop takes a job, or returns [ErrQueueEmpty] if none comes within wait. Nothing renews its lease:
@@ -220,6 +234,12 @@ func (q *Queue) CreateWith(ctx context.Context, options CreateOptions) error {
 	s := q.settings
 	body := fields{"key": q.name}.with("lease", s.lease).
 		with("max_attempts", s.maxAttempts).with("dead", s.dead)
+	if s.maxLeased != nil || s.orderByTopic != nil {
+		if err := q.client.needLevel(ctx, level6, "WithMaxLeased or WithOrderByTopic"); err != nil {
+			return err
+		}
+		body["max_leased"], body["order_by_topic"] = s.maxLeased, s.orderByTopic // null keeps a setting
+	}
 	var stored listedQueue // only for a warning
 	if s.topics != nil {
 		for _, topic := range *s.topics {
@@ -280,6 +300,7 @@ func (q *Queue) pop(ctx context.Context, w waiter, count int) ([]*Job, error) {
 		ID, Job           string
 		Attempt, Priority int
 		Lease             seconds
+		OrderKey          string `json:"order_key"`
 	}
 	type popped struct {
 		leased
@@ -314,7 +335,7 @@ func (q *Queue) pop(ctx context.Context, w waiter, count int) ([]*Job, error) {
 		if err != nil {
 			return nil, err
 		}
-		job := &Job{ID: one.Job, Value: entry.Value, Attempt: one.Attempt, Priority: one.Priority,
+		job := &Job{ID: one.Job, Value: entry.Value, Attempt: one.Attempt, Priority: one.Priority, OrderKey: one.OrderKey,
 			queue: q, attemptID: one.ID, stopping: q.client.workers.ctx.Done(), settled: make(chan struct{}),
 			sent: sent, left: time.Duration(one.Lease), lease: lease{lost: ErrLeaseLost, ttl: ttl}}
 		job.Tx = &Tx{client: q.client, job: job}

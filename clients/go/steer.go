@@ -19,16 +19,19 @@ type QueueLength struct {
 	Ready, Leased, Delayed int
 	Oldest                 time.Duration // the longest time for which a job has been ready; 0 if that is not known
 	Paused                 bool
+	Blocked                int // they wait for an earlier job with their order key
 }
 
 // A QueueInfo is a queue with its settings. One that it does not have is zero.
 type QueueInfo struct {
 	Name string
 	QueueLength
-	Lease       time.Duration
-	MaxAttempts int
-	Dead        string
-	topics      string // in JSON, so that programs can compare a QueueInfo
+	Lease        time.Duration
+	MaxAttempts  int
+	Dead         string
+	MaxLeased    int
+	OrderByTopic bool
+	topics       string // in JSON, so that programs can compare a QueueInfo
 }
 
 // Topics returns the topics of a consumer group; see [WithTopics].
@@ -38,20 +41,23 @@ func (q QueueInfo) Topics() (topics []string) {
 }
 
 type listedQueue struct {
-	Key, Dead               string
-	Length, Leased, Delayed int
-	Oldest, Lease           seconds
-	Paused                  bool
-	MaxAttempts             int `json:"max_attempts"`
-	Topics                  json.RawMessage
+	Key, Dead                        string
+	Length, Leased, Delayed, Blocked int
+	Oldest, Lease                    seconds
+	Paused                           bool
+	MaxAttempts                      int  `json:"max_attempts"`
+	MaxLeased                        int  `json:"max_leased"`
+	OrderByTopic                     bool `json:"order_by_topic"`
+	Topics                           json.RawMessage
 }
 
 func (q listedQueue) length() QueueLength {
-	return QueueLength{q.Length, q.Leased, q.Delayed, time.Duration(q.Oldest), q.Paused}
+	return QueueLength{q.Length, q.Leased, q.Delayed, time.Duration(q.Oldest), q.Paused, q.Blocked}
 }
 
 func (q listedQueue) info() QueueInfo {
-	return QueueInfo{q.Key, q.length(), time.Duration(q.Lease), q.MaxAttempts, q.Dead, string(q.Topics)}
+	return QueueInfo{q.Key, q.length(), time.Duration(q.Lease), q.MaxAttempts, q.Dead,
+		q.MaxLeased, q.OrderByTopic, string(q.Topics)}
 }
 
 // Queues yields the queues whose names begin with prefix. An error is the last item.
@@ -89,6 +95,7 @@ const (
 	Ready   State = "ready"   // it can be popped now
 	Leased  State = "leased"  // a consumer holds it
 	Delayed State = "delayed" // it becomes available later
+	Blocked State = "blocked" // it waits for an earlier job with its order key
 )
 
 // ItemsOptions are the options of [Queue.Items].
@@ -109,6 +116,7 @@ type Item struct {
 	Due      time.Duration // until the lease or delay ends
 	Error    string        // why the last attempt has failed
 	Origin   string        // the queue that a dead letter came from
+	OrderKey string
 }
 
 // Text returns the value as a string.
@@ -119,6 +127,7 @@ type listedItem struct {
 	Job, Error, From          string
 	State                     State // only if it was asked for by its id
 	Bytes, Attempts, Priority int
+	OrderKey                  string `json:"order_key"`
 	Age, Due                  seconds
 }
 
@@ -126,7 +135,7 @@ func (it listedItem) in(state State) (Item, error) {
 	entry, err := it.entry(OfValues)
 	return Item{ID: it.Job, State: state, Value: entry.Value, Size: it.Bytes, Attempts: it.Attempts,
 		Age: time.Duration(it.Age), Due: time.Duration(it.Due), Error: it.Error, Origin: it.From,
-		Priority: it.Priority}, err
+		Priority: it.Priority, OrderKey: it.OrderKey}, err
 }
 
 // Items yields the jobs of a state, in the order in which they will come. A job that changes its
@@ -172,8 +181,8 @@ func (q *Queue) Now(ctx context.Context, ids ...string) (int, error) {
 	return q.Move(ctx, q.name, ids...)
 }
 
-// MoveAll is Move for all ready jobs. It ends once as many have moved as were ready at first, even
-// if more arrive.
+// MoveAll is Move for all ready jobs, and those that are blocked behind them. It ends once as many
+// have moved as it found at first, even if more arrive.
 func (q *Queue) MoveAll(ctx context.Context, to string) (int, error) {
 	return q.moveAll(ctx, fields{"key": q.name, "to": to})
 }
@@ -217,12 +226,15 @@ func (q *Queue) moveAll(ctx context.Context, body fields) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	rest := left.Ready + left.Blocked
 	moved, err := q.client.postInSteps(ctx, "/queue/move", body, func(count int, more bool) bool {
-		left.Ready -= count
-		return more && left.Ready > 0
+		rest -= count
+		return more && rest > 0
 	})
-	if err == nil && left.Delayed+left.Leased > 0 {
-		q.client.warn("only ready jobs have moved", "queue", q.name, "delayed", left.Delayed, "leased", left.Leased)
+	blocked := min(max(rest, 0), left.Blocked)
+	if err == nil && left.Delayed+left.Leased+blocked > 0 {
+		q.client.warn("only ready jobs have moved", "queue", q.name,
+			"delayed", left.Delayed, "leased", left.Leased, "blocked", blocked)
 	}
 	return moved, err
 }

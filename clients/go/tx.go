@@ -25,9 +25,9 @@ type txCall struct {
 	path, key string
 	body      []byte
 	isTake    bool
-	evict     bool   // Commit adds the field, if the cluster knows it
-	followUp  bool   // as evict
-	needs4    string // what in it needs level 4
+	evict     bool // Commit adds the field, if the cluster knows it
+	followUp  bool // as evict
+	needs     requirement
 	pushed    *Queue
 	acked     *Job
 }
@@ -113,7 +113,7 @@ func (tx *Tx) PushTo(queue *Queue, value []byte, delay time.Duration) *Tx {
 func (tx *Tx) PushWith(queue *Queue, value []byte, options PushOptions) *Tx {
 	tx.fail(options.check())
 	call := tx.add("/queue/push", queue.pushFields(value, options)).last()
-	call.pushed, call.needs4, call.followUp = queue, options.needs4(), options.FollowUp
+	call.pushed, call.needs, call.followUp = queue, options.needs(), options.FollowUp
 	return tx
 }
 
@@ -125,7 +125,7 @@ func (tx *Tx) Retry(queue string, ids ...string) *Tx {
 // Move moves jobs to another queue. It stops after 4 MiB of them, and then its result has "more".
 func (tx *Tx) Move(queue, to string, ids ...string) *Tx {
 	if tx.add("/queue/move", fields{"key": queue, "to": to, "jobs": ids}); to == queue {
-		tx.last().needs4 = moveInPlace
+		tx.last().needs = requirement{level4, moveInPlace}
 	}
 	return tx
 }
@@ -270,10 +270,8 @@ func (tx *Tx) commit(ctx context.Context) (Commit, error) {
 	body, takes := []byte(`{"do":[`), false
 	for _, call := range tx.calls {
 		takes = takes || call.path == "/queue/pop" || call.path == "/lock/acquire"
-		if call.needs4 != "" {
-			if err := tx.client.needLevel(ctx, level4, call.needs4); err != nil {
-				return Commit{}, err
-			}
+		if err := call.needs.await(ctx, tx.client); err != nil {
+			return Commit{}, err
 		}
 		if call.pushed != nil {
 			if err := call.pushed.prepare(ctx, acks || call.followUp); err != nil {

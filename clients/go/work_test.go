@@ -98,6 +98,13 @@ func TestJobKeepsItsErrorIfTheRetryDelayFails(t *testing.T) {
 	}
 }
 
+func TestJobHasItsOrderKey(t *testing.T) {
+	t.Parallel()
+	ctx, queue := t.Context(), connect(t).Queue("q")
+	must(queue.PushWith(ctx, nil, insi.PushOptions{OrderKey: "ada"}))
+	want(t, must(queue.Pop(ctx, 0)).OrderKey, "ada")
+}
+
 func TestNumberWithoutAUnitIsRefused(t *testing.T) {
 	t.Parallel()
 	ctx, db := t.Context(), connect(t)

@@ -180,6 +180,7 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 			shown := showLength(queue.QueueLength)
 			shown["name"], shown["lease"] = queue.Name, known(queue.Lease.Seconds())
 			shown["max_attempts"], shown["dead"] = known(queue.MaxAttempts), known(queue.Dead)
+			shown["max_leased"], shown["order_by_topic"] = known(queue.MaxLeased), queue.OrderByTopic
 			shown["topics"] = append([]string{}, queue.Topics()...)
 			return shown
 		})
@@ -200,6 +201,12 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 		with := func(options ...insi.QueueOption) *insi.Queue {
 			if r.Topics != nil {
 				options = append(options, insi.WithTopics(*r.Topics...))
+			}
+			if r.MaxLeased != nil {
+				options = append(options, insi.WithMaxLeased(*r.MaxLeased))
+			}
+			if r.OrderByTopic != nil {
+				options = append(options, insi.WithOrderByTopic(*r.OrderByTopic))
 			}
 			return db.Queue(r.Name, append(options, insi.WithLease(r.Lease.duration()), insi.WithDead(r.Dead),
 				insi.WithMaxAttempts(r.MaxAttempts), insi.WithResults(r.Results.duration()))...)
@@ -416,7 +423,8 @@ func (r request) handle(ctx context.Context, job *insi.Job) error {
 }
 
 func (a arguments) pushOptions() insi.PushOptions {
-	return insi.PushOptions{Delay: a.Delay.duration(), Priority: a.Priority, Unique: a.Unique, FollowUp: a.FollowUp}
+	return insi.PushOptions{Delay: a.Delay.duration(), Priority: a.Priority, Unique: a.Unique,
+		FollowUp: a.FollowUp, OrderKey: a.OrderKey}
 }
 
 func (r request) lock(db *insi.Client) (any, error) {
@@ -658,12 +666,13 @@ func showEvent(event insi.Event) object {
 func showItem(item insi.Item) any {
 	return object{"id": item.ID, "state": item.State, "value": value(item.Value), "size": item.Size,
 		"attempts": item.Attempts, "age": item.Age.Seconds(), "due": known(item.Due.Seconds()),
-		"error": known(item.Error), "origin": known(item.Origin), "priority": item.Priority}
+		"error": known(item.Error), "origin": known(item.Origin), "priority": item.Priority,
+		"order_key": known(item.OrderKey)}
 }
 
 func showLength(length insi.QueueLength) object {
 	return object{"ready": length.Ready, "leased": length.Leased, "delayed": length.Delayed,
-		"oldest": length.Oldest.Seconds(), "paused": length.Paused}
+		"oldest": length.Oldest.Seconds(), "paused": length.Paused, "blocked": length.Blocked}
 }
 
 // known turns the zero value into null.

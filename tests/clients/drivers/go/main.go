@@ -64,6 +64,9 @@ type arguments struct {
 	RetryDelay                                     *seconds `json:"retry_delay"`
 	FollowUp                                       bool     `json:"follow_up"`
 	FollowLeader                                   *bool    `json:"follow_leader"`
+	OrderKey                                       string   `json:"order_key"`
+	OrderByTopic                                   *bool    `json:"order_by_topic"`
+	MaxLeased                                      *int     `json:"max_leased"`
 	MaxAttempts                                    int      `json:"max_attempts"`
 	ContentType                                    string   `json:"content_type"`
 	ContentDisposition                             string   `json:"content_disposition"`
