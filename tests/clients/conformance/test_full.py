@@ -2,7 +2,6 @@
 
 import collections
 import contextlib
-import json
 
 import pytest
 
@@ -14,7 +13,7 @@ from harness.wait import until
 from . import reading
 from .conftest import run_three
 from .driver import PATIENCE, Failed
-from .proxy import has, is_write, reply, with_json
+from .proxy import at_level, has, is_write, reply
 from .test_job_features import queue_of
 from .test_jobs import EFFECT, LEASE, wait_empty
 from .test_schedules import wait_logged
@@ -58,14 +57,7 @@ def test_follow_ups_pass_where_a_producer_is_refused(db, api, three):
 
 
 def test_below_level_5_follow_ups_are_ordinary_writes(db, proxy):
-    def at_level_4(request, answer):
-        if "insi-level" in answer.headers:
-            answer.headers["insi-level"] = "4"
-        if request.call == "/healthz":
-            return with_json(answer, json.loads(answer.body) | {"level": 4})
-        return answer
-
-    proxy.change_answer = at_level_4
+    proxy.change_answer = at_level(4)
     write_follow_ups(db)
     jobs = queue_of(db)
     assert jobs("queue.pop") is None

@@ -10,9 +10,8 @@ from harness.wait import until
 
 from . import reading
 from .driver import PATIENCE
-from .proxy import drop_answer, has, is_stream, is_write, relay, without_parameter
+from .proxy import at_level, drop_answer, has, is_stream, is_write, relay, without_parameter
 from .test_jobs import EFFECT, wait_empty
-from .test_slots import at_level_3
 
 
 def queue_of(db, **settings):
@@ -245,7 +244,7 @@ def test_each_group_gets_the_events_of_all_languages_while_it_is_away(everyone, 
 
 
 def test_below_level_4_no_option_reaches_a_node_that_would_ignore_it(connect, proxy):
-    proxy.change_answer = at_level_3
+    proxy.change_answer = at_level(3)
     db = connect(timeout=2)
     jobs = queue_of(db, dead="dead", results=600)
     ids = [jobs("queue.push", value="x", priority=0) for _ in range(2)]

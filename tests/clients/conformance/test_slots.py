@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import json
 import re
 import threading
 
@@ -14,7 +13,7 @@ from harness.wait import until
 
 from . import reading
 from .driver import FORKING, NAMES, PATIENCE
-from .proxy import Broken, drop_answer, has, hold, is_write, reply, with_json
+from .proxy import Broken, at_level, drop_answer, has, hold, is_write, reply
 
 is_add = has("/atomic/add")
 
@@ -50,14 +49,6 @@ def write_as_clone(api, proxy):
     }
     expect(send_copy(api, proxy, last, **headers), 200)
     return name
-
-
-def at_level_3(request, answer):
-    if "insi-level" in answer.headers:
-        answer.headers["insi-level"] = "3"
-    if request.call == "/healthz":
-        return with_json(answer, json.loads(answer.body) | {"level": 3})
-    return answer
 
 
 def test_a_slot_carries_one_write_at_a_time_and_is_used_again(db, api, proxy):
@@ -141,7 +132,7 @@ def test_a_retry_across_the_raise_of_the_level_keeps_to_its_key(db, api, proxy):
         await asyncio.to_thread(is_raised.wait, PATIENCE)
         raise Broken
 
-    proxy.change_answer = at_level_3
+    proxy.change_answer = at_level(3)
     learn_level(db)
     proxy.always(lambda sent: is_add(sent) and not is_raised.is_set(), lose_answer_after_raise)
     early = db.start("counter.add", key="n", amount="1")
@@ -160,7 +151,7 @@ def test_below_level_4_nothing_has_a_slot_or_a_mark(db, proxy, release):
     def answer_of_release(request, answer):
         if release == "0.4.0":
             answer.headers.pop("insi-level", None)
-        return at_level_3(request, answer)
+        return at_level(3)(request, answer)
 
     proxy.change_answer = answer_of_release
     for key in "abc":
@@ -180,7 +171,7 @@ def test_below_level_4_nothing_has_a_slot_or_a_mark(db, proxy, release):
 def test_a_client_forgets_level_4_after_a_restore(db, proxy):
     learn_level(db)
     is_raised, is_append = threading.Event(), has("/append")
-    proxy.change_answer = at_level_3
+    proxy.change_answer = at_level(3)
     proxy.on(is_append, reply(refusal(503, "UPGRADE_PENDING")))
     proxy.always(is_append, hold(is_raised))
     refused = db.start("append", key="k", value="2")

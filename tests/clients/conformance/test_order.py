@@ -1,0 +1,185 @@
+"""Order keys, and a queue's limit on leased jobs."""
+
+import contextlib
+import functools
+import random
+import threading
+
+import pytest
+
+from fake_server import NO_LEADER
+from harness.client import expect
+from harness.wait import until
+
+from . import reading
+from .driver import NAMES, PATIENCE
+from .proxy import at_level, delay, drop_answer, has, hold, is_write, reply
+from .test_job_features import queue_of
+from .test_storm import JOBS
+from .test_warnings import warnings
+
+is_push = has("/queue/push")
+unawaited = pytest.mark.parametrize("name", [name for name in NAMES if name in ("asyncio", "js")])
+
+
+def push_all(db, jobs, pairs: list[tuple[str, str]]) -> None:
+    calls = [{"op": "push", "queue": jobs, "order_key": key, "value": text} for key, text in pairs]
+    for begin in range(0, len(calls), 500):
+        db("tx", calls=calls[begin:][:500])
+
+
+def shown(jobs, state: str) -> list[tuple[str, str]]:
+    return [(item.get("order_key"), item["value"]) for item in jobs("queue.items", state=state)]
+
+
+def test_a_retry_keeps_the_later_jobs_of_its_key_waiting(db):
+    jobs = queue_of(db)
+    jobs("queue.push", value="1", order_key="é")
+    push_all(db, jobs, [("é", "2")])
+    jobs("queue.push", value="plain", delay=600)
+    assert (shown(jobs, "blocked"), shown(jobs, "delayed")) == ([("é", "2")], [(None, "plain")])
+    for counts in (jobs("queue.length"), *db("queues", prefix="")):
+        assert (counts["ready"], counts["blocked"]) == (1, 1)
+    work = jobs.start("queue.work", concurrency=4, retry_delay=0.1)
+    for value, outcome in (("1", {"fail": "not yet"}), ("1", {}), ("2", {})):
+        job = work.next()
+        assert job.value == value
+        job.answer(**outcome)
+    assert "badrequest" in jobs.fails("queue.push", value="x", order_key="k" * 481).kinds
+
+
+def test_a_schedule_and_a_consumer_group_give_their_jobs_a_key(db, api):
+    jobs = queue_of(db, topics=["orders.*"], order_by_topic=True)
+    jobs("queue.create")
+    db("publish", topic="orders.7", data=1)
+    expect(api.set("jobs/schedule/n", "1000000000000"), 200)
+    jobs.start("queue.schedule", name="n", cron="0 0 1 1 *", value="x", order_key="orders.7")
+    until(lambda: shown(jobs, "blocked") == [("orders.7", "x")], "it is blocked", PATIENCE, 0.05)
+
+
+def test_the_settings_stay_until_they_are_removed(db):
+    def stored_after(**settings) -> tuple[int, bool]:
+        db.open("queue", name="jobs", **settings)("queue.push", value="x")
+        (listed,) = db("queues", prefix="")
+        return listed.get("max_leased") or 0, bool(listed.get("order_by_topic"))
+
+    assert stored_after(max_leased=1, order_by_topic=True) == stored_after(lease=600) == (1, True)
+    assert queue_of(db)("queue.pop") and not queue_of(db)("queue.pop")
+    assert stored_after(order_by_topic=False) == (1, False)
+    assert stored_after(max_leased=0) == (0, False)
+
+
+def test_below_level_6_no_option_reaches_a_node_that_would_ignore_it(connect, proxy):
+    proxy.change_answer = at_level(5)
+    db = connect(timeout=1)
+    jobs = db.open("queue", name="jobs")
+    push = {"value": "x", "order_key": "k", "priority": 1}
+    for call in [
+        jobs.start("queue.push", **push),
+        db.start("tx", calls=[{"op": "push", "queue": jobs, **push}]),
+        queue_of(db, max_leased=1).start("queue.pop"),
+        queue_of(db, topics=["t"], order_by_topic=True).start("queue.create"),
+    ]:
+        call.error("UpgradePending", "Unavailable")
+    assert not proxy.seen(is_write)
+
+    asked = len(proxy.seen(has("/healthz")))
+    waiting = connect().open("queue", name="jobs").start("queue.push", **push)
+    proxy.wait_for(has("/healthz"), asked + 2)
+    proxy.change_answer = lambda request, answer: answer  # the upgrade is done
+    assert waiting.result()
+
+
+def test_a_move_takes_blocked_jobs_along_and_warns_of_those_that_stay(db, driver):
+    jobs, other = queue_of(db), queue_of(db, name="other")
+    other("queue.create")
+    free = [("free", str(number)) for number in range(1100)]
+    push_all(db, jobs, [("held", "x")] * 38 + free)
+    jobs("queue.pop")
+    assert jobs("queue.move", to="other") == len(free)
+    assert shown(other, "ready") + shown(other, "blocked") == free
+    (line,) = warnings(driver, "blocked")
+    assert "37 blocked" in line or "blocked=37" in line
+
+
+@unawaited
+def test_pushes_with_one_key_keep_the_order_of_their_calls(db, proxy):
+    """They use two objects of one queue, which has yet to be created."""
+    queues = [queue_of(db), db.open("queue", name="jobs")]
+    for fault in (delay(request_by=0.2), reply(NO_LEADER), drop_answer):
+        proxy.on(is_push, fault)
+    values = [str(number) * (5000 if number == 10 else 1) for number in range(30)]
+    pushes = [
+        queues[number % 2].start("queue.push", value=value, order_key="k")
+        for number, value in enumerate(values)
+    ]
+    ids = [push.result() for push in pushes]
+    items = queues[0]("queue.items") + queues[0]("queue.items", state="blocked")
+    assert [(item["id"], item["value"]) for item in items] == list(zip(ids, values, strict=True))
+
+
+@unawaited
+def test_a_push_holds_up_only_its_own_key_and_only_until_it_fails(db, proxy):
+    jobs = queue_of(db)
+    proxy.on(is_push, hold(is_over := threading.Event()))
+    refused = jobs.start("queue.push", value="x", order_key="a", delay=10**9)
+    proxy.wait_for(is_push)
+    later = jobs.start("queue.push", value="later", order_key="a")
+    jobs("queue.push", value="other", order_key="b")
+    is_over.set()
+    refused.error("BadRequest")
+    later.result()
+    assert shown(jobs, "ready") == [("b", "other"), ("a", "later")]
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_the_effects_of_each_key_happen_once_and_in_order_under_kills(make_cluster, get_driver):
+    keys, limit = [f"k{n}" for n in range(100)], 12
+    rounds, per_round = max(JOBS // 1250, 2), 5  # jobs of each key
+    cluster = make_cluster(3).start()
+    cluster.wait_voters()
+    token, chance = cluster.create_key("order"), random.Random(random.random())
+    endpoints = [f"http://127.0.0.1:{node.http_port}" for node in cluster.nodes]
+    leased, workers = set(), set()  # what was seen
+
+    def handle(job) -> None:
+        key, step = job.value.split()
+        workers.add(job.driver.name)
+        outcome = {"fail": "by chance"} if chance.random() < 0.1 else {}
+        job.answer(calls=[{"op": "append", "key": key, "value": f"{step} "}], **outcome)
+
+    def connect(name: str, is_own: bool):
+        return get_driver(name, is_own).connect(endpoints=endpoints, token=token, timeout=120)
+
+    def start_consumer(name: str):
+        own = queue_of(connect(name, True), lease=3)
+        return own.start("queue.work", handler=handle, concurrency=8, retry_delay=0.01)
+
+    def has_at_most(count: float) -> bool:
+        length = jobs("queue.length")
+        leased.add(length["leased"])
+        return sum(length[state] for state in ("ready", "leased", "delayed", "blocked")) <= count
+
+    db = connect(NAMES[-1], False)
+    jobs = queue_of(db, lease=3, max_leased=limit)
+    jobs("queue.create")
+    consumers = [start_consumer(name) for name in (NAMES if NAMES[1:] else NAMES * 2)]
+    for part in range(rounds):
+        numbers = range(part * per_round, (part + 1) * per_round)
+        pairs = [(key, f"{key} {step}") for key in keys for step in numbers]
+        push_all(db, jobs, pairs)
+        until(functools.partial(has_at_most, len(pairs) * 0.9), "they work", 300, 0.02)
+        victim = cluster.wait_leader() if part % 2 == 0 else chance.choice(cluster.nodes)
+        victim.kill()
+        (killed := consumers.pop(0).driver).kill()
+        consumers.append(start_consumer(killed.name))
+        victim.start()
+    until(lambda: has_at_most(0), "all jobs are done", 300, 0.02)
+
+    with contextlib.closing(cluster.wait_leader().client(token)) as api:
+        effects = "".join(f"{step} " for step in range(rounds * per_round))
+        assert reading.values(api) == dict.fromkeys(keys, effects)
+    assert (max(leased), workers) == (limit, set(NAMES))
+    for consumer in consumers:
+        consumer.stop()
