@@ -39,7 +39,9 @@ def settings(client: Client) -> tuple[int | None, bool | None]:
 @both_ways
 def test_the_jobs_of_a_key_come_one_at_a_time(jobs: Client, send: Send) -> None:
     key = "é" * 240
-    for value, fields in zip("abcd", ({}, {"priority": -1}, {"priority": 9}, {"delay": LONG}), strict=True):
+    for value, fields in zip(
+        "abcd", ({}, {"priority": -1}, {"priority": 9}, {"delay": LONG}), strict=True
+    ):
         call(send, jobs, "push", value=value, order_key=key, **fields)
     blocked = jobs.all_items("q", limit=1, state="blocked")
     shown = [(one["value"], one["order_key"], "due" in one) for one in blocked]

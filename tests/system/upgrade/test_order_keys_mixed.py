@@ -19,7 +19,7 @@ NEW_CALLS = [
 
 
 def test_node_by_node_and_back(make_old: Callable[..., Upgrade]) -> None:
-    upgrade = make_old(level=5)
+    upgrade = make_old(level=5, raft={"snapshotLogSize": "64KiB"})
     cluster, (first, second, last) = upgrade.cluster, upgrade.nodes
     token = cluster.create_key("jobs")
     with closing(first.client(token)) as client:
@@ -41,7 +41,7 @@ def test_node_by_node_and_back(make_old: Callable[..., Upgrade]) -> None:
 
     # The old release reads a snapshot of the new one, and its maps.
     expect_stop(last)
-    cluster.wait_leader()
+    cluster.wait_leader([first, second])
     outrun(cluster, last, token)
     for node in (last, first):
         upgrade.install(node, RELEASES[5])

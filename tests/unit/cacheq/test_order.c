@@ -130,6 +130,35 @@ Test(order, at_the_limit_a_waiter_without_a_lease_is_served_once_it_is_first)
     cr_assert_str_eq(given(), "b/1");
 }
 
+/* Old items, which fill this many steps of the backfill exactly, together with their queue. */
+static void fill_at_level_1(unsigned steps)
+{
+    caching_fini();
+    leasing_init();
+    for (unsigned i = 1; i < steps * USAGE_STEP_RECORDS; i++)
+        cr_assert_eq(push_later("q", "old", LEASE_MS), 0);
+}
+
+Test(order, the_backfill_ends_at_the_same_step_as_in_older_releases)
+{
+    fill_at_level_1(1);
+    raise_to(ADMISSION_LEVEL);
+    cr_assert_eq(applier.usage.backfill.stage, QUOTA_BACKFILL_DONE);
+}
+
+Test(order, the_backfill_counts_jobs_that_were_blocked_meanwhile)
+{
+    fill_at_level_1(2);
+    raise_to(ORDER_KEYS_LEVEL);
+    push_keyed(0, 1);
+    push_keyed(0, 1);
+    while (applier.usage.backfill.stage != QUOTA_BACKFILL_DONE)
+        cr_assert_eq(apply(&(struct command){.operation = COMMAND_QUOTA_COUNT}), 0);
+    cr_assert_eq(queue_delete("q"), 0);
+    sweep_all();
+    cr_assert_eq(quota_used(), 0);
+}
+
 Test(order, a_recalled_pop_has_its_key)
 {
     struct popped popped;
