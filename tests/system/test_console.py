@@ -824,6 +824,32 @@ def test_priorities_names_and_a_delay_that_is_ended(console, api, token):
     assert {"Priority": "5", "Unique name": "sum"}.items() <= console.facts().items()
 
 
+def test_order_keys_and_the_limit_on_leases(console, api, token):
+    for key in "mail", "other":
+        expect(api.queue_new(key, lease=600), 200)
+    for key in "ada", "bob", "bob":
+        expect(api.push("mail", "hello", order_key=key), 200)
+    expect(api.pop("mail"), 200)
+    console.sign_in(token)
+    console.visit("queues", key="mail")
+    console.click("Settings")
+    console.fill("Max. leased", "4")
+    console.fill("Topics", "users.*")
+    console.click("Order by topic")
+    console.confirm("Save", "Saved.")
+    console.wait_text("The jobs of one topic run in order.")
+    assert console.facts()["Max. leased"] == "4"
+    console.click("New job")
+    console.fill("Order key", "ada")
+    console.confirm("Add", "Added.")
+    console.click("Blocked 2")
+    console.wait_column("Order key", ["bob", "ada"])
+    console.click("Ready 1")
+    console.click("Move all")
+    console.fill("To the queue", "other")
+    console.confirm("Move", "Moved 2 jobs. 1 blocked, 0 delayed and 1 leased ones stay")
+
+
 def test_a_queue_becomes_a_consumer_group(console, api, token):
     console.sign_in(token)
     console.go("Queues")

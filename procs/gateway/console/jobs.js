@@ -16,7 +16,9 @@ import * as actions from "./queue_actions.js";
 import { address, go } from "./route.js";
 import { loadSchedules, scheduleCards } from "./schedules.js";
 import { patternWarning } from "./topics.js";
-import { FULL_LEVEL, hasLatestLevel, Heading, isUpgrading, Live, refresh } from "./view.js";
+import {
+  FULL_LEVEL, hasLevel, Heading, isUpgrading, Live, PRIORITIES_LEVEL, refresh,
+} from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
 /** @typedef {import("./queue_actions.js").Queue} Queue */
@@ -25,7 +27,7 @@ import { FULL_LEVEL, hasLatestLevel, Heading, isUpgrading, Live, refresh } from 
  * An item of /queue/items. One that was pushed below level 3 may have no `job` yet.
  * @typedef {Partial<import("./content.js").Encoded> & {job?: string, bytes: number,
  *   attempts: number, age?: number, due?: number, error?: string, from?: string,
- *   priority?: number, unique?: string, held?: number, state?: string}} Job
+ *   priority?: number, unique?: string, order_key?: string, held?: number, state?: string}} Job
  */
 
 const PREVIEWED_BYTES = 4096;
@@ -41,6 +43,7 @@ const TABS = {
   ready: { title: "Ready", count: ({ length }) => length },
   leased: { title: "Leased", count: ({ leased }) => leased, due: "Lease ends in" },
   delayed: { title: "Delayed", count: ({ delayed }) => delayed, due: "Ready in" },
+  blocked: { title: "Blocked", count: ({ blocked }) => blocked ?? 0, due: "Delay ends in" },
   dead: { title: "Dead letters", count: ({ dead_length }) => dead_length ?? 0 },
 };
 
@@ -112,7 +115,7 @@ function tabLinks(queue, state, text) {
 
 /** @param {Context} context @param {Queue} queue */
 function overview(context, queue) {
-  const { paused, oldest, lease, max_attempts, dead, topics = [] } = queue;
+  const { paused, oldest, lease, max_attempts, max_leased, dead, topics = [] } = queue;
   const notes = [
     paused && "This queue is paused. It takes new jobs, but consumers get none.",
     patternWarning(topics),
@@ -127,10 +130,12 @@ function overview(context, queue) {
       "Oldest ready job": format.span(queue.length > 0 ? oldest : null),
       "Lease": format.seconds(lease),
       "Max. attempts": format.count(max_attempts),
+      ...(max_leased && { "Max. leased": format.count(max_leased) }),
       "Dead-letter queue": dead ? queueLink(dead) : format.NONE,
     }),
     ...(topics.length > 0 ? [paragraph(badge("consumer group", "info"),
-      " Each event of ", code(topics.join(", ")), " becomes a job.")] : []),
+      " Each event of ", code(topics.join(", ")), " becomes a job.",
+      queue.order_by_topic ? " The jobs of one topic run in order." : "")] : []),
   ];
 }
 
@@ -161,7 +166,7 @@ export function queueView(context, key) {
   /** The queue that has the jobs of this tab. */
   const holder = () => (state === "dead" ? queue.dead : undefined) ?? key;
   const maySteer = () => actions.mayChange(context, queue) && !isUpgrading(context);
-  const mayRunNow = () => state === "delayed" && hasLatestLevel(context);
+  const mayRunNow = () => state === "delayed" && hasLevel(context, PRIORITIES_LEVEL);
   /** @type {string[]} */
   let chosen = [];
   const search = text ? new JobSearch(context, text) : null;
@@ -224,6 +229,9 @@ export function queueView(context, key) {
     }
     if (jobs.some(({ from }) => from)) {
       all.push(["From", ({ from }) => (from ? queueLink(from) : format.NONE)]);
+    }
+    if (jobs.some(({ order_key }) => order_key)) {
+      all.push(["Order key", ({ order_key }) => (order_key ? code(order_key) : format.NONE)]);
     }
     if (jobs.some(({ priority }) => priority)) {
       all.push(["Priority", ({ priority = 0 }) => format.count(priority), "number"]);
@@ -319,7 +327,7 @@ export function jobView(context, key, id) {
     const retry = () => actions.retryJobs(context, jobs, leave);
     heading.offer(...(job && actions.mayChange(context, queue) ? [
       ...(job.from ? [button("Retry", retry, "primary")] : []),
-      ...(job.state === "delayed" && hasLatestLevel(context)
+      ...(job.state === "delayed" && hasLevel(context, PRIORITIES_LEVEL)
         ? [button("Run now", () => actions.runNow(context, jobs), "primary")] : []),
       button("Move", () => actions.moveJobs(context, jobs, leave)),
       button("Remove", () => actions.removeJobs(context, jobs, leave), "danger"),
@@ -337,6 +345,7 @@ export function jobView(context, key, id) {
         ...(due && { [due]: format.span(job.due) }),
         ...(job.held !== undefined && { "Held for": format.span(job.held) }),
         ...(job.unique && { "Unique name": code(job.unique) }),
+        ...(job.order_key && { "Order key": code(job.order_key) }),
         ...(job.priority && { Priority: format.count(job.priority) }),
         Attempts: format.count(job.attempts),
         Age: format.span(job.age),

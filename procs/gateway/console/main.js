@@ -14,7 +14,7 @@ import { address, currentRoute } from "./route.js";
 import { tenantsView, VISIT_SECONDS } from "./tenants.js";
 import { usageView } from "./usage.js";
 import { cacheView, valuesView } from "./values.js";
-import { hasLatestLevel, Heading, refresh, repeat } from "./view.js";
+import { hasLevel, Heading, ORDER_LEVEL, refresh, repeat } from "./view.js";
 
 /** @typedef {import("./view.js").Session} Session */
 /** @typedef {Pick<Session, "client" | "who" | "cluster">} Account */
@@ -86,7 +86,7 @@ function showView(session) {
  * @param {Account} account
  */
 async function learnLevel({ client, cluster }) {
-  if (!hasLatestLevel({ cluster })) cluster.level = (await client.get("/healthz")).level;
+  if (!hasLevel({ cluster }, ORDER_LEVEL)) cluster.level = (await client.get("/healthz")).level;
 }
 
 /** @param {Session} session */

@@ -3,12 +3,14 @@
 import { ask, attempt } from "./dialog.js";
 import { code, html, paragraph } from "./dom.js";
 import { Editor } from "./editor.js";
-import { countIn, field, input, isChanged, secondsIn, typed, VERBATIM } from "./fields.js";
+import {
+  checkbox, countIn, field, input, isChanged, option, secondsIn, typed, VERBATIM,
+} from "./fields.js";
 import * as format from "./format.js";
 import { findOne, newName } from "./list.js";
 import { address, go } from "./route.js";
 import { replacementWarning } from "./topics.js";
-import { hasLatestLevel, isUpgrading, nullIfLimited } from "./view.js";
+import { hasLevel, isUpgrading, nullIfLimited, ORDER_LEVEL, PRIORITIES_LEVEL } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
 /** @typedef {import("./dialog.js").Tools} Tools */
@@ -17,7 +19,8 @@ import { hasLatestLevel, isUpgrading, nullIfLimited } from "./view.js";
  * An item of /queue/list.
  * @typedef {{key: string, length: number, leased: number, delayed: number, oldest?: number,
  *   paused?: boolean, lease?: number, max_attempts?: number, dead?: string,
- *   dead_length?: number, topics?: string[]}} Queue
+ *   dead_length?: number, topics?: string[], blocked?: number, max_leased?: number,
+ *   order_by_topic?: boolean}} Queue
  */
 
 /**
@@ -42,28 +45,38 @@ export const mayChange = ({ mayWrite }, { max_attempts, dead }) =>
   mayWrite && !(max_attempts && !dead);
 
 /** @param {Context} context @param {Partial<Queue>} queue */
-function settingsFields(context, { lease, max_attempts, dead, topics = [] }) {
-  const maySubscribe = hasLatestLevel(context) && context.who.rights.includes("subscribe");
+function settingsFields(context, queue) {
+  const { lease, max_attempts, max_leased, dead, topics = [], order_by_topic = false } = queue;
+  const mayOrder = hasLevel(context, ORDER_LEVEL);
+  const maySubscribe =
+    hasLevel(context, PRIORITIES_LEVEL) && context.who.rights.includes("subscribe");
   const fields = {
     lease: input(typed(lease, format.TIME_UNITS)),
     attempts: input(typed(max_attempts), { inputmode: "numeric" }),
+    leased: input(typed(max_leased), { inputmode: "numeric" }),
     dead: input(dead, dead ? { required: "" } : {}), // No call removes this setting.
     topics: html("textarea", { rows: "3", class: "short", ...VERBATIM }, topics.join("\n")),
+    byTopic: checkbox(order_by_topic ? { checked: "" } : {}),
   };
   return {
     elements: [
       field("Lease", fields.lease,
         "How long a consumer has a job, such as 30s or 5m. Empty: each pop decides."),
-      field("Max. attempts", fields.attempts, "Empty: no limit."),
+      html("div", { class: "columns" },
+        field("Max. attempts", fields.attempts, "Empty: no limit."),
+        ...(mayOrder ? [field("Max. leased", fields.leased, "By all consumers together.")] : [])),
       field("Dead-letter queue", fields.dead, "Jobs move there after their last attempt, or " +
         "when a consumer fails them for good."),
       ...(maySubscribe ? [field("Topics", fields.topics, "One on each line, such as orders.new " +
         "or orders.*. Each later event of them becomes a job. Empty: none.")] : []),
+      ...(maySubscribe && mayOrder ? [option(fields.byTopic, "Order by topic")] : []),
     ],
     /** Returns only what the user has changed, so that changes of others stay. */
     read: () => ({
       ...(isChanged(fields.lease) && { lease: secondsIn(fields.lease) ?? 0 }),
       ...(isChanged(fields.attempts) && { max_attempts: countIn(fields.attempts) ?? 0 }),
+      ...(isChanged(fields.leased) && { max_leased: countIn(fields.leased) ?? 0 }),
+      ...(fields.byTopic.checked !== order_by_topic && { order_by_topic: !order_by_topic }),
       // The server takes `max_attempts` only with `dead`.
       ...((isChanged(fields.attempts) || isChanged(fields.dead)) &&
         { dead: fields.dead.value || undefined }),
@@ -126,7 +139,7 @@ export function purgeQueue(context, key) {
   ask(context, {
     title: "Purge this queue?",
     body: [paragraph("This removes all jobs of ", code(key),
-      ": ready, leased and delayed. The queue and its settings stay. It cannot be undone.")],
+      ", in any state. The queue and its settings stay. It cannot be undone.")],
     verb: "Purge",
     destroys: true,
     run: ({ write }) => write("/queue/purge", { key }).then(() => "Purged."),
@@ -147,17 +160,19 @@ export function deleteQueue(context, key) {
 
 /** @param {Context} context @param {string} key */
 export function addJob(context, key) {
-  const [editor, delay, unique] = [new Editor(), input(), input()];
+  const [editor, delay, unique, orderKey] = [new Editor(), input(), input(), input()];
   const priority = input("", { type: "number", min: "-9", max: "9" });
   ask(context, {
     title: "New job",
     body: [paragraph(code(key)), ...editor.elements,
       html("div", { class: "columns" },
         field("Delay", delay, "Such as 90s, 10m or 2h. Empty: it is ready at once."),
-        ...(hasLatestLevel(context) ? [
+        ...(hasLevel(context, PRIORITIES_LEVEL) ? [
           field("Priority", priority, "From -9 to 9; a higher one comes first. Empty: 0."),
           field("Unique name", unique, "Adds nothing if a job of this name has not begun yet."),
-        ] : []))],
+        ] : [])),
+      ...(hasLevel(context, ORDER_LEVEL) ? [field("Order key", orderKey,
+        "Jobs with the same key run one at a time, oldest first.")] : [])],
     verb: "Add",
     async run({ write }) {
       const { existed } = await write("/queue/push", {
@@ -166,6 +181,7 @@ export function addJob(context, key) {
         delay: secondsIn(delay),
         priority: Number(priority.value) || undefined,
         unique: unique.value || undefined,
+        order_key: orderKey.value || undefined,
       });
       return existed ? "Not added: the queue already has a job of this name." : "Added.";
     },
@@ -185,10 +201,11 @@ function named({ key, ids, ready }) {
 /**
  * Moves or removes jobs in as many steps as it takes, and says how many it found.
  * @param {Tools} tools @param {"move" | "remove"} call @param {Jobs} jobs @param {string} done
- * @param {string} [to]
+ * @param {string} [to] @param {number} [blocked] how many jobs may follow the ready ones
  */
-async function inSteps({ write, progress }, call, { key, ids, ready }, done, to) {
-  const wanted = ids ? ids.length : ready;
+async function inSteps({ write, progress }, call, { key, ids, ready }, done, to, blocked = 0) {
+  const expected = ids ? ids.length : ready;
+  const wanted = expected + blocked;
   let total = 0;
   for (let start = 0; start < wanted;) {
     const jobs = ids?.slice(start, start + BATCH_JOBS);
@@ -203,7 +220,7 @@ async function inSteps({ write, progress }, call, { key, ids, ready }, done, to)
     start += more ? moved : jobs?.length ?? wanted;
   }
   const why = to === key ? "had become ready, or left the queue" : "had left the queue";
-  const missing = total < wanted ? ` ${format.count(wanted - total)} ${why}.` : "";
+  const missing = total < expected ? ` ${format.count(expected - total)} ${why}.` : "";
   return `${done} ${format.several(total, "job")}.${missing}`;
 }
 
@@ -235,15 +252,20 @@ export function moveJobs(context, jobs, onDone) {
   ask(context, {
     title: "Move to another queue",
     body: [
-      paragraph("This moves ", ...named(jobs), ". The attempts start again."),
+      paragraph("This moves ", ...named(jobs), jobs.ids ? "" : ", and any that they block",
+        ". The attempts start again."),
       field("To the queue", to),
     ],
     verb: "Move",
     async run(tools) {
-      const { delayed = 0, leased = 0 } = (!jobs.ids && await findQueue(context, jobs.key)) || {};
-      const done = await inSteps(tools, "move", jobs, "Moved", to.value);
-      if (delayed + leased === 0) return done;
-      const rest = `${format.count(delayed)} delayed and ${format.count(leased)} leased`;
+      const { delayed = 0, leased = 0, blocked = 0 } =
+        (!jobs.ids && await findQueue(context, jobs.key)) || {};
+      const done = await inSteps(tools, "move", jobs, "Moved", to.value, blocked);
+      const left = (blocked > 0 && await findQueue(context, jobs.key).catch(nullIfLimited)) ||
+        { delayed, leased, blocked: 0 };
+      if (!left.blocked && left.delayed + left.leased === 0) return done;
+      const rest = (left.blocked ? `${format.count(left.blocked)} blocked, ` : "") +
+        `${format.count(left.delayed)} delayed and ${format.count(left.leased)} leased`;
       return `${done} ${rest} ones stay in this queue.`;
     },
   }, onDone);

@@ -34,6 +34,7 @@ const COLUMNS = [
   ["Ready", ({ length }) => format.count(length), "number"],
   ["Leased", ({ leased }) => format.count(leased), "number"],
   ["Delayed", ({ delayed }) => format.count(delayed), "number"],
+  ["Blocked", ({ blocked }) => format.count(blocked), "number"],
   ["Dead letters", deadLetters, "number"],
   ["Oldest", ({ length, oldest }) => format.span(length > 0 ? oldest : null), "number"],
   ["Lease", ({ lease }) => format.seconds(lease), "number"],

@@ -10,7 +10,7 @@ import * as format from "./format.js";
 import { newName } from "./list.js";
 import { address, go } from "./route.js";
 import { headingIn, parentAddress, treeView } from "./tree.js";
-import { hasLatestLevel, Live, refresh } from "./view.js";
+import { hasLevel, Live, PRIORITIES_LEVEL, refresh } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
 /** @typedef {import("./content.js").Encoded} Encoded */
@@ -53,7 +53,7 @@ function cacheFields({ cluster }, kind, shown) {
   const [ttl, evict] = [input(), checkbox(shown?.evict ? { checked: "" } : {})];
   const otherwise = shown ? "the time left" : "the default";
   const elements = [field("Time to live", ttl, `Such as 90s, 10m or 2h. Empty: ${otherwise}.`),
-    ...(shown?.evict || hasLatestLevel({ cluster })
+    ...(shown?.evict || hasLevel({ cluster }, PRIORITIES_LEVEL)
       ? [option(evict, "Evictable: it may vanish sooner when the cache is full")] : [])];
   return {
     elements: kind === CACHE ? elements : [],

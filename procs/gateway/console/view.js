@@ -52,11 +52,14 @@ const RATE_LIMITED_MS = 1000;
 /** The cluster's level from which jobs have ids, and keys can be deleted by prefix. */
 export const FULL_LEVEL = 3;
 
-/** The level that brings eviction, priorities and consumer groups. No view needs a higher one. */
-const LATEST_LEVEL = 4;
+/** The level that brings eviction, priorities and consumer groups. */
+export const PRIORITIES_LEVEL = 4;
 
-/** @param {Pick<Session, "cluster">} session */
-export const hasLatestLevel = ({ cluster }) => (cluster.level ?? 0) >= LATEST_LEVEL;
+/** The level that brings order keys and `max_leased`. No view needs a higher one. */
+export const ORDER_LEVEL = 6;
+
+/** @param {Pick<Session, "cluster">} session @param {number} level */
+export const hasLevel = ({ cluster }, level) => (cluster.level ?? 0) >= level;
 
 /** @param {Session} session */
 export const isUpgrading = ({ cluster }) => (cluster.level ?? FULL_LEVEL) < FULL_LEVEL;
