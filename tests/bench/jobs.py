@@ -4,6 +4,7 @@
     others    how long other clients wait beside these calls, and while memory is freed
     speed     push, pop and ack; with --against, in turn with another build
     priority  pops of urgent jobs, above few and many jobs of a lower priority
+    order     jobs with order keys; pops beside many blocked jobs, and their purge
     batchget  /batchget of 100 keys, next to 100 GETs
     prefix    deleting many keys by their prefix
 
@@ -28,7 +29,7 @@ from large import at, run_small
 from steady import fill
 from transactions import CONNECTIONS, add_comparison, insid_of, take_turns
 
-from bench import TURNS, Table, load
+from bench import TURNS, Load, Table, load
 from bench import fill as fill_for_wrk
 from harness import binaries
 from harness.client import Answer, Client, expect
@@ -39,6 +40,7 @@ from harness.wait import until
 QUEUE = "queue"  # as in work.lua
 VALUE = "x" * 64
 FEW = 1000
+ORDER_KEYS = 1000  # as in work.lua
 BATCH = 1000
 PAGE = 100
 SAMPLES = 100
@@ -96,12 +98,15 @@ class Queue:
         expect(self.client.queue_new(QUEUE, **settings), 200)
         self.empty_bytes = use(self.client, "queue_bytes")
 
-    def fill(self, count: int, state: str = "ready", **fields: int) -> None:
+    def fill(self, count: int, state: str = "ready", keys: int = 0, **fields: int) -> None:
         push = {"call": "/queue/push", "key": QUEUE, "value": VALUE} | fields
         push |= {"delay": DAY} if state == "delayed" else {}
 
         def send(client: Client, batch: list[str]) -> Answer:
-            answer = client.post("/transaction", {"do": [push] * len(batch)})
+            calls = [
+                push | {"order_key": str(n % keys)} if keys else push for n in range(len(batch))
+            ]
+            answer = client.post("/transaction", {"do": calls})
             if state == "leased" and answer.status == 200:
                 expect(client.pop(QUEUE, count=len(batch), lease=DAY), 200)
             return answer
@@ -164,6 +169,15 @@ def measure_pages(table: Table, options: argparse.Namespace) -> None:
             table.add("    ratio", taken / base, "", target="<= 2")
 
 
+def measure_purge(table: Table, cluster: Cluster, queue: Queue) -> None:
+    with beside(table, "beside a purge, until all is freed", cluster):
+        time.sleep(0.2)  # they have connected
+        begin = time.monotonic()
+        expect(queue.purge(), 200)
+        queue.wait_freed()
+        table.add("freeing the memory after a purge", time.monotonic() - begin, "s")
+
+
 def measure_others(table: Table, options: argparse.Namespace) -> None:
     def keep_calling(calls: Iterable[Callable[[], Answer]]) -> None:
         end = time.monotonic() + BESIDE_SECONDS
@@ -181,12 +195,7 @@ def measure_others(table: Table, options: argparse.Namespace) -> None:
             keep_calling(itertools.repeat(partial(queue.page, "ready", after=after)))
         with beside(table, "beside removals", cluster):
             keep_calling(partial(queue.remove, job) for job in jobs)
-        with beside(table, "beside a purge, until all is freed", cluster):
-            time.sleep(0.2)  # they have connected
-            begin = time.monotonic()
-            expect(queue.purge(), 200)
-            queue.wait_freed()
-            table.add("freeing the memory after a purge", time.monotonic() - begin, "s")
+        measure_purge(table, cluster, queue)
 
 
 def measure_speed(table: Table, options: argparse.Namespace) -> None:
@@ -237,6 +246,39 @@ def measure_priority(table: Table, options: argparse.Namespace) -> None:
     add_comparison(table, f"above {options.size:,}", many, few, "ms", target_ratio="<= 1.2")
 
 
+def measure_order(table: Table, options: argparse.Namespace) -> None:
+    """Each key has a backlog, so every job is blocked first, which costs the most."""
+
+    def work(queue: Queue, call: str, keys: int) -> Load:
+        expect(queue.purge(), 200)  # the last run has left leases, which hold their keys
+        queue.wait_freed()
+        queue.fill(10 * ORDER_KEYS, keys=keys)
+        return load(queue.node.http_port, ["insi", call, queue.token], CONNECTIONS, 1)
+
+    def pop_ms(queue: Queue) -> float:
+        """Each pop unblocks the job for the next one."""
+        queue.fill(PAGE, keys=1)
+        pops = [{"call": "/queue/pop", "key": QUEUE}] * PAGE
+        return timed_ms(partial(queue.client.post, "/transaction", {"do": pops}))
+
+    with serving() as cluster:
+        queue = Queue(cluster, lease=DAY)
+        loads = partial(work, queue, "job", 0), partial(work, queue, "keyed-job", ORDER_KEYS)
+        base, rates = take_turns(options, "rate", *loads)
+    what = f"push, pop and ack in turn, {CONNECTIONS} connections"
+    table.add(what, statistics.median(base), "/s")
+    add_comparison(table, f"with {ORDER_KEYS} order keys", rates, base, "/s", target_ratio=">= 0.8")
+
+    with serving() as small, serving() as large:
+        queues = Queue(small), Queue(large)
+        for queue, count in zip(queues, (FEW, options.size), strict=True):
+            queue.fill(count, keys=1)
+        few, many = zip(*(map(pop_ms, queues) for _ in range(SAMPLES)), strict=True)
+        table.add(f"{PAGE} pops of a key with {FEW:,} blocked jobs", statistics.median(few), "ms")
+        add_comparison(table, f"with {options.size:,}", many, few, "ms", target_ratio="<= 1.2")
+        measure_purge(table, large, queues[1])
+
+
 def measure_batchget(table: Table, options: argparse.Namespace) -> None:
     """wrk asks, because a Python client would take most of the time of a GET."""
     with serving() as cluster, contextlib.closing(cluster.tenant("bench")) as client:
@@ -272,6 +314,7 @@ PARTS = {
     "others": measure_others,
     "speed": measure_speed,
     "priority": measure_priority,
+    "order": measure_order,
     "batchget": measure_batchget,
     "prefix": measure_prefix,
 }
