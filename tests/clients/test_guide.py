@@ -230,10 +230,17 @@ def test_a_result(shell):
 def test_a_job_is_postponed_or_fails_for_good(shell, api):
     pushes = "for status in (429, 404, 200): db.queue('sync').push(str(status))"
     shell.run(python(pushes))
-    shell.start(python("call_api = int", job_example("postpone(")))
+    shell.start(python("call_api = int", job_example("postpone(30")))
     until(lambda: lengths(api, "sync") == (0, 0, 1), "one job is left", 30, 0.05)
     (letter,) = api.all_items("sync.dead")
     assert (letter["value"], letter["error"]) == ("404", "no such user")
+
+
+def test_a_queue_with_a_rate_limit(shell, api, tmp_path):
+    shell.run(python("for number in range(12): db.queue('texts').push(str(number))"))
+    shell.start(python(job_example("rate_limit(")) + " >sent")
+    until(lambda: lengths(api, "texts") == (0, 0, 2), "two jobs are postponed", 30, 0.05)
+    assert len(lines(tmp_path / "sent")) == 10
 
 
 def test_a_consumer_group(shell, api):
