@@ -146,6 +146,12 @@ async def test_a_new_process_frees_a_cache_that_is_full_of_expired_messages(smal
     assert not list(small_db.queues())
 
 
+async def test_a_refused_message_leaves_no_queue(small_db):
+    with pytest.raises(insi.StorageFull):
+        await ChannelLayer(expiry=0.01).send("unread", {"data": bytes(140_000)})
+    until(lambda: not list(small_db.queues()), "a sweep", PATIENCE)
+
+
 def test_a_sweep_keeps_a_message_that_arrives_meanwhile(db, monkeypatch):
     abandon_message(db, 1)
     remove = insi.Queue.remove

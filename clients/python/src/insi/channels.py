@@ -123,7 +123,7 @@ class _Sweeper:
         self._db, self._prefix, self._expiry = db, prefix, expiry
         self._lock = threading.Lock()
         self._is_running = self._is_wanted = False
-        self._last_read: dict[str, float] = {}  # by this process, for each queue
+        self._left_at: dict[str, float] = {}  # by this process, for each queue
 
     def start(self) -> None:
         """Sweeps once for each `expiry`, until the layer is idle and its queues are empty."""
@@ -136,13 +136,17 @@ class _Sweeper:
     @contextlib.contextmanager
     def reading(self, queue: Queue) -> Iterator[None]:
         with self._lock:
-            self._last_read.pop(queue.name, None)
+            self._left_at.pop(queue.name, None)
         try:
             yield
         finally:
-            with self._lock:
-                self._last_read[queue.name] = now()
-            self.start()
+            self.leave(queue)
+
+    def leave(self, queue: Queue) -> None:
+        """Lets a sweep delete the queue if it is empty after `expiry`."""
+        with self._lock:
+            self._left_at[queue.name] = now()
+        self.start()
 
     def _run(self) -> None:
         while True:
@@ -173,9 +177,9 @@ class _Sweeper:
     def _sweep(self, db: Client) -> bool:
         """Returns whether a later sweep may have work."""
         with self._lock:
-            left = {name for name, at in self._last_read.items() if now() > at + self._expiry}
-            self._last_read = {name: at for name, at in self._last_read.items() if name not in left}
-        has_work = bool(self._last_read)
+            left = {name for name, at in self._left_at.items() if now() > at + self._expiry}
+            self._left_at = {name: at for name, at in self._left_at.items() if name not in left}
+        has_work = bool(self._left_at)
         for found in db.queues(self._prefix):
             if "/" in found.name.removeprefix(self._prefix):  # it is no channel of this layer
                 continue
@@ -470,7 +474,12 @@ class ChannelLayer(BaseChannelLayer):
         excess = (length := queue.length()).ready - self.get_capacity(channel)
         if excess >= 0 and sweeper.remove_expired(queue, length) <= excess:
             return False
-        sweeper.with_space(db, lambda: queue.push(msgpack.packb([time.time() + self.expiry, data])))
+        job = msgpack.packb([time.time() + self.expiry, data])
+        try:
+            sweeper.with_space(db, lambda: queue.push(job))
+        except FULL:
+            sweeper.leave(queue)  # the push may have created it
+            raise
         return True
 
     def _group_key(self, group: str, channel: str | None = None) -> str:
