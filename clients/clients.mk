@@ -178,17 +178,24 @@ test-celery-long: all $(CELERY_VENV)/installed
 
 # ---- applications -----------------------------------------------------------------------------
 .PHONY: test-apps
-APPS ?= airflow pretalx superset
+APPS ?= airflow pretalx superset weblate
 APP_PYTHON := /usr/bin/python3
-$(CLIENTS)/apps/pretalx/installed: APP_PYTHON := $(CLIENTS)/python3.13/bin/python
-$(CLIENTS)/apps/pretalx/installed: | $(CLIENTS)/python3.13/bin/python
+ON_NEW_PYTHON := $(CLIENTS)/apps/pretalx/installed $(CLIENTS)/apps/weblate/installed
+$(ON_NEW_PYTHON): APP_PYTHON := $(CLIENTS)/python3.13/bin/python
+$(ON_NEW_PYTHON): | $(CLIENTS)/python3.13/bin/python
+# Weblate needs borgbackup only for backups, and pip would have to compile it.
+$(CLIENTS)/apps/weblate/installed: APP_PIP := --no-deps
+$(CLIENTS)/apps/weblate/installed: | $(CLIENTS)/apps/postgresql/bin/postgres
+$(CLIENTS)/apps/postgresql/bin/postgres:
+	$(call conda_env,$(CLIENTS)/apps/postgresql,postgresql=17)
 
 # The extra comes with the application's pins, so pip fails if it would need another Celery.
 $(CLIENTS)/apps/%/installed: tests/clients/apps/%.txt clients/python/pyproject.toml
 	$(Q)rm -rf $(@D) && $(APP_PYTHON) -m venv $(@D)
-	$(Q)$(@D)/bin/pip install -q --no-compile -r $< -e 'clients/python[celery]' && touch $@
+	$(Q)$(@D)/bin/pip install -q --no-compile $(APP_PIP) -r $< -e 'clients/python[celery]'
+	$(Q)touch $@
 
-## make test-apps     Airflow, pretalx and Superset on three nodes, of which one is killed (APPS=)
+## make test-apps     Airflow, pretalx, Superset and Weblate, while a node is killed (APPS=)
 test-apps: SUITE_PYTHON := $(CELERY_VENV)/bin/python
 test-apps: all $(CELERY_VENV)/installed $(APPS:%=$(CLIENTS)/apps/%/installed)
 	$(Q)$(SUITE) pytest $@ --timeout=1800 $(APPS:%=tests/clients/apps/test_%.py) $(PYTEST_ARGS)

@@ -38,8 +38,10 @@ class Site:
         text = introduction + next(part for part in sections if part.lower().startswith(name))
         for file, code in re.findall(r"```python\n# (\S+)\n(.*?)```", text, re.DOTALL):
             (folder / file).write_text(code)
-        self.variables = dict(re.findall(r"export (\w+)=(.*)", text.replace("$INSI_URL", url))) | {
-            "INSI_URL": url,
+        self.variables = dict(
+            re.findall(r"export (\w+)=(.*)", text.replace("$INSI_ENDPOINT", url))
+        ) | {
+            "INSI_ENDPOINT": url,
             "HOME": str(folder),
             "PATH": f"{self.bin}:{os.environ['PATH']}",
             "PYTHONPATH": str(folder),
