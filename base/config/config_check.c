@@ -10,8 +10,8 @@
 #include "base/check.h"
 
 /* The default limits.maxBody grows to this many times a given limits.maxValue: JSON may need six
- * bytes for each byte of a value (\u0041), and the other fields need space too. It does not grow for
- * the default limits.maxValue, because the bounds on memory would grow with it. */
+ * bytes for each byte of a value (\u0041), and the other fields need space too. It does not grow
+ * for the default limits.maxValue, because the bounds on memory would grow with it. */
 #define CONFIG_BODY_TIMES 8
 
 #define CHECK_NO_REACH                                                                             \

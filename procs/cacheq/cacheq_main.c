@@ -19,8 +19,7 @@
 #define CACHEQ_LATE_MS 1000 /* expiry waits this long, to remove many entries at once */
 #define CACHEQ_SWEEP_PAUSE_MS 5
 #define CACHEQ_WAKE_PAUSE_MS 2
-#define CACHEQ_MEASURE_NS                                                                          \
-    (5 * NS_PER_S) /* after a commit; measuring reads the quotas of all scopes */
+#define CACHEQ_MEASURE_NS (5 * NS_PER_S) /* not at each commit: it reads all quotas */
 
 static struct cacheq cacheq;
 static struct tmpfs_gauge gauge;
