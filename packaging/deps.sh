@@ -5,6 +5,11 @@
 #   deps.sh check NEED...        names what is missing, on any system. A need is a program, NAME.pc
 #                                (a library of pkg-config), a header, or MODULE.py
 #   deps.sh mirrors              prints the Debian mirrors that this machine is set up with
+#   deps.sh unpack FOLDER ARCH PACKAGE...
+#                                fetches Debian packages and their dependencies, and unpacks them
+#                                into a new folder. It needs no root, and installs nothing
+#   deps.sh libraries PROGRAM... prints the shared libraries that the programs load, and the loader
+#   deps.sh owners               prints the Debian packages of the libraries that stdin names
 set -eu
 
 is_installed() {
@@ -104,11 +109,52 @@ print_mirrors() {
     done | sed 's|/*$|/|' | awk '!seen[$0]++'
 }
 
+unpack_packages() {
+    folder=$1 architecture=$2
+    shift 2
+    state=$(mktemp -d)
+    trap 'rm -rf "$state"' EXIT
+    trap 'exit 1' HUP INT TERM
+    chmod 0755 "$state" # apt downloads as another user
+    mkdir -p "$state/lists/partial" "$state/archives/partial"
+    : >"$state/status"
+    cat >"$state/apt.conf" <<END
+#clear APT::Architectures;
+#clear APT::Update;
+APT { Architecture "$architecture"; Architectures "$architecture"; };
+Dir { Cache "$state"; State "$state"; State::status "$state/status"; };
+END
+    apt_get -c "$state/apt.conf" update
+    apt_get -c "$state/apt.conf" install -y --download-only --no-install-recommends "$@"
+    for package in "$state"/archives/*.deb; do
+        dpkg-deb --extract "$package" "$state/root"
+    done
+    mkdir -p "$(dirname "$folder")"
+    mv -T "$state/root" "$folder"
+}
+
+# ldd does not show libgcc_s, which glibc loads when a thread calls pthread_exit.
+print_libraries() {
+    loaded=$(LD_PRELOAD=libgcc_s.so.1 ldd "$@")
+    if echo "$loaded" | grep 'not found' >&2; then return 1; fi
+    echo "$loaded" | grep -o '/[^ ]* (0x' | cut -d ' ' -f 1 | sort -u
+}
+
+# dpkg knows a library under /lib or /usr/lib, and the pattern matches both. The loader's name in
+# /lib64 is only a link.
+print_owners() {
+    owners=$(sed '\|^/lib64/|d; s|^\(/usr\)\{0,1\}/lib/|*/lib/|' | xargs dpkg-query --search)
+    echo "$owners" | sed '/^diversion/d; s/: .*//' | sort -u
+}
+
 action=$1
 shift
 case $action in
 install) install_packages "$@" >&2 ;;
 check) check_needs "$@" >&2 ;;
 mirrors) print_mirrors ;;
+unpack) unpack_packages "$@" >&2 ;;
+libraries) print_libraries "$@" ;;
+owners) print_owners ;;
 *) exit 2 ;;
 esac

@@ -12,8 +12,7 @@ ln -s usr/bin usr/lib "$root"
 install -s "$build/insid" "$build/insic" "$root/usr/bin"
 install -s "$build"/libexec/insi-* "$root/usr/libexec/insi"
 install /bin/busybox "$root/usr/bin"
-ldd "$root"/usr/bin/* "$root"/usr/libexec/insi/* >"$build/libraries"
-libraries=$(grep -o '/[^ ]* (0x' "$build/libraries" | cut -d ' ' -f 1 | sort -u)
+libraries=$(packaging/deps.sh libraries "$root"/usr/bin/* "$root"/usr/libexec/insi/*)
 for file in $libraries /etc/ssl/certs/ca-certificates.crt /etc/os-release; do
     mkdir -p "$root${file%/*}"
     cp --dereference "$file" "$root$file"
@@ -22,11 +21,10 @@ for name in $(/bin/busybox --list); do
     [ "$name" = busybox ] || ln -s busybox "$root/usr/bin/$name"
 done
 
-# Scanners learn the versions from status.d, as in distroless images. dpkg knows a library under
-# /lib or /usr/lib, and the pattern matches both.
-packages=$(echo "$libraries" | sed -n 's|^\(/usr\)\{0,1\}/lib/|*/lib/|p' |
-    xargs dpkg-query --search | sed '/^diversion/d; s/:.*//' | sort -u)
+# Scanners learn the versions from status.d, as in distroless images.
+packages=$(echo "$libraries" | packaging/deps.sh owners)
 for package in busybox ca-certificates $packages; do
+    package=${package%:*}
     dpkg-query --status "$package" >"$root/var/lib/dpkg/status.d/$package"
     install -D -m 0644 "/usr/share/doc/$package/copyright" "$root/usr/share/doc/$package/copyright"
 done
