@@ -102,6 +102,10 @@ static size_t http_on_body(char *data, size_t size, size_t count, void *arg)
 #define HTTP_SET(http, option, value)                                                              \
     CHECK(curl_easy_setopt((http)->easy, (option), (value)) == CURLE_OK)
 
+/* The tarball's libcurl knows only the first place of the system's CAs. */
+#define HTTP_DEBIAN_CAS "/etc/ssl/certs/ca-certificates.crt"
+#define HTTP_RED_HAT_CAS "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem"
+
 static void http_set_tls(struct insic_http *http)
 {
     if (http->options.skip_verify) {
@@ -110,6 +114,8 @@ static void http_set_tls(struct insic_http *http)
     }
     if (http->options.ca)
         HTTP_SET(http, CURLOPT_CAINFO, http->options.ca);
+    else if (access(HTTP_DEBIAN_CAS, R_OK) != 0 && access(HTTP_RED_HAT_CAS, R_OK) == 0)
+        HTTP_SET(http, CURLOPT_CAINFO, HTTP_RED_HAT_CAS);
     if (http->options.ca_only)
         HTTP_SET(http, CURLOPT_CAPATH, NULL);
 }

@@ -11,6 +11,7 @@
 #include "base/error.h"
 #include "base/path.h"
 #include "insid-supervisor/config_file.h"
+#include "insid-supervisor/spawn.h"
 
 #define DEV_WORD_BYTES 4096u /* enough for a path in which every byte needs quoting */
 
@@ -66,8 +67,7 @@ static void dev_find_insic(char out[DEV_WORD_BYTES])
 {
     char self[PATH_BYTES], insic[PATH_BYTES + 8];
     snprintf(out, DEV_WORD_BYTES, "insic");
-    ssize_t len = readlink("/proc/self/exe", self, sizeof(self) - 1);
-    self[len > 0 ? len : 0] = '\0';
+    spawn_find_self(self);
     char *slash = strrchr(self, '/');
     if (!slash)
         return;

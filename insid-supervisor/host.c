@@ -168,7 +168,8 @@ int host_run(const struct config_file *file)
     struct host *host = mem_alloc(sizeof(*host));
     const sigset_t set = supervise_signals();
     CHECK(sigprocmask(SIG_BLOCK, &set, NULL) == 0);
-    CHECK(readlink("/proc/self/exe", host->self, sizeof(host->self) - 1) > 0);
+    spawn_find_self(host->self);
+    CHECK(host->self[0] != '\0');
     host->file = file;
     host->count = config->node_count;
     host_export_count(config);

@@ -7,6 +7,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/auxv.h>
 #include <sys/prctl.h>
 #include <unistd.h>
 
@@ -60,6 +61,18 @@ pid_t spawn_start(const struct spawn *spawn)
     return pid;
 }
 
+void spawn_find_self(char *out)
+{
+    /* The tarball's launcher runs the dynamic loader as the program, so the kernel has loaded no
+     * interpreter, and /proc/self/exe is the loader. The launcher names itself in argv[0]. */
+    if (getauxval(AT_BASE) == 0 && program_invocation_name[0] == '/') {
+        snprintf(out, PATH_BYTES, "%s", program_invocation_name);
+        return;
+    }
+    ssize_t len = readlink("/proc/self/exe", out, PATH_BYTES - 1);
+    out[len > 0 ? len : 0] = '\0';
+}
+
 /* Returns the first worker program that is missing or not executable in a folder, or NULL. */
 static const char *spawn_missing(const char *folder)
 {
@@ -77,8 +90,7 @@ int spawn_find_workers(char *out)
     static const char *const places[] = {"/libexec", "/../libexec/insi"};
     char self[PATH_BYTES];
     const char *missing = proc_program(PROC_RAFT);
-    ssize_t len = readlink("/proc/self/exe", self, sizeof(self) - 1);
-    self[len > 0 ? len : 0] = '\0';
+    spawn_find_self(self);
     char *slash = strrchr(self, '/');
     if (slash)
         *slash = '\0';

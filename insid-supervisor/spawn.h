@@ -19,6 +19,9 @@ struct spawn {
  * Ctrl-C reaches only insid, and it is killed when insid exits. */
 pid_t spawn_start(const struct spawn *spawn);
 
+/* Finds the absolute path that starts this insid, or "" without /proc. out has PATH_BYTES. */
+void spawn_find_self(char *out);
+
 /* Finds the folder of the worker programs: "libexec/" next to insid (in a build folder) or
  * "../libexec/insi/" (installed). Returns E_NOT_FOUND after printing the missing program to stderr.
  * out has PATH_BYTES. */

@@ -1,7 +1,7 @@
-# packaging.mk - what operators install: `make install`, `make service`, `make deb` (included by the
-# top Makefile).
+# packaging.mk - what operators install: `make install`, `make service`, `make deb`, `make tarball`
+# (included by the top Makefile).
 
-.PHONY: install uninstall service deb deps-deb
+.PHONY: install uninstall service deb deps-deb tarball
 
 PREFIX   ?= /usr/local
 BASH_COMPLETION := share/bash-completion/completions
@@ -53,3 +53,11 @@ DEB ?= $(BUILD)
 deb: deps-deb
 	$(Q)$(MAKE) --no-print-directory all
 	$(Q)packaging/deb/build.sh $(DEB) $(MAKE)
+
+## make tarball       an archive with all libraries, which runs in any folder of any Linux
+##                    (TARBALL=folder)
+TARBALL ?= $(BUILD)
+tarball: deps-build
+	$(if $(CC_FOR_BUILD),$(error make tarball cannot cross-build: it bundles this machine's libraries))
+	$(Q)$(MAKE) --no-print-directory all
+	$(Q)packaging/tarball.sh $(TARBALL) $(MAKE)

@@ -5,7 +5,13 @@ set -eu
 insid=$(dirname "$0")/../../bin/insid
 config=/etc/insi/cluster.yaml
 
-getent passwd insi >/dev/null || adduser --system --group --quiet --home /var/lib/insi insi
+if ! id insi >/dev/null 2>&1; then
+    if [ -e /etc/debian_version ] && command -v adduser >/dev/null; then
+        adduser --system --group --quiet --home /var/lib/insi insi
+    else
+        useradd --system --user-group --home-dir /var/lib/insi --shell /sbin/nologin insi
+    fi
+fi
 install -d -m 0700 -o insi -g insi /var/lib/insi
 [ ! -e $config ] || exit 0
 

@@ -1,0 +1,58 @@
+#!/bin/sh
+# Packs what `make install` installs, with all its libraries: tarball.sh FOLDER MAKE
+#
+# A program names its dynamic loader by an absolute path, which a relocatable tree does not have. So
+# the programs move to lib/programs/, and launchers run them with the bundled loader. Linux names a
+# process after the file that it executes, so the loader has a link for each program.
+set -eu
+umask 022
+folder=$1 make=$2
+if ! command -v dpkg-query >/dev/null; then
+    echo "make tarball needs Debian or Ubuntu, whose packages have the libraries' licences" >&2
+    exit 1
+fi
+mkdir -p "$folder"
+work=$(mktemp -d "$folder/tarball.XXXXXX")
+trap 'rm -rf "$work"' EXIT
+trap 'exit 1' HUP INT TERM
+root=$work/opt/insi
+
+# A launcher exports nothing, because insic runs the system's programs.
+add_launcher() {
+    name=${1##*/}
+    install -D -s "$1" "$root/lib/programs/$name"
+    ln -sr "$root"/lib/ld*.so.* "$root/lib/$name"
+    cat >"$1" <<END
+#!/bin/sh
+insi_self=\$(PATH=/usr/bin:/bin:\$PATH readlink -f -- "\$0") || exit
+insi_lib=\${insi_self%/${1#"$root"/}}/lib
+exec "\$insi_lib/$name" --inhibit-cache --library-path '\$ORIGIN/..' --argv0 "\$insi_self" \\
+    "\$insi_lib/programs/$name" "\$@"
+END
+}
+
+# Only the unit of systemd and the manual pages name the prefix.
+"$make" --no-print-directory install DESTDIR="$work" PREFIX=/opt/insi >/dev/null
+set -- "$root"/bin/* "$root"/libexec/insi/insi-*
+libraries=$(packaging/deps.sh libraries "$@")
+echo "$libraries" | xargs cp --dereference -t "$root/lib"
+for program; do
+    add_launcher "$program"
+done
+
+# The copyright files refer to the common licences, and `sources` has the arguments of `apt source`.
+licences=$root/share/licenses
+packages=$(echo "$libraries" | packaging/deps.sh owners)
+for package in $packages; do
+    install -D -m 0644 "/usr/share/doc/${package%:*}/copyright" "$licences/${package%:*}"
+done
+cp -R /usr/share/common-licenses "$licences"
+# shellcheck disable=SC2016 # dpkg expands the format
+echo "$packages" | xargs dpkg-query -W -f '${source:Package}=${source:Version}\n' | sort -u \
+    >"$licences/sources"
+
+release=insi-$("$root/bin/insid" --version | cut -d ' ' -f 2)
+archive=$folder/$release-linux-$(uname -m).tar.gz
+mv "$root" "$work/$release"
+tar -cz --sort=name --owner=0 --group=0 -f "$archive" -C "$work" "$release"
+echo "$archive: unpack it anywhere, and run $release/bin/insid"
