@@ -9,6 +9,10 @@ CC      ?= gcc
 ifeq ($(origin CC),default)
 CC      := gcc
 endif
+processor = $(firstword $(subst -, ,$(1)))
+ifneq ($(call processor,$(shell $(CC) -dumpmachine 2>/dev/null) $(MAKE_HOST)),$(call processor,$(MAKE_HOST)))
+CC_FOR_BUILD ?= cc
+endif
 Q       := $(if $(V),,@)
 # All cores, unless -j says otherwise. What is to be removed first must not be built meanwhile.
 ifeq ($(MAKELEVEL)$(filter clean,$(MAKECMDGOALS)),0)
@@ -146,6 +150,7 @@ help:
 ##                    BUILD=folder  SAN=1 (AddressSanitizer, UBSan)  V=1 (print commands)
 ##                    CC=  CPPFLAGS=  CFLAGS=  LDFLAGS=  PKG_CONFIG=  WERROR=1 (warnings are errors)
 ##                    H2O_SRC=folder (h2o's source, where the system has no h2o and apt no mirror)
+##                    CC_FOR_BUILD=cc (this machine's compiler, if CC is for another processor)
 ## make deps          install what is missing with apt-get (as root; else says what is missing)
 ## make deps-build    the same, only for what building needs
 
@@ -253,11 +258,19 @@ $(eval $(call program,$(LIBEXEC)/insi-storage,$(STORAGE_SRC),$(OWN_STATE),$(SYS_
 $(eval $(call program,$(LIBEXEC)/insi-cacheq,$(CACHEQ_SRC),$(OWN_STATE),$(SYS_STATE)))
 $(eval $(call program,$(LIBEXEC)/insi-events,$(EVENTS_SRC),$(OWN_STATE),$(SYS_STATE)))
 $(eval $(call program,$(LIBEXEC)/insi-gateway,$(GATEWAY_SRC),$(OWN_GATEWAY),$(SYS_GATEWAY)))
+# The build runs this program, so a cross-build compiles it for this machine.
+ifdef CC_FOR_BUILD
+$(BUILD)/openapi/convert: packaging/openapi_json.c base/version.h Makefile
+	@mkdir -p $(@D)
+	$(call say,LD,$@)
+	$(Q)$(CC_FOR_BUILD) -std=gnu17 -D_GNU_SOURCE -I. -o $@ $< -ljansson -lyaml
+else
 $(eval $(call program,$(BUILD)/openapi/convert,packaging/openapi_json.c,,$(SYS_JSON) $(SYS_BASE)))
+endif
 
 -include $(PARTS)
 # These folders hold other trees. The rules of an earlier release would make our objects look stale.
-OTHER_TREES := $(foreach folder,image releases clients,-path $(BUILD)/$(folder) -prune -o)
+OTHER_TREES := $(foreach folder,image releases clients arm64,-path $(BUILD)/$(folder) -prune -o)
 -include $(shell find $(BUILD) $(OTHER_TREES) -name '*.d' -type f -print 2>/dev/null)
 
 # ---- run, clean -------------------------------------------------------------------------------

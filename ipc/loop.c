@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -216,7 +217,9 @@ static int loop_wait_coarsely(struct loop *loop, struct epoll_event *events,
 static int loop_poll(struct loop *loop, struct epoll_event *events, const struct timespec *limit)
 {
     if (!loop->has_old_kernel) {
-        int count = epoll_pwait2(loop->epoll_fd, events, LOOP_EVENTS, limit, NULL);
+        /* glibc has a wrapper only from 2.35 on. */
+        int count =
+            (int)syscall(SYS_epoll_pwait2, loop->epoll_fd, events, LOOP_EVENTS, limit, NULL, 0);
         /* Some containers answer EPERM for calls that they do not know. */
         loop->has_old_kernel = count < 0 && (errno == ENOSYS || errno == EPERM);
         if (!loop->has_old_kernel)

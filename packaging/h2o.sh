@@ -16,10 +16,11 @@ apt_helper=/usr/lib/apt/apt-helper
 fail() {
     cat >&2 <<END
 $1
-INSI needs h2o 2.2.5. Copy these files from $pool/ of a Debian mirror into a folder,
-and run make with H2O_SRC=folder:
-  $upstream
-  $debian
+INSI needs h2o 2.2.5. Download these two files, here or on another machine, from any Debian mirror:
+  https://deb.debian.org/debian/$pool/$upstream
+  https://deb.debian.org/debian/$pool/$debian
+Put them into a folder, and run make with H2O_SRC=folder.
+Or run make tarball on Debian: that archive runs on any Linux (docs/operations/install.md).
 END
     exit 1
 }
@@ -30,7 +31,7 @@ download() {
             >>"$work/log" 2>&1 && return
     done
     grep '^E:' "$work/log" >&2 || true
-    fail "cannot fetch $1 from the mirrors of this machine"
+    fail "cannot fetch $1 from the mirrors of this machine; only Debian's have it"
 }
 
 work=$(mktemp -d)

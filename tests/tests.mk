@@ -52,7 +52,7 @@ test-long: deps-more
 	$(call suites,system-long nemesis 'test-upgrade MINUTES=5' system-san 'sim SEEDS=100000' \
 	    'fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=2' link-kills soak-files soak-programs \
 	    test-debian13 conformance 'test-openapi SEED=$(SEED)' test-newest-node test-generated \
-	    test-celery-long test-apps test-containers lint)
+	    test-arm64 test-celery-long test-apps test-containers lint)
 
 # ---- programs that tests start -----------------------------------------------------------------
 # Beside insid's twin in build/tests, worker programs that behave as they are told.
@@ -194,6 +194,10 @@ system:       MARKS := not long
 system-quick: MARKS := quick$(if $(SAN), or sanitized)
 system-more:  MARKS := not quick and not long
 system-long:  MARKS := long
+system system-more: $(BUILD)/busybox
+$(BUILD)/busybox: # for the tarball's test; installing it would replace the system's BusyBox
+	$(Q)! command -v apt-get >/dev/null || \
+	    packaging/deps.sh unpack $@ "$$(dpkg --print-architecture)" busybox-static
 system system-quick system-more system-long: all $(PRELOADS)
 	$(Q)$(SUITE) pytest $@$(if $(SAN),-san) $(call PARALLEL,$(if $(filter %-quick,$@),3,6)) \
 	    -m '$(MARKS)' tests/check tests/system $(PYTEST_ARGS)
@@ -229,6 +233,22 @@ deps-debian13:
 	$(call install_missing,debootstrap,debootstrap)
 test-debian13: deps-debian13
 	$(Q)$(SUITE) command debian13 tests/debian13.sh
+
+## make test-arm64    cross-builds for arm64, and runs three nodes of that under QEMU
+# Neither the libraries nor QEMU are installed: QEMU's package would register itself in the kernel.
+.PHONY: test-arm64
+ARM64 := $(abspath $(BUILD))/arm64
+$(ARM64)/sysroot:
+	$(Q)packaging/deps.sh unpack $@ arm64 $(filter lib%-dev,$(DEPS_BUILD)) \
+	    $(if $(H2O),,libh2o-evloop-dev)
+$(ARM64)/qemu:
+	$(Q)packaging/deps.sh unpack $@ "$$(dpkg --print-architecture)" qemu-user-static
+test-arm64: all $(ARM64)/sysroot $(ARM64)/qemu
+	$(call install_missing,gcc-aarch64-linux-gnu)
+	+$(Q)PKG_CONFIG_SYSROOT_DIR=$(ARM64)/sysroot \
+	    PKG_CONFIG_LIBDIR=$(ARM64)/sysroot/usr/lib/aarch64-linux-gnu/pkgconfig \
+	    $(submake) BUILD=$(ARM64)/build CC='aarch64-linux-gnu-gcc --sysroot=$(ARM64)/sysroot' all
+	$(Q)$(SUITE) pytest arm64 tests/system/install/on_arm64.py $(PYTEST_ARGS)
 
 ## make nemesis       faults at random on clusters of three (MINUTES=10, SEED= to choose them again)
 MINUTES ?= 10

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -252,7 +253,8 @@ static void run(struct bench *bench)
     open_all(bench);
     while (!bench->stopping) {
         struct timespec time;
-        int count = epoll_pwait2(bench->epoll, events, 64, wait_time(bench, &time), NULL);
+        int count = (int)syscall(SYS_epoll_pwait2, bench->epoll, events, 64,
+                                 wait_time(bench, &time), NULL, 0);
         for (int i = 0; i < count; i++) {
             if (events[i].data.ptr)
                 receive(bench, events[i].data.ptr);

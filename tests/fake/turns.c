@@ -8,11 +8,13 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdarg.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/epoll.h>
 #include <sys/mman.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -79,15 +81,22 @@ int epoll_wait(int epoll, struct epoll_event *events, int capacity, int timeout)
 
 /* ... the others' is ours (ipc/loop.c). */
 /* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
-int epoll_pwait2(int epoll, struct epoll_event *events, int capacity,
-                 const struct timespec *timeout, const sigset_t *mask)
+long syscall(long number, ...)
 {
-    static int (*real)(int, struct epoll_event *, int, const struct timespec *, const sigset_t *);
+    static long (*_Atomic real)(long, ...);
+    long words[6];
+    va_list arguments;
+
     if (real == NULL)
-        real = (int (*)(int, struct epoll_event *, int, const struct timespec *,
-                        const sigset_t *))dlsym(RTLD_NEXT, "epoll_pwait2");
-    turn_end();
-    int count = real(epoll, events, capacity, timeout, mask);
-    turn_begin();
-    return count;
+        real = (long (*)(long, ...))dlsym(RTLD_NEXT, "syscall");
+    va_start(arguments, number);
+    for (unsigned i = 0; i < 6; i++)
+        words[i] = va_arg(arguments, long);
+    va_end(arguments);
+    if (number == SYS_epoll_pwait2)
+        turn_end();
+    long result = real(number, words[0], words[1], words[2], words[3], words[4], words[5]);
+    if (number == SYS_epoll_pwait2)
+        turn_begin();
+    return result;
 }

@@ -1,6 +1,8 @@
 """What make does on a machine that lacks something. tests/debian13.sh builds on a real one."""
 
+import glob
 import os
+import re
 import shutil
 import subprocess
 
@@ -17,7 +19,7 @@ def make(tmp_path):
     """make on a machine without apt, where pkg-config finds all libraries except those given."""
     tools = tmp_path / "bin"
     tools.mkdir()
-    for name in [*TOOLS.split(), "patch", "xz"]:
+    for name in [*TOOLS.split(), "dirname", "patch", "xz"]:
         (tools / name).symlink_to(shutil.which(name, path=os.defpath) or "/bin/false")
 
     def run(*arguments, without=("libh2o-evloop",)):
@@ -56,6 +58,16 @@ def test_without_h2o_and_apt_the_archives_are_named(make):
     assert all(text in run.stderr for text in [*ARCHIVES, "H2O_SRC="])
 
 
+@pytest.mark.skipif(not shutil.which("apt-get"), reason="needs apt")
+def test_with_a_mirror_that_lacks_h2o_the_ways_out_are_named(make, tmp_path):
+    (tmp_path / "bin/apt-get").write_text(f"#!/bin/sh\necho file:{tmp_path}/\n")
+    (tmp_path / "bin/apt-get").chmod(0o755)
+    run = make()
+    assert run.returncode != 0
+    expected = [f"file:{tmp_path}/pool", *ARCHIVES, "H2O_SRC=", "make tarball"]
+    assert all(text in run.stderr for text in expected), run.stderr
+
+
 def test_archives_of_h2o_must_be_the_expected_ones(make, tmp_path):
     assert "is not a folder with h2o's archives" in make(f"H2O_SRC={tmp_path}").stderr
     for name in ARCHIVES:
@@ -64,6 +76,14 @@ def test_archives_of_h2o_must_be_the_expected_ones(make, tmp_path):
     assert run.returncode != 0
     assert "does not have the expected SHA-256" in run.stderr
     assert not (tmp_path / "build/h2o/source").exists()
+
+
+def test_no_program_needs_more_than_glibc_2_34():
+    programs = [binaries.INSID, binaries.INSIC, *glob.glob(f"{binaries.BUILD}/libexec/*")]
+    symbols = subprocess.check_output(["nm", "-D", *programs], text=True)
+    # Newer headers give some old functions a new name.
+    needs = re.findall(r" (?!__isoc23_)(\w+)@GLIBC_2\.(\d+)", symbols)
+    assert needs and not {name for name, minor in needs if int(minor) > 34}
 
 
 def test_warnings_are_errors_only_on_request(make, tmp_path):
