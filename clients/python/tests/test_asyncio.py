@@ -275,3 +275,34 @@ async def test_each_job_begins_with_the_context_of_the_caller(db):
     await db.tx().push("q", "a").push("q", "b").commit()
     async with db.queue("q").worker(lambda job: seen.put(tenant.set(job.text).old_value)):
         assert [await seen.get(), await seen.get()] == ["caller", "caller"]
+
+
+@with_client
+async def test_concurrent_pushes_with_one_order_key_keep_the_order_of_the_calls(db):
+    def push(number):
+        if number % 7 == 3:
+            tx = db.tx().push("other", "x", order_key="k")
+            return tx.push("q", str(number), order_key="k").commit()
+        return db.queue("q").push(str(number), order_key="k", priority=99 * (number == 5))
+
+    pushes = [asyncio.ensure_future(push(number)) for number in range(40)]
+    await asyncio.sleep(0)
+    pushes[10].cancel()
+    outcomes = await asyncio.gather(*pushes, return_exceptions=True)
+    assert isinstance(outcomes[5], insi.BadRequest)
+    order = []
+    while job := await db.queue("q").pop():
+        order.append(int(job.value))
+        await job.ack()
+    assert order == [number for number in range(40) if number not in (5, 10)]
+    assert not db._session.push_lines
+
+
+def test_pushes_with_one_order_key_give_up_together_in_an_outage(balancer):
+    async def main():
+        async with insi.aio.connect(balancer.url, timeout=0.3) as db, asyncio.timeout(30):
+            pushes = (db.queue("q").push("x", order_key="k") for _ in range(500))
+            return await asyncio.gather(*pushes, return_exceptions=True)
+
+    balancer.go_down()
+    assert {type(error) for error in asyncio.run(main())} == {insi.Unavailable}

@@ -22,6 +22,8 @@ from conftest import until
 
 import insi
 from insi._background import own_signals
+from insi._request import Request
+from insi._runtime import now
 from insi._threads import run
 
 
@@ -84,6 +86,35 @@ def test_an_error_survives_pickling(db):
         db.tx().set("k", "v").take("n", 1).commit()
     copy = pickle.loads(pickle.dumps(raised.value))
     assert (type(copy), copy.call, copy.reason) == (insi.Insufficient, 1, "below_zero")
+
+
+def test_records_load_from_pickles_of_0_6_0():
+    def load(cls, *state):
+        with mock.patch.object(cls, "__getstate__", lambda _: list(state)):
+            return pickle.loads(pickle.dumps(object.__new__(cls)))
+
+    length, item = (1, 2, 3, 4, True), ("j", "ready", "x", 1, 0, 1, None, None, None, 5)
+    settings = {"name": "q", "lease": 30, "max_attempts": 5, "dead": "d", "topics": ("t",)}
+    assert load(insi.Item, *item) == insi.Item(*item)
+    assert load(insi.QueueLength, *length) == insi.QueueLength(*length)
+    assert load(insi.QueueInfo, *length, *settings.values()) == insi.QueueInfo(*length, **settings)
+    assert pickle.loads(pickle.dumps(insi.QueueLength(blocked=7))).blocked == 7
+
+
+def test_a_healthy_call_starts_no_thread_and_none_does_in_the_master_of_uwsgi(
+    balancer, monkeypatch
+):
+    monkeypatch.delattr("insi._threads._Task")
+    monkeypatch.setattr("insi._prober._SILENCE", 30)
+    endpoints = [balancer.url, os.environ["INSI_ENDPOINT"]]
+    with insi.connect(endpoints) as db:
+        db.set("k", "v")
+    monkeypatch.setattr("insi._prober._SILENCE", 0.01)
+    monkeypatch.setitem(sys.modules, "uwsgi", mock.Mock(worker_id=lambda: 0, masterpid=os.getpid))
+    with insi.connect(endpoints) as db:
+        db.get("k")
+        balancer.lose_power()
+        run(db._inner._session.send_until(Request("GET", "/ping"), now() + 30, attempt_timeout=0.5))
 
 
 def test_a_pop_follows_the_lease_of_the_queue(db, monkeypatch):

@@ -169,7 +169,8 @@ def add_calls(tx, calls):
 
 
 BLOB = ("index", "size", "content_type", "content_disposition", "cache_control")
-LENGTH = ("ready", "leased", "delayed", "oldest", "paused")
+LENGTH = ("ready", "leased", "delayed", "blocked", "oldest", "paused")
+SETTINGS = ("lease", "max_attempts", "dead", "topics", "max_leased", "order_by_topic")
 ITEM = ("id", "state", "value", "size", "attempts", "age", "due", "error", "origin")
 SHOWN = {
     "Entry": ("key", "value", "index", "ttl"),
@@ -179,8 +180,8 @@ SHOWN = {
     "BlobInfo": ("key", *BLOB),
     "Download": BLOB,
     "QueueLength": LENGTH,
-    "QueueInfo": ("name", "lease", "max_attempts", "dead", "topics", *LENGTH),
-    "Item": (*ITEM, "priority"),
+    "QueueInfo": ("name", *SETTINGS, *LENGTH),
+    "Item": (*ITEM, "priority", "order_key"),
     "LockInfo": ("key", "holders", "waiting"),
     "Holder": ("owner", "fence", "ttl"),
     "ApiKey": ("id", "key"),

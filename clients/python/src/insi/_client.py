@@ -83,6 +83,8 @@ class Client(Values, Closing):
         dead: str | None = None,
         topics: Iterable[str] | None = None,
         results: Duration | None = None,
+        max_leased: int | None = None,
+        order_by_topic: bool | None = None,
     ) -> Queue:
         """Names a queue, without any I/O. Its first use applies the settings that are given.
 
@@ -90,10 +92,14 @@ class Client(Values, Closing):
         `max_attempts` failures it moves to the queue `dead`. Each event of `topics` (names, or
         prefixes with `*`) becomes a job. The cache keeps what a handler returns for `results`
         seconds; only the consumer needs this setting.
+
+        All consumers together hold at most `max_leased` jobs; 0 is no limit. With `order_by_topic`,
+        the job of an event has the topic as its order key.
         """
         lease = None if lease is None else renewable("lease", lease)
         topics = None if topics is None else as_list(topics)
         settings = present(lease=lease, max_attempts=max_attempts, dead=dead, topics=topics)
+        settings |= present(max_leased=max_leased, order_by_topic=order_by_topic)
         return Queue(self._session, name, settings, positive("results", results))
 
     async def queues(self, prefix: str = "") -> AsyncIterator[QueueInfo]:
@@ -101,6 +107,8 @@ class Client(Values, Closing):
         async for queue in self._session.pages("/queue/list", prefix=prefix):
             settings: Json = {name: queue.get(name) for name in ("lease", "max_attempts", "dead")}
             settings["topics"] = tuple(queue.get("topics", ()))
+            settings["max_leased"] = queue.get("max_leased") or None
+            settings["order_by_topic"] = queue.get("order_by_topic", False)
             yield QueueInfo(*length_fields(queue), name=queue["key"], **settings)
 
     def lock(

@@ -50,6 +50,7 @@ class Job(HasValue):
         self.attempt: int = item["attempt"]
         """1 for the first attempt."""
         self.priority: int = item.get("priority", 0)
+        self.order_key: str | None = item.get("order_key")
         self._session = session
         self._name = {"key": self.queue, "id": item["id"]}
         expiry = sent + min(item["lease"], lease)

@@ -14,7 +14,15 @@ from ._request import read_request, write_request
 from ._results import find_job, wait_for_result
 from ._runtime import Flag, log, now
 from ._session import ATTEMPT_TIMEOUT, Reply, Session
-from ._tx import NEEDS_NOW, QueueSpec, follow_up_field, push_body, push_call, read_settings
+from ._tx import (
+    NEEDS_NOW,
+    QueueSpec,
+    follow_up_field,
+    in_order,
+    push_body,
+    push_call,
+    read_settings,
+)
 from ._values import (
     MAX_KEY_BYTES,
     Duration,
@@ -68,6 +76,7 @@ class Queue:
         delay: Duration | None = None,
         priority: int = 0,
         unique: str | None = None,
+        order_key: str | None = None,
         follow_up: bool = False,
     ) -> str | None:
         """Adds a job, which can be popped after `delay` seconds.
@@ -75,17 +84,24 @@ class Queue:
         A higher `priority`, from -9 to 9, comes first. If a job with the name `unique` has not
         begun yet, that one stands for this push, with the earlier time and the higher priority.
 
+        Jobs with the same `order_key` run one at a time, in the order of their pushes.
+
         `follow_up` is for handlers: the push continues accepted work, so a full cache still
         takes it. A push in `job.tx` does not need the option.
 
         Returns its id, or None while the cluster has a node before 0.4.0.
         """
-        session, (body, needs) = self._session, push_body(value, delay, priority, unique)
-        if needs:
-            await session.need_level(*needs)
-        body |= await follow_up_field(session, follow_up)
-        push = functools.partial(session.write, "/queue/push", key=self.name, **body)
-        return (await self._spec.use(session, push, follow_up=follow_up)).get("job")
+        body, needs = push_body(value, delay, priority, unique, order_key)
+
+        async def send(session: Session) -> Json:
+            if needs:
+                await session.need_level(*needs)
+            fields = body | await follow_up_field(session, follow_up)
+            push = functools.partial(session.write, "/queue/push", key=self.name, **fields)
+            return await self._spec.use(session, push, follow_up=follow_up)
+
+        keys = [(self.name, order_key)] if order_key else []
+        return (await in_order(self._session, keys, send)).get("job")
 
     async def result(self, id: str | None, wait: Duration = 0) -> Value | None:
         """What the job's handler has returned, or None if the job is still open after `wait`.
@@ -103,6 +119,7 @@ class Queue:
         tz: str | None = None,
         priority: int = 0,
         unique: str | None = None,
+        order_key: str | None = None,
     ) -> Background:
         """Pushes `value` once for each time of `cron`, among all programs that use this name.
 
@@ -114,9 +131,10 @@ class Queue:
         # The server would refuse these only when the first time has come.
         if type(priority) is not int or not -9 <= priority <= 9:
             raise ValueError(f"priority must be an integer from -9 to 9: {priority!r}")
-        if unique is not None and not 0 < len(unique.encode()) <= MAX_KEY_BYTES:
-            raise ValueError(f"unique must have 1 to {MAX_KEY_BYTES} bytes")
-        push = push_call(self._spec, *push_body(value, None, priority, unique))
+        for option, text in (("unique", unique), ("order_key", order_key)):
+            if text is not None and not 0 < len(text.encode()) <= MAX_KEY_BYTES:
+                raise ValueError(f"{option} must have 1 to {MAX_KEY_BYTES} bytes")
+        push = push_call(self._spec, *push_body(value, None, priority, unique, order_key))
         schedule = Schedule(self._session, self.name, name, Cron(cron, tz), push)
         return start_schedule(self._session, schedule.key, schedule.run)
 
@@ -170,10 +188,10 @@ class Queue:
         return await self._move({"key": self.name}, ids)
 
     async def move(self, to: str, ids: Iterable[str] | None = None) -> int:
-        """Moves these jobs, or all ready ones, to the end of another queue, and counts them.
+        """Moves these jobs, or all ready and blocked ones, to another queue, and counts them.
 
         Their attempts start again. Many jobs take several steps. Without `ids`, these end once as
-        many have moved as were ready at first, even if more arrive.
+        many have moved as there were at first, even if more arrive.
         """
         return await self._move({"key": self.name, "to": to or ""}, ids)  # None would be a retry
 
@@ -188,7 +206,9 @@ class Queue:
         if ids is not None:
             return await write(body | {"jobs": as_list(ids)})
         jobs = await self.length()
-        moved = await write(body, enough=jobs.ready)
+        moved = await write(body, enough=jobs.ready + jobs.blocked)
+        if jobs.blocked and (blocked := (await self.length()).blocked):
+            log.warning("%d blocked jobs stay in queue %r", blocked, self.name)
         if jobs.delayed or jobs.leased:
             message = "only ready jobs have moved: %d delayed and %d leased ones stay in queue %r"
             log.warning(message, jobs.delayed, jobs.leased, self.name)

@@ -7,6 +7,7 @@ import math
 import os
 import random
 import ssl
+from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias
@@ -17,7 +18,18 @@ from ._pipeline import Answer, Batcher
 from ._prober import Prober
 from ._request import Failures, Request, find_error, is_verdict, read_request, write_request
 from ._router import PING_TIMEOUT, Router
-from ._runtime import Coro, Exchange, Flag, NetworkError, Response, Runtime, log, now, read_json
+from ._runtime import (
+    Coro,
+    Exchange,
+    Flag,
+    Mailbox,
+    NetworkError,
+    Response,
+    Runtime,
+    log,
+    now,
+    read_json,
+)
 from ._url import Endpoints, Secret, parse
 from ._values import Duration, Json, present, seconds
 
@@ -28,7 +40,7 @@ MAX_TIMEOUT = 300.0  # the cluster remembers an idempotency key for ten minutes
 MAX_JOBS_A_CALL = 1000
 _SLOWEST_BYTES_PER_SECOND = 256 * 1024
 _CONNECTIONS = 100  # for short calls, and as many for uploads
-_RELEASES = {3: "0.4.0", 4: "0.5.0", 5: "0.6.0"}  # by level
+_RELEASES = {3: "0.4.0", 4: "0.5.0", 5: "0.6.0", 6: "0.7.0"}  # by level
 
 
 def backoff(failures: int, first: float = 0.025, longest: float = 1.0) -> float:
@@ -103,6 +115,7 @@ class Session:
         self._calls = self._runtime.semaphore(_CONNECTIONS)
         self._uploads = self._runtime.semaphore(_CONNECTIONS)
         self.result_waits: set[object] = set()  # those that have a connection
+        self.push_lines: dict[tuple[str, str], deque[Mailbox[float]]] = {}  # by queue and order key
         self.closed = self._runtime.flag()
         self._batchers = {
             (endpoint, writes): Batcher(self._runtime, self.closed)

@@ -139,7 +139,7 @@ class Job(_Wrapper[_job.Job], HasValue):
     def __init__(self, inner: _job.Job) -> None:
         super().__init__(inner)
         self.queue, self.id, self.attempt = inner.queue, inner.id, inner.attempt
-        self.value, self.priority = inner.value, inner.priority
+        self.value, self.priority, self.order_key = inner.value, inner.priority, inner.order_key
         self.tx = Tx(inner._calls, inner._commit)
 
     def _ack_call(self) -> Call:
@@ -207,8 +207,11 @@ class Queue(_Wrapper[_queue.Queue]):
         tz: str | None = None,
         priority: int = 0,
         unique: str | None = None,
+        order_key: str | None = None,
     ) -> Background:
-        inner = self._inner.schedule(name, cron, value, tz=tz, priority=priority, unique=unique)
+        inner = self._inner.schedule(
+            name, cron, value, tz=tz, priority=priority, unique=unique, order_key=order_key
+        )
         return Background(inner)
 
     @_like(_queue.Queue.work)
@@ -416,9 +419,18 @@ class Client(_Closing[_client.Client]):
         dead: str | None = None,
         topics: Iterable[str] | None = None,
         results: Duration | None = None,
+        max_leased: int | None = None,
+        order_by_topic: bool | None = None,
     ) -> Queue:
         inner = self._inner.queue(
-            name, lease=lease, max_attempts=max_attempts, dead=dead, topics=topics, results=results
+            name,
+            lease=lease,
+            max_attempts=max_attempts,
+            dead=dead,
+            topics=topics,
+            results=results,
+            max_leased=max_leased,
+            order_by_topic=order_by_topic,
         )
         return Queue(inner)
 

@@ -1,14 +1,15 @@
 """Transactions."""
 
 import contextlib
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections import deque
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, Protocol, Self, TypedDict, TypeVar, Unpack
 
 from . import errors
 from ._background import OUTAGE
 from ._request import dumps, write_request
-from ._runtime import Coro, T, log
+from ._runtime import Coro, Mailbox, T, log, now
 from ._session import Session
 from ._topics import check_pattern, check_replacement
 from ._values import (
@@ -49,6 +50,8 @@ class QueueSpec:
         topics, stored = self.settings.get("topics", []), {}
         for topic in topics:
             check_pattern(topic)
+        if newer := sorted(self.settings.keys() & {"max_leased", "order_by_topic"}):
+            await session.need_level(6, f"a queue with {' and '.join(newer)}")
         if "topics" in self.settings:
             await session.need_level(4, "a queue with topics")
             with contextlib.suppress(errors.Forbidden, errors.BadResponse):  # only for a warning
@@ -81,6 +84,7 @@ class Call:
     """Names the call in errors."""
     data: bytes
     queue: QueueSpec | None = None
+    order_key: str | None = None
     result: Callable[[Any], Any] = lambda body: body
     takes: bool = False
     is_queue_call: bool = False
@@ -112,12 +116,43 @@ NEEDS_NOW = 4, "making jobs ready"
 
 
 def push_body(
-    value: Value, delay: Duration | None, priority: int, unique: str | None
+    value: Value, delay: Duration | None, priority: int, unique: str | None, order_key: str | None
 ) -> tuple[Json, tuple[int, str] | None]:
     """The fields of a push, and the level that they need."""
     options = present(priority=priority or None, unique=unique)
     needs = (4, f"a push with {' and '.join(options)}") if options else None
+    if order_key is not None:
+        options["order_key"], needs = order_key, (6, "a push with order_key")
     return encode(value=value) | present(delay=delay) | options, needs
+
+
+async def in_order(
+    session: Session, keys: Collection[tuple[str, str]], push: Callable[[Session], Coro[T]]
+) -> T:
+    """Pushes after the client's earlier pushes to these queues with these order keys have ended.
+
+    The timeout counts from the last success ahead, so a long line fails only in an outage.
+    """
+    if not (keys and session.runtime.can_cancel):  # the calls of several threads have no order
+        return await push(session)
+    lines, since = session.push_lines, now()
+    turn: Mailbox[float] = session.runtime.mailbox()  # gets `since` of each push that it follows
+    for key in keys:
+        lines.setdefault(key, deque()).append(turn)
+    try:
+        for _ in range(sum(lines[key][0] is not turn for key in keys)):
+            since = max(since, await turn.get() or 0)
+        result = await push(session.with_timeout(since + session.timeout - now()))
+        since = now()
+        return result
+    finally:
+        for key in keys:
+            was_first = lines[key][0] is turn
+            lines[key].remove(turn)
+            if not lines[key]:
+                del lines[key]
+            elif was_first:
+                lines[key][0].put(since)
 
 
 def make_call(label: str, path: str, body: Json, **traits: Any) -> Call:
@@ -127,6 +162,7 @@ def make_call(label: str, path: str, body: Json, **traits: Any) -> Call:
 
 def push_call(queue: QueueSpec, body: Json, needs: tuple[int, str] | None, **traits: Any) -> Call:
     traits |= {"queue": queue, "needs": needs, "result": lambda pushed: pushed.get("job")}
+    traits["order_key"] = body.get("order_key")
     return make_call(f"push({queue.name!r})", "/queue/push", {"key": queue.name} | body, **traits)
 
 
@@ -143,6 +179,14 @@ class Commit:
 async def commit(session: Session, calls: Sequence[Call], first: Call | None = None) -> Commit:
     """Commits `calls`. `first` precedes them, but has no place in results and errors."""
     calls = list(calls)  # a worker clears those of a job whose time is up
+    keys = {(call.queue.name, call.order_key) for call in calls if call.queue and call.order_key}
+    if first or any(call.wait_for_space for call in calls):
+        keys.clear()  # an ack may wait for space for minutes, and must not wait behind producers
+    return await in_order(session, keys, lambda limited: _commit_when_able(limited, calls, first))
+
+
+async def _commit_when_able(session: Session, calls: list[Call], first: Call | None) -> Commit:
+    """Waits for the level that the calls need, and with an ack also for space."""
     for call in calls:
         if call.needs:
             await session.need_level(*call.needs)
@@ -328,11 +372,12 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
         delay: Duration | None = None,
         priority: int = 0,
         unique: str | None = None,
+        order_key: str | None = None,
         follow_up: bool = False,
     ) -> Self:
         """Adds a job, as `Queue.push` does. The queue is created if it is missing."""
         spec = QueueSpec(queue, {}) if isinstance(queue, str) else queue._spec
-        body, needs = push_body(value, delay, priority, unique)
+        body, needs = push_body(value, delay, priority, unique, order_key)
         self._calls.append(push_call(spec, body, needs, follow_up=follow_up))
         return self
 

@@ -2,11 +2,14 @@
 
 import base64
 import builtins
+import dataclasses
 import math
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any, Literal, TypeAlias
+
+from ._runtime import T
 
 MAX_KEY_BYTES = 480
 
@@ -17,7 +20,7 @@ Duration: TypeAlias = float | timedelta
 """A number means seconds."""
 
 Kind: TypeAlias = Literal["values", "cache", "counters"]
-State: TypeAlias = Literal["ready", "leased", "delayed"]
+State: TypeAlias = Literal["ready", "leased", "delayed", "blocked"]
 Json: TypeAlias = dict[str, Any]
 
 
@@ -133,6 +136,23 @@ class RateLimit:
         return self.allowed
 
 
+def _added_later(*names: str) -> Callable[[T], T]:
+    """Lets a record load the pickles from before these fields. A pickle has only the values."""
+
+    def load(record: Any, state: list[Any]) -> None:
+        fields, values = dataclasses.fields(record), iter(state)
+        for one in fields:
+            is_missing = len(state) < len(fields) and one.name in names
+            object.__setattr__(record, one.name, one.default if is_missing else next(values))
+
+    def decorate(cls: Any) -> Any:
+        cls.__setstate__ = load
+        return cls
+
+    return decorate
+
+
+@_added_later("order_key")
 @dataclass(frozen=True, slots=True)
 class Item(HasValue):
     """A job as a list shows it."""
@@ -154,15 +174,17 @@ class Item(HasValue):
     origin: str | None
     """The queue that a dead letter came from."""
     priority: int = 0
+    order_key: str | None = None
 
 
 def read_item(item: Json, state: State) -> Item:
     value = decode(item) if "value" in item else None
     optional: list[Any] = [item.get(name) for name in ("age", "due", "error", "from")]
-    optional.append(item.get("priority", 0))
+    optional += item.get("priority", 0), item.get("order_key")
     return Item(item.get("job", ""), state, value, item["bytes"], item["attempts"], *optional)
 
 
+@_added_later("blocked")
 @dataclass(frozen=True, slots=True)
 class QueueLength:
     """The jobs of a queue by their state."""
@@ -173,13 +195,16 @@ class QueueLength:
     oldest: float | None = 0
     """Seconds for which the first ready job has been ready; None if that is not known."""
     paused: bool = False
+    blocked: int = 0
+    """Jobs that wait for an earlier one with their order key."""
 
 
-def length_fields(queue: Json) -> tuple[int, int, int, float | None, bool]:
+def length_fields(queue: Json) -> tuple[int, int, int, float | None, bool, int]:
     counts = queue["length"], queue["leased"], queue["delayed"]
-    return *counts, queue.get("oldest"), queue.get("paused", False)
+    return *counts, queue.get("oldest"), queue.get("paused", False), queue.get("blocked", 0)
 
 
+@_added_later("blocked", "max_leased", "order_by_topic")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QueueInfo(QueueLength):
     """A queue with the settings that it has."""
@@ -190,6 +215,8 @@ class QueueInfo(QueueLength):
     dead: str | None
     topics: tuple[str, ...] = ()
     """The topics whose events become jobs of this queue."""
+    max_leased: int | None = None
+    order_by_topic: bool = False
 
 
 @dataclass(frozen=True, slots=True)
