@@ -89,21 +89,31 @@ def test_a_context_without_check_hostname_still_checks_the_name(run, make_cluste
 
 
 PATCH_LATE = """
-import insi, ssl, sys
+import insi, socket, ssl, sys
 patch, url, ca = sys.argv[1:]
 own = ssl.create_default_context(cafile=ca)
 early = insi.connect(url, ca=ca)
 exec(patch)
-for db in early, insi.connect(url, ca=own):
-    db.call("/healthz")
+early.call("/healthz")
+
+silent = socket.create_server(("127.0.0.1", 0))
+db = insi.connect([f"https://127.0.0.1:{silent.getsockname()[1]}", url], ca=own)
+db.set("k", value := "0123456789" * 300_000)
+assert db.get("k").value == value
+assert db.queue("q").pop(wait=1.2) is None
 """
 
 
-def test_a_context_from_before_a_monkey_patch_works(run, make_cluster, tmp_path):
+@pytest.mark.parametrize(
+    "patch",
+    ["", "import gevent.monkey as m; m.patch_all()", "import eventlet as e; e.monkey_patch()"],
+    ids=["threads", "gevent", "eventlet"],
+)
+def test_tls_works_after_a_late_patch_and_beside_a_silent_node(run, make_cluster, tmp_path, patch):
     tls = Authority(tmp_path).sign()
-    url = f"https://localhost:{make_cluster(tls=tls).start().nodes[0].http_port}"
-    for patch in ("gevent.monkey; gevent.monkey.patch_all()", "eventlet; eventlet.monkey_patch()"):
-        run(PYTHON, "-c", PATCH_LATE, f"import {patch}", url, tls["ca"])
+    cluster = make_cluster(tls=tls).start()
+    url, root = f"https://localhost:{cluster.nodes[0].http_port}", cluster.settings.root_token()
+    run(PYTHON, "-c", PATCH_LATE, patch, url, tls["ca"], INSI_API_KEY=root)
 
 
 @pytest.mark.parametrize("source", ["wheel", "git"])

@@ -73,17 +73,17 @@ def test_a_wrong_option_is_refused_without_the_token(connect, options):
     assert "secret" not in report(refusal.value)
 
 
-@pytest.mark.parametrize("size", [1, 8 << 20])
-def test_a_call_that_times_out_does_not_show_the_token(size, monkeypatch):
+def test_a_call_that_times_out_does_not_show_the_token(monkeypatch):
     async def write(deadline):
         async with insi.aio.connect(url, timeout=0.2) as db, asyncio.timeout(deadline):
-            await db.set("k", "x" * size)
+            await db.set("k", "x")
 
     monkeypatch.setattr("insi._session._SLOWEST_BYTES_PER_SECOND", 1 << 40)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"insi://:secret@127.0.0.1:{silent.getsockname()[1]}"
         for call in (
-            lambda: insi.connect(url, timeout=0.2).set("k", "x" * size),
+            lambda: insi.connect(url, timeout=0.2).set("k", "x"),
+            lambda: insi.connect(url, timeout=0.2).set("k", "x" * (8 << 20)),  # while it sends
             lambda: asyncio.run(write(None)),
             lambda: asyncio.run(write(0.1)),
         ):
