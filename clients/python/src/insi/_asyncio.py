@@ -64,8 +64,8 @@ async def _send_once(
 class _Wait:
     """A timeout that first reports silence, and that its exchange can end early."""
 
-    def __init__(self, timeout: float, exchange: Exchange) -> None:
-        self._timeout, self._exchange = timeout, exchange
+    def __init__(self, loop: asyncio.AbstractEventLoop, timeout: float, exchange: Exchange) -> None:
+        self._loop, self._timeout, self._exchange = loop, timeout, exchange
         self._limit = asyncio.timeout(None)
         self.is_over = False
 
@@ -83,14 +83,14 @@ class _Wait:
     def start(self) -> None:
         first = min(self._timeout, self._exchange.patience)
         action = self._report if first < self._timeout else self._expire
-        self._timer = asyncio.get_running_loop().call_later(first, action)
+        self._timer = self._loop.call_later(first, action)
 
     def pause(self) -> None:
         self._timer.cancel()
 
     def _report(self) -> None:
         rest = self._timeout - self._exchange.patience
-        self._timer = asyncio.get_running_loop().call_later(rest, self._expire)
+        self._timer = self._loop.call_later(rest, self._expire)
         self._exchange.on_silence()
 
     def _expire(self) -> None:
@@ -111,7 +111,7 @@ class _Response:
     async def _read(self, timeout: float, exchange: Exchange) -> bytes:
         exchange.on_data()
         try:
-            async with _Wait(timeout, exchange):
+            async with _Wait(asyncio.get_running_loop(), timeout, exchange):
                 return await self._response.content.readany()
         except _FAILURES as error:
             raise _failure(error) from error
@@ -204,13 +204,13 @@ class AsyncioRuntime:
         timeout: float,
         exchange: Exchange,
     ) -> _Response:
-        self._own_loop()
+        loop = self._own_loop()
         self._http = self._http or aiohttp.ClientSession(
             connector=_Connector(self._tls),
             timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT),
             cookie_jar=aiohttp.DummyCookieJar(),
         )
-        wait = _Wait(timeout, exchange)
+        wait = _Wait(loop, timeout, exchange)
 
         async def paced(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
             """Gives the node `timeout` for each chunk. The time of the source does not count."""

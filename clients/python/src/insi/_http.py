@@ -6,6 +6,7 @@ import functools
 import ipaddress
 import os
 import re
+import select
 import socket
 import ssl
 import threading
@@ -135,11 +136,18 @@ class _Connection:
         self.parser = _Parser()
         self.pid = os.getpid()
         self.is_broken = False
+        # Polling saves `is_usable` two system calls, which green sockets do not make.
+        self._poll = None
+        if hasattr(select, "poll") and type(sock).__module__ in ("socket", "ssl"):
+            self._poll = select.poll()
+            self._poll.register(sock, select.POLLIN)
         private_sockets.add(sock)
         weakref.finalize(self, sock.close).atexit = False  # exit handlers may still make calls
 
     def is_usable(self) -> bool:
         """A write to a connection that the peer has closed would have an unknown outcome."""
+        if self._poll and not self._poll.poll(0):
+            return True
         try:
             self.socket.settimeout(0)
             self.socket.recv(1)
@@ -147,11 +155,15 @@ class _Connection:
             return isinstance(error, (BlockingIOError, ssl.SSLWantReadError, TimeoutError))
         return False
 
+    def _set_timeout(self, timeout: float) -> None:
+        if self.socket.gettimeout() != timeout:  # setting it is a system call
+            self.socket.settimeout(timeout)
+
     def wait(self, timeout: float, exchange: Exchange, call: Callable[..., T], *args: Any) -> T:
         """Makes a blocking call of the socket, which must be safe to repeat after a timeout."""
         try:
             if exchange.patience < timeout:
-                self.socket.settimeout(exchange.patience)
+                self._set_timeout(exchange.patience)
                 try:
                     return call(*args)
                 except TimeoutError as error:
@@ -160,7 +172,7 @@ class _Connection:
                 park_inherited_task()
                 exchange.on_silence()
                 timeout -= exchange.patience
-            self.socket.settimeout(timeout)
+            self._set_timeout(timeout)
             return call(*args)
         finally:
             exchange.check()  # an interruption looks like the end of the response
@@ -169,6 +181,7 @@ class _Connection:
         for number, piece in enumerate(pieces):
             try:
                 if number == 0 and len(piece) <= _SEND_BUFFER_BYTES:
+                    self._set_timeout(min(timeout, exchange.patience))
                     self.socket.sendall(piece)
                     continue
                 rest = memoryview(piece).cast("B")
@@ -208,6 +221,7 @@ class Response:
     ) -> None:
         self.status = connection.parser.status
         self.headers: Mapping[str, str] = _Headers(connection.parser.fields)
+        self._encoding = connection.parser.fields.get(b"content-encoding")
         self._connection: _Connection | None = connection
         self._idle, self._exchange = idle, exchange
         self._reading = threading.Lock()
@@ -224,7 +238,7 @@ class Response:
         pieces = []
         while self._connection:
             pieces.append(self._read(timeout, self._exchange))
-        if self.headers.get("Content-Encoding") in ("gzip", "deflate"):  # a proxy may insist on it
+        if self._encoding in (b"gzip", b"deflate"):  # a proxy may insist on it
             with contextlib.suppress(zlib.error):  # the caller reports a body that is not JSON
                 return zlib.decompress(b"".join(pieces), wbits=32 + zlib.MAX_WBITS)
         return b"".join(pieces)
@@ -300,7 +314,6 @@ class Pool:
         try:
             exchange.interrupt = connection.interrupt
             exchange.check()
-            connection.socket.settimeout(timeout)
             connection.send(_frame(head, body, "Content-Length" in headers), timeout, exchange)
             connection.receive(_MAX_HEAD_BYTES, timeout, exchange)
         except BaseException as error:

@@ -5,6 +5,7 @@ on the event loop. With threads, the runtime blocks instead of suspending, so a 
 its beginning to its end in one step of the calling thread.
 """
 
+import functools
 import json
 import logging
 import math
@@ -23,10 +24,9 @@ log = logging.getLogger("insi")
 
 # CLOCK_BOOTTIME also runs while the machine is suspended, as the time of a lease does.
 _CLOCK: int | None = getattr(time, "CLOCK_BOOTTIME", None)
-
-
-def now() -> float:
-    return time.monotonic() if _CLOCK is None else time.clock_gettime(_CLOCK)
+now: Callable[[], float] = (
+    time.monotonic if _CLOCK is None else functools.partial(time.clock_gettime, _CLOCK)
+)
 
 
 class NetworkError(Exception):

@@ -149,7 +149,8 @@ class Session:
         return self._cluster.router.endpoint
 
     def _endpoint_for(self, request: Request) -> str:
-        return self._cluster.router.home if request.stays_home else self.endpoint
+        router = self._cluster.router
+        return router.home if request.stays_home else router.endpoint
 
     def leave(self, endpoint: str) -> None:
         """Moves to the next node, unless another call has done so already.
@@ -316,15 +317,15 @@ class Session:
         The errors in `final` count as results, although they would be repeated otherwise.
         """
         self._notice_fork()
-        repeat = functools.partial(self._repeat, request, deadline, attempt_timeout, stop, final)
+        arguments = request, deadline, attempt_timeout, stop, final
         # A write that began without a slot never gets one: the cluster would not find its key.
         if not (request.takes_slot and self.has_level(4)):
-            return await repeat()
+            return await self._repeat(*arguments)
         # KeyReused means that no attempt has written, and a clone of this machine has the slot.
         with contextlib.suppress(errors.KeyReused), _lend_slot(self._slots, request):
-            return await repeat()
+            return await self._repeat(*arguments)
         with _lend_slot(self._slots, request):
-            return await repeat()
+            return await self._repeat(*arguments)
 
     def _learn(self, request: Request, answer: Answer, error: errors.Error | None) -> None:
         """Follows the cluster's level, which a restore can lower, and notices shared slots."""
