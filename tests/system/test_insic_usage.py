@@ -237,7 +237,7 @@ COMMANDS = {
     "atomic iterate": "atomic iterate <prefix> [offset] [limit] [--values]",
     "cache bump": "cache bump <key> <n> [ttl] [--exact]",
     "atomic delete": "atomic delete <key> [--prefix] [--all]",
-    "queue new": "queue new <key> [--lease 30s] [--max-attempts 5] [--dead jobs.dead]",
+    "queue new": "queue new <key> [--lease 30s] [--max-attempts 5] [--dead jobs.dead] [--max-leased N]",
     "queue push": "queue push <key> <value> [--delay 10m] [--priority 5] [--unique NAME] [--print-job]",
     "queue pop": "queue pop <key> [--wait 5s] [--lease 30s] [--count 10] [--raw] [--print-job]",
     "queue ack": "queue ack <key> <id>...",
