@@ -4,8 +4,8 @@
  *
  *     queue(8) number(8) hand(4) attempt(4) lease_ms(7) priority(1) length(4) bytes job order_key
  *
- * Only a leased item from level 3 on has its job, and the highest bit of length says so. The next bit
- * says that it has an order key: length(4) bytes.
+ * Only a leased item from level 3 on has its job, and the highest bit of length says so. The next
+ * bit says that it has an order key: length(4) bytes.
  *
  * The first 20 bytes are the id, as QUEUE_ACK, QUEUE_NACK and QUEUE_EXTEND take it. They are a part
  * of the log's format. Numbers are little-endian.

@@ -236,6 +236,14 @@ def test_a_job_is_postponed_or_fails_for_good(shell, api):
     assert (letter["value"], letter["error"]) == ("404", "no such user")
 
 
+def test_ordered_jobs_and_a_concurrency_limit(shell, api, tmp_path):
+    shell.start(python(job_example("order_key=")) + " >steps")
+    shell.start(python(job_example("max_leased=")))
+    until(lambda: lines(tmp_path / "steps") == ["created", "paid", "shipped"], "all ran", 30, 0.05)
+    [queue] = until(lambda: api.get_path("/queue/list", prefix="exports").data, "it exists", 30)
+    assert queue["max_leased"] == 3
+
+
 def test_a_queue_with_a_rate_limit(shell, api, tmp_path):
     shell.run(python("for number in range(12): db.queue('texts').push(str(number))"))
     shell.start(python(job_example("rate_limit(")) + " >sent")
