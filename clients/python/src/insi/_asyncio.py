@@ -62,23 +62,26 @@ async def _send_once(
 
 
 class _Wait:
-    """A timeout that first reports silence, and that its exchange can end early."""
+    """Like `asyncio.timeout`, but it first reports silence, and its exchange can end it early."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, timeout: float, exchange: Exchange) -> None:
         self._loop, self._timeout, self._exchange = loop, timeout, exchange
-        self._limit = asyncio.timeout(None)
         self.is_over = False
 
-    async def __aenter__(self) -> None:
+    def __enter__(self) -> None:
         self._exchange.check()
-        await self._limit.__aenter__()
+        task = asyncio.current_task(self._loop)
+        assert task
+        self._task, self._cancellations = task, task.cancelling()
         self._exchange.interrupt = self._expire
         self.start()
 
-    def __aexit__(self, *exception: Any) -> Awaitable[object]:
-        self.is_over, self._exchange.interrupt = True, None
-        self.pause()
-        return self._limit.__aexit__(*exception)
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        has_expired, self.is_over, self._exchange.interrupt = self.is_over, True, None
+        self._timer.cancel()
+        is_ours = has_expired and self._task.uncancel() <= self._cancellations
+        if is_ours and kind is asyncio.CancelledError:
+            raise TimeoutError from error
 
     def start(self) -> None:
         first = min(self._timeout, self._exchange.patience)
@@ -96,7 +99,7 @@ class _Wait:
     def _expire(self) -> None:
         if not self.is_over:
             self.is_over = True
-            self._limit.reschedule(0)
+            self._task.cancel()
 
 
 class _Response:
@@ -111,7 +114,7 @@ class _Response:
     async def _read(self, timeout: float, exchange: Exchange) -> bytes:
         exchange.on_data()
         try:
-            async with _Wait(asyncio.get_running_loop(), timeout, exchange):
+            with _Wait(asyncio.get_running_loop(), timeout, exchange):
                 return await self._response.content.readany()
         except _FAILURES as error:
             raise _failure(error) from error
@@ -229,7 +232,7 @@ class AsyncioRuntime:
         if isinstance(body, bytes) and len(body) > _LARGE_BODY_BYTES:
             data = io.BytesIO(body)
         try:
-            async with wait:
+            with wait:
                 response = await self._http.request(
                     method,
                     url,
