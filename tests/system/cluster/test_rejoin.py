@@ -240,7 +240,11 @@ def test_the_only_good_copy_survives_a_conflict(three: Cluster, tmp_path: Path) 
     check_stops(three, good, "a conflict")
     maps.remove_saved(good)
     check_stops(three, good, "a conflict")
-    assert b"other" not in Path(wal.segments(good)[-1].path).read_bytes()
+    three.allow("event=cluster_(replaced|differs)")
+    Path(good.data, "log/halted").unlink()  # the operator chooses this node's data
+    good.start(options=["--found-anew", "--replace-cluster"])
+    with closing(good.root()) as client:
+        assert {expect(client.get(key), 200).data for key in KEYS} == {"paid"}
 
 
 def test_a_single_node_keeps_the_map_that_proves_a_loss(cluster: Cluster, node: Node) -> None:
