@@ -7,8 +7,51 @@
 #include "base/log.h"
 #include "base/version.h"
 #include "procs/raft/replica_state.h"
+#include "shm/metrics.h"
 
 #define REPLICA_TICK_NS NS_PER_S
+
+/* ---- a slow leader (members/slowness.h) ---- */
+
+/* A follower keeps up if it has applied what was committed a tick ago. */
+static void replica_send_delay(struct replica *replica, struct peer *leader)
+{
+    const struct clock_sample *fastest =
+        clock_sync_best(&replica->time.clock.sync, clock_boot_ns());
+    if (fastest && peer_info(leader)->level >= PEER_DELAY_LEVEL && replica->streams.is_ok &&
+        replica->streams.applied_index >= replica->tick_commit_index)
+        (void)peer_send_delay(leader, replica->slowness.delay_ns + fastest->trip_ns);
+}
+
+/* A follower that lags behind the log does not know that itself. */
+static void replica_on_delay(struct replica *replica, uint64_t from, struct unpack *body)
+{
+    struct raft_peer_status peers[RAFT_MEMBERS_MAX];
+    uint64_t delay_ns;
+    if (peer_id_decode(&delay_ns, body) != 0 || !group_leads(&replica->group))
+        return;
+    uint32_t count = raft_peers(replica->raft, clock_boot_ns(), peers);
+    for (uint32_t i = 0; i < count; i++)
+        if (peers[i].id == from && peers[i].voter &&
+            peers[i].match_index >= replica->streams.applied_index)
+            slowness_note_report(&replica->slowness, from, delay_ns, loop_now_ns(replica->loop));
+}
+
+static void replica_hand_over_if_slow(struct replica *replica)
+{
+    struct slowness *slowness = &replica->slowness;
+    const struct slowness_member *faster = slowness_choose(slowness);
+    if (!faster || replica->group.is_transferring ||
+        !handover_can_take_over(&replica->handover, faster->id) ||
+        replica_hand_over(replica, faster->id) != RAFT_TAKEN)
+        return;
+    LOG_WARN("leader_slow", LOG_U64("disk_ms", slowness->disk.delay_ns / NS_PER_MS),
+             LOG_U64("workers_ms", slowness->workers.delay_ns / NS_PER_MS),
+             LOG_STR("member", group_name_of(&replica->group, replica->peers, faster->id)),
+             LOG_U64("member_ms", faster->delay_ns / NS_PER_MS));
+    metric_add(&metrics->raft_slow_handovers_total, 1);
+    slowness_note_attempt(slowness, loop_now_ns(replica->loop));
+}
 
 /* ---- receiving ---- */
 
@@ -70,6 +113,9 @@ static void replica_on_peer_message(void *arg, struct peer *from, enum peer_mess
         break;
     case PEER_LIMITS:
         cache_limits_on_message(&replica->limits, from, body);
+        break;
+    case PEER_DELAY:
+        replica_on_delay(replica, peer_info(from)->id, body);
         break;
     case PEER_FIGURES:
         figures_on_message(&replica->figures, body);
@@ -166,20 +212,25 @@ static void replica_on_peer_heard(void *arg, struct peer *peer)
         forwarding_notify_loss(&replica->forwarding);
 }
 
-/* A follower reports to its leader. The leader checks whether members have other addresses, and
- * whether they answer. */
+/* A follower reports to its leader. The leader checks whether members have other addresses,
+ * whether they answer, and whether one is much faster. */
 void replica_on_tick_timer(void *arg)
 {
     struct replica *replica = arg;
     struct peer *leader = peers_by_id(replica->peers, replica->group.leader);
+    slowness_tick(&replica->slowness, loop_now_ns(replica->loop));
     if (leader) {
         cluster_time_ask(&replica->time, leader);
         cluster_space_send(&replica->space, leader);
         figures_send_own(&replica->figures, leader);
+        replica_send_delay(replica, leader);
     }
+    replica->tick_commit_index = replica->streams.commit_index;
     cache_limits_send(&replica->limits, replica->peers);
-    if (group_leads(&replica->group))
+    if (group_leads(&replica->group)) {
         admission_renew_addresses(&replica->admission);
+        replica_hand_over_if_slow(replica);
+    }
     absent_check(&replica->absent, &replica->group, clock_boot_ns());
     replica_publish_absent(replica);
     if (replica->group.leader != RAFT_NONE && replica->group.members.count > 1)

@@ -32,6 +32,7 @@
 #include "procs/raft/members/handover.h"
 #include "procs/raft/members/joining.h"
 #include "procs/raft/members/level.h"
+#include "procs/raft/members/slowness.h"
 #include "procs/raft/peers/peer_append.h"
 #include "procs/raft/peers/peers.h"
 #include "procs/raft/recovery/survivors.h"
@@ -76,6 +77,7 @@ struct replica {
     struct admin_status status;
     struct admin_changes changes;
     struct handover handover;
+    struct slowness slowness;
     struct snapshot_recipients recipients;
     struct backups backups;
     struct snapshot_intake intake;
@@ -110,6 +112,7 @@ struct replica {
     /* replica_peers.c */
     bool members_are_new; /* the peers get the new members at the end of the turn */
     struct loop_timer tick_timer;
+    uint64_t tick_commit_index; /* the commit index at the last tick */
 
     /* replica_damage.c: the log and the maps as they were at the start */
     struct replica_maps {

@@ -268,6 +268,14 @@ static void replica_show_caught_up(struct replica *replica)
     worker_streams_want(&replica->streams, index); /* stale reads may wait for it */
 }
 
+static void replica_measure_delay(struct replica *replica)
+{
+    const uint64_t now_ns = loop_now_ns(replica->loop);
+    slowness_note(&replica->slowness.disk, replica->persisted, replica->write, now_ns);
+    slowness_note(&replica->slowness.workers, worker_streams_shown_index(&replica->streams),
+                  replica->streams.commit_index, now_ns);
+}
+
 /* Wakes the log's thread first, so that it works in parallel with the rest. */
 void replica_on_turn_end(void *arg)
 {
@@ -290,6 +298,7 @@ void replica_on_turn_end(void *arg)
     replica_consider_snapshot(replica);
     worker_streams_pump(&replica->streams);
     wal_flush(replica->wal);
+    replica_measure_delay(replica);
     replica_watch_memory(replica);
 }
 

@@ -31,7 +31,7 @@ int64_t clock_sample_first_ns(const struct clock_sample *sample)
     return sample->offset_ns - (int64_t)(slow_ns / 2);
 }
 
-static const struct clock_sample *clock_sync_best(const struct clock_sync *sync, uint64_t now_ns)
+const struct clock_sample *clock_sync_best(const struct clock_sync *sync, uint64_t now_ns)
 {
     const struct clock_sample *best = NULL;
     for (uint32_t i = 0; i < sync->count; i++) {

@@ -54,6 +54,8 @@ bool clock_sample_make(struct clock_sample *sample, uint64_t asked_ns, uint64_t 
 int64_t clock_sample_first_ns(const struct clock_sample *sample);
 void clock_sync_note(struct clock_sync *sync, const struct clock_sample *sample);
 
+/* Rule 1: the answer that counts; NULL: there is none. */
+const struct clock_sample *clock_sync_best(const struct clock_sync *sync, uint64_t now_ns);
 /* Rule 4: whether the answers are good enough to show a time for the first time. */
 bool clock_sync_is_good(const struct clock_sync *sync, uint64_t now_ns);
 

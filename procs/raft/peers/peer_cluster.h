@@ -53,6 +53,9 @@ void peer_limits_pack(struct pack *pack, const struct peer_limits *limits);
 int peer_limits_decode(struct peer_limits *limits, struct unpack *body);
 int peer_send_limits(struct peer *peer, const struct peer_limits *limits);
 
+/* DELAY has only a follower's delay (members/slowness.h): peer_id_pack, peer_id_decode. */
+int peer_send_delay(struct peer *peer, uint64_t delay_ns);
+
 /* ---- joining ---- */
 
 /* JOIN asks for the sender's standing. It has no cluster, or it has a log but no leader. */

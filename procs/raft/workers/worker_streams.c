@@ -678,6 +678,20 @@ bool worker_streams_is_settled(struct worker_streams *streams)
 
 /* ---- status ---- */
 
+uint64_t worker_streams_shown_index(const struct worker_streams *streams)
+{
+    uint64_t lowest = UINT64_MAX;
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
+        const struct worker_stream *stream = &streams->list[i];
+        uint64_t index = stream->cursor.is_flowing && worker_stream_is_done(stream)
+                             ? stream->cursor.next_index - 1
+                             : board_read_applied(streams->board, stream->worker);
+        if (index < lowest)
+            lowest = index;
+    }
+    return lowest;
+}
+
 struct worker_streams_status worker_streams_status(const struct worker_streams *streams,
                                                    enum proc worker)
 {

@@ -150,6 +150,9 @@ bool worker_streams_lacks_snapshot(const struct worker_streams *streams);
 bool worker_streams_rebuild(struct worker_streams *streams, enum proc worker,
                             uint64_t checkpoint_index);
 
+/* Like applied_index, but includes what the board shows before the workers report it. */
+uint64_t worker_streams_shown_index(const struct worker_streams *streams);
+
 struct worker_streams_status {
     uint64_t applied_index;
     uint64_t state_hash; /* hash of the state at applied_index */
