@@ -1,6 +1,7 @@
 """The caches. test_python.py runs the same suite with the oldest Django."""
 
 import os
+import signal
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -19,7 +20,7 @@ from insi.flask import InsiCache
 from harness import binaries
 from harness.wait import until
 
-from .conftest import overfill
+from .conftest import PATIENCE, overfill
 
 
 @pytest.mark.slow
@@ -54,6 +55,16 @@ def test_a_full_cache_keeps_its_locks_and_refuses_new_ones(small_db):
         assert lock.extend(10) and not cache.lock("held").acquire(blocking=False)
         with pytest.raises(insi.StorageFull):
             cache.lock("new").acquire()
+
+
+def test_a_short_timeout_and_the_circuit_breaker_leave_a_frozen_leader(leader, request):
+    insi.django.Cache("", {}).set_many({"deleted": 1, "kept": 1})
+    cache = insi.django.Cache("", {"OPTIONS": {"ignore_exceptions": True, "timeout": 0.5}})
+    request.addfinalizer(leader.kill)
+    for process in leader.all_processes():
+        process.signal(signal.SIGSTOP)
+    cache.delete("deleted")
+    assert until(lambda: cache.get_many(["deleted", "kept"]), "it reads", PATIENCE) == {"kept": 1}
 
 
 class TestFlaskCaching(upstream.GenericCacheTests):

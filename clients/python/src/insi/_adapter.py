@@ -92,11 +92,10 @@ def hide_secrets(options: Mapping[str, Any]) -> dict[str, Any]:
     """A copy that error reports may show, as they do with all local variables."""
     copy = dict(options)
     for name, value in options.items():
-        if name.endswith("OPTIONS") and isinstance(value, Mapping):
+        text = str(name).lower()  # Flask's settings may have any keys
+        if text.endswith("options") and isinstance(value, Mapping):
             copy[name] = hide_secrets(value)
-        elif name.lower().endswith(("token", "password", "url")) and isinstance(
-            value, str | list | tuple
-        ):
+        elif text.endswith(("token", "password", "url")):
             copy[name] = hide(value)
     return copy
 

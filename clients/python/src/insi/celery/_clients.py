@@ -16,7 +16,7 @@ _HOST_WITHOUT_PORT = re.compile(r"(://|@)[\w.-]+(?=$|[/?,])")
 _CONNECT_TIMEOUT = re.compile(r"(?<=[?&])connect_timeout=([^&,;]+)")  # kombu takes it in any URL
 
 outbox = contextvars.ContextVar[tuple[Cluster, list[Tx]] | None]("outbox", default=None)
-"""While a chord fires, a broker at this cluster's place adds its pushes to the list, uncommitted."""
+"""While a chord fires, a broker at the same place adds its pushes to the list, uncommitted."""
 
 
 def cluster_of(location: Location, options: Mapping[str, Any], own: set[str]) -> Cluster:
