@@ -1,5 +1,6 @@
 """The TypeScript library: its own tests, its package, its README, and a page in Chromium."""
 
+import contextlib
 import functools
 import http.server
 import json
@@ -11,6 +12,7 @@ import threading
 from pathlib import Path
 
 import pytest
+from conformance.proxy import Proxy
 
 from harness import binaries
 from harness.certificates import Authority
@@ -234,11 +236,15 @@ def test_a_page_of_another_origin(make_cluster, origin, chromium):
         "token": cluster.create_key("page"),
     }
     page = chromium.open(f"{origin}/test/")
-    page.run(
-        f"import('./page.js').then((page) => page.tour({json.dumps(options)}))"
-        ".catch((error) => error.stack).then((seen) => { window.seen = seen }); 0"
-    )
-    assert page.wait("window.seen", "the tour has ended", 60) == {
+
+    def visit(name: str, options: dict):
+        page.run(
+            f"import('./page.js').then((page) => page.{name}({json.dumps(options)}))"
+            f".catch((error) => error.stack).then((seen) => {{ window.{name} = seen }}); 0"
+        )
+        return page.wait(f"window.{name}", f"{name} has ended", 60)
+
+    assert visit("tour", options) == {
         "bytes": [255, 0],
         "missing": None,
         "refusal": "Conflict",
@@ -254,12 +260,14 @@ def test_a_page_of_another_origin(make_cluster, origin, chromium):
     }
     assert not chromium.faults
 
+    with contextlib.closing(Proxy(cluster.nodes)) as proxy:
+        proxied = options | {"endpoints": proxy.urls}
+        assert visit("shop", proxied) == "001122334455"
+        preflights = [one.call for one in proxy.requests if one.method == "OPTIONS"]
+        assert preflights == ["/set", "/pipeline", "/set"]  # the second write adds its slot
+
     options["token"] = cluster.settings.root_token()
-    page.run(
-        f"import('./page.js').then((page) => page.resent({json.dumps(options)}))"
-        ".catch((error) => error.stack).then((seen) => { window.resent = seen }); 0"
-    )
-    assert page.wait("window.resent", "the writes have ended", 60) == {
+    assert visit("resent", options) == {
         **dict.fromkeys(["createKey", "put", "add"], "OutcomeUnknown"),
         "refused": "PreconditionFailed",
         "keys": ["once", "page", "pair", "pair"],

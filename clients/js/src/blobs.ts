@@ -284,8 +284,9 @@ export async function download(
   ): Promise<HttpResponse> {
     const [first, last] = [offset + skipped, length && offset + length - 1];
     if (first > 0 || length) headers.range = `bytes=${first}-${last ?? ""}`;
-    const response = await transport.retry({ effect: "none", signal }, (node) => {
+    const response = await transport.retry({ effect: "none", signal }, (node, mayMove) => {
       exchange = new Exchange(node, transport.closed, signal, cancelled.signal);
+      exchange.mayMove = mayMove;
       return transport.start(exchange, { method: "GET", path, headers }, patience);
     });
     if (!headers.range || response.status === 206) return response;
@@ -297,12 +298,13 @@ export async function download(
   let [received, resumedAt] = [0, -1];
 
   async function read(): Promise<Uint8Array | undefined> {
+    exchange.mayMove = () => !!etag && received !== resumedAt;
     try {
       return await exchange.read(transport.patience);
     } catch (error) {
       exchange.close();
       if (!isTransient(error)) throw error;
-      transport.leave(exchange.node);
+      transport.leave(exchange.node, error);
       if (!etag || received === resumedAt) {
         throw new Unavailable(`the download broke off: ${error.message}`, { cause: error });
       }

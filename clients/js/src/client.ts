@@ -22,6 +22,8 @@ import { Mirror, watch, type Batch, type MirrorOptions, type WatchOptions } from
 /** The server refuses a longer `wait`. */
 const LONGEST_WAIT = 60;
 
+const STRAY_PERCENT = /%(?![\da-f]{2})/gi;
+
 /** Creates a client. It opens connections only when calls need them. */
 export function connect(options: ConnectOptions = {}): Client {
   return new Client(new Context(settingsOf(options)));
@@ -161,7 +163,7 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
     const effect = takesNoKey ? "once" : body ? "keyed" : "none";
     const request = body
       ? post(path, body, { keyed: !takesNoKey, strict: false })
-      : { method: "GET", path };
+      : { method: "GET", path: path.replace(STRAY_PERCENT, "%25") };
     const hold = Number(wait) > 0 ? Math.min(Number(wait), LONGEST_WAIT) : 0;
     const patience = this.#transport.patience * (takesNoKey ? 2 : 1) + hold;
     const reply = this.#transport.send<Body>(request, {

@@ -24,7 +24,7 @@ export class Context {
 
   constructor(settings: Settings) {
     this.#settings = settings;
-    this.transport = new Transport(settings, this.#closed.signal);
+    this.transport = new Transport(settings, this.#closed.signal, this.report.bind(this));
   }
 
   /** Stops workers and schedules. */

@@ -1,13 +1,29 @@
 import { Closed, OutcomeUnknown } from "./errors.js";
 import { breakdownOf, refusalOf } from "./failures.js";
-import type { HttpRequest, HttpResponse, Sender, Stack } from "./stack.js";
-import { LONGEST_TIMER, now, onAbort } from "./time.js";
+import type { Settings } from "./settings.js";
+import type { HttpRequest, HttpResponse, Sender } from "./stack.js";
+import { LONGEST_TIMER, now, onAbort, unref } from "./time.js";
 
 const UTF8 = new TextDecoder();
+
+/** Tracks whether one node answers. */
+export interface Observer {
+  /** The exchange begins to wait for the head of its response, or for a piece of the body. */
+  onWait(exchange: Exchange): void;
+  /** It waits no longer, with or without an answer. */
+  onEnd(exchange: Exchange): void;
+  onAnswer(): void;
+}
+
+/** Whether an attempt at this node may be broken off now, because its call will repeat it. */
+export type MayMove = (node: string) => boolean;
 
 /** One request to one node, and its response. Whoever creates it must close it. */
 export class Exchange implements Sender {
   readonly sentAt = now();
+  observer: Observer | undefined;
+  mayMove: MayMove | undefined;
+  #token = "";
   #controller: AbortController | undefined;
   #abort: (() => void) | undefined;
   readonly #links: (() => void)[] = [];
@@ -50,6 +66,7 @@ export class Exchange implements Sender {
   }
 
   progress(): void {
+    this.observer?.onAnswer();
     (this.#timer as { refresh?(): void } | undefined)?.refresh?.();
   }
 
@@ -67,21 +84,29 @@ export class Exchange implements Sender {
     this.#timer = setTimeout(() => {
       this.fail(new OutcomeUnknown(`${this.node} was silent for ${seconds.toFixed(1)} s`));
     }, seconds * 1000);
-    if (this.#isOptional) (this.#timer as { unref?(): void }).unref?.(); // Browsers lack it.
+    if (this.#isOptional) unref(this.#timer);
   }
 
   /** Resolves when the head of a successful response has arrived. Throws all others as errors. */
-  async send(stack: Stack, request: HttpRequest, patience: number): Promise<HttpResponse> {
+  async send(
+    { stack, token }: Settings,
+    request: HttpRequest,
+    patience: number,
+  ): Promise<HttpResponse> {
+    this.#token = token;
     this.#url = this.node + request.path;
     this.#isUploading = typeof request.body === "object";
     this.#isOptional = request.isOptional ?? false;
     this.expect(patience);
+    this.observer?.onWait(this);
     try {
       this.#response = await stack.send(this.node, request, this);
     } catch (error) {
       // The fetch of Next.js throws this to stop prerendering a page, and must get it back.
       if (error instanceof Error && "digest" in error) throw error;
-      throw this.#failure ? this.#failure.error : breakdownOf(this.node, error);
+      throw this.#failure ? this.#failure.error : breakdownOf(this.node, error, token);
+    } finally {
+      this.#endWait();
     }
     this.#isReading = this.#response.text === undefined;
     if (this.#response.status >= 200 && this.#response.status < 300) return this.#response;
@@ -92,11 +117,13 @@ export class Exchange implements Sender {
   async read(patience: number): Promise<Uint8Array | undefined> {
     let piece: Uint8Array | undefined;
     this.expect(patience);
+    this.observer?.onWait(this);
     try {
       if (!this.#failure) piece = await this.#response?.read();
     } catch (error) {
-      this.#failure ??= { error: breakdownOf(this.node, error) };
+      this.#failure ??= { error: breakdownOf(this.node, error, this.#token) };
     }
+    this.#endWait();
     this.expect(Infinity);
     if (this.#failure) throw this.#failure.error;
     if (!piece) this.#isReading = false;
@@ -120,7 +147,13 @@ export class Exchange implements Sender {
     else this.#detach();
   }
 
+  #endWait(): void {
+    this.observer?.onEnd(this);
+    if (!this.#failure) this.observer?.onAnswer();
+  }
+
   #detach(): void {
+    this.observer?.onEnd(this);
     for (const unlink of this.#links.splice(0)) unlink();
   }
 

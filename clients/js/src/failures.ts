@@ -1,6 +1,7 @@
 // Turns whatever went wrong with a request into an error, and says what follows from it.
 
 import * as errors from "./errors.js";
+import { tagOf } from "./options.js";
 import type { HttpResponse } from "./stack.js";
 
 /** The class of an `error_type`: KEY_TOO_LONG is KeyTooLong. */
@@ -12,9 +13,16 @@ function classOf(type: string): typeof errors.InsiError | undefined {
 /** Node's codes for a certificate that is not trusted, and for a port that speaks no TLS. */
 const TLS_REFUSED = /CERT|^UNABLE_TO_|^ERR_SSL_WRONG_VERSION_NUMBER$/;
 
+const SYSTEM_DETAILS = ["code", "errno", "syscall", "address", "port", "hostname"];
+
 /** The node cannot be used until somebody changes a setting. Nothing was sent to it. */
 export class Untrusted extends errors.Unavailable {
   override name = "Unavailable";
+}
+
+/** The attempt was broken off at a silent node, so that it can be repeated at another one. */
+export class Moved extends errors.OutcomeUnknown {
+  override name = "OutcomeUnknown";
 }
 
 interface ErrorBody {
@@ -61,12 +69,32 @@ export function refusalOf(
   return new errors.BadResponse(message, { status });
 }
 
-/** The error for a failure of the HTTP stack. Browsers do not tell whether the request was sent. */
-export function breakdownOf(node: string, cause: unknown): errors.InsiError {
-  let root = (cause instanceof Error ? cause : new Error(String(cause))) as SystemError;
-  while (root.cause instanceof Error) root = root.cause;
+/** Under Jest, the errors of Node.js come from another realm. */
+const isError = (value: unknown): value is Error =>
+  value instanceof Error || tagOf(value) === "Error";
+
+/** A copy without the token. An error of an HTTP stack may hold its request, or an echo of it. */
+function redacted(error: unknown, token: string): SystemError {
+  const hide = (text: string) => text.replaceAll(token, "<token>");
+  if (!isError(error)) return new Error(hide(String(error)));
   // Node tries each address of a name.
-  if (root instanceof AggregateError) root = (root.errors[0] ?? root) as SystemError;
+  const cause: unknown = error.cause ?? (error as Partial<AggregateError>).errors?.[0];
+  const copy = new Error(
+    hide(error.message),
+    isError(cause) ? { cause: redacted(cause, token) } : {},
+  );
+  const details = Object.entries(error).filter(([name]) => SYSTEM_DETAILS.includes(name));
+  return Object.assign(copy, Object.fromEntries(details), {
+    name: error.name,
+    stack: hide(error.stack ?? ""),
+  });
+}
+
+/** The error for a failure of the HTTP stack. Browsers do not tell whether the request was sent. */
+export function breakdownOf(node: string, failure: unknown, token: string): errors.InsiError {
+  const cause = redacted(failure, token);
+  let root = cause;
+  while (root.cause instanceof Error) root = root.cause;
   const message = `${node}: ${root.message}`;
   if (TLS_REFUSED.test(String(root.code))) return new Untrusted(message, { cause });
   if (root.message === "unexpected redirect") {
@@ -85,9 +113,10 @@ export function isTransient(error: unknown): error is errors.InsiError {
   return error instanceof errors.Unavailable || error instanceof errors.OutcomeUnknown;
 }
 
-/** Whether work in the background should wait for the cause to pass, which may take long. */
-export function isOutage(error: unknown): error is errors.InsiError {
-  return isTransient(error) || (error instanceof errors.InsiError && (error.status ?? 0) >= 500);
+/** Whether the endpoint would refuse any call, as a proxy without a route or another cluster does. */
+export function isEndpointRefusal(error: unknown): error is errors.InsiError {
+  if (error instanceof errors.BadResponse) return ![400, 413, 414, 431].includes(error.status ?? 0);
+  return error instanceof errors.AuthenticationFailed;
 }
 
 /** Whether the refusal of a repeated write shows that its earlier attempts had no effect either. */

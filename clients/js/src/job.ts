@@ -1,5 +1,6 @@
 import { guard } from "./arguments.js";
 import { Conflict, InsiError, LeaseLost, UpgradePending } from "./errors.js";
+import { isEndpointRefusal } from "./failures.js";
 import { Lease } from "./lease.js";
 import { resultKey } from "./result.js";
 import { backoff, now, Scope, sleep } from "./time.js";
@@ -24,8 +25,8 @@ export interface Consumer {
   /** The seconds for which a result is kept, if it is. */
   results: number | undefined;
   stopping: AbortSignal;
-  /** The seconds for which a commit is retried after 507. Only a worker keeps the lease for it. */
-  spaceWait?: number;
+  /** Only a worker renews the lease, and so can wait for a refusal to pass. */
+  isWorker?: boolean;
   /** Receives the errors that no call throws. */
   report: (error: unknown, job: Job) => void;
 }
@@ -45,6 +46,9 @@ export interface NackOptions extends CallOptions {
 }
 
 const LONGEST_ERROR = 1024;
+
+/** The seconds for which a commit that gets 507 is retried. */
+const SPACE_WAIT = 300;
 
 /** The text of anything that can be thrown, cut at a character, and the frames that still fit. */
 function describe(error: unknown): string {
@@ -270,15 +274,35 @@ export class Job extends Payload {
    * @internal
    */
   async waitForSpace(cause: InsiError, signal: AbortSignal | undefined): Promise<boolean> {
-    const { spaceWait = 0, stopping, report } = this.#consumer;
+    const { isWorker, stopping, report } = this.#consumer;
     const refusals = (this.#refusals ??= { since: now(), count: 0 });
-    if (now() >= refusals.since + spaceWait || this.#isSettled) return false;
+    if (!isWorker || now() >= refusals.since + SPACE_WAIT || this.#isSettled) return false;
     if (++refusals.count === 1) {
-      const message = `retrying the commit for up to ${spaceWait} s: ${cause.message}`;
+      const message = `retrying the commit for up to ${SPACE_WAIT} s: ${cause.message}`;
       report(new InsiError(message, { cause }), this);
     }
     const scope = new Scope(stopping, this.#lease.lost, signal);
     return sleep(backoff(refusals.count, 0.1, 2), scope.signal).finally(() => scope.detach());
+  }
+
+  /**
+   * Makes a call for this job. A worker repeats it while the endpoints refuse it, but only for one
+   * lease, because a firewall may refuse its body for ever.
+   * @internal
+   */
+  async persist<Result>(call: () => Promise<Result>): Promise<Result> {
+    const { isWorker, stopping, report } = this.#consumer;
+    const end = now() + this.#lease.ttl;
+    for (let failures = 1; ; failures++) {
+      try {
+        return await call();
+      } catch (error) {
+        const mayPass = isEndpointRefusal(error) && this.#transport.isOutage(error);
+        if (!isWorker || !mayPass || now() >= end) throw error;
+        if (failures === 1) report(error, this);
+        if (!(await sleep(backoff(failures), stopping))) throw error;
+      }
+    }
   }
 
   /** @internal */
@@ -315,15 +339,20 @@ export class Job extends Payload {
    * Returns a job that was not begun. The attempt counts only in a cluster before 0.4.0.
    * @internal
    */
-  async giveBack(): Promise<void> {
+  async giveBack(delay?: number): Promise<void> {
     this.settle();
-    const request = post("/queue/nack", { key: this.queue, id: this.attemptId, counts: false });
+    const request = post("/queue/nack", {
+      key: this.queue,
+      id: this.attemptId,
+      counts: false,
+      delay,
+    });
     const mayRepeat = (error: unknown) => !(error instanceof UpgradePending);
     try {
-      await this.#transport.send(request, { effect: "keyed", mayRepeat });
+      await this.persist(() => this.#transport.send(request, { effect: "keyed", mayRepeat }));
     } catch (error) {
       if (mayRepeat(error)) throw error;
-      await this.nack();
+      await this.nack({ delay });
     }
   }
 
@@ -356,12 +385,9 @@ export class Job extends Payload {
   }
 
   async #send(path: string, fields: object, options: CallOptions | undefined): Promise<void> {
+    const body = { key: this.queue, id: this.attemptId, ...fields };
     try {
-      await this.#transport.write(
-        path,
-        { key: this.queue, id: this.attemptId, ...fields },
-        options,
-      );
+      await this.persist(() => this.#transport.write(path, body, options));
     } catch (error) {
       if (error instanceof LeaseLost) this.#lease.lose(error);
       throw error;

@@ -1,5 +1,5 @@
 import type { InsiError } from "./errors.js";
-import { isOutage } from "./failures.js";
+import { isVerdict } from "./failures.js";
 import { backoff, now, onAbort, sleep } from "./time.js";
 import { post, type Transport } from "./transport.js";
 
@@ -139,7 +139,7 @@ export class Lease {
         await this.#renew(signal, this.#transport.closed);
         break;
       } catch (error) {
-        if (!isOutage(error)) this.lose(error);
+        if (isVerdict(error) || !this.#transport.isOutage(error)) this.lose(error);
         else await sleep(error.retryAfter ?? backoff(failures), signal);
       }
     }

@@ -77,9 +77,9 @@ async function lineUp<Body>(
     if (hold) waits++;
     try {
       if (!hold) return await transport.send<Body>(request, { ...policy, cut });
-      return await transport.retry({ ...policy, semaphore: "none" }, (node) =>
+      return await transport.retry({ ...policy, semaphore: "none" }, (node, mayMove) =>
         keepPlace(hold, end, signal, cut, (signal) =>
-          transport.ask<Body>(node, request, { signal, patience }),
+          transport.ask<Body>(node, request, { signal, patience }, mayMove),
         ),
       );
     } catch (error) {

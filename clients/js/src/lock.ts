@@ -1,7 +1,6 @@
 import { guard } from "./arguments.js";
 import type { Context } from "./context.js";
 import { LockLost } from "./errors.js";
-import { isTransient } from "./failures.js";
 import { Lease } from "./lease.js";
 import { waitInLine } from "./line.js";
 import { checkDuration, now, Scope } from "./time.js";
@@ -120,7 +119,8 @@ async function waitForLock(context: Context, key: string, options: LockOptions):
         throw signal.reason;
       }
       // A lock that was granted, but is over or cannot be renewed, does not end the wait.
-      const hasSlipped = error instanceof LockLost || (fence !== undefined && isTransient(error));
+      const hasSlipped =
+        error instanceof LockLost || (fence !== undefined && context.transport.isOutage(error));
       if (!hasSlipped || now() >= end) throw error;
     }
   }

@@ -61,7 +61,12 @@ export class Pipeline {
   readonly #inFlight = new Set<Call[]>();
   #timer: ReturnType<typeof setTimeout> | undefined;
 
-  constructor(ask: Ask, closed: AbortSignal) {
+  /** With `isForSingles`, even one call goes to /pipeline, whose preflight a browser caches. */
+  constructor(
+    ask: Ask,
+    closed: AbortSignal,
+    readonly isForSingles = false,
+  ) {
     this.#ask = ask;
     this.#closed = closed;
   }
@@ -104,7 +109,7 @@ export class Pipeline {
     this.#inFlight.add(calls);
     try {
       const [first] = calls as [Call];
-      if (calls.length > 1) await this.#share(node, calls);
+      if (calls.length > 1 || this.isForSingles) await this.#share(node, calls);
       else first.resolve(await this.#ask(node, first.request, first.signal));
     } catch (error) {
       for (const call of calls) call.reject(error);
@@ -115,6 +120,9 @@ export class Pipeline {
 
   async #share(node: string, calls: Call[]): Promise<void> {
     const results = await this.#post(node, calls).catch((error: unknown) => {
+      // To a browser, a proxy that forbids the path may look like a broken connection.
+      const isBroken = this.isForSingles && isTransient(error) && !error.status;
+      if (isBroken) this.#lacking.set(node, now() + RECHECK);
       if (isTransient(error) || !(error instanceof InsiError && error.status)) throw error;
       // One call may have caused the refusal of all. Alone, each gets its own answer.
       const isUnknown = error instanceof NoSuchCall || error instanceof BadResponse;

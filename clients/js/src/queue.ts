@@ -115,8 +115,8 @@ type QueueBody = Omit<QueueInfo, "paused"> & {
 
 const DEFAULT_LEASE = 30;
 
-/** The seconds after which a consumer reads the lease of its queue again. */
-const LEASE_AGE = 5;
+/** The seconds after which a consumer reads the settings of its queue again. */
+const SETTINGS_AGE = 5;
 
 function checkIds(ids: readonly string[]): readonly string[] {
   if (!Array.isArray(ids)) throw new TypeError("ids must be an array");
@@ -142,7 +142,7 @@ export class Queue {
   readonly #context: Context;
   readonly #settings: Pick<QueueBody, "lease" | "max_attempts" | "dead" | "topics">;
   readonly #consumer: Consumer;
-  #lease: { seconds: number; validUntil: number } | undefined;
+  #stored: { settings: QueueBody | undefined; validUntil: number } | undefined;
   #isPrepared: boolean;
 
   /** @internal */
@@ -153,7 +153,6 @@ export class Queue {
   ) {
     this.#context = context;
     if (lease !== undefined) checkDuration("lease", lease);
-    this.#lease = lease ? { seconds: lease, validUntil: Infinity } : undefined;
     if (results !== undefined) checkDuration("results", results);
     this.#settings = { lease, max_attempts: maxAttempts, dead, topics: topics?.slice() };
     this.#isPrepared = (lease ?? maxAttempts ?? dead ?? topics) === undefined;
@@ -299,7 +298,12 @@ export class Queue {
    * outage, and rejects only if the cluster refuses the worker, as for a revoked API key.
    */
   work(handler: Handler, options: WorkOptions = {}): Promise<void> {
-    return work(this.#context, this.name, (...request) => this.#take(...request), handler, options);
+    const source = {
+      name: this.name,
+      take: this.#take.bind(this),
+      isSuspect: this.#isSuspect.bind(this),
+    };
+    return work(this.#context, source, handler, options);
   }
 
   /**
@@ -323,6 +327,7 @@ export class Queue {
     }
     await createQueue(transport, { key: this.name, ...this.#settings }, options);
     this.#isPrepared = true;
+    this.#stored = undefined;
     if (topics) checkReplacement(this.name, stored?.topics ?? [], topics);
   }
 
@@ -373,7 +378,9 @@ export class Queue {
   async #take(count: number, wait: Wait, worker?: Partial<Consumer>): Promise<Job[]> {
     const consumer = { ...this.#consumer, ...worker };
     const [context, { signal }] = [this.#context, wait];
-    const lease = await this.#readLease(signal);
+    // Every pop names its lease, because one without may delete the job at once.
+    const lease =
+      this.#settings.lease ?? (await this.#recentSettings(signal))?.lease ?? DEFAULT_LEASE;
     const fields = { key: this.name, lease, count };
     type Popped = Reply<JobBody & { items?: JobBody[] }>;
     // Nodes before 0.4.0 send no `items` for a count of 1.
@@ -389,12 +396,25 @@ export class Queue {
     }
   }
 
-  /** Every pop names its lease, because one without may delete the job at once. */
-  async #readLease(signal: AbortSignal | undefined): Promise<number> {
-    if (this.#lease && now() < this.#lease.validUntil) return this.#lease.seconds;
-    const seconds = (await this.#readSettings(signal))?.lease ?? DEFAULT_LEASE;
-    this.#lease = { seconds, validUntil: now() + LEASE_AGE };
-    return seconds;
+  async #isSuspect(job: Job): Promise<boolean> {
+    if (!job.id) return false; // Before 0.4.0, giving a job back would cost its last attempt.
+    // Nothing renews the lease meanwhile.
+    const signal = AbortSignal.timeout(Math.ceil((job.lease.ttl / 3) * 1000));
+    try {
+      const last = (await this.#recentSettings(signal))?.max_attempts;
+      if (!last || job.attempt < last) return false;
+      return (await this.#find(this.name, job.id, false, signal))?.error === "lease ended";
+    } catch {
+      return true; // A false suspicion costs only time.
+    }
+  }
+
+  async #recentSettings(signal: AbortSignal | undefined): Promise<QueueBody | undefined> {
+    if (!this.#stored || now() >= this.#stored.validUntil) {
+      const settings = await this.#readSettings(signal);
+      this.#stored = { settings, validUntil: now() + SETTINGS_AGE };
+    }
+    return this.#stored.settings;
   }
 
   async #readSettings(signal: AbortSignal | undefined): Promise<QueueBody | undefined> {

@@ -40,12 +40,14 @@ export class Router {
     return this.#nodes[this.#home] ?? "";
   }
 
-  /** Moves on to the next node, unless another call has already left this one. */
-  leave(node: string): void {
+  /** Moves on to the target or the next node, unless another call has already left this one. */
+  leave(node: string, target?: string): void {
     this.#failures++;
     this.#nextCheck = now() + PAUSE_AFTER_FAILURE;
-    if (this.node === node) this.#current = (this.#current + 1) % this.#nodes.length;
-    if (this.home === node) this.#home = (this.#home + 1) % this.#nodes.length;
+    const next = (at: number) =>
+      target ? this.#nodes.indexOf(target) : (at + 1) % this.#nodes.length;
+    if (this.node === node) this.#current = next(this.#current);
+    if (this.home === node) this.#home = next(this.#home);
   }
 
   /** Moves calls back to the streams' node after a 429, because limits count per node. */

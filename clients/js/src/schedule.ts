@@ -5,7 +5,7 @@ import { checkFunction, finished } from "./arguments.js";
 import type { Context } from "./context.js";
 import type { Times } from "./cron.js";
 import { Conflict, LockLost, NotANumber, QuotaExceeded } from "./errors.js";
-import { ifMissing, isOutage } from "./failures.js";
+import { ifMissing } from "./failures.js";
 import { isolator } from "./isolation.js";
 import type { Keys } from "./keys.js";
 import { acquire } from "./lock.js";
@@ -108,8 +108,9 @@ export function every(
         [failures, done] = [0, slot];
       } catch (error) {
         if (isStopped()) break;
-        if (isOutage(error)) report(error);
-        else if (!(error instanceof Conflict || error instanceof LockLost)) throw error;
+        const hasLostRace = error instanceof Conflict || error instanceof LockLost;
+        if (!context.transport.isOutage(error)) throw error;
+        if (!hasLostRace) report(error);
         await sleep(error.retryAfter ?? backoff(++failures), stop);
       }
     }
@@ -215,8 +216,8 @@ export function schedule(
         }
       } catch (error) {
         if (isStopped()) break;
-        if (isOutage(error)) context.report(error, `schedule '${key}'`);
-        else if (!(error instanceof Conflict)) throw error;
+        if (!transport.isOutage(error)) throw error;
+        if (!(error instanceof Conflict)) context.report(error, `schedule '${key}'`);
         await sleep(error.retryAfter ?? backoff(++failures), stop);
       }
     }

@@ -28,6 +28,8 @@ export interface Settings {
   stack: Stack;
   /** A browser sends a request again, unseen, if a connection ends before the response. */
   resends: boolean;
+  /** The client is in a page of another origin, so each GET needs a CORS preflight. */
+  preflights: boolean;
   onError: (error: unknown, source: string) => void;
 }
 
@@ -47,6 +49,10 @@ const { process } = globalThis as {
 
 const IS_NODE = process?.versions?.node !== undefined;
 
+const PAGE_ORIGIN = IS_NODE
+  ? undefined
+  : (globalThis as Partial<typeof globalThis>).location?.origin;
+
 function readCa(file: string): Uint8Array {
   const fs = process?.getBuiltinModule?.("fs");
   if (!fs) throw new TypeError("ca in a URL needs Node.js 20.16 or later");
@@ -56,7 +62,7 @@ function readCa(file: string): Uint8Array {
 function stackOf({ ca, fetch }: ConnectOptions): Stack {
   if (ca !== undefined && fetch) throw new TypeError("pass either ca or fetch, not both");
   if (ca !== undefined && !IS_NODE) throw new TypeError("ca works only in Node.js");
-  const viaFetch = fetchStack(fetch ?? ((url, init) => globalThis.fetch(url, init)));
+  const viaFetch = fetchStack(fetch ?? ((url, init) => globalThis.fetch(url, init)), !!PAGE_ORIGIN);
   if (fetch || !IS_NODE) return viaFetch;
   const pem = typeof ca === "object" ? new TextDecoder().decode(ca) : ca;
   if (pem?.includes("CERTIFICATE-----") === false) {
@@ -104,6 +110,8 @@ export function settingsOf(given: ConnectOptions): Settings {
     followLeader,
     stack: stackOf({ ca, fetch: options.fetch }),
     resends: !IS_NODE,
+    preflights:
+      !!PAGE_ORIGIN && !options.fetch && nodes.some((node) => !node.startsWith(`${PAGE_ORIGIN}/`)),
     onError: options.onError ?? ((error, source) => console.error("insi: %s:", source, error)),
   };
 }

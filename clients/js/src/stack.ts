@@ -9,6 +9,8 @@ export interface HttpRequest {
   headers?: Record<string, string>;
   /** A node before 0.4.0 ignores its bounds, so only the answer to a strict request counts. */
   isRange?: boolean;
+  /** It is sent without the token. */
+  isAnonymous?: boolean;
   /** It does not keep the program from exiting, as far as the stack can arrange that. */
   isOptional?: boolean;
   /** The response is read as one text, so the stack may buffer it. */
@@ -42,12 +44,14 @@ export interface Stack {
   disconnect?(node: string): void;
 }
 
-export function fetchStack(fetch: Fetch): Stack {
+export function fetchStack(fetch: Fetch, isInPage: boolean): Stack {
   return {
     async send(node, { method, path, headers, body }, { signal }) {
-      // Where fetch may follow a redirect, it keeps a copy of the whole upload. Browsers and
-      // frameworks such as Next.js must neither cache responses nor queue equal requests.
-      const init = { method, headers, body, signal, redirect: "error", cache: "no-store" };
+      // Browsers and frameworks such as Next.js must neither cache responses nor queue equal
+      // requests. Browsers do that only with a GET, and no-store also bypasses their preflight cache.
+      const cache = isInPage && method !== "GET" ? "default" : "no-store";
+      // Where fetch may follow a redirect, it keeps a copy of the whole upload.
+      const init = { method, headers, body, signal, redirect: "error", cache };
       if (body instanceof ReadableStream) Object.assign(init, { duplex: "half" });
       const response = await fetch(node + path, init as RequestInit);
       const reader = response.body?.getReader();
@@ -60,11 +64,19 @@ export function fetchStack(fetch: Fetch): Stack {
 }
 
 /**
- * Whether the global fetch is that of Node.js, and as it came. Otherwise it may stand for a mock, a
+ * Whether Next.js is serving. In a build, its fetch makes a page that reads from INSI dynamic.
+ * Later it would fail a static page instead. Its bundler replaces the first variable by its value.
+ */
+const isNextServing = () =>
+  process.env.NEXT_RUNTIME === "nodejs" && process.env.NEXT_PHASE !== "phase-production-build";
+
+/**
+ * Whether the program has left the global fetch as it came. Otherwise it may stand for a mock, a
  * proxy or a client certificate. Node.js has no call that shows this, so any doubt means no.
  */
 export function isPlainNodeFetch(): boolean {
-  if (!/lazyUndici|internal\/deps\/undici/.test(String(globalThis.fetch))) return false;
+  const isOriginal = /lazyUndici|internal\/deps\/undici/.test(String(globalThis.fetch));
+  if (!isOriginal && !isNextServing()) return false;
   const globals = globalThis as Record<symbol, Dispatcher | undefined>;
   const current = globals[Symbol.for("undici.globalDispatcher.2")];
   const legacy = globals[Symbol.for("undici.globalDispatcher.1")];

@@ -1,8 +1,9 @@
 // Follows a stream of Server-Sent Events from node to node.
 
+import { Attempts } from "./attempts.js";
 import { BadResponse, InsiError, Unavailable } from "./errors.js";
 import { Exchange } from "./exchange.js";
-import { isOutage } from "./failures.js";
+import { isEndpointRefusal } from "./failures.js";
 import { now, Scope, sleep } from "./time.js";
 import { withQuery, type Query, type Transport } from "./transport.js";
 
@@ -118,9 +119,12 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
     const isOver = () => scope.signal.aborted;
     const deadline = now() + transport.timeout;
     let wasOpen = false;
+    let attempts = new Attempts(transport.nodes); // since the last connection
+    let isReported = false;
     try {
       for (let failures = 1; !isOver(); failures++) {
-        const exchange = new Exchange(transport.home, scope.signal);
+        const exchange = new Exchange(attempts.choose(transport.home), scope.signal);
+        exchange.mayMove = (node) => !attempts.movedFrom.has(node);
         try {
           const target = withQuery(path, { ...query, ping: PING, after: this.#cursor });
           let count = 0;
@@ -139,12 +143,18 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
             if (data !== undefined) yield parse(JSON.parse(data) as never, cursor);
           }
         } catch (error) {
+          if (this.#isConnected) [attempts, isReported] = [new Attempts(transport.nodes), false];
+          else attempts.add(exchange.node, error);
           this.#isConnected = false;
           if (isOver()) return;
-          if (!isOutage(error)) throw error;
-          transport.leave(exchange.node);
+          if (!isEndpointRefusal(error) && !transport.isOutage(error)) throw error;
+          transport.leave(exchange.node, error);
+          const refusal = attempts.finalRefusal(transport.wasServed);
+          if (refusal && !transport.isOutage(refusal)) throw refusal as InsiError;
+          if (refusal && !isReported) transport.report(refusal, `stream ${withQuery(path, query)}`);
+          isReported ||= refusal !== undefined;
           const pause = transport.pause(error, failures);
-          if (!wasOpen && now() + pause >= deadline) throw nothingWritten(error);
+          if (!wasOpen && now() + pause >= deadline) throw refusal ?? nothingWritten(error);
           await sleep(pause, scope.signal);
         } finally {
           exchange.close();
@@ -164,6 +174,8 @@ async function* connect(transport: Transport, exchange: Exchange, path: string) 
   if (!headers.get("content-type")?.startsWith("text/event-stream")) {
     throw new BadResponse(`the response of ${node} is not a stream of an INSI server`);
   }
+  transport.noteServed();
+  exchange.observer = undefined; // A node that is cut off from its peers still sends pings.
   const ping = Number(headers.get("ping-interval"));
   let isAccepted = false;
   for await (const block of blocksOf(exchange, ping ? 2 * ping + 1 : SILENCE_OF_OLD_NODES)) {

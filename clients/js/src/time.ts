@@ -6,6 +6,9 @@ export const now = (): number => performance.now() / 1000;
 /** A timer of more seconds would fire at once. */
 export const LONGEST_TIMER = 2 ** 31 / 1000 - 1;
 
+/** Lets the program exit before the timer fires. Browsers lack this, and do not need it. */
+export const unref = (timer: unknown): void => (timer as { unref?(): void }).unref?.();
+
 const listeners = new WeakMap<AbortSignal, Set<() => void>>();
 
 function dispatch(this: AbortSignal): void {

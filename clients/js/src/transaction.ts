@@ -360,7 +360,8 @@ export class Tx {
     };
     const stores = jobs.flatMap((job) => job.resultCall() ?? []);
     try {
-      return await send([...calls, ...stores]);
+      const sendAll = () => send([...calls, ...stores]);
+      return await (jobs[0]?.persist(sendAll) ?? sendAll());
     } catch (error) {
       // A refusal that names no call, such as that of the whole size, may be due to a result, too.
       const isRefusal = !isTransient(error) && error instanceof InsiError && error.status;

@@ -1,11 +1,15 @@
 // Sends calls to a cluster: chooses the node, and repeats what is safe to repeat.
 
-import { InsiError, KeyReused, NoSuchCall, OutcomeUnknown, RateLimited } from "./errors.js";
-import { BadResponse, Unavailable, UpgradePending } from "./errors.js";
-import { Exchange } from "./exchange.js";
-import { isTransient, isVerdict, mayHideSuccess, Untrusted } from "./failures.js";
+import { Attempts } from "./attempts.js";
+import { AuthenticationFailed, BadRequest, BadResponse, Closed, Forbidden } from "./errors.js";
+import { InsiError, KeyReused, NoSuchCall, NotANumber, OutcomeUnknown } from "./errors.js";
+import { RateLimited, Unavailable, UpgradePending } from "./errors.js";
+import { Exchange, type MayMove } from "./exchange.js";
+import { isEndpointRefusal, isTransient, isVerdict, mayHideSuccess } from "./failures.js";
+import { Moved, Untrusted } from "./failures.js";
 import { Semaphore } from "./semaphore.js";
 import { Pipeline, Unsent } from "./pipeline.js";
+import { Prober } from "./probe.js";
 import { PING_TIMEOUT, Router } from "./router.js";
 import type { Settings } from "./settings.js";
 import type { HttpRequest, HttpResponse } from "./stack.js";
@@ -29,7 +33,9 @@ export interface Policy extends CallOptions {
   /** Ends the request that is under way. If present, `signal` only prevents further ones. */
   cut?: AbortSignal | undefined;
   /** The first attempt may share a request with others. It then has the default `patience`. */
-  pipeline?: Pipeline;
+  pipeline?: Pipeline | undefined;
+  /** The path takes any token, so a success does not show that the cluster serves this client. */
+  isPublic?: boolean;
   /** Can forbid another attempt. */
   mayRepeat?: (error: InsiError) => boolean;
 }
@@ -61,6 +67,11 @@ const MOST_JOBS = 1000;
 const LEVEL_4 = 4;
 
 const RELEASES = { 3: "0.4.0", 4: "0.5.0", 5: "0.6.0" };
+
+/** No repetition cures these errors. */
+const FATAL = [BadRequest, Closed, Forbidden, NoSuchCall, NotANumber];
+
+const always = () => true;
 
 /** 32 letters and digits. */
 function randomName(): string {
@@ -107,6 +118,10 @@ export class Transport {
   /** The slots that carry no write now. */
   #slots: Slot[] = [];
   readonly #router: Router;
+  readonly #prober: Prober;
+  #wasServed = false;
+  /** The endpoints that have refused the token since the cluster last served this client. */
+  readonly #unauthorized = new Set<string>();
   /** The level that a node has last named, or 0 if one was asked in vain. */
   #level: number | undefined;
 
@@ -114,6 +129,8 @@ export class Transport {
     settings: Settings,
     /** Ends all calls. */
     readonly closed: AbortSignal,
+    /** Receives the errors that no caller waits for. */
+    readonly report: (error: unknown, source: string) => void,
   ) {
     this.#settings = settings;
     onAbort(closed, () => undefined); // Otherwise each single call adds and removes a listener.
@@ -123,13 +140,39 @@ export class Transport {
     // One frozen node must not use up the time of a call.
     this.patience = Math.min(PATIENCE, this.timeout / Math.min(this.nodeCount, 2));
     const ask = (node: string, request: HttpRequest, signal?: AbortSignal) =>
-      this.ask(node, request, { signal });
-    this.#reads = new Pipeline(ask, closed);
+      this.ask(node, request, { signal }, always);
+    this.#reads = new Pipeline(ask, closed, settings.preflights);
     this.#writes = new Pipeline(ask, closed);
-    this.#router = new Router(settings.nodes, settings.followLeader, async (node) => {
-      const ping = { method: "GET", path: "/ping", isOptional: true };
-      return (await this.ask<object | null>(node, ping, { patience: PING_TIMEOUT })).body;
-    });
+    const check = (path: string, isAnonymous: boolean) => async (node: string) => {
+      closed.throwIfAborted();
+      const request = { method: "GET", path, isOptional: true, isAnonymous };
+      return (await this.ask<object | null>(node, request, { patience: PING_TIMEOUT })).body;
+    };
+    this.#router = new Router(settings.nodes, settings.followLeader, check("/ping", false));
+    this.#prober = new Prober(settings.nodes, this.#router, check("/readyz", true));
+  }
+
+  get nodes(): readonly string[] {
+    return this.#settings.nodes;
+  }
+
+  /** Whether the cluster has ever served this client, so that its address and token were right. */
+  get wasServed(): boolean {
+    return this.#wasServed;
+  }
+
+  noteServed(): void {
+    this.#wasServed = true;
+    if (this.#unauthorized.size > 0) this.#unauthorized.clear();
+  }
+
+  /** Whether work in the background should wait for the cause to pass, which may take long. */
+  isOutage(error: unknown): error is InsiError {
+    if (error instanceof AuthenticationFailed) {
+      return this.#wasServed && this.nodes.some((node) => !this.#unauthorized.has(node));
+    }
+    if (error instanceof BadResponse) return this.#wasServed;
+    return error instanceof InsiError && !FATAL.some((Class) => error instanceof Class);
   }
 
   /** The node that calls go to. */
@@ -171,11 +214,12 @@ export class Transport {
   ): AsyncGenerator<Item, void> {
     const isRange = [query.from, query.to, query.reverse].some(Boolean);
     const headers: Record<string, string> = isRange ? { prefer: "handling=strict" } : {};
+    const pipeline = this.#settings.preflights ? this.#reads : undefined;
     for (let after: string | undefined; limit !== 0;) {
       const target = withQuery(path, { ...query, limit: Math.min(limit, 1000), after });
       const { body: page } = await this.send<{ data: Item[]; next?: string }>(
         { method: "GET", path: target, headers, isRange },
-        { effect: "none", signal: options?.signal },
+        { effect: "none", signal: options?.signal, pipeline },
       );
       yield* page.data;
       limit -= page.data.length;
@@ -219,10 +263,13 @@ export class Transport {
     { signal }: CallOptions = {},
   ): Promise<void> {
     if (this.hasLevel(level)) return;
-    await this.retry({ effect: "none", signal }, async (node) => {
-      if (this.hasLevel(level) || (await this.#askLevel(node, signal)) >= level) return;
+    const policy = { effect: "none", signal, isPublic: true } as const;
+    const failure = await this.retry(policy, async (node, mayMove) => {
+      const hidden = this.hasLevel(level) ? undefined : await this.#askLevel(node, signal, mayMove);
+      if (hidden || this.hasLevel(level)) return hidden;
       throw new UpgradePending(`${what} needs release ${RELEASES[level]} on all nodes`);
     });
+    if (failure) throw failure;
   }
 
   /** Whether the cluster is known to have a level. */
@@ -234,37 +281,48 @@ export class Transport {
   async supports(level: keyof typeof RELEASES, { signal }: CallOptions = {}): Promise<boolean> {
     if (this.#level === undefined) {
       try {
-        await this.retry({ effect: "none", signal }, async (node) => {
-          if (this.#level === undefined) await this.#askLevel(node, signal);
+        await this.retry({ effect: "none", signal, isPublic: true }, async (node, mayMove) => {
+          if (this.#level === undefined) await this.#askLevel(node, signal, mayMove);
         });
       } catch (error) {
         if (!(error instanceof BadResponse)) throw error;
+        this.#level ??= 0;
       }
     }
     return this.hasLevel(level);
   }
 
-  /** Throws what /healthz has answered if a proxy hides that path of a node before 0.5.0. */
-  async #askLevel(node: string, signal: AbortSignal | undefined): Promise<number> {
+  /** Returns what /healthz has answered if a proxy hides that path of a node before 0.5.0. */
+  async #askLevel(node: string, signal: AbortSignal | undefined, mayMove: MayMove) {
     const began = now();
     let failure: InsiError | undefined;
     try {
       const health = { method: "GET", path: "/healthz" };
-      const { body } = await this.ask<{ level?: unknown } | null>(node, health, { signal });
-      if (typeof body?.level === "number") return (this.#level = body.level);
+      const { body } = await this.ask<{ level?: unknown } | null>(
+        node,
+        health,
+        { signal },
+        mayMove,
+      );
+      if (typeof body?.level === "number") {
+        this.#level = body.level;
+        return undefined;
+      }
     } catch (error) {
       // A proxy that hides the path may look like an outage, but it is not slow.
-      if (!(error instanceof InsiError) || now() - began > this.patience / 2) throw error;
+      const isSlow = error instanceof Moved || now() - began > this.patience / 2;
+      if (!(error instanceof InsiError) || isSlow) throw error;
       failure = error;
     }
     // Any token may read this, and a request with a key gets the level in a header.
     const limits = { method: "GET", path: "/limits", headers: { "idempotency-key": "level" } };
-    await this.ask(node, limits, { signal }).catch((error: unknown) => {
-      if (!(error instanceof BadResponse || error instanceof NoSuchCall)) throw error;
+    await this.ask(node, limits, { signal }, mayMove).catch((error: unknown) => {
+      if (!(error instanceof NoSuchCall)) throw error;
     });
     this.#level ??= 0;
-    if (failure && this.#level === 0) throw failure;
-    return this.#level;
+    if (!failure || this.#level > 0) return undefined;
+    if (!(failure instanceof BadResponse)) throw failure;
+    return failure;
   }
 
   /** Makes a call whose response is JSON. */
@@ -274,7 +332,7 @@ export class Transport {
     let { pipeline } = policy;
     let chosen = policy.effect === "keyed" ? undefined : request;
     try {
-      return await this.retry(policy, async (node) => {
+      return await this.retry(policy, async (node, mayMove) => {
         // Only the first attempt chooses: the cluster would not find a key's write in a slot.
         if (!chosen && (this.#level ?? 0) >= LEVEL_4) {
           slot = this.#slots.pop() ?? { name: randomName(), number: 0 };
@@ -283,7 +341,7 @@ export class Transport {
         }
         try {
           chosen ??= request;
-          if (!pipeline) return await this.ask<Body>(node, chosen, policy);
+          if (!pipeline) return await this.ask<Body>(node, chosen, policy, mayMove);
           return (await pipeline.send(node, chosen, policy.signal)) as Reply<Body>;
         } catch (error) {
           pipeline = undefined; // What has failed may be the pipeline, for example at a proxy.
@@ -310,8 +368,10 @@ export class Transport {
     node: string,
     request: HttpRequest,
     { signal, cut, patience = this.patience }: Pick<Policy, "signal" | "cut" | "patience">,
+    mayMove?: MayMove,
   ): Promise<Reply<Body>> {
     const exchange = new Exchange(node, this.closed, cut ?? signal);
+    exchange.mayMove = mayMove;
     const text = typeof request.body === "string" ? request.body : "";
     // A character has up to three bytes, which are worth counting only in a large body.
     const upload = (text.length > 10_000 ? new Blob([text]).size : text.length) / SLOW_LINK;
@@ -335,17 +395,20 @@ export class Transport {
     patience: number,
     isBuffered = false,
   ): Promise<HttpResponse> {
-    const { stack, token } = this.#settings;
     const { method, path, body, isOptional = false } = request;
-    const headers = { authorization: `Bearer ${token}`, ...request.headers };
+    const headers = request.isAnonymous
+      ? {}
+      : { authorization: `Bearer ${this.#settings.token}`, ...request.headers };
+    if (!isOptional) exchange.observer = this.#prober.observerOf(exchange.node);
     try {
       return await exchange.send(
-        stack,
+        this.#settings,
         { method, path, headers, body, isOptional, isBuffered },
         patience,
       );
     } catch (error) {
       exchange.close();
+      if (error instanceof AuthenticationFailed) this.#unauthorized.add(exchange.node);
       throw error;
     } finally {
       if (exchange.level) this.#level = exchange.level;
@@ -353,7 +416,10 @@ export class Transport {
   }
 
   /** Runs `attempt` with the current node, and again as far as the policy allows. */
-  async retry<Result>(policy: Policy, attempt: (node: string) => Promise<Result>): Promise<Result> {
+  async retry<Result>(
+    policy: Policy,
+    attempt: (node: string, mayMove: MayMove) => Promise<Result>,
+  ): Promise<Result> {
     const { effect, signal, timeout = this.timeout } = policy;
     const semaphore =
       policy.semaphore === "none" ? undefined : this.#semaphores[policy.semaphore ?? "calls"];
@@ -361,7 +427,10 @@ export class Transport {
     let doubt: Error | undefined; // why an attempt may have written
     let suspect: InsiError | undefined; // the last refusal that may have answered a browser's copy
     let untrusted = 0;
-    const untried = new Set(this.#settings.nodes);
+    let garbled: InsiError | undefined; // a success that was not INSI's, but may have replaced one
+    let attempts: Attempts | undefined;
+    const mayMove = (node: string) =>
+      effect !== "once" && !signal?.aborted && now() < deadline && !attempts?.movedFrom.has(node);
     for (let failures = 1; ; failures++) {
       let node: string | undefined; // once the attempt is under way
       try {
@@ -375,7 +444,9 @@ export class Transport {
           if (hasToWait && now() > deadline) {
             throw new Unavailable("no connection was free in time");
           }
-          const result = await attempt((node = this.node));
+          node = attempts?.choose(this.node) ?? this.node;
+          const result = await attempt(node, mayMove);
+          if (!policy.isPublic) this.noteServed();
           this.#router.countCall();
           return result;
         } finally {
@@ -383,41 +454,54 @@ export class Transport {
         }
       } catch (failure) {
         if (failure instanceof Unsent) node = undefined;
-        const error = failure instanceof Unsent ? failure.cause : failure;
+        let error = failure instanceof Unsent ? failure.cause : failure;
         const stopped = [this.closed, signal].find((s) => s?.aborted && s.reason === error);
         if (effect !== "none" && (stopped ? node : error instanceof OutcomeUnknown)) {
           doubt = error instanceof Error ? error : new Error(String(error));
         }
-        if (node) untried.delete(node);
+        // A wait for a lock can last for days, and must not add up unrelated failures.
+        if (attempts && timeout > this.timeout && now() > attempts.failedAt + this.timeout)
+          attempts = undefined;
+        attempts ??= new Attempts(this.nodes);
+        if (node) attempts.add(node, error);
         const wasWrite = node && effect !== "none";
         if (this.resends && wasWrite && mayHideSuccess(error, effect === "keyed")) suspect = error;
+        if (wasWrite && error instanceof BadResponse && error.status === 200) garbled = error;
         // Another node may have a later release.
-        const mayPass = isTransient(error) || (error instanceof NoSuchCall && untried.size > 0);
-        if (node && !stopped && mayPass) {
-          const isLimited = error instanceof RateLimited;
+        const mayBeNewer = error instanceof NoSuchCall && attempts.untried.size > 0;
+        if (node && !stopped && (isTransient(error) || isEndpointRefusal(error) || mayBeNewer)) {
+          const cause = error as InsiError;
+          const isLimited = cause instanceof RateLimited;
           if (isLimited) this.#router.returnHome(node);
-          else this.leave(node);
-          untrusted = error instanceof Untrusted ? untrusted + 1 : 0;
+          else this.leave(node, cause);
+          untrusted = cause instanceof Untrusted ? untrusted + 1 : 0;
           const pause =
-            isLimited && this.node !== node ? 0 : this.pause(error, failures, policy.patience);
+            isLimited && this.node !== node ? 0 : this.pause(cause, failures, policy.patience);
+          const refusal = attempts.finalRefusal(this.#wasServed);
           const mayRepeat =
-            !(doubt && effect === "once") &&
+            !refusal &&
+            !((doubt ?? garbled) && effect === "once") &&
             untrusted < this.nodeCount &&
             now() + pause < deadline &&
-            (policy.mayRepeat?.(error) ?? true);
+            (policy.mayRepeat?.(cause) ?? true);
           if (mayRepeat) {
             await this.#unlessStopped(signal, (stop) => sleep(pause, stop));
             continue;
           }
+          error = refusal ?? attempts.outage ?? cause;
         }
-        if (isVerdict(error)) this.#router.countCall();
+        if (isVerdict(error)) {
+          this.noteServed();
+          this.#router.countCall();
+        }
+        if (!isEndpointRefusal(error)) doubt ??= garbled;
         doubt ??= suspect;
         if (doubt && (error === suspect || !isVerdict(error))) {
           const details = { cause: error, retryAfter: suspect?.retryAfter };
           throw new OutcomeUnknown(`the write may have happened: ${doubt.message}`, details);
         }
-        const isLostRead = !stopped && error instanceof OutcomeUnknown;
-        throw isLostRead ? new Unavailable(error.message, { cause: error }) : error;
+        if (stopped || !(error instanceof OutcomeUnknown)) throw error;
+        throw new Unavailable(error.message, { cause: error }); // a read that was lost
       }
     }
   }
@@ -434,13 +518,14 @@ export class Transport {
   /** The pause after a number of failures in a row. Each node gets one attempt without any. */
   pause(error: InsiError, failures: number, longest = Infinity): number {
     const isLimited = error instanceof RateLimited;
-    if (!isLimited && failures < this.nodeCount) return 0;
+    if (error instanceof Moved || (!isLimited && failures < this.nodeCount)) return 0;
     const pause = Math.min(backoff(Math.ceil(failures / this.nodeCount)), longest);
     return pause + (isLimited ? (error.retryAfter ?? 0) : 0);
   }
 
   /** Moves on to the next node, unless another call has already left this one. */
-  leave(node: string): void {
+  leave(node: string, cause: InsiError): void {
+    if (isEndpointRefusal(cause)) this.#prober.noteRefusal(node);
     // Its other connections may be as dead, and a load balancer leads a new one to a sound node.
     this.#settings.stack.disconnect?.(node);
     this.#router.leave(node);

@@ -1,10 +1,11 @@
 import { checkFunction, finished } from "./arguments.js";
 import type { Context } from "./context.js";
 import { InsiError, LeaseLost, QueueNotFound } from "./errors.js";
-import { isOutage, isTransient } from "./failures.js";
+import { isTransient } from "./failures.js";
 import { isolator } from "./isolation.js";
 import { sourceOf, type Consumer, type Job } from "./job.js";
 import { HOLD, type Wait } from "./line.js";
+import { Suspects, type IsSuspect } from "./suspects.js";
 import { backoff, checkDuration, LONGEST_TIMER, now, onAbort, sleep } from "./time.js";
 import type { Tx } from "./transaction.js";
 
@@ -26,11 +27,16 @@ export interface WorkOptions {
   onError?: ((error: unknown, job?: Job) => void) | undefined;
 }
 
-type Take = (
-  count: number,
-  wait: Wait,
-  worker: Pick<Consumer, "stopping" | "report" | "spaceWait">,
-) => Promise<Job[]>;
+/** What a worker needs of its queue. */
+interface Source {
+  name: string;
+  take: (
+    count: number,
+    wait: Wait,
+    worker: Pick<Consumer, "stopping" | "report" | "isWorker">,
+  ) => Promise<Job[]>;
+  isSuspect: IsSuspect;
+}
 
 /** The server's limit for `count`. */
 const LARGEST_POP = 1000;
@@ -38,9 +44,6 @@ const LARGEST_POP = 1000;
 /** The seconds for a handler that heeds `job.lost`, before the worker counts as stalled. */
 const STALL_GRACE = 1;
 const STALL_REMINDER = 60;
-
-/** The seconds for which a commit that gets 507 is retried. */
-const SPACE_WAIT = 300;
 
 /** The seconds for which jobs that were popped during acks wait for them. */
 const LONGEST_ACK_WAIT = 1;
@@ -56,8 +59,7 @@ interface Run {
 
 export function work(
   context: Context,
-  queue: string,
-  take: Take,
+  { name: queue, take, isSuspect }: Source,
   handler: Handler,
   options: WorkOptions,
 ): Promise<void> {
@@ -78,6 +80,11 @@ export function work(
     const source = job ? sourceOf(job) : `queue '${queue}'`;
     context.report(error, source, onError && (() => onError(error, job)));
   }
+
+  const giveBack = (jobs: Job[], delay?: number) =>
+    Promise.all(
+      jobs.map((job) => job.giveBack(delay).catch((error: unknown) => report(error, job))),
+    );
 
   function reportStall(): void {
     report(new InsiError("all handlers are overdue: they still run after their timeout"));
@@ -159,8 +166,9 @@ export function work(
   }
 
   async function handle(job: Job, hasWorked: boolean, stop: AbortSignal): Run["undone"] {
-    // Another run would probably hang too, and one job would use up all of the concurrency.
-    const hangs = !hasWorked && !!job.id && [...overdue].some(({ id }) => id === job.id);
+    // One job that always hangs must not use up all of the concurrency.
+    const places = job.id ? [...overdue].filter(({ id }) => id === job.id).length : 0;
+    const hangs = !hasWorked && places >= Math.ceil(concurrency / 2);
     try {
       if (hangs) throw new InsiError("an earlier attempt still runs after its timeout");
       if (!hasWorked) job.result = (await runHandler(job)) ?? job.result;
@@ -188,8 +196,9 @@ export function work(
       throw new RangeError("concurrency must be an integer, 1 or more");
     }
     if (timeout !== Infinity) checkDuration("jobTimeout", timeout);
-    const worker = { stopping: stop, report, spaceWait: SPACE_WAIT };
+    const worker = { stopping: stop, report, isWorker: true };
     const runs = new Set<Promise<unknown>>();
+    const suspects = new Suspects(isSuspect, giveBack);
     const popping = new AbortController();
     onAbort(stop, () => wake?.());
     function begin(job: Job): void {
@@ -198,8 +207,10 @@ export function work(
       const undone = perform(job, earlier?.job.heedsLoss ? undefined : earlier, stop);
       recent.set(name, { job, undone });
       runs.add(undone);
+      suspects.begin(job);
       void undone.then(async (calls) => {
         runs.delete(undone);
+        suspects.end(job);
         wake?.();
         if (calls) await sleep(HOLD, popping.signal); // The next pop may bring the job back.
         recent.delete(name);
@@ -208,6 +219,11 @@ export function work(
     const isStopped = () => stop.aborted;
     const idle = () => concurrency - runs.size - overdue.size;
     const change = () => new Promise<void>((resolve) => (wake = resolve));
+    async function changeWithin(seconds: number): Promise<void> {
+      const timer = setTimeout(() => wake?.(), seconds * 1000);
+      await change();
+      clearTimeout(timer);
+    }
     /** Begins the jobs of a pop in their order, and gives back those that cannot begin in time. */
     async function start(jobs: Job[]): Promise<void> {
       // Nothing renews the lease of a job that waits.
@@ -217,16 +233,16 @@ export function work(
         jobs.splice(0, idle()).forEach(begin);
         const left = end - now();
         if (jobs.length === 0 || left <= 0 || isStopped()) break;
-        const timer = setTimeout(() => wake?.(), left * 1000);
-        await change();
-        clearTimeout(timer);
+        await changeWithin(left);
       }
-      await Promise.all(
-        jobs.map((job) => job.giveBack().catch((error: unknown) => report(error, job))),
-      );
+      await giveBack(jobs);
     }
     try {
       for (let failures = 0; !isStopped();) {
+        if (suspects.pause > 0) {
+          await changeWithin(suspects.pause);
+          continue;
+        }
         const free = Math.min(idle() + acking.size, LARGEST_POP);
         if (free <= 0) {
           if (overdue.size >= concurrency) alarm = setTimeout(reportStall, STALL_GRACE * 1000);
@@ -238,11 +254,11 @@ export function work(
         hasAckFailed = false;
         try {
           const wait = { wait: HOLD, signal: stop, cut: popping.signal };
-          await start(await take(free, wait, worker));
+          await start(await suspects.separate(await take(free, wait, worker)));
           failures = 0;
         } catch (error) {
           if (isStopped()) break;
-          if (!isOutage(error)) throw error;
+          if (!context.transport.isOutage(error)) throw error;
           report(error);
           await sleep(error.retryAfter ?? backoff(++failures), stop);
         }

@@ -29,9 +29,44 @@ describe("arguments", () => {
     expect(() => connect(options)).not.toThrow("secret");
   });
 
-  test("printing a client does not show its token", () => {
-    const db = client({ token: "insi_secret" });
-    expect(inspect(db, { depth: Infinity, showHidden: true })).not.toContain("insi_secret");
+  test("printing a client, or anything that it returns, does not show its token", async () => {
+    const db = client();
+    const queue = db.queue("printed");
+    await queue.push("x");
+    const parts = [
+      queue.pop(),
+      db.lock("printed"),
+      db.mirror("printed"),
+      db.subscribe("t").ready(),
+    ];
+    const printed = inspect([db, queue, await Promise.all(parts)], {
+      depth: null,
+      showHidden: true,
+    });
+    expect(printed).not.toContain(process.env.INSI_API_KEY);
+  });
+
+  test("an error does not show the token, even if that of the HTTP stack does", async () => {
+    const token = "insi_secret";
+    const endpoints = await serve(({ socket, headers }) => socket.end(headers.authorization ?? ""));
+    const talkative = (_: string, init: RequestInit) =>
+      Promise.reject(Object.assign(new Error(`cannot send ${JSON.stringify(init)}`), { init }));
+    for (const stack of [undefined, fetch, talkative]) {
+      const db = client({ endpoints, token, fetch: stack });
+      const error: unknown = await db.blobs.delete("k").catch((error: unknown) => error);
+      expect(error).toBeInstanceOf(OutcomeUnknown);
+      expect(inspect(error, { depth: null, showHidden: true })).not.toMatch(/insi_secret|Buffer/);
+    }
+  });
+
+  test("a URL may have the parameters of another library, and a path a stray %", async () => {
+    const warn = vi.spyOn(console, "warn").mockReturnValue();
+    onTestFinished(() => warn.mockRestore());
+    const { host } = new URL(process.env.INSI_ENDPOINT ?? "");
+    const db = client({ endpoints: `insi://${host}?connect_timeout=3` });
+    expect(warn).toHaveBeenCalledOnce();
+    await db.set("5% off", "1");
+    expect(await db.call("/get?key=5%%20off")).toMatchObject({ data: "1" });
   });
 
   test("what JavaScript would convert in silence is refused", async () => {

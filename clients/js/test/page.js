@@ -55,6 +55,16 @@ export async function tour({ endpoints, token }) {
   return seen;
 }
 
+/** Writes, reads and lists several keys with the browser's own fetch. */
+export async function shop(options) {
+  const [db, seen] = [connect(options), []];
+  for (const [value, key] of ["a", "b", "c", "a", "b", "c"].entries()) {
+    await db.set(key, String(value));
+    seen.push((await db.get(key)).text, (await db.list(key).next()).value.text);
+  }
+  return seen.join("");
+}
+
 /** Plays a browser that loses the response to a write, and sends that again by itself. */
 export async function resent({ endpoints, token }) {
   const db = connect({ endpoints, token, timeout: 60 });

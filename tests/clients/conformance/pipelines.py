@@ -72,8 +72,8 @@ def joined(answers):
             result["replayed"] = True
         if "retry-after" in answer.headers:
             result["retry_after"] = int(answer.headers["retry-after"])
-        if "insi-level" in answer.headers:
-            headers["insi-level"] = answer.headers["insi-level"]
+        for name in answer.headers.keys() & {"insi-level", "access-control-allow-origin"}:
+            headers[name] = answer.headers[name]
         results.append(result)
     body = json.dumps({"results": results}).encode()
     return Answer(200, body, headers, cut=any(answer.cut for answer in answers))

@@ -117,7 +117,7 @@ class Connection:
         if "expect" in headers:
             self.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
         request = Request(method, target, headers, await read_body(self.reader, headers), self.node)
-        if request.path.endswith("/pipeline"):
+        if method == "POST" and request.path.endswith("/pipeline"):
             request.calls = pipelines.calls_of(request)
         return request
 

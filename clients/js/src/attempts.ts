@@ -1,0 +1,49 @@
+import { AuthenticationFailed, InsiError } from "./errors.js";
+import { isEndpointRefusal, Moved } from "./failures.js";
+import { now } from "./time.js";
+
+/** What the failed attempts of one call, or of one stream, have shown about the endpoints. */
+export class Attempts {
+  readonly untried: Set<string>;
+  /** A call moves away from an endpoint only once, or slow nodes would make it bounce. */
+  readonly movedFrom = new Set<string>();
+  /** The last failure that was not a refusal by an endpoint. */
+  outage: InsiError | undefined;
+  failedAt = now();
+  readonly #nodeCount: number;
+  readonly #refusals = new Map<string, InsiError>();
+  #hasMetBusyNode = false;
+
+  constructor(nodes: readonly string[]) {
+    this.untried = new Set(nodes);
+    this.#nodeCount = this.untried.size;
+  }
+
+  add(node: string, error: unknown): void {
+    this.failedAt = now();
+    this.untried.delete(node);
+    if (error instanceof Moved) this.movedFrom.add(node);
+    if (isEndpointRefusal(error)) {
+      this.#refusals.set(node, error);
+    } else if (error instanceof InsiError) {
+      this.#refusals.delete(node);
+      this.#hasMetBusyNode ||= error.status === 503 || error.status === 429;
+      this.outage = error;
+    }
+  }
+
+  /** The node to try next. Other calls move the current one, so this one might always skip some. */
+  choose(current: string): string {
+    if (this.#refusals.size === 0 || this.untried.has(current)) return current;
+    return this.untried.values().next().value ?? current;
+  }
+
+  /** The refusal that ends the call, unless the other endpoints may only be electing a leader. */
+  finalRefusal(wasServed: boolean): InsiError | undefined {
+    const isMajority = this.#refusals.size > this.#nodeCount / 2;
+    if (this.untried.size > 0 || (!isMajority && (wasServed || this.#hasMetBusyNode)))
+      return undefined;
+    const refusals = [...this.#refusals.values()];
+    return refusals.find((error) => error instanceof AuthenticationFailed) ?? refusals[0];
+  }
+}

@@ -1,0 +1,64 @@
+// A job that kills its process returns together with all jobs that ran beside it. A worker keeps
+// them apart on their last attempt, so that only the poison job becomes a dead letter.
+
+import type { Job } from "./job.js";
+import { now } from "./time.js";
+
+/** Earlier attempts always run in parallel, so that recovery from a single crash is fast. */
+const LATE_ATTEMPT = 3;
+
+const isLate = (job: Job) => job.attempt >= LATE_ATTEMPT;
+
+/** Whether a job is on its last attempt, and the previous one has ended with its lease. */
+export type IsSuspect = (job: Job) => Promise<boolean>;
+
+export class Suspects {
+  readonly #isSuspect: IsSuspect;
+  readonly #giveBack: (jobs: Job[], delay?: number) => Promise<unknown>;
+  /** The running jobs on a late attempt, and when each will have survived a whole lease. */
+  readonly #late = new Map<Job, number>();
+  #chosen: Job | undefined;
+  #isPausing = false;
+
+  constructor(isSuspect: IsSuspect, giveBack: (jobs: Job[], delay?: number) => Promise<unknown>) {
+    this.#isSuspect = isSuspect;
+    this.#giveBack = giveBack;
+  }
+
+  /** The seconds for which the worker must not pop, unless a job ends. */
+  get pause(): number {
+    return this.#isPausing ? this.#danger : 0;
+  }
+
+  /** Resolves to the jobs of a pop that may begin, once the others have been given back. */
+  async separate(jobs: Job[]): Promise<Job[]> {
+    this.#isPausing = false;
+    const late = jobs.filter(isLate);
+    const findings = await Promise.all(late.map(this.#isSuspect));
+    let returned = late.filter((_, at) => findings[at]);
+    const [first] = returned;
+    if (!first) return jobs;
+    const holdsOne = this.#chosen !== undefined && this.#late.has(this.#chosen);
+    // Any late job may be the poison job, one attempt behind the suspect.
+    if (!holdsOne && this.#danger === 0) {
+      this.#chosen = first;
+      returned = late.filter((job) => job !== first);
+    }
+    this.#isPausing = !holdsOne;
+    await this.#giveBack(returned, holdsOne ? first.lease.ttl : undefined);
+    return jobs.filter((job) => !returned.includes(job));
+  }
+
+  begin(job: Job): void {
+    if (isLate(job)) this.#late.set(job, now() + job.lease.ttl);
+  }
+
+  end(job: Job): void {
+    this.#late.delete(job);
+  }
+
+  /** The seconds for which a running job may still turn out to be the poison job. */
+  get #danger(): number {
+    return Math.max(Math.max(...this.#late.values()) - now(), 0);
+  }
+}
