@@ -24,6 +24,11 @@ const LONGEST_WAIT = 60;
 
 const STRAY_PERCENT = /%(?![\da-f]{2})/gi;
 
+export interface PublishOptions extends FollowUpOptions, CallOptions {
+  /** `false`: the event waits for no earlier one of its topic, and shares its index with none. */
+  ordered?: boolean | undefined;
+}
+
 /** Creates a client. It opens connections only when calls need them. */
 export function connect(options: ConnectOptions = {}): Client {
   return new Client(new Context(settingsOf(options)));
@@ -102,18 +107,18 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
     return new Tx(this.#transport);
   }
 
-  /** Publishes a Uint8Array, or anything that JSON can hold. Resolves to the event's index. */
-  async publish(
-    topic: string,
-    data: unknown,
-    options?: FollowUpOptions & CallOptions,
-  ): Promise<number> {
-    let fields: object = eventFields(topic, data);
+  /**
+   * Publishes a Uint8Array, or anything that JSON can hold. Resolves to the event's index. The
+   * events of a topic keep the order of the calls, and concurrent ones may share an index.
+   */
+  async publish(topic: string, data: unknown, options?: PublishOptions): Promise<number> {
+    let fields: object | Promise<object> = eventFields(topic, data);
     if (options?.followUp) {
       const copy = JSON.parse(JSON.stringify(fields)) as object; // `data` may change during the wait
-      fields = { ...copy, ...(await followUpField(this.#transport, options)) };
+      fields = followUpField(this.#transport, options).then((mark) => ({ ...copy, ...mark }));
     }
-    return (await this.#transport.write("/events", fields, options)).index;
+    const name = options?.ordered === false ? Symbol() : topic;
+    return (await this.#context.publishes.write(name, fields, { signal: options?.signal })).index;
   }
 
   /** The events of a topic, or of a prefix followed by `*`: in order, each once, or else a gap. */
@@ -197,12 +202,12 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
       "async append(key, value, { signal })",
       "async update(key, change, { signal })",
       "counter(key)",
-      "queue(name, { lease, maxAttempts, dead, topics, results })",
+      "queue(name, { lease, maxAttempts, dead, maxLeased, topics, orderByTopic, results })",
       "queues(prefix, { signal })",
       "async lock(key, { ttl, wait, owner, limit, signal })",
       "locks(prefix, { signal })",
       "tx()",
-      "async publish(topic, data, { followUp, signal })",
+      "async publish(topic, data, { ordered, followUp, signal })",
       "subscribe(topic, { after, signal })",
       "watch(prefix, { of, exact, after, signal })",
       "async mirror(prefix, { of, onChange, signal })",

@@ -1,4 +1,5 @@
 import { Closed } from "./errors.js";
+import { OrderedWrites } from "./ordered.js";
 import type { Settings } from "./settings.js";
 import { Scope, sleep } from "./time.js";
 import { Transport } from "./transport.js";
@@ -9,6 +10,8 @@ const GRACE = 1;
 /** What the parts of one client share: its transport, and the order in which they end. */
 export class Context {
   readonly transport: Transport;
+  readonly publishes: OrderedWrites;
+  readonly pushes: OrderedWrites;
   /** The functions that release the locks and registrations which the client holds. */
   readonly held = new Set<() => Promise<void>>();
   /** For the key of each running schedule, the signal that stops it. */
@@ -25,6 +28,8 @@ export class Context {
   constructor(settings: Settings) {
     this.#settings = settings;
     this.transport = new Transport(settings, this.#closed.signal, this.report.bind(this));
+    this.publishes = new OrderedWrites(this.transport, "/events");
+    this.pushes = new OrderedWrites(this.transport, "/queue/push");
   }
 
   /** Stops workers and schedules. */

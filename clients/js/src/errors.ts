@@ -1,9 +1,12 @@
+import * as exported from "./errors.js";
+
 /** What an error knows beyond its message. */
 export interface ErrorDetails {
   status?: number | undefined;
   reason?: string | undefined;
   call?: number | undefined;
   retryAfter?: number | undefined;
+  maxTtl?: number | undefined;
   cause?: unknown;
 }
 
@@ -17,6 +20,8 @@ export class InsiError extends Error {
   readonly call: number | undefined;
   /** The seconds that the server asks the client to wait. */
   readonly retryAfter: number | undefined;
+  /** For TtlTooLong: the seconds that the cluster allows. Nodes before 0.7.0 name none. */
+  readonly maxTtl: number | undefined;
 
   constructor(message: string, details: ErrorDetails = {}) {
     super(message, details.cause === undefined ? {} : { cause: details.cause });
@@ -25,6 +30,7 @@ export class InsiError extends Error {
     this.reason = details.reason;
     this.call = details.call;
     this.retryAfter = details.retryAfter;
+    this.maxTtl = details.maxTtl;
   }
 }
 
@@ -82,3 +88,18 @@ export class TtlTooLong extends BadRequest {}
 export class UpgradePending extends Unavailable {}
 export class UpgradeRequired extends InsiError {}
 export class ValueTooLarge extends BadRequest {}
+
+// A bundler renames classes, and a program may have several copies of them. So the name of its
+// export identifies each class. Subclasses of a program keep the usual `instanceof`.
+for (const [name, Class] of Object.entries(exported)) {
+  const brand = Symbol.for(`insi.${name}`);
+  function hasInstance(this: object, value: unknown): boolean {
+    if (this === Class) return typeof value === "object" && value !== null && brand in value;
+    return Function.prototype[Symbol.hasInstance].call(this, value);
+  }
+  Object.defineProperty(Class.prototype, brand, { value: true });
+  Object.defineProperties(Class, {
+    name: { value: name },
+    [Symbol.hasInstance]: { value: hasInstance },
+  });
+}

@@ -30,6 +30,7 @@ interface ErrorBody {
   message?: string;
   reason?: string;
   call?: number;
+  max_ttl?: number;
 }
 
 interface SystemError extends Error {
@@ -53,14 +54,14 @@ export function refusalOf(
     // A proxy or another server has answered.
   }
   if (typeof body?.error_type === "string") {
-    const { error_type: type, message = type, reason, call } = body;
+    const { error_type: type, message = type, reason, call, max_ttl: maxTtl } = body;
     // Nodes before 0.4.0 give no reason.
     if (reason === "path" || message === "no such path") {
       return new errors.NoSuchCall(`no such path: ${address}`, { status, reason });
     }
     const known = reason === "below_zero" ? errors.Insufficient : classOf(type);
     const Class = known ?? (status === 503 ? errors.Unavailable : errors.InsiError);
-    return new Class(message, { status, reason, call, retryAfter });
+    return new Class(message, { status, reason, call, retryAfter, maxTtl });
   }
   const message = `a response of ${address} (status ${status}) did not come from an INSI server`;
   if (status === 429) return new errors.RateLimited(message, { status, retryAfter });

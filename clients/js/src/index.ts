@@ -7,7 +7,7 @@ export type { Admin, ApiKey, Cluster, CreateKeyOptions, Limits, Member } from ".
 export type { Right, Use } from "./admin.js";
 export type { BlobConditions, BlobInfo, Blobs, BlobSource, Download } from "./blobs.js";
 export type { GetOptions, PutOptions } from "./blobs.js";
-export type { Client } from "./client.js";
+export type { Client, PublishOptions } from "./client.js";
 export type { CacheConditions, Conditions } from "./conditions.js";
 export type { Gap, TopicEvent } from "./events.js";
 export type { Job, JobEvent, NackOptions } from "./job.js";

@@ -17,6 +17,7 @@ export interface JobBody {
   attempt: number;
   lease: number;
   priority?: number;
+  order_key?: string;
 }
 
 /** What the jobs of one consumer share. */
@@ -83,6 +84,7 @@ export class Job extends Payload {
   /** Counts from 1. */
   readonly attempt: number;
   readonly priority: number;
+  readonly orderKey: string | undefined;
   /** A transaction that begins with the ack of this job. What you add happens exactly once. */
   readonly tx: Tx;
   /**
@@ -124,6 +126,7 @@ export class Job extends Payload {
     const { transport } = consumer;
     this.id = body.job;
     this.priority = body.priority ?? 0;
+    this.orderKey = body.order_key;
     this.#consumer = consumer;
     this.attemptId = body.id;
     this.attempt = body.attempt;

@@ -19,8 +19,12 @@ export interface QueueOptions {
   /** A job that has failed this often moves to the queue `dead`. */
   maxAttempts?: number | undefined;
   dead?: string | undefined;
+  /** The most jobs that all consumers together hold at a time. 0 removes the limit. */
+  maxLeased?: number | undefined;
   /** Makes a consumer group: each event of these topics, or prefixes with `*`, becomes a job. */
   topics?: readonly string[] | undefined;
+  /** The jobs of a consumer group get the topic of their event as `orderKey`. */
+  orderByTopic?: boolean | undefined;
   /** The seconds for which the cache keeps what a handler returns. Default: it keeps nothing. */
   results?: number | undefined;
 }
@@ -47,7 +51,7 @@ export interface ItemsOptions extends CallOptions {
   values?: boolean | undefined;
 }
 
-export type State = "ready" | "leased" | "delayed";
+export type State = "ready" | "leased" | "delayed" | "blocked";
 
 /** A job as a list shows it. */
 export class Item extends Payload<Value | undefined> {
@@ -57,6 +61,7 @@ export class Item extends Payload<Value | undefined> {
   readonly size: number;
   readonly attempts: number;
   readonly priority: number;
+  readonly orderKey: string | undefined;
   /** The seconds since the push. A job of a release before 0.4.0 has none. */
   readonly age: number | undefined;
   /** The seconds until the lease or delay ends. */
@@ -76,6 +81,7 @@ export class Item extends Payload<Value | undefined> {
     this.size = body.bytes;
     this.attempts = body.attempts;
     this.priority = body.priority ?? 0;
+    this.orderKey = body.order_key;
     this.age = body.age;
     this.due = body.due;
     this.error = body.error;
@@ -88,6 +94,8 @@ export interface QueueLength {
   ready: number;
   leased: number;
   delayed: number;
+  /** They wait for an earlier job with their `orderKey`. */
+  blocked: number;
   /** The seconds for which the first ready job has been ready, if that is known. */
   oldest: number | undefined;
   paused: boolean;
@@ -105,13 +113,19 @@ type ItemBody = Pick<Item, "attempts" | "age" | "due" | "error"> & {
   bytes: number;
   from?: string;
   priority?: number;
+  order_key?: string;
 };
-type QueueBody = Omit<QueueInfo, "paused"> & {
+interface SettingsBody extends Pick<QueueOptions, "lease" | "dead" | "topics"> {
+  max_attempts?: number | undefined;
+  max_leased?: number | undefined;
+  order_by_topic?: boolean | undefined;
+}
+interface QueueBody extends SettingsBody, Pick<QueueLength, "leased" | "delayed" | "oldest"> {
   key: string;
   length: number;
+  blocked?: number;
   paused?: boolean;
-  max_attempts?: number | undefined;
-};
+}
 
 const DEFAULT_LEASE = 30;
 
@@ -123,14 +137,16 @@ function checkIds(ids: readonly string[]): readonly string[] {
   return ids as readonly string[];
 }
 
-function lengthOf({ length, leased, delayed, oldest, paused = false }: QueueBody): QueueLength {
-  return { ready: length, leased, delayed, oldest, paused };
+function lengthOf(body: QueueBody): QueueLength {
+  const { length: ready, leased, delayed, blocked = 0, oldest, paused = false } = body;
+  return { ready, leased, delayed, blocked, oldest, paused };
 }
 
 export async function* listQueues(transport: Transport, prefix: string, options?: CallOptions) {
   for await (const body of transport.pages<QueueBody>("/queue/list", { prefix }, options)) {
     const { key: name, lease, max_attempts: maxAttempts, dead, topics } = body;
-    yield { name, ...lengthOf(body), lease, maxAttempts, dead, topics };
+    const { max_leased: maxLeased, order_by_topic: orderByTopic } = body;
+    yield { name, ...lengthOf(body), lease, maxAttempts, dead, maxLeased, topics, orderByTopic };
   }
 }
 
@@ -140,7 +156,7 @@ export async function* listQueues(transport: Transport, prefix: string, options?
  */
 export class Queue {
   readonly #context: Context;
-  readonly #settings: Pick<QueueBody, "lease" | "max_attempts" | "dead" | "topics">;
+  readonly #settings: SettingsBody;
   readonly #consumer: Consumer;
   #stored: { settings: QueueBody | undefined; validUntil: number } | undefined;
   #isPrepared: boolean;
@@ -149,25 +165,42 @@ export class Queue {
   constructor(
     context: Context,
     readonly name: string,
-    { lease, maxAttempts, dead, topics, results }: QueueOptions,
+    { lease, maxAttempts, dead, maxLeased, topics, orderByTopic, results }: QueueOptions,
   ) {
     this.#context = context;
     if (lease !== undefined) checkDuration("lease", lease);
     if (results !== undefined) checkDuration("results", results);
-    this.#settings = { lease, max_attempts: maxAttempts, dead, topics: topics?.slice() };
-    this.#isPrepared = (lease ?? maxAttempts ?? dead ?? topics) === undefined;
+    this.#settings = {
+      lease,
+      max_attempts: maxAttempts,
+      dead,
+      max_leased: maxLeased,
+      topics: topics?.slice(),
+      order_by_topic: orderByTopic,
+    };
+    this.#isPrepared = Object.values(this.#settings).every((value) => value === undefined);
     const report = (error: unknown, job: Job) => context.report(error, sourceOf(job));
     this.#consumer = { transport: context.transport, results, stopping: context.closing, report };
   }
 
   /** Resolves to the job's id, or to undefined while the cluster has a node before 0.4.0. */
   async push(value: Value, options?: PushOptions): Promise<string | undefined> {
-    const { transport } = this.#context;
+    const { transport, pushes } = this.#context;
     const { fields, newFeature } = pushFields(this.name, value, options);
-    if (newFeature) await transport.needLevel(4, newFeature, options);
-    Object.assign(fields, await followUpField(transport, options));
-    const push = () => transport.write<{ job?: string }>("/queue/push", fields, options);
-    return (await this.#use(options, push)).job;
+    const prepare = async () => {
+      if (newFeature) await transport.needLevel(...newFeature, options);
+      Object.assign(fields, await followUpField(transport, options));
+      await this.prepare(options);
+      return fields;
+    };
+    const wrap = <Result>(send: () => Promise<Result>) => this.#use(options, send);
+    if (options?.orderKey !== undefined) {
+      const name = `${this.name}\0${options.orderKey}`;
+      return (await pushes.write(name, prepare(), { signal: options.signal, wrap })).job;
+    }
+    await prepare();
+    return (await wrap(() => transport.write<{ job?: string }>("/queue/push", fields, options)))
+      .job;
   }
 
   /**
@@ -190,15 +223,17 @@ export class Queue {
    * Resolves after `signal` or `close()`.
    */
   schedule(name: string, cron: string, value: Value, options: ScheduleOptions = {}): Promise<void> {
-    const { priority, unique } = options;
+    const { priority, unique, orderKey } = options;
     // The cluster would refuse these only at the first time, which may be far away.
     if (priority !== undefined && !(Number.isInteger(priority) && Math.abs(priority) <= 9)) {
       throw new RangeError("priority must be an integer from -9 to 9");
     }
-    if (unique !== undefined && !(unique && fitsKey(unique))) {
-      throw new RangeError("unique must have 1 to 480 bytes");
+    for (const [option, text] of Object.entries({ unique, orderKey })) {
+      if (text !== undefined && !(text && fitsKey(text))) {
+        throw new RangeError(`${option} must have 1 to 480 bytes`);
+      }
     }
-    const push = (tx: Tx) => tx.push(this, value, { priority, unique });
+    const push = (tx: Tx) => tx.push(this, value, { priority, unique, orderKey });
     return schedule(this.#context, this.name, name, cron, push, options);
   }
 
@@ -230,7 +265,7 @@ export class Queue {
       return lengthOf(await transport.read("/queue/length", { key: this.name }, options));
     } catch (error) {
       if (!(error instanceof QueueNotFound)) throw error;
-      return { ready: 0, leased: 0, delayed: 0, oldest: 0, paused: false };
+      return { ready: 0, leased: 0, delayed: 0, blocked: 0, oldest: 0, paused: false };
     }
   }
 
@@ -259,7 +294,7 @@ export class Queue {
   /**
    * Moves these jobs, or all ready ones, to the end of another queue, and counts them. Their
    * attempts start again. Many jobs take several steps. Without `ids`, these end once as many have
-   * moved as were ready at first, even if more arrive.
+   * moved as were ready or blocked at first, even if more arrive.
    */
   async move(to: string, ids?: readonly string[], options?: CallOptions): Promise<number> {
     return this.#move({ key: this.name, to: to || "" }, ids, options); // undefined would retry
@@ -314,7 +349,10 @@ export class Queue {
   async prepare(options?: FollowUpOptions & CallOptions, { again = false } = {}): Promise<void> {
     if (this.#isPrepared && !again) return;
     const { transport } = this.#context;
-    const { topics } = this.#settings;
+    const { topics, max_leased: maxLeased, order_by_topic: orderByTopic } = this.#settings;
+    if ((maxLeased ?? orderByTopic) !== undefined) {
+      await transport.needLevel(6, "a queue with maxLeased or orderByTopic", options);
+    }
     let stored: QueueBody | undefined;
     if (topics) {
       for (const topic of topics) checkPattern(topic);
@@ -352,7 +390,7 @@ export class Queue {
   ): Promise<number> {
     const { transport } = this.#context;
     const newFeature = newFeatureOfMove(route.key, route.to);
-    if (newFeature) await transport.needLevel(4, newFeature, options);
+    if (newFeature) await transport.needLevel(...newFeature, options);
     const fields = ids === undefined ? { ...route } : { ...route, jobs: checkIds(ids) };
     const jobs = ids ? undefined : await this.length(options);
     const moved = await transport.writeInSteps(
@@ -360,10 +398,13 @@ export class Queue {
       "moved",
       fields,
       options,
-      jobs?.ready,
+      jobs && jobs.ready + jobs.blocked,
     );
-    if (jobs && jobs.delayed + jobs.leased > 0) {
-      const rest = `${jobs.delayed} delayed and ${jobs.leased} leased ones`;
+    const blocked = jobs
+      ? Math.min(Math.max(jobs.ready + jobs.blocked - moved, 0), jobs.blocked)
+      : 0;
+    if (jobs && blocked + jobs.delayed + jobs.leased > 0) {
+      const rest = `${blocked} blocked, ${jobs.delayed} delayed and ${jobs.leased} leased ones`;
       console.warn("insi: only ready jobs have moved: %s stay in queue '%s'", rest, this.name);
     }
     return moved;
@@ -443,9 +484,9 @@ export class Queue {
   static {
     guard(this, [
       "async create({ followUp, signal })",
-      "async push(value, { delay, priority, unique, followUp, signal })",
+      "async push(value, { delay, priority, unique, orderKey, followUp, signal })",
       "async result(id, { wait, signal })",
-      "async schedule(name, cron, value, { tz, priority, unique, signal })",
+      "async schedule(name, cron, value, { tz, priority, unique, orderKey, signal })",
       "async now(ids, { signal })",
       "async pop({ wait, signal })",
       "async length({ signal })",

@@ -14,7 +14,7 @@ import type { Job } from "./job.js";
 import type { EvictOptions } from "./keys.js";
 import type { Lock } from "./lock.js";
 import type { Queue } from "./queue.js";
-import type { CallOptions, Transport } from "./transport.js";
+import type { CallOptions, Feature, Transport } from "./transport.js";
 import { digits, encode, entryOf, eventFields, kindName } from "./value.js";
 import type { Amount, Entry, EntryBody, Value } from "./value.js";
 
@@ -43,6 +43,8 @@ export interface JobOptions extends FollowUpOptions {
   priority?: number | undefined;
   /** While a job of this name waits for its first attempt, the push adds none, and has its id. */
   unique?: string | undefined;
+  /** The jobs of a queue with this key run one at a time, in the order of their pushes. */
+  orderKey?: string | undefined;
 }
 
 type CacheSetOptions = { ttl?: number | undefined } & EvictOptions & CacheConditions;
@@ -55,8 +57,7 @@ interface Step extends FollowUpOptions {
   queue?: Queue | string;
   job?: Job;
   isConditional?: boolean;
-  /** What the call has that needs level 4. */
-  newFeature?: string | undefined;
+  newFeature?: Feature | undefined;
   evict?: boolean | undefined;
 }
 
@@ -70,13 +71,15 @@ export function takeFields(key: string, amount: Amount): object {
   return { key, delta: digits(-amount), exact: true };
 }
 
-/** The fields of `/queue/push`, and which of them needs level 4. */
+/** The fields of `/queue/push`, and which of them needs a level. */
 export function pushFields(key: string, value: Value, options: JobOptions | undefined) {
-  const { delay, priority: rank, unique } = options ?? {};
+  const { delay, priority: rank, unique, orderKey } = options ?? {};
   const priority = rank === 0 ? undefined : rank;
-  const isNew = priority !== undefined || unique !== undefined;
-  const newFeature = isNew ? "a push with priority or unique" : undefined;
-  return { fields: { key, ...encode({ value }), delay, priority, unique }, newFeature };
+  let newFeature: Feature | undefined;
+  if (orderKey !== undefined) newFeature = [6, "a push with orderKey"];
+  else if ((priority ?? unique) !== undefined) newFeature = [4, "a push with priority or unique"];
+  const fields = { key, ...encode({ value }), delay, priority, unique, order_key: orderKey };
+  return { fields, newFeature };
 }
 
 /** The field `follow_up`. Below level 5, the write counts as that of a producer. */
@@ -94,9 +97,8 @@ export async function createQueue(
   await transport.prepare("/queue/new", { ...fields, ...mark }, options);
 }
 
-/** What a move has that needs level 4. */
-export const newFeatureOfMove = (from: string, to: string | undefined) =>
-  from === to ? "making jobs ready now" : undefined;
+export const newFeatureOfMove = (from: string, to: string | undefined): Feature | undefined =>
+  from === to ? [4, "making jobs ready now"] : undefined;
 
 /** Calls that happen together or not at all. Nothing is sent before `commit`. */
 export class Tx {
@@ -311,8 +313,9 @@ export class Tx {
     if (steps.some((step) => step.isConditional)) {
       await transport.needLevel(3, "a write with conditions", options);
     }
-    const newFeature = steps.find((step) => step.newFeature)?.newFeature;
-    if (newFeature) await transport.needLevel(4, newFeature, options);
+    for (const { newFeature } of steps) {
+      if (newFeature) await transport.needLevel(...newFeature, options);
+    }
     const acks = steps.some((step) => step.job);
     const optionsOf = (step: Step) => ({
       signal: options?.signal,
@@ -423,7 +426,7 @@ export class Tx {
       "add(key, amount)",
       "take(key, amount)",
       "counterGet(key)",
-      "push(queue, value, { delay, priority, unique, followUp })",
+      "push(queue, value, { delay, priority, unique, orderKey, followUp })",
       "now(queue, ids)",
       "retry(queue, ids)",
       "move(queue, name, ids)",
@@ -445,9 +448,9 @@ export class Tx {
 const same = (body: unknown) => body;
 
 function blame(step: Step, error: InsiError): InsiError {
-  const { status, reason, call, retryAfter } = error;
+  const { status, reason, call, retryAfter, maxTtl } = error;
   // Nodes before 0.4.0 give no reason.
   const isShort = error instanceof Conflict && step.label.startsWith("take(");
   const Class = isShort ? Insufficient : (error.constructor as typeof InsiError);
-  return new Class(`${step.label}: ${error.message}`, { status, reason, call, retryAfter });
+  return new Class(`${step.label}: ${error.message}`, { status, reason, call, retryAfter, maxTtl });
 }

@@ -36,8 +36,8 @@ export interface Policy extends CallOptions {
   pipeline?: Pipeline | undefined;
   /** The path takes any token, so a success does not show that the cluster serves this client. */
   isPublic?: boolean;
-  /** Can forbid another attempt. */
-  mayRepeat?: (error: InsiError) => boolean;
+  /** Can forbid another attempt. `isInDoubt`: an attempt may have written. */
+  mayRepeat?: ((error: InsiError, isInDoubt: boolean) => boolean) | undefined;
 }
 
 export type Query = Record<string, string | number | boolean | undefined>;
@@ -66,7 +66,10 @@ const MOST_JOBS = 1000;
 /** The level of 0.5.0, which has slots. */
 const LEVEL_4 = 4;
 
-const RELEASES = { 3: "0.4.0", 4: "0.5.0", 5: "0.6.0" };
+const RELEASES = { 3: "0.4.0", 4: "0.5.0", 5: "0.6.0", 6: "0.7.0" };
+
+/** What a call has that needs a level, and that level. */
+export type Feature = readonly [level: keyof typeof RELEASES, what: string];
 
 /** No repetition cures these errors. */
 const FATAL = [BadRequest, Closed, Forbidden, NoSuchCall, NotANumber];
@@ -198,6 +201,16 @@ export class Transport {
   ): Promise<Body> {
     const policy: Policy = { signal: options?.signal, effect: "keyed", pipeline: this.#writes };
     return (await this.send<Body>(post(path, fields), policy)).body;
+  }
+
+  /** A write whose fields are serialized already. */
+  async writeJson<Body>(
+    path: string,
+    body: string,
+    { signal, timeout, mayRepeat }: Pick<Policy, "signal" | "timeout" | "mayRepeat">,
+  ): Promise<Body> {
+    const policy: Policy = { signal, timeout, mayRepeat, effect: "keyed", pipeline: this.#writes };
+    return (await this.send<Body>(Object.assign(post(path, null), { body }), policy)).body;
   }
 
   /** A write that only prepares another one. If it fails, the caller's write has not happened. */
@@ -483,7 +496,7 @@ export class Transport {
             !((doubt ?? garbled) && effect === "once") &&
             untrusted < this.nodeCount &&
             now() + pause < deadline &&
-            (policy.mayRepeat?.(cause) ?? true);
+            (policy.mayRepeat?.(cause, !!(doubt ?? garbled ?? suspect)) ?? true);
           if (mayRepeat) {
             await this.#unlessStopped(signal, (stop) => sleep(pause, stop));
             continue;

@@ -23,7 +23,7 @@ const eventOut = ({ topic, data }) => ({
   topic,
   ...(data instanceof Uint8Array ? base64(data) : { data }),
 });
-const itemOut = (item) => item && { ...item, value: item.value && valueOut(item.value) };
+const itemOut = (item) => item && { ...recordOut(item), value: item.value && valueOut(item.value) };
 const snakeCase = (name) => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 const recordOut = (record) =>
   record && Object.fromEntries(Object.entries(record).map(([k, v]) => [snakeCase(k), v]));
@@ -33,7 +33,11 @@ const followUp = (a) => ({ followUp: a.follow_up });
 const deadline = (a) => ({
   signal: a.deadline && AbortSignal.timeout(Math.ceil(a.deadline * 1000)),
 });
-const pushOptions = (a) => ({ ...pick(a, "delay", "priority", "unique"), ...followUp(a) });
+const pushOptions = (a) => ({
+  ...pick(a, "delay", "priority", "unique"),
+  orderKey: a.order_key,
+  ...followUp(a),
+});
 const writeOptions = (a) => ({
   ...pick(a, "ttl", "evict", "exists", "index"),
   oldValue: a.old_value === undefined ? undefined : valueIn(a.old_value),
@@ -175,6 +179,8 @@ const OPERATIONS = {
       db.queue(a.name, {
         ...pick(a, "lease", "dead", "topics", "results"),
         maxAttempts: a.max_attempts,
+        maxLeased: a.max_leased,
+        orderByTopic: a.order_by_topic,
       }),
     ),
   "queue.create": (queue, a) => queue.create(followUp(a)),
@@ -183,8 +189,8 @@ const OPERATIONS = {
     const entry = await queue.result(a.id, { wait: a.wait });
     return entry && { value: valueOut(entry.value) };
   },
-  "queue.schedule": (queue, { name, cron, value, ...options }, id) =>
-    queue.schedule(name, cron, valueIn(value), { ...options, signal: signalOf(id) }),
+  "queue.schedule": (queue, { name, cron, value, order_key: orderKey, ...options }, id) =>
+    queue.schedule(name, cron, valueIn(value), { ...options, orderKey, signal: signalOf(id) }),
   "queue.now": (queue, a) => queue.now(a.ids),
   async "queue.pop"(queue, a, id) {
     const job = await queue.pop({ ...a, signal: signalOf(id) });

@@ -1,0 +1,181 @@
+// Keeps the writes to one topic, or with one order key, in the order of their calls. The cluster
+// orders neither requests nor the calls of a pipeline. So one request is in flight at a time, and
+// the writes that pile up meanwhile share the next one as a transaction.
+
+import { InsiError, OutcomeUnknown, Unavailable } from "./errors.js";
+import { isTransient } from "./failures.js";
+import { now, onAbort } from "./time.js";
+import type { CallOptions, Transport } from "./transport.js";
+
+/** The most writes of a transaction, and the characters after which no further one joins it. */
+const MOST_WRITES = 100;
+const LARGEST_BATCH = 2 ** 21;
+
+interface Written {
+  index: number;
+  job?: string;
+}
+
+interface WriteOptions extends CallOptions {
+  /** Wraps the write if it is sent alone. Later writes wait for whatever this adds. */
+  wrap?: ((send: () => Promise<Written>) => Promise<Written>) | undefined;
+}
+
+interface Write extends WriteOptions {
+  deadline: number;
+  /** Its JSON, which is empty while `preparing`. */
+  body: string;
+  preparing?: Promise<unknown>;
+  /** Whether it is part of a request, and so may have happened. */
+  isSent?: boolean;
+  resolve: (result: Written) => void;
+  reject: (error: unknown) => void;
+}
+
+/** The writes of one name that have not ended, in their order. */
+type Backlog = Set<Write>;
+
+/** Whether the error shows that no write of a transaction has happened. */
+function isRefusal(error: unknown): boolean {
+  const status = error instanceof InsiError ? (error.status ?? 0) : 0;
+  return status >= 300 && status !== 500 && !isTransient(error);
+}
+
+function nextBatch(backlog: Backlog): Write[] {
+  const batch = [];
+  let size = 0;
+  for (const write of backlog) {
+    if (!write.body || batch.length === MOST_WRITES || size > LARGEST_BATCH) break;
+    batch.push(write);
+    size += write.body.length;
+  }
+  return batch;
+}
+
+/** The writes of one path. Each has its own result, signal and timeout, which bounds a backlog. */
+export class OrderedWrites {
+  readonly #transport: Transport;
+  readonly #path: string;
+  readonly #backlogs = new Map<string | symbol, Backlog>();
+
+  constructor(transport: Transport, path: string) {
+    this.#transport = transport;
+    this.#path = path;
+  }
+
+  /** The write takes its place at once, even if its fields are not yet complete. */
+  write(
+    name: string | symbol,
+    fields: object | Promise<object>,
+    options: WriteOptions,
+  ): Promise<Written> {
+    const { signal, wrap } = options;
+    const backlog = this.#backlogs.get(name) ?? new Set();
+    return new Promise((resolve, reject) => {
+      let unlink: (() => void) | undefined;
+      const ending =
+        <Outcome>(settle: (outcome: Outcome) => void) =>
+        (outcome: Outcome) => {
+          backlog.delete(write);
+          unlink?.();
+          settle(outcome);
+        };
+      const write: Write = {
+        signal,
+        wrap,
+        deadline: now() + this.#transport.timeout,
+        body: "then" in fields ? "" : JSON.stringify(fields),
+        resolve: ending(resolve),
+        reject: ending(reject),
+      };
+      if ("then" in fields) {
+        write.preparing = fields
+          .then((all) => (write.body = JSON.stringify(all)))
+          .catch(write.reject);
+      }
+      backlog.add(write);
+      if (signal) unlink = onAbort(signal, () => write.isSent || write.reject(signal.reason));
+      if (!this.#backlogs.has(name)) void this.#drain(name, backlog);
+    });
+  }
+
+  async #drain(name: string | symbol, backlog: Backlog): Promise<void> {
+    this.#backlogs.set(name, backlog);
+    while (backlog.size > 0) {
+      // Even without a promise, this lets the calls of one `Promise.all` join the first.
+      await backlog.values().next().value?.preparing;
+      await this.#send(backlog, nextBatch(backlog));
+    }
+    this.#backlogs.delete(name);
+  }
+
+  /** Ends each of these writes. */
+  async #send(backlog: Backlog, writes: Write[]): Promise<void> {
+    for (const write of writes) {
+      if (now() > write.deadline) write.reject(new Unavailable("earlier writes took too long"));
+    }
+    const batch = writes.filter((write) => backlog.has(write));
+    const [first] = batch;
+    if (!first) return;
+    for (const write of batch) write.isSent = true;
+    try {
+      if (batch.length > 1) await this.#sendTogether(backlog, batch);
+      else await this.#sendAlone(first);
+    } catch (error) {
+      if (batch.length === 1 || !isRefusal(error)) {
+        for (const write of batch) write.reject(error);
+        return;
+      }
+      // One write, or their number, may have caused the refusal of all.
+      for (const write of batch) write.isSent = false;
+      await this.#send(backlog, batch.splice(0, batch.length >> 1));
+      await this.#send(backlog, batch);
+    }
+  }
+
+  async #sendAlone({ body, signal, deadline, wrap, resolve }: Write): Promise<void> {
+    const send = () =>
+      this.#transport.writeJson<Written>(this.#path, body, { signal, timeout: deadline - now() });
+    resolve(await (wrap ? wrap(send) : send()));
+  }
+
+  /** A write that ends early leaves the transaction, unless that may have happened already. */
+  async #sendTogether(backlog: Backlog, batch: Write[]): Promise<void> {
+    const isOpen = (write: Write) => backlog.has(write);
+    const unknown = (cause: unknown) =>
+      new OutcomeUnknown(`the write may have happened: ${String(cause)}`, { cause });
+    const cut = batch.every(({ signal }) => signal) ? new AbortController() : undefined;
+    const links = batch.map(
+      ({ signal, reject }) =>
+        signal &&
+        onAbort(signal, () => {
+          reject(unknown(signal.reason));
+          if (!batch.some(isOpen)) cut?.abort();
+        }),
+    );
+    const mayRepeat = (error: InsiError, isInDoubt: boolean) => {
+      const next = now() + (error.status === 429 ? (error.retryAfter ?? 0) : 0);
+      for (const write of batch) {
+        if (isOpen(write) && next > write.deadline)
+          write.reject(isInDoubt ? unknown(error) : error);
+      }
+      return isInDoubt ? batch.some(isOpen) : batch.every(isOpen);
+    };
+    const calls = batch.map(({ body }) => `{"call":"${this.#path}",${body.slice(1)}`);
+    const timeout = (batch.at(-1) as Write).deadline - now();
+    try {
+      const { index, results } = await this.#transport.writeJson<Written & { results: object[] }>(
+        "/transaction",
+        `{"do":[${calls.join()}]}`,
+        { signal: cut?.signal, timeout, mayRepeat },
+      );
+      for (const [at, write] of batch.entries()) write.resolve({ index, ...results[at] });
+      return;
+    } catch (error) {
+      if (!(error instanceof Unavailable) || batch.every(isOpen)) throw error;
+    } finally {
+      for (const unlink of links) unlink?.();
+    }
+    await this.#send(backlog, batch);
+  }
+}
