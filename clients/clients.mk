@@ -218,9 +218,10 @@ $(JS_DEPS): clients/js/package-lock.json
 	$(call say,NPM,clients/js)
 	$(Q)cd clients/js && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error >/dev/null
 
-$(JS_DIST): $(JS_DEPS) $(wildcard clients/js/src/*.ts) clients/js/tsconfig.build.json
+$(JS_DIST): $(JS_DEPS) $(wildcard clients/js/src/*.ts) clients/js/tsconfig.build.json \
+		clients/js/build.js
 	$(call say,TSC,clients/js)
-	$(Q)rm -rf $(@D) && $(JS_TOOLS)/tsc -p clients/js/tsconfig.build.json
+	$(Q)cd clients/js && node build.js
 
 # The programs import "insi", so they run in a folder that has it installed.
 programs-clients-js: $(JS_DIST)
@@ -237,7 +238,12 @@ lint-clients-js: $(JS_DIST)
 	$(Q)$(JS_TOOLS)/eslint --max-warnings 0 --config clients/js/eslint.config.js $(JS_LINTED)
 
 test-clients-js: all $(JS_DIST)
-	$(Q)$(SUITE) pytest $@ $(call PARALLEL,2) tests/clients/test_js.py $(PYTEST_ARGS)
+	$(Q)$(SUITE) pytest $@ $(call PARALLEL,2) -m 'not long' tests/clients/test_js.py $(PYTEST_ARGS)
+
+## make test-js-long  the TypeScript library under Jest and Next.js
+.PHONY: test-js-long
+test-js-long: all $(JS_DIST)
+	$(Q)$(SUITE) pytest $@ -m long tests/clients/test_js.py $(PYTEST_ARGS)
 
 ## make test-newest-node  the TypeScript library's own tests with Node.js 26 (needs micromamba)
 .PHONY: test-newest-node
@@ -246,7 +252,7 @@ $(CLIENTS)/node%/bin/node:
 	$(call conda_env,$(CLIENTS)/node$*,nodejs=$*)
 test-newest-node: all $(JS_DIST) $(CLIENTS)/node$(NEWEST_NODE)/bin/node
 	$(Q)PATH=$(CLIENTS)/node$(NEWEST_NODE)/bin:"$$PATH" $(SUITE) pytest $@ $(call PARALLEL,2) \
-	    tests/clients/test_js.py $(PYTEST_ARGS)
+	    -m 'not long' tests/clients/test_js.py $(PYTEST_ARGS)
 
 # ---- Go ---------------------------------------------------------------------------------------
 
@@ -279,13 +285,18 @@ test-clients-go: all programs-clients-go
 	$(Q)$(GO_ENV) $(SUITE) pytest $@ tests/clients/test_go.py $(PYTEST_ARGS)
 
 # ---- programs against faults ------------------------------------------------------------------
-.PHONY: test-faults adapters-python
+.PHONY: test-faults adapters-python adapters-js
 PYTHON_ADAPTERS := $(CURDIR)/tests/clients/drivers/adapters.py
 adapters-python: $(FRAMEWORKS_VENV)/installed $(CELERY_VENV)/installed
 	$(call launcher,adapter-django,$(FRAMEWORKS_VENV)/bin/python $(PYTHON_ADAPTERS) django)
 	$(call launcher,adapter-channels,$(FRAMEWORKS_VENV)/bin/python $(PYTHON_ADAPTERS) channels)
 	$(call launcher,adapter-celery,$(CELERY_VENV)/bin/python $(PYTHON_ADAPTERS) celery)
-FAULT_PROGRAMS := programs-clients $(addprefix adapters-,$(filter python,$(CHOSEN_LANGUAGES)))
+JS_ADAPTERS := node $(CURDIR)/clients/js/test/faults.js
+adapters-js: $(JS_DIST)
+	$(call launcher,adapter-express-session,$(JS_ADAPTERS) express-session)
+	$(call launcher,adapter-express-rate-limit,$(JS_ADAPTERS) express-rate-limit)
+	$(call launcher,adapter-socket.io,$(JS_ADAPTERS) socket.io)
+FAULT_PROGRAMS := programs-clients $(addprefix adapters-,$(filter python js,$(CHOSEN_LANGUAGES)))
 
 ## make test-faults   all kinds of programs at once, against each fault of a node (DRIVERS=,
 ##                    PYTEST_ARGS='-k leader-frozen')

@@ -9,14 +9,17 @@ import re
 import shutil
 import subprocess
 import threading
+import urllib.request
 from pathlib import Path
 
 import pytest
 from conformance.proxy import Proxy
 
+from fake_server import ClosedPort
 from harness import binaries
 from harness.certificates import Authority
 from harness.client import expect
+from harness.shell import scripts
 
 LIBRARY = Path(binaries.SOURCE, "clients/js")
 TOOLS = LIBRARY / "node_modules/.bin"
@@ -191,12 +194,14 @@ def test_the_tarball_installs_elsewhere_and_runs_the_readme(api, variables, tmp_
     examples = re.findall(r"(?ms)^```ts\n(.*?)^```$", (LIBRARY / "README.md").read_text())
     for number, example in enumerate(examples):
         (project / f"{number}.ts").write_text(example)
+    (project / "required.cts").write_text('import insi = require("insi"); insi.connect().get("k");')
     (project / "declarations.d.ts").write_text(DECLARATIONS)
     # As in a project for Node.js alone, without the types of browsers.
     options = {"strict": True, "module": "nodenext", "target": "es2022", "lib": ["es2022"]}
     options |= {"types": ["node"], "skipLibCheck": False}
     (project / "tsconfig.json").write_text(json.dumps({"compilerOptions": options}))
     run(TOOLS / "tsc", folder=project)
+    run("node", "required.cjs", folder=project, **variables)
 
     index = expect(api.publish("orders.new", 9), 200).index
     (project / "surroundings.js").write_text(SURROUNDINGS)
@@ -208,6 +213,103 @@ def test_the_tarball_installs_elsewhere_and_runs_the_readme(api, variables, tmp_
     others = [f"./{number}.js" for number in range(1, len(examples))]
     assert "Hello" in run("node", "others.js", *others, folder=project, **variables)
     assert api.get("report").data == "done"
+
+
+def test_the_guide_serves_a_request(variables):
+    (example,) = scripts("guide/node.md", "ts")
+    visit = """
+        const secret = "s";
+        EXAMPLE
+        app.get("/", (request, response) => response.send((request.session.user = "ada")));
+        await new Promise((resolve) => io.httpServer.on("listening", resolve));
+        const response = await fetch(`http://127.0.0.1:${io.httpServer.address().port}`);
+        await response.text();
+        for await (const { key } of client.cache.list()) console.log(key.split("/")[0]);
+        await io.close();
+    """
+    source = visit.replace("EXAMPLE", example.replace("3000", '0, "127.0.0.1"'))
+    assert script(source, **variables) == "rate\nsession\n"
+
+
+# ---- Jest and Next.js
+
+
+def make_project(folder: Path, files: dict[str, str], *packages: str) -> None:
+    for name, text in ({"package.json": "{}"} | files).items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+    run("npm", "install", "--prefer-offline", "--no-audit", "croner@11", *packages, folder=folder)
+    shutil.copytree(LIBRARY / "dist", folder / "node_modules/insi/dist")
+    shutil.copy(LIBRARY / "package.json", folder / "node_modules/insi")
+
+
+@pytest.mark.long
+def test_jest_with_its_default_settings(variables, tmp_path):
+    source = """
+        const { connect, Unavailable } = require("insi");
+        test("calls, and the modules that load late", async () => {
+          const db = connect();
+          await db.set("k", Buffer.of(255));
+          expect([...(await db.get("k")).bytes]).toEqual([255]);
+          await db.queue("q").schedule("s", "0 3 * * *", "", { signal: AbortSignal.abort() });
+        }, 60_000);
+        test("an error of Node.js, which is of another realm", async () => {
+          const db = connect({ endpoints: process.env.CLOSED, timeout: 2 });
+          await expect(db.set("k", "1")).rejects.toThrow(Unavailable);
+        }, 60_000);
+    """
+    make_project(tmp_path, {"shop.test.js": source}, "jest@30.5.2")
+    jest = "node_modules/.bin/jest", "--no-watchman", "--cacheDirectory=cache"
+    with ClosedPort() as closed:
+        assert "2 passed" in run(*jest, folder=tmp_path, CLOSED=closed.url, **variables)
+
+
+PAGE = """
+    import { db } from "@/db";
+    export default async () => <p>{`price ${(await db.get("price")).text}`}</p>;
+"""
+SITE = {
+    "jsconfig.json": '{"compilerOptions": {"paths": {"@/*": ["./*"]}}}',
+    "next.config.js": "module.exports = { experimental: { cpus: 1 } };",
+    "db.js": 'import { connect } from "insi"; export const db = (globalThis.db ??= connect());',
+    "app/layout.js": "export default ({ children }) => <html><body>{children}</body></html>;",
+    "app/page.js": PAGE,
+    "app/product/[id]/page.js": f"""{PAGE}
+        export const revalidate = 3600;
+        export const generateStaticParams = async () => [];
+    """,
+    "app/create/route.js": """
+        import { Conflict } from "insi";
+        import { db } from "@/db";
+        const describe = (error) => new Response(`${error.name} ${error instanceof Conflict}`);
+        export const GET = () => db.create("price", "").catch(describe);
+    """,
+}
+
+
+@pytest.mark.long
+def test_a_production_build_of_next_js(api, variables, tmp_path):
+    def get(path: str) -> str:
+        with urllib.request.urlopen(address + path, timeout=60) as response:
+            return response.read().decode()
+
+    make_project(tmp_path, SITE, "next@16.5.3", "react@19.3.1", "react-dom@19.3.1")
+    variables["NEXT_TELEMETRY_DISABLED"] = "1"
+    expect(api.set("price", "10"), 200)
+    run("node_modules/.bin/next", "build", folder=tmp_path, **variables)
+    start = ["node_modules/.bin/next", "start", "-H", "127.0.0.1", "-p", "0"]
+    with subprocess.Popen(
+        start, cwd=tmp_path, env=os.environ | variables, stdout=subprocess.PIPE, text=True
+    ) as server:
+        try:
+            address = next(line for line in server.stdout if "Local:" in line).split()[-1]
+            for price in ("20", "30"):
+                expect(api.set("price", price), 200)
+                assert f"price {price}" in get("/")
+                assert "price 20" in get("/product/7")
+            assert get("/create") == "Conflict true"  # its bundle has another copy of the library
+        finally:
+            server.kill()
 
 
 # ---- a browser

@@ -67,7 +67,8 @@ function describeMembers(name, type, isInput, outer) {
 }
 
 for (const [entry, file] of Object.entries(read("package.json").exports)) {
-  const source = program.getSourceFile(path.join(folder, "src", `${path.parse(file).name}.ts`));
+  const { name: module } = path.parse(file.default ?? file);
+  const source = program.getSourceFile(path.join(folder, "src", `${module}.ts`));
   for (const exported of checker.getExportsOfModule(checker.getSymbolAtLocation(source))) {
     const name = `${path.join("insi", entry)}: ${exported.name}`;
     const isAlias = exported.flags & ts.SymbolFlags.Alias;

@@ -4,7 +4,8 @@ import type { Settings } from "./settings.js";
 import type { HttpRequest, HttpResponse, Sender } from "./stack.js";
 import { LONGEST_TIMER, now, onAbort, unref } from "./time.js";
 
-const UTF8 = new TextDecoder();
+/** Created on first use, so that the library also loads in Jest's jsdom, which lacks the class. */
+let utf8: TextDecoder | undefined;
 
 /** Tracks whether one node answers. */
 export interface Observer {
@@ -161,6 +162,7 @@ export class Exchange implements Sender {
     if (this.#response?.text !== undefined && !this.#failure) return this.#response.text;
     const pieces: Uint8Array[] = [];
     for (let piece; (piece = await this.read(patience));) pieces.push(piece);
-    return pieces.length === 1 ? UTF8.decode(pieces[0]) : new Blob(pieces as BlobPart[]).text();
+    utf8 ??= new TextDecoder();
+    return pieces.length === 1 ? utf8.decode(pieces[0]) : new Blob(pieces as BlobPart[]).text();
   }
 }

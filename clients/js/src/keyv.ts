@@ -1,43 +1,39 @@
 // A store for Keyv 5, on the cache of INSI: new Keyv({ store: new KeyvInsi() })
 
+import { cacheKey, clientOf, DAY, HASHED, TtlLimit } from "./adapter.js";
 import { isTransient } from "./failures.js";
-import { BatchTooLarge, Conflict, connect, NoSuchCall, PayloadTooLarge } from "./index.js";
+import { BatchTooLarge, Conflict, NoSuchCall, PayloadTooLarge } from "./index.js";
 import type { Client, ConnectOptions, Entry } from "./index.js";
-import { base64, fitsKey } from "./value.js";
-import { pickOptions } from "./options.js";
 
 export interface KeyvInsiOptions extends ConnectOptions {
   /** A client to share, which `disconnect` leaves open. Default: one of the store's own. */
   client?: Client | undefined;
   /** What the store's keys begin with in the cache. Default: `keyv/`. */
   prefix?: string | undefined;
-  /** The most seconds that an entry lives, up to the cluster's `cache.maxTTL`. Default: a day. */
+  /** The most seconds that an entry lives. By default, only one without a ttl is limited to a day. */
   maxTtl?: number | undefined;
   /** Whether a full cache may remove the store's entries before their time. Default: true. */
   evict?: boolean | undefined;
 }
 
-/** A key that the server would refuse is stored as this and its digest, beside the value. */
-const HASHED = "#sha256:";
-
 export class KeyvInsi {
   /** Keyv sets this, so each Keyv needs its own store. */
   namespace: string | undefined;
   /** Keyv offers `iterator` only for the dialects that it knows, and uses this for nothing else. */
-  readonly opts = { dialect: "etcd" };
+  readonly opts = { dialect: "redis" };
   readonly client: Client;
   readonly #ownsClient: boolean;
   readonly #prefix: string;
-  readonly #maxTtl: number;
+  readonly #maxTtl: number | undefined;
+  readonly #limit = new TtlLimit();
   readonly #evict: boolean;
 
   constructor(options: KeyvInsiOptions = {}) {
-    const { client, prefix, maxTtl, evict, ...others } = options;
-    if (client) pickOptions("a KeyvInsi with a client", others, []);
-    this.client = client ?? connect(others);
-    this.#ownsClient = !client;
+    const { prefix, maxTtl, evict, ...others } = options;
+    this.client = clientOf("a KeyvInsi", others);
+    this.#ownsClient = !others.client;
     this.#prefix = prefix ?? "keyv/";
-    this.#maxTtl = maxTtl ?? 86_400;
+    this.#maxTtl = maxTtl;
     this.#evict = evict ?? true;
   }
 
@@ -64,11 +60,13 @@ export class KeyvInsi {
 
   /** Keyv counts `ttl` in milliseconds. */
   async set(key: string, value: string, ttl?: number): Promise<void> {
-    const seconds = ttl ? Math.min(Math.ceil(ttl) / 1000, this.#maxTtl) : this.#maxTtl;
+    const wanted = ttl && ttl !== Infinity ? Math.ceil(ttl) / 1000 : (this.#maxTtl ?? DAY);
+    const seconds = Math.min(wanted, this.#maxTtl ?? Infinity);
     const [{ cache }, name] = [this.client, await this.#nameOf(key)];
     const stored = name === this.#base + key ? value : JSON.stringify([key, value]);
+    const set = (ttl: number) => cache.set(name, stored, { ttl, evict: this.#evict });
     try {
-      if (seconds > 0) await cache.set(name, stored, { ttl: seconds, evict: this.#evict });
+      if (seconds > 0) await this.#limit.apply(seconds, set);
       else await cache.delete(name);
     } catch (error) {
       // The old value is outdated now. During an outage, deleting it would only fail as slowly.
@@ -106,15 +104,9 @@ export class KeyvInsi {
     return this;
   }
 
-  /** The key in the cache. */
-  async #nameOf(key: string): Promise<string> {
-    const name = this.#base + key;
-    const isValid = fitsKey(name) && !/[\0\p{Surrogate}]/u.test(name);
-    if (isValid && !name.startsWith(this.#base + HASHED)) return name;
-    // JSON keeps unpaired surrogates apart.
-    const bytes = new TextEncoder().encode(JSON.stringify(key));
-    const digest = await crypto.subtle.digest("SHA-256", bytes);
-    return this.#base + HASHED + base64(new Uint8Array(digest));
+  /** The key in the cache. If that is a digest, the entry has the key beside the value. */
+  #nameOf(key: string): Promise<string> {
+    return cacheKey(this.#base, key);
   }
 
   #unpack(entry: Entry): [key: string, value: string] {

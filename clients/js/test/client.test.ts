@@ -1,6 +1,7 @@
 // What only this language has. tests/clients/conformance has what all libraries share.
 import { getEventListeners } from "node:events";
 import type { ServerResponse } from "node:http";
+import { createRequire } from "node:module";
 import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 
@@ -224,6 +225,23 @@ describe("arguments", () => {
       expect(() => entry?.text).toThrow("not UTF-8");
     }
   });
+});
+
+test("the errors of another copy of the library are instances of this one's classes", async () => {
+  const copy = createRequire(import.meta.url)("insi") as typeof import("insi");
+  const error = await copy
+    .connect()
+    .counter("copy")
+    .take(1)
+    .catch((error: unknown) => error);
+  class Own extends Conflict {}
+  expect(copy.Conflict).not.toBe(Conflict);
+  expect([Conflict, Closed, Own].map((Class) => error instanceof Class)).toEqual([
+    true,
+    false,
+    false,
+  ]);
+  expect([Own, copy.InsiError].map((Class) => new Own("") instanceof Class)).toEqual([true, true]);
 });
 
 describe("signals", () => {

@@ -332,4 +332,5 @@ IN_EACH_LIBRARY = (
 )
 ADAPTERS = {  # by the driver of their language
     "python": {"django": Adapter, "channels": StreamAdapter, "celery": Tasks},
+    "js": {"express-session": Adapter, "express-rate-limit": Adapter, "socket.io": StreamAdapter},
 }
