@@ -131,6 +131,8 @@ def test_calls_that_rewrite_jobs_leave_cacheq_to_other_tenants(make_cluster, kin
         assert expect(extended.result(), 200).json["index"]
         statuses = [answer.status for answer in answers.result()]
         assert set(statuses) == {200, 429} and statuses.count(429) >= 450
+        if kind == "move back":  # a missing job counts as 1 MiB
+            assert statuses.count(200) >= 500
 
 
 @pytest.mark.timing

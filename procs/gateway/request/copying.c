@@ -12,6 +12,7 @@
 
 #define COPYING_FROM_BYTES (64u << 10)
 #define COPYING_BYTES (512ull << 20) /* per node, divided equally among its gateways */
+#define COPYING_MISSING_BYTES (1u << 20)
 
 struct copying {
     struct share_claim bytes;
@@ -21,7 +22,7 @@ struct copying {
 
 struct copying_measure {
     const struct command *command;
-    uint64_t largest_bytes; /* limits.maxValue */
+    uint64_t missing_bytes; /* estimate for a job that is not found */
     uint64_t bytes;
 };
 
@@ -87,8 +88,9 @@ static int copying_measure_named(struct map *map, MDB_txn *txn, void *arg)
     return 0;
 }
 
-/* Moves in flight may still bring any job into the queue. So a job that is not there
- * counts as the largest, and a move that names none counts as a whole step. */
+/* Moves in flight may still bring any job into the queue. So a missing job counts as a large one,
+ * and a move that names none as a whole step. A missing job has usually just ended: if it counted
+ * as the largest value, few such moves would fit. */
 static int copying_measure_moved(struct map *map, MDB_txn *txn, void *arg)
 {
     struct copying_measure *measure = arg;
@@ -101,7 +103,7 @@ static int copying_measure_moved(struct map *map, MDB_txn *txn, void *arg)
     const bool has_queue = copying_find_queue(map, txn, measure->command, &queue);
     while (measure->bytes < QUEUE_MOVE_BYTES && job_id_next(&ids, &id)) {
         const bool is_there = has_queue && queue_find_job(map, txn, &queue, &id, &job) == 0;
-        measure->bytes += is_there ? job.item.data.len : measure->largest_bytes;
+        measure->bytes += is_there ? job.item.data.len : measure->missing_bytes;
     }
     return 0;
 }
@@ -116,8 +118,9 @@ uint64_t copying_estimate(const struct request *request, const struct command *c
         [COMMAND_COPIES_MOVED] = copying_measure_moved,
     };
     struct request_shared *shared = request->shared;
-    struct copying_measure measure = {
-        .command = command, .largest_bytes = shared->process->config.limits.max_value_bytes};
+    const uint64_t largest_bytes = shared->process->config.limits.max_value_bytes;
+    struct copying_measure measure = {.command = command,
+                                      .missing_bytes = MIN(largest_bytes, COPYING_MISSING_BYTES)};
     const enum command_copies copies = command_row((int)command->operation)->copies;
     const bool names_none = command->leases.len == 0 && command->unique.len == 0;
     if (visits[copies] == NULL || (copies == COMMAND_COPIES_NAMED && names_none))
