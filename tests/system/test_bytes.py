@@ -23,7 +23,7 @@ VALUES = {
     "surrogate": b"\xed\xa0\x80",
     "all": bytes(range(256)),
     "text": bytes(range(128)) + "ü€𝄞".encode(),
-    "largest": NOISE,
+    "large": NOISE,
     "long-text": "a€𝄞ü\n".encode() * 40_000,
     "last-byte": b"a" * 400_000 + b"\xc3",
 }
@@ -143,8 +143,10 @@ def test_values_of_many_steps_reach_every_node(make_cluster):
 
 
 def test_limits_count_the_decoded_bytes(api):
-    expect(write(api, "/set", value=NOISE + b"x"), 400, "VALUE_TOO_LARGE")
-    expect(api.post("/events", {"topic": "t"} | encoded(data=NOISE + b"x")), 400, "VALUE_TOO_LARGE")
+    expect(write(api, "/set", value=NOISE * 4), 200)
+    too_large = NOISE * 4 + b"x"
+    expect(write(api, "/set", value=too_large), 400, "VALUE_TOO_LARGE")
+    expect(api.post("/events", {"topic": "t"} | encoded(data=too_large)), 400, "VALUE_TOO_LARGE")
     event = {"call": "/events", "topic": "t"} | encoded(data=bytes(MIB))
     expect(api.post("/transaction", {"do": [event] * 2}), 413, "PAYLOAD_TOO_LARGE")
 
