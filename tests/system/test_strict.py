@@ -177,5 +177,6 @@ def test_a_page_may_send_the_headers_and_read_the_confirmation(make_cluster):
     preflight = expect(client.call("OPTIONS", "/set", None, page | asks), 200)
     assert preflight.headers["Access-Control-Allow-Headers"] == wanted
     answer = client.call("GET", "/ping", None, page | STRICT)
-    assert "preference-applied" in answer.headers["Access-Control-Expose-Headers"].split(", ")
+    exposed = set(answer.headers["Access-Control-Expose-Headers"].split(", "))
+    assert {"preference-applied", "insi-index", "insi-ttl", "insi-evict"} <= exposed
     client.close()

@@ -1,4 +1,5 @@
 /* cache.c - cache entries: values with a deadline in cluster time. */
+#include <stdio.h>
 
 #include "base/error.h"
 #include "procs/gateway/api/handlers.h"
@@ -23,12 +24,22 @@ static void cache_answer(struct request *request, const struct cache_view *entry
     response_ok(request);
 }
 
+static void cache_answer_raw(struct request *request, const struct cache_view *entry,
+                             uint64_t now_ms)
+{
+    char ttl[32];
+    const struct reply_header fields[] = {{"insi-ttl", ttl}, {"insi-evict", "true"}};
+    snprintf(ttl, sizeof(ttl), "%.15g", (double)(entry->deadline_ms - now_ms) / 1000);
+    response_ok_raw(request, entry->data, entry->due, fields, entry->is_evictable ? 2 : 1);
+}
+
 int call_cache_get(struct request *request, struct map *map, MDB_txn *txn)
 {
     struct slice key;
     struct cache_view entry;
     uint64_t now_ms = board_cluster_time_ms(request->shared->board);
-    if (!params_query_key(request, "key", &key))
+    bool is_raw;
+    if (!params_query_key(request, "key", &key) || !params_raw(request, &is_raw))
         return 0;
     int error =
         cache_get(txn, map_database(map, MAP_CACHE), &request->who.scope, key, now_ms, &entry);
@@ -42,7 +53,7 @@ int call_cache_get(struct request *request, struct map *map, MDB_txn *txn)
             return error;
     }
     if (exists)
-        cache_answer(request, &entry, now_ms);
+        (is_raw ? cache_answer_raw : cache_answer)(request, &entry, now_ms);
     else
         request_refuse_absent(request, key);
     return 0;

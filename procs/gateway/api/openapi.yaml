@@ -280,6 +280,12 @@ components:
       in: query
       description: With `stale` the node answers from its own state, also without a leader.
       schema: *ReadMode
+    Raw: &Raw
+      x-since: 0.7.0
+      name: raw
+      in: query
+      description: Return the bytes of the value as the body, and the other fields as headers.
+      schema: {type: boolean}
     KeyInQuery: &KeyInQuery {name: key, in: query, required: true, schema: *Key}
     PagePrefix: &PagePrefix {name: prefix, in: query, schema: *Prefix}
     PageLimit: &PageLimit
@@ -550,10 +556,14 @@ paths:
         - {name: wait, in: query, schema: *Wait, x-since: 0.2.0}
         - *Consistency
         - *Prefer
+        - *Raw
       responses:
         <<: *errors
         '200':
           <<: *found
+          headers:
+            <<: *read_headers
+            Insi-Index: {description: 'With `raw`: the `index`.', schema: *Index, x-since: 0.7.0}
           content:
             application/json:
               example: {data: 3 apples, index: 6}
@@ -562,6 +572,7 @@ paths:
                 type: object
                 required: [data, index]
                 properties: {data: *Value, encoding: *Encoding, index: *Index}
+            application/octet-stream: {schema: *bytes}
         '404': *NotFound
   /iterate/prefix:
     get:
@@ -790,10 +801,18 @@ paths:
           description: If there is no entry, wait up to this many seconds for one.
           x-since: 0.6.0
           schema: *Wait
+        - *Raw
       responses:
         <<: *errors
         '200':
           <<: *found
+          headers:
+            <<: *read_headers
+            Insi-TTL: {description: 'With `raw`: the `ttl`.', schema: *Seconds, x-since: 0.7.0}
+            Insi-Evict:
+              x-since: 0.7.0
+              description: 'With `raw`: the entry is evictable.'
+              schema: {type: string, enum: ['true']}
           content:
             application/json:
               example: {data: ada, ttl: 89.97}
@@ -802,6 +821,7 @@ paths:
                 type: object
                 required: [data, ttl]
                 properties: {data: *Value, encoding: *Encoding, ttl: *Seconds, evict: *Evict}
+            application/octet-stream: {schema: *bytes}
         '404': *NotFound
   /cache/iterate/prefix:
     get:

@@ -130,7 +130,7 @@ static const struct route routes_prefix_deletes[] = {
 
 static const struct route routes_table[] = {
     {"/get", READS, VALUES, .read = call_values_get, TAKES("after", "wait"),
-     COMMAND(VALUE_GET, KEY, WAIT), .applied = call_values_got, ALSO("key")},
+     COMMAND(VALUE_GET, KEY, WAIT), .applied = call_values_got, ALSO("key", "raw")},
     {"/watch", "GET", ROUTE_SUBSCRIBE, ROUTE_MAY_READ, VALUES, .handle = call_watch,
      TAKES("prefix", "key", "of", "after", "values"), .worker_of = call_watch_worker,
      .flags = ROUTE_EVENT_STREAM, ALSO("ping")},
@@ -157,7 +157,7 @@ static const struct route routes_table[] = {
      COMMAND(CACHE_GET, KEY,
              OPTIONAL("wait", WRITE_SECONDS, wait_ms, 0, LIMIT_QUEUE_WAIT_MS, ADDED,
                       .is_strict_only = true)),
-     .applied = call_cache_got, ALSO("key", "wait")},
+     .applied = call_cache_got, ALSO("key", "wait", "raw")},
     {"/cache/iterate/prefix", READS, CACHE, .read = call_cache_iterate, RANGES(ROUTE_NEEDS_TIME)},
     {"/cache/set", WRITES, CACHE, COMMAND(CACHE_SET, KEY, VALUE, TTL, EVICT),
      .handle = call_cache_set, IF_KEY(CACHE)},

@@ -1,4 +1,5 @@
 /* values.c - durable values: single keys, lists, batches, and deletions by prefix. */
+#include <stdio.h>
 
 #include "base/bytes.h"
 #include "base/check.h"
@@ -33,6 +34,14 @@ static void values_answer(struct request *request, const struct value_view *valu
     response_ok(request);
 }
 
+static void values_answer_raw(struct request *request, const struct value_view *value)
+{
+    char index[32];
+    const struct reply_header field = {"insi-index", index};
+    snprintf(index, sizeof(index), "%llu", (unsigned long long)value->index);
+    response_ok_raw(request, value->data, value->index, &field, 1);
+}
+
 /* The index is that of the state, so that the client can wait for a change after it. */
 static int values_refuse_absent(struct request *request, struct map *map, MDB_txn *txn,
                                 struct slice key)
@@ -51,7 +60,8 @@ int call_values_get(struct request *request, struct map *map, MDB_txn *txn)
 {
     struct slice key;
     struct value_view value = {0};
-    if (!params_query_key(request, "key", &key))
+    bool is_raw;
+    if (!params_query_key(request, "key", &key) || !params_raw(request, &is_raw))
         return 0;
     int error = value_get(txn, map_database(map, MAP_VALUES_DB), &request->who.scope, key, &value);
     const bool exists = error == 0;
@@ -66,7 +76,7 @@ int call_values_get(struct request *request, struct map *map, MDB_txn *txn)
     if (!exists)
         return values_refuse_absent(request, map, txn, key);
     map_ahead_value(value.data.data, value.data.len);
-    values_answer(request, &value);
+    (is_raw ? values_answer_raw : values_answer)(request, &value);
     return 0;
 }
 

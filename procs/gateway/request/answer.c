@@ -44,20 +44,47 @@ void response_ok_with(struct request *request, struct buf *built)
     response_ok(request);
 }
 
+/* Many reads may be copying large values at a time, long before they send them. */
+static bool request_reserve_read(struct request *request, size_t len)
+{
+    if (len <= LONG_ANSWER_READ_BYTES || request->call != NULL ||
+        unread_reserve(request, len + HTTP_ONE_WRITE_BYTES, UNREAD_READ))
+        return true;
+    request_refuse_unread(request);
+    return false;
+}
+
 bool request_put_read(struct request *request, struct buf *out, const char *name,
                       struct slice value, uint64_t version)
 {
-    /* Many reads may be copying such values at a time, long before they send them. */
-    if (value.len > LONG_ANSWER_READ_BYTES && request->call == NULL &&
-        !unread_reserve(request, value.len + HTTP_ONE_WRITE_BYTES, UNREAD_READ)) {
-        request_refuse_unread(request);
+    if (!request_reserve_read(request, value.len))
         return false;
-    }
     if (value.len > LONG_ANSWER_READ_BYTES || request->long_answer != NULL)
         return long_answer_put_read(request, out, name, value, version);
     buf_reserve(out, value.len); /* so that the buffer grows once */
     json_put_value(out, name, value);
     return true;
+}
+
+void response_ok_raw(struct request *request, struct slice value, uint64_t version,
+                     const struct reply_header *fields, unsigned count)
+{
+    if (!request_reserve_read(request, value.len))
+        return;
+    char *copy = long_answer_copy_raw(request, value, version);
+    if (copy == NULL)
+        return;
+    struct reply_header *headers = http_alloc(request->http, (count + 2) * sizeof(*headers));
+    for (unsigned i = 0; i < count; i++)
+        headers[i] = (struct reply_header){fields[i].name,
+                                           http_copy(request->http, slice_text(fields[i].value))};
+    headers[count] = (struct reply_header){"x-content-type-options", "nosniff"};
+    headers[count + 1] = (struct reply_header){0};
+    request->reply = (struct reply){.status = 200,
+                                    .body = {copy, value.len},
+                                    .type = "application/octet-stream",
+                                    .headers = headers};
+    request->verdict = REQUEST_ANSWERED;
 }
 
 /* ---- refusals ---- */

@@ -21,6 +21,11 @@ void response_ok_with(struct request *request, struct buf *built); /* 200; takes
 bool request_put_read(struct request *request, struct buf *out, const char *name,
                       struct slice value, uint64_t version);
 
+/* 200 whose body is the value of a read(), with its other fields as headers; it copies their
+ * values. Like request_put_read, it may refuse the request instead, or ask for another step. */
+void response_ok_raw(struct request *request, struct slice value, uint64_t version,
+                     const struct reply_header *fields, unsigned count);
+
 /* ---- refusals ---- */
 
 void request_refuse(struct request *request, enum reply_error error, const char *message);

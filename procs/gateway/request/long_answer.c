@@ -2,6 +2,7 @@
 #include "procs/gateway/request/long_answer.h"
 
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "base/check.h"
 #include "base/clock.h"
@@ -94,21 +95,28 @@ static struct long_value *long_answer_add(struct long_answer *answer, size_t len
     return copy;
 }
 
-/* Copies some more of the value. True: the copy is complete, and has its place in the body. */
-static bool long_answer_copy(struct long_answer *answer, struct long_value *copy, struct buf *part,
-                             const char *name, struct slice value, uint64_t until_ns)
+/* Copies some more of the value, and measures its JSON unless it is raw. True: that was all. */
+static bool long_answer_copy(struct long_value *copy, struct slice value, bool is_raw,
+                             uint64_t until_ns)
 {
     do {
         const size_t from = copy->json.measured;
-        json_measure_piece(&copy->json, value);
+        if (is_raw)
+            copy->json.measured = MIN(value.len, from + LONG_ANSWER_PIECE_BYTES);
+        else
+            json_measure_piece(&copy->json, value);
         memcpy(copy->bytes + from, (const uint8_t *)value.data + from, copy->json.measured - from);
     } while (copy->json.measured < value.len && clock_boot_ns() < until_ns);
-    if (copy->json.measured < value.len)
-        return false;
+    return copy->json.measured == value.len;
+}
+
+/* Gives a complete copy its place in the body. */
+static void long_answer_place(struct long_answer *answer, struct long_value *copy, struct buf *part,
+                              const char *name)
+{
     json_put_name(part, name);
     copy->offset = answer->part_offset + part->len;
     answer->extra_bytes += json_measured_len(&copy->json);
-    return true;
 }
 
 void long_answer_put_value(struct long_answer *answer, struct buf *part, const char *name,
@@ -116,14 +124,18 @@ void long_answer_put_value(struct long_answer *answer, struct buf *part, const c
 {
     if (answer != NULL)
         answer->value_bytes += value.len;
-    if (answer == NULL || answer->value_bytes <= LONG_ANSWER_RESULT_BYTES || value.len == 0)
+    if (answer == NULL || answer->value_bytes <= LONG_ANSWER_RESULT_BYTES || value.len == 0) {
         json_put_value(part, name, value);
-    else
-        long_answer_copy(answer, long_answer_add(answer, value.len), part, name, value, UINT64_MAX);
+        return;
+    }
+    struct long_value *copy = long_answer_add(answer, value.len);
+    long_answer_copy(copy, value, false, UINT64_MAX);
+    long_answer_place(answer, copy, part, name);
 }
 
-static bool long_answer_read_in_steps(struct request *request, struct buf *out, const char *name,
-                                      struct slice value, uint64_t version)
+/* Returns the complete copy, or NULL if the request needs another step. */
+static struct long_value *long_answer_read_in_steps(struct request *request, struct slice value,
+                                                    bool is_raw, uint64_t version)
 {
     if (request->long_answer == NULL)
         request->long_answer = long_answer_new(request);
@@ -136,12 +148,12 @@ static bool long_answer_read_in_steps(struct request *request, struct buf *out, 
         answer->version = version;
         answer->tries++;
     }
-    uint64_t until_ns = answer->tries < LONG_ANSWER_TRIES ? clock_boot_ns() + STEP_NS : UINT64_MAX;
-    if (long_answer_copy(answer, copy, out, name, value, until_ns))
-        return true;
+    const bool may_pause = value.len > LONG_ANSWER_READ_BYTES && answer->tries < LONG_ANSWER_TRIES;
+    if (long_answer_copy(copy, value, is_raw, may_pause ? clock_boot_ns() + STEP_NS : UINT64_MAX))
+        return copy;
     answer->valid_steps = request->steps + 1;
     request_again(request);
-    return false;
+    return NULL;
 }
 
 bool long_answer_put_read(struct request *request, struct buf *out, const char *name,
@@ -151,11 +163,21 @@ bool long_answer_put_read(struct request *request, struct buf *out, const char *
         long_answer_put_value(request->long_answer, out, name, value);
         return true;
     }
-    if (value.len > LONG_ANSWER_READ_BYTES)
-        return long_answer_read_in_steps(request, out, name, value, version);
-    long_answer_drop_values(request->long_answer); /* an earlier step saw a large value */
-    json_put_value(out, name, value);
-    return true;
+    if (value.len <= LONG_ANSWER_READ_BYTES) {
+        long_answer_drop_values(request->long_answer); /* an earlier step saw a large value */
+        json_put_value(out, name, value);
+        return true;
+    }
+    struct long_value *copy = long_answer_read_in_steps(request, value, false, version);
+    if (copy != NULL)
+        long_answer_place(request->long_answer, copy, out, name);
+    return copy != NULL;
+}
+
+char *long_answer_copy_raw(struct request *request, struct slice value, uint64_t version)
+{
+    struct long_value *copy = long_answer_read_in_steps(request, value, true, version);
+    return copy != NULL ? (char *)copy->bytes : NULL;
 }
 
 /* ---- sending ---- */

@@ -22,6 +22,10 @@ struct request;
 bool long_answer_put_read(struct request *request, struct buf *out, const char *name,
                           struct slice value, uint64_t version);
 
+/* Copies a value of any size for response_ok_raw. The copy is the whole body, and ends with the
+ * request. NULL: the request needs another step. */
+char *long_answer_copy_raw(struct request *request, struct slice value, uint64_t version);
+
 /* ---- for many values: of one read(), or the results of a write ---- */
 
 /* Gives the request an empty long answer. A read() may run again, if its lease has changed. */

@@ -545,6 +545,22 @@ bool params_flag(struct request *request, const char *name, bool *out)
     return false;
 }
 
+bool params_raw(struct request *request, bool *out)
+{
+    struct slice text;
+    if (!request->is_strict) {
+        *out = request->outer == NULL && query_find(&request->query, "raw", &text) &&
+               slice_equal(text, slice_text("true"));
+        return true;
+    }
+    if (!params_flag(request, "raw", out))
+        return false;
+    if (!*out || request->outer == NULL)
+        return true;
+    request_refuse(request, REPLY_BAD_REQUEST, "'raw' must be 'false': a pipeline returns JSON");
+    return false;
+}
+
 static bool params_take_tags(struct request *request, const char *name, struct slice *out)
 {
     const bool takes_weak = strcmp(name, "if-none-match") == 0;

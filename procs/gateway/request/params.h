@@ -127,6 +127,9 @@ bool params_number(struct request *request, const char *name, uint64_t otherwise
 bool params_limit(struct request *request, uint64_t otherwise, uint64_t *out);
 
 bool params_flag(struct request *request, const char *name, bool *out); /* false if it is missing */
+/* The flag "raw". Reads once ignored it, so only a strict request is refused for an invalid one, or
+ * for one in a pipeline. */
+bool params_raw(struct request *request, bool *out);
 
 /* The headers If-Match and If-None-Match, as if_match and if_none_match in the request's memory. */
 bool params_tags(struct request *request, struct command *command);

@@ -101,7 +101,8 @@ static void unknown_fields_list_fields(const struct request *request,
     const struct route *route = request->route;
     for (const struct write_field *field = route->fields; field->name != NULL; field++)
         unknown_fields_add(taken, UNKNOWN_FIELDS_LIST(field->name));
-    unknown_fields_add(taken, route->other_names);
+    if (request->call == NULL || route->kind != ROUTE_READ) /* else they are those of a query */
+        unknown_fields_add(taken, route->other_names);
     if (request->call != NULL)
         unknown_fields_add(taken, UNKNOWN_FIELDS_LIST("call"));
     if (unknown_fields_takes_value(route) ||

@@ -19,7 +19,7 @@ public class Main {
         var values = new ValuesApi(client);
 
         values.setValue(new SetRequest().key("a").value("one"), null, null, null, null, null);
-        System.out.println(values.getValue("a", null, null, null, null).getData());
+        System.out.println(values.getValue("a", null, null, null, null, null).getData());
 
         var call = new Call(new SetCall().call("/set").key("b").value("two"));
         var transaction = new TransactionRequest().addDoItem(call);
@@ -29,7 +29,7 @@ public class Main {
         var found = values.getValues(keys, null, null).getData();
         System.out.println(found.get(0).getData() + " " + (found.get(1) == null));
         try {
-            values.getValue("missing", null, null, null, null);
+            values.getValue("missing", null, null, null, null, null);
         } catch (ApiException refusal) {
             System.out.println(refusal.getCode());
         }

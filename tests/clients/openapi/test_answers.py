@@ -69,7 +69,8 @@ class Api:
         case.validate_response(response, checks=CHECKS)
         # Schemas of responses allow more fields, for later releases. This one must have none.
         responses = self.operations[case.method, case.path]["responses"]
-        if schema := openapi.json_schema(responses.get(str(response.status_code), {})):
+        schema = openapi.json_schema(responses.get(str(response.status_code), {}))
+        if schema and raw.headers["Content-Type"] != "application/octet-stream":
             assert not openapi.unknown_fields(response.json(), schema), response.content
         return response
 
