@@ -104,14 +104,6 @@ groups:
           summary: "Unevictable entries take over half of the cache of INSI node {{ $labels.instance }}"
           description: "At the limit, sessions and jobs get 507. See \"Sessions fill the cache\" in docs/operations/runbook.md."
 
-      - alert: InsiCacheMostlyUnevictable
-        expr: insi_cache_unevictable_bytes > 0.5 * insi_cache_limit_bytes
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "Unevictable entries take over half of the cache of INSI node {{ $labels.instance }}"
-          description: "At the limit, sessions and jobs get 507. See \"Sessions fill the cache\" in docs/operations/runbook.md."
-
       - alert: InsiItemsDie
         expr: max by (job) (increase(insi_queue_dead_items_total[15m])) > 0
         labels: {severity: warning}
