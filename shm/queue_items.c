@@ -353,3 +353,30 @@ int queue_scan_items(const struct map *map, MDB_txn *txn, const struct queue_vie
     *has_more = error == E_CLOSED;
     return error == E_CLOSED || error == E_NOT_FOUND ? 0 : error;
 }
+
+int queue_scan_by_arrival(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                          queue_job_fn *visit, void *arg)
+{
+    uint64_t next[QUEUE_LANES] = {0}; /* where each lane continues; UINT64_MAX: it has ended */
+    struct queue_job job;
+
+    for (;;) {
+        unsigned lane = 0;
+        for (unsigned i = 1; i < QUEUE_LANES; i++)
+            lane = next[i] < next[lane] ? i : lane;
+        if (next[lane] == UINT64_MAX)
+            return 0;
+        const uint64_t number = lane * QUEUE_LANE + next[lane];
+        int error = queue_seek_ready(txn, map_database(map, MAP_ITEMS), queue, number, &job);
+        if (error != 0 && error != E_NOT_FOUND)
+            return error;
+        if (error != 0 || job.item.number / QUEUE_LANE != lane)
+            next[lane] = UINT64_MAX;
+        else if (job.item.number != number) /* another lane may have an earlier item */
+            next[lane] = job.item.number % QUEUE_LANE;
+        else if (visit(&job, arg))
+            next[lane]++;
+        else
+            return 0;
+    }
+}

@@ -67,5 +67,8 @@ typedef bool queue_job_fn(const struct queue_job *job, void *arg);
 int queue_scan_items(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                      enum queue_state state, struct queue_place *place, queue_job_fn *visit,
                      void *arg, bool *has_more);
+/* Visits the ready items in the order of their arrival, whatever their priorities. */
+int queue_scan_by_arrival(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                          queue_job_fn *visit, void *arg);
 
 #endif

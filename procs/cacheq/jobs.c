@@ -132,7 +132,7 @@ struct jobs_plan {
     struct slice checked;         /* the last target that was checked */
     unsigned queues_read;         /* queues read to check targets */
     uint64_t bytes;
-    bool has_more;
+    bool has_more, has_keyed_dead_letter;
     unsigned count, skipped;
     struct job_id first_skipped;
     struct job_id ids[LIMIT_BATCH_ITEMS];
@@ -208,24 +208,41 @@ static bool jobs_plan_one(const struct queue_job *job, void *arg)
         return false;
     plan->ids[plan->count++] = job->item.job;
     plan->bytes += job->item.data.len;
+    plan->has_keyed_dead_letter |= job->item.order_key.len > 0 && job->item.from.len > 0;
     return true;
+}
+
+/* Plans the first ready items. All dead letters of a key are ready at once, so their priorities
+ * would reorder them. A plan that has one therefore starts over, with the oldest items. */
+static int jobs_plan_ready(struct jobs_plan *plan, const struct queue_view *queue)
+{
+    const struct map *map = plan->cacheq->map;
+    MDB_txn *txn = plan->context->txn;
+    struct queue_place place = {0};
+    bool has_more;
+
+    int error =
+        queue_scan_items(map, txn, queue, QUEUE_READY, &place, jobs_plan_one, plan, &has_more);
+    if (error != 0 || plan->error != 0 || plan->result->error != 0 ||
+        !plan->has_keyed_dead_letter || !queue->has_priorities)
+        return error;
+    apply_keeps(plan->context, (size_t)plan->queues_read * QUEUE_MOVED_BYTES);
+    *plan = (struct jobs_plan){plan->cacheq, plan->context, plan->command, .result = plan->result};
+    return queue_scan_by_arrival(map, txn, queue, jobs_plan_one, plan);
 }
 
 static int jobs_plan_all(struct jobs_plan *plan, const struct queue_view *queue)
 {
     const struct map *map = plan->cacheq->map;
     struct slice ids = plan->command->jobs;
-    struct queue_place place = {0};
     struct job_id id;
-    bool has_ended;
 
     plan->stays = slice_equal(plan->command->to, plan->command->key) && ids.len > 0 &&
                   plan->context->level >= JOBS_NOW_LEVEL;
     if (plan->command->to.len > 0 && !plan->stays && !jobs_check_target(plan, plan->command->to))
         return 0;
     if (ids.len == 0)
-        return queue_scan_items(map, plan->context->txn, queue, QUEUE_READY, &place, jobs_plan_one,
-                                plan, &has_ended);
+        return jobs_plan_ready(plan, queue);
     while (job_id_next(&ids, &id)) {
         struct queue_job job;
         apply_keeps(plan->context, QUEUE_MOVED_BYTES);

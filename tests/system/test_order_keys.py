@@ -1,6 +1,7 @@
 """Order keys and max_leased over HTTP. tests/unit/cacheq/test_order_model.c has all rules."""
 
 from collections.abc import Callable
+from contextlib import closing
 from typing import Any
 
 import pytest
@@ -9,7 +10,10 @@ from harness.calls import STRICT, both_ways
 from harness.client import Answer, Client, expect
 from harness.cluster import Cluster
 from harness.maps import wait_for_pops
+from harness.nemesis import wipe
+from harness.node import Node
 from harness.queues import Popper
+from harness.restoring import back_up, restore
 from harness.wait import until
 
 LONG = 3600
@@ -63,6 +67,37 @@ def test_the_jobs_of_a_key_come_one_at_a_time(jobs: Client, send: Send) -> None:
     call(send, jobs, "ack", id=call(send, jobs, "pop")["id"])
     assert call(send, jobs, "pop", lease=0)["order_key"] == key
     assert (values(jobs, "delayed"), values(jobs, "blocked")) == ("d", "a")
+
+
+@pytest.mark.parametrize("padding", [0, 1 << 20], ids=["one move", "two moves"])
+def test_priorities_do_not_reorder_retried_dead_letters(jobs: Client, padding: int) -> None:
+    priorities = [-9, 0, 3, 0, -1, 9]
+    for priority in priorities:
+        expect(jobs.push("q", "x" * padding, order_key="k", priority=priority), 200)
+        expect(jobs.nack("q", jobs.pop("q").json["id"], dead=True), 200)
+    while expect(jobs.queue_move("dead"), 200).json["more"]:
+        pass
+    assert [jobs.pop("q", lease=0).json.get("priority", 0) for _ in priorities] == priorities
+
+
+def test_keys_and_places_stay_taken_after_a_restore(cluster: Cluster, node: Node) -> None:
+    token = cluster.create_key("jobs")
+    with closing(node.client(token)) as client:
+        expect(client.queue_new("q", lease=LONG, max_leased=1), 200)
+        for value, key in zip("abcd", "kkkl", strict=True):
+            expect(client.push("q", value, order_key=key), 200)
+        first = client.pop("q").json
+        backup = back_up(node)
+        expect(client.queue_purge("q"), 200)
+    node.kill()
+    wipe(node)
+    restore(node, backup)
+    cluster.start()
+    with closing(node.client(token)) as client:
+        expect(client.push("q", "e", order_key="k"), 200)
+        expect(client.pop("q"), 404, "QUEUE_EMPTY")
+        expect(client.ack("q", first["id"]), 200)
+        assert (values(client, "ready"), values(client, "blocked")) == ("db", "ce")
 
 
 def test_the_leader_unblocks_what_one_write_has_left(jobs: Client) -> None:

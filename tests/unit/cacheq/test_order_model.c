@@ -342,11 +342,24 @@ static void step_steer(unsigned queue)
                 0);
 }
 
+static struct job *next_to_move(unsigned queue, bool by_arrival)
+{
+    struct job *found = following(queue, QUEUE_READY, NULL);
+    if (found == NULL)
+        return successor(queue);
+    EACH_JOB (job, queue) {
+        if (by_arrival && job->state == QUEUE_READY && job->number < found->number)
+            found = job;
+    }
+    return found;
+}
+
 static void step_move_all(unsigned queue)
 {
-    struct job *job;
-    while ((job = following(queue, QUEUE_READY, NULL)) != NULL ||
-           (job = successor(queue)) != NULL) {
+    bool by_arrival = false;
+    EACH_JOB (job, queue)
+        by_arrival |= job->state == QUEUE_READY && job->is_dead_letter && job->key != 0;
+    for (struct job *job; (job = next_to_move(queue, by_arrival)) != NULL;) {
         if (job->until_ms > now_ms)
             offer_at(job, job->until_ms);
         else
