@@ -16,6 +16,7 @@
 #define BACKUP_FIRST_BYTES 24 /* before the list of files */
 #define BACKUP_ROW_BYTES (BACKUP_NAME_BYTES + 8)
 #define BACKUP_READ_BYTES (1u << 20)
+#define BACKUP_MANIFEST_BYTES (1u << 20) /* far more than any release writes */
 
 static const uint8_t backup_magic[BACKUP_MAGIC_BYTES] = "INSIBAK\n"; /* without the NUL */
 
@@ -76,7 +77,8 @@ uint64_t backup_bytes(const struct backup_head *head)
 
 void backup_check_begin(struct backup_check *check)
 {
-    *check = (struct backup_check){.sum = hash_sum_begin()};
+    *check = (struct backup_check){.sum = hash_sum_begin(), .file_end = BACKUP_HEAD_BYTES};
+    buf_init(&check->manifest, BACKUP_MANIFEST_BYTES);
 }
 
 /* Returns how many of the bytes belong to the part of the backup that ends at `end`. */
@@ -87,6 +89,52 @@ static size_t backup_check_part_len(const struct backup_check *check, uint64_t e
     return rest < bytes.len ? (size_t)rest : bytes.len;
 }
 
+/* A manifest of any release ends with its own SHA-256, and holds those of the other files in their
+ * order. So insic can check the backups of later releases, too. */
+static bool backup_file_matches(struct backup_check *check)
+{
+    const struct buf *manifest = &check->manifest;
+    char name[BACKUP_NAME_BYTES];
+    uint8_t sum[SHA256_BYTES];
+
+    hash_sum_end(&check->file_sum, sum);
+    backup_file_name(name, check->file);
+    if (strcmp(name, check->head.files[check->file].name) != 0 ||
+        manifest->len != check->head.files[0].bytes || manifest->len < SHA256_BYTES)
+        return false;
+    const size_t len = manifest->len - SHA256_BYTES;
+    if (check->file == 0) {
+        hash_sha256(slice_of(manifest->data, len), sum);
+        return memcmp(sum, manifest->data + len, sizeof(sum)) == 0;
+    }
+    const uint8_t *found =
+        memmem(manifest->data + check->manifest_at, len - check->manifest_at, sum, sizeof(sum));
+    if (found != NULL)
+        check->manifest_at = (size_t)(found - manifest->data) + sizeof(sum);
+    return found != NULL;
+}
+
+/* Returns how many of the bytes belong to the file that is arriving. */
+static size_t backup_check_content(struct backup_check *check, struct slice bytes)
+{
+    const struct backup_file *file = &check->head.files[check->file];
+
+    if (check->file_sum == NULL) {
+        check->file_sum = hash_sum_begin();
+        check->file_end += file->bytes;
+    }
+    const size_t len = backup_check_part_len(check, check->file_end, bytes);
+    hash_sum_add(check->file_sum, bytes.data, len);
+    if (check->file == 0)
+        (void)buf_append(&check->manifest, bytes.data, len); /* if too long, it does not match */
+    if (check->taken + len < check->file_end)
+        return len;
+    if (!backup_file_matches(check) && check->damaged == NULL)
+        check->damaged = file->name;
+    check->file++;
+    return len;
+}
+
 static int backup_check_piece(struct backup_check *check, struct slice bytes, size_t *used)
 {
     uint64_t sum_at = check->bytes - SHA256_BYTES;
@@ -94,7 +142,8 @@ static int backup_check_piece(struct backup_check *check, struct slice bytes, si
         *used = backup_check_part_len(check, BACKUP_HEAD_BYTES, bytes);
         memcpy(check->edge + check->taken, bytes.data, *used);
     } else if (check->taken < sum_at) {
-        *used = backup_check_part_len(check, sum_at, bytes);
+        *used = check->skips_files ? backup_check_part_len(check, sum_at, bytes)
+                                   : backup_check_content(check, bytes);
     } else {
         *used = backup_check_part_len(check, check->bytes, bytes);
         memcpy(check->edge + (check->taken - sum_at), bytes.data, *used);
@@ -121,13 +170,23 @@ int backup_check_add(struct backup_check *check, struct slice bytes)
     return error;
 }
 
+void backup_check_free(struct backup_check *check)
+{
+    hash_sum_end(&check->sum, NULL);
+    hash_sum_end(&check->file_sum, NULL);
+    buf_fini(&check->manifest);
+}
+
 int backup_check_end(struct backup_check *check)
 {
     uint8_t sum[SHA256_BYTES];
     hash_sum_end(&check->sum, sum);
+    backup_check_free(check);
     if (check->bytes == 0 || check->taken < check->bytes)
         return E_TRUNCATED;
-    return memcmp(sum, check->edge, sizeof(sum)) == 0 ? 0 : E_CORRUPT;
+    if (memcmp(sum, check->edge, sizeof(sum)) == 0)
+        return check->damaged != NULL ? E_INVALID : 0;
+    return E_CORRUPT;
 }
 
 int backup_check_file(struct backup_check *check, int fd,
@@ -199,6 +258,8 @@ const char *backup_fault(const struct backup_check *check, int error)
         return "was made by a newer release; use that one";
     case E_CORRUPT:
         return "is not a backup, or its bytes have changed";
+    case E_INVALID:
+        return "was made from a damaged snapshot, and cannot be restored";
     default:
         return "cannot be read";
     }

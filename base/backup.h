@@ -13,6 +13,7 @@
 
 #include <stdbool.h>
 
+#include "base/buf.h"
 #include "base/hash.h"
 
 #define BACKUP_VERSION 1
@@ -38,20 +39,29 @@ void backup_encode_head(uint8_t out[BACKUP_HEAD_BYTES], const struct backup_head
 int backup_decode_head(struct backup_head *head, const uint8_t bytes[BACKUP_HEAD_BYTES]);
 uint64_t backup_bytes(const struct backup_head *head); /* size of the whole backup */
 
-/* Checks a backup that arrives in pieces. */
+/* Checks a backup that arrives in pieces: its checksum, and each file against the manifest. */
 struct backup_check {
     struct hash_sum *sum;
     uint8_t edge[BACKUP_HEAD_BYTES]; /* the head, and later the checksum, as far as it arrived */
     uint64_t taken, bytes; /* bytes so far; size of the backup, 0 until the head is read */
     struct backup_head head;
+
+    bool skips_files; /* set by a caller that compares the files with the manifest itself */
+    unsigned file;    /* the one that is arriving */
+    uint64_t file_end;
+    struct hash_sum *file_sum;
+    struct buf manifest;
+    size_t manifest_at;  /* the checksums of the remaining files follow this offset */
+    const char *damaged; /* the name of the first file that does not match; NULL: none */
 };
 
 void backup_check_begin(struct backup_check *check);
 /* E_CORRUPT: this is not a backup, or more bytes follow its end. E_VERSION. */
 int backup_check_add(struct backup_check *check, struct slice bytes);
 /* Ends the check, also after an error. E_TRUNCATED: bytes are missing. E_CORRUPT: bytes have
- * changed. */
+ * changed. E_INVALID: they have not, but a file was damaged before. */
 int backup_check_end(struct backup_check *check);
+void backup_check_free(struct backup_check *check); /* instead of that, or after it */
 
 /* Reads and checks a whole file. Calls progress after each piece, unless it is NULL. E_IO with
  * errno, or an error of the functions above. */

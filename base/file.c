@@ -144,3 +144,13 @@ int file_replace(const char *path, struct slice bytes)
         error = E_IO;
     return error != 0 ? error : file_sync_folder_of(path);
 }
+
+int file_touch(const char *path)
+{
+    int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+    if (fd < 0)
+        return E_IO;
+    int error = futimens(fd, NULL) == 0 ? 0 : E_IO;
+    close(fd);
+    return error;
+}

@@ -23,6 +23,9 @@ int file_open_input(const char *path);
 /* Writes everything to the descriptor. Returns E_IO with errno. */
 int file_write(int fd, struct slice bytes);
 
+/* Creates an empty file, or sets its time to now. Does not sync. Returns E_IO with errno. */
+int file_touch(const char *path);
+
 /* Writes <path>.new (mode 0600), syncs it, renames it to path and syncs the folder. After a crash,
  * path has either the old or the new content. Returns E_IO with errno. */
 int file_replace(const char *path, struct slice bytes);

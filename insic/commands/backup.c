@@ -30,7 +30,11 @@ static int backup_on_end(void *arg)
     int fault = backup_check_end(arg);
     if (fault == 0 || fault == E_TRUNCATED)
         return fault;
-    print_error("Error", "bytes of the backup have changed on the way; nothing was saved");
+    if (fault == E_INVALID)
+        print_error("Error",
+                    "the node's snapshot is damaged, so nothing was saved; ask another node");
+    else
+        print_error("Error", "bytes of the backup have changed on the way; nothing was saved");
     return E_IO;
 }
 
@@ -85,7 +89,7 @@ int command_backup(struct client *client, struct arguments *arguments)
                                            .arg = &check};
     backup_check_begin(&check);
     int error = download_save(client, &params, &bytes);
-    hash_sum_end(&check.sum, NULL); /* if the check has not come to its end */
+    backup_check_free(&check);
     if (error == 0)
         backup_print(output_is_stdout(file) ? stderr : stdout, file, &check);
     return error;

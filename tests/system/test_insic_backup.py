@@ -12,17 +12,22 @@ from harness.terminal import on_a_terminal
 NAMES = ["manifest", "storage.mdb", "cacheq.mdb", "events.mdb"]
 
 
+def sealed(content):
+    return content + hashlib.sha256(content).digest()
+
+
 def make_backup(size=300_000):
     """As base/backup.h describes it."""
-    parts = [bytes([number]) * size for number in range(len(NAMES))]
+    parts = [bytes([number]) * size for number in range(1, len(NAMES))]
+    sums = b"".join(hashlib.sha256(part).digest() for part in parts)
     head = struct.pack("<8sIIQ", b"INSIBAK\n", 1, len(NAMES), 77)
     head += b"".join(struct.pack("<16sQ", name.encode(), size) for name in NAMES)
-    whole = head + b"".join(parts)
-    return whole + hashlib.sha256(whole).digest()
+    return sealed(head + sealed(sums.ljust(size - 32)) + b"".join(parts))
 
 
 WHOLE = make_backup()
 CHANGED = WHOLE[:5000] + b"!" + WHOLE[5001:]
+DAMAGED = sealed(WHOLE[:-33] + b"!")  # before it was sent, as 0.6.0 would send it
 
 
 def served(body, **how):
@@ -47,11 +52,12 @@ def test_a_backup_is_saved_and_verified(insic):
     [
         (served(WHOLE, cut=True), "stopped sending before the end"),
         (served(CHANGED), "bytes of the backup have changed on the way"),
+        (served(DAMAGED), "the node's snapshot is damaged"),
         (served(b"x" * 1000), "is not a backup"),
         (refusal(403, "FORBIDDEN", "this call needs the root token"), "needs the root token"),
         (refusal(507, "STORAGE_FULL", "no room for a snapshot"), "no room for a snapshot"),
     ],
-    ids=["cut", "changed", "strange", "forbidden", "full"],
+    ids=["cut", "changed", "damaged", "strange", "forbidden", "full"],
 )
 def test_what_fails_leaves_the_last_backup_alone(insic, answer, message):
     path = insic.write("b", "the last one")
@@ -77,10 +83,11 @@ def test_a_full_disk_is_named(insic):
         (WHOLE[:-1], "is incomplete"),
         (b"", "is incomplete"),
         (CHANGED, "its bytes have changed"),
+        (DAMAGED, "was made from a damaged snapshot"),
         (WHOLE + b"x", "its bytes have changed"),
         (WHOLE[:8] + b"\2" + WHOLE[9:], "was made by a newer release"),
     ],
-    ids=["cut", "empty", "changed", "longer", "newer"],
+    ids=["cut", "empty", "changed", "damaged", "longer", "newer"],
 )
 def test_verify_says_what_is_wrong(insic, content, message):
     insic.write("b", content)

@@ -36,7 +36,7 @@ struct backup_source { /* owned and freed by the thread */
     int files[BACKUP_FILES];
     int out;
     struct backup_head head;
-    struct hash_sum *sum;
+    struct backup_check check;
     uint8_t step[SOURCE_STEP_BYTES];
 };
 
@@ -47,11 +47,22 @@ static void source_free(struct backup_source *source)
             close(source->files[i]);
     if (source->out >= 0)
         close(source->out);
-    hash_sum_end(&source->sum, NULL);
+    backup_check_free(&source->check);
     free(source);
 }
 
 /* ---- the thread ---- */
+
+/* A damaged backup ends early, so that no client takes it for complete. */
+static bool source_check(struct backup_source *source, struct slice bytes)
+{
+    if (backup_check_add(&source->check, bytes) == 0 && source->check.damaged == NULL)
+        return true;
+    LOG_ERROR("backup_not_read", LOG_U64("index", source->head.index),
+              LOG_STR("file", source->check.damaged != NULL ? source->check.damaged : ""),
+              LOG_STR("error", "the snapshot does not match its manifest"));
+    return false;
+}
 
 static bool source_send_file(struct backup_source *source, unsigned number)
 {
@@ -70,7 +81,8 @@ static bool source_send_file(struct backup_source *source, unsigned number)
                       LOG_STR("error", got < 0 ? log_errno_text(errno) : "the file is too short"));
             return false;
         }
-        hash_sum_add(source->sum, source->step, (size_t)got);
+        if (!source_check(source, slice_of(source->step, (size_t)got)))
+            return false;
         duty_cycle_end_step(&cycle, (uint64_t)got);
         if (file_write(source->out, slice_of(source->step, (size_t)got)) != 0)
             return false; /* the gateway has closed its end */
@@ -85,12 +97,12 @@ static void *source_run(void *arg)
     uint8_t head[BACKUP_HEAD_BYTES], sum[SHA256_BYTES];
     helper_lower_priority();
     backup_encode_head(head, &source->head);
-    hash_sum_add(source->sum, head, sizeof(head));
-    bool continues = file_write(source->out, slice_of(head, sizeof(head))) == 0;
+    bool continues = source_check(source, slice_of(head, sizeof(head))) &&
+                     file_write(source->out, slice_of(head, sizeof(head))) == 0;
     for (unsigned i = 0; i < BACKUP_FILES && continues; i++)
         continues = source_send_file(source, i);
     if (continues) {
-        hash_sum_end(&source->sum, sum);
+        hash_sum_end(&source->check.sum, sum);
         (void)file_write(source->out, slice_of(sum, sizeof(sum)));
     }
     source_free(source);
@@ -149,7 +161,7 @@ static int backup_source_open(const char *snapshots, uint64_t index, int *out, u
     struct backup_source *source = mem_alloc(sizeof(*source));
     source->head.index = index;
     source->out = -1;
-    source->sum = hash_sum_begin();
+    backup_check_begin(&source->check);
     for (unsigned i = 0; i < BACKUP_FILES; i++)
         source->files[i] = -1;
     int error = source_open_files(source, snapshots);
@@ -204,11 +216,8 @@ static void backup_stream_on_readable(socket_t *source, const char *error)
 /* The file's time shows operators the age of the last backup. On a full disk the old time stays. */
 static void backup_note(const char *mark)
 {
-    int fd = open(mark, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
-    if (fd < 0 || futimens(fd, NULL) != 0)
+    if (file_touch(mark) != 0)
         LOG_WARN("backup_not_noted", LOG_STR("path", mark), LOG_ERRNO(errno));
-    if (fd >= 0)
-        close(fd);
 }
 
 /* If the source ends early, the client gets fewer bytes than announced, and notices that. */

@@ -271,9 +271,9 @@ int recovery_from_backup(struct process *process, int fd)
     restore->process = process;
     restore->fd = fd;
     backup_check_begin(&restore->check);
+    restore->check.skips_files = true;
     int error = backup_restore(restore);
-    if (restore->check.sum)
-        (void)backup_check_end(&restore->check);
+    backup_check_free(&restore->check);
     free(restore);
     return error;
 }

@@ -1,6 +1,5 @@
 /* The format of backups, and the errors for one that was cut or changed. */
 #include <criterion/criterion.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "base/backup.h"
@@ -10,18 +9,26 @@
 
 static uint8_t backup[BACKUP_HEAD_BYTES + BACKUP_FILES * FILE_BYTES + SHA256_BYTES];
 
+static void seal(uint8_t *bytes, size_t len)
+{
+    hash_sha256(slice_of(bytes, len - SHA256_BYTES), bytes + len - SHA256_BYTES);
+}
+
 static void backup_make(void)
 {
     struct backup_head head = {.index = 77};
     for (unsigned i = 0; i < BACKUP_FILES; i++) {
-        snprintf(head.files[i].name, BACKUP_NAME_BYTES, "file%u", i);
+        backup_file_name(head.files[i].name, i);
         head.files[i].bytes = FILE_BYTES;
     }
     backup_encode_head(backup, &head);
     for (size_t i = BACKUP_HEAD_BYTES; i < sizeof(backup) - SHA256_BYTES; i++)
         backup[i] = (uint8_t)(i * 7);
-    hash_sha256(slice_of(backup, sizeof(backup) - SHA256_BYTES),
-                backup + sizeof(backup) - SHA256_BYTES);
+    uint8_t *manifest = backup + BACKUP_HEAD_BYTES;
+    for (size_t i = 1; i < BACKUP_FILES; i++)
+        hash_sha256(slice_of(manifest + i * FILE_BYTES, FILE_BYTES), manifest + i * 100);
+    seal(manifest, FILE_BYTES);
+    seal(backup, sizeof(backup));
 }
 
 TestSuite(backup, .init = backup_make);
@@ -50,7 +57,7 @@ Test(backup, its_head_is_read_back)
     struct backup_head head;
     cr_assert_eq(backup_decode_head(&head, backup), 0);
     cr_assert_eq(head.index, 77);
-    cr_assert_str_eq(head.files[3].name, "file3");
+    cr_assert_str_eq(head.files[3].name, "events.mdb");
     cr_assert_eq(head.files[3].bytes, FILE_BYTES);
     cr_assert_eq(backup_bytes(&head), sizeof(backup));
 }
@@ -71,4 +78,14 @@ Test(backup, each_changed_byte_is_noticed)
     }
     backup[8]++;
     cr_assert_eq(backup_check(sizeof(backup), 1000), E_VERSION);
+}
+
+Test(backup, each_byte_that_had_changed_in_the_snapshot_is_noticed)
+{
+    for (size_t at = BACKUP_HEAD_BYTES; at < sizeof(backup) - SHA256_BYTES; at += 11) {
+        backup[at] ^= 1;
+        seal(backup, sizeof(backup));
+        cr_assert_eq(backup_check(sizeof(backup), 300), E_INVALID, "at %zu", at);
+        backup[at] ^= 1;
+    }
 }
