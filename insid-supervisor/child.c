@@ -107,7 +107,7 @@ static bool child_decode(char byte, enum child_event *out)
     }
 }
 
-int child_send(struct child *child, enum proc_control what, int fd)
+int child_send(const struct child *child, enum proc_control what, int fd)
 {
     uint8_t bytes[1 + sizeof(uint64_t)] = {(uint8_t)what};
     bytes_put_u64(bytes + 1, child->deadline_ms);
@@ -140,6 +140,12 @@ bool child_receive(struct child *child, enum child_event *out)
             return true;
         if (byte == PROC_CONTROL_FAILED) {
             snprintf(child->reason, sizeof(child->reason), "%s", text + 1);
+            continue;
+        }
+        if (byte == PROC_CONTROL_SCRUB_CLEAN || byte == PROC_CONTROL_SCRUB_REPAIRED ||
+            byte == PROC_CONTROL_SCRUB_FAILED) {
+            child->scrub_result = (enum proc_control)byte;
+            child->scrubs++;
             continue;
         }
         if (!child->is_garbled)

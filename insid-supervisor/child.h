@@ -31,6 +31,8 @@ struct child {
     unsigned starts;        /* processes started so far */
     unsigned failed_starts; /* consecutive processes that ended before they served */
     bool has_served;        /* any process of this worker has reported READY */
+    unsigned scrubs;        /* raft's answers to SCRUB so far */
+    enum proc_control scrub_result; /* the last of them */
     char reason[PROC_REASON_BYTES]; /* why the last of the failed starts failed */
 };
 
@@ -41,7 +43,7 @@ int child_start(struct child *child, const struct node *node, const struct confi
                 const char *workers);
 
 /* Sends one control message, with a descriptor if fd is not -1. Returns E_IO with errno. */
-int child_send(struct child *child, enum proc_control what, int fd);
+int child_send(const struct child *child, enum proc_control what, int fd);
 
 /* Reads the worker's next message as an event: READY, ANSWER, YIELDED or HANGUP. Returns false if
  * there is nothing to read. */

@@ -23,6 +23,7 @@
 enum control_request {
     CONTROL_SILENT, /* no request yet */
     CONTROL_RESTART,
+    CONTROL_SCRUB,
     CONTROL_STOP
 };
 
@@ -33,6 +34,7 @@ struct control_client {
     uint64_t silent_until_ms;
     char worker[CONTROL_REQUEST_BYTES]; /* the worker to restart */
     unsigned child, starts;             /* the awaited worker, and its starts at the request */
+    unsigned scrubs;                    /* its answers at the request */
 };
 
 struct control {
@@ -179,6 +181,39 @@ static void control_check_restart(struct control_client *client)
         control_answer(client, "+%s restarted\n", client->worker);
 }
 
+/* ---- scrub ---- */
+
+static void control_scrub(struct control_client *client)
+{
+    const struct control_options *options = &client->control->options;
+    for (unsigned i = 0; i < options->child_count; i++) {
+        const struct child *child = &options->children[i];
+        if (child->proc != PROC_RAFT || child->state != CHILD_STATE_READY ||
+            child_send(child, PROC_CONTROL_SCRUB, -1) != 0)
+            continue;
+        client->request = CONTROL_SCRUB;
+        client->child = i;
+        client->scrubs = child->scrubs;
+        return;
+    }
+    control_answer(client, "!raft is not running; see insid ctl status");
+}
+
+static void control_check_scrub(struct control_client *client)
+{
+    const struct child *raft = &client->control->options.children[client->child];
+    if (raft->state != CHILD_STATE_READY)
+        control_answer(client, "!raft ended before the scrub did");
+    else if (raft->scrubs == client->scrubs)
+        return;
+    else if (raft->scrub_result == PROC_CONTROL_SCRUB_CLEAN)
+        control_answer(client, "+no damage found\n");
+    else if (raft->scrub_result == PROC_CONTROL_SCRUB_REPAIRED)
+        control_answer(client, "+damage found and repaired; see the log\n");
+    else
+        control_answer(client, "!the scrub failed; see the log");
+}
+
 /* ---- requests ---- */
 
 static void control_on_request(struct control_client *client, char *text)
@@ -190,6 +225,8 @@ static void control_on_request(struct control_client *client, char *text)
         control_status(client);
     } else if (strcmp(text, "reload") == 0) {
         control_reload(client);
+    } else if (strcmp(text, "scrub") == 0) {
+        control_scrub(client);
     } else if (strcmp(text, "stop") == 0) {
         LOG_INFO("stop_asked_for");
         client->request = CONTROL_STOP;
@@ -201,8 +238,9 @@ static void control_on_request(struct control_client *client, char *text)
         else if (!control_restart_from(client, 0))
             control_refuse_worker(client);
     } else {
-        control_answer(client,
-                       "!unknown request; this insid supports status, reload, restart and stop");
+        control_answer(
+            client,
+            "!unknown request; this insid supports status, reload, restart, scrub and stop");
     }
 }
 
@@ -283,6 +321,8 @@ void control_poll(struct control *control, bool is_stopping)
             continue;
         if (client->request == CONTROL_RESTART)
             control_check_restart(client);
+        else if (client->request == CONTROL_SCRUB)
+            control_check_scrub(client);
         else if (client->request == CONTROL_SILENT && now_ms >= client->silent_until_ms)
             control_drop(client);
     }

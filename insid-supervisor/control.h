@@ -2,11 +2,11 @@
  *
  * The socket is <runDir>/control.sock with mode 0600. The supervisor rejects peers that are neither
  * its own user nor root. A connection carries one request in one packet of text: "status",
- * "reload", "restart <worker>" or "stop". The answer is one packet: '+' and the text for stdout, or
- * '!' and an error. The supervisor answers a restart when the worker serves again ("gateway": when
- * all gateways do, restarted one after the other). It answers a stop when all workers have exited,
- * and the client then waits until the connection closes, which happens when the supervisor itself
- * exits.
+ * "reload", "restart <worker>", "scrub" or "stop". The answer is one packet: '+' and the text for
+ * stdout, or '!' and an error. The supervisor answers a scrub when it has ended, and a restart when
+ * the worker serves again ("gateway": when all gateways do, restarted one after the other). It
+ * answers a stop when all workers have exited, and the client then waits until the connection
+ * closes, which happens when the supervisor itself exits.
  *
  * Bounds: CONTROL_CLIENTS_MAX connections, CONTROL_REQUEST_BYTES per request, and CONTROL_SILENT_MS
  * until the request must have arrived. Only the supervisor's thread uses this module.

@@ -8,7 +8,7 @@ struct ctl_request {
     const struct config *config;
     const char *config_name; /* for messages */
     const char *node;        /* NULL: the only node of the configuration that is running here */
-    const char *what;        /* "status", "reload", "restart", "stop" */
+    const char *what;        /* "status", "reload", "restart", "scrub", "stop" */
     const char *worker;      /* for "restart" */
 };
 

@@ -86,6 +86,7 @@ void options_print_help(void)
         "  insid ctl status [--as NODE]            show the processes of a running node\n"
         "  insid ctl restart WORKER [--as NODE]    restart a worker and wait until it is ready\n"
         "  insid ctl reload [--as NODE]            reload the configuration and list its errors\n"
+        "  insid ctl scrub [--as NODE]             check a node's data now, and repair damage\n"
         "  insid ctl stop [--as NODE]              stop a node and wait until it has exited\n"
         "\n"
         "Without --as, insid runs the node of FILE that has the name of this host.\n"
@@ -137,7 +138,7 @@ static int options_finish(const struct insid_options *options)
 }
 
 #define OPTIONS_CTL_USAGE                                                                          \
-    "usage: insid ctl status|restart <worker>|stop|reload [--as NODE] [--config FILE]"
+    "usage: insid ctl status|restart <worker>|stop|reload|scrub [--as NODE] [--config FILE]"
 
 static int options_refuse_ctl(const char *what, const char *word)
 {
@@ -153,7 +154,7 @@ static int options_finish_ctl(struct insid_options *options, char **words, int c
         return options_refuse_ctl("missing command", NULL);
     bool restart = strcmp(words[0], "restart") == 0;
     if (!restart && strcmp(words[0], "status") != 0 && strcmp(words[0], "stop") != 0 &&
-        strcmp(words[0], "reload") != 0)
+        strcmp(words[0], "reload") != 0 && strcmp(words[0], "scrub") != 0)
         return options_refuse_ctl("unknown command", words[0]);
     if (restart && count == 1)
         return options_refuse_ctl(

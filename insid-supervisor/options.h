@@ -32,7 +32,7 @@ struct insid_options {
     bool only_if_new;        /* --if-new */
     const char *new_config;  /* --new-cfg */
     const char *new_secrets; /* --new-secrets */
-    const char *ctl;         /* with ctl: "status", "reload", "restart" or "stop" */
+    const char *ctl;         /* with ctl: "status", "reload", "restart", "scrub" or "stop" */
     const char *worker;      /* with ctl restart: the worker */
 };
 

@@ -83,7 +83,7 @@ static void msg_snapshot_make_fields(const struct fields *fields, struct msg_sna
 {
     field_u64(fields, &msg->index);
     field_u64(fields, &msg->reserve_bytes);
-    field_text(fields, &msg->path, 1, RAFT_PATH_BYTES - 1);
+    field_text(fields, &msg->path, 0, RAFT_PATH_BYTES - 1);
     fields_refuse_unless(fields, msg->index != 0);
 }
 LINK_MESSAGE(snapshot_make, MSG_SNAPSHOT_MAKE)

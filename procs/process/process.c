@@ -370,6 +370,8 @@ static bool process_receive(struct process *process)
     case PROC_CONTROL_SCRUB:
         if (process->hooks.on_scrub)
             process->hooks.on_scrub(process->hooks.arg);
+        else /* as while raft waits to rejoin */
+            process_send(process, PROC_CONTROL_SCRUB_FAILED);
         break;
     default:
         LOG_WARN("control_not_understood", LOG_U64("byte", bytes[0]));

@@ -39,6 +39,12 @@ static void raft_on_reload(void *arg)
     replica_reload(raft->replica);
 }
 
+static void raft_on_scrub(void *arg)
+{
+    struct raft_main *raft = arg;
+    replica_scrub(raft->replica);
+}
+
 static _Noreturn void raft_prepare(struct process *process)
 {
     int error = process->founding.backup ? recovery_from_backup(process, PROC_FD_BACKUP)
@@ -69,6 +75,7 @@ int main(int argc, char **argv)
     process_set_hooks(process, &(struct process_hooks){.on_stop = raft_on_stop,
                                                        .on_reload = raft_on_reload,
                                                        .on_yield = raft_on_yield,
+                                                       .on_scrub = raft_on_scrub,
                                                        .arg = &raft});
     process_attach(process, raft.loop);
     process_ready(process);

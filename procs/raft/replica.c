@@ -89,6 +89,11 @@ void replica_reload(struct replica *replica)
     (void)peers_reload(replica->peers, &replica->process->config);
 }
 
+void replica_scrub(struct replica *replica)
+{
+    scrub_request(&replica->scrub);
+}
+
 void replica_stop(struct replica *replica)
 {
     handover_begin(&replica->handover, true);

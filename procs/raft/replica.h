@@ -28,4 +28,7 @@ void replica_reload(struct replica *replica);
 /* A planned stop: syncs all accepted entries, has them applied, and ends the process. */
 void replica_stop(struct replica *replica);
 
+/* Begins a scrub, and sends the supervisor its result. */
+void replica_scrub(struct replica *replica);
+
 #endif

@@ -25,8 +25,11 @@ static bool replica_on_snapshot_begins(void *arg, struct snapshot *out)
     out->level = level_at(&replica->level, index);
     memcpy(out->cluster, replica->streams.lineage, sizeof(out->cluster));
     (void)raft_config_at(replica->raft, index, &out->config_index);
-    int error = out->term != 0 ? replica_members_at(replica, out->config_index, &out->members)
-                               : E_NOT_FOUND;
+    int error = out->term != 0 ? 0 : E_NOT_FOUND;
+    if (out->config_index == replica->config_index && replica->group.members.count > 0)
+        out->members = replica->group.members; /* log and snapshots may be damaged */
+    else if (error == 0)
+        error = replica_members_at(replica, out->config_index, &out->members);
     if (error != 0)
         LOG_WARN("snapshot_not_begun", LOG_U64("index", index), LOG_STR("error", error_text(error)),
                  LOG_STR("reason", "the member list at this index is unknown"));
@@ -64,11 +67,11 @@ static uint64_t replica_floor(struct replica *replica)
     return floor;
 }
 
-/* Removes the part of the log that is not needed. */
-static void replica_cut_log(struct replica *replica)
+/* Removes the log up to floor. */
+static void replica_cut_log(void *arg, uint64_t floor)
 {
+    struct replica *replica = arg;
     const struct snapshot *newest = snapshots_newest(&replica->snapshots);
-    uint64_t floor = replica_floor(replica);
     if (!newest || newest->index > replica->streams.commit_index)
         return;
     uint64_t term = raft_term_at(replica->raft, floor);
@@ -90,7 +93,7 @@ static void replica_on_snapshot_made(void *arg)
     if (replica->group.is_sealed)
         process_exit(replica->process,
                      1); /* the next start continues the founding (recovery_log.h) */
-    replica_cut_log(replica);
+    replica_cut_log(replica, replica_floor(replica));
     snapshot_intake_on_newest(&replica->intake);
     snapshot_recipients_on_newest(&replica->recipients);
     backups_on_newest(&replica->backups);
@@ -99,7 +102,13 @@ static void replica_on_snapshot_made(void *arg)
 
 static void replica_on_snapshot_relied(void *arg)
 {
-    replica_cut_log(arg);
+    replica_cut_log(arg, replica_floor(arg));
+}
+
+static void replica_on_snapshot_verified(void *arg)
+{
+    struct replica *replica = arg;
+    backups_on_newest(&replica->backups);
 }
 
 void replica_hook_snapshots(struct replica *replica, struct snapshots_hooks *hooks)
@@ -107,6 +116,7 @@ void replica_hook_snapshots(struct replica *replica, struct snapshots_hooks *hoo
     *hooks = (struct snapshots_hooks){.begin = replica_on_snapshot_begins,
                                       .made = replica_on_snapshot_made,
                                       .relied = replica_on_snapshot_relied,
+                                      .verified = replica_on_snapshot_verified,
                                       .arg = replica};
 }
 
@@ -124,6 +134,7 @@ void replica_consider_snapshot(struct replica *replica)
         space.log_bytes = wal_kept_bytes(replica->wal);
         space.is_full = disk->state == DISK_FULL;
     }
+    scrub_turn(&replica->scrub);
     snapshots_consider(&replica->snapshots, &space);
 }
 
@@ -343,9 +354,19 @@ void replica_open_snapshot_transfer(struct replica *replica)
                                               .streams = &replica->streams,
                                               .snapshots = &replica->snapshots,
                                               .loop = replica->loop};
+    const struct scrub_options scrub = {.process = replica->process,
+                                        .group = &replica->group,
+                                        .wal = replica->wal,
+                                        .board = replica->board,
+                                        .streams = &replica->streams,
+                                        .snapshots = &replica->snapshots,
+                                        .intake = &replica->intake,
+                                        .loop = replica->loop,
+                                        .hooks = {replica_cut_log, replica_hand_over, replica}};
     snapshot_recipients_init(&replica->recipients, &recipients);
     snapshot_intake_init(&replica->intake, &intake);
     state_watch_init(&replica->watch, &watch);
+    scrub_init(&replica->scrub, &scrub);
     CHECK(loop_add_runner(replica->loop, replica_on_snapshot_turn, replica) == 0);
 }
 

@@ -37,6 +37,7 @@
 #include "procs/raft/peers/peers.h"
 #include "procs/raft/recovery/survivors.h"
 #include "procs/raft/snapshots/backups.h"
+#include "procs/raft/snapshots/scrub.h"
 #include "procs/raft/snapshots/snapshot_intake.h"
 #include "procs/raft/snapshots/snapshot_recipients.h"
 #include "procs/raft/snapshots/snapshots.h"
@@ -82,6 +83,7 @@ struct replica {
     struct backups backups;
     struct snapshot_intake intake;
     struct state_watch watch;
+    struct scrub scrub;
 
     /* replica_step.c: the current step, and the results of the last update */
     struct loop_timer timer;

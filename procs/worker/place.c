@@ -214,7 +214,7 @@ static uint64_t place_save_bytes(const struct worker *worker)
     return bytes;
 }
 
-static uint64_t place_copy_deadline_ns(const struct worker *worker)
+uint64_t place_copy_deadline_ns(const struct worker *worker)
 {
     const uint64_t killed_at_ms = worker->process.killed_at_ms;
 

@@ -40,6 +40,8 @@ void place_set(struct worker *worker, bool is_on_disk);
 /* Call after readers can see the map: logs a change of place, and removes the old map. */
 void place_settle(struct worker *worker);
 
+/* The boot time by which a start or a stop must be done with a pass over the whole map. */
+uint64_t place_copy_deadline_ns(const struct worker *worker);
 /* When the node stops: replaces a map in memory by a copy on the disk, if space and time allow. */
 void place_save(struct worker *worker);
 /* The reverse, at the node's start. Call it with the map open, before readers can see it. */

@@ -63,7 +63,8 @@ static void worker_finish(struct worker *worker)
         map_close(&worker->map);
     store_forget_crashes(worker->folder);
     if (is_whole && place_is_on_disk(worker) &&
-        store_mark_clean(worker->folder, worker->kind->map_kind) != 0)
+        store_mark_clean(worker->folder, worker->kind->map_kind,
+                         node_stops ? place_copy_deadline_ns(worker) : 0) != 0)
         process_exit(&worker->process, 1);
     LOG_INFO("map_closed", LOG_U64("applied_index", worker->applier.last_index));
     process_exit(&worker->process, 0);
@@ -173,6 +174,16 @@ static void worker_on_replaced(void *arg)
         board_raise_generation(worker->board, worker->kind->proc);
 }
 
+static void worker_on_unverified(void *arg)
+{
+    struct worker *worker = arg;
+
+    if (board_read_health(worker->board, worker->kind->proc) != BOARD_MAP_TRUSTED)
+        return;
+    LOG_INFO("map_unverified", LOG_STR("folder", worker->folder));
+    board_write_health(worker->board, worker->kind->proc, BOARD_MAP_UNVERIFIED);
+}
+
 /* Continues the run of the worker's earlier processes, or begins a new one (store.h). */
 static uint64_t worker_take_token(struct worker *worker)
 {
@@ -225,10 +236,13 @@ static void worker_open_map(struct worker *worker)
                                     .token = worker_take_token(worker),
                                     .losing = worker_on_losing,
                                     .replaced = worker_on_replaced,
+                                    .unverified = worker_on_unverified,
                                     .faulted = place_on_fault,
                                     .arg = worker};
     int error;
 
+    if (board_read_generation(worker->board, worker->kind->proc) == 0)
+        options.verify_until_ns = place_copy_deadline_ns(worker);
     for (unsigned tries = 0; (error = worker_try_map(worker, &options)) == E_STORAGE_FULL;
          tries++) {
         board_write_lack(worker->board, worker->kind->proc, BOARD_LACKS_ALL);
@@ -242,6 +256,10 @@ static void worker_open_map(struct worker *worker)
     }
     if (error != 0)
         process_exit(&worker->process, 1);
+    if (map_is_fresh(worker->map))
+        worker_note_new_map(worker);
+    else if (!map_has_checksum(worker->map))
+        worker_on_unverified(worker);
 }
 
 static void worker_open_state(struct worker *worker)

@@ -13,6 +13,7 @@
 #include "procs/worker/store/map_reserve.h"
 #include "procs/worker/store/store.h"
 #include "procs/worker/worker_state.h"
+#include "shm/metrics.h"
 
 #define WORKER_SMALL_BYTES (1u << 20) /* command bytes whose pages the ballast has space for */
 #define WORKER_COMMAND_BYTES 128      /* maximum size of a command that a worker proposes */
@@ -32,8 +33,10 @@ void worker_fail(struct worker *worker, const char *what, int error)
 {
     LOG_ERROR("worker_failed", LOG_STR("call", what), LOG_STR("error", error_text(error)),
               LOG_U64("applied_index", worker->applier.last_index));
-    if (error == E_CORRUPT)
+    if (error == E_CORRUPT) {
+        metric_add(&metrics->map_repairs_total, 1);
         worker_give_up_map(worker, "corrupt");
+    }
     process_exit(&worker->process, 1);
 }
 
@@ -59,6 +62,8 @@ void worker_rebuild(struct worker *worker, const char *reason)
         LOG_ERROR("rebuild_impossible", LOG_STR("reason", "the state is already empty"));
         process_exit(&worker->process, PROC_EXIT_STOP_NODE);
     }
+    if (board_read_health(worker->board, worker->kind->proc) == BOARD_MAP_DAMAGED)
+        metric_add(&metrics->map_repairs_total, 1);
     worker_discard_map(worker, reason);
     /* Gateways must drop this map before they may read a sibling's new one (I10). */
     board_raise_generation(worker->board, worker->kind->proc);
@@ -130,6 +135,17 @@ void worker_open_applier(struct worker *worker)
     LOG_INFO("map_opened", LOG_STR("folder", worker->folder),
              LOG_U64("applied_index", worker->applier.last_index),
              LOG_U64("sessions", sessions_count(worker->applier.sessions)));
+}
+
+void worker_note_new_map(struct worker *worker)
+{
+    enum board_health health = board_read_health(worker->board, worker->kind->proc);
+
+    if (health == BOARD_MAP_DAMAGED || health == BOARD_MAP_REBUILT)
+        health = BOARD_MAP_REBUILT;
+    else
+        health = map_has_checksum(worker->map) ? BOARD_MAP_TRUSTED : BOARD_MAP_UNVERIFIED;
+    board_write_health(worker->board, worker->kind->proc, health);
 }
 
 void worker_release_readers(struct worker *worker)

@@ -27,6 +27,7 @@ _Noreturn void worker_fail(struct worker *worker, const char *what, int error);
 /* ---- for the files of this library ---- */
 
 void worker_open_applier(struct worker *worker); /* over worker->map */
+void worker_note_new_map(struct worker *worker); /* shows its health on the board */
 void worker_resume(struct worker *worker);       /* asks raft for the stream, if the link is up */
 
 /* Asks raft to propose a command of this worker, without a session. The command may get lost or be

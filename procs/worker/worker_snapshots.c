@@ -16,6 +16,8 @@
 #include "procs/worker/store/store.h"
 #include "procs/worker/worker.h"
 #include "procs/worker/worker_compaction.h"
+#include "shm/map/map_crashes.h"
+#include "shm/metrics.h"
 
 #define LOADING_WAIT_NS NS_PER_S /* interval between two checks for space */
 
@@ -42,19 +44,47 @@ static void making_run(struct helper_job *job)
     struct worker_making *making = (struct worker_making *)job;
 
     FAILPOINT_OF("copy_begun", proc_name(making->worker->kind->proc));
+    map_crashes_set_reading(making->folder);
     snapshot_copy_run(&making->copy);
+    map_crashes_set_reading(NULL);
 }
 
-/* A map that cannot be copied completely is removed. It is made again from an older snapshot and
- * the log, which both still exist. */
+/* The map may be the only copy of its data. So it stays until raft has verified a source for a
+ * rebuild (procs/raft/snapshots/scrub.h). */
+static int making_report_damage(struct worker *worker, const char *reason)
+{
+    LOG_ERROR("map_check_failed", LOG_STR("folder", worker->folder), LOG_STR("reason", reason));
+    board_write_health(worker->board, worker->kind->proc, BOARD_MAP_DAMAGED);
+    return E_CORRUPT;
+}
+
+/* Returns the result of a copy that has ended. If even a rebuilt map differs from its checksum, the
+ * cause may be a bug that all nodes have. Then they must not all stop making snapshots. */
+static int making_judge(struct worker *worker, struct snapshot_copy *copy)
+{
+    if (copy->error == E_CORRUPT)
+        return making_report_damage(worker, "records are missing, unreadable or out of order");
+    if (copy->error != 0)
+        return copy->error;
+    if (map_copy_differs(copy->state)) {
+        if (board_read_health(worker->board, worker->kind->proc) != BOARD_MAP_REBUILT)
+            return making_report_damage(worker, "the records do not match their checksum");
+        LOG_ERROR("map_repair_failed", LOG_STR("folder", worker->folder),
+                  LOG_STR("reason",
+                          "the rebuilt map does not match its checksum either, and stays in use"));
+        metric_add(&metrics->repair_failures_total, 1);
+    }
+    map_copy_adopt(copy->state);
+    board_write_health(worker->board, worker->kind->proc, BOARD_MAP_TRUSTED);
+    return 0;
+}
+
 static void making_finish(struct worker *worker)
 {
     struct worker_making *making = &worker->making;
 
     making->is_running = making->is_copied = false;
     snapshot_copy_end(&making->copy);
-    if (making->copy.error == E_CORRUPT)
-        worker_fail(worker, "copy", E_CORRUPT);
     /* After a write error, the copy may contain wrong data that the disk returned. */
     worker_check_written(worker);
     FAILPOINT("part_made");
@@ -103,6 +133,7 @@ static void making_done(struct helper_job *job)
     struct worker *worker = making->worker;
 
     worker_commit(worker);
+    making->copy.error = making_judge(worker, &making->copy);
     making->is_copied = true;
     map_copy_release(making->copy.state);
     loop_timer_clear(worker->loop, &making->timer);
@@ -130,15 +161,20 @@ static int making_begin(struct worker *worker, const struct msg_snapshot_make *m
 
     if (making->is_running)
         return E_BUSY;
+    if (board_read_health(worker->board, worker->kind->proc) == BOARD_MAP_DAMAGED)
+        return E_CORRUPT;
+    if (map_crashes_readers(worker->folder))
+        return making_report_damage(worker, "reading the map has crashed repeatedly");
     int error = making_settle(worker, msg->index);
     if (error != 0)
         return error;
     memcpy(path, msg->path.data, msg->path.len);
     path[msg->path.len] = '\0';
+    making->folder = worker->folder;
+    map_crashes_set_reading(making->folder);
     error = snapshot_copy_begin(&making->copy, worker->map, path, msg->reserve_bytes);
-    if (error == E_CORRUPT)
-        worker_fail(worker, "copy", error);
-    return error;
+    map_crashes_set_reading(NULL);
+    return error == E_CORRUPT ? making_report_damage(worker, "records are unreadable") : error;
 }
 
 void worker_snapshots_on_make(struct worker *worker, const struct msg_snapshot_make *msg)
@@ -279,6 +315,7 @@ static void worker_replace_map(struct worker *worker, struct map *staged)
         process_exit(&worker->process, 1);
     place_set(worker, worker->loading.is_to_disk);
     FAILPOINT("map_placed");
+    worker_note_new_map(worker);
     worker_open_applier(worker);
     board_raise_generation(worker->board, proc);
     if (store_accept(worker->folder, board_read_map_token(worker->board, proc)) != 0)

@@ -71,6 +71,7 @@ struct worker_making { /* the worker's part of a snapshot */
     struct loop_timer timer; /* for the next step with old records that are kept for the copy */
     struct helper *helper;   /* created when it is first needed */
     struct snapshot_copy copy;
+    const char *folder; /* the map's, for the helper */
     bool is_running;
     bool is_copied; /* only the old records have to be removed */
     uint64_t index, state_hash;

@@ -33,7 +33,7 @@
 
 static const char map_meta_format[] = "format";
 static const char map_meta_kind[] = "kind";
-static const char map_meta_applied[] = "applied_index";
+static const char map_meta_applied[] = MAP_META_APPLIED;
 
 /* Stored in the map; raised when the layout of a kind changes. */
 static const uint64_t map_formats[] = {
@@ -191,6 +191,13 @@ static int map_meta_check(struct map *map, MDB_txn *txn)
     return format == map_formats[map->kind] ? 0 : E_VERSION;
 }
 
+static int map_store_checksum(struct map *map, MDB_txn *txn)
+{
+    const struct map_checksum checksum = map_current_checksum(map);
+
+    return map_error(map, "checksum", map_checksum_store(&checksum, txn, map->databases[MAP_META]));
+}
+
 /* ---- opening ---- */
 
 static const char *const map_file_names[] = {
@@ -216,12 +223,16 @@ bool map_exists(const char *folder, enum map_kind kind)
 static int map_open_database(struct map *map, MDB_txn *txn, unsigned database)
 {
     MDB_dbi *handle = &map->databases[database];
-    unsigned flags = map->writable ? MDB_CREATE : 0;
+    const char *name = map_databases[database].name;
 
-    int error =
-        map_error(map, "dbi_open", mdb_dbi_open(txn, map_databases[database].name, flags, handle));
+    int error = mdb_dbi_open(txn, name, 0, handle);
+    if (error == MDB_NOTFOUND && map->writable) {
+        map->has_new_databases = true;
+        error = mdb_dbi_open(txn, name, MDB_CREATE, handle);
+    }
     if (error != 0)
-        return error;
+        return map_error(map, "dbi_open", error);
+    map->seeds[database] = hash_crc32c(0, name, strlen(name));
     CHECK(*handle < MAP_HANDLES);
     map->numbers[*handle] = (uint8_t)database;
     return 0;
@@ -248,6 +259,18 @@ static int map_note_leftovers(struct map *map, MDB_txn *txn)
     return error;
 }
 
+/* An opening that changes nothing must not write, because the tmpfs may be full. */
+static int map_open_checksum(struct map *map, MDB_txn *txn)
+{
+    int error = map_checksum_load(&map->checksum, txn, map->databases[MAP_META]);
+    if (error != 0)
+        return map_error(map, "checksum", error);
+    map->checksum.is_known |= map->is_fresh;
+    error = map->has_new_databases ? map_store_checksum(map, txn) : 0;
+    map->checksum = map_current_checksum(map);
+    return error;
+}
+
 /* A new map gets its format and kind in the transaction that makes its databases, so a reader finds
  * everything or nothing. */
 static int map_prepare(struct map *map, MDB_txn *txn)
@@ -267,6 +290,8 @@ static int map_prepare(struct map *map, MDB_txn *txn)
         error = map_meta_check(map, txn);
     if (error == 0)
         error = map_open_databases(map, txn);
+    if (error == 0 && map->writable)
+        error = map_open_checksum(map, txn);
     return error == 0 && map->writable ? map_note_leftovers(map, txn) : error;
 }
 
@@ -404,6 +429,11 @@ bool map_was_truncated(const struct map *map)
     return map->was_truncated;
 }
 
+bool map_has_checksum(const struct map *map)
+{
+    return map->checksum.is_known;
+}
+
 MDB_dbi map_database(const struct map *map, enum map_database database)
 {
     CHECK((unsigned)database < MAP_DATABASE_COUNT && map_has(map, database));
@@ -469,6 +499,8 @@ int map_write_begin(struct map *map, MDB_txn **out)
         map->txn = NULL;
         return map_error(map, "txn_begin", error);
     }
+    map->sum_change = 0;
+    map->reserved.data.mv_data = NULL;
     map->in_use = true;
     *out = map->txn;
     return 0;
@@ -477,6 +509,8 @@ int map_write_begin(struct map *map, MDB_txn **out)
 static int map_prepare_commit(struct map *map, uint64_t applied_index)
 {
     int error = map_meta_put(map, map->txn, map_meta_applied, applied_index);
+    if (error == 0)
+        error = map_store_checksum(map, map->txn);
     if (error == 0 && map->has_leftovers && map->observers[MAP_COPY] == NULL)
         error = map_error(map, "drop", mdb_drop(map->txn, map->databases[MAP_BEFORE], 0));
     for (unsigned i = 0; i < MAP_OBSERVERS && error == 0; i++) {
@@ -511,6 +545,7 @@ int map_write_commit(struct map *map, uint64_t applied_index)
     if (error != 0)
         return error;
     map->applied_index = applied_index;
+    map->checksum = map_current_checksum(map);
     map->has_leftovers = false;
     return 0;
 }

@@ -55,6 +55,8 @@ enum map_kind map_kind(const struct map *map);
 bool map_is_fresh(const struct map *map);
 /* Whether the file ended before its last page. A writer reads the missing part as zeros. */
 bool map_was_truncated(const struct map *map);
+/* For the writer. False: an older release has written last (map_checksum.h). */
+bool map_has_checksum(const struct map *map);
 
 MDB_dbi map_database(const struct map *map, enum map_database database); /* shm/keys.h */
 

@@ -105,11 +105,14 @@ int map_build_flush(struct map_build *build, uint64_t *end)
 }
 
 /* LMDB does not write a last page that is free, so this extends the file to its declared length. */
-int map_build_finish(struct map_build *build, uint64_t *bytes)
+int map_build_finish(struct map_build *build, uint64_t sum, uint64_t *bytes)
 {
+    const struct map_checksum checksum = {.sum = sum, .is_known = true};
     int fd;
 
-    int error = build_commit(build, bytes);
+    int error = build_error(map_checksum_store(&checksum, build->txn, build->databases[MAP_META]));
+    if (error == 0)
+        error = build_commit(build, bytes);
     if (error != 0)
         return error;
     CHECK(mdb_env_get_fd(build->env, &fd) == 0);

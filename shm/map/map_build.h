@@ -18,8 +18,8 @@ int map_build_add(struct map_build *build, enum map_database database, const MDB
                   const MDB_val *data);
 /* Hands all that was added to the file system; end: the size of the file now. */
 int map_build_flush(struct map_build *build, uint64_t *end);
-/* The file is complete, though not yet on the disk. */
-int map_build_finish(struct map_build *build, uint64_t *bytes);
+/* The file is complete, though not yet on the disk. sum: the checksum of its records. */
+int map_build_finish(struct map_build *build, uint64_t sum, uint64_t *bytes);
 void map_build_close(struct map_build **build); /* at any time; accepts NULL */
 
 #endif

@@ -131,6 +131,13 @@ static int map_compaction_put(struct map_compaction *compaction, MDB_txn *into, 
     return error;
 }
 
+/* The new map takes over the checksum. One of its own would hide damage that was copied. */
+static int map_compaction_commit(struct map_compaction *compaction, uint64_t applied_index)
+{
+    compaction->to->checksum = map_current_checksum(compaction->map);
+    return map_write_commit(compaction->to, applied_index);
+}
+
 static int map_compaction_get(const struct map *map, MDB_txn *txn, const struct map_gap *gap,
                               MDB_val *value)
 {
@@ -210,7 +217,7 @@ static int map_compaction_on_commit(struct map_observer *super, MDB_txn *from,
         at += 3 + key.mv_size;
     }
     if (error == 0)
-        return map_write_commit(compaction->to, applied_index);
+        return map_compaction_commit(compaction, applied_index);
     map_write_abort(compaction->to);
     return error;
 }
@@ -229,8 +236,10 @@ void map_compaction_begin(struct map_compaction **out, struct map *map, struct m
     map_place_enter(&compaction->place, 0);
     leaf_init(&compaction->leaf, map);
     buf_init(&compaction->noted, COMPACTION_NOTED_BYTES);
-    if (to != NULL)
+    if (to != NULL) {
         map_ahead_init(&compaction->ahead);
+        to->is_mirror = true;
+    }
     map->observers[MAP_COMPACTION] = &compaction->super;
     map->changed = 0;
     *out = compaction;
@@ -317,6 +326,8 @@ static int map_compaction_visit(struct compaction_step *step, MDB_val *key, MDB_
 {
     struct map_compaction *compaction = step->compaction;
 
+    if (key->mv_size >= MAP_KEY_BYTES)
+        return E_CORRUPT;
     int error = step->into != NULL ? map_compaction_append(step, key, data) : 0;
     compaction->pages += leaf_add(&compaction->leaf, key, data);
     map_place_follow(&compaction->place, key);
@@ -396,7 +407,7 @@ int map_compaction_step(struct map_compaction *compaction, uint64_t limit_ns, bo
         error = map_compaction_walk(&step);
     map_write_abort(map);
     if (step.into != NULL && error == 0)
-        error = map_write_commit(to, map->applied_index);
+        error = map_compaction_commit(compaction, map->applied_index);
     else if (step.into != NULL)
         map_write_abort(to);
     *is_over = map_compaction_is_over(compaction);
@@ -416,6 +427,8 @@ void map_exchange(struct map *map, struct map *to)
     *to = old;
     map->is_fresh = old.is_fresh;
     map->meter = old.meter;
+    map->checksum = old.checksum;
+    map->is_mirror = false;
     map->applied_index = old.applied_index;
     map->changed = 0;
     mdb_env_set_userctx(map->env, map);

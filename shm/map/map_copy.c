@@ -13,11 +13,13 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "shm/map/map_ahead.h"
+#include "shm/map/map_error.h"
 #include "shm/map/map_pinned.h"
 #include "shm/map/map_private.h"
 #include "shm/map/map_walk.h"
 
 #define COPY_HEAD_BYTES 16           /* LMDB's approximate overhead per record */
+#define COPY_PAGE_BYTES 4096         /* LMDB's smallest */
 #define COPY_SWEEP_FIRST 16          /* records that a commit removes, plus two for each one kept */
 #define COPY_SWEEP_NS NS_PER_MS      /* per commit, once the copy has been read */
 #define COPY_CHECK_BYTES (1u << 20)  /* bytes kept between two checks for space */
@@ -33,11 +35,13 @@ struct map_copy {
     struct map_observer super;
     struct map *map;
     struct copy_database databases[MAP_DATABASE_COUNT];
-    struct map_place place; /* how far the reader is; only it uses this */
+    struct map_checksum expected; /* the map's, at the beginning */
+    uint64_t map_bytes;           /* at the beginning */
+    struct map_place place;       /* how far the reader is; only it uses this */
     pthread_mutex_t mutex;
     struct map_place passed; /* a copy of `place` after each step, under the mutex */
-    MDB_txn *txn;            /* reset between steps; only the reader uses this and the next two */
-    uint64_t read_bytes;
+    MDB_txn *txn;            /* reset between steps; only the reader uses this and the next three */
+    uint64_t read_bytes, sum;
     struct map_ahead ahead;
     struct map_place known; /* the writer's copy of `passed`; the next four are the writer's too */
     uint64_t kept_bytes;
@@ -223,7 +227,9 @@ static int copy_note_database(struct map_copy *copy, MDB_txn *txn, unsigned numb
     error = map_error(map, "cursor", mdb_cursor_open(txn, map->databases[number], &cursor));
     if (error != 0)
         return error;
-    error = map_error(map, "cursor", mdb_cursor_get(cursor, &key, &data, MDB_LAST));
+    error = map_error_unless_done("cursor", mdb_cursor_get(cursor, &key, &data, MDB_LAST));
+    if (error == 0 && key.mv_size >= MAP_KEY_BYTES)
+        error = E_CORRUPT;
     if (error == 0) {
         database->missing = stat.ms_entries;
         database->last_len = key.mv_size;
@@ -238,15 +244,20 @@ static int copy_note(struct map_copy *copy)
     struct map *map = copy->map;
     MDB_txn *txn;
 
+    /* The commit removes what the last copy left, and may add records to "meta". */
     int error = map_write_begin(map, &txn);
+    if (error == 0)
+        error = map_write_commit(map, map->applied_index);
+    if (error == 0)
+        error = map_write_begin(map, &txn);
     if (error != 0)
         return error;
+    copy->expected = map->checksum;
+    copy->map_bytes = map_end(map);
     for (unsigned i = 0; i < MAP_DATABASE_COUNT && error == 0; i++) {
         if (map_is_state(map->kind, i))
             error = copy_note_database(copy, txn, i);
     }
-    if (error == 0)
-        return map_write_commit(map, map->applied_index); /* removes what the last copy left */
     map_write_abort(map);
     return error;
 }
@@ -306,6 +317,24 @@ uint64_t map_copy_read_bytes(const struct map_copy *copy)
     return copy->read_bytes;
 }
 
+uint64_t map_copy_sum(const struct map_copy *copy)
+{
+    return copy->sum;
+}
+
+bool map_copy_differs(const struct map_copy *copy)
+{
+    return copy->expected.is_known && copy->sum != copy->expected.sum;
+}
+
+void map_copy_adopt(struct map_copy *copy)
+{
+    struct map_checksum *checksum = &copy->map->checksum;
+
+    checksum->sum += copy->sum - copy->expected.sum;
+    checksum->is_known = true;
+}
+
 /* ---- the reader ---- */
 
 struct copy_source { /* the records of a database as they are, or as they were kept */
@@ -333,6 +362,8 @@ static int copy_read_cursor(struct copy_step *step, struct copy_source *source, 
     source->has_record = false;
     if (found != 0)
         return found == MDB_NOTFOUND ? 0 : map_error(step->copy->map, "cursor", found);
+    if (source->key.mv_size == 0 || source->key.mv_size >= MAP_KEY_BYTES + (source != &step->now))
+        return E_CORRUPT;
     map_ahead_read(&step->copy->ahead, &source->key);
     map_ahead_read(&step->copy->ahead, &source->data);
     if (source == &step->now) {
@@ -346,10 +377,30 @@ static int copy_read_cursor(struct copy_step *step, struct copy_source *source, 
     return 0;
 }
 
+/* A cursor passes from leaf to leaf without reading the keys of branch pages. If one of those is
+ * damaged, a search misses the last key of a leaf, or the first key of the next one. */
+static int copy_check_branches(const struct copy_step *step, MDB_val last, MDB_val next)
+{
+    const MDB_dbi database = step->copy->map->databases[step->database];
+    MDB_val data;
+
+    if ((uintptr_t)last.mv_data / COPY_PAGE_BYTES == (uintptr_t)next.mv_data / COPY_PAGE_BYTES)
+        return 0;
+    int found = mdb_get(step->txn, database, &last, &data);
+    if (found == 0)
+        found = mdb_get(step->txn, database, &next, &data);
+    return map_error_unless_done("get", found);
+}
+
 static int copy_next(struct copy_step *step, struct copy_source *source)
 {
-    return copy_read_cursor(step, source,
-                            mdb_cursor_get(source->cursor, &source->key, &source->data, MDB_NEXT));
+    const MDB_val last = source->key;
+
+    const int found = mdb_cursor_get(source->cursor, &source->key, &source->data, MDB_NEXT);
+    int error = copy_read_cursor(step, source, found);
+    if (error != 0 || found != 0 || source != &step->now)
+        return error;
+    return copy_check_branches(step, last, source->key);
 }
 
 static int copy_start(struct copy_step *step, struct copy_source *source)
@@ -370,13 +421,6 @@ static int copy_start(struct copy_step *step, struct copy_source *source)
         step, source, mdb_cursor_get(source->cursor, &source->key, &source->data, MDB_SET_RANGE));
 }
 
-/* The record about retained changes (changes.h) is in "meta", but is not part of the state. */
-static bool copy_is_state(const struct copy_step *step, const MDB_val *key)
-{
-    return step->database != MAP_META ||
-           map_key_order(key, MAP_META_CHANGES, strlen(MAP_META_CHANGES)) != 0;
-}
-
 static int copy_visit(struct copy_step *step, const struct copy_source *source)
 {
     struct copy_database *database = &step->copy->databases[step->database];
@@ -388,13 +432,17 @@ static int copy_visit(struct copy_step *step, const struct copy_source *source)
             return 0;
         data = (MDB_val){data.mv_size - 1, (void *)(bytes + 1)};
     }
-    if (database->missing == 0)
+    if (database->missing == 0 || data.mv_size > step->copy->map_bytes ||
+        map_place_has_passed(&step->copy->place, step->database, &source->key))
         return E_CORRUPT;
     database->missing--;
     uint64_t bytes = copy_bytes(&source->key, &data);
     step->copy->read_bytes += bytes;
     step->left -= bytes < step->left ? bytes : step->left;
-    if (!copy_is_state(step, &source->key))
+    if (map_checksum_covers(step->database, &source->key))
+        step->copy->sum +=
+            map_checksum_of(step->copy->map->seeds[step->database], &source->key, &data);
+    if (step->visit == NULL || (step->database == MAP_META && !map_meta_is_state(&source->key)))
         return 0;
     return step->visit((enum map_database)step->database, &source->key, &data, step->arg);
 }

@@ -37,8 +37,9 @@ void map_copy_continue(struct map_copy *copy);
 /* Reads the next records, about `bytes` of them, in the order of databases and keys. visit borrows
  * key and data, must not block, and ends the walk with an error of its own. is_over: these were the
  * last ones. There may be none, while the next one is still to be kept (map_copy_missing_bytes).
- * E_IO; E_CORRUPT, also when a database has a different number of records than it had. E_BUSY: the
- * writer had no space to keep an old record, and the copy has to end. */
+ * visit may be NULL. E_IO; E_CORRUPT, also when keys are out of order, a search misses them, or a
+ * database has a different number of records than it had. E_BUSY: the writer had no space to keep
+ * an old record, and the copy has to end. */
 typedef int map_copy_visit_fn(enum map_database database, const MDB_val *key, const MDB_val *data,
                               void *arg);
 int map_copy_read(struct map_copy *copy, uint64_t bytes, map_copy_visit_fn *visit, void *arg,
@@ -46,5 +47,12 @@ int map_copy_read(struct map_copy *copy, uint64_t bytes, map_copy_visit_fn *visi
 
 /* How many bytes have been read. For the thread that reads. */
 uint64_t map_copy_read_bytes(const struct map_copy *copy);
+
+/* After all records were read: their checksum (map_checksum.h), and whether the map had another. */
+uint64_t map_copy_sum(const struct map_copy *copy);
+bool map_copy_differs(const struct map_copy *copy);
+/* For the owner, once, after that: the map's checksum continues from the copy's. The next commit
+ * stores it. This gives the map of an older release its first one. */
+void map_copy_adopt(struct map_copy *copy);
 
 #endif

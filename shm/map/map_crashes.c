@@ -18,8 +18,9 @@ static const int map_faults[] = {SIGSEGV, SIGBUS, SIGILL, SIGFPE, SIGABRT};
 static struct {
     bool is_catching;
     struct sigaction before[MAP_FAULTS];
-    const char *volatile reading; /* the map's folder; NULL: no read is in progress */
 } map_crashes;
+/* The map's folder. NULL: this thread is not reading. */
+static _Thread_local const char *volatile map_crashes_reading;
 
 void map_crashes_catch(void (*handler)(int signal_number))
 {
@@ -30,8 +31,19 @@ void map_crashes_catch(void (*handler)(int signal_number))
     map_crashes.is_catching = true;
 }
 
+/* The process is about to end, so it closes nothing. If a call fails, the crash is not counted. */
 void map_crashes_pass_on(int signal_number)
 {
+    const char *folder = map_crashes_reading;
+    int folder_fd = folder != NULL ? open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+
+    map_crashes_reading = NULL; /* the next handler may cause another fault */
+    if (folder_fd >= 0) {
+        int fd = openat(folder_fd, MAP_CRASHES_NAME,
+                        O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+        if (fd >= 0)
+            (void)!write(fd, "x", 1);
+    }
     for (size_t i = 0; i < MAP_FAULTS; i++) {
         if (map_faults[i] == signal_number)
             sigaction(signal_number, &map_crashes.before[i], NULL);
@@ -41,30 +53,14 @@ void map_crashes_pass_on(int signal_number)
 
 /* ---- readers ---- */
 
-/* The process is about to end, so it closes nothing. If a call fails, the crash is not counted. */
-static void map_crashes_on_fault(int signal_number)
-{
-    const char *folder = map_crashes.reading;
-    int folder_fd = folder != NULL ? open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
-
-    map_crashes.reading = NULL; /* the next handler may cause another fault */
-    if (folder_fd >= 0) {
-        int fd = openat(folder_fd, MAP_CRASHES_NAME,
-                        O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
-        if (fd >= 0)
-            (void)!write(fd, "x", 1);
-    }
-    map_crashes_pass_on(signal_number);
-}
-
 void map_crashes_watch_reads(void)
 {
-    map_crashes_catch(map_crashes_on_fault);
+    map_crashes_catch(map_crashes_pass_on);
 }
 
 void map_crashes_set_reading(const char *folder)
 {
-    map_crashes.reading = folder;
+    map_crashes_reading = folder;
 }
 
 bool map_crashes_readers(const char *folder)

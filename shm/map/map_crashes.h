@@ -3,7 +3,7 @@
  * LMDB trusts its file, so a damaged page may cause a fault (SIGSEGV, SIGBUS, SIGILL, SIGFPE or
  * SIGABRT) instead of an error. A reader that dies of one during a read adds a byte to the file
  * "reader-crashes" in the map's folder. The writer counts these bytes when a reader has gone.
- * procs/worker/store/store.h counts the writer's own crashes.
+ * The walk of a snapshot counts as a reader; procs/worker/store/store.h counts other crashes.
  */
 #ifndef INSI_SHM_MAP_CRASHES_H
 #define INSI_SHM_MAP_CRASHES_H
@@ -14,7 +14,7 @@
 
 /* Installs the handler for all faults. Only the first call of a process does anything. */
 void map_crashes_catch(void (*handler)(int signal_number));
-/* For that handler: gives the fault to the handler that was there before. */
+/* For that handler: counts a fault during a read, and gives it to the previous handler. */
 void map_crashes_pass_on(int signal_number);
 
 /* For a process that only reads maps: installs a handler that counts faults during reads. */

@@ -22,6 +22,8 @@ int map_error_of(int lmdb_error)
     case MDB_CORRUPTED:
     case MDB_PAGE_NOTFOUND:
     case MDB_CURSOR_FULL: /* the pages form a loop */
+    case MDB_PAGE_FULL:
+    case MDB_BAD_DBI: /* the record of an open database is missing */
     case MDB_INVALID:
     case MDB_INCOMPATIBLE:
         return E_CORRUPT;

@@ -6,8 +6,10 @@
 
 #include "base/path.h"
 #include "shm/map/map.h"
+#include "shm/map/map_checksum.h"
 #include "shm/map/map_write.h"
 
+#define MAP_META_APPLIED "applied_index"
 #define MAP_FILE_BYTES (PATH_BYTES + 16)
 #define MAP_HANDLES (MAP_DATABASE_COUNT + 10) /* LMDB counts two databases of its own */
 
@@ -33,13 +35,36 @@ struct map {
     bool writable;
     bool is_fresh;
     bool was_truncated;
+    bool has_new_databases;                        /* the opening has created some */
     bool in_use;                                   /* a transaction is open */
     struct map_observer *observers[MAP_OBSERVERS]; /* NULL: none is active */
     bool has_leftovers; /* an ended copy has left records: the next commit removes them */
     uint64_t changed;   /* records of the state, without "meta" */
     struct map_meter meter;
+    struct map_checksum checksum;       /* as of the last commit */
+    uint64_t sum_change;                /* by the open transaction */
+    uint32_t seeds[MAP_DATABASE_COUNT]; /* for map_checksum_of */
+    bool is_mirror;                     /* a compaction fills it, and supplies the checksum */
+    struct {                            /* the last put, if its caller fills in the value */
+        uint32_t key_crc;
+        MDB_val data; /* NULL: there is none */
+    } reserved;
     char folder[PATH_BYTES];
 };
+
+static inline bool map_key_is(const MDB_val *key, const char *name)
+{
+    return slice_equal(slice_of(key->mv_data, key->mv_size), slice_text(name));
+}
+
+/* Whether this record of "meta" is a part of the state. */
+static inline bool map_meta_is_state(const MDB_val *key)
+{
+    return !map_key_is(key, MAP_META_CHANGES) && !map_key_is(key, MAP_META_CHECKSUM);
+}
+
+/* The checksum with the writes of the open transaction. */
+struct map_checksum map_current_checksum(struct map *map);
 
 const char *map_database_name(unsigned database);
 /* Whether the database is a part of the state in maps of this kind. */

@@ -1,4 +1,4 @@
-/* map_write.c - notifies the meter and the observers, and then changes a record. */
+/* map_write.c - changes a record, with its effects on checksum, meter and observers. */
 #include "shm/map/map_write.h"
 
 #include <string.h>
@@ -13,9 +13,37 @@ static struct map *write_map(MDB_txn *txn)
     return mdb_env_get_userctx(mdb_txn_env(txn));
 }
 
+/* The caller has filled in the value by now, and the next write may move it. */
+static void write_sum_reserved(struct map *map)
+{
+    MDB_val *data = &map->reserved.data;
+
+    if (data->mv_data != NULL)
+        map->sum_change += hash_crc32c(map->reserved.key_crc, data->mv_data, data->mv_size);
+    data->mv_data = NULL;
+}
+
+struct map_checksum map_current_checksum(struct map *map)
+{
+    write_sum_reserved(map);
+    return (struct map_checksum){map->checksum.sum + map->sum_change, map->checksum.is_known};
+}
+
+static bool write_is_summed(const struct map *map, unsigned number, const MDB_val *key)
+{
+    return !map->is_mirror && map_checksum_covers(number, key);
+}
+
+static void write_subtract(struct map *map, unsigned number, const MDB_val *key, const MDB_val *old)
+{
+    map_ahead_value(old->mv_data, old->mv_size);
+    map->sum_change -= map_checksum_of(map->seeds[number], key, old);
+}
+
 /* A copy in progress may need the old record, and a compaction has to track the write. */
 static int write_prepare(struct map *map, MDB_txn *txn, unsigned number, const MDB_val *key)
 {
+    write_sum_reserved(map);
     if (number != MAP_META && number != MAP_CHANGES)
         map->changed++;
     int error = 0;
@@ -37,27 +65,30 @@ static bool write_is_metered(const struct map *map, unsigned number)
     return (map->meter.databases >> number & 1) != 0;
 }
 
-/* Where a put goes. Only metered ones have a cursor, because it costs an allocation. */
+/* Where a put goes. It has a cursor, which costs an allocation, only to find the old record. */
 struct write_place {
     MDB_txn *txn;
     MDB_dbi database;
     MDB_cursor *cursor;
 };
 
-/* Reports a put to the meter. The cursor stays on the key's page, where the put searches first. */
-static int write_measure(const struct map *map, const struct write_place *place, const MDB_val *key,
-                         size_t len, unsigned flags)
+/* Subtracts the record that a put replaces, and returns its length. The cursor stays on the key's
+ * page, where the put searches first. */
+static int write_find_old(struct map *map, struct write_place *place, const MDB_val *key,
+                          unsigned flags, size_t *old_len)
 {
-    MDB_val wanted = *key, old;
+    MDB_val stored_key = *key, old;
 
-    int found = (flags & MDB_APPEND) != 0 ? MDB_NOTFOUND
-                                          : mdb_cursor_get(place->cursor, &wanted, &old, MDB_SET);
-    if (found != 0 && found != MDB_NOTFOUND)
-        return map_error_unless_done("cursor", found);
-    if (found == 0 && (flags & MDB_NOOVERWRITE) != 0)
+    int found = mdb_cursor_open(place->txn, place->database, &place->cursor);
+    if (found == 0)
+        found = mdb_cursor_get(place->cursor, &stored_key, &old, MDB_SET_KEY);
+    if (found != 0)
+        return found == MDB_NOTFOUND ? 0 : map_error_unless_done("cursor", found);
+    if ((flags & MDB_NOOVERWRITE) != 0)
         return E_EXISTS;
-    return map->meter.on_resize(map->meter.arg, place->txn, map->numbers[place->database], key,
-                                found == 0 ? old.mv_size : 0, len);
+    write_subtract(map, map->numbers[place->database], &stored_key, &old);
+    *old_len = old.mv_size;
+    return 0;
 }
 
 static int write_at(const struct write_place *place, MDB_val *key, MDB_val *data, unsigned flags)
@@ -93,24 +124,47 @@ static int write_put(const struct write_place *place, MDB_val *key, MDB_val *dat
     return (flags & MDB_NOOVERWRITE) != 0 ? E_EXISTS : E_CORRUPT;
 }
 
+static int write_put_summed(struct map *map, const struct write_place *place, MDB_val *key,
+                            MDB_val *data, unsigned flags)
+{
+    const bool is_reserved = (flags & MDB_RESERVE) != 0;
+    const uint32_t seed = map->seeds[map->numbers[place->database]];
+    const uint32_t crc =
+        is_reserved ? map_checksum_of_key(seed, key) : map_checksum_of(seed, key, data);
+
+    write_sum_reserved(map); /* the meter may have written */
+    int error = write_put(place, key, data, flags);
+    if (error != 0)
+        return error;
+    if (is_reserved) {
+        map->reserved.key_crc = crc;
+        map->reserved.data = *data;
+    } else {
+        map->sum_change += crc;
+    }
+    return 0;
+}
+
 int map_put(MDB_txn *txn, MDB_dbi database, MDB_val *key, MDB_val *data, unsigned flags)
 {
     struct write_place place = {txn, database, NULL};
     struct map *map = write_map(txn);
     const unsigned number = map->numbers[database];
+    size_t old_len = 0;
 
     int error = write_prepare(map, txn, number, key);
     if (error != 0)
         return error;
-    if (!write_is_metered(map, number))
+    if (!write_is_summed(map, number, key)) /* nor metered */
         return write_put(&place, key, data, flags);
-    error = map_error_unless_done("cursor", mdb_cursor_open(txn, database, &place.cursor));
-    if (error != 0)
-        return error;
-    error = write_measure(map, &place, key, data->mv_size, flags);
+    if ((flags & MDB_APPEND) == 0)
+        error = write_find_old(map, &place, key, flags, &old_len);
+    if (error == 0 && write_is_metered(map, number))
+        error = map->meter.on_resize(map->meter.arg, txn, number, key, old_len, data->mv_size);
     if (error == 0)
-        error = write_put(&place, key, data, flags);
-    mdb_cursor_close(place.cursor);
+        error = write_put_summed(map, &place, key, data, flags);
+    if (place.cursor != NULL)
+        mdb_cursor_close(place.cursor);
     return error;
 }
 
@@ -158,5 +212,7 @@ int map_delete_at(MDB_cursor *cursor)
         error = write_prepare(map, txn, number, &key);
     if (error == 0 && write_is_metered(map, number))
         error = map->meter.on_resize(map->meter.arg, txn, number, &key, data.mv_size, 0);
+    if (error == 0 && write_is_summed(map, number, &key))
+        write_subtract(map, number, &key, &data);
     return error != 0 ? error : map_error_unless_done("cursor_del", mdb_cursor_del(cursor, 0));
 }

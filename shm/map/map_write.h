@@ -2,7 +2,8 @@
  * here, so that the map can act on it before it happens.
  *
  * The transaction is the writer's open one. As with LMDB, what was read from the map is borrowed
- * until the next write. Errors are logged, except E_EXISTS.
+ * until the next write. A reserved value must be filled in by then, and nothing else may be changed
+ * in place, or the checksum would miss it. Errors are logged, except E_EXISTS.
  */
 #ifndef INSI_SHM_MAP_WRITE_H
 #define INSI_SHM_MAP_WRITE_H

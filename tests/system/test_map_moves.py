@@ -260,7 +260,7 @@ def test_a_cache_that_the_disk_cannot_take_is_rebuilt(make_cluster, disk_of):
 
 
 def test_a_damaged_saved_map_is_rebuilt(cluster, node):
-    cluster.allow("event=map_(corrupt|failed)")
+    cluster.allow("event=map_check_failed")
     data = Data(cluster)
     assert node.stop() == 0
     os.truncate(f"{node.data}/volatile/volatile.mdb", 100)
@@ -271,7 +271,7 @@ def test_a_damaged_saved_map_is_rebuilt(cluster, node):
 
 def test_a_saved_map_that_lacks_its_end_is_rebuilt(cluster, node):
     """LMDB pads the file with zeros, and does not notice them in a value."""
-    cluster.allow("event=map_(corrupt|failed)")
+    cluster.allow("event=map_check_failed")
     data, path = Data(cluster), f"{node.data}/volatile/volatile.mdb"
     assert node.stop() == 0
     os.truncate(path, os.path.getsize(path) - 1)

@@ -26,17 +26,19 @@ static void backups_serve(struct backups *backups)
     unsigned left = 0;
     for (unsigned i = 0; i < backups->count; i++) {
         const struct backup_params params = backups->waiting[i];
-        if (backups_have(backups, params.index))
+        const bool has_it = backups_have(backups, params.index);
+        if (has_it && snapshots_newest(backups->snapshots)->trust != SNAPSHOT_VERIFYING)
             backups_answer(backups, &params.origin, 0);
-        else if (error != 0)
+        else if (!has_it && error != 0)
             backups_answer(backups, &params.origin, error);
         else
             backups->waiting[left++] = params;
+        if (!has_it && error == 0)
+            snapshots_want(backups->snapshots);
     }
     backups->count = left;
     if (left == 0)
         return;
-    snapshots_want(backups->snapshots);
     loop_timer_set(backups->loop, &backups->timer, loop_now_ns(backups->loop) + BACKUPS_POLL_NS);
 }
 
@@ -57,8 +59,10 @@ void backups_ask(struct backups *backups, const struct request_origin *origin, u
         backups_answer(backups, origin, E_BUSY);
         return;
     }
-    backups->waiting[backups->count++] =
-        (struct backup_params){*origin, index > commit_index ? index : commit_index};
+    index = index > commit_index ? index : commit_index;
+    backups->waiting[backups->count++] = (struct backup_params){*origin, index};
+    if (backups_have(backups, index))
+        snapshots_verify(backups->snapshots, snapshots_newest(backups->snapshots)->index, true);
     backups_serve(backups);
 }
 

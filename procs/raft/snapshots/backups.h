@@ -1,8 +1,8 @@
 /* backups.h - gateways that want a snapshot for a backup.
  *
  * A backup has to contain every write that was acknowledged before it was asked for. So a gateway
- * gets the newest snapshot only if nothing was committed after it. Otherwise the node makes another
- * one. Everything that the struct points to is borrowed for life.
+ * gets the newest snapshot only if nothing was committed after it, and its files are still intact.
+ * Otherwise the node makes another one. Everything that the struct points to is borrowed for life.
  */
 #ifndef INSI_RAFT_BACKUPS_H
 #define INSI_RAFT_BACKUPS_H
@@ -30,7 +30,7 @@ struct backups { /* zeroed before first use */
 void backups_init(struct backups *backups);
 /* index: an entry that the gateway knows to be committed, maybe from an earlier raft process. */
 void backups_ask(struct backups *backups, const struct request_origin *origin, uint64_t index);
-/* There is a new snapshot. */
+/* There is a new snapshot, or one was verified. */
 void backups_on_newest(struct backups *backups);
 
 #endif

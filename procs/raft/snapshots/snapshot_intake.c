@@ -2,6 +2,7 @@
 #include "procs/raft/snapshots/snapshot_intake.h"
 
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "base/error.h"
 #include "base/failpoint.h"
@@ -51,7 +52,7 @@ static int intake_judge(void *arg, uint64_t from, uint64_t term, const struct sn
         return E_EXISTS;
     if (snapshot->index > intake->options.streams->commit_index)
         return 0;
-    if (!worker_streams_lacks_snapshot(intake->options.streams))
+    if (!worker_streams_lacks_snapshot(intake->options.streams) && intake->wanted_index == 0)
         return E_EXISTS; /* this node already has later entries */
     return snapshot->index >= raft_base_index(intake->options.group->core) ? 0 : E_NOT_FOUND;
 }
@@ -97,8 +98,9 @@ static void intake_on_received(void *arg, uint64_t from, uint64_t term, struct s
 void snapshot_intake_ask(struct snapshot_intake *intake)
 {
     struct peer *leader = peers_by_id(intake->options.peers, intake->options.group->leader);
+    const uint64_t index = MAX(raft_base_index(intake->options.group->core), intake->wanted_index);
     if (group_leads(intake->options.group) || snapshot_receive_is_busy(&intake->receive) ||
-        peer_send_snapshot_wanted(leader, raft_base_index(intake->options.group->core)) != 0)
+        peer_send_snapshot_wanted(leader, index) != 0)
         return; /* asked again in a second */
     loop_run_again(intake->options.loop);
 }

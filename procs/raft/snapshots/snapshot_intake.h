@@ -38,14 +38,15 @@ struct snapshot_intake_options {
 struct snapshot_intake {
     struct snapshot_intake_options options;
     struct snapshot_receive receive;
-    uint64_t bytes; /* received, since the start */
+    uint64_t bytes;        /* received, since the start */
+    uint64_t wanted_index; /* a scrub needs a snapshot of at least this index; 0: none */
 };
 
 void snapshot_intake_init(struct snapshot_intake *intake,
                           const struct snapshot_intake_options *options);
 void snapshot_intake_close(struct snapshot_intake *intake); /* waits until the helper is done */
 
-/* No snapshot here reaches the beginning of the log: asks the leader for one. */
+/* No snapshot here reaches the beginning of the log, or wanted_index: asks the leader for one. */
 void snapshot_intake_ask(struct snapshot_intake *intake);
 /* This node has made a snapshot itself. */
 void snapshot_intake_on_newest(struct snapshot_intake *intake);

@@ -20,6 +20,12 @@ struct snapshot_part { /* the file of one state worker */
     uint64_t state_hash; /* hash of the worker's state at index */
 };
 
+enum snapshot_trust {
+    SNAPSHOT_TRUSTED,
+    SNAPSHOT_VERIFYING,
+    SNAPSHOT_UNVERIFIED /* the last attempt lacked memory or descriptors */
+};
+
 struct snapshot { /* the content of a manifest, and since when it is on this disk */
     uint8_t cluster[WAL_CLUSTER_BYTES];
     uint32_t level; /* the cluster's, at index; releases that do not know it refuse the snapshot */
@@ -29,7 +35,8 @@ struct snapshot { /* the content of a manifest, and since when it is on this dis
     uint64_t config_index;
     struct members members;
     struct snapshot_part parts[PROC_WORKER_COUNT]; /* by PROC_WORKER_SLOT */
-    uint64_t since_ms; /* wall time; not in the manifest, but the time of its file */
+    uint64_t since_ms;         /* wall time; not in the manifest, but the time of its file */
+    enum snapshot_trust trust; /* not in the manifest either */
 };
 
 /* ---- the manifest ---- */

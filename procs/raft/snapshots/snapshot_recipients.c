@@ -1,9 +1,6 @@
 /* snapshot_recipients.c - starts and follows the transfers of a snapshot. */
 #include "procs/raft/snapshots/snapshot_recipients.h"
 
-#include <stdlib.h>
-
-#include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
 
@@ -108,54 +105,12 @@ static int recipient_abort(void *arg, const struct peer_snapshot_abort *abort)
 
 /* ---- sending ---- */
 
-struct recipients_verify_job { /* finds out whether the files are damaged here, too */
-    struct helper_job job;
-    struct snapshot_recipients *recipients;
-    struct snapshot *snapshot;
-    const char *folder;
-    int error;
-};
-
-static void recipients_run_verify(struct helper_job *job)
-{
-    struct recipients_verify_job *verify = (struct recipients_verify_job *)job;
-    helper_lower_priority();
-    for (unsigned i = 0; i < PROC_WORKER_COUNT && verify->error == 0; i++)
-        verify->error =
-            snapshot_store_verify(verify->folder, NULL, verify->snapshot, SNAPSHOT_PROC(i));
-}
-
-static void recipients_on_verified(struct helper_job *job)
-{
-    struct recipients_verify_job *verify = (struct recipients_verify_job *)job;
-    struct snapshot_recipients *recipients = verify->recipients;
-    if (verify->error == E_CORRUPT)
-        snapshots_set_damaged(recipients->options.snapshots, verify->snapshot->index);
-    recipients->is_verifying = false;
-    free(verify->snapshot);
-    free(verify);
-}
-
-static void recipients_verify_snapshot(struct snapshot_recipients *recipients, uint64_t index)
-{
-    const struct snapshot *snapshot = snapshots_find(recipients->options.snapshots, index);
-    if (!snapshot || recipients->is_verifying)
-        return;
-    struct recipients_verify_job *verify = mem_alloc(sizeof(*verify));
-    verify->job = (struct helper_job){.run = recipients_run_verify, .done = recipients_on_verified};
-    verify->recipients = recipients;
-    verify->snapshot = mem_copy(snapshot, sizeof(*snapshot));
-    verify->folder = recipients->options.folder;
-    recipients->is_verifying = true;
-    helper_give(recipients->helper, &verify->job);
-}
-
 static void recipient_on_ended(void *arg, int error)
 {
     struct snapshot_recipient *recipient = arg;
     recipient->index = snapshot_send_index(recipient->send);
     if (error == E_CORRUPT)
-        recipients_verify_snapshot(recipient->recipients, recipient->index);
+        snapshots_verify(recipient->recipients->options.snapshots, recipient->index, true);
     recipient_end(recipient, error);
 }
 

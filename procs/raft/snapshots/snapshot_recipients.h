@@ -54,10 +54,9 @@ struct snapshot_recipients {
     struct helper *helper; /* reads the files; created when it is first needed */
     struct snapshot_recipient list[RAFT_MEMBERS_MAX];
     struct loop_timer timer;
-    uint64_t last;     /* number of the last transfer */
-    uint64_t term;     /* term of all transfers; 0: this node does not lead */
-    uint64_t bytes;    /* sent, since the start */
-    bool is_verifying; /* a recipient found damage, and this node verifies its own files */
+    uint64_t last;  /* number of the last transfer */
+    uint64_t term;  /* term of all transfers; 0: this node does not lead */
+    uint64_t bytes; /* sent, since the start */
 };
 
 void snapshot_recipients_init(struct snapshot_recipients *recipients,

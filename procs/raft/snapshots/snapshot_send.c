@@ -138,7 +138,7 @@ static void send_run_read(struct helper_job *job)
         if (got > 0)
             step->len += (size_t)got;
         else if (got == 0 || errno != EINTR)
-            step->error = got == 0 ? E_CORRUPT : E_IO;
+            step->error = E_CORRUPT;
     }
 }
 
@@ -299,11 +299,8 @@ static void send_run_open(struct helper_job *job)
         snapshot_part_path(path, send->options.folder, NULL, send->snapshot->index,
                            SNAPSHOT_PROC(i));
         send->fds[i] = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-        if (send->fds[i] < 0)
-            step->error = errno == ENOENT ? E_CORRUPT : E_IO;
-        else if (fstat(send->fds[i], &info) != 0)
-            step->error = E_IO;
-        else if ((uint64_t)info.st_size != send->snapshot->parts[i].bytes)
+        if (send->fds[i] < 0 || fstat(send->fds[i], &info) != 0 ||
+            (uint64_t)info.st_size != send->snapshot->parts[i].bytes)
             step->error = E_CORRUPT;
     }
 }

@@ -28,9 +28,9 @@ struct snapshot_send_hooks {
     int (*offer)(void *arg, const struct peer_snapshot_offer *offer);
     int (*chunk)(void *arg, const struct peer_snapshot_chunk *chunk);
     int (*abort)(void *arg, const struct peer_snapshot_abort *abort);
-    /* Called once. 0: the snapshot is in place at the receiver. E_CORRUPT: the receiver found a
-     * file that does not match the manifest. E_STORAGE_FULL, E_BUSY and others come from the
-     * receiver. E_TIMEOUT, E_PEER_DOWN and E_IO are this node's. Never called from within
+    /* Called once. 0: the snapshot is in place at the receiver. E_CORRUPT: a file is unreadable
+     * here, or does not match the manifest there. E_STORAGE_FULL, E_BUSY and others come from the
+     * receiver. E_TIMEOUT and E_PEER_DOWN are this node's. Never called from within
      * snapshot_send_new or _cancel. */
     void (*ended)(void *arg, int error);
     void *arg;

@@ -14,10 +14,10 @@
 #include "base/failpoint.h"
 #include "base/log.h"
 #include "base/spool.h"
+#include "shm/metrics.h"
 
 #define STORE_REMOVED "removed"
 #define STORE_DAMAGED ".damaged"
-#define STORE_READ_BYTES (1u << 20)
 
 static void snapshot_store_path(char out[SNAPSHOT_PATH_BYTES], const char *folder, const char *name)
 {
@@ -47,13 +47,21 @@ static int snapshot_store_error(void)
 
 /* ---- reading ---- */
 
+/* A file that cannot be read is damaged, unless this process lacks the means to read it. */
+static int snapshot_store_unreadable(const char *path)
+{
+    const int error = errno == EMFILE || errno == ENFILE || errno == ENOMEM ? E_IO : E_CORRUPT;
+    return errno == ENOENT ? error : snapshot_store_failed("snapshot_not_readable", path, error);
+}
+
 /* Also returns when the file was written. E_CORRUPT: the manifest is missing or incomplete. */
 static int snapshot_store_read_manifest(const char *path, struct buf *out, uint64_t *written_ms)
 {
     struct stat info;
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
     if (fd < 0)
-        return E_CORRUPT;
+        return snapshot_store_unreadable(path);
+    (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
     if (fstat(fd, &info) == 0 && info.st_mtim.tv_sec > 0)
         *written_ms = (uint64_t)info.st_mtim.tv_sec * 1000;
     uint8_t *buffer = buf_reserve(out, SNAPSHOT_MANIFEST_BYTES);
@@ -249,13 +257,14 @@ int snapshot_store_sum(int fd, uint64_t *bytes, uint8_t out[SHA256_BYTES],
                        void (*progress)(void *arg), void *arg)
 {
     struct hash_sum *sum = hash_sum_begin();
-    uint8_t *buffer = mem_alloc(STORE_READ_BYTES);
+    uint8_t *buffer = mem_alloc(SNAPSHOT_READ_BYTES);
     ssize_t got;
     *bytes = 0;
-    while ((got = read(fd, buffer, STORE_READ_BYTES)) > 0 || (got < 0 && errno == EINTR)) {
+    while ((got = read(fd, buffer, SNAPSHOT_READ_BYTES)) > 0 || (got < 0 && errno == EINTR)) {
         if (got < 0)
             continue;
         hash_sum_add(sum, buffer, (size_t)got);
+        (void)posix_fadvise(fd, (off_t)*bytes, got, POSIX_FADV_DONTNEED); /* maps need the cache */
         *bytes += (uint64_t)got;
         if (progress)
             progress(arg);
@@ -265,27 +274,40 @@ int snapshot_store_sum(int fd, uint64_t *bytes, uint8_t out[SHA256_BYTES],
     return got == 0 ? 0 : E_IO;
 }
 
-int snapshot_store_verify(const char *folder, const char *name, const struct snapshot *snapshot,
-                          enum proc worker)
+static int snapshot_store_verify_part(const char *folder, const struct snapshot *snapshot,
+                                      enum proc worker, void (*progress)(void *arg), void *arg)
 {
     char path[SNAPSHOT_PATH_BYTES];
     uint8_t sum[SHA256_BYTES];
     uint64_t bytes;
     const struct snapshot_part *part = &snapshot->parts[PROC_WORKER_SLOT(worker)];
-    snapshot_part_path(path, folder, name, snapshot->index, worker);
+    snapshot_part_path(path, folder, NULL, snapshot->index, worker);
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
     if (fd < 0)
-        return snapshot_store_failed("snapshot_not_readable", path,
-                                     errno == ENOENT ? E_CORRUPT : E_IO);
-    int error = snapshot_store_sum(fd, &bytes, sum, NULL, NULL);
+        return snapshot_store_unreadable(path);
+    (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+    int error = snapshot_store_sum(fd, &bytes, sum, progress, arg);
+    if (error != 0)
+        error = snapshot_store_unreadable(path);
     close(fd);
     if (error != 0)
-        return snapshot_store_failed("snapshot_not_readable", path, error);
+        return error;
     if (bytes == part->bytes && memcmp(sum, part->sum, sizeof(sum)) == 0)
         return 0;
     LOG_ERROR("snapshot_damaged", LOG_STR("path", path),
               LOG_STR("reason", bytes == part->bytes ? "wrong checksum" : "wrong file size"));
     return E_CORRUPT;
+}
+
+int snapshot_store_verify(const char *folder, uint64_t index, void (*progress)(void *arg),
+                          void *arg)
+{
+    struct snapshot *snapshot = mem_alloc(sizeof(*snapshot));
+    int error = snapshot_store_load(folder, index, snapshot);
+    for (unsigned part = 0; part < PROC_WORKER_COUNT && error == 0; part++)
+        error = snapshot_store_verify_part(folder, snapshot, SNAPSHOT_PROC(part), progress, arg);
+    free(snapshot);
+    return error;
 }
 
 uint64_t snapshot_store_taken(const char *folder, const char *name)
@@ -332,6 +354,7 @@ int snapshot_store_set_damaged(const char *folder, uint64_t index)
     snapshot_store_index_path(from, folder, index, "");
     snapshot_store_index_path(to, folder, index, STORE_DAMAGED);
     LOG_ERROR("snapshot_damaged", LOG_STR("path", from), LOG_STR("kept_as", to));
+    metric_add(&metrics->snapshot_repairs_total, 1);
     /* Removes an older one of this index; the next line must succeed. */
     (void)snapshot_store_remove_folder(folder, to);
     if (rename(from, to) != 0)

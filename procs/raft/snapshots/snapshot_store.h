@@ -17,6 +17,7 @@
 #include "procs/raft/snapshots/snapshot_manifest.h"
 
 #define SNAPSHOT_KEEP 2
+#define SNAPSHOT_READ_BYTES (1u << 20)
 
 struct snapshot_list { /* good ones, newest first; zeroed before first use */
     struct snapshot **items;
@@ -48,9 +49,11 @@ int snapshot_store_name(const char *folder, const char *name, const struct snaps
  * piece, unless it is NULL. E_IO with errno. */
 int snapshot_store_sum(int fd, uint64_t *bytes, uint8_t out[SHA256_BYTES],
                        void (*progress)(void *arg), void *arg);
-/* Compares a part's file in <name>/ with the manifest. E_CORRUPT: they differ. E_IO. */
-int snapshot_store_verify(const char *folder, const char *name, const struct snapshot *snapshot,
-                          enum proc worker);
+/* Reads a snapshot from the device, and compares its files with its manifest. Calls progress after
+ * each SNAPSHOT_READ_BYTES, unless it is NULL. E_CORRUPT: they differ, or are unreadable. A missing
+ * file is not logged, because the snapshot may have been removed meanwhile. E_IO. */
+int snapshot_store_verify(const char *folder, uint64_t index, void (*progress)(void *arg),
+                          void *arg);
 
 /* The size of the files in <name>/ now. */
 uint64_t snapshot_store_taken(const char *folder, const char *name);

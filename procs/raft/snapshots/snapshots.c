@@ -17,6 +17,7 @@
 #define SNAPSHOTS_WORTH_BYTES                                                                      \
     (2ull * WAL_SEGMENT_BYTES) /* verifying is not worth it for less log */
 #define SNAPSHOTS_FULL_TRIES 4
+#define SNAPSHOTS_VERIFY_SPEED (64u << 20) /* bytes a second, at least */
 /* The pause between two snapshots on a nearly full disk. It doubles while they do not shrink. */
 #define SNAPSHOTS_SHRINK_MIN_NS (4000000000ull)
 #define SNAPSHOTS_SHRINK_MAX_NS (600000000000ull)
@@ -50,12 +51,17 @@ const struct snapshot *snapshots_leading_to(const struct snapshots *snapshots, u
     return newest && newest->index + 1 >= first_index ? newest : NULL;
 }
 
-const struct snapshot *snapshots_find(const struct snapshots *snapshots, uint64_t index)
+static struct snapshot *snapshots_at(const struct snapshots *snapshots, uint64_t index)
 {
     for (size_t i = 0; i < snapshots->list.count; i++)
         if (snapshots->list.items[i]->index == index)
             return snapshots->list.items[i];
     return NULL;
+}
+
+const struct snapshot *snapshots_find(const struct snapshots *snapshots, uint64_t index)
+{
+    return snapshots_at(snapshots, index);
 }
 
 /* ---- the helper's work ---- */
@@ -291,23 +297,36 @@ static void snapshots_on_forgotten(struct helper_job *job)
     snapshots->state = SNAPSHOTS_IDLE;
 }
 
+static void snapshots_forget(struct snapshots *snapshots)
+{
+    free(snapshots->making);
+    snapshots->making = NULL;
+    worker_streams_end_snapshot(snapshots->streams);
+    snapshots->state = SNAPSHOTS_FINISHING;
+    snapshots_give(snapshots, &snapshots->step, snapshots_run_forget, snapshots_on_forgotten);
+}
+
+static void snapshots_note_success(struct snapshots *snapshots)
+{
+    snapshots->retry_wait_ns = 0;
+    if (snapshots->check.is_running)
+        snapshots->check.is_wanted = false;
+}
+
 /* Removes the unfinished files. Another attempt follows later. */
 static void snapshots_give_up(struct snapshots *snapshots, int error)
 {
     bool is_news = error != E_STORAGE_FULL || !snapshots_lack_space(snapshots);
-    if (error == E_STORAGE_FULL)
+    if (error == E_STORAGE_FULL && !snapshots->check.is_optional)
         snapshots_note_full(snapshots);
-    if (snapshots->state != SNAPSHOTS_PREPARING)
+    if (snapshots->state != SNAPSHOTS_PREPARING || !snapshots->is_dropped)
         metric_add(&metrics->snapshot_failures_total, 1);
     if (!snapshots->is_dropped && is_news)
         LOG_WARN("snapshot_not_made", LOG_STR("error", error_text(error)),
                  LOG_U64("index", snapshots->making ? snapshots->making->index : 0));
-    free(snapshots->making);
-    snapshots->making = NULL;
-    worker_streams_end_snapshot(snapshots->streams);
+    snapshots->check.failures++;
     snapshots_set_retry(snapshots);
-    snapshots->state = SNAPSHOTS_FINISHING;
-    snapshots_give(snapshots, &snapshots->step, snapshots_run_forget, snapshots_on_forgotten);
+    snapshots_forget(snapshots);
 }
 
 static void snapshots_on_finished(struct helper_job *job)
@@ -329,7 +348,7 @@ static void snapshots_on_finished(struct helper_job *job)
              LOG_U64("bytes", snapshot_bytes(made)));
     snapshots->making = NULL;
     snapshots->state = SNAPSHOTS_IDLE;
-    snapshots->retry_wait_ns = 0;
+    snapshots_note_success(snapshots);
     snapshots->grown_bytes -= snapshots->kept_bytes;
     snapshots->is_wanted = false;
     snapshots_note_made(snapshots, made);
@@ -352,6 +371,11 @@ void snapshots_on_part(struct snapshots *snapshots, enum proc worker,
     memcpy(part->sum, made->sum.data, sizeof(part->sum));
     if (--snapshots->missing > 0)
         return;
+    if (snapshots->check.only_reads) {
+        snapshots_note_success(snapshots);
+        snapshots_forget(snapshots);
+        return;
+    }
     FAILPOINT("snapshot_parts_made");
     worker_streams_end_snapshot(snapshots->streams);
     snapshots->state = SNAPSHOTS_FINISHING;
@@ -366,9 +390,15 @@ static bool snapshots_ask_workers(struct snapshots *snapshots, uint64_t reserve_
     for (unsigned part = 0; part < PROC_WORKER_COUNT; part++) {
         snapshot_part_path(snapshots->part_paths[part], snapshots->options.folder, SNAPSHOT_MAKING,
                            0, SNAPSHOT_PROC(part));
-        asked.paths[part] = snapshots->part_paths[part];
+        asked.paths[part] = snapshots->check.only_reads ? "" : snapshots->part_paths[part];
     }
     return worker_streams_begin_snapshot(snapshots->streams, &asked);
+}
+
+static bool snapshots_are_behind(const struct snapshots *snapshots)
+{
+    const struct snapshot *newest = snapshots_newest(snapshots);
+    return !newest || newest->index < snapshots->streams->commit_index;
 }
 
 static void snapshots_on_prepared(struct helper_job *job)
@@ -376,6 +406,11 @@ static void snapshots_on_prepared(struct helper_job *job)
     struct snapshots_job *step = (struct snapshots_job *)job;
     struct snapshots *snapshots = step->snapshots;
     const struct snapshots_hooks *hooks = &snapshots->options.hooks;
+    snapshots->check.only_reads =
+        snapshots->check.is_optional &&
+        (step->error != 0 || snapshots->check.failures > 0 || !snapshots_are_behind(snapshots));
+    if (snapshots->check.only_reads)
+        step->error = 0;
     if (step->error == E_STORAGE_FULL && snapshots->full_tries == 0) {
         snapshots_note_full(snapshots);
         snapshots->state = SNAPSHOTS_IDLE;
@@ -387,25 +422,28 @@ static void snapshots_on_prepared(struct helper_job *job)
         return;
     }
     struct snapshot *making = snapshots->making = mem_alloc(sizeof(*making));
-    if (!hooks->begin(hooks->arg, making) ||
+    making->index = snapshots->streams->commit_index;
+    if ((!snapshots->check.only_reads && !hooks->begin(hooks->arg, making)) ||
         !snapshots_ask_workers(snapshots, step->reserve_bytes)) {
         snapshots->is_dropped = true; /* not worth a log line: a worker is down */
         snapshots_give_up(snapshots, E_BUSY);
         return;
     }
-    if (!snapshots_lack_space(snapshots)) /* otherwise it is only another attempt */
+    if (!snapshots->check.only_reads && !snapshots_lack_space(snapshots)) /* or only a retry */
         LOG_INFO("snapshot_begun", LOG_U64("index", making->index), LOG_U64("term", making->term));
     snapshots->kept_bytes = snapshots->grown_bytes;
     snapshots->missing = PROC_WORKER_COUNT;
     snapshots->state = SNAPSHOTS_COPYING;
 }
 
-static void snapshots_begin(struct snapshots *snapshots)
+static void snapshots_begin(struct snapshots *snapshots, bool is_optional)
 {
     const struct snapshot *newest = snapshots_newest(snapshots);
     struct snapshots_job *step = &snapshots->step;
     snapshots->is_dropped = false;
     snapshots->state = SNAPSHOTS_PREPARING;
+    snapshots->check.is_running = snapshots->check.is_wanted;
+    snapshots->check.is_optional = is_optional;
     /* Deletes may have made the data smaller. So if space is short, only the workers check whether
      * their part fits. */
     step->bytes = newest && snapshots->full_tries == 0 ? snapshot_bytes(newest) : 0;
@@ -428,20 +466,81 @@ void snapshots_want(struct snapshots *snapshots)
     loop_run_again(snapshots->loop);
 }
 
+void snapshots_check_maps(struct snapshots *snapshots)
+{
+    snapshots->check.is_wanted = true;
+    snapshots->check.is_running = false;
+    snapshots->check.failures = 0;
+    loop_run_again(snapshots->loop);
+}
+
 void snapshots_note_log(struct snapshots *snapshots, uint64_t bytes)
 {
     snapshots->grown_bytes += bytes;
 }
 
-/* ---- relying on the newest one ---- */
+/* ---- verifying ---- */
+
+void snapshots_read(struct snapshots *snapshots, struct helper_job *job)
+{
+    if (!snapshots->reader)
+        snapshots->reader = helper_new(snapshots->loop);
+    helper_give(snapshots->reader, job);
+}
+
+/* A gateway waits for its backup as long as the metric grows. */
+static void snapshots_on_progress(void *arg)
+{
+    struct snapshots_job *step = arg;
+    metric_add(&metrics->snapshot_progress_bytes_total, SNAPSHOT_READ_BYTES);
+    if (!step->is_urgent)
+        duty_cycle_end_step(&step->cycle, SNAPSHOT_READ_BYTES);
+}
 
 static void snapshots_run_verify(struct helper_job *job)
 {
     struct snapshots_job *step = (struct snapshots_job *)job;
-    step->error = 0;
-    for (unsigned part = 0; part < PROC_WORKER_COUNT && step->error == 0; part++)
-        step->error =
-            snapshot_store_verify(step->folder, NULL, step->verified, SNAPSHOT_PROC(part));
+    duty_cycle_init(&step->cycle, SNAPSHOTS_VERIFY_SPEED);
+    step->error = snapshot_store_verify(step->folder, step->index, snapshots_on_progress, step);
+    duty_cycle_yield_disk(false);
+}
+
+static void snapshots_on_verified(struct helper_job *job)
+{
+    struct snapshots_job *step = (struct snapshots_job *)job;
+    struct snapshots *snapshots = step->snapshots;
+    struct snapshot *snapshot = snapshots_at(snapshots, step->index);
+    if (snapshot && snapshot->trust == SNAPSHOT_VERIFYING) { /* or it was removed meanwhile */
+        snapshot->trust = step->error == 0 ? SNAPSHOT_TRUSTED : SNAPSHOT_UNVERIFIED;
+        if (step->error == E_CORRUPT)
+            snapshots_set_damaged(snapshots, step->index);
+    }
+    free(step);
+    snapshots->options.hooks.verified(snapshots->options.hooks.arg);
+}
+
+void snapshots_verify(struct snapshots *snapshots, uint64_t index, bool is_urgent)
+{
+    struct snapshot *snapshot = snapshots_at(snapshots, index);
+    if (!snapshot || snapshot->trust == SNAPSHOT_VERIFYING)
+        return;
+    snapshot->trust = SNAPSHOT_VERIFYING;
+    struct snapshots_job *step = mem_alloc(sizeof(*step));
+    *step =
+        (struct snapshots_job){.job = {.run = snapshots_run_verify, .done = snapshots_on_verified},
+                               .snapshots = snapshots,
+                               .folder = snapshots->options.folder,
+                               .index = index,
+                               .is_urgent = is_urgent};
+    snapshots_read(snapshots, &step->job);
+}
+
+/* ---- relying on the newest one ---- */
+
+static void snapshots_run_verify_newest(struct helper_job *job)
+{
+    struct snapshots_job *step = (struct snapshots_job *)job;
+    step->error = snapshot_store_verify(step->folder, step->index, NULL, NULL);
 }
 
 /* The next snapshot will hardly be larger than the newest one. */
@@ -457,14 +556,12 @@ static void snapshots_rely(struct snapshots *snapshots)
     snapshots->options.hooks.relied(snapshots->options.hooks.arg);
 }
 
-static void snapshots_on_verified(struct helper_job *job)
+static void snapshots_on_newest_verified(struct helper_job *job)
 {
     struct snapshots_job *step = (struct snapshots_job *)job;
     struct snapshots *snapshots = step->snapshots;
     const struct snapshot *newest = snapshots_newest(snapshots);
-    uint64_t index = step->verified->index;
-    free(step->verified);
-    step->verified = NULL;
+    uint64_t index = step->index;
     snapshots->state = SNAPSHOTS_IDLE;
     if (step->error == E_CORRUPT)
         snapshots_set_damaged(snapshots, index);
@@ -475,12 +572,12 @@ static void snapshots_on_verified(struct helper_job *job)
     loop_run_again(snapshots->loop);
 }
 
-static void snapshots_verify(struct snapshots *snapshots)
+static void snapshots_verify_newest(struct snapshots *snapshots)
 {
-    const struct snapshot *newest = snapshots_newest(snapshots);
     snapshots->state = SNAPSHOTS_VERIFYING;
-    snapshots->step.verified = mem_copy(newest, sizeof(*newest));
-    snapshots_give(snapshots, &snapshots->step, snapshots_run_verify, snapshots_on_verified);
+    snapshots->step.index = snapshots_newest(snapshots)->index;
+    snapshots_give(snapshots, &snapshots->step, snapshots_run_verify_newest,
+                   snapshots_on_newest_verified);
 }
 
 /* ---- when one is due ---- */
@@ -540,7 +637,7 @@ static bool snapshots_is_due(const struct snapshots *snapshots, const struct sna
     bool is_alone = snapshots->relies && space->free_bytes == UINT64_MAX;
     if (period > space->free_bytes / SNAPSHOTS_LOG_PART)
         period = space->free_bytes / SNAPSHOTS_LOG_PART;
-    return (!newest || newest->index < snapshots->streams->commit_index) &&
+    return snapshots_are_behind(snapshots) &&
            (snapshots->is_wanted || is_alone || space->is_full || snapshots->shrink.is_due ||
             snapshots->grown_bytes >= period ||
             (newest && snapshots_is_outdated(snapshots, newest, space)));
@@ -552,9 +649,12 @@ void snapshots_consider(struct snapshots *snapshots, const struct snapshots_spac
     if (snapshots->state != SNAPSHOTS_IDLE || snapshots->retry.due_ns != 0)
         return;
     if (snapshots_must_rely(snapshots, space))
-        snapshots_verify(snapshots);
+        snapshots_verify_newest(snapshots);
     else if (snapshots_is_due(snapshots, space))
-        snapshots_begin(snapshots);
+        snapshots_begin(snapshots, false);
+    else if (snapshots->check.is_wanted && snapshots->streams->is_ok &&
+             snapshots->streams->commit_index > 0)
+        snapshots_begin(snapshots, true);
     else if (space->is_full)
         snapshots->aside_bytes = 0; /* a new snapshot cannot help, but deletes can */
 }
@@ -594,6 +694,5 @@ void snapshots_close(struct snapshots *snapshots)
     helper_free(&snapshots->helper);
     free(snapshots->making);
     loop_timer_clear(snapshots->loop, &snapshots->shrink.timer);
-    free(snapshots->step.verified);
     snapshot_list_fini(&snapshots->list);
 }

@@ -21,6 +21,7 @@
 #ifndef INSI_RAFT_SNAPSHOTS_H
 #define INSI_RAFT_SNAPSHOTS_H
 
+#include "base/duty_cycle.h"
 #include "ipc/helper.h"
 #include "procs/raft/snapshots/snapshot_store.h"
 #include "procs/raft/space/disk_guard.h"
@@ -37,6 +38,8 @@ struct snapshots_hooks {
     void (*made)(void *arg);
     /* The node relies on the newest snapshot alone: the log before it can be cut. */
     void (*relied)(void *arg);
+    /* A snapshots_verify has ended. */
+    void (*verified)(void *arg);
     void *arg;
 };
 
@@ -60,7 +63,8 @@ struct snapshots_job { /* for the helper */
     const char *folder;
     uint64_t index, bytes, reserve_bytes;
     const struct snapshot *snapshot;
-    struct snapshot *verified; /* a copy, because the list may change in the meantime */
+    bool is_urgent;
+    struct duty_cycle cycle;
     bool removes_damaged;
     int error;
 };
@@ -70,6 +74,7 @@ struct snapshots {
     struct loop *loop;
     struct worker_streams *streams;
     struct helper *helper;
+    struct helper *reader; /* see snapshots_read; created when it is first needed */
     struct snapshot_list list;
     uint64_t grown_bytes; /* bytes of log since the newest one was begun */
     uint64_t kept_bytes;  /* the part of grown_bytes since the current one was begun */
@@ -82,6 +87,13 @@ struct snapshots {
         uint64_t wait_ns;
         bool is_due; /* a new one may free space */
     } shrink;
+    struct { /* see snapshots_check_maps */
+        bool is_wanted;
+        bool is_running;   /* the current attempt began after the request */
+        bool is_optional;  /* nothing else needs the current snapshot */
+        bool only_reads;   /* the workers write no files for it */
+        unsigned failures; /* since the request */
+    } check;
 
     enum snapshots_state state;
     bool is_dropped; /* the current one is no longer wanted */
@@ -114,6 +126,15 @@ const struct snapshot *snapshots_leading_to(const struct snapshots *snapshots,
 void snapshots_note_log(struct snapshots *snapshots, uint64_t bytes);
 /* A snapshot is needed, even if the log has hardly grown. */
 void snapshots_want(struct snapshots *snapshots);
+/* Has the workers verify their maps, and clears check.is_wanted when all have. That results in a
+ * snapshot, unless the newest one is up to date or the disk has no space for another. */
+void snapshots_check_maps(struct snapshots *snapshots);
+/* Verifies the files of this snapshot in the background, and sets it aside if they are damaged. Its
+ * `trust` shows the progress. is_urgent: without pauses. */
+void snapshots_verify(struct snapshots *snapshots, uint64_t index, bool is_urgent);
+/* Runs a job that only reads, after the pending verifications. It may take long, so a stop does not
+ * wait for it, and it must use nothing that a stop frees. */
+void snapshots_read(struct snapshots *snapshots, struct helper_job *job);
 struct snapshots_space {
     uint64_t free_bytes; /* free space if the disk is nearly full; otherwise UINT64_MAX */
     uint64_t log_bytes;  /* size of the log, if the disk is nearly full */

@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "shm/metrics.h"
 
 #define STATE_LOG_NS (60 * NS_PER_S) /* interval between two log lines about states that differ */
 
@@ -13,6 +14,7 @@ static void state_watch_rebuild(struct state_watch *watch, const struct peer_sta
     LOG_ERROR("state_differs", LOG_STR("worker", proc_name(right->worker)),
               LOG_U64("index", right->index), LOG_U64("hash_of_majority", right->hash),
               LOG_STR("reason", "this worker's state differs from the majority's; it is rebuilt"));
+    metric_add(&metrics->state_differences_total, 1);
     snapshots_distrust(watch->options.snapshots);
 }
 
@@ -36,6 +38,7 @@ static void state_watch_on_open(void *arg, const struct peer_state_hash *one,
     struct state_watch *watch = arg;
     if (!log_limit_allows(&watch->log_limit, loop_now_ns(watch->options.loop), STATE_LOG_NS))
         return;
+    metric_add(&metrics->state_differences_total, 1);
     LOG_ERROR("states_differ", LOG_STR("worker", proc_name(one->worker)),
               LOG_U64("index", one->index), LOG_U64("hash", one->hash),
               LOG_U64("other_hash", other->hash),

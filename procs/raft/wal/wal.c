@@ -94,6 +94,7 @@ static int wal_resume(struct wal *wal, const struct wal_recovered *recovered)
     wal->tail.next_batch = recovered->next_batch;
     wal->tail.end = recovered->end;
     wal->size = recovered->segment_bytes;
+    wal_note_written(wal);
     wal->term = recovered->term;
     wal->vote = recovered->vote;
     wal->is_marked = recovered->is_marked || recovered->end == WAL_HEADER_BYTES;
@@ -218,7 +219,8 @@ void wal_end_write(struct wal *wal)
 void wal_flush(struct wal *wal)
 {
     pthread_mutex_lock(&wal->mutex);
-    bool wake = wal->writer_waits && (wal->reset.due || !wal_batch_is_empty(&wal->filling));
+    bool wake = wal->writer_waits &&
+                (wal->reset.due || !wal_batch_is_empty(&wal->filling) || wal_writer_must_roll(wal));
     if (wake)
         wal->writer_waits = false; /* one signal is enough */
     pthread_mutex_unlock(&wal->mutex);
@@ -321,6 +323,9 @@ void wal_cut(struct wal *wal, uint64_t index, uint64_t term)
     uint64_t first = wal->index.noted.sequence;
     if (index < wal->index.last_index && wal_index_find(&wal->index, index + 1, &place, &end))
         first = place.sequence;
+    else if (index == wal->index.last_index && first <= wal->damaged_sequence &&
+             wal->damaged_sequence < wal->written.sequence)
+        first = wal->damaged_sequence + 1; /* it has no entries yet */
     bool is_due = first > wal->floor.first_sequence && !wal->reset.due;
     if (is_due) {
         wal->floor = (struct wal_floor){first, index, term};

@@ -10,6 +10,7 @@
 #include "procs/raft/wal/wal_index.h"
 #include "procs/raft/wal/wal_read.h"
 #include "procs/raft/wal/wal_recover.h"
+#include "procs/raft/wal/wal_scrub.h"
 
 #define WAL_KEEP_BYTES (64u << 10) /* of each batch buffer, while idle */
 #define WAL_SPARE_BYTES (1u << 20) /* of each batch buffer, between batches */
@@ -68,6 +69,8 @@ struct wal {
     uint64_t stored_sequence;
     bool removal_due;
     struct wal_identity identity;
+    struct wal_end written;
+    uint64_t damaged_sequence; /* the last segment in which a scrub found damage; 0: none */
 
     pthread_mutex_t floor_mutex; /* whoever stores the floor holds it; taken before mutex */
 
@@ -92,6 +95,9 @@ void wal_batch_add_hard_state(struct wal_batch *batch, uint64_t term, uint64_t v
 void wal_batch_add_entry(struct wal_batch *batch, const struct wal_entry *entry);
 void wal_batch_forget_entries(struct wal_batch *batch); /* keeps term and vote */
 void *wal_writer_run(void *arg);
+/* Whether the writer has to leave a damaged segment, and can. The mutex is held. */
+bool wal_writer_must_roll(const struct wal *wal);
+void wal_note_written(struct wal *wal);  /* updates wal->written; the mutex is held */
 void wal_begin_segment(struct wal *wal); /* the next one, without a batch; its name is not synced */
 
 /* wal_helper.c */

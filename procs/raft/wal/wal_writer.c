@@ -128,6 +128,11 @@ static void wal_writer_put(const struct wal *wal, struct wal_tail *tail, enum wa
 
 /* ---- segments ---- */
 
+void wal_note_written(struct wal *wal)
+{
+    wal->written = (struct wal_end){wal->sequence, wal->tail.next_batch};
+}
+
 /* Continues in `prepared`, and writes its header without a sync. Nothing there belongs to the log
  * before wal_writer_link_segment. */
 static void wal_writer_open_segment(struct wal *wal)
@@ -179,6 +184,7 @@ static void wal_writer_link_segment(struct wal *wal)
     wal->reserve_sequence = wal->sequence + 1;
     wal->reserve_spare_ns = lasted_ns / 2; /* the new segment may well last as long */
     wal->reserve = WAL_RESERVE_WANTED;
+    wal_note_written(wal);
     pthread_cond_signal(&wal->chores);
     pthread_mutex_unlock(&wal->mutex);
 }
@@ -255,6 +261,7 @@ static void wal_writer_batch(struct wal *wal)
     if (batch->first_index != 0 && !wal->reset.due)
         wal_index_note(&wal->index, &place, batch->last_index);
     wal->durable.write = batch->write;
+    wal_note_written(wal);
     bool wake = wal_writer_signal(wal);
     pthread_mutex_unlock(&wal->mutex);
     if (wake)
@@ -269,6 +276,7 @@ static void wal_writer_mark(struct wal *wal)
     wal->is_marked = true;
     wal_batch_clear(&wal->writing, WAL_KEEP_BYTES);
     pthread_mutex_lock(&wal->mutex);
+    wal_note_written(wal);
     if (wal_batch_is_empty(&wal->filling))
         wal_batch_clear(&wal->filling, WAL_KEEP_BYTES);
     pthread_mutex_unlock(&wal->mutex);
@@ -299,9 +307,15 @@ static void wal_writer_reset(struct wal *wal)
 
 /* ---- the thread ---- */
 
+bool wal_writer_must_roll(const struct wal *wal)
+{
+    return wal->written.sequence == wal->damaged_sequence && wal->reserve == WAL_RESERVE_READY;
+}
+
 static bool wal_writer_has_work(const struct wal *wal)
 {
-    return wal->reset.due || !wal_batch_is_empty(&wal->filling) || wal->stopping;
+    return wal->reset.due || !wal_batch_is_empty(&wal->filling) || wal->stopping ||
+           wal_writer_must_roll(wal);
 }
 
 /* Returns when there is work, or when a mark is due. The mutex is held. */
@@ -331,13 +345,15 @@ void *wal_writer_run(void *arg)
     for (;;) {
         pthread_mutex_lock(&wal->mutex);
         wal_writer_wait(wal);
-        bool resets = wal->reset.due, stops = wal->stopping;
+        bool resets = wal->reset.due, stops = wal->stopping, rolls = wal_writer_must_roll(wal);
         if (!resets) {
             struct wal_batch empty = wal->writing;
             wal->writing = wal->filling;
             wal->filling = empty;
         }
         pthread_mutex_unlock(&wal->mutex);
+        if (rolls)
+            wal_begin_segment(wal);
         if (resets)
             wal_writer_reset(wal);
         else if (!wal_batch_is_empty(&wal->writing))

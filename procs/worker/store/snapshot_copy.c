@@ -62,6 +62,8 @@ int snapshot_copy_begin(struct snapshot_copy *copy, struct map *map, const char 
 
     atomic_store(&copy->is_cancelled, false);
     snprintf(copy->path, sizeof(copy->path), "%s", path);
+    if (path[0] == '\0')
+        return map_copy_begin(&copy->state, map);
     int error = copy_check_space(copy, map, reserve_bytes, &options.preallocate_bytes);
     if (error != 0)
         return error;
@@ -109,9 +111,7 @@ static int copy_flush(struct snapshot_copy *copy)
     int error = map_build_flush(copy->build, &end);
     if (error == 0)
         error = spool_follow(&copy->spool, end);
-    if (error != 0)
-        return copy_failed(copy, "write", error);
-    return atomic_load(&copy->is_cancelled) ? E_CLOSED : 0;
+    return error != 0 ? copy_failed(copy, "write", error) : 0;
 }
 
 /* Pauses while the worker is still saving the old version of the next record. */
@@ -125,12 +125,15 @@ static int copy_wait(const struct snapshot_copy *copy)
 
 static int copy_records(struct snapshot_copy *copy)
 {
+    map_copy_visit_fn *visit = copy->build != NULL ? copy_add : NULL;
+    struct duty_cycle cycle;
     uint64_t flushed = 0, before = 0;
     bool is_over = false;
     int error = 0;
 
+    duty_cycle_init(&cycle, SPOOL_LEAST_SPEED);
     while (error == 0 && !is_over) {
-        error = map_copy_read(copy->state, COPY_STEP_BYTES, copy_add, copy, &is_over);
+        error = map_copy_read(copy->state, COPY_STEP_BYTES, visit, copy, &is_over);
         FAILPOINT("copy_half");
         uint64_t read = map_copy_read_bytes(copy->state);
         if (error == 0 && read == before && !is_over)
@@ -139,7 +142,12 @@ static int copy_records(struct snapshot_copy *copy)
         before = read;
         if (error != 0 || read - flushed < COPY_STEP_BYTES)
             continue;
-        error = copy_flush(copy);
+        if (atomic_load(&copy->is_cancelled))
+            error = E_CLOSED;
+        else if (copy->build != NULL)
+            error = copy_flush(copy); /* the spool pauses */
+        else
+            duty_cycle_end_step(&cycle, read - flushed);
         flushed = read;
     }
     return error;
@@ -147,7 +155,7 @@ static int copy_records(struct snapshot_copy *copy)
 
 static int copy_finish(struct snapshot_copy *copy)
 {
-    int error = map_build_finish(copy->build, &copy->bytes);
+    int error = map_build_finish(copy->build, map_copy_sum(copy->state), &copy->bytes);
     if (error == 0)
         error = spool_follow(&copy->spool, copy->bytes);
     if (error == 0)
@@ -186,6 +194,10 @@ static int copy_sum(struct snapshot_copy *copy)
 void snapshot_copy_run(struct snapshot_copy *copy)
 {
     int error = copy_records(copy);
+    if (copy->build == NULL) {
+        copy->error = error;
+        return;
+    }
     FAILPOINT("copy_written");
     if (error == 0)
         error = copy_finish(copy);

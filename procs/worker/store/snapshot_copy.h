@@ -18,7 +18,7 @@
 struct snapshot_copy {
     char path[PATH_MAX];
     struct map_copy *state;
-    struct map_build *build;
+    struct map_build *build; /* NULL: there is no file */
     struct spool spool;
     atomic_bool is_cancelled;
 
@@ -31,7 +31,7 @@ struct snapshot_copy {
 /* To be called by the map's owner, without an open transaction. If it returns 0, the state that is
  * committed now will be copied. Then snapshot_copy_run must be called, from any thread, and after
  * that snapshot_copy_end. The map must stay open until then. E_STORAGE_FULL, E_IO, E_CORRUPT: there
- * is no file. */
+ * is no file. With an empty path, the records are only read, to verify them. */
 int snapshot_copy_begin(struct snapshot_copy *copy, struct map *map, const char *path,
                         uint64_t reserve_bytes);
 

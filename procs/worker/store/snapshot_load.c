@@ -86,6 +86,8 @@ static int load_open(const struct snapshot_load *load, int *fd)
     *fd = open(load->path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
     if (*fd >= 0)
         return load_check_size(load, *fd);
+    if (errno == EIO)
+        return load_damaged(load, log_errno_text(errno));
     if (errno != ENOENT)
         return load_failed(load, "open", E_IO);
     LOG_INFO("snapshot_gone", LOG_STR("path", load->path));

@@ -4,7 +4,8 @@
  * "boot <id>" and "clean <0|1>". The id names the run. Releases up to 0.3.0 wrote the kernel's boot
  * id there, which has the same length. So each release can read and overwrite the other's marks,
  * and trusts them only if they are clean. In a clean mark the id names the file (rule 8); releases
- * up to 0.4.0 wrote STORE_NO_FILE there.
+ * up to 0.4.0 wrote STORE_NO_FILE there. If the file's CRC is known (rule 9), that id is
+ * "<hash of the name>+<CRC>". Releases up to 0.6.0 take it for another file, and replace the mark.
  */
 #include "procs/worker/store/store.h"
 
@@ -27,12 +28,15 @@
 #include "base/path.h"
 #include "base/spool.h"
 #include "procs/worker/store/map_reserve.h"
+#include "shm/map/map_copy.h"
 #include "shm/map/map_crashes.h"
+#include "shm/metrics.h"
 
 #define STORE_MARK_FORMAT 1
 #define STORE_FILE_BYTES STORE_PATH_BYTES
 #define STORE_TEXT_BYTES 128
 #define STORE_RUN_BYTES 37
+#define STORE_CRC_AT 16 /* the place of the "+" */
 #define STORE_NO_FILE "00000000-0000-0000-0000-000000000000"
 
 struct store_mark {
@@ -143,13 +147,57 @@ static void store_name_file(char out[STORE_RUN_BYTES], const char *path)
              changed_ns);
 }
 
-int store_mark_clean(const char *folder, enum map_kind kind)
+/* E_TOO_LARGE, E_TIMEOUT, E_IO. E_CORRUPT: a part of the file is unreadable. */
+static int store_sum_file(const char *path, uint64_t deadline_ns, uint64_t *crc)
+{
+    struct stat status;
+
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return E_IO;
+    int error = fstat(fd, &status) != 0 ? E_IO : 0;
+    if (error == 0 && (uint64_t)status.st_size > STORE_VERIFY_BYTES)
+        error = E_TOO_LARGE;
+    (void)posix_fadvise(fd, 0, 0, POSIX_FADV_RANDOM); /* readahead makes large folios (rule 8) */
+    uint8_t *step = mem_alloc(SPOOL_STEP_BYTES);
+    *crc = 0;
+    for (ssize_t got; error == 0 && (got = read(fd, step, SPOOL_STEP_BYTES)) != 0;) {
+        if (got < 0)
+            error = errno == EIO ? E_CORRUPT : E_IO;
+        else if (clock_boot_ns() >= deadline_ns)
+            error = E_TIMEOUT;
+        else
+            *crc = hash_crc64(*crc, step, (size_t)got);
+    }
+    free(step);
+    close(fd);
+    return error;
+}
+
+static void store_add_crc(char name[STORE_RUN_BYTES], uint64_t crc)
+{
+    const uint64_t hash = hash_crc64(0, name, strlen(name));
+
+    snprintf(name, STORE_RUN_BYTES, "%016" PRIx64 "+%019" PRIx64, hash, crc);
+}
+
+/* False: the mark has none. */
+static bool store_get_crc(const struct store_mark *mark, uint64_t *crc)
+{
+    *crc = strtoull(mark->run + STORE_CRC_AT + 1, NULL, 16);
+    return mark->is_clean && mark->run[STORE_CRC_AT] == '+';
+}
+
+int store_mark_clean(const char *folder, enum map_kind kind, uint64_t deadline_ns)
 {
     struct store_mark mark = {.is_clean = true};
     char path[STORE_FILE_BYTES];
+    uint64_t crc;
 
     CHECK(map_file(path, sizeof(path), folder, kind) == 0);
     store_name_file(mark.run, path);
+    if (store_sum_file(path, deadline_ns, &crc) == 0)
+        store_add_crc(mark.run, crc);
     return store_write_mark(folder, &mark);
 }
 
@@ -157,9 +205,12 @@ int store_mark_clean(const char *folder, enum map_kind kind)
 static bool store_uncache_copy(const struct store_options *options, const struct store_mark *mark)
 {
     char path[STORE_FILE_BYTES], name[STORE_RUN_BYTES];
+    uint64_t crc;
 
     CHECK(map_file(path, sizeof(path), options->folder, options->kind) == 0);
     store_name_file(name, path);
+    if (store_get_crc(mark, &crc))
+        store_add_crc(name, crc);
     if (!mark->is_clean || strcmp(mark->run, name) == 0 || strcmp(mark->run, STORE_NO_FILE) == 0)
         return true;
     int fd = open(path, O_RDONLY | O_CLOEXEC);
@@ -368,6 +419,58 @@ static int store_give_up(const struct store_options *options, const char *reason
     return store_discard(options->folder, reason);
 }
 
+static int store_repair(const struct store_options *options, const char *reason)
+{
+    metric_add(&metrics->map_repairs_total, 1);
+    return store_give_up(options, reason);
+}
+
+/* Rule 9, before LMDB reads the file. */
+static bool store_file_differs(const struct store_options *options, const struct store_mark *mark)
+{
+    char path[STORE_FILE_BYTES];
+    uint64_t expected, found;
+
+    if (!store_get_crc(mark, &expected))
+        return false;
+    CHECK(map_file(path, sizeof(path), options->folder, options->kind) == 0);
+    int error = store_sum_file(path, options->verify_until_ns, &found);
+    return error == E_CORRUPT || (error == 0 && found != expected);
+}
+
+/* Rule 9. Any error but E_CORRUPT leaves the question open. A walk begins with a commit. */
+static int store_walk(struct map *map, const struct store_options *options)
+{
+    struct map_copy *copy;
+    bool is_over = false;
+
+    if (!map_has_checksum(map) || map_end(map) > STORE_VERIFY_BYTES ||
+        !map_has_space(map, options->needed_bytes))
+        return E_BUSY;
+    int error = map_copy_begin(&copy, map);
+    while (error == 0 && !is_over)
+        error = clock_boot_ns() < options->verify_until_ns
+                    ? map_copy_read(copy, SPOOL_STEP_BYTES, NULL, NULL, &is_over)
+                    : E_TIMEOUT;
+    if (error == 0 && map_copy_differs(copy))
+        error = E_CORRUPT;
+    map_copy_end(&copy);
+    return error;
+}
+
+static bool store_is_damaged(struct map *map, const struct store_options *options)
+{
+    if (map_was_truncated(map)) /* as by an interrupted copy of the folder */
+        return true;
+    int error = options->verify_until_ns != 0 && !map_is_fresh(map) ? store_walk(map, options) : 0;
+    if (error == E_CORRUPT)
+        LOG_ERROR("map_check_failed", LOG_STR("folder", options->folder),
+                  LOG_STR("reason", "records of the saved map are damaged"));
+    else if (error != 0)
+        options->unverified(options->arg);
+    return error == E_CORRUPT;
+}
+
 /* Decides whether the existing map may be used. If not, it is removed. */
 static int store_judge(const struct store_options *options, const char *run)
 {
@@ -379,11 +482,18 @@ static int store_judge(const struct store_options *options, const char *run)
     if (mark_error == E_IO)
         return E_IO;
     const char *objection = store_objection(&mark, mark_error, run);
-    if (objection == NULL && store_read_crashes(options->folder) >= STORE_CRASHES)
-        objection = "the worker crashed repeatedly with this map";
-    if (objection == NULL && !store_uncache_copy(options, &mark))
-        objection = "the disk could not store this copy of the map";
-    return objection != NULL ? store_give_up(options, objection) : 0;
+    if (objection != NULL)
+        return mark_error == E_CORRUPT ? store_repair(options, objection)
+                                       : store_give_up(options, objection);
+    if (store_read_crashes(options->folder) >= STORE_CRASHES)
+        return store_repair(options, "the worker crashed repeatedly with this map");
+    if (!store_uncache_copy(options, &mark))
+        return store_repair(options, "the disk could not store this copy of the map");
+    if (!store_file_differs(options, &mark))
+        return 0;
+    LOG_ERROR("map_check_failed", LOG_STR("folder", options->folder),
+              LOG_STR("reason", "the file has changed since it was saved, or is unreadable"));
+    return store_repair(options, error_text(E_CORRUPT));
 }
 
 /* Rules 1, 2, 5 and 7. */
@@ -425,12 +535,12 @@ int store_open(struct map **out, const struct store_options *options)
         return error;
     store_count_crashes(options); /* LMDB's own checks of the map may crash */
     error = map_open_writer(out, folder, options->kind);
-    if (error == 0 && map_was_truncated(*out)) { /* as by an interrupted copy of the folder */
+    if (error == 0 && store_is_damaged(*out, options)) {
         map_close(out);
         error = E_CORRUPT;
     }
     if (error == E_CORRUPT || error == E_VERSION || error == E_FOREIGN) { /* rule 3 */
-        error = store_give_up(options, error_text(error));
+        error = store_repair(options, error_text(error));
         if (error == 0)
             error = store_prepare(options);
         if (error == 0)

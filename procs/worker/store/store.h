@@ -31,6 +31,10 @@
  *   8. A clean mark names the map's file. If another file is in its place, somebody has copied the
  *      folder, and the copy is dropped from the page cache. It may be there in large folios, and
  *      then each small change would be written back with all of its folio.
+ *   9. The map of an earlier run is verified, and removed as in rule 3 if it is damaged. Its clean
+ *      mark has the CRC of the file, which shows any change since the stop. A walk then compares
+ *      the records with their checksum, which shows damage from before the stop. Both are left out
+ *      if the file is larger than STORE_VERIFY_BYTES, or when time is up.
  *
  * Everything is logged here, with the folder.
  */
@@ -44,13 +48,16 @@
 
 #define STORE_CRASHES 5
 #define STORE_CRASH_S 5
+#define STORE_VERIFY_BYTES (2ull << 30)
 #define STORE_PATH_BYTES (PATH_BYTES + 32)
 
 struct store_options {
     const char *folder;
     enum map_kind kind;
-    uint64_t token;        /* identifies this run */
-    uint64_t needed_bytes; /* needed to make a map (a full disk would cause a SIGBUS later) */
+    uint64_t token;           /* identifies this run */
+    uint64_t needed_bytes;    /* needed to make a map (a full disk would cause a SIGBUS later) */
+    uint64_t verify_until_ns; /* rule 9, in boot time; 0: this run has used the map before */
+    void (*unverified)(void *arg); /* called if the walk of rule 9 was not completed */
     /* Called before an existing map is replaced by an empty one, and before the first one is made.
      * May be NULL. */
     void (*losing)(void *arg);
@@ -98,7 +105,8 @@ int store_place_compact(struct map *compact, const char *folder);
  * longer wanted. E_IO. */
 int store_clear_staging(const char *folder);
 
-/* To be called after map_sync, when nothing more will be written. E_IO. */
-int store_mark_clean(const char *folder, enum map_kind kind);
+/* To be called after map_sync, when nothing more will be written. The mark has the file's CRC if
+ * that is done by the deadline (boot time). E_IO. */
+int store_mark_clean(const char *folder, enum map_kind kind, uint64_t deadline_ns);
 
 #endif

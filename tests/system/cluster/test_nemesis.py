@@ -13,6 +13,7 @@ from harness import disk, seeds
 from harness.bank import Bank
 from harness.cache_load import CacheLoad
 from harness.client import expect
+from harness.damage import CLEAN
 from harness.group_load import GroupLoad
 from harness.job_load import JobLoad
 from harness.nemesis import Nemesis
@@ -101,3 +102,4 @@ def test_whatever_happens_nothing_is_lost_and_all_go_on(make_cluster, place, req
     ended = time.monotonic() + SECONDS
     while time.monotonic() < ended:
         run_round(cluster, nemesis, min(time.monotonic() + ROUND, ended))
+    assert [node.scrub().stdout for node in cluster.nodes] == 3 * [CLEAN]

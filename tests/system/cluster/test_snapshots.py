@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import subprocess
+from pathlib import Path
 import threading
 import time
 from contextlib import closing
@@ -14,6 +15,7 @@ import pytest
 
 from harness import maps
 from harness.client import Dropped, expect
+from harness.damage import remove_checksums
 from harness.leading import lead
 from harness.settings import PATIENT, SHORT
 from harness.snapshots import SMALL, VALUE, outrun, write
@@ -543,6 +545,7 @@ def overwrite(node, scope_and_key_ends_with, old, new):
             subprocess.run(
                 ["mdb_load", "-n", "-s", "values", values], input=text, text=True, check=True
             )
+            remove_checksums(Path(values))
             return
     raise AssertionError("there is no such key")
 
@@ -598,7 +601,7 @@ def test_a_node_whose_state_differs_is_made_anew(make_three, role, cut):
 def test_a_wrong_verdict_does_not_survive_in_a_sibling(make_three):
     three = make_three()
     three.allow("state_differs", "state_of_member_differs", "rebuild_ordered", "verdicts_differ")
-    three.allow("event=child_failed", "child_ended")
+    three.allow("event=child_failed", "child_ended", "snapshot_damaged")
     token = three.create_key("tenant")
     leader = three.wait_leader()
     odd, client = three.followers(leader)[0], leader.client(token)

@@ -1,5 +1,6 @@
 """A configuration file with N nodes, each run by an insid of its own; N is 1 for most tests."""
 
+import contextlib
 import os
 import signal
 
@@ -34,6 +35,7 @@ class Cluster:
                 node.prefix = self.network.enter(number)
                 node.connect = self.network.connect
         self.allowed = []
+        self.excused = set()
         self.secrets = self.settings.secrets()
         self.records = {}  # {file name: history} for the folder of a failure
         self.kept = None
@@ -48,6 +50,13 @@ class Cluster:
     def allow(self, *patterns):
         """Error lines that this test provokes, as regular expressions."""
         self.allowed.extend(patterns)
+
+    @contextlib.contextmanager
+    def excusing(self, node):
+        """Allows whatever this node logs meanwhile, crashes too."""
+        position = node.log.size()
+        yield
+        self.excused.update(node.log.problems(since=position))
 
     def create_key(self, name, node=0):
         """A fresh API key. Remembered, so that finish() can look for it in the logs."""
@@ -188,7 +197,8 @@ class Cluster:
         found = []
         for node in self.nodes:
             position = (since or {}).get(node.id, 0)
-            found += node.log.problems(self.allowed, position)
+            lines = node.log.problems(self.allowed, position)
+            found += [line for line in lines if line not in self.excused]
             found += ["a secret in the log"] * len(node.log.secrets(self.secrets, position))
         return found
 

@@ -12,7 +12,8 @@ LINE = re.compile(r"^(\d{4}-\d\d-\d\dT\S+Z) (debug|info|warn|error) (.*)$")
 ALARMS = re.compile(
     r"AddressSanitizer|LeakSanitizer|runtime error:|UndefinedBehavior"
     r"|event=check_failed|Assertion .* failed|panic:|Segmentation fault"
-    r"|event=verdicts_differ"
+    r"|event=(verdicts_differ|state_differs|state_of_member_differs|states_differ)"
+    r"|event=(map_check_failed|map_repair_failed|log_check_failed|log_damaged|snapshot_damaged)\b"
 )
 CRASH_SIGNALS = (signal.SIGILL, signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGSEGV)
 

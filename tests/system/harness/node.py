@@ -199,6 +199,12 @@ class Node:
     def root(self, timeout=30.0):
         return self.client(self.settings.root_token(), timeout)
 
+    def scrub(self):
+        """Runs `insid ctl scrub`, and returns the ended process."""
+        command = [*self.prefix, self.insid, "ctl", "scrub", "--as", self.id]
+        command += ["--config", self.config_path]
+        return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+
     def shm_leftovers(self):
         """What a stopped node left in its shmDir."""
         found = []

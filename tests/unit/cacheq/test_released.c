@@ -140,6 +140,8 @@ static void note_records(enum map_database database)
     cr_assert_eq(map_write_begin(applier.map, &txn), 0);
     cr_assert_eq(mdb_cursor_open(txn, map_database(applier.map, database), &cursor), 0);
     while (mdb_cursor_get(cursor, &key, &stored, MDB_NEXT) == 0) {
+        if (slice_equal(slice_of(key.mv_data, key.mv_size), slice_text(MAP_META_CHECKSUM)))
+            continue; /* not a part of the state */
         records = hash_crc32c(records, key.mv_data, key.mv_size);
         records = hash_crc32c(records, stored.mv_data, stored.mv_size);
     }

@@ -43,7 +43,6 @@ Test(message_values, a_snapshot_has_an_index_a_path_and_a_sum)
 {
     const struct slice path = BYTES("/a"), sum = BYTES(SUM), nul = {"/\0a", 3};
     expect_refused(MSG_SNAPSHOT_MAKE, &(union message){.snapshot_make = {0, 0, path}});
-    expect_refused(MSG_SNAPSHOT_MAKE, &(union message){.snapshot_make = {1, 0, {"", 0}}});
     expect_refused(MSG_SNAPSHOT_MAKE, &(union message){.snapshot_make = {1, 0, nul}});
     expect_refused(MSG_SNAPSHOT_MADE, &(union message){.snapshot_made = {1, 0, 1, {"", 0}, 0}});
     expect_refused(MSG_SNAPSHOT_MADE, &(union message){.snapshot_made = {1, E_IO, 1, sum, 0}});

@@ -214,8 +214,7 @@ Test(snapshot_store, what_was_made_is_found_newest_first)
     cr_assert_eq(list.items[1]->index, 200);
     cr_assert_eq(list.items[2]->index, 10);
     cr_assert_eq(list.damaged, 0);
-    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
-        cr_assert_eq(snapshot_store_verify(folder, NULL, list.items[0], SNAPSHOT_PROC(i)), 0);
+    cr_assert_eq(snapshot_store_verify(folder, list.items[0]->index, NULL, NULL), 0);
 }
 
 Test(snapshot_store, what_was_being_made_is_thrown_away_and_what_was_being_received_stays)
@@ -278,10 +277,9 @@ Test(snapshot_store, a_changed_byte_is_found_by_the_sum)
     int fd = open(path, O_WRONLY);
     cr_assert_eq(pwrite(fd, "P", 1, 0), 1);
     close(fd);
-    cr_assert_eq(snapshot_store_verify(folder, NULL, list.items[0], PROC_STORAGE), E_CORRUPT);
-    cr_assert_eq(snapshot_store_verify(folder, NULL, list.items[0], PROC_CACHEQ), 0);
+    cr_assert_eq(snapshot_store_verify(folder, 10, NULL, NULL), E_CORRUPT);
     cr_assert_eq(unlink(path), 0);
-    cr_assert_eq(snapshot_store_verify(folder, NULL, list.items[0], PROC_STORAGE), E_CORRUPT);
+    cr_assert_eq(snapshot_store_verify(folder, 10, NULL, NULL), E_CORRUPT);
 }
 
 Test(snapshot_store, a_snapshot_of_another_cluster_is_refused_and_left_alone)

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "base/error.h"
+#include "procs/raft/wal/wal_scrub.h"
 #include "tests/unit/raft/log_folder.h"
 
 static struct log_folder folder;
@@ -157,4 +158,38 @@ Test(segments, every_flipped_bit_of_the_small_files_is_found)
         free(bytes);
     }
     cr_assert_eq(log_open(&folder), 0);
+}
+
+Test(segments, a_scrub_finds_a_missing_segment_and_a_cut_repairs_the_log)
+{
+    struct wal_scrub scrub;
+    uint64_t index;
+    log_make_segments(&folder);
+    cr_assert_eq(log_open(&folder), 0);
+    log_remove_segment(&folder, 3);
+    wal_scrub_begin(&scrub, folder.wal);
+    wal_scrub_run(&scrub);
+    cr_assert_eq(wal_scrub_end(&scrub, folder.wal), 0);
+    cr_assert(wal_find_damage(folder.wal, &index));
+    wal_cut(folder.wal, index - 1, 1);
+    cr_assert(wal_find_damage(folder.wal, &index));
+    wal_cut(folder.wal, index, 1);
+    cr_assert_not(wal_find_damage(folder.wal, &index));
+    log_reopen(&folder);
+    cr_assert_eq(folder.state.last_index, 60);
+}
+
+Test(segments, a_segment_that_is_cut_during_a_scrub_is_no_damage)
+{
+    struct wal_scrub scrub;
+    uint64_t index;
+    log_make_segments(&folder);
+    cr_assert_eq(log_open(&folder), 0);
+    wal_scrub_begin(&scrub, folder.wal);
+    wal_cut(folder.wal, 40, 1);
+    log_reopen(&folder); /* waits for the removal */
+    wal_scrub_run(&scrub);
+    cr_assert_neq(scrub.damaged_sequence, 0);
+    cr_assert_eq(wal_scrub_end(&scrub, folder.wal), 0);
+    cr_assert_not(wal_find_damage(folder.wal, &index));
 }

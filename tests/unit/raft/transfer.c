@@ -322,9 +322,7 @@ void transfer_expect_equal(void)
     cr_assert_eq(list.damaged, 0);
     cr_assert_eq(list.items[0]->index, transfer.snapshot->index);
     cr_assert_eq(list.items[0]->members.count, 1);
-    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
-        cr_assert_eq(snapshot_store_verify(transfer.to, NULL, transfer.snapshot, SNAPSHOT_PROC(i)),
-                     0);
+    cr_assert_eq(snapshot_store_verify(transfer.to, transfer.snapshot->index, NULL, NULL), 0);
     snapshot_part_path(path, transfer.to, SNAPSHOT_INCOMING, 0, PROC_STORAGE);
     cr_assert_neq(access(path, F_OK), 0);
     snapshot_list_fini(&list);

@@ -10,6 +10,8 @@
 #include "base/error.h"
 #include "base/path.h"
 #include "base/rng.h"
+#include "shm/map/map_copy.h"
+#include "shm/map/map_private.h"
 #include "shm/map/map_walk.h"
 #include "shm/map/map_write.h"
 
@@ -183,8 +185,21 @@ void random_map_read(struct map *map, struct buf *state)
         MDB_val key, data;
         cr_assert_eq(mdb_cursor_open(txn, map_database(map, database), &cursor), 0);
         while (mdb_cursor_get(cursor, &key, &data, MDB_NEXT) == 0)
-            random_map_note(database, &key, &data, state);
+            if (!map_key_is(&key, MAP_META_CHECKSUM))
+                random_map_note(database, &key, &data, state);
         mdb_cursor_close(cursor);
     }
     map_write_abort(map);
+}
+
+bool random_map_is_intact(void)
+{
+    struct map_copy *copy;
+    bool is_over;
+    cr_assert(map_has_checksum(random_map));
+    cr_assert_eq(map_copy_begin(&copy, random_map), 0);
+    bool is_intact =
+        map_copy_read(copy, UINT64_MAX, NULL, NULL, &is_over) == 0 && !map_copy_differs(copy);
+    map_copy_end(&copy);
+    return is_intact;
 }

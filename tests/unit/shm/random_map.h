@@ -30,5 +30,7 @@ uint64_t random_growth(const struct map *map);
 /* All records of the state, in the order of databases and keys. */
 void random_map_read(struct map *map, struct buf *state);
 int random_map_note(enum map_database database, const MDB_val *key, const MDB_val *data, void *arg);
+/* Whether random_map passes the check of a copy. It must have a checksum. */
+bool random_map_is_intact(void);
 
 #endif

@@ -99,6 +99,7 @@ static void compact_under_writes(void)
     expect_same(random_map, new_map);
     take_place();
     expect_same(random_map, new_map);
+    cr_assert(random_map_is_intact());
     map_close(&new_map);
 }
 
@@ -297,7 +298,7 @@ Test(map_compaction, pages_that_deletions_have_emptied_are_given_back)
     uint64_t data_bytes = measure();
     cr_assert_geq(usage.page_bytes, 2 * data_bytes);
     cr_assert_geq(usage.file_bytes, 5 * data_bytes);
-    cr_assert_eq(usage.records, 20000 + 3);
+    cr_assert_eq(usage.records, 20000 + 4);
     usage = compact();
     cr_assert_eq(measure(), data_bytes);
     cr_assert_leq(usage.file_bytes, data_bytes * 3 / 2);

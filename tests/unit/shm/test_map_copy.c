@@ -59,6 +59,7 @@ static void copy_under_writes(struct buf *state)
         if (!is_over)
             is_over = read_step(copy, state);
     }
+    cr_assert_not(map_copy_differs(copy));
     map_copy_end(&copy);
 }
 

@@ -35,12 +35,6 @@ static int note(enum map_database database, const MDB_val *key, const MDB_val *d
     return 0;
 }
 
-static bool is_changes_record(unsigned database, const MDB_val *key)
-{
-    const struct slice name = slice_of(key->mv_data, key->mv_size);
-    return database == MAP_META && slice_equal(name, slice_text(MAP_META_CHANGES));
-}
-
 static void read_all(struct map *map, bool has_changes, struct buf *state)
 {
     MDB_txn *txn;
@@ -53,7 +47,8 @@ static void read_all(struct map *map, bool has_changes, struct buf *state)
             continue;
         cr_assert_eq(mdb_cursor_open(txn, map_database(map, i), &cursor), 0);
         while (mdb_cursor_get(cursor, &key, &data, MDB_NEXT) == 0) {
-            if (has_changes || !is_changes_record(i, &key))
+            if (i != MAP_META || map_meta_is_state(&key) ||
+                (has_changes && map_key_is(&key, MAP_META_CHANGES)))
                 note(i, &key, &data, state);
         }
         mdb_cursor_close(cursor);
@@ -83,6 +78,7 @@ static void copy_read(void)
     if (!is_copied)
         return;
     cr_assert(slice_equal(buf_slice(&expected), buf_slice(&copied)));
+    cr_assert_not(map_copy_differs(copy));
     rewriting_copies++;
 }
 

@@ -85,7 +85,7 @@ static void stop_cleanly(uint64_t index)
     cr_assert_eq(map_write_commit(map, index), 0);
     cr_assert_eq(map_sync(map), 0);
     map_close(&map);
-    cr_assert_eq(store_mark_clean(folder, MAP_VALUES), 0);
+    cr_assert_eq(store_mark_clean(folder, MAP_VALUES, UINT64_MAX), 0);
 }
 
 /* Opens the store, and returns its applied index; 0 for a map that was recreated. */
