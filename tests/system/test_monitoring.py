@@ -39,9 +39,10 @@ def queries():
         ("check", "rules", ALERTS),
         ("test", "rules", "tests/monitoring/alerts_test.yml"),
         ("test", "rules", "tests/monitoring/backups_test.yml"),
+        ("test", "rules", "tests/monitoring/damage_test.yml"),
         ("test", "rules", "tests/monitoring/queues_test.yml"),
     ],
-    ids=["syntax", "alerts", "backups", "queues"],
+    ids=["syntax", "alerts", "backups", "damage", "queues"],
 )
 def test_rules(command):
     run = subprocess.run(

@@ -193,6 +193,51 @@ groups:
           summary: "INSI node {{ $labels.instance }} refuses requests at its bound of {{ $labels.bound }}"
           description: "See \"A shared bound refuses requests\" in docs/operations/runbook.md."
 
+      # A repair at a start precedes the first scrape, so increase() could miss it.
+      - alert: InsiDamageRepaired
+        expr: >-
+          sum without (worker) (
+            (insi_map_repairs_total > 0 unless insi_map_repairs_total == insi_map_repairs_total offset 1h)
+            or (insi_snapshot_repairs_total > 0 unless insi_snapshot_repairs_total == insi_snapshot_repairs_total offset 1h)
+            or (insi_log_repairs_total > 0 unless insi_log_repairs_total == insi_log_repairs_total offset 1h)
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: "INSI node {{ $labels.instance }} has repaired damaged data"
+          description: "See \"Damaged data\" in docs/operations/runbook.md."
+
+      - alert: InsiRepairFails
+        expr: >-
+          insi_repair_failures_total > 0
+          unless insi_repair_failures_total == insi_repair_failures_total offset 2h
+        labels: {severity: critical}
+        annotations:
+          summary: "INSI node {{ $labels.instance }} could not check or repair its data"
+          description: "See \"Damaged data\" in docs/operations/runbook.md."
+
+      - alert: InsiStatesDiffer
+        expr: increase(insi_state_differences_total[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "INSI node {{ $labels.instance }} has found that the states of nodes differ"
+          description: "See \"Damaged data\" in docs/operations/runbook.md."
+
+      - alert: InsiSnapshotsFail
+        expr: >-
+          increase(insi_snapshot_failures_total[15m]) > 5
+          unless time() - insi_snapshot_timestamp_seconds < 900
+        labels: {severity: warning}
+        annotations:
+          summary: "INSI node {{ $labels.instance }} cannot make snapshots"
+          description: "See \"Damaged data\" in docs/operations/runbook.md."
+
+      - alert: InsiLeaderWasSlow
+        expr: increase(insi_raft_slow_handovers_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "INSI node {{ $labels.instance }} was slow, and has handed over leadership"
+          description: "Check the disk and the processor of that machine."
+
       # A cluster that never made a backup has no time of one. It gets two days for its first.
       - alert: InsiBackupOld
         expr: >-
