@@ -6,7 +6,7 @@ import { cacheKey, clientOf, TtlLimit, type AdapterOptions } from "./adapter.js"
 import { Conflict, type Client } from "./index.js";
 
 export interface InsiStoreOptions extends AdapterOptions {
-  /** What the store's keys begin with in the cache. Each limiter needs its own. Default: `rate/`. */
+  /** What the store's keys begin with. Each limiter needs its own. Default: `rate/`. */
   prefix?: string | undefined;
 }
 

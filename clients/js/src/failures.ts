@@ -114,7 +114,7 @@ export function isTransient(error: unknown): error is errors.InsiError {
   return error instanceof errors.Unavailable || error instanceof errors.OutcomeUnknown;
 }
 
-/** Whether the endpoint would refuse any call, as a proxy without a route or another cluster does. */
+/** Whether the endpoint would refuse any call, like a proxy without a route or another cluster. */
 export function isEndpointRefusal(error: unknown): error is errors.InsiError {
   if (error instanceof errors.BadResponse) return ![400, 413, 414, 431].includes(error.status ?? 0);
   return error instanceof errors.AuthenticationFailed;

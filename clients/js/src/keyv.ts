@@ -10,7 +10,7 @@ export interface KeyvInsiOptions extends ConnectOptions {
   client?: Client | undefined;
   /** What the store's keys begin with in the cache. Default: `keyv/`. */
   prefix?: string | undefined;
-  /** The most seconds that an entry lives. By default, only one without a ttl is limited to a day. */
+  /** The most seconds that an entry lives. Default: a day, but only if it has no ttl. */
   maxTtl?: number | undefined;
   /** Whether a full cache may remove the store's entries before their time. Default: true. */
   evict?: boolean | undefined;

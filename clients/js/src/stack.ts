@@ -48,7 +48,7 @@ export function fetchStack(fetch: Fetch, isInPage: boolean): Stack {
   return {
     async send(node, { method, path, headers, body }, { signal }) {
       // Browsers and frameworks such as Next.js must neither cache responses nor queue equal
-      // requests. Browsers do that only with a GET, and no-store also bypasses their preflight cache.
+      // requests. Browsers do that only with a GET, and no-store bypasses their preflight cache.
       const cache = isInPage && method !== "GET" ? "default" : "no-store";
       // Where fetch may follow a redirect, it keeps a copy of the whole upload.
       const init = { method, headers, body, signal, redirect: "error", cache };
