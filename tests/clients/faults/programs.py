@@ -13,7 +13,7 @@ from conformance import reading
 from conformance.driver import PATIENCE, Failed, command, environment
 
 from harness import binaries
-from harness.client import expect
+from harness.client import Client, Dropped, expect
 from harness.wait import until
 
 from .faults import HEALTHY, LEADER
@@ -22,6 +22,19 @@ INSIC = os.environ.get("INSI_TEST_INSIC", binaries.INSIC)
 CALLS, STREAMS = 2, 6  # seconds that these may pause for longer than the cluster
 PACE = 0.25  # seconds between steps
 WARM_UP = 20  # calls after which a client looks for the leader
+
+
+class Witness(Client):
+    """The test's own client, at the healthy node. All its writes have idempotency keys."""
+
+    def __init__(self, node, token):
+        super().__init__(node.http_port, token, host=node.http_host, connect=node.connect)
+
+    def call(self, *request):
+        try:
+            return super().call(*request)
+        except Dropped:  # a node that wakes from the stall closes connections that have timed out
+            return super().call(*request)
 
 
 class Program:
@@ -34,7 +47,7 @@ class Program:
     def __init__(self, site, library, driver=None):
         self.site, self.library, self.driver = site, library, driver
         self.token = site.cluster.create_key(repr(self), HEALTHY)
-        self.api = site.cluster.nodes[HEALTHY].client(self.token)
+        self.api = Witness(site.cluster.nodes[HEALTHY], self.token)
         self.db = driver and driver.connect(endpoints=site.urls, token=self.token)
         self.task = None  # a call of the driver that must last
         self.steps = []  # when each began and ended
