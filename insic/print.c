@@ -117,12 +117,6 @@ void print_progress_end(void)
     print_shows_progress = false;
 }
 
-void print_bytes(FILE *out, struct slice bytes)
-{
-    fwrite(bytes.data, 1, bytes.len, out);
-    putc('\n', out);
-}
-
 static char *print_dump(const json_t *value)
 {
     char *text = json_dumps(value, JSON_COMPACT | JSON_ENCODE_ANY | JSON_REAL_PRECISION(15));

@@ -36,9 +36,6 @@ void print_progress_end(void);
 /* Prints untrusted text, with '?' for each control character and each byte that is not UTF-8. */
 void print_printable(FILE *out, struct slice text);
 
-/* Bytes as they are, and a newline. */
-void print_bytes(FILE *out, struct slice bytes);
-
 /* The bytes of a JSON string, including NUL, or any other JSON in compact form. No newline. */
 void print_json_value(FILE *out, const json_t *value);
 

@@ -80,12 +80,6 @@ void pack_bool(struct pack *pack, bool value)
         msgpack_pack_false(&packer);
 }
 
-void pack_nil(struct pack *pack)
-{
-    msgpack_packer packer = pack_packer(pack);
-    msgpack_pack_nil(&packer);
-}
-
 static bool pack_fits(struct pack *pack, size_t len)
 {
     if (len > UINT32_MAX)
@@ -315,14 +309,6 @@ struct slice unpack_text(struct unpack *unpack)
     else
         unpack_fail(unpack, E_INVALID);
     return unpack_borrow(unpack, len);
-}
-
-bool unpack_nil(struct unpack *unpack)
-{
-    if (!unpack_more(unpack) || *unpack->at != PACK_NIL)
-        return false;
-    unpack->at++;
-    return true;
 }
 
 bool unpack_more(const struct unpack *unpack)

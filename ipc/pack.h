@@ -34,7 +34,6 @@ void pack_bytes(struct pack *pack, struct slice value); /* msgpack bin */
 void pack_text(struct pack *pack, struct slice value);  /* msgpack str */
 void pack_gather(struct pack *pack,
                  const struct gather_buf *value); /* bin; after pack_init_gather */
-void pack_nil(struct pack *pack);
 void pack_refuse(struct pack *pack); /* the caller found a value too large: E_TOO_LARGE */
 int pack_result(const struct pack *pack);
 
@@ -51,7 +50,6 @@ int64_t unpack_i64(struct unpack *unpack);
 bool unpack_bool(struct unpack *unpack);
 struct slice unpack_bytes(struct unpack *unpack);  /* bin only; borrowed from the input */
 struct slice unpack_text(struct unpack *unpack);   /* str only; borrowed from the input */
-bool unpack_nil(struct unpack *unpack);            /* consumes a nil when it is next */
 bool unpack_more(const struct unpack *unpack);     /* no error and bytes left */
 uint64_t unpack_error_code(struct unpack *unpack); /* a number that fits base/error.h's codes */
 void unpack_refuse(struct unpack *unpack);         /* the caller found a value invalid: E_INVALID */

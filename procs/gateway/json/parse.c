@@ -13,7 +13,6 @@
 #include "procs/gateway/json/scan.h"
 
 #define JSON_HEX_DIGITS 4
-#define JSON_UTF8_BYTES 4 /* maximum length of one character */
 
 #define JSON_FEW_NAMES 8
 

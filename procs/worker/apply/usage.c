@@ -361,17 +361,6 @@ void usage_refuse(enum quota_kind kind, struct worker_result *result)
     worker_result_add(result, slice_text(quota_name(kind)));
 }
 
-int usage_admit(const struct apply_context *context, const struct scope *scope,
-                enum quota_kind kind, uint64_t more_bytes, struct worker_result *result)
-{
-    uint64_t quota_left;
-
-    int error = usage_quota_left(context, scope, kind, &quota_left);
-    if (error == 0 && more_bytes > quota_left)
-        usage_refuse(kind, result);
-    return error;
-}
-
 int usage_admit_put(const struct apply_context *context, enum map_database database,
                     const struct command *command, size_t stored_len, struct worker_result *result)
 {

@@ -3,7 +3,7 @@
  *
  * Counting. The map reports every change of a record in the databases of usage_sources (usage.c),
  * so no command can forget to count. Only bytes outside the map need usage_charge and
- * usage_refund. A command that may add bytes asks usage_admit before it writes anything.
+ * usage_refund. A command that may add bytes first asks usage_admit_put or usage_quota_left.
  *
  * The backfill. Releases below level 2 count nothing, so their records are counted later, in the
  * order of databases and keys. The raise of the level does the first step, and each QUOTA_COUNT
@@ -58,11 +58,8 @@ int usage_quota_left(const struct apply_context *context, const struct scope *sc
                      enum quota_kind kind, uint64_t *out);
 /* Makes E_QUOTA_EXCEEDED the result, with the name of the limit as its detail. */
 void usage_refuse(enum quota_kind kind, struct worker_result *result);
-/* Refuses unless the scope has quota left for more_bytes. 0 bytes always fit. */
-int usage_admit(const struct apply_context *context, const struct scope *scope,
-                enum quota_kind kind, uint64_t more_bytes, struct worker_result *result);
-/* Like usage_admit, for a record of stored_len bytes, which replaces the one with the command's
- * key. */
+/* Refuses unless the scope has quota left for a record of stored_len bytes, which replaces the one
+ * with the command's key. */
 int usage_admit_put(const struct apply_context *context, enum map_database database,
                     const struct command *command, size_t stored_len, struct worker_result *result);
 

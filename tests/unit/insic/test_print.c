@@ -38,15 +38,6 @@ static json_t *json(const char *text)
     return value;
 }
 
-Test(print, a_value_is_printed_byte_for_byte)
-{
-    struct text text;
-    print_bytes(text_open(&text), slice_of("a\0\n\x1b", 4));
-    EXPECT(&text, "a\0\n\x1b\n");
-    print_bytes(text_open(&text), slice_of("", 0));
-    EXPECT(&text, "\n");
-}
-
 Test(print, strings_are_bare_and_other_json_is_compact)
 {
     struct text text;

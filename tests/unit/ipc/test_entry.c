@@ -134,7 +134,7 @@ static int decode_of(uint64_t version, uint64_t worker, uint32_t part_count, boo
         pack_bytes(&pack, slice_text("c"));
     }
     if (with_tail)
-        pack_nil(&pack);
+        pack_bool(&pack, false);
     return entry_decode(&decoded, buf_slice(&out));
 }
 

@@ -214,7 +214,7 @@ Test(message_values, a_cluster_has_as_many_members_as_fit)
     pack_bool(&pack, true);
     pack_array(&pack, MSG_CLUSTER_MEMBERS + 1);
     for (unsigned i = 0; i < 100 * MSG_CLUSTER_MEMBERS; i++)
-        pack_nil(&pack);
+        pack_bool(&pack, false);
     unpack_init(&body, buf_slice(&buf));
     cr_assert_eq(msg_cluster_answer_decode(&got.cluster_answer, &body), E_INVALID);
     buf_fini(&buf);

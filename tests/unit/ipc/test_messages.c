@@ -87,8 +87,6 @@ static enum kind kind_of(const uint8_t *at)
 static void step_over(struct unpack *body)
 {
     struct unpack tries[4] = {*body, *body, *body, *body};
-    if (unpack_nil(body))
-        return;
     if (kind_of(body->at) == KIND_ARRAY) {
         for (uint32_t left = unpack_array(body); left > 0; left--)
             step_over(body);

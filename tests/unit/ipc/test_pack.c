@@ -120,17 +120,14 @@ Test(pack, bytes_are_not_text_and_text_is_not_bytes)
 
 Test(pack, booleans_nils_and_arrays_survive)
 {
-    pack_array(&writer, 4);
+    pack_array(&writer, 3);
     pack_bool(&writer, true);
     pack_bool(&writer, false);
-    pack_nil(&writer);
     pack_u64(&writer, 7);
     struct unpack unpack = reader();
-    cr_assert_eq(unpack_array(&unpack), 4);
+    cr_assert_eq(unpack_array(&unpack), 3);
     cr_assert(unpack_bool(&unpack));
     cr_assert(!unpack_bool(&unpack));
-    cr_assert(unpack_nil(&unpack));
-    cr_assert(!unpack_nil(&unpack), "a number is not consumed as nil");
     cr_assert(unpack_more(&unpack));
     cr_assert_eq(unpack_u64(&unpack), 7);
     cr_assert(!unpack_more(&unpack));
@@ -183,7 +180,6 @@ Test(pack, the_first_error_sticks)
     unpack_refuse(&unpack);
     cr_assert_eq(unpack_end(&unpack), E_INVALID);
     cr_assert(!unpack_more(&unpack));
-    cr_assert(!unpack_nil(&unpack));
 }
 
 Test(pack, empty_input_is_truncated_for_every_getter)
@@ -259,7 +255,7 @@ Test(pack, random_bytes_never_lead_outside)
                 unpack_array(&unpack);
                 break;
             default:
-                unpack_nil(&unpack);
+                unpack_bool(&unpack);
                 break;
             }
             cr_assert(unpack.at <= unpack.end);

@@ -13,7 +13,7 @@ static int apply_deeds(void *arg, const struct apply_context *context, struct co
     const struct value_view value = {command->value, context->index};
     (void)arg;
     if (deeds & ASKS)
-        cr_assert_eq(usage_admit(context, &command->scope, QUOTA_VALUES, 1, result), 0);
+        cr_assert_eq(usage_admit_put(context, MAP_VALUES_DB, command, 1, result), 0);
     if (deeds & WRITES)
         cr_assert_eq(value_put(context->txn, map_database(applier.map, MAP_VALUES_DB),
                                &command->scope, command->key, &value, false),
