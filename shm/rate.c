@@ -1,17 +1,13 @@
 /* rate.c - rate limiters in memory that all gateways share. */
 #include "shm/rate.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/mman.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/error.h"
+#include "shm/shared_file.h"
 
 #define RATE_FILE_BYTES 4096
 #define RATE_LINE_BYTES 64
@@ -32,42 +28,15 @@ struct rate {
 _Static_assert(sizeof(struct rate_cell) * (RATE_BULK + 1) <= RATE_FILE_BYTES, "one page");
 _Static_assert(ATOMIC_LLONG_LOCK_FREE == 2, "shared between processes");
 
-static int rate_map(struct rate *rate, int fd)
-{
-    struct stat status;
-    if (fstat(fd, &status) != 0)
-        return E_IO;
-    if (!S_ISREG(status.st_mode) || status.st_size > RATE_FILE_BYTES)
-        return E_INVALID;
-    /* Allocate the memory now: a full tmpfs is then an error here instead of a SIGBUS later. */
-    int error = posix_fallocate(fd, 0, RATE_FILE_BYTES);
-    if (error != 0) {
-        errno = error;
-        return E_IO;
-    }
-    void *page = mmap(NULL, RATE_FILE_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
-    if (page == MAP_FAILED)
-        return E_IO;
-    rate->cells = page;
-    return 0;
-}
-
 int rate_open(struct rate **out, const char *path)
 {
+    void *cells;
     *out = NULL;
-    int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
-    if (fd < 0)
-        return E_IO;
-    struct rate *rate = mem_alloc(sizeof(*rate));
-    int error = rate_map(rate, fd);
-    int saved = errno;
-    close(fd);
-    errno = saved;
-    if (error != 0) {
-        free(rate);
+    int error = shared_file_open_counters(&cells, NULL, path, RATE_FILE_BYTES, RATE_FILE_BYTES);
+    if (error != 0)
         return error;
-    }
-    *out = rate;
+    *out = mem_alloc(sizeof(**out));
+    (*out)->cells = cells;
     return 0;
 }
 

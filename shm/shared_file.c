@@ -95,3 +95,33 @@ void shared_file_close(void *page)
     const struct shared_file_head *head = page;
     munmap(page, head->bytes);
 }
+
+static int shared_file_map_counters(void **out, int fd, size_t bytes, size_t used_bytes)
+{
+    struct stat status;
+
+    if (fstat(fd, &status) != 0)
+        return E_IO;
+    if (!S_ISREG(status.st_mode) || (uint64_t)status.st_size > bytes)
+        return E_INVALID;
+    errno = posix_fallocate(fd, 0, (off_t)used_bytes);
+    if (errno != 0 || ftruncate(fd, (off_t)bytes) != 0)
+        return E_IO;
+    *out = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    return *out != MAP_FAILED ? 0 : E_IO;
+}
+
+int shared_file_open_counters(void **out, int *out_fd, const char *path, size_t bytes,
+                              size_t used_bytes)
+{
+    int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+    if (fd < 0)
+        return E_IO;
+    int error = shared_file_map_counters(out, fd, bytes, used_bytes), saved = errno;
+    if (error == 0 && out_fd != NULL)
+        *out_fd = fd;
+    else
+        close(fd);
+    errno = saved;
+    return error;
+}

@@ -1,9 +1,11 @@
-/* shared_file.h - files of shared memory that insid creates for the workers of a node. Each begins
- * with a head that names its format, so a worker of another release does not misread it. */
+/* shared_file.h - files of shared memory that insid creates for the workers of a node. The board
+ * and the metrics begin with a head that names their format, so a worker of another release does
+ * not misread them. The gateways' counters have none. */
 #ifndef INSI_SHM_SHARED_FILE_H
 #define INSI_SHM_SHARED_FILE_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 struct shared_file_head {
@@ -21,5 +23,11 @@ int shared_file_create(const char *path, const struct shared_file_head *head);
 int shared_file_open(void **out, const char *path, const struct shared_file_head *head,
                      bool writable);
 void shared_file_close(void *page);
+
+/* Maps a file of counters, and creates it (zeros, mode 0600) if it is missing. Only its first
+ * used_bytes are allocated. The caller unmaps it, and closes *out_fd, unless out_fd is NULL. Returns
+ * E_IO with errno, or E_INVALID if the file is something else. */
+int shared_file_open_counters(void **out, int *out_fd, const char *path, size_t bytes,
+                              size_t used_bytes);
 
 #endif

@@ -6,12 +6,12 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/mman.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/check.h"
 #include "base/error.h"
 #include "base/limits.h"
+#include "shm/shared_file.h"
 
 #define SUBSCRIBER_COUNT_LINE_BYTES 64
 
@@ -54,36 +54,19 @@ static bool subscriber_count_is_alive(const struct subscriber_count *counts, uns
            lock.l_type != F_UNLCK;
 }
 
-static int subscriber_count_map(struct subscriber_count *counts)
-{
-    struct stat status;
-    if (fstat(counts->fd, &status) != 0)
-        return E_IO;
-    if (!S_ISREG(status.st_mode) || (uint64_t)status.st_size > SUBSCRIBER_COUNT_FILE_BYTES)
-        return E_INVALID;
-    /* Allocate the memory now: a full tmpfs is then an error here instead of a SIGBUS later. */
-    int error = posix_fallocate(counts->fd, 0, SUBSCRIBER_COUNT_FILE_BYTES);
-    if (error != 0) {
-        errno = error;
-        return E_IO;
-    }
-    void *page =
-        mmap(NULL, SUBSCRIBER_COUNT_FILE_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, counts->fd, 0);
-    if (page == MAP_FAILED)
-        return E_IO;
-    counts->cells = page;
-    return 0;
-}
-
 int subscriber_count_open(struct subscriber_count **out, const char *path, unsigned index)
 {
     CHECK(index < LIMIT_GATEWAYS);
+    const size_t bytes = SUBSCRIBER_COUNT_FILE_BYTES;
+    void *cells;
+    int fd;
     *out = NULL;
+    int error = shared_file_open_counters(&cells, &fd, path, bytes, bytes);
+    if (error != 0)
+        return error;
     struct subscriber_count *counts = mem_alloc(sizeof(*counts));
-    counts->index = index;
-    counts->fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
-    int error = counts->fd < 0 ? E_IO : subscriber_count_map(counts);
-    error = error != 0 ? error : subscriber_count_lock(counts);
+    *counts = (struct subscriber_count){cells, fd, index};
+    error = subscriber_count_lock(counts);
     if (error != 0) {
         int saved = errno;
         subscriber_count_close(&counts);
@@ -99,10 +82,8 @@ void subscriber_count_close(struct subscriber_count **counts)
 {
     if (*counts == NULL)
         return;
-    if ((*counts)->cells != NULL)
-        munmap((*counts)->cells, SUBSCRIBER_COUNT_FILE_BYTES);
-    if ((*counts)->fd >= 0)
-        close((*counts)->fd); /* also releases the lock, so nobody counts this cell any more */
+    munmap((*counts)->cells, SUBSCRIBER_COUNT_FILE_BYTES);
+    close((*counts)->fd); /* also releases the lock, so nobody counts this cell any more */
     free(*counts);
     *counts = NULL;
 }

@@ -1,18 +1,15 @@
 /* traffic.c - the tables of requests and subscribers by scope. */
 #include "shm/traffic.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/mman.h>
-#include <unistd.h>
 
 #include "base/bytes.h"
 #include "base/check.h"
-#include "base/error.h"
 #include "base/limits.h"
 #include "shm/rate.h"
+#include "shm/shared_file.h"
 
 #define TRAFFIC_LIMITERS 8192
 #define TRAFFIC_COUNTS 16384
@@ -26,7 +23,7 @@ struct traffic_count {
     _Atomic uint64_t word; /* the high bits of a tag, and a count; free if that is 0 */
 };
 
-struct traffic_file { /* sparse: each gateway allocates its own table */
+struct traffic_file { /* sparse: only the tables of existing gateways are allocated */
     struct traffic_limiter limiters[TRAFFIC_LIMITERS];
     struct traffic_count counts[LIMIT_GATEWAYS][TRAFFIC_COUNTS];
 };
@@ -50,39 +47,19 @@ static uint64_t traffic_tag(const struct scope *scope)
 
 /* ---- the file ---- */
 
-/* Allocates the memory now: a full tmpfs is then an error here instead of a SIGBUS later. */
-static struct traffic_file *traffic_map(int fd, unsigned index)
-{
-    const off_t shared_bytes = offsetof(struct traffic_file, counts);
-    const off_t own_bytes = TRAFFIC_COUNTS * sizeof(struct traffic_count);
-
-    int error = posix_fallocate(fd, 0, shared_bytes);
-    if (error == 0)
-        error = posix_fallocate(fd, shared_bytes + index * own_bytes, own_bytes);
-    if (error != 0) {
-        errno = error;
-        return NULL;
-    }
-    if (ftruncate(fd, sizeof(struct traffic_file)) != 0)
-        return NULL;
-    void *file = mmap(NULL, sizeof(struct traffic_file), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
-    return file != MAP_FAILED ? file : NULL;
-}
-
 int traffic_open(struct traffic **out, const char *path, const struct subscriber_count *counts,
                  unsigned index)
 {
     CHECK(index < LIMIT_GATEWAYS);
+    const size_t used_bytes = offsetof(struct traffic_file, counts) +
+                              sizeof(struct traffic_count) * TRAFFIC_COUNTS * (index + 1);
+    void *memory;
     *out = NULL;
-    int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
-    if (fd < 0)
-        return E_IO;
-    struct traffic_file *file = traffic_map(fd, index);
-    int saved = errno;
-    close(fd);
-    errno = saved;
-    if (file == NULL)
-        return E_IO;
+    int error =
+        shared_file_open_counters(&memory, NULL, path, sizeof(struct traffic_file), used_bytes);
+    if (error != 0)
+        return error;
+    struct traffic_file *file = memory;
     for (unsigned i = 0; i < TRAFFIC_COUNTS; i++)
         atomic_store(&file->counts[index][i].word, 0);
     *out = mem_alloc(sizeof(**out));

@@ -22,7 +22,7 @@ struct traffic;
 struct traffic_count;
 
 /* Creates the file (mode 0600) if it does not exist. counts: those of the gateway with this index,
- * borrowed, and none of them taken yet. Returns E_IO with errno. */
+ * borrowed, and none of them taken yet. Returns E_IO with errno, or E_INVALID. */
 int traffic_open(struct traffic **out, const char *path, const struct subscriber_count *counts,
                  unsigned index);
 void traffic_close(struct traffic **traffic);
