@@ -3,8 +3,8 @@
 .PHONY: test test-more test-long test-programs test-ahead unit units fakes sim sim-short core-pure \
 	system system-quick system-more system-long system-san test-upgrade releases wakeups nemesis \
 	soak check check-ahead lint docs-check format format-check tidy cppcheck ruff shellcheck san \
-	san-ahead san-quick failures-are-found bench bench-apply bench-cacheq bench-publish \
-	bench-blobs bench-cluster bench-events bench-large bench-transactions bench-wakeups bench-watch
+	san-ahead san-quick failures-are-found bench bench-apply bench-cacheq \
+	bench-blobs bench-cluster bench-events bench-transactions bench-wakeups bench-watch
 
 C_FILES := $(sort $(shell git ls-files '*.c' '*.h' 2>/dev/null || \
 	find . -name '*.[ch]' -not -path './build*'))
@@ -380,16 +380,6 @@ bench-cacheq: ITEMS ?= 10000000
 bench-cacheq: $(BENCH_CACHEQ)
 	$(Q)$(BENCH_CACHEQ) $(FOLDER) $(ENTRIES) $(ITEMS)
 
-## make bench-publish  the same of events: publishing, matching, fan-out (SUBSCRIPTIONS=, EVENTS=)
-BENCH_PUBLISH := $(BUILD)/tests/bench-publish
-PUBLISH_BENCH := tests/bench/publish.c $(call without_main,$(EVENTS_SRC))
-$(eval $(call program,$(BENCH_PUBLISH),$(PUBLISH_BENCH),$(OWN_STATE),$(SYS_STATE)))
-bench-publish: FOLDER ?= /dev/shm/insi-bench-publish
-bench-publish: SUBSCRIPTIONS ?= 100000
-bench-publish: EVENTS ?= 200000
-bench-publish: $(BENCH_PUBLISH)
-	$(Q)$(BENCH_PUBLISH) $(FOLDER) $(SUBSCRIPTIONS) $(EVENTS)
-
 ## make bench         the numbers of docs/performance.md, of this machine (BENCH_ARGS=--help)
 bench: deps-bench
 	$(Q)$(MAKE) --no-print-directory all
@@ -419,11 +409,6 @@ bench-watch: deps-bench
 .PHONY: bench-steady
 bench-steady: all $(BENCH_CLIENTS)
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/steady.py $(BENCH_ARGS)
-
-## make bench-large   small requests next to SETs of 60 MB, on one node and on three (BENCH_ARGS=--help)
-bench-large: deps-bench
-	$(Q)$(MAKE) --no-print-directory all
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/large.py $(BENCH_ARGS)
 
 ## make bench-blobs   1 GiB up and down on three nodes, beside other clients (BENCH_ARGS=--help)
 bench-blobs: all $(PRELOADS)

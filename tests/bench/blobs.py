@@ -4,10 +4,10 @@
     make bench-blobs
     python3 tests/bench/blobs.py [--mib N] [--follower] [--sync-ms N] [--bulk-rate SIZE]
 
-curl uploads the blob, and downloads it again. The sixteen clients of large.py read and write small
-values at all nodes: beside each transfer, and beside the snapshots that the blob causes. They also
-run alone, before and after all that. A shorter time alone would miss the machine's own hiccups,
-which decide a p99. Private memory is the largest RssAnon of a process, without the page cache.
+curl uploads the blob, and downloads it again. The clients of small_clients.py read and write at all
+nodes: beside each transfer, and beside the snapshots that the blob causes. They also run alone,
+before and after all that. A shorter time alone would miss the machine's own hiccups, which decide a
+p99. Private memory is the largest RssAnon of a process, without the page cache.
 
 In a virtual machine, the host may take the processors away. A ratio says little unless this stolen
 time is about the same beside the transfer and alone."""
@@ -22,10 +22,12 @@ import subprocess
 import tempfile
 import time
 
-from large import BASE, Cluster, Table, at, run_small
+from small_clients import BASE, at, run_small
 
-# large.py has put the harness on the path.
-from harness.disk import slow_syncs  # isort: skip
+# small_clients.py has put the harness on the path.
+from bench import Table
+from harness.cluster import Cluster
+from harness.disk import slow_syncs
 
 ALONE_S = 25
 SAMPLE_S = 0.1

@@ -25,7 +25,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).parent.parent / "system"))
 
 from events import finish
-from large import at, run_small
+from small_clients import at, run_small
 from steady import fill
 from transactions import CONNECTIONS, add_comparison, insid_of, take_turns
 
