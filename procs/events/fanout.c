@@ -2,11 +2,68 @@
  * the list of the subscribers that get it. */
 #include "procs/events/fanout.h"
 
+#include <stdlib.h>
+
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
 #include "base/log.h"
 #include "ipc/link_private.h"
+
+/* ---- subscribers by topic ---- */
+
+#define TOPIC_SUBSCRIBERS_FIRST 2
+
+struct topic { /* a topic or prefix with subscribers */
+    struct prefix_entry entry;
+    struct fanout_subscriber **subscribers;
+    unsigned count, capacity;
+};
+
+static void topics_end(struct prefix_entry *entry, void *arg)
+{
+    (void)arg;
+    free(((struct topic *)entry)->subscribers);
+}
+
+/* pattern: a topic, or a prefix followed by '*' (ipc/events_gateway.h). */
+static void topics_add(struct prefix_index *topics, struct fanout_subscriber *subscriber,
+                       const struct scope *scope, struct slice pattern)
+{
+    CHECK(pattern.len > 0);
+    bool is_prefix = ((const char *)pattern.data)[pattern.len - 1] == '*';
+    struct slice text = slice_of(pattern.data, pattern.len - (is_prefix ? 1 : 0));
+    struct topic *topic =
+        (struct topic *)prefix_index_get(topics, scope, text, is_prefix, sizeof(*topic));
+    if (topic->count == topic->capacity)
+        topic->subscribers = mem_grow(topic->subscribers, &topic->capacity,
+                                      sizeof(topic->subscribers[0]), TOPIC_SUBSCRIBERS_FIRST);
+    subscriber->topic = topic;
+    subscriber->topic_slot = topic->count;
+    topic->subscribers[topic->count++] = subscriber;
+}
+
+static void topics_remove(struct prefix_index *topics, struct fanout_subscriber *subscriber)
+{
+    struct topic *topic = subscriber->topic;
+    struct fanout_subscriber *last = topic->subscribers[--topic->count];
+
+    topic->subscribers[subscriber->topic_slot] = last;
+    last->topic_slot = subscriber->topic_slot;
+    subscriber->topic = NULL;
+    if (topic->count > 0)
+        return;
+    free(topic->subscribers);
+    prefix_index_remove(topics, &topic->entry);
+}
+
+static void topics_collect(struct prefix_entry *entry, void *found)
+{
+    const struct topic *topic = (const struct topic *)entry;
+
+    for (unsigned i = 0; i < topic->count; i++)
+        fanout_subscriber_list_push(found, topic->subscribers[i]);
+}
 
 /* ---- positions and states ---- */
 
@@ -134,7 +191,7 @@ static void fanout_outrun(struct fanout *fanout, struct fanout_subscriber *subsc
 
 static void fanout_clear(struct fanout *fanout)
 {
-    topics_free(&fanout->topics);
+    prefix_index_fini(&fanout->topics, topics_end);
     fanout_subscribers_free(&fanout->subscribers);
     fanout_subscriber_list_free(&fanout->found);
     fanout_subscriber_list_free(&fanout->getting);
@@ -325,7 +382,8 @@ static bool fanout_send(struct fanout *fanout, const struct ring_event *event,
     fanout->found.count = 0;
     fanout->getting.count = 0;
     buf_clear(&fanout->recipients);
-    topics_match(&fanout->topics, &event->scope, event->topic, &fanout->found);
+    prefix_index_match(&fanout->topics, &event->scope, event->topic, topics_collect,
+                       &fanout->found);
     for (unsigned i = 0; i < fanout->found.count && may_continue; i++) {
         struct fanout_subscriber *subscriber = fanout->found.items[i];
         if (subscriber->state != state || !ring_is_ahead(event, subscriber->position))
@@ -479,7 +537,8 @@ void fanout_on_drop(struct fanout *fanout, const struct ring_event *event)
     if (!fanout_may_miss(fanout, event->index))
         return;
     fanout->found.count = 0;
-    topics_match(&fanout->topics, &event->scope, event->topic, &fanout->found);
+    prefix_index_match(&fanout->topics, &event->scope, event->topic, topics_collect,
+                       &fanout->found);
     for (unsigned i = 0; i < fanout->found.count; i++) {
         if (ring_is_ahead(event, fanout_place(fanout, fanout->found.items[i])))
             fanout_outrun(fanout, fanout->found.items[i]);

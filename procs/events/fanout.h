@@ -22,10 +22,10 @@
 #define INSI_PROCS_EVENTS_FANOUT_H
 
 #include "base/buf.h"
+#include "base/prefix_index.h"
 #include "ipc/events_gateway.h"
 #include "procs/events/event_quota.h"
 #include "procs/events/fanout_subscribers.h"
-#include "procs/events/topics.h"
 #include "shm/ring.h"
 
 #define FANOUT_SWEEP_EVENTS 4096      /* events that a sweep reads per turn */

@@ -28,7 +28,7 @@ struct fanout_subscriber {
     uint64_t window, unpaid;
     enum fanout_subscriber_state state;
     unsigned topic_slot;                    /* index in topic->subscribers */
-    struct topic *topic;                    /* see topics.h */
+    struct topic *topic;                    /* its pattern (fanout.c) */
     LIST_ENTRY(fanout_subscriber) in_queue; /* in the queue of its state; unused while live */
 };
 

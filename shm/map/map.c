@@ -562,6 +562,15 @@ int map_sync(struct map *map)
     return map_error(map, "env_sync", mdb_env_sync(map->env, 1));
 }
 
+uint64_t map_end(const struct map *map)
+{
+    MDB_envinfo info;
+    MDB_stat stat;
+
+    CHECK(mdb_env_info(map->env, &info) == 0 && mdb_env_stat(map->env, &stat) == 0);
+    return (info.me_last_pgno + 1) * stat.ms_psize;
+}
+
 int map_fd(const struct map *map)
 {
     int fd;

@@ -61,15 +61,6 @@ int map_data_size(const struct map *map, MDB_txn *txn, uint64_t *bytes, uint64_t
     return 0;
 }
 
-uint64_t map_end(const struct map *map)
-{
-    MDB_envinfo info;
-    MDB_stat stat;
-
-    CHECK(mdb_env_info(map->env, &info) == 0 && mdb_env_stat(map->env, &stat) == 0);
-    return (info.me_last_pgno + 1) * stat.ms_psize;
-}
-
 /* ---- moves ---- */
 
 /* Moves the lock file first. is_begun: this resumes a move, so a missing file was moved before. */

@@ -115,7 +115,7 @@ void call_check_lock(struct request *request)
 
 static bool conditions_name_lock(const struct request *request)
 {
-    const struct json_value *object = params_object(request);
+    const struct json_value *object = request_object(request);
     return route_conditions(request->route)->handle != NULL &&
            (json_find(object, "lock") != NULL || json_find(object, "fence") != NULL);
 }
@@ -128,7 +128,7 @@ static bool conditions_name_tags(const struct request *request)
 static bool conditions_name_key(const struct request *request)
 {
     const struct route *check = route_conditions(request->route)->key_check;
-    return check != NULL && conditions_find(check, params_object(request)) != 0;
+    return check != NULL && conditions_find(check, request_object(request)) != 0;
 }
 
 bool conditions_are_named(const struct request *request)

@@ -114,7 +114,7 @@ void call_queues_delete(struct request *request)
 
 static bool consumer_groups_take_topics(struct request *request, struct slice *out)
 {
-    const struct json_value *array = json_find(params_object(request), "topics");
+    const struct json_value *array = json_find(request_object(request), "topics");
     if (!admission_check_rights(request, TOKEN_SUBSCRIBE))
         return false;
     struct buf *topics = write_new_buf(request, LIMIT_GROUP_TOPICS_BYTES);

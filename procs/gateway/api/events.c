@@ -87,7 +87,7 @@ void call_events_publish(struct request *request)
     struct command command = {.operation = COMMAND_EVENT_PUBLISH, .scope = request->who.scope};
     if (!events_take(request, &command.key, &command.value))
         return;
-    const struct json_value *body = params_object(request);
+    const struct json_value *body = request_object(request);
     if (params_find_added(request, body, "follow_up") != NULL &&
         !params_bool(request, body, "follow_up", &command.follows_up))
         return;

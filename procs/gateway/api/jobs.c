@@ -193,7 +193,7 @@ int call_jobs_list(struct request *request, struct map *map, MDB_txn *txn)
 
 static bool jobs_take_ids(struct request *request, struct slice *out)
 {
-    const struct json_value *jobs = params_array(request, params_object(request), "jobs");
+    const struct json_value *jobs = params_array(request, request_object(request), "jobs");
     if (jobs == NULL)
         return false;
     request->write.items = json_count(jobs);
@@ -220,7 +220,7 @@ void call_jobs_move(struct request *request)
     struct command command;
     if (!write_take(request, &command))
         return;
-    const bool names_jobs = json_find(params_object(request), "jobs") != NULL;
+    const bool names_jobs = json_find(request_object(request), "jobs") != NULL;
     const bool stays = slice_equal(command.to, command.key);
     if (stays && !names_jobs) {
         request_refuse(

@@ -39,7 +39,7 @@ static bool leases_take_one(struct request *request, const struct json_value *va
 /* The body has "id" or "ids". */
 static bool leases_take(struct request *request, struct slice *out)
 {
-    const struct json_value *body = params_object(request);
+    const struct json_value *body = request_object(request);
     const struct json_value *one = json_find(body, "id"), *all = json_find(body, "ids");
     if ((one != NULL) == (all != NULL)) {
         request_refuse(request, REPLY_BAD_REQUEST,
@@ -72,7 +72,7 @@ void call_leases_settle(struct request *request)
 
 static bool leases_take_error(struct request *request, struct slice *out)
 {
-    const struct json_value *error = json_find(params_object(request), "error");
+    const struct json_value *error = json_find(request_object(request), "error");
     if (error == NULL || (json_text(error, out) && out->len <= LIMIT_QUEUE_ERROR_BYTES))
         return true;
     request_refuse(request, REPLY_BAD_REQUEST, "'error' must be a string of at most 1024 bytes");
@@ -88,7 +88,7 @@ void call_leases_nack(struct request *request)
     if (!write_take(request, &command) || !leases_take(request, &command.leases) ||
         !leases_take_error(request, &command.error))
         return;
-    const struct json_value *body = params_object(request);
+    const struct json_value *body = request_object(request);
     if (json_find(body, "counts") != NULL && !params_bool(request, body, "counts", &counts))
         return;
     if (params_find_added(request, body, "dead") != NULL &&

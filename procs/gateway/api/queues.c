@@ -247,7 +247,7 @@ void call_queues_peeked(struct request *request, const struct inflight_outcome *
 /* "paused" and "create" */
 static bool queues_take_flags(struct request *request, struct command *command)
 {
-    const struct json_value *body = params_object(request);
+    const struct json_value *body = request_object(request);
     bool is_paused, creates = true;
     if (json_find(body, "paused") != NULL) {
         if (!params_bool(request, body, "paused", &is_paused))
@@ -265,10 +265,10 @@ static bool queues_take_flags(struct request *request, struct command *command)
 static const struct json_value *queues_find_setting(struct request *request, const char *name,
                                                     enum json_kind kind)
 {
-    const struct json_value *value = json_find(params_object(request), name);
+    const struct json_value *value = json_find(request_object(request), name);
     if (json_is(value, kind) && write_takes_hint(request, ORDER_KEYS_LEVEL))
         return value;
-    return params_find_added(request, params_object(request), name);
+    return params_find_added(request, request_object(request), name);
 }
 
 /* "order_by_topic" and "max_leased" */
@@ -276,7 +276,7 @@ static bool queues_take_concurrency(struct request *request, struct command *com
 {
     bool is_on;
     if (queues_find_setting(request, "order_by_topic", JSON_KIND_FALSE) != NULL) {
-        if (!params_bool(request, params_object(request), "order_by_topic", &is_on))
+        if (!params_bool(request, request_object(request), "order_by_topic", &is_on))
             return false;
         command->order_by_topic = is_on ? COMMAND_SWITCH_ON : COMMAND_SWITCH_OFF;
     }
@@ -320,7 +320,7 @@ void call_queues_new(struct request *request)
     else if (command.lease_ms != QUEUE_LEASE_KEPT || command.max_attempts != QUEUE_ATTEMPTS_KEPT ||
              command.dead.len > 0)
         command.operation = COMMAND_QUEUE_SET;
-    if (params_find_added(request, params_object(request), "topics") != NULL)
+    if (params_find_added(request, request_object(request), "topics") != NULL)
         consumer_groups_set(request, &command);
     else
         write_propose(request, &command);
@@ -329,7 +329,7 @@ void call_queues_new(struct request *request)
 /* A name gives access to nothing, so it need not have the token's prefix. */
 static bool queues_take_name(struct request *request, const char *field, struct slice *out)
 {
-    const struct json_value *name = params_find_added(request, params_object(request), field);
+    const struct json_value *name = params_find_added(request, request_object(request), field);
     if (name == NULL || (json_text(name, out) && out->len > 0 && out->len <= LIMIT_KEY_BYTES))
         return true;
     request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(field),
@@ -341,7 +341,7 @@ static bool queues_take_name(struct request *request, const char *field, struct 
 static bool queues_take_options(struct request *request, struct command *command)
 {
     const struct json_value *priority =
-        params_find_added(request, params_object(request), "priority");
+        params_find_added(request, request_object(request), "priority");
     if (priority != NULL)
         command->priority = json_is(priority, JSON_KIND_INTEGER) ? priority->integer : INT64_MAX;
     if (command->priority < -LIMIT_QUEUE_PRIORITY || command->priority > LIMIT_QUEUE_PRIORITY) {
@@ -410,7 +410,7 @@ void call_queues_pop(struct request *request)
     struct command command;
     if (!write_take(request, &command))
         return;
-    const struct json_value *body = params_object(request);
+    const struct json_value *body = request_object(request);
     request->write.is_list = json_find(body, "count") != NULL;
     bool is_new =
         request->call != NULL || request->write.is_list || json_find(body, "lease") != NULL;

@@ -628,7 +628,7 @@ void call_transaction_alone(struct request *request)
 {
     struct transaction *transaction = request->own;
     if (transaction == NULL) {
-        const struct json_value *body = params_object(request);
+        const struct json_value *body = request_object(request);
         request->own = transaction = transactions_new(request, body, json_next(body), 1);
         transaction->is_one_write = true;
     }

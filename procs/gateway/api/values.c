@@ -131,7 +131,7 @@ static bool batch_decode_values(struct request *request, const struct json_value
         if (!params_decode_member(request, item, "value"))
             return false;
     }
-    return params_check_no_encoding(request, params_object(request), "items");
+    return params_check_no_encoding(request, request_object(request), "items");
 }
 
 static bool batch_encode(struct request *request, const struct json_value *array,

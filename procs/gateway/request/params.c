@@ -75,14 +75,9 @@ bool params_body(struct request *request, enum reply_error too_many, const struc
         if (!params_parse(request, too_many))
             return false;
     }
-    *out = params_object(request);
+    *out = request_object(request);
     request->has_body = request->has_body || unknown_fields_check_body(request, *out);
     return request->has_body;
-}
-
-const struct json_value *params_object(const struct request *request)
-{
-    return request->call != NULL ? request->call : json_root(&request->body);
 }
 
 const struct json_value *params_array(struct request *request, const struct json_value *object,

@@ -20,9 +20,6 @@ bool params_parse(struct request *request, enum reply_error too_many);
  * invalid. */
 bool params_parse_calls(struct request *request);
 
-/* Returns the object that params_body has parsed. */
-const struct json_value *params_object(const struct request *request);
-
 /* A member that is an array of 1 to LIMIT_BATCH_ITEMS items. NULL after a refusal. */
 const struct json_value *params_array(struct request *request, const struct json_value *object,
                                       const char *name);

@@ -124,6 +124,12 @@ static inline void request_need_level(struct request *request, uint32_t level)
     request->write.level = level > request->write.level ? level : request->write.level;
 }
 
+/* Returns the object that params_body has parsed. */
+static inline const struct json_value *request_object(const struct request *request)
+{
+    return request->call != NULL ? request->call : json_root(&request->body);
+}
+
 static inline uint64_t request_timeout_ms(const struct request *request)
 {
     return request->shared->process->config.limits.request_timeout_ms;

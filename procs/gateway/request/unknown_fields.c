@@ -11,7 +11,6 @@
 #include "base/utf8.h"
 #include "ipc/transaction.h"
 #include "procs/gateway/request/answer.h"
-#include "procs/gateway/request/params.h"
 
 #define UNKNOWN_FIELDS_TEXT_BYTES 64
 #define UNKNOWN_FIELDS_NAMES_MAX (WRITE_FIELDS_MAX + 2 * ROUTE_NAMES_MAX)
@@ -187,7 +186,7 @@ static const char *unknown_fields_selection_advice(const struct request *request
     case COMMAND_QUEUE_PURGE:
         return "'; it deletes all items of the queue, unlike /queue/remove";
     case COMMAND_QUEUE_MOVE:
-        return json_find(params_object(request), "jobs") == NULL
+        return json_find(request_object(request), "jobs") == NULL
                    ? "'; list the items to move in the field 'jobs'"
                    : NULL;
     default:
@@ -244,7 +243,7 @@ static bool unknown_fields_parameter_selects(const struct request *call, struct 
          *field != NULL; field++) {
         struct slice text;
         if (slice_equal(name, slice_text(*field)) &&
-            json_text(json_find(params_object(call), *field), &text) && slice_equal(text, value))
+            json_text(json_find(request_object(call), *field), &text) && slice_equal(text, value))
             return false;
     }
     return !unknown_fields_selects_all(name, value);
@@ -284,7 +283,7 @@ static bool unknown_fields_check_selection(struct request *call, const struct re
                                            const char *const *fields)
 {
     const char *advice = unknown_fields_selection_advice(call);
-    const struct json_value *object = params_object(request);
+    const struct json_value *object = request_object(request);
     struct unknown_fields_names taken = {0};
     if (advice == NULL)
         return true;

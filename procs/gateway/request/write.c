@@ -147,7 +147,7 @@ uint64_t write_results_limit(const struct request_shared *shared, enum proc work
 
 bool write_take_fields(struct request *request, const struct route *route, struct command *command)
 {
-    const struct json_value *body = params_object(request);
+    const struct json_value *body = request_object(request);
     *command = (struct command){.operation = route->command, .scope = request->who.scope};
     command->limit_bytes = route->worker == PROC_CACHEQ
                                ? write_cache_limit(request->shared)

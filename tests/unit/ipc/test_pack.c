@@ -118,7 +118,7 @@ Test(pack, bytes_are_not_text_and_text_is_not_bytes)
     cr_assert_eq(unpack.error, E_INVALID);
 }
 
-Test(pack, booleans_nils_and_arrays_survive)
+Test(pack, booleans_and_arrays_survive)
 {
     pack_array(&writer, 3);
     pack_bool(&writer, true);

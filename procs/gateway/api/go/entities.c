@@ -114,7 +114,7 @@ void call_go_limits_set(struct request *request)
         return;
     if (search->is_root)
         request_refuse(request, REPLY_BAD_REQUEST, "the root token cannot have limits");
-    else if (go_limits_take(request, params_object(request), search->wanted))
+    else if (go_limits_take(request, request_object(request), search->wanted))
         limits_propose(request, &search->entity.account.scope, search->wanted);
 }
 
@@ -164,7 +164,7 @@ struct go_list {
 
 static bool go_list_take_count(struct request *request, const char *name, uint64_t *out)
 {
-    const struct json_value *value = json_find(params_object(request), name);
+    const struct json_value *value = json_find(request_object(request), name);
     if (value != NULL && (!json_is(value, JSON_KIND_INTEGER) || value->integer < 0)) {
         request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
                              "' must be a whole number from 0");
