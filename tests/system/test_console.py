@@ -906,8 +906,8 @@ def test_a_queue_shows_its_schedules_and_the_arguments_of_tasks(console, api, to
         console.wait_column("Value", ["add (1, 2) {'to': 'ada'}"])
     assert console.column("Schedule") == [MARKUP, "night"]
     night = console.wait_row(Cron="0 3 * * *", Zone="Europe/Berlin")
-    assert night["Last time"].startswith("2023-11-14 22:13 UTC")
-    assert console.wait_row(Cron="–")["Last time"] == "2100-01-01 00:00 UTC in the future"
+    assert night["Last job or start"].startswith("2023-11-14 22:13 UTC")
+    assert console.wait_row(Cron="–")["Last job or start"] == "2100-01-01 00:00 UTC in the future"
 
 
 def test_the_cluster_shows_how_full_the_cache_is_and_where_maps_are(open_console, make_cluster):

@@ -64,7 +64,7 @@ export function scheduleCards({ rows, hasMore }) {
     ["Schedule", ({ name }) => code(name)],
     ["Cron", ({ cron }) => textCell(cron)],
     ["Zone", ({ tz }) => textCell(tz)],
-    ["Last time", lastCell],
+    ["Last job or start", lastCell],
   ], ({ name }) => name));
   if (hasMore) made.append(paragraph(muted(code("insic queue schedules"), " lists the rest.")));
   made.dataset.key = "schedules";
