@@ -279,6 +279,10 @@ run: deps-build
 	$(Q)$(MAKE) --no-print-directory all
 	$(Q)BUILD=$(abspath $(BUILD)) exec sh tests/run-local.sh cluster.yaml.example
 
+## make compile_flags.txt  the flags of the build, for clangd
+compile_flags.txt: $(BUILD)/flags
+	$(Q)printf '%s\n' -xc $(CPPFLAGS_ALL) $(WARN) -Wno-unknown-warning-option >$@
+
 ## make clean         remove what was built (BUILD=, and its sanitized twin)
 clean:
 	rm -rf $(BUILD) $(BUILD)-san
