@@ -9,11 +9,13 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
+from unittest import mock
 
 import pytest
 from conftest import until
 
 import insi
+from insi._request import write_request
 
 
 async def coroutine(job):
@@ -311,3 +313,16 @@ def test_an_attempt_fails_once_its_commit_has_been_refused_for_too_long(db, monk
     monkeypatch.setattr("insi._tx._commit", refuse)
     monkeypatch.setattr("insi._worker.SPACE_WAIT", 0.2)
     assert "StorageFull" in dead_letter(db, lambda job: job.tx.add("n", 1)).error
+
+
+def test_only_the_workers_own_wait_ends_at_a_whole_second(db):
+    with (
+        mock.patch("insi._waiting.time", time=lambda: 1000.25),
+        mock.patch("insi._queue.write_request", wraps=write_request) as pops,
+        db.queue("q").worker(print),
+    ):
+        began = time.monotonic()
+        assert db.queue("q").pop(wait=0.3) is None
+        assert time.monotonic() - began > 0.25
+        until(lambda: pops.call_args)
+    assert pops.call_args.args[1]["wait"] == 4.75

@@ -7,6 +7,7 @@ and the new request takes over the place in line.
 
 import contextlib
 import dataclasses
+import time
 from collections.abc import Callable
 
 from . import errors
@@ -16,10 +17,18 @@ from ._runtime import Coro, Flag, Mailbox, T, log, now
 from ._session import Reply, Session, backoff
 from ._values import Json
 
-_TURN = 10.0  # seconds that one request waits at most
+_TURN = 10  # seconds that one request waits at most
 
 # The turn is over, its node has stopped, or no node answers: line up again while time is left.
 _AGAIN = (errors.Conflict, errors.LockLost, errors.QueueEmpty, *OUTAGE)
+
+
+def aligned_wait(longest: int) -> float:
+    """A wait of up to `longest` seconds that ends at a whole second of the wall clock.
+
+    Each wait begins and ends with a log entry. Those of all idle clients then share their syncs.
+    """
+    return round(longest - time.time() % 1, 3)
 
 
 async def wait_in_line(
@@ -60,7 +69,7 @@ async def wait_in_line(
         request = write_request(path, body | {"wait": turn} if turn else body)
         while True:
             # The last request begins one turn before the deadline, so that it ends on time.
-            lead = min(deadline - now() - turn, turn / 2)
+            lead = min(deadline - now() - turn, aligned_wait(_TURN // 2))
             is_last = lead < 0.01
             request = dataclasses.replace(request, wait=turn if is_last else lead)
             latest, due = runtime.flag(), now() + lead

@@ -17,11 +17,12 @@ from ._runtime import Coro, Flag, Mailbox, Task, log, now
 from ._session import MAX_JOBS_A_CALL, backoff
 from ._tx import Call
 from ._values import Duration, seconds
+from ._waiting import aligned_wait
 
 if TYPE_CHECKING:
     from ._queue import Queue
 
-_WORKER_WAIT = 5.0  # short, because a frozen node is noticed only after the wait
+_WORKER_WAIT = 5  # short, because without probes a frozen node is noticed only after the wait
 _LAST_POP_GRACE = 0.5  # a job that is on its way when the pop is broken off waits out its lease
 _LONGEST_ACK_WAIT = 1.0  # for this long, jobs that were popped during acks wait for them
 _TAKEOVER_TIME = 10.0  # the pop that has got the job again has answered by then
@@ -270,7 +271,8 @@ class Worker:
 
     async def _pop(self, count: int) -> list[Job]:
         queue, lease = self._queue, await self._queue._find_lease(self._pops)
-        items, sent = await queue._pop_items(self._pops, lease, count, _WORKER_WAIT, self._stop)
+        wait = aligned_wait(_WORKER_WAIT)
+        items, sent = await queue._pop_items(self._pops, lease, count, wait, self._stop)
         return [Job(self._session, queue, item, lease, sent) for item in items]
 
     async def _watch_jobs(self, finished: Flag) -> None:
