@@ -7,6 +7,7 @@ import pytest
 
 from harness import maps
 from harness.client import Dropped, expect
+from harness.damage import REBUILD, REPAIRED
 from harness.disk import Disk, Unavailable
 from harness.wait import until
 
@@ -90,5 +91,17 @@ def test_a_gateway_that_finds_damage_has_the_map_rebuilt(cluster, node, damage, 
 
     assert until(read, "the value is back", 30) == wanted["k0500"]
     assert reason in node.log.find("map_discarded", process="storage")[0].fields["reason"]
+    assert stored(client) == wanted
+    client.close()
+
+
+@pytest.mark.long
+def test_a_map_that_crashes_its_snapshots_is_rebuilt(cluster, node):
+    cluster.allow(*REBUILD, "Assertion .* failed", "child=storage.* signal=6")
+    client = cluster.tenant("tenant")
+    wanted = store(client, "only")
+    damage_leaves(node, b"only value 500 ", make_a_branch_without_children)
+    assert node.scrub().stdout == REPAIRED
+    assert "crashed" in node.log.find("map_check_failed")[0].fields["reason"]
     assert stored(client) == wanted
     client.close()

@@ -5,6 +5,7 @@ import os
 import signal
 import struct
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from harness import damage, maps, wal
 from harness.client import BASE, expect
 from harness.damage import CLEAN, REBUILD, REPAIRED
 from harness.restoring import back_up
+from harness.snapshots import SMALL
 from harness.wait import until
 
 RIGHT, WRONG = b"balance=100", b"balance=900"
@@ -167,6 +169,21 @@ def test_a_damaged_log_is_repaired_before_a_start_refuses_it(cluster, node):
     assert node.scrub().stdout == CLEAN
     node.kill()
     assert account(node.start()) == RIGHT
+
+
+def test_files_that_come_and_go_during_a_scrub_are_no_damage(make_cluster):
+    node = make_cluster(**SMALL).start().nodes[0]
+
+    def write():
+        with closing(node.root()) as root:
+            while len(node.log.find("scrub_done")) < 3 and not node.log.problems():
+                expect(root.set("filler", "x" * 500_000), 200)
+
+    with ThreadPoolExecutor() as pool:
+        writer = pool.submit(write)
+        while not writer.done():
+            assert node.scrub().stdout == CLEAN
+    writer.result()
 
 
 def test_a_scrub_comes_a_day_after_the_last_one_in_spite_of_restarts(node):

@@ -55,7 +55,9 @@ class Data:
         cached = {f"k{self.chance.randrange(30)}": self.text() for _ in range(10)}
         items = [self.text() for _ in range(3)]
         calls = [{"call": "/set", "key": k, "value": v} for k, v in values.items()]
-        calls += [{"call": "/cache/set", "key": k, "value": v, "ttl": 3600} for k, v in cached.items()]
+        calls += [
+            {"call": "/cache/set", "key": k, "value": v, "ttl": 3600} for k, v in cached.items()
+        ]
         calls += [{"call": "/queue/push", "key": "queue", "value": item} for item in items]
         calls += [{"call": "/events", "topic": "news", "data": item} for item in items]
         key, self.blob = self.text()[:16], self.chance.randbytes(10_000)
