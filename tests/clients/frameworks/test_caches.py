@@ -99,6 +99,10 @@ def test_the_settings_of_flask_caching_apply(db, setting):
     assert (cache.get("k"), other.get("k")) == (None, b"\xff")
 
 
+def test_the_settings_of_flask_may_have_any_keys(db):
+    assert InsiCache.factory(None, {404: "page.html"}, [], {}).set("k", 1)
+
+
 @pytest.mark.parametrize(
     ("warning", "make"),
     [

@@ -42,7 +42,7 @@ class InsiCache(BaseCache):
             settings["url"] = url
         elif str(config.get("CACHE_REDIS_URL")).startswith("insi"):  # some only offer this setting
             settings["url"] = config.pop("CACHE_REDIS_URL")
-        warn_of_options(name for name in config if name.startswith("CACHE_REDIS_") and config[name])
+        warn_of_options(it for it in config if str(it).startswith("CACHE_REDIS_") and config[it])
         return cls(*args, **settings | kwargs)
 
     @property
