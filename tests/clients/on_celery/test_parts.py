@@ -20,7 +20,7 @@ import pytest
 from celery import chord, group
 from celery.app.task import Context
 from celery.exceptions import ChordError
-from insi._session import read_request
+from insi._request import read_request
 from insi.celery._fragments import Reassembler, publish_any_size
 from kombu.exceptions import OperationalError
 

@@ -120,7 +120,8 @@ class _Apply:
         if result := self._on_apply(trace, *arguments, **options):
             self._in_children.add(result)
             # When the consumer stops, the pool discards all tasks that are not yet accepted. This
-            # one may still run, so the pool must enforce its limits and read its outcome.
+            # one may still run, so the pool must enforce its limits and read its outcome. It may also
+            # never be accepted, so it must no longer prevent a shrink.
             result.discard = self._in_children.clear
         return result
 

@@ -26,11 +26,12 @@ from .._streams import Event, Gap
 from .._sync import Client, Stream
 from .._threads import run
 from .._values import Json, Value, decode
+from .._waiting import aligned_wait
 from .._worker import SUSPECT_FROM
 from ._fragments import Reassembler
 
 LONGEST_LEASE = 24 * 3600
-_WAIT = 10.0  # of a pop; a frozen node is noticed only after it
+_WAIT = 10  # of a pop
 _BUSY = 0.5  # a younger pop probably has jobs on their way, so it is not broken off
 _MAX_WAIT = 1.0  # jobs that the consumer cannot take for this long go back, for other workers
 _ACK_PAUSE = 0.01  # lets the acks of a busy worker gather; a single one is sent at once
@@ -295,7 +296,7 @@ class Jobs(Source):
         super().__init__(wake)
 
     def _fetch(self, count: int) -> list[Json]:
-        return self.leases.pop(self._session, count, _WAIT)
+        return self.leases.pop(self._session, count, aligned_wait(_WAIT))
 
     def _give_back(self) -> None:
         jobs = [message["properties"]["delivery_tag"] for message in iter(self.take, None)]
