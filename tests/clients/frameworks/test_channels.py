@@ -4,6 +4,8 @@ import asyncio
 import functools
 import itertools
 import os
+import threading
+from unittest.mock import Mock
 
 import insi.channels
 import msgpack
@@ -52,7 +54,7 @@ class Chat(AsyncWebsocketConsumer):
 async def test_websockets_share_one_stream_and_their_groups_expire(make_cluster, connect):
     cluster = make_cluster(sessions={"maxConnections": 1}).start()
     db = connect(cluster.create_key("chat"), *cluster.nodes)
-    config = {"hosts": ["insi://?prefix=shop:"], "group_expiry": 1000, "expiry": 20}
+    config = {"hosts": ["insi://?prefix=shop:"], "group_expiry": 1000}
     layers = {"default": {"BACKEND": "insi.channels.ChannelLayer", "CONFIG": config}}
     with override_settings(CHANNEL_LAYERS=layers):
         sockets = [ApplicationCommunicator(Chat(), {"type": "websocket"}) for _ in range(30)]
@@ -66,7 +68,7 @@ async def test_websockets_share_one_stream_and_their_groups_expire(make_cluster,
         assert (await socket.receive_output(PATIENCE))["bytes"] == b"\xff"
         await socket.send_input({"type": "websocket.disconnect", "code": 1000})
         await socket.wait(PATIENCE)
-    until(lambda: not [*db.cache.list(), *db.queues(), *db.list()], "the ping expires", PATIENCE)
+    assert not [*db.cache.list(), *db.queues(), *db.list()]
 
 
 async def test_a_failover_loses_and_repeats_no_message(leader):
@@ -160,31 +162,86 @@ def test_a_sweep_keeps_a_message_that_arrives_meanwhile(db, monkeypatch):
     assert [job.value for job in db.queue("asgi/unread").items()] == ["new"]
 
 
-async def test_groups_skip_a_process_until_it_answers_its_ping(db, monkeypatch, caplog):
-    monkeypatch.setattr(insi.channels, "_SHORTEST_PING_TIMEOUT", 0)
-    sender, alive, absent = ChannelLayer(expiry=0.05), ChannelLayer(expiry=1000), ChannelLayer()
-    await alive.new_channel()
-    ids = [alive._process.id, absent._process.id, "0" * 16]  # the last is of release 0.6.0
-    for id in ids:
-        await sender.group_add("room", f"specific.{id}!name")
+async def test_a_sweep_keeps_a_message_that_is_being_received(db, monkeypatch):
+    def ack_in_new_queue(job, ack=insi.Job.ack):
+        db.queue("asgi/worker").delete()
+        db.call("/queue/new", {"key": "asgi/worker"})
+        ack(job)
 
-    async def recipients():
+    monkeypatch.setattr(insi.Job, "ack", ack_in_new_queue)
+    await (layer := ChannelLayer()).send("worker", {"n": 1})
+    assert await asyncio.wait_for(layer.receive("worker"), PATIENCE) == {"n": 1}
+
+
+@pytest.mark.parametrize("fault", ["late", "refused", "gap"])
+async def test_a_silent_process_costs_no_copy_and_misses_nothing(db, monkeypatch, fault):
+    monkeypatch.setattr(insi.channels, "_SHORTEST_PING_TIMEOUT", 0)
+    sender, alive, cut_off = ChannelLayer(expiry=0.05), ChannelLayer(expiry=1000), ChannelLayer()
+    is_reading, is_back = threading.Event(), threading.Event()
+    streams, topics, sent = [], [], []
+    own = f"asgi/{cut_off._process.id}"
+
+    def subscribe(client, topic, subscribe=insi.Client.subscribe, **how):
+        stream = subscribe(client, topic, **how)
+        if client is not db:
+            topics.append(topic)
+        if topic == own and not is_back.is_set():
+            streams.append(stream)
+        return stream
+
+    def next_event(stream, next_event=insi.Stream.next):
+        if stream not in streams:
+            return next_event(stream)
+        is_reading.set()
+        is_back.wait()
+        ping = next_event(stream)
+        return Mock(insi.Gap) if fault == "gap" else ping
+
+    async def send():
+        """Returns the number of copies."""
         with db.subscribe("asgi/*") as stream:
-            await sender.group_send("room", {})
+            sent.append({"n": len(sent)})
+            await sender.group_send("room", sent[-1])
             db.publish("asgi/end", b"")
             events = itertools.takewhile(lambda event: event.data, stream)
-            return {it.topic.removeprefix("asgi/") for it in events if b"name" in it.data}
+            return sum(bool(msgpack.unpackb(it.data)[1]) for it in events)
 
-    def wait_for_answer(id):
-        until(lambda: db.cache.get(f"asgi/!{id}").value == "0", "it answers", PATIENCE)
+    monkeypatch.setattr(insi.Client, "subscribe", subscribe)
+    monkeypatch.setattr(insi.Stream, "next", next_event)
+    channels = {layer: await layer.new_channel() for layer in (alive, cut_off)}
+    assert is_reading.wait(PATIENCE)
+    ended, of_0_6_0 = f"specific.p{0:016}!name", f"specific.{0:016}!name"
+    for channel in (*channels.values(), ended, of_0_6_0):
+        await sender.group_add("room", channel)
+    async with asyncio.timeout(PATIENCE):
+        assert await send() == 4
+        until(lambda: db.cache.get(f"asgi/!{alive._process.id}").text == "a", "an answer", PATIENCE)
+        while await send() > 2:
+            pass
+        sent.append({"direct": True})
+        for channel in channels.values():
+            await sender.send(channel, sent[-1])
+        assert await send() == 2
+        if fault == "refused":
+            monkeypatch.setattr(insi.Cache, "cas", Mock(side_effect=insi.StorageFull("full")))
+        is_back.set()
+        for layer, channel in channels.items():
+            assert [await layer.receive(channel) for _ in sent] == sent
+        if fault != "refused":
+            assert await send() == 3
+            db.cache.delete(f"asgi/!{cut_off._process.id}")  # as if the answer had expired
+            sender = ChannelLayer()
+            await send()
+            assert [await cut_off.receive(channels[cut_off]) for _ in range(2)] == sent[-2:]
+            assert topics[-2:] == ["asgi/*", own]
 
-    assert await recipients() == {*ids}
-    wait_for_answer(ids[0])
-    until(lambda: db.cache.get(f"asgi/!{ids[1]}").ttl < 86400 - 0.1, "the ping times out")
-    assert await recipients() == {ids[0], ids[2]}
-    await absent.new_channel()
-    wait_for_answer(ids[1])
-    assert await recipients() == {*ids} and "was unreachable" in caplog.text
+
+async def test_a_burst_may_last_longer_than_the_timeout(db, monkeypatch):
+    monkeypatch.setattr(insi.channels, "_THREADS", 1)
+    monkeypatch.setattr(insi.channels, "now", lambda: 20 * len(list(db.cache.list())))
+    layer = ChannelLayer()
+    await asyncio.gather(*(layer.group_add("room", f"worker{n}") for n in range(20)))
+    assert len(list(db.cache.list())) == 20
 
 
 async def test_the_wait_for_a_thread_counts_toward_the_timeout(make_cluster, connect, monkeypatch):

@@ -10,7 +10,9 @@ import asyncio
 import contextlib
 import functools
 import itertools
+import math
 import os
+import re
 import secrets
 import threading
 import time
@@ -23,7 +25,7 @@ import msgpack
 from channels.exceptions import ChannelFull, MessageTooLarge
 from channels.layers import BaseChannelLayer
 
-from . import Client, Entry, Event, Gap, Item, Queue, QueueLength, Stream, errors
+from . import Client, Event, Gap, Item, Queue, QueueLength, Stream, errors
 from ._adapter import (
     FULL,
     TOO_LARGE,
@@ -36,84 +38,144 @@ from ._adapter import (
 )
 from ._background import is_fatal
 from ._fork import may_start_threads
+from ._queue import DEFAULT_LEASE
 from ._runtime import T, log, now
 from ._session import backoff
 from ._url import hide, parse
 from ._values import Duration
+from ._waiting import aligned_wait
 
 _THREADS = 64
 _POP_WAIT = 10
 # A stream catches up in one burst after a failover, so `capacity` would be too small a bound.
 _MAX_BUFFERED = 10_000
-_ANSWERS_PINGS = "p"  # begins the id of a process; before 0.7.0, ids had only hex digits
+_PROCESS_ID = re.compile("p[0-9a-f]{16}")  # before 0.7.0, ids had no "p", and pings were unknown
 _SHORTEST_PING_TIMEOUT = 8  # a stream needs up to six seconds to leave a frozen node
+_ANSWERED, _SILENT = "a", "s"
 
 
-class _Liveness:
-    """Finds the processes that have ended, and left members in groups.
+class _Topics:
+    """Carries the messages for consumers, without a copy for each process that has ended.
 
-    A sender pings a process with an event for no channel, and with a cache entry that the process
-    must overwrite. The entry's value is the TTL below which the ping has timed out. Heartbeats
-    would cost writes while idle, and all processes would seem dead after a long outage.
+    A sender pings a process with an event for no channel, and with a cache entry whose value is the
+    TTL at which the ping times out. Then either the process swaps that value for _ANSWERED, or a
+    sender swaps it for _SILENT. From then on, senders name its consumers in the event for another
+    process. If it was only cut off, it reads all topics from that ping to the next one.
+
+    Heartbeats would cost writes while idle, and all processes would be silent after an outage.
     """
 
     def __init__(self, cluster: Cluster, prefix: str, expiry: float, group_expiry: float) -> None:
         self._cluster, self._prefix, self._group_expiry = cluster, prefix, group_expiry
         self._timeout = max(expiry, _SHORTEST_PING_TIMEOUT)
         self._interval = self._timeout / 10
-        self._alive: set[str] = set()  # these need no check in the current interval
+        self._checked: set[str] = set()  # these count as alive in the current interval
         self._next_interval = 0.0
 
     def _key(self, process: str) -> str:
         return f"{self._prefix}!{process}"  # no group's name has this character
 
-    @staticmethod
-    def _has_timed_out(ping: Entry) -> bool:
-        return (ping.ttl or 0) < float(ping.text)
+    def publish(self, db: Client, consumers: Mapping[str, list[str]], data: bytes) -> None:
+        """`consumers` has the names of the channels `<owner>!<name>`, by their owner."""
+        ids = {owner: id for owner in consumers if _PROCESS_ID.fullmatch(id := _process_of(owner))}
+        silent = self._find_silent(db, set(ids.values())) if len(ids) > 1 else set()
 
-    def find_dead(self, db: Client, processes: set[str]) -> set[str]:
-        """Also pings the processes that have not answered recently."""
-        if now() >= self._next_interval:
-            self._alive, self._next_interval = set(), now() + self._interval
-        ids = [id for id in processes - self._alive if id.startswith(_ANSWERS_PINGS)]
-        dead: set[str] = set()
-
-        def send_pings(part: Sequence[str], ttl: float) -> list[Any]:
+        def send(owners: Sequence[str]) -> list[Any]:
             tx = db.tx()
-            for id in part:
-                tx.cache_set(self._key(id), str(ttl - self._timeout), ttl, evict=True)
-                tx.publish(self._prefix + id, msgpack.packb(["", [], b""]))
+            carrier = min(ids.keys() & owners, key=lambda it: ids[it] in silent, default=None)
+            others = {it: consumers[it] for it in owners if ids.get(it) in silent and it != carrier}
+            for owner in owners:
+                if owner not in others:
+                    event = [owner, consumers[owner], data, *([others] if owner == carrier else [])]
+                    tx.publish(self._prefix + _process_of(owner), msgpack.packb(event))
             return tx.commit().results
 
-        # Without a ping, a process only continues to get its messages.
-        with contextlib.suppress(*FULL, errors.Forbidden, errors.NoSuchCall):
-            pings = dict(zip(ids, in_parts([*map(self._key, ids)], db.cache.get_many), strict=True))
-            dead = {id for id, ping in pings.items() if ping and self._has_timed_out(ping)}
-            due = [id for id, ping in pings.items() if not ping and id not in self._alive]
-            self._alive |= pings.keys() - dead
-            with_ttl = functools.partial(self._cluster.with_ttl, self._group_expiry)
-            in_parts(due, lambda part: with_ttl(functools.partial(send_pings, part)))
-        return dead
+        in_parts(list(consumers), send)
 
-    def answer(self, process: str) -> None:
-        """Answers an open ping. Senders need no other until that answer expires."""
+    def _find_silent(self, db: Client, processes: set[str]) -> set[str]:
+        """Also pings the others, and marks those whose ping has timed out."""
+        if now() >= self._next_interval:
+            self._checked, self._next_interval = set(), now() + self._interval
+        ids, silent, due = list(processes - self._checked), set(), []
+
+        def update(part: Sequence[str], ttl: float) -> list[Any]:
+            tx = db.tx()
+            for id in part:
+                entry = {"key": self._key(id), "ttl": ttl}
+                if ping := pings[id]:
+                    tx.call("/cache/cas", entry | {"old_value": ping.text, "new_value": _SILENT})
+                else:
+                    tx.call("/cache/setnx", entry | {"value": str(ttl - self._timeout)})
+                    tx.publish(self._prefix + id, msgpack.packb(["", [], b""]))
+            return tx.commit().results
+
+        # After a failure, a process merely continues to get its own copies.
+        with contextlib.suppress(*FULL, errors.Conflict, errors.Forbidden, errors.NoSuchCall):
+            pings = dict(zip(ids, in_parts([*map(self._key, ids)], db.cache.get_many), strict=True))
+            for id, ping in pings.items():
+                if ping and ping.text == _SILENT:
+                    silent.add(id)
+                elif not ping or (ping.text != _ANSWERED and (ping.ttl or 0) < float(ping.text)):
+                    due.append(id)
+            self._checked |= pings.keys() - silent
+            with_ttl = functools.partial(self._cluster.with_ttl, self._group_expiry)
+            in_parts(due, lambda part: with_ttl(functools.partial(update, part)))
+            self._checked -= {id for id in due if pings[id]}  # these are silent now
+        return silent
+
+    def subscribe(self, process: str) -> Iterator[tuple[list[str], bytes]]:
+        """The messages for a process from now on, each with its channels."""
+        return self._read(process, self._cluster.db.subscribe(self._prefix + process))
+
+    def _read(self, process: str, stream: Stream[Event | Gap]) -> Iterator[tuple[list[str], bytes]]:
+        pattern, answer_at = process, 0.0  # a ping may have come after an earlier stream has ended
+        try:
+            while True:
+                if now() >= answer_at:
+                    try:
+                        wanted, answer_at = self._answer(process) or pattern, math.inf
+                    except errors.Error as error:
+                        log.warning("the channel layer cannot answer a ping: %r", error)
+                        wanted, answer_at = "*", now() + self._timeout
+                    if wanted != pattern:
+                        stream = self._reopen(stream, pattern := wanted)
+                if not isinstance(event := stream.next(), Event):
+                    log.warning("the channel layer has a gap, and may have lost messages")
+                    answer_at = 0
+                elif _PROCESS_ID.fullmatch(topic := event.topic.removeprefix(self._prefix)):
+                    owner, names, data, *others = msgpack.unpackb(event.data)
+                    if topic == process and not names:
+                        answer_at = 0
+                    for it, own in ({owner: names} | dict(*others)).items():
+                        if _process_of(it) == process:
+                            yield [f"{it}!{name}" for name in own], data
+        finally:
+            stream.close()
+
+    def _answer(self, process: str) -> str | None:
+        """Answers an open ping, if any. Returns the topics that have the messages after it."""
         cache, key = self._cluster.db.cache, self._key(process)
-        for failures in itertools.count(1):
+        while (ping := cache.get(key)) and ping.text != _ANSWERED:
+            # The next ping follows this TTL. A message that is in flight must have expired by then.
+            pattern, ttl = (
+                ("*", self._timeout) if ping.text == _SILENT else (process, self._interval)
+            )
+            with contextlib.suppress(errors.Conflict):
+                self._cluster.with_ttl(ttl, functools.partial(cache.cas, key, ping.text, _ANSWERED))
+                return pattern
+        return None
+
+    def _reopen(self, stream: Stream[Event | Gap], pattern: str) -> Stream[Event | Gap]:
+        stream.close()
+        failures = 0
+        while True:
             try:
-                if not (ping := cache.get(key)):
-                    return
-                if self._has_timed_out(ping):
-                    log.warning("the channel layer was unreachable, and may have lost messages")
-                try:
-                    cache.set(key, "0", self._interval, evict=True)
-                except (*FULL, errors.TtlTooLong):
-                    cache.delete(key)
-                return
+                return self._cluster.db.subscribe(self._prefix + pattern, after=stream.cursor)
             except errors.Error as error:
-                log.warning("the channel layer cannot answer a ping: %r", error)
                 if is_fatal(error):
-                    return
-                time.sleep(backoff(failures))
+                    raise
+                log.warning("the channel layer cannot subscribe, and will retry: %r", error)
+                time.sleep(backoff(failures := failures + 1))
 
 
 class _Sweeper:
@@ -214,9 +276,9 @@ class _Sweeper:
 class _Process:
     """The threads of one process, and the messages that they have fetched for its receivers."""
 
-    def __init__(self, expiry: float, liveness: _Liveness, sweeper: _Sweeper) -> None:
-        self.id = _ANSWERS_PINGS + secrets.token_hex(8)
-        self.sweeper, self._liveness = sweeper, liveness
+    def __init__(self, expiry: float, topics: _Topics, sweeper: _Sweeper) -> None:
+        self.id = f"p{secrets.token_hex(8)}"
+        self.sweeper, self._topics = sweeper, topics
         self.threads = ThreadPoolExecutor(_THREADS, "insi")
         self._expiry = expiry
         self._lock = threading.RLock()
@@ -225,11 +287,12 @@ class _Process:
         self._popping: set[str] = set()
         self._listening: Future[None] | None = None
 
-    def listen(self, subscribe: Callable[[], Stream[Event | Gap]]) -> Future[None]:
+    def listen(self) -> Future[None]:
         """Opens the stream, unless it is open."""
 
         def start() -> None:
-            threading.Thread(target=self._read, args=[subscribe()], daemon=True).start()
+            messages = self._topics.subscribe(self.id)
+            threading.Thread(target=self._read, args=[messages], daemon=True).start()
 
         with self._lock:
             if not self._listening or (self._listening.done() and self._listening.exception()):
@@ -238,31 +301,21 @@ class _Process:
                 own.shutdown(wait=False)
             return self._listening
 
-    def _answer_ping(self) -> None:
-        threading.Thread(target=self._liveness.answer, args=[self.id], daemon=True).start()
-
-    def _read(self, stream: Stream[Event | Gap]) -> None:
+    def _read(self, messages: Iterable[tuple[list[str], bytes]]) -> None:
         swept = now()
         try:
-            self._answer_ping()  # it may have come after the end of an earlier stream
-            for event in stream:
-                if isinstance(event, Gap):
-                    log.warning("the channel layer has a gap, and may have lost messages")
-                    self._answer_ping()
-                    continue
-                owner, names, data = msgpack.unpackb(event.data)
-                if not names:
-                    self._answer_ping()
+            for channels, data in messages:
                 with self._lock:
-                    for name in names:
-                        self._deliver(f"{owner}!{name}", data)
+                    for channel in channels:
+                        self._deliver(channel, data)
                     if now() > swept + self._expiry:  # a layer never learns that a consumer ended
                         swept = now()
                         for channel in list(self._buffers):
                             self._expire(channel)
+        except errors.Closed:
+            return
         except Exception as error:  # noqa: BLE001 (the receivers raise it)
             log.error("the stream of the channel layer has ended: %r", error)
-            stream.close()
             with self._lock:
                 self._listening = None
                 for channel in list(self._waiters):
@@ -290,13 +343,17 @@ class _Process:
                     time.sleep(backoff(failures := failures + 1))
 
     def _pop_one(self, channel: str, queue: Queue) -> None:
-        if not (job := queue.pop(_POP_WAIT)):
+        began = now()
+        if not (job := queue.pop(aligned_wait(_POP_WAIT))):
             return
         if channel not in self._waiters:  # the receiver was cancelled
             job.nack()
             return
-        with contextlib.suppress(errors.QueueNotFound):  # a sweep has found no ready message
+        try:
             job.ack()
+        except (errors.QueueNotFound, errors.LeaseLost):
+            if now() > began + DEFAULT_LEASE:  # otherwise a sweep has deleted the queue
+                raise
         deadline, data = msgpack.unpackb(job.bytes)
         if time.time() < deadline:
             self._deliver(channel, data)
@@ -365,10 +422,8 @@ def _url(host: Any) -> str:
     return host if isinstance(host, str) else "insi://{}:{}".format(*host)
 
 
-def _process_of(channel: str) -> str:
-    """The id of a consumer's process. Any other channel has none."""
-    owner, is_consumer, _ = channel.partition("!")
-    return owner.rpartition(".")[2] if is_consumer else ""
+def _process_of(owner: str) -> str:
+    return owner.rpartition(".")[2]
 
 
 class ChannelLayer(BaseChannelLayer):
@@ -396,25 +451,31 @@ class ChannelLayer(BaseChannelLayer):
         location = parse(hosts or None)
         self._cluster, self._max_ttl = cluster_for(location, options), max_ttl
         self._db, self._prefix = self._cluster.db, f"{location.prefix}{location.database}{prefix}/"
-        self._liveness = _Liveness(self._cluster, self._prefix, expiry, group_expiry)
+        self._topics = _Topics(self._cluster, self._prefix, expiry, group_expiry)
+        self._succeeded_at = -math.inf
         self._processes: dict[int, _Process] = {}  # the child of a fork needs its own
 
     @property
     def _process(self) -> _Process:
         if (pid := os.getpid()) not in self._processes:
             sweeper = _Sweeper(self._db, self._prefix, self.expiry)
-            self._processes.setdefault(pid, _Process(self.expiry, self._liveness, sweeper))
+            self._processes.setdefault(pid, _Process(self.expiry, self._topics, sweeper))
         return self._processes[pid]
 
     async def _run(self, function: Callable[..., T], *args: Any) -> T:
-        """Calls `function(db, *args)` in a thread. The wait for that counts toward the timeout."""
-        deadline = now() + self._cluster.timeout
+        """Calls `function(db, *args)` in a thread.
+
+        The wait for one counts toward the timeout, unless others succeed, as in a large burst.
+        """
+        began = now()
 
         def call() -> T:
-            if (left := deadline - now()) <= 0:
+            if (left := max(began, self._succeeded_at) + self._cluster.timeout - now()) <= 0:
                 raise errors.Unavailable("the call timed out before it could be sent")
             try:
-                return function(self._cluster.with_timeout(left), *args)
+                result = function(self._cluster.with_timeout(left), *args)
+                self._succeeded_at = now()
+                return result
             finally:
                 self._process.sweeper.start()
 
@@ -424,7 +485,7 @@ class ChannelLayer(BaseChannelLayer):
             raise MessageTooLarge(str(error)) from error
 
     async def _listen(self) -> None:
-        opening = self._process.listen(lambda: self._db.subscribe(self._prefix + self._process.id))
+        opening = self._process.listen()
         if not opening.done():
             await asyncio.shield(asyncio.wrap_future(opening))
         opening.result()
@@ -450,7 +511,7 @@ class ChannelLayer(BaseChannelLayer):
             raise ChannelFull(channel)
 
     def _send(self, db: Client, channels: Iterable[str], data: bytes) -> list[str]:
-        """Publishes one event for all consumers of a process. Returns the channels that are full."""
+        """Returns the channels that are full."""
         full, consumers = [], defaultdict(list)
         for channel in channels:
             owner, is_consumer, name = channel.partition("!")
@@ -458,15 +519,7 @@ class ChannelLayer(BaseChannelLayer):
                 consumers[owner].append(name)
             elif not self._push(db, channel, data):
                 full.append(channel)
-
-        def publish(owners: Sequence[str]) -> list[Any]:
-            tx = db.tx()
-            for owner in owners:
-                topic = self._prefix + owner.rpartition(".")[2]
-                tx.publish(topic, msgpack.packb([owner, consumers[owner], data]))
-            return tx.commit().results
-
-        in_parts(list(consumers), publish)
+        self._topics.publish(db, consumers, data)
         return full
 
     def _push(self, db: Client, channel: str, data: bytes) -> bool:
@@ -507,9 +560,7 @@ class ChannelLayer(BaseChannelLayer):
         start, data = self._group_key(group), msgpack.packb(message)
 
         def send(db: Client) -> list[str]:
-            members = [key.removeprefix(start) for key in list_keys(db, start)]
-            dead = self._liveness.find_dead(db, set(map(_process_of, members)))
-            return self._send(db, (it for it in members if _process_of(it) not in dead), data)
+            return self._send(db, (key.removeprefix(start) for key in list_keys(db, start)), data)
 
         if full := await self._run(send):
             log.warning("%d channels of group %r are full, and miss a message", len(full), group)
