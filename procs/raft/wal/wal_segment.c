@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -19,6 +20,7 @@
 #define WAL_DIRECT_ALIGN 4096
 #define WAL_LIST_CAPACITY_MIN 64
 #define WAL_READ_BYTES (1u << 30) /* in one system call */
+#define WAL_PAGE_BYTES 4096
 #define WAL_FILL_BYTES (256u << 10)
 #define WAL_FILL_PAUSE_NS (5 * NS_PER_MS) /* at most: a writer may need the segment */
 
@@ -91,17 +93,19 @@ void wal_evict_segment(const char *folder, uint64_t sequence)
 
 /* ---- making ---- */
 
-static int wal_write_all(int fd, const uint8_t *data, size_t len)
+/* Writes page by page. The kernel may cache a larger write as one folio, and would then count all of
+ * it as written by each small append. */
+static int wal_write_zeros(int fd, size_t len)
 {
+    static const uint8_t zeros[WAL_PAGE_BYTES];
     while (len > 0) {
-        ssize_t written = write(fd, data, len);
+        ssize_t written = write(fd, zeros, MIN(len, sizeof(zeros)));
         if (written < 0 && errno == EINTR)
             continue;
         if (written <= 0) {
             errno = written < 0 ? errno : EIO;
             return errno == ENOSPC || errno == EDQUOT ? E_STORAGE_FULL : E_IO;
         }
-        data += written;
         len -= (size_t)written;
     }
     return 0;
@@ -122,22 +126,20 @@ static int wal_close_synced(int fd, int error)
  * are only allocated also read as zeros. */
 static int wal_fill_zeros(int fd, size_t bytes, uint64_t spare_ns, const atomic_bool *skips_zeros)
 {
-    static const uint8_t zeros[WAL_FILL_BYTES];
     int failed = posix_fallocate(fd, 0, (off_t)bytes);
     if (failed == ENOSPC || failed == EDQUOT) {
         errno = failed;
         return E_STORAGE_FULL;
     }
-    uint64_t pause_ns = spare_ns / (bytes / sizeof(zeros) + 1);
+    uint64_t pause_ns = spare_ns / (bytes / WAL_FILL_BYTES + 1);
     int error = 0;
-    for (size_t done = 0; done < bytes && error == 0; done += sizeof(zeros)) {
+    for (size_t done = 0; done < bytes && error == 0; done += WAL_FILL_BYTES) {
         if (failed == 0 && atomic_load(skips_zeros))
             break;
         if (done > 0)
             duty_cycle_sleep(pause_ns < WAL_FILL_PAUSE_NS ? pause_ns : WAL_FILL_PAUSE_NS);
-        error =
-            wal_write_all(fd, zeros, bytes - done < sizeof(zeros) ? bytes - done : sizeof(zeros));
-        error = error != 0 ? error : spool_write_back(fd, done, done + sizeof(zeros));
+        error = wal_write_zeros(fd, MIN(bytes - done, WAL_FILL_BYTES));
+        error = error != 0 ? error : spool_write_back(fd, done, done + WAL_FILL_BYTES);
     }
     return error;
 }
