@@ -83,7 +83,7 @@ struct raft_options {
     /* Bounds; 0 means the default in parentheses. */
     uint32_t append_entries;    /* entries per APPEND (1024) */
     uint32_t append_bytes;      /* bytes per APPEND; a single larger entry is allowed (1 MiB) */
-    uint32_t window_messages;   /* unanswered APPENDs per peer (64) */
+    uint32_t window_messages;   /* unanswered APPENDs per peer (512) */
     uint32_t window_bytes;      /* unanswered bytes per peer (16 MiB) */
     uint64_t uncommitted_bytes; /* limit for proposals; more get RAFT_REFUSED_BUSY (64 MiB) */
     uint32_t promote_lag;       /* entries that a caught-up learner may lack (256) */

@@ -36,7 +36,8 @@ struct raft *raft_new(const struct raft_options *options)
     raft_step_default(&raft->options.drift_percent, 10);
     raft_step_default(&raft->options.append_entries, 1024);
     raft_step_default(&raft->options.append_bytes, 1 << 20);
-    raft_step_default(&raft->options.window_messages, 64);
+    /* Enough for a distant follower, and all its answers can wait for its disk. */
+    raft_step_default(&raft->options.window_messages, RAFT_PARKED_MAX / 2);
     raft_step_default(&raft->options.window_bytes, 16 << 20);
     raft_step_default(&raft->options.promote_lag, 256);
     if (raft->options.uncommitted_bytes == 0)

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -45,6 +46,7 @@ struct snapshot_send {
 
     uint64_t window;
     uint64_t timed_position, timed_ns; /* when this position was sent; 0: nothing is being timed */
+    uint64_t quickest_ns;              /* the quickest answer, to a chunk or the OFFER */
     uint64_t begin_ns, begin_position, heard_ns;
     struct loop_timer silence;
 };
@@ -197,6 +199,7 @@ static void send_try_offer(struct snapshot_send *send)
     const struct peer_snapshot_offer offer = {.transfer = send->options.transfer,
                                               .term = send->options.term,
                                               .manifest = buf_slice(&send->manifest)};
+    send->timed_ns = loop_now_ns(send->options.loop);
     int error = hooks->offer(hooks->arg, &offer);
     if (error == 0)
         send->state = SEND_OFFERED;
@@ -216,13 +219,17 @@ void snapshot_send_resume(struct snapshot_send *send)
 
 static void send_measure(struct snapshot_send *send)
 {
-    uint64_t took_ms = (loop_now_ns(send->options.loop) - send->timed_ns) / NS_PER_MS;
+    const uint64_t took_ns = loop_now_ns(send->options.loop) - send->timed_ns;
     if (send->timed_ns == 0 || send->acked < send->timed_position)
         return;
     send->timed_ns = 0;
-    if (took_ms < SNAPSHOT_SEND_SOON_MS && send->window < SNAPSHOT_SEND_WINDOW_MAX)
+    send->quickest_ns = MIN(send->quickest_ns, took_ns);
+    if (send->timed_position <= send->begin_position + SNAPSHOT_SEND_CHUNK_BYTES)
+        return; /* the OFFER and the first chunk cannot have queued behind other chunks */
+    const uint64_t queued_ms = (took_ns - send->quickest_ns) / NS_PER_MS;
+    if (queued_ms < SNAPSHOT_SEND_SOON_MS && send->window < SNAPSHOT_SEND_WINDOW_MAX)
         send->window += SNAPSHOT_SEND_WINDOW_MIN;
-    if (took_ms > SNAPSHOT_SEND_LATE_MS && send->window > SNAPSHOT_SEND_WINDOW_MIN)
+    if (queued_ms > SNAPSHOT_SEND_LATE_MS && send->window > SNAPSHOT_SEND_WINDOW_MIN)
         send->window -= SNAPSHOT_SEND_WINDOW_MIN;
 }
 
@@ -328,6 +335,7 @@ struct snapshot_send *snapshot_send_new(const struct snapshot_send_options *opti
     send->options.snapshot = send->snapshot;
     send->total_bytes = snapshot_bytes(send->snapshot);
     send->window = SNAPSHOT_SEND_WINDOW_MIN;
+    send->quickest_ns = UINT64_MAX;
     send->step.send = send;
     send->silence = (struct loop_timer){.fire = send_on_silence, .arg = send};
     send->begin_ns = loop_now_ns(options->loop);

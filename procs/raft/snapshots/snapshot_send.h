@@ -5,8 +5,9 @@
  *
  * A window limits the bytes that were sent but that the receiver has not written yet. Heartbeats
  * queue after them on the same connection and must not wait for long, so the window grows and
- * shrinks with the time that the receiver takes. In this way a transfer uses most of a fast network
- * and disk, and little of a slow one.
+ * shrinks with the time that a chunk queues: the time of its answer, less that of the quickest one.
+ * So a transfer uses most of a fast network and disk, also a distant one, and little of a slow one.
+ * base/window.h would let that time double, which is too much for heartbeats on a narrow link.
  */
 #ifndef INSI_RAFT_SNAPSHOT_SEND_H
 #define INSI_RAFT_SNAPSHOT_SEND_H
@@ -17,8 +18,8 @@
 #define SNAPSHOT_SEND_CHUNK_BYTES (256u << 10)
 #define SNAPSHOT_SEND_WINDOW_MIN (1u << 20)
 #define SNAPSHOT_SEND_WINDOW_MAX (8u << 20)
-#define SNAPSHOT_SEND_SOON_MS 50        /* written this soon: the window grows */
-#define SNAPSHOT_SEND_LATE_MS 200       /* written this late: it shrinks */
+#define SNAPSHOT_SEND_SOON_MS 50        /* a chunk queued less: the window grows */
+#define SNAPSHOT_SEND_LATE_MS 200       /* it queued longer: the window shrinks */
 #define SNAPSHOT_SEND_SILENCE_MS 10000  /* the receiver sends an ACK each second ... */
 #define SNAPSHOT_SEND_TIMEOUT_MS 600000 /* ... after it has checksummed what it already has */
 

@@ -80,6 +80,16 @@ Test(bounds, unanswered_appends_are_so_many)
     cr_assert_eq(entries_sent(3), 0);
 }
 
+Test(bounds, single_writes_do_not_wait_for_a_distant_follower)
+{
+    node_start(&node);
+    node_lead(&node);
+    for (unsigned i = 0; i < 400; i++) { /* 5,000 a second, for a round trip of 80 ms */
+        node_propose(&node, 1);
+        cr_assert_eq(entries_sent(2), 1, "write %u", i);
+    }
+}
+
 Test(bounds, unanswered_bytes_are_so_many_and_one_message_always_goes)
 {
     node.options.append_entries = 1;

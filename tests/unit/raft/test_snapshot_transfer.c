@@ -410,6 +410,25 @@ Test(snapshot_transfer, no_more_than_the_window_is_under_way)
     expect_received();
 }
 
+Test(snapshot_transfer, the_window_grows_for_a_distant_receiver)
+{
+    transfer_make(300, (const uint64_t[]){32ull << 20, 1, 1});
+    transfer.delay_ms = SNAPSHOT_SEND_SOON_MS;
+    transfer_begin();
+    expect_received();
+    cr_assert_geq(transfer.most_unacked_bytes, 2ull * SNAPSHOT_SEND_WINDOW_MIN);
+    cr_assert_leq(transfer.most_unacked_bytes, SNAPSHOT_SEND_WINDOW_MAX);
+}
+
+Test(snapshot_transfer, the_window_stays_small_on_a_narrow_link)
+{
+    transfer_make(300, (const uint64_t[]){4ull << 20, 1, 1});
+    transfer.chunk_ms = 100;
+    transfer_begin();
+    expect_received();
+    cr_assert_leq(transfer.most_unacked_bytes, SNAPSHOT_SEND_WINDOW_MIN);
+}
+
 Test(snapshot_transfer, a_cancelled_sender_reports_it_and_can_be_begun_again)
 {
     begin_and_hold_at(1);

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -31,6 +32,11 @@ static struct pack *begin_message(bool to_receiver, enum peer_message number)
         &transfer.queue[(transfer.head + transfer.count++) % TRANSFER_QUEUE];
     message->number = number;
     message->to_receiver = to_receiver;
+    message->due_ms = clock_boot_ms();
+    if (number == PEER_SNAPSHOT_CHUNK)
+        message->due_ms = transfer.idle_ms =
+            MAX(message->due_ms, transfer.idle_ms) + transfer.chunk_ms;
+    message->due_ms += transfer.delay_ms;
     buf_init(&message->bytes, 2 << 20);
     pack_init(&pack, &message->bytes);
     loop_run_again(transfer.loop);
@@ -99,6 +105,7 @@ void transfer_deliver(bool to_receiver, enum peer_message number, const struct b
     } else {
         cr_assert_eq(peer_snapshot_ack_decode(&ack, &body), 0);
         transfer.acks++;
+        transfer.acked = ack.position;
         if (transfer.send)
             transfer.refused = snapshot_send_on_ack(transfer.send, &ack);
     }
@@ -110,6 +117,8 @@ static void on_runner(void *arg)
     if (transfer.send)
         snapshot_send_resume(transfer.send);
     for (unsigned i = 0; i < 8 && transfer.count > 0 && !transfer.holds; i++) {
+        if (clock_boot_ms() < transfer.queue[transfer.head].due_ms)
+            return;
         if (++transfer.delivered == transfer.cut_at) {
             transfer_cut();
             return;
@@ -147,6 +156,8 @@ static int send_chunk(void *arg, const struct peer_snapshot_chunk *chunk)
     (void)arg;
     if (is_busy())
         return E_BUSY;
+    const uint64_t unacked_bytes = chunk->position + chunk->bytes.len - transfer.acked;
+    transfer.most_unacked_bytes = MAX(transfer.most_unacked_bytes, unacked_bytes);
     peer_snapshot_chunk_pack(begin_message(true, PEER_SNAPSHOT_CHUNK), chunk);
     return 0;
 }

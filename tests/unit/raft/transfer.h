@@ -17,6 +17,7 @@ struct transfer_message {
     enum peer_message number;
     bool to_receiver;
     struct buf bytes;
+    uint64_t due_ms;
 };
 
 struct transfer {
@@ -39,11 +40,15 @@ struct transfer {
     unsigned busy_every; /* each n-th try of the sender gets E_BUSY; 0: none */
     unsigned hold_at;    /* nothing arrives after this chunk; 0: everything does */
     bool holds;          /* nothing is delivered */
+    unsigned delay_ms;   /* of each message */
+    unsigned chunk_ms;   /* the time for which a chunk occupies the link */
+    uint64_t idle_ms;    /* when the link is idle again */
     int judgement;       /* of the receiver about offers */
 
     /* what has happened */
     unsigned delivered, chunks, acks, aborts, offers;
     uint64_t chunk_bytes;
+    uint64_t acked, most_unacked_bytes;
     uint64_t first_position; /* of the first chunk of this transfer */
     unsigned sent, failed;
     int error, aborted; /* the last ones */
