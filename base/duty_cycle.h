@@ -14,6 +14,7 @@
 
 #define DUTY_CYCLE_PARTS 4                    /* the usual N */
 #define DUTY_CYCLE_SLEEP_NS (100 * NS_PER_MS) /* a thread's longest pause */
+#define DUTY_CYCLE_FREE_NS_PER_BYTE 5         /* 200 MB/s */
 
 /* The pause that must follow this much work. parts is at least 2, here and below. */
 static inline uint64_t duty_cycle_pause_ns(uint64_t work_ns, unsigned parts)
@@ -25,6 +26,13 @@ static inline uint64_t duty_cycle_pause_ns(uint64_t work_ns, unsigned parts)
 static inline uint64_t duty_cycle_work_ns(uint64_t pause_ns, unsigned parts)
 {
     return pause_ns / (parts - 1);
+}
+
+/* The pause that must follow freeing this much disk space. The file system discards the blocks
+ * later, while syncs wait. So the time that the call took says nothing about its cost. */
+static inline uint64_t duty_cycle_free_pause_ns(uint64_t bytes)
+{
+    return bytes * DUTY_CYCLE_FREE_NS_PER_BYTE;
 }
 
 /* Paces a thread to 1/DUTY_CYCLE_PARTS of the time, at idle I/O priority. A busy machine may give

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -143,6 +144,22 @@ int file_replace(const char *path, struct slice bytes)
     if (error == 0 && rename(fresh, path) != 0)
         error = E_IO;
     return error != 0 ? error : file_sync_folder_of(path);
+}
+
+/* The kernel grants a write lease only if nobody else has the file open. If somebody opens it
+ * meanwhile, the holder gets a signal: SIGURG is ignored, but the usual SIGIO would be fatal. */
+bool file_shrink_unused(const char *path, uint64_t bytes)
+{
+    struct stat info;
+    int fd = open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW);
+    if (fd < 0)
+        return false;
+    const bool has_shrunk = fstat(fd, &info) == 0 && (uint64_t)info.st_size > bytes &&
+                            info.st_nlink == 1 && fcntl(fd, F_SETSIG, SIGURG) == 0 &&
+                            fcntl(fd, F_SETLEASE, F_WRLCK) == 0 &&
+                            ftruncate(fd, info.st_size - (off_t)bytes) == 0;
+    close(fd);
+    return has_shrunk;
 }
 
 int file_touch(const char *path)

@@ -26,6 +26,11 @@ int file_write(int fd, struct slice bytes);
 /* Creates an empty file, or sets its time to now. Does not sync. Returns E_IO with errno. */
 int file_touch(const char *path);
 
+/* Cuts this many bytes off a file that is about to be deleted. Returns false and changes nothing if
+ * the file is not larger than that, or if it may still be read: it is open anywhere, has another
+ * name, or its file system cannot rule that out. */
+bool file_shrink_unused(const char *path, uint64_t bytes);
+
 /* Writes <path>.new (mode 0600), syncs it, renames it to path and syncs the folder. After a crash,
  * path has either the old or the new content. Returns E_IO with errno. */
 int file_replace(const char *path, struct slice bytes);

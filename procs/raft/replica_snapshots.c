@@ -136,6 +136,8 @@ void replica_consider_snapshot(struct replica *replica)
     }
     scrub_turn(&replica->scrub);
     snapshots_consider(&replica->snapshots, &space);
+    if (replica->snapshots.freeing.is_urgent)
+        wal_hurry_removal(replica->wal);
 }
 
 struct disk_needs replica_snapshot_needs(void *arg)

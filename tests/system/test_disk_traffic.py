@@ -1,5 +1,6 @@
 """The bytes that the log and the snapshots write to the disk, and free on it."""
 
+import os
 import re
 import resource
 import statistics
@@ -7,7 +8,10 @@ from contextlib import closing
 from pathlib import Path
 
 from harness.client import expect
+from harness.node import Node
 from harness.wait import until
+
+HUGE = 10**12  # freeing this many bytes gradually would take over an hour
 
 
 def test_a_small_write_counts_as_a_page_or_two(make_cluster) -> None:
@@ -29,3 +33,41 @@ def test_a_small_write_counts_as_a_page_or_two(make_cluster) -> None:
             cost("v" * 60_000)
         until(prepared.exists, "no more zeros are written")
         assert statistics.median(cost("v") for _ in range(21)) <= 2 * resource.getpagesize()
+
+
+def outdate_a_snapshot(node: Node, data: str, size: int) -> Path:
+    """Makes three snapshots, and pads the first to this size. Returns its file in removed/."""
+    with closing(node.root()) as client:
+        for value in "123":
+            for key in "ab":
+                expect(client.set(key, value * 3_000_000), 200)
+            expect(client.get_path("/admin/backup"), 200)
+            if value == "1":
+                os.truncate(*Path(data).glob("snapshots/*/storage.mdb"), size)
+    node.log.wait_for("snapshot_removed")
+    return Path(data, "snapshots/removed/storage.mdb")
+
+
+def test_an_old_snapshot_is_deleted_completely(make_cluster) -> None:
+    node = make_cluster().start().nodes[0]
+    file = outdate_a_snapshot(node, node.data, 30_000_000)
+    until(lambda: not file.parent.exists(), "it is deleted")
+
+
+def test_an_old_snapshot_shrinks_gradually_until_the_node_stops(make_cluster) -> None:
+    node = make_cluster().start().nodes[0]
+    file = outdate_a_snapshot(node, node.data, HUGE)
+    until(lambda: file.stat().st_size < HUGE, "it shrinks")
+    assert node.stop() == 0 and not file.parent.exists()
+
+
+def test_an_old_snapshot_is_deleted_at_once_if_space_becomes_short(make_cluster, disk_of) -> None:
+    cluster = make_cluster()
+    disk = disk_of(cluster, lambda disk: disk.tmpfs(256))
+    node = cluster.start().nodes[0]
+    file = outdate_a_snapshot(node, disk.path(os.path.relpath(node.data, disk.folder)), HUGE)
+    until(lambda: file.stat().st_size < HUGE, "it shrinks")
+    disk.fill(leave_mib=40)
+    with closing(node.root()) as client:
+        until(lambda: client.set("k", "v").status == 507, "the node notices that")
+    until(lambda: not file.parent.exists(), "it is deleted")

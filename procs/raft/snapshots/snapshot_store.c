@@ -12,11 +12,11 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/failpoint.h"
+#include "base/file.h"
 #include "base/log.h"
 #include "base/spool.h"
 #include "shm/metrics.h"
 
-#define STORE_REMOVED "removed"
 #define STORE_DAMAGED ".damaged"
 
 static void snapshot_store_path(char out[SNAPSHOT_PATH_BYTES], const char *folder, const char *name)
@@ -179,7 +179,7 @@ int snapshot_store_open(const char *folder, const uint8_t cluster[WAL_CLUSTER_BY
 {
     if (path_make_folder(folder) != 0)
         return snapshot_store_failed("snapshots_not_made", folder, E_IO);
-    int error = snapshot_store_forget(folder, STORE_REMOVED);
+    int error = snapshot_store_forget(folder, SNAPSHOT_REMOVED);
     error = error != 0 ? error : snapshot_store_forget(folder, SNAPSHOT_MAKING);
     return error != 0 ? error : snapshot_store_scan(folder, cluster, list);
 }
@@ -201,6 +201,8 @@ int snapshot_store_begin(const char *folder, const char *name, uint64_t bytes,
     int error = snapshot_store_forget(folder, name);
     if (error != 0)
         return error;
+    if (spool_check_space(folder, bytes, reserve_bytes) == E_STORAGE_FULL)
+        (void)snapshot_store_forget(folder, SNAPSHOT_REMOVED);
     if (spool_check_space(folder, bytes, reserve_bytes) == E_STORAGE_FULL)
         return E_STORAGE_FULL; /* the caller logs it now and then */
     snapshot_store_path(path, folder, name);
@@ -328,17 +330,23 @@ int snapshot_store_forget(const char *folder, const char *name)
 }
 
 /* Renames the folder first: a snapshot with half of its files would count as a damaged one. */
-static int snapshot_store_remove_folder(const char *folder, const char *path)
+static int snapshot_store_retire_folder(const char *folder, const char *path)
 {
     char removed[SNAPSHOT_PATH_BYTES];
-    int error = snapshot_store_forget(folder, STORE_REMOVED);
+    int error = snapshot_store_forget(folder, SNAPSHOT_REMOVED);
     if (error != 0)
         return error;
-    snapshot_store_path(removed, folder, STORE_REMOVED);
+    snapshot_store_path(removed, folder, SNAPSHOT_REMOVED);
     if (rename(path, removed) != 0)
         return errno == ENOENT ? 0 : snapshot_store_failed("snapshot_not_removed", path, E_IO);
     FAILPOINT("snapshot_unnamed");
-    return snapshot_store_forget(folder, STORE_REMOVED);
+    return 0;
+}
+
+static int snapshot_store_remove_folder(const char *folder, const char *path)
+{
+    int error = snapshot_store_retire_folder(folder, path);
+    return error != 0 ? error : snapshot_store_forget(folder, SNAPSHOT_REMOVED);
 }
 
 int snapshot_store_remove(const char *folder, uint64_t index)
@@ -346,6 +354,25 @@ int snapshot_store_remove(const char *folder, uint64_t index)
     char path[SNAPSHOT_PATH_BYTES];
     snapshot_store_index_path(path, folder, index, "");
     return snapshot_store_remove_folder(folder, path);
+}
+
+int snapshot_store_retire(const char *folder, uint64_t index)
+{
+    char path[SNAPSHOT_PATH_BYTES];
+    snapshot_store_index_path(path, folder, index, "");
+    return snapshot_store_retire_folder(folder, path);
+}
+
+bool snapshot_store_free_some(const char *folder)
+{
+    char path[SNAPSHOT_PATH_BYTES];
+    for (unsigned part = 0; part < PROC_WORKER_COUNT; part++) {
+        snapshot_part_path(path, folder, SNAPSHOT_REMOVED, 0, SNAPSHOT_PROC(part));
+        if (file_shrink_unused(path, SNAPSHOT_FREE_BYTES))
+            return true;
+    }
+    (void)snapshot_store_forget(folder, SNAPSHOT_REMOVED);
+    return false;
 }
 
 int snapshot_store_set_damaged(const char *folder, uint64_t index)

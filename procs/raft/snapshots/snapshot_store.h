@@ -16,7 +16,9 @@
 
 #include "procs/raft/snapshots/snapshot_manifest.h"
 
+#define SNAPSHOT_REMOVED "removed"
 #define SNAPSHOT_KEEP 2
+#define SNAPSHOT_FREE_BYTES (4u << 20)
 #define SNAPSHOT_READ_BYTES (1u << 20)
 
 struct snapshot_list { /* good ones, newest first; zeroed before first use */
@@ -59,6 +61,12 @@ int snapshot_store_verify(const char *folder, uint64_t index, void (*progress)(v
 uint64_t snapshot_store_taken(const char *folder, const char *name);
 
 int snapshot_store_remove(const char *folder, uint64_t index); /* E_IO */
+/* Like snapshot_store_remove, but the files stay in removed/, at most until the next removal, or
+ * until snapshot_store_begin needs their space. */
+int snapshot_store_retire(const char *folder, uint64_t index);
+/* Frees SNAPSHOT_FREE_BYTES of removed/. False: it has deleted the rest instead. A file that a
+ * transfer, a backup or a worker still reads stays whole until they close it. */
+bool snapshot_store_free_some(const char *folder);
 int snapshot_store_forget(const char *folder, const char *name);
 int snapshot_store_set_damaged(const char *folder, uint64_t index);
 /* Removes all damaged snapshots. To be called when nobody needs them any more. */

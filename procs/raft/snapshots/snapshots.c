@@ -105,6 +105,23 @@ static void snapshots_run_remove(struct helper_job *job)
         (void)snapshot_store_remove_damaged(step->folder);
 }
 
+static void snapshots_run_retire(struct helper_job *job)
+{
+    struct snapshots_job *step = (struct snapshots_job *)job;
+    if (snapshot_store_retire(step->folder, step->index) == 0)
+        LOG_INFO("snapshot_removed", LOG_U64("index", step->index));
+}
+
+static void snapshots_run_free(struct helper_job *job)
+{
+    struct snapshots_job *step = (struct snapshots_job *)job;
+    if (step->is_urgent)
+        (void)snapshot_store_forget(step->folder, SNAPSHOT_REMOVED);
+    else
+        duty_cycle_sleep(duty_cycle_free_pause_ns(SNAPSHOT_FREE_BYTES));
+    step->has_more = !step->is_urgent && snapshot_store_free_some(step->folder);
+}
+
 static void snapshots_run_damaged(struct helper_job *job)
 {
     struct snapshots_job *step = (struct snapshots_job *)job;
@@ -140,12 +157,47 @@ static void snapshots_remove_last(struct snapshots *snapshots)
     snapshots_take_out(snapshots, list->count - 1);
 }
 
+/* Each step is a job of its own, so that the next snapshot does not wait for all of them. */
+static void snapshots_continue_freeing(struct helper_job *job)
+{
+    struct snapshots_job *step = (struct snapshots_job *)job;
+    struct snapshots *snapshots = step->snapshots;
+    snapshots->freeing.is_running = step->has_more;
+    step->is_urgent = snapshots->freeing.is_urgent;
+    if (step->has_more)
+        snapshots_give(snapshots, step, snapshots_run_free, snapshots_continue_freeing);
+}
+
+static void snapshots_on_retired(struct helper_job *job)
+{
+    struct snapshots *snapshots = ((struct snapshots_job *)job)->snapshots;
+    free(job);
+    if (snapshots->freeing.is_running)
+        return;
+    snapshots->freeing.step = (struct snapshots_job){.snapshots = snapshots, .has_more = true};
+    snapshots_continue_freeing(&snapshots->freeing.step.job);
+}
+
+/* Like snapshots_remove_last, but gradually while the disk has space. */
+static void snapshots_retire_last(struct snapshots *snapshots)
+{
+    const struct snapshot *last = snapshots->list.items[snapshots->list.count - 1];
+    if (snapshots->freeing.is_urgent || snapshot_bytes(last) <= SNAPSHOT_FREE_BYTES) {
+        snapshots_remove_last(snapshots);
+        return;
+    }
+    struct snapshots_job *step = mem_alloc(sizeof(*step));
+    step->index = last->index;
+    snapshots_give(snapshots, step, snapshots_run_retire, snapshots_on_retired);
+    snapshots_take_out(snapshots, snapshots->list.count - 1);
+}
+
 /* Once there are enough newer snapshots, damaged ones are not needed any more. */
 static void snapshots_keep_few(struct snapshots *snapshots)
 {
     struct snapshot_list *list = &snapshots->list;
     while (list->count > SNAPSHOT_KEEP)
-        snapshots_remove_last(snapshots);
+        snapshots_retire_last(snapshots);
     if (list->count < SNAPSHOT_KEEP || list->damaged == 0)
         return;
     struct snapshots_job *step = mem_alloc(sizeof(*step));
@@ -550,7 +602,7 @@ static void snapshots_rely(struct snapshots *snapshots)
     if (snapshots->list.count > 1)
         snapshots->aside_bytes = snapshot_bytes(newest);
     while (snapshots->list.count > 1)
-        snapshots_remove_last(snapshots);
+        snapshots_retire_last(snapshots);
     snapshots->relies = true;
     LOG_INFO("snapshot_relied_on", LOG_U64("index", newest->index));
     snapshots->options.hooks.relied(snapshots->options.hooks.arg);
@@ -645,6 +697,7 @@ static bool snapshots_is_due(const struct snapshots *snapshots, const struct sna
 
 void snapshots_consider(struct snapshots *snapshots, const struct snapshots_space *space)
 {
+    snapshots->freeing.is_urgent = space->free_bytes != UINT64_MAX || snapshots->full_tries > 0;
     snapshots_watch_space(snapshots, space);
     if (snapshots->state != SNAPSHOTS_IDLE || snapshots->retry.due_ns != 0)
         return;
@@ -692,6 +745,7 @@ void snapshots_close(struct snapshots *snapshots)
 {
     loop_timer_clear(snapshots->loop, &snapshots->retry);
     helper_free(&snapshots->helper);
+    (void)snapshot_store_forget(snapshots->options.folder, SNAPSHOT_REMOVED);
     free(snapshots->making);
     loop_timer_clear(snapshots->loop, &snapshots->shrink.timer);
     snapshot_list_fini(&snapshots->list);

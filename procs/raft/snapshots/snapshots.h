@@ -65,7 +65,7 @@ struct snapshots_job { /* for the helper */
     const struct snapshot *snapshot;
     bool is_urgent;
     struct duty_cycle cycle;
-    bool removes_damaged;
+    bool removes_damaged, has_more;
     int error;
 };
 
@@ -87,6 +87,11 @@ struct snapshots {
         uint64_t wait_ns;
         bool is_due; /* a new one may free space */
     } shrink;
+    struct { /* frees the space of a retired snapshot in steps */
+        struct snapshots_job step;
+        bool is_running;
+        bool is_urgent; /* space is short */
+    } freeing;
     struct { /* see snapshots_check_maps */
         bool is_wanted;
         bool is_running;   /* the current attempt began after the request */

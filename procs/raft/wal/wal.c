@@ -44,7 +44,7 @@ static struct wal *wal_new(const struct wal_options *options, const struct wal_i
     CHECK(pthread_condattr_init(&clock) == 0);
     CHECK(pthread_condattr_setclock(&clock, CLOCK_MONOTONIC) == 0);
     CHECK(pthread_cond_init(&wal->work, &clock) == 0);
-    CHECK(pthread_cond_init(&wal->chores, NULL) == 0);
+    CHECK(pthread_cond_init(&wal->chores, &clock) == 0);
     CHECK(pthread_cond_init(&wal->reserved, NULL) == 0);
     pthread_condattr_destroy(&clock);
     return wal;
@@ -118,7 +118,7 @@ static int wal_recover_into(struct wal *wal, const struct wal_options *options,
     if (error != 0)
         return error;
     wal->floor = recovered.floor;
-    wal->stored_sequence = recovered.floor.first_sequence;
+    wal->stored_sequence = wal->removed_sequence = recovered.floor.first_sequence;
     wal->base_index = recovered.floor.base_index;
     wal->last_index = recovered.last_index;
     *state = (struct wal_state){.identity = wal->identity,
@@ -328,6 +328,7 @@ void wal_cut(struct wal *wal, uint64_t index, uint64_t term)
         first = wal->damaged_sequence + 1; /* it has no entries yet */
     bool is_due = first > wal->floor.first_sequence && !wal->reset.due;
     if (is_due) {
+        wal->urgent_sequence = wal->floor.first_sequence; /* so that removal keeps up */
         wal->floor = (struct wal_floor){first, index, term};
         wal_index_drop(&wal->index, first);
         pthread_cond_signal(&wal->chores);
@@ -357,6 +358,15 @@ void wal_reset(struct wal *wal, uint64_t index, uint64_t term)
 }
 
 /* ---- full disk ---- */
+
+void wal_hurry_removal(struct wal *wal)
+{
+    pthread_mutex_lock(&wal->mutex);
+    wal->urgent_sequence = wal->floor.first_sequence;
+    if (wal->removed_sequence < wal->urgent_sequence)
+        pthread_cond_signal(&wal->chores);
+    pthread_mutex_unlock(&wal->mutex);
+}
 
 bool wal_has_reserve(struct wal *wal)
 {

@@ -99,8 +99,8 @@ uint64_t wal_kept_bytes(struct wal *wal);
 /* ---- removing entries ---- */
 
 /* Entries up to index are no longer needed. Stores the new beginning of the log, and then removes
- * the segments without later entries, in the background. index must be durable, and term must be
- * its term. */
+ * the segments without later entries in the background, with a pause after each. index must be
+ * durable, and term must be its term. */
 void wal_cut(struct wal *wal, uint64_t index, uint64_t term);
 
 /* A snapshot of this index was installed: the log begins again after it. Removes everything in the
@@ -109,6 +109,8 @@ void wal_reset(struct wal *wal, uint64_t index, uint64_t term);
 
 /* ---- full disk ---- */
 
+/* Removes the segments that were cut so far without further pauses. */
+void wal_hurry_removal(struct wal *wal);
 /* Whether the next segment exists or is being made. False: there is no space for one. Term and vote
  * can still be written, but nobody should propose. */
 bool wal_has_reserve(struct wal *wal);

@@ -2,10 +2,12 @@
 #include "procs/raft/wal/wal_private.h"
 
 #include <errno.h>
+#include <sys/param.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/duty_cycle.h"
 #include "base/error.h"
 #include "base/log.h"
 #include "procs/raft/wal/wal_meta.h"
@@ -106,7 +108,6 @@ void wal_store_wanted_floor(struct wal *wal)
     }
     pthread_mutex_lock(&wal->mutex);
     wal->stored_sequence = floor.first_sequence;
-    wal->removal_due |= !is_stored;
     pthread_cond_signal(&wal->chores);
     pthread_mutex_unlock(&wal->mutex);
     pthread_mutex_unlock(&wal->floor_mutex);
@@ -130,9 +131,38 @@ static enum wal_chore wal_helper_next(const struct wal *wal)
         return WAL_CHORE_RESERVE;
     if (wal->floor.first_sequence != wal->stored_sequence)
         return WAL_CHORE_FLOOR;
-    if (wal->removal_due)
+    if (wal->removed_sequence < wal->stored_sequence)
         return WAL_CHORE_REMOVE;
     return wal->helper_stops ? WAL_CHORE_STOP : WAL_CHORE_NONE;
+}
+
+/* The segments below this one must not wait for a pause. The mutex is held. */
+static uint64_t wal_helper_urgent_sequence(const struct wal *wal)
+{
+    if (wal->helper_stops || wal->reserve == WAL_RESERVE_FAILED)
+        return wal->stored_sequence;
+    return MIN(wal->urgent_sequence, wal->stored_sequence);
+}
+
+/* Removes one segment, or all urgent ones, and pauses. Any other chore ends the pause. */
+static void wal_helper_remove(struct wal *wal)
+{
+    pthread_mutex_lock(&wal->mutex);
+    const uint64_t first = MAX(wal->removed_sequence + 1, wal_helper_urgent_sequence(wal));
+    pthread_mutex_unlock(&wal->mutex);
+    const int error = wal_remove_segments(wal->folder, first);
+    if (error != 0) /* the next floor tries again */
+        LOG_WARN("log_segments_kept", LOG_STR("folder", wal->folder), LOG_ERRNO(errno));
+
+    struct timespec until;
+    CHECK(clock_gettime(CLOCK_MONOTONIC, &until) == 0);
+    const uint64_t ns = (uint64_t)until.tv_nsec + duty_cycle_free_pause_ns(wal->segment_bytes);
+    until = (struct timespec){until.tv_sec + (time_t)(ns / NS_PER_S), (long)(ns % NS_PER_S)};
+    pthread_mutex_lock(&wal->mutex);
+    wal->removed_sequence = error == 0 ? first : wal->stored_sequence;
+    if (wal_helper_next(wal) == WAL_CHORE_REMOVE && wal_helper_urgent_sequence(wal) <= first)
+        (void)pthread_cond_timedwait(&wal->chores, &wal->mutex, &until);
+    pthread_mutex_unlock(&wal->mutex);
 }
 
 void *wal_helper_run(void *arg)
@@ -143,9 +173,6 @@ void *wal_helper_run(void *arg)
         enum wal_chore chore;
         while ((chore = wal_helper_next(wal)) == WAL_CHORE_NONE)
             pthread_cond_wait(&wal->chores, &wal->mutex);
-        uint64_t first = wal->stored_sequence;
-        if (chore == WAL_CHORE_REMOVE)
-            wal->removal_due = false;
         pthread_mutex_unlock(&wal->mutex);
         if (chore == WAL_CHORE_STOP)
             return NULL;
@@ -153,7 +180,7 @@ void *wal_helper_run(void *arg)
             wal_helper_make_reserve(wal);
         else if (chore == WAL_CHORE_FLOOR)
             wal_store_wanted_floor(wal);
-        else if (wal_remove_segments(wal->folder, first) != 0)
-            LOG_WARN("log_segments_kept", LOG_STR("folder", wal->folder), LOG_ERRNO(errno));
+        else
+            wal_helper_remove(wal);
     }
 }

@@ -67,7 +67,8 @@ struct wal {
     atomic_bool reserve_skips_zeros; /* the writer waits for it, or its batches are large */
     struct wal_floor floor;          /* the wanted one; stored_sequence is the one on disk */
     uint64_t stored_sequence;
-    bool removal_due;
+    uint64_t removed_sequence; /* the segments below it were removed */
+    uint64_t urgent_sequence;  /* those below it are removed without pauses */
     struct wal_identity identity;
     struct wal_end written;
     uint64_t damaged_sequence; /* the last segment in which a scrub found damage; 0: none */

@@ -291,6 +291,7 @@ static void wal_writer_reset(struct wal *wal)
     pthread_mutex_lock(&wal->mutex);
     uint64_t index = wal->reset.index;
     wal->floor = (struct wal_floor){wal->sequence, index, wal->reset.term};
+    wal->urgent_sequence = wal->sequence; /* the workers need space to load the snapshot */
     pthread_mutex_unlock(&wal->mutex);
     wal_store_wanted_floor(wal);
     pthread_mutex_lock(&wal->mutex);

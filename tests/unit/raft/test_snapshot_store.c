@@ -291,6 +291,46 @@ Test(snapshot_store, a_snapshot_of_another_cluster_is_refused_and_left_alone)
     cr_assert(exists("10/manifest"));
 }
 
+#define LARGE_BYTES (3 * (off_t)SNAPSHOT_FREE_BYTES)
+
+/* Leaves a large file in removed/, at this path. */
+static void retire_large(char path[SNAPSHOT_PATH_BYTES])
+{
+    make(10);
+    cr_assert_eq(snapshot_store_retire(folder, 10), 0);
+    path_in(path, "removed/cacheq.mdb");
+    cr_assert_eq(truncate(path, LARGE_BYTES), 0);
+}
+
+Test(snapshot_store, a_retired_one_is_freed_in_steps_until_its_space_is_needed)
+{
+    char path[SNAPSHOT_PATH_BYTES];
+    struct stat info;
+    retire_large(path);
+    cr_assert_eq(snapshot_store_begin(folder, SNAPSHOT_MAKING, 1, 0), 0);
+    cr_assert(snapshot_store_free_some(folder));
+    cr_assert(stat(path, &info) == 0 && info.st_size == LARGE_BYTES - SNAPSHOT_FREE_BYTES);
+    cr_assert_eq(snapshot_store_begin(folder, SNAPSHOT_MAKING, 1ull << 60, 0), E_STORAGE_FULL);
+    cr_assert(!exists("removed") && !snapshot_store_free_some(folder));
+}
+
+Test(snapshot_store, a_retired_file_stays_whole_for_a_reader_and_under_another_name)
+{
+    char path[SNAPSHOT_PATH_BYTES], other[SNAPSHOT_PATH_BYTES];
+    struct stat info;
+    retire_large(path);
+    int fd = open(path, O_RDONLY);
+    cr_assert(!snapshot_store_free_some(folder) && !exists("removed"));
+    cr_assert(fstat(fd, &info) == 0 && info.st_size == LARGE_BYTES);
+    close(fd);
+
+    retire_large(path);
+    path_in(other, "link");
+    cr_assert_eq(link(path, other), 0);
+    cr_assert(!snapshot_store_free_some(folder) && !exists("removed"));
+    cr_assert(stat(other, &info) == 0 && info.st_size == LARGE_BYTES);
+}
+
 Test(snapshot_store, a_removal_that_was_interrupted_is_finished_at_the_next_start)
 {
     char from[SNAPSHOT_PATH_BYTES], to[SNAPSHOT_PATH_BYTES];

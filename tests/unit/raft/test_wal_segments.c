@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/duty_cycle.h"
 #include "base/error.h"
 #include "procs/raft/wal/wal_scrub.h"
 #include "tests/unit/raft/log_folder.h"
@@ -192,4 +193,19 @@ Test(segments, a_segment_that_is_cut_during_a_scrub_is_no_damage)
     cr_assert_neq(scrub.damaged_sequence, 0);
     cr_assert_eq(wal_scrub_end(&scrub, folder.wal), 0);
     cr_assert_not(wal_find_damage(folder.wal, &index));
+}
+
+Test(segments, a_pause_follows_each_removal_and_closing_removes_the_rest)
+{
+    uint64_t first;
+    log_make_segments(&folder);
+    folder.options.segment_bytes = WAL_SEGMENT_BYTES;
+    cr_assert_eq(log_open(&folder), 0);
+    const uint64_t begun_ns = clock_boot_ns();
+    wal_cut(folder.wal, 60, 1);
+    while (log_segment_count(&folder, &first) > 0 && first < 4)
+        usleep(1000);
+    cr_assert_geq(clock_boot_ns() - begun_ns, 2 * duty_cycle_free_pause_ns(WAL_SEGMENT_BYTES));
+    log_close(&folder);
+    cr_assert_leq(log_segment_count(&folder, &first), 2);
 }
