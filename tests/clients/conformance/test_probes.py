@@ -118,6 +118,24 @@ def test_long_polls_move_and_lose_no_job_and_no_place(connect, db, api, proxy):
     second.result()
 
 
+def test_a_lock_wait_keeps_its_place_when_it_moves_from_a_live_node(connect, db, api, proxy):
+    """Unlike a frozen node, this one would notice at once that the client closes its connection."""
+    rival, is_acquire = connect(endpoints=proxy.urls[2:]), has("/lock/acquire")
+    held, waits = rival.open("lock", key="l"), []
+    for client in (db, rival):
+        waits.append(client.start("lock", key="l", wait=30))
+        until(lambda: reading.waiting(api, "l") == len(waits), "it waits")
+    proxy.on(lambda request: is_acquire(request) and request.node == 1, delay(request_by=0.3))
+    proxy.always(probe_at(0), reply(NO_LEADER))
+    proxy.wait_for(lambda request: is_acquire(request) and request.node == 1)
+    held("lock.release")
+    first, second = waits
+    until(lambda: first.ended.is_set() or second.ended.is_set(), "one gets the lock")
+    assert not second.ended.is_set()
+    first("lock.release")
+    second.result()
+
+
 def test_a_write_without_an_idempotency_key_is_not_broken_off(db, api, proxy):
     expect(api.blob("PUT", "b", b"x"), 200)
     proxy.on(is_write, hold(is_over := threading.Event()))

@@ -7,6 +7,7 @@ import contextlib
 import math
 import os
 import threading
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Self
 
@@ -51,6 +52,9 @@ class _Node:
 
 
 class _Observed(Exchange):
+    on_move: Callable[[str], None] | None = None
+    """See `Request.on_move`."""
+
     def __init__(self, prober: "Prober", node: _Node, may_move: bool) -> None:
         self.began, self.may_move, self.patience = now(), may_move, prober.patience
         self._prober, self._node = prober, node
@@ -174,5 +178,7 @@ class Prober:
         self._router.leave(silent.endpoint, to=ready.endpoint)
         silent.left = now()
         for exchange in silent.open.copy():
-            if exchange.may_move:
+            if exchange.on_move:
+                exchange.on_move(silent.endpoint)
+            elif exchange.may_move:
                 exchange.break_off()

@@ -2,7 +2,7 @@
 
 import json
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 from urllib.parse import quote
@@ -63,6 +63,8 @@ class Request:
     """Its attempts may be batched."""
     outlasts_refusals: bool = False
     """Of the refusals by endpoints, only a 401 from each ends it before its deadline."""
+    on_move: Callable[[str], None] | None = None
+    """Gets the silent endpoint that the client has left. The attempt there then stays open."""
 
     @property
     def is_idempotent(self) -> bool:

@@ -436,6 +436,7 @@ class Session:
         body = request.source.chunks() if request.source else request.body
         headers, content = self._headers | request.headers, None
         with self._cluster.prober.observe(endpoint, may_move) as exchange:
+            exchange.on_move = request.on_move
             response = await self._runtime.request(
                 endpoint, request.method, request.path, headers, body, timeout, exchange
             )

@@ -2,7 +2,8 @@
 
 The server ends a wait after a minute at most, and a frozen node never ends it. So each request
 waits only briefly. Halfway through, the same bytes are sent again with the same idempotency key,
-and the new request takes over the place in line.
+and the new request takes over the place in line. A wait leaves a silent node in the same way,
+because closing its connection would give the place up.
 """
 
 import contextlib
@@ -47,11 +48,14 @@ async def wait_in_line(
     runtime, deadline = session.runtime, now() + wait
     if wait <= 0 and not runtime.can_cancel:  # saves a thread
         return await accept(await session.send(write_request(path, body)))
-    outcomes: Mailbox[tuple[Flag, Reply | Exception]] = runtime.mailbox()
+    # A text is the endpoint of a request that is still open, although the client has left it.
+    outcomes: Mailbox[tuple[Flag, Reply | Exception | str]] = runtime.mailbox()
     pending: set[Flag] = set()  # a request is not repeated once its flag is set
     taken: Json | None = None
 
     async def send(request: Request, replaced: Flag) -> None:
+        if request.wait:
+            request.on_move = lambda endpoint: outcomes.put((replaced, endpoint))
         try:
             outcomes.put((replaced, await session.send(request, stop=replaced)))
         except Exception as error:  # noqa: BLE001 (the caller raises it)
@@ -59,7 +63,8 @@ async def wait_in_line(
 
     async def sweep() -> None:
         while pending and (item := await outcomes.get()):
-            pending.remove(item[0])
+            if not isinstance(item[1], str):
+                pending.remove(item[0])
             if isinstance(item[1], Reply):
                 with contextlib.suppress(errors.Error):  # it expires by itself
                     await give_back(item[1].json, taken)
@@ -67,6 +72,7 @@ async def wait_in_line(
     async def line_up() -> Reply:
         turn = round(max(min(deadline - now(), _TURN), 0), 3)
         request = write_request(path, body | {"wait": turn} if turn else body)
+        moved_from: set[str] = set()  # slow nodes must not make the wait bounce between them
         while True:
             # The last request begins one turn before the deadline, so that it ends on time.
             lead = min(deadline - now() - turn, aligned_wait(_TURN // 2))
@@ -78,16 +84,26 @@ async def wait_in_line(
             try:
                 while item := await outcomes.get(None if is_last else max(due - now(), 0)):
                     flag, outcome = item
+                    if isinstance(outcome, str):
+                        if flag is not latest or outcome in moved_from:
+                            continue
+                        moved_from.add(outcome)
+                        request.may_be_written = True
+                        break
                     pending.remove(flag)
                     if isinstance(outcome, Reply):
                         return outcome
                     if isinstance(outcome, OUTAGE) and now() < deadline:
                         log.warning("%s of %r continues to wait: %r", path, body["key"], outcome)
                     if flag is latest:
+                        if moved_from and getattr(outcome, "reason", None) == "replaced":
+                            break  # the slow node has passed the earlier request on only now
                         raise outcome
-                    if isinstance(outcome, errors.OutcomeUnknown):
+                    if isinstance(outcome, errors.OutcomeUnknown) and not moved_from:
                         request.may_be_written = True
                         break  # it was not replaced, so the latest may be at a frozen node, too
+                else:
+                    moved_from.clear()
             finally:
                 latest.set()
 
