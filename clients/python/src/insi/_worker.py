@@ -204,7 +204,7 @@ class Worker:
             return jobs
         attempts, lease = self._attempts.copy(), jobs[0]._lease.ttl
         has_one = any(one.job is self._suspect and not one.ended.is_set() for one in attempts)
-        if not (suspects := await self._find_suspects(risky, len(risky) if has_one else 1)):
+        if not (suspects := await self._find_suspects(risky, one_is_enough=not has_one)):
             return jobs
         if has_one:  # it has outlasted its probation, and must not hold up the queue
             returned, delay = suspects, lease
@@ -216,16 +216,22 @@ class Worker:
             await self._give_back(returned, delay)
         return [job for job in jobs if job not in returned]
 
-    async def _find_suspects(self, jobs: list[Job], enough: int) -> list[Job]:
-        suspects: list[Job] = []
-        deadline = now() + min(jobs[0]._lease.ttl / 3, self._pops.timeout)  # nothing renews yet
-        for job in jobs:
-            session = self._pops.with_timeout(deadline - now())
-            if await self._queue._is_suspect(session, {"job": job.id, "attempt": job.attempt}):
-                suspects.append(job)
-                if len(suspects) == enough:
-                    break
-        return suspects
+    async def _find_suspects(self, jobs: list[Job], one_is_enough: bool) -> list[Job]:
+        """The lookups are concurrent, because nothing renews the leases yet."""
+        queue, pops, suspects = self._queue, self._pops, set[Job]()
+        deadline = now() + min(jobs[0]._lease.ttl / 3, pops.timeout)
+
+        async def check(job: Job) -> None:
+            item = {"job": job.id, "attempt": job.attempt}
+            if await queue._is_suspect(pops.with_timeout(deadline - now()), item):
+                suspects.add(job)
+
+        await check(jobs[0])  # it reads the queue's settings, too
+        if not (suspects and one_is_enough):
+            last = [job for job in jobs[1:] if job.attempt >= (queue._max_attempts or math.inf)]
+            for task in [pops.runtime.spawn(check(job)) for job in last]:
+                await task.join()
+        return [job for job in jobs if job in suspects]
 
     async def _start(self, jobs: list[Job]) -> list[Job]:
         """Hands jobs to the runners in their order. Returns those that cannot start in time."""
