@@ -5,6 +5,7 @@ import os
 import socket
 import traceback
 
+import aiohttp
 import pytest
 
 import insi
@@ -90,6 +91,22 @@ def test_a_call_that_times_out_does_not_show_the_token(monkeypatch):
             with pytest.raises((insi.Error, TimeoutError)) as failure:
                 call()
             assert report(failure.value).count("secret") == 0
+
+
+def test_a_connection_that_breaks_as_aiohttp_writes_does_not_show_the_token(monkeypatch):
+    async def connect_and_break(*arguments, connect=aiohttp.TCPConnector.connect, **options):
+        connection = await connect(*arguments, **options)
+        connection.transport.close()
+        return connection
+
+    async def read():
+        async with insi.aio.connect(token="secret", timeout=1) as db:
+            await db.call("/alias/set")  # it is not retried
+
+    monkeypatch.setattr(aiohttp.TCPConnector, "connect", connect_and_break)
+    with pytest.raises(insi.Error) as failure:
+        asyncio.run(read())
+    assert report(failure.value).count("secret") == 0
 
 
 def test_an_unknown_parameter_gets_one_warning(caplog):

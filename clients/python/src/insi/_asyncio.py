@@ -47,6 +47,9 @@ class _Connector(aiohttp.TCPConnector):
 
 
 def _failure(error: BaseException) -> NetworkError:
+    cause: BaseException | None = error
+    while cause:  # aiohttp's frames may have the request's bytes, and so the token
+        cause = cause.with_traceback(None).__cause__
     untrusted = isinstance(error, aiohttp.ClientConnectorCertificateError)
     return NetworkError(error, sent=not _is_connecting.get(), untrusted=untrusted)
 
@@ -121,11 +124,15 @@ class _Response:
 
     async def read_all(self, timeout: float) -> bytes:
         content, chunks = self._response.content, []
-        while not content.at_eof():
-            if content.is_eof() and not content.exception():
-                chunks.append(content.read_nowait())
-            else:
-                chunks.append(await self._read(timeout, self._exchange))
+        try:
+            while not content.at_eof():
+                if content.is_eof() and not content.exception():
+                    chunks.append(content.read_nowait())
+                else:
+                    chunks.append(await self._read(timeout, self._exchange))
+        except BaseException:
+            self.close()
+            raise
         return b"".join(chunks)
 
     def close(self) -> None:

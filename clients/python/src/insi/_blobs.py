@@ -95,12 +95,12 @@ class _Upload:
                     raise TypeError(f"a blob consists of bytes, not {type(chunk).__name__}")
                 yield chunk
         except Exception as error:  # the HTTP library would report it as a broken connection
-            self._error = error
+            self._error, self._traceback = error, error.__traceback__  # the runtime may drop it
             raise
 
     def can_repeat(self) -> bool:
         if self._error:
-            raise self._error
+            raise self._error.with_traceback(self._traceback)
         return self.size is not None or not self._is_begun
 
 
