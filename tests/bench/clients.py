@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """What programs get from the client libraries on this machine: prints tables, leaves nothing.
 
-    make bench-clients                        the first six parts, in about eight minutes
+    make bench-clients                        the first seven parts, in about eight minutes
     make bench-clients PEERS=/opt/new/bin     with etcd, nats-server or redis-server from there
     make bench-clients DRIVERS=go BENCH_ARGS='--only memory --calls 100000 --blob-mib 64'
 
@@ -9,6 +9,7 @@
     large    the same for SETs of 100 KB
     redis    Python and TypeScript, next to redis-py and ioredis on a Redis that syncs each write
     single   the same with one caller, and Django's cache next to its RedisCache
+    page     those two caches, reading a page of 50 KB
     jobs     each library's worker, next to those of BullMQ and RQ on such a Redis
     celery   Celery with INSI as its broker and backend, next to Celery on such a Redis
     calls    each library, next to a bare loop over its HTTP library
@@ -52,9 +53,10 @@ REDIS_PAIRS = [  # driver, its program, that for Redis, callers
     ("asyncio", "asyncio", "redis-asyncio", CALLERS),
     ("js", "js", "ioredis", CALLERS),
 ]
+DJANGO_PAIR = "python", "django", "django-redis-cache", 1
 SINGLE_PAIRS = [
     ("python", "python", "redis-py", 1),
-    ("python", "django", "django-redis-cache", 1),
+    DJANGO_PAIR,
     ("js", "js", "ioredis", 1),
 ]
 PEER_ROWS = [  # mode, callers, goal
@@ -180,11 +182,11 @@ def medians_of(turns, systems, figure):
     ]
 
 
-def measure_redis(pairs, options, api, run):
+def measure_redis(pairs, options, api, run, modes=("set", "get")):
     table = Table("Redis")
     with syncing_redis() as server:
         theirs = functools.partial(Run, {"REDIS_PORT": str(server.port)})
-        for (driver, name, rival, callers), mode in itertools.product(pairs, ("set", "get")):
+        for (driver, name, rival, callers), mode in itertools.product(pairs, modes):
             if driver not in NAMES:
                 continue
 
@@ -293,12 +295,13 @@ PARTS = {
     "large": functools.partial(measure_peers, [("large", CONCURRENCY, "1 x NATS")]),
     "redis": on_one_node(functools.partial(measure_redis, REDIS_PAIRS)),
     "single": on_one_node(functools.partial(measure_redis, SINGLE_PAIRS)),
+    "page": on_one_node(functools.partial(measure_redis, [DJANGO_PAIR], modes=["page"])),
     "jobs": measure_jobs,
     "celery": measure_celery,
     "calls": measure_calls,
     "memory": measure_memory,
 }
-USUAL = ["peers", "large", "redis", "single", "jobs", "celery"]
+USUAL = ["peers", "large", "redis", "single", "page", "jobs", "celery"]
 
 
 def main():

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import json
 import os
 import signal
 import time
@@ -324,3 +325,24 @@ async def test_last_attempts_after_ordinary_failures_start_together_over_a_slow_
     with mock.patch("insi._queue.find_job", find_slowly):
         async with queue.worker(lambda job: together.wait(), concurrency=count, timeout=10):
             await asyncio.wait_for(together.wait(), 10)
+
+
+@with_client
+async def test_concurrent_reads_are_batched_unless_their_values_are_large(db):
+    for size, is_batched in (50_000, False), (64, True):
+        await db.cache.set("k", bytes(size), 60)
+        for _ in range(2):
+            with mock.patch("json.loads", wraps=json.loads) as loads:
+                await asyncio.gather(*(db.cache.get("k") for _ in range(20)))
+        assert loads.called == is_batched
+
+
+@with_client
+async def test_the_error_of_an_uploads_source_keeps_its_traceback(db):
+    async def source():
+        yield b"x"
+        raise OSError("no disk")
+
+    with pytest.raises(OSError, match="no disk") as failure:
+        await db.blobs.put("b", source())
+    assert failure.traceback[-1].name == "source"

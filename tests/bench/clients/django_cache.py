@@ -1,4 +1,4 @@
-"""`insi|redis get|set COUNT 1` for Django's cache, at INSI_ENDPOINT or REDIS_PORT."""
+"""`insi|redis get|set|page COUNT 1` for Django's cache, at INSI_ENDPOINT or REDIS_PORT."""
 
 import json
 import os
@@ -9,6 +9,7 @@ from django.conf import settings
 from django.core.cache import cache
 
 VALUE = "x" * 64
+PAGE = b"x" * 50_000
 
 
 def main(system: str, mode: str, count: int) -> None:
@@ -18,14 +19,16 @@ def main(system: str, mode: str, count: int) -> None:
     else:
         backend, url = "insi.django.Cache", os.environ["INSI_ENDPOINT"]
     settings.configure(CACHES={"default": {"BACKEND": backend, "LOCATION": url}})
-    call = {"get": lambda: cache.get("bench"), "set": lambda: cache.set("bench", VALUE)}[mode]
-    cache.set("bench", VALUE)
+    value = PAGE if mode == "page" else VALUE
+    get, store = lambda: cache.get("bench"), lambda: cache.set("bench", value)
+    call = {"get": get, "page": get, "set": store}[mode]
+    store()
     for calls in count // 10, count:
         began = time.perf_counter()
         for _ in range(calls):
             call()
     print(json.dumps({"seconds": time.perf_counter() - began}))
-    assert cache.get("bench") == VALUE
+    assert get() == value
 
 
 if __name__ == "__main__":

@@ -6,7 +6,8 @@ from typing import Any, Unpack
 
 from . import errors
 from ._job import Tx
-from ._request import write_request
+from ._pipeline import MAX_ITEM_BYTES
+from ._request import read_request, write_request
 from ._session import Session, backoff
 from ._tx import CacheConditions, Conditions, as_insufficient, commit, make_call, with_conditions
 from ._values import (
@@ -22,6 +23,8 @@ from ._values import (
     read_entry,
     seconds,
 )
+
+_RAW_FROM = 1024  # bytes; a smaller value is as fast in JSON
 
 
 class Space:
@@ -73,6 +76,10 @@ class Space:
 class Keys(Space):
     """The calls for one key that values and the cache have in common."""
 
+    # The values read so far decide how to ask for the next one.
+    _has_large = False
+    _usual_size = 0.0  # a moving average; a batch would return large values in slow JSON
+
     async def _write(
         self, path: str, key: str, body: Json, ttl: Duration | None = None, evict: bool = False
     ) -> int:
@@ -92,11 +99,16 @@ class Keys(Space):
 
     async def get(self, key: str) -> Entry | None:
         """The entry of a key, or None."""
+        request = read_request(self._base + "/get", {"key": key})
+        request.prefers_raw = self._has_large and key is not None  # `raw` extends a query
         try:
-            found = await self._session.read(self._base + "/get", key=key)
+            reply = await self._session.send(request, alone=self._usual_size > MAX_ITEM_BYTES)
         except errors.NotFound:
             return None
-        return read_entry(key, found, self._kind)
+        entry = read_entry(key, reply.json, self._kind)
+        self._has_large |= len(entry.value) >= _RAW_FROM
+        self._usual_size += (len(entry.value) - self._usual_size) / 8
+        return entry
 
 
 class Values(Keys):

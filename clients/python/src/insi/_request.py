@@ -2,7 +2,7 @@
 
 import json
 import os
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 from urllib.parse import quote
@@ -11,7 +11,7 @@ from . import errors
 from ._pipeline import MAX_ITEM_BYTES, Answer
 from ._runtime import NetworkError, Response
 from ._url import BASE_PATH
-from ._values import Base64, Json, present
+from ._values import Base64, Json, Value, present
 
 UNAVAILABLE = (502, 503, 504)
 _SUCCESS = (200, 206)
@@ -53,6 +53,8 @@ class Request:
     """Seconds for which the node may hold back its response."""
     streams: bool = False
     """The caller reads the body of a success itself."""
+    prefers_raw: bool = False
+    """It takes `raw=true`, which saves JSON and base64. The answer has the same fields."""
     stays_home: bool = False
     """It opens a stream of events, and so does not follow the leader."""
     is_range: bool = False
@@ -111,6 +113,32 @@ def write_request(path: str, body: Json | bytes, *, idempotent: bool = True) -> 
         headers["Idempotency-Key"] = os.urandom(16).hex()
     data = body if isinstance(body, bytes) else dumps(body)
     return Request("POST", path, data, headers, writes=True)
+
+
+def is_raw(response: Response) -> bool:
+    """Whether a node has heeded `raw=true`. Those before 0.7.0 ignore it."""
+    headers = response.headers
+    return response.status == 200 and bool(
+        headers.get("Content-Type") == "application/octet-stream"
+        or headers.get("Insi-TTL")  # a proxy may set the type
+        or headers.get("Insi-Index")
+    )
+
+
+def raw_fields(headers: Mapping[str, str], body: bytes) -> Json | None:
+    """The fields of an entry. None if a proxy has removed headers, or may have changed the body."""
+    if headers.get("Content-Length") != str(len(body)) or headers.get("Content-Encoding"):
+        return None
+    try:
+        value: Value = body.decode()
+    except UnicodeDecodeError:
+        value = body
+    try:
+        if ttl := headers.get("Insi-TTL"):
+            return {"data": value, "ttl": float(ttl)}
+        return {"data": value, "index": int(headers.get("Insi-Index", ""))}
+    except ValueError:
+        return None
 
 
 def find_error(request: Request, answer: Answer, endpoint: str) -> errors.Error | None:

@@ -80,7 +80,7 @@ class Response(Protocol):
         """The next bytes that arrive; empty at the end."""
 
     async def read_all(self, timeout: float) -> bytes:
-        """Unlike `read`, this is a part of the request's exchange."""
+        """Unlike `read`, this is a part of the request's exchange, and closes after a failure."""
 
     def close(self) -> None:
         """Also ends a read that another task or thread waits for."""
@@ -92,9 +92,6 @@ async def read_json(response: Response, timeout: float) -> Any:
         return json.loads((await response.read_all(timeout)).decode())
     except ValueError:
         return None
-    except BaseException:
-        response.close()
-        raise
 
 
 class Flag(Protocol):

@@ -9,14 +9,23 @@ import random
 import ssl
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeAlias
 
 from . import errors
 from ._fork import inherited
 from ._pipeline import Answer, Batcher
 from ._prober import Prober
-from ._request import Failures, Request, find_error, is_verdict, read_request, write_request
+from ._request import (
+    Failures,
+    Request,
+    find_error,
+    is_raw,
+    is_verdict,
+    raw_fields,
+    read_request,
+    write_request,
+)
 from ._router import PING_TIMEOUT, Router
 from ._runtime import (
     Coro,
@@ -70,6 +79,8 @@ class _Cluster:
     level: int | None = None
     has_served: bool = False
     """It has accepted the token, so endpoints and token were right once."""
+    json_only: set[str] = field(default_factory=set)
+    """The endpoints whose proxies change raw responses."""
 
 
 class Session:
@@ -435,13 +446,20 @@ class Session:
     ) -> Answer:
         body = request.source.chunks() if request.source else request.body
         headers, content = self._headers | request.headers, None
+        asks_raw = request.prefers_raw and endpoint not in self._cluster.json_only
+        path = f"{request.path}&raw=true" if asks_raw else request.path
         with self._cluster.prober.observe(endpoint, may_move) as exchange:
             exchange.on_move = request.on_move
             response = await self._runtime.request(
-                endpoint, request.method, request.path, headers, body, timeout, exchange
+                endpoint, request.method, path, headers, body, timeout, exchange
             )
-            if not request.hands_over(response):
+            if got_raw := asks_raw and is_raw(response):
+                content = raw_fields(response.headers, await response.read_all(timeout))
+            elif not request.hands_over(response):
                 content = await read_json(response, timeout)
+        if got_raw and not content:
+            self._cluster.json_only.add(endpoint)
+            return await self._exchange(endpoint, request, may_move, timeout)
         return Answer(response.status, response.headers, content, response)
 
 
