@@ -41,14 +41,13 @@ static void replica_open_links(struct replica *replica, const struct wal_state *
     replica_start_core(replica);
     /* Before the links' own runners, so that messages of a turn leave in the same turn. */
     CHECK(loop_add_runner(replica->loop, replica_on_turn_end, replica) == 0);
-    CHECK(loop_add_fd(replica->loop, wal_fd(replica->wal), replica_on_durable, replica) == 0);
     error = worker_streams_open(&replica->streams, &streams);
     error = error != 0 ? error : gateways_open(&replica->gateways, &gateways, replica->loop);
     if (error != 0)
         replica_give_up(replica, error);
     if (replica->group.is_sealed)
         snapshots_want(&replica->snapshots);
-    replica_check_maps(replica);
+    replica_activate(replica);
 }
 
 struct replica *replica_start(struct process *process, struct loop *loop, struct board *board,

@@ -75,20 +75,16 @@ static bool replica_awaits_map(const struct replica *replica, enum proc worker)
            board_read_lack(replica->board, worker) != BOARD_LACKS_ALL;
 }
 
-void replica_check_maps(struct replica *replica)
+bool replica_check_maps(struct replica *replica)
 {
     if (replica->maps.may_be_old && replica->streams.is_ok) {
         replica->maps.may_be_old = false;
         (void)damage_unmark(&replica->process->paths, DAMAGE_OLD_MAPS);
     }
-    if (replica->group.is_verified)
-        return;
     for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
         if (replica_awaits_map(replica, worker))
-            return;
-    replica->group.is_verified = true;
-    if (!replica->group.is_sealed)
-        peers_listen(replica->peers);
+            return false;
+    return true;
 }
 
 /* ---- the leader ---- */

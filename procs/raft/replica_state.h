@@ -160,6 +160,8 @@ void replica_found(void *arg);
 
 /* ---- replica_turn.c ---- */
 
+/* Lets the node vote and lead, once all maps have been compared with the log. */
+void replica_activate(struct replica *replica);
 void replica_on_turn_end(void *arg);
 void replica_on_stop_timer(void *arg);
 void replica_on_trim_timer(void *arg);
@@ -224,8 +226,8 @@ _Noreturn void replica_fail_read(struct replica *replica, int error);
 void replica_expect_maps(struct replica *replica, const struct wal_state *state); /* at the start */
 void replica_on_worker_resumes(void *arg, enum proc worker, const struct msg_resume *resume);
 void replica_check_update(struct replica *replica, const struct raft_update *update);
-/* In every turn: starts to listen to peers when all maps have been compared with the log. */
-void replica_check_maps(struct replica *replica);
+/* In every turn: returns whether all maps have been compared with the log. */
+bool replica_check_maps(struct replica *replica);
 
 /* ---- replica_metrics.c ---- */
 

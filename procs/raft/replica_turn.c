@@ -268,6 +268,18 @@ static void replica_show_caught_up(struct replica *replica)
     worker_streams_want(&replica->streams, index); /* stale reads may wait for it */
 }
 
+/* A sole voter needs no peer: it leads as soon as it learns that its own vote is durable. Its new
+ * entries would then take the place of lost ones, and hide the loss from the next start. */
+void replica_activate(struct replica *replica)
+{
+    if (!replica_check_maps(replica) || replica->group.is_verified)
+        return;
+    replica->group.is_verified = true;
+    CHECK(loop_add_fd(replica->loop, wal_fd(replica->wal), replica_on_durable, replica) == 0);
+    if (!replica->group.is_sealed)
+        peers_listen(replica->peers);
+}
+
 static void replica_measure_delay(struct replica *replica)
 {
     const uint64_t now_ns = loop_now_ns(replica->loop);
@@ -287,7 +299,7 @@ void replica_on_turn_end(void *arg)
     replica_ask(replica);
     cluster_time_check(&replica->time);
     admin_changes_serve(&replica->changes);
-    replica_check_maps(replica);
+    replica_activate(replica);
     replica_update_peers(replica);
     replica_report_space(replica);
     if (cache_limits_have_news(&replica->limits))

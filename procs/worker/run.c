@@ -278,7 +278,7 @@ static void worker_open_state(struct worker *worker)
     place_load_saved(worker);
     if (!place_is_on_disk(worker) && !worker->place.is_tmpfs)
         LOG_WARN("map_not_on_tmpfs", LOG_STR("folder", worker->folder));
-    FAILPOINT("map_made");
+    FAILPOINT_OF("map_made", proc_name(kind->proc));
     worker_open_applier(worker);
     if (map_is_fresh(worker->map) || board_read_generation(worker->board, kind->proc) == 0 ||
         board_map_is_withdrawn(worker->board, kind->proc))

@@ -116,16 +116,17 @@ int damage_set_aside(const struct node_paths *paths)
     if (path_make_folder(damage_path(folder, paths->data, "damaged")) != 0)
         return damage_failed(folder);
     /* One full disk would make the whole cluster refuse writes. */
-    bool moves = access(damage_path(to, paths->data, "damaged/snapshots"), F_OK) != 0 &&
-                 damage_can_keep_snapshots(paths);
-    if ((moves && rename(paths->snapshots, to) != 0 && errno != ENOENT) ||
+    const bool were_moved = access(damage_path(to, paths->data, "damaged/snapshots"), F_OK) == 0;
+    const bool keeps = were_moved || damage_can_keep_snapshots(paths);
+    if ((keeps && !were_moved && rename(paths->snapshots, to) != 0 && errno != ENOENT) ||
         path_remove_tree(paths->snapshots) != 0 || path_sync_folder(paths->data) != 0)
         return damage_failed(paths->snapshots);
     FAILPOINT("rejoin_snapshots_moved");
     if (rename(paths->log, damage_path(to, paths->data, "damaged/log")) != 0 ||
         path_sync_folder(folder) != 0 || path_sync_folder(paths->data) != 0)
         return damage_failed(paths->log);
-    LOG_WARN("log_set_aside", LOG_STR("folder", folder));
+    LOG_WARN("log_set_aside", LOG_STR("folder", folder),
+             LOG_STR("snapshots", keeps ? "kept" : "deleted"));
     FAILPOINT("rejoin_log_moved");
     return 0;
 }

@@ -13,6 +13,7 @@
 #include "base/version.h"
 #include "procs/raft/members/joining.h"
 #include "procs/raft/recovery/damage.h"
+#include "procs/raft/recovery/seal.h"
 #include "procs/raft/recovery/survivors.h"
 #include "procs/raft/wal/wal_meta.h"
 #include "shm/metrics.h"
@@ -73,6 +74,8 @@ static void rejoin_on_answer(struct rejoin *rejoin, struct peer *from,
     const enum peer_verdict verdict = answer->verdict;
     if (verdict == PEER_VERDICT_OLD) {
         rejoin_refuse(rejoin, "this release is too old for the cluster");
+    } else if (verdict == PEER_VERDICT_FOREIGN) {
+        rejoin->obstacle = "a peer belongs to another cluster, which may have replaced this one";
     } else if (rejoin->question == REJOIN_LEADER) {
         if (verdict == PEER_VERDICT_ASK_LEADER || verdict == PEER_VERDICT_REMOVED)
             loop_stop(rejoin->loop);
@@ -181,10 +184,20 @@ static void rejoin_ask(struct rejoin *rejoin, enum rejoin_question question, uin
 
 /* ---- the steps ---- */
 
+/* Whether the operator wants a new cluster with this node's data. A rejoin does the opposite. */
+static bool rejoin_is_overruled(const struct rejoin *rejoin)
+{
+    const struct process *process = rejoin->process;
+    return seal_exists(&process->paths) ||
+           (process->found_anew && !survivors_is_used(process, rejoin->identity.cluster));
+}
+
 /* From here on the node runs, and its gateways explain why they refuse requests. */
-static void rejoin_announce(struct rejoin *rejoin, struct board *board)
+static void rejoin_begin(struct rejoin *rejoin, struct board *board)
 {
     struct board_lease lease;
+    if (rejoin_is_overruled(rejoin))
+        rejoin_refuse(rejoin, "--found-anew needs an intact log");
     CHECK(board_read_lease(board, &lease) == 0); /* only this process writes it */
     lease.standing = BOARD_STANDING_DAMAGED;
     board_write_lease(board, &lease);
@@ -219,7 +232,7 @@ static _Noreturn void rejoin_run(struct rejoin *rejoin, struct board *board)
         token_random(&new_id, sizeof(new_id));
     rejoin->confirmed_ns =
         clock_boot_ns() + process->config.raft.election_timeout_ms * NS_PER_MS * 3 / 2;
-    rejoin_announce(rejoin, board);
+    rejoin_begin(rejoin, board);
     rejoin_ask(rejoin, REJOIN_LEADER, new_id);
     rejoin_ask(rejoin, REJOIN_OLD_MEMBER, rejoin->identity.raft_id);
     rejoin->identity.raft_id = new_id;
@@ -254,7 +267,7 @@ void rejoin_if_recorded(struct process *process, struct board *board)
     if (damage_is_marked(paths, DAMAGE_NEXT)) {
         if (damage_load_next(process, &rejoin.identity) != 0)
             rejoin_refuse(&rejoin, "cannot read the new identity");
-        rejoin_announce(&rejoin, board);
+        rejoin_begin(&rejoin, board);
         rejoin_finish(&rejoin);
     }
     if (damage_is_marked(paths, DAMAGE_LOST)) {

@@ -4,8 +4,8 @@
  * three questions, which leaders of every release answer (members/admission.h):
  *
  *   1. Under a random raft id: is there a leader? Until then the peers count the node as absent.
- *   2. Under its old raft id: is it one of at least REJOIN_MEMBERS members, and does the leader keep
- *      its majority without it? So a removed node stays out, and one without its identity file
+ *   2. Under its old raft id: is it one of at least REJOIN_MEMBERS members, and does the leader
+ *      keep its majority without it? So a removed node stays out, and one without its identity file
  *      recognizes its cluster. It then stores its new identity, and a restart continues at 3.
  *   3. Under its new raft id: may it join? The leader removes the old member of that name, and
  *      accepts only when the removal is committed. Only then are the files set aside (damage.h).

@@ -3,15 +3,17 @@
 import os
 import shutil
 import signal
+import struct
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from harness import maps, wal
+from harness import disk, maps, wal
 from harness.client import expect
 from harness.cluster import Cluster
+from harness.damage import replace
 from harness.leading import lead
 from harness.metrics import read
 from harness.node import Node
@@ -68,10 +70,10 @@ def check_rejoined(three: Cluster, node: Node) -> None:
     assert list(Path(node.data, "damaged/log").glob("*.log"))
 
 
-def check_stops(three: Cluster, node: Node, words: str) -> None:
+def check_stops(three: Cluster, node: Node, words: str, *options: str) -> None:
     three.allow("event=(rejoin_refused|child_gave_up)")
     position, identity = node.log.size(), Path(node.data, "log/identity").read_bytes()
-    node.start(wait=False)
+    node.start(wait=False, options=options)
     assert node.wait_exit(30) == 1
     assert words in node.log.wait_for("rejoin_refused", position).text
     assert Path(node.data, "log/identity").read_bytes() == identity
@@ -202,7 +204,69 @@ def test_waiting_nodes_do_not_hold_up_a_recovery(three: Cluster) -> None:
         node.start(wait=False)
     survivor.start(wait=False, options=["--found-anew"])
     survivor.wait_ready(60)
+    stop(damaged[0])
+    position = damaged[0].log.size()
+    damaged[0].start(wait=False)
+    assert "another cluster" in damaged[0].log.wait_for("rejoin_waits", position, 30).text
     assert not any(Path(node.data, "damaged").exists() for node in damaged)
+
+
+@pytest.mark.varied
+@pytest.mark.parametrize("replaces", [False, True])
+def test_a_node_whose_data_the_operator_chose_does_not_rejoin(
+    three: Cluster, replaces: bool
+) -> None:
+    chosen = three.nodes[0]
+    write(chosen)
+    stop(*([chosen] if replaces else three.nodes))
+    lose_end(chosen)
+    options = ["--found-anew", "--replace-cluster"] if replaces else ["--found-anew"]
+    check_stops(three, chosen, "--found-anew needs an intact log", *options)
+    Path(chosen.data, "log/lost").unlink()
+    maps.remove_saved(chosen)
+    three.allow("event=cluster_(replaced|differs)")
+    chosen.start(options=options)
+    with closing(chosen.root()) as client:
+        assert expect(client.get(KEYS[0]), 200).data == "paid"
+
+
+@long
+def test_a_missing_permission_is_no_damage(three: Cluster) -> None:
+    three.allow("event=(raft_failed|child_)")
+    node = three.nodes[0]
+    write(node)
+    stop(node)
+    if os.geteuid() == 0:
+        node.prefix = [*node.prefix, "setpriv", "--bounding-set=-all", "--inh-caps=-all"]
+    for path in (Path(wal.segments(node)[0].path), Path(node.data, "log/identity")):
+        path.chmod(0)
+        assert node.start(wait=False).wait_exit(60) == 1
+        assert "Permission denied" in node.log.find("log_refused", file=str(path))[0].text
+        path.chmod(0o600)
+    node.start()
+    assert not node.log.find("rejoin_begun")
+
+
+@long
+def test_old_snapshots_do_not_fill_a_small_disk(
+    make_cluster: Callable[..., Cluster], disk_of: Callable[..., disk.Disk]
+) -> None:
+    three = make_cluster(3)
+    three.allow("event=(log_refused|rebuild_ordered)")
+    small, node = disk_of(three, lambda made: made.tmpfs(256)), three.nodes[0]
+    node.data = small.path(node.id)
+    three.start().wait_voters()
+    write(node)
+    with closing(node.root()) as client:
+        expect(client.call("GET", "/admin/backup"), 200)  # makes a snapshot
+    stop(node)
+    (snapshot,) = Path(node.data, "snapshots").glob("*/storage.mdb")
+    snapshot.write_bytes(bytes(100 << 20))  # stands for much data; the node never reads it again
+    flip_bit(node)
+    node.start(wait=False)
+    check_rejoined(three, node)
+    assert small.free() > 150 << 20
+    assert node.log.find("log_set_aside", snapshots="deleted")
 
 
 @long
@@ -252,10 +316,45 @@ def test_a_single_node_keeps_the_map_that_proves_a_loss(cluster: Cluster, node: 
     write(node)
     stop(node)
     lose_end(node)
-    check_stops(cluster, node, "fewer than three nodes")
+    for _ in range(2):  # systemd starts it again
+        check_stops(cluster, node, "fewer than three nodes")
     assert KEYS[-1].encode() in Path(node.data, "values/values.mdb").read_bytes()
     Path(node.data, "log/lost").unlink()  # the operator accepts the loss
     maps.remove_saved(node)
     node.start()
     with closing(node.root()) as client:
         assert [client.get(key).status for key in KEYS] == [200] * 5 + [404] * 5
+
+
+def test_a_single_node_waits_for_a_slow_worker(
+    cluster: Cluster, node: Node, tmp_path: Path
+) -> None:
+    """New entries would take the place of the lost ones, and hide the loss from the next start."""
+    cluster.allow("event=(log_damaged|rejoin_refused|child_gave_up)")
+    write(node)
+    stop(node)
+    lose_end(node)
+    maps.remove_saved(node, "cacheq", "events")
+    position, held = node.log.size(), tmp_path / "held"
+    node.start(wait=False, environment={"INSI_TEST_FAIL": f"map_made_storage:hold:{held}"})
+    until(held.exists, "storage has opened its map")
+    for worker in ("cacheq", "events"):
+        node.log.wait_for("worker_resumed", position, worker=worker)
+    held.write_text("continue")
+    assert node.wait_exit(30) == 1
+    assert node.log.find("log_damaged")
+    assert not node.log.find("role_changed", position, role="leader")
+
+
+def test_a_damaged_applied_index_proves_no_loss(cluster: Cluster, node: Node) -> None:
+    cluster.allow("process=storage event=map_")
+    write(node)
+    stop(node)
+    index = int(node.log.find("map_closed", process="storage")[-1].fields["applied_index"])
+    old, new = (b"applied_index" + struct.pack("<Q", one) for one in (index, index + 1024))
+    replace(Path(node.data, "values/values.mdb"), old, new)
+    replace(Path(node.data, "values/mark"), b"+", b"-")  # as if it were too large for a CRC
+    node.start()
+    assert node.log.find("map_discarded", process="storage")
+    with closing(node.root()) as client:
+        assert expect(client.get(KEYS[-1]), 200).data == "paid"

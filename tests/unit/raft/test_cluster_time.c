@@ -140,6 +140,7 @@ Test(cluster_time, continues_over_restarts_whatever_is_done_to_the_wall_clock)
     char path[PATH_BYTES + 16];
     rig_init(NULL);
     snprintf(path, sizeof(path), "%s/clock", rig.paths.log);
+    rig_open_workers();
     time_run("first", "7200000");
     RIG_WAIT(access(path, F_OK) == 0);
     int64_t offset_ms = board_clock_offset_ms(rig.board);

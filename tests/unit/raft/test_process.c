@@ -60,6 +60,7 @@ Test(process, there_is_no_lease_before_all_workers_have_applied)
 
 Test(process, each_start_raises_the_epoch_and_the_term)
 {
+    rig_open_workers();
     for (uint64_t i = 1; i <= 3; i++) {
         rig_start();
         RIG_WAIT(rig_lease().role == BOARD_ROLE_LEADER);
