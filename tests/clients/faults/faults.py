@@ -5,7 +5,7 @@ import functools
 import signal
 import time
 
-from conformance.proxy import Proxy, delay, relay, reply
+from conformance.proxy import Proxy, delay, is_write, relay, reply
 
 from fake_server import Answer
 
@@ -20,10 +20,13 @@ class Site(Proxy):
         super().__init__(cluster.nodes)
         self.cluster, self.make_cluster, self.actions = cluster, make_cluster, {}
         self.outage = outage  # seconds for which no node will serve
+        self.writes_at = {}  # the node of the last write, by its header Authorization
         if cluster.network:  # its ports stay where the programs are
             self.loop.call_soon_threadsafe(cluster.network.hub.adopt_thread)
 
     def choose_action(self, request):
+        if is_write(request):
+            self.writes_at[request.headers.get("authorization")] = request.node
         return self.actions.get(request.node, relay)
 
     def disconnect(self, node):

@@ -1,7 +1,6 @@
 """The programs. Each has a tenant and a client of its own, and repeats one step in a thread."""
 
 import contextlib
-import itertools
 import os
 import select
 import signal
@@ -21,7 +20,6 @@ from .faults import HEALTHY, LEADER
 INSIC = os.environ.get("INSI_TEST_INSIC", binaries.INSIC)
 CALLS, STREAMS = 2, 6  # seconds that these may pause for longer than the cluster
 PACE = 0.25  # seconds between steps
-WARM_UP = 20  # calls after which a client looks for the leader
 
 
 class Witness(Client):
@@ -52,6 +50,7 @@ class Program:
         self.task = None  # a call of the driver that must last
         self.steps = []  # when each began and ended
         self.error = None
+        self.is_settled = False
         self.cleanup = contextlib.ExitStack()
         self.cleanup.callback(self.api.close)
         self.awake = threading.Event()
@@ -69,39 +68,41 @@ class Program:
         try:
             with self.cleanup:
                 self.open()
-                for number in itertools.count(1):
-                    began = time.monotonic()
-                    self.step(number)
-                    self.steps.append((began, time.monotonic()))
-                    if self.is_idle:
-                        self.awake.wait()
-                    if stopping.wait(0 if self.follows_leader and number < WARM_UP else PACE):
-                        break
+                self.warm_up()
+                while not stopping.is_set():
+                    self.take_step()
+                    stopping.wait(PACE)
                 self.check_task()
                 self.judge()
         except Exception as error:  # noqa: BLE001 (the test reports those of all programs)
             self.error = error
 
+    def take_step(self):
+        began = time.monotonic()
+        self.step(len(self.steps) + 1)
+        self.steps.append((began, time.monotonic()))
+
+    def warm_up(self):
+        """Works until it is at the node where it would stay, and then waits to be woken."""
+        self.take_step()
+        while self.follows_leader and not (self.is_at_leader() or self.awake.wait(PACE / 2)):
+            self.take_step()
+        self.is_settled = True
+        self.awake.wait()
+
     def check_task(self):
         assert not (self.task and self.task.ended.is_set()), f"it has ended: {self.task.reply}"
 
     def wait(self, condition, what):
-        until(lambda: self.check_task() or condition(), what, PATIENCE, 0.05)
+        until(lambda: self.check_task() or condition(), what, PATIENCE, 0.1)
 
     def post(self, path, **body):
         """Writes once, at the healthy node and without a library."""
         key = os.urandom(8).hex()
         self.wait(lambda: self.api.post(path, body, key).status == 200, f"{path} succeeds")
 
-    def is_settled(self):
-        """Whether it runs at the node where it would stay."""
-        if self.error or not (self.steps and self.follows_leader):
-            return self.error or self.steps
-        return any(
-            request.node == LEADER and self.token in request.headers.get("authorization", "")
-            for request in self.site.requests[-500:]
-            if request.method == "POST"
-        )
+    def is_at_leader(self):
+        return self.site.writes_at.get(f"Bearer {self.token}") == LEADER
 
     def has_continued(self, since):
         """One step could still have used a request from before the fault."""

@@ -43,7 +43,7 @@ def wait_settled(site, everyone):
     def is_settled(program):
         if site.cluster.named_leader([leader]) is not leader:
             lead(leader)
-        return program.is_settled()
+        return program.is_settled or program.error
 
     for program in everyone:
         until(functools.partial(is_settled, program), f"{program} has settled", 60, 0.1)
@@ -52,8 +52,8 @@ def wait_settled(site, everyone):
 def run(site, everyone, fault):
     """Returns the pause of each program that has continued while the fault lasted."""
 
-    def wake_all():
-        for program in everyone:
+    def wake(chosen):
+        for program in chosen:
             program.awake.set()
 
     def have_all_continued():
@@ -61,12 +61,15 @@ def run(site, everyone, fault):
 
     load = Load([lambda one=one: one.run(load.stopping) for one in everyone])
     with load, contextlib.ExitStack() as cleanup:
-        cleanup.callback(wake_all)
+        cleanup.callback(wake, everyone)
         wait_settled(site, everyone)
+        woken = time.monotonic()
+        wake(one for one in everyone if not one.is_idle)
+        until(lambda: everyone[0].has_continued(woken), "the programs work", pause=0.05)
         began = time.monotonic()
         with fault:
             injected = time.monotonic()
-            wake_all()
+            wake(everyone)
             with contextlib.suppress(Timeout):
                 until(have_all_continued, "all programs continue", RECOVERY_SECONDS, 0.1)
             pauses = {one: one.pause(began) for one in everyone if one.has_continued(injected)}
@@ -93,6 +96,8 @@ def test_programs_pause_and_lose_nothing(case, make_cluster, servers, get_driver
     except network.Unavailable as reason:
         pytest.skip(f"needs a network of its own (root): {reason}")
     cluster.start().wait_voters()
+    for member in cluster.nodes:
+        servers.callback(member.kill)  # a clean stop of all three takes seconds
     site = faults.Site(cluster, make_cluster, faults.STALL_SECONDS * (fault is faults.stalled))
     servers.callback(site.close)
     everyone = list(make_programs(site, get_driver))
