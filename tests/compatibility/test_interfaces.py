@@ -122,7 +122,7 @@ def test_nothing_that_was_released_has_changed(compare):
 
 
 PLANTED = [
-    (python, "clients/python/src/insi/_queue.py", "delay", "after"),
+    (python, "clients/python/src/insi/**/*queue.py", "delay", "after"),
     (python, "clients/python/src/insi/_sync.py", "subscribe", "listen"),
     (go, "clients/go/*.go", "WithTopics", "WithSubjects"),
     (typescript, "clients/js/src/transaction.ts", "delay?:", "after?:"),

@@ -22,8 +22,8 @@ from django.test import SimpleTestCase, TestCase, override_settings
 from django.test.runner import DiscoverRunner
 
 import insi
-from insi._adapter import Cluster
-from insi._object_cache import _delete_all
+from insi._adapters.common import Cluster
+from insi._adapters.object_cache import _delete_all
 from insi.django import Cache, LockError, LockNotOwnedError, SessionStore
 
 BACKEND = "insi.django.Cache"
@@ -135,7 +135,7 @@ class OwnTests(SimpleTestCase):
 
         cluster, tried = Cluster(("http://127.0.0.1",), token="unused"), []
         for age in (1000, 1000, -1):
-            with mock.patch("insi._adapter._REFUSAL_AGE", age):
+            with mock.patch("insi._adapters.common._REFUSAL_AGE", age):
                 cluster.with_ttl(100 * 3600, write)
         self.assertEqual(tried, [100, 24, 12, 6, 6, 100, 24, 12, 6])
 
@@ -153,7 +153,7 @@ class OwnTests(SimpleTestCase):
 
     def test_set_marks_entries_for_eviction_except_sessions(self):
         def marks(write):
-            with mock.patch("insi._session.Session.supports", return_value=False) as supports:
+            with mock.patch("insi._net.session.Session.supports", return_value=False) as supports:
                 write()
             return supports.called
 
@@ -172,7 +172,7 @@ class OwnTests(SimpleTestCase):
     def test_an_outage_can_count_as_an_empty_cache(self):
         patient = Cache("", {"OPTIONS": {"IGNORE_EXCEPTIONS": True}})
         patient.set_many({"set": 1, "deleted": 1, "kept": 1})
-        outage = mock.patch("insi._session.Session.send", side_effect=insi.NoLeader)
+        outage = mock.patch("insi._net.session.Session.send", side_effect=insi.NoLeader)
         with outage, self.assertLogs("insi", "WARNING") as logs:
             self.assertEqual(patient.get("kept", "default"), "default")
             patient.set("set", 2)
@@ -194,7 +194,7 @@ class OwnTests(SimpleTestCase):
             patient.set("busy", 1)
 
         patient, delete_all = Cache("", {"OPTIONS": {"ignore_exceptions": True}}), _delete_all
-        with mock.patch("insi._object_cache._delete_all", write_meanwhile):
+        with mock.patch("insi._adapters.object_cache._delete_all", write_meanwhile):
             patient._cache._breaker.delete_after_outage(["a", *map(str, range(1000))])
             until(lambda: not patient._cache._breaker.is_open)
 
@@ -203,19 +203,19 @@ class OwnTests(SimpleTestCase):
         patient.set_many({"deleted": 1, "kept": 1})
         master = mock.Mock(worker_id=lambda: 0, masterpid=os.getpid)
         with mock.patch.dict(sys.modules, uwsgi=master), mock.patch("threading.Thread") as thread:
-            with mock.patch("insi._session.Session.send", side_effect=insi.NoLeader) as send:
+            with mock.patch("insi._net.session.Session.send", side_effect=insi.NoLeader) as send:
                 self.assertFalse(patient.delete("deleted") or patient.get("kept"))
-            with mock.patch("insi._object_cache.now", lambda: math.inf):
+            with mock.patch("insi._adapters.object_cache.now", lambda: math.inf):
                 self.assertEqual(patient.get_many(["deleted", "kept"]), {"kept": 1})
         self.assertEqual((send.call_count, thread.call_count), (1, 0))
 
     def test_an_outage_ends_in_a_child_that_has_lost_the_thread(self):
         patient = Cache("", {"OPTIONS": {"ignore_exceptions": True, "timeout": 29}})
         patient.set_many({"deleted": 1, "kept": 1})
-        outage = mock.patch("insi._session.Session.send", side_effect=insi.NoLeader)
+        outage = mock.patch("insi._net.session.Session.send", side_effect=insi.NoLeader)
         with outage, mock.patch("threading.Thread"):
             patient.delete("deleted")
-        with mock.patch("insi._object_cache.os", getpid=lambda: -1):
+        with mock.patch("insi._adapters.object_cache.os", getpid=lambda: -1):
             until(lambda: patient.has_key("kept"))
         self.assertIsNone(cache.get("deleted"))
 
@@ -224,7 +224,7 @@ class OwnTests(SimpleTestCase):
         session["user"] = "ada"
         session.save()
         same = SessionStore(session.session_key)
-        with mock.patch("insi._session.Session.send", side_effect=insi.NoLeader):
+        with mock.patch("insi._net.session.Session.send", side_effect=insi.NoLeader):
             self.assertRaises(insi.NoLeader, same.get, "user")
             self.assertRaises(insi.NoLeader, asyncio.run, same.aget("user"))
         self.assertFalse(same.is_empty())  # otherwise Django deletes the cookie
@@ -233,7 +233,7 @@ class OwnTests(SimpleTestCase):
     def test_a_session_that_changes_in_an_outage_does_not_revert(self):
         key = cached_db.KEY_PREFIX + "abc"
         cache.set(key, "old")
-        with mock.patch("insi._session.Session.send", side_effect=insi.NoLeader):
+        with mock.patch("insi._net.session.Session.send", side_effect=insi.NoLeader):
             self.assertRaises(insi.NoLeader, cache.set, key, "new")
         until(lambda: not cache._cache._breaker.is_open)
         self.assertIsNone(cache.get(key))

@@ -12,7 +12,7 @@ from unittest import mock
 import pytest
 
 import insi
-from insi._results import find_job
+from insi._jobs.results import find_job
 
 
 def with_client(test):
@@ -322,7 +322,7 @@ async def test_last_attempts_after_ordinary_failures_start_together_over_a_slow_
         jobs = await asyncio.gather(*(queue.pop() for _ in range(count)))
         await asyncio.gather(*(job.nack(error="no") for job in jobs))
     together = asyncio.Barrier(count + 1)
-    with mock.patch("insi._queue.find_job", find_slowly):
+    with mock.patch("insi._jobs.queue.find_job", find_slowly):
         async with queue.worker(lambda job: together.wait(), concurrency=count, timeout=10):
             await asyncio.wait_for(together.wait(), 10)
 

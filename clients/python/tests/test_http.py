@@ -12,7 +12,7 @@ from unittest import mock
 import pytest
 
 import insi
-from insi._http import Pool
+from insi._net.http import Pool
 
 OK = b"HTTP/1.1 200 OK\r\n"
 WHOLE = OK + b'Content-Length: 7\r\n\r\n{"n":1}'

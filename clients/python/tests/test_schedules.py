@@ -10,7 +10,7 @@ import pytest
 from conftest import until
 
 import insi
-from insi._schedule import Cron
+from insi._jobs.schedule import Cron
 
 ROOT = pathlib.Path(__file__).parents[3]
 CASES = json.loads((ROOT / "tests/clients/cases/schedules.json").read_text())

@@ -15,6 +15,7 @@ import time
 import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
+from pathlib import Path
 from unittest import mock
 
 import pytest
@@ -22,9 +23,9 @@ from conftest import until
 
 import insi
 from insi._background import own_signals
-from insi._request import Request
-from insi._runtime import now
-from insi._threads import run
+from insi._net.request import Request
+from insi._net.runtime import now
+from insi._net.threads import run
 
 
 def waiting(db, key):
@@ -89,27 +90,24 @@ def test_an_error_survives_pickling(db):
 
 
 def test_records_load_from_pickles_of_0_6_0():
-    def load(cls, *state):
-        with mock.patch.object(cls, "__getstate__", lambda _: list(state)):
-            return pickle.loads(pickle.dumps(object.__new__(cls)))
-
-    length, item = (1, 2, 3, 4, True), ("j", "ready", "x", 1, 0, 1, None, None, None, 5)
-    settings = {"name": "q", "lease": 30, "max_attempts": 5, "dead": "d", "topics": ("t",)}
-    assert load(insi.Item, *item) == insi.Item(*item)
-    assert load(insi.QueueLength, *length) == insi.QueueLength(*length)
-    assert load(insi.QueueInfo, *length, *settings.values()) == insi.QueueInfo(*length, **settings)
+    """That release has pickled one of each of its public records, with their names and fields."""
+    records = pickle.loads(Path(__file__).with_name("records-0.6.0.pickle").read_bytes())
+    assert "Entry" in records
+    for name, (record, fields) in records.items():
+        assert record == getattr(insi, name)(**fields)
+    assert isinstance(pickle.loads(b"cinsi._cache_lock\nLockError\n(tR."), ValueError)
     assert pickle.loads(pickle.dumps(insi.QueueLength(blocked=7))).blocked == 7
 
 
 def test_a_healthy_call_starts_no_thread_and_none_does_in_the_master_of_uwsgi(
     balancer, monkeypatch
 ):
-    monkeypatch.delattr("insi._threads._Task")
-    monkeypatch.setattr("insi._prober._SILENCE", 30)
+    monkeypatch.delattr("insi._net.threads._Task")
+    monkeypatch.setattr("insi._net.prober._SILENCE", 30)
     endpoints = [balancer.url, os.environ["INSI_ENDPOINT"]]
     with insi.connect(endpoints) as db:
         db.set("k", "v")
-    monkeypatch.setattr("insi._prober._SILENCE", 0.01)
+    monkeypatch.setattr("insi._net.prober._SILENCE", 0.01)
     monkeypatch.setitem(sys.modules, "uwsgi", mock.Mock(worker_id=lambda: 0, masterpid=os.getpid))
     with insi.connect(endpoints) as db:
         db.get("k")
@@ -118,7 +116,7 @@ def test_a_healthy_call_starts_no_thread_and_none_does_in_the_master_of_uwsgi(
 
 
 def test_a_pop_follows_the_lease_of_the_queue(db, monkeypatch):
-    monkeypatch.setattr("insi._queue._SETTINGS_AGE", 0)
+    monkeypatch.setattr("insi._jobs.queue._SETTINGS_AGE", 0)
     consumer = db.queue("q")
     for lease in (500, 700):
         db.queue("q", lease=lease).push("x")
@@ -127,7 +125,7 @@ def test_a_pop_follows_the_lease_of_the_queue(db, monkeypatch):
 
 def test_a_pop_without_a_wait_starts_no_thread(db, monkeypatch):
     db.queue("q").push("x")
-    monkeypatch.delattr("insi._threads._Task")
+    monkeypatch.delattr("insi._net.threads._Task")
     assert db.queue("q").pop().value == "x"
 
 
@@ -227,7 +225,7 @@ def test_a_client_that_is_dropped_closes_its_connections():
 
 
 def test_threads_share_a_bounded_number_of_connections(balancer, monkeypatch):
-    monkeypatch.setattr("insi._session._CONNECTIONS", 2)
+    monkeypatch.setattr("insi._net.session._CONNECTIONS", 2)
     with insi.connect(balancer.url) as db, ThreadPoolExecutor(20) as threads:
         list(threads.map(lambda _: db.counter("n").add(), range(20)))
         list(threads.map(lambda _: db.blobs.put("b", "x"), range(20)))
@@ -417,7 +415,7 @@ def test_no_attempt_begins_that_the_deadline_might_break_off(monkeypatch, second
             self.end_headers()
             self.wfile.write(b'{"error_type":"NO_LEADER","message":"no leader"}')
 
-    monkeypatch.setattr("insi._session.backoff", lambda failures: pause)
+    monkeypatch.setattr("insi._net.session.backoff", lambda failures: pause)
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), NoLeader) as server:
         threading.Thread(target=server.handle_request).start()
         db = insi.connect(f"http://127.0.0.1:{server.server_port}", timeout=20)

@@ -9,7 +9,7 @@ import aiohttp
 import pytest
 
 import insi
-from insi._url import BASE_PATH, Location, parse
+from insi._net.url import BASE_PATH, Location, parse
 
 
 def report(error):
@@ -79,7 +79,7 @@ def test_a_call_that_times_out_does_not_show_the_token(monkeypatch):
         async with insi.aio.connect(url, timeout=0.2) as db, asyncio.timeout(deadline):
             await db.set("k", "x")
 
-    monkeypatch.setattr("insi._session._SLOWEST_BYTES_PER_SECOND", 1 << 40)
+    monkeypatch.setattr("insi._net.session._SLOWEST_BYTES_PER_SECOND", 1 << 40)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"insi://:secret@127.0.0.1:{silent.getsockname()[1]}"
         for call in (

@@ -15,7 +15,7 @@ import pytest
 from conftest import until
 
 import insi
-from insi._request import write_request
+from insi._net.request import write_request
 
 
 async def coroutine(job):
@@ -311,14 +311,14 @@ def test_an_attempt_fails_once_its_commit_has_been_refused_for_too_long(db, monk
         raise insi.StorageFull
 
     monkeypatch.setattr("insi._tx._commit", refuse)
-    monkeypatch.setattr("insi._worker.SPACE_WAIT", 0.2)
+    monkeypatch.setattr("insi._jobs.worker.SPACE_WAIT", 0.2)
     assert "StorageFull" in dead_letter(db, lambda job: job.tx.add("n", 1)).error
 
 
 def test_only_the_workers_own_wait_ends_at_a_whole_second(db):
     with (
         mock.patch("insi._waiting.time", time=lambda: 1000.25),
-        mock.patch("insi._queue.write_request", wraps=write_request) as pops,
+        mock.patch("insi._jobs.queue.write_request", wraps=write_request) as pops,
         db.queue("q").worker(print),
     ):
         began = time.monotonic()

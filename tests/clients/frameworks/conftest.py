@@ -28,7 +28,7 @@ def connect(monkeypatch):
         monkeypatch.setenv("INSI_API_KEY", token)
         return until_the_end()
 
-    monkeypatch.setattr("insi._adapter.connect", until_the_end)  # adapters never close theirs
+    monkeypatch.setattr("insi._adapters.common.connect", until_the_end)  # adapters never close it
     with clients:
         yield connect
 

@@ -20,7 +20,7 @@ import pytest
 from celery import chord, group
 from celery.app.task import Context
 from celery.exceptions import ChordError
-from insi._request import read_request
+from insi._net.request import read_request
 from insi.celery._fragments import Reassembler, publish_any_size
 from kombu.exceptions import OperationalError
 
@@ -170,7 +170,7 @@ def test_get_watches_if_an_older_node_ignores_wait(db, make_app):
         return stream
 
     with (
-        mock.patch("insi._results.read_request", without_wait),
+        mock.patch("insi._jobs.results.read_request", without_wait),
         mock.patch.object(insi.Client, "watch", side_effect=watch_and_finish),
     ):
         assert app.AsyncResult("id").get(timeout=60, interval=60) == 7
@@ -202,9 +202,9 @@ def test_a_full_consumer_leaves_tasks_to_others_and_an_idle_one_waits(db, monkey
                 connection.drain_events(timeout=0.01)
             until(lambda: len(list(db.queues())) == 2, "the pops create the queues")
             with monkeypatch.context() as patch, pytest.raises(TimeoutError):
-                requests, request = [], insi._threads.ThreadRuntime.request
+                requests, request = [], insi._net.threads.ThreadRuntime.request
                 patch.setattr(
-                    insi._threads.ThreadRuntime,
+                    insi._net.threads.ThreadRuntime,
                     "request",
                     lambda *arguments: requests.append(arguments[3]) or request(*arguments),
                 )

@@ -4,8 +4,8 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field
 
 from ._blobs import Download
-from ._request import Request, write_request
-from ._session import Session
+from ._net.request import Request, write_request
+from ._net.session import Session
 from ._values import Duration, Json, present
 
 _BACKUP_WAIT = 24 * 3600  # the node answers when it has made a snapshot

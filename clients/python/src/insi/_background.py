@@ -10,8 +10,8 @@ from typing import Any, Generic, Self, TypeVar
 
 from . import errors
 from ._callbacks import EXITS
-from ._runtime import Coro, Flag, T, log
-from ._session import Resource, Session
+from ._net.runtime import Coro, Flag, T, log
+from ._net.session import Resource, Session
 
 OUTAGE = (errors.Unavailable, errors.OutcomeUnknown)
 _FATAL = (

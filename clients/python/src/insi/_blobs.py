@@ -12,9 +12,9 @@ from urllib.parse import quote
 
 from . import errors
 from ._background import Closing
-from ._request import Request
-from ._runtime import CHUNK_BYTES, NetworkError, Runtime
-from ._session import ATTEMPT_TIMEOUT, Reply, Session
+from ._net.request import Request
+from ._net.runtime import CHUNK_BYTES, NetworkError, Runtime
+from ._net.session import ATTEMPT_TIMEOUT, Reply, Session
 from ._values import Json, Value, present, to_bytes
 
 Content: TypeAlias = Value | IO[bytes] | io.BufferedIOBase | Iterable[bytes]

@@ -2,6 +2,8 @@
 
 It is a cache entry and not a lock of INSI, because applications also check and break such locks
 with `cache.has_key`, `cache.ttl` and `cache.delete`.
+
+The module is outside of `_adapters`, because pickles of its errors name it.
 """
 
 import contextlib
@@ -15,9 +17,9 @@ from collections.abc import Iterator
 from typing import Self
 
 from . import errors
-from ._adapter import to_ttl
-from ._object_cache import Key, ObjectCache
-from ._runtime import now
+from ._adapters.common import to_ttl
+from ._adapters.object_cache import Key, ObjectCache
+from ._net.runtime import now
 from ._values import Value
 
 __all__ = ["CacheLock", "LockError", "LockNotOwnedError"]

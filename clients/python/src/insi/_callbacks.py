@@ -7,7 +7,7 @@ import traceback
 from collections.abc import Callable
 from typing import Any
 
-from ._runtime import Runtime
+from ._net.runtime import Runtime
 
 EXITS = (SystemExit, KeyboardInterrupt)
 """These end a background task. Any other exception of the user's code fails only that call."""

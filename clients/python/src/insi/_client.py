@@ -13,13 +13,13 @@ from ._admin import Admin
 from ._background import Background, Closing, Opening, OpeningStream, close_session, is_fatal
 from ._blobs import Blobs
 from ._callbacks import EXITS, check_callback, run_callback
-from ._claims import FutureCheck, start_schedule
 from ._data import Cache, Counter, Counters, Values
+from ._jobs.claims import FutureCheck, start_schedule
+from ._jobs.queue import Queue
 from ._lock import Lock
-from ._queue import Queue
-from ._request import Request, write_request
-from ._runtime import Flag, log, now
-from ._session import ATTEMPT_TIMEOUT, Session, backoff
+from ._net.request import Request, write_request
+from ._net.runtime import Flag, log, now
+from ._net.session import ATTEMPT_TIMEOUT, Session, backoff
 from ._streams import Batch, Event, Gap, Mirror, OnChange, Stream
 from ._topics import check_pattern
 from ._tx import event_body, follow_up_field

@@ -5,11 +5,18 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from typing import Any, Unpack
 
 from . import errors
-from ._job import Tx
-from ._pipeline import MAX_ITEM_BYTES
-from ._request import read_request, write_request
-from ._session import Session, backoff
-from ._tx import CacheConditions, Conditions, as_insufficient, commit, make_call, with_conditions
+from ._net.pipeline import MAX_ITEM_BYTES
+from ._net.request import read_request, write_request
+from ._net.session import Session, backoff
+from ._tx import (
+    CacheConditions,
+    Conditions,
+    Tx,
+    as_insufficient,
+    commit,
+    make_call,
+    with_conditions,
+)
 from ._values import (
     Duration,
     Entry,

@@ -3,9 +3,9 @@
 import math
 
 from . import errors
-from ._request import Request, write_request
-from ._runtime import Flag, Task, log, now
-from ._session import ATTEMPT_TIMEOUT, Reply, Session, backoff
+from ._net.request import Request, write_request
+from ._net.runtime import Flag, Task, log, now
+from ._net.session import ATTEMPT_TIMEOUT, Reply, Session, backoff
 from ._values import Duration, Json, seconds
 
 _SHORTEST_ATTEMPT = 0.25  # otherwise no renewal of a very short lease would ever succeed

@@ -3,9 +3,9 @@
 from . import errors
 from ._background import Held
 from ._lease import Lease
-from ._request import write_request
-from ._runtime import log, now
-from ._session import Reply, Session
+from ._net.request import write_request
+from ._net.runtime import log, now
+from ._net.session import Reply, Session
 from ._values import Json, present
 from ._waiting import wait_in_line
 

@@ -11,9 +11,9 @@ from typing import Any, Generic, Self, TypeAlias
 from . import errors
 from ._background import Closing, is_fatal
 from ._callbacks import run_callback
-from ._request import read_request
-from ._runtime import Mailbox, NetworkError, Runtime, T, log, now
-from ._session import Reply, Session, backoff
+from ._net.request import read_request
+from ._net.runtime import Mailbox, NetworkError, Runtime, T, log, now
+from ._net.session import Reply, Session, backoff
 from ._values import Duration, Entry, Json, Kind, Value, decode, kind_name, read_entry, seconds
 
 _PING = 2

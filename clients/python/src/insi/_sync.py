@@ -7,15 +7,17 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterat
 from types import GenericAlias
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeAlias, TypeVar, get_args
 
-from . import _admin, _background, _blobs, _client, _data, _job, _lease, _lock, _queue, _streams
+from . import _admin, _background, _blobs, _client, _data, _lease, _lock, _streams, _tx
 from ._callbacks import check_callback
-from ._fork import inherited
-from ._runtime import Coro, T
-from ._session import Authority, Resource, Session
+from ._jobs import job as _job
+from ._jobs import queue as _queue
+from ._net.fork import inherited
+from ._net.runtime import Coro, T
+from ._net.session import Authority, Resource, Session
+from ._net.threads import NEEDS_ASYNCIO, ThreadRuntime, iterate, run
+from ._net.url import Endpoints, hide
 from ._streams import Batch, Event, Gap, MirrorView, OnChange, Replica
-from ._threads import NEEDS_ASYNCIO, ThreadRuntime, iterate, run
 from ._tx import Call, Commit, TxBuilder
-from ._url import Endpoints, hide
 from ._values import Duration, Entry, HasValue, JobEvent, Kind, Value
 
 P = ParamSpec("P")
@@ -129,7 +131,7 @@ class Lock(_Closing[_lock.Lock]):
 
 @_like(TxBuilder)
 class Tx(TxBuilder["Queue", Lock, "Job"]):
-    @_like(_job.Tx.commit)
+    @_like(_tx.Tx.commit)
     def commit(self) -> Commit:
         return run(self._commit(self._calls))
 

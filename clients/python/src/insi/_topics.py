@@ -3,7 +3,7 @@
 import functools
 import re
 
-from ._runtime import log
+from ._net.runtime import log
 
 # The wildcards of NATS, RabbitMQ, MQTT and Redis, and a list in one string.
 _FOREIGN_PATTERN = re.compile(r"\*.|[,?]|(^|[./:])[>#+]($|[./:])")

@@ -4,13 +4,14 @@ import contextlib
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, Protocol, Self, TypedDict, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Generic, Protocol, Self, TypedDict, TypeVar, Unpack
 
 from . import errors
 from ._background import OUTAGE
-from ._request import dumps, write_request
-from ._runtime import Coro, Mailbox, T, log, now
-from ._session import Session
+from ._lock import Lock
+from ._net.request import dumps, write_request
+from ._net.runtime import Coro, Mailbox, T, log, now
+from ._net.session import Session
 from ._topics import check_pattern, check_replacement
 from ._values import (
     Duration,
@@ -25,6 +26,10 @@ from ._values import (
     read_entry,
     seconds,
 )
+
+if TYPE_CHECKING:
+    from ._jobs.job import Job  # noqa: F401 (the base of Tx names both)
+    from ._jobs.queue import Queue  # noqa: F401
 
 
 async def follow_up_field(session: Session, follow_up: bool) -> Json:
@@ -464,3 +469,9 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
 def event_body(topic: str, data: Any) -> Json:
     is_binary = isinstance(data, bytes | bytearray | memoryview)
     return {"topic": topic} | (encode(data=data) if is_binary else {"data": data})
+
+
+class Tx(TxBuilder["Queue", Lock, "Job"]):
+    async def commit(self) -> Commit:
+        """Applies all calls, or none. An error names the refused call, and has its place."""
+        return await self._commit(self._calls)

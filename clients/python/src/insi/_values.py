@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any, Literal, TypeAlias
 
-from ._runtime import T
+from ._net.runtime import T
 
 MAX_KEY_BYTES = 480
 

@@ -13,9 +13,9 @@ from collections.abc import Callable
 
 from . import errors
 from ._background import OUTAGE
-from ._request import Request, write_request
-from ._runtime import Coro, Flag, Mailbox, T, log, now
-from ._session import Reply, Session, backoff
+from ._net.request import Request, write_request
+from ._net.runtime import Coro, Flag, Mailbox, T, log, now
+from ._net.session import Reply, Session, backoff
 from ._values import Json
 
 _TURN = 10  # seconds that one request waits at most

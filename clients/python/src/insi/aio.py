@@ -1,18 +1,19 @@
 """The interface for asyncio: the same calls as in `insi`, to be awaited."""
 
 from ._admin import Admin
-from ._asyncio import AsyncioRuntime
 from ._background import Background, Opening, OpeningStream
 from ._blobs import Blobs, Download
 from ._client import Client
 from ._data import Cache, Counter, Counters
-from ._job import Job, Tx
+from ._jobs.job import Job
+from ._jobs.queue import Queue
 from ._lease import Lost, Signal
 from ._lock import Lock
-from ._queue import Queue
-from ._session import Authority, Session
+from ._net.asyncio import AsyncioRuntime
+from ._net.session import Authority, Session
+from ._net.url import Endpoints, hide
 from ._streams import Mirror, Stream
-from ._url import Endpoints, hide
+from ._tx import Tx
 from ._values import Duration
 
 __all__ = [

@@ -26,7 +26,7 @@ from channels.exceptions import ChannelFull, MessageTooLarge
 from channels.layers import BaseChannelLayer
 
 from . import Client, Event, Gap, Item, Queue, QueueLength, Stream, errors
-from ._adapter import (
+from ._adapters.common import (
     FULL,
     TOO_LARGE,
     Cluster,
@@ -37,11 +37,11 @@ from ._adapter import (
     warn_of_options,
 )
 from ._background import is_fatal
-from ._fork import may_start_threads
-from ._queue import DEFAULT_LEASE
-from ._runtime import T, log, now
-from ._session import backoff
-from ._url import hide, parse
+from ._jobs.queue import DEFAULT_LEASE
+from ._net.fork import may_start_threads
+from ._net.runtime import T, log, now
+from ._net.session import backoff
+from ._net.url import hide, parse
 from ._values import Duration
 from ._waiting import aligned_wait
 

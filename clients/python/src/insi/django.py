@@ -11,11 +11,12 @@ from django.contrib.sessions.backends import cache as cache_engine
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.utils.module_loading import import_string
 
-from . import _glob, errors
-from ._adapter import hide_secrets, to_ttl, warn_of_options
+from . import errors
+from ._adapters import glob
+from ._adapters.common import hide_secrets, to_ttl, warn_of_options
+from ._adapters.object_cache import Key, ObjectCache
 from ._cache_lock import CacheLock, LockError, LockNotOwnedError
-from ._object_cache import Key, ObjectCache
-from ._url import hide
+from ._net.url import hide
 
 __all__ = ["Cache", "CacheLock", "LockError", "LockNotOwnedError", "SessionStore"]
 
@@ -104,7 +105,7 @@ class Cache(BaseCache):
     # The calls of django-redis, with its arguments. `itersize` has no effect.
 
     def _pattern(self, pattern: str, version: int | None, prefix: str | None = None) -> str:
-        prefix = _glob.escape(self.key_prefix if prefix is None else prefix)
+        prefix = glob.escape(self.key_prefix if prefix is None else prefix)
         return str(self.key_func(pattern, prefix, self.version if version is None else version))
 
     def keys(self, search: str, version: int | None = None) -> list[str]:

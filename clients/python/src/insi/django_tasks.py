@@ -29,9 +29,9 @@ from django.utils.json import normalize_json
 from django.utils.module_loading import import_string
 
 from . import Item, Job, Queue, errors
-from ._adapter import hide_secrets, is_outage, to_ttl
-from ._object_cache import ObjectCache
-from ._runtime import log
+from ._adapters.common import hide_secrets, is_outage, to_ttl
+from ._adapters.object_cache import ObjectCache
+from ._net.runtime import log
 from ._values import Json
 
 _DEAD = ".dead"  # the dead-letter queue

@@ -5,9 +5,9 @@ from typing import Any, Self
 
 from flask_caching.backends.base import BaseCache
 
-from ._adapter import hide_secrets, to_ttl, warn_of_options
-from ._object_cache import Key, ObjectCache
-from ._url import Endpoints, hide
+from ._adapters.common import hide_secrets, to_ttl, warn_of_options
+from ._adapters.object_cache import Key, ObjectCache
+from ._net.url import Endpoints, hide
 from ._values import Duration
 
 

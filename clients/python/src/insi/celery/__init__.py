@@ -11,7 +11,7 @@ from celery.loaders import default
 from celery.loaders.app import AppLoader
 from kombu.transport import TRANSPORT_ALIASES
 
-from .._url import SCHEMES
+from .._net.url import SCHEMES
 from ._backend import Backend
 from ._early_ack import note_app, wrap_pool
 from ._retries import StillFull

@@ -20,12 +20,12 @@ from celery.utils.functional import _regen
 from kombu.utils.encoding import bytes_to_str
 
 from .. import errors
-from .._adapter import FULL, in_parts, is_outage, to_ttl, warn_of_options
-from .._results import poll_cache
-from .._runtime import T, log, now
+from .._adapters.common import FULL, in_parts, is_outage, to_ttl, warn_of_options
+from .._jobs.results import poll_cache
+from .._net.runtime import T, log, now
+from .._net.threads import run
+from .._net.url import hide, parse
 from .._sync import Client, Tx
-from .._threads import run
-from .._url import hide, parse
 from .._values import Entry, Json, Value
 from ._clients import cluster_of, hide_tokens, outbox
 from ._retries import is_any_outage, retry_during_outage, retry_while_full

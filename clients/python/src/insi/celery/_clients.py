@@ -7,9 +7,9 @@ from typing import Any
 
 from kombu.utils.url import as_url
 
-from .._adapter import Cluster, cluster_for, warn_of_options
+from .._adapters.common import Cluster, cluster_for, warn_of_options
+from .._net.url import Location, hide, parse
 from .._sync import Tx
-from .._url import Location, hide, parse
 
 _TOKEN = re.compile(r"(?<=://)[^/?#]*@")
 _HOST_WITHOUT_PORT = re.compile(r"(://|@)[\w.-]+(?=$|[/?,])")

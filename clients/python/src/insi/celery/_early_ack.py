@@ -18,10 +18,10 @@ from billiard.einfo import ExceptionInfo
 from celery.app import default_app
 from celery.exceptions import Ignore
 
-from .._request import write_request
-from .._runtime import log, now
-from .._session import Session
-from .._threads import run
+from .._net.request import write_request
+from .._net.runtime import log, now
+from .._net.session import Session
+from .._net.threads import run
 from ._transport import Message
 
 _LONGEST_OUTAGE = 24 * 3600

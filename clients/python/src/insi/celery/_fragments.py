@@ -9,8 +9,8 @@ import zlib
 from collections.abc import Callable
 from typing import Any
 
-from .._adapter import TOO_LARGE
-from .._runtime import log
+from .._adapters.common import TOO_LARGE
+from .._net.runtime import log
 from .._values import Value
 
 _MAGIC = b"\xffCF1"  # not UTF-8, so subscribers receive bytes

@@ -13,10 +13,10 @@ from celery.exceptions import Reject
 from kombu.exceptions import OperationalError
 
 from .. import errors
-from .._adapter import FULL, is_outage
-from .._runtime import T, log, now
-from .._session import backoff
-from .._worker import SPACE_WAIT
+from .._adapters.common import FULL, is_outage
+from .._jobs.worker import SPACE_WAIT
+from .._net.runtime import T, log, now
+from .._net.session import backoff
 
 _has_worker = False
 

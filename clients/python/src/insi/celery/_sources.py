@@ -16,18 +16,18 @@ from celery.utils.time import maybe_make_aware
 from kombu.utils.json import dumps, loads
 
 from .. import errors
-from .._adapter import in_parts
+from .._adapters.common import in_parts
 from .._background import is_fatal
+from .._jobs.worker import SUSPECT_FROM
 from .._lease import send_renewal
-from .._request import write_request
-from .._runtime import log, now
-from .._session import Session, backoff
+from .._net.request import write_request
+from .._net.runtime import log, now
+from .._net.session import Session, backoff
+from .._net.threads import run
 from .._streams import Event, Gap
 from .._sync import Client, Stream
-from .._threads import run
 from .._values import Json, Value, decode
 from .._waiting import aligned_wait
-from .._worker import SUSPECT_FROM
 from ._fragments import Reassembler
 
 LONGEST_LEASE = 24 * 3600

@@ -15,13 +15,13 @@ from kombu.transport import virtual
 from kombu.utils.json import dumps, loads
 
 from .. import errors
-from .._adapter import FULL
+from .._adapters.common import FULL
 from .._background import OUTAGE
-from .._queue import DEFAULT_LEASE
-from .._request import read_request
-from .._runtime import now
+from .._jobs.queue import DEFAULT_LEASE
+from .._net.request import read_request
+from .._net.runtime import now
+from .._net.threads import run
 from .._sync import Queue
-from .._threads import run
 from .._values import Json, seconds
 from ._clients import cluster_of, outbox, take_over_urls
 from ._fragments import publish_any_size

@@ -13,8 +13,8 @@ from typing import Any, Generic
 import aiohttp
 from yarl import URL
 
-from ._callbacks import EXITS
-from ._runtime import CONNECT_TIMEOUT, Coro, Exchange, NetworkError, T
+from .._callbacks import EXITS
+from .runtime import CONNECT_TIMEOUT, Coro, Exchange, NetworkError, T
 
 _FAILURES = (aiohttp.ClientError, OSError)
 _LARGE_BODY_BYTES = 1 << 20  # aiohttp warns of larger bytes

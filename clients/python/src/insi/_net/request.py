@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 from urllib.parse import quote
 
-from . import errors
-from ._pipeline import MAX_ITEM_BYTES, Answer
-from ._runtime import NetworkError, Response
-from ._url import BASE_PATH
-from ._values import Base64, Json, Value, present
+from .. import errors
+from .._values import Base64, Json, Value, present
+from .pipeline import MAX_ITEM_BYTES, Answer
+from .runtime import NetworkError, Response
+from .url import BASE_PATH
 
 UNAVAILABLE = (502, 503, 504)
 _SUCCESS = (200, 206)

@@ -11,9 +11,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Self
 
-from ._request import UNAVAILABLE
-from ._router import Router
-from ._runtime import Exchange, Mailbox, NetworkError, Runtime, now, read_json
+from .request import UNAVAILABLE
+from .router import Router
+from .runtime import Exchange, Mailbox, NetworkError, Runtime, now, read_json
 
 _SILENCE = 1.0  # before a probe, and between two rounds
 _HEAD_START = 0.5  # of each probe over the next one; a node that is alive answers by then

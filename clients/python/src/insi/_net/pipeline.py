@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
-from ._runtime import Coro, Flag, Mailbox, NetworkError, Response, Runtime, now
-from ._values import Json
+from .._values import Json
+from .runtime import Coro, Flag, Mailbox, NetworkError, Response, Runtime, now
 
 MAX_ITEM_BYTES = 8 * 1024  # a larger call would delay its neighbours
 

@@ -5,16 +5,13 @@ import functools
 import math
 from collections.abc import AsyncIterator, Iterable
 
-from . import errors
-from ._background import Background
-from ._callbacks import check_callback
-from ._claims import start_schedule
-from ._job import Job
-from ._request import read_request, write_request
-from ._results import find_job, wait_for_result
-from ._runtime import Flag, log, now
-from ._session import ATTEMPT_TIMEOUT, Reply, Session
-from ._tx import (
+from .. import errors
+from .._background import Background
+from .._callbacks import check_callback
+from .._net.request import read_request, write_request
+from .._net.runtime import Flag, log, now
+from .._net.session import ATTEMPT_TIMEOUT, Reply, Session
+from .._tx import (
     NEEDS_NOW,
     QueueSpec,
     follow_up_field,
@@ -23,7 +20,7 @@ from ._tx import (
     push_call,
     read_settings,
 )
-from ._values import (
+from .._values import (
     MAX_KEY_BYTES,
     Duration,
     Item,
@@ -37,8 +34,11 @@ from ._values import (
     read_item,
     seconds,
 )
-from ._waiting import wait_in_line
-from ._worker import SUSPECT_FROM, Handler, RetryDelay, Worker, delay_in_seconds
+from .._waiting import wait_in_line
+from .claims import start_schedule
+from .job import Job
+from .results import find_job, wait_for_result
+from .worker import SUSPECT_FROM, Handler, RetryDelay, Worker, delay_in_seconds
 
 DEFAULT_LEASE = 30.0
 
@@ -126,7 +126,7 @@ class Queue:
         `cron` has five fields, and `tz` is a zone such as "Europe/Berlin"; by default UTC. After an
         outage, only the latest missed time is made up. A new or changed schedule makes up none.
         """
-        from ._schedule import Cron, Schedule  # all else works without cronsim
+        from .schedule import Cron, Schedule  # all else works without cronsim
 
         # The server would refuse these only when the first time has come.
         if type(priority) is not int or not -9 <= priority <= 9:

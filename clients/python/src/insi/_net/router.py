@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import TypeAlias
 
-from ._runtime import Coro, now
+from .runtime import Coro, now
 
 Ping: TypeAlias = Callable[[str], Coro[tuple[str, str] | None]]
 """Asks an endpoint for the names of its node and of the leader."""

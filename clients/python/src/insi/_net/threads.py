@@ -8,9 +8,9 @@ import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Mapping
 from typing import Any, Generic, cast
 
-from ._fork import Owner, may_start_threads, park_inherited_task, task_owner
-from ._http import Pool, Response
-from ._runtime import Coro, Exchange, T
+from .fork import Owner, may_start_threads, park_inherited_task, task_owner
+from .http import Pool, Response
+from .runtime import Coro, Exchange, T
 
 NEEDS_ASYNCIO = "asynchronous code needs a client of insi.aio.connect()"
 

@@ -5,25 +5,18 @@ import json
 import math
 from typing import TYPE_CHECKING
 
-from . import errors
-from ._callbacks import describe_error
-from ._lease import Lease, Lost, Signal
-from ._lock import Lock
-from ._request import write_request
-from ._results import result_key
-from ._runtime import log, now
-from ._session import Session, backoff
-from ._tx import Call, Commit, TxBuilder, commit, make_call
-from ._values import Duration, HasValue, JobEvent, Json, Value, decode, encode, seconds
+from .. import errors
+from .._callbacks import describe_error
+from .._lease import Lease, Lost, Signal
+from .._net.request import write_request
+from .._net.runtime import log, now
+from .._net.session import Session, backoff
+from .._tx import Call, Commit, Tx, commit, make_call
+from .._values import Duration, HasValue, JobEvent, Json, Value, decode, encode, seconds
+from .results import result_key
 
 if TYPE_CHECKING:
-    from ._queue import Queue
-
-
-class Tx(TxBuilder["Queue", Lock, "Job"]):
-    async def commit(self) -> Commit:
-        """Applies all calls, or none. An error names the refused call, and has its place."""
-        return await self._commit(self._calls)
+    from .queue import Queue
 
 
 class _JobCalls(list[Call]):

@@ -12,8 +12,14 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, cast
 from urllib.parse import quote
 
-from . import _glob, errors
-from ._adapter import (
+from .. import errors
+from .._net.fork import may_start_threads
+from .._net.runtime import T, log, now
+from .._net.url import Endpoints, hide, parse
+from .._sync import Client, Tx
+from .._values import MAX_KEY_BYTES, Duration, Entry, Json, Value
+from . import glob
+from .common import (
     BATCH,
     FULL,
     NO_TIMEOUT,
@@ -24,11 +30,6 @@ from ._adapter import (
     is_outage,
     list_keys,
 )
-from ._fork import may_start_threads
-from ._runtime import T, log, now
-from ._sync import Client, Tx
-from ._url import Endpoints, hide, parse
-from ._values import MAX_KEY_BYTES, Duration, Entry, Json, Value
 
 _INTEGERS = range(-(2**63), 2**63)
 _MAX_STALE_KEYS = 100_000
@@ -349,7 +350,7 @@ class ObjectCache:
 
     def _scan(self, pattern: str) -> Iterator[str]:
         """The texts of the keys that match a pattern. Only hashed keys need their values read."""
-        start, expression = _glob.translate(_glob.escape(self.prefix) + pattern)
+        start, expression = glob.translate(glob.escape(self.prefix) + pattern)
         hashes = f"{self.prefix}#"
         if not self.key(start.removeprefix(self.prefix)).hashed:
             for name in filter(expression.fullmatch, list_keys(self.db, start)):

@@ -18,9 +18,9 @@ from urllib.parse import quote, urlsplit
 
 import httptools
 
-from ._fork import park_inherited_task, private_sockets
-from ._runtime import CHUNK_BYTES, CONNECT_TIMEOUT, Exchange, NetworkError, T
-from ._url import Secret
+from .fork import park_inherited_task, private_sockets
+from .runtime import CHUNK_BYTES, CONNECT_TIMEOUT, Exchange, NetworkError, T
+from .url import Secret
 
 _IDLE_CONNECTIONS = 100
 _MAX_HEAD_BYTES = 64 * 1024

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import TypeAlias, cast
 from urllib.parse import parse_qsl, unquote, urlsplit
 
-from ._runtime import T, log
+from .runtime import T, log
 
 Endpoints: TypeAlias = str | Iterable[str] | None
 

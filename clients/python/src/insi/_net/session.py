@@ -12,11 +12,12 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeAlias
 
-from . import errors
-from ._fork import inherited
-from ._pipeline import Answer, Batcher
-from ._prober import Prober
-from ._request import (
+from .. import errors
+from .._values import Duration, Json, present, seconds
+from .fork import inherited
+from .pipeline import Answer, Batcher
+from .prober import Prober
+from .request import (
     Failures,
     Request,
     find_error,
@@ -26,8 +27,8 @@ from ._request import (
     read_request,
     write_request,
 )
-from ._router import PING_TIMEOUT, Router
-from ._runtime import (
+from .router import PING_TIMEOUT, Router
+from .runtime import (
     Coro,
     Exchange,
     Flag,
@@ -39,8 +40,7 @@ from ._runtime import (
     now,
     read_json,
 )
-from ._url import Endpoints, Secret, parse
-from ._values import Duration, Json, present, seconds
+from .url import Endpoints, Secret, parse
 
 Authority: TypeAlias = str | os.PathLike[str] | ssl.SSLContext | None
 

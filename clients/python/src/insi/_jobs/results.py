@@ -2,14 +2,14 @@
 
 import contextlib
 
-from . import errors
-from ._background import OUTAGE
-from ._request import read_request
-from ._runtime import Mailbox, now
-from ._session import Session
-from ._streams import Batch, Stream, watcher
-from ._tx import read_settings
-from ._values import Entry, Json, Value, read_entry
+from .. import errors
+from .._background import OUTAGE
+from .._net.request import read_request
+from .._net.runtime import Mailbox, now
+from .._net.session import Session
+from .._streams import Batch, Stream, watcher
+from .._tx import read_settings
+from .._values import Entry, Json, Value, read_entry
 
 _LOOK_EVERY = 1.0  # seconds; no stream reports that a job has become a dead letter
 _CONNECTIONS = 100  # further waits of a client have only those checks

@@ -9,18 +9,18 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import TYPE_CHECKING, TypeAlias
 
-from . import errors
-from ._background import OUTAGE, is_fatal
-from ._callbacks import EXITS, run_callback
-from ._job import Job
-from ._runtime import Coro, Flag, Mailbox, Task, log, now
-from ._session import MAX_JOBS_A_CALL, backoff
-from ._tx import Call
-from ._values import Duration, seconds
-from ._waiting import aligned_wait
+from .. import errors
+from .._background import OUTAGE, is_fatal
+from .._callbacks import EXITS, run_callback
+from .._net.runtime import Coro, Flag, Mailbox, Task, log, now
+from .._net.session import MAX_JOBS_A_CALL, backoff
+from .._tx import Call
+from .._values import Duration, seconds
+from .._waiting import aligned_wait
+from .job import Job
 
 if TYPE_CHECKING:
-    from ._queue import Queue
+    from .queue import Queue
 
 _WORKER_WAIT = 5  # short, because without probes a frozen node is noticed only after the wait
 _LAST_POP_GRACE = 0.5  # a job that is on its way when the pop is broken off waits out its lease

@@ -8,12 +8,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import quote
 
-from . import _client, errors
-from ._background import OUTAGE
-from ._runtime import T, log, now
-from ._sync import Client, connect
-from ._url import Location, hide
-from ._values import Duration, seconds
+from .. import _client, errors
+from .._background import OUTAGE
+from .._net.runtime import T, log, now
+from .._net.url import Location, hide
+from .._sync import Client, connect
+from .._values import Duration, seconds
 
 BATCH = 1000
 FULL = (errors.StorageFull, errors.QuotaExceeded)

@@ -3,9 +3,9 @@
 import time
 from collections.abc import Callable
 
-from ._background import Background
-from ._runtime import Coro, Flag, log
-from ._session import Session
+from .._background import Background
+from .._net.runtime import Coro, Flag, log
+from .._net.session import Session
 
 _MAX_CLOCK_SKEW_MS = 5 * 60_000
 

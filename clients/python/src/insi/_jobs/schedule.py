@@ -10,14 +10,14 @@ from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
 
-from . import errors
-from ._background import is_fatal
-from ._claims import FutureCheck
-from ._data import Values
-from ._runtime import Flag, log
-from ._session import Session, backoff
-from ._tx import Call, commit, make_call
-from ._values import Value
+from .. import errors
+from .._background import is_fatal
+from .._data import Values
+from .._net.runtime import Flag, log
+from .._net.session import Session, backoff
+from .._tx import Call, commit, make_call
+from .._values import Value
+from .claims import FutureCheck
 
 _DAY = 86400
 _FIELD_SIZES = (60, 24, 31, 12, 7)

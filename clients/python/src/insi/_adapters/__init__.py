@@ -1,0 +1,1 @@
+"""What the adapters for Celery, Channels, Django and Flask share."""

@@ -1,0 +1,1 @@
+"""Queues, their jobs and workers, and schedules."""
