@@ -136,6 +136,19 @@ def test_a_lock_wait_keeps_its_place_when_it_moves_from_a_live_node(connect, db,
     second.result()
 
 
+@pytest.mark.parametrize("name", [name for name in NAMES if name in ("python", "asyncio")])
+def test_a_moved_wait_takes_its_place_back_from_its_late_original(db, api, proxy):
+    fence, is_acquire = expect(api.acquire("l", ttl=600), 200).json["fence"], has("/lock/acquire")
+    proxy.on(is_acquire, hold(has_moved := threading.Event()))
+    proxy.always(probe_at(0), reply(NO_LEADER))
+    lock = db.start("lock", key="l", wait=30)
+    until(lambda: reading.waiting(api, "l"), "the copy waits")
+    has_moved.set()
+    assert proxy.wait_for(is_acquire, 3).key == proxy.seen(is_acquire)[0].key
+    expect(api.release("l", fence), 200)
+    lock.result()
+
+
 def test_a_write_without_an_idempotency_key_is_not_broken_off(db, api, proxy):
     expect(api.blob("PUT", "b", b"x"), 200)
     proxy.on(is_write, hold(is_over := threading.Event()))
