@@ -185,7 +185,7 @@ class Failures:
         self._request, self._endpoints = request, endpoints
         self._untrusted: set[str] = set()
         self._last: errors.Error | None = None  # except for refusals
-        self._has_met_node = False  # one has answered 503, so the address is right
+        self._has_met_node = False  # one is busy or electing, so the address may be right
         self._has_foreign_success = False  # a proxy may have replaced a node's response
 
     def add_network_error(self, endpoint: str, failure: NetworkError) -> None:
@@ -197,6 +197,7 @@ class Failures:
             self._untrusted.add(endpoint)
         if failure.moved:
             self.moved_from.add(endpoint)
+            self._has_met_node = True  # a node holds calls during an election
 
     def add_answer(self, endpoint: str, answer: Answer, error: errors.Error) -> None:
         request, status = self._request, answer.status
@@ -212,7 +213,7 @@ class Failures:
             self._has_foreign_success |= request.writes and status < 300
         else:
             self._add(endpoint, error)
-            self._has_met_node |= status == 503 and error.error_type is not None
+            self._has_met_node |= status in (429, 503) and error.error_type is not None
 
     def _add(self, endpoint: str, error: errors.Error) -> None:
         self.tried.add(endpoint)
