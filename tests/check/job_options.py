@@ -1,7 +1,10 @@
 """Judges priorities and unique names in a history of job_accounts.py.
 
 A push may have the arguments `priority` and `unique`. One that has answered `existed` is the call
-`merge`, and its result is the job that had the name. Items show their `priority` unless it is 0."""
+`merge`, and its result is the job that had the name. Items show their `priority` unless it is 0.
+
+A job keeps its priority, and a pop gets the higher ones first. A unique name has one job, and is
+free only when that job was handed out or has left its queue."""
 
 import collections
 from collections.abc import Iterator

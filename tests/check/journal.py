@@ -1,7 +1,10 @@
 """Judges what the transactions of a bank (models.Banks) have left behind.
 
 Each transfer appends its name to a journal, and some transactions publish their name as an event.
-The journal must be read after all other operations of the history have returned."""
+The journal must be read after all other operations of the history have returned.
+
+The journal and the events of every node must have each transfer once, and none that was refused.
+The journal also shows linear.py what became of transfers without an answer."""
 
 import collections
 

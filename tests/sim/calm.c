@@ -1,6 +1,7 @@
 /* calm.c - the end of a seed. Faults end for a set of nodes that is enough to work, the "core". It
  * must now elect a leader and complete all open requests. Nodes that stay broken must not block it:
- * machines without power, and nodes that cannot send or receive. */
+ * in half of the seeds, the others lack power, a disk, disk space or a worker, or cannot send or
+ * receive. */
 #include <string.h>
 
 #include "base/check.h"

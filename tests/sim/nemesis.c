@@ -1,4 +1,26 @@
-/* nemesis.c - what goes wrong, by the weights of the seed's profile. */
+/* nemesis.c - what goes wrong, by the weights of the seed's profile, here and in links.c and
+ * members.c. Some faults wait for a change of members, a transfer, a conflict or a new leader.
+ *
+ *   network    loss and duplicates, each up to 30 %; delays with tails of several election
+ *              timeouts; reordering; isolation of a node, of one direction, of one link; splits;
+ *              clogged links; links that break with notice
+ *   disk       slow fsync, stalls; a full disk, which takes a few more entries and then waits for
+ *              space; a crash keeps any prefix of what was not synced, and a part of the next
+ *              write; a crash during an install; a log loses its end, and the node rejoins
+ *   processes  raft is killed (it loses what it knew, and the board stays), and starts again at
+ *              once or late; a machine loses power (maps, board and gateways are lost); all
+ *              machines at once; raft or the whole machine stops for up to four election timeouts;
+ *              workers are slow, stalled, killed, or rebuilt from the snapshot; gateways are
+ *              killed, or stopped between the steps of a read
+ *   clocks     each clock starts anywhere and runs up to 5 % fast or slow, the most that the margin
+ *              of the lease allows; in some seeds with `reads: readindex` up to 28 %; with `reads:
+ *              readindex`, machines stand still together with their clocks; wall clocks are set by
+ *              hours
+ *   operator   joins, promotions, removals (also of the leader), renewals, transfers, planned
+ *              stops; machines that are lost for good and replaced under new ids
+ *   snapshots  every 1 to 60 entries, two kept; sent, lost, late, twice, unasked
+ *   load       bursts at one node, small windows, small bounds for undecided bytes
+ */
 #include "base/check.h"
 #include "tests/sim/sim.h"
 

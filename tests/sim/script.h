@@ -10,7 +10,7 @@
  * Nothing happens by itself: messages stay on the wire until they are delivered or dropped, writes
  * in the queue until they are synced, entries unapplied. The rules are checked all the same. A file
  * passes when its commands give exactly the text that it holds; --rewrite records it again, to be
- * reviewed as a diff. docs/internals/testing.md lists the commands.
+ * reviewed as a diff. The heads of commands.c and wire.c list the commands.
  */
 #ifndef INSI_TESTS_SIM_SCRIPT_H
 #define INSI_TESTS_SIM_SCRIPT_H

@@ -1,7 +1,10 @@
 """Copies of the database that watchers keep, whatever happens to the nodes (harness/mirrors.py).
 
 `make nemesis` runs this for longer. INSI_TEST_SEED chooses the same faults once more, though
-not the same moments."""
+not the same moments.
+
+Each round ends with a longer fault: a node is isolated, receives nothing, or its raft process is
+frozen or dead. The streams that are open there must end while the fault lasts."""
 
 import os
 import random

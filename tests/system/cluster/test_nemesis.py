@@ -1,7 +1,11 @@
 """Faults of all kinds at random, several at once, again and again (harness/nemesis.py).
 
 `make nemesis MINUTES=30` goes on for that long; INSI_TEST_SEED chooses the same faults once
-more, though not the same moments."""
+more, though not the same moments.
+
+Half of the time uses network namespaces, and half uses proxies. The seed also chooses between
+reads by lease and by read index, and a snapshot every 16 KiB, 256 KiB or 64 MiB of log. The
+judges check the history every 15 seconds."""
 
 import os
 import random

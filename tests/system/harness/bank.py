@@ -3,7 +3,11 @@
 Tellers move a few coins between a value, a counter and a queue, so many transfers are refused. The
 calls of a transaction come in any order, and concern any two state workers, all three, or storage
 alone. At each node, one client only reads, in transactions and with plain reads, and another one
-compares stale reads of two workers."""
+compares stale reads of two workers.
+
+The three accounts always sum to six coins, and a refusal names the call that caused it. Storage
+and cacheq both count the transfers that they share; asked in turn, they never show a smaller
+number than before. check/linear.py treats a bank as one key."""
 
 import contextlib
 import time

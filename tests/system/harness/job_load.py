@@ -2,7 +2,11 @@
 are paused now and then. check/job_accounts.py accounts for every one of them, and
 check/job_options.py judges their priorities and unique names.
 
-At each node one client writes, and another one lists jobs."""
+At each node one client writes, and another one lists jobs.
+
+A purge of unknown outcome would excuse every later loss. So clients repeat purges, and most
+other writes, with an idempotency key until they have a response. Most purges begin by counting
+all queues in their transaction, so that they do not hide a job that was lost or doubled."""
 
 import collections
 from contextlib import closing

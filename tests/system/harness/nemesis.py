@@ -2,7 +2,22 @@
 work, ends them, and waits until all clients get on; what happens is printed as it happens.
 
 A fault is a method that begins it and returns what ends it. Faults of processes, disks and clocks
-take a node that no other one has at that time; a disk is lost only while all others are well."""
+take a node that no other one has at that time; a disk is lost only while all others are well.
+
+    processes  a worker is killed, restarted or stopped; a node is killed, its supervisor is killed,
+               it stops cleanly, or it stands still
+    machines   a machine boots again; a wall clock is set by hours (each node begins with its own)
+    network    a node is isolated, one direction is cut, a cable is cut, every node is alone,
+               packets are lost, the first packets of a node that starts are lost, connections are
+               reset
+    links      late, standing still, slow, damaged, broken
+    memory     one or two workers lose their maps; another program fills the tmpfs of a node, and in
+               each round those of all nodes while one starts; the tmpfs of the nodes are small, and
+               clients fill the cache all the time
+    disks      another program fills the disk of a node, completely or nearly; a file system is shut
+               down with a torn map, and mounted again without a reboot
+    members    leadership is handed over; a node loses its disk; a node is removed and joins again
+"""
 
 import os
 import random

@@ -1,4 +1,7 @@
-"""API keys that are revoked while a cluster is in trouble, and clients that keep trying them."""
+"""API keys that are revoked while a cluster is in trouble, and clients that keep trying them.
+
+No node may accept a write with a revoked key, answer a stale read with a valid key with 401 or
+404, or show a lower level, even just after a restart."""
 
 import collections
 from functools import partial
