@@ -39,6 +39,7 @@ type Job struct {
 	settled   chan struct{} // closed when a worker has ended the attempt
 
 	spaceWait    time.Duration // for retries of a commit; only a worker keeps the lease meanwhile
+	firstAck     time.Time     // of a worker, which retries it; otherwise zero
 	refusals     int
 	firstRefusal time.Time
 }

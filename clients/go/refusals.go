@@ -45,7 +45,8 @@ func (c *Client) finalRefusal(tried tally) *Error {
 	mayRecover, isUnanimous := c.wasServed.Load(), true
 	for _, err := range tried {
 		e, ok := err.(*Error)
-		mayRecover = mayRecover || ok && (e.Status == http.StatusServiceUnavailable || e.Code == ErrRateLimited)
+		mayRecover = mayRecover || errors.Is(err, errMoved) || // a node holds calls during an election
+			ok && (e.Status == http.StatusServiceUnavailable || e.Code == ErrRateLimited)
 		isUnanimous = isUnanimous && ok && e.Code == ErrAuthenticationFailed
 	}
 	if mayRecover && count <= len(c.endpoints)/2 {

@@ -203,13 +203,13 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 }
 
 // attemptNext is attemptBatched, except that a call which an endpoint has refused asks each of the
-// others itself. Concurrent calls move the client, too, and would make it skip some.
+// others itself. Probes and concurrent calls move the client, too, and would make it skip some.
 func (c *Client) attemptNext(ctx context.Context, r *request, slot *slot, node *uint64, tried tally,
 	limit time.Duration, accept func(*response) error) (delivered bool, err error) {
 	if _, count := tried.refusal(); count == 0 || len(tried) == len(c.endpoints) {
 		return c.attemptBatched(ctx, r, slot, node, limit, accept)
 	}
-	for isEndpointRefusal(tried[c.index(*node)]) {
+	for tried[c.index(*node)] != nil {
 		*node++
 	}
 	return c.attempt(ctx, r, slot, *node, limit, accept)

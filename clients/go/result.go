@@ -140,7 +140,11 @@ func (tx *Tx) commitWithResults(ctx context.Context, jobs []*Job) (Commit, error
 		return commit, nil
 	}
 	var refusal *Error
-	if len(jobs) == 0 || tx.client.isUnreachable(err) || !errors.As(err, &refusal) {
+	if len(jobs) == 0 || errors.Is(err, ErrUnavailable) || !errors.As(err, &refusal) {
+		return commit, err
+	}
+	// A proxy may have lost its route for a moment, or a firewall may refuse this very result.
+	if tx.client.isUnreachable(err) && time.Since(jobs[0].firstAck) < jobs[0].left/2 {
 		return commit, err
 	}
 	refused, others := jobs, []*Job(nil) // an error without a call may concern any of them

@@ -127,6 +127,7 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs,
 		err = *reason
 	}
 	if err == nil && !j.isDone.Load() {
+		j.firstAck = time.Now()
 		ack := func() error { return persist(func() error { return j.Ack(ctx) }) }
 		if j.canOverlap() {
 			err = d.overlap(j, ack)

@@ -8,7 +8,7 @@ from harness.wait import until
 
 from . import reading
 from .driver import PATIENCE
-from .proxy import has, is_any, reply
+from .proxy import has, is_any, is_probe, reply, swallow
 from .test_jobs import EFFECT, LEASE, fill, wait_empty
 from .test_streams import wait_equal
 
@@ -74,6 +74,21 @@ def test_one_refusal_does_not_end_a_call_during_an_election(db, proxy, kind):
     proxy.always(at(0), reply(REFUSALS[kind]))
     proxy.on(has("/atomic/add"), reply(NO_LEADER), times=4)
     assert db("counter.add", key="n", amount="1") == "1"
+
+
+def test_a_first_call_returns_to_its_node_if_the_ready_one_refuses_it(connect, proxy):
+    """A node holds calls during an election, while another cluster is ready."""
+    proxy.always(lambda one: is_probe(one) and one.node == 0, reply(NO_LEADER))
+    proxy.always(lambda one: is_any(one) and one.node == 1, reply(WRONG_TOKEN))
+    proxy.on(has("/get"), swallow)
+    assert connect(endpoints=proxy.urls[:2])("get", key="k") is None
+
+
+def test_a_call_finds_the_last_node_past_a_refusing_and_a_frozen_one(db, proxy):
+    proxy.always(lambda one: is_any(one) and one.node == 0, reply(WRONG_TOKEN))
+    proxy.freeze(1)
+    proxy.on(lambda one: is_probe(one) and one.node == 2, reply(NO_LEADER))
+    assert db("get", key="k") is None
 
 
 # ---- background work
@@ -189,3 +204,11 @@ def test_an_ack_that_a_firewall_always_refuses_does_not_hold_its_job(db, proxy):
     work = fill(db, ["x"], lease=2).start("queue.work", concurrency=1, retry_delay=0)
     work.next().answer(calls=EFFECT)
     assert work.next().attempt > 1
+
+
+def test_a_job_commits_without_a_result_that_a_firewall_refuses(db, proxy, api):
+    proxy.always(has("/cache/set"), reply(page(403)))
+    work = fill(db, ["x"], lease=4, results=600).start("queue.work", concurrency=1)
+    work.next().answer(calls=EFFECT, value="<script>")
+    wait_empty(api)
+    assert reading.counter(api, "effects") == 1
