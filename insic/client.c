@@ -70,8 +70,9 @@ static int client_check_target(struct client *client)
     struct http_answer answer;
     if (!client->options->target || !target->is_guessed)
         return 0;
-    (void)http_probe(client->http, target, CLIENT_API "/healthz",
-                     client->options->timeout_ms / CLIENT_CHECK_PARTS + 1, &answer);
+    const struct http_request request = http_probe_request(
+        target, CLIENT_API "/healthz", client->options->timeout_ms / CLIENT_CHECK_PARTS + 1);
+    (void)http_send(client->http, &request, &answer);
     http_answer_fini(&answer);
     if (!target_is_another(target, answer.node))
         return 0;

@@ -75,18 +75,17 @@ struct call {
     uint64_t timeout_ms; /* instead of --timeout; 0: --timeout */
     json_t **refusal;    /* takes a refusal, and errors are not reported; NULL: they are */
     uint64_t hold_ms;    /* time for which the server may hold the request, beyond --timeout */
-    /* Time for which the request keeps its place in a line, if that is more than hold_ms. insic
-     * then gives up, and the outcome is unknown. */
+    /* Time for which the request keeps its place in a line, also at another server; 0: it has no
+     * idempotency key. Unless the server ends the wait, insic does, and the outcome is unknown. */
     uint64_t line_ms;
     bool is_urgent; /* the caller soon tries again, so the call waits for nothing but responses */
     bool is_read;   /* it writes nothing although it has a body, so any server may get it again */
-    bool may_break_off; /* although it has no key, because the caller finds out its outcome */
-    bool needs_strict;  /* skip older servers, which would ignore a part of it */
-    bool is_by_user;    /* the user wrote the text, so report a field that the server ignores */
-    bool is_leased;     /* a pop with a lease, which takes an idempotency key */
-    bool raw;           /* print the member without a newline */
-    bool is_text;       /* the response is text: a JSON string in *out, never printed */
-    bool keep_quiet;    /* do not print the response with -o json, unless it is a refusal */
+    bool needs_strict; /* skip older servers, which would ignore a part of it */
+    bool is_by_user;   /* the user wrote the text, so report a field that the server ignores */
+    bool is_leased;    /* a pop with a lease, which takes an idempotency key */
+    bool raw;          /* print the member without a newline */
+    bool is_text;      /* the response is text: a JSON string in *out, never printed */
+    bool keep_quiet;   /* do not print the response with -o json, unless it is a refusal */
 };
 
 /* Returns 0 with the response in *out; the caller decrefs it. Otherwise it has reported the error:

@@ -54,23 +54,26 @@ static int download_judge(const struct download *download, const struct client_a
     return attempt->error != 0 ? attempt->error : E_IO;
 }
 
-static void download_try(struct download *download, struct client_attempt *attempt)
+/* Returns whether a probe has broken the attempt off. */
+static bool download_try(struct download *download, struct client_attempt *attempt, bool can_move)
 {
     const struct client *client = download->client;
     const struct download_params *params = download->params;
     uint64_t share_ms = client->options->timeout_ms / client->targets.count;
     char path[CLIENT_PATH_BYTES];
     CHECK((size_t)snprintf(path, sizeof(path), CLIENT_API "%s", params->path) < sizeof(path));
-    const struct http_request request = {.target = attempt->target,
-                                         .path = path,
-                                         .query = params->query,
-                                         .token = client->token,
-                                         .timeout_ms = params->begin_ms,
-                                         .connect_ms = share_ms > 0 ? share_ms : 1};
+    struct http_request request = {.target = attempt->target,
+                                   .path = path,
+                                   .query = params->query,
+                                   .token = client->token,
+                                   .timeout_ms = params->begin_ms,
+                                   .connect_ms = share_ms > 0 ? share_ms : 1};
     const struct http_stream stream = {.type = params->type,
                                        .on_bytes = download_on_bytes,
                                        .arg = download,
                                        .silence_ms = params->silence_ms};
+    if (can_move)
+        probe_attach(client->probe, &request, NULL);
     download->attempt = attempt;
     attempt->error = http_stream(client->http, &request, &stream, &attempt->answer);
     download->attempt = NULL;
@@ -78,24 +81,27 @@ static void download_try(struct download *download, struct client_attempt *attem
         errno = EPIPE;
         download->error = print_file_error("write", "stdout");
     }
+    return probe_detach(client->probe) != PROBE_NONE;
 }
 
 static int download_run(struct download *download)
 {
     struct client *client = download->client;
-    struct client_attempt attempts[LIMIT_NODES];
-    unsigned count = client->targets.count, made = 0, refused = count;
+    struct client_attempt attempts[2 * LIMIT_NODES], *refused = NULL;
+    unsigned count = client->targets.count, planned = count, made = 0;
     uint64_t deadline_ms = clock_boot_ms() + client->options->timeout_ms;
-    while (made < count && !download->has_begun) {
+    for (unsigned i = 0; i < count; i++)
+        attempts[i].target = &client->targets.list[(client->first + i) % count];
+    while (made < planned && !download->has_begun) {
         struct client_attempt *attempt = &attempts[made];
-        attempt->target = &client->targets.list[(client->first + made) % count];
-        download_try(download, attempt);
+        if (download_try(download, attempt, made + 1 < count))
+            attempts[planned++].target = attempt->target; /* the others may be worse */
         if (attempt->error == 0 && http_await_retry(&attempt->answer, deadline_ms)) {
             http_answer_fini(&attempt->answer);
             continue;
         }
         if (attempt->error == 0)
-            refused = made;
+            refused = attempt;
         made++;
         if (download->error != 0 || (attempt->error == 0 && attempt->answer.status < 500 &&
                                      !http_answer_refuses_client(&attempt->answer)))
@@ -106,8 +112,8 @@ static int download_run(struct download *download)
     int error;
     if (download->has_begun || download->error != 0)
         error = download_judge(download, &attempts[made - 1]);
-    else if (refused < count)
-        error = client_report_answer(client, &attempts[refused], download->params->path);
+    else if (refused)
+        error = client_report_answer(client, refused, download->params->path);
     else
         error = client_report_unreachable(client, attempts, made);
     while (made > 0)

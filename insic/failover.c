@@ -18,7 +18,7 @@
 
 #define FAILOVER_SHORT_BYTES 65536u /* a body up to this size takes no time to send */
 #define FAILOVER_BYTES_PER_MS 256   /* the slowest link that longer bodies allow for */
-#define FAILOVER_PAUSE_MS 100       /* before a write is repeated */
+#define FAILOVER_PAUSE_MS 100       /* before another round */
 #define FAILOVER_PROBE_MS 1000      /* a node that works answers /healthz and /readyz sooner */
 #define FAILOVER_UNKNOWN_FIELD "unknown field '"
 
@@ -35,13 +35,14 @@ struct failover {
     char key[2 * CLIENT_NAME_BYTES + 1];   /* "": the call takes none */
     char slot[2 * CLIENT_NAME_BYTES + 22]; /* "<name>:<number>"; "": the call takes none */
     bool has_chosen;                       /* whether it takes a slot */
-    uint64_t timeout_ms, deadline_ms;
+    uint64_t begin_ms, timeout_ms, deadline_ms;
     bool may_be_disconnected; /* the only server's connection may be dead: leave time to redial */
     bool is_repeated;         /* the write may have happened, so its request must stay the same */
+    bool has_moved;           /* a probe has broken off an attempt of this round */
 
     /* indexes of targets */
     unsigned present;           /* of this attempt */
-    unsigned better;            /* for which this attempt was broken off; or PROBE_NONE */
+    unsigned next;              /* of the next one, unless it is tried */
     bool is_tried[LIMIT_NODES]; /* in this round */
     bool is_left[LIMIT_NODES];  /* after a probe; only once, so that a call does not bounce */
 };
@@ -99,6 +100,44 @@ static bool failover_is_lost(const struct http_answer *answer)
     return (answer->status < 300 || answer->status >= 500) && http_answer_is_foreign(answer);
 }
 
+static void failover_begin_round(struct failover *failover, struct failover_round *round)
+{
+    round->made = 0;
+    round->counts = NULL;
+    failover->has_moved = false;
+    failover->next = failover->client->first;
+    memset(failover->is_tried, 0, sizeof(failover->is_tried));
+}
+
+static struct client_attempt *failover_begin_attempt(struct failover *failover,
+                                                     struct failover_round *round)
+{
+    const struct targets *targets = &failover->client->targets;
+    do {
+        failover->present = failover->next;
+        failover->next = (failover->next + 1) % targets->count;
+    } while (failover->is_tried[failover->present]);
+    failover->is_tried[failover->present] = true;
+    round->attempts[round->made].target = &targets->list[failover->present];
+    return &round->attempts[round->made++];
+}
+
+/* Sends a request of the attempt. Returns whether a probe has broken it off. */
+static bool failover_request(struct failover *failover, struct http_request request,
+                             struct client_attempt *attempt, bool can_move)
+{
+    struct client *client = failover->client;
+    if (can_move && !failover->is_left[failover->present])
+        probe_attach(client->probe, &request, failover->is_tried);
+    attempt->error = http_send(client->http, &request, &attempt->answer);
+    unsigned better = probe_detach(client->probe);
+    if (better == PROBE_NONE)
+        return false;
+    failover->next = better;
+    failover->has_moved = failover->is_left[failover->present] = true;
+    return true;
+}
+
 /* ---- before a write ---- */
 
 /* The probe is short, so that silent servers leave FAILOVER_FIRST_SHARE to one that works. */
@@ -115,12 +154,12 @@ static uint64_t failover_probe_ms(const struct failover *failover, unsigned left
     return timeout_ms;
 }
 
-static void failover_probe(const struct failover *failover, const char *path,
+static void failover_probe(struct failover *failover, const char *path,
                            struct client_attempt *attempt, unsigned left)
 {
     uint64_t timeout_ms = failover_probe_ms(failover, left);
-    attempt->error =
-        http_probe(failover->client->http, attempt->target, path, timeout_ms, &attempt->answer);
+    failover_request(failover, http_probe_request(attempt->target, path, timeout_ms), attempt,
+                     left > 1);
     attempt->answer.sent = false; /* nothing of the write */
 }
 
@@ -144,7 +183,7 @@ static void failover_ping(const struct failover *failover, struct client_attempt
 /* Release 0.1.0 names no level. A node that has had no leader since its start does not know it,
  * and is the last choice. So is a proxy that reaches no node, where a write would have no key and
  * an unknown outcome. False: the attempt has failed. */
-static bool failover_learn_level(const struct failover *failover, struct client_attempt *attempt,
+static bool failover_learn_level(struct failover *failover, struct client_attempt *attempt,
                                  struct client_level *level, unsigned left)
 {
     failover_probe(failover, CLIENT_API "/healthz", attempt, left);
@@ -287,7 +326,7 @@ static void failover_set_times(const struct failover *failover, struct http_requ
     if (call->line_ms > 0) {
         request->timeout_ms = call->hold_ms + failover->timeout_ms;
         request->end_ms = failover->deadline_ms;
-        if (request->key)
+        if (request->key && call->line_ms > call->hold_ms)
             request->repeat_ms = failover_least(call->hold_ms / 2, 3 * failover->timeout_ms);
     } else if (request->key && request->body && left > 1 &&
                request->body->len <= FAILOVER_SHORT_BYTES && call->hold_ms == 0) {
@@ -348,27 +387,12 @@ static void failover_try_leniently(struct client *client, struct http_request *r
     json_decref(refusal);
 }
 
-static bool failover_must_leave(void *arg, uint64_t silent_ms, int *out_wait_ms)
-{
-    struct failover *failover = arg;
-    unsigned better =
-        probe_step(failover->client->probe, failover->present, silent_ms, out_wait_ms);
-    if (better == PROBE_NONE || failover->is_tried[better])
-        return false;
-    failover->better = better;
-    failover->is_left[failover->present] = true;
-    if (failover->call->line_ms == 0) /* the next server begins the wait again */
-        failover->deadline_ms +=
-            failover_least(clock_boot_ms() - silent_ms, failover->call->hold_ms);
-    return true;
-}
-
 static void failover_try(struct failover *failover, struct client_attempt *attempt, unsigned left)
 {
     struct client *client = failover->client;
     const struct call *call = failover->call;
     char path[CLIENT_PATH_BYTES];
-    if ((failover_writes_body(failover) || call->level > 0) &&
+    if ((failover_writes_body(failover) || call->upload || call->level > 0) &&
         !failover_prepare_write(failover, attempt, left))
         return;
     if (!failover->has_chosen)
@@ -394,17 +418,15 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
     }
     failover_set_times(failover, &request, left);
     bool writes = failover_writes_body(failover) || strcmp(call->path, "/alias/set") == 0;
-    bool can_move = !writes || request.key || call->may_break_off;
-    if (can_move && left > 1 && !failover->is_left[failover->present]) {
-        request.must_leave = failover_must_leave;
-        request.arg = failover;
-    }
-    attempt->error = http_send(client->http, &request, &attempt->answer);
+    uint64_t sent_ms = clock_boot_ms();
+    bool has_moved =
+        failover_request(failover, request, attempt, left > 1 && (!writes || request.key));
+    if (has_moved && call->line_ms == 0) /* the next server begins the wait again */
+        failover->deadline_ms += failover_least(clock_boot_ms() - sent_ms, call->hold_ms);
     /* A server that does not know its level yet may be too old for a field that the call needs. */
     bool has_level = client->levels[attempt->target - client->targets.list].number >= call->level;
     if (call->is_by_user && has_level && attempt->error == 0 && attempt->answer.status == 400)
         failover_try_leniently(client, &request, attempt);
-    probe_stop(client->probe);
     failover_learn_from(failover, attempt);
     if (attempt->error == 0 && failover->uses_checks)
         condition_unwrap(&attempt->answer.body, failover->checks->place);
@@ -415,8 +437,7 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
 
 /* After a NO_LEADER that took long, there is no time for a second one, and the outcome of the write
  * would be unknown. So only a node that is ready gets it. False: the attempt is over. */
-static bool failover_is_worth_trying(const struct failover *failover,
-                                     const struct failover_round *round,
+static bool failover_is_worth_trying(struct failover *failover, const struct failover_round *round,
                                      struct client_attempt *attempt, unsigned left)
 {
     if (!round->counts || !failover_writes_body(failover) || failover->is_repeated ||
@@ -458,39 +479,35 @@ static bool failover_is_served(const struct call *call, const struct client_atte
     return (call->is_text && answer->status == 200) || !http_answer_refuses_client(answer);
 }
 
+static bool failover_may_have_written(const struct failover *failover,
+                                      const struct client_attempt *attempt)
+{
+    return (failover_writes_body(failover) || failover->call->upload) &&
+           (attempt->error != 0 ? attempt->answer.sent : failover_is_lost(&attempt->answer));
+}
+
 /* Asks the servers in turn. */
 static void failover_try_all(struct failover *failover, struct failover_round *round)
 {
     struct client *client = failover->client;
-    unsigned count = client->targets.count, index = client->first;
-    round->made = 0;
-    round->counts = NULL;
-    memset(failover->is_tried, 0, sizeof(failover->is_tried));
+    unsigned count = client->targets.count;
+    failover_begin_round(failover, round);
     while (round->made < count && failover_can_send_again(failover->call->upload)) {
         unsigned left = count - round->made;
-        while (failover->is_tried[index])
-            index = (index + 1) % count;
-        struct client_attempt *attempt = &round->attempts[round->made++];
-        attempt->target = &client->targets.list[index];
-        failover->is_tried[index] = true;
-        failover->present = index;
-        failover->better = PROBE_NONE;
+        struct client_attempt *attempt = failover_begin_attempt(failover, round);
         if (!failover_is_worth_trying(failover, round, attempt, left))
             continue;
         failover_try(failover, attempt, left);
         if (attempt->error == 0)
             round->counts = attempt;
         if (failover_is_served(failover->call, attempt)) {
-            client->first = index;
+            client->first = failover->present;
             client->was_served |= !http_answer_is_foreign(&attempt->answer);
             return;
         }
-        index = failover->better != PROBE_NONE ? failover->better : (index + 1) % count;
-        bool may_have_arrived =
-            attempt->error != 0 ? attempt->answer.sent : failover_is_lost(&attempt->answer);
-        if (may_have_arrived && (failover_writes_body(failover) || failover->call->upload)) {
+        if (failover_may_have_written(failover, attempt)) {
             round->counts = attempt;
-            client->first = index;
+            client->first = failover->next;
             return;
         }
     }
@@ -506,7 +523,7 @@ void failover_round_fini(struct failover_round *round)
 /* ---- writes of unknown outcome ---- */
 
 /* PUT and DELETE, calls below /admin and /alias, pops that may delete their item, and acquisitions
- * that wait in one request take no key. */
+ * that wait without line_ms take no key. */
 static bool failover_takes_key(const struct call *call, const struct buf *body)
 {
     if (call->is_leased || call->line_ms > 0)
@@ -535,12 +552,16 @@ static bool failover_is_decided(const struct client_attempt *attempt)
 static void failover_repeat(struct failover *failover, struct failover_round *round)
 {
     struct failover_round again;
-    uint64_t until_ms = failover_least(
-        failover->deadline_ms, clock_boot_ms() + failover->timeout_ms + failover->call->hold_ms);
+    const struct call *call = failover->call;
+    if (call->line_ms > 0) /* the next server would begin the wait again, so insic ends it */
+        failover->deadline_ms = failover->begin_ms + call->line_ms;
+    uint64_t until_ms = clock_boot_ms() + failover->timeout_ms + call->hold_ms;
     failover->is_repeated = true;
-    while (clock_boot_ms() + FAILOVER_PAUSE_MS < until_ms) {
+    while (clock_boot_ms() + FAILOVER_PAUSE_MS < failover_least(until_ms, failover->deadline_ms)) {
         usleep(FAILOVER_PAUSE_MS * 1000);
         failover_try_all(failover, &again);
+        if (failover->has_moved)
+            until_ms = clock_boot_ms() + failover->timeout_ms + call->hold_ms;
         if (failover_slot_is_refused(failover, again.counts)) {
             until_ms = 0; /* nobody can find out the outcome any more */
         } else if (failover_is_decided(again.counts)) {
@@ -550,13 +571,38 @@ static void failover_repeat(struct failover *failover, struct failover_round *ro
             round->counts = round->attempts + (again.counts - again.attempts);
             return;
         }
-        if (again.counts && again.counts->error == 0 && !failover->call->is_urgent)
-            (void)http_await_retry(&again.counts->answer, until_ms);
+        if (again.counts && again.counts->error == 0 && !call->is_urgent)
+            (void)http_await_retry(&again.counts->answer,
+                                   failover_least(until_ms, failover->deadline_ms));
         failover_round_fini(&again);
     }
 }
 
 /* ---- a call ---- */
+
+/* Whether a call that no server has served deserves another round, because the nodes beside a few
+ * refusing endpoints are electing, or because a probe has left one for a worse. */
+static bool failover_may_recover(const struct failover *failover,
+                                 const struct failover_round *round)
+{
+    const struct client_attempt *last = &round->attempts[round->made - 1];
+    unsigned refusals = 0;
+    bool is_electing = false;
+    if (failover_is_served(failover->call, last) || failover_may_have_written(failover, last))
+        return false;
+    for (const struct client_attempt *at = round->attempts; at <= last; at++) {
+        refusals += http_answer_refuses_client(&at->answer);
+        is_electing |= at->error == E_NO_LEADER || failover_is_refusal(at, 503, "NO_LEADER");
+    }
+    if (2 * refusals > round->made)
+        return false;
+    if (failover->has_moved)
+        return failover_rest_ms(failover) > FAILOVER_PROBE_MS;
+    /* A write must get its first share, or its outcome might become unknown. */
+    return refusals > 0 && is_electing &&
+           clock_boot_ms() + FAILOVER_FIRST_SHARE(failover->timeout_ms) <
+               failover->begin_ms + failover->timeout_ms;
+}
 
 static void failover_run(struct failover *failover, struct failover_round *round)
 {
@@ -571,9 +617,11 @@ static void failover_run(struct failover *failover, struct failover_round *round
         failover_round_fini(round);
         failover_try_all(failover, round);
     }
-    while (round->counts && round->counts->error == 0 && !call->is_urgent &&
-           failover_can_send_again(call->upload) &&
-           http_await_retry(&round->counts->answer, until_ms)) {
+    while (!call->is_urgent && failover_can_send_again(call->upload)) {
+        if (failover_may_recover(failover, round))
+            usleep(FAILOVER_PAUSE_MS * 1000);
+        else if (!round->counts || !http_await_retry(&round->counts->answer, until_ms))
+            break;
         failover_round_fini(round);
         failover_try_all(failover, round);
     }
@@ -586,10 +634,11 @@ void failover_send(struct client *client, const struct call *call, const struct 
                    const struct condition_checks *checks, struct failover_round *round)
 {
     struct failover failover = {.client = client, .call = call, .body = body, .checks = checks};
-    uint64_t begin_ms = clock_boot_ms();
+    failover.begin_ms = clock_boot_ms();
     failover.timeout_ms = call->timeout_ms ? call->timeout_ms : client->options->timeout_ms;
     failover.deadline_ms =
-        begin_ms + (call->line_ms > 0 ? call->line_ms : failover.timeout_ms + call->hold_ms);
+        failover.begin_ms +
+        (call->line_ms > call->hold_ms ? call->line_ms : failover.timeout_ms + call->hold_ms);
     if (!call->is_read && failover_takes_key(call, body))
         failover_make_name(failover.key);
     bool has_one_connection = client->targets.count == 1 && client->has_called;
@@ -605,23 +654,22 @@ void failover_send(struct client *client, const struct call *call, const struct 
         failover.has_chosen = false;
         failover_run(&failover, round);
     }
+    http_leave_line(client->http);
 }
 
 const struct client_level *failover_ask_level(struct client *client, struct failover_round *round)
 {
     uint64_t timeout_ms = client->options->timeout_ms;
-    const struct failover failover = {
+    struct failover failover = {
         .client = client, .timeout_ms = timeout_ms, .deadline_ms = clock_boot_ms() + timeout_ms};
-    unsigned count = client->targets.count, first = client->first;
-    round->counts = NULL;
     const struct client_level *found = NULL;
-    for (round->made = 0; round->made < count && !(found && found->is_known); round->made++) {
-        unsigned index = (first + round->made) % count;
-        struct client_attempt *attempt = &round->attempts[round->made];
-        attempt->target = &client->targets.list[index];
-        if (failover_learn_level(&failover, attempt, &client->levels[index], count - round->made)) {
-            client->first = index;
-            found = &client->levels[index];
+    failover_begin_round(&failover, round);
+    for (unsigned left = client->targets.count; left > 0 && !(found && found->is_known); left--) {
+        struct client_attempt *attempt = failover_begin_attempt(&failover, round);
+        struct client_level *level = &client->levels[failover.present];
+        if (failover_learn_level(&failover, attempt, level, left)) {
+            client->first = failover.present;
+            found = level;
         }
     }
     return found;
@@ -637,7 +685,7 @@ bool failover_find_reason(struct client *client, const struct client_attempt *at
     if (!may_know || targets->count == 1)
         return false;
     struct http_answer *answers = mem_alloc(targets->count * sizeof(*answers));
-    http_probe_all(client->http, targets, CLIENT_API "/readyz", FAILOVER_PROBE_MS, answers);
+    probe_all(client->probe, FAILOVER_PROBE_MS, answers);
     for (unsigned i = 0; i < targets->count; i++) {
         struct client_attempt attempt = {.target = &targets->list[i], .answer = answers[i]};
         if (!found && failover_is_refusal(&attempt, 503, "NO_LEADER")) {

@@ -5,7 +5,6 @@
 #include <errno.h>
 #include <limits.h>
 #include <poll.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -37,6 +36,7 @@ struct insic_http {
     CURL *easy;
     CURLM *multi; /* keeps the connections; NULL until it is used, because it opens sockets */
     struct http_options options;
+    struct repeats *left; /* requests that keep a place for their successors; a list */
 
     /* the open request */
     struct curl_slist *headers, *connect_to;
@@ -200,7 +200,7 @@ static void http_explain(struct insic_http *http, CURLcode code, struct http_ans
     const char *text = http->error[0] ? http->error : curl_easy_strerror(code);
     long sent = 0;
     CHECK(curl_easy_getinfo(http->easy, CURLINFO_REQUEST_SIZE, &sent) == CURLE_OK);
-    answer->sent = sent > 0;
+    answer->sent |= sent > 0;
     answer->is_down = code == CURLE_COULDNT_RESOLVE_HOST || code == CURLE_COULDNT_CONNECT;
     if (code == CURLE_WRITE_ERROR)
         snprintf(answer->problem, sizeof(answer->problem), "the response is larger than %llu MiB",
@@ -236,12 +236,23 @@ static void http_take_headers(struct insic_http *http, struct http_answer *answe
     http_copy_header(http, "Insi-Absent", answer->absent, sizeof(answer->absent));
 }
 
+/* Shortens *wait_ms if the request wants to be asked again sooner. */
+static bool http_must_leave(const struct http_request *request, uint64_t silent_ms, int *wait_ms)
+{
+    int next_ms = INT_MAX;
+    bool must = request->must_leave && request->must_leave(request->arg, silent_ms, &next_ms);
+    *wait_ms = next_ms < *wait_ms ? next_ms : *wait_ms;
+    return must;
+}
+
 /* ---- streams ---- */
 
 struct follow { /* an open stream */
     struct insic_http *http;
+    const struct http_request *request;
     const struct http_stream *stream;
     struct http_answer *answer;
+    uint64_t sent_ms;
     uint64_t deadline_ms; /* the stream must begin, or bring more, until then */
     bool has_begun;
     int error; /* why insic ended it */
@@ -296,15 +307,16 @@ static void follow_wait(struct follow *follow, CURLM *multi)
     struct http_answer *answer = follow->answer;
     struct curl_waitfd reader = {.fd = STDOUT_FILENO}; /* wakes when the reader closes it */
     uint64_t now_ms = clock_boot_ms();
+    uint64_t rest_ms = follow->deadline_ms > now_ms ? follow->deadline_ms - now_ms : 0;
+    int wait_ms = rest_ms < INT_MAX ? (int)rest_ms : INT_MAX;
     if (print_reader_is_gone()) {
         follow->error = E_CLOSED;
-    } else if (now_ms >= follow->deadline_ms) {
+    } else if (rest_ms == 0 || (!follow->has_begun &&
+                                http_must_leave(follow->request, follow->sent_ms, &wait_ms))) {
         follow->error = E_TIMEOUT;
         snprintf(answer->problem, sizeof(answer->problem),
                  follow->has_begun ? "no data for too long" : "no response in time");
     } else {
-        uint64_t rest_ms = follow->deadline_ms - now_ms;
-        int wait_ms = rest_ms < INT_MAX ? (int)rest_ms : INT_MAX;
         CHECK(curl_multi_poll(multi, &reader, 1, wait_ms, NULL) == CURLM_OK);
     }
 }
@@ -356,6 +368,12 @@ struct repeat { /* one copy of the request */
     long status; /* 0 without a response */
 };
 
+struct repeats {
+    CURLM *multi;
+    struct repeat copies[2];
+    struct repeats *next;
+};
+
 static void repeat_start(struct repeat *repeat, CURLM *multi, struct insic_http *http,
                          const struct buf *body)
 {
@@ -379,6 +397,23 @@ static void repeat_stop(struct repeat *repeat, CURLM *multi)
     *repeat = (struct repeat){0};
 }
 
+static void repeats_free(struct repeats *repeats)
+{
+    repeat_stop(&repeats->copies[0], repeats->multi);
+    repeat_stop(&repeats->copies[1], repeats->multi);
+    CHECK(curl_multi_cleanup(repeats->multi) == CURLM_OK);
+    free(repeats);
+}
+
+void http_leave_line(struct insic_http *http)
+{
+    while (http->left) {
+        struct repeats *repeats = http->left;
+        http->left = repeats->next;
+        repeats_free(repeats);
+    }
+}
+
 static void repeat_take_results(CURLM *multi)
 {
     int running, messages;
@@ -394,8 +429,9 @@ static void repeat_take_results(CURLM *multi)
     }
 }
 
-/* Returns the copy that decides. While the next copy is in flight, a 409 to the present one means
- * that it was replaced. A next copy that the server has not handled changes nothing. */
+/* Returns the copy that decides, or NULL if the request must leave. While the next copy is in
+ * flight, a 409 to the present one means that it was replaced. A next copy that the server has not
+ * handled changes nothing. */
 static struct repeat *repeat_run(struct repeat copies[2], CURLM *multi, struct insic_http *http,
                                  const struct http_request *request)
 {
@@ -412,9 +448,7 @@ static struct repeat *repeat_run(struct repeat copies[2], CURLM *multi, struct i
             present = next;
             next = replaced;
         }
-        int wait_ms = INT_MAX;
-        if (present->is_done || now_ms >= request->end_ms ||
-            (request->must_leave && request->must_leave(request->arg, silent_ms, &wait_ms)))
+        if (present->is_done || now_ms >= request->end_ms)
             return present;
         if (next->is_done && next->status != 0 && next->status != 429 && next->status < 500)
             return next;
@@ -426,8 +460,9 @@ static struct repeat *repeat_run(struct repeat copies[2], CURLM *multi, struct i
             due_ms = now_ms + request->repeat_ms;
         }
         uint64_t wake_ms = next->easy || due_ms > request->end_ms ? request->end_ms : due_ms;
-        if (wake_ms - now_ms < (uint64_t)wait_ms)
-            wait_ms = (int)(wake_ms - now_ms);
+        int wait_ms = (int)(wake_ms - now_ms);
+        if (http_must_leave(request, silent_ms, &wait_ms))
+            return NULL;
         CHECK(curl_multi_poll(multi, NULL, 0, wait_ms, NULL) == CURLM_OK);
     }
 }
@@ -436,12 +471,18 @@ static struct repeat *repeat_run(struct repeat copies[2], CURLM *multi, struct i
 static CURLcode repeat_perform(struct insic_http *http, const struct http_request *request,
                                struct http_answer *answer)
 {
-    struct repeat copies[2] = {0};
-    CURLM *multi = curl_multi_init();
-    CHECK(multi);
-    struct repeat *last = repeat_run(copies, multi, http, request);
+    struct repeats *repeats = mem_alloc(sizeof(*repeats));
+    repeats->multi = curl_multi_init();
+    CHECK(repeats->multi);
+    struct repeat *last = repeat_run(repeats->copies, repeats->multi, http, request);
+    if (!last) { /* libcurl never runs them again, so their headers may be freed */
+        repeats->next = http->left;
+        http->left = repeats;
+        answer->sent = true;
+        return CURLE_OPERATION_TIMEDOUT;
+    }
     CURLcode code = last->is_done ? last->code : CURLE_OPERATION_TIMEDOUT;
-    CHECK(curl_multi_remove_handle(multi, last->easy) == CURLM_OK);
+    CHECK(curl_multi_remove_handle(repeats->multi, last->easy) == CURLM_OK);
     curl_easy_cleanup(http->easy);
     http->easy = last->easy;
     last->easy = NULL;
@@ -449,9 +490,7 @@ static CURLcode repeat_perform(struct insic_http *http, const struct http_reques
     memcpy(http->error, last->error, sizeof(http->error));
     buf_fini(&answer->body);
     answer->body = last->body;
-    repeat_stop(&copies[0], multi);
-    repeat_stop(&copies[1], multi);
-    CHECK(curl_multi_cleanup(multi) == CURLM_OK);
+    repeats_free(repeats);
     return code;
 }
 
@@ -487,7 +526,7 @@ static CURLcode http_perform(struct insic_http *http, const struct http_request 
         if (up + down != moved)
             silent_ms = clock_boot_ms();
         moved = up + down;
-        if (request->must_leave && request->must_leave(request->arg, silent_ms, &wait_ms))
+        if (http_must_leave(request, silent_ms, &wait_ms))
             return CURLE_OPERATION_TIMEDOUT;
         CHECK(curl_multi_poll(http->multi, NULL, 0, wait_ms, NULL) == CURLM_OK);
     }
@@ -665,15 +704,17 @@ int http_stream(struct insic_http *http, const struct http_request *request,
                 const struct http_stream *stream, struct http_answer *answer)
 {
     struct follow follow = {.http = http,
+                            .request = request,
                             .stream = stream,
                             .answer = answer,
+                            .sent_ms = clock_boot_ms(),
                             .deadline_ms = clock_boot_ms() + request->timeout_ms};
     int error = http_exchange(http, request, &follow, answer);
     return follow_result(&follow, error);
 }
 
-static struct http_request http_probe_request(const struct target *target, const char *path,
-                                              uint64_t timeout_ms)
+struct http_request http_probe_request(const struct target *target, const char *path,
+                                       uint64_t timeout_ms)
 {
     return (struct http_request){.target = target,
                                  .path = path,
@@ -683,63 +724,19 @@ static struct http_request http_probe_request(const struct target *target, const
                                  .connect_ms = timeout_ms};
 }
 
-int http_probe(struct insic_http *http, const struct target *target, const char *path,
-               uint64_t timeout_ms, struct http_answer *answer)
+void http_start(struct insic_http *http, const struct http_request *request,
+                struct http_answer *answer)
 {
-    const struct http_request request = http_probe_request(target, path, timeout_ms);
-    return http_send(http, &request, answer);
+    http_begin(http, request, NULL, answer);
 }
 
-void http_probe_begin(struct insic_http *http, const struct target *target, const char *path,
-                      uint64_t timeout_ms, struct http_answer *answer)
-{
-    const struct http_request request = http_probe_request(target, path, timeout_ms);
-    http_begin(http, &request, NULL, answer);
-}
-
-bool http_probe_poll(struct insic_http *http, struct http_answer *answer)
+bool http_poll(struct insic_http *http, struct http_answer *answer)
 {
     CURLcode code = http_step(http);
     if (code == CURLE_AGAIN || http_falls_back(http, code))
         return false;
     (void)http_end(http, code, answer);
     return true;
-}
-
-struct http_prober {
-    pthread_t thread;
-    struct insic_http *http;
-    const struct target *target;
-    const char *path;
-    uint64_t timeout_ms;
-    struct http_answer *answer;
-};
-
-static void *http_run_prober(void *arg)
-{
-    const struct http_prober *prober = arg;
-    (void)http_probe(prober->http, prober->target, prober->path, prober->timeout_ms,
-                     prober->answer);
-    return NULL;
-}
-
-void http_probe_all(const struct insic_http *http, const struct targets *targets, const char *path,
-                    uint64_t timeout_ms, struct http_answer *answers)
-{
-    struct http_prober probers[LIMIT_NODES];
-    unsigned count = targets->count;
-    for (unsigned i = 0; i < count; i++) {
-        probers[i] = (struct http_prober){.http = http_new(&http->options),
-                                          .target = &targets->list[i],
-                                          .path = path,
-                                          .timeout_ms = timeout_ms,
-                                          .answer = &answers[i]};
-        CHECK(pthread_create(&probers[i].thread, NULL, http_run_prober, &probers[i]) == 0);
-    }
-    for (unsigned i = 0; i < count; i++) {
-        CHECK(pthread_join(probers[i].thread, NULL) == 0);
-        http_free(&probers[i].http);
-    }
 }
 
 /* ---- answers ---- */

@@ -66,7 +66,8 @@ struct http_request {
     uint64_t repeat_ms;
     uint64_t end_ms; /* boot time at which insic closes all of them; 0: never */
     /* Called while the request waits, with the boot time at which bytes last moved. True breaks it
-     * off with E_TIMEOUT. Otherwise it sets the time until the next call. NULL: none. */
+     * off with E_TIMEOUT. Otherwise it sets the time until the next call. A stream calls it only
+     * until it begins. NULL: none. */
     bool (*must_leave)(void *arg, uint64_t silent_ms, int *out_wait_ms);
     void *arg;
 };
@@ -91,20 +92,19 @@ struct http_answer {
 int http_send(struct insic_http *http, const struct http_request *request,
               struct http_answer *answer);
 
-/* Like http_send, for a GET without a token, such as /healthz. */
-int http_probe(struct insic_http *http, const struct target *target, const char *path,
-               uint64_t timeout_ms, struct http_answer *answer);
+/* A request with end_ms stays open after must_leave, because a server that is merely slow would
+ * drop it from the line before its successor takes its place. This closes all such requests. */
+void http_leave_line(struct insic_http *http);
 
-/* Like http_probe, without blocking. Poll until that returns true, or call http_free. The status is
- * 0 without a response. */
-void http_probe_begin(struct insic_http *http, const struct target *target, const char *path,
-                      uint64_t timeout_ms, struct http_answer *answer);
-bool http_probe_poll(struct insic_http *http, struct http_answer *answer);
+/* A GET without a token, such as /healthz. */
+struct http_request http_probe_request(const struct target *target, const char *path,
+                                       uint64_t timeout_ms);
 
-/* Like http_probe, at all targets at once, with an answer for each. Its status is 0 without a
- * response. */
-void http_probe_all(const struct insic_http *http, const struct targets *targets, const char *path,
-                    uint64_t timeout_ms, struct http_answer *answers);
+/* Like http_send for such a request, without blocking. Poll until that returns true, or call
+ * http_free. The status is 0 without a response. */
+void http_start(struct insic_http *http, const struct http_request *request,
+                struct http_answer *answer);
+bool http_poll(struct insic_http *http, struct http_answer *answer);
 
 /* The body as JSON, which the caller decrefs; NULL if it is not JSON. Strings may contain NUL. */
 json_t *http_answer_json(const struct http_answer *answer);

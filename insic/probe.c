@@ -1,6 +1,7 @@
-/* probe.c - finds out whether a request should leave a silent server. */
+/* probe.c - finds out which servers are ready, and whether a request should leave a silent one. */
 #include "insic/probe.h"
 
+#include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -30,6 +31,8 @@ struct probe {
     uint64_t round_ms;           /* when the last round of this process began */
     uint64_t ask_ms;             /* when it asks the next target */
     unsigned asked;              /* 0: no round is open */
+    unsigned target, better;     /* of the attached request */
+    const bool *is_tried;
     struct {
         struct insic_http *http; /* NULL: no connection */
         struct http_answer answer;
@@ -43,6 +46,7 @@ struct probe *probe_new(const struct targets *targets, const char *path,
     struct probe *probe = mem_alloc(sizeof(*probe) + targets->count * sizeof(probe->of[0]));
     probe->targets = targets;
     probe->path = path;
+    probe->better = PROBE_NONE;
     probe->options = *options;
     probe->shared = mmap(NULL, LIMIT_NODES * sizeof(*probe->shared), PROT_READ | PROT_WRITE,
                          MAP_SHARED | MAP_ANONYMOUS, -1, 0);
@@ -50,7 +54,7 @@ struct probe *probe_new(const struct targets *targets, const char *path,
     return probe;
 }
 
-void probe_stop(struct probe *probe)
+static void probe_stop(struct probe *probe)
 {
     for (unsigned i = 0; i < probe->targets->count; i++) {
         if (!probe->of[i].is_open)
@@ -91,8 +95,9 @@ static void probe_ask_next(struct probe *probe, unsigned silent)
         return;
     if (!probe->of[target].http)
         probe->of[target].http = http_new(&probe->options);
-    http_probe_begin(probe->of[target].http, &probe->targets->list[target], probe->path,
-                     PROBE_TIMEOUT_MS, &probe->of[target].answer);
+    const struct http_request request =
+        http_probe_request(&probe->targets->list[target], probe->path, PROBE_TIMEOUT_MS);
+    http_start(probe->of[target].http, &request, &probe->of[target].answer);
     probe->of[target].is_open = true;
     probe->ask_ms = clock_boot_ms() + PROBE_PATIENCE_MS;
 }
@@ -101,7 +106,7 @@ static void probe_ask_next(struct probe *probe, unsigned silent)
 static bool probe_finds_ready(struct probe *probe, unsigned target)
 {
     struct http_answer *answer = &probe->of[target].answer;
-    if (!probe->of[target].is_open || !http_probe_poll(probe->of[target].http, answer))
+    if (!probe->of[target].is_open || !http_poll(probe->of[target].http, answer))
         return false;
     json_t *json = http_answer_json(answer);
     const char *status = json_string_value(json_object_get(json, "status"));
@@ -153,19 +158,72 @@ static void probe_begin_if_due(struct probe *probe, unsigned silent)
     }
 }
 
-unsigned probe_step(struct probe *probe, unsigned target, uint64_t silent_ms, int *out_wait_ms)
+static bool probe_must_leave(void *arg, uint64_t silent_ms, int *out_wait_ms)
 {
+    struct probe *probe = arg;
+    unsigned target = probe->target;
     uint64_t now_ms = clock_boot_ms();
     if (now_ms < silent_ms + PROBE_INTERVAL_MS) {
         probe_stop(probe);
         *out_wait_ms = (int)(silent_ms + PROBE_INTERVAL_MS - now_ms);
-        return PROBE_NONE;
+        return false;
     }
     if (probe->asked == 0)
         probe_begin_if_due(probe, target);
     if (probe->asked > 0 && probe_continue(probe, target))
         probe_stop(probe);
     *out_wait_ms = probe->asked > 0 ? PROBE_POLL_MS : PROBE_PATIENCE_MS;
-    struct probe_shared *shared = &probe->shared[target];
-    return atomic_load(&shared->failed_ms) > silent_ms ? atomic_load(&shared->better) : PROBE_NONE;
+    if (atomic_load(&probe->shared[target].failed_ms) <= silent_ms)
+        return false;
+    unsigned better = atomic_load(&probe->shared[target].better);
+    if (probe->is_tried && probe->is_tried[better])
+        return false;
+    probe->better = better;
+    return true;
+}
+
+void probe_attach(struct probe *probe, struct http_request *request, const bool *is_tried)
+{
+    probe->target = (unsigned)(request->target - probe->targets->list);
+    probe->is_tried = is_tried;
+    request->must_leave = probe_must_leave;
+    request->arg = probe;
+}
+
+unsigned probe_detach(struct probe *probe)
+{
+    unsigned better = probe->better;
+    probe_stop(probe);
+    probe->better = PROBE_NONE;
+    return better;
+}
+
+struct probe_thread {
+    pthread_t id;
+    struct insic_http *http;
+    struct http_request request;
+    struct http_answer *answer;
+};
+
+static void *probe_run_thread(void *arg)
+{
+    const struct probe_thread *thread = arg;
+    (void)http_send(thread->http, &thread->request, thread->answer);
+    return NULL;
+}
+
+void probe_all(const struct probe *probe, uint64_t timeout_ms, struct http_answer *answers)
+{
+    struct probe_thread threads[LIMIT_NODES];
+    unsigned count = probe->targets->count;
+    for (unsigned i = 0; i < count; i++) {
+        threads[i].http = http_new(&probe->options);
+        threads[i].request = http_probe_request(&probe->targets->list[i], probe->path, timeout_ms);
+        threads[i].answer = &answers[i];
+        CHECK(pthread_create(&threads[i].id, NULL, probe_run_thread, &threads[i]) == 0);
+    }
+    for (unsigned i = 0; i < count; i++) {
+        CHECK(pthread_join(threads[i].id, NULL) == 0);
+        http_free(&threads[i].http);
+    }
 }

@@ -1,4 +1,4 @@
-/* probe.h - finds out whether a request should leave a silent server.
+/* probe.h - finds out which servers are ready, and whether a request should leave a silent one.
  *
  * After a second of silence, insic asks the server for /readyz, once a second. If it is not ready
  * within half a second, insic asks the others in turn. Only one that is ready is a reason to leave,
@@ -22,12 +22,14 @@ struct probe *probe_new(const struct targets *targets, const char *path,
 void probe_disconnect(struct probe *probe);
 void probe_free(struct probe **probe);
 
-/* Call it while a request waits at a target, from which nothing has come since silent_ms (boot
- * time). It does not block. Returns the index of a target to leave for. Otherwise it returns
- * PROBE_NONE, and wants the next call within *out_wait_ms. */
-unsigned probe_step(struct probe *probe, unsigned target, uint64_t silent_ms, int *out_wait_ms);
+/* Lets the request end with E_TIMEOUT if its target is silent and another is ready, unless that
+ * one is_tried (indexed by target; may be NULL). */
+void probe_attach(struct probe *probe, struct http_request *request, const bool *is_tried);
 
-/* Ends the open probes. Call it when that request is over. */
-void probe_stop(struct probe *probe);
+/* Call it when that request is over. Returns the target that it has left for, or PROBE_NONE. */
+unsigned probe_detach(struct probe *probe);
+
+/* Probes all targets at once, with an answer for each. Its status is 0 without a response. */
+void probe_all(const struct probe *probe, uint64_t timeout_ms, struct http_answer *answers);
 
 #endif

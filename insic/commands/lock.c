@@ -122,12 +122,13 @@ static int lock_get(struct client *client, const char *key, json_t **refusal, js
 }
 
 /* Releases the lock if this run got it, but the response was lost. insic cannot use that lock,
- * because the server releases it when it notices that nobody got the response. */
-static void lock_release_lost(struct lock *lock)
+ * because the server releases it when it notices that nobody got the response. Returns whether a
+ * server has responded. */
+static bool lock_release_lost(struct lock *lock)
 {
     json_t *answer = NULL, *refusal = NULL, *holder;
     size_t index;
-    (void)lock_get(lock->client, lock->key, &refusal, &answer);
+    int error = lock_get(lock->client, lock->key, &refusal, &answer);
     json_array_foreach(json_object_get(answer, "holders"), index, holder)
     {
         const char *owner = json_string_value(json_object_get(holder, "owner"));
@@ -138,6 +139,7 @@ static void lock_release_lost(struct lock *lock)
     }
     json_decref(answer);
     json_decref(refusal);
+    return error == 0;
 }
 
 /* A server holds one request for a minute at most. A longer wait needs several. */
@@ -145,13 +147,13 @@ static int lock_ask(struct lock *lock, uint64_t wait_ms, json_t **refusal)
 {
     json_t *answer = NULL;
     uint64_t hold_ms = wait_ms < LOCK_WAIT_MAX_MS ? wait_ms : LOCK_WAIT_MAX_MS;
+    bool may_repeat = wait_ms > hold_ms || lock->client->targets.count > 1;
     json_t *body = json_pack("{s:s, s:s, s:o, s:o}", "key", lock->key, "owner", lock->owner, "ttl",
                              command_seconds(lock->lease.ttl_ms), "wait", command_seconds(hold_ms));
     const struct call call = {.path = "/lock/acquire",
                               .body = body,
                               .hold_ms = hold_ms,
-                              .line_ms = wait_ms > hold_ms ? wait_ms : 0,
-                              .may_break_off = hold_ms > 0,
+                              .line_ms = may_repeat ? wait_ms : 0,
                               .refusal = refusal};
     uint64_t sent_ms = clock_boot_ms();
     int error = client_call(lock->client, &call, &answer);
@@ -173,10 +175,12 @@ static int lock_acquire(struct lock *lock, uint64_t wait_ms)
         if (error == 0 && lease_is_fresh(&lock->lease))
             return 0;
         const char *owner = json_string_value(json_object_get(refusal, "owner"));
-        if (error != E_CONFLICT || (owner && strcmp(owner, lock->owner) == 0))
-            lock_release_lost(lock);
-        /* insic itself ends a long wait, so one more request has to find out who holds the lock. */
-        bool is_over = left_ms <= LOCK_WAIT_MAX_MS && clock_boot_ms() + LOCK_PAUSE_MS >= until_ms;
+        bool may_hold = error != E_CONFLICT || (owner && strcmp(owner, lock->owner) == 0);
+        bool is_reachable = !may_hold || lock_release_lost(lock);
+        /* insic itself ends a long or moved wait, so one more request has to name the holder. */
+        bool was_ended = left_ms > LOCK_WAIT_MAX_MS ||
+                         (left_ms > 0 && error == E_OUTCOME_UNKNOWN && is_reachable);
+        bool is_over = !was_ended && clock_boot_ms() + LOCK_PAUSE_MS >= until_ms;
         bool ends = error != 0 && (is_over || !lock_may_ask_again(error, refusal));
         if (ends)
             lock_report(lock, error, refusal);

@@ -75,8 +75,7 @@ static json_t *ready_ask(struct client *client)
     uint64_t share_ms = client->options->timeout_ms / targets->count;
     struct http_answer *answers = mem_alloc(targets->count * sizeof(*answers));
     json_t *rows = json_array();
-    http_probe_all(client->http, targets, CLIENT_API "/readyz",
-                   share_ms > READY_ASK_MS ? share_ms : READY_ASK_MS, answers);
+    probe_all(client->probe, share_ms > READY_ASK_MS ? share_ms : READY_ASK_MS, answers);
     for (unsigned i = 0; i < targets->count; i++) {
         const struct target *target = &targets->list[i];
         ready_add(rows, target->id ? target->id : target->url, ready_state_of(target, &answers[i]));

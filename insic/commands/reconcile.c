@@ -200,7 +200,9 @@ static int reconcile_without_nodes(struct reconcile *reconcile)
     if (reconcile->any_node) {
         struct target target = {.url = mem_copy_string(reconcile->any_node)};
         struct http_answer answer;
-        (void)http_probe(client->http, &target, "/healthz", client->options->timeout_ms, &answer);
+        const struct http_request request =
+            http_probe_request(&target, "/healthz", client->options->timeout_ms);
+        (void)http_send(client->http, &request, &answer);
         http_answer_fini(&answer);
         free(target.url);
         reconcile->is_off = answer.is_down;
@@ -216,8 +218,7 @@ static int reconcile_round(struct reconcile *reconcile)
     const char *responding = NULL;
     json_t *cluster = NULL;
     int error;
-    http_probe_all(client->http, &client->targets, CLIENT_API "/readyz",
-                   client->options->timeout_ms / 2 + 1, reconcile->probes);
+    probe_all(client->probe, client->options->timeout_ms / 2 + 1, reconcile->probes);
     for (unsigned i = 0; i < client->targets.count; i++) {
         long status = reconcile->probes[i].status;
         if (status == 200 || (status != 0 && !responding)) /* a ready node knows the leader */

@@ -1,11 +1,23 @@
 """insic leaves a node that is silent, and an endpoint that refuses it."""
 
 import contextlib
+import select
 import time
 
 import pytest
 
-from fake_server import DROP, HANG, NO_LEADER, Answer, Asked, FakeServer, answer, refusal
+from fake_server import (
+    DROP,
+    HANG,
+    NO_LEADER,
+    Answer,
+    Asked,
+    FakeServer,
+    SilentPort,
+    answer,
+    refusal,
+)
+from harness.certificates import Authority
 from harness.wait import until
 
 DONE = answer(index=1, fence=7, data="v", value="v", id="1-1-1")
@@ -17,8 +29,8 @@ DENIED = refusal(401, "AUTHENTICATION_FAILED")
 class Node(FakeServer):
     """Gives one answer to probes, and another one to calls, after a delay."""
 
-    def __init__(self, probe: Answer, call: Answer, delay: float = 0):
-        super().__init__(call, level=5)
+    def __init__(self, probe: Answer, call: Answer, delay: float = 0, **how):
+        super().__init__(call, level=5, **how)
         self.probe, self.delay, self.probes = probe, delay, []
 
     def on_request(self, asked: Asked) -> Answer:
@@ -34,8 +46,8 @@ class Node(FakeServer):
 def serve(insic):
     with contextlib.ExitStack() as stack:
 
-        def start(*nodes: Node) -> tuple[Node, ...]:
-            insic.configure(*(stack.enter_context(node).binding for node in nodes))
+        def start(*nodes: Node, more: str = "") -> tuple[Node, ...]:
+            insic.configure(*(stack.enter_context(node).binding for node in nodes), more=more)
             return nodes
 
         yield start
@@ -58,6 +70,66 @@ def test_a_call_moves_to_the_node_that_is_ready(insic, serve, line, probe):
     assert not silent.probes[0].token
     for name in ("idempotency-key", "idempotency-slot"):
         assert silent.last.headers.get(name) == ready.asked[0].headers.get(name)
+
+
+@pytest.mark.parametrize(
+    "line", ["set k v", "cache set k v --evict", "blob get k", "blob put k cluster.yaml"]
+)
+def test_a_frozen_first_endpoint_costs_no_share_of_the_timeout(insic, serve, line):
+    serve(SilentPort(), Node(READY, DONE))
+    run = insic("--root", "--timeout", "10m", *line.split())
+    assert (run.status, run.error) == (0, "")
+
+
+def test_probes_use_tls_and_trust_only_the_ca(insic, serve, tmp_path):
+    (tmp_path / "other").mkdir()
+    tls, untrusted = (Authority(folder).sign() for folder in (tmp_path, tmp_path / "other"))
+    nodes = [
+        Node(probe, call, certificate=(files["cert"], files["key"]))
+        for probe, call, files in [(HANG, HANG, tls), (READY, DONE, untrusted), (READY, DONE, tls)]
+    ]
+    serve(*nodes, more="tls: {{cert: {cert}, key: {key}, ca: {ca}}}\n".format(**tls))
+    assert insic("--root", "--timeout", "10m", "set", "k", "v").status == 0
+    assert [bool(node.probes) for node in nodes] == [True, False, True]
+
+
+@pytest.mark.parametrize("wait", ["1m", "1h"])
+def test_a_moved_wait_for_a_lock_stays_open_to_keep_its_place(insic, serve, wait):
+    slow, ready = serve(SilentPort(), Node(READY, HANG))
+    with insic.start("--root", "--timeout", "5m", "lock", "l", "--wait", wait, "--", "true"):
+        with slow.socket.accept()[0] as health:
+            health.recv(4096)
+            health.sendall(b'HTTP/1.0 200 OK\r\n\r\n{"level":5}')
+        with slow.socket.accept()[0] as acquire:
+            until(lambda: ready.asked, "the wait moves")
+            assert ready.last.headers["idempotency-key"].encode() in acquire.recv(4096)
+            assert not select.select([acquire], [], [], 0)[0], "insic has left the line"
+
+
+def test_a_moved_wait_for_a_lock_ends_in_time_and_names_the_holder(insic, serve):
+    def respond(asked: Asked) -> Answer:
+        if not asked.body:
+            return answer(holders=[])
+        return HANG if asked.json["wait"] else answer(409, error_type="CONFLICT", owner="ada")
+
+    serve(Node(NO_LEADER, HANG), Node(READY, HANG, respond=respond))
+    run = insic("--root", "--timeout", "10m", "lock", "l", "--wait", "2s", "--", "true")
+    assert run.error.startswith("Conflict: lock 'l' is held by ada")
+
+
+@pytest.mark.parametrize("line", ["get k", "set k v", "blob get k"])
+def test_a_call_returns_to_its_node_if_the_ready_one_refuses_it(insic, serve, line):
+    electing, other = serve(Node(NO_LEADER, HANG), Node(READY, DENIED))
+    electing.answers.append(DONE)
+    run = insic("--root", *line.split())
+    assert (run.status, run.error, len(other.asked)) == (0, "", 1)
+
+
+@pytest.mark.parametrize("refused", [DENIED, Answer(404, b"a page")], ids=["401", "404"])
+def test_one_refusal_does_not_end_a_call_during_an_election(insic, serve, refused):
+    nodes = serve(Node(READY, refused), Node(NO_LEADER, NO_LEADER), Node(NO_LEADER, NO_LEADER))
+    nodes[1].answers += [NO_LEADER, DONE]
+    assert insic("--root", "--timeout", "1m", "set", "k", "v").status == 0
 
 
 @pytest.mark.parametrize(
