@@ -82,7 +82,10 @@ func (q *Queue) Work(ctx context.Context, concurrency int, handle func(context.C
 func (q *Queue) popForWork(ctx context.Context, count int) ([]*Job, error) {
 	popping, cancel := linger(ctx, ctx)
 	defer cancel()
-	return q.pop(popping, waiter{q.client, ctx, time.Now().Add(waitStep / 2)}, count)
+	// Idle consumers end their waits at whole seconds, so that their log entries share a sync.
+	now := time.Now()
+	until := now.Add(waitStep/2 - time.Duration(now.Nanosecond())) // Truncate would drop the monotonic clock
+	return q.pop(popping, waiter{q.client, ctx, until}, count)
 }
 
 // work takes a job from its pop to its ack or nack. The worker stops when its context ends. If the

@@ -3,8 +3,10 @@ package insi_test
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"log/slog"
+	"net/http"
 	"runtime"
 	"strings"
 	"testing"
@@ -187,4 +189,21 @@ func TestConsumerFollowsTheLeaseOfItsQueue(t *testing.T) {
 			return false
 		})
 	}
+}
+
+func TestAnIdleWaitEndsAtAWholeSecond(t *testing.T) {
+	t.Parallel()
+	waits := make(chan time.Duration, 10)
+	db := fakeNode(t, func(_ int32, w http.ResponseWriter, r *http.Request) {
+		var pop struct{ Wait float64 }
+		if json.NewDecoder(r.Body).Decode(&pop); strings.HasSuffix(r.URL.Path, "/pop") {
+			waits <- time.Duration(pop.Wait * float64(time.Second))
+			<-t.Context().Done()
+		}
+		w.Write([]byte("{}"))
+	})
+	before := time.Now().Add(-time.Millisecond) // a wait is rounded up
+	go db.Queue("q").Work(t.Context(), 1, func(context.Context, *insi.Job) error { return nil })
+	wait := <-waits
+	want(t, time.Now().Add(wait).Unix() > before.Add(wait).Unix(), true)
 }

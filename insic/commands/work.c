@@ -157,7 +157,8 @@ static int work_pop(struct work *work, json_t **refusal)
     if (error != 0)
         return error;
     uint64_t sent_ms = clock_boot_ms(), ttl_ms = work->lease.ttl_ms;
-    uint64_t wait_ms = work->is_burst ? 0 : WORK_WAIT_MS;
+    /* Idle consumers end their waits at whole seconds, so that their log entries share a sync. */
+    uint64_t wait_ms = work->is_burst ? 0 : WORK_WAIT_MS - clock_wall_ms() % 1000;
     const struct call call = {.path = "/queue/pop",
                               .body = json_pack("{s:s, s:o, s:o}", "key", work->queue, "lease",
                                                 command_seconds(ttl_ms), "wait",

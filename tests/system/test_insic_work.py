@@ -322,6 +322,14 @@ def test_jobs_that_have_died_together_repeatedly_run_apart(work, api, insic, cra
         await_empty(api)
 
 
+def test_an_idle_wait_ends_at_a_whole_second(insic):
+    with Script(insic) as server:
+        before = time.time()
+        with insic.start("work", "q", "--", "true"):
+            wait = server.await_calls("pop", 1)[0].json["wait"]
+            assert 4 < wait <= 5 and int(time.time() + wait) >= before + wait - 0.001
+
+
 def test_a_pop_and_an_ack_outlast_an_outage(insic):
     answers = {"pop": [NO_LEADER, DROP, popped()], "ack": [NO_LEADER, NO_LEADER]}
     with Script(insic, **answers) as server, ClosedPort() as closed:
