@@ -224,6 +224,26 @@ func TestFrozenHTTP2ConnectionIsLeft(t *testing.T) {
 	}
 }
 
+// The probe shares the frozen connection. Without it, the pings of HTTP/2 would take 5 s, and the
+// client would then try the second endpoint.
+func TestAProbeMovesAWriteFromAFrozenHTTP2Connection(t *testing.T) {
+	t.Parallel()
+	var calls atomic.Int32
+	electing := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			calls.Add(1)
+		}
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}))
+	defer electing.Close()
+	url, freeze := balancer(t)
+	counter := connect(t, insi.WithEndpoints(url, electing.URL, endpoint)).Counter("n")
+	must(counter.Add(t.Context(), 1))
+	freeze()
+	want(t, must(counter.Add(t.Context(), 1)), 2)
+	want(t, calls.Load(), 0)
+}
+
 // No ping has found the connection dead by the time that these calls give up.
 func TestShortDeadlinesLeaveAFrozenHTTP2Connection(t *testing.T) {
 	t.Parallel()
