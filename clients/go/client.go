@@ -100,6 +100,8 @@ type Client struct {
 	home          atomic.Uint64 // the same for streams, which only failures move
 	level         atomic.Int32  // of the cluster, as a node has last shown it; 0 if none was asked
 	wasServed     atomic.Bool   // by the cluster, so the token and an endpoint were right
+	hasReadLarge  atomic.Bool   // a value of rawFromBytes or more
+	losesHeaders  atomic.Bool   // a proxy has dropped the headers of a raw value
 	hasWarned     atomic.Bool   // of a tiny duration
 	warnedTopics  sync.Map
 	warnedCount   atomic.Int32 // of warnedTopics

@@ -9,10 +9,14 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
 	"runtime"
 	"runtime/pprof"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/iotest"
 	"time"
@@ -345,4 +349,32 @@ func TestFailingSourceStoresNoBlob(t *testing.T) {
 	wantErr(t, err, broken)
 	_, err = blobs.Stat(ctx, "b")
 	wantErr(t, err, insi.ErrNotFound)
+}
+
+func TestRawReadsGiveTheSameEntriesThroughOldNodesAndProxies(t *testing.T) {
+	t.Parallel()
+	for _, dropped := range []string{"nothing", "raw", "Insi-Index", "Insi-TTL", "Content-Type"} {
+		proxy := httputil.NewSingleHostReverseProxy(must(url.Parse(endpoint)))
+		proxy.ModifyResponse = func(resp *http.Response) error { resp.Header.Del(dropped); return nil }
+		var rawReads atomic.Int32
+		ctx, db := t.Context(), fakeNode(t, func(_ int32, w http.ResponseWriter, r *http.Request) {
+			query := r.URL.Query()
+			if query.Has("raw") {
+				rawReads.Add(1)
+			}
+			query.Del(dropped)
+			r.URL.RawQuery = query.Encode()
+			proxy.ServeHTTP(w, r)
+		})
+		for _, value := range []string{strings.Repeat("\xff\x00", 50_000), `{"data":"other"}`, "", "<html>"} {
+			index := must(db.Set(ctx, "a &b", []byte(value)))
+			must(db.Cache().Set(ctx, "a &b", []byte(value), time.Hour))
+			stored, cached := must(db.Get(ctx, "a &b")), must(db.Cache().Get(ctx, "a &b"))
+			want(t, stored.Exists() && stored.Text() == value && stored.Index == index && stored.TTL == 0, true)
+			want(t, cached.Exists() && cached.Text() == value && cached.Index == 0, true)
+			want(t, cached.TTL.Round(10*time.Minute), time.Hour)
+			must(db.Tx().Check(stored).Check(cached).Delete("a &b").Commit(ctx))
+		}
+		want(t, rawReads.Load() >= 7, !strings.HasPrefix(dropped, "Insi"))
+	}
 }

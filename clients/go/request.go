@@ -23,6 +23,7 @@ const (
 	// attemptTimeout leaves a node its 5 s (limits.requestTimeout) to report that it has no leader.
 	attemptTimeout = 6 * time.Second
 	slowestUpload  = 256 << 10 // bytes a second
+	maxPresize     = 4 << 20   // bytes that a Content-Length alone may allocate
 	firstPause     = 25 * time.Millisecond
 	longestPause   = time.Second
 )
@@ -88,7 +89,12 @@ func (r *response) read() ([]byte, error) {
 		return r.data, nil
 	}
 	defer r.Body.Close()
-	return io.ReadAll(r.Body)
+	if r.ContentLength <= 0 || r.ContentLength > maxPresize {
+		return io.ReadAll(r.Body)
+	}
+	data := make([]byte, r.ContentLength) // no spare capacity, because the program may keep a raw value
+	_, err := io.ReadFull(r.Body, data)
+	return data, err
 }
 
 // send tries a request at one node after the other, until it has a result or the time is over.

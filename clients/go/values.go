@@ -8,8 +8,11 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 )
+
+const rawFromBytes = 1 << 10 // a smaller value is as fast in JSON
 
 // A Kind tells values, cache entries and counters apart. The same key may exist in each.
 type Kind string
@@ -131,12 +134,59 @@ func (c *Client) Update(ctx context.Context, key string, change func(Entry) ([]b
 	}
 }
 
+// getEntry asks for raw values once it has seen a large one, which saves JSON and base64. Pipelines
+// and nodes before 0.7.0 respond with JSON all the same.
 func (c *Client) getEntry(ctx context.Context, path string, of Kind, key string) (Entry, error) {
+	r := &request{method: http.MethodGet, path: path + "?key=" + url.QueryEscape(key), isSmall: true}
+	asksRaw := c.hasReadLarge.Load() && !c.losesHeaders.Load()
+	if asksRaw {
+		r.path += "&raw=true"
+	}
+	var data []byte
+	var raw http.Header
+	err := c.send(ctx, r, func(resp *response) (err error) {
+		if data, err = resp.read(); err != nil {
+			return err
+		}
+		if asksRaw && resp.Response != nil && isRaw(resp.Header) {
+			raw = resp.Header
+			return nil
+		}
+		return resp.checkJSON(r, data)
+	})
+	if raw != nil {
+		if entry, err := rawEntry(key, of, raw, data); err == nil {
+			return entry, nil
+		}
+		c.losesHeaders.Store(true)
+		return c.getEntry(ctx, path, of, key)
+	}
 	it := item{Key: key}
-	if err := c.getSmall(ctx, path, url.Values{"key": {key}}, &it); err != nil {
+	if err == nil {
+		err = unmarshal(data, &it)
+	}
+	if err != nil {
 		return Entry{Key: key, of: of}, err
 	}
+	if len(data) >= rawFromBytes {
+		c.hasReadLarge.Store(true)
+	}
 	return it.entry(of)
+}
+
+// isRaw trusts any of the headers of a raw value, because a proxy may change the others.
+func isRaw(h http.Header) bool {
+	return h.Get("Insi-Index") != "" || h.Get("Insi-TTL") != "" ||
+		strings.HasPrefix(h.Get("Content-Type"), "application/octet-stream")
+}
+
+func rawEntry(key string, of Kind, h http.Header, value []byte) (e Entry, err error) {
+	if e = (Entry{Key: key, Value: value, of: of}); of == OfCache {
+		err = unmarshal([]byte(h.Get("Insi-TTL")), (*seconds)(&e.TTL))
+	} else {
+		e.Index, err = strconv.ParseUint(h.Get("Insi-Index"), 10, 64)
+	}
+	return e, err
 }
 
 func (c *Client) getMany(ctx context.Context, of Kind, keys []string) ([]Entry, error) {

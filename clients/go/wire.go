@@ -169,11 +169,8 @@ func (c *Client) do(ctx context.Context, r *request, result any) (sent time.Time
 	var data []byte
 	err = c.send(ctx, r, func(resp *response) (err error) {
 		sent = resp.sent
-		data, err = resp.read()
-		needsJSON := err == nil && resp.Response != nil && (result != nil || r.effect != reads)
-		if needsJSON && !bytes.HasPrefix(data, []byte("{")) && !json.Valid(data) { // such as a login page
-			path, _, _ := strings.Cut(r.path, "?")
-			return newRefusal(resp.StatusCode, data, path, resp.Request.Host, path)
+		if data, err = resp.read(); err == nil && (result != nil || r.effect != reads) {
+			return resp.checkJSON(r, data)
 		}
 		return err
 	})
@@ -181,6 +178,15 @@ func (c *Client) do(ctx context.Context, r *request, result any) (sent time.Time
 		return sent, err
 	}
 	return sent, unmarshal(data, result)
+}
+
+// checkJSON turns a success that is not JSON, such as a login page, into a refusal.
+func (r *response) checkJSON(to *request, data []byte) error {
+	if r.Response == nil || bytes.HasPrefix(data, []byte("{")) || json.Valid(data) {
+		return nil
+	}
+	path, _, _ := strings.Cut(to.path, "?")
+	return newRefusal(r.StatusCode, data, path, r.Request.Host, path)
 }
 
 func (c *Client) get(ctx context.Context, path string, query url.Values, result any) error {
