@@ -581,7 +581,7 @@ static void failover_repeat(struct failover *failover, struct failover_round *ro
 /* ---- a call ---- */
 
 /* Whether a call that no server has served deserves another round, because the nodes beside a few
- * refusing endpoints are electing, or because a probe has left one for a worse. */
+ * refusing endpoints are electing, or because a probe has left a node in vain. */
 static bool failover_may_recover(const struct failover *failover,
                                  const struct failover_round *round)
 {

@@ -4,7 +4,8 @@
  * lacks the call, refuses the client (http.h), or responds with 503 NO_LEADER. It repeats a read
  * also if no response comes. What is safe to repeat leaves a silent server early (probe.h). After a
  * 429 it waits as long as the server asks. --timeout applies to one call, over all servers that it
- * tries.
+ * tries. It begins again if a probe has moved it in vain, or if a few servers refuse the client
+ * while the others elect a leader.
  *
  * A write that may have happened is repeated only with an idempotency key, until its outcome is
  * known. Servers of releases that don't know such keys would apply it again. So before its first
