@@ -99,7 +99,8 @@ enum board_health {
     BOARD_MAP_TRUSTED,
     BOARD_MAP_UNVERIFIED, /* it has no checksum yet, or was too large to verify at the start */
     BOARD_MAP_DAMAGED,    /* it serves until raft has verified a source for a rebuild */
-    BOARD_MAP_REBUILT     /* it replaces a damaged one, and has not been verified yet */
+    BOARD_MAP_REBUILT,    /* raft has had a damaged one replaced by it; not verified yet */
+    BOARD_MAP_REPLACED    /* the same by its worker alone, so the siblings have kept their maps */
 };
 
 struct board;

@@ -6,7 +6,6 @@
 #include "procs/worker/results.h"
 #include "procs/worker/worker.h"
 #include "shm/map/map_crashes.h"
-#include "shm/metrics.h"
 
 #define RECALL_QUEUED_BYTES (1u << 20)
 
@@ -32,7 +31,7 @@ static void gateways_on_up(void *arg, const struct link_peer *peer)
 static void gateways_repair_map(struct worker *worker, const char *reason)
 {
     board_count_repair(worker->board, worker->kind->proc);
-    metric_add(&metrics->map_repairs_total, 1);
+    worker_note_repair(worker);
     worker_restart_empty(worker, reason);
 }
 

@@ -174,6 +174,11 @@ static void worker_on_replaced(void *arg)
         board_raise_generation(worker->board, worker->kind->proc);
 }
 
+static void worker_on_damaged(void *arg)
+{
+    worker_note_repair(arg);
+}
+
 static void worker_on_unverified(void *arg)
 {
     struct worker *worker = arg;
@@ -236,6 +241,7 @@ static void worker_open_map(struct worker *worker)
                                     .token = worker_take_token(worker),
                                     .losing = worker_on_losing,
                                     .replaced = worker_on_replaced,
+                                    .damaged = worker_on_damaged,
                                     .unverified = worker_on_unverified,
                                     .faulted = place_on_fault,
                                     .arg = worker};

@@ -34,7 +34,7 @@ void worker_fail(struct worker *worker, const char *what, int error)
     LOG_ERROR("worker_failed", LOG_STR("call", what), LOG_STR("error", error_text(error)),
               LOG_U64("applied_index", worker->applier.last_index));
     if (error == E_CORRUPT) {
-        metric_add(&metrics->map_repairs_total, 1);
+        worker_note_repair(worker);
         worker_give_up_map(worker, "corrupt");
     }
     process_exit(&worker->process, 1);
@@ -137,13 +137,26 @@ void worker_open_applier(struct worker *worker)
              LOG_U64("sessions", sessions_count(worker->applier.sessions)));
 }
 
+int worker_report_damage(struct worker *worker, const char *reason)
+{
+    LOG_ERROR("map_check_failed", LOG_STR("folder", worker->folder), LOG_STR("reason", reason));
+    board_write_health(worker->board, worker->kind->proc, BOARD_MAP_DAMAGED);
+    return E_CORRUPT;
+}
+
+void worker_note_repair(struct worker *worker)
+{
+    metric_add(&metrics->map_repairs_total, 1);
+    board_write_health(worker->board, worker->kind->proc, BOARD_MAP_REPLACED);
+}
+
 void worker_note_new_map(struct worker *worker)
 {
     enum board_health health = board_read_health(worker->board, worker->kind->proc);
 
-    if (health == BOARD_MAP_DAMAGED || health == BOARD_MAP_REBUILT)
+    if (health == BOARD_MAP_DAMAGED)
         health = BOARD_MAP_REBUILT;
-    else
+    else if (health == BOARD_MAP_TRUSTED || health == BOARD_MAP_UNVERIFIED)
         health = map_has_checksum(worker->map) ? BOARD_MAP_TRUSTED : BOARD_MAP_UNVERIFIED;
     board_write_health(worker->board, worker->kind->proc, health);
 }

@@ -49,26 +49,17 @@ static void making_run(struct helper_job *job)
     map_crashes_set_reading(NULL);
 }
 
-/* The map may be the only copy of its data. So it stays until raft has verified a source for a
- * rebuild (procs/raft/snapshots/scrub.h). */
-static int making_report_damage(struct worker *worker, const char *reason)
-{
-    LOG_ERROR("map_check_failed", LOG_STR("folder", worker->folder), LOG_STR("reason", reason));
-    board_write_health(worker->board, worker->kind->proc, BOARD_MAP_DAMAGED);
-    return E_CORRUPT;
-}
-
 /* Returns the result of a copy that has ended. If even a rebuilt map differs from its checksum, the
  * cause may be a bug that all nodes have. Then they must not all stop making snapshots. */
 static int making_judge(struct worker *worker, struct snapshot_copy *copy)
 {
     if (copy->error == E_CORRUPT)
-        return making_report_damage(worker, "records are missing, unreadable or out of order");
+        return worker_report_damage(worker, "records are missing, unreadable or out of order");
     if (copy->error != 0)
         return copy->error;
     if (map_copy_differs(copy->state)) {
         if (board_read_health(worker->board, worker->kind->proc) != BOARD_MAP_REBUILT)
-            return making_report_damage(worker, "the records do not match their checksum");
+            return worker_report_damage(worker, "the records do not match their checksum");
         LOG_ERROR("map_repair_failed", LOG_STR("folder", worker->folder),
                   LOG_STR("reason",
                           "the rebuilt map does not match its checksum either, and stays in use"));
@@ -76,6 +67,7 @@ static int making_judge(struct worker *worker, struct snapshot_copy *copy)
     }
     map_copy_adopt(copy->state);
     board_write_health(worker->board, worker->kind->proc, BOARD_MAP_TRUSTED);
+    store_forget_damaged(place_folder(worker, true));
     return 0;
 }
 
@@ -164,7 +156,7 @@ static int making_begin(struct worker *worker, const struct msg_snapshot_make *m
     if (board_read_health(worker->board, worker->kind->proc) == BOARD_MAP_DAMAGED)
         return E_CORRUPT;
     if (map_crashes_readers(worker->folder))
-        return making_report_damage(worker, "reading the map has crashed repeatedly");
+        return worker_report_damage(worker, "reading the map has crashed repeatedly");
     int error = making_settle(worker, msg->index);
     if (error != 0)
         return error;
@@ -174,7 +166,7 @@ static int making_begin(struct worker *worker, const struct msg_snapshot_make *m
     map_crashes_set_reading(making->folder);
     error = snapshot_copy_begin(&making->copy, worker->map, path, msg->reserve_bytes);
     map_crashes_set_reading(NULL);
-    return error == E_CORRUPT ? making_report_damage(worker, "records are unreadable") : error;
+    return error == E_CORRUPT ? worker_report_damage(worker, "records are unreadable") : error;
 }
 
 void worker_snapshots_on_make(struct worker *worker, const struct msg_snapshot_make *msg)

@@ -2,8 +2,10 @@
 
 import http.client
 import os
+import shutil
 import signal
 import struct
+import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -19,7 +21,8 @@ from harness.snapshots import SMALL
 from harness.wait import until
 
 RIGHT, WRONG = b"balance=100", b"balance=900"
-LAST_PAGE_AT = 136  # in a meta page of LMDB
+FREE_ROOT_AT, LAST_PAGE_AT = 80, 136  # in a meta page of LMDB
+FIRST_NODE_AT, FREE_LIST_AT = 16, 16  # in a leaf page; in a node of the free list
 PAGE = os.sysconf("SC_PAGESIZE")
 
 
@@ -63,6 +66,41 @@ def test_saved_maps_are_verified(cluster, node, is_running):
     until(lambda: damage.counted(node, "map_repairs_total") == 3, "all three are rebuilt")
 
 
+@pytest.mark.parametrize("restarts", [False, True], ids=["running", "restarted"])
+@pytest.mark.parametrize("expected", [RIGHT, WRONG], ids=["refused", "accepted"])
+def test_a_wrong_outcome_does_not_survive_in_other_maps(cluster, node, expected, restarts):
+    cluster.allow(*REBUILD, "event=verdicts_differ")
+    damage.replace(damage.map_file(node), RIGHT, WRONG)
+    calls = [
+        {"call": "/check", "key": "account", "value": expected.decode()},
+        {"call": "/set", "key": "account", "value": "empty"},
+        {"call": "/cache/set", "key": "receipt", "value": "paid in full", "ttl": 600},
+    ]
+    with closing(node.root()) as root:
+        expect(root.post("/transaction", {"do": calls}), 200 if expected == WRONG else 409)
+    if restarts:
+        assert node.stop() == 0
+        node.start()
+    assert (b"paid in full" in back_up(node)) == (expected == RIGHT)
+    assert account(node) == (b"empty" if expected == RIGHT else RIGHT)
+
+
+def test_a_damaged_saved_map_is_kept_until_its_rebuild_has_succeeded(cluster, node):
+    cluster.allow("event=(map_check_failed|snapshots?_(damaged|missing)|raft_failed|child_gave_up)")
+    cut_log(node)
+    assert node.stop() == 0
+    newest, kept = damage.snapshots(node)[-1], Path(node.data, "values.damaged")
+    intact = shutil.copytree(newest, cluster.scratch.file("intact"))
+    for path in (damage.map_file(node), *(one / "storage.mdb" for one in damage.snapshots(node))):
+        damage.replace(path, b"user:199", b"user:19x")
+    node.start(wait=False)
+    until(lambda: not node.is_running(), "the node stops")
+    assert RIGHT in subprocess.check_output(["mdb_dump", "-np", "-s", "values", kept])
+    shutil.copytree(intact, newest)
+    assert node.start().scrub().returncode == 0
+    assert not kept.exists()
+
+
 def test_a_large_saved_map_is_left_to_a_scrub_at_once(cluster, node):
     cluster.allow(*REBUILD)
     assert node.stop() == 0
@@ -86,6 +124,24 @@ def test_damage_stays_out_of_snapshots(cluster, node, old, new):
     assert old in backup
     assert new not in backup
     assert damage.counted(node, "map_repairs_total", worker="storage") == 1
+
+
+def test_a_damaged_list_of_free_pages_does_not_reach_a_backup(cluster, node):
+    """The list names a page of a live value, so a later write overwrites that."""
+    value = b"precious" * PAGE
+    with closing(node.root()) as root:
+        expect(root.set("long", value.decode()), 200)
+        assert node.scrub().stdout == CLEAN
+        path = damage.map_file(node)
+        content = damage.read(path).ljust(16 << 20, b"\0")
+        live = content.index(value) // PAGE + 1
+        for meta in (0, PAGE):
+            leaf = PAGE * struct.unpack_from("=Q", content, meta + FREE_ROOT_AT)[0]
+            first = leaf + struct.unpack_from("=H", content, leaf + FIRST_NODE_AT)[0]
+            damage.overwrite(path, first + FREE_LIST_AT, struct.pack("=QQ", 1, live))
+        until(lambda: root.set("other", "x") and value not in damage.read(path), "it is reused")
+    cluster.allow(*REBUILD)
+    assert value in back_up(node)
 
 
 def test_an_idle_node_checks_its_maps_and_keeps_its_snapshot(cluster, node):

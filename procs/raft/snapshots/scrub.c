@@ -166,6 +166,9 @@ static void scrub_repair_maps(struct scrub *scrub, uint64_t index)
     }
     if (scrub->run.log_is_damaged || !scrub->run.has_read_all)
         return;
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
+        if (!options->streams->list[i].cursor.is_flowing)
+            return; /* that worker would keep the outcomes that the damage has caused */
     for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
         if (board_read_health(options->board, worker) == BOARD_MAP_DAMAGED)
             (void)worker_streams_rebuild(options->streams, worker, 0); /* or in the next step */

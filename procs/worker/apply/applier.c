@@ -576,11 +576,15 @@ int applier_rehearse(struct applier *applier, const struct msg_apply *entry)
 
 /* ---- committing ---- */
 
+/* No read has to wait for a refusal, but a rebuild must know of it. So it shows as index 1. */
 void applier_show_shared(const struct applier *applier)
 {
-    for (enum proc sibling = PROC_FIRST_WORKER; sibling <= PROC_LAST_WORKER; sibling++)
+    for (enum proc sibling = PROC_FIRST_WORKER; sibling <= PROC_LAST_WORKER; sibling++) {
+        const struct outcomes_with *with = &applier->outcomes.with[PROC_WORKER_SLOT(sibling)];
+        const bool has_only_refusals = with->applied_index == 0 && with->refused_index != 0;
         board_raise_shared(applier->board, applier->kind->proc, sibling,
-                           applier->outcomes.with[PROC_WORKER_SLOT(sibling)].applied_index);
+                           has_only_refusals ? 1 : with->applied_index);
+    }
 }
 
 static int applier_store(struct applier *applier)

@@ -30,13 +30,13 @@
 #include "procs/worker/store/map_reserve.h"
 #include "shm/map/map_copy.h"
 #include "shm/map/map_crashes.h"
-#include "shm/metrics.h"
 
 #define STORE_MARK_FORMAT 1
 #define STORE_FILE_BYTES STORE_PATH_BYTES
 #define STORE_TEXT_BYTES 128
 #define STORE_RUN_BYTES 37
 #define STORE_CRC_AT 16 /* the place of the "+" */
+#define STORE_DAMAGED ".damaged"
 #define STORE_NO_FILE "00000000-0000-0000-0000-000000000000"
 
 struct store_mark {
@@ -419,9 +419,33 @@ static int store_give_up(const struct store_options *options, const char *reason
     return store_discard(options->folder, reason);
 }
 
+void store_forget_damaged(const char *folder)
+{
+    char kept[STORE_FILE_BYTES];
+
+    snprintf(kept, sizeof(kept), "%s" STORE_DAMAGED, folder);
+    (void)unlink(kept);
+}
+
+/* Rule 10. It leaves space for the new map and a snapshot. A file that was kept earlier stays. */
+static void store_keep_damaged(const struct store_options *options)
+{
+    char path[STORE_FILE_BYTES], kept[STORE_FILE_BYTES];
+    uint64_t file_bytes, free_bytes;
+
+    CHECK(map_file(path, sizeof(path), options->folder, options->kind) == 0);
+    snprintf(kept, sizeof(kept), "%s" STORE_DAMAGED, options->folder);
+    if (map_space_in(options->folder, options->kind, &file_bytes, &free_bytes) == 0 &&
+        free_bytes >= 2 * file_bytes + MAP_RESERVE_MIN_BYTES && link(path, kept) == 0)
+        LOG_INFO("map_set_aside", LOG_STR("kept_as", kept));
+}
+
 static int store_repair(const struct store_options *options, const char *reason)
 {
-    metric_add(&metrics->map_repairs_total, 1);
+    if (options->damaged != NULL)
+        options->damaged(options->arg);
+    if (options->verify_until_ns != 0)
+        store_keep_damaged(options);
     return store_give_up(options, reason);
 }
 
@@ -540,7 +564,8 @@ int store_open(struct map **out, const struct store_options *options)
         error = E_CORRUPT;
     }
     if (error == E_CORRUPT || error == E_VERSION || error == E_FOREIGN) { /* rule 3 */
-        error = store_repair(options, error_text(error));
+        error = error == E_CORRUPT ? store_repair(options, error_text(error))
+                                   : store_give_up(options, error_text(error));
         if (error == 0)
             error = store_prepare(options);
         if (error == 0)

@@ -35,6 +35,8 @@
  *      mark has the CRC of the file, which shows any change since the stop. A walk then compares
  *      the records with their checksum, which shows damage from before the stop. Both are left out
  *      if the file is larger than STORE_VERIFY_BYTES, or when time is up.
+ *  10. A damaged map of an earlier run may be the last copy of its data. Its file stays as
+ *      <folder>.damaged, unless the rebuild may need the space.
  *
  * Everything is logged here, with the folder.
  */
@@ -58,6 +60,7 @@ struct store_options {
     uint64_t needed_bytes;    /* needed to make a map (a full disk would cause a SIGBUS later) */
     uint64_t verify_until_ns; /* rule 9, in boot time; 0: this run has used the map before */
     void (*unverified)(void *arg); /* called if the walk of rule 9 was not completed */
+    void (*damaged)(void *arg);    /* called before a damaged map is removed; may be NULL */
     /* Called before an existing map is replaced by an empty one, and before the first one is made.
      * May be NULL. */
     void (*losing)(void *arg);
@@ -76,6 +79,9 @@ int store_accept(const char *folder, uint64_t token);
 
 /* Removes the map and its mark durably, whether the map is open or not. E_IO. */
 int store_discard(const char *folder, const char *reason);
+
+/* Rule 10. The rebuilt map has passed its check, so the damaged file is deleted. */
+void store_forget_damaged(const char *folder);
 
 /* Removes the folder of a map that has moved, or that is left from an earlier run. E_IO. */
 int store_remove(const char *folder);
