@@ -125,6 +125,7 @@ def play_round(cluster, data, chance, folder):
     paths = files(victim, kind)
     path = paths[number % len(paths)]
     print(f"{path}: {fault}, {when}")
+    position = victim.log.size()
     with cluster.excusing(victim):
         spoil(path, fault, earlier.get(path.name, b""), chance)
         if when == "before a restart":
@@ -138,8 +139,12 @@ def play_round(cluster, data, chance, folder):
         for node in cluster.nodes:
             data.check(node)
         cluster.wait_equal()
-        if kind == "map" and when != "stopped":
-            # A damaged list of free pages would harm records in a later round, as a second fault.
+        if kind == "map" and when != "stopped" and not victim.log.find("map_discarded", position):
+            # No record is harmed yet, but the list of free pages may be. Such damage must not
+            # spread when the pages are reused, nor be a second fault in a later round.
+            data.change(healthy[0], 600)
+            assert backed_up(victim, folder) == backed_up(healthy[0], folder)
+            data.check(victim)
             victim.kill()
             victim.start()
     assert not cluster.log_problems()
