@@ -25,7 +25,7 @@ const LONGEST_WAIT = 60;
 const STRAY_PERCENT = /%(?![\da-f]{2})/gi;
 
 export interface PublishOptions extends FollowUpOptions, CallOptions {
-  /** `false`: the event waits for no earlier one of its topic, and shares its index with none. */
+  /** Such events of a topic keep the order of the calls. Concurrent ones may share an index. */
   ordered?: boolean | undefined;
 }
 
@@ -107,18 +107,17 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
     return new Tx(this.#transport);
   }
 
-  /**
-   * Publishes a Uint8Array, or anything that JSON can hold. Resolves to the event's index. The
-   * events of a topic keep the order of the calls, and concurrent ones may share an index.
-   */
+  /** Publishes a Uint8Array, or anything that JSON can hold. Resolves to the event's index. */
   async publish(topic: string, data: unknown, options?: PublishOptions): Promise<number> {
     let fields: object | Promise<object> = eventFields(topic, data);
     if (options?.followUp) {
       const copy = JSON.parse(JSON.stringify(fields)) as object; // `data` may change during the wait
       fields = followUpField(this.#transport, options).then((mark) => ({ ...copy, ...mark }));
     }
-    const name = options?.ordered === false ? Symbol() : topic;
-    return (await this.#context.publishes.write(name, fields, { signal: options?.signal })).index;
+    const written = options?.ordered
+      ? this.#context.publishes.write(topic, fields, options)
+      : this.#transport.write("/events", "then" in fields ? await fields : fields, options);
+    return (await written).index;
   }
 
   /** The events of a topic, or of a prefix followed by `*`: in order, each once, or else a gap. */

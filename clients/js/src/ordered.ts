@@ -1,6 +1,7 @@
 // Keeps the writes to one topic, or with one order key, in the order of their calls. The cluster
 // orders neither requests nor the calls of a pipeline. So one request is in flight at a time, and
-// the writes that pile up meanwhile share the next one as a transaction.
+// the writes that pile up meanwhile share the next one as a transaction. That costs up to a round
+// trip, and gives their events one index, so a publish is ordered only on request.
 
 import { InsiError, OutcomeUnknown, Unavailable } from "./errors.js";
 import { isTransient } from "./failures.js";
@@ -56,7 +57,7 @@ function nextBatch(backlog: Backlog): Write[] {
 export class OrderedWrites {
   readonly #transport: Transport;
   readonly #path: string;
-  readonly #backlogs = new Map<string | symbol, Backlog>();
+  readonly #backlogs = new Map<string, Backlog>();
 
   constructor(transport: Transport, path: string) {
     this.#transport = transport;
@@ -64,11 +65,7 @@ export class OrderedWrites {
   }
 
   /** The write takes its place at once, even if its fields are not yet complete. */
-  write(
-    name: string | symbol,
-    fields: object | Promise<object>,
-    options: WriteOptions,
-  ): Promise<Written> {
+  write(name: string, fields: object | Promise<object>, options: WriteOptions): Promise<Written> {
     const { signal, wrap } = options;
     const backlog = this.#backlogs.get(name) ?? new Set();
     return new Promise((resolve, reject) => {
@@ -99,7 +96,7 @@ export class OrderedWrites {
     });
   }
 
-  async #drain(name: string | symbol, backlog: Backlog): Promise<void> {
+  async #drain(name: string, backlog: Backlog): Promise<void> {
     this.#backlogs.set(name, backlog);
     while (backlog.size > 0) {
       // Even without a promise, this lets the calls of one `Promise.all` join the first.

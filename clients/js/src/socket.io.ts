@@ -60,7 +60,7 @@ class Channel {
   /** The event is a string, because a node limits the depth of JSON. */
   async publish(message: ClusterMessage | ClusterResponse): Promise<void> {
     try {
-      await this.client.publish(this.topic, JSON.stringify(message, replacer));
+      await this.client.publish(this.topic, JSON.stringify(message, replacer), { ordered: true });
     } catch (error) {
       this.report(error);
     }

@@ -1,4 +1,4 @@
-// Publishes to one topic, and pushes with one key, keep the order of their calls.
+// Ordered publishes to one topic, and pushes with one key, keep the order of their calls.
 import { setImmediate } from "node:timers/promises";
 
 import { OutcomeUnknown, Unavailable, ValueTooLarge, type Client } from "insi";
@@ -6,6 +6,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 
 import { client, latch } from "./helpers.js";
 
+const ordered = true;
 const outcomeOf = (call: Promise<unknown>) => call.catch((error: unknown) => error);
 const noLeader = () => Response.json({ error_type: "NO_LEADER" }, { status: 503 });
 
@@ -47,7 +48,7 @@ async function burst<Result>(call: (at: number) => Promise<Result>): Promise<Res
 
 test("events arrive once and in order, whatever is retried or has to ask for the level", async () => {
   const db = unlucky();
-  const indexes = await burst((at) => db.publish("burst", at, { followUp: at % 9 === 0 }));
+  const indexes = await burst((at) => db.publish("burst", at, { ordered, followUp: at % 9 === 0 }));
   expect(await published("burst")).toEqual([...indexes.keys()]);
   expect(indexes).toEqual(indexes.toSorted((a, b) => a - b));
 });
@@ -63,10 +64,18 @@ test("so do jobs with one key, even if their queue is missing", async () => {
   expect((await db.queue("keyed").pop())?.orderKey).toBe("k");
 });
 
+test("without the option, each event has an index of its own", async () => {
+  const db = client();
+  const indexes = await burst((at) => db.publish("plain", at));
+  expect(new Set(indexes).size).toBe(indexes.length);
+});
+
 test("a write that is refused fails alone", async () => {
   const db = client();
   const events = [1, 2, "x".repeat(5e6), 3];
-  const outcomes = await Promise.all(events.map((data) => outcomeOf(db.publish("refused", data))));
+  const outcomes = await Promise.all(
+    events.map((data) => outcomeOf(db.publish("refused", data, { ordered }))),
+  );
   expect(outcomes[2]).toBeInstanceOf(ValueTooLarge);
   expect(await published("refused")).toEqual([1, 2, 3]);
 });
@@ -79,10 +88,13 @@ test("a cancelled write ends at once, and others wait only for their own topic",
       return fetch(url, init);
     },
   });
-  const [sent, kept] = [outcomeOf(db.publish("held", 1, stop)), db.publish("held", 2)];
+  const [sent, kept] = [
+    outcomeOf(db.publish("held", 1, { ordered, signal: stop.signal })),
+    db.publish("held", 2, { ordered }),
+  ];
   await setImmediate();
-  const waiting = outcomeOf(db.publish("held", 3, stop));
-  await Promise.all([db.publish("other", 0), db.publish("held", 0, { ordered: false })]);
+  const waiting = outcomeOf(db.publish("held", 3, { ordered, signal: stop.signal }));
+  await Promise.all([db.publish("other", 0, { ordered }), db.publish("held", 0)]);
   stop.abort("enough");
   expect([await sent, await waiting]).toEqual([expect.any(OutcomeUnknown), "enough"]);
   pass();
@@ -106,9 +118,9 @@ test.each([
       return fail();
     },
   });
-  const early = outcomeOf(db.publish(`timed ${name}`, "early"));
+  const early = outcomeOf(db.publish(`timed ${name}`, "early", { ordered }));
   shift = 200;
-  await db.publish(`timed ${name}`, "late");
+  await db.publish(`timed ${name}`, "late", { ordered });
   expect(await early).toBeInstanceOf(Failure);
   expect(await published(`timed ${name}`)).toEqual(events);
 });
