@@ -13,6 +13,9 @@ function classOf(type: string): typeof errors.InsiError | undefined {
 /** Node's codes for a certificate that is not trusted, and for a port that speaks no TLS. */
 const TLS_REFUSED = /CERT|^UNABLE_TO_|^ERR_SSL_WRONG_VERSION_NUMBER$/;
 
+/** The levels of an error that are searched for the token. */
+const DEEPEST = 4;
+
 const SYSTEM_DETAILS = ["code", "errno", "syscall", "address", "port", "hostname"];
 
 /** The node cannot be used until somebody changes a setting. Nothing was sent to it. */
@@ -74,16 +77,25 @@ export function refusalOf(
 const isError = (value: unknown): value is Error =>
   value instanceof Error || tagOf(value) === "Error";
 
-/** A copy without the token. An error of an HTTP stack may hold its request, or an echo of it. */
-function redacted(error: unknown, token: string): SystemError {
-  const hide = (text: string) => text.replaceAll(token, "<token>");
-  if (!isError(error)) return new Error(hide(String(error)));
-  // Node tries each address of a name.
+/** Whether printing a value could show the token. What is deep or not plain data always could. */
+function mayShow(token: string, value: unknown, depth = 0): boolean {
+  if (typeof value !== "object" || !value) return String(value).includes(token);
+  if (depth > DEEPEST || !(isError(value) || ["Object", "Array"].includes(tagOf(value))))
+    return true;
+  return Reflect.ownKeys(value).some((key) => mayShow(token, Reflect.get(value, key), depth + 1));
+}
+
+/** Node tries each address of a name. */
+function causeOf(error: Error): SystemError | undefined {
   const cause: unknown = error.cause ?? (error as Partial<AggregateError>).errors?.[0];
-  const copy = new Error(
-    hide(error.message),
-    isError(cause) ? { cause: redacted(cause, token) } : {},
-  );
+  return isError(cause) ? cause : undefined;
+}
+
+/** A copy without the token. An error of an HTTP stack may hold its request, or an echo of it. */
+function redacted(error: Error, token: string): Error {
+  const hide = (text: string) => text.replaceAll(token, "<token>");
+  const cause = causeOf(error);
+  const copy = new Error(hide(error.message), cause && { cause: redacted(cause, token) });
   const details = Object.entries(error).filter(([name]) => SYSTEM_DETAILS.includes(name));
   return Object.assign(copy, Object.fromEntries(details), {
     name: error.name,
@@ -93,10 +105,10 @@ function redacted(error: unknown, token: string): SystemError {
 
 /** The error for a failure of the HTTP stack. Browsers do not tell whether the request was sent. */
 export function breakdownOf(node: string, failure: unknown, token: string): errors.InsiError {
-  const cause = redacted(failure, token);
-  let root = cause;
-  while (root.cause instanceof Error) root = root.cause;
-  const message = `${node}: ${root.message}`;
+  let root: SystemError = isError(failure) ? failure : new Error(String(failure));
+  const cause = mayShow(token, failure) ? redacted(root, token) : failure;
+  for (let next; (next = causeOf(root));) root = next;
+  const message = `${node}: ${root.message.replaceAll(token, "<token>")}`;
   if (TLS_REFUSED.test(String(root.code))) return new Untrusted(message, { cause });
   if (root.message === "unexpected redirect") {
     return new errors.BadResponse(`${message}; check the endpoint`, { cause });

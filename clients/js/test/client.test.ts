@@ -60,6 +60,13 @@ describe("arguments", () => {
     }
   });
 
+  test("an error of the HTTP stack without the token is the cause itself", async () => {
+    const thrown = Object.assign(new TypeError("no route"), { proxy: { name: "east" } });
+    const db = client({ fetch: () => Promise.reject(thrown) });
+    const error: unknown = await db.blobs.delete("k").catch((error: unknown) => error);
+    expect(((error as Error).cause as Error).cause).toBe(thrown);
+  });
+
   test("a URL may have the parameters of another library, and a path a stray %", async () => {
     const warn = vi.spyOn(console, "warn").mockReturnValue();
     onTestFinished(() => warn.mockRestore());
