@@ -273,6 +273,13 @@ SITE = {
     "next.config.js": "module.exports = { experimental: { cpus: 1 } };",
     "db.js": 'import { connect } from "insi"; export const db = (globalThis.db ??= connect());',
     "app/layout.js": "export default ({ children }) => <html><body>{children}</body></html>;",
+    "instrumentation.js": """
+        export function register() {
+          const original = fetch;
+          globalThis.fetch = (url, init) => ((globalThis.traced = url), original(url, init));
+        }
+    """,
+    "app/traced/route.js": "export const GET = () => new Response(globalThis.traced);",
     "app/page.js": PAGE,
     "app/product/[id]/page.js": f"""{PAGE}
         export const revalidate = 3600;
@@ -308,6 +315,7 @@ def test_a_production_build_of_next_js(api, variables, tmp_path):
                 assert f"price {price}" in get("/")
                 assert "price 20" in get("/product/7")
             assert get("/create") == "Conflict true"  # its bundle has another copy of the library
+            assert get("/traced").endswith("/setnx")
         finally:
             server.kill()
 
@@ -367,6 +375,7 @@ def test_a_page_of_another_origin(make_cluster, origin, chromium):
         assert visit("shop", proxied) == "001122334455"
         preflights = [one.call for one in proxy.requests if one.method == "OPTIONS"]
         assert preflights == ["/set", "/pipeline", "/set"]  # the second write adds its slot
+    assert visit("readOnly", options) == ["POST", "GET", "GET", "GET"]
 
     options["token"] = cluster.settings.root_token()
     assert visit("resent", options) == {

@@ -7,6 +7,9 @@ import { LONGEST_TIMER, now, onAbort, unref } from "./time.js";
 /** Created on first use, so that the library also loads in Jest's jsdom, which lacks the class. */
 let utf8: TextDecoder | undefined;
 
+/** The seconds without progress after which the body of a request counts as stalled. */
+const UPLOAD_STALL = 1;
+
 /** Tracks whether one node answers. */
 export interface Observer {
   /** The exchange begins to wait for the head of its response, or for a piece of the body. */
@@ -24,6 +27,10 @@ export class Exchange implements Sender {
   readonly sentAt = now();
   observer: Observer | undefined;
   mayMove: MayMove | undefined;
+  /** If it is set, a move calls this, and leaves the request open. */
+  onMove: ((error: Error) => void) | undefined;
+  /** Until when the request may still be leaving. It stays an estimate if the stack is `fetch`. */
+  flowsUntil = 0;
   #token = "";
   #controller: AbortController | undefined;
   #abort: (() => void) | undefined;
@@ -50,6 +57,11 @@ export class Exchange implements Sender {
     return this.#isClosed;
   }
 
+  /** A large request fills a slow link, which delays the probes of a healthy node. */
+  get isMovable(): boolean {
+    return now() >= this.flowsUntil && this.mayMove?.(this.node) === true;
+  }
+
   /** The cluster's level, if the response names it. It is 0 otherwise. */
   get level(): number {
     return Number(this.#response?.headers.get("insi-level")) || 0;
@@ -69,6 +81,15 @@ export class Exchange implements Sender {
   progress(): void {
     this.observer?.onAnswer();
     (this.#timer as { refresh?(): void } | undefined)?.refresh?.();
+  }
+
+  uploadProgress(): void {
+    this.flowsUntil = now() + UPLOAD_STALL;
+  }
+
+  move(error: Error): void {
+    if (this.onMove) this.onMove(error);
+    else this.fail(error);
   }
 
   fail(error: unknown): void {

@@ -101,7 +101,7 @@ export abstract class Keys<
 
   /** The entry, or undefined if the key does not exist. */
   async get(key: string, options?: CallOptions): Promise<Entry | undefined> {
-    const read = this.#transport.read<EntryBody>(`${this.#base}/get`, { key }, options);
+    const read = this.#transport.read<EntryBody>(`${this.#base}/get`, { key }, options, true);
     const body = await read.catch(ifMissing);
     return body && entryOf(this.#of, key, body);
   }

@@ -2,11 +2,19 @@
 
 import type { Context } from "./context.js";
 import { Conflict, QueueEmpty } from "./errors.js";
+import { Moved } from "./failures.js";
+import type { HttpRequest } from "./stack.js";
 import { backoff, now, onAbort, Scope, sleep } from "./time.js";
-import { post, type CallOptions, type Reply, type Transport } from "./transport.js";
+import { post, type CallOptions, type Policy, type Reply, type Transport } from "./transport.js";
 
 /** The longest wait of one request. The server allows 60 s, but a frozen node costs all of it. */
 export const HOLD = 10;
+
+/**
+ * A wait that ends at a whole second of the wall clock. Each wait begins and ends with a log entry,
+ * so those of all idle consumers then share their syncs.
+ */
+export const idleWait = (): number => HOLD - (Date.now() % 1000) / 1000;
 
 /** A node that has not answered this long after the end of a wait counts as frozen. */
 const LATE = 1;
@@ -71,17 +79,12 @@ async function lineUp<Body>(
     const isProbe = rounds === 1 && waits >= MANY_WAITS;
     const hold = isProbe ? 0 : Math.round(Math.min(left, HOLD) * 1000) / 1000;
     const request = post(path, { ...fields, wait: hold || undefined });
-    const patience = Math.max(hold + LATE, transport.patience);
     const timeout = Math.max(left, transport.timeout);
-    const policy = { effect: "keyed", signal, timeout } as const;
+    const policy = { effect: "keyed", signal, cut, timeout } as const;
     if (hold) waits++;
     try {
-      if (!hold) return await transport.send<Body>(request, { ...policy, cut });
-      return await transport.retry({ ...policy, semaphore: "none" }, (node, mayMove) =>
-        keepPlace(hold, end, signal, cut, (signal) =>
-          transport.ask<Body>(node, request, { signal, patience }, mayMove),
-        ),
-      );
+      if (!hold) return await transport.send<Body>(request, policy);
+      return await sendWait<Body>(transport, request, policy, hold, end);
     } catch (error) {
       // A node that stops, or whose line is full, ends a wait early.
       if (!isTurnedAway(error) || now() + SLACK >= end) throw error;
@@ -89,6 +92,42 @@ async function lineUp<Body>(
       if (hold) waits--;
     }
     await sleep(Math.min(backoff(rounds), end - now()), signal);
+  }
+}
+
+/**
+ * A request that moves to another node stays open, because closing it would give up its place. Its
+ * copy has the same key, and so takes over that place, or gets what was granted meanwhile.
+ */
+async function sendWait<Body>(
+  transport: Transport,
+  request: HttpRequest,
+  policy: Policy & { signal: AbortSignal },
+  hold: number,
+  end: number,
+): Promise<Reply<Body>> {
+  const patience = Math.max(hold + LATE, transport.patience);
+  const scope = new Scope(policy.cut);
+  let attempts = 0;
+  try {
+    return await transport.retry({ ...policy, semaphore: "none" }, (node, mayMove) => {
+      const ask = (signal: AbortSignal) =>
+        new Promise<Reply<Body>>((resolve, reject) => {
+          transport
+            .ask<Body>(node, request, { signal, patience }, mayMove, reject)
+            .then(resolve, reject);
+        });
+      const stay = () => keepPlace(hold, end, policy.signal, scope.signal, ask);
+      if (++attempts === 1) return stay();
+      return stay().catch((error: unknown) => {
+        // A slow node has passed an earlier attempt on only now.
+        if (isTurnedAway(error) && error.reason === "replaced" && !policy.signal.aborted)
+          return stay();
+        throw error;
+      });
+    });
+  } finally {
+    scope.abort(null); // The default reason is costly.
   }
 }
 
@@ -105,6 +144,7 @@ async function keepPlace<Result extends object>(
 ): Promise<Result> {
   if (now() + hold + SLACK >= end) return ask(cut);
   const scope = new Scope(cut);
+  let isMoved = false;
   try {
     let replaced: Promise<Result>[] = [];
     for (;;) {
@@ -123,7 +163,10 @@ async function keepPlace<Result extends object>(
       // Older ones have timed out by now.
       replaced = [outcome, ...replaced.slice(0, 1)];
     }
+  } catch (error) {
+    isMoved = error instanceof Moved;
+    throw error;
   } finally {
-    scope.abort();
+    if (!isMoved) scope.abort();
   }
 }

@@ -3,6 +3,7 @@
 
 /// <reference types="node" />
 
+import { isUtf8 } from "node:buffer";
 import { once } from "node:events";
 import http from "node:http";
 import https from "node:https";
@@ -14,6 +15,9 @@ import type { HttpRequest, HttpResponse, Sender } from "./stack.js";
 const IDLE_MS = 4000;
 
 const CONNECT_MS = 10_000;
+
+/** A longer text is sent in pieces of this many bytes, which show whether it still flows. */
+const PIECE = 128 * 1024;
 
 /** A path that may need escapes, or have dot segments. Parsing would change no other one. */
 const IRREGULAR = /[^\w%&./=?-]|\/(\.|%2e)/i;
@@ -44,13 +48,19 @@ export function disconnect(node: string): void {
 
 export function send(
   node: string,
-  { method, path, headers, body, isOptional, isBuffered }: HttpRequest,
+  { method, path, headers, body, isOptional, isBuffered, takesRaw }: HttpRequest,
   sender: Sender,
   ca: string | undefined,
 ): Promise<HttpResponse> {
   const protocol = node.startsWith("https:") ? https : http;
   const { hostname, port, path: base, agent } = targetOf(node);
-  if (body instanceof Blob) {
+  if (takesRaw) path += "&raw=true";
+  let large: Buffer | undefined;
+  if (typeof body === "string" && body.length > PIECE) {
+    large = Buffer.from(body);
+    headers = { ...headers, "content-length": String(large.length) };
+    sender.uploadProgress();
+  } else if (body instanceof Blob) {
     const type = body.type ? { "content-type": body.type } : {};
     headers = { ...type, ...headers, "content-length": String(body.size) };
     body = body.stream();
@@ -72,12 +82,13 @@ export function send(
         pieces.push(piece);
         if (!response.complete) sender.progress();
       });
-      response.on("end", () => resolve(responseOf(response, UTF8.decode(Buffer.concat(pieces)))));
+      response.on("end", () => resolve(buffered(response, Buffer.concat(pieces), takesRaw)));
     });
     sender.onAbort(() => request.destroy());
     // A stream can be read only once, so it stays untouched until a node has accepted.
     const start = () => {
       if (body instanceof ReadableStream) upload(body, request, sender.signal).catch(reject);
+      else if (large) writeInPieces(large, request, sender);
       else request.end(body);
     };
     request.on("socket", (socket) => {
@@ -108,6 +119,31 @@ function responseOf(response: http.IncomingMessage, text?: string): HttpResponse
     },
     text,
   };
+}
+
+/** A node before 0.7.0 ignores `raw`, and answers with JSON. */
+function buffered(response: http.IncomingMessage, body: Buffer, takesRaw = false): HttpResponse {
+  const isRaw =
+    takesRaw &&
+    response.statusCode === 200 &&
+    response.headers["content-type"]?.startsWith("application/octet-stream");
+  if (!isRaw) return responseOf(response, UTF8.decode(body));
+  // The copy is a plain array, and shares no memory with other buffers.
+  return {
+    ...responseOf(response, ""),
+    raw: isUtf8(body) ? body.toString() : new Uint8Array(body),
+  };
+}
+
+function writeInPieces(body: Buffer, request: http.ClientRequest, sender: Sender): void {
+  sender.uploadProgress();
+  if (body.length <= PIECE) {
+    request.end(body);
+    return;
+  }
+  request.write(body.subarray(0, PIECE), (error) => {
+    if (!error) writeInPieces(body.subarray(PIECE), request, sender);
+  });
 }
 
 /** `pipeline` would destroy the request after an error, and with it a refusal that has arrived. */

@@ -60,15 +60,14 @@ export class Pipeline {
   readonly #lacking = new Map<string, number>();
   readonly #inFlight = new Set<Call[]>();
   #timer: ReturnType<typeof setTimeout> | undefined;
+  /** From when on a single call goes to /pipeline, too. */
+  #singlesFrom: number;
 
   /** With `isForSingles`, even one call goes to /pipeline, whose preflight a browser caches. */
-  constructor(
-    ask: Ask,
-    closed: AbortSignal,
-    readonly isForSingles = false,
-  ) {
+  constructor(ask: Ask, closed: AbortSignal, isForSingles = false) {
     this.#ask = ask;
     this.#closed = closed;
+    this.#singlesFrom = isForSingles ? 0 : Infinity;
   }
 
   /** One attempt of a call. It has the same outcomes as `ask`, or rejects with Unsent. */
@@ -109,7 +108,7 @@ export class Pipeline {
     this.#inFlight.add(calls);
     try {
       const [first] = calls as [Call];
-      if (calls.length > 1 || this.isForSingles) await this.#share(node, calls);
+      if (calls.length > 1 || now() >= this.#singlesFrom) await this.#share(node, calls);
       else first.resolve(await this.#ask(node, first.request, first.signal));
     } catch (error) {
       for (const call of calls) call.reject(error);
@@ -120,9 +119,9 @@ export class Pipeline {
 
   async #share(node: string, calls: Call[]): Promise<void> {
     const results = await this.#post(node, calls).catch((error: unknown) => {
-      // To a browser, a proxy that forbids the path may look like a broken connection.
-      const isBroken = this.isForSingles && isTransient(error) && !error.status;
-      if (isBroken) this.#lacking.set(node, now() + RECHECK);
+      // A proxy that passes only GET may fail in any way, even like a broken connection.
+      if (error instanceof InsiError)
+        this.#singlesFrom = Math.max(this.#singlesFrom, now() + RECHECK);
       if (isTransient(error) || !(error instanceof InsiError && error.status)) throw error;
       // One call may have caused the refusal of all. Alone, each gets its own answer.
       const isUnknown = error instanceof NoSuchCall || error instanceof BadResponse;

@@ -75,7 +75,7 @@ export class Prober {
 
   /** When an endpoint needs a probe. It needs none if nothing could move away from it. */
   #dueAt({ node, open, silentSince, hiddenUntil }: Endpoint): number {
-    const isInUse = node === this.#router.node || [...open].some((one) => one.mayMove?.(node));
+    const isInUse = node === this.#router.node || [...open].some((one) => one.isMovable);
     return isInUse ? Math.max(silentSince + SILENCE, hiddenUntil, this.#nextRound) : Infinity;
   }
 
@@ -134,7 +134,7 @@ export class Prober {
     const { node, open } = silent;
     this.#router.leave(node, target);
     const error = new Moved(`${node} was silent while another node was ready`);
-    for (const exchange of open) if (exchange.mayMove?.(node)) exchange.fail(error);
+    for (const exchange of open) if (exchange.isMovable) exchange.move(error);
     silent.onAnswer(); // This ends its rounds.
   }
 }

@@ -2,7 +2,7 @@ import { guard } from "./arguments.js";
 import type { Context } from "./context.js";
 import { BadResponse, Forbidden, LeaseLost, QueueEmpty, QueueNotFound } from "./errors.js";
 import { Job, sourceOf, type Consumer, type JobBody } from "./job.js";
-import { waitInLine, type Wait } from "./line.js";
+import { idleWait, waitInLine, type Wait } from "./line.js";
 import { waitForResult } from "./result.js";
 import { schedule } from "./schedule.js";
 import { checkDuration, now } from "./time.js";
@@ -416,7 +416,8 @@ export class Queue {
     await transport.write("/queue/new", { key: this.name, paused, create: false }, options);
   }
 
-  async #take(count: number, wait: Wait, worker?: Partial<Consumer>): Promise<Job[]> {
+  /** Without a time, it waits as an idle consumer does. */
+  async #take(count: number, wait: Partial<Wait>, worker?: Partial<Consumer>): Promise<Job[]> {
     const consumer = { ...this.#consumer, ...worker };
     const [context, { signal }] = [this.#context, wait];
     // Every pop names its lease, because one without may delete the job at once.
@@ -429,7 +430,8 @@ export class Queue {
       (body.items ?? [body]).map((one) => new Job(consumer, this.name, one, lease, sentAt));
     const giveBack = (late: Popped) => Promise.all(jobsOf(late).map((job) => job.giveBack()));
     try {
-      const pop = () => waitInLine(context, "/queue/pop", fields, wait, giveBack);
+      const pop = () =>
+        waitInLine(context, "/queue/pop", fields, { wait: idleWait(), ...wait }, giveBack);
       return jobsOf(await this.#use({ signal, followUp: true }, pop));
     } catch (error) {
       if (error instanceof QueueEmpty) return [];

@@ -1,5 +1,7 @@
 // What the library needs of an HTTP stack, and the one that browsers have.
 
+import type { Value } from "./value.js";
+
 export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
 
 export interface HttpRequest {
@@ -15,6 +17,8 @@ export interface HttpRequest {
   isOptional?: boolean;
   /** The response is read as one text, so the stack may buffer it. */
   isBuffered?: boolean;
+  /** The stack may add `raw=true`, which saves JSON and base64. */
+  takesRaw?: boolean;
   body?: string | Uint8Array | Blob | ReadableStream<Uint8Array> | undefined;
 }
 
@@ -25,6 +29,8 @@ export interface HttpResponse {
   read(): Promise<Uint8Array | undefined>;
   /** The whole body, if the stack has buffered it. */
   text?: string | undefined;
+  /** The value, if the body is raw. `text` is empty then. */
+  raw?: Value;
 }
 
 /** The sender of a request, as a stack sees it. */
@@ -35,6 +41,8 @@ export interface Sender {
   onAbort(listener: () => void): void;
   /** Restarts the timeout, because a part of a buffered response has arrived. */
   progress(): void;
+  /** Notes that a piece of a large request is leaving. */
+  uploadProgress(): void;
 }
 
 export interface Stack {
@@ -43,6 +51,13 @@ export interface Stack {
   /** Closes the idle connections to a node, if the stack can do that. */
   disconnect?(node: string): void;
 }
+
+/** Whether Next.js is serving. Its bundler replaces the first variable by its value. */
+const isNextServing = () =>
+  typeof process === "object" &&
+  (process as Partial<typeof process>).env !== undefined &&
+  process.env.NEXT_RUNTIME === "nodejs" &&
+  process.env.NEXT_PHASE !== "phase-production-build";
 
 export function fetchStack(fetch: Fetch, isInPage: boolean): Stack {
   return {
@@ -53,6 +68,9 @@ export function fetchStack(fetch: Fetch, isInPage: boolean): Stack {
       // Where fetch may follow a redirect, it keeps a copy of the whole upload.
       const init = { method, headers, body, signal, redirect: "error", cache };
       if (body instanceof ReadableStream) Object.assign(init, { duplex: "half" });
+      // In a build, no-store makes a page dynamic. Later it would fail a static page, unless this
+      // undocumented option makes Next.js pass the request on. Every documented one may cache it.
+      if (isNextServing()) Object.assign(init, { next: { internal: true } });
       const response = await fetch(node + path, init as RequestInit);
       const reader = response.body?.getReader();
       // Node's fetch holds the signal weakly, and may miss an abort once it has returned.
@@ -64,19 +82,11 @@ export function fetchStack(fetch: Fetch, isInPage: boolean): Stack {
 }
 
 /**
- * Whether Next.js is serving. In a build, its fetch makes a page that reads from INSI dynamic.
- * Later it would fail a static page instead. Its bundler replaces the first variable by its value.
- */
-const isNextServing = () =>
-  process.env.NEXT_RUNTIME === "nodejs" && process.env.NEXT_PHASE !== "phase-production-build";
-
-/**
- * Whether the program has left the global fetch as it came. Otherwise it may stand for a mock, a
+ * Whether the global fetch is that of Node.js, and as it came. Otherwise it may stand for a mock, a
  * proxy or a client certificate. Node.js has no call that shows this, so any doubt means no.
  */
 export function isPlainNodeFetch(): boolean {
-  const isOriginal = /lazyUndici|internal\/deps\/undici/.test(String(globalThis.fetch));
-  if (!isOriginal && !isNextServing()) return false;
+  if (!/lazyUndici|internal\/deps\/undici/.test(String(globalThis.fetch))) return false;
   const globals = globalThis as Record<symbol, Dispatcher | undefined>;
   const current = globals[Symbol.for("undici.globalDispatcher.2")];
   const legacy = globals[Symbol.for("undici.globalDispatcher.1")];

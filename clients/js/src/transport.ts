@@ -14,6 +14,7 @@ import { PING_TIMEOUT, Router } from "./router.js";
 import type { Settings } from "./settings.js";
 import type { HttpRequest, HttpResponse } from "./stack.js";
 import { backoff, now, onAbort, Scope, sleep } from "./time.js";
+import { rawEntryBody } from "./value.js";
 
 export interface CallOptions {
   /** Cancels the call. A write that may have happened rejects with OutcomeUnknown. */
@@ -123,6 +124,8 @@ export class Transport {
   readonly #router: Router;
   readonly #prober: Prober;
   #wasServed = false;
+  /** It ends when a proxy strips the headers that carry the other fields. */
+  #readsRaw = true;
   /** The endpoints that have refused the token since the cluster last served this client. */
   readonly #unauthorized = new Set<string>();
   /** The level that a node has last named, or 0 if one was asked in vain. */
@@ -188,8 +191,13 @@ export class Transport {
     return this.#router.home;
   }
 
-  async read<Body>(path: string, query: Query, options?: CallOptions): Promise<Body> {
-    const request = { method: "GET", path: withQuery(path, query) };
+  async read<Body>(
+    path: string,
+    query: Query,
+    options?: CallOptions,
+    takesRaw = false,
+  ): Promise<Body> {
+    const request = { method: "GET", path: withQuery(path, query), takesRaw };
     const policy: Policy = { signal: options?.signal, effect: "none", pipeline: this.#reads };
     return (await this.send<Body>(request, policy)).body;
   }
@@ -382,14 +390,23 @@ export class Transport {
     request: HttpRequest,
     { signal, cut, patience = this.patience }: Pick<Policy, "signal" | "cut" | "patience">,
     mayMove?: MayMove,
+    onMove?: Exchange["onMove"],
   ): Promise<Reply<Body>> {
     const exchange = new Exchange(node, this.closed, cut ?? signal);
     exchange.mayMove = mayMove;
+    exchange.onMove = onMove;
     const text = typeof request.body === "string" ? request.body : "";
     // A character has up to three bytes, which are worth counting only in a large body.
     const upload = (text.length > 10_000 ? new Blob([text]).size : text.length) / SLOW_LINK;
+    exchange.flowsUntil = exchange.sentAt + upload;
     try {
-      const { headers } = await this.start(exchange, request, patience + upload, true);
+      const { headers, raw } = await this.start(exchange, request, patience + upload, true);
+      if (raw !== undefined) {
+        const body = rawEntryBody(raw, headers);
+        if (body) return { body: body as Body, sentAt: exchange.sentAt };
+        this.#readsRaw = false;
+        return await this.ask(node, request, { signal, cut, patience }, mayMove);
+      }
       const body = await exchange.json<Body>(patience);
       if (request.isRange && !headers.get("preference-applied")) {
         const message = `a list with start, end or reverse needs release 0.4.0 at ${node}`;
@@ -412,11 +429,12 @@ export class Transport {
     const headers = request.isAnonymous
       ? {}
       : { authorization: `Bearer ${this.#settings.token}`, ...request.headers };
+    const takesRaw = this.#readsRaw && request.takesRaw === true;
     if (!isOptional) exchange.observer = this.#prober.observerOf(exchange.node);
     try {
       return await exchange.send(
         this.#settings,
-        { method, path, headers, body, isOptional, isBuffered },
+        { method, path, headers, body, isOptional, isBuffered, takesRaw },
         patience,
       );
     } catch (error) {

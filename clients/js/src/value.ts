@@ -42,8 +42,9 @@ export class Entry extends Payload {
   }
 }
 
-/** What a read says of a key. It has the value in `data`, `text` or `value`. */
+/** What a read says of a key. It has the value in `raw`, `data`, `text` or `value`. */
 export interface EntryBody {
+  raw?: Value;
   data?: string;
   text?: string;
   value: string;
@@ -52,8 +53,18 @@ export interface EntryBody {
   ttl?: number;
 }
 
+/** What a raw read says of a key, unless its headers are missing. */
+export function rawEntryBody(
+  raw: Value,
+  headers: Pick<Headers, "get">,
+): Partial<EntryBody> | undefined {
+  const [index, ttl] = [headers.get("insi-index"), headers.get("insi-ttl")];
+  if (index) return { raw, index: Number(index) };
+  return ttl ? { raw, ttl: Number(ttl) } : undefined;
+}
+
 export function entryOf(of: Kind, key: string, body: EntryBody): Entry {
-  const value = decode(body.data ?? body.text ?? body.value, body.encoding);
+  const value = body.raw ?? decode(body.data ?? body.text ?? body.value, body.encoding);
   return new Entry(of, key, value, body.index, body.ttl);
 }
 

@@ -32,7 +32,7 @@ interface Source {
   name: string;
   take: (
     count: number,
-    wait: Wait,
+    wait: Omit<Wait, "wait">,
     worker: Pick<Consumer, "stopping" | "report" | "isWorker">,
   ) => Promise<Job[]>;
   isSuspect: IsSuspect;
@@ -253,7 +253,7 @@ export function work(
         acking.clear();
         hasAckFailed = false;
         try {
-          const wait = { wait: HOLD, signal: stop, cut: popping.signal };
+          const wait = { signal: stop, cut: popping.signal };
           await start(await suspects.separate(await take(free, wait, worker)));
           failures = 0;
         } catch (error) {

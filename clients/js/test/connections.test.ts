@@ -320,3 +320,71 @@ describe("slots", () => {
     expect(fresh.node.marks).toEqual([true]);
   });
 });
+
+test("a large request leaves a node that is not ready only once it has stopped flowing", async () => {
+  let [time, isFlowing] = [performance.now(), true];
+  const seen: string[] = [];
+  // The clock follows the upload, so that a busy machine does not look like a stall.
+  const clock = vi.spyOn(performance, "now").mockImplementation(() => time);
+  onTestFinished(() => clock.mockRestore());
+  const slow = await serve((request, response) => {
+    if (request.url?.endsWith("/readyz")) refuse(response, 503, "NO_LEADER");
+    if (request.method === "GET") return;
+    void (async () => {
+      let received = 0;
+      for await (const piece of request.iterator({ destroyOnReturn: false })) {
+        received += (piece as Buffer).length;
+        time += (piece as Buffer).length / 20_000;
+        if (received > 25e6) break;
+      }
+      await vi.waitUntil(() => seen.includes("small"), 60_000);
+      isFlowing = false;
+      time += 2000;
+    })();
+  });
+  const ready = await serve((request, response) => {
+    if (!request.url?.endsWith("/readyz"))
+      seen.push(request.method === "GET" ? "small" : `large, flowing: ${isFlowing}`);
+    request.resume().on("end", () => response.end('{"status":"ok","data":""}'));
+  });
+  const db = client({ endpoints: [slow, ready] });
+  await Promise.all([db.set("k", "x".repeat(40e6)), db.get("k")]);
+  expect(seen).toEqual(["small", "large, flowing: false"]);
+});
+
+describe("raw reads", () => {
+  const values = [
+    "",
+    "\ufeffé\0",
+    '{"data":"x"}',
+    Uint8Array.of(0xed, 0xa0, 0x80),
+    "é".repeat(3e5),
+  ];
+
+  test("they return the same entries as JSON does", async () => {
+    const [db, json] = [client(), client({ fetch })];
+    for (const value of values) {
+      await Promise.all([db.set("raw", value), db.cache.set("raw", value, { ttl: 9000 })]);
+      expect(await db.get("raw")).toStrictEqual(await json.get("raw"));
+      const entry = await db.cache.get("raw");
+      expect([entry?.value, entry?.index]).toStrictEqual([value, undefined]);
+      expect(entry?.ttl).toBeCloseTo(9000, -3);
+    }
+  });
+
+  test.each([
+    ["an older node", false, [true, true]],
+    ["a proxy that strips headers", true, [true, false, false]],
+  ])("%s is read as JSON", async (_, knowsRaw, expected) => {
+    const asked: boolean[] = [];
+    const endpoints = await serve(({ url = "" }, response) => {
+      asked.push(url.endsWith("&raw=true"));
+      if (knowsRaw && asked.at(-1))
+        response.setHeader("content-type", "application/octet-stream").end();
+      else response.end(ANSWER);
+    });
+    const db = client({ endpoints });
+    for (const key of "ab") expect(await db.get(key)).toMatchObject({ value: "", index: 1 });
+    expect(asked).toEqual(expected);
+  });
+});

@@ -179,3 +179,19 @@ test("each job begins with the async context of the caller", async () => {
   await tenant.run("caller", () => queue.work(handler, { concurrency: 2, signal: stop.signal }));
   expect(seen).toEqual(Array(4).fill("caller"));
 });
+
+test("an idle worker's wait ends at a whole second, and a pop's as it was asked", async () => {
+  const clock = vi.spyOn(Date, "now").mockReturnValue(1_800_000_000_250);
+  onTestFinished(() => clock.mockRestore());
+  const [waits, stop] = [[] as unknown[], new AbortController()];
+  const queue = client({
+    fetch(url, init) {
+      if (url.endsWith("/pop")) waits.push(JSON.parse(init.body as string));
+      return fetch(url, init);
+    },
+  }).queue("idle");
+  await Promise.all([queue.push("a"), queue.push("b")]);
+  await queue.pop({ wait: 10 });
+  await queue.work(() => stop.abort(), stop);
+  expect(waits).toMatchObject([{ wait: 10 }, { wait: 9.75 }]);
+});

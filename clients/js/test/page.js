@@ -92,3 +92,16 @@ export async function resent({ endpoints, token }) {
   seen.keys.sort();
   return seen;
 }
+
+/** The requests of three reads, if a proxy fails all but GET. */
+export async function readOnly(options) {
+  const [original, methods] = [globalThis.fetch, []];
+  globalThis.fetch = async (url, init) => {
+    methods.push(init.method);
+    return init.method === "GET" ? original(url, init) : new Response("", { status: 501 });
+  };
+  const db = connect(options);
+  for (const key of "abc") await db.get(key);
+  globalThis.fetch = original;
+  return methods;
+}
