@@ -27,7 +27,9 @@ export class Attempts {
       this.#refusals.set(node, error);
     } else if (error instanceof InsiError) {
       this.#refusals.delete(node);
-      this.#hasMetBusyNode ||= error.status === 503 || error.status === 429;
+      // A node holds its calls during an election, so they may move before they get its 503.
+      this.#hasMetBusyNode ||=
+        error instanceof Moved || error.status === 503 || error.status === 429;
       this.outage = error;
     }
   }
