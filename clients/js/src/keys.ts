@@ -10,6 +10,9 @@ import { post, type CallOptions, type Transport } from "./transport.js";
 import { digits, entryOf, kindName } from "./value.js";
 import type { Amount, Entry, EntryBody, Kind, Value } from "./value.js";
 
+/** After a value of this length, reads are raw. That gains nothing for shorter ones. */
+const LARGE_VALUE = 1024;
+
 export interface CacheOptions extends CallOptions {
   /** The seconds until the entry expires. Default: the cluster's `cache.defaultTTL`. */
   ttl?: number | undefined;
@@ -90,6 +93,7 @@ export abstract class Keys<
   readonly #transport: Transport;
   readonly #of: Kind;
   readonly #base: string;
+  #hasLargeValues = false;
 
   /** @internal */
   constructor(transport: Transport, of: Kind) {
@@ -101,9 +105,16 @@ export abstract class Keys<
 
   /** The entry, or undefined if the key does not exist. */
   async get(key: string, options?: CallOptions): Promise<Entry | undefined> {
-    const read = this.#transport.read<EntryBody>(`${this.#base}/get`, { key }, options, true);
+    const read = this.#transport.read<EntryBody>(
+      `${this.#base}/get`,
+      { key },
+      options,
+      this.#hasLargeValues,
+    );
     const body = await read.catch(ifMissing);
-    return body && entryOf(this.#of, key, body);
+    const entry = body && entryOf(this.#of, key, body);
+    if (entry && entry.value.length >= LARGE_VALUE) this.#hasLargeValues = true;
+    return entry;
   }
 
   set(key: string, value: Value, options?: WriteOptions & NewOptions & If): Promise<number> {

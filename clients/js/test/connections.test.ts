@@ -353,13 +353,8 @@ test("a large request leaves a node that is not ready only once it has stopped f
 });
 
 describe("raw reads", () => {
-  const values = [
-    "",
-    "\ufeffé\0",
-    '{"data":"x"}',
-    Uint8Array.of(0xed, 0xa0, 0x80),
-    "é".repeat(3e5),
-  ];
+  const large = "é".repeat(3e5);
+  const values = [large, "", "\ufeffé\0", '{"data":"x"}', Uint8Array.of(0xed, 0xa0, 0x80), large];
 
   test("they return the same entries as JSON does", async () => {
     const [db, json] = [client(), client({ fetch })];
@@ -373,18 +368,18 @@ describe("raw reads", () => {
   });
 
   test.each([
-    ["an older node", false, [true, true]],
-    ["a proxy that strips headers", true, [true, false, false]],
+    ["an older node", false, [false, true, true]],
+    ["a proxy that strips headers", true, [false, true, false, false]],
   ])("%s is read as JSON", async (_, knowsRaw, expected) => {
     const asked: boolean[] = [];
     const endpoints = await serve(({ url = "" }, response) => {
       asked.push(url.endsWith("&raw=true"));
       if (knowsRaw && asked.at(-1))
         response.setHeader("content-type", "application/octet-stream").end();
-      else response.end(ANSWER);
+      else response.end(JSON.stringify({ data: large, index: 1 }));
     });
     const db = client({ endpoints });
-    for (const key of "ab") expect(await db.get(key)).toMatchObject({ value: "", index: 1 });
+    for (const key of "abc") expect(await db.get(key)).toMatchObject({ value: large, index: 1 });
     expect(asked).toEqual(expected);
   });
 });
