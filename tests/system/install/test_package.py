@@ -139,7 +139,8 @@ def test_the_shell_completes_what_the_help_lists(tmp_path):
     assert complete(tmp_path, "insic", "queue", "new", "--top") == ["--topic"]
     assert complete(tmp_path, "insic", "cache", "set", "--if") == ["--if-absent", "--if-value"]
     assert complete(tmp_path, "insic", "get", "--ro") == ["--root"]
-    assert complete(tmp_path, "insid", "ctl", "") == ["reload", "restart", "status", "stop"]
+    commands = ["reload", "restart", "scrub", "status", "stop"]
+    assert complete(tmp_path, "insid", "ctl", "") == commands
     assert complete(tmp_path, "insid", "--as", "node0", "--found") == ["--found", "--found-anew"]
     assert complete(tmp_path, "insid", "ctl", "status", "--") == ["--as"]
     assert ".SS queue pop\n" in (tmp_path / "share/man/man1/insic.1").read_text("utf-8")
