@@ -275,7 +275,7 @@ def test_an_upgraded_node_does_not_start_with_the_old_release(make_old):
     for one in cluster.nodes:
         upgrade.install(one)
     upgrade.wait_level()
-    cluster.allow(*TOO_OLD, "event=snapshot_refused")
+    cluster.allow(*TOO_OLD)
     for turn in range(2):  # with the raise in its log, and in its snapshots alone
         upgrade.install(node, OLD, wait=False)
         assert node.wait_exit() != 0

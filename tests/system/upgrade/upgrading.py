@@ -16,7 +16,7 @@ LEVEL = len(EARLIER)  # of the release under test
 OLD = RELEASES[0]
 
 # What an old release says that does not understand the log of a newer one.
-TOO_OLD = ["event=log_refused", "event=raft_failed", "event=child_gave_up child=raft"]
+TOO_OLD = ["event=(log|snapshot)_refused", "event=raft_failed", "event=child_gave_up child=raft"]
 
 
 class Upgrade:
