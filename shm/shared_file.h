@@ -25,8 +25,8 @@ int shared_file_open(void **out, const char *path, const struct shared_file_head
 void shared_file_close(void *page);
 
 /* Maps a file of counters, and creates it (zeros, mode 0600) if it is missing. Only its first
- * used_bytes are allocated. The caller unmaps it, and closes *out_fd, unless out_fd is NULL. Returns
- * E_IO with errno, or E_INVALID if the file is something else. */
+ * used_bytes are allocated. The caller unmaps it, and closes *out_fd, unless out_fd is NULL.
+ * Returns E_IO with errno, or E_INVALID if the file is something else. */
 int shared_file_open_counters(void **out, int *out_fd, const char *path, size_t bytes,
                               size_t used_bytes);
 

@@ -142,7 +142,8 @@ static void sim_members_wipe(struct sim_world *world, enum sim_fault fault)
     sim_node_start_machine(world, victim);
 }
 
-/* As procs/raft/members/admission.c: removes the old id once it is silent. True: that is committed. */
+/* As procs/raft/members/admission.c: removes the old id once it is silent. True: that is
+ * committed. */
 static bool sim_members_replace(struct sim_world *world, struct sim_node *leader, uint64_t id)
 {
     struct raft_peer_status peers[RAFT_MEMBERS_MAX];

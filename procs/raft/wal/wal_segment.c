@@ -93,8 +93,8 @@ void wal_evict_segment(const char *folder, uint64_t sequence)
 
 /* ---- making ---- */
 
-/* Writes page by page. The kernel may cache a larger write as one folio, and would then count all of
- * it as written by each small append. */
+/* Writes page by page. The kernel may cache a larger write as one folio, and would then count all
+ * of it as written by each small append. */
 static int wal_write_zeros(int fd, size_t len)
 {
     static const uint8_t zeros[WAL_PAGE_BYTES];
