@@ -69,8 +69,8 @@ def late(site, node):
 
 @contextlib.contextmanager
 def proxy_error(status, site, node):
+    """Connections stay open, or consumers would leave the node without seeing the status."""
     site.actions[node] = reply(Answer(status, b"no route\n", {"content-type": "text/plain"}))
-    site.disconnect(node)
     yield
     site.actions.clear()
 
