@@ -20,7 +20,7 @@
 #define WAL_DIRECT_ALIGN 4096
 #define WAL_LIST_CAPACITY_MIN 64
 #define WAL_READ_BYTES (1u << 30) /* in one system call */
-#define WAL_PAGE_BYTES 4096
+#define WAL_ZEROS_BYTES (16u << 10)
 #define WAL_FILL_BYTES (256u << 10)
 #define WAL_FILL_PAUSE_NS (5 * NS_PER_MS) /* at most: a writer may need the segment */
 
@@ -93,11 +93,11 @@ void wal_evict_segment(const char *folder, uint64_t sequence)
 
 /* ---- making ---- */
 
-/* Writes page by page. The kernel may cache a larger write as one folio, and would then count all
- * of it as written by each small append. */
+/* The kernel may cache each write as one folio, and then counts all of it as written by each small
+ * append. So the writes are small; single pages would make large appends costlier. */
 static int wal_write_zeros(int fd, size_t len)
 {
-    static const uint8_t zeros[WAL_PAGE_BYTES];
+    static const uint8_t zeros[WAL_ZEROS_BYTES];
     while (len > 0) {
         ssize_t written = write(fd, zeros, MIN(len, sizeof(zeros)));
         if (written < 0 && errno == EINTR)
