@@ -214,6 +214,8 @@ def test_a_node_is_set_back_while_its_values_are_copied(make_old, tmp_path):
     contents, node = Contents(cluster), cluster.nodes[1]
     held = tmp_path / "held"
     environment = {"INSI_TEST_FAIL": f"copy_half:hold:{held}", "INSI_TEST_HANG_MS": "600000"}
+    upgrade.install(node)
+    node.log.wait_for("scrub_done")  # its snapshot must not be the one that is held
     upgrade.install(node, environment=environment)
     cluster.wait_equal()  # a node is ready before its events worker is
     for worker in ("cacheq", "events"):  # the copy of the values shall be the first
