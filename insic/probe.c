@@ -126,6 +126,7 @@ static bool probe_continue(struct probe *probe, unsigned silent)
 {
     unsigned count = probe->targets->count;
     bool awaits_others = false;
+    CHECK(count > 0);
     if (probe_finds_ready(probe, silent) || probe_is_hidden(probe, silent))
         return true;
     if (probe->asked < count && clock_boot_ms() >= probe->ask_ms)
