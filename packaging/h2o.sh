@@ -17,8 +17,8 @@ fail() {
     cat >&2 <<END
 $1
 INSI needs h2o 2.2.5. Download these two files, here or on another machine, from any Debian mirror:
-  https://deb.debian.org/debian/$pool/$upstream
-  https://deb.debian.org/debian/$pool/$debian
+  debian/$pool/$upstream
+  debian/$pool/$debian
 Put them into a folder, and run make with H2O_SRC=folder.
 Or run make tarball on Debian: that archive runs on any Linux (docs/operations/install.md).
 END
