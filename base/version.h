@@ -50,6 +50,7 @@
 #define PEER_GMAC_LEVEL 5  /* a peer accepts frames with a GMAC */
 
 /* Release 0.7.0 */
+#define CHECKSUM_LEVEL 6   /* every release that can open a map keeps its checksum */
 #define PEER_DELAY_LEVEL 6 /* a follower reports how long its disk and its workers take */
 #define ORDER_KEYS_LEVEL 6 /* queues know "order_key", "order_by_topic" and "max_leased" */
 

@@ -4,9 +4,9 @@
 #include <string.h>
 
 #include "base/bytes.h"
+#include "base/version.h"
 #include "shm/map/map_private.h"
 
-#define CHECKSUM_LEVEL 6 /* all releases that know it keep the checksum */
 #define CHECKSUM_HEAD_BYTES 16
 #define CHECKSUM_STATE_BYTES 32
 
