@@ -12,9 +12,10 @@ from harness.node import Node
 from harness.wait import until
 
 HUGE = 10**12  # freeing this many bytes gradually would take over an hour
+FOLIO_BYTES = max(16 << 10, resource.getpagesize())  # WAL_ZEROS_BYTES
 
 
-def test_a_small_write_counts_as_a_page_or_two(make_cluster) -> None:
+def test_a_small_write_counts_as_one_small_folio(make_cluster) -> None:
     node = make_cluster().start().nodes[0]
     (raft,) = node.workers("raft")
     prepared = Path(node.data, "log/prepared")
@@ -32,7 +33,7 @@ def test_a_small_write_counts_as_a_page_or_two(make_cluster) -> None:
         for _ in range(150):  # the log reaches that segment
             cost("v" * 60_000)
         until(prepared.exists, "no more zeros are written")
-        assert statistics.median(cost("v") for _ in range(21)) <= 2 * resource.getpagesize()
+        assert statistics.median(cost("v") for _ in range(21)) <= FOLIO_BYTES
 
 
 def outdate_a_snapshot(node: Node, data: str, size: int) -> Path:
