@@ -11,6 +11,7 @@ the disk before their answer, in turn with those of a Redis that does the same (
 """
 
 import argparse
+import contextlib
 import csv
 import os
 import re
@@ -19,6 +20,7 @@ import statistics
 import subprocess
 import sys
 import time
+from functools import partial
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "system"))
 
@@ -30,7 +32,7 @@ from servers import Etcd, redis  # noqa: E402
 
 WORK = os.path.join(os.path.dirname(os.path.abspath(__file__)), "work.lua")
 KEYS = 10_000
-TURNS = 5  # of each of two servers that are loaded in turn
+TURNS = 5  # of each of the servers that are loaded in turn
 RESTART_ROUNDS = 5
 
 
@@ -38,14 +40,17 @@ class Table:
     """Rows of (what, value, for each of the others its value and the ratio to it, target)."""
 
     def __init__(self, *others):
-        self.others = others or ("etcd",)
+        self.others = ("other build", *(others or ["etcd"]))
         pairs = [cell for name in self.others for cell in (name, "ratio")]
         self.head = ("", "INSI", *pairs, "target")
         self.rows = []
 
     def add(self, what, value, unit, others=None, target="", higher_is_better=True):
-        """others: the value of each of them, or of the only one; None where there is none."""
+        """value: INSI's, or a list with that of each of builds(). others: the value of each of
+        them, or of the only one; None where there is none."""
+        value, *against = value if isinstance(value, list) else [value]
         theirs = others if isinstance(others, (list, tuple)) else [others]
+        theirs = [*(against or [None]), *theirs]
         cells = []
         for number, _ in enumerate(self.others):
             other = theirs[number] if number < len(theirs) else None
@@ -74,6 +79,45 @@ def show(value, unit):
         return ""
     number = f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
     return f"{number} {unit}".strip()
+
+
+# ---- this build and another
+
+
+def insid_of(build):
+    insid = os.path.join(os.path.abspath(build), "insid")
+    if not os.access(insid, os.X_OK):
+        raise argparse.ArgumentTypeError(f"{build} has no program insid")
+    return insid
+
+
+def add_against(parser):
+    text = "another build folder, which joins the comparisons (see make released-build)"
+    parser.add_argument("--against", type=insid_of, metavar="BUILD", help=text)
+
+
+def builds(options):
+    """The insid of this build, and that of --against."""
+    return [binaries.INSID, *filter(None, [options.against])]
+
+
+@contextlib.contextmanager
+def clusters_of(options, count, **settings):
+    """Yields a running cluster and a tenant's client for each of builds()."""
+
+    def start(insid):
+        cluster = Cluster(count, insid=insid, **settings)
+        stack.callback(finish, cluster)
+        cluster.start().wait_voters()
+        return cluster, stack.enter_context(contextlib.closing(cluster.tenant("bench")))
+
+    with contextlib.ExitStack() as stack:
+        yield [start(insid) for insid in builds(options)]
+
+
+def finish(cluster):
+    for problem in cluster.finish():
+        print(problem, file=sys.stderr)
 
 
 # ---- the disk
@@ -153,13 +197,18 @@ class RedisLoad:
         self.p50, self.p99 = float(row["p50_latency_ms"]), float(row["p99_latency_ms"])
 
 
-def in_turn(ours, theirs):
-    """Loads two servers in turn, as the disk and other programs disturb both. theirs gets the
-    result of ours. Returns the median run of each."""
+def in_turn(clusters, call, connections, seconds, theirs):
+    """Loads the leaders of clusters_of() and another server in turn, as the disk and other programs
+    disturb all. theirs gets the first result of the turn. Returns the median run of each."""
+    loads = [
+        partial(load, cluster.wait_leader().http_port, ["insi", call, client.token])
+        for cluster, client in clusters
+    ]
     runs = []
-    for _ in range(TURNS):
-        run = ours()
-        runs.append((run, theirs(run)))
+    for turn in range(TURNS):
+        step = -1 if turn % 2 else 1  # so that no build always follows the other server
+        ours = [run(connections, seconds) for run in loads[::step]][::step]
+        runs.append((*ours, theirs(ours[0])))
     return [sorted(column, key=lambda run: run.rate)[TURNS // 2] for column in zip(*runs)]
 
 
@@ -175,11 +224,12 @@ def fill(client):
 
 
 def add_load(table, what, connections, ours, others, target="", target_p50=""):
-    """Three rows. others: the run of each, or None."""
+    """Three rows. ours: the run of each build. others: the run of each, or None."""
 
     def row(name, attribute, unit, target="", higher_is_better=False):
         theirs = [other and getattr(other, attribute) for other in others]
-        table.add(name, getattr(ours, attribute), unit, theirs, target, higher_is_better)
+        values = [getattr(run, attribute) for run in ours]
+        table.add(name, values, unit, theirs, target, higher_is_better)
 
     many = f"{connections} connection{'s' if connections > 1 else ''}"
     row(f"{what}, {many}", "rate", "/s", target, True)
@@ -204,22 +254,22 @@ def measure_speed(table, cluster, seconds, etcd):
     ):
         ours = load(node.http_port, ["insi", call, token], connections, seconds)
         theirs = load(etcd.port, ["etcd", call], connections, seconds) if etcd else None
-        add_load(table, call.upper(), connections, ours, [theirs], *targets)
+        add_load(table, call.upper(), connections, [ours], [theirs], *targets)
 
 
-def measure_redis(table, cluster, seconds):
-    client = cluster.tenant("bench")
-    port = cluster.nodes[0].http_port
+def measure_redis(table, clusters, seconds):
     other = redis("--appendonly", "yes", "--appendfsync", "always").start()
     for connections in (1, 128):
-        ours, theirs = in_turn(
-            lambda: load(port, ["insi", "set", client.token], connections, -(-seconds // TURNS)),
+        *ours, theirs = in_turn(
+            clusters,
+            "set",
+            connections,
+            -(-seconds // TURNS),
             lambda run: RedisLoad(other.port, connections, int(run.rate * seconds / TURNS)),
         )
         target = ">= 0.8 times Redis" if connections > 1 else ""
         add_load(table, "durable SET", connections, ours, [None, theirs], target)
     other.stop()
-    client.close()
 
 
 def answers(client):
@@ -299,6 +349,7 @@ def main():
     parser.add_argument("--seconds", type=int, default=8, help="of each load (8)")
     parser.add_argument("--only", choices=["speed", "redis", "restart", "idle"])
     parser.add_argument("--no-etcd", action="store_true")
+    add_against(parser)
     options = parser.parse_args()
     table = Table("etcd", "redis")
     if options.only in (None, "speed"):
@@ -309,13 +360,10 @@ def main():
         finally:
             if etcd:
                 etcd.stop()
-            for problem in cluster.finish():
-                print(problem, file=sys.stderr)
+            finish(cluster)
     if options.only in (None, "redis"):
-        cluster = Cluster().start()
-        measure_redis(table, cluster, options.seconds)
-        for problem in cluster.finish():
-            print(problem, file=sys.stderr)
+        with clusters_of(options, 1) as clusters:
+            measure_redis(table, clusters, options.seconds)
     if options.only in (None, "restart"):
         measure_restarts(table)
     if options.only in (None, "idle"):

@@ -3,6 +3,7 @@
 
     make bench-clients                        the first seven parts, in about eight minutes
     make bench-clients PEERS=/opt/new/bin     with etcd, nats-server or redis-server from there
+    make released-build bench-clients BENCH_ARGS='--against build/released/build'
     make bench-clients DRIVERS=go BENCH_ARGS='--only memory --calls 100000 --blob-mib 64'
 
     peers    the Go library on three nodes, next to etcd and NATS through their own Go libraries
@@ -16,7 +17,8 @@
     memory   its private memory early and late in many reads, and with a small and a large blob
 
 All parts but the first two have one node. Settings are the defaults, and values have 64 bytes. The
-programs of a comparison run in turn, and figures are medians. tests/clients/README.md describes the
+programs of a comparison run in turn, and figures are medians. With --against, the other build's
+libraries and server join each turn of the first seven parts. tests/clients/README.md describes the
 programs.
 """
 
@@ -34,13 +36,12 @@ from pathlib import Path
 
 sys.path[1:1] = [str(Path(__file__).parents[1] / folder) for folder in ("system", "clients")]
 
-from conformance.driver import NAMES, command, environment
+from conformance.driver import NAMES, PROGRAMS, command, environment
 from servers import Etcd, JetStream, redis, version
 from transactions import take_turns
 
-from bench import Table
+from bench import Table, add_against, clusters_of
 from harness.client import expect
-from harness.cluster import Cluster
 
 VALUE = "x" * 64
 CONCURRENCY = 16
@@ -74,10 +75,10 @@ TRIAL = 300  # calls or jobs, which show how many a program does in a second
 class Run:
     """One run of a bench program. `memory` has samples of its private memory, in MiB."""
 
-    def __init__(self, variables, name, mode, count, *arguments):
+    def __init__(self, variables, name, mode, count, *arguments, folder=PROGRAMS):
         self.memory = []
         with subprocess.Popen(
-            command("bench", name, mode, count, *arguments),
+            command("bench", name, mode, count, *arguments, folder=folder),
             env=environment(**variables),
             stdout=subprocess.PIPE,
         ) as process:
@@ -110,17 +111,27 @@ def length(options, callers):
     return options.seconds if callers > 1 else options.seconds / 2
 
 
+def programs_of(cluster):
+    """The folder of the bench programs that were built with this cluster's insid."""
+    return Path(cluster.insid).with_name("clients") / "bin"
+
+
+class Build:
+    """The running cluster of one build, with a tenant's client and that build's bench programs."""
+
+    def __init__(self, cluster, api):
+        self.api, self.programs = api, programs_of(cluster)
+        self.urls = [f"http://{node.http_host}:{node.http_port}" for node in cluster.nodes]
+        variables = {"INSI_ENDPOINT": self.urls[0], "INSI_API_KEY": api.token}
+        self.run = functools.partial(Run, variables, folder=self.programs)
+
+
 @contextlib.contextmanager
-def serving(nodes):
-    """Yields a client of a new cluster, and the endpoints."""
-    cluster = Cluster(nodes, limits={"idleTimeout": "1h"})  # the client waits while programs run
-    try:
-        cluster.start().wait_voters()
-        with contextlib.closing(cluster.tenant("bench")) as api:
-            yield api, [f"http://{node.http_host}:{node.http_port}" for node in cluster.nodes]
-    finally:
-        for problem in cluster.finish():
-            print(problem, file=sys.stderr)
+def serving(options, nodes):
+    """Yields a list: this Build, and that of --against."""
+    limits = {"idleTimeout": "1h"}  # the client waits while programs run
+    with clusters_of(options, nodes, limits=limits) as clusters:
+        yield list(itertools.starmap(Build, clusters))
 
 
 @contextlib.contextmanager
@@ -139,10 +150,10 @@ def syncing_redis():
 
 def on_one_node(measure):
     def part(options):
-        with serving(1) as (api, [endpoint]):
-            expect(api.set("bench", VALUE), 200)
-            run = functools.partial(Run, {"INSI_ENDPOINT": endpoint, "INSI_API_KEY": api.token})
-            measure(options, api, run)
+        with serving(options, 1) as ours:
+            for build in ours:
+                expect(build.api.set("bench", VALUE), 200)
+            measure(options, ours)
 
     return part
 
@@ -151,27 +162,28 @@ def measure_peers(rows, options):
     def load(system, mode, callers):
         # A client starts at its first endpoint, so each node has its turn, whichever leads.
         urls = endpoints[system] = endpoints[system][1:] + endpoints[system][:1]
-        program = command("bench", "peers", system, mode, length(options, callers), callers, *urls)
-        output = subprocess.check_output(program, env=environment(INSI_API_KEY=api.token))
+        name, build = ("insi", system) if system in ours else (system, ours[0])
+        arguments = name, mode, length(options, callers), callers, *urls
+        program = command("bench", "peers", *arguments, folder=build.programs)
+        output = subprocess.check_output(program, env=environment(INSI_API_KEY=build.api.token))
         return types.SimpleNamespace(figures=json.loads(output))
 
     table = Table("etcd", "NATS")
-    with serving(3) as (api, ours), running(Etcd(3)) as etcd, running(JetStream()) as nats:
+    with serving(options, 3) as ours, running(Etcd(3)) as etcd, running(JetStream()) as nats:
         print(f"Three nodes each: etcd {version('etcd')}, NATS {version('nats-server')}")
         print("Reads of NATS may be stale.")
         if not nats.syncs:
             print(
                 "THIS NATS CANNOT SYNC EACH WRITE, unlike the others. Name 2.10 or later in PEERS."
             )
-        endpoints = {"insi": ours, "etcd": etcd.urls, "nats": nats.urls}
+        endpoints = {build: build.urls for build in ours} | {"etcd": etcd.urls, "nats": nats.urls}
         for mode, callers, goal in rows:
             systems = [name for name in endpoints if (name, mode) != ("etcd", "jobs")]
             loads = [functools.partial(load, name, mode, callers) for name in systems]
             turns = dict(zip(systems, take_turns(options, "figures", *loads), strict=True))
-            rate, *rates = medians_of(turns, endpoints, "rate")
-            table.add(f"{mode}, {callers} at a time", rate, "/s", rates, goal)
-            cpu, *cpus = medians_of(turns, endpoints, "cpu")
-            table.add("  processor time of the program", cpu, "µs", cpus, "", False)
+            rates, cpus = (medians_of(turns, endpoints, figure) for figure in ("rate", "cpu"))
+            table.add(f"{mode}, {callers} at a time", rates[:-2], "/s", rates[-2:], goal)
+            table.add("  processor time of the program", cpus[:-2], "µs", cpus[-2:], "", False)
     table.print()
 
 
@@ -182,7 +194,7 @@ def medians_of(turns, systems, figure):
     ]
 
 
-def measure_redis(pairs, options, api, run, modes=("set", "get")):
+def measure_redis(pairs, options, ours, modes=("set", "get")):
     table = Table("Redis")
     with syncing_redis() as server:
         theirs = functools.partial(Run, {"REDIS_PORT": str(server.port)})
@@ -195,17 +207,17 @@ def measure_redis(pairs, options, api, run, modes=("set", "get")):
 
             loads = [
                 sized(functools.partial(load, *side), length(options, callers))
-                for side in ((run, name), (theirs, rival))
+                for side in [*((build.run, name) for build in ours), (theirs, rival)]
             ]
-            rate, base = map(statistics.median, take_turns(options, "rate", *loads))
+            *rates, base = map(statistics.median, take_turns(options, "rate", *loads))
             what = f"{name} and {rival}: {mode}, {callers} at a time"
-            table.add(what, rate, "/s", base)
+            table.add(what, rates, "/s", base)
     table.print()
 
 
 @on_one_node
-def measure_calls(options, api, run):
-    table = Table()
+def measure_calls(options, ours):
+    table, run = Table(), ours[0].run
     for name in NAMES:
         for mode in ("get", "set"):
             for concurrency in (1, CONCURRENCY):
@@ -225,8 +237,8 @@ def measure_calls(options, api, run):
 
 
 @on_one_node
-def measure_jobs(options, api, run):
-    def work(name, count):
+def measure_jobs(options, ours):
+    def work(api, run, name, count):
         expect(api.queue_new("bench"), 200)
         push = {"call": "/queue/push", "key": "bench", "value": VALUE}
         total = count + SPARE_JOBS
@@ -240,43 +252,46 @@ def measure_jobs(options, api, run):
 
     with syncing_redis() as server:
         variables = {"REDIS_PORT": str(server.port)}
-        loads = [functools.partial(work, name) for name in NAMES]
+        loads = [functools.partial(work, one.api, one.run, name) for name in NAMES for one in ours]
         loads += [
             lambda count, rival=rival: Run(variables, rival, "work", count, CONCURRENCY)
             for rival in RIVALS
         ]
         rates = list(take_turns(options, "rate", *(sized(load, options.seconds) for load in loads)))
     table, medians = Table(*RIVALS.values()), list(map(statistics.median, rates))
-    for name, rate in zip(NAMES, medians, strict=False):
-        table.add(f"{name}: jobs, {CONCURRENCY} at a time", rate, "/s", medians[len(NAMES) :])
+    for name in NAMES:
+        own = [medians.pop(0) for _ in ours]
+        table.add(f"{name}: jobs, {CONCURRENCY} at a time", own, "/s", medians[-len(RIVALS) :])
     table.print()
 
 
 def measure_celery(options):
-    def load(url):
+    def load(url, folder=PROGRAMS):
         variables = {"CELERY_BROKER_URL": url, "CELERY_RESULT_BACKEND": url}
         variables["PYTHONWARNINGS"] = "ignore:You're running the worker with superuser"
-        return functools.partial(Run, variables, "celery", "prefork", count, CELERY_PROCESSES)
+        return lambda: Run(variables, "celery", "prefork", count, CELERY_PROCESSES, folder=folder)
 
     count = max(TRIAL, int(500 * options.seconds))
-    with serving(1) as (api, [endpoint]), syncing_redis() as server:
-        urls = [endpoint.replace("http://", f"insi://:{api.token}@")]
-        urls += [f"redis://127.0.0.1:{server.port}"]
-        ours, theirs = (
-            {name: statistics.median(run[name] for run in runs) for name in runs[0]}
-            for runs in take_turns(options, "figures", *map(load, urls))
-        )
+    with serving(options, 1) as ours, syncing_redis() as server:
+        loads = [
+            load(build.urls[0].replace("http://", f"insi://:{build.api.token}@"), build.programs)
+            for build in ours
+        ]
+        loads += [load(f"redis://127.0.0.1:{server.port}")]
+        turns = dict(zip(loads, take_turns(options, "figures", *loads), strict=True))
     table, what = Table("Redis"), f"Celery: tasks, prefork with {CELERY_PROCESSES} processes"
-    table.add(what, count / ours["seconds"], "/s", count / theirs["seconds"], target="1.5 x Redis")
+    *own, theirs = (count / seconds for seconds in medians_of(turns, loads, "seconds"))
+    table.add(what, own, "/s", theirs, target="1.5 x Redis")
     for name in ("median", "p99"):
         what = f"Celery: from delay to the result, {name}"
-        table.add(what, ours[name] * 1000, "ms", theirs[name] * 1000, higher_is_better=False)
+        *own, theirs = (seconds * 1000 for seconds in medians_of(turns, loads, name))
+        table.add(what, own, "ms", theirs, higher_is_better=False)
     table.print()
 
 
 @on_one_node
-def measure_memory(options, api, run):
-    table = Table()
+def measure_memory(options, ours):
+    table, api, run = Table(), ours[0].api, ours[0].run
     for name in NAMES:
         samples = run(name, "get", options.calls, CONCURRENCY).memory
         quarter = max(len(samples) // 4, 1)
@@ -313,6 +328,7 @@ def main():
     parser.add_argument("--turns", type=int, default=3, help="of each comparison (3)")
     parser.add_argument("--calls", type=int, default=1_000_000, help="for memory (1000000)")
     parser.add_argument("--blob-mib", type=int, default=1024, help="for memory (1024)")
+    add_against(parser)
     options = parser.parse_args()
     if min(options.seconds, options.turns, options.calls, options.blob_mib) <= 0:
         parser.error("all numbers must be above 0")

@@ -27,7 +27,9 @@ from bench import (  # noqa: E402
     TURNS,
     Load,
     Table,
+    add_against,
     add_load,
+    clusters_of,
     fdatasync_ms,
     fill,
     in_turn,
@@ -80,13 +82,12 @@ def gap_ms(nodes, token, event):
     return longest, [error for writer in writers for error in writer.errors]
 
 
-def measure_etcd(table, cluster, seconds):
+def measure_etcd(table, clusters, seconds):
     if not Etcd.is_there():
         print("etcd-server is not installed: left out")
         return
-    leader = cluster.wait_leader()
-    client = cluster.tenant("bench")
-    fill(client)
+    for _, client in clusters:
+        fill(client)
     etcd = Etcd(3).start()
     load(etcd.port, ["etcd", "set"], 64, 4)  # its keys
     for call, connections, target in (
@@ -96,13 +97,15 @@ def measure_etcd(table, cluster, seconds):
         ("get", 128, ">= 10 times etcd"),
     ):
         turn_seconds = -(-seconds // TURNS)
-        ours, theirs = in_turn(
-            lambda: load(leader.http_port, ["insi", call, client.token], connections, turn_seconds),
+        *ours, theirs = in_turn(
+            clusters,
+            call,
+            connections,
+            turn_seconds,
             lambda _: load(etcd.port, ["etcd", call], connections, turn_seconds),
         )
         add_load(table, f"{call.upper()} at the leader", connections, ours, [theirs], target)
     etcd.stop()
-    client.close()
 
 
 def measure_speed(table, cluster, seconds):
@@ -114,7 +117,7 @@ def measure_speed(table, cluster, seconds):
     for place, node in (("leader", leader), ("follower", cluster.followers(leader)[0])):
         for call, connections in (("get", 64), ("set", 64), ("get", 1), ("set", 1)):
             ours = load(node.http_port, ["insi", call, client.token], connections, seconds)
-            add_load(table, f"{call.upper()} at the {place}", connections, ours, [])
+            add_load(table, f"{call.upper()} at the {place}", connections, [ours], [])
     client.close()
 
 
@@ -259,7 +262,6 @@ def measure_event(table, what, event, rounds, target):
 
 PARTS = {
     "speed": measure_speed,
-    "etcd": measure_etcd,
     "services": measure_services,
     "snapshot": measure_snapshot,
 }
@@ -269,7 +271,8 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--seconds", type=int, default=8, help="of each load (8)")
     parser.add_argument("--rounds", type=int, default=5, help="of each failure (5)")
-    parser.add_argument("--only", choices=[*PARTS, "failover", "stop"])
+    parser.add_argument("--only", choices=[*PARTS, "etcd", "failover", "stop"])
+    add_against(parser)
     options = parser.parse_args()
     table = Table()
     for name, measure in PARTS.items():
@@ -281,6 +284,9 @@ def main():
         finally:
             for problem in cluster.finish():
                 print(problem, file=sys.stderr)
+    if options.only in (None, "etcd"):
+        with clusters_of(options, 3) as clusters:
+            measure_etcd(table, clusters, options.seconds)
     if options.only in (None, "failover"):
         limit = f"<= {2 * ELECTION_MS} ms"
         measure_event(table, "leader's node killed", kill_node, options.rounds, limit)

@@ -1,12 +1,11 @@
 #!/usr/bin/python3
 """Compares the CPU time of a request, over a whole node, with that of another build.
 
-    python3 tests/bench/cost.py OTHER/build/insid [--rounds N]
+    make released-build && python3 tests/bench/cost.py build/released/build [--rounds N]
 
-Compile both with the same flags; those in build/releases are not optimized. The two nodes take
-short turns on one core, so other load hits both alike. Each round starts them again, because the
-layout of a process's memory matters too. A line has the mean of the rounds, and twice its standard
-error."""
+The two nodes take short turns on one core, so other load hits both alike. Each round starts them
+again, because the layout of a process's memory matters too. A line has the mean of the rounds, and
+twice its standard error."""
 
 import argparse
 import os
@@ -19,6 +18,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "system"))
 
+from bench import insid_of
 from harness import binaries, processes
 from harness.client import Answer, Client, expect
 from harness.cluster import Cluster
@@ -41,9 +41,8 @@ CALLS: dict[str, Call] = {
 
 
 def start(stack: ExitStack, insid: str) -> tuple[Node, Client]:
-    cluster = Cluster(1)
+    cluster = Cluster(1, insid=insid)
     stack.callback(cluster.finish)
-    cluster.nodes[0].insid = insid
     client = stack.enter_context(closing(cluster.start().tenant("bench")))
     expect(client.queue_new("queue"), 200)
     for first in range(0, len(KEYS), 1000):
@@ -73,11 +72,11 @@ def run_round(other: str) -> dict[str, float]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    parser.add_argument("other", type=Path)
+    parser.add_argument("other", type=insid_of)
     parser.add_argument("--rounds", type=int, default=30)
     options = parser.parse_args()
     os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
-    rounds = [run_round(str(options.other.resolve())) for _ in range(options.rounds)]
+    rounds = [run_round(options.other) for _ in range(options.rounds)]
     for name in CALLS:
         more = [one[name] for one in rounds]
         error = statistics.stdev(more) / len(more) ** 0.5

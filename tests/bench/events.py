@@ -22,7 +22,7 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "system"))
 
-from bench import Table  # noqa: E402
+from bench import Table, add_against, clusters_of, finish  # noqa: E402
 from harness import binaries, processes  # noqa: E402
 from harness.cluster import Cluster  # noqa: E402
 from harness.wait import until  # noqa: E402
@@ -125,21 +125,28 @@ class Deliveries:
             print(f"{self.wire} lost subscribers or events: {report}", file=sys.stderr)
 
 
-def measure_speed(table, seconds, others):
-    cluster = Cluster(sessions={"maxConnections": 2 * SUBSCRIBERS}).start()
-    node = cluster.nodes[0]
-    token = cluster.create_key("bench")
-    ours = Deliveries("insi", node.http_port, node.process.pid, seconds, token)
-    finish(cluster)
+def our_deliveries(options, wire, size=EVENT_BYTES):
+    """Of each build."""
+    runs = []
+    with clusters_of(options, 1, sessions={"maxConnections": 2 * SUBSCRIBERS}) as clusters:
+        for cluster, client in clusters:
+            port, pid = cluster.nodes[0].http_port, cluster.nodes[0].process.pid
+            runs.append(Deliveries(wire, port, pid, options.seconds, client.token, size))
+    return runs
+
+
+def measure_speed(table, options, others):
+    ours = our_deliveries(options, "insi")
     theirs = []
     for server in others:
         server.start()
-        theirs.append(Deliveries(server.name, server.port, server.process.pid, seconds))
+        theirs.append(Deliveries(server.name, server.port, server.process.pid, options.seconds))
         server.stop()
 
     def row(what, attribute, unit, target="", higher_is_better=True):
         values = [getattr(one, attribute) for one in theirs]
-        table.add(what, getattr(ours, attribute), unit, values, target, higher_is_better)
+        own = [getattr(one, attribute) for one in ours]
+        table.add(what, own, unit, values, target, higher_is_better)
 
     row(f"deliveries, {SUBSCRIBERS:,} subscribers", "rate", "/s", ">= 500,000")
     row("  from publish to delivery, p50", "p50", "ms", "", False)
@@ -207,11 +214,6 @@ def measure_idle(table):
     finish(cluster)
 
 
-def finish(cluster):
-    for problem in cluster.finish():
-        print(problem, file=sys.stderr)
-
-
 def allow_files():
     """Descriptors for so many sockets on either side: of the clients and of what is started."""
     wanted = 2 * IDLE_SUBSCRIBERS
@@ -230,6 +232,7 @@ def take_options(description, others):
     parser.add_argument("--seconds", type=int, default=8, help="of each load (8)")
     parser.add_argument("--only", choices=["speed", "latency", "idle"])
     parser.add_argument(f"--no-{others}", dest="is_alone", action="store_true", help="measure only INSI")
+    add_against(parser)
     return parser.parse_args()
 
 
@@ -253,7 +256,7 @@ def main():
     measure(
         options,
         table,
-        speed=lambda: measure_speed(table, options.seconds, others),
+        speed=lambda: measure_speed(table, options, others),
         latency=lambda: measure_latency(table, options.seconds),
         idle=lambda: measure_idle(table),
     )

@@ -24,12 +24,11 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "system"))
 
-from events import finish
 from small_clients import at, run_small
 from steady import fill
-from transactions import CONNECTIONS, add_comparison, insid_of, take_turns
+from transactions import CONNECTIONS, add_comparison, take_turns
 
-from bench import TURNS, Load, Table, load
+from bench import TURNS, Load, Table, add_against, finish, load
 from bench import fill as fill_for_wrk
 from harness import binaries
 from harness.client import Answer, Client, expect
@@ -52,8 +51,7 @@ SETTINGS = {"cache": {"maxBytes": "4GiB"}, "raft": {"snapshotLogSize": "16GiB"}}
 
 @contextlib.contextmanager
 def serving(insid: str = binaries.INSID) -> Iterator[Cluster]:
-    cluster = Cluster(**SETTINGS)
-    cluster.nodes[0].insid = insid
+    cluster = Cluster(insid=insid, **SETTINGS)
     try:
         yield cluster.start()
     finally:
@@ -328,7 +326,7 @@ def main() -> None:
     parser.add_argument("--states", nargs="+", choices=STATES, default=STATES, help="of pages")
     parser.add_argument("--size", type=int, default=1_000_000, help="many jobs or keys (a million)")
     parser.add_argument("--turns", type=int, default=TURNS, help=f"of each comparison ({TURNS})")
-    parser.add_argument("--against", type=insid_of, metavar="BUILD", help="a folder with insid")
+    add_against(parser)
     options = parser.parse_args()
     if options.size < FEW or options.turns < 1:
         parser.error(f"--size must be at least {FEW}, and --turns at least 1")

@@ -19,12 +19,14 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "system"))
 
-from events import Talker, finish
+from events import Talker
 from servers import Etcd
 
+from bench import add_against, finish
 from harness import maps
 from harness.client import Client, expect
 from harness.cluster import Cluster
@@ -125,7 +127,7 @@ def measure_restarts(node: Node, token: str) -> None:
 
 
 @contextlib.contextmanager
-def insi(nodes: int, keys: int, options: argparse.Namespace, **settings: dict) -> Iterator[Target]:
+def insi(nodes: int, keys: int, options: argparse.Namespace, **settings: Any) -> Iterator[Target]:
     cluster = Cluster(nodes, **settings)
     expiry = int(Path("/proc/sys/vm/dirty_expire_centisecs").read_text()) / 100
     backups: list[socket.socket] = []
@@ -241,16 +243,21 @@ def main() -> None:
         default="",
         help="a command that runs insid with limits, such as 'systemd-run --scope -p MemoryMax=1G'",
     )
+    add_against(parser)
     options = parser.parse_args()
     rows = [(options.server, options.nodes, options.keys, options.rates)] if options.keys else ROWS
     for server, nodes, keys, rates in rows:
         if server == "etcd" and not Etcd.is_there():
             print("etcd-server is not installed: left out")
             continue
-        print(f"{server}, {nodes} node{'s' * (nodes > 1)}, {keys:,} keys", flush=True)
-        with servers[server](nodes, keys, options) as target:
-            for rate in rates:
-                measure(target, nodes, keys, rate, options.seconds)
+        starts = {server: servers[server]}
+        if options.against and server != "etcd":
+            starts["other build"] = functools.partial(servers[server], insid=options.against)
+        for name, start in starts.items():
+            print(f"{name}, {nodes} node{'s' * (nodes > 1)}, {keys:,} keys", flush=True)
+            with start(nodes, keys, options) as target:
+                for rate in rates:
+                    measure(target, nodes, keys, rate, options.seconds)
 
 
 if __name__ == "__main__":

@@ -28,7 +28,7 @@ from types import SimpleNamespace
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "system"))
 
-from bench import TURNS, Table, fill, load  # noqa: E402
+from bench import TURNS, Table, add_against, fill, load  # noqa: E402
 from harness import binaries, processes, quotas  # noqa: E402
 from harness.client import expect  # noqa: E402
 from harness.cluster import Cluster  # noqa: E402
@@ -51,9 +51,7 @@ GROUPS = {  # ten take the topic "grouped", and the others have topics that rese
 @contextlib.contextmanager
 def serving(options, count, insid=binaries.INSID):
     """Starts a cluster. Yields a function that prepares a load of its leader."""
-    cluster = Cluster(count)
-    for node in cluster.nodes:
-        node.insid = insid
+    cluster = Cluster(count, insid=insid)
 
     def prepare(call, connections, groups=None):
         port = cluster.wait_leader().http_port
@@ -196,19 +194,12 @@ PARTS = {
 }
 
 
-def insid_of(build):
-    insid = os.path.join(os.path.abspath(build), "insid")
-    if not os.access(insid, os.X_OK):
-        raise argparse.ArgumentTypeError(f"{build} has no program insid")
-    return insid
-
-
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--seconds", type=int, default=1, help="of each load in each turn (1)")
     parser.add_argument("--turns", type=int, default=TURNS, help=f"of each comparison ({TURNS})")
     parser.add_argument("--only", choices=PARTS)
-    parser.add_argument("--against", type=insid_of, metavar="BUILD", help="another build folder")
+    add_against(parser)
     options = parser.parse_args()
     if min(options.seconds, options.turns) < 1:
         parser.error("--seconds and --turns must be at least 1")

@@ -12,7 +12,7 @@ while nothing changes.
 
 import time
 
-from bench import Table
+from bench import Table, finish
 from events import (
     IDLE_SUBSCRIBERS,
     IN_FLIGHT,
@@ -24,9 +24,9 @@ from events import (
     Deliveries,
     Publishers,
     Subscribers,
-    finish,
     measure,
     memory_kib,
+    our_deliveries,
     take_options,
 )
 from harness.cluster import Cluster
@@ -35,24 +35,21 @@ from servers import Etcd
 VALUE_BYTES = 64
 
 
-def measure_speed(table, seconds, with_etcd):
-    cluster = Cluster(sessions={"maxConnections": 2 * SUBSCRIBERS}).start()
-    node = cluster.nodes[0]
-    token = cluster.create_key("bench")
-    ours = Deliveries("watch", node.http_port, node.process.pid, seconds, token, VALUE_BYTES)
-    finish(cluster)
+def measure_speed(table, options, with_etcd):
+    ours = our_deliveries(options, "watch", VALUE_BYTES)
     theirs = None
     if with_etcd:
         etcd = Etcd().start()
-        theirs = Deliveries("etcd", etcd.port, etcd.processes[0].pid, seconds, "", VALUE_BYTES)
+        theirs = Deliveries("etcd", etcd.port, etcd.processes[0].pid, options.seconds, "", VALUE_BYTES)
         etcd.stop()
     for what, attribute, unit, target in [
         (f"frames, {SUBSCRIBERS:,} watchers", "rate", "/s", ">= 500,000"),
         ("  CPU of the server for one", "cpu_us", "us", ""),
     ]:
         other = getattr(theirs, attribute) if theirs else None
-        table.add(what, getattr(ours, attribute), unit, other, target, attribute == "rate")
-    table.add("  from SET to frame, p50", ours.p50, "ms")
+        own = [getattr(one, attribute) for one in ours]
+        table.add(what, own, unit, other, target, attribute == "rate")
+    table.add("  from SET to frame, p50", [one.p50 for one in ours], "ms")
 
 
 def measure_latency(table, seconds):
@@ -99,7 +96,7 @@ def main():
     measure(
         options,
         table,
-        speed=lambda: measure_speed(table, options.seconds, Etcd.is_there() and not options.is_alone),
+        speed=lambda: measure_speed(table, options, Etcd.is_there() and not options.is_alone),
         latency=lambda: measure_latency(table, options.seconds),
         idle=lambda: measure_idle(table),
     )

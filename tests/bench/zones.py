@@ -26,6 +26,7 @@ import sys
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 sys.path[1:1] = [str(Path(__file__).parents[1] / folder) for folder in ("system", "clients")]
@@ -33,8 +34,9 @@ sys.path[1:1] = [str(Path(__file__).parents[1] / folder) for folder in ("system"
 from conformance.driver import command, environment
 from servers import Etcd, JetStream, version
 
-from bench import show
-from clients import CALLERS, length, running
+from bench import add_against, finish, show
+from clients import CALLERS, length, programs_of, running
+from harness.binaries import INSID
 from harness.cluster import Cluster
 from harness.network import Network, Unavailable, address
 
@@ -81,11 +83,13 @@ def handshake_seconds(cluster: Cluster) -> float:
 class Zones:
     """The servers of the chosen systems. They end with the stack."""
 
-    def __init__(self, stack: contextlib.ExitStack, ms: float, systems: list[str]) -> None:
-        self.cluster = Cluster(len(ZONES), network=True)
+    def __init__(
+        self, stack: contextlib.ExitStack, ms: float, systems: list[str], insid: str = INSID
+    ) -> None:
+        self.cluster = Cluster(len(ZONES), network=True, insid=insid)
         self.network = self.cluster.network
         delay = stack.enter_context(contextlib.ExitStack())  # nodes need the network to stop
-        stack.callback(self.finish)
+        stack.callback(finish, self.cluster)
         delay.enter_context(delayed(self.network, ms))
         self.cluster.start().wait_voters()
         self.token = self.cluster.create_key("bench")
@@ -102,10 +106,6 @@ class Zones:
             print(f"NATS {version('nats-server')}: its reads may be stale{warning}")
             self.rate(0, "nats", "jobs", 0.1, 1, *self.nats.urls)  # creates the streams
 
-    def finish(self) -> None:
-        for problem in self.cluster.finish():
-            print(problem, file=sys.stderr)
-
     def endpoints(self, system: str, mode: str) -> list[str]:
         if system.startswith("insi"):
             urls = [f"http://{node.http_host}:{node.http_port}" for node in self.cluster.nodes]
@@ -119,7 +119,8 @@ class Zones:
         return urls[first:] + urls[:first]
 
     def rate(self, zone: int, *arguments: object) -> float:
-        program = self.network.enter(zone) + command("bench", "peers", *arguments)
+        program = self.network.enter(zone)
+        program += command("bench", "peers", *arguments, folder=programs_of(self.cluster))
         variables = environment(
             INSI_API_KEY=self.token, BENCH_LOCK=self.cluster.scratch.file("turn")
         )
@@ -136,12 +137,16 @@ class Zones:
         return statistics.mean(1 / rate for rate in rates) / self.round_trip
 
 
-def print_table(zones: Zones, options: argparse.Namespace) -> None:
-    row = "{:28}" + "{:>13}" * len(options.systems)
-    print(row.format("", *options.systems))
+def print_table(stack: contextlib.ExitStack, ms: float, options: argparse.Namespace) -> None:
+    zones = Zones(stack, ms, options.systems)
+    columns = {system: partial(zones.measure, system) for system in options.systems}
+    if options.against:  # in a network of its own, because it has the same ports
+        columns["other build"] = partial(Zones(stack, ms, [], options.against).measure, "insi")
+    row = "{:28}" + "{:>13}" * len(columns)
+    print(row.format("", *columns))
     for title, mode, callers in map(ROWS.get, options.only):
         seconds = length(options, callers)
-        figures = [zones.measure(system, mode, seconds, callers) for system in options.systems]
+        figures = [measure(mode, seconds, callers) for measure in columns.values()]
         print(row.format(title, *(show(figure, "") for figure in figures)), flush=True)
     print()
 
@@ -156,13 +161,14 @@ def main() -> None:
     parser.add_argument(
         "--seconds", type=float, default=1, help="in each zone; one caller: half (1)"
     )
+    add_against(parser)
     options = parser.parse_args()
     if min(options.seconds, *options.ms) <= 0:
         parser.error("all numbers must be above 0")
     try:
         for ms in options.ms:
             with contextlib.ExitStack() as stack:
-                print_table(Zones(stack, ms, options.systems), options)
+                print_table(stack, ms, options)
     except Unavailable as reason:
         sys.exit(f"cannot build the network, which needs root and /dev/net/tun: {reason}")
 

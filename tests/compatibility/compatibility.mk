@@ -54,6 +54,15 @@ released-conformance: all released-programs
 changed-conformance: $(RELEASED)/Makefile
 	+$(Q)INSI_TEST_CHANGED_SINCE=$(RELEASED) $(submake) conformance
 
+## make released-build  the last release, optimized, with today's bench programs on its libraries.
+##                    Benchmarks add it to their turns with BENCH_ARGS='--against build/released/build'
+.PHONY: released-build
+released-build:
+	$(Q)rm -rf $(BUILD)/released && mkdir -p $(BUILD)/released
+	$(Q)git archive $(lastword $(RELEASES)) | tar -x -C $(BUILD)/released
+	$(Q)cp -r tests/bench/clients tests/bench/rivals $(BUILD)/released/tests/bench
+	+$(Q)$(submake) -C $(BUILD)/released BUILD=build all programs-clients bench-rivals
+
 ## make bench-faults  prints each pause of make test-faults (PYTEST_ARGS=);
 ##                    bench-faults-released does so with the libraries and insic of the last release
 MEASURE_FAULTS = INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 -m pytest -q -p no:cacheprovider \

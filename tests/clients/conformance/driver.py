@@ -27,9 +27,9 @@ ALARMS = re.compile(r"DATA RACE|Exception in thread|never retrieved|was destroye
 also_green = pytest.mark.parametrize("name", NAMES + GREEN)
 
 
-def command(kind, name, *arguments):
+def command(kind, name, *arguments, folder=PROGRAMS):
     """Of a driver, shop or bench program. It ends with the thread that starts it."""
-    path = os.path.join(PROGRAMS, f"{kind}-{name}")
+    path = os.path.join(folder, f"{kind}-{name}")
     assert os.access(path, os.X_OK), f"{path} is missing: make programs-clients"
     hears_ctrl_c = ["env", "--default-signal=INT"]  # a shell ignores it for background commands
     return ["setpriv", "--pdeathsig", "KILL", *hears_ctrl_c, path, *map(str, arguments)]

@@ -4,6 +4,7 @@ import contextlib
 import os
 import signal
 
+from .binaries import INSID
 from .client import Dropped
 from .network import Network, address
 from .node import Node
@@ -20,7 +21,8 @@ class Cluster:
     network: gives the nodes a network of their own (network.py); proxies: and one proxy for each
     link between them (proxy.py). Both need root: network.Unavailable."""
 
-    def __init__(self, count=1, network=False, proxies=False, **options):
+    def __init__(self, count=1, network=False, proxies=False, insid=INSID, **options):
+        self.insid = insid
         self.network = Network(count) if network or proxies else None
         self.proxies = Proxies(self.network, RAFT_PORT) if proxies else None
         hosts = [address(number) for number in range(count)] if self.network else None
@@ -87,7 +89,7 @@ class Cluster:
         node.log.wait_for("config_reloaded", position, process="gateway0")
 
     def _node(self, node_id):
-        return Node(node_id, self.config_path, self.settings, self.scratch.path)
+        return Node(node_id, self.config_path, self.settings, self.scratch.path, self.insid)
 
     def add_node(self):
         """One more node of the file, not started. The others need not know."""
