@@ -95,6 +95,7 @@ class Connection:
         self.reader, self.writer = reader, writer
         self.node_reader = self.node_writer = None
         self.fate = None  # an action that takes the place of all rules
+        self.delayed = []  # what send() has not written yet
 
     async def serve(self):
         """Reads on while a request is under way, so that the node notices a client that leaves."""
@@ -174,17 +175,26 @@ class Connection:
         if not answer.pieces:
             length = len(answer.body) or answer.headers.get("content-length", 0)
             head = format_head(first, answer.headers, f"content-length: {length}")
-            self.writer.write(head + answer.body[: length // 2 if answer.cut else None])
+            self.send(head + answer.body[: length // 2 if answer.cut else None])
             if answer.cut:
                 self.writer.close()
             return
-        self.writer.write(format_head(first, answer.headers, "transfer-encoding: chunked"))
+        self.send(format_head(first, answer.headers, "transfer-encoding: chunked"))
         async for piece in answer.pieces:
             await self.proxy.thawed[self.node].wait()
-            self.writer.write(b"%x\r\n%s\r\n" % (len(piece), piece))
+            self.send(b"%x\r\n%s\r\n" % (len(piece), piece))
             await self.writer.drain()
             self.proxy.pieces.append(piece)
-        self.writer.write(b"0\r\n\r\n")
+        self.send(b"0\r\n\r\n")
+
+    def send(self, data):
+        """Does not wait, so that the delays of a stream's pieces do not add up."""
+        late_by = self.proxy.late_by[self.node]
+        if late_by or self.delayed:
+            self.delayed.append(data)
+            self.proxy.loop.call_later(late_by, lambda: self.writer.write(self.delayed.pop(0)))
+        else:
+            self.writer.write(data)
 
     def abort(self):
         for writer in (self.writer, self.node_writer):
@@ -341,6 +351,7 @@ class Proxy:
         self.change_answer = lambda request, answer: answer
         self.thawed = [asyncio.Event() for _ in nodes]
         self.is_cut = [False for _ in nodes]
+        self.late_by = [0 for _ in nodes]  # seconds, also for open streams and long polls
         self.connections = set()
         self.loop = asyncio.new_event_loop()
         self.thread = threading.Thread(target=self.loop.run_forever, daemon=True)

@@ -5,11 +5,12 @@ import functools
 import signal
 import time
 
-from conformance.proxy import Proxy, delay, is_write, relay, reply
+from conformance.proxy import Proxy, is_write, relay, reply
 
 from fake_server import Answer
 
 FIRST, LEADER, HEALTHY = range(3)  # the nodes, in the order of every program's endpoints
+LATE_SECONDS = 1
 STALL_SECONDS = 15
 
 
@@ -62,14 +63,15 @@ def cut_off(site, node):
 
 @contextlib.contextmanager
 def late(site, node):
-    site.actions[node] = delay(answer_by=1)
+    site.late_by[node] = LATE_SECONDS
     yield
-    site.actions.clear()
+    site.late_by[node] = 0
 
 
 @contextlib.contextmanager
 def proxy_error(status, site, node):
-    """Connections stay open, or consumers would leave the node without seeing the status."""
+    """Connections stay open, or consumers would leave the node without seeing the status.
+    Open streams never see it: conformance/test_refusals.py covers them."""
     site.actions[node] = reply(Answer(status, b"no route\n", {"content-type": "text/plain"}))
     yield
     site.actions.clear()

@@ -113,6 +113,10 @@ def test_programs_pause_and_lose_nothing(case, make_cluster, servers, get_driver
         if one.error or one not in pauses
     ]
     assert not problems, "\n".join(problems)
+    if fault is faults.late:
+        kind = programs.Subscriber if node == faults.FIRST else programs.Calls
+        longest = max(pause for one, pause in pauses.items() if type(one) is kind)
+        assert longest >= faults.LATE_SECONDS, f"the fault has missed {kind.__name__}"
     for program, pause in pauses.items():
         if program.goal and fault is not faults.late:  # a program may keep a late node
             bound = pauses[everyone[0]] + program.goal + SLACK_SECONDS
