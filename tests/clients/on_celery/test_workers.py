@@ -118,22 +118,31 @@ def test_a_time_limit_starts_after_the_ack(db, proxy, make_app, pool):
     worker.wait_for(f"add[{quick.id}] succeeded")
 
 
-def test_a_child_that_waits_for_its_ack_survives_a_shrink_and_a_stop(
-    db, proxy, make_app, monkeypatch
-):
+def test_a_child_that_waits_for_its_ack_survives_a_stop(db, proxy, make_app, monkeypatch):
     monkeypatch.setenv("MP_LOG", "1")  # shows billiard's log
     proxy.on(faults.has("/queue/remove"), faults.hold(passes := threading.Event()))
     app = make_app(second_broker=f"insi://:wrong@{proxy.urls[0].removeprefix('http://')}")
     worker = app.start_worker("--loglevel=DEBUG", pool="prefork")
     result = add.apply_async((1, 2), soft_time_limit=PATIENCE)
     proxy.wait_for(faults.has("/queue/remove"), timeout=PATIENCE)
-    assert "cannot shrink" in str(app.control.pool_shrink(reply=True, limit=1, timeout=PATIENCE))
     worker.process.send_signal(signal.SIGTERM)
     worker.wait_for("Stopping Pool")
     passes.set()
     assert worker.process.wait(PATIENCE) == 0 and result.get(0) == 3
     assert worker.log.read_text().count("ensured messages consumed") == 2  # of both children
     assert db.queue("celery").length() == insi.QueueLength()
+
+
+def test_a_shrink_takes_only_children_that_wait_for_no_ack(db, proxy, make_app):
+    proxy.on(faults.has("/queue/remove"), faults.hold(passes := threading.Event()))
+    app = make_app()
+    app.start_worker(pool="prefork")
+    result = add.apply_async((1, 2), soft_time_limit=PATIENCE)
+    proxy.wait_for(faults.has("/queue/remove"), timeout=PATIENCE)
+    for count, reply in [(1, "will shrink"), (2, "All processes busy")]:
+        assert reply in str(app.control.pool_shrink(count, reply=True, limit=1, timeout=PATIENCE))
+    passes.set()
+    assert result.get(PATIENCE) == 3
 
 
 def test_a_worker_outlasts_the_refusals_of_a_proxy(db, proxy, make_app):

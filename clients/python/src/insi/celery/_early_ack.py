@@ -9,6 +9,9 @@ A time limit must not interrupt that call: the cluster could remove a job whose 
 
 import contextlib
 import functools
+import itertools
+import mmap
+import os
 import weakref
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -25,14 +28,17 @@ from .._net.threads import run
 from ._transport import Message
 
 _LONGEST_OUTAGE = 24 * 3600
+_TICKETS = 65536  # far more than the tasks that wait in a pool
 
 _worker_app: Any = default_app  # a child that was spawned instead of forked has only this
+_pids = memoryview(bytearray()).cast("i")  # the child that has each ticket; shared with forks
 
 
 def note_app(sender: Any, **rest: Any) -> None:
     """Receives the signal `worker_init`. Any later `Celery()` replaces `current_app`."""
-    global _worker_app
+    global _worker_app, _pids
     _worker_app = sender.app
+    _pids = memoryview(mmap.mmap(-1, _TICKETS * _pids.itemsize)).cast("i")
 
 
 def wrap_pool(sender: Any, request: Any, **rest: Any) -> None:
@@ -49,11 +55,14 @@ class _Trace:
     queue: str
     job: str
     session: Session | None = None
-    acks_when_unpickled: bool = False
+    ticket: int | None = None
+    """With an index into `_pids`, the child acks as soon as it unpickles the task."""
 
     def __reduce__(self) -> tuple[Any, ...]:
         fields = self.trace, self.queue, self.job  # a pool's child has its own session
-        return (_Trace.ack, (_Trace(*fields),)) if self.acks_when_unpickled else (_Trace, fields)
+        if self.ticket is None:
+            return _Trace, fields
+        return _ack_in_child, (_Trace(*fields), self.ticket)
 
     def __call__(self, *arguments: Any, **options: Any) -> Any:
         return self.ack()(*arguments, **options)
@@ -75,6 +84,12 @@ class _Trace:
         return functools.partial(_skip, reason)
 
 
+def _ack_in_child(trace: _Trace, ticket: int) -> Callable[..., Any]:
+    if _pids:
+        _pids[ticket] = os.getpid()
+    return trace.ack()
+
+
 def _skip(reason: str, name: str, id: str, *arguments: Any, **options: Any) -> Any:
     log.warning("skipping task %s[%s]: %s", name, id, reason)
     try:
@@ -94,7 +109,8 @@ class _Apply:
 
     def __init__(self, pool: Any) -> None:
         self._pool, self._on_apply = pool, pool.on_apply
-        self._in_children: weakref.WeakSet[Any] = weakref.WeakSet()
+        self._in_children: weakref.WeakKeyDictionary[Any, int] = weakref.WeakKeyDictionary()
+        self._tickets = itertools.count()
         if pool.uses_semaphore:  # only prefork does
             pool.shrink = functools.partial(self._shrink, pool.shrink)
 
@@ -116,20 +132,29 @@ class _Apply:
 
     def _apply_in_child(self, trace: _Trace, *arguments: Any, **options: Any) -> Any:
         """A child unpickles a task before it accepts it, and the limits start only then."""
-        trace.acks_when_unpickled = True
+        trace.ticket = ticket = next(self._tickets) % _TICKETS
+        if _pids:
+            _pids[ticket] = 0
         if result := self._on_apply(trace, *arguments, **options):
-            self._in_children.add(result)
+            self._in_children[result] = ticket
             # When the consumer stops, the pool discards all tasks that are not yet accepted. This
-            # one may still run, so the pool must enforce its limits and read its outcome. It may also
-            # never be accepted, so it must no longer prevent a shrink.
+            # one may still run, so the pool must enforce its limits and read its outcome. It may
+            # also never be accepted, so it must no longer prevent a shrink.
             result.discard = self._in_children.clear
         return result
 
     def _shrink(self, shrink: Callable[[int], None], n: int = 1) -> None:
-        """A child that waits for its ack seems idle. After ValueError, the autoscaler retries."""
-        if not all(result.accepted() for result in self._in_children):
+        """A child that waits for its ack would seem idle, and lose its task."""
+        waiting = [item for item in self._in_children.items() if not item[0].accepted()]
+        if waiting and not any(_pids):  # spawned children report nothing; the autoscaler retries
             raise ValueError("cannot shrink the pool while a task is about to begin")
-        shrink(n)
+        for result, ticket in waiting:
+            result.worker_pids = _pids[ticket : ticket + 1].tolist
+        try:
+            shrink(n)
+        finally:
+            for result, _ in waiting:
+                del result.worker_pids
 
     def _apply_in_greenlet(
         self, trace: _Trace, limit: float, *arguments: Any, **options: Any
