@@ -26,7 +26,7 @@
 #include "insic/value.h"
 
 #define WORK_SLOTS_MAX 1000
-#define WORK_WAIT_MS 5000 /* short, because a frozen node is noticed only after the wait */
+#define WORK_WAIT_MS 5000 /* short, because without probes a frozen node shows only after it */
 /* After a signal, time for the response to a pop. A job that is on its way when insic closes the
  * connection has to wait for the end of its lease. */
 #define WORK_GRACE_MS 500
@@ -34,8 +34,10 @@
 #define WORK_PAUSE_MAX_MS 2000
 #define WORK_DELAY_MS 1000 /* after an attempt that failed */
 #define WORK_DELAY_MAX_MS 300000
-#define WORK_SETTINGS_MS 10000 /* then a slot reads the lease of the queue again */
-#define WORK_SUSPECT_ATTEMPT 3 /* the first, so that recovery from one crash is parallel */
+#define WORK_SETTINGS_MS 10000    /* then a slot reads the lease of the queue again */
+#define WORK_SUSPECT_ATTEMPT 3    /* the first, so that recovery from one crash is parallel */
+#define WORK_ALONE WORK_SLOTS_MAX /* the weight of a suspect on its last attempt */
+#define WORK_RETURN_MS 1000       /* for the cluster to notice the end of a delay */
 #define WORK_TEXT_BYTES 64
 
 struct work_pool {               /* in memory that all slots share */
@@ -43,7 +45,9 @@ struct work_pool {               /* in memory that all slots share */
     _Atomic unsigned running;    /* slots that have a job */
     _Atomic unsigned awake;      /* in a burst: slots that do not rest after an empty pop */
     _Atomic unsigned screening;  /* slots that hold a job which they may have to give back */
-    _Atomic uint64_t suspect_ms; /* boot time since which a slot has a suspect; 0: none has */
+    _Atomic unsigned weight;     /* the sum for all suspects that slots have; at most WORK_ALONE */
+    _Atomic uint64_t suspect_ms; /* boot time at which the last suspect was admitted */
+    _Atomic uint64_t return_ms;  /* boot time by which those that were given back are ready again */
 };
 
 struct work { /* one slot */
@@ -59,7 +63,7 @@ struct work { /* one slot */
     uint64_t run_until_ms;      /* boot time at which the command exceeds --job-timeout */
     uint64_t settings_until_ms; /* boot time until which the lease counts as that of the queue */
     json_int_t max_attempts;    /* of the queue; 0: no limit */
-    bool has_suspect;
+    unsigned weight;            /* of its job; 0: that is not a suspect */
     struct lease lease;
 
     /* results of the thread that takes a job */
@@ -206,7 +210,7 @@ static int work_await_job(struct work *work)
             work_report_success(work);
         if (!continues)
             return error;
-        if (work->is_burst && !has_failed) {
+        if (work->is_burst && !has_failed && begin_ms >= atomic_load(&work->pool->return_ms)) {
             if (!work_rest(work, ++failures))
                 break;
             continue;
@@ -309,8 +313,9 @@ static int work_nack(struct work *work, json_t *error, const char *ending)
 /* ---- suspects ---- */
 
 /* A job can kill all slots, as when their container runs out of memory. Its neighbours would then
- * always return with it, and become dead letters. So the last two attempts of a job whose lease has
- * ended run one at a time; two, because the neighbours may be one attempt ahead. */
+ * always return with it, and become dead letters. So a job whose lease has ended gets its last
+ * attempt without other suspects. Jobs with one more attempt count too, because the culprit may be
+ * an attempt behind, but they run together. */
 static bool work_is_suspect(const struct work *work)
 {
     json_int_t attempt = json_integer_value(json_object_get(work->job, "attempt"));
@@ -331,28 +336,42 @@ static bool work_is_suspect(const struct work *work)
     return is_suspect;
 }
 
-/* Whether a slot has had a suspect for less than one lease. */
-static bool work_awaits_suspect(const struct work *work)
+static bool work_admit_suspect(struct work *work)
 {
-    uint64_t since_ms = atomic_load(&work->pool->suspect_ms);
-    return since_ms > 0 && clock_boot_ms() < since_ms + work->lease.ttl_ms && !child_is_stopping();
+    json_int_t attempt = json_integer_value(json_object_get(work->job, "attempt"));
+    unsigned weight = attempt >= work->max_attempts ? WORK_ALONE : 1;
+    unsigned sum = atomic_load(&work->pool->weight);
+    do {
+        if (sum + weight > WORK_ALONE)
+            return false;
+        atomic_store(&work->pool->suspect_ms, clock_boot_ms());
+    } while (!atomic_compare_exchange_weak(&work->pool->weight, &sum, sum + weight));
+    work->weight = weight;
+    return true;
 }
 
-/* Gives a suspect back, and drops it, if another slot has one. */
+/* Whether slots have suspects, of which the last came less than one lease ago. */
+static bool work_awaits_suspect(const struct work *work)
+{
+    return atomic_load(&work->pool->weight) > 0 &&
+           clock_boot_ms() < atomic_load(&work->pool->suspect_ms) + work->lease.ttl_ms &&
+           !child_is_stopping();
+}
+
+/* Gives a suspect back, and drops it, if it cannot run beside those of other slots. */
 static int work_screen(struct work *work)
 {
     struct work_pool *pool = work->pool;
-    uint64_t since_ms = 0;
     int error = 0;
     atomic_fetch_add(&pool->screening, 1);
-    bool is_suspect = work_is_suspect(work);
-    work->has_suspect =
-        is_suspect && atomic_compare_exchange_strong(&pool->suspect_ms, &since_ms, clock_boot_ms());
-    if (is_suspect && !work->has_suspect) {
-        bool is_long = clock_boot_ms() >= since_ms + work->lease.ttl_ms;
+    if (work_is_suspect(work) && !work_admit_suspect(work)) {
+        uint64_t ttl_ms = work->lease.ttl_ms;
+        bool is_long = clock_boot_ms() >= atomic_load(&pool->suspect_ms) + ttl_ms;
         error = work_settle(work, "/queue/nack",
                             json_pack("{s:b, s:o}", "counts", false, "delay",
-                                      command_seconds(is_long ? work->lease.ttl_ms : 0)));
+                                      command_seconds(is_long ? ttl_ms : 0)));
+        if (is_long) /* a burst must not end without this job */
+            atomic_store(&pool->return_ms, clock_boot_ms() + ttl_ms + WORK_RETURN_MS);
         json_decref(work->job);
         work->job = NULL;
     }
@@ -361,7 +380,7 @@ static int work_screen(struct work *work)
         work_pause(1);
     /* Its neighbours reach their slots at about the same time, and must be back before it runs. */
     uint64_t until_ms = clock_boot_ms() + work->lease.ttl_ms / 3;
-    for (bool waits = work->has_suspect; waits;) {
+    for (bool waits = work->weight > 0; waits;) {
         work_pause(1);
         waits =
             atomic_load(&pool->screening) > 0 && clock_boot_ms() < until_ms && !child_is_stopping();
@@ -564,9 +583,8 @@ int command_work(struct client *client, struct arguments *arguments)
         error = work_take(&work);
         if (error == 0 && work.job)
             error = work_run(&work);
-        if (work.has_suspect)
-            atomic_store(&work.pool->suspect_ms, 0);
-        work.has_suspect = false;
+        atomic_fetch_sub(&work.pool->weight, work.weight);
+        work.weight = 0;
         json_decref(work.job);
         work.job = NULL;
         work_name_subject(&work);

@@ -313,13 +313,25 @@ def test_jobs_that_have_died_together_repeatedly_run_apart(work, api, insic, cra
         expect(api.pop("q", count=3, lease=0.1), 200)
         until(lambda: len(attempts(api)) == 3, "the leases end")
     with work(f"echo $INSI_ATTEMPT; {HOLD}", "--jobs", "4") as running:
-        at_once = 3 if crashes == 1 else 1
+        at_once = 1 if crashes == 3 else 3
         running.wait_lines(at_once)
         until(lambda: len(attempts(api, "leased")) == at_once, "the others are back")
         assert len(running.lines) == at_once
         (insic.folder / "go").touch()
         assert running.wait_lines(3) == [str(crashes + 1)] * 3
         await_empty(api)
+
+
+def test_a_burst_waits_for_the_suspect_that_it_has_delayed(work, api, insic):
+    fill(api, *"ab", lease=2, max_attempts=4, dead="dead")
+    for count in (2, 2, 1):  # one job is an attempt behind
+        expect(api.pop("q", count=count, lease=0.1), 200)
+        until(lambda: len(attempts(api)) == 2, "the leases end")
+    with work(f"echo $INSI_ATTEMPT; {HOLD}", "--jobs", "2", "--burst") as running:
+        until(lambda: attempts(api, "delayed"), "one job outlasts its lease")
+        assert len(running.lines) == 1
+        (insic.folder / "go").touch()
+        assert running.end().status == 0 and sorted(running.lines) == ["3", "4"]
 
 
 def test_an_idle_wait_ends_at_a_whole_second(insic):
