@@ -15,7 +15,6 @@
 #include "insic/url.h"
 #include "insic/value.h"
 
-#define CLIENT_BODY_BYTES_MAX (512u << 20)
 #define CLIENT_QUERY_BYTES_MAX (1u << 20)
 #define CLIENT_CHECK_PARTS 5 /* 1/N of --timeout is for checking which node responds */
 #define CLIENT_PLACE_BYTES 128
@@ -498,8 +497,6 @@ int client_get_member(struct client *client, const struct call *call, const char
     struct call asked = *call;
     buf_init(&query, CLIENT_QUERY_BYTES_MAX);
     url_add_text(&query, "key", key);
-    if (call->hold_ms > 0)
-        buf_printf(&query, "&wait=%.3f", (double)call->hold_ms / 1000);
     CHECK(buf_append_byte(&query, '\0') == 0);
     asked.query = (const char *)query.data;
     int error = client_call_member(client, &asked, member, type);

@@ -12,6 +12,7 @@
 
 #define CLIENT_API "/db/api/v1" /* every path begins with it */
 #define CLIENT_PATH_BYTES 128
+#define CLIENT_BODY_BYTES_MAX (512u << 20)
 #define CLIENT_PROBLEM_BYTES 1024
 
 struct client_level { /* the cluster's level, as one server reported it */
@@ -74,12 +75,17 @@ struct call {
     const char *subject; /* "key 'a'", for a CONFLICT that names its reason; NULL: see conflict */
     uint64_t timeout_ms; /* instead of --timeout; 0: --timeout */
     json_t **refusal;    /* takes a refusal, and errors are not reported; NULL: they are */
-    uint64_t hold_ms;    /* time for which the server may hold the request, beyond --timeout */
+    /* Time for which the server may hold the request, beyond --timeout. A GET needs a query, to which each attempt adds what is left as "wait". */
+    uint64_t hold_ms;
     /* Time for which the request keeps its place in a line, also at another server; 0: it has no
      * idempotency key. Unless the server ends the wait, insic does, and the outcome is unknown. */
     uint64_t line_ms;
-    bool is_urgent; /* the caller soon tries again, so the call waits for nothing but responses */
-    bool is_read;   /* it writes nothing although it has a body, so any server may get it again */
+    const struct buf
+        *without_wait; /* the body of a pop, for when insic has ended its wait; or NULL */
+    bool
+        may_abandon; /* even without a key it leaves a failed server, because the caller recovers */
+    bool is_urgent;  /* the caller soon tries again, so the call waits for nothing but responses */
+    bool is_read;    /* it writes nothing although it has a body, so any server may get it again */
     bool needs_strict; /* skip older servers, which would ignore a part of it */
     bool is_by_user;   /* the user wrote the text, so report a field that the server ignores */
     bool is_leased;    /* a pop with a lease, which takes an idempotency key */
@@ -110,7 +116,7 @@ int client_call_ok(struct client *client, const struct call *call);
 int client_call_member(struct client *client, const struct call *call, const char *member,
                        json_type type);
 
-/* Like client_call_member, for a GET with "?key=...", and with call->hold_ms as its "wait". */
+/* Like client_call_member, for a GET with "?key=...". */
 int client_get_member(struct client *client, const struct call *call, const char *key,
                       const char *member, json_type type);
 

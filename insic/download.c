@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
+#include "insic/failover.h"
 #include "insic/output.h"
 #include "insic/print.h"
 
@@ -73,7 +74,7 @@ static bool download_try(struct download *download, struct client_attempt *attem
                                        .arg = download,
                                        .silence_ms = params->silence_ms};
     if (can_move)
-        probe_attach(client->probe, &request, NULL);
+        probe_attach(client->probe, &request, NULL, false);
     download->attempt = attempt;
     attempt->error = http_stream(client->http, &request, &stream, &attempt->answer);
     download->attempt = NULL;
@@ -94,7 +95,8 @@ static int download_run(struct download *download)
         attempts[i].target = &client->targets.list[(client->first + i) % count];
     while (made < planned && !download->has_begun) {
         struct client_attempt *attempt = &attempts[made];
-        if (download_try(download, attempt, made + 1 < count))
+        if (!failover_skips_silent(client, attempts, attempt) &&
+            download_try(download, attempt, made + 1 < count))
             attempts[planned++].target = attempt->target; /* the others may be worse */
         if (attempt->error == 0 && http_await_retry(&attempt->answer, deadline_ms)) {
             http_answer_fini(&attempt->answer);

@@ -20,6 +20,7 @@
 #define FAILOVER_BYTES_PER_MS 256   /* the slowest link that longer bodies allow for */
 #define FAILOVER_PAUSE_MS 100       /* before another round */
 #define FAILOVER_PROBE_MS 1000      /* a node that works answers /healthz and /readyz sooner */
+#define FAILOVER_REFUSED_PARTS 5    /* a probe after a refusal gets one such part of --timeout */
 #define FAILOVER_UNKNOWN_FIELD "unknown field '"
 
 /* The share of --timeout for the first node that gets a write. By default it is more than
@@ -38,7 +39,7 @@ struct failover {
     uint64_t begin_ms, timeout_ms, deadline_ms;
     bool may_be_disconnected; /* the only server's connection may be dead: leave time to redial */
     bool is_repeated;         /* the write may have happened, so its request must stay the same */
-    bool has_moved;           /* a probe has broken off an attempt of this round */
+    bool has_moved;           /* insic has broken off an attempt of this round early */
 
     /* indexes of targets */
     unsigned present;           /* of this attempt */
@@ -127,8 +128,11 @@ static bool failover_request(struct failover *failover, struct http_request requ
                              struct client_attempt *attempt, bool can_move)
 {
     struct client *client = failover->client;
+    /* Without a key, a wait loses its place. A large body may itself delay the probes. */
+    bool is_costly = request.body && (request.body->len > FAILOVER_SHORT_BYTES ||
+                                      (failover->call->may_abandon && !request.key));
     if (can_move && !failover->is_left[failover->present])
-        probe_attach(client->probe, &request, failover->is_tried);
+        probe_attach(client->probe, &request, failover->is_tried, is_costly);
     attempt->error = http_send(client->http, &request, &attempt->answer);
     unsigned better = probe_detach(client->probe);
     if (better == PROBE_NONE)
@@ -326,7 +330,7 @@ static void failover_set_times(const struct failover *failover, struct http_requ
     if (call->line_ms > 0) {
         request->timeout_ms = call->hold_ms + failover->timeout_ms;
         request->end_ms = failover->deadline_ms;
-        if (request->key && call->line_ms > call->hold_ms)
+        if (request->key)
             request->repeat_ms = failover_least(call->hold_ms / 2, 3 * failover->timeout_ms);
     } else if (request->key && request->body && left > 1 &&
                request->body->len <= FAILOVER_SHORT_BYTES && call->hold_ms == 0) {
@@ -387,6 +391,21 @@ static void failover_try_leniently(struct client *client, struct http_request *r
     json_decref(refusal);
 }
 
+/* A read waits only for the rest of its time. It leaves all servers but the last after their share
+ * of --timeout, so it may need them again. */
+static void failover_try_waiting_read(struct failover *failover, struct http_request request,
+                                      struct client_attempt *attempt, unsigned left)
+{
+    uint64_t hold_ms = failover->call->hold_ms, spent_ms = clock_boot_ms() - failover->begin_ms;
+    uint64_t wait_ms = hold_ms - failover_least(spent_ms - spent_ms % 1000, hold_ms);
+    char *query;
+    CHECK(asprintf(&query, "%s&wait=%.3f", request.query, (double)wait_ms / 1000) > 0);
+    request.query = query;
+    failover_request(failover, request, attempt, left > 1);
+    failover->has_moved |= attempt->error == E_TIMEOUT && attempt->answer.sent;
+    free(query);
+}
+
 static void failover_try(struct failover *failover, struct client_attempt *attempt, unsigned left)
 {
     struct client *client = failover->client;
@@ -417,11 +436,15 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
         return;
     }
     failover_set_times(failover, &request, left);
+    if (!request.body && call->hold_ms > 0) {
+        failover_try_waiting_read(failover, request, attempt, left);
+        return;
+    }
     bool writes = failover_writes_body(failover) || strcmp(call->path, "/alias/set") == 0;
+    bool can_move = left > 1 && (!writes || request.key || call->may_abandon);
     uint64_t sent_ms = clock_boot_ms();
-    bool has_moved =
-        failover_request(failover, request, attempt, left > 1 && (!writes || request.key));
-    if (has_moved && call->line_ms == 0) /* the next server begins the wait again */
+    bool has_moved = failover_request(failover, request, attempt, can_move);
+    if (has_moved && call->is_leased && !call->without_wait) /* it begins its wait again */
         failover->deadline_ms += failover_least(clock_boot_ms() - sent_ms, call->hold_ms);
     /* A server that does not know its level yet may be too old for a field that the call needs. */
     bool has_level = client->levels[attempt->target - client->targets.list].number >= call->level;
@@ -433,6 +456,24 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
     if (attempt->error == 0 && attempt->answer.status == 200 && call->needs_strict &&
         !attempt->answer.is_strict)
         attempt->error = E_UPGRADE_PENDING;
+}
+
+bool failover_skips_silent(const struct client *client, const struct client_attempt *first,
+                           struct client_attempt *attempt)
+{
+    bool is_refused = false;
+    for (const struct client_attempt *at = first; at < attempt; at++)
+        is_refused |= at->answer.status < 500 && http_answer_refuses_client(&at->answer);
+    if (!is_refused || client->was_served)
+        return false;
+    const struct http_request request =
+        http_probe_request(attempt->target, CLIENT_API "/healthz",
+                           client->options->timeout_ms / FAILOVER_REFUSED_PARTS + 1);
+    attempt->error = http_send(client->http, &request, &attempt->answer);
+    attempt->answer.sent = false; /* nothing of the call */
+    if (attempt->error == 0)
+        http_answer_fini(&attempt->answer);
+    return attempt->error != 0;
 }
 
 /* After a NO_LEADER that took long, there is no time for a second one, and the outcome of the write
@@ -495,7 +536,8 @@ static void failover_try_all(struct failover *failover, struct failover_round *r
     while (round->made < count && failover_can_send_again(failover->call->upload)) {
         unsigned left = count - round->made;
         struct client_attempt *attempt = failover_begin_attempt(failover, round);
-        if (!failover_is_worth_trying(failover, round, attempt, left))
+        if (failover_skips_silent(client, round->attempts, attempt) ||
+            !failover_is_worth_trying(failover, round, attempt, left))
             continue;
         failover_try(failover, attempt, left);
         if (attempt->error == 0)
@@ -553,8 +595,6 @@ static void failover_repeat(struct failover *failover, struct failover_round *ro
 {
     struct failover_round again;
     const struct call *call = failover->call;
-    if (call->line_ms > 0) /* the next server would begin the wait again, so insic ends it */
-        failover->deadline_ms = failover->begin_ms + call->line_ms;
     uint64_t until_ms = clock_boot_ms() + failover->timeout_ms + call->hold_ms;
     failover->is_repeated = true;
     while (clock_boot_ms() + FAILOVER_PAUSE_MS < failover_least(until_ms, failover->deadline_ms)) {
@@ -576,6 +616,25 @@ static void failover_repeat(struct failover *failover, struct failover_round *ro
                                    failover_least(until_ms, failover->deadline_ms));
         failover_round_fini(&again);
     }
+}
+
+/* A repeated pop begins its wait again, because its body must stay the same. So insic ends it, but
+ * not before a server has had time to replay a response. A pop without a wait then decides. */
+static void failover_repeat_wait(struct failover *failover, struct failover_round *round)
+{
+    uint64_t deadline_ms = failover->deadline_ms;
+    uint64_t end_ms = failover->begin_ms + failover->call->hold_ms;
+    uint64_t replayed_ms = clock_boot_ms() + FAILOVER_FIRST_SHARE(failover->timeout_ms);
+    failover->deadline_ms =
+        failover_least(deadline_ms, end_ms > replayed_ms ? end_ms : replayed_ms);
+    failover_repeat(failover, round);
+    if (!failover_is_unknown(round->counts))
+        return;
+    failover->deadline_ms = deadline_ms;
+    failover->body = failover->call->without_wait;
+    failover_make_name(failover->key);
+    memset(failover->is_left, 0, sizeof(failover->is_left));
+    failover_repeat(failover, round);
 }
 
 /* ---- a call ---- */
@@ -626,7 +685,11 @@ static void failover_run(struct failover *failover, struct failover_round *round
         failover_try_all(failover, round);
     }
     CHECK(round->made > 0);
-    if (failover->key[0] && failover->client->has_keys && failover_is_unknown(round->counts))
+    if (!failover->key[0] || !failover->client->has_keys || !failover_is_unknown(round->counts))
+        return;
+    if (failover->has_moved && call->without_wait)
+        failover_repeat_wait(failover, round);
+    else
         failover_repeat(failover, round);
 }
 
@@ -638,7 +701,7 @@ void failover_send(struct client *client, const struct call *call, const struct 
     failover.timeout_ms = call->timeout_ms ? call->timeout_ms : client->options->timeout_ms;
     failover.deadline_ms =
         failover.begin_ms +
-        (call->line_ms > call->hold_ms ? call->line_ms : failover.timeout_ms + call->hold_ms);
+        (call->line_ms > 0 ? call->line_ms : failover.timeout_ms + call->hold_ms);
     if (!call->is_read && failover_takes_key(call, body))
         failover_make_name(failover.key);
     bool has_one_connection = client->targets.count == 1 && client->has_called;

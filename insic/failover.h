@@ -42,6 +42,12 @@ void failover_round_fini(struct failover_round *round);
 /* Whether the response is a 404 for the path, not for a key. */
 bool failover_lacks_path(const struct http_answer *answer);
 
+/* Whether to skip the target of an attempt, which then has the error. After one of the attempts
+ * from `first` on was refused, a client that nobody has served probably has a wrong token or
+ * address. It must fail fast, so each further server has to respond to a short probe. */
+bool failover_skips_silent(const struct client *client, const struct client_attempt *first,
+                           struct client_attempt *attempt);
+
 /* For attempts that all ended without a response. A node without a leader says so only after
  * limits.requestTimeout, which may be more than its share of --timeout. So this asks for the reason
  * at /readyz, which takes up to a second. True: *out has a NO_LEADER, and the caller calls

@@ -33,6 +33,7 @@ struct probe {
     unsigned asked;              /* 0: no round is open */
     unsigned target, better;     /* of the attached request */
     const bool *is_tried;
+    bool is_costly;
     struct {
         struct insic_http *http; /* NULL: no connection */
         struct http_answer answer;
@@ -99,7 +100,8 @@ static void probe_ask_next(struct probe *probe, unsigned silent)
         http_probe_request(&probe->targets->list[target], probe->path, PROBE_TIMEOUT_MS);
     http_start(probe->of[target].http, &request, &probe->of[target].answer);
     probe->of[target].is_open = true;
-    probe->ask_ms = clock_boot_ms() + PROBE_PATIENCE_MS;
+    bool is_patient = probe->is_costly && target == silent;
+    probe->ask_ms = clock_boot_ms() + (is_patient ? PROBE_TIMEOUT_MS : PROBE_PATIENCE_MS);
 }
 
 /* Continues the probe of a target, if one is open. Returns whether it has shown a ready node. */
@@ -183,10 +185,12 @@ static bool probe_must_leave(void *arg, uint64_t silent_ms, int *out_wait_ms)
     return true;
 }
 
-void probe_attach(struct probe *probe, struct http_request *request, const bool *is_tried)
+void probe_attach(struct probe *probe, struct http_request *request, const bool *is_tried,
+                  bool is_costly)
 {
     probe->target = (unsigned)(request->target - probe->targets->list);
     probe->is_tried = is_tried;
+    probe->is_costly = is_costly;
     request->must_leave = probe_must_leave;
     request->arg = probe;
 }

@@ -23,8 +23,10 @@ void probe_disconnect(struct probe *probe);
 void probe_free(struct probe **probe);
 
 /* Lets the request end with E_TIMEOUT if its target is silent and another is ready, unless that
- * one is_tried (indexed by target; may be NULL). */
-void probe_attach(struct probe *probe, struct http_request *request, const bool *is_tried);
+ * one is_tried (indexed by target; may be NULL). If leaving is_costly, the target has two seconds
+ * to respond to a probe. */
+void probe_attach(struct probe *probe, struct http_request *request, const bool *is_tried,
+                  bool is_costly);
 
 /* Call it when that request is over. Returns the target that it has left for, or PROBE_NONE. */
 unsigned probe_detach(struct probe *probe);

@@ -142,18 +142,20 @@ static bool lock_release_lost(struct lock *lock)
     return error == 0;
 }
 
-/* A server holds one request for a minute at most. A longer wait needs several. */
+/* A server holds one request for a minute at most. A longer wait needs several, and so an
+ * idempotency key. A shorter one has none, so that the server releases a lock that it grants just
+ * after insic was killed. */
 static int lock_ask(struct lock *lock, uint64_t wait_ms, json_t **refusal)
 {
     json_t *answer = NULL;
     uint64_t hold_ms = wait_ms < LOCK_WAIT_MAX_MS ? wait_ms : LOCK_WAIT_MAX_MS;
-    bool may_repeat = wait_ms > hold_ms || lock->client->targets.count > 1;
     json_t *body = json_pack("{s:s, s:s, s:o, s:o}", "key", lock->key, "owner", lock->owner, "ttl",
                              command_seconds(lock->lease.ttl_ms), "wait", command_seconds(hold_ms));
     const struct call call = {.path = "/lock/acquire",
                               .body = body,
                               .hold_ms = hold_ms,
-                              .line_ms = may_repeat ? wait_ms : 0,
+                              .line_ms = wait_ms > hold_ms ? wait_ms : 0,
+                              .may_abandon = hold_ms > 0,
                               .refusal = refusal};
     uint64_t sent_ms = clock_boot_ms();
     int error = client_call(lock->client, &call, &answer);
@@ -177,7 +179,7 @@ static int lock_acquire(struct lock *lock, uint64_t wait_ms)
         const char *owner = json_string_value(json_object_get(refusal, "owner"));
         bool may_hold = error != E_CONFLICT || (owner && strcmp(owner, lock->owner) == 0);
         bool is_reachable = !may_hold || lock_release_lost(lock);
-        /* insic itself ends a long or moved wait, so one more request has to name the holder. */
+        /* insic itself ends a long or abandoned wait, so one more request has to decide. */
         bool was_ended = left_ms > LOCK_WAIT_MAX_MS ||
                          (left_ms > 0 && error == E_OUTCOME_UNKNOWN && is_reachable);
         bool is_over = !was_ended && clock_boot_ms() + LOCK_PAUSE_MS >= until_ms;

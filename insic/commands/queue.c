@@ -365,8 +365,6 @@ int command_queue_pop(struct client *client, struct arguments *arguments)
     if (command_take_hold(arguments, &wait_ms) != 0)
         return E_USAGE;
     json_t *body = json_pack("{s:s}", "key", arguments->list[0]);
-    if (wait_ms > 0)
-        json_object_set_new(body, "wait", command_seconds(wait_ms));
     int error = command_add_duration(arguments, "--lease", body, "lease");
     if (error == 0)
         error = queue_add_number(arguments, "--count", body, "count");
@@ -374,13 +372,20 @@ int command_queue_pop(struct client *client, struct arguments *arguments)
         json_decref(body);
         return error;
     }
+    struct buf without_wait;
+    buf_init(&without_wait, CLIENT_BODY_BYTES_MAX);
+    value_append_json(&without_wait, body);
+    if (wait_ms > 0)
+        json_object_set_new(body, "wait", command_seconds(wait_ms));
     const struct call call = {
         .path = "/queue/pop",
         .body = body,
         .hold_ms = wait_ms,
+        .without_wait = wait_ms > 0 ? &without_wait : NULL,
         .is_leased = json_number_value(json_object_get(body, "lease")) > 0,
     };
     error = client_call(client, &call, &answer);
+    buf_fini(&without_wait);
     if (error == E_NOT_FOUND)
         command_report_pause(client, arguments->list[0]);
     if (error != 0)

@@ -59,7 +59,6 @@ def serve(insic):
         ("get k", HANG),
         ("set k v", NO_LEADER),
         ("queue pop q --lease 1m --wait 1m", HANG),
-        ("lock l --wait 1m -- true", NO_LEADER),
         ("lock l --wait 1h -- true", NO_LEADER),
     ],
 )
@@ -93,10 +92,9 @@ def test_probes_use_tls_and_trust_only_the_ca(insic, serve, tmp_path):
     assert [bool(node.probes) for node in nodes] == [True, False, True]
 
 
-@pytest.mark.parametrize("wait", ["1m", "1h"])
-def test_a_moved_wait_for_a_lock_stays_open_to_keep_its_place(insic, serve, wait):
+def test_a_moved_wait_for_a_lock_stays_open_to_keep_its_place(insic, serve):
     slow, ready = serve(SilentPort(), Node(READY, HANG))
-    with insic.start("--root", "--timeout", "5m", "lock", "l", "--wait", wait, "--", "true"):
+    with insic.start("--root", "--timeout", "5m", "lock", "l", "--wait", "1h", "--", "true"):
         with slow.socket.accept()[0] as health:
             health.recv(4096)
             health.sendall(b'HTTP/1.0 200 OK\r\n\r\n{"level":5}')
@@ -106,15 +104,46 @@ def test_a_moved_wait_for_a_lock_stays_open_to_keep_its_place(insic, serve, wait
             assert not select.select([acquire], [], [], 0)[0], "insic has left the line"
 
 
-def test_a_moved_wait_for_a_lock_ends_in_time_and_names_the_holder(insic, serve):
-    def respond(asked: Asked) -> Answer:
-        if not asked.body:
-            return answer(holders=[])
-        return HANG if asked.json["wait"] else answer(409, error_type="CONFLICT", owner="ada")
+@pytest.mark.parametrize("wait", [1, 60])
+def test_a_short_wait_for_a_lock_moves_without_a_key(insic, serve, wait):
+    """With a key, a lock that is granted just after insic was killed would stay for its TTL."""
+    failed, ready = serve(Node(NO_LEADER, HANG), Node(READY, DONE))
+    run = insic("--root", "--timeout", "10m", "lock", "l", "--wait", f"{wait}s", "--", "true")
+    assert (run.status, run.error) == (0, "") and "idempotency-key" not in failed.last.headers
+    assert ready.asked[0].path.endswith("/lock/get") and ready.asked[1].json["wait"] <= wait - 1
 
-    serve(Node(NO_LEADER, HANG), Node(READY, HANG, respond=respond))
-    run = insic("--root", "--timeout", "10m", "lock", "l", "--wait", "2s", "--", "true")
-    assert run.error.startswith("Conflict: lock 'l' is held by ada")
+
+@pytest.mark.parametrize("line", ["lock l --wait 1m -- true", "set k -"])
+def test_a_call_that_is_costly_to_move_waits_for_the_whole_probe(insic, serve, line):
+    serve(Node(HANG, HANG), Node(READY, DONE))
+    began = time.monotonic()
+    assert insic("--root", "--timeout", "10m", *line.split(), stdin=b"v" * 100_000).status == 0
+    assert time.monotonic() - began > 2.9
+
+
+def test_a_moved_pop_does_not_wait_twice(insic, serve):
+    def respond(asked: Asked) -> Answer:
+        return HANG if "wait" in asked.json else DONE
+
+    nodes = serve(Node(NO_LEADER, HANG, respond=respond), Node(READY, HANG, respond=respond))
+    run = insic("--root", "--timeout", "5s", "queue", "pop", "q", "--lease", "1m", "--wait", "3s")
+    assert (run.status, run.error) == (0, "")
+    keys = [asked.headers["idempotency-key"] for node in nodes for asked in node.asked]
+    assert (len(keys), len(set(keys))) == (3, 2)
+
+
+def test_a_read_waits_only_for_the_rest_of_its_time(insic, serve):
+    healthy, _ = serve(Node(READY, HANG), Node(DROP, DROP))
+    healthy.answers.append(DONE)
+    assert insic("--root", "--timeout", "2s", "cache", "get", "k", "--wait", "1m").status == 0
+    assert float(healthy.last.query["wait"]) <= 59
+
+
+@pytest.mark.parametrize("line", ["cache get k --wait 1m", "backup file"])
+def test_a_wrong_token_fails_fast_beside_a_frozen_node(insic, serve, line):
+    serve(Node(READY, DENIED), SilentPort())
+    run = insic("--root", "--timeout", "4s", *line.split())
+    assert run.error.endswith("(AUTHENTICATION_FAILED)\n")
 
 
 @pytest.mark.parametrize("line", ["get k", "set k v", "blob get k"])
