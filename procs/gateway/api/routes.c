@@ -5,6 +5,7 @@
 
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/http/http_request.h"
+#include "procs/gateway/request/write.h"
 #include "shm/changes.h"
 #include "shm/metrics.h"
 
@@ -322,6 +323,7 @@ _Static_assert(ROUTES_COUNT <= METRICS_ROUTES, "each call has counters of its ow
 
 const struct routes routes_all = {.table = routes_table,
                                   .count = ROUTES_COUNT,
+                                  .default_handle = write_call,
                                   .key_checks = routes_key_checks,
                                   .lock_check = &routes_lock_check,
                                   .tags_check = &routes_tags_check,

@@ -30,7 +30,6 @@
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
 #include "procs/gateway/request/unread.h"
-#include "procs/gateway/request/write.h"
 
 #define PHASES_READ_TRIES 4 /* if the lease changes during the read; then the request waits */
 
@@ -431,7 +430,7 @@ static void request_run_handler(struct request *request)
     if (returns_data && unread_overflows(request))
         request_refuse_unread(request);
     else
-        (route->handle != NULL ? route->handle : write_call)(request);
+        (route->handle != NULL ? route->handle : request->shared->routes->default_handle)(request);
 }
 
 static void phase_handle(struct request *request)

@@ -126,7 +126,7 @@ struct route {
     /* Builds the answer from the map. After E_IO or E_CORRUPT the caller answers. A write may have
      * one too: it reads storage's map before each step of handle(). */
     int (*read)(struct request *request, struct map *map, MDB_txn *txn);
-    /* Builds the answer, or begins a wait. NULL for a write: write_call. */
+    /* Builds the answer, or begins a wait. NULL for a write: routes.default_handle. */
     void (*handle)(struct request *request);
     /* Returns whose map is read, if that depends on the query. NULL: worker. */
     enum proc (*worker_of)(const struct request *request);
@@ -159,6 +159,7 @@ struct route {
 struct routes {                /* all rows; handlers reach them through struct request_shared */
     const struct route *table; /* the calls that clients can make */
     unsigned count;
+    void (*default_handle)(struct request *request); /* for a row without handle() */
     /* Checks exist only in transactions, so the table does not have their rows. */
     const struct route *key_checks; /* indexed by enum change_of */
     const struct route *lock_check;
