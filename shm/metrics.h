@@ -52,7 +52,7 @@
     X(GAUGE, NODE, log_bytes, "Size of the log on the disk.")                                      \
     X(GAUGE, LATEST, snapshot_timestamp_seconds, "When the newest snapshot was made.")             \
     X(COUNTER, NODE, snapshot_progress_bytes_total, "Bytes of snapshots copied or checksummed.")   \
-    X(COUNTER, NODE, snapshot_failures_total, "Snapshots that were begun and not finished.")       \
+    X(COUNTER, NODE, snapshot_failures_total, "Snapshots that failed or were cancelled.")          \
     X(GAUGE, LATEST, scrub_timestamp_seconds, "When the last scrub succeeded.")                    \
     X(COUNTER, WORKER, map_repairs_total, "Damaged maps that were discarded and rebuilt.")         \
     X(COUNTER, NODE, snapshot_repairs_total, "Damaged snapshots that were set aside.")             \
