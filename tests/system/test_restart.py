@@ -11,7 +11,7 @@ from harness import processes, seeds, timing
 from harness.binaries import WORKERS
 from harness.client import Dropped, expect
 from harness.wait import until
-from harness.writers import Writers
+from harness.writers import Operation, Writers
 
 SIGNALS = [signal.SIGTERM, signal.SIGKILL]
 BEHIND = [name for name in WORKERS if name != "gateway"]  # a client has no connection to them
@@ -207,6 +207,13 @@ def failed_starts(node, worker):
     return count
 
 
+def was_cut_short_by_a_stop(operation: Operation) -> bool:
+    """A stopping gateway waits 5.5 s for other workers, which their restart delays can exceed. It
+    then answers 503 and closes the connection, instead of dropping it."""
+    waited = operation.returned - operation.called
+    return operation.status == 503 and operation.closes and waited > 5
+
+
 @pytest.mark.long
 def test_a_day_of_restarts_in_miniature(make_cluster, patience):
     """50 workers, chosen at random, end by a random signal at random moments."""
@@ -231,7 +238,7 @@ def test_a_day_of_restarts_in_miniature(make_cluster, patience):
             time.sleep(chance.choice([0, 0.05, 0.3, 1.0]))  # the pause is part of the scenario
         writers.wait_progress(timeout=60)
     print(writers.summary())
-    writers.check_only_drops()
+    writers.check_only_drops(excused=was_cut_short_by_a_stop)
     client.close()
     writers.check(client)
     client.close()

@@ -31,12 +31,14 @@ class Operation:
         "status",
         "index",
         "result",
+        "closes",
     )
 
     def __init__(self, kind, key, value):
         self.kind, self.key, self.value = kind, key, value
         self.called = time.monotonic()
         self.returned = self.outcome = self.status = self.index = self.result = None
+        self.closes = False  # its answer closed the connection
 
     def __repr__(self):
         return (
@@ -116,7 +118,8 @@ class Writer:
             operation.outcome = "unknown"
         else:
             raise AssertionError(f"{operation!r}: {answer!r}")
-        return answer.headers.get("Connection", "").lower() != "close"
+        operation.closes = answer.headers.get("Connection", "").lower() == "close"
+        return not operation.closes
 
 
 class Writers(Load):
@@ -179,12 +182,14 @@ class Writers(Load):
         bad = [operation for operation in self.operations() if operation.outcome != "acked"]
         assert not bad, f"{len(bad)} writes failed: {bad[:5]}"
 
-    def check_only_drops(self):
+    def check_only_drops(self, excused=lambda operation: False):
         """For restarts of a gateway: connections may drop, nothing else."""
         bad = [
             operation
             for operation in self.operations()
-            if operation.outcome != "acked" and operation.status != "dropped"
+            if operation.outcome != "acked"
+            and operation.status != "dropped"
+            and not excused(operation)
         ]
         assert not bad, f"{len(bad)} writes failed otherwise: {bad[:5]}"
 
