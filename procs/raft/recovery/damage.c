@@ -3,6 +3,7 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -93,6 +94,22 @@ int damage_load_next(const struct process *process, struct wal_identity *out)
 }
 
 /* ---- setting the files aside ---- */
+
+/* Only the attribute reveals a bind mount, and only the device reveals a subvolume of btrfs. */
+static bool damage_is_mount_point(const char *path, const char *parent)
+{
+    struct statx inner, outer;
+    if (statx(AT_FDCWD, path, 0, 0, &inner) != 0 || statx(AT_FDCWD, parent, 0, 0, &outer) != 0)
+        return false; /* the move reports the error */
+    return (inner.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0 ||
+           inner.stx_dev_major != outer.stx_dev_major || inner.stx_dev_minor != outer.stx_dev_minor;
+}
+
+bool damage_can_set_aside(const struct node_paths *paths)
+{
+    return !damage_is_mount_point(paths->log, paths->data) &&
+           !damage_is_mount_point(paths->snapshots, paths->data);
+}
 
 /* The new member needs as much space again, and more while it makes a snapshot. */
 static bool damage_can_keep_snapshots(const struct node_paths *paths)

@@ -35,6 +35,8 @@ bool damage_is_recent(const struct node_paths *paths);
 int damage_store_next(const struct node_paths *paths, const struct wal_identity *identity);
 int damage_load_next(const struct process *process, struct wal_identity *out); /* wal_meta.h */
 
+/* False: log/ or snapshots/ is a mount point, which cannot be renamed. */
+bool damage_can_set_aside(const struct node_paths *paths);
 /* Moves log and snapshots to damaged/, but deletes the snapshots if the disk is short of space.
  * After a crash, it can be called again. */
 int damage_set_aside(const struct node_paths *paths);

@@ -223,6 +223,8 @@ static _Noreturn void rejoin_run(struct rejoin *rejoin, struct board *board)
     uint64_t new_id = RAFT_NONE;
     if (process->config.node_count < REJOIN_MEMBERS)
         rejoin_refuse(rejoin, "with fewer than three nodes, its data may be the only good copy");
+    if (!damage_can_set_aside(&process->paths))
+        rejoin_refuse(rejoin, "log/ or snapshots/ is a mount point, and cannot be set aside");
     if (damage_is_recent(&process->paths))
         rejoin_record(process, DAMAGE_HALTED, "%s; this is the second damage within a day",
                       rejoin->finding);

@@ -269,6 +269,26 @@ def test_old_snapshots_do_not_fill_a_small_disk(
     assert node.log.find("log_set_aside", snapshots="deleted")
 
 
+@pytest.mark.varied
+@pytest.mark.parametrize("name", ["log", "snapshots"])
+def test_a_node_with_a_mount_point_stays_a_member_until_it_is_emptied(
+    three: Cluster, disk_of: Callable[..., disk.Disk], name: str
+) -> None:
+    node = three.nodes[0]
+    folder = Path(node.data, name)
+    write(node)
+    stop(node)
+    flip_bit(node)
+    disk_of(three, lambda made: made.run("mount", "--bind", folder, folder))
+    check_stops(three, node, "is a mount point")
+    three.wait_voters(node=three.nodes[1])
+    for path in Path(node.data, "log").iterdir():
+        path.unlink()
+    node.start()
+    three.wait_voters()
+    three.wait_equal()
+
+
 @long
 def test_a_removed_node_stays_out_and_one_of_two_members_waits(three: Cluster) -> None:
     leader, second, removed = three.nodes
@@ -324,6 +344,20 @@ def test_a_single_node_keeps_the_map_that_proves_a_loss(cluster: Cluster, node: 
     node.start()
     with closing(node.root()) as client:
         assert [client.get(key).status for key in KEYS] == [200] * 5 + [404] * 5
+
+
+def test_a_restored_copy_proves_no_loss(cluster: Cluster, node: Node, tmp_path: Path) -> None:
+    """The crash leaves newer maps on the tmpfs."""
+    write(node)
+    stop(node)
+    maps.remove_saved(node)
+    copy = shutil.copytree(node.data, tmp_path / "copy")
+    write(node.start(), "newer")
+    node.kill()
+    shutil.rmtree(node.data)
+    shutil.move(copy, node.data)
+    with closing(node.start().root()) as client:
+        assert expect(client.get(KEYS[-1]), 200).data == "paid"
 
 
 def test_a_single_node_waits_for_a_slow_worker(
