@@ -101,7 +101,7 @@ type Client struct {
 	level         atomic.Int32  // of the cluster, as a node has last shown it; 0 if none was asked
 	wasServed     atomic.Bool   // by the cluster, so the token and an endpoint were right
 	hasReadLarge  atomic.Bool   // a value of rawFromBytes or more
-	losesHeaders  atomic.Bool   // a proxy has dropped the headers of a raw value
+	needsJSON     atomic.Bool   // rawEntry has failed
 	hasWarned     atomic.Bool   // of a tiny duration
 	warnedTopics  sync.Map
 	warnedCount   atomic.Int32 // of warnedTopics

@@ -375,6 +375,6 @@ func TestRawReadsGiveTheSameEntriesThroughOldNodesAndProxies(t *testing.T) {
 			want(t, cached.TTL.Round(10*time.Minute), time.Hour)
 			must(db.Tx().Check(stored).Check(cached).Delete("a &b").Commit(ctx))
 		}
-		want(t, rawReads.Load() >= 7, !strings.HasPrefix(dropped, "Insi"))
+		want(t, rawReads.Load() >= 7, dropped == "nothing" || dropped == "Content-Type")
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 	"time"
 )
 
@@ -135,30 +134,30 @@ func (c *Client) Update(ctx context.Context, key string, change func(Entry) ([]b
 }
 
 // getEntry asks for raw values once it has seen a large one, which saves JSON and base64. Pipelines
-// and nodes before 0.7.0 respond with JSON all the same.
+// respond with JSON all the same.
 func (c *Client) getEntry(ctx context.Context, path string, of Kind, key string) (Entry, error) {
 	r := &request{method: http.MethodGet, path: path + "?key=" + url.QueryEscape(key), isSmall: true}
-	asksRaw := c.hasReadLarge.Load() && !c.losesHeaders.Load()
+	asksRaw := c.hasReadLarge.Load() && !c.needsJSON.Load()
 	if asksRaw {
 		r.path += "&raw=true"
 	}
 	var data []byte
-	var raw http.Header
+	var raw *http.Response
 	err := c.send(ctx, r, func(resp *response) (err error) {
 		if data, err = resp.read(); err != nil {
 			return err
 		}
-		if asksRaw && resp.Response != nil && isRaw(resp.Header) {
-			raw = resp.Header
+		if asksRaw && resp.Response != nil {
+			raw = resp.Response
 			return nil
 		}
 		return resp.checkJSON(r, data)
 	})
 	if raw != nil {
-		if entry, err := rawEntry(key, of, raw, data); err == nil {
+		if entry, ok := rawEntry(key, of, raw, data); ok {
 			return entry, nil
 		}
-		c.losesHeaders.Store(true)
+		c.needsJSON.Store(true)
 		return c.getEntry(ctx, path, of, key)
 	}
 	it := item{Key: key}
@@ -174,19 +173,16 @@ func (c *Client) getEntry(ctx context.Context, path string, of Kind, key string)
 	return it.entry(of)
 }
 
-// isRaw trusts any of the headers of a raw value, because a proxy may change the others.
-func isRaw(h http.Header) bool {
-	return h.Get("Insi-Index") != "" || h.Get("Insi-TTL") != "" ||
-		strings.HasPrefix(h.Get("Content-Type"), "application/octet-stream")
-}
-
-func rawEntry(key string, of Kind, h http.Header, value []byte) (e Entry, err error) {
+// rawEntry fails for a node before 0.7.0, or if a proxy may have changed the response. The body must
+// not be read as JSON then, whatever its type: a value can look like a response.
+func rawEntry(key string, of Kind, resp *http.Response, value []byte) (e Entry, ok bool) {
+	var err error
 	if e = (Entry{Key: key, Value: value, of: of}); of == OfCache {
-		err = unmarshal([]byte(h.Get("Insi-TTL")), (*seconds)(&e.TTL))
+		err = unmarshal([]byte(resp.Header.Get("Insi-TTL")), (*seconds)(&e.TTL))
 	} else {
-		e.Index, err = strconv.ParseUint(h.Get("Insi-Index"), 10, 64)
+		e.Index, err = strconv.ParseUint(resp.Header.Get("Insi-Index"), 10, 64)
 	}
-	return e, err
+	return e, err == nil && resp.ContentLength == int64(len(value)) && resp.Header.Get("Content-Encoding") == ""
 }
 
 func (c *Client) getMany(ctx context.Context, of Kind, keys []string) ([]Entry, error) {

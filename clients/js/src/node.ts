@@ -121,13 +121,9 @@ function responseOf(response: http.IncomingMessage, text?: string): HttpResponse
   };
 }
 
-/** A node before 0.7.0 ignores `raw`, and answers with JSON. */
 function buffered(response: http.IncomingMessage, body: Buffer, takesRaw = false): HttpResponse {
-  const isRaw =
-    takesRaw &&
-    response.statusCode === 200 &&
-    response.headers["content-type"]?.startsWith("application/octet-stream");
-  if (!isRaw) return responseOf(response, UTF8.decode(body));
+  if (!takesRaw || (response.statusCode ?? 0) >= 300)
+    return responseOf(response, UTF8.decode(body));
   // The copy is a plain array, and shares no memory with other buffers.
   return {
     ...responseOf(response, ""),

@@ -29,7 +29,7 @@ export interface HttpResponse {
   read(): Promise<Uint8Array | undefined>;
   /** The whole body, if the stack has buffered it. */
   text?: string | undefined;
-  /** The value, if the body is raw. `text` is empty then. */
+  /** The body of a success, if the stack has added `raw=true`. `text` is empty then. */
   raw?: Value;
 }
 

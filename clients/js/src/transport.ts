@@ -124,7 +124,7 @@ export class Transport {
   readonly #router: Router;
   readonly #prober: Prober;
   #wasServed = false;
-  /** It ends when a proxy strips the headers that carry the other fields. */
+  /** It ends at the first response that `rawEntryBody` cannot use. */
   #readsRaw = true;
   /** The endpoints that have refused the token since the cluster last served this client. */
   readonly #unauthorized = new Set<string>();

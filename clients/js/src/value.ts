@@ -53,11 +53,15 @@ export interface EntryBody {
   ttl?: number;
 }
 
-/** What a raw read says of a key, unless its headers are missing. */
+/**
+ * What a raw read says of a key. Undefined from a node before 0.7.0, or if a proxy may have changed
+ * it. The body must not be read as JSON then, whatever its type: a value can look like a response.
+ */
 export function rawEntryBody(
   raw: Value,
   headers: Pick<Headers, "get">,
 ): Partial<EntryBody> | undefined {
+  if (!headers.get("content-length") || headers.get("content-encoding")) return undefined;
   const [index, ttl] = [headers.get("insi-index"), headers.get("insi-ttl")];
   if (index) return { raw, index: Number(index) };
   return ttl ? { raw, ttl: Number(ttl) } : undefined;

@@ -352,34 +352,15 @@ test("a large request leaves a node that is not ready only once it has stopped f
   expect(seen).toEqual(["small", "large, flowing: false"]);
 });
 
-describe("raw reads", () => {
+test("raw reads return the same entries as JSON does", async () => {
   const large = "é".repeat(3e5);
   const values = [large, "", "\ufeffé\0", '{"data":"x"}', Uint8Array.of(0xed, 0xa0, 0x80), large];
-
-  test("they return the same entries as JSON does", async () => {
-    const [db, json] = [client(), client({ fetch })];
-    for (const value of values) {
-      await Promise.all([db.set("raw", value), db.cache.set("raw", value, { ttl: 9000 })]);
-      expect(await db.get("raw")).toStrictEqual(await json.get("raw"));
-      const entry = await db.cache.get("raw");
-      expect([entry?.value, entry?.index]).toStrictEqual([value, undefined]);
-      expect(entry?.ttl).toBeCloseTo(9000, -3);
-    }
-  });
-
-  test.each([
-    ["an older node", false, [false, true, true]],
-    ["a proxy that strips headers", true, [false, true, false, false]],
-  ])("%s is read as JSON", async (_, knowsRaw, expected) => {
-    const asked: boolean[] = [];
-    const endpoints = await serve(({ url = "" }, response) => {
-      asked.push(url.endsWith("&raw=true"));
-      if (knowsRaw && asked.at(-1))
-        response.setHeader("content-type", "application/octet-stream").end();
-      else response.end(JSON.stringify({ data: large, index: 1 }));
-    });
-    const db = client({ endpoints });
-    for (const key of "abc") expect(await db.get(key)).toMatchObject({ value: large, index: 1 });
-    expect(asked).toEqual(expected);
-  });
+  const [db, json] = [client(), client({ fetch })];
+  for (const value of values) {
+    await Promise.all([db.set("raw", value), db.cache.set("raw", value, { ttl: 9000 })]);
+    expect(await db.get("raw")).toStrictEqual(await json.get("raw"));
+    const entry = await db.cache.get("raw");
+    expect([entry?.value, entry?.index]).toStrictEqual([value, undefined]);
+    expect(entry?.ttl).toBeCloseTo(9000, -3);
+  }
 });

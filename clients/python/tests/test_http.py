@@ -202,28 +202,6 @@ def test_a_read_bypasses_json_and_returns_the_same_entry(db, value):
     assert cached == insi.Entry("k", value, None, pytest.approx(45, abs=15), "cache")
 
 
-RAW = OK + b"Content-Type: application/octet-stream\r\nInsi-Index: 7\r\nContent-Length: 1\r\n\r\nv"
-AS_JSON = OK + b'Content-Length: 22\r\n\r\n{"data":"v","index":7}'
-READS = {
-    "older node": [AS_JSON],
-    "other type": [RAW.replace(b"octet-stream", b"json")],
-    "no index": [RAW.replace(b"Insi-Index: 7\r\n", b""), AS_JSON],
-    "perhaps cut": [RAW.replace(b"Content-Length: 1\r\n", b"")[:-1], AS_JSON],
-    "compressed": [RAW.replace(OK, OK + b"Content-Encoding: br\r\n")[:-1] + b"?", AS_JSON],
-}
-
-
-@pytest.mark.parametrize("responses", READS.values(), ids=list(READS))
-def test_a_read_works_at_older_nodes_and_behind_proxies(server, responses):
-    server.db._inner._has_large = True
-    read = server.start(server.db.get, "k")
-    for number, response in enumerate(responses):
-        assert (b"raw=true" in server.accept()) == (number == 0)
-        server.peer.sendall(response.replace(OK, OK + b"Connection: close\r\n"))
-        server.peer.close()
-    assert read.result(30) == insi.Entry("k", "v", 7)
-
-
 def test_chunks_of_an_upload_may_be_empty_or_wide(db):
     db.blobs.put("b", iter([b"a", b"", memoryview(b"bcde").cast("H"), bytearray(b"f")]))
     assert db.blobs.get("b").read() == b"abcdef"

@@ -1,7 +1,9 @@
 """Values, cache, counters, transactions, blobs and administration, without faults."""
 
 import base64
+import gzip
 import hashlib
+import json
 import random
 import urllib.request
 
@@ -11,7 +13,7 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .proxy import cut_answer, drop_answer, has, is_write
+from .proxy import cut_answer, drop_answer, format_head, has, is_write
 
 AWKWARD_KEYS = ["a b+c&d=e", "a/../b", "./c", "//", "100%2F?#", "é\u2028😀", 'quote"\\', "a\nb"]
 AWKWARD_VALUES = ["", "\ufeffmark", "é\u2028😀\r\n\0", "null", bytes(range(256)), b"\xed\xa0\x80"]
@@ -122,6 +124,32 @@ def test_keys_stay_as_they_are(db, api):
         assert db("get", key=key)["value"] == key
         assert pairs(db("list", prefix=key)) == [(key, key)]
     assert reading.values(api) == {key: key for key in AWKWARD_KEYS}
+
+
+@pytest.mark.parametrize("fault", ["other type", "no headers", "compressed", "cut", "older node"])
+def test_a_raw_read_never_returns_another_value(db, proxy, fault):
+    value = '{"data":"other","index":1}'.ljust(2000)
+    index = db("set", key="k", value=value)
+    body, headers = value.encode(), {"content-type": "application/json"}
+    raw = {"content-type": "application/octet-stream", "insi-index": index}
+    body, headers = {
+        "other type": (body, raw | headers),
+        "no headers": (body, headers),
+        "compressed": (gzip.compress(body), raw | {"content-encoding": "gzip"}),
+        "cut": (body[:9], raw),
+        "older node": (json.dumps({"data": value, "index": index}).encode(), headers),
+    }[fault]
+
+    async def respond(connection, request) -> None:
+        length = "" if fault == "cut" else f"content-length: {len(body)}\r\n"
+        head = format_head("HTTP/1.1 200 OK", headers, f"{length}connection: close")
+        connection.writer.write(head + body)
+        connection.writer.close()
+
+    raw_reads = proxy.always(lambda request: "raw" in request.query, respond)
+    as_json = db("get", key="k")
+    assert db("get", key="k") == db("get", key="k") == as_json
+    assert raw_reads.used == (2 if fault == "other type" else 1)
 
 
 def test_any_bytes_come_back_from_everywhere(db, api):

@@ -115,18 +115,11 @@ def write_request(path: str, body: Json | bytes, *, idempotent: bool = True) -> 
     return Request("POST", path, data, headers, writes=True)
 
 
-def is_raw(response: Response) -> bool:
-    """Whether a node has heeded `raw=true`. Those before 0.7.0 ignore it."""
-    headers = response.headers
-    return response.status == 200 and bool(
-        headers.get("Content-Type") == "application/octet-stream"
-        or headers.get("Insi-TTL")  # a proxy may set the type
-        or headers.get("Insi-Index")
-    )
-
-
 def raw_fields(headers: Mapping[str, str], body: bytes) -> Json | None:
-    """The fields of an entry. None if a proxy has removed headers, or may have changed the body."""
+    """The fields of an entry. None from a node before 0.7.0, or if a proxy may have changed them.
+
+    The body must not be read as JSON then, whatever its type: a value can look like a response.
+    """
     if headers.get("Content-Length") != str(len(body)) or headers.get("Content-Encoding"):
         return None
     try:

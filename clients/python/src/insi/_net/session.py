@@ -21,7 +21,6 @@ from .request import (
     Failures,
     Request,
     find_error,
-    is_raw,
     is_verdict,
     raw_fields,
     read_request,
@@ -80,7 +79,7 @@ class _Cluster:
     has_served: bool = False
     """It has accepted the token, so endpoints and token were right once."""
     json_only: set[str] = field(default_factory=set)
-    """The endpoints whose proxies change raw responses."""
+    """The endpoints at which a raw read has failed; see `raw_fields`."""
 
 
 class Session:
@@ -453,11 +452,11 @@ class Session:
             response = await self._runtime.request(
                 endpoint, request.method, path, headers, body, timeout, exchange
             )
-            if got_raw := asks_raw and is_raw(response):
+            if may_be_raw := asks_raw and response.status == 200:
                 content = raw_fields(response.headers, await response.read_all(timeout))
             elif not request.hands_over(response):
                 content = await read_json(response, timeout)
-        if got_raw and not content:
+        if may_be_raw and not content:
             self._cluster.json_only.add(endpoint)
             return await self._exchange(endpoint, request, may_move, timeout)
         return Answer(response.status, response.headers, content, response)
