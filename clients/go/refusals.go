@@ -42,7 +42,7 @@ func (c *Client) finalRefusal(tried tally) *Error {
 	if refusal == nil || len(tried) < len(c.endpoints) {
 		return nil
 	}
-	mayRecover, isUnanimous := c.wasServed.Load(), true
+	mayRecover, isUnanimous := c.wasServed.Load() && 2*count < len(c.endpoints), true
 	for _, err := range tried {
 		e, ok := err.(*Error)
 		mayRecover = mayRecover || errors.Is(err, errMoved) || // a node holds calls during an election

@@ -42,9 +42,9 @@ export class Attempts {
 
   /** The refusal that ends the call, unless the other endpoints may only be electing a leader. */
   finalRefusal(wasServed: boolean): InsiError | undefined {
-    const isMajority = this.#refusals.size > this.#nodeCount / 2;
-    if (this.untried.size > 0 || (!isMajority && (wasServed || this.#hasMetBusyNode)))
-      return undefined;
+    const share = this.#refusals.size / this.#nodeCount;
+    const mayRecover = this.#hasMetBusyNode || (wasServed && share < 0.5);
+    if (this.untried.size > 0 || (mayRecover && share <= 0.5)) return undefined;
     const refusals = [...this.#refusals.values()];
     return refusals.find((error) => error instanceof AuthenticationFailed) ?? refusals[0];
   }

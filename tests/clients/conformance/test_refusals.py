@@ -60,6 +60,13 @@ def test_a_wrong_token_or_address_fails_fast_with_a_node_down(connect, proxy, se
         db.open("queue", name="jobs").fails("queue.work", error, concurrency=1)
 
 
+def test_a_revoked_token_fails_fast_with_one_of_two_endpoints_down(connect, proxy, servers):
+    db = connect(endpoints=[proxy.urls[0], servers.enter_context(ClosedPort()).url], timeout=300)
+    db("set", key="k", value="1")
+    proxy.always(is_any, reply(WRONG_TOKEN))
+    db.fails("get", "AuthenticationFailed", key="k")
+
+
 def test_a_call_fails_once_most_endpoints_refuse_it(connect, proxy):
     db = connect(timeout=300)
     db("set", key="k", value="1")

@@ -241,8 +241,9 @@ class Failures:
             return False
         if self._request.outlasts_refusals:
             return len(self._token_refusals()) == len(self._endpoints)
-        is_majority = len(self._refusals) > len(self._endpoints) / 2
-        return is_majority or not (was_served or self._has_met_node)
+        share = len(self._refusals) / len(self._endpoints)
+        may_recover = self._has_met_node or (was_served and share < 0.5)
+        return share > 0.5 or not may_recover
 
     def _token_refusals(self) -> list[errors.Error]:
         refusals = self._refusals.values()
