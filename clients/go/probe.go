@@ -47,7 +47,9 @@ func (c *Client) newOpenAttempt(r *request, node uint64, cancel context.CancelCa
 		return nil
 	}
 	isBackup := r.isBulk && r.wait > 0 // it cannot resume
-	if r.effect == writesOnce || isBackup || slices.Contains(r.movedFrom, c.index(node)) {
+	// A large call moves only once in all: in a narrow tunnel, it holds up the probes itself.
+	hasMoved := slices.Contains(r.movedFrom, c.index(node)) || len(r.movedFrom) > 0 && len(r.body) > maxCallBytes
+	if r.effect == writesOnce || isBackup || hasMoved {
 		cancel = nil
 	}
 	return &openAttempt{client: c, at: &c.prober.endpoints[c.index(node)], cancel: cancel}

@@ -13,7 +13,7 @@ const MAX_IN_FLIGHT = 8;
 const STALL_MS = 20;
 
 /** A longer request, in characters, would delay its neighbours. */
-const LARGEST_CALL = 8192;
+export const LARGEST_CALL = 8192;
 
 /** The seconds for which a node without the path gets its calls one by one. */
 const RECHECK = 60;

@@ -8,7 +8,7 @@ import { Exchange, type MayMove } from "./exchange.js";
 import { isEndpointRefusal, isTransient, isVerdict, mayHideSuccess } from "./failures.js";
 import { Moved, Untrusted } from "./failures.js";
 import { Semaphore } from "./semaphore.js";
-import { Pipeline, Unsent } from "./pipeline.js";
+import { LARGEST_CALL, Pipeline, Unsent } from "./pipeline.js";
 import { Prober } from "./probe.js";
 import { PING_TIMEOUT, Router } from "./router.js";
 import type { Settings } from "./settings.js";
@@ -352,6 +352,9 @@ export class Transport {
     let slot: Slot | undefined;
     let { pipeline } = policy;
     let chosen = policy.effect === "keyed" ? undefined : request;
+    // A large call moves only once in all: in a narrow tunnel, it holds up the probes itself.
+    const isLarge = typeof request.body === "string" && request.body.length > LARGEST_CALL;
+    let stays = false;
     try {
       return await this.retry(policy, async (node, mayMove) => {
         // Only the first attempt chooses: the cluster would not find a key's write in a slot.
@@ -362,9 +365,10 @@ export class Transport {
         }
         try {
           chosen ??= request;
-          if (!pipeline) return await this.ask<Body>(node, chosen, policy, mayMove);
-          return (await pipeline.send(node, chosen, policy.signal)) as Reply<Body>;
+          if (pipeline) return (await pipeline.send(node, chosen, policy.signal)) as Reply<Body>;
+          return await this.ask<Body>(node, chosen, policy, stays ? undefined : mayMove);
         } catch (error) {
+          stays ||= isLarge && error instanceof Moved;
           pipeline = undefined; // What has failed may be the pipeline, for example at a proxy.
           // A restore has lowered the level.
           if (slot && error instanceof UpgradePending) this.#level = undefined;

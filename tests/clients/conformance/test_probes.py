@@ -191,9 +191,12 @@ def test_nothing_is_resent_while_no_node_is_better(db, proxy, probe):
 
 
 @pytest.mark.long
-def test_a_call_leaves_each_slow_node_only_once(connect, proxy):
+@pytest.mark.parametrize(("size", "route"), [(1, [0, 1, 0]), (20_000, [0, 1])])
+def test_a_call_leaves_each_slow_node_once_and_a_large_one_moves_once(connect, proxy, size, route):
     """The node that has the call always seems to be the sick one."""
-    proxy.always(lambda one: probe_at(nodes(proxy, is_add)[-1])(one), reply(NO_LEADER))
-    proxy.always(is_add, delay(answer_by=3))
-    assert connect(endpoints=proxy.urls[:2])("counter.add", key="n", amount="1") == "1"
-    assert nodes(proxy, is_add) == [0, 1, 0]
+    proxy.always(lambda one: probe_at(nodes(proxy, is_write)[-1])(one), reply(NO_LEADER))
+    proxy.always(is_write, delay(answer_by=3))
+    db = connect(endpoints=proxy.urls[:2])
+    db("append", key="k", value="x" * size)
+    assert nodes(proxy, is_write) == route
+    assert db("get", key="k")["value"] == "x" * size

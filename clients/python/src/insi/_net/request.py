@@ -172,7 +172,7 @@ class Failures:
 
     def __init__(self, request: Request, endpoints: list[str]) -> None:
         self.tried: set[str] = set()
-        self.moved_from: set[str] = set()
+        self._moved_from: set[str] = set()
         self._refusals: dict[str, errors.Error] = {}
         """By endpoint, if its last answer was a 401, or did not come from INSI."""
         self._request, self._endpoints = request, endpoints
@@ -189,7 +189,7 @@ class Failures:
         if failure.untrusted:
             self._untrusted.add(endpoint)
         if failure.moved:
-            self.moved_from.add(endpoint)
+            self._moved_from.add(endpoint)
             self._has_met_node = True  # a node holds calls during an election
 
     def add_answer(self, endpoint: str, answer: Answer, error: errors.Error) -> None:
@@ -225,6 +225,14 @@ class Failures:
         if not self._refusals or current not in self.tried:
             return current
         return next((other for other in self._endpoints if other not in self.tried), current)
+
+    def may_move_from(self, endpoint: str) -> bool:
+        """A call leaves each endpoint only once, or slow nodes would make it bounce.
+
+        A large one moves only once in all: in a narrow tunnel, it holds up the probes itself.
+        """
+        is_large = len(self._request.body or b"") > MAX_ITEM_BYTES
+        return not self._moved_from if is_large else endpoint not in self._moved_from
 
     def are_final(self, was_served: bool) -> bool:
         """`was_served`: the cluster has ever accepted a call of this client."""

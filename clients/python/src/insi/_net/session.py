@@ -406,7 +406,7 @@ class Session:
                 break
             endpoint = failures.choose(self._endpoint_for(request))
             is_last = len(failures.tried | {endpoint}) == len(self.endpoints)
-            may_move = request.is_idempotent and endpoint not in failures.moved_from
+            may_move = request.is_idempotent and failures.may_move_from(endpoint)
         error = errors.Unavailable("the call timed out before it could be sent")
         if failures:
             error = failures.error(cluster.has_served)
