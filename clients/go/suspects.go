@@ -9,6 +9,9 @@ import (
 // riskyAttempt is the first attempt that may follow repeated crashes. Recovery from one is parallel.
 const riskyAttempt = 3
 
+// suspectWait is how long pops wait for a suspect, so that short ones follow without a gap.
+const suspectWait = time.Second
+
 // A quarantine keeps suspects apart: jobs on their last attempt whose lease has ended before. One of
 // them may kill its consumer, which would make dead letters of all. Only the loop of Work uses it.
 type quarantine struct {
@@ -18,8 +21,11 @@ type quarantine struct {
 
 type riskyRun struct {
 	*Job
-	until time.Time // a longer run does not hold up the worker
+	began time.Time
 }
+
+// mayKill is false once the job has survived a whole lease.
+func (r riskyRun) mayKill() bool { return time.Since(r.began) < r.left }
 
 func (j *Job) isRisky() bool { return j.Attempt >= riskyAttempt }
 
@@ -28,20 +34,30 @@ func (q *quarantine) screen(ctx context.Context, jobs []*Job) []*Job {
 	if !slices.ContainsFunc(jobs, (*Job).isRisky) {
 		return jobs
 	}
-	markSuspects(ctx, jobs)
 	q.running = slices.DeleteFunc(q.running, riskyRun.isSettled)
-	first := slices.IndexFunc(jobs, func(job *Job) bool { return job.isSuspect })
+	held := slices.IndexFunc(q.running, func(run riskyRun) bool { return run.isSuspect })
+	if held >= 0 && q.running[held].mayKill() { // a delay lets the jobs behind them pass
+		return giveBackIf(jobs, (*Job).isRisky, time.Since(q.running[held].began)/2)
+	}
+	markSuspects(ctx, jobs)
+	isSuspect := func(job *Job) bool { return job.isSuspect }
+	first := slices.IndexFunc(jobs, isSuspect)
 	if first < 0 {
 		return jobs
 	}
-	var delay time.Duration
-	chosen, mustReturn := jobs[first], (*Job).isRisky
-	if slices.ContainsFunc(q.running, func(run riskyRun) bool { return run.isSuspect }) {
-		delay, mustReturn = chosen.lease.ttl, func(job *Job) bool { return job.isSuspect }
-	} else if !slices.ContainsFunc(q.running, func(run riskyRun) bool { return time.Now().Before(run.until) }) {
-		mustReturn = func(job *Job) bool { return job.isRisky() && job != chosen }
+	chosen := jobs[first]
+	if held >= 0 {
+		return giveBackIf(jobs, isSuspect, chosen.lease.ttl)
 	}
-	q.isOn = delay == 0
+	if slices.ContainsFunc(q.running, riskyRun.mayKill) {
+		chosen = nil
+	}
+	q.isOn = true
+	return giveBackIf(jobs, func(job *Job) bool { return job.isRisky() && job != chosen }, 0)
+}
+
+// giveBackIf returns the jobs that it has kept.
+func giveBackIf(jobs []*Job, mustReturn func(*Job) bool, delay time.Duration) []*Job {
 	concurrently(jobs, func(job *Job) {
 		if mustReturn(job) {
 			job.giveBack(delay)
@@ -54,7 +70,7 @@ func (q *quarantine) screen(ctx context.Context, jobs []*Job) []*Job {
 func (q *quarantine) await(ctx context.Context, started []*Job) {
 	for _, job := range started {
 		if job.isRisky() {
-			q.running = append(q.running, riskyRun{job, time.Now().Add(job.left)})
+			q.running = append(q.running, riskyRun{job, time.Now()})
 		}
 	}
 	if !q.isOn {
@@ -62,9 +78,13 @@ func (q *quarantine) await(ctx context.Context, started []*Job) {
 	}
 	q.isOn = false
 	for _, run := range q.running {
+		wait := run.left
+		if run.isSuspect {
+			wait = suspectWait
+		}
 		select {
 		case <-run.settled:
-		case <-time.After(time.Until(run.until)):
+		case <-time.After(wait - time.Since(run.began)):
 		case <-ctx.Done():
 		}
 	}

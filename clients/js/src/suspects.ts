@@ -7,6 +7,9 @@ import { now } from "./time.js";
 /** Earlier attempts always run in parallel, so that recovery from a single crash is fast. */
 const LATE_ATTEMPT = 3;
 
+/** Pops wait this many seconds for a suspect, so that short ones follow without a gap. */
+const SUSPECT_WAIT = 1;
+
 const isLate = (job: Job) => job.attempt >= LATE_ATTEMPT;
 
 /** Whether a job is on its last attempt, and the previous one has ended with its lease. */
@@ -15,7 +18,7 @@ export type IsSuspect = (job: Job) => Promise<boolean>;
 export class Suspects {
   readonly #isSuspect: IsSuspect;
   readonly #giveBack: (jobs: Job[], delay?: number) => Promise<unknown>;
-  /** The running jobs on a late attempt, and when each will have survived a whole lease. */
+  /** The running jobs on a late attempt, and when each began. */
   readonly #late = new Map<Job, number>();
   #chosen: Job | undefined;
   #isPausing = false;
@@ -27,18 +30,26 @@ export class Suspects {
 
   /** The seconds for which the worker must not pop, unless a job ends. */
   get pause(): number {
-    return this.#isPausing ? this.#danger : 0;
+    if (!this.#isPausing) return 0;
+    const age = this.#ageOfChosen;
+    return age === undefined ? this.#danger : SUSPECT_WAIT - age;
   }
 
   /** Resolves to the jobs of a pop that may begin, once the others have been given back. */
   async separate(jobs: Job[]): Promise<Job[]> {
     this.#isPausing = false;
     const late = jobs.filter(isLate);
+    const age = this.#ageOfChosen ?? Infinity;
+    if (this.#chosen && age < this.#chosen.lease.ttl) {
+      // The delay lets the jobs behind them pass.
+      await this.#giveBack(late, Math.round((age / 2) * 1000) / 1000);
+      return jobs.filter((job) => !isLate(job));
+    }
     const findings = await Promise.all(late.map(this.#isSuspect));
     let returned = late.filter((_, at) => findings[at]);
     const [first] = returned;
     if (!first) return jobs;
-    const holdsOne = this.#chosen !== undefined && this.#late.has(this.#chosen);
+    const holdsOne = this.#ageOfChosen !== undefined;
     // Any late job may be the poison job, one attempt behind the suspect.
     if (!holdsOne && this.#danger === 0) {
       this.#chosen = first;
@@ -50,15 +61,21 @@ export class Suspects {
   }
 
   begin(job: Job): void {
-    if (isLate(job)) this.#late.set(job, now() + job.lease.ttl);
+    if (isLate(job)) this.#late.set(job, now());
   }
 
   end(job: Job): void {
     this.#late.delete(job);
   }
 
+  /** The seconds since the suspect began, if it still runs. */
+  get #ageOfChosen(): number | undefined {
+    const began = this.#chosen && this.#late.get(this.#chosen);
+    return began === undefined ? undefined : now() - began;
+  }
+
   /** The seconds for which a running job may still turn out to be the poison job. */
   get #danger(): number {
-    return Math.max(Math.max(...this.#late.values()) - now(), 0);
+    return Math.max(...Array.from(this.#late, ([job, began]) => began + job.lease.ttl - now()), 0);
   }
 }

@@ -7,7 +7,6 @@ from harness.wait import until
 
 from . import reading
 from .driver import PATIENCE
-from .proxy import has
 from .test_jobs import LEASE, fill, wait_empty
 
 LAST = 4  # attempt
@@ -26,14 +25,20 @@ def crash(api, times: int, count: int = 100) -> None:
         until(lambda: reading.items(api, "jobs") == before, "the leases end", PATIENCE, 0.02)
 
 
+def next_alone(work, api):
+    """The next job is on its last attempt, and the consumer holds no other."""
+    job = work.next()
+    until(lambda: reading.items(api, "jobs")[1] == 1, "one job is leased", PATIENCE, 0.02)
+    assert job.attempt == LAST and not work.rest()
+    return job
+
+
 def test_jobs_that_have_died_together_have_their_last_attempts_apart(db, api):
     jobs = queue_with(db, "abc")
     crash(api, LAST - 1)
     work = jobs.start("queue.work", concurrency=8)
-    for left in (2, 1, 0):
-        job = work.next()
-        assert (job.attempt, reading.items(api, "jobs")) == (LAST, (left, 1, 0))
-        job.answer()
+    for _ in "abc":
+        next_alone(work, api).answer()
     wait_empty(api)
     assert reading.items(api, "dead") == (0, 0, 0)
 
@@ -43,9 +48,7 @@ def test_a_last_attempt_does_not_run_beside_jobs_that_are_one_attempt_behind(db,
     crash(api, LAST - 2)
     crash(api, 1, count=1)
     work = jobs.start("queue.work", concurrency=8)
-    job = work.next()
-    assert (job.attempt, reading.items(api, "jobs")) == (LAST, (2, 1, 0))
-    job.answer()
+    next_alone(work, api).answer()
     assert [job.attempt for job in work.take(2)] == [LAST - 1] * 2
 
 
@@ -77,13 +80,24 @@ def test_last_attempts_after_ordinary_failures_are_parallel(db):
             job.answer(fail="no paper")
 
 
+def test_new_jobs_pass_the_last_attempts_that_wait(db, api):
+    jobs = queue_with(db, "abc")
+    crash(api, LAST - 1)
+    expect(api.push("jobs", "new"), 200)
+    work = jobs.start("queue.work", concurrency=2)
+    first, second = work.take(2)
+    assert (first.attempt, second.value) == (LAST, "new")
+    second.answer()
+    first.answer()
+    for _ in "bc":
+        next_alone(work, api).answer()
+
+
 @pytest.mark.slow
-def test_a_long_last_attempt_holds_up_other_jobs_for_only_one_lease(db, api, proxy):
+def test_a_last_attempt_that_outlasts_a_lease_defers_the_others_by_a_lease(db, api, proxy):
     jobs = queue_with(db, "ab", LEASE)
     crash(api, LAST - 1)
     work = jobs.start("queue.work", concurrency=8)
     work.next()
-    expect(api.push("jobs", "new"), 200)
-    assert work.next().value == "new"
-    nack = proxy.wait_for(has("/queue/nack"), 2).json
-    assert (nack["counts"], nack["delay"]) == (False, LEASE)
+    nack = proxy.wait_for(lambda one: one.has("/queue/nack") and one.json.get("delay") == LEASE)
+    assert nack.json["counts"] is False and not work.rest()

@@ -28,6 +28,7 @@ _LONGEST_ACK_WAIT = 1.0  # for this long, jobs that were popped during acks wait
 _TAKEOVER_TIME = 10.0  # the pop that has got the job again has answered by then
 SPACE_WAIT = 300.0  # for this long, a commit that gets 507 is retried
 SUSPECT_FROM = 3  # an attempt; recovery from a single crash stays parallel
+_SUSPECT_WAIT = 1.0  # pops wait this long for a suspect, so that short ones follow without a gap
 _STALL_GRACE = 1.0  # for a handler that heeds `job.lost`, before the worker counts as stalled
 _STALL_REMINDER = 60.0
 _STALLED = "all handlers are overdue: they still run after their timeout"
@@ -99,7 +100,7 @@ class Worker:
         self._attempts: set[_Attempt] = set()
         self._lock = threading.Lock()  # for `_change`
         self._suspect: Job | None = None  # the last one that was allowed to start
-        self._is_isolating = False  # pops wait for the end of all probations
+        self._is_isolating = False  # pops wait; see `_isolation`
         # Runs whose ack came too late, by job: until when they count, their calls and result.
         self._refused: dict[str | None, tuple[float, list[Call], object]] = {}
 
@@ -178,7 +179,7 @@ class Worker:
         """Waits until the worker can take jobs, and returns how many; or 0 once it stops."""
         while not self._stop.is_set():
             self._has_ack_failed = False
-            pause = self._probation() if self._is_isolating else 0
+            pause = self._isolation() if self._is_isolating else 0
             self._is_isolating = pause > 0
             if self._freed.empty() and not pause:
                 # Each ack counts for one pop only, so a slow one holds up at most one job.
@@ -193,6 +194,16 @@ class Worker:
     def _probation(self) -> float:
         return max(map(_Attempt.probation, self._attempts.copy()), default=0)
 
+    def _running_suspect(self) -> _Attempt | None:
+        running = (one for one in self._attempts.copy() if not one.ended.is_set())
+        return next((one for one in running if one.job is self._suspect), None)
+
+    def _isolation(self) -> float:
+        """The seconds for which pops wait: briefly for a suspect, or else until one may start."""
+        if running := self._running_suspect():
+            return max(running.began + _SUSPECT_WAIT - now(), 0)
+        return self._probation()
+
     async def _keep_suspects_apart(self, jobs: list[Job]) -> list[Job]:
         """Returns the jobs of a pop that may start, and gives the others back.
 
@@ -202,16 +213,17 @@ class Worker:
         risky = [job for job in jobs if job.attempt >= SUSPECT_FROM]
         if not risky or self._concurrency == 1:
             return jobs
-        attempts, lease = self._attempts.copy(), jobs[0]._lease.ttl
-        has_one = any(one.job is self._suspect and not one.ended.is_set() for one in attempts)
-        if not (suspects := await self._find_suspects(risky, one_is_enough=not has_one)):
+        running, delay = self._running_suspect(), None
+        if running and running.probation():  # a delay lets the jobs behind them pass
+            returned, delay = risky, round((now() - running.began) / 2, 3)
+        elif not (suspects := await self._find_suspects(risky, one_is_enough=not running)):
             return jobs
-        if has_one:  # it has outlasted its probation, and must not hold up the queue
-            returned, delay = suspects, lease
+        elif running:
+            returned, delay = suspects, jobs[0]._lease.ttl
         else:
             self._is_isolating = True
             self._suspect = None if self._probation() else suspects[0]
-            returned, delay = [job for job in risky if job is not self._suspect], None
+            returned = [job for job in risky if job is not self._suspect]
         if returned:
             await self._give_back(returned, delay)
         return [job for job in jobs if job not in returned]
