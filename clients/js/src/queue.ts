@@ -61,7 +61,7 @@ export class Item extends Payload<Value | undefined> {
   readonly size: number;
   readonly attempts: number;
   readonly priority: number;
-  readonly orderKey: string | undefined;
+  readonly orderKey?: string | undefined;
   /** The seconds since the push. A job of a release before 0.4.0 has none. */
   readonly age: number | undefined;
   /** The seconds until the lease or delay ends. */
@@ -94,8 +94,8 @@ export interface QueueLength {
   ready: number;
   leased: number;
   delayed: number;
-  /** They wait for an earlier job with their `orderKey`. */
-  blocked: number;
+  /** They wait for an earlier job with their `orderKey`. Only a program's own mock may lack it. */
+  blocked?: number;
   /** The seconds for which the first ready job has been ready, if that is known. */
   oldest: number | undefined;
   paused: boolean;
@@ -393,16 +393,10 @@ export class Queue {
     if (newFeature) await transport.needLevel(...newFeature, options);
     const fields = ids === undefined ? { ...route } : { ...route, jobs: checkIds(ids) };
     const jobs = ids ? undefined : await this.length(options);
-    const moved = await transport.writeInSteps(
-      "/queue/move",
-      "moved",
-      fields,
-      options,
-      jobs && jobs.ready + jobs.blocked,
-    );
-    const blocked = jobs
-      ? Math.min(Math.max(jobs.ready + jobs.blocked - moved, 0), jobs.blocked)
-      : 0;
+    const { ready = Infinity, blocked: waiting = 0 } = jobs ?? {};
+    const enough = ready + waiting;
+    const moved = await transport.writeInSteps("/queue/move", "moved", fields, options, enough);
+    const blocked = Math.min(Math.max(enough - moved, 0), waiting);
     if (jobs && blocked + jobs.delayed + jobs.leased > 0) {
       const rest = `${blocked} blocked, ${jobs.delayed} delayed and ${jobs.leased} leased ones`;
       console.warn("insi: only ready jobs have moved: %s stay in queue '%s'", rest, this.name);

@@ -99,6 +99,12 @@ def test_records_load_from_pickles_of_0_6_0():
     assert pickle.loads(pickle.dumps(insi.QueueLength(blocked=7))).blocked == 7
 
 
+def test_a_pickle_begins_with_the_fields_that_0_6_0_reads():
+    info = insi.QueueInfo(1, 2, 3, blocked=4, name="q", lease=5, max_attempts=6, dead="d")
+    assert info.__getstate__()[:10] == [1, 2, 3, 0, False, "q", 5, 6, "d", ()]
+    assert pickle.loads(pickle.dumps(info)) == info
+
+
 def test_a_healthy_call_starts_no_thread_and_none_does_in_the_master_of_uwsgi(
     balancer, monkeypatch
 ):

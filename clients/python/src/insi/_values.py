@@ -137,16 +137,21 @@ class RateLimit:
 
 
 def _added_later(*names: str) -> Callable[[T], T]:
-    """Lets a record load the pickles from before these fields. A pickle has only the values."""
+    """Lets a record share pickles with earlier releases, which ignore values at the end."""
+
+    def fields(record: Any) -> list[dataclasses.Field[Any]]:
+        return sorted(dataclasses.fields(record), key=lambda one: one.name in names)
+
+    def dump(record: Any) -> list[Any]:
+        return [getattr(record, one.name) for one in fields(record)]
 
     def load(record: Any, state: list[Any]) -> None:
-        fields, values = dataclasses.fields(record), iter(state)
-        for one in fields:
-            is_missing = len(state) < len(fields) and one.name in names
-            object.__setattr__(record, one.name, one.default if is_missing else next(values))
+        values = iter(state)
+        for one in fields(record):
+            object.__setattr__(record, one.name, next(values, one.default))
 
     def decorate(cls: Any) -> Any:
-        cls.__setstate__ = load
+        cls.__getstate__, cls.__setstate__ = dump, load
         return cls
 
     return decorate
