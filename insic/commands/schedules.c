@@ -1,5 +1,5 @@
 /* schedules.c - queue schedules. The libraries run the schedules, and keep two values for
- * each (docs/guide/clients.md). */
+ * each (docs/reference/clients.md). */
 #include <stdlib.h>
 #include <string.h>
 
