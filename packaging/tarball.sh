@@ -55,4 +55,4 @@ release=insi-$("$root/bin/insid" --version | cut -d ' ' -f 2)
 archive=$folder/$release-linux-$(uname -m).tar.gz
 mv "$root" "$work/$release"
 tar -cz --sort=name --owner=0 --group=0 -f "$archive" -C "$work" "$release"
-echo "$archive: unpack it anywhere, and run $release/bin/insid"
+echo "$archive: unpack it anywhere, and run $release/bin/insid --host"
