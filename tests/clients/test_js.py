@@ -153,6 +153,13 @@ declare function price(job: import("insi").Job): Promise<string>;
 declare let cursor: string | undefined;
 """
 
+# Mocks that were written for 0.6.0 lack the later fields.
+MOCKS = """
+import type { Item, QueueLength } from "insi";
+const length: QueueLength = { ready: 1, leased: 0, delayed: 0, oldest: 0, paused: false };
+const item = (mock: Omit<Item, "orderKey">): Item => mock;
+"""
+
 # The first example: its job stops the worker, and its event stops the subscription.
 SURROUNDINGS = """
 const [working, subscribing] = [new AbortController(), new AbortController()];
@@ -196,6 +203,7 @@ def test_the_tarball_installs_elsewhere_and_runs_the_readme(api, variables, tmp_
         (project / f"{number}.ts").write_text(example)
     (project / "required.cts").write_text('import insi = require("insi"); insi.connect().get("k");')
     (project / "declarations.d.ts").write_text(DECLARATIONS)
+    (project / "mocks.ts").write_text(MOCKS)
     # As in a project for Node.js alone, without the types of browsers.
     options = {"strict": True, "module": "nodenext", "target": "es2022", "lib": ["es2022"]}
     options |= {"types": ["node"], "skipLibCheck": False}
