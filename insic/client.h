@@ -75,17 +75,17 @@ struct call {
     const char *subject; /* "key 'a'", for a CONFLICT that names its reason; NULL: see conflict */
     uint64_t timeout_ms; /* instead of --timeout; 0: --timeout */
     json_t **refusal;    /* takes a refusal, and errors are not reported; NULL: they are */
-    /* Time for which the server may hold the request, beyond --timeout. A GET needs a query, to which each attempt adds what is left as "wait". */
+    /* Time for which the server may hold the request, beyond --timeout. A GET needs a query, to
+     * which each attempt adds the remaining time as "wait". */
     uint64_t hold_ms;
     /* Time for which the request keeps its place in a line, also at another server; 0: it has no
      * idempotency key. Unless the server ends the wait, insic does, and the outcome is unknown. */
     uint64_t line_ms;
-    const struct buf
-        *without_wait; /* the body of a pop, for when insic has ended its wait; or NULL */
-    bool
-        may_abandon; /* even without a key it leaves a failed server, because the caller recovers */
-    bool is_urgent;  /* the caller soon tries again, so the call waits for nothing but responses */
-    bool is_read;    /* it writes nothing although it has a body, so any server may get it again */
+    const struct buf *without_wait; /* a pop's body for when its wait is over; NULL: none */
+
+    bool may_abandon; /* it leaves a failed server even without a key; the caller recovers */
+    bool is_urgent;   /* the caller soon tries again, so the call waits for nothing but responses */
+    bool is_read;     /* it writes nothing although it has a body, so any server may get it again */
     bool needs_strict; /* skip older servers, which would ignore a part of it */
     bool is_by_user;   /* the user wrote the text, so report a field that the server ignores */
     bool is_leased;    /* a pop with a lease, which takes an idempotency key */

@@ -39,6 +39,7 @@ struct failover {
     uint64_t begin_ms, timeout_ms, deadline_ms;
     bool may_be_disconnected; /* the only server's connection may be dead: leave time to redial */
     bool is_repeated;         /* the write may have happened, so its request must stay the same */
+    bool has_waited;          /* so call->without_wait replaces body */
     bool has_moved;           /* insic has broken off an attempt of this round early */
 
     /* indexes of targets */
@@ -431,6 +432,8 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
         .upload = call->upload,
         .key = client->has_keys && failover->key[0] ? failover->key : NULL,
         .slot = failover->slot[0] ? failover->slot : NULL};
+    if (failover->has_waited)
+        request.body = call->without_wait;
     if (call->upload) {
         failover_try_upload(client, &request, attempt);
         return;
@@ -604,6 +607,9 @@ static void failover_repeat(struct failover *failover, struct failover_round *ro
             until_ms = clock_boot_ms() + failover->timeout_ms + call->hold_ms;
         if (failover_slot_is_refused(failover, again.counts)) {
             until_ms = 0; /* nobody can find out the outcome any more */
+        } else if (failover->has_waited && again.counts &&
+                   failover_is_refusal(again.counts, 422, "KEY_REUSED")) {
+            failover->has_waited = false;
         } else if (failover_is_decided(again.counts)) {
             failover_round_fini(round);
             memcpy(round->attempts, again.attempts, again.made * sizeof(again.attempts[0]));
@@ -619,7 +625,8 @@ static void failover_repeat(struct failover *failover, struct failover_round *ro
 }
 
 /* A repeated pop begins its wait again, because its body must stay the same. So insic ends it, but
- * not before a server has had time to replay a response. A pop without a wait then decides. */
+ * not before a server has had time to replay a response. A pop without a wait then decides. It has
+ * the same key, so it gets KEY_REUSED if the first pop has items; the first body fetches those. */
 static void failover_repeat_wait(struct failover *failover, struct failover_round *round)
 {
     uint64_t deadline_ms = failover->deadline_ms;
@@ -631,8 +638,7 @@ static void failover_repeat_wait(struct failover *failover, struct failover_roun
     if (!failover_is_unknown(round->counts))
         return;
     failover->deadline_ms = deadline_ms;
-    failover->body = failover->call->without_wait;
-    failover_make_name(failover->key);
+    failover->has_waited = true;
     memset(failover->is_left, 0, sizeof(failover->is_left));
     failover_repeat(failover, round);
 }

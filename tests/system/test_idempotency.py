@@ -106,6 +106,9 @@ def test_a_repeated_pop_gets_the_same_items_while_their_leases_last(api, more):
     assert popped() == ("true", first)
     assert popped("other")[1][0][0] not in [value for value, *_ in first]
     expect(api.post("/queue/pop", body | {"lease": 5}, "k"), 422, "KEY_REUSED")
+    if "wait" in more:  # insic ends a moved wait in this way
+        expect(api.post("/queue/pop", {"key": "q", "lease": 60}, "k"), 422, "KEY_REUSED")
+        assert popped() == ("true", first)
     for _, lease, _ in first:
         expect(api.ack("q", lease), 200)
     replayed, items = popped()

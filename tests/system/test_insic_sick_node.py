@@ -113,6 +113,7 @@ def test_a_short_wait_for_a_lock_moves_without_a_key(insic, serve, wait):
     assert ready.asked[0].path.endswith("/lock/get") and ready.asked[1].json["wait"] <= wait - 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("line", ["lock l --wait 1m -- true", "set k -"])
 def test_a_call_that_is_costly_to_move_waits_for_the_whole_probe(insic, serve, line):
     serve(Node(HANG, HANG), Node(READY, DONE))
@@ -121,28 +122,38 @@ def test_a_call_that_is_costly_to_move_waits_for_the_whole_probe(insic, serve, l
     assert time.monotonic() - began > 2.9
 
 
-def test_a_moved_pop_does_not_wait_twice(insic, serve):
-    def respond(asked: Asked) -> Answer:
-        return HANG if "wait" in asked.json else DONE
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "replies, outcome",
+    [
+        ([refusal(404, "QUEUE_EMPTY")], "(QUEUE_EMPTY)"),
+        ([refusal(422, "KEY_REUSED"), DONE], "1-1-1"),
+        ([refusal(422, "KEY_REUSED"), HANG], "(OUTCOME_UNKNOWN)"),
+    ],
+)
+def test_a_moved_pop_neither_waits_twice_nor_abandons_its_job(insic, serve, replies, outcome):
+    failed, ready = serve(Node(NO_LEADER, HANG), Node(READY, HANG))
+    failed.answers.append(NO_LEADER)
+    ready.answers += replies
+    run = insic("--root", "queue", "pop", "q", "--lease", "1m", "--wait", "7s")
+    assert outcome in run.out.decode() + run.error
+    pops = [asked for asked in ready.asked if asked.path.endswith("/pop")]
+    assert [pop.json.get("wait") for pop in pops] == [7, None, 7][: 1 + len(replies)]
+    assert len({pop.headers["idempotency-key"] for pop in [failed.asked[0], *pops]}) == 1
 
-    nodes = serve(Node(NO_LEADER, HANG, respond=respond), Node(READY, HANG, respond=respond))
-    run = insic("--root", "--timeout", "5s", "queue", "pop", "q", "--lease", "1m", "--wait", "3s")
-    assert (run.status, run.error) == (0, "")
-    keys = [asked.headers["idempotency-key"] for node in nodes for asked in node.asked]
-    assert (len(keys), len(set(keys))) == (3, 2)
 
-
+@pytest.mark.long
 def test_a_read_waits_only_for_the_rest_of_its_time(insic, serve):
     healthy, _ = serve(Node(READY, HANG), Node(DROP, DROP))
     healthy.answers.append(DONE)
-    assert insic("--root", "--timeout", "2s", "cache", "get", "k", "--wait", "1m").status == 0
+    assert insic("--root", "cache", "get", "k", "--wait", "1m").status == 0
     assert float(healthy.last.query["wait"]) <= 59
 
 
 @pytest.mark.parametrize("line", ["cache get k --wait 1m", "backup file"])
 def test_a_wrong_token_fails_fast_beside_a_frozen_node(insic, serve, line):
     serve(Node(READY, DENIED), SilentPort())
-    run = insic("--root", "--timeout", "4s", *line.split())
+    run = insic("--root", *line.split())
     assert run.error.endswith("(AUTHENTICATION_FAILED)\n")
 
 

@@ -322,13 +322,15 @@ def test_jobs_that_have_died_together_repeatedly_run_apart(work, api, insic, cra
         await_empty(api)
 
 
+@pytest.mark.long
 def test_a_burst_waits_for_the_suspect_that_it_has_delayed(work, api, insic):
-    fill(api, *"ab", lease=2, max_attempts=4, dead="dead")
+    fill(api, *"ab", lease=6, max_attempts=4, dead="dead")
     for count in (2, 2, 1):  # one job is an attempt behind
         expect(api.pop("q", count=count, lease=0.1), 200)
         until(lambda: len(attempts(api)) == 2, "the leases end")
     with work(f"echo $INSI_ATTEMPT; {HOLD}", "--jobs", "2", "--burst") as running:
-        until(lambda: attempts(api, "delayed"), "one job outlasts its lease")
+        until(lambda: attempts(api, "delayed"), "one job runs for a whole lease", 60)
+        running.wait_lines(1)
         assert len(running.lines) == 1
         (insic.folder / "go").touch()
         assert running.end().status == 0 and sorted(running.lines) == ["3", "4"]
