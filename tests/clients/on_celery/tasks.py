@@ -8,6 +8,7 @@ import threading
 
 import insi.celery
 from celery import Celery, chord, shared_task, signals
+from celery.worker.control import control_command
 
 SETTINGS = {"broker_url": "insi://", "result_backend": "insi://"}
 app = Celery("tests", set_as_current=False)
@@ -21,6 +22,13 @@ if "space_wait" in app.conf:
 def make_second_app(**rest):
     if "second_broker" in app.conf:
         Celery("second", broker=app.conf.second_broker).set_default()
+
+
+@control_command()
+def flush_pool(state):
+    """The consumer does this when it has lost its connection."""
+    state.consumer.pool.flush()
+    return "flushed"
 
 
 @shared_task(name="add")

@@ -139,8 +139,10 @@ def test_a_shrink_takes_only_children_that_wait_for_no_ack(db, proxy, make_app):
     app.start_worker(pool="prefork")
     result = add.apply_async((1, 2), soft_time_limit=PATIENCE)
     proxy.wait_for(faults.has("/queue/remove"), timeout=PATIENCE)
+    one_reply = {"reply": True, "limit": 1, "timeout": PATIENCE}
+    assert "flushed" in str(app.control.broadcast("flush_pool", **one_reply))
     for count, reply in [(1, "will shrink"), (2, "All processes busy")]:
-        assert reply in str(app.control.pool_shrink(count, reply=True, limit=1, timeout=PATIENCE))
+        assert reply in str(app.control.pool_shrink(count, **one_reply))
     passes.set()
     assert result.get(PATIENCE) == 3
 

@@ -138,10 +138,15 @@ class _Apply:
         if result := self._on_apply(trace, *arguments, **options):
             self._in_children[result] = ticket
             # When the consumer stops, the pool discards all tasks that are not yet accepted. This
-            # one may still run, so the pool must enforce its limits and read its outcome. It may
-            # also never be accepted, so it must no longer prevent a shrink.
-            result.discard = self._in_children.clear
+            # one may still run, so the pool must enforce its limits and read its outcome.
+            result.discard = self._forget_unread
         return result
+
+    def _forget_unread(self) -> None:
+        """A discarded task that no child has reported may never be accepted."""
+        for result, ticket in list(self._in_children.items()):
+            if not (_pids and _pids[ticket]):
+                del self._in_children[result]
 
     def _shrink(self, shrink: Callable[[int], None], n: int = 1) -> None:
         """A child that waits for its ack would seem idle, and lose its task."""
