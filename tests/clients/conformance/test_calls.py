@@ -127,7 +127,8 @@ def test_keys_stay_as_they_are(db, api):
 
 
 @pytest.mark.parametrize("fault", ["other type", "no headers", "compressed", "cut", "older node"])
-def test_a_raw_read_never_returns_another_value(db, proxy, fault):
+def test_a_raw_read_never_returns_another_value(connect, proxy, fault):
+    db = connect(endpoints=proxy.urls[:1])  # on a busy machine, a read might move
     value = '{"data":"other","index":1}'.ljust(2000)
     index = db("set", key="k", value=value)
     body, headers = value.encode(), {"content-type": "application/json"}

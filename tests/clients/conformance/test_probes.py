@@ -194,7 +194,9 @@ def test_nothing_is_resent_while_no_node_is_better(db, proxy, probe):
 @pytest.mark.parametrize(("size", "route"), [(1, [0, 1, 0]), (20_000, [0, 1])])
 def test_a_call_leaves_each_slow_node_once_and_a_large_one_moves_once(connect, proxy, size, route):
     """The node that has the call always seems to be the sick one."""
-    proxy.always(lambda one: probe_at(nodes(proxy, is_write)[-1])(one), reply(NO_LEADER))
+    sick = reply(NO_LEADER)
+    proxy.always(lambda one: is_probe(one) and one.node in nodes(proxy, is_write)[-1:], sick)
+    proxy.on(is_write, delay(answer_by=PATIENCE), times=len(route) - 1)
     proxy.always(is_write, delay(answer_by=3))
     db = connect(endpoints=proxy.urls[:2])
     db("append", key="k", value="x" * size)
