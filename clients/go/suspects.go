@@ -2,6 +2,7 @@ package insi
 
 import (
 	"context"
+	"net/url"
 	"slices"
 	"time"
 )
@@ -9,7 +10,7 @@ import (
 // riskyAttempt is the first attempt that may follow repeated crashes. Recovery from one is parallel.
 const riskyAttempt = 3
 
-// suspectWait is how long pops wait for a suspect, so that short ones follow without a gap.
+// suspectWait is how long the worker waits to look for new jobs while a suspect runs.
 const suspectWait = time.Second
 
 // A quarantine keeps suspects apart: jobs on their last attempt whose lease has ended before. One of
@@ -29,15 +30,43 @@ func (r riskyRun) mayKill() bool { return time.Since(r.began) < r.left }
 
 func (j *Job) isRisky() bool { return j.Attempt >= riskyAttempt }
 
+// suspect returns the one that runs, if any.
+func (q *quarantine) suspect() (riskyRun, bool) {
+	q.running = slices.DeleteFunc(q.running, riskyRun.isSettled)
+	for _, run := range q.running {
+		if run.isSuspect {
+			return run, true
+		}
+	}
+	return riskyRun{}, false
+}
+
+// mayPop returns false, after a pause, if a suspect runs and no new job is ready. A pop that waits
+// would get the other suspects, even once the process is blocked and dying.
+func (q *quarantine) mayPop(ctx context.Context) bool {
+	held, isHeld := q.suspect()
+	if !isHeld || !held.mayKill() {
+		return true
+	}
+	var ready struct{ Data []listedItem }
+	query := url.Values{"key": {held.queue.name}, "values": {"false"}}
+	err := held.queue.client.get(ctx, "/queue/items", query, &ready)
+	isNew := func(it listedItem) bool { return it.Attempts+1 < riskyAttempt }
+	if err == nil && slices.ContainsFunc(ready.Data, isNew) {
+		return true
+	}
+	held.await(ctx, suspectWait)
+	return false
+}
+
 // screen returns the jobs of a pop that may start, once it has given back the others.
 func (q *quarantine) screen(ctx context.Context, jobs []*Job) []*Job {
 	if !slices.ContainsFunc(jobs, (*Job).isRisky) {
 		return jobs
 	}
-	q.running = slices.DeleteFunc(q.running, riskyRun.isSettled)
-	held := slices.IndexFunc(q.running, func(run riskyRun) bool { return run.isSuspect })
-	if held >= 0 && q.running[held].mayKill() { // a delay lets the jobs behind them pass
-		return giveBackIf(jobs, (*Job).isRisky, time.Since(q.running[held].began)/2)
+	held, isHeld := q.suspect()
+	if isHeld && held.mayKill() { // a delay lets the jobs behind them pass
+		return giveBackIf(jobs, (*Job).isRisky, time.Since(held.began)/2)
 	}
 	markSuspects(ctx, jobs)
 	isSuspect := func(job *Job) bool { return job.isSuspect }
@@ -46,7 +75,7 @@ func (q *quarantine) screen(ctx context.Context, jobs []*Job) []*Job {
 		return jobs
 	}
 	chosen := jobs[first]
-	if held >= 0 {
+	if isHeld {
 		return giveBackIf(jobs, isSuspect, chosen.lease.ttl)
 	}
 	if slices.ContainsFunc(q.running, riskyRun.mayKill) {
@@ -82,11 +111,15 @@ func (q *quarantine) await(ctx context.Context, started []*Job) {
 		if run.isSuspect {
 			wait = suspectWait
 		}
-		select {
-		case <-run.settled:
-		case <-time.After(wait - time.Since(run.began)):
-		case <-ctx.Done():
-		}
+		run.await(ctx, wait-time.Since(run.began))
+	}
+}
+
+func (r riskyRun) await(ctx context.Context, longest time.Duration) {
+	select {
+	case <-r.settled:
+	case <-time.After(longest):
+	case <-ctx.Done():
 	}
 }
 

@@ -59,6 +59,9 @@ func (q *Queue) Work(ctx context.Context, concurrency int, handle func(context.C
 		if count == 0 {
 			return nil
 		}
+		if !suspects.mayPop(ctx) {
+			continue
+		}
 		jobs, err := q.popForWork(ctx, min(count, maxJobsPerCall))
 		if err == nil {
 			started := d.start(ctx, suspects.screen(ctx, jobs), work)

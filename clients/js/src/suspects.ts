@@ -7,7 +7,7 @@ import { now } from "./time.js";
 /** Earlier attempts always run in parallel, so that recovery from a single crash is fast. */
 const LATE_ATTEMPT = 3;
 
-/** Pops wait this many seconds for a suspect, so that short ones follow without a gap. */
+/** While a suspect runs, the worker waits this many seconds to look for new jobs. */
 const SUSPECT_WAIT = 1;
 
 const isLate = (job: Job) => job.attempt >= LATE_ATTEMPT;
@@ -22,6 +22,7 @@ export class Suspects {
   readonly #late = new Map<Job, number>();
   #chosen: Job | undefined;
   #isPausing = false;
+  #nextLook = 0;
 
   constructor(isSuspect: IsSuspect, giveBack: (jobs: Job[], delay?: number) => Promise<unknown>) {
     this.#isSuspect = isSuspect;
@@ -31,16 +32,30 @@ export class Suspects {
   /** The seconds for which the worker must not pop, unless a job ends. */
   get pause(): number {
     if (!this.#isPausing) return 0;
-    const age = this.#ageOfChosen;
-    return age === undefined ? this.#danger : SUSPECT_WAIT - age;
+    return this.#ageOfChosen === undefined ? this.#danger : this.#nextLook - now();
+  }
+
+  /** Whether a suspect runs that may still turn out to be the poison job. */
+  get isOnProbation(): boolean {
+    return (this.#ageOfChosen ?? Infinity) < (this.#chosen?.lease.ttl ?? 0);
+  }
+
+  /**
+   * During a probation, a pop needs a new job that is ready; otherwise a pause begins. A pop that
+   * waits would get the other suspects, even once the process is blocked and dying.
+   */
+  mayPop(ready: { attempts: number }[]): boolean {
+    this.#isPausing = ready.every(({ attempts }) => attempts + 1 >= LATE_ATTEMPT);
+    this.#nextLook = now() + SUSPECT_WAIT;
+    return !this.#isPausing;
   }
 
   /** Resolves to the jobs of a pop that may begin, once the others have been given back. */
   async separate(jobs: Job[]): Promise<Job[]> {
     this.#isPausing = false;
     const late = jobs.filter(isLate);
-    const age = this.#ageOfChosen ?? Infinity;
-    if (this.#chosen && age < this.#chosen.lease.ttl) {
+    const age = this.#ageOfChosen;
+    if (age !== undefined && this.isOnProbation) {
       // The delay lets the jobs behind them pass.
       await this.#giveBack(late, Math.round((age / 2) * 1000) / 1000);
       return jobs.filter((job) => !isLate(job));
@@ -62,6 +77,7 @@ export class Suspects {
 
   begin(job: Job): void {
     if (isLate(job)) this.#late.set(job, now());
+    if (job === this.#chosen) this.#nextLook = now() + SUSPECT_WAIT;
   }
 
   end(job: Job): void {

@@ -86,6 +86,14 @@ export function work(
       jobs.map((job) => job.giveBack(delay).catch((error: unknown) => report(error, job))),
     );
 
+  /** The first ready jobs, or none if they cannot be read. */
+  async function readyJobs(signal: AbortSignal) {
+    type Page = { data: { attempts: number }[] };
+    const query = { key: queue, values: false };
+    const page = context.transport.read<Page>("/queue/items", query, { signal });
+    return page.then(({ data }) => data).catch(() => []);
+  }
+
   function reportStall(): void {
     report(new InsiError("all handlers are overdue: they still run after their timeout"));
     alarm = setTimeout(reportStall, STALL_REMINDER * 1000);
@@ -250,6 +258,7 @@ export function work(
           clearTimeout(alarm);
           continue;
         }
+        if (suspects.isOnProbation && !suspects.mayPop(await readyJobs(stop))) continue;
         acking.clear();
         hasAckFailed = false;
         try {

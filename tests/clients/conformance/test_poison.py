@@ -7,6 +7,7 @@ from harness.wait import until
 
 from . import reading
 from .driver import PATIENCE
+from .proxy import has, swallow
 from .test_jobs import LEASE, fill, wait_empty
 
 LAST = 4  # attempt
@@ -25,20 +26,14 @@ def crash(api, times: int, count: int = 100) -> None:
         until(lambda: reading.items(api, "jobs") == before, "the leases end", PATIENCE, 0.02)
 
 
-def next_alone(work, api):
-    """The next job is on its last attempt, and the consumer holds no other."""
-    job = work.next()
-    until(lambda: reading.items(api, "jobs")[1] == 1, "one job is leased", PATIENCE, 0.02)
-    assert job.attempt == LAST and not work.rest()
-    return job
-
-
 def test_jobs_that_have_died_together_have_their_last_attempts_apart(db, api):
     jobs = queue_with(db, "abc")
     crash(api, LAST - 1)
     work = jobs.start("queue.work", concurrency=8)
-    for _ in "abc":
-        next_alone(work, api).answer()
+    for left in (2, 1, 0):
+        job = work.next()
+        assert (job.attempt, reading.items(api, "jobs")) == (LAST, (left, 1, 0))
+        job.answer()
     wait_empty(api)
     assert reading.items(api, "dead") == (0, 0, 0)
 
@@ -48,7 +43,9 @@ def test_a_last_attempt_does_not_run_beside_jobs_that_are_one_attempt_behind(db,
     crash(api, LAST - 2)
     crash(api, 1, count=1)
     work = jobs.start("queue.work", concurrency=8)
-    next_alone(work, api).answer()
+    job = work.next()
+    assert (job.attempt, reading.items(api, "jobs")) == (LAST, (2, 1, 0))
+    job.answer()
     assert [job.attempt for job in work.take(2)] == [LAST - 1] * 2
 
 
@@ -80,17 +77,29 @@ def test_last_attempts_after_ordinary_failures_are_parallel(db):
             job.answer(fail="no paper")
 
 
-def test_new_jobs_pass_the_last_attempts_that_wait(db, api):
+def test_the_last_attempts_that_wait_are_popped_only_to_let_a_new_job_pass(db, api, proxy):
     jobs = queue_with(db, "abc")
     crash(api, LAST - 1)
-    expect(api.push("jobs", "new"), 200)
     work = jobs.start("queue.work", concurrency=2)
-    first, second = work.take(2)
-    assert (first.attempt, second.value) == (LAST, "new")
+    first = work.next()
+    nacks = proxy.always(has("/queue/nack"), swallow)  # as if the job had blocked its process
+
+    def has_looked_twice() -> bool:
+        return sum("job" not in one.query for one in proxy.seen(has("/queue/items"))) >= 2
+
+    until(lambda: nacks.used or has_looked_twice(), "it looks for new jobs", PATIENCE, 0.02)
+    assert reading.items(api, "jobs") == (2, 1, 0)
+
+    proxy.heal()
+    expect(api.push("jobs", "new"), 200)
+    second = work.next()
+    assert second.value == "new"
     second.answer()
     first.answer()
     for _ in "bc":
-        next_alone(work, api).answer()
+        job = work.next()
+        assert job.attempt == LAST
+        job.answer()
 
 
 @pytest.mark.slow
@@ -100,4 +109,6 @@ def test_a_last_attempt_that_outlasts_a_lease_defers_the_others_by_a_lease(db, a
     work = jobs.start("queue.work", concurrency=8)
     work.next()
     nack = proxy.wait_for(lambda one: one.has("/queue/nack") and one.json.get("delay") == LEASE)
-    assert nack.json["counts"] is False and not work.rest()
+    assert nack.json["counts"] is False
+    expect(api.push("jobs", "new"), 200)
+    assert work.next().value == "new"

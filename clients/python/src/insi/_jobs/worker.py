@@ -28,7 +28,7 @@ _LONGEST_ACK_WAIT = 1.0  # for this long, jobs that were popped during acks wait
 _TAKEOVER_TIME = 10.0  # the pop that has got the job again has answered by then
 SPACE_WAIT = 300.0  # for this long, a commit that gets 507 is retried
 SUSPECT_FROM = 3  # an attempt; recovery from a single crash stays parallel
-_SUSPECT_WAIT = 1.0  # pops wait this long for a suspect, so that short ones follow without a gap
+_SUSPECT_WAIT = 1.0  # while a suspect runs, the worker waits this long to look for new jobs
 _STALL_GRACE = 1.0  # for a handler that heeds `job.lost`, before the worker counts as stalled
 _STALL_REMINDER = 60.0
 _STALLED = "all handlers are overdue: they still run after their timeout"
@@ -159,6 +159,9 @@ class Worker:
     async def _pop_jobs(self) -> None:
         failures = 0
         while count := await self._await_demand():
+            if not await self._may_pop():
+                self._idle += await self._freed.get(_SUSPECT_WAIT) or 0
+                continue
             try:
                 jobs = await self._pop(min(count, MAX_JOBS_A_CALL))
             except errors.Error as error:
@@ -203,6 +206,20 @@ class Worker:
         if running := self._running_suspect():
             return max(running.began + _SUSPECT_WAIT - now(), 0)
         return self._probation()
+
+    async def _may_pop(self) -> bool:
+        """While a suspect runs, a pop needs a new job that is ready.
+
+        A pop that waits would get the other suspects, even once the process is blocked and dying.
+        """
+        running = self._suspect and self._running_suspect()
+        if not (running and running.probation()):
+            return True
+        try:
+            ready = await self._pops.read("/queue/items", key=self._queue.name, values="false")
+        except errors.Error:
+            return False
+        return any(item["attempts"] + 1 < SUSPECT_FROM for item in ready["data"])
 
     async def _keep_suspects_apart(self, jobs: list[Job]) -> list[Job]:
         """Returns the jobs of a pop that may start, and gives the others back.
