@@ -11,6 +11,7 @@ SHORT += " or kills_only_one and gevent or fails_visibly"
 MOST = "not (never_shows and options)"  # only 5.7 hides the tokens of several backend URLs
 # 5.3 has no worker_disable_prefetch, and with gevent it sends no acks during a shutdown.
 MOST_OF_OLDEST = f"{MOST} and not without_prefetch and not (warm_shutdown and gevent)"
+MOST_OF_OLDEST += " and not after_a_flush"  # its pool then forgets even the tasks that run
 
 
 @pytest.mark.slow

@@ -133,14 +133,16 @@ def test_a_child_that_waits_for_its_ack_survives_a_stop(db, proxy, make_app, mon
     assert db.queue("celery").length() == insi.QueueLength()
 
 
-def test_a_shrink_takes_only_children_that_wait_for_no_ack(db, proxy, make_app):
+@pytest.mark.parametrize("when", ["connected", "after_a_flush"])
+def test_a_shrink_takes_only_children_that_wait_for_no_ack(db, proxy, make_app, when):
     proxy.on(faults.has("/queue/remove"), faults.hold(passes := threading.Event()))
     app = make_app()
     app.start_worker(pool="prefork")
     result = add.apply_async((1, 2), soft_time_limit=PATIENCE)
     proxy.wait_for(faults.has("/queue/remove"), timeout=PATIENCE)
     one_reply = {"reply": True, "limit": 1, "timeout": PATIENCE}
-    assert "flushed" in str(app.control.broadcast("flush_pool", **one_reply))
+    if when == "after_a_flush":
+        assert "flushed" in str(app.control.broadcast("flush_pool", **one_reply))
     for count, reply in [(1, "will shrink"), (2, "All processes busy")]:
         assert reply in str(app.control.pool_shrink(count, **one_reply))
     passes.set()
