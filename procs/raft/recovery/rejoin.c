@@ -38,11 +38,12 @@ struct rejoin {
     struct loop_timer timer;
 };
 
+/* Stops the node. After a read error the supervisor tries again, because a disk may come back. */
 static _Noreturn void rejoin_refuse(const struct rejoin *rejoin, const char *reason)
 {
     LOG_ERROR("rejoin_refused", LOG_STR("found", rejoin->finding), LOG_STR("reason", reason),
               LOG_STR("help", "see 'A damaged log' in the runbook"));
-    process_exit(rejoin->process, PROC_EXIT_STOP_NODE);
+    process_exit(rejoin->process, rejoin->may_pass ? 1 : PROC_EXIT_STOP_NODE);
 }
 
 /* ---- messages ---- */
@@ -225,7 +226,10 @@ static _Noreturn void rejoin_run(struct rejoin *rejoin, struct board *board)
         rejoin_refuse(rejoin, "with fewer than three nodes, its data may be the only good copy");
     if (!damage_can_set_aside(&process->paths))
         rejoin_refuse(rejoin, "log/ or snapshots/ is a mount point, and cannot be set aside");
-    if (damage_is_recent(&process->paths))
+    const bool is_second = damage_is_recent(&process->paths);
+    if (is_second && rejoin->may_pass)
+        rejoin_refuse(rejoin, "this is the second damage within a day");
+    if (is_second)
         rejoin_record(process, DAMAGE_HALTED, "%s; this is the second damage within a day",
                       rejoin->finding);
     if (wal_salvage_identity(process->paths.log, process->node, &rejoin->identity) != 0)

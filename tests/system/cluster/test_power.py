@@ -3,6 +3,7 @@
 import os
 import random
 import shutil
+import signal
 import time
 
 import pytest
@@ -69,6 +70,22 @@ def machines(make_cluster, request):
         machine.start()
     cluster.wait_leader()
     return cluster, made
+
+
+@pytest.mark.long
+def test_raft_keeps_trying_while_its_whole_disk_is_unreadable(machines):
+    """A network volume may come back, so that is no damage for the operator to decide on."""
+    cluster, (*_, machine) = machines
+    cluster.wait_voters()
+    log, position = machine.node.log, machine.node.log.size()
+    machine.node.worker("raft").signal(signal.SIGSTOP)
+    machine.cut()
+    machine.node.worker("raft").signal(signal.SIGKILL)
+    log.wait_for("log_refused", position)
+    log.wait_for("child_exited", position, child="raft", status="1")
+    machine.boot()
+    machine.node.wait_ready()
+    assert not log.find("child_gave_up") and not log.find("log_set_aside")
 
 
 @pytest.mark.long
