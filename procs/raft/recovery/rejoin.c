@@ -26,7 +26,7 @@ enum rejoin_question { REJOIN_LEADER, REJOIN_OLD_MEMBER, REJOIN_NEW_MEMBER };
 struct rejoin {
     struct process *process;
     const char *finding;
-    bool may_pass; /* the damage is a read error */
+    bool may_pass; /* a read error, which the next process may not meet */
     struct wal_identity identity;
     uint64_t confirmed_ns; /* by then, a leader that needs this node has stepped down (E7) */
     /* the current question */
@@ -232,7 +232,9 @@ static _Noreturn void rejoin_run(struct rejoin *rejoin, struct board *board)
     if (is_second)
         rejoin_record(process, DAMAGE_HALTED, "%s; this is the second damage within a day",
                       rejoin->finding);
-    if (wal_salvage_identity(process->paths.log, process->node, &rejoin->identity) != 0)
+    const int error = wal_salvage_identity(process->paths.log, process->node, &rejoin->identity);
+    rejoin->may_pass |= error == E_IO;
+    if (error != 0)
         rejoin_refuse(rejoin, "no file proves that the log belongs to this node");
     while (new_id == RAFT_NONE)
         token_random(&new_id, sizeof(new_id));
@@ -271,7 +273,9 @@ void rejoin_if_recorded(struct process *process, struct board *board)
         rejoin_refuse(&rejoin, "the operator has to decide what happens to this node's data");
     }
     if (damage_is_marked(paths, DAMAGE_NEXT)) {
-        if (damage_load_next(process, &rejoin.identity) != 0)
+        const int error = damage_load_next(process, &rejoin.identity);
+        rejoin.may_pass = error == E_IO;
+        if (error != 0)
             rejoin_refuse(&rejoin, "cannot read the new identity");
         rejoin_begin(&rejoin, board);
         rejoin_finish(&rejoin);
