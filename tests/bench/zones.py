@@ -119,8 +119,8 @@ class Zones:
         return urls[first:] + urls[:first]
 
     def rate(self, zone: int, *arguments: object) -> float:
-        program = self.network.enter(zone)
-        program += command("bench", "peers", *arguments, folder=programs_of(self.cluster))
+        peers = command("bench", "peers", *arguments, folder=programs_of(self.cluster))
+        program = self.network.enter(zone) + peers
         variables = environment(
             INSI_API_KEY=self.token, BENCH_LOCK=self.cluster.scratch.file("turn")
         )
