@@ -197,19 +197,22 @@ class RedisLoad:
         self.p50, self.p99 = float(row["p50_latency_ms"]), float(row["p99_latency_ms"])
 
 
-def in_turn(clusters, call, connections, seconds, theirs):
-    """Loads the leaders of clusters_of() and another server in turn, as the disk and other programs
-    disturb all. theirs gets the first result of the turn. Returns the median run of each."""
-    loads = [
-        partial(load, cluster.wait_leader().http_port, ["insi", call, client.token])
-        for cluster, client in clusters
-    ]
+def median_runs(ours, *others):
+    """Runs the loads of each build and of other servers in turn, as the disk and other programs
+    disturb all. The others get this build's result of the turn. Returns the median run of each."""
     runs = []
     for turn in range(TURNS):
-        step = -1 if turn % 2 else 1  # so that no build always follows the other server
-        ours = [run(connections, seconds) for run in loads[::step]][::step]
-        runs.append((*ours, theirs(ours[0])))
+        step = -1 if turn % 2 else 1  # so that no build always follows another server
+        own = [run() for run in ours[::step]][::step]
+        runs.append([*own, *(run(own[0]) for run in others)])
     return [sorted(column, key=lambda run: run.rate)[TURNS // 2] for column in zip(*runs)]
+
+
+def in_turn(clusters, call, connections, seconds, theirs):
+    """median_runs() with wrk at the leaders of clusters_of()."""
+    leaders = [(cluster.wait_leader().http_port, client.token) for cluster, client in clusters]
+    loads = [partial(load, at, ["insi", call, token], connections, seconds) for at, token in leaders]
+    return median_runs(loads, theirs)
 
 
 # ---- what is measured

@@ -5,24 +5,26 @@
     python3 tests/bench/events.py [--seconds N] [--only speed|latency|idle] [--no-others]
 
 speed: one node, 1,000 WebSocket subscribers of one topic, events of 200 bytes, 32 publishes in
-flight on connections of their own. Debian's redis-server and nats-server do the same work, one
-after the other, with the same clients, which share the machine with them. They promise less: both
+flight on connections of their own. Debian's redis-server and nats-server do the same work in
+turn, with the same clients, which share the machine with them. They promise less: both
 answer a publish that is on no disk, and drop a subscriber that is slow. latency: three nodes, 100
 events a second, from the publish to each of the subscribers of all nodes. idle: what 10,000
 WebSocket subscribers cost that nobody sends anything, each of a topic of its own.
 """
 
 import argparse
+import itertools
 import json
 import os
 import resource
 import subprocess
 import sys
 import time
+from functools import partial
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "system"))
 
-from bench import Table, add_against, clusters_of, finish  # noqa: E402
+from bench import Table, add_against, clusters_of, finish, median_runs  # noqa: E402
 from harness import binaries, processes  # noqa: E402
 from harness.cluster import Cluster  # noqa: E402
 from harness.wait import until  # noqa: E402
@@ -125,22 +127,30 @@ class Deliveries:
             print(f"{self.wire} lost subscribers or events: {report}", file=sys.stderr)
 
 
-def our_deliveries(options, wire, size=EVENT_BYTES):
-    """Of each build."""
-    runs = []
+def deliveries_in_turn(options, wire, others, size=EVENT_BYTES):
+    """The median run of each build, and that of each of others: (wire, port, pid)."""
+
+    def run_ours(cluster):
+        node = cluster.nodes[0]
+        token = cluster.create_key(next(tenants))  # an earlier turn's value would add a frame
+        return Deliveries(wire, node.http_port, node.process.pid, options.seconds, token, size)
+
+    def run_other(server, _ours):
+        return Deliveries(*server, options.seconds, size=size)
+
+    tenants = (f"bench{number}" for number in itertools.count())
     with clusters_of(options, 1, sessions={"maxConnections": 2 * SUBSCRIBERS}) as clusters:
-        for cluster, client in clusters:
-            port, pid = cluster.nodes[0].http_port, cluster.nodes[0].process.pid
-            runs.append(Deliveries(wire, port, pid, options.seconds, client.token, size))
-    return runs
+        ours = [partial(run_ours, cluster) for cluster, _ in clusters]
+        runs = median_runs(ours, *(partial(run_other, server) for server in others))
+    return runs[: len(ours)], runs[len(ours) :]
 
 
 def measure_speed(table, options, others):
-    ours = our_deliveries(options, "insi")
-    theirs = []
     for server in others:
         server.start()
-        theirs.append(Deliveries(server.name, server.port, server.process.pid, options.seconds))
+    servers = [(server.name, server.port, server.process.pid) for server in others]
+    ours, theirs = deliveries_in_turn(options, "insi", servers)
+    for server in others:
         server.stop()
 
     def row(what, attribute, unit, target="", higher_is_better=True):

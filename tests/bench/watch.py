@@ -5,7 +5,7 @@
     python3 tests/bench/watch.py [--seconds N] [--only speed|latency|idle] [--no-etcd]
 
 speed: one node, 1,000 WebSocket watchers of one key, which 32 connections set to values of 64
-bytes. Debian's etcd does the same work afterwards, over its HTTP/JSON gateway. latency: three nodes,
+bytes. Debian's etcd does the same work in turn, over its HTTP/JSON gateway. latency: three nodes,
 100 SETs a second, from the SET to each of the watchers of all nodes. idle: what 10,000 watchers cost
 while nothing changes.
 """
@@ -21,12 +21,11 @@ from events import (
     SUBSCRIBERS,
     TOPIC,
     WARM_UP_SECONDS,
-    Deliveries,
     Publishers,
     Subscribers,
+    deliveries_in_turn,
     measure,
     memory_kib,
-    our_deliveries,
     take_options,
 )
 from harness.cluster import Cluster
@@ -36,20 +35,19 @@ VALUE_BYTES = 64
 
 
 def measure_speed(table, options, with_etcd):
-    ours = our_deliveries(options, "watch", VALUE_BYTES)
-    theirs = None
-    if with_etcd:
-        etcd = Etcd().start()
-        theirs = Deliveries("etcd", etcd.port, etcd.processes[0].pid, options.seconds, "", VALUE_BYTES)
+    others = [Etcd().start()] if with_etcd else []
+    servers = [("etcd", etcd.port, etcd.processes[0].pid) for etcd in others]
+    ours, theirs = deliveries_in_turn(options, "watch", servers, VALUE_BYTES)
+    for etcd in others:
         etcd.stop()
     for what, attribute, unit, target in [
         (f"frames, {SUBSCRIBERS:,} watchers", "rate", "/s", ">= 500,000"),
         ("  CPU of the server for one", "cpu_us", "us", ""),
     ]:
-        other = getattr(theirs, attribute) if theirs else None
+        other = [getattr(one, attribute) for one in theirs]
         own = [getattr(one, attribute) for one in ours]
         table.add(what, own, unit, other, target, attribute == "rate")
-    table.add("  from SET to frame, p50", [one.p50 for one in ours], "ms")
+    table.add("  from SET to frame, p50", [one.p50 for one in ours], "ms", higher_is_better=False)
 
 
 def measure_latency(table, seconds):
