@@ -505,6 +505,27 @@ def test_a_node_whose_snapshots_are_all_damaged_gets_one_from_the_leader(three):
     assert follower.log.find("snapshot_received", position)
 
 
+def test_a_single_node_takes_back_snapshots_that_it_had_set_aside(make_cluster):
+    cluster = make_cluster(1, **SMALL).start()
+    cluster.allow("snapshot_missing", "snapshots_missing", "raft_failed", "child_")
+    node, token = cluster.nodes[0], cluster.create_key("tenant")
+    drop_first_segment(cluster, token, node)
+    with closing(node.client(token)) as client:
+        before = client.iterate_all(values="true")
+    node.stop()
+    lose_map(node)
+    paths = [Path(snapshot_folder(node), str(index)) for index in snapshots(node)]
+    for path in paths:  # as after a read error that has passed
+        path.rename(path.with_suffix(".damaged"))
+    node.start(wait=False)
+    assert node.wait_exit() == 1
+    for path in paths:  # the runbook's step
+        path.with_suffix(".damaged").rename(path)
+    node.start()
+    with closing(node.client(token)) as client:
+        assert client.iterate_all(values="true") == before
+
+
 def test_a_node_that_lost_all_its_snapshots_gets_one_and_is_a_voter_again(three):
     three.allow("event=snapshot_missing")
     token = three.create_key("tenant")
