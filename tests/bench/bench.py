@@ -211,7 +211,7 @@ def median_runs(ours, *others):
 def in_turn(clusters, call, connections, seconds, theirs):
     """median_runs() with wrk at the leaders of clusters_of()."""
     leaders = [(cluster.wait_leader().http_port, client.token) for cluster, client in clusters]
-    loads = [partial(load, at, ["insi", call, token], connections, seconds) for at, token in leaders]
+    loads = [partial(load, at, ["insi", call, key], connections, seconds) for at, key in leaders]
     return median_runs(loads, theirs)
 
 

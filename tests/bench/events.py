@@ -128,7 +128,7 @@ class Deliveries:
 
 
 def deliveries_in_turn(options, wire, others, size=EVENT_BYTES):
-    """The median run of each build, and that of each of others: (wire, port, pid)."""
+    """Returns the median runs of the builds, and of others, which are (wire, port, pid) each."""
 
     def run_ours(cluster):
         node = cluster.nodes[0]
