@@ -88,7 +88,7 @@ static bool download_try(struct download *download, struct client_attempt *attem
 static int download_run(struct download *download)
 {
     struct client *client = download->client;
-    struct client_attempt attempts[2 * LIMIT_NODES], *refused = NULL;
+    struct client_attempt attempts[2 * LIMIT_NODES] = {0}, *refused = NULL;
     unsigned count = client->targets.count, planned = count, made = 0;
     uint64_t deadline_ms = clock_boot_ms() + client->options->timeout_ms;
     for (unsigned i = 0; i < count; i++)
