@@ -161,6 +161,10 @@ def test_the_disk_keeps_space_for_a_map_in_memory(make_cluster, disk_of, storage
     disk = disk_of(cluster, lambda disk: disk.tmpfs(256))
     node.start()
     write(node, range(40))
+    until(
+        lambda: (cluster.status(node)["members"][0]["data_bytes"] or 0) > 39 * MIB,
+        "storage has measured its map, which it does once a second",
+    )
     disk.fill(94)  # the floor is 64 MiB
     with closing(node.root()) as root:  # the node measures its disk every 4 MiB
         answers = [root.set("k", value(number)) for number in range(6)]
