@@ -30,9 +30,12 @@ const (
 	level4 = 4 // it has slots, eviction, priorities, unique jobs and consumer groups
 	level5 = 5 // it has follow-up writes
 	level6 = 6 // it has order keys, and a limit on leased jobs
+	level7 = 7
 )
 
-var releases = map[int32]string{level3: "0.4.0", level4: "0.5.0", level5: "0.6.0", level6: "0.7.0"}
+var releases = map[int32]string{
+	level3: "0.4.0", level4: "0.5.0", level5: "0.6.0", level6: "0.7.0", level7: "0.8.0",
+}
 
 // An Option configures a [Client].
 type Option func(*config)
