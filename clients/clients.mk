@@ -82,10 +82,13 @@ test-openapi: all $(OPENAPI_VENV)/installed
 	$(Q)PYTHONHASHSEED=0 HYPOTHESIS_STORAGE_DIRECTORY=$(OPENAPI_VENV)/hypothesis $(SUITE) pytest $@ \
 	    tests/clients/openapi $(PYTEST_ARGS)
 
-## make test-generated  generates clients for Go and Java from /openapi.json, and runs them
-test-generated: all deps-clients-go
+## make test-generated  generates clients for Go, Java and Rust from /openapi.json, and runs them
+$(CLIENTS)/rust/bin/cargo:
+	$(call conda_env,$(CLIENTS)/rust,rust)
+test-generated: all deps-clients-go $(if $(shell command -v cargo),,$(CLIENTS)/rust/bin/cargo)
 	$(if $(shell command -v mvn),,$(call install_missing,maven default-jdk-headless,mvn javac))
-	$(Q)$(GO_ENV) $(SUITE) pytest $@ tests/clients/generated $(PYTEST_ARGS)
+	$(Q)PATH="$$PATH":$(CLIENTS)/rust/bin; \
+	    $(GO_ENV) $(SUITE) pytest $@ tests/clients/generated $(PYTEST_ARGS)
 
 # ---- Python -----------------------------------------------------------------------------------
 

@@ -57,8 +57,12 @@ static json_t *convert_mapping(struct source *source, const yaml_node_t *node)
         json_object_set(object, name, value);
     }
     json_t *merged = json_object_get(object, "<<");
-    if (merged != NULL && json_object_update_missing(object, merged) != 0)
-        OPENAPI_FAIL("line %zu: '<<' takes one mapping", node->start_mark.line + 1);
+    const size_t count = json_is_array(merged) ? json_array_size(merged) : merged != NULL;
+    for (size_t i = 0; i < count; i++) {
+        json_t *one = json_is_array(merged) ? json_array_get(merged, i) : merged;
+        if (json_object_update_missing(object, one) != 0)
+            OPENAPI_FAIL("line %zu: '<<' takes only mappings", node->start_mark.line + 1);
+    }
     json_object_del(object, "<<");
     return object;
 }
@@ -172,6 +176,61 @@ static void map_discriminator(json_t *schema)
     json_object_set_new(discriminator, "mapping", mapping);
 }
 
+/* ---- what generators need ---- */
+
+/* Calls `visit` for each value that is, or is below, a member named `within`. NULL matches all. */
+static void visit_within(json_t *value, const char *within, void (*visit)(json_t *value))
+{
+    const char *name;
+    json_t *child;
+    size_t i;
+    if (within == NULL)
+        visit(value);
+    json_object_foreach(value, name, child)
+    {
+        visit_within(child, within != NULL && strcmp(name, within) != 0 ? within : NULL, visit);
+    }
+    json_array_foreach(value, i, child)
+    {
+        visit_within(child, within, visit);
+    }
+}
+
+/* JSON Schema allows further fields by default, but openapi-generator assumes the opposite. */
+static void allow_further_fields(json_t *schema)
+{
+    if (json_object_get(schema, "properties") != NULL || json_object_get(schema, "allOf") != NULL)
+        json_object_set_new(schema, "additionalProperties", json_true());
+}
+
+static bool has_string(const json_t *array, const char *text)
+{
+    for (size_t i = 0; i < json_array_size(array); i++) {
+        if (strcmp(json_string_value(json_array_get(array, i)), text) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* openapi-generator initializes an optional array or map as empty, and sends that, unless it is
+ * nullable. The type `null` would be untrue, and would make other generators send it. */
+static void leave_containers_unset(json_t *schema)
+{
+    json_t *fields = json_object_get(schema, "properties"), *field;
+    const char *name;
+    json_object_foreach(fields, name, field)
+    {
+        const char *type = json_string_value(json_object_get(field, "type"));
+        if (type == NULL || (strcmp(type, "array") != 0 && strcmp(type, "object") != 0) ||
+            json_object_get(field, "properties") != NULL ||
+            has_string(json_object_get(schema, "required"), name))
+            continue;
+        field = json_copy(field); /* others may require it */
+        json_object_set_new(field, "x-nullable", json_true());
+        json_object_set_new(fields, name, field);
+    }
+}
+
 /* Some generators take an `allOf` of one schema for that schema, and drop the fields beside it. */
 static void move_fields_into_all_of(json_t *schema)
 {
@@ -195,6 +254,8 @@ int main(void)
 
     json_object_del(root, "x-templates");
     json_object_set_new(json_object_get(root, "info"), "version", json_string(INSI_VERSION));
+    visit_within(paths, "responses", allow_further_fields);
+    visit_within(paths, "requestBody", leave_containers_unset);
     collect_titled(json_object_get(components, "responses"), schemas);
     collect_titled(paths, schemas);
     json_object_foreach(schemas, name, component)

@@ -104,6 +104,16 @@ def with_fields_in_all_of(value):
     return value
 
 
+def without_hints(value):
+    """Removes what only generators need."""
+    if isinstance(value, list):
+        return [without_hints(item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    hints = [("additionalProperties", True), ("x-nullable", True)]
+    return {name: without_hints(one) for name, one in value.items() if (name, one) not in hints}
+
+
 def test_it_means_what_its_source_means_to_another_parser(shared, document):
     source = yaml.safe_load((SOURCE / "procs/gateway/api/openapi.yaml").read_text())
     served = openapi.inline(document["paths"], document)
@@ -112,7 +122,7 @@ def test_it_means_what_its_source_means_to_another_parser(shared, document):
         path: f"#/components/schemas/{call['title']}"
         for path, call in openapi.transaction_calls(document).items()
     }
-    assert served == with_fields_in_all_of(source["paths"])
+    assert without_hints(served) == without_hints(with_fields_in_all_of(source["paths"]))
     assert '"title"' not in json.dumps(document["paths"])
 
 
@@ -122,6 +132,70 @@ def test_each_operation_has_a_name_a_summary_and_a_tag(operations, document):
     assert all(operation["summary"] for operation in operations.values())
     used = {tag for operation in operations.values() for [tag] in [operation["tags"]]}
     assert used == {tag["name"] for tag in document["tags"]}
+
+
+# ---- generated clients
+
+
+def schemas_in(schema):
+    """The schema, and those of its fields and items, at any depth."""
+    yield schema
+    for part in openapi.parts(schema):
+        for inner in [*part.get("properties", {}).values(), part.get("items")]:
+            yield from schemas_in(inner) if inner else ()
+
+
+def responses_of(operations):
+    for call, operation in operations.items():
+        for response in operation["responses"].values():
+            yield from ((call, schema) for schema in schemas_in(openapi.json_schema(response)))
+
+
+def requests_of(operations):
+    for call, operation in operations.items():
+        yield from ((call, schema) for schema in schemas_in(body(operation)))
+
+
+def test_each_response_allows_the_fields_of_later_releases(operations):
+    for call, schema in responses_of(operations):
+        for choice in schema.get("oneOf", schema.get("anyOf", [schema])):
+            assert not openapi.fields(choice) or choice["additionalProperties"] is True, call
+
+
+def test_no_response_has_a_choice_of_objects(operations):
+    """Java takes the first that fits, and Rust requires the fields of all."""
+    for call, schema in responses_of(operations):
+        choices = schema.get("oneOf", []) + schema.get("anyOf", [])
+        assert sum(bool(openapi.fields(choice)) for choice in choices) <= 1, call
+
+
+def test_an_optional_list_or_map_of_a_request_stays_unset(operations):
+    """Otherwise Java sends it empty, which for `topics` ends a consumer group."""
+    found = set()
+    for call, schema in requests_of(operations):
+        for part in openapi.parts(schema):
+            for name, field in part.get("properties", {}).items():
+                is_container = field.get("type") in ("array", "object") or "items" in field
+                if is_container and not openapi.fields(field):
+                    assert field.get("x-nullable") or name in part["required"], (call, name)
+                    found.add(name)
+    assert found >= {"topics", "ids", "jobs", "rights", "body"}
+
+
+def test_each_enum_has_strings_and_another_name_than_its_object(operations):
+    """Java does not compile an enum of booleans. Rust names an enum after its field."""
+    for call, schema in [*requests_of(operations), *responses_of(operations)]:
+        assert all(isinstance(value, str) for value in schema.get("enum", [])), call
+        for part in openapi.parts(schema):
+            for name, field in part.get("properties", {}).items():
+                if "enum" in field and "title" not in field:
+                    assert name.title().replace("_", "") != part.get("title"), call
+
+
+def test_the_result_of_a_call_has_the_fields_of_its_response(operations, document):
+    result = openapi.fields(document["components"]["schemas"]["Result"])
+    for call, row in ROWS.items():
+        assert not row.is_call or openapi.fields(success(operations[call])) <= result, call
 
 
 def test_no_schema_has_a_name_that_generators_need(operations, document):

@@ -105,8 +105,12 @@ void call_check_failed(struct request *request, const struct inflight_outcome *o
 
 void call_check_lock(struct request *request)
 {
-    static const char *const known[] = {"call", "lock", "fence", NULL};
-    if (unknown_fields_check_only(request, request->call, known,
+    /* Generated clients send the default of "of" unasked. */
+    static const char *const known[] = {"of", "call", "lock", "fence", NULL};
+    struct slice of;
+    const bool has_default =
+        json_text(json_find(request->call, "of"), &of) && slice_equal(of, slice_text("values"));
+    if (unknown_fields_check_only(request, request->call, has_default ? known : known + 1,
                                   "': the check of a 'lock' takes only 'fence'"))
         write_call(request);
 }

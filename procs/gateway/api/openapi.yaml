@@ -6,6 +6,8 @@
 #   - moves each schema that has a `title` to `components`, under that name,
 #   - turns each alias of a component into a `$ref`,
 #   - makes the fields beside an `allOf` its last part, which generators understand better,
+#   - opens each object of a response to further fields, or generated clients would refuse those,
+#   - marks each optional list of a request as `x-nullable`, or they would send it as `[]`,
 #   - fills in the release, and the `mapping` of each discriminator,
 #   - removes `x-templates`.
 openapi: 3.1.0
@@ -396,7 +398,7 @@ components:
             title: Status
             type: object
             required: [status]
-            properties: {status: {type: string, enum: [ok]}}
+            properties: {status: {title: OkStatus, type: string, enum: [ok]}}
     WrittenWithoutKey: &WrittenWithoutKey {<<: *Written, headers: *read_headers}
 
     BadRequest: &BadRequest
@@ -567,7 +569,7 @@ paths:
           content:
             application/json:
               example: {data: 3 apples, index: 6}
-              schema: &StoredValue
+              schema:
                 title: StoredValue
                 type: object
                 required: [data, index]
@@ -707,8 +709,7 @@ paths:
                 title: AppendResponse
                 allOf:
                   - *Indexed
-                  - &Appended
-                    title: Appended
+                  - title: Appended
                     type: object
                     required: [length]
                     properties: {length: *Count}
@@ -779,8 +780,7 @@ paths:
                 title: DeletePrefixResult
                 allOf:
                   - *Indexed
-                  - &Deleted
-                    title: Deleted
+                  - title: Deleted
                     type: object
                     required: [deleted, more]
                     properties: {deleted: *Count, more: {type: boolean}}
@@ -816,7 +816,7 @@ paths:
           content:
             application/json:
               example: {data: ada, ttl: 89.97}
-              schema: &CacheEntry
+              schema:
                 title: CacheEntry
                 type: object
                 required: [data, ttl]
@@ -946,7 +946,7 @@ paths:
           <<: *found
           content:
             application/json:
-              schema: &Counter
+              schema:
                 title: Counter
                 type: object
                 required: [key, value, text]
@@ -1057,8 +1057,7 @@ paths:
                 title: CounterAddResponse
                 allOf:
                   - *Indexed
-                  - &CounterSum
-                    title: CounterSum
+                  - title: CounterSum
                     type: object
                     required: [key, new_value, text]
                     properties: {key: *Key, new_value: *Count, text: *text}
@@ -1120,7 +1119,7 @@ paths:
           content:
             application/json:
               example: {key: report, fence: 18, ttl: 20}
-              schema: &Acquisition
+              schema:
                 title: Acquisition
                 type: object
                 required: [key, fence, ttl]
@@ -1314,11 +1313,10 @@ paths:
                 title: PushResponse
                 allOf:
                   - *Indexed
-                  - &Pushed
-                    title: Pushed
+                  - title: Pushed
                     type: object
                     required: [key, new_length]
-                    properties:
+                    properties: &pushed
                       key: *Key
                       new_length: *Count
                       job: *Job
@@ -1355,7 +1353,7 @@ paths:
           content:
             application/json:
               example: {key: jobs, value: 8.png, index: 22, id: 18-1-1, attempt: 1, lease: 60}
-              schema: &Popped
+              schema:
                 title: Popped
                 description: Has the fields of an item unless `count` is above 1.
                 allOf:
@@ -1364,11 +1362,12 @@ paths:
                     title: PoppedItem
                     description: Only an item with a lease has `id`, `job`, `attempt` and `lease`.
                     type: object
-                    properties: {value: *Value, encoding: *Encoding, index: *Index, id: *LeaseId,
+                    properties: &popped_item
+                                {value: *Value, encoding: *Encoding, index: *Index, id: *LeaseId,
                                  job: *Job, attempt: {<<: *Count, x-since: 0.2.0},
                                  lease: {<<: *Seconds, x-since: 0.2.0}, priority: *Priority,
                                  order_key: *OrderKey}
-                properties:
+                properties: &popped
                   items: {type: array, items: *PoppedItem, description: If the pop has `count`.,
                           x-since: 0.2.0}
         '404': *NoItem
@@ -1403,9 +1402,12 @@ paths:
             application/json:
               schema:
                 title: AckResponse
-                allOf: [*Indexed]
-                properties:
-                  lost: &lost {type: array, items: *LeaseId, description: Those `ids` that failed.}
+                allOf:
+                  - *Indexed
+                  - title: Done
+                    type: object
+                    properties: &done
+                      lost: {type: array, items: *LeaseId, description: Those `ids` that failed.}
         '404': *NoQueue
         '409': *LeaseLost
   /queue/nack:
@@ -1481,11 +1483,10 @@ paths:
                 title: MoveResponse
                 allOf:
                   - *Indexed
-                  - &Moved
-                    title: Moved
+                  - title: Moved
                     type: object
                     required: [moved, more]
-                    properties:
+                    properties: &moved
                       moved: *Count
                       more: {type: boolean}
                       skipped: {<<: *Count, description: Items without `from`. They stay.,
@@ -1515,8 +1516,7 @@ paths:
                 title: RemoveResponse
                 allOf:
                   - *Indexed
-                  - &Removed
-                    title: Removed
+                  - title: Removed
                     type: object
                     required: [removed]
                     properties: {removed: *Count}
@@ -1598,7 +1598,7 @@ paths:
                 title: QueueLength
                 type: object
                 required: [key, length, leased, delayed]
-                properties:
+                properties: &queue_length
                   key: *Key
                   length: *Count
                   leased: {<<: *Count, x-since: 0.2.0}
@@ -1903,22 +1903,33 @@ paths:
               example: {index: 21, results: [{}, {}, {key: sold, new_value: 1, text: '1'}, {}]}
               schema:
                 title: TransactionResponse
-                allOf: [*Indexed]
-                required: [results]
+                type: object  # within an `allOf`, generators would not find the type of the items
+                required: [index, results]
                 properties:
+                  index: *Index
                   results:
                     type: array
                     items:
-                      title: Result
-                      description: >-
-                        The response of the call at the same place. That of a write has no `index`.
-                        A read that finds nothing has `null`.
-                      anyOf: [*StoredValue, *CacheEntry, *Counter, *CounterSum, *Acquisition,
-                              *QueueLength, *Pushed, *Item, *Popped, *Sum, *Appended, *Deleted,
-                              *TimeLeft, *Moved, *Removed,
-                              {title: Done, type: object, properties: {lost: *lost},
-                               additionalProperties: false},
-                              {type: 'null'}]
+                      # Not a union, whose branches generated clients cannot tell apart.
+                      anyOf:
+                        - title: Result
+                          description: >-
+                            The response of the call at the same place. That of a write has no
+                            `index`. A read that finds nothing has `null`.
+                          type: object
+                          properties:
+                            <<: [*queue_length, *pushed, *popped_item, *popped, *done, *moved]
+                            data: *Value
+                            value: {title: ResultValue, oneOf: [*Value, *Count],
+                                    description: A number for counters.}
+                            text: *text
+                            new_value: *Count
+                            ttl: *Seconds
+                            evict: *Evict
+                            fence: *Fence
+                            deleted: *Count
+                            removed: *Count
+                        - {type: 'null'}
         '404':
           description: A call needs a cache entry, a queue or an item that does not exist.
           content: {application/json: {schema: {title: MissingError, allOf: [*Error], properties: {
@@ -2165,8 +2176,8 @@ paths:
               allOf: [*ApiKeyTarget]
               properties:
                 scope: {<<: *Scope, x-since: 0.3.0}
-                data: {type: boolean, enum: [true], description: Also if the scope has other keys.,
-                       x-since: 0.3.0}
+                data: {type: boolean, x-since: 0.3.0,
+                       description: Also if the scope has other keys. `false` gets 400.}
       responses: {<<: *unkeyed_results, '404': *NotFound, '409': *Exists}
   /admin/api/list:
     get:

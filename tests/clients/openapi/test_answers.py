@@ -227,8 +227,15 @@ def test_the_examples_are_valid_requests(described, root):
             assert described.send(case, root.token).status_code in (200, 409), path
 
 
-def test_every_call_of_a_transaction_has_a_result(described, shared):
-    """Generated transactions seldom succeed, because one refused call stops them."""
+def defaults_of(schema):
+    fields = (item for part in openapi.parts(schema) for item in part.get("properties", {}).items())
+    return {name: field["default"] for name, field in fields if "default" in field}
+
+
+@pytest.mark.parametrize("sends_defaults", [False, True])
+def test_every_call_of_a_transaction_has_a_result(described, shared, sends_defaults):
+    """Generated transactions seldom succeed, because one refused call stops them. Some generated
+    clients send each default."""
     samples = {"value": "1", "new_value": "1", "delta": 1, "lease": 1, "topic": "t", "data": 1}
     samples |= {"keys": ["k"], "items": [{"key": "k", "value": ""}]}
     chosen = {"/queue/move": {"to"}, "/check": {"lock", "fence"}}
@@ -237,7 +244,8 @@ def test_every_call_of_a_transaction_has_a_result(described, shared):
         needed = openapi.required(call) | chosen.get(path, set())
         with Tenant(shared) as fresh:
             known = samples | fill(fresh, path) | {"call": path}
-            body = {"do": [{name: known[name] for name in needed}]}
+            defaults = defaults_of(call) if sends_defaults else {}
+            body = {"do": [defaults | {name: known[name] for name in needed}]}
             case = described.case("POST", "/transaction", body=body)
             assert described.send(case, fresh.owner.token).status_code == 200, path
 
