@@ -54,4 +54,7 @@
 #define PEER_DELAY_LEVEL 6 /* a follower reports how long its disk and its workers take */
 #define ORDER_KEYS_LEVEL 6 /* queues know "order_key", "order_by_topic" and "max_leased" */
 
+/* Release 0.8.0 */
+#define LOCKS_GRANTS_LEVEL 7 /* a holder with an idempotency key counts its grants */
+
 #endif

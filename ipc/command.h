@@ -73,7 +73,7 @@
  * only leases show whether it may be repeated. While a lease of the first one lasts, a repeated one
  * results in E_REPLAYED, with the same items. While the first one waits, a repeated one takes its
  * place, and the first one ends with E_CONFLICT. Otherwise it is a new pop. LOCK_ACQUIRE_IDEMPOTENT
- * does the same for locks.
+ * does the same for locks. LOCK_GIVE_BACK reports that one of its grants has reached no client.
  *
  * The commands of consumer groups are calls of entries that events and cacheq share. They have no
  * detail.

@@ -204,6 +204,7 @@
     X(LOCK_ACQUIRE_IDEMPOTENT,  96, 1, LIVE, ALONE, GROWS, ASKS, NO,   NO,                         \
         KEY, TTL_MS, WAIT_MS, COUNT, OWNER, IDEMPOTENCY_HASH, BODY_HASH)                           \
     X(LOCK_CHECK,               97, 2, LIVE, CALL,  KEEPS, NO,   NO,   NO,    KEY, FENCE)          \
+    X(LOCK_GIVE_BACK,           98, 7, LIVE, ALONE, KEEPS, FREE, NO,   NO,    KEY, FENCE)          \
     /* Blobs                           scope runs   growth quota watch copies operands */          \
     X(BLOB_BEGIN,              110, 2, LIVE, FINAL, GROWS, ASKS, NO,   NO,                         \
         KEY, IF_MATCH, IF_NONE_MATCH, CONTENT_TYPE, BLOB_BYTES, TTL_MS)                            \

@@ -70,7 +70,8 @@ bool lock_holder_next(struct slice *holders, struct lock_holder *out)
     if (holders->len < LOCK_HOLDER_BYTES)
         return false;
     uint32_t limit = bytes_get_u32(bytes + 16);
-    size_t owner_len = bytes_get_u32(bytes + 20);
+    uint32_t owner_len_and_grants = bytes_get_u32(bytes + 20);
+    size_t owner_len = owner_len_and_grants & UINT16_MAX;
     size_t idempotency_len = (limit & LOCK_IDEMPOTENCY_BIT) != 0 ? LOCK_IDEMPOTENCY_BYTES : 0;
     if (owner_len + idempotency_len > holders->len - LOCK_HOLDER_BYTES)
         return false;
@@ -78,6 +79,7 @@ bool lock_holder_next(struct slice *holders, struct lock_holder *out)
         .fence = bytes_get_u64(bytes),
         .deadline_ms = bytes_get_u64(bytes + 8),
         .limit = limit & ~LOCK_IDEMPOTENCY_BIT,
+        .grants = (uint16_t)(owner_len_and_grants >> 16),
         .owner = slice_of(bytes + LOCK_HOLDER_BYTES, owner_len),
         .idempotency = slice_of(bytes + LOCK_HOLDER_BYTES + owner_len, idempotency_len)};
     const size_t len = LOCK_HOLDER_BYTES + owner_len + idempotency_len;
@@ -92,15 +94,20 @@ void lock_head_put(uint8_t out[LOCK_HEAD_BYTES], const struct lock_view *lock)
     bytes_put_u64(out + 16, lock->waiters);
 }
 
+void lock_holder_put(uint8_t out[LOCK_HOLDER_BYTES], const struct lock_holder *holder)
+{
+    bytes_put_u64(out, holder->fence);
+    bytes_put_u64(out + 8, holder->deadline_ms);
+    bytes_put_u32(out + 16,
+                  holder->limit | (holder->idempotency.len > 0 ? LOCK_IDEMPOTENCY_BIT : 0));
+    bytes_put_u32(out + 20, (uint32_t)holder->owner.len | (uint32_t)holder->grants << 16);
+}
+
 void lock_holder_append(struct buf *out, const struct lock_holder *holder)
 {
     uint8_t head[LOCK_HOLDER_BYTES];
 
-    bytes_put_u64(head, holder->fence);
-    bytes_put_u64(head + 8, holder->deadline_ms);
-    bytes_put_u32(head + 16,
-                  holder->limit | (holder->idempotency.len > 0 ? LOCK_IDEMPOTENCY_BIT : 0));
-    bytes_put_u32(head + 20, (uint32_t)holder->owner.len);
+    lock_holder_put(head, holder);
     CHECK(buf_append(out, head, sizeof(head)) == 0);
     CHECK(buf_append(out, holder->owner.data, holder->owner.len) == 0);
     CHECK(buf_append(out, holder->idempotency.data, holder->idempotency.len) == 0);

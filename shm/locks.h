@@ -2,8 +2,9 @@
  * worker, to write them (procs/storage/locks.c). Numbers as in shm/keys.h.
  *
  *     locks       scope(16) key         -> wake_ms(8) line(8) waiters(8), then for each holder
- *                                          fence(8) deadline_ms(8) limit(4) owner_len(4) owner,
- *                                          and idempotency(24) if the highest bit of limit is set
+ *                                          fence(8) deadline_ms(8) limit(4) owner_len(2) grants(2)
+ *                                          owner, and idempotency(24) if the highest bit of limit
+ *                                          is set
  *     lock_wakes  wake_ms(8) scope(16) key -> nothing; the highest bit of wake_ms is set if nobody
  *                                          waits for the lock
  *     waiters, waiting                  -> see shm/waiters.h. The parameters of a waiter are
@@ -39,6 +40,9 @@ struct lock_holder {
     uint64_t fence; /* the index of the entry that gave it the lock */
     uint64_t deadline_ms;
     uint32_t limit; /* the most holders that it allows, itself included */
+    /* The copies of its keyed acquisition that got the fence, and have not given it back. 0: they
+     * are not counted, so only a release or the deadline ends the hold. */
+    uint16_t grants;
     struct slice owner;
     struct slice
         idempotency; /* hashes of an idempotency key and of its body; empty: there was none */
@@ -62,6 +66,7 @@ bool lock_holder_next(struct slice *holders, struct lock_holder *out);
 
 /* For the writer. */
 void lock_head_put(uint8_t out[LOCK_HEAD_BYTES], const struct lock_view *lock);
+void lock_holder_put(uint8_t out[LOCK_HOLDER_BYTES], const struct lock_holder *holder);
 void lock_holder_append(struct buf *out, const struct lock_holder *holder);
 
 #endif

@@ -8,7 +8,9 @@
  * comes after them, too.
  *
  * An acquisition with an idempotency key (LOCK_ACQUIRE_IDEMPOTENT) is remembered as long as it
- * waits or holds the lock. A repeated one takes its place, or gets the same fence. */
+ * waits or holds the lock. A repeated one takes its place, or gets the same fence. Each copy
+ * that gets the fence is a grant, and a gateway gives back those that reach no client. The holder
+ * counts them, so the lock is released only when no client can know its fence. */
 #include "procs/storage/locks.h"
 
 #include <string.h>
@@ -118,9 +120,11 @@ static int locks_forget_idempotency(struct storage *storage, MDB_txn *txn, uint6
 static void locks_give(struct storage *storage, const struct apply_context *context,
                        struct lock *lock, const struct lock_params *params)
 {
+    const bool counts_grants = params->idempotency_len > 0 && context->level >= LOCKS_GRANTS_LEVEL;
     const struct lock_holder holder = {.fence = context->index,
                                        .deadline_ms = context->stamp_ms + params->ttl_ms,
                                        .limit = (uint32_t)params->limit,
+                                       .grants = counts_grants ? 1 : 0,
                                        .owner = params->owner,
                                        .idempotency =
                                            slice_of(params->idempotency, params->idempotency_len)};
@@ -245,11 +249,15 @@ static bool locks_repeat_holder(struct storage *storage, const struct apply_cont
     struct lock_holder holder;
     struct lock_detail bytes;
 
-    while (lock_holder_next(&holders, &holder)) {
+    for (size_t at = LOCK_HEAD_BYTES; lock_holder_next(&holders, &holder);
+         at = storage->record.len - holders.len) {
         if (!locks_is_same(params, holder.idempotency, &result->error))
             continue;
         if (result->error != 0)
             return true;
+        if (holder.grants > 0)
+            holder.grants++; /* an overflow ends the counting */
+        lock_holder_put(storage->record.data + at, &holder);
         const struct replay replay = {
             .index = holder.fence,
             .detail =
@@ -365,8 +373,9 @@ static int locks_renew(struct storage *storage, const struct apply_context *cont
         result->error = E_LOCK_LOST;
         return 0;
     }
-    bytes_put_u64(storage->record.data + at + sizeof(holder.fence),
-                  context->stamp_ms + command->ttl_ms);
+    holder.deadline_ms = context->stamp_ms + command->ttl_ms;
+    holder.grants = 0; /* somebody knows the fence, if only from a read */
+    lock_holder_put(storage->record.data + at, &holder);
     error = locks_serve(storage, context, &lock);
     /* Below level 3, the result is the time of a waiter that this entry served, if there is one.
      * That is a bug of earlier releases, but the state hash covers it. */
@@ -375,6 +384,7 @@ static int locks_renew(struct storage *storage, const struct apply_context *cont
     return error != 0 ? error : locks_save(storage, context, &lock);
 }
 
+/* Also applies LOCK_GIVE_BACK, which releases only with the last grant. */
 static int locks_release(struct storage *storage, const struct apply_context *context,
                          struct command *command, struct worker_result *result)
 {
@@ -389,9 +399,14 @@ static int locks_release(struct storage *storage, const struct apply_context *co
         result->error = E_LOCK_LOST;
         return 0;
     }
-    size_t end = at + LOCK_HOLDER_BYTES + holder.owner.len + holder.idempotency.len;
-    memmove(storage->record.data + at, storage->record.data + end, storage->record.len - end);
-    storage->record.len -= end - at;
+    if (command->operation == COMMAND_LOCK_RELEASE || holder.grants == 1) {
+        size_t end = at + LOCK_HOLDER_BYTES + holder.owner.len + holder.idempotency.len;
+        memmove(storage->record.data + at, storage->record.data + end, storage->record.len - end);
+        storage->record.len -= end - at;
+    } else if (holder.grants > 1) {
+        holder.grants--;
+        lock_holder_put(storage->record.data + at, &holder);
+    }
     error = locks_serve(storage, context, &lock);
     return error != 0 ? error : locks_save(storage, context, &lock);
 }
@@ -574,9 +589,15 @@ int locks_rewind(struct storage *storage, const struct map *map, MDB_txn *txn)
 }
 
 const struct storage_command locks_commands[] = {
-    {COMMAND_LOCK_ACQUIRE, locks_acquire},       {COMMAND_LOCK_ACQUIRE_IDEMPOTENT, locks_acquire},
-    {COMMAND_LOCK_RENEW, locks_renew},           {COMMAND_LOCK_RELEASE, locks_release},
-    {COMMAND_LOCK_CANCEL, locks_cancel},         {COMMAND_LOCK_WAIT_CARRY, locks_wait_carry},
-    {COMMAND_LOCK_WAIT_RENEW, locks_wait_renew}, {COMMAND_LOCK_WAKE, locks_wake},
-    {COMMAND_LOCK_CHECK, locks_check},           {0, NULL},
+    {COMMAND_LOCK_ACQUIRE, locks_acquire},
+    {COMMAND_LOCK_ACQUIRE_IDEMPOTENT, locks_acquire},
+    {COMMAND_LOCK_RENEW, locks_renew},
+    {COMMAND_LOCK_RELEASE, locks_release},
+    {COMMAND_LOCK_CANCEL, locks_cancel},
+    {COMMAND_LOCK_WAIT_CARRY, locks_wait_carry},
+    {COMMAND_LOCK_WAIT_RENEW, locks_wait_renew},
+    {COMMAND_LOCK_WAKE, locks_wake},
+    {COMMAND_LOCK_CHECK, locks_check},
+    {COMMAND_LOCK_GIVE_BACK, locks_release},
+    {0, NULL},
 };

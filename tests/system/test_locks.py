@@ -240,7 +240,7 @@ def test_a_repeated_wait_keeps_its_place_and_its_fence(api, clients, pool):
     assert again.json["fence"] == lock["fence"] and again.json["ttl"] <= 60
     assert again.headers["Idempotency-Replayed"] == "true"
     expect(api.post("/lock/acquire", body | {"ttl": 5}, key="a"), 422, "KEY_REUSED")
-    repeated.close()  # whoever has a key may ask again, so it keeps the lock
+    repeated.close()  # it has the answer, so it keeps the lock
     expect(api.renew("l", lock["fence"]), 200)
     expect(api.release("l", lock["fence"]), 200)
     expect(waits[1].result(), 200)

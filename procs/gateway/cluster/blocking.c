@@ -327,7 +327,7 @@ static void waiter_finish(struct waiter *waiter, const struct inflight_outcome *
     share_give_back(&waiter->count);
     if (waiter->done != NULL)
         waiter->done(waiter->arg, outcome);
-    else if (waiter->gives_back && outcome->error == 0)
+    else if (waiter->gives_back && (outcome->error == 0 || outcome->error == E_REPLAYED))
         wire->unclaimed(wire->arg, &waiter->command, outcome);
     free(waiter);
 }

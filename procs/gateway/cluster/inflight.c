@@ -195,7 +195,7 @@ static void slot_finish(struct inflight *inflight, struct slot *slot, int error,
 
     if (ended.done != NULL)
         ended.done(ended.arg, &outcome);
-    else if (ended.gives_back && ended.waiting == 0 && error == 0)
+    else if (ended.gives_back && ended.waiting == 0 && (error == 0 || error == E_REPLAYED))
         inflight_report_unclaimed(inflight, slice_of(ended.entry, ended.len), &outcome);
     free(ended.entry);
     inflight_free_parts(ended.parts);

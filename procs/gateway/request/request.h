@@ -52,7 +52,8 @@ struct request_write { /* state of a write between its body and its response (wr
     bool has_slot;     /* its idempotency key comes with a slot */
     bool has_origin;   /* a pipeline counts as a write of its connection already */
     uint32_t level;    /* cluster level that the write needs */
-    size_t decoded_bytes;    /* bytes decoded from base64 in this step */
+    enum command_operation take_operation; /* the command that take_propose has chosen */
+    size_t decoded_bytes;                  /* bytes decoded from base64 in this step */
     uint64_t age_ms;         /* age of the outcome, if it is replayed from an earlier request */
     route_outcome_fn *ended; /* callback of write_submit_all */
     bool is_grouped;         /* its form, and what goes with it (api/consumer_groups.h) */

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "ipc/popped.h"
 #include "procs/gateway/http/await.h"
 #include "procs/gateway/request/answer.h"
@@ -87,9 +88,17 @@ void take_propose(struct request *request, const struct command *wanted)
         request->write.has_slot = false;
     }
     request->write.key = command.key;
-    request->write.gives_back =
-        command.operation != COMMAND_QUEUE_POP &&
-        command.operation != COMMAND_LOCK_ACQUIRE_IDEMPOTENT; /* its client may ask again */
+    request->write.take_operation = command.operation;
+    request->write.gives_back = command.operation == COMMAND_LOCK_ACQUIRE_IDEMPOTENT
+                                    ? board_level(request->shared->board) >= LOCKS_GRANTS_LEVEL
+                                    : command.operation != COMMAND_QUEUE_POP;
+    /* A copy that its client has abandoned would take the place in line of the one that waits. */
+    if (command.idempotency_hash.len > 0 && request->write.gives_back &&
+        http_client_has_ended(request->http)) {
+        request_refuse(request, is_pop ? REPLY_QUEUE_EMPTY : REPLY_CONFLICT_HELD,
+                       "the client has left");
+        return;
+    }
     if (command.wait_ms > 0) {
         take_block(request, &command);
         return;
@@ -126,8 +135,9 @@ static enum proc take_encode_undo(struct buf *out, const struct command *taken,
     struct command undo = {.scope = taken->scope, .key = taken->key};
     struct buf leases;
     buf_init(out, LIMIT_ENTRY_BYTES);
-    if (taken->operation == COMMAND_LOCK_ACQUIRE) {
-        undo.operation = COMMAND_LOCK_RELEASE;
+    const bool may_have_copies = taken->operation == COMMAND_LOCK_ACQUIRE_IDEMPOTENT;
+    if (taken->operation == COMMAND_LOCK_ACQUIRE || may_have_copies) {
+        undo.operation = may_have_copies ? COMMAND_LOCK_GIVE_BACK : COMMAND_LOCK_RELEASE;
         undo.fence = outcome->index;
         CHECK(command_encode(out, &undo) == 0);
         return PROC_STORAGE;
@@ -160,8 +170,11 @@ static void take_propose_undo(const struct request_shared *shared, enum proc wor
 void take_on_unclaimed(const struct request_shared *shared, const struct command *command,
                        const struct inflight_outcome *outcome)
 {
+    struct inflight_outcome first;
+    uint64_t age_ms;
     struct buf undo;
-    const enum proc worker = take_encode_undo(&undo, command, outcome);
+    (void)idempotency_key_take_replay(outcome, &first, &age_ms);
+    const enum proc worker = take_encode_undo(&undo, command, &first);
     if (undo.len > 0)
         take_propose_undo(shared, worker, buf_slice(&undo));
     buf_fini(&undo);
@@ -176,7 +189,7 @@ static void take_on_freed(void *memory)
 
 bool take_hand_over(struct request *request, const struct inflight_outcome *outcome)
 {
-    const struct command taken = {.operation = request->route->command,
+    const struct command taken = {.operation = request->write.take_operation,
                                   .scope = request->who.scope,
                                   .key = request->write.key};
     struct buf undo;

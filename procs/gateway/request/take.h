@@ -2,8 +2,8 @@
  *
  * They may wait in the worker (cluster/blocking.h). If the client leaves before it has its answer,
  * leased items go back to their queue at once, and the attempt does not count. A lock is released.
- * If that is not possible, because the cluster has no leader or this process dies, the leases end
- * by themselves.
+ * The worker does neither if a copy with the same idempotency key may have reached its client. If
+ * the cluster has no leader or this process dies, the leases end by themselves.
  */
 #ifndef INSI_GATEWAY_TAKE_H
 #define INSI_GATEWAY_TAKE_H
@@ -19,7 +19,7 @@ void take_propose(struct request *request, const struct command *wanted);
  * already, it goes back at once, and this returns false. */
 bool take_hand_over(struct request *request, const struct inflight_outcome *outcome);
 
-/* Gives back what this command has taken, because its client had left before the outcome. */
+/* Gives back what this command has taken or replayed. Its client had left before the outcome. */
 void take_on_unclaimed(const struct request_shared *shared, const struct command *command,
                        const struct inflight_outcome *outcome);
 

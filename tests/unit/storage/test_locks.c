@@ -362,6 +362,91 @@ Test(locks, a_repeated_acquisition_takes_the_place_of_the_one_that_waits)
     cr_assert_eq(result_of(SESSION, second), 0);
 }
 
+static int give_back(const char *key, uint64_t fence)
+{
+    struct command command = of(COMMAND_LOCK_GIVE_BACK, key);
+    command.fence = fence;
+    return apply_as(0, &command);
+}
+
+Test(locks, a_lock_is_released_when_all_its_grants_are_given_back)
+{
+    cr_assert_eq(acquire_once(SESSION, "l", 'a', 7), 0);
+    const uint64_t fence = last_index, next = wait_for(SESSION, "l", 1, 60000);
+    cr_assert_eq(acquire_once(DEAD_SESSION, "l", 'a', 7), E_REPLAYED);
+    cr_assert_eq(acquire_once(DEAD_SESSION, "l", 'a', 8), E_KEY_REUSED);
+    storing_commit();
+    storing_restart();
+    cr_assert_eq(give_back("l", fence), 0);
+    cr_assert_eq(result_of(SESSION, next), 0);
+    cr_assert_eq(give_back("l", fence), 0);
+    cr_assert_eq(result_of(SESSION, next), (int64_t)next_index - 1);
+    cr_assert_eq(give_back("l", fence), E_LOCK_LOST);
+    cr_assert_eq(acquire_once(SESSION, "l", 'a', 7), E_WAITING);
+}
+
+Test(locks, a_waiter_that_took_the_place_of_its_copy_has_the_only_grant)
+{
+    const uint64_t fence = acquire("l", 60000, 1, "");
+    cr_assert_eq(acquire_once(DEAD_SESSION, "l", 'a', 7), E_WAITING);
+    cr_assert_eq(acquire_once(SESSION, "l", 'a', 7), E_WAITING);
+    cr_assert_eq(release("l", fence), 0);
+    cr_assert_eq(give_back("l", last_index), 0);
+    expect_nothing_left();
+}
+
+Test(locks, the_holders_of_a_semaphore_count_their_grants_separately)
+{
+    uint8_t hash[IDEMPOTENCY_HASH_BYTES] = {0};
+    struct command command = of(COMMAND_LOCK_ACQUIRE_IDEMPOTENT, "s");
+    const uint64_t first = next_index;
+    command.ttl_ms = 1000;
+    command.count = 3;
+    command.idempotency_hash = slice_of(hash, sizeof(hash));
+    for (const char *owner = "abcb"; *owner != '\0'; owner++) {
+        hash[0] = (uint8_t)*owner;
+        command.owner = slice_of(owner, 1);
+        apply_as(SESSION, &command);
+    }
+    for (uint64_t fence = first; fence < first + 3; fence++)
+        cr_assert_eq(give_back("s", fence), 0);
+    cr_assert_str_eq(show("s"), "b-1000+0");
+}
+
+Test(locks, a_lock_that_was_renewed_is_not_given_back)
+{
+    cr_assert_eq(acquire_once(SESSION, "l", 'a', 7), 0);
+    const uint64_t fence = last_index;
+    cr_assert_eq(renew("l", fence, 500), 0);
+    cr_assert_eq(acquire_once(SESSION, "l", 'a', 7), E_REPLAYED);
+    for (unsigned i = 0; i < 2; i++)
+        cr_assert_eq(give_back("l", fence), 0);
+    cr_assert_str_eq(show("l"), "-500+0");
+}
+
+Test(locks, a_lock_from_below_level_7_is_not_given_back)
+{
+    applier.level = 6;
+    cr_assert_eq(acquire_once(SESSION, "l", 'a', 7), 0);
+    const uint64_t fence = last_index;
+    cr_assert_eq(give_back("l", fence), E_BAD_COMMAND);
+    applier.level = 7;
+    cr_assert_eq(acquire_once(SESSION, "l", 'a', 7), E_REPLAYED);
+    for (unsigned i = 0; i < 2; i++)
+        cr_assert_eq(give_back("l", fence), 0);
+    cr_assert_str_eq(show("l"), "-1000+0");
+}
+
+Test(locks, a_lock_with_too_many_grants_to_count_is_not_given_back)
+{
+    cr_assert_eq(acquire_once(SESSION, "l", 'a', 7), 0);
+    const uint64_t fence = last_index;
+    for (unsigned i = 0; i <= UINT16_MAX; i++)
+        cr_assert_eq(acquire_once(0, "l", 'a', 7), E_REPLAYED);
+    cr_assert_eq(give_back("l", fence), 0);
+    cr_assert_str_eq(show("l"), "-1000+0");
+}
+
 static int carry(uint64_t sequence)
 {
     return apply_as(SESSION,
@@ -437,7 +522,7 @@ static void do_something(uint64_t fences[LAST_FENCES], unsigned *fence_count)
     switch (rand() % 8) {
     case 0:
     case 1:
-        command.operation = COMMAND_LOCK_RELEASE;
+        command.operation = rand() % 4 == 0 ? COMMAND_LOCK_GIVE_BACK : COMMAND_LOCK_RELEASE;
         break;
     case 2:
         command.operation = COMMAND_LOCK_RENEW;

@@ -1,0 +1,155 @@
+"""Waits with an idempotency key whose client has left, over both versions of HTTP."""
+
+import contextlib
+import json
+import signal
+
+import pytest
+
+from harness import http2, metrics
+from harness.certificates import Authority
+from harness.client import BASE, expect
+from harness.wait import until
+
+BODY = {"key": "l", "wait": 60, "ttl": 3600}
+
+
+class Site:
+    """One node, and copies of a request that all have the same idempotency key."""
+
+    def __init__(self, cluster, cleanup):
+        self.node, self.cleanup = cluster.nodes[0], cleanup
+        self.token = cluster.create_key("tenant")
+        self.api, self.root = self.client(), self.node.root()
+        cleanup.callback(self.root.close)
+
+    def client(self):
+        return self.cleanup.enter_context(contextlib.closing(self.node.client(self.token)))
+
+    @contextlib.contextmanager
+    def stopped(self, worker):
+        self.node.signal_worker(worker, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self.node.signal_worker(worker, signal.SIGCONT)
+
+    @contextlib.contextmanager
+    def logging(self):
+        """Ends when the log has grown."""
+        before = metrics.read(self.root).get("log_batch_entries_sum")
+        yield
+        until(lambda: metrics.read(self.root).get("log_batch_entries_sum") > before, "an entry")
+
+    def send(self, client, body=BODY, path="/lock/acquire"):
+        headers = {"Authorization": f"Bearer {self.token}", "Idempotency-Key": "once"}
+        client.connection.request("POST", BASE + path, json.dumps(body), headers)
+        return client
+
+    def abandon(self, version, body=BODY):
+        """Sends a copy, and leaves when it is in the log."""
+        if version == 1:
+            with self.logging():
+                client = self.send(self.client(), body)
+            client.close()
+            return
+        block = http2.block("POST", "/lock/acquire", self.token, {"idempotency-key": "once"})
+        with http2.connect(self.node) as connection:
+            with self.logging():
+                connection.sendall(
+                    http2.frame(http2.HEADERS, http2.END_HEADERS, 1, block)
+                    + http2.frame(http2.DATA, http2.END_STREAM, 1, json.dumps(body).encode())
+                )
+            connection.sendall(
+                http2.frame(http2.RST_STREAM, 0, 1, bytes(4))
+                + http2.frame(http2.PING, 0, 0, bytes(8))
+            )
+            http2.receive(connection, http2.PING, 0)
+
+    def fences(self):
+        return [holder["fence"] for holder in expect(self.api.lock_get("l"), 200).json["holders"]]
+
+
+def answer_of(client):
+    response = client.connection.getresponse()
+    body = json.loads(response.read())
+    assert response.status == 200, body
+    return body
+
+
+@pytest.fixture
+def site(make_cluster, tmp_path):
+    with contextlib.ExitStack() as cleanup:
+        yield Site(make_cluster(tls=Authority(tmp_path / "ca").sign()).start(), cleanup)
+
+
+both_versions = pytest.mark.parametrize("version", [1, 2])
+
+
+@both_versions
+@pytest.mark.parametrize(("copies", "limit"), [(1, 1), (3, 1), (2, 2)])
+def test_a_grant_that_reaches_nobody_is_released(site, version, copies, limit):
+    body = BODY | {"limit": limit}
+    others = [site.api.acquire("l", limit=limit, ttl=3600).json["fence"] for _ in range(limit - 1)]
+    with site.stopped("storage"):
+        for _ in range(copies):
+            site.abandon(version, body)
+    fence = expect(site.api.acquire("l", limit=limit, wait=20), 200).json["fence"]
+    assert site.fences() == [*others, fence]
+
+    expect(site.api.release("l", fence), 200)
+    repeat = expect(site.api.post("/lock/acquire", body, key="once"), 200)
+    assert repeat.json["fence"] > fence and "Idempotency-Replayed" not in repeat.headers
+
+
+@both_versions
+@pytest.mark.parametrize("abandoned", ["first", "last"])
+def test_a_grant_that_another_copy_has_received_stays(site, version, abandoned):
+    with site.stopped("storage"):
+        if abandoned == "first":
+            site.abandon(version)
+        with site.logging():
+            client = site.send(site.client())
+        if abandoned == "last":
+            site.abandon(version)
+    fence = answer_of(client)["fence"]
+    expect(site.api.acquire("l", wait=0.5), 409, "CONFLICT")
+    assert site.fences() == [fence]
+
+
+@both_versions
+def test_a_grant_without_a_wait_stays_for_a_retry(site, version):
+    body = BODY | {"wait": 0}
+    with site.stopped("storage"):
+        site.abandon(version, body)
+    expect(site.api.acquire("l", wait=0.5), 409, "CONFLICT")
+    retry = expect(site.api.post("/lock/acquire", body, key="once"), 200)
+    assert site.fences() == [retry.json["fence"]]
+
+
+def test_an_abandoned_copy_does_not_take_the_place_of_the_one_that_waits(site):
+    fence = expect(site.api.acquire("l", ttl=3600), 200).json["fence"]
+    waiter, late = site.send(site.client()), site.client()
+    until(lambda: site.api.lock_get("l").json["waiting"], "it waits")
+    expect(late.lock_get("l"), 200)
+    with site.stopped("gateway"):
+        site.send(late).close()
+
+    def is_refused():
+        return metrics.read(site.root).get("http_requests_total", status="409")
+
+    until(is_refused, "the node has read the copy")
+    expect(site.api.release("l", fence), 200)
+    assert [answer_of(waiter)["fence"]] == site.fences()
+
+
+def test_abandoned_copies_of_a_pop_cost_no_attempt(site):
+    expect(site.api.queue_new("q"), 200)
+    expect(site.api.push("q", "job"), 200)
+    copies = [site.client() for _ in range(2)]
+    for client in copies:
+        expect(client.queue_length("q"), 200)
+    with site.stopped("gateway"):
+        for client in copies:
+            site.send(client, {"key": "q", "lease": 3600, "wait": 60}, "/queue/pop").close()
+    assert expect(site.api.pop("q", lease=60, wait=20), 200).json["attempt"] == 1
