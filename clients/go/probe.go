@@ -65,20 +65,23 @@ func (a *openAttempt) roundTrip(transport *http.Transport, r *request, req *http
 	}
 	a.beginWait()
 	defer func() { a.endWait(err == nil) }()
-	if r.wait > 0 && r.path == "/lock/acquire" {
-		return a.client.keepPlace(transport, req)
+	if r.wait > 0 && r.lineEnded != nil && r.path == "/lock/acquire" {
+		return keepPlace(transport, req, r.lineEnded)
 	}
 	return transport.RoundTrip(req)
 }
 
 // keepPlace is RoundTrip, except that a request which is moved stays open until its copy can have
 // taken its place. A node that is merely slow would otherwise remove it from the line.
-func (c *Client) keepPlace(transport *http.Transport, req *http.Request) (*http.Response, error) {
+func keepPlace(transport *http.Transport, req *http.Request, lineEnded <-chan struct{}) (*http.Response, error) {
 	ctx := req.Context()
 	open, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	context.AfterFunc(ctx, func() {
 		if context.Cause(ctx) == errMoved {
-			c.sleep(open, pingTimeout)
+			select {
+			case <-time.After(pingTimeout):
+			case <-lineEnded:
+			}
 		}
 		cancel()
 	})

@@ -60,6 +60,8 @@ type request struct {
 	patience     time.Duration // replaces attemptTimeout
 	final        Code          // a temporary refusal that the caller handles
 	movedFrom    []int         // the endpoints that a probe has taken it from; each only once
+
+	lineEnded <-chan struct{} // of a wait: closed when no copy of it is needed any more
 }
 
 func newPost(path string, body []byte) *request {

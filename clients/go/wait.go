@@ -92,11 +92,7 @@ func await[T any](ctx context.Context, w waiter, path string, body func() fields
 			return result, sent, err
 		}
 		r.wait, r.skipsBatch = wait, true
-		if wait < waitStep {
-			sent, err = w.client.do(ctx, r, &result)
-		} else {
-			result, sent, err = stayInLine[T](ctx, w, r, busy)
-		}
+		result, sent, err = lineUp[T](ctx, w, r, busy)
 		if refusal, ok := err.(*Error); ok && refusal.Code == ErrConflict {
 			refusal.Code = busy // an earlier attempt has arrived late, and taken the place
 		}
@@ -107,6 +103,27 @@ func await[T any](ctx context.Context, w waiter, path string, body func() fields
 		w.client.sleep(w.wanted, pause)
 	}
 	return result, sent, w.wanted.Err()
+}
+
+// lineUp sends the copies of one request, and closes those that are still open when it returns.
+// So a node that reads one late sees that nobody waits for it.
+func lineUp[T any](ctx context.Context, w waiter, r *request, busy Code) (result T, sent time.Time, err error) {
+	ended := make(chan struct{})
+	defer close(ended)
+	r.lineEnded = ended
+	for {
+		if r.wait < waitStep {
+			sent, err = w.client.do(ctx, r, &result)
+		} else {
+			result, sent, err = stayInLine[T](ctx, w, r, busy)
+		}
+		// A late copy has taken the place. Only the same key gets it back, or what it was granted.
+		refusal, _ := err.(*Error)
+		if refusal == nil || refusal.Reason != "replaced" || time.Now().After(w.until) ||
+			!w.client.sleep(w.wanted, firstPause) {
+			return result, sent, err
+		}
+	}
 }
 
 // stayInLine sends a waiting request again before its wait is over, until one ends with the waiter.

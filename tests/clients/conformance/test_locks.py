@@ -94,6 +94,26 @@ def test_what_is_granted_as_its_wait_is_cancelled_is_given_back(db, api, proxy, 
     assert expect(api.pop("jobs", wait=30), 200).json["attempt"] == 1
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("wakes", ["while the call waits", "after the release"])
+def test_the_first_copy_of_a_wait_that_has_moved_leaves_no_holder(db, api, proxy, wakes):
+    rival = expect(api.acquire("l", ttl=600), 200).json["fence"]
+    db("get", key="k")
+    proxy.freeze(0)
+    lock = db.start("lock", key="l", ttl=600, wait=600)
+    until(lambda: reading.waiting(api, "l"), "the wait has moved", PATIENCE, 0.02)
+    if wakes == "while the call waits":
+        proxy.heal()
+        proxy.wait_for(lambda request: request.has("/lock/acquire") and request.status == 409)
+    expect(api.release("l", rival), 200)
+    fence = lock.result()["fence"]
+    assert [holder["fence"] for holder in reading.holders(api, "l")] == [fence]
+    lock("lock.release")
+    proxy.heal()
+    until(lambda: not proxy.under_way, "all copies have ended", PATIENCE, 0.02)
+    expect(api.acquire("l", wait=10), 200)
+
+
 def test_lost_answers_do_not_lock_a_client_out_of_its_own_lock(db, api, proxy):
     rules = [proxy.on(has(call), drop_answer) for call in ("/lock/acquire", "/lock/release")]
     lock = db.open("lock", key="l", ttl=300, wait=0)
