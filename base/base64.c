@@ -52,3 +52,29 @@ bool base64_decode(struct slice text, uint8_t *to, size_t *len)
     *len = text.len / 4 * 3 - padding;
     return base64_decode_group(digits, last, to);
 }
+
+size_t base64_url_encode(struct slice bytes, char *to)
+{
+    const size_t len = BASE64_URL_LEN(bytes.len);
+    EVP_EncodeBlock((unsigned char *)to, bytes.data, (int)bytes.len);
+    for (size_t i = 0; i < len; i++) {
+        if (to[i] == '+' || to[i] == '/')
+            to[i] = to[i] == '+' ? '-' : '_';
+    }
+    to[len] = '\0';
+    return len;
+}
+
+bool base64_url_decode(struct slice text, uint8_t *to, size_t *len)
+{
+    const uint8_t *from = text.data;
+    size_t at = 0;
+    for (; at < text.len; at++) {
+        to[at] = from[at];
+        if (from[at] == '-' || from[at] == '_')
+            to[at] = from[at] == '-' ? '+' : '/';
+    }
+    while (at % 4 != 0)
+        to[at++] = '=';
+    return base64_decode(slice_of(to, at), to, len);
+}

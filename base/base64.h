@@ -17,4 +17,11 @@ int base64_append(struct buf *out, struct slice bytes);
  * before the text. False: the text is not base64. */
 bool base64_decode(struct slice text, uint8_t *to, size_t *len);
 
+/* base64url (section 5), without padding. */
+#define BASE64_URL_LEN(bytes) (((size_t)(bytes)*4 + 2) / 3)
+/* Needs BASE64_LEN + 1 bytes. Returns BASE64_URL_LEN, and ends the text with a NUL. */
+size_t base64_url_encode(struct slice bytes, char *to);
+/* Like base64_decode, but `to` needs text.len + 3 bytes of its own. */
+bool base64_url_decode(struct slice text, uint8_t *to, size_t *len);
+
 #endif

@@ -22,9 +22,11 @@
 #define LIMIT_QUEUE_PRIORITY 9                          /* from -9 to 9; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_ERROR_BYTES 1024                    /* error text of a nack; 400 BAD_REQUEST */
 
-#define LIMIT_GROUPS 100      /* consumer groups of a scope; 409 CONFLICT */
-#define LIMIT_GROUP_TOPICS 16 /* topics per group; 400 BAD_REQUEST */
-#define LIMIT_GROUP_TOPICS_BYTES (LIMIT_GROUP_TOPICS * (LIMIT_KEY_BYTES + sizeof("*")))
+#define LIMIT_TOPICS 16 /* of a subscription, a token or a consumer group; 400 BAD_REQUEST */
+#define LIMIT_TOKEN_TOPICS_BYTES 2048 /* all topics of a token; 400 BAD_REQUEST */
+#define LIMIT_TOKEN_LIFE_MS 86400000ull
+
+#define LIMIT_GROUPS 100                   /* consumer groups of a scope; 409 CONFLICT */
 #define LIMIT_GROUP_JOBS 5000              /* jobs created by the events of one entry; 413 */
 #define LIMIT_GROUP_JOBS_BYTES (16u << 20) /* their total size, without the largest; 413 */
 

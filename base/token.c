@@ -5,6 +5,7 @@
 #include <string.h>
 #include <sys/random.h>
 
+#include "base/base64.h"
 #include "base/check.h"
 
 #define TOKEN_APIKEY_PREFIX "insi_"
@@ -72,12 +73,17 @@ void token_random(void *out, size_t len)
     }
 }
 
-void token_root(struct slice instance_secret, char out[TOKEN_ROOT_BYTES])
+void token_root_hex(struct slice instance_secret, char out[2 * SHA256_BYTES + 1])
 {
     uint8_t digest[SHA256_BYTES];
-    char hex[2 * SHA256_BYTES + 1];
     hash_sha256(instance_secret, digest);
-    hash_hex(digest, sizeof(digest), hex);
+    hash_hex(digest, sizeof(digest), out);
+}
+
+void token_root(struct slice instance_secret, char out[TOKEN_ROOT_BYTES])
+{
+    char hex[2 * SHA256_BYTES + 1];
+    token_root_hex(instance_secret, hex);
     int len = EVP_EncodeBlock((unsigned char *)out, (const unsigned char *)hex, 2 * SHA256_BYTES);
     CHECK(len == TOKEN_ROOT_BYTES - 1);
 }
@@ -89,25 +95,14 @@ void token_root_scope(struct slice root_prefix, struct scope *out)
     memcpy(out->id, digest, SCOPE_BYTES);
 }
 
-static char token_url_char(char c) /* converts base64 to base64url */
-{
-    if (c == '+')
-        return '-';
-    if (c == '/')
-        return '_';
-    return c;
-}
-
 /* Writes 32 random bytes as 43 characters of unpadded base64url and a NUL. */
 static void token_random_text(char out[TOKEN_SECRET_BYTES])
 {
     uint8_t random[TOKEN_RANDOM_BYTES];
     char text[TOKEN_SECRET_BYTES + 1]; /* padded base64 and a NUL */
     token_random(random, sizeof(random));
-    CHECK(EVP_EncodeBlock((unsigned char *)text, random, sizeof(random)) == TOKEN_SECRET_BYTES);
-    for (unsigned i = 0; i < TOKEN_SECRET_BYTES - 1; i++)
-        out[i] = token_url_char(text[i]);
-    out[TOKEN_SECRET_BYTES - 1] = '\0';
+    CHECK(base64_url_encode(slice_of(random, sizeof(random)), text) == TOKEN_SECRET_BYTES - 1);
+    memcpy(out, text, TOKEN_SECRET_BYTES);
     explicit_bzero(random, sizeof(random));
     explicit_bzero(text, sizeof(text));
 }

@@ -9,6 +9,7 @@
 
 #include <stdint.h>
 
+#include "base/bytes.h"
 #include "base/hash.h"
 
 #define SCOPE_BYTES 16
@@ -34,6 +35,12 @@ void token_id_format(struct token_id id, char out[TOKEN_ID_TEXT_BYTES]);
 bool token_id_equal(const struct token_id *a, const struct token_id *b);
 bool token_id_is_set(const struct token_id *id); /* not all zero */
 
+/* Returns a number that tells tokens apart, also those that share the id of one API key. */
+static inline uint64_t token_hash_number(const uint8_t hash[SHA256_BYTES])
+{
+    return bytes_get_u64(hash) ^ bytes_get_u64(hash + SHA256_BYTES - sizeof(uint64_t));
+}
+
 /* The rights of an API key. The numbers are stored. */
 enum token_right {
     TOKEN_READ = 1,
@@ -48,6 +55,8 @@ const char *token_right_name(unsigned rights); /* name of the lowest bit: "read"
 void token_random(void *out, size_t len);
 
 void token_root(struct slice instance_secret, char out[TOKEN_ROOT_BYTES]);
+/* The root token before its base64, which the first clients of the Go INSI send. */
+void token_root_hex(struct slice instance_secret, char out[2 * SHA256_BYTES + 1]);
 void token_root_scope(struct slice root_prefix, struct scope *out); /* first 16 bytes of SHA-256 */
 void token_apikey_new(char out[TOKEN_APIKEY_BYTES]);
 void token_apikey_hash(struct slice key, uint8_t out[SHA256_BYTES]);

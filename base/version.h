@@ -55,6 +55,8 @@
 #define ORDER_KEYS_LEVEL 6 /* queues know "order_key", "order_by_topic" and "max_leased" */
 
 /* Release 0.8.0 */
-#define LOCKS_GRANTS_LEVEL 7 /* a holder with an idempotency key counts its grants */
+#define LOCKS_GRANTS_LEVEL 7  /* a holder with an idempotency key counts its grants */
+#define SIGNED_TOKENS_LEVEL 7 /* every gateway accepts short-lived tokens */
+#define TOPIC_LISTS_LEVEL 7   /* every gateway accepts several topics in one subscription */
 
 #endif

@@ -11,6 +11,7 @@
 #include "base/hash.h"
 #include "base/job_id.h"
 #include "base/limits.h"
+#include "base/topics.h"
 #include "ipc/popped.h"
 
 /* ---- operands ---- */
@@ -78,7 +79,7 @@
     X(STEP,                 U64,   step,                 0, UINT64_MAX)                            \
     X(TARGET,               BYTES, target,               0, SCOPE_BYTES)                           \
     X(TO,                   BYTES, to,                   0, LIMIT_KEY_BYTES)                       \
-    X(TOPICS,               BYTES, topics,               0, LIMIT_GROUP_TOPICS_BYTES)              \
+    X(TOPICS,               BYTES, topics,               0, TOPICS_BYTES(LIMIT_TOPICS))            \
     X(TOTAL_BYTES,          U64,   total_bytes,          1, LIMIT_COMMAND_BYTES)                   \
     X(TTL_MS,               U64,   ttl_ms,               1, CACHE_TTL_MAX_MS)                      \
     X(UNCOUNTED,            BOOL,  uncounted,            0, 0)                                     \

@@ -1,6 +1,7 @@
 /* events_gateway.c - the fields of the messages between the events worker and gateways. */
 #include "ipc/events_gateway.h"
 
+#include "base/topics.h"
 #include "ipc/link_fields.h"
 
 #define EVENT_LIST_BYTES ((size_t)EVENT_RECIPIENTS_MAX * EVENT_RECIPIENT_BYTES)
@@ -22,24 +23,18 @@ static void field_extra(const struct fields *fields, uint64_t *extra)
 
 /* ---- gateway -> events ---- */
 
-static bool events_gateway_is_prefix(struct slice topic)
-{
-    return topic.len > 0 && ((const char *)topic.data)[topic.len - 1] == '*';
-}
-
 static void msg_subscribe_fields(const struct fields *fields, struct msg_subscribe *msg)
 {
     field_subscriber(fields, &msg->subscriber);
     field_fixed(fields, msg->scope.id, SCOPE_BYTES);
-    field_bytes(fields, &msg->topic, 1, EVENT_PATTERN_BYTES);
+    field_bytes(fields, &msg->topic, 1, TOPICS_BYTES(EVENT_PATTERNS_MAX));
     field_bool(fields, &msg->from_now);
     field_u64(fields, &msg->after);
     field_u64(fields, &msg->window);
     field_u64(fields, &msg->unpaid);
     field_extra(fields, &msg->after_extra);
     field_u64(fields, &msg->owner);
-    fields_refuse_unless(fields,
-                         msg->topic.len <= LIMIT_KEY_BYTES || events_gateway_is_prefix(msg->topic));
+    fields_refuse_unless(fields, topics_count(msg->topic) - 1 < EVENT_PATTERNS_MAX);
     fields_refuse_unless(fields, msg->window != 0);
 }
 LINK_MESSAGE(subscribe, MSG_SUBSCRIBE)

@@ -11,9 +11,9 @@
  * (base/position.h). All other messages name the last index that is complete.
  *
  * Subscribers. A subscriber has one subscription. The gateway chooses its number, which is never 0
- * and never used twice on one link. SUBSCRIBE names scope and topic: an exact topic (1 to
- * LIMIT_KEY_BYTES bytes), or a prefix of 0 to LIMIT_KEY_BYTES bytes and a '*'. The subscriber gets
- * all events of its topic that come after its beginning, each once and in index order:
+ * and never used twice on one link. SUBSCRIBE names a scope, and in `topic` a list of patterns
+ * (base/topics.h), which may overlap. The subscriber gets all events that match any of them and come
+ * after its beginning, each once and in index order:
  *   - with from_now, everything after what the worker has applied by then; `after` does not count.
  *     An event that anybody publishes after SUBSCRIBED has arrived is certain to come, because it
  *     gets a higher index;
@@ -76,11 +76,11 @@
 
 #define EVENT_LINK_WINDOW_BYTES (8u << 20)
 #define EVENT_LINK_CREDIT_BYTES (EVENT_LINK_WINDOW_BYTES / 8)
-#define EVENT_SUBSCRIBERS_MAX (1u << 20)          /* per link */
-#define EVENT_RECIPIENTS_MAX (1u << 16)           /* per EVENT */
-#define EVENT_RECIPIENT_BYTES 8                   /* a number in an EVENT's list: little-endian */
-#define EVENT_COST_BYTES 128                      /* overhead per event, besides topic and data */
-#define EVENT_PATTERN_BYTES (LIMIT_KEY_BYTES + 1) /* the longest topic of a SUBSCRIBE */
+#define EVENT_SUBSCRIBERS_MAX (1u << 20)      /* per link */
+#define EVENT_RECIPIENTS_MAX (1u << 16)       /* per EVENT */
+#define EVENT_RECIPIENT_BYTES 8               /* a number in an EVENT's list: little-endian */
+#define EVENT_COST_BYTES 128                  /* overhead per event, besides topic and data */
+#define EVENT_PATTERNS_MAX (2 * LIMIT_TOPICS) /* per SUBSCRIBE: its own, and those of its token */
 
 /* Returns an event's cost for each recipient: roughly its length as a frame. */
 static inline uint64_t event_cost(size_t topic_len, size_t data_len)
@@ -91,7 +91,7 @@ static inline uint64_t event_cost(size_t topic_len, size_t data_len)
 /* Names the token that a subscriber came with. token_hash: NULL for the root token. */
 static inline uint64_t event_owner(const uint8_t *token_hash)
 {
-    return token_hash != NULL ? bytes_get_u64(token_hash) : 0;
+    return token_hash != NULL ? token_hash_number(token_hash) : 0;
 }
 
 /* ---- gateway -> events ---- */

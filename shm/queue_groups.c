@@ -4,28 +4,13 @@
 #include <string.h>
 
 #include "base/error.h"
+#include "base/topics.h"
 #include "shm/keys.h"
 #include "shm/map/map_write.h"
 
 #define QUEUE_GROUPS_TAIL_BYTES 3 /* bytes of a key in "group_topics", after its text */
 #define QUEUE_GROUPS_COPIES 4 /* copies of a topic and its queue's name: two records in two maps */
 #define QUEUE_GROUPS_TOPIC_BYTES 256 /* overhead per topic, besides these copies */
-
-static struct slice queue_groups_text(struct slice topic)
-{
-    return slice_of(topic.data, topic.len - (((const char *)topic.data)[topic.len - 1] == '*'));
-}
-
-bool queue_groups_next_topic(struct slice *topics, struct slice *topic)
-{
-    const size_t len = topics->len > 0 ? strnlen(topics->data, topics->len) : 0;
-
-    if (len == 0 || len == topics->len)
-        return false;
-    *topic = slice_cut(topics, len);
-    slice_cut(topics, 1);
-    return queue_groups_text(*topic).len <= LIMIT_KEY_BYTES;
-}
 
 /* E_NOT_FOUND: the queue is not a group. */
 static int queue_groups_find(const struct map *map, MDB_txn *txn, const struct scope *scope,
@@ -37,7 +22,7 @@ static int queue_groups_find(const struct map *map, MDB_txn *txn, const struct s
     int error = key_find(txn, map_database(map, MAP_GROUPS), scope, queue, &stored);
     if (error != 0)
         return error;
-    if (stored.mv_size == 0 || stored.mv_size > 1 + LIMIT_GROUP_TOPICS_BYTES)
+    if (stored.mv_size == 0 || stored.mv_size > 1 + TOPICS_BYTES(LIMIT_TOPICS))
         return E_CORRUPT;
     *topics = slice_of(stored.mv_data, stored.mv_size);
     *number = *(const uint8_t *)slice_cut(topics, 1).data;
@@ -123,7 +108,7 @@ uint64_t queue_groups_cost(struct slice queue, struct slice topics)
     struct slice topic;
     uint64_t bytes = 0;
 
-    while (queue_groups_next_topic(&topics, &topic))
+    while (topics_next(&topics, &topic))
         bytes += QUEUE_GROUPS_COPIES * (topic.len + queue.len) + QUEUE_GROUPS_TOPIC_BYTES;
     return bytes;
 }
@@ -159,8 +144,8 @@ static int queue_groups_index(const struct map *map, MDB_txn *txn, const struct 
     struct slice topic;
     int error = 0;
 
-    while (error == 0 && queue_groups_next_topic(&topics, &topic)) {
-        const struct slice text = queue_groups_text(topic);
+    while (error == 0 && topics_next(&topics, &topic)) {
+        const struct slice text = topics_text(topic);
         MDB_val key = {key_scoped(bytes, scope, text), bytes};
         MDB_val stored = {queue.len, (void *)queue.data};
         bytes[key.mv_size++] = '\0';
@@ -176,7 +161,7 @@ int queue_groups_put(const struct map *map, MDB_txn *txn, const struct scope *sc
                      struct slice queue, struct slice topics)
 {
     const MDB_dbi database = map_database(map, MAP_GROUPS);
-    uint8_t key_bytes[KEY_SCOPED_BYTES], bytes[1 + LIMIT_GROUP_TOPICS_BYTES], number = 0;
+    uint8_t key_bytes[KEY_SCOPED_BYTES], bytes[1 + TOPICS_BYTES(LIMIT_TOPICS)], number = 0;
     MDB_val key = {key_scoped(key_bytes, scope, queue), key_bytes};
     struct slice old;
 

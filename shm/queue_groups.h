@@ -5,8 +5,8 @@
  *   groups        scope(16) queue                           -> number(1) topics
  *   group_topics  scope(16) text NUL is_prefix(1) number(1)  -> queue
  *
- * `topics` is a list of topics, or prefixes followed by '*', each with a NUL after it. `text` is
- * one of them without its '*'. Each group has a number within its scope.
+ * `topics` is a list of base/topics.h. `text` is one of them without its '*'.
+ * Each group has a number within its scope.
  *
  * Functions return 0, E_IO or E_CORRUPT unless stated otherwise. Their results are borrowed until
  * the next write.
@@ -15,9 +15,6 @@
 #define INSI_SHM_QUEUE_GROUPS_H
 
 #include "shm/map/map.h"
-
-/* Takes the first one off a list of topics. False: there is none. */
-bool queue_groups_next_topic(struct slice *topics, struct slice *topic);
 
 /* Finds the topics of a queue. They are empty if it is not a group. */
 int queue_groups_get(const struct map *map, MDB_txn *txn, const struct scope *scope,

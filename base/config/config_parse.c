@@ -158,6 +158,7 @@ static const struct {
     const char *path, *advice;
 } config_go_settings[] = {
     {config_settings, "insiHome", "use dataDir, with an empty folder"},
+    {config_settings, "insudbDir", "use dataDir, with an empty folder"},
     {config_settings, "permittedIPs", "remove it, and restrict addresses with a firewall"},
     {config_settings, "trustedProxies", "remove it; no limit depends on a client's address"},
     {config_settings, "cache.standard-ttl", "use cache.defaultTTL"},

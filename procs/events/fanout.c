@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/log.h"
+#include "base/topics.h"
 #include "ipc/link_private.h"
 
 /* ---- subscribers by topic ---- */
@@ -16,53 +17,63 @@
 
 struct topic { /* a topic or prefix with subscribers */
     struct prefix_entry entry;
-    struct fanout_subscriber **subscribers;
+    struct fanout_pattern **patterns;
     unsigned count, capacity;
 };
 
-static void topics_end(struct prefix_entry *entry, void *arg)
+static void fanout_end_topic(struct prefix_entry *entry, void *arg)
 {
     (void)arg;
-    free(((struct topic *)entry)->subscribers);
+    free(((struct topic *)entry)->patterns);
 }
 
-/* pattern: a topic, or a prefix followed by '*' (ipc/events_gateway.h). */
-static void topics_add(struct prefix_index *topics, struct fanout_subscriber *subscriber,
-                       const struct scope *scope, struct slice pattern)
+static void fanout_add_pattern(struct prefix_index *topics, struct fanout_subscriber *subscriber,
+                               struct slice text)
 {
-    CHECK(pattern.len > 0);
-    bool is_prefix = ((const char *)pattern.data)[pattern.len - 1] == '*';
-    struct slice text = slice_of(pattern.data, pattern.len - (is_prefix ? 1 : 0));
-    struct topic *topic =
-        (struct topic *)prefix_index_get(topics, scope, text, is_prefix, sizeof(*topic));
+    struct topic *topic = (struct topic *)prefix_index_get(
+        topics, &subscriber->scope, topics_text(text), topics_is_prefix(text), sizeof(*topic));
+    struct fanout_pattern *pattern = &subscriber->patterns[subscriber->pattern_count++];
+
     if (topic->count == topic->capacity)
-        topic->subscribers = mem_grow(topic->subscribers, &topic->capacity,
-                                      sizeof(topic->subscribers[0]), TOPIC_SUBSCRIBERS_FIRST);
-    subscriber->topic = topic;
-    subscriber->topic_slot = topic->count;
-    topic->subscribers[topic->count++] = subscriber;
+        topic->patterns = mem_grow(topic->patterns, &topic->capacity, sizeof(topic->patterns[0]),
+                                   TOPIC_SUBSCRIBERS_FIRST);
+    *pattern = (struct fanout_pattern){subscriber, topic, topic->count};
+    topic->patterns[topic->count++] = pattern;
 }
 
-static void topics_remove(struct prefix_index *topics, struct fanout_subscriber *subscriber)
+/* Leaves out the patterns that others cover, so that an event finds the subscriber only once. Of
+ * equal patterns, the last one stays. */
+static void fanout_add_patterns(struct prefix_index *topics, struct fanout_subscriber *subscriber,
+                                struct slice list)
 {
-    struct topic *topic = subscriber->topic;
-    struct fanout_subscriber *last = topic->subscribers[--topic->count];
+    for (struct slice later = list, pattern; topics_next(&later, &pattern);) {
+        bool is_covered = topics_any_covers(later, pattern);
+        for (struct slice all = list, other; !is_covered && topics_next(&all, &other);)
+            is_covered = topics_covers(other, pattern) && !slice_equal(other, pattern);
+        if (!is_covered)
+            fanout_add_pattern(topics, subscriber, pattern);
+    }
+}
 
-    topic->subscribers[subscriber->topic_slot] = last;
-    last->topic_slot = subscriber->topic_slot;
-    subscriber->topic = NULL;
+static void fanout_remove_pattern(struct prefix_index *topics, const struct fanout_pattern *pattern)
+{
+    struct topic *topic = pattern->topic;
+    struct fanout_pattern *last = topic->patterns[--topic->count];
+
+    topic->patterns[pattern->slot] = last;
+    last->slot = pattern->slot;
     if (topic->count > 0)
         return;
-    free(topic->subscribers);
+    free(topic->patterns);
     prefix_index_remove(topics, &topic->entry);
 }
 
-static void topics_collect(struct prefix_entry *entry, void *found)
+static void fanout_collect_topic(struct prefix_entry *entry, void *found)
 {
     const struct topic *topic = (const struct topic *)entry;
 
     for (unsigned i = 0; i < topic->count; i++)
-        fanout_subscriber_list_push(found, topic->subscribers[i]);
+        fanout_subscriber_list_push(found, topic->patterns[i]->subscriber);
 }
 
 /* ---- positions and states ---- */
@@ -176,7 +187,8 @@ static void fanout_park(struct fanout *fanout, struct fanout_subscriber *subscri
 static void fanout_remove(struct fanout *fanout, struct fanout_subscriber *subscriber)
 {
     fanout_leave_queue(fanout, subscriber);
-    topics_remove(&fanout->topics, subscriber);
+    for (unsigned i = 0; i < subscriber->pattern_count; i++)
+        fanout_remove_pattern(&fanout->topics, &subscriber->patterns[i]);
     fanout_subscribers_remove(&fanout->subscribers, subscriber);
 }
 
@@ -191,7 +203,7 @@ static void fanout_outrun(struct fanout *fanout, struct fanout_subscriber *subsc
 
 static void fanout_clear(struct fanout *fanout)
 {
-    prefix_index_fini(&fanout->topics, topics_end);
+    prefix_index_fini(&fanout->topics, fanout_end_topic);
     fanout_subscribers_free(&fanout->subscribers);
     fanout_subscriber_list_free(&fanout->found);
     fanout_subscriber_list_free(&fanout->getting);
@@ -263,14 +275,14 @@ int fanout_subscribe(struct fanout *fanout, const struct event_quota *quotas,
     if (answer.error != 0)
         return 0;
     struct fanout_subscriber *subscriber =
-        fanout_subscribers_add(&fanout->subscribers, msg->subscriber);
+        fanout_subscribers_add(&fanout->subscribers, msg->subscriber, topics_count(msg->topic));
     subscriber->state = FANOUT_LIVE;
     subscriber->position = (struct position){answer.index, msg->from_now ? 0 : msg->after_extra};
     subscriber->owner = msg->owner;
     subscriber->scope = msg->scope;
     subscriber->window = msg->window;
     subscriber->unpaid = msg->unpaid;
-    topics_add(&fanout->topics, subscriber, &msg->scope, msg->topic);
+    fanout_add_patterns(&fanout->topics, subscriber, msg->topic);
     if (!msg->from_now)
         fanout_place_after(fanout, quotas, subscriber);
     return 0;
@@ -382,7 +394,7 @@ static bool fanout_send(struct fanout *fanout, const struct ring_event *event,
     fanout->found.count = 0;
     fanout->getting.count = 0;
     buf_clear(&fanout->recipients);
-    prefix_index_match(&fanout->topics, &event->scope, event->topic, topics_collect,
+    prefix_index_match(&fanout->topics, &event->scope, event->topic, fanout_collect_topic,
                        &fanout->found);
     for (unsigned i = 0; i < fanout->found.count && may_continue; i++) {
         struct fanout_subscriber *subscriber = fanout->found.items[i];
@@ -537,7 +549,7 @@ void fanout_on_drop(struct fanout *fanout, const struct ring_event *event)
     if (!fanout_may_miss(fanout, event->index))
         return;
     fanout->found.count = 0;
-    prefix_index_match(&fanout->topics, &event->scope, event->topic, topics_collect,
+    prefix_index_match(&fanout->topics, &event->scope, event->topic, fanout_collect_topic,
                        &fanout->found);
     for (unsigned i = 0; i < fanout->found.count; i++) {
         if (ring_is_ahead(event, fanout_place(fanout, fanout->found.items[i])))

@@ -46,9 +46,11 @@ struct fanout_subscriber *fanout_subscribers_find(const struct table *all, uint6
     return (struct fanout_subscriber *)table_first(all, table_hash_number(number));
 }
 
-struct fanout_subscriber *fanout_subscribers_add(struct table *all, uint64_t number)
+struct fanout_subscriber *fanout_subscribers_add(struct table *all, uint64_t number,
+                                                 unsigned patterns)
 {
-    struct fanout_subscriber *subscriber = mem_alloc(sizeof(*subscriber));
+    struct fanout_subscriber *subscriber =
+        mem_alloc(sizeof(*subscriber) + patterns * sizeof(subscriber->patterns[0]));
 
     subscriber->number = number;
     table_add(all, &subscriber->entry, table_hash_number(number));

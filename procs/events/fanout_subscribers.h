@@ -19,6 +19,12 @@ enum fanout_subscriber_state {
     FANOUT_PARKED,  /* behind, without window */
 };
 
+struct fanout_pattern { /* one pattern of a subscriber (fanout.c) */
+    struct fanout_subscriber *subscriber;
+    struct topic *topic;
+    unsigned slot; /* index in topic->patterns */
+};
+
 struct fanout_subscriber {
     struct table_entry entry;
     uint64_t number;          /* chosen by the gateway */
@@ -27,9 +33,9 @@ struct fanout_subscriber {
     struct scope scope;
     uint64_t window, unpaid;
     enum fanout_subscriber_state state;
-    unsigned topic_slot;                    /* index in topic->subscribers */
-    struct topic *topic;                    /* its pattern (fanout.c) */
     LIST_ENTRY(fanout_subscriber) in_queue; /* in the queue of its state; unused while live */
+    unsigned pattern_count;
+    struct fanout_pattern patterns[]; /* no topic matches two of them */
 };
 
 /* ---- temporary lists ---- */
@@ -56,8 +62,9 @@ void fanout_subscriber_queue_take(struct fanout_subscriber_queue *queue,
 /* ---- the table of a gateway ---- */
 
 struct fanout_subscriber *fanout_subscribers_find(const struct table *all, uint64_t number);
-/* Adds a subscriber, zeroed except for its number, which must not be in use. */
-struct fanout_subscriber *fanout_subscribers_add(struct table *all, uint64_t number);
+/* Adds a subscriber, zeroed except for its number, which must not be in use. It has space for this many patterns. */
+struct fanout_subscriber *fanout_subscribers_add(struct table *all, uint64_t number,
+                                                 unsigned patterns);
 void fanout_subscribers_remove(struct table *all,
                                struct fanout_subscriber *subscriber); /* also frees it */
 void fanout_subscribers_free(struct table *all); /* also frees all subscribers */

@@ -1,8 +1,10 @@
 /* base.c - the configuration file. */
 #include <stdlib.h>
 
+#include "base/base64.h"
 #include "base/config/config.h"
 #include "base/error.h"
+#include "base/signed_token.h"
 #include "tests/fuzz/fuzz.h"
 
 static void count_error(const char *message, void *arg)
@@ -60,5 +62,65 @@ static void give_amounts(void (*add)(struct slice seed))
     add(slice_text("18446744073709551615"));
 }
 
-const struct fuzz_target fuzz_targets[] = {
-    {"config", try_config, give_configs}, {"amount", try_amount, give_amounts}, {NULL, NULL, NULL}};
+/* ---- short-lived tokens ---- */
+
+static struct hash_key *signing_key(void)
+{
+    static struct hash_key *key;
+    key = key != NULL ? key : signed_token_key(slice_text("a secret"));
+    return key;
+}
+
+static bool open_token(struct slice text, struct buf *again)
+{
+    uint8_t *space = mem_alloc(text.len + 1);
+    struct signed_token token;
+    const bool is_valid = signed_token_open(signing_key(), text, space, &token);
+    if (is_valid)
+        signed_token_sign(signing_key(), &token, again);
+    free(space);
+    return is_valid;
+}
+
+/* Damage never passes the signature. So this also signs the input, to reach the parser behind. */
+static void try_token(struct slice input)
+{
+    uint8_t signature[SHA256_BYTES];
+    char seal[BASE64_LEN(SHA256_BYTES) + 1];
+    struct buf text, first, second;
+    buf_init(&text, SIZE_MAX);
+    buf_init(&first, LIMIT_HEADER_BYTES);
+    buf_init(&second, LIMIT_HEADER_BYTES);
+    CHECK(!open_token(input, &first));
+    hash_key_hmac(signing_key(), input, signature);
+    base64_url_encode(slice_of(signature, sizeof(signature)), seal);
+    buf_append(&text, input.data, input.len);
+    CHECK(buf_printf(&text, ".%s", seal) == 0);
+    if (open_token(buf_slice(&text), &first)) {
+        CHECK(open_token(buf_slice(&first), &second));
+        CHECK(slice_equal(buf_slice(&first), buf_slice(&second)));
+    }
+    buf_fini(&text);
+    buf_fini(&first);
+    buf_fini(&second);
+}
+
+static void give_tokens(void (*add)(struct slice seed))
+{
+    static const char topics[] = "user/7/*\0user/7";
+    const struct signed_token tokens[] = {
+        {.deadline_ms = 1, .rights = TOKEN_ALL_RIGHTS},
+        {{"0123456789a"}, UINT64_MAX, TOKEN_SUBSCRIBE, {"user/", 5}, {topics, sizeof(topics)}}};
+    for (size_t i = 0; i < sizeof(tokens) / sizeof(tokens[0]); i++) {
+        struct buf text;
+        buf_init(&text, LIMIT_HEADER_BYTES);
+        signed_token_sign(signing_key(), &tokens[i], &text);
+        add(slice_of(text.data, text.len - 1 - BASE64_URL_LEN(SHA256_BYTES)));
+        buf_fini(&text);
+    }
+}
+
+const struct fuzz_target fuzz_targets[] = {{"config", try_config, give_configs},
+                                           {"amount", try_amount, give_amounts},
+                                           {"token", try_token, give_tokens},
+                                           {NULL, NULL, NULL}};

@@ -120,8 +120,8 @@ static unsigned api_keys_parse_right(const struct json_value *item)
     return 0;
 }
 
-static bool api_keys_take_rights(struct request *request, const struct json_value *body,
-                                 uint64_t *withheld)
+bool api_keys_take_rights(struct request *request, const struct json_value *body,
+                          uint64_t *withheld)
 {
     if (json_find(body, "rights") == NULL)
         return true;
@@ -140,8 +140,8 @@ static bool api_keys_take_rights(struct request *request, const struct json_valu
     return true;
 }
 
-static bool api_keys_take_prefix(struct request *request, const struct json_value *body,
-                                 struct slice *prefix)
+bool api_keys_take_prefix(struct request *request, const struct json_value *body,
+                          struct slice *prefix)
 {
     if (json_find(body, "prefix") == NULL)
         return true;
@@ -490,7 +490,7 @@ static struct api_keys_list *api_keys_list_of(struct request *request)
 
 /* ---- the list: the answer ---- */
 
-static void api_keys_put_date(struct buf *out, const char *name, uint64_t date_ms)
+void api_keys_put_date(struct buf *out, const char *name, uint64_t date_ms)
 {
     char text[CLOCK_RFC3339_BYTES];
     clock_format_rfc3339(date_ms, text);

@@ -10,6 +10,13 @@
 bool api_keys_take_scope(struct request *request, const struct json_value *value,
                          struct slice *target);
 
+/* Take the fields "rights" and "prefix" in the same way. The prefix must be within the caller's. */
+bool api_keys_take_rights(struct request *request, const struct json_value *body,
+                          uint64_t *withheld);
+bool api_keys_take_prefix(struct request *request, const struct json_value *body,
+                          struct slice *prefix);
+
+void api_keys_put_date(struct buf *out, const char *name, uint64_t date_ms);      /* null for 0 */
 void api_keys_put_aliases(struct buf *out, const struct apikey_aliases *aliases); /* "aliases" */
 
 /* Puts API keys in the order of their creation, while the map has no index for that.

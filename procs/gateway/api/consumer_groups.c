@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "base/topics.h"
 #include "base/version.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/subscribing.h"
@@ -117,25 +118,17 @@ static bool consumer_groups_take_topics(struct request *request, struct slice *o
     const struct json_value *array = json_find(request_object(request), "topics");
     if (!admission_check_rights(request, TOKEN_SUBSCRIBE))
         return false;
-    struct buf *topics = write_new_buf(request, LIMIT_GROUP_TOPICS_BYTES);
-    bool is_list = json_is(array, JSON_KIND_ARRAY) && json_count(array) <= LIMIT_GROUP_TOPICS;
-    for (const struct json_value *item = json_first(array); is_list && item != json_next(array);
-         item = json_next(item)) {
-        struct slice topic;
-        is_list = json_text(item, &topic);
-        if (!is_list)
-            break;
-        const bool is_prefix = topic.len > 1 && ((const char *)topic.data)[topic.len - 1] == '*';
-        if (!params_check_form(request, "topics", slice_of(topic.data, topic.len - is_prefix)) ||
-            !subscribing_narrow_topic(request, "topics", &topic))
+    struct buf *asked = write_new_buf(request, TOPICS_BYTES(LIMIT_TOPICS));
+    struct buf *topics = write_new_buf(request, TOPICS_BYTES(LIMIT_TOPICS));
+    if (!params_topics(request, array, 0, asked))
+        return false;
+    for (struct slice list = buf_slice(asked), topic; topics_next(&list, &topic);) {
+        if (!subscribing_narrow_topic(request, "topics", &topic))
             return false;
-        buf_append(topics, topic.data, topic.len);
-        CHECK(buf_append_byte(topics, '\0') == 0);
+        topics_append(topics, topic);
     }
-    if (!is_list)
-        request_refuse(request, REPLY_BAD_REQUEST, "'topics' must be an array of up to 16 strings");
     *out = buf_slice(topics);
-    return is_list;
+    return true;
 }
 
 void consumer_groups_set(struct request *request, const struct command *setting)
@@ -155,7 +148,7 @@ void consumer_groups_put_topics(struct buf *out, const struct identity *who, str
 {
     struct slice topic;
     unsigned count = 0;
-    while (queue_groups_next_topic(&topics, &topic)) {
+    while (topics_next(&topics, &topic)) {
         if (!slice_begins_with(topic, auth_prefix(who)))
             continue;
         if (count++ == 0)

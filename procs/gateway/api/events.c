@@ -2,6 +2,8 @@
 #include <sys/param.h>
 
 #include "base/error.h"
+#include "base/topics.h"
+#include "base/version.h"
 #include "ipc/command.h"
 #include "procs/gateway/api/consumer_groups.h"
 #include "procs/gateway/api/handlers.h"
@@ -12,16 +14,11 @@
 
 /* ---- publishing ---- */
 
-static bool events_ends_in_star(struct slice topic)
-{
-    return topic.len > 0 && ((const char *)topic.data)[topic.len - 1] == '*';
-}
-
 static bool events_check_topic(struct request *request, struct slice topic)
 {
     if (!params_check_key(request, "topic", topic))
         return false;
-    if (!events_ends_in_star(topic))
+    if (!topics_is_prefix(topic))
         return true;
     request_refuse(request, REPLY_BAD_REQUEST,
                    "'topic' must not end in '*', which marks a prefix in subscriptions");
@@ -97,24 +94,65 @@ void call_events_publish(struct request *request)
 
 /* ---- the parameters of a subscription ---- */
 
-static bool events_take_pattern(struct request *request, struct slice *topic)
+/* Appends the part of a pattern that the token may subscribe to. */
+static bool events_add_pattern(struct request *request, struct slice pattern, struct buf *list)
 {
-    if (!query_find(&request->query, "topic", topic) || topic->len == 0) {
+    const struct slice allowed = request->who.topics;
+    bool has_part = false;
+    if (topics_text(pattern).len > LIMIT_KEY_BYTES) {
+        request_refuse(request, REPLY_KEY_TOO_LONG, "'topic' is longer than 480 bytes");
+        return false;
+    }
+    if (!subscribing_narrow_topic(request, "topic", &pattern))
+        return false;
+    if (allowed.len == 0 || topics_any_covers(allowed, pattern)) {
+        topics_append(list, pattern);
+        return true;
+    }
+    for (struct slice rest = allowed, part; topics_next(&rest, &part);) {
+        if (!topics_covers(pattern, part))
+            continue;
+        has_part = true;
+        if (!topics_any_covers(buf_slice(list), part))
+            topics_append(list, part);
+    }
+    if (!has_part)
+        request_refuse_about(request, REPLY_FORBIDDEN, "'", pattern,
+                             "' is not among the topics of this token");
+    return has_part;
+}
+
+static bool events_take_topics(struct request *request, struct slice *out)
+{
+    struct buf *list = write_new_buf(request, TOPICS_BYTES(EVENT_PATTERNS_MAX));
+    unsigned count = 0;
+    bool is_empty = false;
+    for (unsigned i = 0; i < request->query.count && !is_empty; i++) {
+        const struct query_parameter *parameter = &request->query.parameters[i];
+        if (!slice_equal(parameter->name, slice_text("topic")))
+            continue;
+        if (++count > LIMIT_TOPICS) {
+            request_refuse(request, REPLY_BAD_REQUEST, "a subscription has at most 16 topics");
+            return false;
+        }
+        is_empty = parameter->value.len == 0;
+        if (!is_empty && !events_add_pattern(request, parameter->value, list))
+            return false;
+    }
+    if (count == 0 || is_empty) {
         request_refuse(request, REPLY_BAD_REQUEST,
                        "parameter 'topic' is missing or empty; '*' subscribes to all topics");
         return false;
     }
-    if (topic->len <= LIMIT_KEY_BYTES + (events_ends_in_star(*topic) ? 1 : 0))
-        return subscribing_narrow_topic(request, "topic", topic);
-    request_refuse(request, REPLY_KEY_TOO_LONG, "'topic' is longer than 480 bytes");
-    return false;
+    *out = buf_slice(list);
+    return count == 1 || request_check_level(request, TOPIC_LISTS_LEVEL);
 }
 
 static bool events_take_params(struct request *request, struct subscriber_params *params)
 {
     struct slice text;
     params->from_now = !query_find(&request->query, "after", &text);
-    if (!events_take_pattern(request, &params->topic) || !subscribing_take_ping(request, params))
+    if (!events_take_topics(request, &params->topic) || !subscribing_take_ping(request, params))
         return false;
     if (params->from_now || subscribing_parse_after(text, params))
         return true;

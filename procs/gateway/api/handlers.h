@@ -113,6 +113,10 @@ void call_alias_created(struct request *request, const struct inflight_outcome *
 int call_alias_list(struct request *request, struct map *map, MDB_txn *txn);
 void call_alias_delete(struct request *request);
 
+/* tokens.c */
+void call_tokens_take(struct request *request);
+int call_tokens_sign(struct request *request, struct map *map, MDB_txn *txn);
+
 /* limits.c */
 int call_limits_find_scope(struct request *request, struct map *map, MDB_txn *txn);
 void call_limits_set(struct request *request);

@@ -287,6 +287,8 @@ void limits_put_account(struct buf *out, const struct request *request,
             json_put_uint(out, quota_name(kind), quota->limit[kind]);
     }
     json_close_object(out);
+    if (request->who.is_short_lived) /* a visitor must not learn how busy the tenant is */
+        return;
     json_open_object(out, "use");
     for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++) {
         if (kind != QUOTA_REQUESTS)

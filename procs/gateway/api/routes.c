@@ -250,9 +250,9 @@ static const struct route routes_table[] = {
     {"/events", PUBLISHES, EVENTS, .command = COMMAND_EVENT_PUBLISH, .handle = call_events_publish,
      ALSO("topic", "data", "encoding", "follow_up"), .raw_field = "data", IF_LOCK},
     {"/events/subscribe", SUBSCRIBES, EVENTS, .handle = call_events_subscribe,
-     TAKES("after", "positions"), ALSO("topic", "ping", "rewind")},
+     TAKES("after", "positions"), .flags = ROUTE_TOPIC_LIST, ALSO("topic", "ping", "rewind")},
     {"/events/stream", SUBSCRIBES, EVENTS, .handle = call_events_stream, TAKES("after"),
-     .flags = ROUTE_EVENT_STREAM, ALSO("topic", "ping", "rewind")},
+     .flags = ROUTE_EVENT_STREAM | ROUTE_TOPIC_LIST, ALSO("topic", "ping", "rewind")},
 
     {"/transaction", "POST", ROUTE_WRITE, ROUTE_BY_CALL, UNLIMITED, .command = COMMAND_TRANSACTION,
      .handle = call_transaction, ALSO("do")},
@@ -260,6 +260,9 @@ static const struct route routes_table[] = {
      .flags = ROUTE_HAS_INNER | ROUTE_OWN_FIELDS, ALSO("do")},
 
     {"/ping", "GET", ROUTE_LOCAL, ROUTE_ANY_TOKEN, SYSTEM, .handle = call_health_ping},
+    {"/token", "POST", ROUTE_READ, ROUTE_APIKEY, UNLIMITED,
+     .flags = ROUTE_BODY_FIRST | ROUTE_OWN_FIELDS, .handle = call_tokens_take,
+     .read = call_tokens_sign, ALSO("expires_in", "rights", "prefix", "topics")},
     {"/alias/set", "GET", ROUTE_WRITE, ROUTE_MAIN_KEY, SYSTEM, .handle = call_alias_create,
      .applied = call_alias_created, .not_found = "this API key has just ended",
      CONFLICT(EXISTS, "this API key has 100 aliases; delete one first")},

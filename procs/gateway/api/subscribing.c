@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/error.h"
+#include "base/topics.h"
 #include "procs/gateway/http/await.h"
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http_request.h"
@@ -49,9 +50,9 @@ bool subscribing_check_socket(struct request *request, const char *otherwise)
 
 bool subscribing_narrow_topic(struct request *request, const char *name, struct slice *topic)
 {
-    if (((const char *)topic->data)[topic->len - 1] != '*')
+    if (!topics_is_prefix(*topic))
         return params_check_reach(request, name, *topic);
-    struct slice prefix = slice_of(topic->data, topic->len - 1);
+    struct slice prefix = topics_text(*topic);
     if (!params_narrow(request, name, &prefix))
         return false;
     char *pattern = http_alloc(request->http, prefix.len + 1);
@@ -193,6 +194,7 @@ void subscribing_enter(struct request *request, enum proc worker, struct subscri
     params->is_stale = request->is_stale;
     params->scope = request->who.scope;
     params->token_hash = request->who.is_root ? NULL : request->token_hash;
+    params->token_deadline_ms = request->claims.deadline_ms;
     params->deadline_ns = request->deadline_ns;
     params->traffic = shared->traffic;
     params->most_in_scope = request->who.most_subscribers;

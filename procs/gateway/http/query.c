@@ -55,7 +55,8 @@ static bool query_has(const struct query *query, struct slice name)
     return false;
 }
 
-static const char *query_add(struct query *query, const char *at, const char *end, char **space)
+static const char *query_add(struct query *query, const char *at, const char *end, char **space,
+                             const char *repeated)
 {
     if (query->count == QUERY_PARAMETERS_MAX)
         return "the query has too many parameters";
@@ -65,13 +66,20 @@ static const char *query_add(struct query *query, const char *at, const char *en
         query_decode(at, equals != NULL ? equals : end, ' ', space, &parameter->name);
     if (wrong == NULL)
         wrong = query_decode(equals != NULL ? equals + 1 : end, end, ' ', space, &parameter->value);
-    if (wrong == NULL && query_has(query, parameter->name))
+    if (wrong == NULL && query_has(query, parameter->name) &&
+        (repeated == NULL || !slice_equal(parameter->name, slice_text(repeated))))
         wrong = "the query has a duplicate parameter";
     query->count += wrong == NULL;
     return wrong;
 }
 
 const char *query_parse(struct query *query, struct slice text, char *space)
+{
+    return query_parse_list(query, text, space, NULL);
+}
+
+const char *query_parse_list(struct query *query, struct slice text, char *space,
+                             const char *repeated)
 {
     const char *at = text.data, *end = at + text.len;
     const char *wrong = NULL;
@@ -80,7 +88,7 @@ const char *query_parse(struct query *query, struct slice text, char *space)
         const char *next = memchr(at, '&', (size_t)(end - at));
         next = next != NULL ? next : end;
         if (next > at)
-            wrong = query_add(query, at, next, &space);
+            wrong = query_add(query, at, next, &space, repeated);
         at = next < end ? next + 1 : end;
     }
     return wrong;

@@ -13,7 +13,7 @@
 
 #include "base/slice.h"
 
-#define QUERY_PARAMETERS_MAX 16
+#define QUERY_PARAMETERS_MAX 32
 
 struct query_parameter {
     struct slice name, value; /* decoded */
@@ -27,6 +27,9 @@ struct query {
 /* Decodes text (what follows the '?') into space, which holds text.len bytes and must outlive the
  * query. Returns NULL, or a static error message. */
 const char *query_parse(struct query *query, struct slice text, char *space);
+/* Like query_parse, but the name `repeated` may come several times. NULL: none may. */
+const char *query_parse_list(struct query *query, struct slice text, char *space,
+                             const char *repeated);
 
 /* Decodes a part of a path by the same rules, except that '+' is a plus. False: it is refused. */
 bool query_decode_path(struct slice text, char *space, struct slice *out);

@@ -13,23 +13,19 @@ static bool admission_needs_token(const struct request *request)
            !(request->route->right == ROUTE_ROOT_OR_ADMIN && request->port == HTTP_ADMIN);
 }
 
-static bool admission_has_token_in_query(struct request *request)
-{
-    struct slice token;
-    if (!route_takes_query_token(request->route) || !query_find(&request->query, "token", &token) ||
-        token.len == 0)
-        return false;
-    token_apikey_hash(token, request->token_hash);
-    return true;
-}
-
 static bool admission_has_token(struct request *request)
 {
-    struct slice value = slice_of(NULL, 0);
-    const unsigned count = http_count_headers(request->http, "authorization", &value);
-    if (count == 0)
-        return admission_has_token_in_query(request);
-    return count == 1 && auth_hash_of_header(value, request->token_hash);
+    struct slice token = slice_of(NULL, 0);
+    const unsigned count = http_count_headers(request->http, "authorization", &token);
+    if (count > 0)
+        token = auth_token_of_header(token);
+    else if (route_takes_query_token(request->route))
+        query_find(&request->query, "token", &token);
+    if (count > 1 || token.len == 0)
+        return false;
+    uint8_t *space = signed_token_is_like(token) ? http_alloc(request->http, token.len) : NULL;
+    auth_take(&request->shared->auth, token, space, request->token_hash, &request->claims);
+    return true;
 }
 
 bool admission_take_token(struct request *request)
@@ -126,7 +122,9 @@ bool admission_check_rights(struct request *request, unsigned rights)
 {
     const unsigned missing = rights & ~request->who.rights;
     if (missing != 0)
-        request_refuse_about(request, REPLY_FORBIDDEN, "this API key lacks the right '",
+        request_refuse_about(request, REPLY_FORBIDDEN,
+                             request->who.is_short_lived ? "this token lacks the right '"
+                                                         : "this API key lacks the right '",
                              slice_text(token_right_name(missing)), "'");
     return missing == 0;
 }
@@ -139,6 +137,11 @@ static bool admission_check_route(struct request *request)
         right == ROUTE_ROOT || (right == ROUTE_ROOT_OR_ADMIN && admission_needs_token(request));
     if (is_for_root && !who->is_root)
         request_refuse(request, REPLY_FORBIDDEN, "this call needs the root token");
+    else if ((right == ROUTE_APIKEY || right == ROUTE_MAIN_KEY) && who->is_short_lived)
+        request_refuse(request, REPLY_FORBIDDEN,
+                       "this call needs an API key, not a short-lived token");
+    else if (right == ROUTE_APIKEY && who->is_root)
+        request_refuse(request, REPLY_FORBIDDEN, "this call needs an API key, not the root token");
     else if (right == ROUTE_MAIN_KEY && (who->is_root || who->is_alias))
         request_refuse(request, REPLY_FORBIDDEN, "this call needs an API key that is not an alias");
     else

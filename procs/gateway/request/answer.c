@@ -157,7 +157,19 @@ void request_refuse_unread(struct request *request)
 
 void request_refuse_token(struct request *request)
 {
-    request_refuse(request, REPLY_AUTHENTICATION_FAILED, "the token is missing or unknown");
+    request_refuse(request, REPLY_AUTHENTICATION_FAILED,
+                   request->claims.deadline_ms != 0
+                       ? "the token has expired, or its API key was revoked"
+                       : "the token is missing or unknown");
+}
+
+bool request_check_level(struct request *request, uint32_t level)
+{
+    if (board_level(request->shared->board) >= level)
+        return true;
+    request_refuse(request, REPLY_UPGRADE_PENDING,
+                   "some nodes do not know this call or its parameters yet: upgrade them");
+    return false;
 }
 
 void request_refuse_left(struct request *request)

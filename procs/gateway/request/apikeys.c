@@ -126,7 +126,8 @@ static int apikeys_find_token(struct map *map, MDB_txn *txn, void *arg)
 {
     const struct request *request = arg;
     struct identity who;
-    return auth_find_apikey(request->shared->board, map, txn, request->token_hash, &who);
+    return auth_find_apikey(request->shared->board, map, txn, request->token_hash, &request->claims,
+                            &who);
 }
 
 /* A map that is being rebuilt may lack the key, so it must have reached all that it has shown. */
@@ -151,10 +152,11 @@ static int apikeys_find_ended(struct map *map, MDB_txn *txn, void *arg)
     struct budget budget = budget_begin(scan->shared->timers, STEP_NS);
     while (budget_allows_item(&budget) && (key = apikey_refs_next(keys)) != NULL) {
         struct identity who;
-        int error = auth_find_apikey(scan->shared->board, map, txn, key->hash, &who);
+        const struct signed_token claims = {.deadline_ms = key->deadline_ms};
+        int error = auth_find_apikey(scan->shared->board, map, txn, key->hash, &claims, &who);
         if (error == E_NOT_FOUND)
             apikey_ref_set_gone(keys, key);
-        else if (error != 0 && error != E_BUSY) /* the log decides when such a key expires */
+        else if (error != 0 && error != E_BUSY) /* a later round knows cluster time */
             return error;
     }
     return 0;
@@ -168,8 +170,12 @@ bool apikeys_check(const struct request_shared *shared, struct apikeys_check *ch
     uint64_t applied_index = board_read_applied(shared->board, PROC_STORAGE);
     uint64_t shown_index = board_read_shown(shared->board, PROC_STORAGE);
     if (!keys->is_in_round) {
-        if (applied_index == check->index || applied_index < shown_index)
+        /* The log removes an API key at its deadline, but knows nothing of a short-lived token. */
+        const bool is_due = keys->deadline_ms != 0 && board_has_cluster_time(shared->board) &&
+                            board_cluster_time_ms(shared->board) >= keys->deadline_ms;
+        if ((applied_index == check->index && !is_due) || applied_index < shown_index)
             return false;
+        check->index = 0; /* until the round is complete */
         check->round_index = applied_index;
         apikey_refs_begin_round(keys);
     }

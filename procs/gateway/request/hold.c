@@ -54,7 +54,8 @@ static void hold_begin_long_wait(struct hold *hold)
         hold->is_long = true;
         TAILQ_INSERT_TAIL(&waits->holds, hold, in_long_waits);
         if (request_has_apikey(request))
-            hold->apikey = apikey_ref_take(&waits->apikeys, request->token_hash);
+            hold->apikey =
+                apikey_ref_take(&waits->apikeys, request->token_hash, request->claims.deadline_ms);
     }
     if (hold->apikey != NULL && !timer_is_set(&waits->check_timer))
         timer_set_in(&waits->check_timer, APIKEY_REFS_CHECK_MS);

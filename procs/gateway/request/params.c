@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/limits.h"
+#include "base/topics.h"
 #include "base/utf8.h"
 #include "base/version.h"
 #include "procs/gateway/http/preconditions.h"
@@ -146,7 +147,8 @@ bool params_check_reach(struct request *request, const char *name, struct slice 
         return true;
     snprintf(before, sizeof(before), "'%s' must begin with '", name);
     request_refuse_about(request, REPLY_FORBIDDEN, before, auth_prefix(&request->who),
-                         "', the prefix of this API key");
+                         request->who.is_short_lived ? "', the prefix of this token"
+                                                     : "', the prefix of this API key");
     return false;
 }
 
@@ -160,6 +162,28 @@ bool params_narrow(struct request *request, const char *name, struct slice *pref
 bool params_check_key(struct request *request, const char *name, struct slice key)
 {
     return params_check_form(request, name, key) && params_check_reach(request, name, key);
+}
+
+bool params_topics(struct request *request, const struct json_value *array, unsigned least,
+                   struct buf *list)
+{
+    bool is_list = json_is(array, JSON_KIND_ARRAY) && json_count(array) >= least &&
+                   json_count(array) <= LIMIT_TOPICS;
+    for (const struct json_value *item = json_first(array); is_list && item != json_next(array);
+         item = json_next(item)) {
+        struct slice topic;
+        is_list = json_text(item, &topic);
+        if (!is_list)
+            break;
+        if (!params_check_form(request, "topics", topic.len > 1 ? topics_text(topic) : topic))
+            return false;
+        topics_append(list, topic);
+    }
+    if (!is_list)
+        request_refuse(request, REPLY_BAD_REQUEST,
+                       least > 0 ? "'topics' must be an array of 1 to 16 strings"
+                                 : "'topics' must be an array of up to 16 strings");
+    return is_list;
 }
 
 static bool params_text(struct request *request, const struct json_value *object, const char *name,

@@ -138,6 +138,7 @@ struct request *request_new_inner(struct request *outer, http_request_t *http,
     inner->began_ns = outer->began_ns;
     inner->is_strict = outer->is_strict;
     memcpy(inner->token_hash, outer->token_hash, sizeof(inner->token_hash));
+    inner->claims = outer->claims;
     return inner;
 }
 
@@ -179,7 +180,8 @@ static const char *request_parse_query(struct request *request)
     if (http->input.query_at != SIZE_MAX)
         text = slice_of(http->input.path.base + http->input.query_at + 1,
                         http->input.path.len - http->input.query_at - 1);
-    return query_parse(&request->query, text, http_alloc(http, text.len + 1));
+    return query_parse_list(&request->query, text, http_alloc(http, text.len + 1),
+                            route_has(request->route, ROUTE_TOPIC_LIST) ? "topic" : NULL);
 }
 
 /* For the calls that take no query: refuses a condition in it, and in a strict request anything. */
@@ -312,8 +314,8 @@ static int request_admit_and_read(struct map *map, MDB_txn *txn, void *arg)
 {
     struct request *request = arg;
     if (!admission_knows_token(request)) {
-        int error =
-            auth_find_apikey(request->shared->board, map, txn, request->token_hash, &request->who);
+        int error = auth_find_apikey(request->shared->board, map, txn, request->token_hash,
+                                     &request->claims, &request->who);
         if (error == E_NOT_FOUND)
             request->verdict = REQUEST_UNKNOWN_TOKEN;
         if (error != 0)
@@ -495,14 +497,14 @@ static void phase_wait_to_read(struct request *request)
     }
     const bool needs_level = request->verdict == REQUEST_ADMITTED && request_proposes(request);
     struct read_wait *wait = &request_retry(request)->read;
-    *wait =
-        (struct read_wait){.wake = request_on_readable,
-                           .arg = request,
-                           .deadline_ns = request->deadline_ns,
-                           .needs_time = read->needs_time || request->who.expires || needs_level,
-                           .needs_level = needs_level};
-    /* The token stands for its scope, which only the read will find. */
-    memcpy(wait->owner.id, request->token_hash, SCOPE_BYTES);
+    *wait = (struct read_wait){.wake = request_on_readable,
+                               .arg = request,
+                               .deadline_ns = request->deadline_ns,
+                               .needs_time =
+                                   read->needs_time || request->who.deadline_ms != 0 || needs_level,
+                               .needs_level = needs_level};
+    /* The API key stands for its scope, which only the read will find. */
+    memcpy(wait->owner.id, request->token_hash, TOKEN_ID_BYTES);
     /* If the worker has yet to show its part of a transaction, a read index cannot help. */
     const bool lacks_part =
         read->obstacle == read->worker &&

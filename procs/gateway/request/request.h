@@ -76,6 +76,7 @@ struct request {
     uint64_t began_ns;    /* when it had arrived completely */
     uint64_t deadline_ns; /* ends its waits for the cluster */
     uint8_t token_hash[SHA256_BYTES];
+    struct signed_token claims; /* all zero unless the token is short-lived */
     struct identity who;
 
     enum request_verdict verdict;

@@ -32,6 +32,7 @@ enum route_right {
     ROUTE_MAY_PUBLISH,
     ROUTE_MAY_SUBSCRIBE,
     ROUTE_BY_CALL,  /* each of its calls needs the right of its own row */
+    ROUTE_APIKEY,   /* an API key or an alias, with any rights */
     ROUTE_MAIN_KEY, /* an API key that is not an alias */
     ROUTE_ROOT,
     ROUTE_ROOT_OR_ADMIN /* the root token; on adminBinding none is needed */
@@ -51,6 +52,7 @@ enum route_flag {
     ROUTE_PAGES_AS_GO = 1 << 8,      /* a list ignores a limit of 0, and a '*' after its prefix */
     ROUTE_RANGES = 1 << 9,           /* a list takes "from", "to", "reverse" and "details" */
     ROUTE_APIKEY_IN_QUERY = 1 << 10, /* a read takes ?token=, but not the root token */
+    ROUTE_TOPIC_LIST = 1 << 19,      /* the query may have "topic" several times */
     /* These flags select the data that read() reads. */
     ROUTE_BODY_FIRST = 1 << 11, /* handle() runs before it, and says which map: request_read_next */
     ROUTE_BOTH_MAPS = 1 << 12,  /* storage's and cacheq's, to show that both can be read now */

@@ -4,12 +4,20 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/bytes.h"
 #include "base/check.h"
+#include "base/token.h"
 
-struct apikey_ref *apikey_ref_take(struct apikey_refs *keys, const uint8_t hash[SHA256_BYTES])
+static void apikey_refs_note_deadline(struct apikey_refs *keys, const struct apikey_ref *key)
 {
-    struct table_entry *at = table_first(&keys->table, bytes_get_u64(hash));
+    if (key->deadline_ms != 0 && (keys->deadline_ms == 0 || key->deadline_ms < keys->deadline_ms))
+        keys->deadline_ms = key->deadline_ms;
+}
+
+struct apikey_ref *apikey_ref_take(struct apikey_refs *keys, const uint8_t hash[SHA256_BYTES],
+                                   uint64_t deadline_ms)
+{
+    const uint64_t number = token_hash_number(hash);
+    struct table_entry *at = table_first(&keys->table, number);
     while (at != NULL && memcmp(((struct apikey_ref *)at)->hash, hash, SHA256_BYTES) != 0)
         at = table_next(at);
     struct apikey_ref *key = (struct apikey_ref *)at;
@@ -20,9 +28,11 @@ struct apikey_ref *apikey_ref_take(struct apikey_refs *keys, const uint8_t hash[
     if (key == NULL) {
         key = mem_alloc(sizeof(*key));
         memcpy(key->hash, hash, SHA256_BYTES);
+        key->deadline_ms = deadline_ms;
         TAILQ_INIT(&key->subscribers);
         TAILQ_INSERT_HEAD(&keys->in_order, key, in_order);
-        table_add(&keys->table, &key->entry, bytes_get_u64(hash));
+        table_add(&keys->table, &key->entry, number);
+        apikey_refs_note_deadline(keys, key);
     }
     key->users++;
     return key;
@@ -44,6 +54,7 @@ void apikey_ref_release(struct apikey_refs *keys, struct apikey_ref **key)
 void apikey_refs_begin_round(struct apikey_refs *keys)
 {
     keys->round++;
+    keys->deadline_ms = 0;
     keys->is_in_round = true;
 }
 
@@ -54,6 +65,7 @@ struct apikey_ref *apikey_refs_next(struct apikey_refs *keys)
     if (!keys->is_in_round)
         return NULL;
     key->round = keys->round;
+    apikey_refs_note_deadline(keys, key);
     TAILQ_REMOVE(&keys->in_order, key, in_order);
     TAILQ_INSERT_TAIL(&keys->in_order, key, in_order);
     return key;

@@ -1,5 +1,6 @@
 /* apikey_refs.h - the API keys of long-lived clients, such as subscribers. Each key is stored once,
- * so a search for deleted keys checks each key, not each client. */
+ * so a search for deleted keys checks each key, not each client. A short-lived token counts as a
+ * key of its own. */
 #ifndef INSI_GATEWAY_STREAMS_APIKEY_REFS_H
 #define INSI_GATEWAY_STREAMS_APIKEY_REFS_H
 
@@ -17,6 +18,7 @@ struct subscriber;
 struct apikey_ref { /* shared by the subscribers that came with it */
     struct table_entry entry;
     uint8_t hash[SHA256_BYTES];
+    uint64_t deadline_ms; /* of a short-lived token, in cluster time; 0 for an API key */
     unsigned users;
     uint64_t round; /* the round in which it was last checked */
     TAILQ_ENTRY(apikey_ref) in_order, gone;
@@ -31,11 +33,13 @@ struct apikey_refs { /* zeroed before first use */
     struct apikey_ref_list in_order; /* keys that this round has not checked come first */
     struct apikey_ref_list gone;     /* deleted, and there are still subscribers */
     uint64_t round;
+    uint64_t deadline_ms; /* no token that the last round left alive ends before it; 0: none */
     bool is_in_round;
 };
 
 /* Returns the entry of this hash, and counts one more user. */
-struct apikey_ref *apikey_ref_take(struct apikey_refs *keys, const uint8_t hash[SHA256_BYTES]);
+struct apikey_ref *apikey_ref_take(struct apikey_refs *keys, const uint8_t hash[SHA256_BYTES],
+                                   uint64_t deadline_ms);
 void apikey_ref_release(struct apikey_refs *keys, struct apikey_ref **key); /* NULL is fine */
 void apikey_refs_fini(struct apikey_refs *keys); /* when no key is in use */
 

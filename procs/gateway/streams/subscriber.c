@@ -320,7 +320,8 @@ static struct subscriber *subscriber_new(struct subscribers *subscribers,
     subscriber->placed = params->placed;
     subscriber->arg = params->arg;
     if (params->token_hash != NULL) {
-        subscriber->apikey = apikey_ref_take(&subscribers->apikeys, params->token_hash);
+        subscriber->apikey =
+            apikey_ref_take(&subscribers->apikeys, params->token_hash, params->token_deadline_ms);
         TAILQ_INSERT_HEAD(&subscriber->apikey->subscribers, subscriber, same_apikey);
     }
     return subscriber;

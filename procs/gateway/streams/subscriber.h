@@ -98,8 +98,9 @@ typedef void subscriber_placed_fn(void *arg, int error);
 
 struct subscriber_params {
     struct scope scope;
-    const uint8_t *token_hash; /* API key hash; NULL: the root token, which nobody deletes */
-    struct slice topic;
+    const uint8_t *token_hash;  /* API key hash; NULL: the root token, which nobody deletes */
+    uint64_t token_deadline_ms; /* as in struct apikey_ref */
+    struct slice topic;         /* as in SUBSCRIBE; for a watcher, its pattern (watch/groups.h) */
     bool from_now;
     uint64_t after, after_extra; /* as in struct position */
     bool rewinds;         /* with from_now: `after` is not of this log, so a gap is reported */

@@ -19,7 +19,7 @@ struct feed_pattern {
     bool with_values;
     struct slice key; /* borrowed; a prefix may be empty */
 };
-#define FEED_PATTERN_BYTES EVENT_PATTERN_BYTES
+#define FEED_PATTERN_BYTES (1 + LIMIT_KEY_BYTES)
 size_t feed_pattern_encode(uint8_t out[FEED_PATTERN_BYTES], const struct feed_pattern *pattern);
 struct feed_pattern feed_pattern_decode(struct slice topic);
 

@@ -1,4 +1,5 @@
 #include "feeding.h"
+#include "base/topics.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -425,8 +426,12 @@ static int send_end(unsigned gateway)
 
 int subscribe_as(unsigned gateway, const struct msg_subscribe *msg)
 {
+    char list[TOPICS_BYTES(EVENT_PATTERNS_MAX)] = "";
+    struct msg_subscribe sent = *msg;
+    memcpy(list, msg->topic.data, msg->topic.len);
+    sent.topic = slice_of(list, msg->topic.len + 1);
     send_begin();
-    cr_assert_eq(msg_subscribe_send(&sender, msg), 0);
+    cr_assert_eq(msg_subscribe_send(&sender, &sent), 0);
     return send_end(gateway);
 }
 

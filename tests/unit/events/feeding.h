@@ -59,7 +59,8 @@ void commit(void);     /* and what follows a commit: live connections are sent w
 
 void subscribe(uint64_t subscriber, const char *topic); /* from now, in scope, with WINDOW */
 void subscribe_after(uint64_t subscriber, const char *topic, uint64_t after);
-int subscribe_as(unsigned gateway, const struct msg_subscribe *msg); /* the result of unpack_end */
+/* Adds the NUL after the last topic. Returns the result of unpack_end. */
+int subscribe_as(unsigned gateway, const struct msg_subscribe *msg);
 void unsubscribe(uint64_t subscriber);
 void credit(uint64_t subscriber, uint64_t bytes);
 void credit_as(unsigned gateway, uint64_t subscriber, uint64_t bytes);

@@ -41,6 +41,7 @@ static void fake_on_subscribe(struct fake *fake, struct unpack *body)
     cr_assert_lt(events->count, FAKE_SUBSCRIPTIONS_MAX);
     struct fake_subscription *fresh = &events->list[events->count++];
     *fresh = (struct fake_subscription){.msg = msg, .is_open = !events->is_full};
+    cr_assert_leq(msg.topic.len, sizeof(fresh->topic));
     memcpy(fresh->topic, msg.topic.data, msg.topic.len);
     fresh->msg.topic = slice_of(fresh->topic, msg.topic.len);
     if (events->is_silent)

@@ -4,6 +4,7 @@
 #ifndef INSI_TESTS_UNIT_GATEWAY_FAKE_EVENTS_H
 #define INSI_TESTS_UNIT_GATEWAY_FAKE_EVENTS_H
 
+#include "base/topics.h"
 #include "fake_node.h"
 #include "ipc/events_gateway.h"
 
@@ -11,7 +12,7 @@
 
 struct fake_subscription {
     struct msg_subscribe msg; /* its topic is below */
-    char topic[EVENT_PATTERN_BYTES + 1];
+    char topic[TOPICS_BYTES(1)];
     bool is_open;
     uint64_t paid; /* by EVENT_CREDIT */
 };

@@ -15,8 +15,8 @@ Test(apikey_refs, many_keys_are_distinguished_and_forgotten)
         hash[0] = (uint8_t)(i % 7); /* many begin at the same place */
         hash[20] = (uint8_t)i;
         hash[21] = (uint8_t)(i >> 8);
-        taken[i] = apikey_ref_take(&keys, hash);
-        cr_assert_eq(taken[i], apikey_ref_take(&keys, hash));
+        taken[i] = apikey_ref_take(&keys, hash, 0);
+        cr_assert_eq(taken[i], apikey_ref_take(&keys, hash, 0));
         cr_assert_eq(taken[i]->users, 2);
     }
     cr_assert_eq(keys.table.count, 300);
@@ -25,7 +25,7 @@ Test(apikey_refs, many_keys_are_distinguished_and_forgotten)
         struct apikey_ref *again = taken[which];
         memcpy(hash, again->hash, sizeof(hash));
         apikey_ref_release(&keys, &again);
-        cr_assert_eq(apikey_ref_take(&keys, hash), taken[which]);
+        cr_assert_eq(apikey_ref_take(&keys, hash, 0), taken[which]);
         for (unsigned users = 0; users < 2; users++) {
             again = taken[which];
             apikey_ref_release(&keys, &again);
@@ -44,7 +44,7 @@ Test(apikey_refs, a_round_visits_every_key_once)
     for (unsigned i = 0; i < 200; i++) {
         hash[0] = (uint8_t)(i % 7);
         hash[20] = (uint8_t)i;
-        taken[i] = apikey_ref_take(&keys, hash);
+        taken[i] = apikey_ref_take(&keys, hash, 0);
     }
     apikey_refs_begin_round(&keys);
     for (unsigned steps = 0; (key = apikey_refs_next(&keys)) != NULL; steps++) {
@@ -56,7 +56,7 @@ Test(apikey_refs, a_round_visits_every_key_once)
         hash[0] = (uint8_t)(steps % 7);
         hash[20] = (uint8_t)(200 + steps);
         hash[21] = (uint8_t)((200 + steps) >> 8);
-        taken[200 + steps] = apikey_ref_take(&keys, hash);
+        taken[200 + steps] = apikey_ref_take(&keys, hash, 0);
     }
     cr_assert_not(keys.is_in_round);
     for (unsigned i = 0; i < 300; i++) {

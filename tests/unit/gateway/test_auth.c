@@ -5,10 +5,7 @@
 
 static bool is_token(const char *header, const char *token)
 {
-    uint8_t hash[SHA256_BYTES], expected[SHA256_BYTES];
-    token_apikey_hash(slice_text(token), expected);
-    return auth_hash_of_header(slice_text(header), hash) &&
-           memcmp(hash, expected, sizeof(hash)) == 0;
+    return slice_equal(auth_token_of_header(slice_text(header)), slice_text(token));
 }
 
 Test(auth, a_token_stands_bare_or_as_bearer)
@@ -25,9 +22,8 @@ Test(auth, a_token_stands_bare_or_as_bearer)
 Test(auth, nothing_is_no_token)
 {
     static const char *const none[] = {"", " ", "Bearer", "Bearer ", "bearer  \t "};
-    uint8_t hash[SHA256_BYTES];
     for (size_t i = 0; i < sizeof(none) / sizeof(none[0]); i++)
-        cr_expect_not(auth_hash_of_header(slice_text(none[i]), hash), "'%s'", none[i]);
+        cr_expect_eq(auth_token_of_header(slice_text(none[i])).len, 0, "'%s'", none[i]);
 }
 
 Test(auth, the_root_token_is_known_by_its_hash_and_has_a_scope_of_its_own)
@@ -41,7 +37,10 @@ Test(auth, the_root_token_is_known_by_its_hash_and_has_a_scope_of_its_own)
     uint8_t hash[SHA256_BYTES];
     auth_init(&auth, &config);
     token_root(slice_text(config.instance_secret), token);
-    cr_assert(auth_hash_of_header(slice_text(token), hash));
+    token_apikey_hash(slice_text(token), hash);
+    cr_expect(auth_is_root(&auth, hash));
+    token_root_hex(slice_text(config.instance_secret), token);
+    token_apikey_hash(slice_text(token), hash);
     cr_expect(auth_is_root(&auth, hash));
     hash[31] ^= 1;
     cr_expect_not(auth_is_root(&auth, hash));
@@ -50,4 +49,5 @@ Test(auth, the_root_token_is_known_by_its_hash_and_has_a_scope_of_its_own)
     cr_expect(who.is_root);
     cr_expect_str_eq(who.name, "root");
     cr_expect_eq(memcmp(&who.scope, &scope, sizeof(scope)), 0);
+    hash_key_free(&auth.signing_key);
 }

@@ -183,7 +183,8 @@ const struct sample samples[] = {
     {MSG_SUBSCRIBE,
      send_subscribe,
      decode_subscribe,
-     {.subscribe = {BIG, {"0123456789abcde"}, BYTES("orders/*"), true, BIG + 1, 262144, 7, 3, 9}}},
+     {.subscribe =
+          {BIG, {"0123456789abcde"}, BYTES("orders/*\0"), true, BIG + 1, 262144, 7, 3, 9}}},
     {MSG_UNSUBSCRIBE, send_unsubscribe, decode_unsubscribe, {.unsubscribe = {BIG}}},
     {MSG_EVENT_CREDIT, send_event_credit, decode_event_credit, {.event_credit = {BIG, BIG + 1}}},
     {MSG_SUBSCRIBED, send_subscribed, decode_subscribed, {.subscribed = {BIG, BIG + 1, E_BUSY}}},

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/topics.h"
 #include "message_samples.h"
 
 TestSuite(message_values, .init = open_link, .fini = close_link);
@@ -235,37 +236,43 @@ Test(message_values, a_connection_is_never_0)
                  "the link's own window");
 }
 
-Test(message_values, a_subscription_has_a_topic_and_a_window)
+static int decode_subscription(struct slice topics, uint64_t window)
 {
-    static char text[EVENT_PATTERN_BYTES + 1];
-    memset(text, 'x', sizeof(text));
-    struct msg_subscribe msg = {.subscriber = 1, .topic = topic, .window = 0};
-    expect_refused(MSG_SUBSCRIBE, &(union message){.subscribe = msg});
-    msg.window = 1;
-    cr_assert_eq(decode_sent(MSG_SUBSCRIBE, &(union message){.subscribe = msg}), 0);
+    const struct msg_subscribe msg = {.subscriber = 1, .topic = topics, .window = window};
+    return decode_sent(MSG_SUBSCRIBE, &(union message){.subscribe = msg});
+}
+
+Test(message_values, a_subscription_has_topics_and_a_window)
+{
+    static char text[TOPICS_BYTES(EVENT_PATTERNS_MAX) + 1];
+    cr_expect_eq(decode_subscription(slice_of("a", 2), 0), E_INVALID);
     const struct {
         size_t len;
         char last;
         bool fits;
-    } topics[] = {{0, 'x', false},
-                  {1, '*', true},
+    } topics[] = {{1, '*', true},
                   {LIMIT_KEY_BYTES, 'x', true},
-                  {EVENT_PATTERN_BYTES, 'x', false},
-                  {EVENT_PATTERN_BYTES, '*', true},
-                  {EVENT_PATTERN_BYTES + 1, '*', false}};
+                  {LIMIT_KEY_BYTES + 1, 'x', false},
+                  {LIMIT_KEY_BYTES + 1, '*', true},
+                  {LIMIT_KEY_BYTES + 2, '*', false}};
     for (size_t i = 0; i < sizeof(topics) / sizeof(topics[0]); i++) {
-        if (topics[i].len > 0)
-            text[topics[i].len - 1] = topics[i].last;
-        msg.topic = slice_of(text, topics[i].len);
-        const union message message = {.subscribe = msg};
-        if (topics[i].len > EVENT_PATTERN_BYTES)
-            cr_expect_eq(send(MSG_SUBSCRIBE, &message), E_TOO_LARGE);
-        else
-            cr_expect_eq(decode_sent(MSG_SUBSCRIBE, &message), topics[i].fits ? 0 : E_INVALID,
-                         "%zu", i);
-        if (topics[i].len > 0)
-            text[topics[i].len - 1] = 'x';
+        memset(text, 'x', topics[i].len);
+        text[topics[i].len - 1] = topics[i].last;
+        text[topics[i].len] = '\0';
+        cr_expect_eq(decode_subscription(slice_of(text, topics[i].len + 1), 1),
+                     topics[i].fits ? 0 : E_INVALID, "%zu", i);
     }
+    cr_expect_eq(decode_subscription(slice_of("", 0), 1), E_INVALID);
+    cr_expect_eq(decode_subscription(slice_of("a\0b", 3), 1), E_INVALID);
+    cr_expect_eq(decode_subscription(slice_of("a\0", 3), 1), E_INVALID);
+    for (size_t i = 0; i <= EVENT_PATTERNS_MAX; i++) {
+        memcpy(text + 2 * i, "a", 2);
+        cr_expect_eq(decode_subscription(slice_of(text, 2 * i + 2), 1),
+                     i < EVENT_PATTERNS_MAX ? 0 : E_INVALID);
+    }
+    const struct msg_subscribe large = {
+        .subscriber = 1, .topic = {text, sizeof(text)}, .window = 1};
+    cr_expect_eq(send(MSG_SUBSCRIBE, &(union message){.subscribe = large}), E_TOO_LARGE);
 }
 
 Test(message_values, an_event_has_an_index_a_topic_and_connections)

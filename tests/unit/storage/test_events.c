@@ -86,7 +86,7 @@ static void subscribe_after(uint64_t after)
     is_live = false;
     cr_assert_eq(msg_subscribe_send(rig.gateway, &(struct msg_subscribe){.subscriber = ++connection,
                                                                          .scope = rig_scope,
-                                                                         .topic = slice_text("t*"),
+                                                                         .topic = slice_of("t*", 3),
                                                                          .after = after,
                                                                          .window = 4000}),
                  0);
