@@ -102,6 +102,8 @@
     X(SCOPE_PURGE,              32, 0, ANY,  FINAL, KEEPS, NO,   MUTE, NO,    STEP)                \
     X(QUOTA_SET,               100, 2, LIVE, CALL,  KEEPS, NO,   NO,   NO,    LIMITS)              \
     X(QUOTA_COUNT,             101, 2, NONE, OUTER, KEEPS, NO,   NO,   NO,    NOTHING)             \
+    X(SCOPE_CREATE,            103, 7, LIVE, CALL,  GROWS, NO,   NO,   NO,                         \
+        APIKEY_HASH, NAME, CREATED_MS, WITHHELD, PREFIX, LIFETIME_MS)                              \
     /* The cache                       scope runs   growth quota watch copies operands */          \
     X(CACHE_SET,                40, 0, LIVE, CALL,  GROWS, ASKS, YES,  NO,                         \
         KEY, VALUE, TTL_MS, LIMIT_BYTES)                                                           \

@@ -18,6 +18,9 @@
 #include "base/log.h"
 #include "base/slice.h"
 
+#define CONFIG_NONE UINT64_MAX /* the value of a limit that is not set */
+#define CONFIG_SCOPE_LIMITS 7
+
 struct config_address {
     char *host; /* without brackets */
     uint16_t port;
@@ -94,7 +97,8 @@ struct config {
     struct {
         uint64_t max_body_bytes, max_value_bytes, request_timeout_ms, max_idempotency_keys;
         uint64_t max_blob_bytes, idle_timeout_ms;
-        uint64_t bulk_rate; /* bytes a second; 0: no limit */
+        uint64_t bulk_rate;                      /* bytes a second; 0: no limit */
+        uint64_t new_scope[CONFIG_SCOPE_LIMITS]; /* by enum quota_kind; each may be CONFIG_NONE */
     } limits;
     struct {
         struct config_rate values, cache, atomics, queues, events, system;

@@ -83,8 +83,11 @@ static void print_scalar(char *out, size_t size, const struct setting *setting, 
         (void)config_print_address(out, size, address->host, address->port);
         break;
     default:
-        snprintf(out, size, "%llu%s", (unsigned long long)*(const uint64_t *)at,
-                 setting->kind == SETTING_DURATION ? "ms" : "");
+        if (*(const uint64_t *)at == CONFIG_NONE)
+            snprintf(out, size, "%s", CONFIG_NONE_TEXT);
+        else
+            snprintf(out, size, "%llu%s", (unsigned long long)*(const uint64_t *)at,
+                     setting->kind == SETTING_DURATION ? "ms" : "");
     }
 }
 

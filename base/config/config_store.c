@@ -208,6 +208,11 @@ static bool config_store_amount(struct config_reader *reader, const struct setti
     const char *at = text;
     uint64_t value;
     bool good;
+    if (strcmp(text, CONFIG_NONE_TEXT) == 0 && setting->otherwise &&
+        strcmp(setting->otherwise, CONFIG_NONE_TEXT) == 0) {
+        *(uint64_t *)out = CONFIG_NONE;
+        return true;
+    }
     if (setting->kind == SETTING_DURATION)
         good = config_parse_duration(slice, &value) == 0;
     else if (setting->kind == SETTING_SIZE)

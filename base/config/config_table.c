@@ -29,6 +29,11 @@
         "rateLimiters." name ".burst", SETTING_NUMBER, AT(rate.member.burst), false, 0,            \
             1000000000, "0", NULL                                                                  \
     }
+#define NEW_SCOPE(name, kind, place, low)                                                          \
+    {                                                                                              \
+        "limits.newScope." name, kind, AT(limits.new_scope[place]), false, low, INT64_MAX,         \
+            CONFIG_NONE_TEXT, NULL                                                                 \
+    }
 
 const struct setting config_settings[] = {
     {"instanceSecret", SETTING_SECRET, AT(instance_secret), true, 1, 1024, NULL, NULL},
@@ -80,6 +85,13 @@ const struct setting config_settings[] = {
      NULL},
     {"limits.maxIdempotencyKeys", SETTING_NUMBER, AT(limits.max_idempotency_keys), false, 1,
      4000000, "1000000", NULL},
+    NEW_SCOPE("value_bytes", SETTING_SIZE, 0, 0),
+    NEW_SCOPE("cache_bytes", SETTING_SIZE, 1, 0),
+    NEW_SCOPE("queue_bytes", SETTING_SIZE, 2, 0),
+    NEW_SCOPE("blob_bytes", SETTING_SIZE, 3, 0),
+    NEW_SCOPE("event_bytes", SETTING_SIZE, 4, 0),
+    NEW_SCOPE("requests_per_second", SETTING_NUMBER, 5, 1),
+    NEW_SCOPE("subscribers", SETTING_NUMBER, 6, 0),
     RATE("values", values),
     RATE("cache", cache),
     RATE("atomics", atomics),

@@ -5,7 +5,8 @@
 
 #include "base/config/config.h"
 
-#define CONFIG_SETTINGS_MAX 72
+#define CONFIG_NONE_TEXT "none" /* CONFIG_NONE, for the amounts that have it as their default */
+#define CONFIG_SETTINGS_MAX 80
 #define CONFIG_NODE_SETTINGS_MAX 12
 #define CONFIG_NAME_BYTES 254          /* a host name with its NUL */
 #define CONFIG_PEM_BYTES_MAX (1 << 20) /* the bundles of all public CAs have about 200 KiB */

@@ -16,6 +16,7 @@
 #include "procs/gateway/http/server.h"
 #include "procs/gateway/links.h"
 #include "procs/gateway/request/apikeys.h"
+#include "procs/gateway/request/audit.h"
 #include "procs/gateway/request/hold.h"
 #include "procs/gateway/request/phases.h"
 #include "procs/gateway/subscriber_sources.h"
@@ -124,6 +125,7 @@ static void gateway_on_stop(void *arg)
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
         subscribers_stop(gateway->shared.subscribers[i]);
     http_stop(&gateway->http);
+    audit_log_flush(gateway->shared.audit_log);
 }
 
 static void gateway_on_reload(void *arg)
@@ -214,6 +216,7 @@ static void gateway_open_requests(struct gateway *gateway)
     auth_init(&shared->auth, &gateway->process.config);
     shared->apikeys = apikeys_new(shared->inflight);
     shared->long_waits = long_waits_new(shared);
+    shared->audit_log = audit_log_new(shared->timers);
     shared->polls = polls_new(shared->timers);
 }
 

@@ -103,7 +103,8 @@ static int apikeys_store(struct storage *storage, const struct apply_context *co
     return apikey_put(context->txn, storage->keyring.apikeys, key->hash, key);
 }
 
-/* APIKEY_CREATE is an APIKEY_ADD whose other operands are zero. */
+/* APIKEY_CREATE and SCOPE_CREATE are an APIKEY_ADD whose other operands are zero. The latter
+ * follows the QUOTA_SET of its scope in a transaction. */
 static int apikeys_add(struct storage *storage, const struct apply_context *context,
                        struct command *command, struct worker_result *result)
 {
@@ -315,9 +316,15 @@ uint64_t apikeys_next_sweep(const void *keyring, struct command *command)
 }
 
 const struct storage_command apikeys_commands[] = {
-    {COMMAND_APIKEY_CREATE, apikeys_add},    {COMMAND_APIKEY_ADD, apikeys_add},
-    {COMMAND_APIKEY_ALIAS, apikeys_alias},   {COMMAND_APIKEY_REVOKE, apikeys_revoke},
-    {COMMAND_APIKEY_REMOVE, apikeys_remove}, {COMMAND_APIKEY_USED, apikeys_used},
-    {COMMAND_APIKEY_INDEX, apikeys_index},   {COMMAND_APIKEY_EXPIRE, apikeys_expire},
-    {COMMAND_APIKEY_DELETE, apikeys_delete}, {0, NULL},
+    {COMMAND_APIKEY_CREATE, apikeys_add},
+    {COMMAND_APIKEY_ADD, apikeys_add},
+    {COMMAND_APIKEY_ALIAS, apikeys_alias},
+    {COMMAND_APIKEY_REVOKE, apikeys_revoke},
+    {COMMAND_APIKEY_REMOVE, apikeys_remove},
+    {COMMAND_APIKEY_USED, apikeys_used},
+    {COMMAND_APIKEY_INDEX, apikeys_index},
+    {COMMAND_APIKEY_EXPIRE, apikeys_expire},
+    {COMMAND_APIKEY_DELETE, apikeys_delete},
+    {COMMAND_SCOPE_CREATE, apikeys_add},
+    {0, NULL},
 };

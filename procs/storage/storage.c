@@ -44,7 +44,9 @@ int storage_load(void *arg, const struct map *map, MDB_txn *txn)
 
 int storage_rewind(void *arg, const struct map *map, MDB_txn *txn)
 {
-    return locks_rewind(arg, map, txn);
+    struct storage *storage = arg;
+    int error = keyring_plan(&storage->keyring, txn);
+    return error != 0 ? error : locks_rewind(storage, map, txn);
 }
 
 void storage_free(struct storage *storage)

@@ -21,6 +21,7 @@ ROLES = {
     "MAY_SUBSCRIBE": ["subscribe"],
     "BY_CALL": [],
     "ANY_TOKEN": [],
+    "APIKEY": ["api_key"],
     "MAIN_KEY": ["main_key"],
     "ROOT": ["root"],
     "ROOT_OR_ADMIN": ["root"],

@@ -1,5 +1,6 @@
-"""Rights and prefixes of API keys. The first tests take their calls from routes.c, so they also try
-a call that is added later. If it has new kinds of fields, add them to `fields` or `send`."""
+"""Rights and prefixes of API keys and short-lived tokens. The first tests take their calls from
+routes.c, so they also try a call that is added later. If it has new kinds of fields, add them to
+`fields` or `send`."""
 
 import pathlib
 import re
@@ -10,6 +11,7 @@ from harness import binaries, routes
 from harness.blob_form import BLOB, END, field, post
 from harness.client import NO_JOB, expect, query
 from harness.subscriber import Refused, Stream, Subscriber
+from harness.wait import until
 from harness.watcher import WatchSocket
 
 SOURCE = pathlib.Path(binaries.SOURCE)
@@ -22,12 +24,14 @@ NEEDS = {
     "MAY_SUBSCRIBE": "subscribe",
     "BY_CALL": "the rights of its calls",
     "ANY_TOKEN": "any token",
+    "APIKEY": "an API key or an alias",
     "MAIN_KEY": "a key that is not an alias",
     "ROOT": "the root token",
     "ROOT_OR_ADMIN": "the root token, or `adminBinding`",
     "ANYBODY": "no token",
 }
 ROUTES = sorted({(row.method, row.path, NEEDS[row.right]) for row in routes.rows()})
+STREAMS = ("/watch", "/events/subscribe", "/events/stream")
 NAMELESS = ("/events/purge", "/events/shake")  # they take no key or topic
 OF_DATA = [route for route in ROUTES if route[2].split()[0] in RIGHTS and route[1] not in NAMELESS]
 
@@ -74,7 +78,7 @@ def send(client, method, path, name):
 
 def statuses(node, client, method, path, name):
     """Of the call alone, and in a pipeline and a transaction if it can be in one."""
-    if path in ("/watch", "/events/subscribe", "/events/stream"):
+    if path in STREAMS:
         return {subscribe(node, client, path, name)}
     found = set() if path == "/check" else {send(client, method, path, name).status}
     call = {"call": path, "body": fields(path, name)}
@@ -104,8 +108,14 @@ def test_the_table_of_rights_agrees_with_the_routes():
     }
 
 
-def test_every_call_needs_its_rights_and_no_others(shared, tenant):
-    without = {right: tenant.key(rights=list(set(RIGHTS) - {right})) for right in RIGHTS}
+@pytest.fixture(params=["key", "token"])
+def narrowed(request, tenant):
+    """Makes a client with a restricted API key, or with a short-lived token of a free one."""
+    return getattr(tenant, request.param)
+
+
+def test_every_call_needs_its_rights_and_no_others(shared, narrowed):
+    without = {right: narrowed(rights=list(set(RIGHTS) - {right})) for right in RIGHTS}
     for method, path, needs in OF_DATA:
         for right, client in without.items():
             found = statuses(shared, client, method, path, "a")
@@ -113,19 +123,55 @@ def test_every_call_needs_its_rights_and_no_others(shared, tenant):
     assert "'read'" in expect(without["read"].pop("a"), 403, "FORBIDDEN").json["message"]
 
 
-def test_every_call_stays_within_the_prefix(shared, tenant):
-    client = tenant.key(prefix="in/")
+def test_every_call_stays_within_the_prefix(shared, narrowed):
+    client = narrowed(prefix="in/")
     for method, path, _ in OF_DATA:
         assert statuses(shared, client, method, path, "in/a") <= {200, 404, 409}, path
         for name in ["out/a", "IN/a", "in0"] + ([] if is_list(path) else ["in"]):
             assert statuses(shared, client, method, path, name) == {403}, (path, name)
 
 
-def test_every_list_shows_only_the_prefix(tenant):
+def test_a_token_with_topics_can_only_subscribe_to_them(shared, tenant):
+    client = tenant.token(topics=["in/a"])
+    for method, path, needs in ROUTES:
+        if needs in ("any token", "no token", "the rights of its calls"):
+            continue
+        assert statuses(shared, client, method, path, "in/b") == {403}, path
+        allowed = {200} if needs == "subscribe" else {403}
+        assert statuses(shared, client, method, path, "in/a") == allowed, path
+
+
+def test_a_token_has_no_call_of_keys_or_of_root(shared, tenant):
+    client = tenant.token()
+    for method, path, needs in ROUTES:
+        if "key" in needs or "root" in needs:
+            assert statuses(shared, client, method, path, "a") == {403}, path
+
+
+@pytest.mark.parametrize("end", ["expired", "revoked", "alias's key revoked", "deleted", "forged"])
+def test_a_token_that_has_ended_gets_401_everywhere(shared, tenant, end):
+    key = tenant.key()
+    signer = tenant.alias(key) if "alias" in end else key
+    client = tenant.token(signer, expires_in=1 if end == "expired" else 3600)
+    if end == "forged":
+        client.token = client.token[:-43] + tenant.token(prefix="p").token[-43:]
+    elif end == "deleted":
+        expect(tenant.root.post("/admin/api/delete", {"id": key.id, "data": True}), 200)
+    elif "revoked" in end:
+        expect(tenant.root.post("/admin/api/revoke", {"id": key.id}), 200)
+    until(lambda: client.get("a").status == 401, "the token ends")
+    for method, path, needs in ROUTES:
+        if needs != "no token" and path not in STREAMS:
+            assert send(client, method, path, "a").status == 401 or path == "/check", path
+    for path in STREAMS:
+        assert subscribe(shared, client, path, "a") == 401, path
+
+
+def test_every_list_shows_only_the_prefix(tenant, narrowed):
     def timeless(answer):
         return re.sub(rb'"(ttl|oldest)":[\d.]+', b"", answer.body)
 
-    client = tenant.key(prefix="in/")
+    client = narrowed(prefix="in/")
     for name in ("a", "in", "in/a", "in/b", "in0", "z"):
         for method, path, needs in OF_DATA:
             if needs == "write" and "delete" not in (method + path).lower():

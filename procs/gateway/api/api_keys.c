@@ -12,6 +12,7 @@
 #include "base/error.h"
 #include "ipc/command.h"
 #include "procs/gateway/api/handlers.h"
+#include "procs/gateway/api/limits.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/params.h"
@@ -175,7 +176,7 @@ struct api_keys_new_key { /* kept until the result arrives */
     uint8_t hash[SHA256_BYTES];
 };
 
-static void api_keys_propose_key(struct request *request, struct command *command)
+static void api_keys_make_key(struct request *request, struct command *command)
 {
     struct api_keys_new_key *fresh = http_alloc(request->http, sizeof(*fresh));
     token_apikey_new(fresh->key);
@@ -184,7 +185,6 @@ static void api_keys_propose_key(struct request *request, struct command *comman
     command->created_ms = board_date_ms(request->shared->board);
     fresh->name = command->name;
     request->own = fresh;
-    write_propose(request, command);
 }
 
 /* Ends an answer that has begun in out. name is the JSON member that shows the key. */
@@ -207,14 +207,29 @@ void call_api_keys_create(struct request *request)
 {
     struct command command = {0};
     const struct json_value *body;
-    if (!params_body(request, REPLY_BAD_REQUEST, &body) ||
+    uint8_t *limits = NULL;
+    if (!unknown_fields_check_key_query(request, "' belongs in the body, not in the query") ||
+        !params_body(request, REPLY_BAD_REQUEST, &body) ||
         !api_keys_take_new(request, body, &command))
+        return;
+    const struct json_value *asked = json_find_nonnull(body, "limits");
+    if (command.target.len > 0 && asked != NULL) {
+        api_keys_refuse(request, "'limits' are for a new scope; /admin/limits changes them later");
+        return;
+    }
+    if (command.target.len == 0 && !limits_take_new(request, asked, &limits))
         return;
     bool is_plain = command.target.len == 0 && command.withheld == 0 && command.prefix.len == 0 &&
                     command.lifetime_ms == 0;
     command.operation = is_plain ? COMMAND_APIKEY_CREATE : COMMAND_APIKEY_ADD;
     token_random(&command.scope, sizeof(command.scope));
-    api_keys_propose_key(request, &command);
+    api_keys_make_key(request, &command);
+    if (limits == NULL) {
+        write_propose(request, &command);
+        return;
+    }
+    command.operation = COMMAND_SCOPE_CREATE;
+    limits_propose(request, &command.scope, limits, &command);
 }
 
 void call_api_keys_created(struct request *request, const struct inflight_outcome *outcome)
@@ -262,7 +277,11 @@ void call_alias_create(struct request *request)
 {
     struct command command = {.operation = COMMAND_APIKEY_ALIAS,
                               .target = slice_of(request->token_hash, TOKEN_ID_BYTES)};
-    api_keys_propose_key(request, &command);
+    if (!unknown_fields_check_key_query(
+            request, "' cannot restrict an alias; POST /token makes a narrower token"))
+        return;
+    api_keys_make_key(request, &command);
+    write_propose(request, &command);
 }
 
 void call_alias_created(struct request *request, const struct inflight_outcome *outcome)

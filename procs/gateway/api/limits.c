@@ -8,7 +8,9 @@
 #include "procs/gateway/api/api_keys.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/json/write.h"
+#include "procs/gateway/request/audit.h"
 #include "procs/gateway/request/params.h"
+#include "procs/gateway/request/unknown_fields.h"
 #include "shm/apikeys.h"
 #include "shm/quota.h"
 
@@ -170,18 +172,19 @@ int call_limits_find_scope(struct request *request, struct map *map, MDB_txn *tx
 
 /* ---- POST /admin/limits ---- */
 
-static bool limits_take_one(struct request *request, const struct json_value *body,
-                            enum quota_kind kind, uint64_t *out)
+/* A missing limit stays as it is in `wanted`. */
+static bool limits_take_one(struct request *request, const struct json_value *object,
+                            enum quota_kind kind, uint8_t wanted[COMMAND_LIMITS_BYTES])
 {
-    const struct json_value *value = json_find(body, quota_name(kind));
+    const struct json_value *value = json_find(object, quota_name(kind));
     const int64_t least = kind == QUOTA_REQUESTS ? 1 : 0;
+    const bool is_none = json_is(value, JSON_KIND_NULL);
 
-    if (value == NULL || json_is(value, JSON_KIND_NULL)) {
-        *out = value == NULL ? QUOTA_KEPT : QUOTA_NONE;
+    if (value == NULL)
         return true;
-    }
-    if (json_is(value, JSON_KIND_INTEGER) && value->integer >= least) {
-        *out = (uint64_t)value->integer;
+    if (is_none || (json_is(value, JSON_KIND_INTEGER) && value->integer >= least)) {
+        bytes_put_u64(wanted + kind * sizeof(uint64_t),
+                      is_none ? QUOTA_NONE : (uint64_t)value->integer);
         return true;
     }
     request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(quota_name(kind)),
@@ -191,39 +194,56 @@ static bool limits_take_one(struct request *request, const struct json_value *bo
 }
 
 /* A misspelt limit that was ignored would leave the tenant without it. */
-static bool limits_check_names(struct request *request, const struct json_value *body)
+static bool limits_take_all(struct request *request, const struct json_value *object,
+                            bool has_scope, uint8_t wanted[COMMAND_LIMITS_BYTES])
 {
-    for (const struct json_value *name = json_first(body); name < json_next(body);
-         name = json_next(json_next(name))) {
-        bool is_known = slice_equal(name->text, slice_text("scope"));
-        for (enum quota_kind kind = 0; kind < QUOTA_KINDS && !is_known; kind++)
-            is_known = slice_equal(name->text, slice_text(quota_name(kind)));
-        if (!is_known) {
-            request_refuse_about(request, REPLY_BAD_REQUEST, "unknown limit '",
-                                 name->text.len <= LIMIT_KEY_BYTES ? name->text : slice_text("..."),
-                                 "'; GET /limits shows their names");
-            return false;
-        }
-    }
-    return true;
+    const char *names[QUOTA_KINDS + 2] = {[QUOTA_KINDS] = has_scope ? "scope" : NULL};
+    for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++)
+        names[kind] = quota_name(kind);
+    bool is_valid = unknown_fields_check_only(request, object, names,
+                                              "'; GET /limits shows the names of limits");
+    for (enum quota_kind kind = 0; kind < QUOTA_KINDS && is_valid; kind++)
+        is_valid = limits_take_one(request, object, kind, wanted);
+    return is_valid;
 }
 
 static bool limits_take_body(struct request *request)
 {
     const struct json_value *body;
     const struct json_value missing = {.kind = JSON_KIND_NULL};
-    uint64_t limit;
 
-    if (!params_body(request, REPLY_BAD_REQUEST, &body) || !limits_check_names(request, body))
+    if (!params_body(request, REPLY_BAD_REQUEST, &body))
         return false;
     struct limits_call *call = limits_begin(request);
-    for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++) {
-        if (!limits_take_one(request, body, kind, &limit))
-            return false;
-        bytes_put_u64(call->wanted + kind * sizeof(limit), limit);
-    }
+    for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++)
+        bytes_put_u64(call->wanted + kind * sizeof(uint64_t), QUOTA_KEPT);
     const struct json_value *scope = json_find(body, "scope");
-    return api_keys_take_scope(request, scope != NULL ? scope : &missing, &call->target);
+    return limits_take_all(request, body, true, call->wanted) &&
+           api_keys_take_scope(request, scope != NULL ? scope : &missing, &call->target);
+}
+
+_Static_assert(CONFIG_NONE == QUOTA_NONE && CONFIG_SCOPE_LIMITS == QUOTA_KINDS,
+               "limits.newScope is an array of quotas");
+
+bool limits_take_new(struct request *request, const struct json_value *limits, uint8_t **out)
+{
+    const uint64_t *usual = request->shared->process->config.limits.new_scope;
+    uint8_t *wanted = http_alloc(request->http, COMMAND_LIMITS_BYTES);
+
+    for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++)
+        bytes_put_u64(wanted + kind * sizeof(uint64_t), usual[kind]);
+    if (limits != NULL && !json_is(limits, JSON_KIND_OBJECT)) {
+        request_refuse(request, REPLY_BAD_REQUEST, "'limits' must be an object");
+        return false;
+    }
+    if (limits != NULL && !limits_take_all(request, limits, false, wanted))
+        return false;
+    *out = NULL;
+    for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++) {
+        if (bytes_get_u64(wanted + kind * sizeof(uint64_t)) != QUOTA_NONE)
+            *out = wanted;
+    }
+    return true;
 }
 
 static void limits_on_outcome(struct request *request, const struct inflight_outcome *outcome)
@@ -238,25 +258,48 @@ static void limits_on_outcome(struct request *request, const struct inflight_out
         write_show_outcome(request, cause);
 }
 
-/* Each worker needs the limits in its own map. In a transaction, all get them or none. */
-void limits_propose(struct request *request, const struct scope *scope,
-                    const uint8_t wanted[COMMAND_LIMITS_BYTES])
+/* Packs a part of a transaction with these calls. */
+static void limits_pack_part(struct gather_buf *part, const struct command *calls, unsigned count)
 {
-    const struct command command = {.operation = COMMAND_QUOTA_SET,
-                                    .scope = *scope,
-                                    .limits = slice_of(wanted, COMMAND_LIMITS_BYTES)};
-    struct gather_buf *packed = &request->shared->command, list;
-    const struct upload_command parts[] = {
-        {PROC_STORAGE, packed}, {PROC_CACHEQ, packed}, {PROC_EVENTS, packed}};
+    struct gather_buf packed, list;
     struct pack pack;
 
-    CHECK(command_pack(write_pack(request), &command) == 0);
     gather_buf_init(&list, LIMIT_COMMAND_BYTES);
-    pack_init_gather(&pack, &list);
-    pack_gather(&pack, packed);
-    transaction_pack(write_pack(request), scope, 0, &list);
-    write_submit_all(request, parts, PROC_WORKER_COUNT, limits_on_outcome);
+    for (unsigned i = 0; i < count; i++) {
+        gather_buf_init(&packed, LIMIT_COMMAND_BYTES);
+        pack_init_gather(&pack, &packed);
+        CHECK(command_pack(&pack, &calls[i]) == 0);
+        pack_init_gather(&pack, &list);
+        pack_gather(&pack, &packed);
+        gather_buf_fini(&packed);
+    }
+    gather_buf_init(part, LIMIT_COMMAND_BYTES);
+    pack_init_gather(&pack, part);
+    transaction_pack(&pack, &calls[0].scope, 0, &list);
     gather_buf_fini(&list);
+}
+
+/* Each worker needs the limits in its own map. In a transaction, all get them or none. */
+void limits_propose(struct request *request, const struct scope *scope,
+                    const uint8_t wanted[COMMAND_LIMITS_BYTES], const struct command *create)
+{
+    struct command calls[2] = {{.operation = COMMAND_QUOTA_SET,
+                                .scope = *scope,
+                                .limits = slice_of(wanted, COMMAND_LIMITS_BYTES)}};
+    struct gather_buf for_storage, for_others;
+    const struct upload_command parts[] = {
+        {PROC_STORAGE, &for_storage}, {PROC_CACHEQ, &for_others}, {PROC_EVENTS, &for_others}};
+    unsigned count = 1;
+
+    if (create != NULL)
+        calls[count++] = *create;
+    request_need_level(request, command_level((int)calls[count - 1].operation));
+    audit_about_command(request, &calls[count - 1]);
+    limits_pack_part(&for_storage, calls, count);
+    limits_pack_part(&for_others, calls, 1);
+    write_submit_all(request, parts, PROC_WORKER_COUNT, limits_on_outcome);
+    gather_buf_fini(&for_storage);
+    gather_buf_fini(&for_others);
 }
 
 /* call_limits_find_scope runs between the two steps. */
@@ -265,7 +308,7 @@ void call_limits_set(struct request *request)
     const struct limits_call *call = request->own;
 
     if (call != NULL)
-        limits_propose(request, &call->account.scope, call->wanted);
+        limits_propose(request, &call->account.scope, call->wanted, NULL);
     else if (limits_take_body(request))
         request_again(request);
 }

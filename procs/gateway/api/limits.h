@@ -1,4 +1,4 @@
-/* limits.h - the parts of limits.c that the calls of the Go INSI use, too. */
+/* limits.h - the parts of limits.c that other calls use. */
 #ifndef INSI_GATEWAY_LIMITS_H
 #define INSI_GATEWAY_LIMITS_H
 
@@ -26,8 +26,13 @@ void limits_answer(struct request *request, struct limits_account *account);
 bool go_limits_take(struct request *request, const struct json_value *body,
                     uint8_t wanted[COMMAND_LIMITS_BYTES]);
 
-/* Proposes the limits, and answers. wanted must stay as long as the request. */
+/* Takes the field "limits" of a new scope, which may be NULL, and completes it from limits.newScope.
+ * *out is in the request's memory, or NULL if the scope gets no limit. False after a refusal. */
+bool limits_take_new(struct request *request, const struct json_value *limits, uint8_t **out);
+
+/* Proposes the limits, and answers. wanted must stay as long as the request. create: NULL, or the
+ * SCOPE_CREATE that is applied together with them. */
 void limits_propose(struct request *request, const struct scope *scope,
-                    const uint8_t wanted[COMMAND_LIMITS_BYTES]);
+                    const uint8_t wanted[COMMAND_LIMITS_BYTES], const struct command *create);
 
 #endif

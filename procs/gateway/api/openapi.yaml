@@ -52,8 +52,9 @@ components:
       type: http
       scheme: bearer
       description: >-
-        An API key, or the root token. Each call lists what it needs: the rights `read`, `write`,
-        `publish` and `subscribe`, `main_key` (an API key that is not an alias), or `root`.
+        An API key, a short-lived token, or the root token. Each call lists what it needs: the
+        rights `read`, `write`, `publish` and `subscribe`, `api_key` (an API key or an alias),
+        `main_key` (an API key that is not an alias), or `root`.
     queryToken:
       type: apiKey
       in: query
@@ -335,7 +336,7 @@ components:
       name: topic
       in: query
       required: true
-      description: A whole topic, or a prefix followed by `*`.
+      description: A whole topic, or a prefix followed by `*`. Since 0.8.0 it may come 16 times.
       schema: {type: string, minLength: 1, maxLength: 481}
     AfterEvent: &AfterEvent {name: after, in: query, description: Resume here., schema: *Position}
     Ping: &Ping
@@ -2129,6 +2130,20 @@ paths:
                          x-since: 0.3.0}
                 expires_in: {<<: *Duration, maximum: 315360000, description: Never by default.,
                              x-since: 0.3.0}
+                limits:
+                  x-since: 0.8.0
+                  title: ScopeLimits
+                  description: For a new scope. `limits.newScope` fills in those that are missing.
+                  type: [object, 'null']
+                  additionalProperties: false
+                  properties: &limits
+                    value_bytes: &limit {<<: *Count, type: [integer, 'null']}
+                    cache_bytes: *limit
+                    queue_bytes: *limit
+                    blob_bytes: *limit
+                    event_bytes: *limit
+                    requests_per_second: {<<: *limit, minimum: 1}
+                    subscribers: *limit
       responses:
         <<: *unkeyed_results
         '200':
@@ -2222,6 +2237,48 @@ paths:
                         created_at: &date {type: [string, 'null'], format: date-time}
                         expires_at: {<<: *date, x-since: 0.3.0}
                         last_used_at: {<<: *date, x-since: 0.3.0}
+  /token:
+    post:
+      security: [token: [api_key]]
+      operationId: createToken
+      x-since: 0.8.0
+      tags: [keys]
+      summary: Sign a short-lived token that is narrower than this API key
+      description: Nothing is stored. The token ends with its API key at the latest.
+      parameters: [*Consistency, *Prefer]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {expires_in: 600, topics: [user/7/*, news]}
+            schema:
+              title: TokenRequest
+              type: object
+              required: [expires_in]
+              additionalProperties: false
+              properties:
+                expires_in: {<<: *Seconds, minimum: 1, maximum: 86400}
+                rights: {type: array, minItems: 1, items: *Right, description: The key's by default.}
+                prefix: {<<: *Key, description: It must begin with the key's own.}
+                topics:
+                  description: >-
+                    Topics, or prefixes followed by `*`, of 2 KiB together. The token can then only
+                    subscribe to these.
+                  type: array
+                  minItems: 1
+                  maxItems: 16
+                  items: {<<: *Key, maxLength: 481}
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: CreatedToken
+                type: object
+                required: [token, expires_at]
+                properties: {token: {type: string}, expires_at: {type: string, format: date-time}}
   /alias/set:
     get:
       security: &main_key [token: [main_key]]
@@ -2300,14 +2357,7 @@ paths:
               additionalProperties: false
               properties:
                 scope: *ScopeOrKeyId
-                <<: &limits
-                  value_bytes: &limit {<<: *Count, type: [integer, 'null']}
-                  cache_bytes: *limit
-                  queue_bytes: *limit
-                  blob_bytes: *limit
-                  event_bytes: *limit
-                  requests_per_second: {<<: *limit, minimum: 1}
-                  subscribers: *limit
+                <<: *limits
       responses: {<<: *unkeyed_results, '404': *NotFound}
   /limits:
     get:
@@ -2316,6 +2366,7 @@ paths:
       x-since: 0.3.0
       tags: [keys]
       summary: Show the limits of a scope, and its use
+      description: This is the response to an API key. A short-lived token gets no use.
       parameters:
         - {name: scope, in: query, description: Needs the root token., schema: *ScopeOrKeyId}
         - *Consistency

@@ -30,7 +30,7 @@
 #define EVENTS RATE_EVENTS, PROC_EVENTS
 #define SYSTEM RATE_SYSTEM, PROC_STORAGE
 #define UNLIMITED ROUTE_UNLIMITED, PROC_STORAGE
-#define MEMBERS SYSTEM, ROUTES_CHANGE_MS, ROUTE_CHANGES_CLUSTER
+#define MEMBERS SYSTEM, ROUTES_CHANGE_MS, ROUTE_CHANGES_CLUSTER | ROUTE_AUDITED
 
 /* clang-format off */
 /* The command of a write, and the JSON fields that fill it (request/write.h). */
@@ -70,6 +70,8 @@
 
 /* The data that the call writes never expires. */
 #define KEEPS .flags = ROUTE_KEEPS_FOR_EVER
+
+#define AUDITED .flags = ROUTE_AUDITED
 
 /* The function reads all maps before each step of handle(). */
 #define FINDS(function) .flags = ROUTE_ALL_MAPS, .read = (function)
@@ -121,7 +123,7 @@ static const struct route routes_tags_check = {"/check", CHECKS, VALUES, COMMAND
 
 /* clang-format off */
 #define DELETE_PREFIX(worker, name) \
-    {"/delete/prefix", WRITES, RATE_VALUES, worker, .command = COMMAND_##name, \
+    {"/delete/prefix", WRITES, RATE_VALUES, worker, .command = COMMAND_##name, AUDITED, \
      .handle = call_delete_prefix, .applied = call_deleted_prefix, ALSO("prefix", "of", "all")}
 /* clang-format on */
 static const struct route routes_prefix_deletes[] = {
@@ -237,7 +239,8 @@ static const struct route routes_table[] = {
     {"/queue/new", WRITES, QUEUES, COMMAND(QUEUE_NEW, KEY, LEASE, MAX_ATTEMPTS, DEAD, FOLLOW_UP),
      .handle = call_queues_new, ALSO("paused", "create", "topics", "max_leased", "order_by_topic"),
      CONFLICT(EXISTS, "this scope has 100 consumer groups; delete one first")},
-    {"/queue/delete", WRITES, QUEUES, COMMAND(QUEUE_DELETE, KEY), .handle = call_queues_delete},
+    {"/queue/delete", WRITES, QUEUES, COMMAND(QUEUE_DELETE, KEY), .handle = call_queues_delete,
+     AUDITED},
     {"/queue/items", READS, QUEUES, .read = call_jobs_list, .flags = ROUTE_NEEDS_TIME,
      ALSO("key", "state", "after", "limit", "values", "max_bytes", "job")},
     {"/queue/move", POPS, QUEUES, COMMAND(QUEUE_MOVE, KEY, OPTIONAL("to", WRITE_KEY, to, 0, ADDED)),
@@ -245,7 +248,7 @@ static const struct route routes_table[] = {
      ALSO("jobs")},
     {"/queue/remove", WRITES, QUEUES, COMMAND(QUEUE_REMOVE, KEY), .handle = call_jobs_remove,
      .applied = call_jobs_removed, ALSO("jobs")},
-    {"/queue/purge", WRITES, QUEUES, COMMAND(QUEUE_PURGE, KEY)},
+    {"/queue/purge", WRITES, QUEUES, COMMAND(QUEUE_PURGE, KEY), AUDITED},
 
     {"/events", PUBLISHES, EVENTS, .command = COMMAND_EVENT_PUBLISH, .handle = call_events_publish,
      ALSO("topic", "data", "encoding", "follow_up"), .raw_field = "data", IF_LOCK},
@@ -263,25 +266,27 @@ static const struct route routes_table[] = {
     {"/token", "POST", ROUTE_READ, ROUTE_APIKEY, UNLIMITED,
      .flags = ROUTE_BODY_FIRST | ROUTE_OWN_FIELDS, .handle = call_tokens_take,
      .read = call_tokens_sign, ALSO("expires_in", "rights", "prefix", "topics")},
-    {"/alias/set", "GET", ROUTE_WRITE, ROUTE_MAIN_KEY, SYSTEM, .handle = call_alias_create,
+    {"/alias/set", "GET", ROUTE_WRITE, ROUTE_MAIN_KEY, SYSTEM, .handle = call_alias_create, AUDITED,
      .applied = call_alias_created, .not_found = "this API key has just ended",
      CONFLICT(EXISTS, "this API key has 100 aliases; delete one first")},
     {"/alias/list", "GET", ROUTE_READ, ROUTE_MAIN_KEY, SYSTEM, .read = call_alias_list},
     {"/alias/delete", "POST", ROUTE_WRITE, ROUTE_MAIN_KEY, SYSTEM, .handle = call_alias_delete,
-     .flags = ROUTE_REVOKES, .not_found = "this API key has no such alias", ALSO("alias")},
-    {"/admin/api/create", ROOT_WRITES, SYSTEM, .handle = call_api_keys_create,
+     .flags = ROUTE_REVOKES | ROUTE_AUDITED, .not_found = "this API key has no such alias",
+     ALSO("alias")},
+    {"/admin/api/create", ROOT_WRITES, SYSTEM, .handle = call_api_keys_create, AUDITED,
      .applied = call_api_keys_created, .not_found = "'scope' names no API key and no scope",
-     ALSO("key_name", "scope", "rights", "prefix", "expires_in")},
+     ALSO("key_name", "scope", "rights", "prefix", "expires_in", "limits")},
     {"/admin/api/revoke", ROOT_WRITES, SYSTEM, .handle = call_api_keys_revoke,
-     .flags = ROUTE_REVOKES, .not_found = "no such API key", ALSO("id", "key")},
-    {"/admin/api/delete", ROOT_WRITES, SYSTEM, .handle = call_api_keys_delete,
+     .flags = ROUTE_REVOKES | ROUTE_AUDITED, .not_found = "no such API key", ALSO("id", "key")},
+    {"/admin/api/delete", ROOT_WRITES, SYSTEM, .handle = call_api_keys_delete, AUDITED,
      .not_found = "no such API key or scope",
      CONFLICT(EXISTS, "other API keys use this scope: revoke a key to keep the data, or send "
                       "'data':true to delete the data and all its keys"),
      ALSO("id", "key", "scope", "data")},
     {"/admin/api/list", ROOT_READS, SYSTEM, .read = call_api_keys_list, TAKES("limit", "after")},
     {"/admin/limits", ROOT_WRITES, SYSTEM, .read = call_limits_find_scope,
-     .handle = call_limits_set, .not_found = "no such API key or scope", .flags = ROUTE_OWN_FIELDS},
+     .handle = call_limits_set, .not_found = "no such API key or scope",
+     .flags = ROUTE_OWN_FIELDS | ROUTE_AUDITED},
     {"/limits", "GET", ROUTE_READ, ROUTE_ANY_TOKEN, SYSTEM, .flags = ROUTE_ALL_MAPS,
      .read = call_limits_get, TAKES("scope"), .not_found = "no such API key or scope"},
     {"/admin/cluster", "GET", ROUTE_LOCAL, ROUTE_ROOT, SYSTEM, .handle = call_cluster_show},
@@ -289,15 +294,17 @@ static const struct route routes_table[] = {
      ALSO("id", "raft_address")},
     {"/admin/cluster/remove", ROOT_WRITES, MEMBERS, .handle = call_cluster_remove, ALSO("id")},
     {"/admin/cluster/transfer", ROOT_WRITES, MEMBERS, .handle = call_cluster_transfer, ALSO("id")},
-    {"/admin/backup", "GET", ROUTE_SUBSCRIBE, ROUTE_ROOT, SYSTEM, .handle = call_backup_begin},
+    {"/admin/backup", "GET", ROUTE_SUBSCRIBE, ROUTE_ROOT, SYSTEM, .handle = call_backup_begin,
+     AUDITED},
 
     /* For clients of the Go INSI (docs/reference/go.md). /join is of the kind that has a query, but
      * does not answer HEAD. */
     {"/join", "GET", ROUTE_SUBSCRIBE, ROUTE_ROOT, SYSTEM, ROUTES_CHANGE_MS,
-     .handle = call_cluster_join_by_query, ALSO("followerId", "followerAddr")},
+     .handle = call_cluster_join_by_query, AUDITED, ALSO("followerId", "followerAddr")},
     {"/admin/metrics/ops", "GET", ROUTE_LOCAL, ROUTE_ROOT, SYSTEM, .handle = call_go_ops},
-    {"/admin/limits/set", ROOT_WRITES, SYSTEM, FINDS(call_go_find), .handle = call_go_limits_set,
-     .not_found = "no such API key", ALSO("api_key", "limits")},
+    {"/admin/limits/set", ROOT_WRITES, SYSTEM, .flags = ROUTE_ALL_MAPS | ROUTE_AUDITED,
+     .read = call_go_find, .handle = call_go_limits_set, .not_found = "no such API key",
+     ALSO("api_key", "limits")},
     {"/admin/limits/get", ROOT_WRITES, SYSTEM, FINDS(call_go_find), .handle = call_go_limits_get,
      ALSO("api_key")},
     {"/admin/insight/entity", ROOT_WRITES, SYSTEM, FINDS(call_go_find), .handle = call_go_entity,
@@ -306,8 +313,10 @@ static const struct route routes_table[] = {
      .handle = call_go_entity_by_alias, ALSO("alias")},
     {"/admin/insight/entities", ROOT_WRITES, SYSTEM, FINDS(call_go_find_entities),
      .handle = call_go_entities, ALSO("offset", "limit")},
-    {"/events/purge", "POST", ROUTE_LOCAL, ROUTE_MAY_WRITE, EVENTS, .handle = call_go_purge},
-    {"/events/shake", "POST", ROUTE_LOCAL, ROUTE_MAY_WRITE, EVENTS, .handle = call_go_purge},
+    {"/events/purge", "POST", ROUTE_LOCAL, ROUTE_MAY_WRITE, EVENTS, .handle = call_go_purge,
+     AUDITED},
+    {"/events/shake", "POST", ROUTE_LOCAL, ROUTE_MAY_WRITE, EVENTS, .handle = call_go_purge,
+     AUDITED},
 
     {"/healthz", "GET", ROUTE_LOCAL, ROUTE_ANYBODY, UNLIMITED, .handle = call_health_healthz,
      .flags = ROUTE_FOR_MACHINES},

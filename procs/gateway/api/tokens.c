@@ -60,9 +60,9 @@ void call_tokens_take(struct request *request)
     const struct params_seconds life = {"expires_in", "the limit", 1000, LIMIT_TOKEN_LIFE_MS,
                                         REPLY_BAD_REQUEST};
     const struct json_value *body;
-    if (request->query.count > 0) {
+    if (request->query.count > query_find(&request->query, "consistency", &(struct slice){0})) {
         request_refuse(request, REPLY_BAD_REQUEST,
-                       "this call takes no parameters; its fields belong in the body");
+                       "this call has only the parameter 'consistency'; fields belong in the body");
         return;
     }
     if (!params_body(request, REPLY_BAD_REQUEST, &body) ||

@@ -23,6 +23,7 @@
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/admission.h"
+#include "procs/gateway/request/audit.h"
 #include "procs/gateway/request/copying.h"
 #include "procs/gateway/request/idempotency_key.h"
 #include "procs/gateway/request/long_answer.h"
@@ -306,6 +307,7 @@ static void transactions_answer(struct request *request, const struct inflight_o
         return;
     }
     request->write.age_ms = first->age_ms;
+    audit_set_index(request, first->outcome.index);
     if (first->outcome.error == 0 && transaction->is_one_write) {
         transactions_answer_write(request, first->outcome.index, results);
     } else if (first->outcome.error == 0) {
@@ -600,6 +602,8 @@ static void transactions_propose(struct request *request, struct transaction *tr
         parts[count++] = (struct upload_command){worker, list};
     }
     write_submit_all(request, parts, count, transactions_answer);
+    for (unsigned i = 0; i < transaction->answered; i++)
+        audit_begin(request, transaction->commands[i].route);
     if (request->verdict == REQUEST_ANSWERED || transaction->is_one_write ||
         transaction->is_counted)
         return;

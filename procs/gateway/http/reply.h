@@ -90,6 +90,7 @@ struct reply {
     uint64_t etag;            /* the index of a blob, else 0 */
     const char *range;        /* Content-Range of 206 and 416, else NULL */
     bool wants_authorization; /* set for 401 */
+    bool is_outcome_unknown;  /* the write may have been applied */
     bool is_replay;           /* the answer to an earlier request with this idempotency key */
     bool has_level;           /* the header Insi-Level ... */
     uint32_t level;           /* ... with the cluster's level */

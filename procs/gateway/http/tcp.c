@@ -3,6 +3,7 @@
 #include "procs/gateway/http/tcp.h"
 
 #include <linux/tcp.h>
+#include <netdb.h>
 #include <netinet/in.h>
 #include <stddef.h>
 #include <sys/socket.h>
@@ -27,4 +28,14 @@ void tcp_limit_unread(int fd, int bytes)
 {
     int half = bytes / 2; /* the kernel doubles it */
     setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &half, sizeof(half));
+}
+
+void tcp_peer_address(int fd, char out[TCP_ADDRESS_BYTES])
+{
+    struct sockaddr_storage peer;
+    socklen_t len = sizeof(peer);
+    if (getpeername(fd, (struct sockaddr *)&peer, &len) != 0 ||
+        getnameinfo((struct sockaddr *)&peer, len, out, TCP_ADDRESS_BYTES, NULL, 0,
+                    NI_NUMERICHOST) != 0)
+        out[0] = '\0';
 }

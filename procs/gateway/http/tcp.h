@@ -14,4 +14,8 @@ void tcp_limit_unsent(int fd, uint64_t bytes);
 /* Limits the bytes that wait in the kernel to be read. net.core.rmem_max may limit them more. */
 void tcp_limit_unread(int fd, int bytes);
 
+#define TCP_ADDRESS_BYTES 64
+/* Writes the other machine's IP address, or "" if the connection has ended. */
+void tcp_peer_address(int fd, char out[TCP_ADDRESS_BYTES]);
+
 #endif

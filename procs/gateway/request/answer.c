@@ -10,6 +10,7 @@
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/json/write.h"
+#include "procs/gateway/request/audit.h"
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/unread.h"
 #include "procs/gateway/streams/websocket.h"
@@ -95,6 +96,7 @@ void request_refuse_about(struct request *request, enum reply_error error, const
     reply_error_body(response_begin(request), error, before, about, after);
     request_seal(request, reply_error_status(error));
     request->reply.wants_authorization = error == REPLY_AUTHENTICATION_FAILED;
+    request->reply.is_outcome_unknown = error == REPLY_OUTCOME_UNKNOWN;
 }
 
 void request_refuse(struct request *request, enum reply_error error, const char *message)
@@ -280,6 +282,7 @@ void request_count(const struct request *request, unsigned status, uint64_t sent
     uint64_t now_ns = clock_boot_ns();
     unsigned number =
         route != NULL ? (unsigned)(route - request->shared->routes->table) : METRICS_NO_ROUTE;
+    audit_end(request, status);
     metrics_count_request(number, status, now_ns - request->began_ns);
     if (route != NULL && route_has(route, ROUTE_HAS_INNER))
         return;

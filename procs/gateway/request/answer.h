@@ -62,8 +62,8 @@ bool request_refuse_if_not_member(struct request *request); /* true: it has buil
 void response_send(struct request *request);
 size_t response_bytes(const struct request *request); /* size of that answer's body */
 
-/* Counts the request (shm/metrics.h). To be called just before its response begins, by handlers
- * that send it themselves. */
+/* Counts the request (shm/metrics.h), and logs its audit line. To be called just before its
+ * response begins, by handlers that send it themselves. */
 void request_count(const struct request *request, unsigned status, uint64_t sent_bytes);
 
 /* Whether the answer is a stream: some calls also answer with a WebSocket, if asked for it. */

@@ -6,6 +6,7 @@
 #include "procs/gateway/http/await.h"
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/apikeys.h"
+#include "procs/gateway/request/audit.h"
 #include "procs/gateway/request/unread.h"
 
 struct hold {
@@ -216,6 +217,8 @@ void request_rpc(struct request *request, const struct admin_call *call, request
     struct hold_rpc *rpc = http_alloc(request->http, sizeof(*rpc));
     struct wait *wait;
     *rpc = (struct hold_rpc){request, done};
+    if (call->kind == ADMIN_CALL_CHANGE)
+        audit_about_node(request, call->change.name);
     if (admin_rpc_begin(table, call, request->deadline_ns, hold_on_rpc_done, rpc, &wait) == 0)
         request_await(request, wait);
     else

@@ -25,6 +25,7 @@
 #include "procs/gateway/request/admission.h"
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/apikeys.h"
+#include "procs/gateway/request/audit.h"
 #include "procs/gateway/request/hold.h"
 #include "procs/gateway/request/idempotency_key.h"
 #include "procs/gateway/request/params.h"
@@ -38,6 +39,7 @@ static int phase_read(struct request *request);
 static void phase_handle(struct request *request);
 static void phase_wait_to_read(struct request *request);
 static void phase_wait_for_step(struct request *request);
+static void phase_wait_for_outcome(struct request *request);
 
 static bool request_must_parse_body(const struct request *request)
 {
@@ -70,7 +72,7 @@ static void request_run(struct request *request)
         else if (request->verdict == REQUEST_UNFINISHED)
             phase_wait_for_step(request);
         else
-            CHECK(request->wait != NULL);
+            phase_wait_for_outcome(request);
     }
 }
 
@@ -554,6 +556,12 @@ static void phase_wait_for_step(struct request *request)
     request_refuse_shared(request, METRICS_BOUND_LONG_REQUESTS,
                           "too many long requests are in progress");
     response_send(request);
+}
+
+static void phase_wait_for_outcome(struct request *request)
+{
+    CHECK(request->wait != NULL); /* the handler has begun it */
+    audit_begin(request, request->route);
 }
 
 /* ---- the calls of a transaction, which have only the phase HANDLE ---- */

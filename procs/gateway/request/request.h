@@ -96,6 +96,7 @@ struct request {
     struct idempotency_key *idempotency_key;
     struct long_answer *long_answer; /* the values that the reply leaves out */
     struct unread *unread;           /* unread.h */
+    struct audit *audit;             /* audit.h */
     void *own;                       /* the handler's state, in the request's memory */
 
     struct reply reply;

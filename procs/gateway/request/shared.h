@@ -30,6 +30,7 @@ struct request_shared {
     struct auth auth;
     struct apikeys *apikeys;       /* apikeys.h */
     struct long_waits *long_waits; /* hold.h */
+    struct audit_log *audit_log;   /* audit.h */
 
     /* The arrays are by PROC_WORKER_SLOT. */
     struct reads *reads[PROC_WORKER_COUNT];

@@ -249,28 +249,49 @@ static bool unknown_fields_parameter_selects(const struct request *call, struct 
     return !unknown_fields_selects_all(name, value);
 }
 
-/* Parses each parameter alone, because a write accepts a malformed query. */
-static bool unknown_fields_check_selecting_query(struct request *call, const char *advice)
-{
-    struct slice rest = slice_of(call->http->input.path.base, call->http->input.path.len);
+struct unknown_fields_query { /* walks the query of a write, which may be malformed */
+    struct slice rest, name, value;
+    bool has_value; /* false: it is malformed */
     char space[LIMIT_HEADER_BYTES];
-    CHECK(rest.len < sizeof(space)); /* the head was checked */
-    slice_cut(&rest, call->http->input.query_at + 1);
-    while (rest.len > 0) {
+};
+
+static void unknown_fields_query_begin(struct unknown_fields_query *query,
+                                       const http_request_t *http)
+{
+    query->rest = slice_of(http->input.path.base, http->input.path.len);
+    CHECK(query->rest.len < sizeof(query->space)); /* the head was checked */
+    slice_cut(&query->rest, http->input.query_at == SIZE_MAX ? SIZE_MAX : http->input.query_at + 1);
+}
+
+/* Parses each parameter alone, and skips those without a valid name. False: there are no more. */
+static bool unknown_fields_query_next(struct unknown_fields_query *query)
+{
+    while (query->rest.len > 0) {
         struct slice pair, name;
         struct query one;
-        if (!http_cut_until(&rest, '&', &pair))
-            pair = slice_cut(&rest, rest.len);
-        const bool is_valid = query_parse(&one, pair, space) == NULL;
-        const bool has_name = is_valid || (http_cut_until(&pair, '=', &name) &&
-                                           query_parse(&one, name, space) == NULL);
+        if (!http_cut_until(&query->rest, '&', &pair))
+            pair = slice_cut(&query->rest, query->rest.len);
+        query->has_value = query_parse(&one, pair, query->space) == NULL;
+        const bool has_name = query->has_value || (http_cut_until(&pair, '=', &name) &&
+                                                   query_parse(&one, name, query->space) == NULL);
         if (!has_name || one.count == 0)
             continue;
-        name = one.parameters[0].name;
-        if (!unknown_fields_is_spelt_as(name, unknown_fields_selections) ||
-            (is_valid && !unknown_fields_parameter_selects(call, name, one.parameters[0].value)))
+        query->name = one.parameters[0].name;
+        query->value = one.parameters[0].value;
+        return true;
+    }
+    return false;
+}
+
+static bool unknown_fields_check_selecting_query(struct request *call, const char *advice)
+{
+    struct unknown_fields_query query;
+    unknown_fields_query_begin(&query, call->http);
+    while (unknown_fields_query_next(&query)) {
+        if (!unknown_fields_is_spelt_as(query.name, unknown_fields_selections) ||
+            (query.has_value && !unknown_fields_parameter_selects(call, query.name, query.value)))
             continue;
-        request_refuse_about(call, REPLY_BAD_REQUEST, "this call takes no parameter '", name,
+        request_refuse_about(call, REPLY_BAD_REQUEST, "this call takes no parameter '", query.name,
                              advice);
         return false;
     }
@@ -298,8 +319,7 @@ static bool unknown_fields_check_selection(struct request *call, const struct re
         request_refuse_about(call, REPLY_BAD_REQUEST, "this call takes no '", name->text, advice);
         return false;
     }
-    return request->call != NULL || request->http->input.query_at == SIZE_MAX ||
-           unknown_fields_check_selecting_query(call, advice);
+    return request->call != NULL || unknown_fields_check_selecting_query(call, advice);
 }
 
 bool unknown_fields_check_transaction(struct request *call, const struct request *transaction)
@@ -439,6 +459,7 @@ static const struct unknown_fields_restriction {
     {"rights", {"right", "perm", "read", "write", "publish", "subscribe", "access", "role"}},
     {"prefix", {"prefix", "topic"}},
     {"expires_in", {"expir", "ttl", "lifetime", "valid"}},
+    {"limits", {"quota"}},
 };
 #define UNKNOWN_FIELDS_RESTRICTIONS                                                                \
     (sizeof(unknown_fields_restrictions) / sizeof(unknown_fields_restrictions[0]))
@@ -488,11 +509,27 @@ bool unknown_fields_check_new_key(struct request *request, const struct json_val
     const struct json_value *end = json_next(object);
     bool is_strict = false;
     for (size_t i = 0; i < UNKNOWN_FIELDS_RESTRICTIONS; i++)
-        is_strict = is_strict || json_find(object, unknown_fields_restrictions[i].field) != NULL;
+        is_strict =
+            is_strict || json_find_nonnull(object, unknown_fields_restrictions[i].field) != NULL;
     for (const struct json_value *name = json_first(object); name < end;
          name = json_next(json_next(name))) {
         if (!unknown_fields_check_restriction(request, name->text, is_strict))
             return false;
+    }
+    return true;
+}
+
+bool unknown_fields_check_key_query(struct request *request, const char *advice)
+{
+    struct unknown_fields_query query;
+    unknown_fields_query_begin(&query, request->http);
+    while (unknown_fields_query_next(&query)) {
+        if (!unknown_fields_is_spelt_as(
+                query.name,
+                UNKNOWN_FIELDS_LIST("rights", "prefix", "expiresin", "limits", "topics")))
+            continue;
+        request_refuse_about(request, REPLY_BAD_REQUEST, "'", query.name, advice);
+        return false;
     }
     return true;
 }

@@ -44,5 +44,7 @@ bool unknown_fields_check_only(struct request *request, const struct json_value 
 /* A new API key with an ignored field could do more than it should. So this also refuses other
  * words for its restrictions, and any unknown field beside one of them. */
 bool unknown_fields_check_new_key(struct request *request, const struct json_value *object);
+/* Refuses these restrictions in the query. `advice` follows the name, and closes its quote. */
+bool unknown_fields_check_key_query(struct request *request, const char *advice);
 
 #endif

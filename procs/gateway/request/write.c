@@ -10,6 +10,7 @@
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/apikeys.h"
+#include "procs/gateway/request/audit.h"
 #include "procs/gateway/request/copying.h"
 #include "procs/gateway/request/hold.h"
 #include "procs/gateway/request/idempotency_key.h"
@@ -301,6 +302,7 @@ void write_propose(struct request *request, const struct command *command)
         !copying_begin(request, request->write.copied_bytes, COPYING_WRITES, &copying))
         return;
     request->write.key = command->key;
+    audit_about_command(request, command);
     request_need_level(request, command_level((int)command->operation));
     if (command_pack(write_pack(request), command) == 0)
         write_submit(request, request->route->worker);
@@ -367,6 +369,7 @@ static void write_refuse_quota(struct request *request, struct slice limit)
 
 void write_show_outcome(struct request *request, const struct inflight_outcome *outcome)
 {
+    audit_set_index(request, outcome->index);
     if (outcome->error == 0)
         (request->route->applied != NULL ? request->route->applied : write_answer)(request,
                                                                                    outcome);

@@ -49,11 +49,12 @@ class Answer:
 
 def query(path, **parameters):
     """The path with percent-encoded parameters; strings may hold anything, bytes are taken as they
-    are."""
+    are, and a list repeats its name."""
     pairs = []
     for name, value in parameters.items():
-        raw = value if isinstance(value, bytes) else str(value).encode("utf-8", "surrogatepass")
-        pairs.append(f"{name}={urllib.parse.quote(raw, safe='')}")
+        for one in value if isinstance(value, list) else [value]:
+            raw = one if isinstance(one, bytes) else str(one).encode("utf-8", "surrogatepass")
+            pairs.append(f"{name}={urllib.parse.quote(raw, safe='')}")
     return path + ("?" + "&".join(pairs) if pairs else "")
 
 

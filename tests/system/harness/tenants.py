@@ -21,6 +21,15 @@ class Tenant:
     def key(self, node=None, **fields):
         return self.use(self.root.create_key("more", scope=self.scope, **fields), node=node)
 
+    def token(self, client=None, node=None, expires_in=3600, **fields):
+        """A client with a short-lived token of this client's key, or of the owner's."""
+        client = client or self.owner
+        answer = client.post("/token", {"expires_in": expires_in} | fields)
+        made = (node or self.node).client(expect(answer, 200).json["token"])
+        made.id = client.id
+        self.clients.append(made)
+        return made
+
     def alias(self, client):
         return self.use(client.get_path("/alias/set"), "alias")
 

@@ -115,7 +115,7 @@ void call_go_limits_set(struct request *request)
     if (search->is_root)
         request_refuse(request, REPLY_BAD_REQUEST, "the root token cannot have limits");
     else if (go_limits_take(request, request_object(request), search->wanted))
-        limits_propose(request, &search->entity.account.scope, search->wanted);
+        limits_propose(request, &search->entity.account.scope, search->wanted, NULL);
 }
 
 void call_go_limits_get(struct request *request)

@@ -1,0 +1,207 @@
+/* audit.c - the record of a request is an object in its memory pool, whose destructor notices a
+ * client that has left. */
+#include "procs/gateway/request/audit.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "base/log.h"
+#include "base/table.h"
+#include "procs/gateway/http/tcp.h"
+#include "shm/apikeys.h"
+
+#define AUDIT_CALLS 4 /* more than the audited calls that a transaction can have */
+#define AUDIT_SCOPE_BYTES (2 * SCOPE_BYTES + 1)
+
+/* ---- floods ---- */
+
+struct audit_log {
+    struct table counts;
+    struct timer timer; /* ends the period */
+};
+
+struct audit_count { /* the lines of one scope and call in this period, also the omitted ones */
+    struct table_entry entry;
+    struct scope scope;
+    const char *call;
+    uint64_t lines;
+};
+
+static void audit_count_end(struct table_entry *entry, void *arg)
+{
+    struct audit_count *count = (struct audit_count *)entry;
+    char scope[AUDIT_SCOPE_BYTES];
+    (void)arg;
+    hash_hex(&count->scope, SCOPE_BYTES, scope);
+    if (count->lines > AUDIT_LINES)
+        LOG_INFO("audit_omitted", LOG_STR("call", count->call), LOG_STR("scope", scope),
+                 LOG_U64("count", count->lines - AUDIT_LINES));
+    free(count);
+}
+
+void audit_log_flush(struct audit_log *log)
+{
+    table_visit(&log->counts, audit_count_end, NULL);
+    table_free(&log->counts);
+}
+
+static void audit_log_on_timer(void *arg)
+{
+    audit_log_flush(arg);
+}
+
+struct audit_log *audit_log_new(struct timers *timers)
+{
+    struct audit_log *log = mem_alloc(sizeof(*log));
+    timer_init(&log->timer, timers, audit_log_on_timer, log);
+    return log;
+}
+
+static bool audit_log_allows(struct audit_log *log, const struct scope *scope, const char *call)
+{
+    const uint64_t hash = bytes_get_u64(scope->id); /* the ids of scopes are random */
+    struct audit_count *count = (struct audit_count *)table_first(&log->counts, hash);
+    while (count != NULL &&
+           (memcmp(&count->scope, scope, SCOPE_BYTES) != 0 || strcmp(count->call, call) != 0))
+        count = (struct audit_count *)table_next(&count->entry);
+    if (count == NULL) {
+        count = mem_alloc(sizeof(*count));
+        *count = (struct audit_count){.scope = *scope, .call = call};
+        table_add(&log->counts, &count->entry, hash);
+    }
+    if (!timer_is_set(&log->timer))
+        timer_set_in(&log->timer, AUDIT_PERIOD_MS);
+    return ++count->lines <= AUDIT_LINES;
+}
+
+/* ---- the record of a request ---- */
+
+struct audit {
+    struct audit_log *log;
+    const struct route *calls[AUDIT_CALLS]; /* those whose outcome it waits for */
+    unsigned count;
+    struct scope scope;
+    bool has_scope;
+    uint64_t index; /* 0: the call has none, or it is not known */
+    char by[TOKEN_ID_TEXT_BYTES], target[LIMIT_NODE_ID_BYTES], client[TCP_ADDRESS_BYTES];
+};
+
+static void audit_write(struct audit *audit, const struct route *call, const char *outcome)
+{
+    char scope[AUDIT_SCOPE_BYTES];
+    struct log_field fields[7] = {LOG_STR("call", call->path), LOG_STR("outcome", outcome),
+                                  LOG_STR("by", audit->by), LOG_STR("client", audit->client)};
+    unsigned count = 4;
+    if (call->right != ROUTE_ROOT && !audit_log_allows(audit->log, &audit->scope, call->path))
+        return;
+    hash_hex(&audit->scope, SCOPE_BYTES, scope);
+    if (audit->has_scope)
+        fields[count++] = LOG_STR("scope", scope);
+    if (audit->target[0] != '\0')
+        fields[count++] = LOG_STR("target", audit->target);
+    if (audit->index != 0)
+        fields[count++] = LOG_U64("index", audit->index);
+    log_write(LOG_LEVEL_INFO, "audit", fields, count);
+}
+
+static void audit_write_all(struct audit *audit, const char *outcome)
+{
+    for (unsigned i = 0; i < audit->count && log_enabled(LOG_LEVEL_INFO); i++)
+        audit_write(audit, audit->calls[i], outcome);
+    audit->count = 0;
+}
+
+static void audit_on_freed(void *memory)
+{
+    audit_write_all(memory, "unknown");
+}
+
+static struct audit *audit_of(struct request *request)
+{
+    if (request->audit != NULL)
+        return request->audit;
+    struct audit *audit = http_alloc_with_fini(request->http, sizeof(*audit), audit_on_freed);
+    *audit = (struct audit){.log = request->shared->audit_log,
+                            .scope = request->who.scope,
+                            .has_scope = request->route->right != ROUTE_ROOT,
+                            .by = "root"};
+    if (!request->who.is_root)
+        token_id_format(token_id_of(request->token_hash), audit->by);
+    tcp_peer_address(socket_fd(http_socket_of(request->http)), audit->client);
+    return request->audit = audit;
+}
+
+struct audit_search {
+    struct audit *audit;
+    const struct token_id *id;
+};
+
+static int audit_find_scope(struct map *map, MDB_txn *txn, void *arg)
+{
+    const struct audit_search *search = arg;
+    struct apikey_view key;
+    int error = apikey_find_id(txn, map_database(map, MAP_APIKEYS), search->id, &key);
+    search->audit->has_scope = error == 0;
+    if (error == 0)
+        search->audit->scope = key.scope;
+    return error;
+}
+
+/* The target of a command is a scope or an API key. A new key has a hash, and its target only
+ * chooses its scope. */
+void audit_about_command(struct request *request, const struct command *command)
+{
+    if (request->call != NULL || !route_has(request->route, ROUTE_AUDITED))
+        return;
+    struct audit *audit = audit_of(request);
+    const struct slice key = command->apikey_hash.len > 0 ? command->apikey_hash : command->target;
+    if (key.len == SHA256_BYTES || key.len == TOKEN_ID_BYTES)
+        token_id_format(token_id_of(key.data), audit->target);
+    if (audit->has_scope)
+        return;
+    if (command->target.len == TOKEN_ID_BYTES) { /* now, because the call may remove the key */
+        (void)read_now(request_reads(request->shared, PROC_STORAGE), READ_STALE, 0,
+                       audit_find_scope, &(struct audit_search){audit, command->target.data});
+        return;
+    }
+    memcpy(&audit->scope, command->target.len > 0 ? command->target.data : &command->scope,
+           SCOPE_BYTES);
+    audit->has_scope = true;
+}
+
+void audit_about_node(struct request *request, struct slice name)
+{
+    struct audit *audit = audit_of(request);
+    snprintf(audit->target, sizeof(audit->target), "%.*s", (int)name.len, (const char *)name.data);
+}
+
+void audit_begin(struct request *request, const struct route *route)
+{
+    if (!route_has(route, ROUTE_AUDITED))
+        return;
+    struct audit *audit = audit_of(request);
+    for (unsigned i = 0; i < audit->count; i++) {
+        if (strcmp(audit->calls[i]->path, route->path) == 0)
+            return;
+    }
+    CHECK(audit->count < AUDIT_CALLS);
+    audit->calls[audit->count++] = route;
+}
+
+void audit_set_index(const struct request *request, uint64_t index)
+{
+    if (request->audit != NULL)
+        request->audit->index = index;
+}
+
+void audit_end(const struct request *request, unsigned status)
+{
+    if (request->audit == NULL)
+        return;
+    if (status == 200)
+        audit_write_all(request->audit, request->reply.is_replay ? "replayed" : "ok");
+    else if (request->reply.is_outcome_unknown)
+        audit_write_all(request->audit, "unknown");
+    request->audit->count = 0;
+}

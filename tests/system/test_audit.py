@@ -1,0 +1,147 @@
+"""The log says who has changed the cluster, and who has destroyed or handed out data."""
+
+import signal
+from contextlib import closing
+
+import pytest
+
+from harness import routes
+from harness.client import Hung, expect
+from harness.tenants import Tenant
+
+
+@pytest.fixture
+def shop(node):
+    with Tenant(node) as made:
+        yield made
+
+
+def audited(node, send):
+    """The response to a request, and the lines that were logged before it."""
+    since = node.log.size()
+    answer = send()
+    names = ("call", "outcome", "by", "client", "scope", "target", "index")
+    return answer, [
+        {name: line.fields[name] for name in names if name in line.fields}
+        for line in node.log.find("audit", since)
+    ]
+
+
+def line(call, by, answer=None, outcome="ok", **fields):
+    index = {"index": str(answer.index)} if answer else {}
+    return {"call": call, "outcome": outcome, "by": by, "client": "127.0.0.1"} | index | fields
+
+
+def test_every_write_of_root_and_of_aliases_is_audited():
+    for row in routes.rows():
+        if row.right in ("ROOT", "MAIN_KEY") and row.kind in ("WRITE", "SUBSCRIBE"):
+            only_reads = row.path.startswith(("/admin/insight/", "/admin/limits/get"))
+            assert row.has("AUDITED") != only_reads, row.path
+
+
+def test_the_life_of_a_tenant(node):
+    with closing(node.root()) as root:
+
+        def check(path, body, **fields):
+            answer, lines = audited(node, lambda: expect(root.post(path, body), 200))
+            if path.endswith("/create"):
+                fields["target"] = answer.json["id"]
+                fields["scope"] = root.get_path("/limits", scope=answer.json["id"]).json["scope"]
+            assert lines == [line(path, "root", answer, **fields)]
+            return fields.get("target"), fields["scope"]
+
+        check("/admin/api/create", {"key_name": "trial", "limits": {"value_bytes": 1}})
+        first, scope = check("/admin/api/create", {"key_name": "shop"})
+        second, _ = check("/admin/api/create", {"key_name": "more", "scope": first})
+        check("/admin/limits", {"scope": first, "subscribers": 1}, scope=scope)
+        check("/admin/api/revoke", {"id": second}, scope=scope, target=second)
+        check("/admin/api/delete", {"id": first, "data": True}, scope=scope, target=first)
+        assert (
+            audited(node, lambda: expect(root.post("/admin/api/delete", {"id": first}), 404))[1]
+            == []
+        )
+        assert audited(node, lambda: root.get_path("/admin/backup"))[1] == [
+            line("/admin/backup", "root")
+        ]
+        _, lines = audited(node, lambda: root.post("/admin/cluster/transfer", {"id": node.id}))
+        assert lines == [line("/admin/cluster/transfer", "root", target=node.id)]
+
+
+def test_aliases_and_purged_subscribers(node, shop):
+    own = {"by": shop.owner.id, "scope": shop.scope}
+    made, lines = audited(node, lambda: shop.owner.get_path("/alias/set"))
+    assert lines == [line("/alias/set", answer=made, target=made.json["id"], **own)]
+    answer, lines = audited(node, lambda: shop.owner.post("/alias/delete", made.json))
+    assert lines == [line("/alias/delete", answer=answer, target=made.json["id"], **own)]
+    _, lines = audited(node, lambda: shop.token().post("/events/purge", {}))
+    assert lines == [line("/events/purge", **own)]
+    assert made.json["alias"] not in node.log.text()
+
+
+@pytest.mark.parametrize("form", ["alone", "transaction", "pipeline"])
+def test_bulk_deletes_in_each_form(node, shop, form):
+    client = shop.owner
+    for path, body in (
+        ("/delete/prefix", {"prefix": "private"}),
+        ("/delete/prefix", {"prefix": "private", "of": "cache"}),
+        ("/queue/purge", {"key": "private"}),
+        ("/queue/delete", {"key": "private"}),
+        ("/queue/delete", {"key": "private-group"}),
+    ):
+        expect(client.queue_new("private"), 200)
+        expect(client.queue_new("private-group", topics=["t"]), 200)
+        calls = [{"call": path} | body, {"call": "/set", "key": "a", "value": "1"}]
+        send = {
+            "alone": lambda: client.post(path, body),  # noqa: B023
+            "transaction": lambda: client.post("/transaction", {"do": calls}),  # noqa: B023
+            "pipeline": lambda: client.pipeline({"call": path, "body": body})[0],  # noqa: B023
+        }[form]
+        answer, lines = audited(node, send)
+        assert lines == [line(path, client.id, answer, scope=shop.scope)]
+    assert "private" not in node.log.text()
+
+
+def test_a_refused_transaction_has_no_line_and_a_replay_says_so(node, shop):
+    calls = [
+        {"call": "/delete/prefix", "prefix": "a"},
+        {"call": "/check", "key": "x", "exists": True},
+    ]
+    assert (
+        audited(node, lambda: expect(shop.owner.post("/transaction", {"do": calls}), 409))[1] == []
+    )
+    for outcome in ("ok", "replayed"):
+        answer, lines = audited(
+            node, lambda: shop.owner.post("/delete/prefix", {"prefix": "a"}, "k")
+        )
+        assert lines == [line("/delete/prefix", shop.owner.id, answer, outcome, scope=shop.scope)]
+
+
+@pytest.mark.parametrize("client_leaves", [False, True])
+def test_an_unknown_outcome_has_a_line(cluster, node, client_leaves):
+    cluster.set_request_timeout("2s")
+    with closing(node.root(timeout=1 if client_leaves else 30)) as root:
+        node.signal_worker("cacheq", signal.SIGSTOP)
+        try:
+            expect(root.post("/queue/purge", {"key": "q"}), 503, "OUTCOME_UNKNOWN")
+        except Hung:
+            assert client_leaves
+        node.log.wait_for("audit", call="/queue/purge", outcome="unknown", by="root")
+        node.signal_worker("cacheq", signal.SIGCONT)
+    assert len(node.log.find("audit")) == 1
+
+
+def test_a_flood_is_summarized_and_hides_nothing_else(node, shop):
+    with Tenant(node) as other:
+        since = node.log.size()
+        shop.owner.pipeline(*[{"call": "/delete/prefix", "body": {"prefix": "a"}}] * 500)
+        expect(shop.owner.get_path("/alias/set"), 200)
+        expect(other.owner.post("/delete/prefix", {"prefix": "a"}), 200)
+    node.stop()
+    flood = {"call": "/delete/prefix", "scope": shop.scope}
+    lines = len(node.log.find("audit", since, **flood))
+    omitted = sum(
+        int(one.fields["count"]) for one in node.log.find("audit_omitted", since, **flood)
+    )
+    assert lines <= 200 and lines + omitted == 500
+    assert node.log.find("audit", since, call="/alias/set", scope=shop.scope)
+    assert node.log.find("audit", since, call="/delete/prefix", scope=other.scope)
