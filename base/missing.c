@@ -37,10 +37,18 @@ void missing_describe(char out[MISSING_TEXT_BYTES], const struct config *config,
 }
 
 void missing_describe_members(char out[MISSING_TEXT_BYTES], const char *node, const char *list,
-                              uint64_t since_ms)
+                              uint64_t since_ms, bool has_refusals)
 {
     char since[CLOCK_RFC3339_BYTES];
     clock_format_rfc3339(since_ms, since);
+    if (has_refusals) {
+        snprintf(out, MISSING_TEXT_BYTES,
+                 "has had no majority since %s: it has no connection to %s, and peers fail the "
+                 "check of certificates, secret or protocol; correct what peer_refused in the log "
+                 "names",
+                 since, list);
+        return;
+    }
     snprintf(
         out, MISSING_TEXT_BYTES,
         "has had no majority since %s: %s %s; start enough of them with their data, or, if that "

@@ -15,8 +15,9 @@ void missing_list(char out[MISSING_LIST_BYTES], const char *const *names, unsign
  * config->nodes[i]. At least one bit must be set. */
 void missing_describe(char out[MISSING_TEXT_BYTES], const struct config *config, uint64_t nodes);
 /* For a cluster without a majority: "has had no majority since ...: node1 does not answer or ...".
- * node: the reporting node. list: from missing_list. since_ms: wall time. */
+ * node: the reporting node. list: from missing_list. since_ms: wall time. has_refusals: a
+ * peer runs, but no connection to it is accepted, so a new cluster would be the wrong remedy. */
 void missing_describe_members(char out[MISSING_TEXT_BYTES], const char *node, const char *list,
-                              uint64_t since_ms);
+                              uint64_t since_ms, bool has_refusals);
 
 #endif

@@ -68,6 +68,7 @@ struct board_page {
     board_word cluster_limit;
     board_word broken;            /* supervisor */
     board_word minority_since_ms; /* raft */
+    board_word has_refusals;      /* raft */
     board_word log_start;         /* raft */
     /* raft: the voters that are absent */
     _Alignas(BOARD_LINE_BYTES) board_word absent_sequence;
@@ -219,6 +220,17 @@ void board_write_minority_since(struct board *board, uint64_t wall_ms)
 {
     CHECK(board->writable);
     atomic_store_explicit(&board->page->minority_since_ms, wall_ms, memory_order_relaxed);
+}
+
+void board_write_refusals(struct board *board, bool has_refusals)
+{
+    CHECK(board->writable);
+    board_put(&board->page->has_refusals, has_refusals);
+}
+
+bool board_has_refusals(const struct board *board)
+{
+    return board_get(&board->page->has_refusals) != 0;
 }
 
 uint64_t board_minority_since_ms(const struct board *board)

@@ -94,13 +94,15 @@ enum board_lack {
     BOARD_LACKS_LARGE /* the leader must refuse the pieces of large commands */
 };
 
-/* What a state worker knows about damage of its map. Anything but TRUSTED starts a scrub. */
+/* What a state worker knows about damage of its map (procs/worker/health_policy.h). Anything but
+ * TRUSTED and ADOPTED starts a scrub. */
 enum board_health {
     BOARD_MAP_TRUSTED,
     BOARD_MAP_UNVERIFIED, /* it has no checksum yet, or was too large to verify at the start */
     BOARD_MAP_DAMAGED,    /* it serves until raft has verified a source for a rebuild */
-    BOARD_MAP_REBUILT,    /* raft has had a damaged one replaced by it; not verified yet */
-    BOARD_MAP_REPLACED    /* the same by its worker alone, so the siblings have kept their maps */
+    BOARD_MAP_REBUILT,    /* it has replaced a damaged one, and is not verified yet */
+    BOARD_MAP_REPLACED,   /* the same, but the siblings may hold outcomes of the damaged one */
+    BOARD_MAP_ADOPTED     /* a rebuilt one has failed its check, and stays in use */
 };
 
 struct board;
@@ -136,6 +138,8 @@ void board_write_caught_up(struct board *board, uint64_t index);
 void board_forget_log(struct board *board);
 /* The wall time since which the standing is MINORITY. */
 void board_write_minority_since(struct board *board, uint64_t wall_ms);
+/* Whether connections to peers keep failing at certificates, the secret or the protocol. */
+void board_write_refusals(struct board *board, bool has_refusals);
 /* The committed log has no entry for this worker after `from` and up to `to`. */
 void board_write_passed(struct board *board, enum proc worker, uint64_t from, uint64_t to);
 /* The voters that this node cannot reach, from missing_list. */
@@ -235,6 +239,7 @@ uint64_t board_cluster_limit(const struct board *board);
 uint64_t board_date_ms(const struct board *board);
 bool board_has_date(const struct board *board);
 uint64_t board_minority_since_ms(const struct board *board);
+bool board_has_refusals(const struct board *board);
 /* False: no voter is known to be absent. */
 bool board_read_absent(const struct board *board, char out[MISSING_LIST_BYTES]);
 int64_t board_date_shift_ms(const struct board *board);

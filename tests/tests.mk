@@ -67,11 +67,11 @@ $(BUILD)/tests/insid: $(BUILD)/insid
 	@mkdir -p $(@D)
 	$(Q)ln -f $< $@
 # Libraries that tests preload into workers.
-PRELOADS := $(BUILD)/tests/turns.so $(BUILD)/tests/slow_sync.so
+PRELOADS := $(BUILD)/tests/turns.so $(BUILD)/tests/slow_sync.so $(BUILD)/tests/bad_reads.so
 $(PRELOADS): $(BUILD)/tests/%.so: tests/fake/%.c $(BUILD)/flags
 	@mkdir -p $(@D)
 	$(call say,LD,$@)
-	$(Q)$(CC) -std=gnu17 -D_GNU_SOURCE $(WARN) -O2 -fPIC -shared -o $@ $<
+	$(Q)$(CC) -std=gnu17 -D_GNU_SOURCE $(WARN) -O2 -U_FORTIFY_SOURCE -fPIC -shared -o $@ $<
 fakes: $(BUILD)/tests/insid $(FAKES) $(PRELOADS)
 
 # ---- unit tests: one Criterion program per layer, linked with that layer and what is below it --

@@ -4,7 +4,9 @@
  * proves that the log had them. Recovery cannot know that: it takes a lost end for a torn write.
  */
 #include <inttypes.h>
+#include <sys/param.h>
 
+#include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
 #include "procs/raft/recovery/damage.h"
@@ -19,12 +21,34 @@ void replica_give_up(struct replica *replica, int error)
     process_exit(replica->process, is_final ? PROC_EXIT_STOP_NODE : 1);
 }
 
+/* ---- entries that cannot be read ---- */
+
+/* Every start finds the damage again, so it needs no mark. A start also knows whether a snapshot
+ * covers it, and waits for a read error to pass (recovery/opening.h). */
 void replica_fail_read(struct replica *replica, int error)
 {
-    if (error == E_CORRUPT && replica->group.members.count >= REJOIN_MEMBERS)
-        rejoin_record(replica->process, DAMAGE_LOST,
-                      "a segment is damaged; log_not_readable names it");
-    replica_give_up(replica, error);
+    replica_give_up(replica, error == E_CORRUPT ? E_IO : error);
+}
+
+bool replica_may_read(struct replica *replica, uint64_t first_index)
+{
+    return first_index > replica->unreadable.index ||
+           loop_now_ns(replica->loop) >= replica->unreadable.retry_ns;
+}
+
+/* The core may be in a step, so replica_consider_snapshot does the rest. */
+void replica_note_unreadable(struct replica *replica, const struct raft_message *append, int error)
+{
+    struct replica_unreadable *unreadable = &replica->unreadable;
+    const uint64_t commit_index = replica->streams.commit_index;
+    if (append->append.prev_index >= commit_index)
+        replica_fail_read(replica, error); /* no snapshot can replace these entries */
+    if (unreadable->index == 0)
+        scrub_soon(&replica->scrub);
+    unreadable->index =
+        MAX(unreadable->index, MIN(append->append.prev_index + append->append.count, commit_index));
+    unreadable->retry_ns = loop_now_ns(replica->loop) + NS_PER_S;
+    loop_run_again(replica->loop);
 }
 
 /* ---- the maps ---- */

@@ -15,6 +15,7 @@
 #include "procs/raft/members/discard.h"
 #include "procs/raft/members/found_once.h"
 #include "procs/raft/recovery/damage.h"
+#include "procs/raft/recovery/opening.h"
 #include "procs/raft/recovery/recovery.h"
 #include "procs/raft/recovery/recovery_log.h"
 #include "procs/raft/recovery/rejoin.h"
@@ -47,19 +48,17 @@ static int replica_make_folder(const struct node_paths *paths)
 static void replica_open_log(struct replica *replica, struct wal_state *state)
 {
     const struct node_paths *paths = &replica->process->paths;
-    const struct wal_options options = {.folder = paths->log,
-                                        .node = replica->process->node,
-                                        .progress = replica_on_progress,
-                                        .arg = replica};
+    bool is_damaged;
     if (replica_make_folder(paths) != 0) {
         LOG_ERROR("log_not_made", LOG_STR("folder", paths->log), LOG_ERRNO(errno));
         replica_give_up(replica, E_IO);
     }
     rejoin_if_recorded(replica->process, replica->board);
-    int error = wal_open(&replica->wal, &options, state);
+    int error = opening_log(replica->process, &replica->wal, state, &is_damaged);
     if (error == 0)
         return;
-    rejoin_if_damaged(replica->process, replica->board, error);
+    if (is_damaged)
+        rejoin_if_damaged(replica->process, replica->board, error);
     replica_give_up(replica, error);
 }
 
@@ -164,7 +163,7 @@ static void replica_miss_snapshots(struct replica *replica, const struct wal_sta
     if (is_alone) {
         LOG_ERROR("snapshots_missing", LOG_STR("reason", reason), LOG_STR("folder", folder),
                   LOG_U64("first_index", state->base_index + 1));
-        replica_give_up(replica, E_CORRUPT);
+        replica_give_up(replica, replica->snapshots.list.has_unreadable ? E_IO : E_CORRUPT);
     }
     LOG_WARN("snapshots_missing", LOG_STR("reason", reason), LOG_STR("folder", folder),
              LOG_U64("first_index", state->base_index + 1));
@@ -217,12 +216,15 @@ static void replica_find_base(struct replica *replica, struct wal_state *state,
 static void replica_open_snapshots(struct replica *replica, const struct wal_state *state)
 {
     struct snapshots_options options = {.folder = replica->process->paths.snapshots,
+                                        .log_folder = replica->process->paths.log,
                                         .log_bytes =
                                             replica->process->config.raft.snapshot_log_bytes};
+    struct snapshot_list list = {0};
     replica_hook_snapshots(replica, &options.hooks);
-    int error = snapshots_open(&replica->snapshots, &options, state->identity.cluster);
+    int error = opening_snapshots(replica->process, state->identity.cluster, &list);
     if (error != 0)
         replica_give_up(replica, error);
+    snapshots_init(&replica->snapshots, &options, &list);
 }
 
 struct replica_loader {

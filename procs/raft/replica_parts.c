@@ -29,6 +29,7 @@ static void replica_set_standing(void *arg, enum board_standing standing, uint64
 {
     struct replica *replica = arg;
     replica_publish_absent(replica);
+    board_write_refusals(replica->board, peers_are_refused(replica->peers));
     if (replica->lease.standing == standing && replica->lease.missing == missing)
         return;
     if (standing == BOARD_STANDING_MINORITY && replica->lease.standing != standing)

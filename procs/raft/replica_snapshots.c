@@ -7,6 +7,8 @@
 #include "base/log.h"
 #include "procs/raft/replica_state.h"
 
+#define REPLICA_STRANDED_NS (10 * NS_PER_S)
+
 /* ---- making ---- */
 
 static bool replica_on_snapshot_begins(void *arg, struct snapshot *out)
@@ -93,6 +95,8 @@ static void replica_on_snapshot_made(void *arg)
     if (replica->group.is_sealed)
         process_exit(replica->process,
                      1); /* the next start continues the founding (recovery_log.h) */
+    wal_repeat_hard_state(replica->wal); /* see wal_salvage.h */
+    loop_run_again(replica->loop);
     replica_cut_log(replica, replica_floor(replica));
     snapshot_intake_on_newest(&replica->intake);
     snapshot_recipients_on_newest(&replica->recipients);
@@ -120,6 +124,46 @@ void replica_hook_snapshots(struct replica *replica, struct snapshots_hooks *hoo
                                       .arg = replica};
 }
 
+/* ---- what cannot be read ---- */
+
+/* Only the core forgets the entries, so that it sends a snapshot instead. The files stay as they
+ * are, because the error may pass. */
+static void replica_skip_unreadable(struct replica *replica)
+{
+    const struct snapshot *newest = snapshots_newest(&replica->snapshots);
+    if (replica->unreadable.index <= raft_base_index(replica->raft)) {
+        replica->unreadable.index = 0;
+    } else if (!newest || newest->index < replica->unreadable.index) {
+        replica->snapshots.is_wanted = true;
+    } else if (newest->index <= replica->streams.commit_index) {
+        struct raft_event event = {.kind = RAFT_EVENT_SNAPSHOT_MADE,
+                                   .snapshot_made = {newest->index, newest->index}};
+        replica_step(replica, &event);
+        loop_run_again(replica->loop);
+    }
+}
+
+/* The node needs a snapshot that it has set aside as unreadable, and no other node sends one: they
+ * may all have the same fault. A start checks that snapshot again. */
+static void replica_retry_snapshots(struct replica *replica)
+{
+    const struct group *group = &replica->group;
+    const uint64_t now_ns = loop_now_ns(replica->loop);
+    const bool is_stranded =
+        replica->snapshots.list.has_unreadable &&
+        (group->members.count == 0 || worker_streams_lacks_snapshot(&replica->streams)) &&
+        !snapshot_receive_is_busy(&replica->intake.receive);
+    if (!is_stranded) {
+        replica->stranded_since_ns = 0;
+    } else if (replica->stranded_since_ns == 0) {
+        replica->stranded_since_ns = now_ns;
+    } else if (now_ns - replica->stranded_since_ns >= REPLICA_STRANDED_NS) {
+        replica->stranded_since_ns = 0;
+        LOG_WARN("raft_restarts", LOG_STR("reason", "trying an unreadable snapshot again"));
+        handover_begin(&replica->handover, true);
+    }
+}
+
 /* ---- when to make one, and the space for it ---- */
 
 void replica_consider_snapshot(struct replica *replica)
@@ -134,6 +178,8 @@ void replica_consider_snapshot(struct replica *replica)
         space.log_bytes = wal_kept_bytes(replica->wal);
         space.is_full = disk->state == DISK_FULL;
     }
+    replica_skip_unreadable(replica);
+    replica_retry_snapshots(replica);
     scrub_turn(&replica->scrub);
     snapshots_consider(&replica->snapshots, &space);
     if (replica->snapshots.freeing.is_urgent)
@@ -163,7 +209,7 @@ static void replica_lack_snapshot(struct replica *replica, enum proc worker, uin
                   LOG_U64("first_index", wal_first_index(replica->wal)),
                   LOG_STR("reason", "no usable snapshot reaches the beginning of the log"));
     if (is_alone)
-        replica_give_up(replica, E_CORRUPT);
+        replica_give_up(replica, replica->snapshots.list.has_unreadable ? E_IO : E_CORRUPT);
     snapshot_intake_ask(&replica->intake);
     loop_timer_set(replica->loop, &replica->load_timer, now_ns + REPLICA_LOAD_NS);
 }
@@ -212,6 +258,8 @@ void replica_on_worker_loaded(void *arg, enum proc worker, uint64_t index, int e
         worker_streams_offer_snapshot(&replica->streams);
         return;
     }
+    if (error == E_IO) /* finds out whether it is a read error that lasts */
+        snapshots_verify(&replica->snapshots, index, true);
     /* For example there was no space, and there may be soon. */
     loop_timer_set(replica->loop, &replica->load_timer,
                    loop_now_ns(replica->loop) + REPLICA_LOAD_NS);

@@ -123,6 +123,10 @@ struct replica {
         unsigned awaited;    /* workers that have not reported yet, as PROC_WORKER_BIT */
         bool may_be_old;     /* the log has the mark DAMAGE_OLD_MAPS, so maps prove nothing */
     } maps;
+    struct replica_unreadable {
+        uint64_t index; /* the core must stop sending entries up to here; 0: none */
+        uint64_t retry_ns;
+    } unreadable;
 
     /* replica_metrics.c */
     struct {
@@ -140,6 +144,7 @@ struct replica {
     /* replica_snapshots.c */
     uint64_t installing; /* index of the snapshot that the log is being reset to; 0: none */
     struct loop_timer load_timer;
+    uint64_t stranded_since_ns;          /* see replica_retry_snapshots; 0: it is not */
     struct log_limit lack_log_limit;     /* throttles log lines about a missing snapshot */
     char load_path[SNAPSHOT_PATH_BYTES]; /* the file that a worker has to load */
 };
@@ -220,8 +225,12 @@ int replica_members_at(struct replica *replica, uint64_t config_index, struct me
 
 /* Logs the error and ends the process. */
 _Noreturn void replica_give_up(struct replica *replica, int error);
-/* The same for an error of wal_read. After damage, the next process rejoins the cluster. */
+/* The same for an error of wal_read, in entries that this node needs. The next process decides. */
 _Noreturn void replica_fail_read(struct replica *replica, int error);
+/* The entries of this APPEND cannot be read. If they are committed, the peer gets a snapshot
+ * instead, and a scrub decides about the files. replica_may_read paces further attempts. */
+void replica_note_unreadable(struct replica *replica, const struct raft_message *append, int error);
+bool replica_may_read(struct replica *replica, uint64_t first_index);
 /* These three end the process if they find damage (recovery/rejoin.h). */
 void replica_expect_maps(struct replica *replica, const struct wal_state *state); /* at the start */
 void replica_on_worker_resumes(void *arg, enum proc worker, const struct msg_resume *resume);

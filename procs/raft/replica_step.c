@@ -33,19 +33,17 @@ static bool replica_take_members(const struct wal_entry *entry, void *arg)
     return false;
 }
 
-/* If the log no longer holds the config entry, the newest snapshot has the same members. */
+/* The log may no longer hold the config entry, or be damaged there. So the snapshot comes first. */
 int replica_members_at(struct replica *replica, uint64_t config_index, struct members *out)
 {
     struct replica_members_read read = {.out = out};
     const struct snapshot *newest = snapshots_newest(&replica->snapshots);
-    if (config_index >= wal_first_index(replica->wal)) {
-        int error = wal_read(replica->wal, config_index, 1, replica_take_members, &read);
-        return error != 0 ? error : read.error;
+    if (newest && newest->config_index == config_index) {
+        *out = newest->members;
+        return 0;
     }
-    if (!newest || newest->config_index != config_index)
-        return E_NOT_FOUND;
-    *out = newest->members;
-    return 0;
+    int error = wal_read(replica->wal, config_index, 1, replica_take_members, &read);
+    return error != 0 ? error : read.error;
 }
 
 /* ---- duty 2: the write ---- */
@@ -169,7 +167,7 @@ static void replica_publish(struct replica *replica, const struct raft_update *u
 
 /* ---- duties 4 and 6 ---- */
 
-/* 0, or E_NOT_FOUND: the log was overridden in the meantime, and the message is void. */
+/* After an error the message is void. E_NOT_FOUND: the log was overridden in the meantime. */
 static int replica_pack(struct replica *replica, struct pack *pack,
                         const struct raft_message *message)
 {
@@ -177,9 +175,11 @@ static int replica_pack(struct replica *replica, struct pack *pack,
         peer_raft_pack(pack, message);
         return 0;
     }
+    if (message->append.count > 0 && !replica_may_read(replica, message->append.prev_index + 1))
+        return E_BUSY;
     int error = peer_append_pack(pack, message, replica->wal);
     if (error != 0 && error != E_NOT_FOUND)
-        replica_fail_read(replica, error);
+        replica_note_unreadable(replica, message, error);
     return error;
 }
 

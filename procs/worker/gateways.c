@@ -31,7 +31,7 @@ static void gateways_on_up(void *arg, const struct link_peer *peer)
 static void gateways_repair_map(struct worker *worker, const char *reason)
 {
     board_count_repair(worker->board, worker->kind->proc);
-    worker_note_repair(worker);
+    (void)worker_note_health(worker, HEALTH_DISCARDED, NULL);
     worker_restart_empty(worker, reason);
 }
 

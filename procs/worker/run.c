@@ -174,19 +174,14 @@ static void worker_on_replaced(void *arg)
         board_raise_generation(worker->board, worker->kind->proc);
 }
 
-static void worker_on_damaged(void *arg)
+static void worker_on_damaged(void *arg, bool was_at_rest)
 {
-    worker_note_repair(arg);
+    (void)worker_note_health(arg, was_at_rest ? HEALTH_DISCARDED_AT_REST : HEALTH_DISCARDED, NULL);
 }
 
 static void worker_on_unverified(void *arg)
 {
-    struct worker *worker = arg;
-
-    if (board_read_health(worker->board, worker->kind->proc) != BOARD_MAP_TRUSTED)
-        return;
-    LOG_INFO("map_unverified", LOG_STR("folder", worker->folder));
-    board_write_health(worker->board, worker->kind->proc, BOARD_MAP_UNVERIFIED);
+    (void)worker_note_health(arg, HEALTH_UNCHECKED, NULL);
 }
 
 /* Continues the run of the worker's earlier processes, or begins a new one (store.h). */

@@ -97,9 +97,9 @@ bool siblings_apply(struct worker *worker, const struct backlog_item *first)
     const bool agrees = verdicts_pass(&worker->verdicts, entry);
     if (!agrees) /* the state hashes will show who is wrong */
         LOG_ERROR("verdicts_differ", LOG_U64("index", entry->index));
-    if ((!agrees || step == VERDICTS_VETO) &&
-        board_read_health(worker->board, worker->kind->proc) == BOARD_MAP_REPLACED)
-        (void)worker_report_damage(worker, "the damaged map may have decided a transaction");
+    if (!agrees || step == VERDICTS_VETO)
+        (void)worker_note_health(worker, HEALTH_VETOED,
+                                 "the damaged map may have decided a transaction");
     FAILPOINT_OF("shared_applied", self);
     return true;
 }

@@ -34,7 +34,7 @@ void worker_fail(struct worker *worker, const char *what, int error)
     LOG_ERROR("worker_failed", LOG_STR("call", what), LOG_STR("error", error_text(error)),
               LOG_U64("applied_index", worker->applier.last_index));
     if (error == E_CORRUPT) {
-        worker_note_repair(worker);
+        (void)worker_note_health(worker, HEALTH_DISCARDED, NULL);
         worker_give_up_map(worker, "corrupt");
     }
     process_exit(&worker->process, 1);
@@ -137,28 +137,41 @@ void worker_open_applier(struct worker *worker)
              LOG_U64("sessions", sessions_count(worker->applier.sessions)));
 }
 
-int worker_report_damage(struct worker *worker, const char *reason)
+enum board_health worker_note_health(struct worker *worker, enum health_event event,
+                                     const char *reason)
 {
-    LOG_ERROR("map_check_failed", LOG_STR("folder", worker->folder), LOG_STR("reason", reason));
-    board_write_health(worker->board, worker->kind->proc, BOARD_MAP_DAMAGED);
-    return E_CORRUPT;
+    const enum board_health before = board_read_health(worker->board, worker->kind->proc);
+    const enum board_health health = health_next_state(before, event);
+
+    if (event == HEALTH_DISCARDED || event == HEALTH_DISCARDED_AT_REST)
+        metric_add(&metrics->map_repairs_total, 1);
+    if (health == before)
+        return health;
+    if (health == BOARD_MAP_UNVERIFIED)
+        LOG_INFO("map_unverified", LOG_STR("folder", worker->folder));
+    if (health == BOARD_MAP_DAMAGED)
+        LOG_ERROR("map_check_failed", LOG_STR("folder", worker->folder), LOG_STR("reason", reason));
+    if (health == BOARD_MAP_ADOPTED) {
+        LOG_ERROR("map_repair_failed", LOG_STR("folder", worker->folder),
+                  LOG_STR("reason",
+                          "the rebuilt map does not match its checksum either, and stays in use"));
+        metric_add(&metrics->repair_failures_total, 1);
+    }
+    board_write_health(worker->board, worker->kind->proc, health);
+    return health;
 }
 
-void worker_note_repair(struct worker *worker)
+int worker_report_damage(struct worker *worker, const char *reason)
 {
-    metric_add(&metrics->map_repairs_total, 1);
-    board_write_health(worker->board, worker->kind->proc, BOARD_MAP_REPLACED);
+    (void)worker_note_health(worker, HEALTH_UNREADABLE, reason);
+    return E_CORRUPT;
 }
 
 void worker_note_new_map(struct worker *worker)
 {
-    enum board_health health = board_read_health(worker->board, worker->kind->proc);
-
-    if (health == BOARD_MAP_DAMAGED)
-        health = BOARD_MAP_REBUILT;
-    else if (health == BOARD_MAP_TRUSTED || health == BOARD_MAP_UNVERIFIED)
-        health = map_has_checksum(worker->map) ? BOARD_MAP_TRUSTED : BOARD_MAP_UNVERIFIED;
-    board_write_health(worker->board, worker->kind->proc, health);
+    (void)worker_note_health(worker, HEALTH_NEW_MAP, NULL);
+    if (!map_has_checksum(worker->map))
+        (void)worker_note_health(worker, HEALTH_UNCHECKED, NULL);
 }
 
 void worker_release_readers(struct worker *worker)

@@ -4,6 +4,7 @@
 
 #include "base/path.h"
 #include "procs/worker/apply/worker_kind.h"
+#include "procs/worker/health_policy.h"
 
 struct loop *worker_loop(struct worker *worker);
 struct link *worker_gateway_link(struct worker *worker, unsigned gateway);
@@ -30,12 +31,13 @@ void worker_open_applier(struct worker *worker); /* over worker->map */
 void worker_note_new_map(struct worker *worker); /* shows its health on the board */
 void worker_resume(struct worker *worker);       /* asks raft for the stream, if the link is up */
 
-/* Returns E_CORRUPT. The map may be the only copy of its data, so it stays until raft has verified
- * a source for a rebuild (procs/raft/snapshots/scrub.h). That includes the siblings' maps, if they
- * have outcomes of shared transactions. */
-int worker_report_damage(struct worker *worker, const char *reason);
-/* The worker is about to discard a damaged map that cannot wait for that. A scrub follows. */
-void worker_note_repair(struct worker *worker);
+/* The only writer of the map's health: logs and counts the change, and returns the new state. An
+ * event that can lead to DAMAGED needs a reason. Such a map may be the only copy of its data, so it
+ * stays until raft has verified a source for a rebuild (procs/raft/snapshots/scrub.h). That
+ * includes the siblings' maps, if they have outcomes of shared transactions. */
+enum board_health worker_note_health(struct worker *worker, enum health_event event,
+                                     const char *reason);
+int worker_report_damage(struct worker *worker, const char *reason); /* UNREADABLE; E_CORRUPT */
 
 /* Asks raft to propose a command of this worker, without a session. The command may get lost or be
  * applied twice, so that must do no harm. is_for_all: every state worker applies it. Returns

@@ -17,7 +17,6 @@
 #include "procs/worker/worker.h"
 #include "procs/worker/worker_compaction.h"
 #include "shm/map/map_crashes.h"
-#include "shm/metrics.h"
 
 #define LOADING_WAIT_NS NS_PER_S /* interval between two checks for space */
 
@@ -49,24 +48,18 @@ static void making_run(struct helper_job *job)
     map_crashes_set_reading(NULL);
 }
 
-/* Returns the result of a copy that has ended. If even a rebuilt map differs from its checksum, the
- * cause may be a bug that all nodes have. Then they must not all stop making snapshots. */
+/* Returns the result of a copy that has ended. */
 static int making_judge(struct worker *worker, struct snapshot_copy *copy)
 {
     if (copy->error == E_CORRUPT)
         return worker_report_damage(worker, "records are missing, unreadable or out of order");
     if (copy->error != 0)
         return copy->error;
-    if (map_copy_differs(copy->state)) {
-        if (board_read_health(worker->board, worker->kind->proc) != BOARD_MAP_REBUILT)
-            return worker_report_damage(worker, "the records do not match their checksum");
-        LOG_ERROR("map_repair_failed", LOG_STR("folder", worker->folder),
-                  LOG_STR("reason",
-                          "the rebuilt map does not match its checksum either, and stays in use"));
-        metric_add(&metrics->repair_failures_total, 1);
-    }
+    const enum health_event event = map_copy_differs(copy->state) ? HEALTH_MISMATCH : HEALTH_PASSED;
+    if (worker_note_health(worker, event, "the records do not match their checksum") ==
+        BOARD_MAP_DAMAGED)
+        return E_CORRUPT;
     map_copy_adopt(copy->state);
-    board_write_health(worker->board, worker->kind->proc, BOARD_MAP_TRUSTED);
     store_forget_damaged(place_folder(worker, true));
     return 0;
 }

@@ -85,6 +85,20 @@ def test_a_wrong_outcome_does_not_survive_in_other_maps(cluster, node, expected,
     assert account(node) == (b"empty" if expected == RIGHT else RIGHT)
 
 
+def test_a_map_that_was_damaged_at_rest_is_rebuilt_once_and_alone(cluster, node):
+    cluster.allow("event=map_check_failed")
+    calls = [
+        {"call": "/check", "key": "account", "value": "another"},
+        {"call": "/cache/set", "key": "receipt", "value": "paid in full", "ttl": 600},
+    ]
+    with closing(node.root()) as root:
+        expect(root.post("/transaction", {"do": calls}), 409)
+    assert node.stop() == 0
+    damage.replace(damage.map_file(node), RIGHT, WRONG)
+    node.start().log.wait_for("scrub_done", repairs=1)
+    assert len(node.log.find("map_discarded")) == 1
+
+
 def test_a_damaged_saved_map_is_kept_until_its_rebuild_has_succeeded(cluster, node):
     cluster.allow("event=(map_check_failed|snapshots?_(damaged|missing)|raft_failed|child_gave_up)")
     cut_log(node)
@@ -225,6 +239,23 @@ def test_a_damaged_log_is_repaired_before_a_start_refuses_it(cluster, node):
     assert node.scrub().stdout == CLEAN
     node.kill()
     assert account(node.start()) == RIGHT
+
+
+@pytest.mark.parametrize("writes_on", [False, True], ids=["last-entry", "older-entry"])
+def test_damage_that_a_snapshot_covers_stops_no_start(cluster, node, writes_on):
+    cluster.allow("event=log_refused")
+    back_up(node)
+    if writes_on:
+        with closing(node.root()) as root:
+            expect(root.set("newer", "kept"), 200)
+    node.kill()
+    (segment,) = wal.segments(node)
+    segment.flip_bit(damage.read(Path(segment.path)).rindex(RIGHT))
+    assert account(node.start()) == RIGHT
+    with closing(node.root()) as root:
+        assert root.get("newer").status == (200 if writes_on else 404)
+    assert damage.counted(node, "log_repairs_total") == 1
+    assert node.scrub().stdout == CLEAN
 
 
 def test_files_that_come_and_go_during_a_scrub_are_no_damage(make_cluster):

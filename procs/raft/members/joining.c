@@ -60,7 +60,8 @@ static void joining_log_minority(struct joining *joining, const char *absent)
     if (now_ns - joining->minority.since_ns < JOINING_WAIT_NS ||
         !log_limit_allows(&joining->minority.log_limit, now_ns, JOINING_LOG_NS))
         return;
-    missing_describe_members(text, joining->options.node, absent, joining->minority.since_ms);
+    missing_describe_members(text, joining->options.node, absent, joining->minority.since_ms,
+                             peers_are_refused(joining->options.peers));
     LOG_WARN("majority_lost", LOG_STR("reason", text));
 }
 

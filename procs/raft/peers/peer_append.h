@@ -16,7 +16,7 @@
 #define PEER_APPEND_ENTRIES 4096 /* in one message; the core sends no more than 1024 */
 
 /* 0, or E_NOT_FOUND: the log does not hold these entries any more, the message is to be dropped
- * (core/raft.h: last_term). E_CORRUPT, E_IO: the log is not to be used any further. After an error
+ * (core/raft.h: last_term). E_CORRUPT, E_IO: they cannot be read. After an error
  * the pack is to be given up. */
 int peer_append_pack(struct pack *pack, const struct raft_message *message, struct wal *wal);
 

@@ -26,6 +26,8 @@ void peers_note_fault(struct peers *peers, enum peer_fault fault, const char *wh
                       const char *detail)
 {
     peers->faults[fault].count++;
+    if (fault == PEER_FAULT_TLS || fault == PEER_FAULT_FORGED || fault == PEER_FAULT_VERSION)
+        peers->refused_until_ns = clock_boot_ns() + PEERS_LOG_MS * NS_PER_MS;
     if (!log_limit_allows(&peers->faults[fault].log_limit, clock_boot_ns(),
                           PEERS_LOG_MS * NS_PER_MS))
         return;
@@ -39,6 +41,11 @@ void peers_note_fault(struct peers *peers, enum peer_fault fault, const char *wh
 uint64_t peers_faults(const struct peers *peers, enum peer_fault fault)
 {
     return peers->faults[fault].count;
+}
+
+bool peers_are_refused(const struct peers *peers)
+{
+    return clock_boot_ns() < peers->refused_until_ns;
 }
 
 void peers_note_refused(struct peers *peers, const struct peer *from)

@@ -131,6 +131,7 @@ struct peers {
         uint64_t count, logged_count;
         struct log_limit log_limit; /* of log lines */
     } faults[PEER_FAULTS];
+    uint64_t refused_until_ns; /* see peers_are_refused */
     uint64_t frames_sent;
 };
 

@@ -91,7 +91,9 @@ int recovery_finish(const struct node_paths *paths)
                     : recovery_replace(paths, RECOVERY_FOLDER "/snapshots", paths->snapshots);
     }
     error = error != 0 ? error : recovery_remove(paths);
-    if (error == 0 && recovery_has_log(paths) && unlink(paths->restoring) != 0 && errno != ENOENT)
+    /* A failing volume refuses even to remove what does not exist. */
+    if (error == 0 && recovery_has_log(paths) && access(paths->restoring, F_OK) == 0 &&
+        unlink(paths->restoring) != 0)
         error = recovery_failed(paths->restoring, E_IO);
     return error;
 }

@@ -16,6 +16,7 @@
 #include "procs/raft/members/group.h"
 #include "procs/raft/members/recovery_id.h"
 #include "procs/raft/recovery/inquiry.h"
+#include "procs/raft/recovery/opening.h"
 #include "procs/raft/recovery/recovery.h"
 #include "procs/raft/recovery/seal.h"
 #include "procs/raft/recovery/survivors.h"
@@ -75,18 +76,14 @@ static int recovery_log_choose(struct recovery_log *old)
 
 static int recovery_log_open(struct recovery_log *old, struct process *process)
 {
-    const struct wal_options options = {.folder = process->paths.log,
-                                        .node = process->node,
-                                        .progress = recovery_progress,
-                                        .arg = process};
+    bool is_damaged;
     *old = (struct recovery_log){.process = process};
-    int error = wal_open(&old->wal, &options, &old->state);
+    int error = opening_log(process, &old->wal, &old->state, &is_damaged);
     if (error == 0 &&
         (!group_is_cluster(old->state.identity.cluster) || old->state.last_index == 0))
         error = E_NOT_FOUND;
     error = error != 0 ? error
-                       : snapshot_store_open(process->paths.snapshots, old->state.identity.cluster,
-                                             &old->snapshots);
+                       : opening_snapshots(process, old->state.identity.cluster, &old->snapshots);
     return error != 0 ? error : recovery_log_choose(old);
 }
 

@@ -35,25 +35,27 @@ static void scrub_schedule(struct scrub *scrub, uint64_t last_s)
 
 static void scrub_on_due(void *arg)
 {
-    struct scrub *scrub = arg;
-    scrub->is_due = true;
+    scrub_soon(arg);
 }
 
 /* ---- the result ---- */
 
-static uint64_t scrub_count(size_t offset)
+static void scrub_note_log_repairs(struct scrub *scrub, unsigned count)
 {
-    uint64_t count;
-    metrics_sum(metrics_page(), offset, 1, &count);
-    return count;
+    scrub->run.result.log_repairs += count;
+    metric_add(&metrics->log_repairs_total, count);
 }
 
-#define SCRUB_COUNT(name) scrub_count(offsetof(struct metrics, name))
-
-static uint64_t scrub_count_repairs(void)
+/* Notes the health of all maps, and returns whether one has to be checked or rebuilt. */
+static bool scrub_note_maps(struct scrub *scrub)
 {
-    return SCRUB_COUNT(map_repairs_total) + SCRUB_COUNT(snapshot_repairs_total) +
-           SCRUB_COUNT(log_repairs_total);
+    bool awaits = false;
+    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
+        const enum board_health health = board_read_health(scrub->options.board, worker);
+        scrub_result_note_map(&scrub->run.result, worker, health);
+        awaits |= scrub_result_awaits_map(health);
+    }
+    return awaits;
 }
 
 static void scrub_answer(struct scrub *scrub, enum proc_control result)
@@ -78,16 +80,15 @@ static void scrub_fail(struct scrub *scrub, const char *reason)
 
 static void scrub_finish(struct scrub *scrub)
 {
-    const uint64_t repairs = scrub_count_repairs() - scrub->run.repairs;
-    const uint64_t now_s = clock_wall_ms() / 1000;
+    struct scrub_result *result = &scrub->run.result;
+    result->snapshot_repairs =
+        scrub->options.snapshots->set_aside_count - scrub->run.set_aside_count;
+    const uint64_t repairs = scrub_result_repairs(result), now_s = clock_wall_ms() / 1000;
+    const char *failure = scrub_result_failure(result);
     char path[WAL_NAME_BYTES];
     scrub->state = SCRUB_IDLE;
-    if (!scrub->run.has_read_all) {
-        scrub_fail(scrub, "a file could not be checked");
-        return;
-    }
-    if (SCRUB_COUNT(repair_failures_total) > scrub->run.failures + scrub->run.has_failed) {
-        scrub_fail(scrub, "a rebuilt map has failed its check");
+    if (failure) {
+        scrub_fail(scrub, failure);
         return;
     }
     scrub_path(path, scrub, SCRUB_MARK);
@@ -102,12 +103,12 @@ static void scrub_finish(struct scrub *scrub)
 
 /* ---- repairs ---- */
 
-static unsigned scrub_count_maps(const struct scrub *scrub, enum board_health health)
+static bool scrub_has_damaged_map(const struct scrub *scrub)
 {
-    unsigned count = 0;
+    bool has = false;
     for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
-        count += board_read_health(scrub->options.board, worker) == health;
-    return count;
+        has |= board_read_health(scrub->options.board, worker) == BOARD_MAP_DAMAGED;
+    return has;
 }
 
 /* The newest snapshot, if it is verified and has everything up to this index. */
@@ -123,7 +124,7 @@ static uint64_t scrub_repair_log(struct scrub *scrub)
     const struct scrub_options *options = &scrub->options;
     uint64_t index;
     if (!wal_find_damage(options->wal, &index)) {
-        metric_add(&metrics->log_repairs_total, scrub->run.log_is_damaged);
+        scrub_note_log_repairs(scrub, scrub->run.log_is_damaged);
         scrub->run.log_is_damaged = false;
         return wal_first_index(options->wal) - 1;
     }
@@ -151,7 +152,7 @@ static void scrub_fetch_source(struct scrub *scrub, uint64_t index)
     if (group_leads(options->group) && !scrub->run.has_handed_over)
         scrub->run.has_handed_over =
             options->hooks.hand_over(options->hooks.arg, RAFT_NONE) == RAFT_TAKEN;
-    options->intake->wanted_index = MAX(index, 1);
+    snapshot_intake_want(options->intake, MAX(index, 1));
     snapshot_intake_ask(options->intake);
 }
 
@@ -164,7 +165,7 @@ static void scrub_repair_maps(struct scrub *scrub, uint64_t index)
         scrub_fetch_source(scrub, index);
         return;
     }
-    if (scrub->run.log_is_damaged || !scrub->run.has_read_all)
+    if (scrub->run.log_is_damaged || !scrub->run.result.has_read_all)
         return;
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
         if (!options->streams->list[i].cursor.is_flowing)
@@ -182,11 +183,10 @@ static void scrub_step(void *arg)
     if (scrub->state != SCRUB_REPAIRING || options->group->is_stopping)
         return;
     const uint64_t index = scrub_repair_log(scrub);
-    options->intake->wanted_index = 0;
-    if (index != UINT64_MAX && scrub_count_maps(scrub, BOARD_MAP_DAMAGED) > 0)
+    snapshot_intake_want(options->intake, 0);
+    if (index != UINT64_MAX && scrub_has_damaged_map(scrub))
         scrub_repair_maps(scrub, index);
-    if (!snapshots->check.is_wanted &&
-        scrub_count_maps(scrub, BOARD_MAP_TRUSTED) < PROC_WORKER_COUNT)
+    if (scrub_note_maps(scrub) && !snapshots->check.is_wanted)
         snapshots_check_maps(snapshots);
     if (!snapshots->check.is_wanted && !scrub->run.log_is_damaged) {
         scrub_finish(scrub);
@@ -209,9 +209,10 @@ static void scrub_on_read(struct helper_job *job)
 {
     struct scrub *scrub = (struct scrub *)job;
     const struct snapshot_list *list = &scrub->options.snapshots->list;
-    scrub->run.has_read_all = wal_scrub_end(&scrub->log, scrub->options.wal) == 0;
+    scrub->run.result.has_read_all = wal_scrub_end(&scrub->log, scrub->options.wal) == 0;
+    scrub_note_log_repairs(scrub, scrub->log.rewritten);
     for (size_t i = 0; i < list->count; i++)
-        scrub->run.has_read_all &= list->items[i]->trust != SNAPSHOT_UNVERIFIED;
+        scrub->run.result.has_read_all &= list->items[i]->trust != SNAPSHOT_UNVERIFIED;
     scrub->state = SCRUB_REPAIRING;
     snapshots_check_maps(scrub->options.snapshots);
     scrub_step(scrub);
@@ -225,8 +226,8 @@ static void scrub_begin(struct scrub *scrub, bool is_urgent)
     scrub->state = SCRUB_READING;
     scrub->is_due = false;
     scrub->run = (struct scrub_run){.begun_ns = clock_boot_ns(),
-                                    .repairs = scrub_count_repairs(),
-                                    .failures = SCRUB_COUNT(repair_failures_total)};
+                                    .set_aside_count = snapshots->set_aside_count};
+    (void)scrub_note_maps(scrub);
     for (size_t i = 0; i < snapshots->list.count; i++)
         snapshots_verify(snapshots, snapshots->list.items[i]->index, is_urgent);
     wal_scrub_begin(&scrub->log, scrub->options.wal);
@@ -243,12 +244,17 @@ static bool scrub_can_begin(const struct scrub *scrub)
 
 void scrub_turn(struct scrub *scrub)
 {
-    const bool is_urgent = scrub_count_maps(scrub, BOARD_MAP_TRUSTED) < PROC_WORKER_COUNT;
+    const bool is_urgent = scrub_note_maps(scrub);
     const bool is_stuck = scrub->state == SCRUB_REPAIRING && scrub->run.has_failed;
     const bool begins =
         scrub->state == SCRUB_IDLE ? scrub->is_due || is_urgent : scrub->is_due && is_stuck;
     if (begins && scrub_can_begin(scrub))
         scrub_begin(scrub, is_urgent);
+}
+
+void scrub_soon(struct scrub *scrub)
+{
+    scrub->is_due = true;
 }
 
 void scrub_request(struct scrub *scrub)

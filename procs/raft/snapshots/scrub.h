@@ -1,14 +1,15 @@
 /* scrub.h - checks this node's snapshots, log and maps, and repairs each from the others
  * (docs/internals/snapshots.md#the-scrub).
  *
- * A scrub runs daily, on request, and whenever the board shows a map that is not trusted. It first
- * reads snapshots and log, so that it knows from what a map can be rebuilt. A scrub that cannot
+ * A scrub runs daily, on request, after a failed read of the log, and whenever the board shows a
+ * map that is not trusted. It first reads snapshots and log, so that it knows from what a map can be rebuilt. A scrub that cannot
  * finish reports that once, and keeps trying. Everything in the options is borrowed for life.
  */
 #ifndef INSI_RAFT_SCRUB_H
 #define INSI_RAFT_SCRUB_H
 
 #include "procs/process/process.h"
+#include "procs/raft/snapshots/scrub_result.h"
 #include "procs/raft/snapshots/snapshot_intake.h"
 #include "procs/raft/wal/wal_scrub.h"
 
@@ -46,8 +47,8 @@ struct scrub {
     bool is_awaited; /* by the supervisor */
     struct scrub_run {
         uint64_t begun_ns;
-        uint64_t repairs, failures; /* the node's metrics at the beginning */
-        bool has_read_all;
+        uint64_t set_aside_count; /* of the snapshots, at the beginning */
+        struct scrub_result result;
         bool log_is_damaged;
         bool has_handed_over;
         bool has_failed;
@@ -56,6 +57,7 @@ struct scrub {
 
 void scrub_init(struct scrub *scrub, const struct scrub_options *options);
 void scrub_request(struct scrub *scrub); /* PROC_CONTROL_SCRUB */
+void scrub_soon(struct scrub *scrub);    /* the node has met a sign of damage */
 void scrub_turn(struct scrub *scrub);    /* at the end of each turn */
 
 #endif

@@ -105,6 +105,11 @@ void snapshot_intake_ask(struct snapshot_intake *intake)
     loop_run_again(intake->options.loop);
 }
 
+void snapshot_intake_want(struct snapshot_intake *intake, uint64_t index)
+{
+    intake->wanted_index = index;
+}
+
 void snapshot_intake_on_newest(struct snapshot_intake *intake)
 {
     snapshot_receive_clean(&intake->receive);

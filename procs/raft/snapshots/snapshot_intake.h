@@ -46,6 +46,8 @@ void snapshot_intake_init(struct snapshot_intake *intake,
                           const struct snapshot_intake_options *options);
 void snapshot_intake_close(struct snapshot_intake *intake); /* waits until the helper is done */
 
+/* Accepts a snapshot of at least this index, even if the node has later entries. 0: ends that. */
+void snapshot_intake_want(struct snapshot_intake *intake, uint64_t index);
 /* No snapshot here reaches the beginning of the log, or wanted_index: asks the leader for one. */
 void snapshot_intake_ask(struct snapshot_intake *intake);
 /* This node has made a snapshot itself. */

@@ -23,7 +23,7 @@ struct snapshot_part { /* the file of one state worker */
 enum snapshot_trust {
     SNAPSHOT_TRUSTED,
     SNAPSHOT_VERIFYING,
-    SNAPSHOT_UNVERIFIED /* the last attempt lacked memory or descriptors */
+    SNAPSHOT_UNVERIFIED /* the last attempt could not read it */
 };
 
 struct snapshot { /* the content of a manifest, and since when it is on this disk */

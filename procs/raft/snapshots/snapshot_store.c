@@ -14,10 +14,13 @@
 #include "base/failpoint.h"
 #include "base/file.h"
 #include "base/log.h"
+#include "base/read_error.h"
 #include "base/spool.h"
+#include "procs/raft/wal/wal_meta.h"
 #include "shm/metrics.h"
 
 #define STORE_DAMAGED ".damaged"
+#define STORE_WRONG ".wrong" /* the manifest of a wrong state, which must never pass a check */
 
 static void snapshot_store_path(char out[SNAPSHOT_PATH_BYTES], const char *folder, const char *name)
 {
@@ -47,60 +50,109 @@ static int snapshot_store_error(void)
 
 /* ---- reading ---- */
 
-/* A file that cannot be read is damaged, unless this process lacks the means to read it. */
-static int snapshot_store_unreadable(const char *path)
+struct store_check { /* of one snapshot */
+    const struct snapshot_reading *reading;
+    uint64_t index;
+    bool is_aside;   /* its folder has the suffix STORE_DAMAGED */
+    bool reads_sums; /* otherwise only the manifest and the sizes are checked */
+    bool has_device_error;
+};
+
+/* Only a name that leads to no file proves damage at once. */
+static int snapshot_store_unreadable(struct store_check *check, const char *path)
 {
-    const int error = errno == EMFILE || errno == ENFILE || errno == ENOMEM ? E_IO : E_CORRUPT;
+    const bool is_missing =
+        errno == ENOENT || errno == ENOTDIR || errno == ELOOP || errno == EISDIR;
+    const int error = is_missing ? E_CORRUPT : E_IO;
+    check->has_device_error = read_error_is_of_device(errno);
     return errno == ENOENT ? error : snapshot_store_failed("snapshot_not_readable", path, error);
 }
 
-/* Also returns when the file was written. E_CORRUPT: the manifest is missing or incomplete. */
-static int snapshot_store_read_manifest(const char *path, struct buf *out, uint64_t *written_ms)
+/* Returns the descriptor, or -1 with errno. The next read goes to the device. */
+static int snapshot_store_open_file(const struct store_check *check, const char *name,
+                                    const char *suffix, char path[SNAPSHOT_PATH_BYTES])
 {
-    struct stat info;
+    int len = snprintf(path, SNAPSHOT_PATH_BYTES, "%s/%lu%s/%s%s", check->reading->folder,
+                       check->index, check->is_aside ? STORE_DAMAGED : "", name, suffix);
+    CHECK(len > 0 && len < SNAPSHOT_PATH_BYTES);
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-    if (fd < 0)
-        return snapshot_store_unreadable(path);
-    (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
-    if (fstat(fd, &info) == 0 && info.st_mtim.tv_sec > 0)
-        *written_ms = (uint64_t)info.st_mtim.tv_sec * 1000;
-    uint8_t *buffer = buf_reserve(out, SNAPSHOT_MANIFEST_BYTES);
-    ssize_t got = read(fd, buffer, SNAPSHOT_MANIFEST_BYTES);
-    close(fd);
-    if (got <= 0)
-        return E_CORRUPT;
-    out->len += (size_t)got;
-    return 0;
+    if (fd >= 0)
+        (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+    return fd;
 }
 
-static bool snapshot_store_has_files(const char *folder, const struct snapshot *snapshot)
+static int snapshot_store_read_manifest(struct store_check *check, struct snapshot *snapshot)
 {
     char path[SNAPSHOT_PATH_BYTES];
     struct stat info;
-    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
-        enum proc worker = (enum proc)(PROC_FIRST_WORKER + (int)i);
-        snapshot_part_path(path, folder, NULL, snapshot->index, worker);
-        if (stat(path, &info) != 0 || !S_ISREG(info.st_mode) ||
-            (uint64_t)info.st_size != snapshot->parts[i].bytes)
-            return false;
-    }
-    return true;
+    struct buf bytes;
+    int fd = snapshot_store_open_file(check, SNAPSHOT_MANIFEST, "", path);
+    if (fd < 0)
+        return snapshot_store_unreadable(check, path);
+    buf_init(&bytes, SNAPSHOT_MANIFEST_BYTES);
+    int error = file_read_from(&bytes, fd);
+    if (error == 0)
+        error = snapshot_decode(snapshot, buf_slice(&bytes));
+    else
+        error = error == E_IO ? snapshot_store_unreadable(check, path) : E_CORRUPT;
+    if (fstat(fd, &info) == 0 && info.st_mtim.tv_sec > 0)
+        snapshot->since_ms = (uint64_t)info.st_mtim.tv_sec * 1000;
+    close(fd);
+    buf_fini(&bytes);
+    return error == 0 && snapshot->index != check->index ? E_CORRUPT : error;
 }
 
-static int snapshot_store_load(const char *folder, uint64_t index, struct snapshot *snapshot)
+static int snapshot_store_check_part(struct store_check *check, const struct snapshot *snapshot,
+                                     enum proc worker)
 {
+    const struct snapshot_part *part = &snapshot->parts[PROC_WORKER_SLOT(worker)];
+    const struct snapshot_reading *reading = check->reading;
     char path[SNAPSHOT_PATH_BYTES];
-    struct buf bytes;
-    uint64_t since_ms = 0;
-    snapshot_store_index_path(path, folder, index, "/" SNAPSHOT_MANIFEST);
-    buf_init(&bytes, SNAPSHOT_MANIFEST_BYTES);
-    int error = snapshot_store_read_manifest(path, &bytes, &since_ms);
-    error = error != 0 ? error : snapshot_decode(snapshot, buf_slice(&bytes));
-    if (error == 0 && (snapshot->index != index || !snapshot_store_has_files(folder, snapshot)))
-        error = E_CORRUPT;
-    snapshot->since_ms = since_ms;
-    buf_fini(&bytes);
+    uint8_t sum[SHA256_BYTES];
+    struct stat info;
+    uint64_t bytes;
+    int fd = snapshot_store_open_file(check, proc_name(worker), ".mdb", path);
+    if (fd < 0)
+        return snapshot_store_unreadable(check, path);
+    int error = fstat(fd, &info) == 0 ? 0 : E_IO;
+    const bool has_size = error == 0 && (uint64_t)info.st_size == part->bytes;
+    if (has_size && check->reads_sums)
+        error = snapshot_store_sum(fd, &bytes, sum, reading->progress, reading->arg);
+    if (error != 0)
+        error = snapshot_store_unreadable(check, path);
+    close(fd);
+    if (error != 0 ||
+        (has_size && (!check->reads_sums || memcmp(sum, part->sum, sizeof(sum)) == 0)))
+        return error;
+    if (!check->is_aside)
+        LOG_ERROR("snapshot_damaged", LOG_STR("path", path),
+                  LOG_STR("reason", has_size ? "wrong checksum" : "wrong file size"));
+    return E_CORRUPT;
+}
+
+static int snapshot_store_check_once(struct store_check *check, struct snapshot *snapshot)
+{
+    check->has_device_error = false;
+    int error = snapshot_store_read_manifest(check, snapshot);
+    for (unsigned part = 0; part < PROC_WORKER_COUNT && error == 0; part++)
+        error = snapshot_store_check_part(check, snapshot, SNAPSHOT_PROC(part));
     return error;
+}
+
+/* Waits for an error of the device to pass. E_CORRUPT with has_device_error: it has lasted. */
+static int snapshot_store_check(struct store_check *check, struct snapshot *snapshot)
+{
+    const struct snapshot_reading *reading = check->reading;
+    for (uint64_t since_ns = 0;;) {
+        const int error = snapshot_store_check_once(check, snapshot);
+        if (!check->has_device_error || !reading->log_folder ||
+            !wal_device_answers(reading->log_folder))
+            return error;
+        if (!read_error_wait(&since_ns))
+            return E_CORRUPT;
+        if (reading->progress)
+            reading->progress(reading->arg);
+    }
 }
 
 /* ---- opening ---- */
@@ -114,12 +166,14 @@ static void snapshot_store_list_add(struct snapshot_list *list, struct snapshot 
     list->items[at] = snapshot;
 }
 
-static int snapshot_store_take(const char *folder, const uint8_t cluster[WAL_CLUSTER_BYTES],
-                               uint64_t index, struct snapshot_list *list)
+static int snapshot_store_take(const struct snapshot_reading *reading,
+                               const uint8_t cluster[WAL_CLUSTER_BYTES], uint64_t index,
+                               struct snapshot_list *list)
 {
     char path[SNAPSHOT_PATH_BYTES];
+    struct store_check check = {.reading = reading, .index = index};
     struct snapshot *snapshot = mem_alloc(sizeof(*snapshot));
-    int error = snapshot_store_load(folder, index, snapshot);
+    int error = snapshot_store_check(&check, snapshot);
     if (error == 0 && memcmp(snapshot->cluster, cluster, WAL_CLUSTER_BYTES) != 0)
         error = E_FOREIGN;
     if (error == 0) {
@@ -127,24 +181,50 @@ static int snapshot_store_take(const char *folder, const uint8_t cluster[WAL_CLU
         return 0;
     }
     free(snapshot);
-    if (error == E_CORRUPT) {
-        list->damaged++;
-        return snapshot_store_set_damaged(folder, index);
-    }
-    snapshot_store_index_path(path, folder, index, "");
+    if (error == E_CORRUPT)
+        return snapshot_store_set_damaged(reading->folder, index, false);
+    snapshot_store_index_path(path, reading->folder, index, "");
     LOG_ERROR("snapshot_refused", LOG_STR("path", path), LOG_STR("error", error_text(error)));
     return error;
 }
 
-/* The whole name must be a number. */
-static bool snapshot_store_parse_index(const char *name, uint64_t *index)
+/* A snapshot may have been set aside for a read error that has passed since. It is of use only if
+ * no good one is newer. */
+static int snapshot_store_take_back(const struct snapshot_reading *reading,
+                                    const uint8_t cluster[WAL_CLUSTER_BYTES], uint64_t index,
+                                    uint64_t newest_index, struct snapshot_list *list)
+{
+    char from[SNAPSHOT_PATH_BYTES], to[SNAPSHOT_PATH_BYTES];
+    struct store_check check = {
+        .reading = reading, .index = index, .is_aside = true, .reads_sums = true};
+    struct snapshot *snapshot = mem_alloc(sizeof(*snapshot));
+    const int error = index > newest_index ? snapshot_store_check_once(&check, snapshot) : E_EXISTS;
+    snapshot_store_index_path(from, reading->folder, index, STORE_DAMAGED);
+    snapshot_store_index_path(to, reading->folder, index, "");
+    if (error != 0 || memcmp(snapshot->cluster, cluster, WAL_CLUSTER_BYTES) != 0) {
+        free(snapshot);
+        list->damaged++;
+        list->has_unreadable |= error == E_IO;
+        LOG_WARN("snapshot_damaged_kept", LOG_STR("folder", reading->folder),
+                 LOG_STR("name", strrchr(from, '/') + 1));
+        return 0;
+    }
+    snapshot_store_list_add(list, snapshot);
+    if (rename(from, to) != 0 || path_sync_folder(reading->folder) != 0)
+        return snapshot_store_failed("snapshot_not_renamed", from, E_IO);
+    LOG_INFO("snapshot_taken_back", LOG_STR("path", to));
+    return 0;
+}
+
+/* The name must be a number, followed by this suffix. */
+static bool snapshot_store_parse_index(const char *name, const char *suffix, uint64_t *index)
 {
     char *end;
     if (name[0] < '1' || name[0] > '9')
         return false;
     errno = 0;
     *index = strtoull(name, &end, 10);
-    return *end == '\0' && errno == 0;
+    return strcmp(end, suffix) == 0 && errno == 0;
 }
 
 static bool snapshot_store_is_damaged(const char *name)
@@ -153,35 +233,39 @@ static bool snapshot_store_is_damaged(const char *name)
     return suffix && strcmp(suffix, STORE_DAMAGED) == 0;
 }
 
-static int snapshot_store_scan(const char *folder, const uint8_t cluster[WAL_CLUSTER_BYTES],
+/* Lists the folder first, because both steps rename its entries. */
+static int snapshot_store_scan(const struct snapshot_reading *reading,
+                               const uint8_t cluster[WAL_CLUSTER_BYTES], bool is_aside,
                                struct snapshot_list *list)
 {
-    DIR *stream = opendir(folder);
+    const uint64_t newest_index = list->count > 0 ? list->items[0]->index : 0;
+    struct dirent **entries;
+    const int count = scandir(reading->folder, &entries, NULL, NULL);
     int error = 0;
-    if (!stream)
-        return snapshot_store_failed("snapshots_not_readable", folder, E_IO);
-    for (struct dirent *entry; error == 0 && (entry = readdir(stream));) {
+    if (count < 0)
+        return snapshot_store_failed("snapshots_not_readable", reading->folder, E_IO);
+    for (int i = 0; i < count; i++) {
         uint64_t index;
-        if (snapshot_store_is_damaged(entry->d_name)) {
-            list->damaged++;
-            LOG_WARN("snapshot_damaged_kept", LOG_STR("folder", folder),
-                     LOG_STR("name", entry->d_name));
-        } else if (snapshot_store_parse_index(entry->d_name, &index)) {
-            error = snapshot_store_take(folder, cluster, index, list);
-        }
+        if (error == 0 &&
+            snapshot_store_parse_index(entries[i]->d_name, is_aside ? STORE_DAMAGED : "", &index))
+            error = is_aside ? snapshot_store_take_back(reading, cluster, index, newest_index, list)
+                             : snapshot_store_take(reading, cluster, index, list);
+        free(entries[i]);
     }
-    closedir(stream);
+    free(entries);
     return error;
 }
 
-int snapshot_store_open(const char *folder, const uint8_t cluster[WAL_CLUSTER_BYTES],
-                        struct snapshot_list *list)
+int snapshot_store_open(const struct snapshot_reading *reading,
+                        const uint8_t cluster[WAL_CLUSTER_BYTES], struct snapshot_list *list)
 {
+    const char *folder = reading->folder;
     if (path_make_folder(folder) != 0)
         return snapshot_store_failed("snapshots_not_made", folder, E_IO);
     int error = snapshot_store_forget(folder, SNAPSHOT_REMOVED);
     error = error != 0 ? error : snapshot_store_forget(folder, SNAPSHOT_MAKING);
-    return error != 0 ? error : snapshot_store_scan(folder, cluster, list);
+    error = error != 0 ? error : snapshot_store_scan(reading, cluster, false, list);
+    return error != 0 ? error : snapshot_store_scan(reading, cluster, true, list);
 }
 
 void snapshot_list_fini(struct snapshot_list *list)
@@ -271,44 +355,22 @@ int snapshot_store_sum(int fd, uint64_t *bytes, uint8_t out[SHA256_BYTES],
         if (progress)
             progress(arg);
     }
+    const int saved = errno;
     free(buffer);
     hash_sum_end(&sum, out);
+    errno = saved;
     return got == 0 ? 0 : E_IO;
 }
 
-static int snapshot_store_verify_part(const char *folder, const struct snapshot *snapshot,
-                                      enum proc worker, void (*progress)(void *arg), void *arg)
+int snapshot_store_verify(const struct snapshot_reading *reading, uint64_t index,
+                          bool *is_unreadable)
 {
-    char path[SNAPSHOT_PATH_BYTES];
-    uint8_t sum[SHA256_BYTES];
-    uint64_t bytes;
-    const struct snapshot_part *part = &snapshot->parts[PROC_WORKER_SLOT(worker)];
-    snapshot_part_path(path, folder, NULL, snapshot->index, worker);
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-    if (fd < 0)
-        return snapshot_store_unreadable(path);
-    (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
-    int error = snapshot_store_sum(fd, &bytes, sum, progress, arg);
-    if (error != 0)
-        error = snapshot_store_unreadable(path);
-    close(fd);
-    if (error != 0)
-        return error;
-    if (bytes == part->bytes && memcmp(sum, part->sum, sizeof(sum)) == 0)
-        return 0;
-    LOG_ERROR("snapshot_damaged", LOG_STR("path", path),
-              LOG_STR("reason", bytes == part->bytes ? "wrong checksum" : "wrong file size"));
-    return E_CORRUPT;
-}
-
-int snapshot_store_verify(const char *folder, uint64_t index, void (*progress)(void *arg),
-                          void *arg)
-{
+    struct store_check check = {.reading = reading, .index = index, .reads_sums = true};
     struct snapshot *snapshot = mem_alloc(sizeof(*snapshot));
-    int error = snapshot_store_load(folder, index, snapshot);
-    for (unsigned part = 0; part < PROC_WORKER_COUNT && error == 0; part++)
-        error = snapshot_store_verify_part(folder, snapshot, SNAPSHOT_PROC(part), progress, arg);
+    const int error = snapshot_store_check(&check, snapshot);
     free(snapshot);
+    if (is_unreadable)
+        *is_unreadable = check.has_device_error;
     return error;
 }
 
@@ -375,11 +437,16 @@ bool snapshot_store_free_some(const char *folder)
     return false;
 }
 
-int snapshot_store_set_damaged(const char *folder, uint64_t index)
+int snapshot_store_set_damaged(const char *folder, uint64_t index, bool is_wrong)
 {
     char from[SNAPSHOT_PATH_BYTES], to[SNAPSHOT_PATH_BYTES];
+    snapshot_store_index_path(from, folder, index, "/" SNAPSHOT_MANIFEST);
+    snapshot_store_index_path(to, folder, index, "/" SNAPSHOT_MANIFEST STORE_WRONG);
+    const bool is_unnamed = is_wrong && rename(from, to) == 0;
     snapshot_store_index_path(from, folder, index, "");
     snapshot_store_index_path(to, folder, index, STORE_DAMAGED);
+    if (is_wrong && (!is_unnamed || path_sync_folder(from) != 0))
+        (void)snapshot_store_failed("snapshot_not_renamed", from, E_IO);
     LOG_ERROR("snapshot_damaged", LOG_STR("path", from), LOG_STR("kept_as", to));
     metric_add(&metrics->snapshot_repairs_total, 1);
     /* Removes an older one of this index; the next line must succeed. */

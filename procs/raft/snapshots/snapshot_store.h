@@ -2,7 +2,7 @@
  * interrupt at any point (docs/internals/snapshots.md).
  *
  *     <folder>/<index>/            a snapshot: storage.mdb, cacheq.mdb, events.mdb, manifest
- *     <folder>/<index>.damaged/    a damaged one, kept for an operator
+ *     <folder>/<index>.damaged/    it was set aside, and comes back if it passes a check
  *     <folder>/making/             this node is making it
  *     <folder>/incoming/           another node is sending it (snapshot_incoming.h)
  *     <folder>/removed/            it is being removed
@@ -24,16 +24,26 @@
 struct snapshot_list { /* good ones, newest first; zeroed before first use */
     struct snapshot **items;
     size_t count;
-    size_t damaged; /* number of damaged ones */
+    size_t damaged;      /* number of those that are set aside */
+    bool has_unreadable; /* one of those may be intact */
+};
+
+struct snapshot_reading {
+    const char *folder;
+    /* While the device reads this log's files, a read error is waited for, and is damage if it
+     * lasts (base/read_error.h). NULL: it is E_IO at once. */
+    const char *log_folder;
+    void (*progress)(void *arg); /* after each SNAPSHOT_READ_BYTES and each pause; may be NULL */
+    void *arg;
 };
 
 /* At a start: completes removals, removes unfinished snapshots of this node, and reads the
- * manifests. A snapshot is renamed to damaged if its manifest cannot be read, or if a file is
- * missing or has another size. Checksums are not verified here, but by those who load the files.
- * Creates the folder if it is missing. E_FOREIGN: a snapshot belongs to another cluster. E_VERSION,
- * E_IO. */
-int snapshot_store_open(const char *folder, const uint8_t cluster[WAL_CLUSTER_BYTES],
-                        struct snapshot_list *list);
+ * manifests. A snapshot is set aside if its manifest is damaged, or if a file is missing or has
+ * another size. Checksums are left to those who load the files. A snapshot that is set aside comes
+ * back if no good one is newer, and all its checksums are right. Creates the folder if it is
+ * missing. E_FOREIGN: a snapshot belongs to another cluster. E_VERSION, E_IO. */
+int snapshot_store_open(const struct snapshot_reading *reading,
+                        const uint8_t cluster[WAL_CLUSTER_BYTES], struct snapshot_list *list);
 void snapshot_list_fini(struct snapshot_list *list);
 
 /* Creates an empty <name>/, if this many bytes and the reserve are free. E_STORAGE_FULL, E_IO. */
@@ -51,11 +61,11 @@ int snapshot_store_name(const char *folder, const char *name, const struct snaps
  * piece, unless it is NULL. E_IO with errno. */
 int snapshot_store_sum(int fd, uint64_t *bytes, uint8_t out[SHA256_BYTES],
                        void (*progress)(void *arg), void *arg);
-/* Reads a snapshot from the device, and compares its files with its manifest. Calls progress after
- * each SNAPSHOT_READ_BYTES, unless it is NULL. E_CORRUPT: they differ, or are unreadable. A missing
- * file is not logged, because the snapshot may have been removed meanwhile. E_IO. */
-int snapshot_store_verify(const char *folder, uint64_t index, void (*progress)(void *arg),
-                          void *arg);
+/* Reads a snapshot from the device, and compares its files with its manifest. E_CORRUPT: they
+ * differ, or a read error has lasted; *is_unreadable (or NULL) distinguishes the two. A missing file
+ * is not logged, because the snapshot may have been removed meanwhile. E_IO: no verdict. */
+int snapshot_store_verify(const struct snapshot_reading *reading, uint64_t index,
+                          bool *is_unreadable);
 
 /* The size of the files in <name>/ now. */
 uint64_t snapshot_store_taken(const char *folder, const char *name);
@@ -68,7 +78,8 @@ int snapshot_store_retire(const char *folder, uint64_t index);
  * transfer, a backup or a worker still reads stays whole until they close it. */
 bool snapshot_store_free_some(const char *folder);
 int snapshot_store_forget(const char *folder, const char *name);
-int snapshot_store_set_damaged(const char *folder, uint64_t index);
+/* is_wrong: its checksums are right, but its state is not, so it must never come back. */
+int snapshot_store_set_damaged(const char *folder, uint64_t index, bool is_wrong);
 /* Removes all damaged snapshots. To be called when nobody needs them any more. */
 int snapshot_store_remove_damaged(const char *folder);
 

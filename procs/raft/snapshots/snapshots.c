@@ -125,7 +125,7 @@ static void snapshots_run_free(struct helper_job *job)
 static void snapshots_run_damaged(struct helper_job *job)
 {
     struct snapshots_job *step = (struct snapshots_job *)job;
-    (void)snapshot_store_set_damaged(step->folder, step->index);
+    (void)snapshot_store_set_damaged(step->folder, step->index, step->is_wrong);
 }
 
 static void snapshots_free_job(struct helper_job *job)
@@ -203,6 +203,7 @@ static void snapshots_keep_few(struct snapshots *snapshots)
     struct snapshots_job *step = mem_alloc(sizeof(*step));
     step->removes_damaged = true;
     list->damaged = 0;
+    list->has_unreadable = false;
     snapshots_give(snapshots, step, snapshots_run_remove, snapshots_free_job);
 }
 
@@ -213,7 +214,7 @@ void snapshots_remove_below(struct snapshots *snapshots, uint64_t index)
         snapshots_remove_last(snapshots);
 }
 
-void snapshots_set_damaged(struct snapshots *snapshots, uint64_t index)
+static void snapshots_set_aside(struct snapshots *snapshots, uint64_t index, bool is_wrong)
 {
     struct snapshot_list *list = &snapshots->list;
     for (size_t i = 0; i < list->count; i++) {
@@ -221,18 +222,25 @@ void snapshots_set_damaged(struct snapshots *snapshots, uint64_t index)
             continue;
         struct snapshots_job *step = mem_alloc(sizeof(*step));
         step->index = index;
+        step->is_wrong = is_wrong;
         snapshots_take_out(snapshots, i);
         list->damaged++;
+        snapshots->set_aside_count++;
         snapshots->is_wanted = true;
         snapshots_give(snapshots, step, snapshots_run_damaged, snapshots_free_job);
         return;
     }
 }
 
+void snapshots_set_damaged(struct snapshots *snapshots, uint64_t index)
+{
+    snapshots_set_aside(snapshots, index, false);
+}
+
 void snapshots_distrust(struct snapshots *snapshots)
 {
     while (snapshots->list.count > 0)
-        snapshots_set_damaged(snapshots, snapshots->list.items[0]->index);
+        snapshots_set_aside(snapshots, snapshots->list.items[0]->index, true);
     snapshots_drop(snapshots);
 }
 
@@ -552,8 +560,10 @@ static void snapshots_on_progress(void *arg)
 static void snapshots_run_verify(struct helper_job *job)
 {
     struct snapshots_job *step = (struct snapshots_job *)job;
+    const struct snapshot_reading reading = {step->folder, step->log_folder, snapshots_on_progress,
+                                             step};
     duty_cycle_init(&step->cycle, SNAPSHOTS_VERIFY_SPEED);
-    step->error = snapshot_store_verify(step->folder, step->index, snapshots_on_progress, step);
+    step->error = snapshot_store_verify(&reading, step->index, &step->is_unreadable);
     duty_cycle_yield_disk(false);
 }
 
@@ -564,6 +574,8 @@ static void snapshots_on_verified(struct helper_job *job)
     struct snapshot *snapshot = snapshots_at(snapshots, step->index);
     if (snapshot && snapshot->trust == SNAPSHOT_VERIFYING) { /* or it was removed meanwhile */
         snapshot->trust = step->error == 0 ? SNAPSHOT_TRUSTED : SNAPSHOT_UNVERIFIED;
+        snapshots->is_wanted |= step->error != 0;
+        snapshots->list.has_unreadable |= step->error == E_CORRUPT && step->is_unreadable;
         if (step->error == E_CORRUPT)
             snapshots_set_damaged(snapshots, step->index);
     }
@@ -582,6 +594,7 @@ void snapshots_verify(struct snapshots *snapshots, uint64_t index, bool is_urgen
         (struct snapshots_job){.job = {.run = snapshots_run_verify, .done = snapshots_on_verified},
                                .snapshots = snapshots,
                                .folder = snapshots->options.folder,
+                               .log_folder = snapshots->options.log_folder,
                                .index = index,
                                .is_urgent = is_urgent};
     snapshots_read(snapshots, &step->job);
@@ -592,7 +605,8 @@ void snapshots_verify(struct snapshots *snapshots, uint64_t index, bool is_urgen
 static void snapshots_run_verify_newest(struct helper_job *job)
 {
     struct snapshots_job *step = (struct snapshots_job *)job;
-    step->error = snapshot_store_verify(step->folder, step->index, NULL, NULL);
+    const struct snapshot_reading reading = {.folder = step->folder}; /* a stop waits for this */
+    step->error = snapshot_store_verify(&reading, step->index, NULL);
 }
 
 /* The next snapshot will hardly be larger than the newest one. */
@@ -615,12 +629,14 @@ static void snapshots_on_newest_verified(struct helper_job *job)
     const struct snapshot *newest = snapshots_newest(snapshots);
     uint64_t index = step->index;
     snapshots->state = SNAPSHOTS_IDLE;
-    if (step->error == E_CORRUPT)
+    if (step->error == E_CORRUPT) {
         snapshots_set_damaged(snapshots, index);
-    else if (step->error != 0)
+    } else if (step->error != 0) {
+        snapshots_verify(snapshots, index, true); /* finds out whether the error lasts */
         snapshots_set_retry(snapshots);
-    else if (newest && newest->index == index)
+    } else if (newest && newest->index == index) {
         snapshots_rely(snapshots);
+    }
     loop_run_again(snapshots->loop);
 }
 
@@ -720,13 +736,11 @@ static void snapshots_on_retry(void *arg)
     loop_run_again(snapshots->loop); /* the end of the turn decides */
 }
 
-int snapshots_open(struct snapshots *snapshots, const struct snapshots_options *options,
-                   const uint8_t cluster[WAL_CLUSTER_BYTES])
+void snapshots_init(struct snapshots *snapshots, const struct snapshots_options *options,
+                    const struct snapshot_list *list)
 {
-    *snapshots = (struct snapshots){.options = *options};
-    int error = snapshot_store_open(options->folder, cluster, &snapshots->list);
-    snapshots->is_wanted = snapshots->list.damaged > 0 && snapshots->list.count < SNAPSHOT_KEEP;
-    return error;
+    *snapshots = (struct snapshots){.options = *options, .list = *list};
+    snapshots->is_wanted = list->damaged > 0 && list->count < SNAPSHOT_KEEP;
 }
 
 void snapshots_start(struct snapshots *snapshots, struct loop *loop, struct worker_streams *streams)

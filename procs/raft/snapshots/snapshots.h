@@ -44,8 +44,8 @@ struct snapshots_hooks {
 };
 
 struct snapshots_options {
-    const char *folder; /* the string must outlive this struct */
-    uint64_t log_bytes; /* snapshotLogSize */
+    const char *folder, *log_folder; /* the strings must outlive this struct */
+    uint64_t log_bytes;              /* snapshotLogSize */
     struct snapshots_hooks hooks;
 };
 
@@ -60,12 +60,12 @@ enum snapshots_state {
 struct snapshots_job { /* for the helper */
     struct helper_job job;
     struct snapshots *snapshots;
-    const char *folder;
+    const char *folder, *log_folder;
     uint64_t index, bytes, reserve_bytes;
     const struct snapshot *snapshot;
     bool is_urgent;
     struct duty_cycle cycle;
-    bool removes_damaged, has_more;
+    bool removes_damaged, has_more, is_wrong, is_unreadable;
     int error;
 };
 
@@ -76,12 +76,13 @@ struct snapshots {
     struct helper *helper;
     struct helper *reader; /* see snapshots_read; created when it is first needed */
     struct snapshot_list list;
-    uint64_t grown_bytes; /* bytes of log since the newest one was begun */
-    uint64_t kept_bytes;  /* the part of grown_bytes since the current one was begun */
-    bool is_wanted;       /* make one even if the log has hardly grown: one was damaged */
-    unsigned full_tries;  /* attempts in a row that found no space */
-    bool relies;          /* the node relies on the newest one alone */
-    uint64_t aside_bytes; /* the space of the older one that was removed for this */
+    uint64_t set_aside_count; /* since the start */
+    uint64_t grown_bytes;     /* bytes of log since the newest one was begun */
+    uint64_t kept_bytes;      /* the part of grown_bytes since the current one was begun */
+    bool is_wanted;           /* make one even if the log has hardly grown: one was damaged */
+    unsigned full_tries;      /* attempts in a row that found no space */
+    bool relies;              /* the node relies on the newest one alone */
+    uint64_t aside_bytes;     /* the space of the older one that was removed for this */
     struct {
         struct loop_timer timer;
         uint64_t wait_ns;
@@ -110,9 +111,9 @@ struct snapshots {
     struct loop_timer retry;
 };
 
-/* Reads the folder, before the loop runs. Errors as in snapshot_store_open. */
-int snapshots_open(struct snapshots *snapshots, const struct snapshots_options *options,
-                   const uint8_t cluster[WAL_CLUSTER_BYTES]);
+/* Takes over the list of snapshot_store_open, before the loop runs. */
+void snapshots_init(struct snapshots *snapshots, const struct snapshots_options *options,
+                    const struct snapshot_list *list);
 /* To be called when the worker streams exist. */
 void snapshots_start(struct snapshots *snapshots, struct loop *loop,
                      struct worker_streams *streams);
@@ -168,7 +169,7 @@ void snapshots_give_up_one(struct snapshots *snapshots, uint64_t index); /* remo
 void snapshots_remove_below(struct snapshots *snapshots, uint64_t index);
 /* This snapshot is damaged: it is renamed and no longer used. */
 void snapshots_set_damaged(struct snapshots *snapshots, uint64_t index);
-/* The snapshots were made from a wrong state: marks all of them as damaged. */
+/* The snapshots were made from a wrong state: sets all of them aside for good. */
 void snapshots_distrust(struct snapshots *snapshots);
 
 /* How much the log may grow between two snapshots. */

@@ -95,8 +95,8 @@ static int wal_resume(struct wal *wal, const struct wal_recovered *recovered)
     wal->tail.end = recovered->end;
     wal->size = recovered->segment_bytes;
     wal_note_written(wal);
-    wal->term = recovered->term;
-    wal->vote = recovered->vote;
+    wal->term = wal->queued_term = recovered->term;
+    wal->vote = wal->queued_vote = recovered->vote;
     wal->is_marked = recovered->is_marked || recovered->end == WAL_HEADER_BYTES;
     wal_segment_name(name, wal->folder, wal->sequence);
     wal->tail.fd = open(name, O_RDWR | O_CLOEXEC);
@@ -199,6 +199,8 @@ void wal_begin_write(struct wal *wal, uint64_t number)
 void wal_add_hard_state(struct wal *wal, uint64_t term, uint64_t vote)
 {
     wal_batch_add_hard_state(&wal->filling, term, vote);
+    wal->queued_term = term;
+    wal->queued_vote = vote;
 }
 
 void wal_add_entry(struct wal *wal, const struct wal_entry *entry)
@@ -214,6 +216,13 @@ void wal_end_write(struct wal *wal)
     CHECK(!wal_batch_is_empty(&wal->filling));
     wal->filling.write = wal->write;
     pthread_mutex_unlock(&wal->mutex);
+}
+
+void wal_repeat_hard_state(struct wal *wal)
+{
+    pthread_mutex_lock(&wal->mutex);
+    wal_add_hard_state(wal, wal->queued_term, wal->queued_vote);
+    wal_end_write(wal);
 }
 
 void wal_flush(struct wal *wal)

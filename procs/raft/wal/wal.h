@@ -72,6 +72,9 @@ void wal_add_hard_state(struct wal *wal, uint64_t term, uint64_t vote);
 void wal_add_entry(struct wal *wal, const struct wal_entry *entry); /* the payload is copied */
 void wal_end_write(struct wal *wal);
 
+/* Queues the latest term and vote once more, so that they survive damage to all earlier batches. */
+void wal_repeat_hard_state(struct wal *wal);
+
 void wal_flush(struct wal *wal); /* once a turn: wakes the log's thread if there is work */
 
 struct wal_durable {
@@ -86,7 +89,7 @@ struct wal_durable wal_take_durable(struct wal *wal);
 
 /* Calls visit for the entries from first on, including queued ones. Stops when visit returns false,
  * after about max_bytes of payload, or at the end of the log. E_NOT_FOUND: the log does not hold
- * first. E_CORRUPT, E_IO: logged; the log must not be used any more. */
+ * first. E_CORRUPT, E_IO: logged; other entries may still be readable. */
 int wal_read(struct wal *wal, uint64_t first, size_t max_bytes, wal_visit_fn *visit, void *arg);
 /* Entries from first on will soon be read. They stay in memory, within a limit. */
 void wal_want(struct wal *wal, uint64_t first);

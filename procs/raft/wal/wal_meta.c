@@ -11,6 +11,7 @@
 #include "base/error.h"
 #include "base/file.h"
 #include "base/log.h"
+#include "base/read_error.h"
 #include "base/token.h"
 #include "procs/raft/wal/wal_segment.h"
 
@@ -161,6 +162,20 @@ int wal_salvage_identity(const char *folder, const char *node, struct wal_identi
     return error;
 }
 
+bool wal_device_answers(const char *folder)
+{
+    static const char *const names[] = {"identity", "floor"};
+    bool answers = false;
+    for (unsigned i = 0; i < 2 && !answers; i++) {
+        char path[WAL_NAME_BYTES];
+        struct wal_file file;
+        wal_meta_name(path, folder, names[i]);
+        answers = wal_file_read(&file, path, true) == 0;
+        wal_file_free(&file);
+    }
+    return answers;
+}
+
 bool wal_has_bad_sector(const char *folder)
 {
     bool is_bad = false;
@@ -171,9 +186,9 @@ bool wal_has_bad_sector(const char *folder)
         char path[WAL_NAME_BYTES];
         struct wal_file file;
         wal_meta_name(path, folder, entry->d_name);
-        is_bad = wal_file_read(&file, path, false) != 0 && errno == EIO;
+        is_bad = wal_file_read(&file, path, false) != 0 && read_error_is_of_device(errno);
         wal_file_free(&file);
     }
     closedir(files);
-    return is_bad;
+    return is_bad && wal_device_answers(folder);
 }

@@ -30,7 +30,10 @@ void wal_clear_suspect(const char *folder);
 /* For a log that wal_open refuses: the identity from its file, or else from the newest intact
  * segment header, which may name no cluster. Errors as for wal_load_identity. */
 int wal_salvage_identity(const char *folder, const char *node, struct wal_identity *out);
-/* Reads all files in the folder, and returns whether the device fails to read one (EIO). */
+/* Whether the device reads the small files. If not, the whole volume is down, and its errors prove
+ * nothing about any file. */
+bool wal_device_answers(const char *folder);
+/* Reads all files in the folder, and returns whether a device that answers fails to read one. */
 bool wal_has_bad_sector(const char *folder);
 
 #endif

@@ -43,6 +43,7 @@ struct wal {
     struct entry_cache cache;
     struct wal_reader reader;
     uint64_t base_index, last_index;
+    uint64_t queued_term, queued_vote;
     uint64_t write;         /* number of the newest one */
     uint64_t durable_write; /* as last taken by the owner */
 

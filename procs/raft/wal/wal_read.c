@@ -89,7 +89,8 @@ static int wal_reader_open(struct wal_reader *reader, uint32_t sequence)
     reader->window_len = 0;
     reader->fd = open(reader->path, O_RDONLY | O_CLOEXEC);
     if (reader->fd < 0)
-        return wal_reader_refuse(reader, E_IO, 0, log_errno_text(errno));
+        return wal_reader_refuse(reader, errno == ENOENT ? E_CORRUPT : E_IO, 0,
+                                 log_errno_text(errno));
     int error = wal_reader_need(reader, 0, WAL_HEADER_BYTES);
     if (error != 0)
         return error;
@@ -186,6 +187,8 @@ int wal_reader_read(struct wal_reader *reader, struct wal_read_range *range, wal
     range->enough = false;
     reader->window_len = 0; /* the segment may have grown */
     int error = wal_reader_follow(reader, range, visit, arg);
+    if (error == E_CORRUPT) /* the device may have better bytes than the page cache */
+        wal_evict_segment(reader->folder, reader->sequence);
     if (error != 0)
         wal_reader_forget(reader);
     if (reader->window_capacity > WAL_WINDOW_KEEP) {

@@ -10,6 +10,7 @@
 #include "base/error.h"
 #include "base/file.h"
 #include "base/log.h"
+#include "base/read_error.h"
 #include "procs/raft/wal/wal_meta.h"
 
 struct recover {
@@ -22,6 +23,7 @@ struct recover {
     char path[WAL_NAME_BYTES];
     struct wal_file file;
     struct wal_segment_header header;
+    bool is_only_cached; /* the device fails to read it */
     bool is_sealed;
     struct wal_span span;
 };
@@ -219,7 +221,7 @@ static int recover_batches(struct recover *recover, bool is_last)
 static int recover_repair_cache(struct recover *recover, bool *mended)
 {
     struct wal_file cached;
-    *mended = false;
+    *mended = recover->is_only_cached;
     if (!recover->file.by_device)
         return 0;
     if (wal_file_read(&cached, recover->path, false) != 0)
@@ -278,15 +280,30 @@ static int recover_settle(struct recover *recover, bool is_last)
 
 /* ---- the whole log ---- */
 
+/* If only the page cache still has the segment, recover_settle writes it to a new file. */
+static int recover_read(struct recover *recover, bool is_last)
+{
+    const bool from_device = is_last || recover->is_suspect;
+    int error = wal_file_read(&recover->file, recover->path, from_device);
+    recover->is_only_cached = error != 0 && from_device && read_error_is_of_device(errno) &&
+                              wal_file_read(&recover->file, recover->path, false) == 0;
+    if (recover->is_only_cached)
+        LOG_ERROR("log_check_failed", LOG_STR("file", recover->path));
+    else if (error != 0)
+        return recover_refuse_io(recover);
+    else if (is_last && !recover->file.by_device)
+        LOG_INFO("log_device_not_readable", LOG_STR("file", recover->path),
+                 LOG_STR("reason", "the file system does not support O_DIRECT"));
+    return 0;
+}
+
 static int recover_segment(struct recover *recover, uint64_t sequence, bool is_last)
 {
     wal_segment_name(recover->path, recover->options->folder, sequence);
-    if (wal_file_read(&recover->file, recover->path, is_last || recover->is_suspect) != 0)
-        return recover_refuse_io(recover);
-    if (is_last && !recover->file.by_device)
-        LOG_INFO("log_device_not_readable", LOG_STR("file", recover->path),
-                 LOG_STR("reason", "the file system does not support O_DIRECT"));
-    int error = recover_header(recover, sequence);
+    int error = recover_read(recover, is_last);
+    if (error != 0)
+        return error;
+    error = recover_header(recover, sequence);
     error = error != 0 ? error : recover_batches(recover, is_last);
     error = error != 0 ? error : recover_settle(recover, is_last);
     recover->out->sequence = sequence;
@@ -307,6 +324,10 @@ static int recover_next_segment(struct recover *recover)
     struct wal_file file;
     bool is_next = recover_read_successor(recover, true, &file, &header) &&
                    header.first_batch == recover->out->next_batch;
+    if (!file.data && errno != ENOENT) {
+        wal_prepared_name(recover->path, recover->options->folder);
+        return recover_refuse_io(recover);
+    }
     wal_file_free(&file);
     wal_segment_name(recover->path, recover->options->folder, sequence);
     if (!is_next)

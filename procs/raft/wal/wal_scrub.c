@@ -8,19 +8,27 @@
 #include "base/error.h"
 #include "base/file.h"
 #include "base/log.h"
+#include "base/read_error.h"
 #include "base/spool.h"
+#include "procs/raft/wal/wal_meta.h"
 #include "procs/raft/wal/wal_private.h"
-#include "shm/metrics.h"
 
-/* E_CORRUPT: the file is missing, or the device cannot read it. E_IO, logged. */
-static int wal_scrub_read(struct wal_file *file, const char *path)
+/* E_CORRUPT: the file is missing, or a device that answers cannot read it. With `waits`, that error
+ * must have lasted. E_IO, logged. */
+static int wal_scrub_read(struct wal_file *file, const char *folder, const char *path, bool waits)
 {
-    if (wal_file_read(file, path, true) == 0)
-        return 0;
-    if (errno == ENOENT || errno == EIO)
-        return E_CORRUPT;
-    LOG_ERROR("log_not_readable", LOG_STR("file", path), LOG_ERRNO(errno));
-    return E_IO;
+    for (uint64_t since_ns = 0; wal_file_read(file, path, true) != 0;) {
+        const int cause = errno;
+        if (cause == ENOENT)
+            return E_CORRUPT;
+        if (since_ns == 0)
+            LOG_ERROR("log_not_readable", LOG_STR("file", path), LOG_ERRNO(cause));
+        if (!read_error_is_of_device(cause) || !wal_device_answers(folder))
+            return E_IO;
+        if (!waits || !read_error_wait(&since_ns))
+            return E_CORRUPT;
+    }
+    return 0;
 }
 
 /* ---- segments ---- */
@@ -71,7 +79,7 @@ void wal_scrub_run(struct wal_scrub *scrub)
          at--) {
         struct wal_file file;
         wal_segment_name(path, scrub->folder, at);
-        scrub->error = wal_scrub_read(&file, path);
+        scrub->error = wal_scrub_read(&file, scrub->folder, path, true);
         if (scrub->error == 0 && !wal_scrub_is_intact(&file, at, scrub->end))
             scrub->error = E_CORRUPT;
         if (scrub->error == E_CORRUPT)
@@ -84,12 +92,13 @@ void wal_scrub_run(struct wal_scrub *scrub)
 
 /* ---- repairs ---- */
 
-static int wal_scrub_small_file(const char *folder, const char *name, struct slice expected)
+/* The content is known, so a rewrite gives up nothing, and need not wait for an error to last. */
+static int wal_scrub_small_file(struct wal_scrub *scrub, const char *name, struct slice expected)
 {
     char path[WAL_NAME_BYTES];
     struct wal_file file;
-    snprintf(path, sizeof(path), "%s/%s", folder, name);
-    int error = wal_scrub_read(&file, path);
+    snprintf(path, sizeof(path), "%s/%s", scrub->folder, name);
+    int error = wal_scrub_read(&file, scrub->folder, path, false);
     if (error == 0 && !slice_equal(slice_of(file.data, file.len), expected))
         error = E_CORRUPT;
     wal_file_free(&file);
@@ -97,12 +106,11 @@ static int wal_scrub_small_file(const char *folder, const char *name, struct sli
         return error;
     LOG_ERROR("log_check_failed", LOG_STR("file", path));
     error = file_replace_surely(path, expected);
-    if (error == 0)
-        metric_add(&metrics->log_repairs_total, 1);
+    scrub->rewritten += error == 0;
     return error;
 }
 
-int wal_scrub_end(const struct wal_scrub *scrub, struct wal *wal)
+int wal_scrub_end(struct wal_scrub *scrub, struct wal *wal)
 {
     uint8_t identity[WAL_IDENTITY_BYTES], floor[WAL_FLOOR_BYTES];
     char path[WAL_NAME_BYTES];
@@ -118,10 +126,12 @@ int wal_scrub_end(const struct wal_scrub *scrub, struct wal *wal)
         wal_segment_name(path, wal->folder, scrub->damaged_sequence);
         LOG_ERROR("log_check_failed", LOG_STR("file", path));
     }
-    int error = wal_scrub_small_file(wal->folder, "identity", slice_of(identity, sizeof(identity)));
+    if (scrub->error == E_IO)
+        return E_IO;
+    int error = wal_scrub_small_file(scrub, "identity", slice_of(identity, sizeof(identity)));
     if (error == 0 && floor_rests)
-        error = wal_scrub_small_file(wal->folder, "floor", slice_of(floor, sizeof(floor)));
-    return scrub->error == E_IO ? E_IO : error;
+        error = wal_scrub_small_file(scrub, "floor", slice_of(floor, sizeof(floor)));
+    return error;
 }
 
 bool wal_find_damage(struct wal *wal, uint64_t *index)

@@ -16,15 +16,17 @@ struct wal_scrub {
     uint64_t first_sequence;
     struct wal_end end;
     uint64_t damaged_sequence; /* the last segment that is damaged or missing; 0: none */
+    unsigned rewritten;        /* small files */
     int error;
 };
 
 void wal_scrub_begin(struct wal_scrub *scrub, struct wal *wal);
-/* For any thread: reads the segments from the device, with pauses. The log may change meanwhile. */
+/* For any thread: reads the segments from the device, with pauses, and waits for a read error to
+ * pass. The log may change meanwhile. */
 void wal_scrub_run(struct wal_scrub *scrub);
 /* Notes a damaged segment, and rewrites identity and floor if they are damaged. E_IO, logged: the
  * scrub is incomplete. */
-int wal_scrub_end(const struct wal_scrub *scrub, struct wal *wal);
+int wal_scrub_end(struct wal_scrub *scrub, struct wal *wal);
 
 /* Whether the log has a damaged segment. A wal_cut at *index or later removes it. That index is
  * UINT64_MAX until the writer has left the segment. */

@@ -15,6 +15,7 @@
 #include "base/check.h"
 #include "base/duty_cycle.h"
 #include "base/error.h"
+#include "base/read_error.h"
 #include "base/spool.h"
 
 #define WAL_DIRECT_ALIGN 4096
@@ -50,7 +51,7 @@ int wal_list_segments(const char *folder, uint64_t **out, size_t *count)
     DIR *dir = opendir(folder);
     if (!dir)
         return E_IO;
-    for (struct dirent *entry; (entry = readdir(dir));) {
+    for (struct dirent *entry; (errno = 0, entry = readdir(dir));) {
         char *end;
         uint64_t sequence = strtoull(entry->d_name, &end, 16);
         if (end != entry->d_name + 16 || strcmp(end, ".log") != 0)
@@ -59,10 +60,14 @@ int wal_list_segments(const char *folder, uint64_t **out, size_t *count)
             *out = mem_grow(*out, &capacity, sizeof(**out), WAL_LIST_CAPACITY_MIN);
         (*out)[(*count)++] = sequence;
     }
+    const int failure = errno; /* a short list would suggest missing segments */
     closedir(dir);
+    if (failure != 0)
+        *count = 0;
     if (*count > 0)
         qsort(*out, *count, sizeof(**out), wal_compare_sequences);
-    return 0;
+    errno = failure;
+    return failure != 0 ? E_IO : 0;
 }
 
 int wal_remove_segments(const char *folder, uint64_t first_sequence)
@@ -192,12 +197,12 @@ int wal_use_prepared(const char *folder, uint64_t sequence)
 
 /* ---- reading ---- */
 
-static int wal_read_all(int fd, uint8_t *data, size_t len)
+/* Reads the file's bytes from `done` up to `end`. A direct read must end at a whole block, so a read
+ * may ask for more, up to `limit`. */
+static int wal_read_range(int fd, struct wal_file *file, size_t done, size_t end, size_t limit)
 {
-    size_t done = 0;
-    while (done < len) {
-        size_t part = len - done > WAL_READ_BYTES ? WAL_READ_BYTES : len - done;
-        ssize_t got = pread(fd, data + done, part, (off_t)done);
+    while (done < end) {
+        ssize_t got = pread(fd, file->data + done, MIN(limit - done, WAL_READ_BYTES), (off_t)done);
         if (got < 0 && errno == EINTR)
             continue;
         if (got <= 0) {
@@ -209,50 +214,71 @@ static int wal_read_all(int fd, uint8_t *data, size_t len)
     return 0;
 }
 
-/* A direct read must begin and end at whole blocks. The buffer extends far enough past the file's
- * end. */
-static bool wal_read_direct(struct wal_file *file, const char *path)
-{
-    int fd = open(path, O_RDONLY | O_DIRECT | O_CLOEXEC);
-    if (fd < 0)
-        return false; /* this file system does not support it */
-    size_t done = 0;
-    while (done < file->len) {
-        size_t part =
-            file->capacity - done > WAL_READ_BYTES ? WAL_READ_BYTES : file->capacity - done;
-        ssize_t got = pread(fd, file->data + done, part, (off_t)done);
-        if (got <= 0)
-            break;
-        done += (size_t)got;
-    }
-    close(fd);
-    return done == file->len;
-}
-
-int wal_file_read(struct wal_file *file, const char *path, bool from_device)
+/* Returns the descriptor, or -1 with errno. The buffer extends to a whole block. */
+static int wal_file_open(struct wal_file *file, const char *path, int flags)
 {
     struct stat info;
     *file = (struct wal_file){0};
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    int fd = open(path, O_RDONLY | O_CLOEXEC | flags);
     if (fd < 0)
-        return E_IO;
-    int error = fstat(fd, &info) == 0 ? 0 : E_IO;
-    if (error == 0) {
-        file->len = (size_t)info.st_size;
-        file->capacity = file->len / WAL_DIRECT_ALIGN * WAL_DIRECT_ALIGN + WAL_DIRECT_ALIGN;
-        file->data = mmap(NULL, file->capacity, PROT_READ | PROT_WRITE,
-                          MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0);
-        CHECK(file->data != MAP_FAILED);
-        file->by_device = from_device && wal_read_direct(file, path);
-        if (!file->by_device)
-            error = wal_read_all(fd, file->data, file->len);
+        return -1;
+    if (fstat(fd, &info) != 0) {
+        int saved = errno;
+        close(fd);
+        errno = saved;
+        return -1;
     }
+    file->len = (size_t)info.st_size;
+    file->capacity = file->len / WAL_DIRECT_ALIGN * WAL_DIRECT_ALIGN + WAL_DIRECT_ALIGN;
+    file->data = mmap(NULL, file->capacity, PROT_READ | PROT_WRITE,
+                      MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0);
+    CHECK(file->data != MAP_FAILED);
+    return fd;
+}
+
+static int wal_file_close(struct wal_file *file, int fd, int error)
+{
     int saved = errno;
     close(fd);
     if (error != 0)
         wal_file_free(file);
     errno = saved;
     return error;
+}
+
+static int wal_file_read_with(struct wal_file *file, const char *path, int flags)
+{
+    int fd = wal_file_open(file, path, flags);
+    if (fd < 0)
+        return E_IO;
+    file->by_device = flags == O_DIRECT;
+    const size_t limit = file->by_device ? file->capacity : file->len;
+    return wal_file_close(file, fd, wal_read_range(fd, file, 0, file->len, limit));
+}
+
+/* EINVAL: the file system has no direct reads. After any other error, the page cache would only
+ * hide that the device has lost the file. */
+int wal_file_read(struct wal_file *file, const char *path, bool from_device)
+{
+    int error = wal_file_read_with(file, path, from_device ? O_DIRECT : 0);
+    return error != 0 && from_device && errno == EINVAL ? wal_file_read_with(file, path, 0) : error;
+}
+
+int wal_file_read_around(struct wal_file *file, const char *path, size_t *readable_from)
+{
+    int error = 0, fd = wal_file_open(file, path, 0);
+    *readable_from = 0;
+    if (fd < 0)
+        return E_IO;
+    for (size_t at = 0; at < file->len && error == 0; at += WAL_DIRECT_ALIGN) {
+        const size_t end = MIN(at + WAL_DIRECT_ALIGN, file->len);
+        error = wal_read_range(fd, file, at, end, end);
+        if (error != 0 && read_error_is_of_device(errno)) {
+            *readable_from = end;
+            error = 0;
+        }
+    }
+    return wal_file_close(file, fd, error);
 }
 
 void wal_file_free(struct wal_file *file)

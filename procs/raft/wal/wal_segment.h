@@ -53,6 +53,9 @@ struct wal_file { /* a file in memory of its own */
 /* Reads the whole file, from the device (O_DIRECT) when asked and where the file system can. E_IO
  * with errno. */
 int wal_file_read(struct wal_file *file, const char *path, bool from_device);
+/* Reads through the page cache, and skips the blocks that the device fails to read. The last of
+ * them ends at *readable_from; 0: there is none. E_IO with errno. */
+int wal_file_read_around(struct wal_file *file, const char *path, size_t *readable_from);
 void wal_file_free(struct wal_file *file);
 
 #endif

@@ -43,7 +43,7 @@ static int load_check_size(const struct snapshot_load *load, int fd)
     return (uint64_t)info.st_size == load->bytes ? 0 : load_damaged(load, "wrong file size");
 }
 
-/* A read error counts as damage too, because another snapshot or another node's may help. */
+/* Raft decides whether a read error is damage. */
 static int load_copy(const struct snapshot_load *load, int fd, struct spool *spool,
                      struct hash_sum *sum)
 {
@@ -53,7 +53,7 @@ static int load_copy(const struct snapshot_load *load, int fd, struct spool *spo
 
     while (error == 0 && (got = read(fd, bytes, LOAD_READ_BYTES)) != 0) {
         if (got < 0) {
-            error = errno == EINTR ? 0 : load_damaged(load, log_errno_text(errno));
+            error = errno == EINTR ? 0 : load_failed(load, "read", E_IO);
             continue;
         }
         hash_sum_add(sum, bytes, (size_t)got);
@@ -86,8 +86,6 @@ static int load_open(const struct snapshot_load *load, int *fd)
     *fd = open(load->path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
     if (*fd >= 0)
         return load_check_size(load, *fd);
-    if (errno == EIO)
-        return load_damaged(load, log_errno_text(errno));
     if (errno != ENOENT)
         return load_failed(load, "open", E_IO);
     LOG_INFO("snapshot_gone", LOG_STR("path", load->path));

@@ -26,6 +26,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/path.h"
+#include "base/read_error.h"
 #include "base/spool.h"
 #include "procs/worker/store/map_reserve.h"
 #include "shm/map/map_copy.h"
@@ -163,7 +164,7 @@ static int store_sum_file(const char *path, uint64_t deadline_ns, uint64_t *crc)
     *crc = 0;
     for (ssize_t got; error == 0 && (got = read(fd, step, SPOOL_STEP_BYTES)) != 0;) {
         if (got < 0)
-            error = errno == EIO ? E_CORRUPT : E_IO;
+            error = read_error_is_of_device(errno) ? E_CORRUPT : E_IO;
         else if (clock_boot_ns() >= deadline_ns)
             error = E_TIMEOUT;
         else
@@ -440,10 +441,10 @@ static void store_keep_damaged(const struct store_options *options)
         LOG_INFO("map_set_aside", LOG_STR("kept_as", kept));
 }
 
-static int store_repair(const struct store_options *options, const char *reason)
+static int store_repair(const struct store_options *options, const char *reason, bool was_at_rest)
 {
     if (options->damaged != NULL)
-        options->damaged(options->arg);
+        options->damaged(options->arg, was_at_rest);
     if (options->verify_until_ns != 0)
         store_keep_damaged(options);
     return store_give_up(options, reason);
@@ -459,6 +460,10 @@ static bool store_file_differs(const struct store_options *options, const struct
         return false;
     CHECK(map_file(path, sizeof(path), options->folder, options->kind) == 0);
     int error = store_sum_file(path, options->verify_until_ns, &found);
+    if (error == E_CORRUPT)
+        LOG_WARN("map_not_readable", LOG_STR("path", path));
+    for (uint64_t since_ns = 0; error == E_CORRUPT && read_error_wait(&since_ns);)
+        error = store_sum_file(path, options->verify_until_ns + clock_boot_ns() - since_ns, &found);
     return error == E_CORRUPT || (error == 0 && found != expected);
 }
 
@@ -507,17 +512,17 @@ static int store_judge(const struct store_options *options, const char *run)
         return E_IO;
     const char *objection = store_objection(&mark, mark_error, run);
     if (objection != NULL)
-        return mark_error == E_CORRUPT ? store_repair(options, objection)
+        return mark_error == E_CORRUPT ? store_repair(options, objection, false)
                                        : store_give_up(options, objection);
     if (store_read_crashes(options->folder) >= STORE_CRASHES)
-        return store_repair(options, "the worker crashed repeatedly with this map");
+        return store_repair(options, "the worker crashed repeatedly with this map", false);
     if (!store_uncache_copy(options, &mark))
-        return store_repair(options, "the disk could not store this copy of the map");
+        return store_repair(options, "the disk could not store this copy of the map", false);
     if (!store_file_differs(options, &mark))
         return 0;
     LOG_ERROR("map_check_failed", LOG_STR("folder", options->folder),
               LOG_STR("reason", "the file has changed since it was saved, or is unreadable"));
-    return store_repair(options, error_text(E_CORRUPT));
+    return store_repair(options, error_text(E_CORRUPT), true);
 }
 
 /* Rules 1, 2, 5 and 7. */
@@ -564,7 +569,7 @@ int store_open(struct map **out, const struct store_options *options)
         error = E_CORRUPT;
     }
     if (error == E_CORRUPT || error == E_VERSION || error == E_FOREIGN) { /* rule 3 */
-        error = error == E_CORRUPT ? store_repair(options, error_text(error))
+        error = error == E_CORRUPT ? store_repair(options, error_text(error), false)
                                    : store_give_up(options, error_text(error));
         if (error == 0)
             error = store_prepare(options);

@@ -34,7 +34,8 @@
  *   9. The map of an earlier run is verified, and removed as in rule 3 if it is damaged. Its clean
  *      mark has the CRC of the file, which shows any change since the stop. A walk then compares
  *      the records with their checksum, which shows damage from before the stop. Both are left out
- *      if the file is larger than STORE_VERIFY_BYTES, or when time is up.
+ *      if the file is larger than STORE_VERIFY_BYTES, or when time is up. A read error is damage
+ *      only if it lasts (base/read_error.h).
  *  10. A damaged map of an earlier run may be the last copy of its data. Its file stays as
  *      <folder>.damaged, unless the rebuild may need the space.
  *
@@ -60,7 +61,9 @@ struct store_options {
     uint64_t needed_bytes;    /* needed to make a map (a full disk would cause a SIGBUS later) */
     uint64_t verify_until_ns; /* rule 9, in boot time; 0: this run has used the map before */
     void (*unverified)(void *arg); /* called if the walk of rule 9 was not completed */
-    void (*damaged)(void *arg);    /* called before a damaged map is removed; may be NULL */
+    /* Called before a damaged map is removed; may be NULL. was_at_rest: its file has changed since
+     * it was saved, so the damage has not affected any outcome. */
+    void (*damaged)(void *arg, bool was_at_rest);
     /* Called before an existing map is replaced by an empty one, and before the first one is made.
      * May be NULL. */
     void (*losing)(void *arg);

@@ -12,11 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from harness import wal
+from harness import volume, wal
 from harness.client import expect
 from harness.cluster import Cluster
 from harness.leading import lead
 from harness.node import Node
+from harness.restoring import back_up
 
 
 @dataclass
@@ -113,6 +114,75 @@ def deleted_segment(day: Day) -> None:
         Path(wal.segments(node)[-1].path).unlink()
 
 
+def snapshot_and_stop(day: Day) -> None:
+    """The victims have two segments, a snapshot in the second one, and writes after it."""
+    day.write(day.victims[0], 100, 100_000)
+    day.write(day.victims[0])
+    for node in day.victims:
+        back_up(node)
+    day.write(day.victims[0])
+    day.cluster.wait_equal()
+    stop(*day.victims)
+
+
+def flip_write(day: Day, number: int) -> None:
+    key = list(day.acknowledged)[number].encode()
+    for node in day.victims:
+        segment = wal.segments(node)[-1]
+        segment.flip_bit(Path(segment.path).read_bytes().index(key))
+
+
+def deleted_old_segment(day: Day) -> None:
+    snapshot_and_stop(day)
+    for node in day.victims:
+        Path(wal.segments(node)[0].path).unlink()
+
+
+def flipped_old_bit(day: Day) -> None:
+    """In the current segment, before the snapshot."""
+    snapshot_and_stop(day)
+    flip_write(day, -15)
+
+
+def flipped_new_bit(day: Day) -> None:
+    snapshot_and_stop(day)
+    flip_write(day, -5)
+
+
+def start_in_vain(day: Day, fault, files: str, event: str) -> None:
+    """The victims start while they cannot read these files, and give none of them up."""
+    snapshot_and_stop(day)
+    with ExitStack() as faults:
+        for node in day.victims:
+            volume.prepare(node)
+            faults.enter_context(fault(node, files))
+            node.start(wait=False).log.wait_for(event)
+    for node in day.victims:
+        node.kill()
+        assert not list(Path(node.data).glob("**/*damaged")) and not node.log.find("rejoin_begun")
+        assert not node.log.find("log_damage_cut") and not node.log.find("anew_failed")
+
+
+def wrong_owner_of_log(day: Day) -> None:
+    start_in_vain(day, volume.denied, "log/*.log", "log_refused")
+
+
+def wrong_owner_of_snapshots(day: Day) -> None:
+    start_in_vain(day, volume.denied, "snapshots/*/*", "snapshot_not_readable")
+
+
+def passing_error_in_log(day: Day) -> None:
+    start_in_vain(day, volume.failing_reads, "log/*.log", "log_refused")
+
+
+def passing_error_in_snapshots(day: Day) -> None:
+    start_in_vain(day, volume.failing_reads, "snapshots/*", "snapshot_not_readable")
+
+
+def passing_error_of_volume(day: Day) -> None:
+    start_in_vain(day, volume.failing_reads, "[ls]*/*", "log_refused")
+
+
 def row(fault: Callable[[Day], None], victims: int, outcome: Callable[[Day], None], ci=False):
     """A row runs in `make test-long`, or with `ci` in every run."""
     marks = [] if ci else [pytest.mark.long]
@@ -125,6 +195,22 @@ ROWS = [
     row(deleted_segment, 1, heals, ci=True),
     row(deleted_segment, 2, waits),
     row(deleted_segment, 3, waits),
+    row(flipped_new_bit, 1, heals),
+    row(flipped_new_bit, 2, waits),
+    row(flipped_new_bit, 3, waits),
+    *(
+        row(fault, victims, heals, ci=fault is flipped_old_bit and victims == 3)
+        for fault in (
+            deleted_old_segment,
+            flipped_old_bit,
+            wrong_owner_of_log,
+            wrong_owner_of_snapshots,
+            passing_error_in_log,
+            passing_error_in_snapshots,
+            passing_error_of_volume,
+        )
+        for victims in (1, 2, 3)
+    ),
 ]
 
 

@@ -45,6 +45,15 @@ def flip_bit(node: Node) -> None:
     segment.flip_bit(segment.batches()[0].payload)
 
 
+def flip_bit_after_snapshot(node: Node) -> None:
+    with closing(node.root()) as client:
+        expect(client.call("GET", "/admin/backup"), 200)  # makes a snapshot
+        expect(client.set("uncovered", "x"), 200)
+    stop(node)
+    segment = wal.segments(node)[-1]
+    segment.flip_bit(Path(segment.path).read_bytes().index(b"uncovered"))
+
+
 def lose_end(node: Node) -> None:
     """Recovery takes this for a torn write."""
     segment = wal.segments(node)[-1]
@@ -145,28 +154,12 @@ def test_the_leader_proves_a_loss_after_a_crash(three: Cluster) -> None:
     check_rejoined(three, node)
 
 
-@long
-def test_a_running_node_that_cannot_read_its_log_rejoins(three: Cluster) -> None:
-    three.allow("event=log_not_readable")
-    leader, new = three.nodes[0], three.add_node()
-    write(leader)
-    leader.restart_worker("raft", signal.SIGTERM)  # which empties its cache of entries
-    lead(leader)
-    segment = wal.segments(leader)[0]
-    segment.flip_bit(Path(segment.path).read_bytes().index(KEYS[5].encode()))
-    new.start()
-    check_rejoined(three, leader)
-
-
 @pytest.mark.varied
 @pytest.mark.parametrize("point", ["log_moved", "unnamed", "named", "accepted", "snapshots_moved"])
 def test_a_crash_does_not_end_the_rejoin(three: Cluster, tmp_path: Path, point: str) -> None:
     node, reached = three.nodes[0], tmp_path / "reached"
     write(node)
-    with closing(node.root()) as client:
-        expect(client.call("GET", "/admin/backup"), 200)  # makes a snapshot
-    stop(node)
-    flip_bit(node)
+    flip_bit_after_snapshot(node)
     node.start(wait=False, environment={"INSI_TEST_FAIL": f"rejoin_{point}:stop:{reached}"})
     until(reached.exists, "the node reaches the failpoint", 30)
     node.kill()

@@ -7,10 +7,11 @@ import shutil
 import signal
 import socket
 import ssl
+from contextlib import closing
 
 import pytest
 
-from harness import binaries, nemesis
+from harness import binaries, nemesis, wal
 from harness.certificates import paste_recipe, read
 from harness.client import expect
 from harness.clocks import Clock
@@ -92,6 +93,19 @@ def test_a_lost_node_is_replaced_under_a_new_name(three):
         work.wait_progress()
     work.check_no_errors()
     work.check([*rest, new])
+
+
+def test_the_first_step_after_damage_saves_the_last_good_copy(cluster, node, tmp_path):
+    cluster.allow("event=log_check_failed")
+    with closing(node.root()) as client:
+        expect(client.set("account", "balance=100"), 200)
+    os.unlink(wal.segments(node)[0].path)
+    manual = Manual(cluster, "Damaged data", paths={"/backup": str(tmp_path)})
+    assert "damage found and repaired" in manual.run(0, on=node)
+    assert b"balance=100" in (tmp_path / "insi-rescue").read_bytes()
+    node.kill()
+    with closing(node.start().root()) as client:
+        assert expect(client.get("account"), 200).data == "balance=100"
 
 
 def test_a_full_disk_has_room_again(make_cluster, request):

@@ -507,7 +507,6 @@ def test_a_node_whose_snapshots_are_all_damaged_gets_one_from_the_leader(three):
 
 def test_a_single_node_takes_back_snapshots_that_it_had_set_aside(make_cluster):
     cluster = make_cluster(1, **SMALL).start()
-    cluster.allow("snapshot_missing", "snapshots_missing", "raft_failed", "child_")
     node, token = cluster.nodes[0], cluster.create_key("tenant")
     drop_first_segment(cluster, token, node)
     with closing(node.client(token)) as client:
@@ -517,10 +516,6 @@ def test_a_single_node_takes_back_snapshots_that_it_had_set_aside(make_cluster):
     paths = [Path(snapshot_folder(node), str(index)) for index in snapshots(node)]
     for path in paths:  # as after a read error that has passed
         path.rename(path.with_suffix(".damaged"))
-    node.start(wait=False)
-    assert node.wait_exit() == 1
-    for path in paths:  # the runbook's step
-        path.with_suffix(".damaged").rename(path)
     node.start()
     with closing(node.client(token)) as client:
         assert client.iterate_all(values="true") == before

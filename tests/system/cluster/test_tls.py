@@ -164,3 +164,21 @@ def test_a_node_with_a_certificate_that_the_authority_did_not_sign_is_kept_out(
         client.close()
     work.check_no_errors()
     work.check(pair)
+
+
+def test_refused_certificates_are_no_reason_for_a_new_cluster(secure, tmp_path):
+    cluster, _ = secure
+    for node in cluster.nodes:
+        assert node.stop() == 0
+    ours = cluster.settings.values["tls"]
+    strange = Authority(str(tmp_path / "other"), "another CA").sign()
+    for node, peers in zip(cluster.nodes, (strange, ours)):
+        cluster.settings.values["tls"] = ours | {"peers": peers}
+        node.config_path = cluster.scratch.file(f"{node.id}.yaml")
+        cluster.settings.write(node.config_path)
+        os.chmod(node.config_path, 0o600)
+        node.start(wait=False)
+    for node in cluster.nodes[:2]:
+        reason = node.log.wait_for("majority_lost", timeout=60).fields["reason"]
+        assert "peer_refused" in reason
+        assert "--found-anew" not in reason

@@ -19,12 +19,17 @@ class Unavailable(Exception):
     """The kernel or our rights do not allow it."""
 
 
-def slow_syncs(ms):
-    """The environment for a node whose syncs take this much longer (tests/fake/slow_sync.c)."""
-    library = os.path.join(binaries.BUILD, "tests", "slow_sync.so")
+def preload(name):
+    """The environment for a node with this library of tests/fake/."""
+    library = os.path.join(binaries.BUILD, "tests", f"{name}.so")
     if not os.path.exists(library) or binaries.sanitized():
         raise Unavailable(f"needs {library} (make fakes), and programs without sanitizers")
-    return {"LD_PRELOAD": library, "INSI_TEST_SYNC_MS": str(ms)}
+    return {"LD_PRELOAD": library}
+
+
+def slow_syncs(ms):
+    """The environment for a node whose syncs take this much longer (tests/fake/slow_sync.c)."""
+    return preload("slow_sync") | {"INSI_TEST_SYNC_MS": str(ms)}
 
 
 def _allocate(file, size):

@@ -13,6 +13,7 @@
 #include "procs/raft/snapshots/snapshot_store.h"
 
 static char folder[64];
+static const struct snapshot_reading reading = {.folder = folder};
 static struct snapshot_list list;
 static const uint8_t cluster[WAL_CLUSTER_BYTES] = "the cluster";
 
@@ -81,7 +82,7 @@ static void make(uint64_t index)
 static int reopen(void)
 {
     snapshot_list_fini(&list);
-    return snapshot_store_open(folder, cluster, &list);
+    return snapshot_store_open(&reading, cluster, &list);
 }
 
 static bool exists(const char *name)
@@ -214,7 +215,7 @@ Test(snapshot_store, what_was_made_is_found_newest_first)
     cr_assert_eq(list.items[1]->index, 200);
     cr_assert_eq(list.items[2]->index, 10);
     cr_assert_eq(list.damaged, 0);
-    cr_assert_eq(snapshot_store_verify(folder, list.items[0]->index, NULL, NULL), 0);
+    cr_assert_eq(snapshot_store_verify(&reading, list.items[0]->index, NULL), 0);
 }
 
 Test(snapshot_store, what_was_being_made_is_thrown_away_and_what_was_being_received_stays)
@@ -277,9 +278,26 @@ Test(snapshot_store, a_changed_byte_is_found_by_the_sum)
     int fd = open(path, O_WRONLY);
     cr_assert_eq(pwrite(fd, "P", 1, 0), 1);
     close(fd);
-    cr_assert_eq(snapshot_store_verify(folder, 10, NULL, NULL), E_CORRUPT);
+    cr_assert_eq(snapshot_store_verify(&reading, 10, NULL), E_CORRUPT);
     cr_assert_eq(unlink(path), 0);
-    cr_assert_eq(snapshot_store_verify(folder, 10, NULL, NULL), E_CORRUPT);
+    cr_assert_eq(snapshot_store_verify(&reading, 10, NULL), E_CORRUPT);
+}
+
+Test(snapshot_store, one_that_was_set_aside_comes_back_if_it_is_intact_right_and_of_use)
+{
+    char path[SNAPSHOT_PATH_BYTES];
+    for (uint64_t index = 10; index <= 50; index += 10)
+        make(index);
+    path_in(path, "40/events.mdb");
+    int fd = open(path, O_WRONLY);
+    cr_assert_eq(pwrite(fd, "P", 1, 0), 1);
+    close(fd);
+    for (uint64_t index = 10; index <= 50; index += 10)
+        cr_assert(index == 20 || snapshot_store_set_damaged(folder, index, index == 50) == 0);
+    cr_assert_eq(reopen(), 0);
+    cr_assert(list.count == 2 && list.items[0]->index == 30 && exists("30/manifest"));
+    cr_assert(list.damaged == 3 && !list.has_unreadable);
+    cr_assert(exists("10.damaged") && exists("40.damaged") && exists("50.damaged"));
 }
 
 Test(snapshot_store, a_snapshot_of_another_cluster_is_refused_and_left_alone)
@@ -287,7 +305,7 @@ Test(snapshot_store, a_snapshot_of_another_cluster_is_refused_and_left_alone)
     static const uint8_t other[WAL_CLUSTER_BYTES] = "another one";
     make(10);
     snapshot_list_fini(&list);
-    cr_assert_eq(snapshot_store_open(folder, other, &list), E_FOREIGN);
+    cr_assert_eq(snapshot_store_open(&reading, other, &list), E_FOREIGN);
     cr_assert(exists("10/manifest"));
 }
 

@@ -47,7 +47,10 @@ Test(snapshots, one_that_arrives_after_newer_ones_is_not_kept)
     struct loop *loop = loop_new();
     cr_assert_not_null(mkdtemp(folder));
     const struct snapshots_options options = {.folder = folder};
-    cr_assert_eq(snapshots_open(&snapshots, &options, cluster), 0);
+    const struct snapshot_reading reading = {.folder = options.folder};
+    struct snapshot_list list = {0};
+    cr_assert_eq(snapshot_store_open(&reading, cluster, &list), 0);
+    snapshots_init(&snapshots, &options, &list);
     snapshots_start(&snapshots, loop, NULL);
     cr_assert(add(&snapshots, 618));
     cr_assert(add(&snapshots, 687));

@@ -328,12 +328,13 @@ void transfer_expect_equal(void)
 {
     struct snapshot_list list = {0};
     char path[SNAPSHOT_PATH_BYTES];
-    cr_assert_eq(snapshot_store_open(transfer.to, (const uint8_t *)TRANSFER_CLUSTER, &list), 0);
+    const struct snapshot_reading reading = {.folder = transfer.to};
+    cr_assert_eq(snapshot_store_open(&reading, (const uint8_t *)TRANSFER_CLUSTER, &list), 0);
     cr_assert_eq(list.count, 1);
     cr_assert_eq(list.damaged, 0);
     cr_assert_eq(list.items[0]->index, transfer.snapshot->index);
     cr_assert_eq(list.items[0]->members.count, 1);
-    cr_assert_eq(snapshot_store_verify(transfer.to, transfer.snapshot->index, NULL, NULL), 0);
+    cr_assert_eq(snapshot_store_verify(&reading, transfer.snapshot->index, NULL), 0);
     snapshot_part_path(path, transfer.to, SNAPSHOT_INCOMING, 0, PROC_STORAGE);
     cr_assert_neq(access(path, F_OK), 0);
     snapshot_list_fini(&list);

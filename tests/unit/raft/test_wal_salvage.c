@@ -1,0 +1,154 @@
+/* A refused log begins after a snapshot that covers its damage, and only then. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "base/error.h"
+#include "procs/raft/wal/wal_meta.h"
+#include "procs/raft/wal/wal_salvage.h"
+#include "tests/unit/raft/log_folder.h"
+
+#define TERM 2
+#define VOTE 77
+#define ENTRY_BYTES 500
+
+static struct log_folder folder;
+
+static void begin(void)
+{
+    log_folder_init(&folder, false);
+}
+
+static void end(void)
+{
+    log_folder_fini(&folder);
+}
+
+TestSuite(salvage, .init = begin, .fini = end, .timeout = 300);
+
+/* One batch for each entry. Term and vote come first, and again after entry `repeated`. */
+static void make_log(size_t segment_bytes, uint64_t last, uint64_t repeated)
+{
+    folder.options.segment_bytes = segment_bytes;
+    cr_assert_eq(log_open(&folder), 0);
+    log_add_hard_state(&folder, TERM, VOTE);
+    log_sync(&folder);
+    for (uint64_t i = 1; i <= last; i++) {
+        log_add(&folder, i, 1, TERM, ENTRY_BYTES);
+        log_sync(&folder);
+        if (i == repeated)
+            wal_repeat_hard_state(folder.wal);
+    }
+    log_close(&folder);
+}
+
+/* Inverts bytes, from this distance to the entry's payload on. */
+static void spoil(uint64_t index, int distance, size_t count)
+{
+    char name[WAL_NAME_BYTES], head[32];
+    const int head_bytes = snprintf(head, sizeof(head), "%c%lu.%d.", 0, index, TERM);
+    uint8_t *found = NULL;
+    for (uint64_t sequence = 1; !found; sequence++) {
+        uint8_t *bytes;
+        log_file_name(&folder, name, sequence);
+        const size_t len = log_file_load(name, &bytes);
+        found = memmem(bytes, len, head, (size_t)head_bytes);
+        for (size_t i = 0; found && i < count; i++)
+            (found + 1 + distance)[i] ^= 0xff;
+        log_file_store(name, bytes, len);
+        free(bytes);
+    }
+}
+
+static int salvage(uint64_t index, uint64_t term)
+{
+    struct wal_identity identity;
+    cr_assert_eq(log_open(&folder), E_CORRUPT);
+    cr_assert_eq(wal_load_identity(folder.path, LOG_NODE, &identity), 0);
+    return wal_salvage(&folder.options, &identity, index, term);
+}
+
+static void expect_log(uint64_t base, uint64_t last)
+{
+    for (unsigned round = 0; round < 2; round++, last++) {
+        log_reopen(&folder);
+        cr_assert_eq(folder.state.base_index, base);
+        cr_assert_eq(folder.state.last_index, last);
+        cr_assert(folder.state.term == TERM && folder.state.vote == VOTE);
+        (void)log_entries(&folder, base + 1); /* checks each payload */
+        log_add(&folder, last + 1, 1, TERM, ENTRY_BYTES);
+    }
+    log_close(&folder);
+}
+
+Test(salvage, a_damaged_entry_is_cut_exactly_if_the_snapshot_covers_it)
+{
+    const size_t sizes[] = {LOG_SMALL_BYTES, 16 * WAL_HEADER_BYTES};
+    const int distances[] = {20, -WAL_ENTRY_HEAD_BYTES - WAL_BATCH_HEADER_BYTES};
+    for (unsigned kind = 0; kind < 4; kind++) {
+        for (uint64_t index = 1; index <= 20; index++) {
+            make_log(sizes[kind / 2], 20, 12);
+            spoil(index, distances[kind % 2], 1);
+            cr_assert_eq(salvage(12, TERM), index <= 12 ? 0 : E_CORRUPT, "%u %lu", kind, index);
+            if (index > 12)
+                spoil(index, distances[kind % 2], 1); /* nothing else has changed */
+            expect_log(index <= 12 ? 12 : 0, 20);
+            end();
+            begin();
+        }
+    }
+}
+
+Test(salvage, a_missing_segment_must_be_covered)
+{
+    make_log(LOG_SMALL_BYTES, 60, 0);
+    log_remove_segment(&folder, 1);
+    log_remove_segment(&folder, 3);
+    cr_assert_eq(salvage(10, TERM), E_CORRUPT);
+    cr_assert_eq(salvage(61, TERM), E_CORRUPT, "the log does not reach the snapshot");
+    cr_assert_eq(salvage(40, TERM + 1), E_CORRUPT, "the log has another entry there");
+    cr_assert_eq(salvage(40, TERM), 0);
+    expect_log(40, 60);
+}
+
+Test(salvage, a_lost_floor_is_replaced)
+{
+    char name[WAL_NAME_BYTES];
+    make_log(LOG_SMALL_BYTES, 20, 0);
+    snprintf(name, sizeof(name), "%s/floor", folder.path);
+    cr_assert_eq(unlink(name), 0);
+    cr_assert_eq(salvage(10, TERM), 0);
+    expect_log(10, 20);
+}
+
+Test(salvage, damage_that_may_hide_a_vote_stays)
+{
+    make_log(0, 20, 3);
+    spoil(5, 20, 1);
+    cr_assert_eq(salvage(12, TERM), E_CORRUPT);
+}
+
+Test(salvage, a_damaged_last_entry_must_show_that_it_is_the_last)
+{
+    make_log(0, 12, 12);
+    spoil(12, -WAL_ENTRY_HEAD_BYTES, 1);
+    cr_assert_eq(salvage(12, TERM), E_CORRUPT);
+    spoil(12, -WAL_ENTRY_HEAD_BYTES, 1);
+    spoil(12, 20, 100);
+    cr_assert_eq(salvage(11, TERM), E_CORRUPT);
+    cr_assert_eq(salvage(12, TERM), 0);
+    expect_log(12, 12);
+}
+
+Test(salvage, a_copy_of_old_batches_after_the_end_is_not_taken_for_the_end)
+{
+    char name[WAL_NAME_BYTES];
+    uint8_t *bytes;
+    make_log(16 * WAL_HEADER_BYTES, 20, 2);
+    log_file_name(&folder, name, 1);
+    const size_t len = log_file_load(name, &bytes);
+    memcpy(bytes + 10 * WAL_HEADER_BYTES, bytes + WAL_HEADER_BYTES, WAL_HEADER_BYTES);
+    log_file_store(name, bytes, len);
+    free(bytes);
+    cr_assert_eq(salvage(2, TERM), E_CORRUPT);
+}
