@@ -79,6 +79,7 @@ int path_of_node(struct node_paths *out, const struct config *config, const char
     int error = path_absolute(base, config->data_dir);
     error = error != 0 ? error : path_join(out->data, base, node_id);
     error = error != 0 ? error : path_join(out->log, out->data, "log");
+    error = error != 0 ? error : path_join(out->log_end, out->data, "log-end");
     error = error != 0 ? error : path_join(out->snapshots, out->data, "snapshots");
     error = error != 0 ? error : path_join(out->ballast, out->data, "ballast");
     error = error != 0 ? error : path_join(out->restoring, out->data, "restoring");

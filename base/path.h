@@ -4,6 +4,7 @@
  *   <dataDir>/<node>/variables   exists if insid replaces variables (below)
  *   <dataDir>/<node>/ballast     space for a full disk          (base/ballast.h)
  *   <dataDir>/<node>/log/        the write-ahead log            (raft; docs/internals/log.md)
+ *   <dataDir>/<node>/log-end     how far the log has been durable (raft)
  *   <dataDir>/<node>/values/,    a map and its mark, between two runs or if it does not fit the
  *          volatile/, events/    tmpfs                          (procs/worker/place.h)
  *   <dataDir>/<node>/pages/      board, metrics, rate, seats and traffic, if the tmpfs had no space
@@ -34,6 +35,7 @@
 struct node_paths {
     char data[PATH_BYTES]; /* <dataDir>/<node> */
     char log[PATH_BYTES];
+    char log_end[PATH_BYTES];
     char values[PATH_BYTES];
     char snapshots[PATH_BYTES];
     char ballast[PATH_BYTES];

@@ -57,6 +57,7 @@
     X(COUNTER, WORKER, map_repairs_total, "Damaged maps that were discarded and rebuilt.")         \
     X(COUNTER, NODE, snapshot_repairs_total, "Damaged snapshots that were set aside.")             \
     X(COUNTER, NODE, log_repairs_total, "Repairs of a damaged log.")                               \
+    X(COUNTER, NODE, log_conflicts_total, "Members whose committed entries this leader lacked.")   \
     X(COUNTER, NODE, repair_failures_total, "Scrubs and rebuilds that did not succeed.")           \
     X(COUNTER, NODE, state_differences_total, "Times that the states of nodes differed.")          \
     X(SECONDS, WORKER, apply_duration_seconds, "Time from a batch's first entry to its commit.")   \

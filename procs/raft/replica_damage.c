@@ -51,6 +51,21 @@ void replica_note_unreadable(struct replica *replica, const struct raft_message 
     loop_run_again(replica->loop);
 }
 
+/* ---- the record of the log's end ---- */
+
+void replica_check_end(struct replica *replica, const struct wal_state *state)
+{
+    const struct snapshot *newest = snapshots_newest(&replica->snapshots);
+    if (!wal_has_lost_end(state, newest ? newest->index : 0))
+        return;
+    if (state->lost_index != 0)
+        rejoin_record(replica->process, DAMAGE_LOST,
+                      "a lost end: the log ends at entry %" PRIu64
+                      ", but was synced up to entry %" PRIu64,
+                      state->last_index, state->lost_index);
+    rejoin_record(replica->process, DAMAGE_LOST, "a lost end: the log lacks its last term or vote");
+}
+
 /* ---- the maps ---- */
 
 static void replica_compare_map(struct replica *replica, enum proc worker, uint64_t applied_index)
@@ -69,6 +84,10 @@ void replica_expect_maps(struct replica *replica, const struct wal_state *state)
         group_is_cluster(replica->unfounded) ? replica->unfounded : state->identity.cluster;
     memcpy(maps->lineage, cluster, sizeof(maps->lineage));
     maps->last_index = state->last_index;
+    /* After a crash, no map says what was committed. */
+    if (state->committed.index != 0 &&
+        raft_term_at(replica->raft, state->committed.index) == state->committed.term)
+        (void)raft_load_applied(replica->raft, state->committed.index);
     maps->may_be_old = damage_is_marked(&replica->process->paths, DAMAGE_OLD_MAPS);
     if (maps->may_be_old || !group_is_cluster(cluster))
         return;
@@ -116,11 +135,7 @@ bool replica_check_maps(struct replica *replica)
 void replica_check_update(struct replica *replica, const struct raft_update *update)
 {
     if (update->damage == RAFT_DAMAGE_CONFLICT)
-        rejoin_record(replica->process, DAMAGE_HALTED,
-                      "a conflict: the leader %s of term %" PRIu64
-                      " contradicts committed entries of this log, which ends at entry %" PRIu64,
-                      group_name_of(&replica->group, replica->peers, update->leader), update->term,
-                      raft_last_index(replica->raft));
+        replica_halt_for_conflict(replica, update);
     if (update->damage == RAFT_DAMAGE_LOST_ENTRIES)
         rejoin_record(replica->process, DAMAGE_LOST,
                       "the log ends at entry %" PRIu64

@@ -53,6 +53,9 @@ static void replica_open_log(struct replica *replica, struct wal_state *state)
         LOG_ERROR("log_not_made", LOG_STR("folder", paths->log), LOG_ERRNO(errno));
         replica_give_up(replica, E_IO);
     }
+    /* The mark has the proof from now on, and the operator accepts the loss by deleting it. */
+    if (damage_is_marked(paths, DAMAGE_LOST))
+        (void)unlink(paths->log_end);
     rejoin_if_recorded(replica->process, replica->board);
     int error = opening_log(replica->process, &replica->wal, state, &is_damaged);
     if (error == 0)
@@ -393,6 +396,7 @@ bool replica_load(struct replica *replica, struct wal_state *state)
     replica_note_identity(replica, state);
     bool has_log = state->last_index > 0;
     replica_open_snapshots(replica, state);
+    replica_check_end(replica, state);
     replica_find_base(replica, state, &base);
     if (!group_has_cluster(&replica->group) && process->config.node_count == 1)
         replica_make_cluster(replica);

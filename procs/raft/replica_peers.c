@@ -85,6 +85,11 @@ static void replica_on_peer_message(void *arg, struct peer *from, enum peer_mess
 {
     struct replica *replica = arg;
     struct slice release;
+    uint64_t index;
+    if (replica->conflict.leader != RAFT_NONE) { /* nothing may change its data before it halts */
+        body->at = body->end;
+        return;
+    }
     switch (number) {
     case PEER_VOTE:
     case PEER_VOTE_REPLY:
@@ -116,6 +121,10 @@ static void replica_on_peer_message(void *arg, struct peer *from, enum peer_mess
         break;
     case PEER_DELAY:
         replica_on_delay(replica, peer_info(from)->id, body);
+        break;
+    case PEER_CONFLICT:
+        if (peer_id_decode(&index, body) == 0)
+            replica_report_conflict(from, index);
         break;
     case PEER_FIGURES:
         figures_on_message(&replica->figures, body);

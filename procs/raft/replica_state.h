@@ -9,6 +9,7 @@
  *   replica_snapshots.c  when snapshots are made, loaded, sent and received
  *   replica_step.c       a step of the core, and the duties that its update asks for
  *   replica_damage.c     compares the log with the maps and the leader; fatal errors
+ *   replica_conflict.c   the leader contradicts committed entries: the halt, and the alarm
  *   replica_metrics.c    what only the replica can count
  *
  * The parts are modules with headers of their own. They do not know the replica: they read the
@@ -128,6 +129,14 @@ struct replica {
         uint64_t retry_ns;
     } unreadable;
 
+    /* replica_conflict.c */
+    struct replica_conflict {
+        uint64_t leader, term; /* RAFT_NONE: there is no conflict */
+        uint64_t deadline_ns;  /* for the report to that leader */
+        bool is_sent;
+        struct loop_timer timer;
+    } conflict;
+
     /* replica_metrics.c */
     struct {
         uint64_t index; /* the last entry of the proposals whose commit is timed; 0: none */
@@ -231,12 +240,20 @@ _Noreturn void replica_fail_read(struct replica *replica, int error);
  * instead, and a scrub decides about the files. replica_may_read paces further attempts. */
 void replica_note_unreadable(struct replica *replica, const struct raft_message *append, int error);
 bool replica_may_read(struct replica *replica, uint64_t first_index);
-/* These three end the process if they find damage (recovery/rejoin.h). */
+/* These end the process if they find damage (recovery/rejoin.h). */
+void replica_check_end(struct replica *replica, const struct wal_state *state); /* before a write */
 void replica_expect_maps(struct replica *replica, const struct wal_state *state); /* at the start */
 void replica_on_worker_resumes(void *arg, enum proc worker, const struct msg_resume *resume);
 void replica_check_update(struct replica *replica, const struct raft_update *update);
 /* In every turn: returns whether all maps have been compared with the log. */
 bool replica_check_maps(struct replica *replica);
+
+/* ---- replica_conflict.c ---- */
+
+/* The process ends when it has told the leader. Until then it serves nobody, and hears no peer. */
+void replica_halt_for_conflict(struct replica *replica, const struct raft_update *update);
+/* This member has committed entries up to index, and this node has contradicted them. */
+void replica_report_conflict(const struct peer *member, uint64_t index);
 
 /* ---- replica_metrics.c ---- */
 

@@ -296,6 +296,10 @@ static void replica_carry_out(struct replica *replica, const struct raft_update 
         replica_publish(replica, update);
     for (uint32_t i = 0; i < update->message_count; i++)
         replica_send(replica, &update->messages[i]);
+    if (update->commit_index > replica->streams.commit_index)
+        wal_note_committed(
+            replica->wal, (struct wal_entry_id){update->commit_index,
+                                                raft_term_at(replica->raft, update->commit_index)});
     worker_streams_commit(&replica->streams, update->commit_index);
     metric_set(&metrics->raft_commit_index, update->commit_index);
     replica_time_commit(replica, update);

@@ -57,6 +57,22 @@ tests:
               description: "Check the disk and the processor of that machine."
       - {alertname: InsiLeaderWasSlow, eval_time: 3h}
 
+  # Node a meets the conflict right after its start, so its counter is never seen at 0.
+  - interval: 5m
+    input_series:
+      - {series: 'insi_log_conflicts_total{instance="a"}', values: "_x2 1x40"}
+      - {series: 'insi_log_conflicts_total{instance="b"}', values: "0x42"}
+    alert_rule_test:
+      - {alertname: InsiLogsConflict, eval_time: 5m}
+      - alertname: InsiLogsConflict
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations:
+              summary: "INSI node a has led without writes that a member has"
+              description: "See \"A conflict\" in docs/operations/runbook.md."
+      - {alertname: InsiLogsConflict, eval_time: 3h}
+
   # Node a has never had a snapshot. At b, one succeeds now and then.
   - interval: 5m
     input_series:

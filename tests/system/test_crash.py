@@ -366,6 +366,7 @@ def test_a_torn_tail_is_cut_and_the_node_starts(cluster, node, written, keep):
         "half the header": batch.offset + wal.BATCH_HEADER_BYTES // 2,
     }[keep]
     maps.remove_saved(node)
+    os.unlink(wal.end_record(node))  # it never names such a batch
     segment.zero_from(cut)
     node.start()
     for n in range(0, 99):  # all but the write that was torn off
@@ -381,9 +382,14 @@ def test_a_torn_tail_is_cut_and_the_node_starts(cluster, node, written, keep):
 def test_a_torn_tail_after_a_power_cut_keeps_every_other_write(cluster, node):
     """The last batch did not reach the disk, and what was only in memory is gone."""
     client = cluster.tenant("tenant")
-    fill(client, 0, 200)
+    fill(client, 0, 199)
+    with open(wal.end_record(node), "rb") as file:
+        record = file.read()
+    fill(client, 199, 1)
     client.close()
     node.kill()
+    with open(wal.end_record(node), "wb") as file:
+        file.write(record)
     segment, batch = last_with_payload(wal.segments(node))
     empty(cluster.scratch.tmpfs)
     segment.zero_from(batch.payload + batch.payload_bytes // 2)

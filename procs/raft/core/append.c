@@ -11,6 +11,9 @@
  *      write costs each peer one answer. If the announcement is lost, the next heartbeat repeats
  *      it.
  *   5. An answer that is old or out of order changes nothing: match only grows.
+ *   6. A snapshot replaces the peer's log, and does not show where the two histories part. So APPENDs
+ *      of round 0 first tell the peer where the terms before the cut began, as far as this process
+ *      has seen them. A peer whose committed entries contradict that keeps its log (follow.c).
  */
 #include "base/check.h"
 #include "base/error.h"
@@ -96,14 +99,27 @@ static void raft_append_flush_entries(struct raft *raft, struct raft_peer *peer)
         raft_append_send_entries(raft, peer);
 }
 
+/* Rule 6. */
+static void raft_append_show_cut_terms(struct raft *raft, const struct raft_peer *peer)
+{
+    const struct raft_log *log = &raft->log;
+    for (uint32_t i = 0; i < log->run_count && log->runs[i].first_index < log->base_index; i++) {
+        struct raft_message message = raft_append_message(raft, peer, log->runs[i].first_index, 0);
+        message.append.prev_term = message.append.last_term = log->runs[i].term;
+        raft_send(raft, &message, RAFT_NONE);
+    }
+}
+
 /* The log no longer holds what the peer lacks. Only peers that answer get a snapshot, and a
  * transfer that failed is not repeated before the next heartbeat. */
 static void raft_append_flush_snapshot(struct raft *raft, struct raft_peer *peer)
 {
     if (peer->state == RAFT_PEER_REPLICATE)
         raft_peer_probe(raft, peer, peer->next);
-    if (peer->state == RAFT_PEER_PROBE && !peer->probe_sent && raft_lease_is_active(raft, peer))
+    if (peer->state == RAFT_PEER_PROBE && !peer->probe_sent && raft_lease_is_active(raft, peer)) {
+        raft_append_show_cut_terms(raft, peer);
         raft_snap_want(raft, peer);
+    }
 }
 
 static void raft_append_flush_peer(struct raft *raft, struct raft_peer *peer)

@@ -1,10 +1,10 @@
 /* follow.c - replication at a follower (thesis 3.5).
  *
- *   1. An APPEND matches if the entry before its first one has the same term here. Entries at or
- *      below the commit index always match, because every leader's log holds them (leader
- *      completeness).
+ *   1. An APPEND matches if the entry before its first one has the same term here. Every leader's
+ *      log holds the committed entries (leader completeness), so those that were cut match too.
+ *      A message that shows otherwise is a conflict: a majority has lost data.
  *   2. The log is cut only at the first entry whose term differs, never because a message is short
- *      or old (G1), and never at or below the commit index, or what a map has applied.
+ *      or old (G1), and so never within the committed entries.
  *   3. commit = min(announced index, last entry that this message showed to be the leader's) (G5).
  *   4. An "ok" names what is on the disk. If there is nothing new to write, it leaves at once, so
  *      that a slow disk is not taken for a dead node. A parked answer follows when entries that
@@ -14,6 +14,8 @@
  *   6. A node that receives a leader's APPEND promises to vote for no other node within T ("The
  *      lease" in docs/internals/raft.md; thesis 4.2.3, 6.4.1).
  */
+#include <sys/param.h>
+
 #include "base/check.h"
 #include "base/error.h"
 #include "procs/raft/core/mutation.h"
@@ -30,6 +32,33 @@ void raft_follow_hear(struct raft *raft, uint64_t leader, uint64_t term, uint64_
     raft->promise.term = term;
     raft->promise.to = leader;
     raft->promise.until_ns = raft->now_ns + raft->options.election_timeout_ns;
+}
+
+uint64_t raft_committed_index(const struct raft *raft)
+{
+    const uint64_t proven =
+        MIN(MAX(raft->proven_index, raft->snapshot_index), raft->log.last_index);
+    return MAX(raft->commit_index, proven);
+}
+
+/* Terms never decrease along a log. So an entry says something about those around it too. */
+bool raft_follow_is_conflict(const struct raft *raft, uint64_t index, uint64_t term)
+{
+    const uint64_t committed = raft_committed_index(raft);
+    if (index < raft->log.base_index)
+        return term > raft->log.base_term;
+    if (index > committed)
+        return term < raft_log_term(&raft->log, committed);
+    return term != raft_log_term(&raft->log, index);
+}
+
+static bool raft_follow_has_conflict(const struct raft *raft, const struct raft_message *message)
+{
+    const uint64_t prev = message->append.prev_index, committed = raft_committed_index(raft);
+    for (uint32_t i = 0; i < message->append.count && prev + i < committed; i++)
+        if (raft_follow_is_conflict(raft, prev + 1 + i, message->append.entries[i].term))
+            return true;
+    return raft_follow_is_conflict(raft, prev, message->append.prev_term);
 }
 
 static struct raft_message raft_follow_reply(const struct raft_message *message)
@@ -59,9 +88,8 @@ static void raft_follow_reject(struct raft *raft, const struct raft_message *mes
 }
 
 /* Returns the number of the message's first entry that the log does not have yet; the count of
- * entries if it has them all. *damage is set if that entry would override a committed one. */
-static uint32_t raft_follow_first_new(const struct raft *raft, const struct raft_message *message,
-                                      bool *damage)
+ * entries if it has them all. */
+static uint32_t raft_follow_first_new(const struct raft *raft, const struct raft_message *message)
 {
     for (uint32_t i = 0; i < message->append.count; i++) {
         uint64_t index = message->append.prev_index + 1 + i;
@@ -73,7 +101,6 @@ static uint32_t raft_follow_first_new(const struct raft *raft, const struct raft
             continue;
         if (RAFT_MUTANT(KEEP_CONFLICT))
             continue;
-        *damage = index <= raft->commit_index || index <= raft->proven_index;
         return i;
     }
     return message->append.count;
@@ -106,12 +133,7 @@ static bool raft_follow_fits(const struct raft *raft, const struct raft_message 
 static void raft_follow_append(struct raft *raft, const struct raft_message *message)
 {
     uint64_t prev = message->append.prev_index, matched = prev + message->append.count;
-    bool damage = false;
-    uint32_t skip = raft_follow_first_new(raft, message, &damage);
-    if (damage) {
-        raft->damage = RAFT_DAMAGE_CONFLICT;
-        return;
-    }
+    uint32_t skip = raft_follow_first_new(raft, message);
     bool wrote = skip < message->append.count;
     if (RAFT_MUTANT(TRUNCATE_SHORT) && !wrote && matched < raft->log.last_index &&
         message->append.count > 0) {
@@ -156,6 +178,8 @@ int raft_follow_on_append(struct raft *raft, const struct raft_message *message)
         struct raft_message reply = raft_follow_reply(message);
         reply.append_reply.busy = true;
         raft_follow_send(raft, &reply, RAFT_NONE);
+    } else if (raft_follow_has_conflict(raft, message)) {
+        raft->damage = RAFT_DAMAGE_CONFLICT;
     } else if (message->append.match > raft->durable_index) {
         raft->damage = RAFT_DAMAGE_LOST_ENTRIES; /* this node acknowledged that entry before (G5) */
     } else if (raft_follow_fits(raft, message)) {

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/check.h"
 
@@ -74,7 +75,7 @@ uint64_t raft_log_find_term_at_most(const struct raft_log *log, uint64_t limit, 
         return limit;
     while (run > 0 && log->runs[run - 1].term > term)
         run--;
-    return log->runs[run].first_index - 1;
+    return MAX(log->runs[run].first_index - 1, log->base_index);
 }
 
 /* Reserves a slot for one more size. If half of the array is before the base, it moves the others
@@ -122,16 +123,12 @@ void raft_log_compact(struct raft_log *log, uint64_t base)
     CHECK(base >= log->base_index && base <= log->last_index);
     if (base == log->base_index)
         return;
-    uint64_t term = raft_log_term(log, base);
-    if (base == log->last_index) {
-        raft_log_reset(log, base, term);
-        return;
-    }
-    uint32_t run = raft_log_run(log, base + 1);
-    log->run_count -= run;
-    memmove(log->runs, log->runs + run, log->run_count * sizeof(log->runs[0]));
-    if (log->runs[0].first_index <= base)
-        log->runs[0].first_index = base + 1;
+    log->base_term = raft_log_term(log, base);
     log->base_index = base;
-    log->base_term = term;
+    const uint32_t cut = raft_log_run(log, base) + 1;
+    if (cut <= RAFT_LOG_CUT_RUNS)
+        return;
+    log->run_count -= cut - RAFT_LOG_CUT_RUNS;
+    memmove(log->runs, log->runs + (cut - RAFT_LOG_CUT_RUNS),
+            log->run_count * sizeof(log->runs[0]));
 }

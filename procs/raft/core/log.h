@@ -2,13 +2,15 @@
  *
  * Terms change seldom, so they are stored as runs. Sizes are stored for each entry, because APPENDs
  * are limited by bytes. base is the last index that was cut off the front (a snapshot's). Its term
- * is still known.
+ * is still known, and so are the newest runs before it.
  */
 #ifndef INSI_RAFT_CORE_LOG_H
 #define INSI_RAFT_CORE_LOG_H
 
 #include <stdbool.h>
 #include <stdint.h>
+
+#define RAFT_LOG_CUT_RUNS 64 /* runs that are kept although they begin at or before the base */
 
 struct raft_run { /* entries from first_index on have this term, up to the next run */
     uint64_t first_index, term;

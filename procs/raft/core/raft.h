@@ -351,6 +351,8 @@ uint64_t raft_term_at(const struct raft *raft, uint64_t index); /* 0: not in the
 uint64_t raft_base_index(const struct raft *raft);              /* the log begins after it */
 uint64_t raft_last_index(const struct raft *raft);
 uint64_t raft_durable_index(const struct raft *raft);
+/* The last entry that is known to be committed: from a leader, a snapshot, or raft_load_applied. */
+uint64_t raft_committed_index(const struct raft *raft);
 /* The config at an index at or above the base, for a snapshot, and the entry that it is from. */
 const struct raft_config *raft_config_at(const struct raft *raft, uint64_t index,
                                          uint64_t *config_index);

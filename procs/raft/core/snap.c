@@ -87,7 +87,7 @@ int raft_snap_on_received(struct raft *raft, const struct raft_event *event)
     bool old = term < raft->term || index <= raft->commit_index || raft->installing;
     if (!old && covered)
         raft->commit_index = raft->announced_index = index;
-    if (!old && !covered && index <= raft->proven_index)
+    if (term == raft->term && raft_follow_is_conflict(raft, index, event->snapshot_received.term))
         raft->damage = RAFT_DAMAGE_CONFLICT;
     if (!old && !covered && raft->damage == RAFT_DAMAGE_NONE)
         raft_snap_install(raft, event);

@@ -91,7 +91,7 @@ struct raft {
     uint64_t workers_since_ns; /* since when a worker has been down or stalled */
     enum raft_damage damage;
     uint64_t loaded_index; /* the end of the log at the start */
-    uint64_t proven_index; /* committed before the start, as a map proves */
+    uint64_t proven_index; /* committed before the start, as a map or the log's record proves */
 
     uint64_t term, vote;
     enum raft_role role;
@@ -247,6 +247,8 @@ void raft_append_on_propose(struct raft *raft, const struct raft_event *event);
 int raft_append_on_reply(struct raft *raft, const struct raft_message *message);
 int raft_follow_on_append(struct raft *raft, const struct raft_message *message);
 void raft_follow_hear(struct raft *raft, uint64_t leader, uint64_t term, uint64_t round_floor);
+/* Whether a leader that has this entry contradicts the entries that are committed here. */
+bool raft_follow_is_conflict(const struct raft *raft, uint64_t index, uint64_t term);
 
 /* ---- vote.c ---- */
 void raft_vote_stand(struct raft *raft); /* pre-vote, or the election itself for a sole voter */

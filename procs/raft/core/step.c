@@ -367,7 +367,9 @@ static void raft_step_fill(struct raft *raft, struct raft_update *update)
     uint64_t apply = raft->commit_index < raft->durable_index || RAFT_MUTANT(APPLY_UNDURABLE)
                          ? raft->commit_index
                          : raft->durable_index;
-    if (!raft->installing && apply > raft->apply_index)
+    /* A crash must not leave proof of a commit without the term in which it was learned. The leader
+     * of an earlier term may lack the entry, and that would pass for a conflict. */
+    if (!raft->installing && raft->write_durable >= raft->term_write && apply > raft->apply_index)
         raft->apply_index = apply;
     raft_step_show(raft, update);
     update->commit_index = raft->apply_index;

@@ -159,6 +159,7 @@ static void peer_clock_answer_fields(const struct fields *fields, struct peer_cl
 }
 FIELDS_BOTH_WAYS(peer_clock_answer, struct peer_clock, clock)
 PEER_SEND(delay, PEER_DELAY, peer_id_pack, uint64_t, delay_ns)
+PEER_SEND(conflict, PEER_CONFLICT, peer_id_pack, uint64_t, index)
 PEER_SEND(clock_ask, PEER_CLOCK_ASK, peer_id_pack, uint64_t, asked_ns)
 PEER_SEND(clock_answer, PEER_CLOCK_ANSWER, peer_clock_answer_pack, const struct peer_clock *, clock)
 

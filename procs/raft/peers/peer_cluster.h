@@ -55,6 +55,8 @@ int peer_send_limits(struct peer *peer, const struct peer_limits *limits);
 
 /* DELAY has only a follower's delay (members/slowness.h): peer_id_pack, peer_id_decode. */
 int peer_send_delay(struct peer *peer, uint64_t delay_ns);
+/* CONFLICT has only the index up to which the sender's log is committed: peer_id_pack. */
+int peer_send_conflict(struct peer *peer, uint64_t index);
 
 /* ---- joining ---- */
 

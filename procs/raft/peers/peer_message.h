@@ -31,9 +31,10 @@
     X(FORWARD_REFUSED, 21, 3, MEMBER)                                                              \
     X(DISK, 22, 1, MEMBER)                                                                         \
     X(FORWARD_AGAIN, 23, 0, MEMBER)                                                                \
-    X(SPACE, 24, 1, MEMBER)  /* to peers of level 1 */                                             \
-    X(LIMITS, 25, 1, MEMBER) /* to peers of level 1 */                                             \
-    X(DELAY, 26, 1, MEMBER)  /* to peers of level 6 */                                             \
+    X(SPACE, 24, 1, MEMBER)    /* to peers of level 1 */                                           \
+    X(LIMITS, 25, 1, MEMBER)   /* to peers of level 1 */                                           \
+    X(DELAY, 26, 1, MEMBER)    /* to peers of level 6 */                                           \
+    X(CONFLICT, 27, 1, MEMBER) /* to peers of level 7 */                                           \
     X(JOIN, 30, 1, ANYBODY)                                                                        \
     X(JOIN_ANSWER, 31, 4, ANYBODY)                                                                 \
     X(INVITE, 32, 0, ANYBODY)                                                                      \

@@ -82,6 +82,7 @@ int opening_log(struct process *process, struct wal **wal, struct wal_state *sta
                 bool *is_damaged)
 {
     const struct wal_options options = {.folder = process->paths.log,
+                                        .end_path = process->paths.log_end,
                                         .node = process->node,
                                         .progress = opening_on_progress,
                                         .arg = process};

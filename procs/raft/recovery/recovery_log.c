@@ -15,6 +15,7 @@
 #include "base/log.h"
 #include "procs/raft/members/group.h"
 #include "procs/raft/members/recovery_id.h"
+#include "procs/raft/recovery/damage.h"
 #include "procs/raft/recovery/inquiry.h"
 #include "procs/raft/recovery/opening.h"
 #include "procs/raft/recovery/recovery.h"
@@ -160,16 +161,26 @@ static int recovery_log_replace(struct recovery_log *old,
     return error != 0 ? error : recovery_finish(&old->process->paths);
 }
 
+static int recovery_log_continue(struct recovery_log *old)
+{
+    struct process *process = old->process;
+    uint8_t successor[WAL_CLUSTER_BYTES];
+    if (wal_has_lost_end(&old->state, old->from ? old->from->index : 0) ||
+        damage_is_marked(&process->paths, DAMAGE_LOST))
+        return 0; /* the start reports it, and stops: the operator has to accept the loss first */
+    int error = seal_mark(&process->paths, old->state.identity.cluster, successor);
+    if (error != 0)
+        return error;
+    if (old->from && old->from->index == old->state.last_index)
+        return recovery_log_replace(old, successor);
+    return seal_append(process, old->wal, &old->state);
+}
+
 int recovery_from_log(struct process *process)
 {
-    uint8_t successor[WAL_CLUSTER_BYTES];
     struct recovery_log *old = mem_alloc(sizeof(*old));
     int error = recovery_log_open(old, process);
-    error = error != 0 ? error : seal_mark(&process->paths, old->state.identity.cluster, successor);
-    if (error == 0 && old->from && old->from->index == old->state.last_index)
-        error = recovery_log_replace(old, successor);
-    else if (error == 0)
-        error = seal_append(process, old->wal, &old->state);
+    error = error != 0 ? error : recovery_log_continue(old);
     wal_close(&old->wal);
     snapshot_list_fini(&old->snapshots);
     free(old);

@@ -28,6 +28,7 @@ static struct wal *wal_new(const struct wal_options *options, const struct wal_i
     struct wal *wal = mem_alloc(sizeof(*wal));
     pthread_condattr_t clock;
     wal->folder = options->folder;
+    wal->end_path = options->end_path;
     wal->io = options->io ? options->io : &wal_real_io;
     wal->segment_bytes = options->segment_bytes ? options->segment_bytes : WAL_SEGMENT_BYTES;
     CHECK(wal->segment_bytes >= 2 * WAL_HEADER_BYTES);
@@ -97,6 +98,7 @@ static int wal_resume(struct wal *wal, const struct wal_recovered *recovered)
     wal_note_written(wal);
     wal->term = wal->queued_term = recovered->term;
     wal->vote = wal->queued_vote = recovered->vote;
+    wal->last = (struct wal_entry_id){recovered->last_index, recovered->last_term};
     wal->is_marked = recovered->is_marked || recovered->end == WAL_HEADER_BYTES;
     wal_segment_name(name, wal->folder, wal->sequence);
     wal->tail.fd = open(name, O_RDWR | O_CLOEXEC);
@@ -133,6 +135,30 @@ static int wal_recover_into(struct wal *wal, const struct wal_options *options,
     return state->is_new ? wal_begin(wal) : wal_resume(wal, &recovered);
 }
 
+/* Batches may be missing without a loss: a mark contains nothing. */
+static void wal_compare_end(struct wal *wal, struct wal_state *state)
+{
+    const struct wal_end_record *record = &wal->end_record;
+    if (wal_end_record_load(wal->end_path, wal->identity.raft_id, &wal->end_record) &&
+        record->next_batch > wal->tail.next_batch) {
+        if (record->last.index != state->last_index || record->last.term != state->last_term)
+            state->lost_index = record->last.index;
+        state->has_lost_vote = record->term > state->term ||
+                               (record->term == state->term && record->vote != state->vote);
+    }
+    state->committed = wal->committed = record->committed;
+    if (wal_has_lost_end(state, 0))
+        wal->is_marked = true; /* a mark would take the number of a lost batch */
+    else
+        wal_note_end(wal);
+    wal_store_end(wal, WAL_END_RECORD_REPLACE);
+}
+
+bool wal_has_lost_end(const struct wal_state *state, uint64_t snapshot_index)
+{
+    return state->has_lost_vote || state->lost_index > snapshot_index;
+}
+
 int wal_open(struct wal **out, const struct wal_options *options, struct wal_state *state)
 {
     struct wal_identity identity;
@@ -146,6 +172,8 @@ int wal_open(struct wal **out, const struct wal_options *options, struct wal_sta
         wal_free(wal);
         return error;
     }
+    if (wal->end_path)
+        wal_compare_end(wal, state);
     CHECK(pthread_create(&wal->helper, NULL, wal_helper_run, wal) == 0);
     CHECK(pthread_create(&wal->writer, NULL, wal_writer_run, wal) == 0);
     *out = wal;
@@ -170,6 +198,7 @@ void wal_close(struct wal **wal_pointer)
     /* The writer stops first, because it may need the helper. */
     wal_stop_thread(wal, &wal->stopping, &wal->work, wal->writer);
     wal_stop_thread(wal, &wal->helper_stops, &wal->chores, wal->helper);
+    wal_store_end(wal, WAL_END_RECORD_SYNC);
     wal_free(wal);
 }
 
@@ -225,11 +254,22 @@ void wal_repeat_hard_state(struct wal *wal)
     wal_end_write(wal);
 }
 
+void wal_note_committed(struct wal *wal, struct wal_entry_id entry)
+{
+    if (entry.index > wal->committed.index)
+        wal->committed = entry;
+}
+
 void wal_flush(struct wal *wal)
 {
     pthread_mutex_lock(&wal->mutex);
-    bool wake = wal->writer_waits &&
-                (wal->reset.due || !wal_batch_is_empty(&wal->filling) || wal_writer_must_roll(wal));
+    const bool end_changes =
+        wal->committed.index > wal->end_record.committed.index && !wal->end_record_is_new;
+    wal->end_record.committed = wal->committed;
+    wal->end_record_is_new |= end_changes;
+    bool wake =
+        wal->writer_waits && (end_changes || wal->reset.due || !wal_batch_is_empty(&wal->filling) ||
+                              wal_writer_must_roll(wal));
     if (wake)
         wal->writer_waits = false; /* one signal is enough */
     pthread_mutex_unlock(&wal->mutex);

@@ -5,8 +5,8 @@
  * One writes and syncs. Everything that is queued during one sync goes into the next batch (group
  * commit). The other one prepares the next segment (see wal_prepare_segment) and removes
  * segments that are no longer needed, so that a batch waits for neither. If nothing arrives for
- * WAL_MARK_MS after a batch, a mark is written, which says that the batch is durable. Then both
- * threads sleep.
+ * WAL_MARK_MS after a batch, a mark is written, which says that the batch is durable. The writer
+ * also keeps the record of the log's end (wal_end_record.h). Then both threads sleep.
  *
  * If a write or sync fails, the process ends (I1), because the kernel may drop data that it could
  * not write, and report success the next time. Before that, the folder gets the mark "suspect". If
@@ -18,6 +18,7 @@
 
 #include <sys/types.h>
 
+#include "procs/raft/wal/wal_end_record.h"
 #include "procs/raft/wal/wal_format.h"
 #include "procs/raft/wal/wal_read.h"
 
@@ -36,6 +37,7 @@ struct wal_io { /* tests replace it when they need a disk that fails */
 struct wal_options {
     const char *folder;      /* exists; the string must outlive the log */
     const char *node;        /* node id; the log of another node is refused */
+    const char *end_path;    /* of the record of its end; must outlive the log. NULL: it has none */
     size_t segment_bytes;    /* 0: WAL_SEGMENT_BYTES */
     const struct wal_io *io; /* NULL: the real one */
     /* Called while opening, whenever something was read; may be NULL. */
@@ -50,13 +52,22 @@ struct wal_state { /* the content of the log when it was opened */
     uint64_t base_index, base_term; /* the log begins after this entry */
     uint64_t last_index, last_term;
     uint64_t torn_bytes; /* removed from its end */
+    /* What the record of the log's end adds. */
+    uint64_t lost_index; /* the log once ended with this entry, and has lost that end; 0: no */
+    bool has_lost_vote;  /* or its term */
+    struct wal_entry_id committed; /* an older release may have overridden it since */
 };
+
+/* Whether the log has lost something that a snapshot of this index (0: none) does not replace. The
+ * owner must then write nothing, because that would destroy the proof. */
+bool wal_has_lost_end(const struct wal_state *state, uint64_t snapshot_index);
 
 /* Opens or creates the log, recovers it and starts the threads. E_CORRUPT, E_FOREIGN, E_VERSION,
  * E_STORAGE_FULL, E_IO, each logged with file and offset. */
 int wal_open(struct wal **out, const struct wal_options *options, struct wal_state *state);
 
-/* Writes and syncs everything that is queued, then a mark, and stops the threads. */
+/* Writes and syncs everything that is queued, then a mark and the record of the log's end, and
+ * stops the threads. */
 void wal_close(struct wal **wal);
 
 /* Stores the node's cluster durably. New segments name it. E_IO. */
@@ -74,6 +85,8 @@ void wal_end_write(struct wal *wal);
 
 /* Queues the latest term and vote once more, so that they survive damage to all earlier batches. */
 void wal_repeat_hard_state(struct wal *wal);
+/* For the record of the log's end: this entry is committed, and durable here. */
+void wal_note_committed(struct wal *wal, struct wal_entry_id entry);
 
 void wal_flush(struct wal *wal); /* once a turn: wakes the log's thread if there is work */
 

@@ -18,7 +18,7 @@
 struct wal_batch {        /* records that will be written together */
     struct buf bytes;     /* begins with space for the header */
     uint64_t first_index; /* of the entries that it results in; 0: none */
-    uint64_t last_index;
+    uint64_t last_index, last_term;
     bool has_hard_state;
     uint64_t term, vote; /* the last hard state */
     uint64_t write;      /* the last write that ends in this batch */
@@ -33,7 +33,7 @@ struct wal_tail { /* where the next batch of a segment goes */
 enum wal_reserve { WAL_RESERVE_WANTED, WAL_RESERVE_READY, WAL_RESERVE_FAILED };
 
 struct wal {
-    const char *folder;
+    const char *folder, *end_path;
     const struct wal_io *io;
     size_t segment_bytes;
     int wake_fd;
@@ -46,6 +46,7 @@ struct wal {
     uint64_t queued_term, queued_vote;
     uint64_t write;         /* number of the newest one */
     uint64_t durable_write; /* as last taken by the owner */
+    struct wal_entry_id committed;
 
     /* Used by all threads, under the mutex. */
     pthread_mutex_t mutex;
@@ -73,6 +74,8 @@ struct wal {
     struct wal_identity identity;
     struct wal_end written;
     uint64_t damaged_sequence; /* the last segment in which a scrub found damage; 0: none */
+    struct wal_end_record end_record;
+    bool end_record_is_new; /* its file does not have it yet */
 
     pthread_mutex_t floor_mutex; /* whoever stores the floor holds it; taken before mutex */
 
@@ -85,8 +88,11 @@ struct wal {
     uint64_t begun_ns;    /* when the segment was begun; 0: by another process */
     uint64_t begun_batch; /* tail.next_batch at that time */
     uint64_t term, vote;
-    bool is_marked;   /* a mark is written, or not needed */
-    bool lacks_space; /* the writer waits for disk space */
+    struct wal_entry_id last;
+    uint64_t end_record_due_ns; /* CLOCK_MONOTONIC; 0: it is not due */
+    bool end_record_fails;      /* that was logged */
+    bool is_marked;             /* a mark is written, or not needed */
+    bool lacks_space;           /* the writer waits for disk space */
 };
 
 /* wal_writer.c */
@@ -99,7 +105,9 @@ void wal_batch_forget_entries(struct wal_batch *batch); /* keeps term and vote *
 void *wal_writer_run(void *arg);
 /* Whether the writer has to leave a damaged segment, and can. The mutex is held. */
 bool wal_writer_must_roll(const struct wal *wal);
-void wal_note_written(struct wal *wal);  /* updates wal->written; the mutex is held */
+void wal_note_written(struct wal *wal); /* updates wal->written; the mutex is held */
+void wal_note_end(struct wal *wal);     /* updates wal->end_record; the mutex is held */
+void wal_store_end(struct wal *wal, enum wal_end_record_write how); /* logs a failure */
 void wal_begin_segment(struct wal *wal); /* the next one, without a batch; its name is not synced */
 
 /* wal_helper.c */

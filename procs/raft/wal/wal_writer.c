@@ -66,6 +66,7 @@ void wal_batch_add_entry(struct wal_batch *batch, const struct wal_entry *entry)
     if (batch->first_index == 0 || entry->index < batch->first_index)
         batch->first_index = entry->index;
     batch->last_index = entry->index;
+    batch->last_term = entry->term;
 }
 
 void wal_batch_forget_entries(struct wal_batch *batch)
@@ -225,6 +226,32 @@ static size_t wal_writer_append(struct wal *wal, uint8_t *bytes, size_t len)
     return offset;
 }
 
+/* ---- the record of the log's end ---- */
+
+void wal_note_end(struct wal *wal)
+{
+    wal->end_record = (struct wal_end_record){.raft_id = wal->identity.raft_id,
+                                              .next_batch = wal->tail.next_batch,
+                                              .term = wal->term,
+                                              .vote = wal->vote,
+                                              .last = wal->last,
+                                              .committed = wal->end_record.committed};
+    wal->end_record_is_new = true;
+}
+
+void wal_store_end(struct wal *wal, enum wal_end_record_write how)
+{
+    pthread_mutex_lock(&wal->mutex);
+    const struct wal_end_record record = wal->end_record;
+    wal->end_record_is_new = false;
+    pthread_mutex_unlock(&wal->mutex);
+    wal->end_record_due_ns = 0;
+    const bool fails = wal->end_path && wal_end_record_store(wal->end_path, &record, how) != 0;
+    if (fails && !wal->end_record_fails)
+        LOG_WARN("log_end_not_stored", LOG_STR("file", wal->end_path), LOG_ERRNO(errno));
+    wal->end_record_fails = fails;
+}
+
 /* ---- work ---- */
 
 /* Whether to wake the owner. One signal covers everything that it has not taken yet. The mutex is
@@ -254,14 +281,17 @@ static void wal_writer_batch(struct wal *wal)
         wal->vote = batch->vote;
     }
     metric_add(&metrics->log_written_bytes_total, len);
-    if (batch->first_index != 0)
+    if (batch->first_index != 0) {
         metric_size(&metrics->log_batch_entries, batch->last_index - batch->first_index + 1);
+        wal->last = (struct wal_entry_id){batch->last_index, batch->last_term};
+    }
     wal->is_marked = false;
     pthread_mutex_lock(&wal->mutex);
     if (batch->first_index != 0 && !wal->reset.due)
         wal_index_note(&wal->index, &place, batch->last_index);
     wal->durable.write = batch->write;
     wal_note_written(wal);
+    wal_note_end(wal);
     bool wake = wal_writer_signal(wal);
     pthread_mutex_unlock(&wal->mutex);
     if (wake)
@@ -291,6 +321,7 @@ static void wal_writer_reset(struct wal *wal)
     pthread_mutex_lock(&wal->mutex);
     uint64_t index = wal->reset.index;
     wal->floor = (struct wal_floor){wal->sequence, index, wal->reset.term};
+    wal->last = (struct wal_entry_id){index, wal->reset.term};
     wal->urgent_sequence = wal->sequence; /* the workers need space to load the snapshot */
     pthread_mutex_unlock(&wal->mutex);
     wal_store_wanted_floor(wal);
@@ -298,6 +329,7 @@ static void wal_writer_reset(struct wal *wal)
     if (wal->reset.index == index)
         wal->reset.due = false;
     wal->durable.reset_index = index;
+    wal_note_end(wal);
     if (wal->reset.write > wal->durable.write)
         wal->durable.write = wal->reset.write;
     bool wake = wal_writer_signal(wal);
@@ -319,25 +351,33 @@ static bool wal_writer_has_work(const struct wal *wal)
            wal_writer_must_roll(wal);
 }
 
-/* Returns when there is work, or when a mark is due. The mutex is held. */
-static void wal_writer_wait(struct wal *wal)
+static uint64_t wal_writer_now_ns(void)
 {
-    struct timespec until;
-    CHECK(clock_gettime(CLOCK_MONOTONIC, &until) == 0);
-    until.tv_nsec += (long)(WAL_MARK_MS * NS_PER_MS);
-    if (until.tv_nsec >= (long)NS_PER_S) {
-        until.tv_nsec -= (long)NS_PER_S;
-        until.tv_sec++;
-    }
-    wal->writer_waits = true;
-    int result = 0;
-    while (!wal_writer_has_work(wal) && result != ETIMEDOUT) {
-        if (wal->is_marked)
+    struct timespec now;
+    CHECK(clock_gettime(CLOCK_MONOTONIC, &now) == 0);
+    return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
+}
+
+/* Returns when there is work, or when a mark or the record of the log's end is due: true if the
+ * record is. The mutex is held. */
+static bool wal_writer_wait(struct wal *wal)
+{
+    uint64_t now_ns = wal_writer_now_ns();
+    const uint64_t mark_ns = now_ns + WAL_MARK_MS * NS_PER_MS;
+    for (;; now_ns = wal_writer_now_ns()) {
+        if (wal->end_record_is_new && wal->end_record_due_ns == 0)
+            wal->end_record_due_ns = now_ns + WAL_END_RECORD_MS * NS_PER_MS;
+        const uint64_t until_ns = wal->is_marked ? wal->end_record_due_ns : mark_ns;
+        const struct timespec until = {(time_t)(until_ns / NS_PER_S), (long)(until_ns % NS_PER_S)};
+        if (wal_writer_has_work(wal) || (until_ns != 0 && now_ns >= until_ns))
+            return wal->end_record_is_new && now_ns >= wal->end_record_due_ns;
+        wal->writer_waits = true;
+        if (until_ns == 0)
             pthread_cond_wait(&wal->work, &wal->mutex);
         else
-            result = pthread_cond_timedwait(&wal->work, &wal->mutex, &until);
+            (void)pthread_cond_timedwait(&wal->work, &wal->mutex, &until);
+        wal->writer_waits = false;
     }
-    wal->writer_waits = false;
 }
 
 void *wal_writer_run(void *arg)
@@ -345,7 +385,7 @@ void *wal_writer_run(void *arg)
     struct wal *wal = arg;
     for (;;) {
         pthread_mutex_lock(&wal->mutex);
-        wal_writer_wait(wal);
+        const bool stores_end = wal_writer_wait(wal);
         bool resets = wal->reset.due, stops = wal->stopping, rolls = wal_writer_must_roll(wal);
         if (!resets) {
             struct wal_batch empty = wal->writing;
@@ -363,5 +403,7 @@ void *wal_writer_run(void *arg)
             wal_writer_mark(wal);
         else if (stops)
             return NULL;
+        if (stores_end)
+            wal_store_end(wal, WAL_END_RECORD_UPDATE);
     }
 }

@@ -4,20 +4,24 @@ No acknowledged write is lost while one intact copy and a majority remain, and n
 halts, except for a true conflict. A new kind of fault needs a function that causes it, and rows.
 """
 
+import itertools
 import shutil
+import signal
 from collections.abc import Callable
 from contextlib import ExitStack, closing
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pytest
 
-from harness import volume, wal
+from harness import maps, volume, wal
 from harness.client import expect
 from harness.cluster import Cluster
+from harness.damage import counted
 from harness.leading import lead
 from harness.node import Node
 from harness.restoring import back_up
+from harness.wait import until
 
 
 @dataclass
@@ -29,12 +33,14 @@ class Day:
     healthy: list[Node]
     folder: Path  # for copies of disks
     acknowledged: dict[str, str] = field(default_factory=dict)
+    index: int = 0  # of the last write
+    restarted: dict[str, int] = field(default_factory=dict)  # positions in the nodes' logs
 
     def write(self, node: Node, count: int = 10, size: int = 10) -> None:
         with closing(node.root()) as client:
             for _ in range(count):
                 key = f"order{len(self.acknowledged):04}"
-                expect(client.set(key, "x" * size), 200)
+                self.index = expect(client.set(key, "x" * size), 200).index
                 self.acknowledged[key] = "x" * size
 
     def check_writes(self, node: Node) -> None:
@@ -77,7 +83,7 @@ def waits(day: Day) -> None:
     """The victims are a majority. They keep their files and serve nothing, and a healthy node can
     found the cluster anew with every write."""
     for node in day.victims:
-        node.log.wait_for("rejoin_waits", timeout=60)
+        node.log.wait_for("rejoin_waits", day.restarted[node.id], timeout=60)
     assert not any(node.is_ready() for node in day.cluster.nodes)
     assert not any(Path(node.data, "damaged").exists() for node in day.cluster.nodes)
     for node in day.healthy:
@@ -86,22 +92,130 @@ def waits(day: Day) -> None:
         day.check_writes(node)
 
 
+def halts(day: Day) -> None:
+    """A true conflict. The victims raise the alarm and keep serving. The healthy node halts, and
+    has every write when the operator chooses its data."""
+    (good,) = day.healthy
+    assert good.wait_exit(60) == 1
+    assert "a conflict" in good.log.find("rejoin_refused")[-1].text
+    assert any(node.log.find("log_conflict", member=good.id) for node in day.victims)
+    for node in day.victims:
+        node.wait_ready()
+    day.cluster.allow("event=cluster_(replaced|differs)")
+    Path(good.data, "log/halted").unlink()
+    good.start(wait=False, options=["--found-anew", "--replace-cluster"]).wait_ready(60)
+    day.check_writes(good)
+
+
 # ---- faults: each gets a running cluster, and leaves its nodes running or not
 
 
-def old_disks(day: Day) -> None:
-    """The victims are put back to a copy of their disks."""
-    stop(*day.victims)
+def copy_disks(day: Day) -> None:
+    """As a snapshot of their volumes would, while the victims run."""
     for node in day.victims:
-        shutil.copytree(node.data, day.folder / node.id)
-    start(*day.victims)
-    agrees(day)
-    day.write(day.victims[0])
+        processes = node.all_processes()
+        for process in processes:
+            process.signal(signal.SIGSTOP)
+        shutil.copytree(node.data, day.folder / node.id, ignore=shutil.ignore_patterns("run"))
+        for process in processes:
+            process.signal(signal.SIGCONT)
+    day.write(day.victims[0], 30)
     day.cluster.wait_equal()
-    stop(*day.cluster.nodes)
+
+
+def put_disks_back(day: Day) -> None:
     for node in day.victims:
+        node.kill()
         shutil.rmtree(node.data)
         shutil.copytree(day.folder / node.id, node.data)
+
+
+def cut_log(day: Day, node: Node) -> None:
+    for _ in range(2):
+        day.write(node, 1)
+        back_up(node)
+    node.log.wait_for("log_cut")
+
+
+def start_old_majority(day: Day, writes: int = 0) -> None:
+    """The victims elect a leader, write this much and cut their logs. Then the third node starts.
+    They first pass its term, because histories that reuse a term are not told apart."""
+    (good,) = day.healthy
+    day.cluster.allow("event=(log_damaged|rejoin_refused|child_gave_up)")
+    term = max(int(line.fields["term"]) for line in good.log.find("role_changed"))
+    start(*day.victims)
+    for node in itertools.cycle(day.victims):
+        node.wait_ready()
+        lead(node)
+        if day.cluster.term(node) > term:
+            break
+    for node in day.victims if writes else []:
+        other = replace(day, acknowledged={})
+        other.write(node, writes)
+        cut_log(other, node)
+    assert good.start(wait=False).wait_exit(60) == 1
+    until(
+        lambda: sum(counted(node, "log_conflicts_total") for node in day.victims) == 1,
+        "the leader counts the conflict",
+    )
+
+
+def old_disks(day: Day) -> None:
+    copy_disks(day)
+    put_disks_back(day)
+    stop(*day.healthy)
+    if len(day.victims) == 2:
+        start_old_majority(day)
+
+
+def old_disks_below_the_cut(day: Day) -> None:
+    """The log of the healthy node begins after the end of theirs."""
+    copy_disks(day)
+    cut_log(day, *day.healthy)
+    put_disks_back(day)
+    stop(*day.healthy)
+    start_old_majority(day)
+
+
+def old_disks_after_a_crash(day: Day) -> None:
+    """The healthy node has neither a saved map nor a snapshot."""
+    copy_disks(day)
+    wal.wait_recorded(*day.healthy, day.index)
+    put_disks_back(day)
+    day.healthy[0].kill()
+    start_old_majority(day)
+
+
+def old_disks_far_ahead(day: Day) -> None:
+    """Their logs begin after the end of the healthy node's, so it is offered a snapshot."""
+    copy_disks(day)
+    put_disks_back(day)
+    stop(*day.healthy)
+    start_old_majority(day, writes=100)
+
+
+def lost_end(day: Day, end: Callable[[Node], object] = stop) -> None:
+    """The victims have no saved maps to prove it. A single one starts first, together with a node
+    that has missed the writes, and must not vote for it."""
+    lagging = day.healthy[1:]
+    stop(*lagging)
+    day.write(day.victims[0])
+    for node in day.victims:
+        wal.wait_recorded(node, day.index)
+    for node in day.cluster.nodes:
+        if node.is_running():
+            end(node)
+    for node in day.victims:
+        segment = wal.segments(node)[-1]
+        segment.zero_from(Path(segment.path).read_bytes().index(max(day.acknowledged).encode()))
+        maps.remove_saved(node)
+    start(*day.victims, *lagging)
+    for node in day.victims:
+        assert "a lost end" in node.log.wait_for("rejoin_begun").text
+
+
+def lost_end_after_a_crash(day: Day) -> None:
+    lost_end(day, Node.kill)
 
 
 def deleted_segment(day: Day) -> None:
@@ -191,8 +305,18 @@ def row(fault: Callable[[Day], None], victims: int, outcome: Callable[[Day], Non
 
 ROWS = [
     row(old_disks, 1, heals),
+    row(old_disks, 2, halts),
     row(old_disks, 3, agrees),
-    row(deleted_segment, 1, heals, ci=True),
+    row(old_disks_below_the_cut, 2, halts),
+    row(old_disks_after_a_crash, 2, halts, ci=True),
+    row(old_disks_far_ahead, 2, halts),
+    row(lost_end, 1, heals),
+    row(lost_end, 2, waits),
+    row(lost_end, 3, waits),
+    row(lost_end_after_a_crash, 1, heals, ci=True),
+    row(lost_end_after_a_crash, 2, waits),
+    row(lost_end_after_a_crash, 3, waits),
+    row(deleted_segment, 1, heals),
     row(deleted_segment, 2, waits),
     row(deleted_segment, 3, waits),
     row(flipped_new_bit, 1, heals),
@@ -224,6 +348,7 @@ def test_a_bad_day(three: Cluster, tmp_path: Path, fault, victims: int, outcome)
             excuses.enter_context(three.excusing(node))
         fault(day)
         stop(*three.nodes)
+        day.restarted = three.log_positions()
         start(*three.nodes)
         outcome(day)
         stop(*day.victims)

@@ -5,12 +5,15 @@ import random
 import shutil
 import signal
 import time
+from contextlib import closing
 
 import pytest
 
-from harness import maps, seeds
+from harness import maps, seeds, wal
 from harness.backups import Backups
+from harness.client import expect
 from harness.disk import Disk, Unavailable
+from harness.wait import until
 from harness.workload import Workload
 
 DISK_MIB = 1024
@@ -86,6 +89,24 @@ def test_raft_keeps_trying_while_its_whole_disk_is_unreadable(machines):
     machine.boot()
     machine.node.wait_ready()
     assert not log.find("child_gave_up") and not log.find("log_set_aside")
+
+
+@pytest.mark.long
+def test_the_record_of_the_end_of_the_log_outlasts_a_power_cut(machines):
+    cluster, (*_, machine) = machines
+    cluster.wait_voters()
+    node, path = machine.node, machine.disk.path("log-end")
+    with closing(node.root()) as root:
+        index = expect(root.set("k", "v"), 200).index
+    until(lambda: wal.recorded(path) >= index, "the node records the write")
+    time.sleep(2)  # much less than the kernel would keep the page
+    machine.cut()
+    node.kill()
+    machine.disk.unmount()
+    machine.disk.mount(machine.image)
+    assert wal.recorded(path) >= index
+    machine.start()
+    node.wait_ready()
 
 
 @pytest.mark.long

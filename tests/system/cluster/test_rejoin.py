@@ -15,8 +15,11 @@ from harness.client import expect
 from harness.cluster import Cluster
 from harness.damage import replace
 from harness.leading import lead
+from harness.manual import Manual
 from harness.metrics import read
 from harness.node import Node
+from harness.restoring import back_up
+from harness.settings import PATIENT
 from harness.wait import until
 
 KEYS = [f"key{number}" for number in range(10)]
@@ -54,10 +57,15 @@ def flip_bit_after_snapshot(node: Node) -> None:
     segment.flip_bit(Path(segment.path).read_bytes().index(b"uncovered"))
 
 
-def lose_end(node: Node) -> None:
-    """Recovery takes this for a torn write."""
+def zero_end(node: Node) -> None:
     segment = wal.segments(node)[-1]
     segment.zero_from(Path(segment.path).read_bytes().index(KEYS[5].encode()))
+
+
+def lose_end(node: Node) -> None:
+    """Without the record of the log's end, only the maps and the leader can prove this."""
+    os.unlink(wal.end_record(node))
+    zero_end(node)
 
 
 def lose_all_entries(node: Node) -> None:
@@ -301,6 +309,7 @@ def test_a_removed_node_stays_out_and_one_of_two_members_waits(three: Cluster) -
 @long
 def test_the_only_good_copy_survives_a_conflict(three: Cluster, tmp_path: Path) -> None:
     """An old copy of one disk makes a majority with a node that lags."""
+    three.allow("event=log_conflict")
     good, restored, behind = three.nodes
     stop(behind, restored)
     shutil.copytree(restored.data, tmp_path / "old")
@@ -337,6 +346,52 @@ def test_a_single_node_keeps_the_map_that_proves_a_loss(cluster: Cluster, node: 
     node.start()
     with closing(node.root()) as client:
         assert [client.get(key).status for key in KEYS] == [200] * 5 + [404] * 5
+
+
+@pytest.mark.varied
+@pytest.mark.parametrize(("count", "crashes"), [(2, False), (2, True), (1, False), (1, True)])
+def test_one_step_accepts_a_lost_end(
+    make_cluster: Callable[..., Cluster], count: int, crashes: bool
+) -> None:
+    cluster = make_cluster(count, limits=PATIENT).start()
+    cluster.allow("event=log_damaged")
+    cluster.wait_voters()
+    node = cluster.nodes[0]
+    write(node)
+    with closing(node.root()) as client:
+        wal.wait_recorded(node, expect(client.get(KEYS[-1]), 200).index)
+    node.kill() if crashes else stop(node)
+    zero_end(node)
+    for _ in range(2):  # systemd starts it again
+        check_stops(cluster, node, "a lost end")
+    Manual(cluster, "A lost end of the log").run(0)
+    with closing(node.start().root()) as client:
+        kept = [key for key in KEYS if client.get(key).status == 200]
+    assert kept == (KEYS if count > 1 else KEYS[:5])
+    stop(node)
+    node.start()
+
+
+def test_a_snapshot_covers_a_lost_end(cluster: Cluster, node: Node) -> None:
+    write(node)
+    back_up(node)
+    stop(node)
+    zero_end(node)
+    for _ in range(2):
+        with closing(node.start().root()) as client:
+            assert expect(client.get(KEYS[-1]), 200).data == "paid"
+        stop(node)
+
+
+@long
+def test_a_lost_end_is_not_founded_anew_by_mistake(cluster: Cluster, node: Node) -> None:
+    cluster.allow("event=log_damaged")
+    write(node)
+    stop(node)
+    zero_end(node)
+    maps.remove_saved(node)
+    for _ in range(2):
+        check_stops(cluster, node, "a lost end", "--found-anew", "--replace-cluster")
 
 
 def test_a_restored_copy_proves_no_loss(cluster: Cluster, node: Node, tmp_path: Path) -> None:

@@ -3,10 +3,13 @@
 import os
 import struct
 
+from .wait import until
+
 HEADER_BYTES = 4096
 BATCH_HEADER_BYTES = 40
 BATCH_MARK = 0x42574C49
 AT_SALT = 72
+END_AT_COMMITTED = 56
 
 
 class Batch:
@@ -64,3 +67,17 @@ def segments(node):
     folder = os.path.join(node.data, "log")
     names = sorted(name for name in os.listdir(folder) if name.endswith(".log"))
     return [Segment(os.path.join(folder, name)) for name in names]
+
+
+def end_record(node):
+    return os.path.join(node.data, "log-end")
+
+
+def recorded(path):
+    """The last committed entry, by this record of the log's end."""
+    with open(path, "rb") as file:
+        return struct.unpack_from("<Q", file.read(), END_AT_COMMITTED)[0]
+
+
+def wait_recorded(node, index):
+    until(lambda: recorded(end_record(node)) >= index, f"{node.id} records entry {index}")

@@ -1,11 +1,15 @@
-"""A node with a damaged log rejoins among nodes of an earlier release."""
+"""A node with a damaged log rejoins among nodes of an earlier release, and only such a node."""
 
 from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
 
 import pytest
 from upgrading import LEVEL, RELEASES, Contents, Upgrade, expect_stop
 
-from harness import wal
+from harness import maps, wal
+from harness.client import expect
+from harness.restoring import back_up
 
 
 @pytest.mark.parametrize("level", [0, LEVEL - 1])
@@ -21,4 +25,31 @@ def test_a_node_rejoins_and_can_go_back(make_old: Callable[..., Upgrade], level:
     assert node.log.find("log_set_aside")
     cluster.wait_voters()
     upgrade.install(node, RELEASES[level])
+    contents.check(node)
+
+
+@pytest.mark.parametrize("kill", [False, True])
+def test_a_node_that_goes_back_and_returns_finds_no_loss(
+    make_old: Callable[..., Upgrade], kill: bool
+) -> None:
+    """The last release leaves the record of the log's end as it is."""
+    upgrade = make_old(level=LEVEL - 1)
+    cluster, node = upgrade.cluster, upgrade.nodes[2]
+    contents = Contents(cluster)
+    for insid in 2 * [RELEASES[LEVEL], RELEASES[LEVEL - 1]] + [RELEASES[LEVEL]]:
+        upgrade.install(node, insid, kill=kill)
+        upgrade.lead(node)
+        back_up(node)  # which cuts its log
+        contents.check(node)
+    upgrade.check_level_is_old()
+    assert not node.log.find("rejoin_begun")
+    with closing(node.root()) as root:
+        expect(root.set("newest", "write"), 200)
+    expect_stop(node)
+    segment = wal.segments(node)[-1]
+    segment.zero_from(Path(segment.path).read_bytes().index(b"newest"))
+    maps.remove_saved(node)
+    cluster.allow("event=(log_damaged|rebuild_ordered)")
+    upgrade.install(node)
+    assert "a lost end" in node.log.find("rejoin_begun")[0].text
     contents.check(node)

@@ -184,6 +184,7 @@ Test(refusal, of_a_leader_that_contradicts_what_is_decided)
 {
     struct raft_message message = node_append(2, 3, 4, 2, NULL, 0, 4);
     node_receive(&node, &message);
+    node_persist(&node);
     cr_assert_eq(node.update.commit_index, 4);
     struct raft_entry entry = {.term = 3};
     message = node_append(3, 4, 2, 2, &entry, 1, 0);

@@ -172,6 +172,7 @@ const struct peer_sample peer_samples[] = {
     {PEER_RELEASE, pack_release, decode_release, {.release = BYTES("1.2.3")}},
     {PEER_FIGURES, pack_figures, decode_figures, {.figures = {2, {{BIG, {5, BIG}}, {7, {0, 1}}}}}},
     {PEER_DELAY, pack_id, decode_id, {.id = BIG}},
+    {PEER_CONFLICT, pack_id, decode_id, {.id = BIG}},
     {PEER_CLOCK_ASK, pack_id, decode_id, {.id = BIG}},
     {PEER_CLOCK_ANSWER, pack_clock_answer, decode_clock_answer, {.clock_answer = {BIG, BIG + 1}}},
     {PEER_TIME, pack_time, decode_time, {.time = {BIG, CLOCK_FOLLOWED, BIG + 1, BIG + 2}}},

@@ -1,0 +1,95 @@
+/* wal_end_record.c - reads and writes the record of the log's end (docs/internals/log.md). */
+#include "procs/raft/wal/wal_end_record.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "base/bytes.h"
+#include "base/error.h"
+#include "base/file.h"
+#include "base/hash.h"
+#include "base/log.h"
+
+#define END_MAGIC 0x0a314e4549534e49ull /* "INSIEN1\n" */
+
+enum {
+    END_AT_RAFT_ID = 8,
+    END_AT_NEXT_BATCH = 16,
+    END_AT_TERM = 24,
+    END_AT_VOTE = 32,
+    END_AT_LAST = 40,
+    END_AT_COMMITTED = 56,
+    END_AT_CRC = 72,
+    END_BYTES = 76
+};
+
+static bool wal_end_record_decode(struct wal_end_record *record, struct slice bytes)
+{
+    const uint8_t *at = bytes.data;
+    if (bytes.len != END_BYTES || bytes_get_u64(at) != END_MAGIC ||
+        bytes_get_u32(at + END_AT_CRC) != hash_crc32c(0, at, END_AT_CRC))
+        return false;
+    *record = (struct wal_end_record){.raft_id = bytes_get_u64(at + END_AT_RAFT_ID),
+                                      .next_batch = bytes_get_u64(at + END_AT_NEXT_BATCH),
+                                      .term = bytes_get_u64(at + END_AT_TERM),
+                                      .vote = bytes_get_u64(at + END_AT_VOTE),
+                                      .last.index = bytes_get_u64(at + END_AT_LAST),
+                                      .last.term = bytes_get_u64(at + END_AT_LAST + 8),
+                                      .committed.index = bytes_get_u64(at + END_AT_COMMITTED),
+                                      .committed.term = bytes_get_u64(at + END_AT_COMMITTED + 8)};
+    return true;
+}
+
+static void wal_end_record_encode(uint8_t out[END_BYTES], const struct wal_end_record *record)
+{
+    bytes_put_u64(out, END_MAGIC);
+    bytes_put_u64(out + END_AT_RAFT_ID, record->raft_id);
+    bytes_put_u64(out + END_AT_NEXT_BATCH, record->next_batch);
+    bytes_put_u64(out + END_AT_TERM, record->term);
+    bytes_put_u64(out + END_AT_VOTE, record->vote);
+    bytes_put_u64(out + END_AT_LAST, record->last.index);
+    bytes_put_u64(out + END_AT_LAST + 8, record->last.term);
+    bytes_put_u64(out + END_AT_COMMITTED, record->committed.index);
+    bytes_put_u64(out + END_AT_COMMITTED + 8, record->committed.term);
+    bytes_put_u32(out + END_AT_CRC, hash_crc32c(0, out, END_AT_CRC));
+}
+
+bool wal_end_record_load(const char *path, uint64_t raft_id, struct wal_end_record *out)
+{
+    struct buf bytes;
+    buf_init(&bytes, END_BYTES + 1);
+    int error = file_read(&bytes, path);
+    const int cause = errno;
+    if (error == 0 && !wal_end_record_decode(out, buf_slice(&bytes)))
+        error = E_CORRUPT;
+    buf_fini(&bytes);
+    if (error != 0 && (error != E_IO || cause != ENOENT))
+        LOG_WARN("log_end_not_readable", LOG_STR("file", path), LOG_CAUSE(error, cause));
+    if (error == 0 && out->raft_id == raft_id)
+        return true;
+    *out = (struct wal_end_record){0};
+    return false;
+}
+
+int wal_end_record_store(const char *path, const struct wal_end_record *record,
+                         enum wal_end_record_write how)
+{
+    uint8_t bytes[END_BYTES];
+    wal_end_record_encode(bytes, record);
+    if (how == WAL_END_RECORD_REPLACE)
+        return file_replace(path, slice_of(bytes, sizeof(bytes)));
+    const int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    if (fd < 0)
+        return E_IO;
+    int error = file_write(fd, slice_of(bytes, sizeof(bytes)));
+    if (error == 0 && how == WAL_END_RECORD_SYNC && fdatasync(fd) != 0)
+        error = E_IO;
+    /* The kernel would keep the page for half a minute, and a power cut would lose it. */
+    if (error == 0 && how == WAL_END_RECORD_UPDATE)
+        (void)sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE);
+    const int cause = errno;
+    close(fd);
+    errno = cause;
+    return error;
+}

@@ -1,0 +1,41 @@
+/* wal_end_record.h - a file outside the log that says how far the log has been durable.
+ *
+ * The log alone cannot tell a lost end from a torn write. This record can: it is written only after
+ * the syncs that it reports have returned, so it is never ahead of an intact log. It may lag behind
+ * by any amount, as it does while an older release runs. So it needs no sync, and the node can do
+ * without it.
+ */
+#ifndef INSI_RAFT_WAL_END_RECORD_H
+#define INSI_RAFT_WAL_END_RECORD_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define WAL_END_RECORD_MS 500 /* how long a change waits for others, to share their write */
+
+struct wal_entry_id {
+    uint64_t index, term;
+};
+
+struct wal_end_record {
+    uint64_t raft_id;
+    uint64_t next_batch; /* all earlier ones were durable; it never falls, as indexes may */
+    uint64_t term, vote; /* the result of those batches, like `last` */
+    struct wal_entry_id last;
+    struct wal_entry_id committed; /* the last entry that was known to be; zeros: none */
+};
+
+/* False, and zeros in out: there is no record of this raft id. Logs a file that is unreadable. */
+bool wal_end_record_load(const char *path, uint64_t raft_id, struct wal_end_record *out);
+
+enum wal_end_record_write {
+    WAL_END_RECORD_REPLACE, /* a new file, durably */
+    WAL_END_RECORD_UPDATE,  /* in place. Sends it to the disk, but does not wait for that */
+    WAL_END_RECORD_SYNC     /* in place, durably */
+};
+
+/* E_IO with errno. */
+int wal_end_record_store(const char *path, const struct wal_end_record *record,
+                         enum wal_end_record_write how);
+
+#endif
