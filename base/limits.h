@@ -19,8 +19,10 @@
 #define LIMIT_QUEUE_DELAY_MS (30ull * 24 * 3600 * 1000) /* longest delay; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_ATTEMPTS 1000000                    /* largest max_attempts; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_LEASED 1000000                      /* largest max_leased; 400 BAD_REQUEST */
-#define LIMIT_QUEUE_PRIORITY 9                          /* from -9 to 9; 400 BAD_REQUEST */
-#define LIMIT_QUEUE_ERROR_BYTES 1024                    /* error text of a nack; 400 BAD_REQUEST */
+#define LIMIT_QUEUE_EXPIRE_MS (400ull * 24 * 3600 * 1000) /* expire_after; 400 BAD_REQUEST */
+#define LIMIT_CONSUMER_BYTES 128                          /* a pop's consumer; 400 BAD_REQUEST */
+#define LIMIT_QUEUE_PRIORITY 9                            /* from -9 to 9; 400 BAD_REQUEST */
+#define LIMIT_QUEUE_ERROR_BYTES 1024 /* error text of a nack; 400 BAD_REQUEST */
 
 #define LIMIT_TOPICS 16 /* of a subscription, a token or a consumer group; 400 BAD_REQUEST */
 #define LIMIT_TOKEN_TOPICS_BYTES 2048 /* all topics of a token; 400 BAD_REQUEST */

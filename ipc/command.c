@@ -28,6 +28,7 @@
     X(CACHE_CONTROL,        BYTES, cache_control,        0, LIMIT_BLOB_HEADER_BYTES)               \
     X(CALLS,                BYTES, calls,                0, LIMIT_COMMAND_BYTES)                   \
     X(CONDITIONS,           U64,   conditions,           1, COMMAND_CONDITIONS)                    \
+    X(CONSUMER,             BYTES, consumer,             0, LIMIT_CONSUMER_BYTES)                  \
     X(CONTENT_DISPOSITION,  BYTES, content_disposition,  0, LIMIT_BLOB_HEADER_BYTES)               \
     X(CONTENT_TYPE,         BYTES, content_type,         1, LIMIT_BLOB_TYPE_BYTES)                 \
     X(COUNT,                U64,   count,                1, LIMIT_BATCH_ITEMS)                     \
@@ -37,6 +38,7 @@
     X(DELTA,                I64,   delta,                0, 0)                                     \
     X(ERROR,                BYTES, error,                0, LIMIT_QUEUE_ERROR_BYTES)               \
     X(EXPECTED,             BYTES, expected,             0, LIMIT_BODY_MAX)                        \
+    X(EXPIRE_MS,            U64,   expire_ms,            0, QUEUE_EXPIRE_NEVER)                    \
     X(FENCE,                U64,   fence,                0, UINT64_MAX)                            \
     X(FOLLOWS_UP,           BOOL,  follows_up,           0, 0)                                     \
     X(IDEMPOTENCY_HASH,     BYTES, idempotency_hash,                                               \
@@ -60,6 +62,7 @@
     X(MAX_ATTEMPTS,         U64,   max_attempts,         0, QUEUE_ATTEMPTS_KEPT)                   \
     X(MAX_IDEMPOTENCY_KEYS, U64,   max_idempotency_keys, 0, UINT64_MAX)                            \
     X(MAX_LEASED,           U64,   max_leased,           0, QUEUE_LEASED_ANY)                      \
+    X(MAX_LENGTH,           U64,   max_length,           0, QUEUE_LENGTH_ANY)                      \
     X(MUST_EXIST,           BOOL,  must_exist,           0, 0)                                     \
     X(NAME,                 BYTES, name,                 1, LIMIT_APIKEY_NAME_BYTES)               \
     X(OFFSET,               U64,   offset,               0, LIMIT_COMMAND_BYTES)                   \

@@ -84,7 +84,10 @@
  *     value stands for one that is too large: E_JOB_TOO_LARGE. Also E_TOO_MANY_JOBS.
  *
  * A ..._FOLLOW_UP command has the results of its plain form. Only its limits are higher. The
- * ..._OPTIONS commands have those of QUEUE_PUSH_JOB and QUEUE_CONFIGURE.
+ * ..._OPTIONS commands have those of QUEUE_PUSH_JOB, QUEUE_CONFIGURE and QUEUE_TAKE.
+ *
+ * From level 7 on, a pop that results in E_QUEUE_EMPTY without a wait has one byte of detail: enum
+ * queue_lack (shm/volatile.h).
  *
  * transaction.h describes TRANSACTION, and the reads and checks that exist for it.
  */
@@ -107,8 +110,11 @@
 #define QUEUE_LEASE_KEPT (LIMIT_LEASE_MS + 1)          /* lease_ms: the one that the queue has */
 #define QUEUE_ATTEMPTS_KEPT (LIMIT_QUEUE_ATTEMPTS + 1) /* max_attempts: that of the queue */
 #define QUEUE_LEASED_ANY (LIMIT_QUEUE_LEASED + 1)      /* max_leased: removes the limit */
-#define QUEUE_SETTLE_BYTES (16u << 20) /* item bytes per nack or extend, besides the largest */
-#define QUEUE_MOVE_BYTES (4u << 20)    /* item bytes per QUEUE_MOVE; the last item may exceed it */
+#define QUEUE_LENGTH_ANY UINT64_MAX                    /* max_length: removes the limit */
+#define QUEUE_EXPIRE_NEVER (LIMIT_QUEUE_EXPIRE_MS + 1) /* expire_ms: removes the limit */
+#define QUEUE_MAX_LENGTH_NAME "max_length" /* the detail of E_QUOTA_EXCEEDED at that limit */
+#define QUEUE_SETTLE_BYTES (16u << 20)     /* item bytes per nack or extend, besides the largest */
+#define QUEUE_MOVE_BYTES (4u << 20) /* item bytes per QUEUE_MOVE; the last item may exceed it */
 #define IDEMPOTENCY_HASH_BYTES 16
 #define SLOT_NUMBER_MAX (1ull << 53)
 #define CACHE_TTL_MAX_MS (1ull << 53) /* so that stamp + ttl cannot overflow */
@@ -182,6 +188,9 @@ struct command {
     struct slice order_key;  /* empty: none */
     uint64_t order_by_topic; /* enum command_switch */
     uint64_t max_leased;     /* 0: as it is; or QUEUE_LEASED_ANY */
+    uint64_t max_length;     /* 0: as it is; or QUEUE_LENGTH_ANY */
+    uint64_t expire_ms;      /* 0: as it is; or QUEUE_EXPIRE_NEVER */
+    struct slice consumer;   /* who pops; empty: unknown */
     struct slice unique;     /* the name of a pushed job; empty: none */
     uint64_t max_attempts;   /* 0: any number; or QUEUE_ATTEMPTS_KEPT */
     struct slice dead;       /* the queue for items that had max_attempts; empty: as it is */
@@ -235,7 +244,7 @@ enum command_copies {
     COMMAND_COPIES_MOVED
 };
 
-#define COMMAND_OPERANDS_MAX 11
+#define COMMAND_OPERANDS_MAX 13
 
 struct command_row {
     const char *name;

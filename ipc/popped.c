@@ -2,11 +2,15 @@
 #include "ipc/popped.h"
 
 #include "base/bytes.h"
+#include "base/limits.h"
 
 #define POPPED_HEAD_BYTES (LEASE_ID_BYTES + 16)
 #define POPPED_PRIORITY_SHIFT 56  /* in lease_ms */
 #define POPPED_HAS_JOB (1u << 31) /* in the length */
 #define POPPED_HAS_ORDER_KEY (1u << 30)
+#define POPPED_SUSPECT (1u << 29)
+
+_Static_assert(LIMIT_BODY_MAX < POPPED_SUSPECT, "a length leaves the flags free");
 
 void lease_id_put(uint8_t out[LEASE_ID_BYTES], const struct lease_id *id)
 {
@@ -40,8 +44,9 @@ int popped_end(struct buf *out, size_t place, const struct popped *popped)
     bytes_put_u32(head + LEASE_ID_BYTES, popped->attempt);
     bytes_put_u64(head + LEASE_ID_BYTES + 4,
                   (uint64_t)(uint8_t)popped->priority << POPPED_PRIORITY_SHIFT | popped->lease_ms);
-    bytes_put_u32(head + LEASE_ID_BYTES + 12,
-                  len | (has_job ? POPPED_HAS_JOB : 0) | (key.len > 0 ? POPPED_HAS_ORDER_KEY : 0));
+    bytes_put_u32(head + LEASE_ID_BYTES + 12, len | (has_job ? POPPED_HAS_JOB : 0) |
+                                                  (key.len > 0 ? POPPED_HAS_ORDER_KEY : 0) |
+                                                  (popped->is_suspect ? POPPED_SUSPECT : 0));
     int error = has_job ? buf_append(out, job, job_id_put(job, &popped->job)) : 0;
     if (error != 0 || key.len == 0)
         return error;
@@ -67,13 +72,14 @@ bool popped_next(struct slice *rest, struct popped *out)
         return false;
     const uint32_t stored_len = bytes_get_u32(head + LEASE_ID_BYTES + 12);
     const uint64_t lease = bytes_get_u64(head + LEASE_ID_BYTES + 4);
-    const size_t len = stored_len & ~(POPPED_HAS_JOB | POPPED_HAS_ORDER_KEY);
+    const size_t len = stored_len & (POPPED_SUSPECT - 1);
     if (len > rest->len - POPPED_HEAD_BYTES)
         return false;
     *out = (struct popped){.id = lease_id_get(head),
                            .attempt = bytes_get_u32(head + LEASE_ID_BYTES),
                            .lease_ms = lease & ((1ull << POPPED_PRIORITY_SHIFT) - 1),
                            .priority = (int8_t)(lease >> POPPED_PRIORITY_SHIFT),
+                           .is_suspect = (stored_len & POPPED_SUSPECT) != 0,
                            .value = slice_of(head + POPPED_HEAD_BYTES, len)};
     *rest = slice_of(head + POPPED_HEAD_BYTES + len, rest->len - POPPED_HEAD_BYTES - len);
     return ((stored_len & POPPED_HAS_JOB) == 0 || job_id_next(rest, &out->job)) &&

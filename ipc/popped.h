@@ -5,7 +5,7 @@
  *     queue(8) number(8) hand(4) attempt(4) lease_ms(7) priority(1) length(4) bytes job order_key
  *
  * Only a leased item from level 3 on has its job, and the highest bit of length says so. The next
- * bit says that it has an order key: length(4) bytes.
+ * bit says that it has an order key: length(4) bytes. The third says that it is a suspect.
  *
  * The first 20 bytes are the id, as QUEUE_ACK, QUEUE_NACK and QUEUE_EXTEND take it. They are a part
  * of the log's format. Numbers are little-endian.
@@ -37,6 +37,7 @@ struct popped {
     uint64_t lease_ms; /* 0: the item was deleted when it was handed out */
     struct job_id job; /* job.queue is 0 if it has none */
     int8_t priority;
+    bool is_suspect;
     struct slice order_key; /* empty: none */
     struct slice value;     /* ignored by popped_end */
 };

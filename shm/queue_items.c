@@ -38,15 +38,44 @@ static int queue_read_ready(const struct queue_view *queue, const MDB_val *key,
     return queue_item_read(key, stored, &out->item);
 }
 
-/* The first ready item from this number on. */
-static int queue_seek_ready(MDB_txn *txn, MDB_dbi items, const struct queue_view *queue,
+/* The first ready item from this number on: a suspect if the number has QUEUE_SUSPECT, otherwise
+ * none. */
+static int queue_seek_ready(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                             uint64_t number, struct queue_job *out)
 {
     uint8_t bytes[QUEUE_PART_BYTES];
     MDB_val key = queue_part_key(bytes, queue->id, number), stored;
 
-    int error = key_seek(txn, items, MDB_SET_RANGE, &key, &stored);
-    return error != 0 ? error : queue_read_ready(queue, &key, &stored, out);
+    int error = key_seek(txn, map_database(map, MAP_ITEMS), MDB_SET_RANGE, &key, &stored);
+    if (error == 0)
+        error = queue_read_ready(queue, &key, &stored, out);
+    return error == 0 && out->item.suspect_ms != 0 && number < QUEUE_SUSPECT ? E_NOT_FOUND : error;
+}
+
+/* The first ready suspect from this place on, whose number has the priority to begin with. */
+static int queue_seek_suspect(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                              struct queue_place from, struct queue_job *out)
+{
+    uint8_t bytes[QUEUE_SUSPECT_KEY_BYTES];
+    MDB_val key = queue_suspect_key(bytes, queue->id, from.time_ms, from.number), stored;
+
+    if (queue->suspects == 0)
+        return E_NOT_FOUND;
+    int error = key_seek(txn, map_database(map, MAP_SUSPECTS), MDB_SET_RANGE, &key, &stored);
+    if (error != 0 || bytes_get_key_u64(key.mv_data) != queue->id)
+        return error != 0 ? error : E_NOT_FOUND;
+    if (key.mv_size != sizeof(bytes))
+        return E_CORRUPT;
+    const uint64_t number =
+        bytes_get_key_u64((const uint8_t *)key.mv_data + sizeof(bytes) - sizeof(number));
+    error = queue_seek_ready(map, txn, queue, number | QUEUE_SUSPECT, out);
+    return error == E_NOT_FOUND || (error == 0 && out->item.number != number) ? E_CORRUPT : error;
+}
+
+/* The place before the suspects of a priority. */
+static struct queue_place queue_lane_start(int priority)
+{
+    return (struct queue_place){1, queue_number_with(0, priority)};
 }
 
 static int queue_get_held(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
@@ -86,42 +115,88 @@ int queue_find_blocked(const struct map *map, MDB_txn *txn, const struct queue_v
     return error != 0 ? error : queue_read_blocked(queue, &key, &stored, out);
 }
 
-int queue_peek(MDB_txn *txn, MDB_dbi items, const struct queue_view *queue, struct value_view *out)
+int queue_find_first(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                     struct queue_job *out)
+{
+    struct queue_job suspect;
+
+    int error = queue_seek_ready(map, txn, queue, QUEUE_URGENT, out);
+    if (error == E_NOT_FOUND)
+        error = queue_seek_ready(map, txn, queue, 0, out);
+    if (queue->suspects == 0 || (error != 0 && error != E_NOT_FOUND))
+        return error;
+    const bool has_other = error == 0;
+    error = queue_seek_suspect(map, txn, queue, queue_lane_start(LIMIT_QUEUE_PRIORITY), &suspect);
+    if (error == 0 && (!has_other || queue_number_priority(suspect.item.number) >=
+                                         queue_number_priority(out->item.number)))
+        *out = suspect;
+    return error;
+}
+
+int queue_peek(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+               struct value_view *out)
 {
     struct queue_job first;
 
     if (!queue_can_pop(queue))
         return E_QUEUE_EMPTY;
-    int error = queue_seek_ready(txn, items, queue, QUEUE_URGENT, &first);
-    if (error == E_NOT_FOUND)
-        error = queue_seek_ready(txn, items, queue, 0, &first);
+    int error = queue_find_first(map, txn, queue, &first);
     if (error == 0)
         *out = (struct value_view){first.item.data, first.item.index};
     return error == E_NOT_FOUND ? E_CORRUPT : error;
 }
 
-int queue_ready_since(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
-                      uint64_t *out)
+static int queue_find_oldest_ready(const struct map *map, MDB_txn *txn,
+                                   const struct queue_view *queue, struct queue_job *out)
 {
-    const MDB_dbi items = map_database(map, MAP_ITEMS);
     struct queue_job first;
 
-    *out = 0;
-    if (queue->head == queue->tail)
+    out->item.ready_ms = UINT64_MAX;
+    int error = queue_seek_ready(map, txn, queue, 0, &first);
+    while (error == 0) {
+        if (first.item.ready_ms < out->item.ready_ms)
+            *out = first;
+        const uint64_t next_lane = (first.item.number / QUEUE_LANE + 1) * QUEUE_LANE;
+        error = queue->has_priorities ? queue_seek_ready(map, txn, queue, next_lane, &first)
+                                      : E_NOT_FOUND;
+    }
+    if (error == E_NOT_FOUND)
+        error = queue_seek_suspect(map, txn, queue, queue_lane_start(LIMIT_QUEUE_PRIORITY), &first);
+    while (error == 0) {
+        if (first.item.ready_ms < out->item.ready_ms)
+            *out = first;
+        const int next_priority = queue_number_priority(first.item.number) - 1;
+        error = queue_seek_suspect(map, txn, queue, queue_lane_start(next_priority), &first);
+    }
+    return error == E_NOT_FOUND && out->item.ready_ms != UINT64_MAX ? 0 : error;
+}
+
+static int queue_find_first_blocked(const struct map *map, MDB_txn *txn,
+                                    const struct queue_view *queue, struct queue_job *out)
+{
+    uint8_t bytes[QUEUE_PART_BYTES];
+    MDB_val key = queue_part_key(bytes, queue->id, 0), stored;
+
+    int error = key_seek(txn, map_database(map, MAP_BLOCKED), MDB_SET_RANGE, &key, &stored);
+    return error != 0 ? error : queue_read_blocked(queue, &key, &stored, out);
+}
+
+int queue_find_oldest(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                      enum queue_state state, struct queue_job *out, uint64_t *since_ms)
+{
+    const bool is_ready = state == QUEUE_READY;
+
+    *since_ms = 0;
+    if (is_ready ? queue->head == queue->tail : queue->blocked == 0)
         return 0;
-    int error = queue_seek_ready(txn, items, queue, 0, &first);
+    int error = is_ready ? queue_find_oldest_ready(map, txn, queue, out)
+                         : queue_find_first_blocked(map, txn, queue, out);
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
-    *out = first.item.ready_ms;
-    while (queue->has_priorities && error == 0) {
-        const uint64_t next_lane = (first.item.number / QUEUE_LANE + 1) * QUEUE_LANE;
-        error = queue_seek_ready(txn, items, queue, next_lane, &first);
-        if (error == 0 && first.item.ready_ms < *out)
-            *out = first.item.ready_ms;
-    }
-    if (error != 0 && error != E_NOT_FOUND)
-        return error;
-    return *out != 0 ? 0 : map_meta_get(map, txn, MAP_META_RAISED, out);
+    *since_ms = is_ready ? out->item.ready_ms : out->item.blocked_ms;
+    return *since_ms != 0
+               ? 0
+               : map_meta_get(map, txn, is_ready ? MAP_META_RAISED : MAP_META_RAISED_7, since_ms);
 }
 
 int queue_find_number(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
@@ -130,8 +205,12 @@ int queue_find_number(const struct map *map, MDB_txn *txn, const struct queue_vi
     int error = queue_get_held(map, txn, queue, number, out);
     if (error == E_NOT_FOUND && queue->blocked > 0)
         error = queue_find_blocked(map, txn, queue, number, out);
+    if (error == E_NOT_FOUND && queue->suspects > 0) {
+        error = queue_seek_ready(map, txn, queue, number | QUEUE_SUSPECT, out);
+        error = error == 0 && out->item.number != number ? E_NOT_FOUND : error;
+    }
     if (error == E_NOT_FOUND)
-        error = queue_seek_ready(txn, map_database(map, MAP_ITEMS), queue, number, out);
+        error = queue_seek_ready(map, txn, queue, number, out);
     return error == 0 && out->item.number != number ? E_NOT_FOUND : error;
 }
 
@@ -248,15 +327,40 @@ static int queue_scan_numbers(const struct queue_scan *scan, MDB_cursor *cursor,
     }
 }
 
-/* The priorities above 0 come first, although their keys are the last. */
+/* Visits the suspects of one priority. */
+static int queue_scan_suspects(const struct queue_scan *scan, struct queue_place from)
+{
+    struct queue_job job;
+
+    for (;;) {
+        int error = queue_seek_suspect(scan->map, scan->txn, scan->queue, from, &job);
+        if (error != 0 || job.item.number / QUEUE_LANE != from.number / QUEUE_LANE)
+            return error != 0 ? error : E_NOT_FOUND;
+        if (!queue_scan_visit(scan, &job))
+            return E_CLOSED;
+        *scan->place = from = (struct queue_place){job.item.suspect_ms, job.item.number + 1};
+    }
+}
+
+/* A place with a time is among the suspects of its number's priority. */
 static int queue_scan_ready(const struct queue_scan *scan, MDB_cursor *cursor)
 {
-    const uint64_t first = scan->place->number != 0 ? scan->place->number : QUEUE_URGENT;
+    const int most = scan->queue->has_priorities ? LIMIT_QUEUE_PRIORITY : 0;
+    struct queue_place from = *scan->place;
+    int error = E_NOT_FOUND;
 
-    if (first < QUEUE_URGENT)
-        return queue_scan_numbers(scan, cursor, first, QUEUE_URGENT);
-    int error = queue_scan_numbers(scan, cursor, first, UINT64_MAX);
-    return error != E_NOT_FOUND ? error : queue_scan_numbers(scan, cursor, 0, QUEUE_URGENT);
+    if ((from.time_ms | from.number) == 0 || queue_number_priority(from.number) > most)
+        from = queue_lane_start(most);
+    for (int priority = (int)queue_number_priority(from.number);
+         priority >= -most && error == E_NOT_FOUND; from = queue_lane_start(--priority)) {
+        const uint64_t lane = queue_number_with(0, priority);
+        if (from.time_ms != 0)
+            error = queue_scan_suspects(scan, from);
+        if (error == E_NOT_FOUND)
+            error = queue_scan_numbers(scan, cursor, from.time_ms != 0 ? lane : from.number,
+                                       lane + QUEUE_LANE);
+    }
+    return error;
 }
 
 struct queue_scan_line {
@@ -357,20 +461,22 @@ int queue_scan_items(const struct map *map, MDB_txn *txn, const struct queue_vie
 int queue_scan_by_arrival(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                           queue_job_fn *visit, void *arg)
 {
-    uint64_t next[QUEUE_LANES] = {0}; /* where each lane continues; UINT64_MAX: it has ended */
+    /* Where each lane continues, and then each lane of suspects. UINT64_MAX: it has ended. */
+    uint64_t next[2 * QUEUE_LANES] = {0};
     struct queue_job job;
 
     for (;;) {
         unsigned lane = 0;
-        for (unsigned i = 1; i < QUEUE_LANES; i++)
+        for (unsigned i = 1; i < 2 * QUEUE_LANES; i++)
             lane = next[i] < next[lane] ? i : lane;
         if (next[lane] == UINT64_MAX)
             return 0;
-        const uint64_t number = lane * QUEUE_LANE + next[lane];
-        int error = queue_seek_ready(txn, map_database(map, MAP_ITEMS), queue, number, &job);
+        const uint64_t number = lane % QUEUE_LANES * QUEUE_LANE + next[lane];
+        int error = queue_seek_ready(map, txn, queue,
+                                     lane < QUEUE_LANES ? number : number | QUEUE_SUSPECT, &job);
         if (error != 0 && error != E_NOT_FOUND)
             return error;
-        if (error != 0 || job.item.number / QUEUE_LANE != lane)
+        if (error != 0 || job.item.number / QUEUE_LANE != lane % QUEUE_LANES)
             next[lane] = UINT64_MAX;
         else if (job.item.number != number) /* another lane may have an earlier item */
             next[lane] = job.item.number % QUEUE_LANE;

@@ -27,14 +27,20 @@ struct queue_job {
 uint32_t queue_item_attempts(const struct queue_item *item);
 struct slice queue_item_error(const struct queue_item *item);
 
+/* Reads the first ready item. Within a priority, suspects come first. E_NOT_FOUND. */
+int queue_find_first(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                     struct queue_job *out);
 /* Reads the item that the next pop returns. E_QUEUE_EMPTY, also if the queue is paused. */
-int queue_peek(MDB_txn *txn, MDB_dbi items, const struct queue_view *queue, struct value_view *out);
+int queue_peek(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+               struct value_view *out);
 
-/* Since when the first ready item has been ready, paused or not; with several priorities, the
- * earliest of their times. For an item that became ready below level 3, it is when the level was
- * raised. *out is 0 if no item is ready, or the map is below level 3. */
-int queue_ready_since(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
-                      uint64_t *out);
+/* Finds the QUEUE_READY or QUEUE_BLOCKED item that has been in that state the longest, among the
+ * first ones of each line: the blocked items, and each priority's suspects and other ready items.
+ *
+ * An item that stores no such time counts from the raise to the level that does. *since_ms is 0 if
+ * there is no item, or the map is below that level. */
+int queue_find_oldest(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                      enum queue_state state, struct queue_job *out, uint64_t *since_ms);
 
 /* E_NOT_FOUND: this queue does not have the job, or the map is below level 3. */
 int queue_find_job(const struct map *map, MDB_txn *txn, const struct queue_view *queue,

@@ -7,12 +7,15 @@
 #define RECORD_PART_BYTES 16  /* id and number, with which the keys of "items" and "held" begin */
 #define RECORD_INDEX_BYTES 8  /* with the flags */
 #define RECORD_FLAGS_SHIFT 56 /* indexes stay below 2^53 */
-#define RECORD_UNIQUE (1ull << 55)    /* in the index */
-#define RECORD_ORDER_KEY (1ull << 54) /* in the index */
-#define RECORD_NOTE_BYTES 2           /* the length of error, from, unique or order_key */
-#define RECORD_REFUNDED (1u << 31)    /* in the stored attempts */
-#define RECORD_LINE_SHIFT 62          /* the highest bits of the time in a key name its line */
-#define RECORD_HELD_BYTES 17          /* before the index */
+#define RECORD_UNIQUE (1ull << 55)        /* in the index */
+#define RECORD_ORDER_KEY (1ull << 54)     /* in the index */
+#define RECORD_ATTEMPT (1ull << 53)       /* in the index: suspect_ms and consumer */
+#define RECORD_BLOCKED_SINCE (1ull << 47) /* in the due_ms of "blocked" */
+#define RECORD_ORDER_BYTES 12      /* in "order_keys": the id, and the length of the order key */
+#define RECORD_NOTE_BYTES 2        /* the length of error, from, or a name */
+#define RECORD_REFUNDED (1u << 31) /* in the stored attempts */
+#define RECORD_LINE_SHIFT 62       /* the highest bits of the time in a key name its line */
+#define RECORD_HELD_BYTES 17       /* before the index */
 
 enum record_flag {
     RECORD_PUSHED = 1,
@@ -29,7 +32,8 @@ enum record_held { /* the kind in "held" */
                    RECORD_HELD_DELAYED = 1,
                    RECORD_HELD_IDEMPOTENT = 2,
                    RECORD_HELD_OWN_LINE = 4,
-                   RECORD_HELD_SINCE = 8
+                   RECORD_HELD_SINCE = 8,
+                   RECORD_HELD_HOLD = 16
 };
 
 /* ---- an item, wherever it is ---- */
@@ -84,7 +88,7 @@ static bool record_cut_note(struct slice *rest, size_t most, struct slice *out)
     return true;
 }
 
-/* ready_ms: what the key of the record has; 0: none. */
+/* ready_ms: the time that the record has outside the item; 0: none. */
 static unsigned record_flags(const struct queue_item *item, uint64_t ready_ms)
 {
     const unsigned pushed = item->pushed_ms == ready_ms ? RECORD_PUSHED_READY : RECORD_PUSHED;
@@ -96,6 +100,13 @@ static unsigned record_flags(const struct queue_item *item, uint64_t ready_ms)
            (item->keeps_cost ? RECORD_KEEPS_COST : 0);
 }
 
+static size_t record_attempt_len(const struct queue_item *item)
+{
+    return item->suspect_ms != 0 || item->consumer.len > 0
+               ? QUEUE_TIME_BYTES + RECORD_NOTE_BYTES + item->consumer.len
+               : 0;
+}
+
 static size_t record_len(const struct queue_item *item, uint64_t ready_ms)
 {
     const unsigned flags = record_flags(item, ready_ms);
@@ -105,7 +116,8 @@ static size_t record_len(const struct queue_item *item, uint64_t ready_ms)
            (flags & RECORD_JOB ? job_id_put(job, &item->job) : 0) +
            (flags & RECORD_DEAD_ATTEMPTS ? sizeof(item->dead_attempts) : 0) +
            record_note_len(item->error) + record_note_len(item->from) +
-           record_note_len(item->unique) + record_note_len(item->order_key) + item->data.len;
+           record_note_len(item->unique) + record_note_len(item->order_key) +
+           record_attempt_len(item) + item->data.len;
 }
 
 /* "held" may have a hash after the index. */
@@ -117,7 +129,8 @@ static void record_write(uint8_t *out, const struct queue_item *item, uint64_t r
 
     bytes_put_u64(out, (uint64_t)flags << RECORD_FLAGS_SHIFT |
                            (item->unique.len > 0 ? RECORD_UNIQUE : 0) |
-                           (item->order_key.len > 0 ? RECORD_ORDER_KEY : 0) | item->index);
+                           (item->order_key.len > 0 ? RECORD_ORDER_KEY : 0) |
+                           (record_attempt_len(item) > 0 ? RECORD_ATTEMPT : 0) | item->index);
     out = record_put_bytes(out + RECORD_INDEX_BYTES, hash);
     if (flags & RECORD_PUSHED)
         out = record_put_number(out, item->pushed_ms, QUEUE_TIME_BYTES);
@@ -129,6 +142,11 @@ static void record_write(uint8_t *out, const struct queue_item *item, uint64_t r
     out = record_put_note(out, item->from);
     out = record_put_note(out, item->unique);
     out = record_put_note(out, item->order_key);
+    if (record_attempt_len(item) > 0) {
+        out = record_put_number(out, item->suspect_ms, QUEUE_TIME_BYTES);
+        out = record_put_number(out, item->consumer.len, RECORD_NOTE_BYTES);
+        out = record_put_bytes(out, item->consumer);
+    }
     record_put_bytes(out, item->data);
 }
 
@@ -141,12 +159,13 @@ static int record_read(struct slice rest, size_t hash_len, struct queue_item *it
         return E_CORRUPT;
     const uint64_t head = bytes_get_u64(slice_cut(&rest, RECORD_INDEX_BYTES + hash_len).data);
     const unsigned flags = (unsigned)(head >> RECORD_FLAGS_SHIFT);
-    item->index = item->job.index = head & (RECORD_ORDER_KEY - 1);
+    item->index = item->job.index = head & (RECORD_ATTEMPT - 1);
     item->job.number = item->number;
     item->is_moved = (flags & RECORD_JOB) != 0;
     item->keeps_cost = (flags & RECORD_KEEPS_COST) != 0;
     item->has_lease_ended = (flags & RECORD_LEASE_ENDED) != 0;
-    item->pushed_ms = flags & RECORD_PUSHED_READY ? item->ready_ms : 0;
+    if (flags & RECORD_PUSHED_READY)
+        item->pushed_ms = item->ready_ms != 0 ? item->ready_ms : item->blocked_ms;
     if ((flags & RECORD_PUSHED && !record_cut_number(&rest, QUEUE_TIME_BYTES, &item->pushed_ms)) ||
         (flags & RECORD_JOB && !job_id_next(&rest, &item->job)) ||
         (flags & RECORD_DEAD_ATTEMPTS &&
@@ -155,6 +174,9 @@ static int record_read(struct slice rest, size_t hash_len, struct queue_item *it
         (flags & RECORD_FROM && !record_cut_note(&rest, LIMIT_KEY_BYTES, &item->from)) ||
         (head & RECORD_UNIQUE && !record_cut_note(&rest, LIMIT_KEY_BYTES, &item->unique)) ||
         (head & RECORD_ORDER_KEY && !record_cut_note(&rest, LIMIT_KEY_BYTES, &item->order_key)))
+        return E_CORRUPT;
+    if (head & RECORD_ATTEMPT && (!record_cut_number(&rest, QUEUE_TIME_BYTES, &item->suspect_ms) ||
+                                  !record_cut_note(&rest, LIMIT_CONSUMER_BYTES, &item->consumer)))
         return E_CORRUPT;
     item->dead_attempts = (uint32_t)dead_attempts;
     item->data = rest;
@@ -172,7 +194,17 @@ static void record_unpack_attempts(struct queue_item *item, uint32_t stored)
     item->is_refunded = (stored & RECORD_REFUNDED) != 0;
 }
 
-/* ---- "items" ---- */
+/* ---- "items" and "suspects" ---- */
+
+MDB_val queue_suspect_key(uint8_t bytes[QUEUE_SUSPECT_KEY_BYTES], uint64_t queue_id,
+                          uint64_t suspect_ms, uint64_t number)
+{
+    bytes_put_key_u64(bytes, queue_id);
+    bytes[8] = (uint8_t)(LIMIT_QUEUE_PRIORITY - queue_number_priority(number));
+    bytes_put_key_u64(bytes + 9, suspect_ms);
+    bytes_put_key_u64(bytes + 17, number);
+    return (MDB_val){QUEUE_SUSPECT_KEY_BYTES, bytes};
+}
 
 MDB_val queue_item_key(uint8_t bytes[QUEUE_ITEM_KEY_BYTES], uint64_t queue_id,
                        const struct queue_item *item)
@@ -180,7 +212,7 @@ MDB_val queue_item_key(uint8_t bytes[QUEUE_ITEM_KEY_BYTES], uint64_t queue_id,
     uint8_t *at = bytes + RECORD_PART_BYTES;
 
     bytes_put_key_u64(bytes, queue_id);
-    bytes_put_key_u64(bytes + 8, item->number);
+    bytes_put_key_u64(bytes + 8, queue_item_key_number(item));
     if (item->hand != 0) {
         bytes_put_big_u32(at, item->hand);
         bytes_put_big_u32(at + 4, record_pack_attempts(item));
@@ -209,7 +241,7 @@ int queue_item_read(const MDB_val *key, const MDB_val *stored, struct queue_item
         return E_CORRUPT;
     const uint8_t *place = slice_cut(&rest, RECORD_PART_BYTES).data;
     *out = (struct queue_item){.job.queue = bytes_get_key_u64(place),
-                               .number = bytes_get_key_u64(place + 8)};
+                               .number = bytes_get_key_u64(place + 8) & ~QUEUE_SUSPECT};
     if (rest.len >= 8) {
         const uint8_t *counts = slice_cut(&rest, 8).data;
         out->hand = bytes_get_big_u32(counts);
@@ -278,14 +310,16 @@ static struct slice record_hash(const struct leased_item *leased)
     return slice_of(leased->idempotency_hash, leased->is_idempotent ? QUEUE_HASH_BYTES : 0);
 }
 
-static size_t record_since_len(const struct leased_item *leased)
+/* A time of 0 takes no bytes. */
+static size_t record_time_len(uint64_t time_ms)
 {
-    return leased->since_ms != 0 ? QUEUE_TIME_BYTES : 0;
+    return time_ms != 0 ? QUEUE_TIME_BYTES : 0;
 }
 
 size_t leased_item_len(const struct leased_item *leased)
 {
-    return RECORD_HELD_BYTES + record_since_len(leased) + record_hash(leased).len +
+    return RECORD_HELD_BYTES + record_time_len(leased->since_ms) +
+           record_time_len(leased->hold_ms) + record_hash(leased).len +
            record_len(&leased->item, 0);
 }
 
@@ -297,8 +331,11 @@ void leased_item_write(uint8_t *out, const struct leased_item *leased)
     out[16] = (uint8_t)((leased->is_delayed ? RECORD_HELD_DELAYED : 0) |
                         (leased->is_idempotent ? RECORD_HELD_IDEMPOTENT : 0) |
                         (leased->has_own_line ? RECORD_HELD_OWN_LINE : 0) |
-                        (leased->since_ms != 0 ? RECORD_HELD_SINCE : 0));
-    out = record_put_number(out + RECORD_HELD_BYTES, leased->since_ms, record_since_len(leased));
+                        (leased->since_ms != 0 ? RECORD_HELD_SINCE : 0) |
+                        (leased->hold_ms != 0 ? RECORD_HELD_HOLD : 0));
+    out = record_put_number(out + RECORD_HELD_BYTES, leased->since_ms,
+                            record_time_len(leased->since_ms));
+    out = record_put_number(out, leased->hold_ms, record_time_len(leased->hold_ms));
     record_write(out, &leased->item, 0, record_hash(leased));
 }
 
@@ -317,8 +354,10 @@ int leased_item_read(const MDB_val *key, const MDB_val *stored, struct leased_it
                                 .is_idempotent = (record[16] & RECORD_HELD_IDEMPOTENT) != 0};
     record_unpack_attempts(&out->item, bytes_get_u32(record + 12));
     struct slice rest = slice_of(record + RECORD_HELD_BYTES, stored->mv_size - RECORD_HELD_BYTES);
-    if (record[16] & RECORD_HELD_SINCE &&
-        !record_cut_number(&rest, QUEUE_TIME_BYTES, &out->since_ms))
+    if ((record[16] & RECORD_HELD_SINCE &&
+         !record_cut_number(&rest, QUEUE_TIME_BYTES, &out->since_ms)) ||
+        (record[16] & RECORD_HELD_HOLD &&
+         !record_cut_number(&rest, QUEUE_TIME_BYTES, &out->hold_ms)))
         return E_CORRUPT;
     int error = record_read(rest, record_hash(out).len, &out->item);
     if (error == 0 && out->is_idempotent)
@@ -334,18 +373,39 @@ enum queue_line leased_item_line(const struct leased_item *leased)
     return leased->is_delayed ? QUEUE_LINE_DELAYS : QUEUE_LINE_LEASES;
 }
 
-/* ---- "blocked" ---- */
+/* ---- "blocked" and "order_keys" ---- */
+
+MDB_val queue_order_key(uint8_t bytes[QUEUE_ORDER_KEY_BYTES], uint64_t queue_id,
+                        struct slice order_key)
+{
+    bytes_put_key_u64(bytes, queue_id);
+    bytes_put_big_u32(bytes + sizeof(queue_id), (uint32_t)order_key.len);
+    record_put_bytes(bytes + RECORD_ORDER_BYTES, order_key);
+    return (MDB_val){RECORD_ORDER_BYTES + order_key.len, bytes};
+}
+
+MDB_val queue_order_place_key(uint8_t bytes[QUEUE_ORDER_KEY_BYTES], uint64_t queue_id,
+                              struct slice order_key, uint64_t number)
+{
+    const size_t len = queue_order_key(bytes, queue_id, order_key).mv_size;
+
+    bytes_put_key_u64(bytes + len, queue_number_with(number, 0));
+    return (MDB_val){len + sizeof(number), bytes};
+}
 
 size_t blocked_item_len(const struct queue_item *item)
 {
-    return QUEUE_TIME_BYTES + 1 + record_len(item, 0);
+    return QUEUE_TIME_BYTES + 1 + record_time_len(item->blocked_ms) +
+           record_len(item, item->blocked_ms);
 }
 
 void blocked_item_write(uint8_t *out, const struct queue_item *item, uint64_t due_ms)
 {
-    out = record_put_number(out, due_ms, QUEUE_TIME_BYTES);
+    out = record_put_number(out, due_ms | (item->blocked_ms != 0 ? RECORD_BLOCKED_SINCE : 0),
+                            QUEUE_TIME_BYTES);
     out[0] = (uint8_t)queue_number_priority(item->number);
-    record_write(out + 1, item, 0, slice_of(NULL, 0));
+    out = record_put_number(out + 1, item->blocked_ms, record_time_len(item->blocked_ms));
+    record_write(out, item, item->blocked_ms, slice_of(NULL, 0));
 }
 
 int blocked_item_read(const MDB_val *key, const MDB_val *stored, struct queue_item *out,
@@ -360,6 +420,10 @@ int blocked_item_read(const MDB_val *key, const MDB_val *stored, struct queue_it
         return E_CORRUPT;
     const uint64_t number = queue_number_with(bytes_get_key_u64(place + 8), (int8_t)priority);
     *out = (struct queue_item){.job.queue = bytes_get_key_u64(place), .number = number};
+    if (*due_ms & RECORD_BLOCKED_SINCE &&
+        !record_cut_number(&rest, QUEUE_TIME_BYTES, &out->blocked_ms))
+        return E_CORRUPT;
+    *due_ms &= ~RECORD_BLOCKED_SINCE;
     return record_read(rest, 0, out);
 }
 

@@ -6,13 +6,14 @@
  *     index(7) flags(1), what the flags name, and its bytes
  *
  *     flag  1  pushed_ms(6)              16  from: length(2) bytes
- *           2  job (base/job_id.h)       32  nothing: pushed_ms is the ready_ms of its key
+ *           2  job (base/job_id.h)       32  nothing: pushed_ms is its ready_ms or blocked_ms
  *           4  dead_attempts(4)          64  nothing: its error is that its lease ended
  *           8  error: length(2) bytes   128  nothing: it keeps its cost; from level 4 on
  *
  * Below level 3 there are no flags. From level 4 on, the highest bit of the index says that the
  * item's unique name follows its `from`: length(2) bytes. From level 6 on, the next bit says that
- * its order key follows in the same form.
+ * its order key follows in the same form. From level 7 on, the third bit says that suspect_ms(6)
+ * and its consumer follow: length(2) bytes.
  */
 #ifndef INSI_SHM_QUEUE_RECORDS_H
 #define INSI_SHM_QUEUE_RECORDS_H
@@ -27,7 +28,9 @@
 #define QUEUE_TIMER_KEY_BYTES 24
 #define QUEUE_JOB_KEY_BYTES (8 + JOB_ID_BYTES) /* the longest one */
 #define QUEUE_UNIQUE_KEY_BYTES (8 + LIMIT_KEY_BYTES)
-#define QUEUE_HASH_BYTES 16 /* size of an idempotency key's hash */
+#define QUEUE_SUSPECT_KEY_BYTES 25
+#define QUEUE_ORDER_KEY_BYTES (20 + LIMIT_KEY_BYTES) /* the longest one in "order_keys" */
+#define QUEUE_HASH_BYTES 16                          /* size of an idempotency key's hash */
 
 /* The number of an item has its *lane* above the count that its queue gave it. The lane is the
  * negated priority, modulo 32, so priority 0 leaves a number as it is. Keys sort by the priorities
@@ -36,6 +39,8 @@
 #define QUEUE_LANE (1ull << 56)
 #define QUEUE_LANES 32
 #define QUEUE_URGENT (QUEUE_LANES / 2 * QUEUE_LANE)
+/* Only in the keys of "items": a queue's suspects follow its other items, so no pop scans them. */
+#define QUEUE_SUSPECT (1ull << 63)
 
 static inline uint64_t queue_number_with(uint64_t number, int priority)
 {
@@ -54,10 +59,12 @@ static inline int8_t queue_number_priority(uint64_t number)
 struct queue_item {
     uint64_t number, index; /* log index of its push, or of its move to this queue */
     struct job_id job;
-    uint64_t pushed_ms; /* 0: it was pushed below level 3 */
-    uint64_t ready_ms;  /* when it became ready; 0: it is not ready, or became so below level 3 */
-    uint32_t hand;      /* number of deliveries with a lease */
-    uint32_t attempts;  /* deliveries that count as attempts */
+    uint64_t pushed_ms;  /* 0: it was pushed below level 3 */
+    uint64_t ready_ms;   /* when it became ready; 0: it is not ready, or became so below level 3 */
+    uint64_t blocked_ms; /* when it became blocked; 0: it is not, or became so below level 7 */
+    uint64_t suspect_ms; /* the end of the lease that made it a suspect; 0: it is none */
+    uint32_t hand;       /* number of deliveries with a lease */
+    uint32_t attempts;   /* deliveries that count as attempts */
     uint32_t dead_attempts; /* a dead letter's attempts in its original queue */
     bool is_refunded;       /* the last attempt no longer counts, because a nack gave it back */
     bool is_moved;          /* it has left the place that its job names, so "jobs" has its number */
@@ -67,11 +74,19 @@ struct queue_item {
     struct slice from;      /* the queue that a dead letter came from; empty: none */
     struct slice unique;    /* its name, until it is handed out or leaves; empty: none */
     struct slice order_key; /* empty: none */
+    struct slice consumer;  /* of its lease, and after the end for a late extend; empty: none */
     struct slice data;
 };
 
-/* ---- "items" ---- */
+/* ---- "items" and "suspects" ---- */
 
+static inline uint64_t queue_item_key_number(const struct queue_item *item)
+{
+    return item->suspect_ms != 0 ? item->number | QUEUE_SUSPECT : item->number;
+}
+
+MDB_val queue_suspect_key(uint8_t bytes[QUEUE_SUSPECT_KEY_BYTES], uint64_t queue_id,
+                          uint64_t suspect_ms, uint64_t number);
 MDB_val queue_item_key(uint8_t bytes[QUEUE_ITEM_KEY_BYTES], uint64_t queue_id,
                        const struct queue_item *item);
 size_t queue_item_len(const struct queue_item *item);
@@ -113,6 +128,7 @@ struct leased_item {
     struct queue_item item;
     uint64_t until_ms;
     uint64_t since_ms;  /* when its lease began; 0: it is delayed, or was leased below level 4 */
+    uint64_t hold_ms;   /* an extend from then on ends its consumer's hold; 0: there is none */
     bool is_delayed;    /* delayed by a nack; otherwise it is leased */
     bool has_own_line;  /* its timer is not in QUEUE_LINE_SHARED */
     bool is_idempotent; /* leased by a pop with this idempotency key */
@@ -124,7 +140,13 @@ void leased_item_write(uint8_t *out, const struct leased_item *leased);
 int leased_item_read(const MDB_val *key, const MDB_val *stored, struct leased_item *out);
 enum queue_line leased_item_line(const struct leased_item *leased); /* the line of its timer */
 
-/* ---- "blocked" ---- */
+/* ---- "blocked" and "order_keys" ---- */
+
+/* The record of a key that is held, and that of an item which waits for it. */
+MDB_val queue_order_key(uint8_t bytes[QUEUE_ORDER_KEY_BYTES], uint64_t queue_id,
+                        struct slice order_key);
+MDB_val queue_order_place_key(uint8_t bytes[QUEUE_ORDER_KEY_BYTES], uint64_t queue_id,
+                              struct slice order_key, uint64_t number);
 
 /* due_ms is the end of the item's own delay; 0: it has none. */
 size_t blocked_item_len(const struct queue_item *item);

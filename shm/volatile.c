@@ -11,6 +11,9 @@
 #define QUEUE_HAS_PRIORITIES (1ull << 61) /* in the number of waiters */
 #define QUEUE_HAS_ORDER (1ull << 60)      /* in the number of waiters */
 #define QUEUE_ORDER_BY_TOPIC (1ull << 59) /* in the number of waiters */
+#define QUEUE_HAS_BOUNDS (1ull << 58)     /* in the number of waiters */
+#define QUEUE_HAS_KEY_INDEX (1ull << 57)  /* in the number of waiters */
+#define QUEUE_BOUNDS_BYTES 32             /* suspects, passed, max_length and expire_ms */
 #define QUEUE_PRIORITY_SHIFT 48 /* bit offset of delayed_priority in the number of waiters */
 
 /* ---- cache ---- */
@@ -119,7 +122,9 @@ int queue_view_of(const MDB_val *stored, struct queue_view *out)
     const uint64_t waiters = bytes_get_u64(record + 24);
     const size_t order_at = QUEUE_HEAD_BYTES + (waiters & QUEUE_HAS_LINE ? sizeof(out->line) : 0);
     const bool has_order = (waiters & QUEUE_HAS_ORDER) != 0;
-    const size_t head_len = order_at + (has_order ? QUEUE_ORDER_BYTES : 0);
+    const size_t bounds_at = order_at + (has_order ? QUEUE_ORDER_BYTES : 0);
+    const bool has_bounds = (waiters & QUEUE_HAS_BOUNDS) != 0;
+    const size_t head_len = bounds_at + (has_bounds ? QUEUE_BOUNDS_BYTES : 0);
     const size_t long_len = head_len + QUEUE_MORE_BYTES;
     const bool is_long =
         stored->mv_size >= long_len && stored->mv_size <= long_len + LIMIT_KEY_BYTES;
@@ -140,6 +145,11 @@ int queue_view_of(const MDB_val *stored, struct queue_view *out)
     out->blocked = has_order ? bytes_get_u64(record + order_at) : 0;
     out->successors = has_order ? bytes_get_u64(record + order_at + 8) : 0;
     out->max_leased = has_order ? bytes_get_u64(record + order_at + 16) : 0;
+    out->has_key_index = (waiters & QUEUE_HAS_KEY_INDEX) != 0;
+    out->suspects = has_bounds ? bytes_get_u64(record + bounds_at) : 0;
+    out->passed = has_bounds ? bytes_get_u64(record + bounds_at + 8) : 0;
+    out->max_length = has_bounds ? bytes_get_u64(record + bounds_at + 16) : 0;
+    out->expire_ms = has_bounds ? bytes_get_u64(record + bounds_at + 24) : 0;
     out->leased = is_long ? bytes_get_u64(more) : 0;
     out->delayed = is_long ? bytes_get_u64(more + 8) : 0;
     out->wake_ms = out->next_ms = is_long ? bytes_get_u64(more + 16) : 0;
@@ -156,18 +166,21 @@ size_t queue_record(uint8_t out[QUEUE_RECORD_BYTES], const struct queue_view *qu
     const bool has_line = queue->waiters > 0 && queue->line != queue->id;
     const bool has_order = queue->blocked > 0 || queue->max_leased > 0;
     const size_t order_at = QUEUE_HEAD_BYTES + (has_line ? sizeof(queue->line) : 0);
-    const size_t head_len = order_at + (has_order ? QUEUE_ORDER_BYTES : 0);
+    const bool has_bounds = (queue->suspects | queue->max_length | queue->expire_ms) != 0;
+    const size_t bounds_at = order_at + (has_order ? QUEUE_ORDER_BYTES : 0);
+    const size_t head_len = bounds_at + (has_bounds ? QUEUE_BOUNDS_BYTES : 0);
     uint8_t *more = out + head_len;
 
     bytes_put_u64(out, queue->id);
     bytes_put_u64(out + 8, queue->head);
     bytes_put_u64(out + 16, queue->tail);
-    bytes_put_u64(out + 24, queue->waiters | (queue->is_paused ? QUEUE_PAUSED : 0) |
-                                (has_line ? QUEUE_HAS_LINE : 0) |
-                                (queue->has_priorities ? QUEUE_HAS_PRIORITIES : 0) |
-                                (has_order ? QUEUE_HAS_ORDER : 0) |
-                                (queue->order_by_topic ? QUEUE_ORDER_BY_TOPIC : 0) |
-                                (uint64_t)(uint8_t)queue->delayed_priority << QUEUE_PRIORITY_SHIFT);
+    bytes_put_u64(
+        out + 24,
+        queue->waiters | (queue->is_paused ? QUEUE_PAUSED : 0) | (has_line ? QUEUE_HAS_LINE : 0) |
+            (queue->has_priorities ? QUEUE_HAS_PRIORITIES : 0) | (has_order ? QUEUE_HAS_ORDER : 0) |
+            (queue->order_by_topic ? QUEUE_ORDER_BY_TOPIC : 0) |
+            (has_bounds ? QUEUE_HAS_BOUNDS : 0) | (queue->has_key_index ? QUEUE_HAS_KEY_INDEX : 0) |
+            (uint64_t)(uint8_t)queue->delayed_priority << QUEUE_PRIORITY_SHIFT);
     bytes_put_u64(out + 32, queue->next_waiter);
     if (has_line)
         bytes_put_u64(out + QUEUE_HEAD_BYTES, queue->line);
@@ -175,6 +188,12 @@ size_t queue_record(uint8_t out[QUEUE_RECORD_BYTES], const struct queue_view *qu
         bytes_put_u64(out + order_at, queue->blocked);
         bytes_put_u64(out + order_at + 8, queue->successors);
         bytes_put_u64(out + order_at + 16, queue->max_leased);
+    }
+    if (has_bounds) {
+        bytes_put_u64(out + bounds_at, queue->suspects);
+        bytes_put_u64(out + bounds_at + 8, queue->passed);
+        bytes_put_u64(out + bounds_at + 16, queue->max_length);
+        bytes_put_u64(out + bounds_at + 24, queue->expire_ms);
     }
     if ((queue->leased | queue->delayed | queue->next_ms | queue->lease_ms | queue->max_attempts |
          queue->dead_len) == 0)
@@ -199,6 +218,19 @@ int queue_get(MDB_txn *txn, MDB_dbi queues, const struct scope *scope, struct sl
     error = queue_view_of(&stored, out);
     out->key = key;
     return error;
+}
+
+enum queue_lack queue_lack(const struct queue_view *queue)
+{
+    if (queue->is_paused)
+        return QUEUE_LACK_PAUSED;
+    if (queue->head < queue->tail && !queue_can_lease(queue))
+        return QUEUE_LACK_MAX_LEASED;
+    if (queue->head < queue->tail)
+        return queue_has_only_suspects(queue) ? QUEUE_LACK_SUSPECTS : QUEUE_LACK_UNKNOWN;
+    if (queue->blocked > 0)
+        return QUEUE_LACK_BLOCKED;
+    return queue_job_count(queue) > 0 ? QUEUE_LACK_LATER : QUEUE_LACK_EMPTY;
 }
 
 /* A chain may end in a ring. Brent's method finds that: it compares each queue with one that it has

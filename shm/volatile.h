@@ -13,15 +13,19 @@
  *                                              The highest bits of waiters: it is paused; line(8)
  *                                              follows next_waiter; has_priorities; blocked(8)
  *                                              successors(8) max_leased(8) precede leased;
- *                                              order_by_topic; and in its second highest byte,
- *                                              delayed_priority
+ *                                              order_by_topic; suspects(8) passed(8) max_length(8)
+ *                                              expire_ms(8) precede leased; has_key_index; and in
+ *                                              its second highest byte, delayed_priority
  *   items      id(8) number(8)              -> item (queue_records.h)    those that are ready
  *              then hand(4) attempts(4) if it came back, and from level 3 on ready_ms(6)
+ *   suspects   id(8) rank(1) suspect_ms(8) number(8)  -> nothing  ready suspects, in their order;
+ *                                              rank is 9 less the priority
+ *   holds      id(8) consumer               -> nothing           it holds a suspect
  *   held       id(8) number(8)              -> until_ms(8) hand(4) attempts(4) kind(1) item
  *                                              items with a lease, or nacked ones. Bits of kind:
  *                                              1 delayed; 2 leased by a pop with a key, whose
  *                                              hash(16) follows the item's flags; 4 from level 3
- *                                              on; 8 since_ms(6) follows kind
+ *                                              on; 8 since_ms(6) follows kind; 16 then hold_ms(6)
  *   taken      hash(16) id(8) number(8)     -> index(8) body_hash(8)  the items of such a pop; the
  *                                              highest bit of index: a repeated one got them, too
  *              hash(16) line(8) ~0(8)       -> session(8) sequence(8) number(8) body_hash(8)
@@ -29,8 +33,9 @@
  *   jobs       id(8) job                    -> number(8)         items that have moved
  *   unique     id(8) name                   -> job               items that have a name
  *   blocked    id(8) number(8)              -> due_ms(6) priority(1) item    This number, and
- *                                              those in order_keys, are without their lane
- *   order_keys id(8) length(4) key          -> nothing           an item holds this order key
+ *                                              those in order_keys, are without their lane. Highest
+ *                                              bit of due_ms: blocked_ms(6) follows priority
+ *   order_keys id(8) length(4) key          -> job               holds this key; empty below level 7
  *              id(8) length(4) key number(8)  -> nothing         the items that wait for it
  *              id(8) 0(4) number(8)         -> nothing           successors (procs/cacheq/order.h)
  *   later      id(8) time_ms(8) number(8)   -> kind(1) ...       what happens to a queue at a time:
@@ -63,7 +68,8 @@
  * entry did so to several. tail is the number of the next item, and tail - head is how many are
  * ready. waiters is the number of waiting pops. Their line is the id, or the id before a purge. A
  * queue with ready items has waiters only while it is paused or at max_leased, or its wake_ms has
- * come. wake_ms is at or before the first time of the queue in "later", or it has come already.
+ * come, or the items are suspects and each waiter holds one. wake_ms is at or before the first time
+ * of the queue in "later" and its next expiry, or it has come already.
  */
 #ifndef INSI_SHM_VOLATILE_H
 #define INSI_SHM_VOLATILE_H
@@ -105,9 +111,14 @@ struct queue_view {
     bool has_priorities;     /* a ready item may have another priority than 0 */
     int8_t delayed_priority; /* no delayed item has a higher one */
     bool order_by_topic;
+    bool has_key_index; /* "order_keys" leads to all its items that have a key (queue_keyed.h) */
     uint64_t leased, delayed, blocked;
     uint64_t successors;   /* blocked items that already hold their keys */
     uint64_t max_leased;   /* 0: any number */
+    uint64_t suspects;     /* ready items that are suspects */
+    uint64_t passed;       /* each waiter with a lower number holds a suspect */
+    uint64_t max_length;   /* 0: any number */
+    uint64_t expire_ms;    /* how long an item may be ready, or blocked; 0: for ever */
     uint64_t wake_ms;      /* 0: never */
     uint64_t next_ms;      /* for the writer: what wake_ms becomes when the record is written */
     uint64_t lease_ms;     /* default lease of pops; 0: no lease */
@@ -130,6 +141,27 @@ static inline bool queue_can_lease(const struct queue_view *queue)
     return queue->max_leased == 0 || queue->leased < queue->max_leased;
 }
 
+static inline bool queue_has_only_suspects(const struct queue_view *queue) /* or no ready item */
+{
+    return queue->tail - queue->head == queue->suspects;
+}
+
+static inline uint64_t queue_job_count(const struct queue_view *queue) /* in all states */
+{
+    return queue->tail - queue->head + queue->leased + queue->delayed + queue->blocked;
+}
+
+enum queue_lack {                     /* why a pop gets no item; the numbers are in results */
+                  QUEUE_LACK_UNKNOWN, /* it would get one now */
+                  QUEUE_LACK_EMPTY,
+                  QUEUE_LACK_LATER, /* all items are leased or delayed */
+                  QUEUE_LACK_PAUSED,
+                  QUEUE_LACK_MAX_LEASED,
+                  QUEUE_LACK_BLOCKED,
+                  QUEUE_LACK_SUSPECTS
+};
+enum queue_lack queue_lack(const struct queue_view *queue);
+
 /* Follows the chain of queues that begins with `key`, each of which is the `dead` of the one
  * before. Adds to *length how many it has read. Returns E_OUTSIDE_PREFIX if a `dead` lacks the
  * prefix, E_TOO_LARGE after QUEUE_CHAIN_LENGTH queues, E_IO or E_CORRUPT. */
@@ -146,7 +178,7 @@ int queue_scan(MDB_txn *txn, MDB_dbi queues, const struct scope *scope, struct s
 
 #define CACHE_HEAD_BYTES 8
 #define CACHE_EVICTABLE (1ull << 63) /* in the due of a record, and in the result of CACHE_GET */
-#define QUEUE_RECORD_BYTES (QUEUE_HEAD_BYTES + QUEUE_ORDER_BYTES + 48 + LIMIT_KEY_BYTES) /* most */
+#define QUEUE_RECORD_BYTES (QUEUE_HEAD_BYTES + QUEUE_ORDER_BYTES + 80 + LIMIT_KEY_BYTES) /* most */
 #define QUEUE_HEAD_BYTES 40  /* the shortest record */
 #define QUEUE_ORDER_BYTES 24 /* blocked, successors and max_leased */
 #define QUEUE_PART_BYTES 16  /* key of items and waiters */
@@ -157,5 +189,12 @@ uint64_t cache_due_deadline_ms(uint64_t due);
 int queue_view_of(const MDB_val *stored, struct queue_view *out); /* E_CORRUPT */
 size_t queue_record(uint8_t out[QUEUE_RECORD_BYTES], const struct queue_view *queue);
 MDB_val queue_part_key(uint8_t bytes[QUEUE_PART_BYTES], uint64_t id, uint64_t number);
+
+/* Makes sure that QUEUE_WAKE visits the queue at time_ms or earlier. */
+static inline void queue_wake_by(struct queue_view *queue, uint64_t time_ms)
+{
+    if (queue->next_ms == 0 || time_ms < queue->next_ms)
+        queue->next_ms = time_ms;
+}
 
 #endif

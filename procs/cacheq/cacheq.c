@@ -126,7 +126,7 @@ int cacheq_rewind(void *arg, const struct map *map, MDB_txn *txn)
 {
     struct cacheq *cacheq = arg;
 
-    cacheq->dead_items = cacheq->evictions = cacheq->dropped_acks = 0;
+    cacheq->dead_items = cacheq->expired_items = cacheq->evictions = cacheq->dropped_acks = 0;
     cacheq->applying.index = 0;
     int error = map_meta_get(map, txn, cacheq_meta_used, &cacheq->used_bytes);
     for (unsigned i = 0; i < CACHEQ_NUMBERS && error == 0; i++) {
@@ -169,6 +169,8 @@ int cacheq_load(void *arg, const struct map *map, MDB_txn *txn)
     cacheq->unique = map_database(map, MAP_UNIQUE);
     cacheq->blocked = map_database(map, MAP_BLOCKED);
     cacheq->order_keys = map_database(map, MAP_ORDER_KEYS);
+    cacheq->suspects = map_database(map, MAP_SUSPECTS);
+    cacheq->holds = map_database(map, MAP_HOLDS);
     cacheq->evictable = map_database(map, MAP_EVICTABLE);
     cacheq->evictable_ranks = map_database(map, MAP_EVICTABLE_RANKS);
     cacheq->acked_order = map_database(map, MAP_ACKED_ORDER);
@@ -185,9 +187,10 @@ int cacheq_store(void *arg, const struct map *map, MDB_txn *txn)
     small_scopes_commit(cacheq);
     cacheq_show(cacheq, txn);
     metric_add(&metrics->queue_dead_items_total, cacheq->dead_items);
+    metric_add(&metrics->queue_expired_items_total, cacheq->expired_items);
     metric_add(&metrics->cache_evictions_total, cacheq->evictions);
     metric_add(&metrics->queue_acks_dropped_total, cacheq->dropped_acks);
-    cacheq->dead_items = cacheq->evictions = cacheq->dropped_acks = 0;
+    cacheq->dead_items = cacheq->expired_items = cacheq->evictions = cacheq->dropped_acks = 0;
     int error = map_meta_put(map, txn, cacheq_meta_used, cacheq->used_bytes);
     for (unsigned i = 0; i < CACHEQ_NUMBERS && error == 0; i++) {
         const uint64_t number = *cacheq_number(cacheq, i);

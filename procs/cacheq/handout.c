@@ -23,9 +23,9 @@ struct lease_id handout_resolve(const struct cacheq *cacheq, struct lease_id id)
 struct take_params handout_params(const struct command *command)
 {
     struct take_params params = {.lease_ms = command->lease_ms,
-                                 .is_idempotent =
-                                     command->operation == COMMAND_QUEUE_TAKE_IDEMPOTENT,
-                                 .body_hash = command->body_hash};
+                                 .is_idempotent = command->idempotency_hash.len > 0,
+                                 .body_hash = command->body_hash,
+                                 .consumer = command->consumer};
 
     if (params.is_idempotent)
         memcpy(params.idempotency_hash, command->idempotency_hash.data, IDEMPOTENCY_HASH_BYTES);
@@ -42,13 +42,24 @@ bool handout_is_allowed(const struct queue_view *queue, const struct take_params
     return queue_can_lease(queue) || handout_lease_ms(queue, params) == 0;
 }
 
+int handout_passes_suspects(const struct cacheq *cacheq, MDB_txn *txn,
+                            const struct queue_view *queue, const struct take_params *params,
+                            bool *passes)
+{
+    *passes = false;
+    if (params->consumer.len == 0 || handout_lease_ms(queue, params) == 0)
+        return 0;
+    return leased_find_hold(cacheq, txn, queue, params->consumer, passes);
+}
+
 int handout_complete(struct cacheq *cacheq, const struct apply_context *context,
                      struct queue_view *queue, const struct queue_item *item,
                      const struct take_params *params, size_t place, struct worker_result *result)
 {
     struct popped popped = {.lease_ms = handout_lease_ms(queue, params),
                             .order_key = item->order_key,
-                            .priority = queue_number_priority(item->number)};
+                            .priority = queue_number_priority(item->number),
+                            .is_suspect = item->suspect_ms != 0};
     struct leased_item leased = {.item = *item,
                                  .until_ms = context->stamp_ms + popped.lease_ms,
                                  .is_idempotent = params->is_idempotent};
@@ -58,11 +69,14 @@ int handout_complete(struct cacheq *cacheq, const struct apply_context *context,
     leased.item.attempts++;
     leased.item.is_refunded = false;
     leased.item.unique = slice_of(NULL, 0);
+    leased.item.consumer = params->consumer;
+    if (popped.is_suspect && params->consumer.len > 0)
+        leased.hold_ms = leased.until_ms;
     popped.id = handout_id(cacheq, queue->id, item->number, leased.item.hand);
     popped.attempt = leased.item.attempts;
     if (popped.lease_ms == 0) {
         CHECK(popped_end(&result->detail, place, &popped) == 0);
-        return order_release(cacheq, context->txn, queue, item);
+        return order_release(cacheq, context, queue, item);
     }
     memcpy(leased.idempotency_hash, params->idempotency_hash, IDEMPOTENCY_HASH_BYTES);
     int error = leased_put(cacheq, context, queue, &leased); /* first: popped_end moves the data */

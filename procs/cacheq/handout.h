@@ -12,6 +12,10 @@
 struct take_params handout_params(const struct command *command);
 /* Whether max_leased lets such a pop have an item now. */
 bool handout_is_allowed(const struct queue_view *queue, const struct take_params *params);
+/* Sets *passes if such a pop has to pass over the ready suspects, because its consumer holds one. */
+int handout_passes_suspects(const struct cacheq *cacheq, MDB_txn *txn,
+                            const struct queue_view *queue, const struct take_params *params,
+                            bool *passes);
 
 /* The id that clients know. After a restore, its number is not that of the item (shm/eras.h). */
 struct lease_id handout_id(const struct cacheq *cacheq, uint64_t queue_id, uint64_t number,

@@ -1,4 +1,4 @@
-/* items.c - the records of the databases "items", "jobs" and "unique". */
+/* items.c - the records of the databases "items", "suspects", "jobs" and "unique". */
 #include "procs/cacheq/items.h"
 
 #include <string.h>
@@ -27,7 +27,8 @@ uint64_t items_cost(const struct queue_item *item)
 
     return item->data.len + item->error.len + item->from.len + QUEUE_ITEM_BYTES +
            (moves ? QUEUE_JOB_BYTES : 0) + items_name_cost(item->unique) +
-           items_name_cost(item->order_key);
+           items_name_cost(item->order_key) + item->consumer.len +
+           (item->suspect_ms != 0 ? QUEUE_JOB_BYTES : 0);
 }
 
 uint64_t items_quota_cost(const struct queue_item *item)
@@ -60,7 +61,8 @@ void items_renumber(const struct apply_context *context, struct queue_view *queu
     item->number = queue_number_with(items_number(queue), queue_number_priority(item->number));
     item->keeps_cost = context->level >= EVICTION_LEVEL && item->pushed_ms == 0;
     item->is_moved = context->level >= JOB_ID_LEVEL;
-    item->ready_ms = 0;
+    item->ready_ms = item->blocked_ms = item->suspect_ms = 0;
+    item->consumer = slice_of(NULL, 0);
     item->hand = item->attempts = 0;
     item->is_refunded = false;
 }
@@ -129,11 +131,12 @@ void items_copy(struct cacheq *cacheq, const struct apply_context *context, stru
 {
     apply_move(context, to, &item->data);
     apply_keeps(context, QUEUE_MOVED_BYTES + item->error.len + item->from.len + item->unique.len +
-                             item->order_key.len);
+                             item->order_key.len + item->consumer.len);
     items_copy_note(cacheq->item_error, &item->error);
     items_copy_note(cacheq->item_from, &item->from);
     items_copy_note(cacheq->item_unique, &item->unique);
     items_copy_note(cacheq->item_order_key, &item->order_key);
+    items_copy_note(cacheq->item_consumer, &item->consumer);
 }
 
 void items_keep(struct cacheq *cacheq, const struct apply_context *context, struct queue_item *item)
@@ -143,7 +146,32 @@ void items_keep(struct cacheq *cacheq, const struct apply_context *context, stru
 
 /* ---- ready items ---- */
 
-/* Without priorities, the newest item of the newest queue with items is the last record of the
+static int items_add_suspect(const struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
+                             const struct queue_item *item)
+{
+    uint8_t bytes[QUEUE_SUSPECT_KEY_BYTES];
+    MDB_val key = queue_suspect_key(bytes, queue->id, item->suspect_ms, item->number);
+
+    queue->suspects++;
+    return map_put(txn, cacheq->suspects, &key, &(MDB_val){0, bytes}, 0);
+}
+
+/* Does all that the removal of a ready item needs, except for its record in "items". */
+static int items_forget(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
+                        const struct queue_item *item)
+{
+    uint8_t bytes[QUEUE_SUSPECT_KEY_BYTES];
+
+    queue->head++;
+    int error = items_leave(cacheq, txn, queue->id, item);
+    if (error != 0 || item->suspect_ms == 0)
+        return error;
+    MDB_val key = queue_suspect_key(bytes, queue->id, item->suspect_ms, item->number);
+    queue->suspects--;
+    return map_delete(txn, cacheq->suspects, &key);
+}
+
+/* Without priorities and suspects, the newest item of the newest queue with items is the last record of the
  * database. With MDB_APPEND, LMDB then fills its pages. Other items lie between those of other
  * queues. */
 int items_put(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
@@ -155,14 +183,21 @@ int items_put(struct cacheq *cacheq, const struct apply_context *context, struct
 
     if (ready.ready_ms == 0 && context->level >= JOB_ID_LEVEL)
         ready.ready_ms = context->stamp_ms;
+    if (queue->expire_ms != 0)
+        queue_wake_by(queue, ready.ready_ms + queue->expire_ms);
+    int error = item->suspect_ms != 0 ? items_add_suspect(cacheq, context->txn, queue, item) : 0;
+    if (error != 0)
+        return error;
     queue->has_priorities =
         item->number >= QUEUE_LANE || (queue->has_priorities && queue->head < queue->tail);
     if (queue->id >= cacheq->newest_queue) {
         cacheq->newest_queue = queue->id;
-        flags |= item->number + 1 == queue->tail && !queue->has_priorities ? MDB_APPEND : 0;
+        flags |= item->number + 1 == queue->tail && !queue->has_priorities && queue->suspects == 0
+                     ? MDB_APPEND
+                     : 0;
     }
     MDB_val key = queue_item_key(bytes, queue->id, &ready), stored = {queue_item_len(&ready), NULL};
-    int error = map_put(context->txn, cacheq->items, &key, &stored, flags);
+    error = map_put(context->txn, cacheq->items, &key, &stored, flags);
     if (error != 0)
         return error;
     queue_item_write(stored.mv_data, &ready);
@@ -170,7 +205,8 @@ int items_put(struct cacheq *cacheq, const struct apply_context *context, struct
     return items_enter(cacheq, context->txn, queue->id, item);
 }
 
-/* Reads the first item from this number on. It is borrowed from the map. */
+/* Reads the first item from this number on, but a suspect only if the number has QUEUE_SUSPECT. It
+ * is borrowed from the map. */
 static int items_seek(MDB_cursor *cursor, const struct queue_view *queue, uint64_t number,
                       struct queue_item *out)
 {
@@ -180,8 +216,20 @@ static int items_seek(MDB_cursor *cursor, const struct queue_view *queue, uint64
     int found = mdb_cursor_get(cursor, &key, &stored, MDB_SET_RANGE);
     if (found == MDB_NOTFOUND || (found == 0 && bytes_get_key_u64(key.mv_data) != queue->id))
         return E_NOT_FOUND;
-    return found != 0 ? map_error_unless_done("cursor", found)
-                      : queue_item_read(&key, &stored, out);
+    int error =
+        found != 0 ? map_error_unless_done("cursor", found) : queue_item_read(&key, &stored, out);
+    return error == 0 && out->suspect_ms != 0 && number < QUEUE_SUSPECT ? E_NOT_FOUND : error;
+}
+
+static int items_seek_returned(MDB_cursor *cursor, const struct queue_view *queue,
+                               const struct lease_id *lease, struct queue_item *out)
+{
+    int error = items_seek(cursor, queue, lease->number, out);
+    if (queue->suspects > 0 &&
+        (error == E_NOT_FOUND || (error == 0 && out->number != lease->number)))
+        error = items_seek(cursor, queue, lease->number | QUEUE_SUSPECT, out);
+    return error == 0 && (out->number != lease->number || out->hand != lease->hand) ? E_NOT_FOUND
+                                                                                    : error;
 }
 
 int items_take(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
@@ -196,18 +244,30 @@ int items_take(struct cacheq *cacheq, const struct apply_context *context, struc
     error = lease == NULL && queue->has_priorities ? items_seek(cursor, queue, QUEUE_URGENT, out)
                                                    : E_NOT_FOUND;
     if (error == E_NOT_FOUND)
-        error = items_seek(cursor, queue, lease != NULL ? lease->number : 0, out);
-    if (error == 0 && lease != NULL && (out->number != lease->number || out->hand != lease->hand))
-        error = E_NOT_FOUND;
+        error = lease != NULL ? items_seek_returned(cursor, queue, lease, out)
+                              : items_seek(cursor, queue, 0, out);
     if (error == 0 && to != NULL) {
         items_copy(cacheq, context, to, out);
         error = map_delete_at(cursor);
     }
     mdb_cursor_close(cursor);
-    if (error != 0 || to == NULL)
+    return error != 0 || to == NULL ? error : items_forget(cacheq, context->txn, queue, out);
+}
+
+int items_take_first(struct cacheq *cacheq, const struct apply_context *context,
+                     struct queue_view *queue, bool passes_suspects, struct buf *to,
+                     struct queue_item *out)
+{
+    struct queue_job first;
+
+    if (queue->suspects == 0 || passes_suspects)
+        return items_take(cacheq, context, queue, NULL, to, out);
+    int error = queue_find_first(cacheq->map, context->txn, queue, &first);
+    if (error != 0)
         return error;
-    queue->head++;
-    return items_leave(cacheq, context->txn, queue->id, out);
+    *out = first.item;
+    items_copy(cacheq, context, to, out);
+    return items_drop(cacheq, context, queue, out);
 }
 
 int items_drop(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
@@ -216,7 +276,6 @@ int items_drop(struct cacheq *cacheq, const struct apply_context *context, struc
     uint8_t bytes[QUEUE_ITEM_KEY_BYTES];
     MDB_val key = queue_item_key(bytes, queue->id, item);
 
-    queue->head++;
-    int error = items_leave(cacheq, context->txn, queue->id, item);
+    int error = items_forget(cacheq, context->txn, queue, item);
     return error != 0 ? error : map_delete(context->txn, cacheq->items, &key);
 }

@@ -104,7 +104,7 @@ static int jobs_remove(struct cacheq *cacheq, const struct apply_context *contex
         if (error == E_NOT_FOUND)
             continue;
         if (error == 0)
-            error = order_leave(cacheq, context->txn, &queue, &job);
+            error = order_leave(cacheq, context, &queue, &job);
         if (error == 0)
             error = jobs_drop(cacheq, context, &queue, &job);
         if (error != 0)
@@ -212,8 +212,8 @@ static bool jobs_plan_one(const struct queue_job *job, void *arg)
     return true;
 }
 
-/* Plans the first ready items. All dead letters of a key are ready at once, so their priorities
- * would reorder them. A plan that has one therefore starts over, with the oldest items. */
+/* Plans the first ready items. All dead letters of a key are ready at once, so their priorities,
+ * or being suspects, would reorder them. A plan that has one therefore starts over, with the oldest items. */
 static int jobs_plan_ready(struct jobs_plan *plan, const struct queue_view *queue)
 {
     const struct map *map = plan->cacheq->map;
@@ -224,7 +224,7 @@ static int jobs_plan_ready(struct jobs_plan *plan, const struct queue_view *queu
     int error =
         queue_scan_items(map, txn, queue, QUEUE_READY, &place, jobs_plan_one, plan, &has_more);
     if (error != 0 || plan->error != 0 || plan->result->error != 0 ||
-        !plan->has_keyed_dead_letter || !queue->has_priorities)
+        !plan->has_keyed_dead_letter || (!queue->has_priorities && queue->suspects == 0))
         return error;
     apply_keeps(plan->context, (size_t)plan->queues_read * QUEUE_MOVED_BYTES);
     *plan = (struct jobs_plan){plan->cacheq, plan->context, plan->command, .result = plan->result};
@@ -269,7 +269,7 @@ static int jobs_move_one(struct cacheq *cacheq, const struct apply_context *cont
     if (slice_equal(command->to, command->key))
         return jobs_make_ready(cacheq, context, queue, &job.item);
     const struct slice key = command->to.len > 0 ? command->to : job.item.from;
-    error = order_leave(cacheq, context->txn, queue, &job);
+    error = order_leave(cacheq, context, queue, &job);
     if (error == 0)
         error = queue_get(context->txn, cacheq->queues, &command->scope, key, &target);
     if (error != 0)
@@ -283,9 +283,11 @@ static int jobs_move_one(struct cacheq *cacheq, const struct apply_context *cont
     items_renumber(context, &target, &moved);
     error = order_acquire(cacheq, context->txn, &target, moved.order_key);
     if (error == 0)
+        error = order_name_holder(cacheq, context, &target, &moved);
+    if (error == 0)
         error = ready_offer(cacheq, context, &target, &moved);
     else if (error == E_EXISTS)
-        error = order_block(cacheq, context->txn, &target, &moved, 0);
+        error = order_block(cacheq, context, &target, &moved, 0);
     return error != 0 ? error : queues_put(cacheq, context->txn, &command->scope, key, &target);
 }
 

@@ -45,7 +45,7 @@ static int lease_ack(struct cacheq *cacheq, const struct apply_context *context,
     if (error == E_NOT_FOUND)
         error = items_take(cacheq, context, queue, lease, cacheq_empty_item(cacheq), &leased.item);
     if (error == 0)
-        error = order_release(cacheq, context->txn, queue, &leased.item);
+        error = order_release(cacheq, context, queue, &leased.item);
     if (error == 0 && is_held)
         error = leased_drop(cacheq, context, queue, &leased);
     if (error == 0 && context->has_ack)
@@ -134,6 +134,9 @@ static int lease_nack(struct cacheq *cacheq, const struct apply_context *context
     if (error != 0 || (leased.is_delayed && !acts_late) || is_repeated)
         return error;
     error = leased_take(cacheq, context, queue, &leased);
+    leased.item.consumer = slice_of(NULL, 0);
+    if (!command->uncounted && !leased.is_delayed)
+        leased.item.suspect_ms = 0; /* it has failed without killing its consumer */
     if (error == 0 && !command->uncounted && (has_error || !leased.is_delayed))
         error = leases_note_error(cacheq, context, command, &leased.item);
     if (error != 0)
@@ -155,6 +158,7 @@ static int lease_refund(struct cacheq *cacheq, const struct apply_context *conte
 
     (void)index;
     int error = leases_take_any(cacheq, context, queue, lease, &leased);
+    leased.item.consumer = slice_of(NULL, 0);
     if (error == 0 && command->error.len > 0)
         error = leases_note_error(cacheq, context, command, &leased.item);
     if (error != 0)

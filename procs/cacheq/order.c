@@ -5,39 +5,19 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
-
-#define ORDER_HEAD_BYTES 12 /* the id of the queue, and the length of the order key */
-#define ORDER_KEY_BYTES (ORDER_HEAD_BYTES + LIMIT_KEY_BYTES + sizeof(uint64_t))
 
 static const struct slice order_successors = {"", 0}; /* they are listed under the empty key */
 
 /* ---- "order_keys" ---- */
 
-static MDB_val order_held_key(uint8_t bytes[ORDER_KEY_BYTES], const struct queue_view *queue,
-                              struct slice order_key)
-{
-    bytes_put_key_u64(bytes, queue->id);
-    bytes_put_big_u32(bytes + sizeof(queue->id), (uint32_t)order_key.len);
-    memcpy(bytes + ORDER_HEAD_BYTES, order_key.data, order_key.len);
-    return (MDB_val){ORDER_HEAD_BYTES + order_key.len, bytes};
-}
-
-static MDB_val order_place_key(uint8_t bytes[ORDER_KEY_BYTES], const struct queue_view *queue,
-                               struct slice order_key, uint64_t number)
-{
-    const size_t len = order_held_key(bytes, queue, order_key).mv_size;
-
-    bytes_put_key_u64(bytes + len, queue_number_with(number, 0));
-    return (MDB_val){len + sizeof(number), bytes};
-}
-
 static int order_add_place(const struct cacheq *cacheq, MDB_txn *txn,
                            const struct queue_view *queue, struct slice order_key, uint64_t number)
 {
-    uint8_t bytes[ORDER_KEY_BYTES];
-    MDB_val key = order_place_key(bytes, queue, order_key, number), nothing = {0, bytes};
+    uint8_t bytes[QUEUE_ORDER_KEY_BYTES];
+    MDB_val key = queue_order_place_key(bytes, queue->id, order_key, number), nothing = {0, bytes};
 
     return map_put(txn, cacheq->order_keys, &key, &nothing, 0);
 }
@@ -47,8 +27,8 @@ static int order_first_place(const struct cacheq *cacheq, MDB_txn *txn,
                              const struct queue_view *queue, struct slice order_key, bool removes,
                              uint64_t *number)
 {
-    uint8_t bytes[ORDER_KEY_BYTES];
-    MDB_val key = order_place_key(bytes, queue, order_key, 0), stored;
+    uint8_t bytes[QUEUE_ORDER_KEY_BYTES];
+    MDB_val key = queue_order_place_key(bytes, queue->id, order_key, 0), stored;
     const size_t len = key.mv_size - sizeof(*number);
     MDB_cursor *cursor;
 
@@ -71,47 +51,68 @@ static int order_first_place(const struct cacheq *cacheq, MDB_txn *txn,
 int order_acquire(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
                   struct slice order_key)
 {
-    uint8_t bytes[ORDER_KEY_BYTES];
+    uint8_t bytes[QUEUE_ORDER_KEY_BYTES];
 
     if (order_key.len == 0)
         return 0;
-    MDB_val key = order_held_key(bytes, queue, order_key), nothing = {0, bytes};
+    MDB_val key = queue_order_key(bytes, queue->id, order_key), nothing = {0, bytes};
     return map_put(txn, cacheq->order_keys, &key, &nothing, MDB_NOOVERWRITE);
 }
 
-int order_release(const struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
-                  const struct queue_item *item)
+int order_name_holder(const struct cacheq *cacheq, const struct apply_context *context,
+                      const struct queue_view *queue, const struct queue_item *item)
 {
-    uint8_t bytes[ORDER_KEY_BYTES];
+    uint8_t bytes[QUEUE_ORDER_KEY_BYTES], job[JOB_ID_BYTES];
+
+    if (item->order_key.len == 0 || context->level < QUEUE_INSIGHT_LEVEL)
+        return 0;
+    MDB_val key = queue_order_key(bytes, queue->id, item->order_key);
+    MDB_val stored = {job_id_put(job, &item->job), job};
+    return map_put(context->txn, cacheq->order_keys, &key, &stored, 0);
+}
+
+int order_release(const struct cacheq *cacheq, const struct apply_context *context,
+                  struct queue_view *queue, const struct queue_item *item)
+{
+    MDB_txn *txn = context->txn;
+    struct queue_job successor;
+    uint8_t bytes[QUEUE_ORDER_KEY_BYTES];
     uint64_t number;
 
     if (item->order_key.len == 0 || item->from.len > 0)
         return 0;
     int error = order_first_place(cacheq, txn, queue, item->order_key, true, &number);
     if (error == E_NOT_FOUND) {
-        MDB_val key = order_held_key(bytes, queue, item->order_key);
+        MDB_val key = queue_order_key(bytes, queue->id, item->order_key);
         return map_delete(txn, cacheq->order_keys, &key);
     }
     queue->successors++;
-    return error != 0 ? error : order_add_place(cacheq, txn, queue, order_successors, number);
+    if (error == 0)
+        error = queue_find_blocked(cacheq->map, txn, queue, number, &successor);
+    if (error == 0)
+        error = order_name_holder(cacheq, context, queue, &successor.item);
+    if (error != 0)
+        return error == E_NOT_FOUND ? E_CORRUPT : error;
+    return order_add_place(cacheq, txn, queue, order_successors, number);
 }
 
-int order_leave(const struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
-                const struct queue_job *job)
+int order_leave(const struct cacheq *cacheq, const struct apply_context *context,
+                struct queue_view *queue, const struct queue_job *job)
 {
-    uint8_t bytes[ORDER_KEY_BYTES];
+    MDB_txn *txn = context->txn;
+    uint8_t bytes[QUEUE_ORDER_KEY_BYTES];
     bool was_behind = false;
 
     if (job->state != QUEUE_BLOCKED)
-        return order_release(cacheq, txn, queue, &job->item);
-    MDB_val key = order_place_key(bytes, queue, job->item.order_key, job->item.number);
+        return order_release(cacheq, context, queue, &job->item);
+    MDB_val key = queue_order_place_key(bytes, queue->id, job->item.order_key, job->item.number);
     int error = map_delete_found(txn, cacheq->order_keys, &key, &was_behind);
     if (error != 0 || was_behind)
         return error;
     queue->successors--;
-    key = order_place_key(bytes, queue, order_successors, job->item.number);
+    key = queue_order_place_key(bytes, queue->id, order_successors, job->item.number);
     error = map_delete(txn, cacheq->order_keys, &key);
-    return error != 0 ? error : order_release(cacheq, txn, queue, &job->item);
+    return error != 0 ? error : order_release(cacheq, context, queue, &job->item);
 }
 
 /* ---- "blocked" ---- */
@@ -144,12 +145,17 @@ int order_drop_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queu
     return error != 0 ? error : map_delete(txn, cacheq->blocked, &key);
 }
 
-int order_block(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
-                const struct queue_item *item, uint64_t due_ms)
+int order_block(struct cacheq *cacheq, const struct apply_context *context,
+                struct queue_view *queue, const struct queue_item *item, uint64_t due_ms)
 {
-    int error = order_add_place(cacheq, txn, queue, item->order_key, item->number);
+    struct queue_item blocked = *item;
 
-    return error != 0 ? error : order_put_item(cacheq, txn, queue, item, due_ms);
+    if (context->level >= QUEUE_INSIGHT_LEVEL)
+        blocked.blocked_ms = context->stamp_ms;
+    if (queue->expire_ms != 0)
+        queue_wake_by(queue, context->stamp_ms + queue->expire_ms);
+    int error = order_add_place(cacheq, context->txn, queue, item->order_key, item->number);
+    return error != 0 ? error : order_put_item(cacheq, context->txn, queue, &blocked, due_ms);
 }
 
 /* ---- successors ---- */

@@ -12,16 +12,19 @@
 /* Takes the key for an item that arrives, unless it is empty. E_EXISTS: another item holds it. */
 int order_acquire(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
                   struct slice order_key);
+/* From level 7 on, stores that the item holds its order key, if it has one. */
+int order_name_holder(const struct cacheq *cacheq, const struct apply_context *context,
+                      const struct queue_view *queue, const struct queue_item *item);
 /* Stores an item behind all others of its key. due_ms is the end of its delay, or 0. */
-int order_block(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
-                const struct queue_item *item, uint64_t due_ms);
+int order_block(struct cacheq *cacheq, const struct apply_context *context,
+                struct queue_view *queue, const struct queue_item *item, uint64_t due_ms);
 
 /* Call when an item that is not blocked leaves its queue. It may be borrowed from the map. */
-int order_release(const struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
-                  const struct queue_item *item);
+int order_release(const struct cacheq *cacheq, const struct apply_context *context,
+                  struct queue_view *queue, const struct queue_item *item);
 /* Like order_release, for a job in any state. */
-int order_leave(const struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
-                const struct queue_job *job);
+int order_leave(const struct cacheq *cacheq, const struct apply_context *context,
+                struct queue_view *queue, const struct queue_job *job);
 
 /* These write and remove only the record in "blocked". The item keeps its place within its key. */
 int order_put_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,

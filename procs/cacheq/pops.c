@@ -23,7 +23,10 @@ static int pops_wait(struct cacheq *cacheq, const struct apply_context *context,
 
     /* A pop without a session cannot wait, because nobody would receive its result. */
     if (command->wait_ms == 0 || context->session == 0) {
+        const uint8_t lack = (uint8_t)queue_lack(queue);
         result->error = E_QUEUE_EMPTY;
+        if (context->level >= QUEUE_INSIGHT_LEVEL)
+            worker_result_add(result, slice_of(&lack, sizeof(lack)));
         return queues_save(cacheq, context, command, queue);
     }
     if (queue->waiters >= QUEUE_WAITERS)
@@ -53,9 +56,9 @@ static int pops_pop(struct cacheq *cacheq, const struct apply_context *context,
         return error;
     if (!queue_can_pop(&queue))
         return pops_wait(cacheq, context, command, &queue, result);
-    error = items_take(cacheq, context, &queue, NULL, &result->detail, &item);
+    error = items_take_first(cacheq, context, &queue, false, &result->detail, &item);
     if (error == 0)
-        error = order_release(cacheq, context->txn, &queue, &item);
+        error = order_release(cacheq, context, &queue, &item);
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
     return ready_save(cacheq, context, command, &queue);
@@ -77,6 +80,7 @@ static int pops_append_repeated(struct cacheq *cacheq, const struct apply_contex
         .id = handout_id(cacheq, queue->id, number, leased.item.hand),
         .attempt = leased.item.attempts,
         .priority = queue_number_priority(number),
+        .is_suspect = leased.item.suspect_ms != 0,
         .order_key = leased.item.order_key,
         .job = context->level >= JOB_ID_LEVEL ? leased.item.job : (struct job_id){0},
         .lease_ms = leased.until_ms > context->stamp_ms ? leased.until_ms - context->stamp_ms : 1};
@@ -136,6 +140,28 @@ static int pops_repeat(struct cacheq *cacheq, const struct apply_context *contex
 _Static_assert(QUEUE_TAKE_BYTES + LIMIT_BODY_MAX + POPS_HEADS_BYTES <= LIMIT_RESULT_BYTES,
                "a pop can return all that it takes");
 
+/* Hands out the next item. E_QUEUE_EMPTY: there is none that this pop may have. */
+static int pops_take_one(struct cacheq *cacheq, const struct apply_context *context,
+                         struct queue_view *queue, const struct take_params *params,
+                         struct worker_result *result)
+{
+    bool passes_suspects = false;
+    struct queue_item item;
+    size_t place;
+
+    if (!queue_can_pop(queue) || !handout_is_allowed(queue, params))
+        return E_QUEUE_EMPTY;
+    int error = queue->suspects > 0
+                    ? handout_passes_suspects(cacheq, context->txn, queue, params, &passes_suspects)
+                    : 0;
+    if (error != 0 || (passes_suspects && queue_has_only_suspects(queue)))
+        return error != 0 ? error : E_QUEUE_EMPTY;
+    CHECK(popped_begin(&result->detail, &place) == 0);
+    error = items_take_first(cacheq, context, queue, passes_suspects, &result->detail, &item);
+    return error != 0 ? error
+                      : handout_complete(cacheq, context, queue, &item, params, place, result);
+}
+
 static int pops_take(struct cacheq *cacheq, const struct apply_context *context,
                      struct command *command, struct worker_result *result)
 {
@@ -153,22 +179,14 @@ static int pops_take(struct cacheq *cacheq, const struct apply_context *context,
         return queues_put(cacheq, context->txn, &command->scope, command->key, &queue);
     if (error != 0)
         return error;
-    if (!queue_can_pop(&queue) || !handout_is_allowed(&queue, &params) || is_waiting)
-        return pops_wait(cacheq, context, command, &queue, result);
     for (uint64_t i = 0;
-         i < command->count && error == 0 && queue.head < queue.tail &&
-         handout_is_allowed(&queue, &params) && result->detail.len < QUEUE_TAKE_BYTES;
-         i++) {
-        struct queue_item item;
-        size_t place;
-        CHECK(popped_begin(&result->detail, &place) == 0);
-        error = items_take(cacheq, context, &queue, NULL, &result->detail, &item);
-        if (error == 0)
-            error = handout_complete(cacheq, context, &queue, &item, &params, place, result);
-    }
-    if (error != 0)
+         i < command->count && error == 0 && !is_waiting && result->detail.len < QUEUE_TAKE_BYTES;
+         i++)
+        error = pops_take_one(cacheq, context, &queue, &params, result);
+    if (error != 0 && error != E_QUEUE_EMPTY)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
-    return ready_save(cacheq, context, command, &queue);
+    return result->detail.len > 0 ? ready_save(cacheq, context, command, &queue)
+                                  : pops_wait(cacheq, context, command, &queue, result);
 }
 
 /* A gateway asks for a result again after a restart of this process, for example. Items that are no
@@ -201,5 +219,6 @@ const struct cacheq_command pops_commands[] = {
     {COMMAND_QUEUE_POP, pops_pop},
     {COMMAND_QUEUE_TAKE, pops_take},
     {COMMAND_QUEUE_TAKE_IDEMPOTENT, pops_take},
+    {COMMAND_QUEUE_TAKE_OPTIONS, pops_take},
     {0, NULL},
 };

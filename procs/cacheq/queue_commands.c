@@ -66,6 +66,11 @@ static void queues_configure(const struct command *command, struct queue_view *q
         queue->max_attempts = command->max_attempts;
     if (command->max_leased != 0)
         queue->max_leased = command->max_leased == QUEUE_LEASED_ANY ? 0 : command->max_leased;
+    if (command->max_length != 0)
+        queue->max_length = command->max_length == QUEUE_LENGTH_ANY ? 0 : command->max_length;
+    if (command->expire_ms != 0)
+        queue->expire_ms = command->expire_ms == QUEUE_EXPIRE_NEVER ? 0 : command->expire_ms;
+    queue->passed = 0; /* a waiter without a lease takes suspects */
     if (command->order_by_topic != COMMAND_SWITCH_KEPT)
         queue->order_by_topic = command->order_by_topic == COMMAND_SWITCH_ON;
     if (command->dead.len == 0)
@@ -107,7 +112,8 @@ static int queues_set(struct cacheq *cacheq, const struct apply_context *context
 {
     struct queue_view queue = {0};
 
-    if (slice_equal(command->key, command->dead)) {
+    if (slice_equal(command->key, command->dead) ||
+        ((command->max_length | command->expire_ms) != 0 && context->level < QUEUE_BOUNDS_LEVEL)) {
         result->error = E_BAD_COMMAND;
         return 0;
     }
@@ -131,6 +137,8 @@ static int queues_set(struct cacheq *cacheq, const struct apply_context *context
     error = cacheq_give_back(cacheq, queue.dead_len);
     queues_configure(command, &queue);
     cacheq->used_bytes += queue.dead_len;
+    if (command->expire_ms != 0 && queue_job_count(&queue) > 0)
+        queue_wake_by(&queue, context->stamp_ms);
     queue.is_paused |= command->pause == COMMAND_PAUSE;
     if (error == 0 && command->pause == COMMAND_RESUME)
         error = ready_resume(cacheq, context, &command->scope, &queue);
@@ -143,6 +151,20 @@ static bool queues_is_follow_up(const struct command *push)
 {
     return push->follows_up || push->operation == COMMAND_QUEUE_PUSH_FOLLOW_UP ||
            push->operation == COMMAND_GROUP_PUSH_FOLLOW_UP;
+}
+
+/* Like admission_admit, and with max_length. */
+static int queues_admit_push(struct cacheq *cacheq, const struct apply_context *context,
+                             const struct command *command, const struct queue_view *queue,
+                             struct admission_write write, struct worker_result *result)
+{
+    int error = admission_admit(cacheq, context, command, write, result);
+    if (error != 0 || result->error != 0 || write.is_follow_up || context->has_ack ||
+        queue->max_length == 0 || queue_job_count(queue) < queue->max_length)
+        return error;
+    result->error = E_QUOTA_EXCEEDED;
+    worker_result_add(result, slice_text(QUEUE_MAX_LENGTH_NAME));
+    return 0;
 }
 
 /* The first delayed item also makes the queue's record longer. */
@@ -194,11 +216,12 @@ static int queues_push_unblocked(struct cacheq *cacheq, const struct apply_conte
 
     *job = pushed.item.job;
     if (error == 0)
-        error = admission_admit(cacheq, context, command, write, result);
+        error = queues_admit_push(cacheq, context, command, queue, write, result);
     if (error != 0 || result->error != 0)
         return error;
     (void)items_number(queue);
-    if (!is_delayed)
+    error = order_name_holder(cacheq, context, queue, &pushed.item);
+    if (error == 0 && !is_delayed)
         error = ready_feed(cacheq, context, queue, &pushed.item, &is_fed);
     if (error == 0 && is_fed && context->level < ITEM_NUMBERS_LEVEL)
         items_undo_number(queue);
@@ -224,11 +247,11 @@ static int queues_push_blocked(struct cacheq *cacheq, const struct apply_context
                                           .is_follow_up = queues_is_follow_up(command)};
 
     *job = item.job;
-    int error = admission_admit(cacheq, context, command, write, result);
+    int error = queues_admit_push(cacheq, context, command, queue, write, result);
     if (error != 0 || result->error != 0)
         return error;
     (void)items_number(queue);
-    return order_block(cacheq, context->txn, queue, &item,
+    return order_block(cacheq, context, queue, &item,
                        command->delay_ms > 0 ? context->stamp_ms + command->delay_ms : 0);
 }
 
@@ -244,7 +267,7 @@ static int queues_push_item(struct cacheq *cacheq, const struct apply_context *c
     if (error != 0 || result->error == 0)
         return error;
     const struct queue_item refused = {.order_key = command->order_key};
-    return order_release(cacheq, context->txn, queue, &refused);
+    return order_release(cacheq, context, queue, &refused);
 }
 
 static int queues_push(struct cacheq *cacheq, const struct apply_context *context,
@@ -305,26 +328,39 @@ static int queues_open_to_read(struct cacheq *cacheq, const struct apply_context
                       : queues_put(cacheq, context->txn, &command->scope, command->key, queue);
 }
 
+/* Writes how long the oldest item has been in this state. */
+static int queues_put_oldest(const struct cacheq *cacheq, const struct apply_context *context,
+                             const struct queue_view *queue, enum queue_state state, uint8_t *out)
+{
+    struct queue_job oldest;
+    uint64_t since_ms;
+
+    int error = queue_find_oldest(cacheq->map, context->txn, queue, state, &oldest, &since_ms);
+    bytes_put_u64(out,
+                  since_ms != 0 && since_ms < context->stamp_ms ? context->stamp_ms - since_ms : 0);
+    return error;
+}
+
 static int queues_length(struct cacheq *cacheq, const struct apply_context *context,
                          struct command *command, struct worker_result *result)
 {
     struct queue_view queue;
-    uint8_t others[33];
-    uint64_t since_ms;
+    uint8_t others[41] = {0};
 
     int error = queues_open_to_read(cacheq, context, command, &queue);
     if (error != 0)
         return error == E_QUEUE_NOT_FOUND ? 0 : error;
     bytes_put_u64(others, queue.leased);
     bytes_put_u64(others + 8, queue.delayed);
-    error = queue_ready_since(cacheq->map, context->txn, &queue, &since_ms);
-    bytes_put_u64(others + 16,
-                  since_ms != 0 && since_ms < context->stamp_ms ? context->stamp_ms - since_ms : 0);
+    error = queues_put_oldest(cacheq, context, &queue, QUEUE_READY, others + 16);
     others[24] = queue.is_paused;
     bytes_put_u64(others + 25, queue.blocked);
-    const size_t len = context->level >= ORDER_KEYS_LEVEL ? sizeof(others)
-                       : context->level >= JOB_ID_LEVEL   ? 25
-                                                          : 16;
+    if (error == 0)
+        error = queues_put_oldest(cacheq, context, &queue, QUEUE_BLOCKED, others + 33);
+    const size_t len = context->level >= QUEUE_INSIGHT_LEVEL ? sizeof(others)
+                       : context->level >= ORDER_KEYS_LEVEL  ? 33
+                       : context->level >= JOB_ID_LEVEL      ? 25
+                                                             : 16;
     const struct part_found found = {queue.tail - queue.head, slice_of(others, len)};
     part_answer(context, command, &found, result);
     return error;
@@ -338,7 +374,7 @@ static int queues_peek(struct cacheq *cacheq, const struct apply_context *contex
 
     int error = queues_open_to_read(cacheq, context, command, &queue);
     if (error == 0)
-        error = queue_peek(context->txn, cacheq->items, &queue, &item);
+        error = queue_peek(cacheq->map, context->txn, &queue, &item);
     if (error == 0)
         part_answer(context, command, &(struct part_found){item.index, item.data}, result);
     return error == E_QUEUE_NOT_FOUND || error == E_QUEUE_EMPTY ? 0 : error;

@@ -78,7 +78,7 @@ int queue_timers_put(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *que
     if (timer->line == QUEUE_LINE_DELAYS &&
         (queue->delayed == 1 || priority > queue->delayed_priority))
         queue->delayed_priority = priority;
-    queue_timers_wake_by(queue, timer->time_ms);
+    queue_wake_by(queue, timer->time_ms);
     return error;
 }
 

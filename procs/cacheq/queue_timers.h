@@ -33,13 +33,6 @@ int queue_timers_drop_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_vie
 
 uint64_t queue_timers_quota_cost(const struct queue_timer *timer); /* its share of queue_bytes */
 
-/* Makes sure that QUEUE_WAKE visits the queue at time_ms or earlier. */
-static inline void queue_timers_wake_by(struct queue_view *queue, uint64_t time_ms)
-{
-    if (queue->next_ms == 0 || time_ms < queue->next_ms)
-        queue->next_ms = time_ms;
-}
-
 static inline bool queue_timers_is_due(const struct queue_view *queue,
                                        const struct apply_context *context)
 {

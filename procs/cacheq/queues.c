@@ -4,6 +4,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "procs/cacheq/queue_timers.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
@@ -29,6 +30,8 @@ int queues_open(const struct cacheq *cacheq, const struct apply_context *context
     int error = queue_get(context->txn, cacheq->queues, &command->scope, command->key, queue);
 
     *found = error == 0;
+    if (*found && context->level >= QUEUE_INSIGHT_LEVEL && queue_job_count(queue) == 0)
+        queue->has_key_index = true;
     if (error != E_QUEUE_NOT_FOUND)
         return error;
     result->error = error;
@@ -88,7 +91,7 @@ uint64_t queues_quota_cost(size_t key_len, const struct queue_view *queue)
 int queues_create(struct cacheq *cacheq, const struct apply_context *context,
                   const struct scope *scope, size_t key_len, struct queue_view *queue)
 {
-    *queue = (struct queue_view){0};
+    *queue = (struct queue_view){.has_key_index = context->level >= QUEUE_INSIGHT_LEVEL};
     cacheq->used_bytes += queues_cost(key_len, queue);
     int error = queues_new_id(cacheq, context, &queue->id);
     queue->line = queue->id;
@@ -136,5 +139,6 @@ int queues_empty(struct cacheq *cacheq, const struct apply_context *context,
         error = queues_new_id(cacheq, context, &queue->id);
     queue->head = queue->tail;
     queue->leased = queue->delayed = queue->blocked = queue->successors = 0;
+    queue->suspects = queue->passed = 0;
     return error != 0 ? error : usage_add_queue(context, queue->id, scope);
 }

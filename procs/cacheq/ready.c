@@ -2,6 +2,7 @@
 #include "procs/cacheq/ready.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/bytes.h"
 #include "base/error.h"
@@ -14,6 +15,11 @@
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/waiters.h"
 
+/* The first attempt that can be a suspect's. A job whose worker was merely restarted once or twice
+ * should not be slowed down. */
+#define READY_SUSPECT_LAST_ATTEMPT 3 /* if it is the last one */
+#define READY_SUSPECT_ANY_ATTEMPT 4  /* without max_attempts */
+
 struct ready_step {
     unsigned parts; /* timers and waiters left to handle */
     uint64_t bytes; /* budget for items; the last one may exceed it */
@@ -25,7 +31,7 @@ int ready_feed(struct cacheq *cacheq, const struct apply_context *context, struc
                const struct queue_item *item, bool *is_fed)
 {
     *is_fed = false;
-    if (queue->is_paused || queue->head < queue->tail)
+    if (queue->is_paused || !queue_has_only_suspects(queue) || item->suspect_ms != 0)
         return 0;
     return waiters_feed(cacheq, context, queue, item, is_fed);
 }
@@ -60,8 +66,10 @@ static int ready_note_origin(struct cacheq *cacheq, const struct apply_context *
     return error;
 }
 
-int ready_bury(struct cacheq *cacheq, const struct apply_context *context,
-               const struct scope *scope, struct queue_view *queue, const struct queue_item *item)
+/* Like ready_bury, for an item that has left its order key. No limit drops a forced_error. */
+static int ready_add_dead(struct cacheq *cacheq, const struct apply_context *context,
+                          const struct scope *scope, const struct queue_view *queue,
+                          const struct queue_item *item, const char *forced_error)
 {
     const struct slice key = slice_of(queue->dead, queue->dead_len);
     struct queue_item moved = *item;
@@ -70,10 +78,9 @@ int ready_bury(struct cacheq *cacheq, const struct apply_context *context,
     int error = queue_get(context->txn, cacheq->queues, scope, key, &dead);
     if (error == E_QUEUE_NOT_FOUND)
         error = queues_create(cacheq, context, scope, key.len, &dead);
-    if (error == 0)
-        error = order_release(cacheq, context->txn, queue, item);
     if (error != 0)
         return error;
+    dead.has_key_index = dead.has_key_index && item->order_key.len == 0;
     moved.index = context->index;
     moved.unique = slice_of(NULL, 0);
     items_renumber(context, &dead, &moved);
@@ -81,10 +88,22 @@ int ready_bury(struct cacheq *cacheq, const struct apply_context *context,
         moved.dead_attempts = item->attempts;
         error = ready_note_origin(cacheq, context, scope, queue->key, &moved);
     }
+    if (forced_error != NULL) {
+        moved.error = slice_text(forced_error);
+        moved.has_lease_ended = false;
+    }
     cacheq->dead_items++;
     if (error == 0)
         error = ready_offer(cacheq, context, &dead, &moved);
     return error != 0 ? error : queues_put(cacheq, context->txn, scope, key, &dead);
+}
+
+int ready_bury(struct cacheq *cacheq, const struct apply_context *context,
+               const struct scope *scope, struct queue_view *queue, const struct queue_item *item)
+{
+    int error = order_release(cacheq, context, queue, item);
+
+    return error != 0 ? error : ready_add_dead(cacheq, context, scope, queue, item, NULL);
 }
 
 bool ready_must_bury(const struct queue_view *queue, const struct queue_item *item)
@@ -102,6 +121,38 @@ int ready_take_back(struct cacheq *cacheq, const struct apply_context *context,
     return ready_bury(cacheq, context, scope, queue, item);
 }
 
+/* ---- the budget of a log entry ---- */
+
+struct ready_mark { /* the counts before a handover or an expiry */
+    size_t kept_bytes, deferred_bytes;
+    uint64_t item_bytes;
+};
+
+static struct ready_mark ready_mark(const struct apply_context *context, uint64_t item_bytes)
+{
+    return (struct ready_mark){context->effects->kept_bytes, context->effects->deferred_details.len,
+                               item_bytes};
+}
+
+static bool ready_has_budget(const struct cacheq *cacheq)
+{
+    const struct cacheq_handover *done = &cacheq->applying.handover;
+
+    return done->parts < WAKE_STEP_PARTS && done->bytes < WAKE_STEP_BYTES &&
+           done->passes < QUEUE_WAITERS;
+}
+
+static void ready_charge(struct cacheq *cacheq, const struct apply_context *context,
+                         struct ready_mark before, uint64_t item_bytes)
+{
+    const struct ready_mark after = ready_mark(context, item_bytes);
+
+    cacheq->applying.handover.parts++;
+    cacheq->applying.handover.bytes += after.item_bytes - before.item_bytes;
+    context->effects->exempt_kept_bytes += after.kept_bytes - before.kept_bytes;
+    context->effects->exempt_deferred_bytes += after.deferred_bytes - before.deferred_bytes;
+}
+
 /* ---- handovers ---- */
 
 /* Gives the first item to the first live waiter. Without one, the item stays ready. */
@@ -109,9 +160,12 @@ static int ready_serve(struct cacheq *cacheq, const struct apply_context *contex
                        struct queue_view *queue, uint64_t *bytes)
 {
     struct queue_item item;
-    bool is_fed;
+    bool is_fed, passes_suspects;
 
-    int error = items_take(cacheq, context, queue, NULL, cacheq_empty_item(cacheq), &item);
+    int error = waiters_pass_suspects(cacheq, context->txn, queue, &passes_suspects);
+    if (error == 0)
+        error = items_take_first(cacheq, context, queue, passes_suspects, cacheq_empty_item(cacheq),
+                                 &item);
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
     *bytes += item.data.len;
@@ -141,10 +195,8 @@ int ready_unblock(struct cacheq *cacheq, const struct apply_context *context,
 static int ready_hand_over(struct cacheq *cacheq, const struct apply_context *context,
                            struct queue_view *queue, uint64_t *bytes)
 {
-    struct cacheq_handover *done = &cacheq->applying.handover;
-    struct apply_effects *effects = context->effects;
-    const size_t kept_bytes = effects->kept_bytes, deferred_bytes = effects->deferred_details.len;
-    const uint64_t bytes_before = *bytes;
+    const struct ready_mark before = ready_mark(context, *bytes);
+    const bool has_budget = ready_has_budget(cacheq);
     bool is_due = queue->successors > 0;
 
     int error = is_due ? 0 : waiters_are_owed(cacheq, context->txn, queue, &is_due);
@@ -152,14 +204,11 @@ static int ready_hand_over(struct cacheq *cacheq, const struct apply_context *co
         return error != 0 ? error : E_NOT_FOUND;
     if (context->level < ORDER_KEYS_LEVEL)
         return ready_serve(cacheq, context, queue, bytes);
-    if (done->parts >= WAKE_STEP_PARTS || done->bytes >= WAKE_STEP_BYTES)
+    if (!has_budget)
         return E_TOO_LARGE;
     error = queue->successors > 0 ? ready_unblock(cacheq, context, queue, bytes)
                                   : ready_serve(cacheq, context, queue, bytes);
-    done->parts++;
-    done->bytes += *bytes - bytes_before;
-    effects->exempt_kept_bytes += effects->kept_bytes - kept_bytes;
-    effects->exempt_deferred_bytes += effects->deferred_details.len - deferred_bytes;
+    ready_charge(cacheq, context, before, *bytes);
     return error;
 }
 
@@ -172,7 +221,7 @@ int ready_save(struct cacheq *cacheq, const struct apply_context *context,
     while (error == 0)
         error = ready_hand_over(cacheq, context, queue, &bytes);
     if (error == E_TOO_LARGE)
-        queue_timers_wake_by(queue, context->stamp_ms);
+        queue_wake_by(queue, context->stamp_ms);
     else if (error != E_NOT_FOUND)
         return error;
     return queues_save(cacheq, context, command, queue);
@@ -189,6 +238,15 @@ static int ready_end_delay(struct cacheq *cacheq, const struct apply_context *co
     int error = queue_timers_drop_item(cacheq, context->txn, queue, &item);
     items_renumber(context, queue, &item);
     return error != 0 ? error : ready_offer(cacheq, context, queue, &item);
+}
+
+/* Whether an item whose lease has just ended may have killed its consumer, and will do so again. */
+static bool ready_is_suspect(const struct queue_view *queue, const struct queue_item *item)
+{
+    const uint64_t next = (uint64_t)item->attempts + 1;
+
+    return next >= (queue->max_attempts != 0 ? MAX(queue->max_attempts, READY_SUSPECT_LAST_ATTEMPT)
+                                             : READY_SUSPECT_ANY_ATTEMPT);
 }
 
 static int ready_end_lease(struct cacheq *cacheq, const struct apply_context *context,
@@ -211,6 +269,8 @@ static int ready_end_lease(struct cacheq *cacheq, const struct apply_context *co
         return ready_offer(cacheq, context, queue, &leased.item);
     leased.item.error = slice_of(NULL, 0);
     leased.item.has_lease_ended = context->level >= JOB_ID_LEVEL;
+    if (context->level >= SUSPECTS_LEVEL && !leased.item.is_refunded)
+        leased.item.suspect_ms = ready_is_suspect(queue, &leased.item) ? leased.until_ms : 0;
     return ready_take_back(cacheq, context, scope, queue, &leased.item);
 }
 
@@ -227,7 +287,51 @@ int ready_has_due_delays(const struct cacheq *cacheq, const struct apply_context
     return error;
 }
 
-/* Does one handover, or runs the first timer that is due. If nothing is due, it updates
+static int ready_expire(struct cacheq *cacheq, const struct apply_context *context,
+                        const struct scope *scope, struct queue_view *queue, struct queue_job *job)
+{
+    if (queue->dead_len > 0)
+        items_keep(cacheq, context, &job->item);
+    cacheq->expired_items++;
+    int error = order_leave(cacheq, context, queue, job);
+    if (error == 0)
+        error = job->state == QUEUE_READY
+                    ? items_drop(cacheq, context, queue, &job->item)
+                    : order_drop_item(cacheq, context->txn, queue, &job->item);
+    return error != 0 || queue->dead_len == 0
+               ? error
+               : ready_add_dead(cacheq, context, scope, queue, &job->item, "expired");
+}
+
+/* Like ready_do_first, for the item that has waited the longest. Of two that are equally old, the
+ * ready one expires first, because it may hold the key of the other. */
+static int ready_expire_first(struct cacheq *cacheq, const struct apply_context *context,
+                              const struct scope *scope, struct queue_view *queue, uint64_t *bytes)
+{
+    const struct ready_mark before = ready_mark(context, *bytes);
+    struct queue_job ready, blocked;
+    uint64_t ready_ms, blocked_ms;
+
+    int error = queue_find_oldest(cacheq->map, context->txn, queue, QUEUE_READY, &ready, &ready_ms);
+    if (error == 0)
+        error = queue_find_oldest(cacheq->map, context->txn, queue, QUEUE_BLOCKED, &blocked,
+                                  &blocked_ms);
+    if (error != 0 || (ready_ms | blocked_ms) == 0)
+        return error != 0 ? error : E_NOT_FOUND;
+    const bool is_ready = ready_ms != 0 && (blocked_ms == 0 || ready_ms <= blocked_ms);
+    struct queue_job *oldest = is_ready ? &ready : &blocked;
+    queue_wake_by(queue, (is_ready ? ready_ms : blocked_ms) + queue->expire_ms);
+    if (!queue_timers_is_due(queue, context))
+        return E_NOT_FOUND;
+    if (!ready_has_budget(cacheq))
+        return E_TOO_LARGE;
+    *bytes += oldest->item.data.len;
+    error = ready_expire(cacheq, context, scope, queue, oldest);
+    ready_charge(cacheq, context, before, *bytes);
+    return error;
+}
+
+/* Does one handover, runs the first timer that is due, or expires an item. If nothing is due, it updates
  * queue->next_ms and returns E_NOT_FOUND. E_TOO_LARGE: see ready_hand_over. */
 static int ready_do_first(struct cacheq *cacheq, const struct apply_context *context,
                           const struct scope *scope, struct queue_view *queue, uint64_t *bytes)
@@ -248,7 +352,8 @@ static int ready_do_first(struct cacheq *cacheq, const struct apply_context *con
     }
     queue->next_ms = next_ms == UINT64_MAX ? 0 : next_ms;
     if (next_ms > context->stamp_ms)
-        return E_NOT_FOUND;
+        return queue->expire_ms != 0 ? ready_expire_first(cacheq, context, scope, queue, bytes)
+                                     : E_NOT_FOUND;
     *bytes += queue_timer_len(&timer);
     if (timer.kind == QUEUE_TIMER_ITEM)
         return ready_end_delay(cacheq, context, queue, &timer);
@@ -295,7 +400,7 @@ int ready_resume(struct cacheq *cacheq, const struct apply_context *context,
     int error = waiters_are_owed(cacheq, context->txn, queue, &is_owed);
     if (error != 0 || !is_owed)
         return error;
-    queue_timers_wake_by(queue, context->stamp_ms);
+    queue_wake_by(queue, context->stamp_ms);
     return ready_run(cacheq, context, scope, queue, &step);
 }
 

@@ -8,17 +8,20 @@
  * keep their numbers, so a push need not wait for them, however many of them turn out to be dead.
  * Acks can wait.
  *
- * A *handover* gives a ready item to a waiter, after a pause or at max_leased, or unblocks a
- * successor (order.h). Handovers are due at once, and come before all else. Meanwhile, items that
+ * A *handover* gives a waiter a suspect, or a ready item after a pause or at max_leased, or unblocks
+ * a successor (order.h). Handovers are due at once, and come before all else. Meanwhile, items that
  * arrive get in line. From level 6 on, a log entry does at most as many as a QUEUE_WAKE, and they
  * count toward no limit of a transaction: a large successor must not make an ack fail.
+ *
+ * Expiries come after all else. They share the budget of handovers, and are exempt in the same way.
  */
 #ifndef INSI_PROCS_CACHEQ_READY_H
 #define INSI_PROCS_CACHEQ_READY_H
 
 #include "procs/cacheq/items.h"
 
-/* Gives an item that is in no database to a waiter, unless the queue is paused or has items. */
+/* Gives an item that is in no database to a waiter, unless the queue is paused or has items other
+ * than suspects. A suspect is left to a handover. */
 int ready_feed(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
                const struct queue_item *item, bool *is_fed);
 /* Like ready_feed, but stores the item as ready if no waiter takes it. */

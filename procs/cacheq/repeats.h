@@ -14,6 +14,7 @@ struct take_params {    /* the parameters of a QUEUE_TAKE, as a waiter stores th
     bool is_idempotent; /* the pop has an idempotency key */
     uint8_t idempotency_hash[IDEMPOTENCY_HASH_BYTES];
     uint64_t body_hash;
+    struct slice consumer; /* borrowed from the command or the waiter; empty: none */
 };
 
 /* These add and remove the record that a pop with this key has leased the item. */

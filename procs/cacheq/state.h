@@ -38,8 +38,8 @@
 #define SWEEP_STEP_PARTS 1024       /* items and waiters per QUEUE_SWEEP */
 #define SWEEP_STEP_BYTES (1u << 20) /* item bytes per QUEUE_SWEEP; the last item may exceed it */
 #define QUEUE_LEASED_BYTES 64       /* size of a leased item in addition to that of an item */
-#define QUEUE_JOB_BYTES 64          /* overhead of an item with a record in "jobs" */
-#define QUEUE_NAME_BYTES 64         /* overhead of a record in "unique" or "order_keys" */
+#define QUEUE_JOB_BYTES 64          /* overhead of a record in "jobs" or "suspects" */
+#define QUEUE_NAME_BYTES 64         /* overhead of a record in "unique", "order_keys" or "holds" */
 #define QUEUE_TAKEN_BYTES 128       /* overhead of a lease by a pop with an idempotency key */
 #define QUEUE_ACKED_BYTES 128       /* size of a block of remembered acks in addition to them */
 #define QUEUE_ACKED_MS 600000       /* how long an ack is remembered, if there is space */
@@ -60,9 +60,10 @@ struct cacheq_overdraft { /* the overdraft of a transaction that acks a job (adm
     unsigned call;        /* the one that a refusal names */
 };
 
-struct cacheq_handover { /* work that freed keys and places have caused (ready.h) */
+struct cacheq_handover { /* the work of handovers and expiries (ready.h) */
     unsigned parts;
     uint64_t bytes;
+    unsigned passes; /* waiters that were passed over, because they hold a suspect */
 };
 
 struct cacheq_applying { /* effects of the current log entry's commands so far */
@@ -84,7 +85,7 @@ struct cacheq_small {    /* see small_scopes.h */
 struct cacheq {
     const struct map *map;
     MDB_dbi cache, deadlines, queues, items, deleted;
-    MDB_dbi leased, timers, wakes, acked, taken, jobs, unique, blocked, order_keys;
+    MDB_dbi leased, timers, wakes, acked, taken, jobs, unique, blocked, order_keys, suspects, holds;
     MDB_dbi evictable, evictable_ranks, acked_order;
     struct deleted_scopes deleted_scopes;
     struct eras eras;
@@ -102,10 +103,10 @@ struct cacheq {
     uint64_t last_queue;   /* the highest id, if an entry created several queues */
     uint64_t wake_ms;      /* no queue has something to do earlier; UINT64_MAX: there is none */
     uint64_t deleted_count;
-    struct waiting waiting;                       /* pops that wait */
-    uint64_t purges, sweeps, expiries, wakings;   /* applied commands of each sweeper job */
-    uint64_t dead_items, evictions, dropped_acks; /* not yet added to the metrics */
-    uint64_t stored_numbers[CACHEQ_NUMBERS];      /* their values in "meta" (cacheq.c) */
+    struct waiting waiting;                     /* pops that wait */
+    uint64_t purges, sweeps, expiries, wakings; /* applied commands of each sweeper job */
+    uint64_t dead_items, expired_items, evictions, dropped_acks; /* not yet added to the metrics */
+    uint64_t stored_numbers[CACHEQ_NUMBERS]; /* their values in "meta" (cacheq.c) */
 
     struct cacheq_applying applying;
     struct cacheq_small small, committed_small;
@@ -114,7 +115,7 @@ struct cacheq {
     struct buf item; /* an item or a value on its way from one record to another */
     uint8_t item_error[LIMIT_QUEUE_ERROR_BYTES]; /* error text of that item */
     uint8_t item_from[LIMIT_KEY_BYTES], item_unique[LIMIT_KEY_BYTES];
-    uint8_t item_order_key[LIMIT_KEY_BYTES];
+    uint8_t item_order_key[LIMIT_KEY_BYTES], item_consumer[LIMIT_CONSUMER_BYTES];
     uint8_t matched[LIMIT_GROUPS][LIMIT_KEY_BYTES]; /* the groups of an event, by their places */
     uint16_t matched_lens[LIMIT_GROUPS];
     struct worker_result deferred; /* for the waiter that gets an item */

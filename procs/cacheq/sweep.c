@@ -122,7 +122,7 @@ static int sweep_forget(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, c
         error = blocked_item_read(key, stored, &item, &(uint64_t){0});
         return error != 0 ? error : items_leave(cacheq, txn, queue_id, &item);
     }
-    if (database == cacheq->order_keys)
+    if (database == cacheq->order_keys || database == cacheq->suspects)
         return 0;
     if (database == cacheq->acked)
         return acked_leave(cacheq, txn, key, stored);
@@ -163,8 +163,9 @@ static int sweep_one(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, uint
 static int sweep_next(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
                       struct sweep_work *work)
 {
-    const MDB_dbi databases[] = {cacheq->items, cacheq->leased,  cacheq->timers,
-                                 cacheq->acked, cacheq->blocked, cacheq->order_keys};
+    const MDB_dbi databases[] = {cacheq->items,   cacheq->leased,  cacheq->timers,
+                                 cacheq->acked,   cacheq->blocked, cacheq->order_keys,
+                                 cacheq->suspects};
     int error = E_NOT_FOUND;
 
     for (size_t i = 0; i < sizeof(databases) / sizeof(databases[0]) && error == E_NOT_FOUND; i++)
@@ -233,7 +234,7 @@ static int sweep_purge(struct cacheq *cacheq, const struct apply_context *contex
     bool found;
 
     int error = queues_open(cacheq, context, command, &queue, result, &found);
-    if (!found || (queue.head == queue.tail && queue.leased + queue.delayed + queue.blocked == 0))
+    if (!found || queue_job_count(&queue) == 0)
         return error;
     const uint64_t old_id = queue.id;
     error = queues_empty(cacheq, context, &command->scope, &queue);

@@ -1,5 +1,5 @@
 /* waiters.c - the parameters that a waiter keeps are lease_ms(8) for a QUEUE_TAKE, and lease_ms(8)
- * idempotency_hash(16) body_hash(8) for a QUEUE_TAKE_IDEMPOTENT. A QUEUE_POP has none. */
+ * idempotency_hash(16) body_hash(8) for a QUEUE_TAKE_IDEMPOTENT. A QUEUE_POP has none. With a consumer, all three are followed by is_idempotent(1) consumer. */
 #include "procs/cacheq/waiters.h"
 
 #include <string.h>
@@ -15,8 +15,10 @@
 
 #define WAITERS_TAKE_BYTES 8
 #define WAITERS_IDEMPOTENT_BYTES (WAITERS_TAKE_BYTES + IDEMPOTENCY_HASH_BYTES + 8)
+#define WAITERS_CONSUMER_AT (WAITERS_IDEMPOTENT_BYTES + 1)
+#define WAITERS_PARAMS_BYTES (WAITERS_CONSUMER_AT + LIMIT_CONSUMER_BYTES)
 
-static struct slice waiters_write_params(uint8_t out[WAITERS_IDEMPOTENT_BYTES],
+static struct slice waiters_write_params(uint8_t out[WAITERS_PARAMS_BYTES],
                                          const struct command *command)
 {
     const struct take_params params = handout_params(command);
@@ -24,6 +26,11 @@ static struct slice waiters_write_params(uint8_t out[WAITERS_IDEMPOTENT_BYTES],
     bytes_put_u64(out, params.lease_ms);
     memcpy(out + WAITERS_TAKE_BYTES, params.idempotency_hash, IDEMPOTENCY_HASH_BYTES);
     bytes_put_u64(out + WAITERS_TAKE_BYTES + IDEMPOTENCY_HASH_BYTES, params.body_hash);
+    if (params.consumer.len > 0) {
+        out[WAITERS_IDEMPOTENT_BYTES] = params.is_idempotent;
+        memcpy(out + WAITERS_CONSUMER_AT, params.consumer.data, params.consumer.len);
+        return slice_of(out, WAITERS_CONSUMER_AT + params.consumer.len);
+    }
     return slice_of(out, command->operation == COMMAND_QUEUE_POP ? 0
                          : params.is_idempotent                  ? WAITERS_IDEMPOTENT_BYTES
                                                                  : WAITERS_TAKE_BYTES);
@@ -34,6 +41,10 @@ static struct take_params waiters_read_params(const uint8_t *bytes, size_t len)
     struct take_params params = {.is_idempotent = len == WAITERS_IDEMPOTENT_BYTES};
 
     params.lease_ms = len > 0 ? bytes_get_u64(bytes) : 0;
+    if (len > WAITERS_CONSUMER_AT) {
+        params.is_idempotent = bytes[WAITERS_IDEMPOTENT_BYTES] != 0;
+        params.consumer = slice_of(bytes + WAITERS_CONSUMER_AT, len - WAITERS_CONSUMER_AT);
+    }
     if (params.is_idempotent) {
         memcpy(params.idempotency_hash, bytes + WAITERS_TAKE_BYTES, IDEMPOTENCY_HASH_BYTES);
         params.body_hash = bytes_get_u64(bytes + WAITERS_TAKE_BYTES + IDEMPOTENCY_HASH_BYTES);
@@ -45,11 +56,11 @@ int waiters_add(struct cacheq *cacheq, const struct apply_context *context,
                 const struct command *command, struct queue_view *queue)
 {
     const struct take_params take = handout_params(command);
-    uint8_t params[WAITERS_IDEMPOTENT_BYTES];
+    uint8_t params[WAITERS_PARAMS_BYTES];
     uint64_t number = queue->next_waiter;
     int error = 0;
 
-    if (command->operation == COMMAND_QUEUE_TAKE_IDEMPOTENT)
+    if (take.is_idempotent)
         error = repeats_wait(cacheq, context, &take, queue, &number);
     if (error != 0)
         return error;
@@ -82,7 +93,7 @@ static int waiters_give(struct cacheq *cacheq, const struct apply_context *conte
     *is_fed = true;
     if (!takes) {
         CHECK(waiters_finish(context, waiter, 0, item->data));
-        return order_release(cacheq, context->txn, queue, item);
+        return order_release(cacheq, context, queue, item);
     }
     worker_result_clear(&cacheq->deferred);
     int error = handout_give(cacheq, context, queue, item, &params, &cacheq->deferred);
@@ -106,17 +117,58 @@ static bool waiters_may_take(const struct queue_view *queue, const struct waiter
     return handout_is_allowed(queue, &params);
 }
 
-int waiters_are_owed(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
-                     bool *is_owed)
+/* Reads the first waiter from this number on, and whether it holds a suspect. E_NOT_FOUND. */
+static int waiters_read_from(const struct cacheq *cacheq, MDB_txn *txn,
+                             const struct queue_view *queue, uint64_t number, struct waiter *out,
+                             bool *holds)
 {
+    int error = waiting_from(&cacheq->waiting, txn, queue->line, number, out);
+    if (error != 0)
+        return error;
+    const struct take_params params = waiters_read_params(out->params, out->params_len);
+    return handout_passes_suspects(cacheq, txn, queue, &params, holds);
+}
+
+/* Reads the first waiter of a queue that has one. For a suspect, it is the first that holds none:
+ * E_NOT_FOUND if all do. */
+static int waiters_first(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
+                         bool is_for_suspect, struct waiter *out)
+{
+    while (is_for_suspect) {
+        bool holds;
+        int error = waiters_read_from(cacheq, txn, queue, queue->passed, out, &holds);
+        if (error != 0 || !holds)
+            return error;
+        queue->passed = out->number + 1;
+        cacheq->applying.handover.passes++;
+    }
+    int error = waiting_first(&cacheq->waiting, txn, queue->line, out);
+    return error == E_NOT_FOUND ? E_CORRUPT : error;
+}
+
+int waiters_are_owed(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue, bool *is_owed)
+{
+    const bool is_for_suspect = queue_has_only_suspects(queue);
     struct waiter waiter;
 
     *is_owed = queue->waiters > 0 && queue_can_pop(queue);
-    if (!*is_owed || queue_can_lease(queue))
+    if (!*is_owed || (is_for_suspect ? cacheq->applying.handover.passes >= QUEUE_WAITERS
+                                     : queue_can_lease(queue)))
         return 0;
-    int error = waiting_first(&cacheq->waiting, txn, queue->line, &waiter);
+    int error = waiters_first(cacheq, txn, queue, is_for_suspect, &waiter);
     *is_owed = error == 0 && waiters_may_take(queue, &waiter);
-    return error == E_NOT_FOUND ? E_CORRUPT : error;
+    return error == E_NOT_FOUND ? 0 : error;
+}
+
+int waiters_pass_suspects(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
+                          bool *passes)
+{
+    struct waiter waiter;
+
+    *passes = false;
+    if (queue->suspects == 0 || queue_has_only_suspects(queue))
+        return 0;
+    return waiters_read_from(cacheq, txn, queue, 0, &waiter, passes);
 }
 
 int waiters_feed(struct cacheq *cacheq, const struct apply_context *context,
@@ -125,9 +177,10 @@ int waiters_feed(struct cacheq *cacheq, const struct apply_context *context,
     *is_fed = false;
     while (queue->waiters > 0 && !*is_fed) {
         struct waiter waiter = {0};
-        int error = waiting_first(&cacheq->waiting, context->txn, queue->line, &waiter);
+        int error = waiters_first(cacheq, context->txn, queue,
+                                  item != NULL && item->suspect_ms != 0, &waiter);
         if (error != 0)
-            return error == E_NOT_FOUND ? E_CORRUPT : error;
+            return error == E_NOT_FOUND ? 0 : error;
         bool is_live = waiting_is_live(&cacheq->waiting, context, &waiter);
         if (is_live && (item == NULL || !waiters_may_take(queue, &waiter)))
             return 0;
@@ -187,7 +240,7 @@ static int waiters_end(struct cacheq *cacheq, const struct apply_context *contex
     if (!queue_can_lease(&queue)) /* the next waiter may need no lease */
         error = waiters_are_owed(cacheq, context->txn, &queue, &is_owed);
     if (is_owed)
-        queue_timers_wake_by(&queue, context->stamp_ms);
+        queue_wake_by(&queue, context->stamp_ms);
     return error != 0 ? error : queues_put(cacheq, context->txn, &place->scope, key, &queue);
 }
 

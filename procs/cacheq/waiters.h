@@ -1,5 +1,8 @@
 /* waiters.h - pops that wait for an item, in the line of their queue
- * (procs/worker/apply/waiting.h). */
+ * (procs/worker/apply/waiting.h).
+ *
+ * A suspect passes over the waiters whose consumers hold one (leased.h). queue_view.passed saves
+ * later commands that walk, until a hold ends. */
 #ifndef INSI_PROCS_CACHEQ_WAITERS_H
 #define INSI_PROCS_CACHEQ_WAITERS_H
 
@@ -8,9 +11,12 @@
 /* Adds the current pop to the line of its queue. */
 int waiters_add(struct cacheq *cacheq, const struct apply_context *context,
                 const struct command *command, struct queue_view *queue);
-/* Sets *is_owed if the queue has a ready item that its first waiter may take. */
-int waiters_are_owed(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
-                     bool *is_owed);
+/* Sets *is_owed if the queue has a ready item that its first waiter may take. It also does so,
+ * instead of another walk, once this log entry has passed over QUEUE_WAITERS. */
+int waiters_are_owed(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue, bool *is_owed);
+/* Sets *passes if the first waiter holds a suspect, and can get another ready item instead. */
+int waiters_pass_suspects(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
+                          bool *passes);
 /* Gives the item to the first live waiter of the queue, with a lease if it wants one, and drops the
  * waiters before it. It only drops those if item is NULL, or max_leased forbids that lease. */
 int waiters_feed(struct cacheq *cacheq, const struct apply_context *context,

@@ -86,6 +86,8 @@ static const struct {
     [MAP_UNIQUE] = {"unique", MAP_IN(MAP_VOLATILE)},
     [MAP_BLOCKED] = {"blocked", MAP_IN(MAP_VOLATILE)},
     [MAP_ORDER_KEYS] = {"order_keys", MAP_IN(MAP_VOLATILE)},
+    [MAP_SUSPECTS] = {"suspects", MAP_IN(MAP_VOLATILE)},
+    [MAP_HOLDS] = {"holds", MAP_IN(MAP_VOLATILE)},
     [MAP_EVICTABLE] = {"evictable", MAP_IN(MAP_VOLATILE)},
     [MAP_EVICTABLE_RANKS] = {"evictable_ranks", MAP_IN(MAP_VOLATILE)},
     [MAP_ACKED_ORDER] = {"acked_order", MAP_IN(MAP_VOLATILE)},

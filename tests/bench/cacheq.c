@@ -1,5 +1,6 @@
 /* cacheq.c - how fast the cacheq worker applies the log, without links around it, and what memory
- * the map takes: entries set, pushes and pops, many entries that expire at once, a long queue.
+ * the map takes: entries set, pushes and pops, many entries that expire at once, a long queue, and
+ * pops behind suspects.
  *
  * Arguments: folder (made, and removed at the end; on tmpfs to mean anything), cache entries, items
  * of the long queue.
@@ -226,9 +227,11 @@ static void run_long_queue(uint64_t items)
 
 /* ---- leases and delays ---- */
 
-static void take(const char *key, uint64_t lease_ms)
+static void take(const char *key, uint64_t lease_ms, const char *consumer)
 {
-    apply(&(struct command){.operation = COMMAND_QUEUE_TAKE,
+    apply(&(struct command){.operation = consumer[0] != '\0' ? COMMAND_QUEUE_TAKE_OPTIONS
+                                                             : COMMAND_QUEUE_TAKE,
+                            .consumer = slice_text(consumer),
                             .scope = scope,
                             .key = slice_text(key),
                             .lease_ms = lease_ms,
@@ -247,7 +250,7 @@ static void ack(const char *key)
 }
 
 /* The pushes are not measured. */
-static void run_jobs(unsigned batch, uint64_t count, bool has_lease)
+static void run_jobs(unsigned batch, uint64_t count, bool has_lease, const char *consumer)
 {
     uint64_t spent_ns = 0;
 
@@ -257,7 +260,7 @@ static void run_jobs(unsigned batch, uint64_t count, bool has_lease)
         commit();
         uint64_t start_ns = now_ns();
         for (unsigned j = 0; j < batch; j++) {
-            take("jobs", has_lease ? 60000 : 0);
+            take("jobs", has_lease ? 60000 : 0, consumer);
             if (has_lease)
                 ack("jobs");
         }
@@ -305,12 +308,38 @@ static void run_ends(uint64_t items)
     commit();
     run_wakes("delays", items);
     for (uint64_t i = 0; i < items; i++) {
-        take("ends", 60000 + i % 1000);
+        take("ends", 60000 + i % 1000, "");
         if ((i + 1) % BATCH == 0)
             commit();
     }
     commit();
     run_wakes("leases", items);
+    apply(&(struct command){.operation = COMMAND_QUEUE_NEW_OPTIONS,
+                            .scope = scope,
+                            .key = slice_text("ends"),
+                            .limit_bytes = UINT64_MAX,
+                            .dead = slice_text("expired"),
+                            .expire_ms = 1000});
+    run_wakes("waits with expire_after", items);
+}
+
+/* The consumer holds one of them, so its pops pass over the others. */
+static void run_suspects(uint64_t suspects)
+{
+    for (uint64_t i = 0; i < suspects; i++)
+        queue(COMMAND_QUEUE_PUSH, "jobs");
+    for (unsigned attempt = 1; attempt <= 3; attempt++) {
+        for (uint64_t i = 0; i < suspects; i++)
+            take("jobs", 1, "");
+        for (stamp_ms++; cacheq.wake_ms <= stamp_ms; commit())
+            apply(&(struct command){.operation = COMMAND_QUEUE_WAKE});
+    }
+    take("jobs", LIMIT_LEASE_MS, "worker");
+    printf("behind %" PRIu64 " suspects, ", suspects - 1);
+    run_jobs(BATCH, 50000, true, "worker");
+    queue(COMMAND_QUEUE_PURGE, "jobs");
+    for (; cacheq.deleted_count > 0; commit())
+        apply(&(struct command){.operation = COMMAND_QUEUE_SWEEP});
 }
 
 static void run_all(uint64_t entries, uint64_t items)
@@ -335,9 +364,12 @@ static void run_all(uint64_t entries, uint64_t items)
     run_expiry(entries);
     queue(COMMAND_QUEUE_NEW, "jobs");
     for (unsigned i = 0; i < sizeof(batches) / sizeof(batches[0]); i++) {
-        run_jobs(batches[i], 200000, false);
-        run_jobs(batches[i], 200000, true);
+        run_jobs(batches[i], 200000, false, "");
+        run_jobs(batches[i], 200000, true, "");
     }
+    run_suspects(1);
+    run_suspects(2);
+    run_suspects(100001);
     run_ends(entries);
     run_long_queue(items);
 }

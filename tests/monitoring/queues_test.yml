@@ -1,5 +1,5 @@
 # `promtool test rules` runs this (tests/system/test_monitoring.py): which queues are stalled, which
-# hold dead letters, and which have a job that hangs.
+# hold dead letters, and which have a job that hangs or a key that is stuck.
 rule_files: [../../monitoring/alerts.yml]
 evaluation_interval: 1m
 
@@ -134,3 +134,32 @@ tests:
                 A consumer has held it for 1h 10m 0s. Its scope is s. See "A job does not end" in
                 docs/operations/runbook.md.
       - {eval_time: 86m, alertname: InsiJobHangs, exp_alerts: []}
+
+  # One key is stuck for 75 minutes. Node b is behind, and still shows a key that has moved on.
+  - interval: 1m
+    input_series:
+      - {series: 'insi_raft_is_leader{job="insi",instance="a"}', values: "1x90"}
+      - {series: 'insi_raft_is_leader{job="insi",instance="b"}', values: "0x90"}
+      - {series: 'insi_raft_has_leader{job="insi",instance="b"}', values: "1x90"}
+      - series: 'insi_queue_oldest_blocked_seconds{job="insi",instance="a",scope="s",queue="stuck"}'
+        values: "0+60x75 0x14"
+      - series: 'insi_queue_oldest_blocked_seconds{job="insi",instance="a",scope="s",queue="busy"}'
+        values: "900x90"
+      - series: 'insi_queue_oldest_blocked_seconds{job="insi",instance="b",scope="s",queue="busy"}'
+        values: "0+60x90"
+      - series: 'insi_queue_oldest_blocked_seconds{job="insi",instance="a",scope="s",queue="paused"}'
+        values: "0+60x90"
+      - series: 'insi_queue_paused{job="insi",instance="a",scope="s",queue="paused"}'
+        values: "1x90"
+    alert_rule_test:
+      - {eval_time: 60m, alertname: InsiOrderKeyStuck, exp_alerts: []}
+      - eval_time: 70m
+        alertname: InsiOrderKeyStuck
+        exp_alerts:
+          - exp_labels: {severity: warning, job: insi, scope: s, queue: stuck}
+            exp_annotations:
+              summary: An order key of the queue stuck of INSI is stuck
+              description: >-
+                A job has been blocked for 1h 10m 0s. Its scope is s. See "An order key is stuck" in
+                docs/operations/runbook.md.
+      - {eval_time: 77m, alertname: InsiOrderKeyStuck, exp_alerts: []}

@@ -294,20 +294,18 @@ def test_a_transaction_has_every_call_with_the_body_of_its_path(operations, docu
 
 def test_the_reference_has_the_same_errors(operations):
     types, reasons = {("405", "METHOD_NOT_ALLOWED")}, set()  # no operation has a wrong method
+    documented = {(row[0], row[1].strip("`")) for row in table("http.md", "error_type", "reason")}
     for operation in operations.values():
         for status, response in operation["responses"].items():
             schema = openapi.json_schema(response)
             names = openapi.choices(schema, "error_type")
             types |= {(status, name) for name in names}
-            reasons |= {
-                (name, reason)
-                for name in names & {"CONFLICT", "NOT_FOUND"}
-                for reason in openapi.choices(schema, "reason")
-            }
+            for reason in openapi.choices(schema, "reason"):  # it belongs to one of the types
+                [pair] = {(name, reason) for name in names} & documented
+                reasons.add(pair)
     rows = table("http.md", "status", "error_type")
     assert types == {(row[0], name) for row in rows for name in row[1].split(", ")}
-    rows = table("http.md", "error_type", "reason")
-    assert reasons == {(row[0], row[1].strip("`")) for row in rows}
+    assert reasons == documented
 
 
 def reference_calls():

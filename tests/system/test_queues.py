@@ -54,6 +54,7 @@ def test_items_come_out_in_the_order_in_which_they_came_in(queue):
 
 def test_length_and_peek_change_nothing(queue):
     empty = {"key": "q", "length": 0, "leased": 0, "delayed": 0, "blocked": 0, "oldest": 0, "paused": False}
+    empty["oldest_blocked"] = 0
     assert expect(queue.queue_length("q"), 200).json == empty
     expect(queue.queue_peek("q"), 404, "QUEUE_EMPTY")
     expect(queue.push("q", "first"), 200)

@@ -63,6 +63,7 @@ void call_queues_push(struct request *request);
 void call_queues_pushed(struct request *request, const struct inflight_outcome *outcome);
 void call_queues_pop(struct request *request);
 void call_queues_popped(struct request *request, const struct inflight_outcome *outcome);
+void call_queues_not_popped(struct request *request, const struct inflight_outcome *outcome);
 
 /* leases.c */
 void call_leases_settle(struct request *request); /* ack, extend */

@@ -11,8 +11,10 @@
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/params.h"
+#include "shm/queue_keyed.h"
 
 #define JOBS_NEXT_PARTS 3 /* "next" is the state, and the two numbers of a queue_place */
+#define JOBS_NEXT_KEYED (QUEUE_BLOCKED + 1) /* with an order key, the state is this plus a stage */
 #define JOBS_NEXT_TEXT_BYTES 64
 
 static const char *const jobs_states[] = {[QUEUE_READY] = "ready",
@@ -27,7 +29,8 @@ struct jobs_list {
     struct request *request;
     enum queue_state state;
     struct queue_place place;
-    struct job_id only; /* .queue is 0 unless the query has "job" */
+    struct queue_keyed keyed; /* .order_key is empty unless the query has one */
+    struct job_id only;       /* .queue is 0 unless the query has "job" */
     uint64_t max_bytes;
     uint64_t now_ms;
     bool has_value; /* the first value of the page was written */
@@ -48,19 +51,41 @@ static bool jobs_take_state(struct request *request, enum queue_state *out)
     return false;
 }
 
-static bool jobs_take_after(struct request *request, enum queue_state state,
-                            struct queue_place *out)
+static bool jobs_take_after(struct jobs_list *list, struct request *request)
 {
+    const bool is_keyed = list->keyed.order_key.len > 0;
     uint64_t parts[JOBS_NEXT_PARTS];
     struct slice text;
     if (!query_find(&request->query, "after", &text) || text.len == 0)
         return true;
-    if (params_parse_numbers(text, parts, JOBS_NEXT_PARTS) && parts[0] == state) {
-        *out = (struct queue_place){parts[1], parts[2]};
+    if (params_parse_numbers(text, parts, JOBS_NEXT_PARTS) &&
+        (is_keyed ? parts[0] >= JOBS_NEXT_KEYED : parts[0] == list->state)) {
+        list->place = list->keyed.place = (struct queue_place){parts[1], parts[2]};
+        list->keyed.stage = parts[0] - JOBS_NEXT_KEYED;
         return true;
     }
     request_refuse(request, REPLY_BAD_REQUEST,
-                   "'after' must be the 'next' of a page with the same 'state'");
+                   "'after' must be the 'next' of a page with the same 'state' and 'order_key'");
+    return false;
+}
+
+/* Earlier releases ignored the parameter, so only a strict request is refused for an empty one. */
+static bool jobs_take_order_key(struct jobs_list *list, struct request *request)
+{
+    struct slice *order_key = &list->keyed.order_key, other;
+    if (!query_find(&request->query, "order_key", order_key) ||
+        (order_key->len == 0 && !request->is_strict))
+        return true;
+    list->keyed.states = query_find(&request->query, "state", &other) ? 1u << list->state : ~0u;
+    if (order_key->len == 0 || order_key->len > LIMIT_KEY_BYTES)
+        request_refuse(request, REPLY_BAD_REQUEST, "'order_key' must have 1 to 480 bytes");
+    else if (list->only.queue != 0)
+        request_refuse(request, REPLY_BAD_REQUEST, "use 'job' without 'order_key'");
+    else if (board_level(request->shared->board) < QUEUE_INSIGHT_LEVEL)
+        request_refuse(request, REPLY_UPGRADE_PENDING,
+                       "some nodes cannot list by 'order_key' yet: upgrade them");
+    else
+        return true;
     return false;
 }
 
@@ -84,7 +109,7 @@ static bool jobs_take_query(struct jobs_list *list, struct request *request)
     struct slice unused;
     list->page.with_values = true;
     return jobs_take_only(request, &list->only) && jobs_take_state(request, &list->state) &&
-           jobs_take_after(request, list->state, &list->place) &&
+           jobs_take_order_key(list, request) && jobs_take_after(list, request) &&
            params_number(request, "max_bytes", INT64_MAX, 0, INT64_MAX, &list->max_bytes) &&
            (!query_find(&request->query, "values", &unused) ||
             params_flag(request, "values", &list->page.with_values));
@@ -122,7 +147,7 @@ static bool jobs_list_one(const struct queue_job *job, void *arg)
         return false;
     json_open_object(out, NULL);
     queues_put_job(out, &item->job);
-    if (list->only.queue != 0)
+    if (list->only.queue != 0 || list->keyed.order_key.len > 0)
         json_put_text(out, "state", jobs_states[job->state]);
     if (shows_value && !jobs_put_value(list, item))
         return false;
@@ -139,6 +164,10 @@ static bool jobs_list_one(const struct queue_job *job, void *arg)
         jobs_put_span(out, "due", list->now_ms, job->until_ms);
     if (job->since_ms != 0)
         jobs_put_span(out, "held", job->since_ms, list->now_ms);
+    if (job->state == QUEUE_LEASED && item->consumer.len > 0)
+        json_put_string(out, "consumer", item->consumer);
+    if (item->suspect_ms != 0)
+        json_put_bool(out, "suspect", true);
     if (error.len > 0)
         json_put_string(out, "error", error);
     if (item->from.len > 0 && slice_begins_with(item->from, auth_prefix(&list->request->who)))
@@ -160,11 +189,17 @@ static int jobs_list_only(struct jobs_list *list, struct map *map, MDB_txn *txn,
 static int jobs_list_state(struct jobs_list *list, struct map *map, MDB_txn *txn,
                            const struct queue_view *queue)
 {
+    const bool is_keyed = list->keyed.order_key.len > 0;
+    const struct queue_place *place = is_keyed ? &list->keyed.place : &list->place;
+    bool *has_more = &list->page.has_more;
     char next[JOBS_NEXT_TEXT_BYTES];
-    int error = queue_scan_items(map, txn, queue, list->state, &list->place, jobs_list_one, list,
-                                 &list->page.has_more);
-    snprintf(next, sizeof(next), "%u-%" PRIu64 "-%" PRIu64, (unsigned)list->state,
-             list->place.time_ms, list->place.number);
+    int error = is_keyed
+                    ? queue_keyed_scan(map, txn, queue, &list->keyed, jobs_list_one, list, has_more)
+                    : queue_scan_items(map, txn, queue, list->state, &list->place, jobs_list_one,
+                                       list, has_more);
+    snprintf(next, sizeof(next), "%" PRIu64 "-%" PRIu64 "-%" PRIu64,
+             is_keyed ? JOBS_NEXT_KEYED + list->keyed.stage : list->state, place->time_ms,
+             place->number);
     page_note_last(&list->page, slice_text(next));
     return error;
 }

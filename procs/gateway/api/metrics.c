@@ -420,6 +420,7 @@ static void metrics_print_quotas(struct buf *out, const struct request_shared *s
 enum metrics_queue_family {
     METRICS_QUEUE_ITEMS,
     METRICS_QUEUE_OLDEST,
+    METRICS_QUEUE_OLDEST_BLOCKED,
     METRICS_QUEUE_HELD,
     METRICS_QUEUE_PAUSED,
     METRICS_QUEUE_DEAD,
@@ -432,6 +433,8 @@ static const struct {
     [METRICS_QUEUE_ITEMS] = {"queue_items", "Items of a queue by state."},
     [METRICS_QUEUE_OLDEST] = {"queue_oldest_seconds",
                               "How long the first ready item of any priority has been ready."},
+    [METRICS_QUEUE_OLDEST_BLOCKED] = {"queue_oldest_blocked_seconds",
+                                      "How long the first blocked item has been blocked."},
     [METRICS_QUEUE_HELD] = {"queue_held_seconds",
                             "The longest time for which a consumer has held a lease."},
     [METRICS_QUEUE_PAUSED] = {"queue_paused", "1 if the queue is paused."},
@@ -522,6 +525,8 @@ static bool metrics_print_queue(struct slice key, const struct queue_view *queue
     end = metrics_add_label(end, "queue", key);
     if (state.knows_oldest)
         metrics_queue_seconds(walk, METRICS_QUEUE_OLDEST, labels, state.oldest_ms);
+    if (state.knows_oldest_blocked)
+        metrics_queue_seconds(walk, METRICS_QUEUE_OLDEST_BLOCKED, labels, state.oldest_blocked_ms);
     if (state.knows_oldest && board_level(walk->shared->board) >= LEASES_HELD_LEVEL)
         walk->error = metrics_print_held(walk, queue, labels);
     metrics_queue_line(walk, METRICS_QUEUE_PAUSED, labels, state.is_paused);

@@ -201,7 +201,7 @@ components:
       properties:
         error_type: {type: string, description: For programs. Each response lists its types.}
         message: {type: string, description: For people. It may change.}
-        reason: {type: string, description: The cause of a CONFLICT or NOT_FOUND., x-since: 0.4.0}
+        reason: {type: string, description: 'The cause, if the type has several.', x-since: 0.4.0}
         call: {<<: *Count, description: 'The refused call of a transaction, counted from 0.',
                x-since: 0.3.0}
         index: {<<: *Count, description: The state in which `/get` found nothing., x-since: 0.2.0}
@@ -429,9 +429,10 @@ components:
       content: {application/json: {schema: {title: NoQueueError, allOf: [*Error], properties: {
         error_type: {enum: [QUEUE_NOT_FOUND]}}}}}
     NoItem: &NoItem
-      description: The queue does not exist, or is empty.
+      description: The queue does not exist, or has no item for this call.
       content: {application/json: {schema: {title: NoItemError, allOf: [*Error], properties: {
-        error_type: {enum: [QUEUE_NOT_FOUND, QUEUE_EMPTY]}}}}}
+        error_type: {enum: [QUEUE_NOT_FOUND, QUEUE_EMPTY]},
+        reason: {enum: [paused, max_leased, blocked]}}}}}
     Exists: &Exists
       description: The key exists. For API keys, the scope has other keys or the key 100 aliases.
       content: {application/json: {schema: {title: ExistsError, allOf: [*Error], properties: {
@@ -502,9 +503,9 @@ components:
       content: {application/json: {schema: {title: UnavailableError, allOf: [*Error], properties: {
         error_type: {enum: [NO_LEADER, OUTCOME_UNKNOWN, UPGRADE_PENDING, TOO_MANY_SESSIONS]}}}}}
     Full: &Full
-      description: The scope or a node has reached its limit. Nothing was written.
+      description: The scope, a queue or a node has reached its limit. Nothing was written.
       content: {application/json: {schema: {title: FullError, allOf: [*Error], properties: {
-        error_type: {enum: [QUOTA_EXCEEDED, STORAGE_FULL]}}}}}
+        error_type: {enum: [QUOTA_EXCEEDED, STORAGE_FULL]}, reason: {enum: [max_length]}}}}}
 
 x-templates:
   # Operations. A call of another shape or release replaces `parameters`, `security` or `x-since`.
@@ -1263,6 +1264,10 @@ paths:
                                      description: How many jobs may be leased at a time.}
                         order_by_topic: {type: boolean, x-since: 0.7.0,
                                          description: An event's topic is its job's order key.}
+                        max_length: {<<: *Count, x-since: 0.8.0,
+                                     description: A push beyond this many jobs gets 507.}
+                        expire_after: {<<: *Seconds, maximum: 34560000, x-since: 0.8.0,
+                                       description: How long a job may wait. 0 or at least 1.}
                   properties:
                     paused: &paused {type: boolean, description: Pops find a paused queue empty.,
                                      x-since: 0.4.0}
@@ -1347,6 +1352,9 @@ paths:
                 wait: *Wait
                 lease: *Lease
                 count: {type: integer, minimum: 1, maximum: 1000, x-since: 0.2.0}
+                consumer: &consumer
+                  {type: string, minLength: 1, maxLength: 128, x-since: 0.8.0,
+                   description: The name of a worker. It holds one suspect at a time.}
       responses:
         <<: *write_results
         '200':
@@ -1367,7 +1375,9 @@ paths:
                                 {value: *Value, encoding: *Encoding, index: *Index, id: *LeaseId,
                                  job: *Job, attempt: {<<: *Count, x-since: 0.2.0},
                                  lease: {<<: *Seconds, x-since: 0.2.0}, priority: *Priority,
-                                 order_key: *OrderKey}
+                                 order_key: *OrderKey,
+                                 suspect: &suspect {type: boolean, x-since: 0.8.0,
+                                                    description: It may have killed a consumer.}}
                 properties: &popped
                   items: {type: array, items: *PoppedItem, description: If the pop has `count`.,
                           x-since: 0.2.0}
@@ -1551,6 +1561,13 @@ paths:
           schema: *Job
         - *Consistency
         - *Prefer
+        - name: order_key
+          in: query
+          description: >-
+            Only the jobs of this key, the holder first. They are in any state unless `state` is
+            sent. Older releases ignore it, unless the request is strict.
+          schema: *OrderKey
+          x-since: 0.8.0
       responses:
         <<: *errors
         '200':
@@ -1569,7 +1586,7 @@ paths:
                       required: [bytes, attempts]
                       properties:
                         job: *Job
-                        state: {<<: *JobState, description: Only if the query has `job`.}
+                        state: {<<: *JobState, description: Only with `job` or `order_key`.}
                         value: *Value
                         encoding: *Encoding
                         bytes: {<<: *Count, description: The size of the value.}
@@ -1580,6 +1597,8 @@ paths:
                         age: {<<: *Seconds, description: Since the push.}
                         due: {<<: *Seconds, description: Until the lease or delay ends.}
                         held: {<<: *Seconds, description: Since the lease began., x-since: 0.5.0}
+                        consumer: *consumer
+                        suspect: *suspect
                         error: {type: string, description: Why the last attempt failed.}
                         from: {<<: *Key, description: The queue that a dead letter came from.}
         '404': *NoQueue
@@ -1607,6 +1626,8 @@ paths:
                   blocked: {<<: *Count, x-since: 0.7.0}
                   oldest: {<<: *Seconds, description: The longest wait in any priority.,
                            x-since: 0.4.0}
+                  oldest_blocked: {<<: *Seconds, description: The wait of the first blocked item.,
+                                   x-since: 0.8.0}
                   paused: *paused
         '404': *NoQueue
   /queue/peek:
@@ -1934,7 +1955,8 @@ paths:
         '404':
           description: A call needs a cache entry, a queue or an item that does not exist.
           content: {application/json: {schema: {title: MissingError, allOf: [*Error], properties: {
-            error_type: {enum: [NOT_FOUND, QUEUE_NOT_FOUND, QUEUE_EMPTY]}, reason: {enum: [key]}}}}}
+            error_type: {enum: [NOT_FOUND, QUEUE_NOT_FOUND, QUEUE_EMPTY]},
+            reason: {enum: [key, paused, max_leased, blocked]}}}}}
         '409':
           description: A check or a call was refused.
           content: {application/json: {schema: {title: RefusedError, allOf: [*Error], properties: {

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/bytes.h"
+#include "base/check.h"
 #include "base/error.h"
 #include "base/version.h"
 #include "ipc/command.h"
@@ -20,8 +21,10 @@
 #include "shm/queue_items.h"
 #include "shm/volatile.h"
 
-#define QUEUES_COUNTS_BYTES 24 /* counts in QUEUE_LENGTH's detail: all of it below level 3 */
-#define QUEUES_BLOCKED_AT 33   /* in that detail, from level 6 on */
+#define QUEUES_EXPIRE_LEAST_MS 1000
+#define QUEUES_COUNTS_BYTES 24      /* counts in QUEUE_LENGTH's detail: all of it below level 3 */
+#define QUEUES_BLOCKED_AT 33        /* in that detail, from level 6 on */
+#define QUEUES_OLDEST_BLOCKED_AT 41 /* and from level 7 on */
 
 /* ---- reads ---- */
 
@@ -50,10 +53,23 @@ uint64_t queues_item_version(const struct queue_item *item)
     return item->index << 32 ^ item->number;
 }
 
+static int queues_measure_oldest(const struct board *board, struct map *map, MDB_txn *txn,
+                                 const struct queue_view *queue, enum queue_state state,
+                                 uint64_t *out_ms, bool *is_known)
+{
+    const uint64_t now_ms = board_cluster_time_ms(board);
+    struct queue_job oldest;
+    uint64_t since_ms;
+    int error = queue_find_oldest(map, txn, queue, state, &oldest, &since_ms);
+    *is_known =
+        since_ms != 0 || (state == QUEUE_READY ? queue->head == queue->tail : queue->blocked == 0);
+    *out_ms = since_ms != 0 && since_ms < now_ms ? now_ms - since_ms : 0;
+    return error;
+}
+
 int queues_measure(const struct board *board, struct map *map, MDB_txn *txn,
                    const struct queue_view *queue, struct queues_state *out)
 {
-    uint64_t since_ms;
     *out = (struct queues_state){.ready = queue->tail - queue->head,
                                  .leased = queue->leased,
                                  .delayed = queue->delayed,
@@ -61,13 +77,11 @@ int queues_measure(const struct board *board, struct map *map, MDB_txn *txn,
                                  .is_paused = queue->is_paused};
     if (board_level(board) < JOB_ID_LEVEL || !board_has_cluster_time(board))
         return 0;
-    int error = queue_ready_since(map, txn, queue, &since_ms);
-    if (error != 0)
-        return error;
-    const uint64_t now_ms = board_cluster_time_ms(board);
-    out->knows_oldest = since_ms != 0 || out->ready == 0;
-    out->oldest_ms = since_ms != 0 && since_ms < now_ms ? now_ms - since_ms : 0;
-    return 0;
+    int error = queues_measure_oldest(board, map, txn, queue, QUEUE_READY, &out->oldest_ms,
+                                      &out->knows_oldest);
+    return error != 0 ? error
+                      : queues_measure_oldest(board, map, txn, queue, QUEUE_BLOCKED,
+                                              &out->oldest_blocked_ms, &out->knows_oldest_blocked);
 }
 
 int queues_count_dead(struct map *map, MDB_txn *txn, const struct scope *scope,
@@ -88,6 +102,8 @@ static void queues_put_state(struct buf *out, const struct queues_state *state)
     json_put_uint(out, "blocked", state->blocked);
     if (state->knows_oldest)
         json_put_seconds(out, "oldest", state->oldest_ms);
+    if (state->knows_oldest_blocked)
+        json_put_seconds(out, "oldest_blocked", state->oldest_blocked_ms);
     json_put_bool(out, "paused", state->is_paused);
 }
 
@@ -129,6 +145,11 @@ void call_queues_measured(struct request *request, const struct inflight_outcome
     }
     if (outcome->detail.len > QUEUES_BLOCKED_AT)
         state.blocked = bytes_get_u64(numbers + QUEUES_BLOCKED_AT);
+    state.knows_oldest_blocked = state.knows_oldest && state.blocked == 0;
+    if (outcome->detail.len > QUEUES_OLDEST_BLOCKED_AT) {
+        state.oldest_blocked_ms = bytes_get_u64(numbers + QUEUES_OLDEST_BLOCKED_AT);
+        state.knows_oldest_blocked = true;
+    }
     queues_answer_length(request, request->write.key, &state);
 }
 
@@ -159,6 +180,10 @@ static void queues_put_members(struct buf *out, const void *item)
         json_put_uint(out, "max_attempts", queue->max_attempts);
     if (queue->max_leased > 0)
         json_put_uint(out, "max_leased", queue->max_leased);
+    if (queue->max_length > 0)
+        json_put_uint(out, "max_length", queue->max_length);
+    if (queue->expire_ms > 0)
+        json_put_seconds(out, "expire_after", queue->expire_ms);
     if (queue->order_by_topic)
         json_put_bool(out, "order_by_topic", true);
     consumer_groups_put_topics(out, listed->who, listed->topics);
@@ -208,31 +233,42 @@ static void queues_answer_item(struct request *request, struct slice key, struct
     response_ok(request);
 }
 
-static bool queues_take_first(const struct queue_job *job, void *arg)
+static void queues_refuse_empty(struct request *request, enum queue_lack lack)
 {
-    *(struct queue_item *)arg = job->item;
-    return false;
+    static const struct {
+        enum reply_error error;
+        const char *message;
+    } refusals[] = {
+        [QUEUE_LACK_UNKNOWN] = {REPLY_QUEUE_EMPTY, "no job was available"},
+        [QUEUE_LACK_EMPTY] = {REPLY_QUEUE_EMPTY, "the queue is empty"},
+        [QUEUE_LACK_LATER] = {REPLY_QUEUE_EMPTY, "no job is ready: all are leased or delayed"},
+        [QUEUE_LACK_PAUSED] = {REPLY_QUEUE_EMPTY_PAUSED, "the queue is paused"},
+        [QUEUE_LACK_MAX_LEASED] = {REPLY_QUEUE_EMPTY_MAX_LEASED,
+                                   "jobs are ready, but the queue has reached its max_leased"},
+        [QUEUE_LACK_BLOCKED] = {REPLY_QUEUE_EMPTY_BLOCKED,
+                                "no job is ready: some are blocked behind their order keys"},
+        [QUEUE_LACK_SUSPECTS] = {REPLY_QUEUE_EMPTY,
+                                 "only suspects are ready, and a consumer gets one at a time"}};
+    CHECK(lack < sizeof(refusals) / sizeof(refusals[0]));
+    request_refuse(request, refusals[lack].error, refusals[lack].message);
 }
 
 int call_queues_peek(struct request *request, struct map *map, MDB_txn *txn)
 {
     struct queue_view queue;
-    struct queue_place place = {0};
-    struct queue_item first;
+    struct queue_job first;
     bool found;
     int error = queues_find(request, map, txn, &queue, &found);
     if (!found)
         return error;
-    error =
-        queue_scan_items(map, txn, &queue, QUEUE_READY, &place, queues_take_first, &first, &found);
-    if (error != 0)
-        return error;
-    if (found && !queue.is_paused)
-        queues_answer_item(request, queue.key, first.data, queues_item_version(&first));
-    else
-        request_refuse_about(request, REPLY_QUEUE_EMPTY, "queue '", queue.key,
-                             queue.is_paused ? "' is paused" : "' is empty");
-    return 0;
+    if (!queue_can_pop(&queue)) {
+        queues_refuse_empty(request, queue_lack(&queue));
+        return 0;
+    }
+    error = queue_find_first(map, txn, &queue, &first);
+    if (error == 0)
+        queues_answer_item(request, queue.key, first.item.data, queues_item_version(&first.item));
+    return error == E_NOT_FOUND ? E_CORRUPT : error;
 }
 
 void call_queues_peeked(struct request *request, const struct inflight_outcome *outcome)
@@ -263,33 +299,77 @@ static bool queues_take_flags(struct request *request, struct command *command)
 /* Like params_find_added, for a setting that the unset value of its kind removes. Below its level
  * there is nothing to remove. */
 static const struct json_value *queues_find_setting(struct request *request, const char *name,
-                                                    enum json_kind kind)
+                                                    enum json_kind kind, uint32_t level)
 {
     const struct json_value *value = json_find(request_object(request), name);
-    if (json_is(value, kind) && write_takes_hint(request, ORDER_KEYS_LEVEL))
-        return value;
-    return params_find_added(request, request_object(request), name);
+    if (!json_is(value, kind) || !write_takes_hint(request, level))
+        value = params_find_added(request, request_object(request), name);
+    if (value != NULL)
+        request_need_level(request, level);
+    return value;
 }
 
-/* "order_by_topic" and "max_leased" */
-static bool queues_take_concurrency(struct request *request, struct command *command)
+/* Takes a limit of up to `most`, if it is named. 0 becomes `none`, which removes the limit. */
+static bool queues_take_limit(struct request *request, const char *name, uint32_t level,
+                              uint64_t most, uint64_t none, uint64_t *out)
+{
+    char range[64];
+    const struct json_value *limit = queues_find_setting(request, name, JSON_KIND_INTEGER, level);
+    if (limit == NULL)
+        return true;
+    if (json_is(limit, JSON_KIND_INTEGER) && (uint64_t)limit->integer <= most) {
+        *out = limit->integer > 0 ? (uint64_t)limit->integer : none;
+        return true;
+    }
+    snprintf(range, sizeof(range), "' must be an integer from 0 to %llu", (unsigned long long)most);
+    if (!params_refuse_quoted(request, limit, name, "a number"))
+        request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name), range);
+    return false;
+}
+
+static bool queues_take_expiry(struct request *request, uint64_t *out_ms)
+{
+    static const struct params_seconds wanted = {"expire_after", "the limit", 0,
+                                                 LIMIT_QUEUE_EXPIRE_MS, REPLY_BAD_REQUEST};
+    if (queues_find_setting(request, wanted.name, JSON_KIND_INTEGER, QUEUE_BOUNDS_LEVEL) == NULL)
+        return true;
+    if (!params_seconds(request, request_object(request), &wanted, out_ms))
+        return false;
+    if (*out_ms == 0)
+        *out_ms = QUEUE_EXPIRE_NEVER;
+    if (*out_ms < QUEUES_EXPIRE_LEAST_MS)
+        request_refuse(request, REPLY_BAD_REQUEST,
+                       "'expire_after' must be at least 1 second, or 0 for never");
+    return *out_ms >= QUEUES_EXPIRE_LEAST_MS;
+}
+
+/* The settings that only QUEUE_NEW_OPTIONS has. */
+static bool queues_take_settings(struct request *request, struct command *command)
 {
     bool is_on;
-    if (queues_find_setting(request, "order_by_topic", JSON_KIND_FALSE) != NULL) {
+    if (queues_find_setting(request, "order_by_topic", JSON_KIND_FALSE, ORDER_KEYS_LEVEL) != NULL) {
         if (!params_bool(request, request_object(request), "order_by_topic", &is_on))
             return false;
         command->order_by_topic = is_on ? COMMAND_SWITCH_ON : COMMAND_SWITCH_OFF;
     }
-    const struct json_value *most = queues_find_setting(request, "max_leased", JSON_KIND_INTEGER);
-    if (most == NULL)
+    return queues_take_limit(request, "max_leased", ORDER_KEYS_LEVEL, LIMIT_QUEUE_LEASED,
+                             QUEUE_LEASED_ANY, &command->max_leased) &&
+           queues_take_limit(request, "max_length", QUEUE_BOUNDS_LEVEL, INT64_MAX, QUEUE_LENGTH_ANY,
+                             &command->max_length) &&
+           queues_take_expiry(request, &command->expire_ms);
+}
+
+/* These calls concern all keys, but their client may believe that it has selected one. */
+static bool queues_check_no_order_key(struct request *request)
+{
+    const bool has_query = request->call == NULL && request->http->input.query_at != SIZE_MAX;
+    struct slice text;
+    if (params_find_added(request, request_object(request), "order_key") == NULL &&
+        !(has_query && query_find(&request->query, "order_key", &text) && text.len > 0))
         return true;
-    if (json_is(most, JSON_KIND_INTEGER) && (uint64_t)most->integer <= LIMIT_QUEUE_LEASED) {
-        command->max_leased = most->integer > 0 ? (uint64_t)most->integer : QUEUE_LEASED_ANY;
-        return true;
-    }
-    if (!params_refuse_quoted(request, most, "max_leased", "a number"))
-        request_refuse(request, REPLY_BAD_REQUEST,
-                       "'max_leased' must be an integer from 0 to 1000000");
+    request_refuse(
+        request, REPLY_BAD_REQUEST,
+        "this call takes no 'order_key', and concerns all keys; /queue/items lists one key's jobs");
     return false;
 }
 
@@ -298,7 +378,7 @@ void call_queues_new(struct request *request)
 {
     struct command command;
     if (!write_take(request, &command) || !queues_take_flags(request, &command) ||
-        !queues_take_concurrency(request, &command))
+        !queues_take_settings(request, &command) || !queues_check_no_order_key(request))
         return;
     bool is_limited = command.max_attempts > 0 && command.max_attempts != QUEUE_ATTEMPTS_KEPT;
     if (is_limited && command.dead.len == 0) {
@@ -310,7 +390,8 @@ void call_queues_new(struct request *request)
         request_refuse(request, REPLY_BAD_REQUEST, "'dead' must be another queue than 'key'");
         return;
     }
-    if (command.max_leased != 0 || command.order_by_topic != COMMAND_SWITCH_KEPT)
+    if ((command.max_leased | command.max_length | command.expire_ms) != 0 ||
+        command.order_by_topic != COMMAND_SWITCH_KEPT)
         command.operation = COMMAND_QUEUE_NEW_OPTIONS;
     else if (command.follows_up && write_takes_hint(request, ADMISSION_LEVEL) &&
              !command.must_exist)
@@ -327,13 +408,15 @@ void call_queues_new(struct request *request)
 }
 
 /* A name gives access to nothing, so it need not have the token's prefix. */
-static bool queues_take_name(struct request *request, const char *field, struct slice *out)
+static bool queues_take_name(struct request *request, const char *field, size_t most,
+                             struct slice *out)
 {
+    char after[64];
     const struct json_value *name = params_find_added(request, request_object(request), field);
-    if (name == NULL || (json_text(name, out) && out->len > 0 && out->len <= LIMIT_KEY_BYTES))
+    if (name == NULL || (json_text(name, out) && out->len > 0 && out->len <= most))
         return true;
-    request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(field),
-                         "' must be a name: a string of 1 to 480 bytes");
+    snprintf(after, sizeof(after), "' must be a name: a string of 1 to %zu bytes", most);
+    request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(field), after);
     return false;
 }
 
@@ -350,8 +433,8 @@ static bool queues_take_options(struct request *request, struct command *command
                            "'priority' must be an integer from -9 to 9");
         return false;
     }
-    return queues_take_name(request, "unique", &command->unique) &&
-           queues_take_name(request, "order_key", &command->order_key);
+    return queues_take_name(request, "unique", LIMIT_KEY_BYTES, &command->unique) &&
+           queues_take_name(request, "order_key", LIMIT_KEY_BYTES, &command->order_key);
 }
 
 void call_queues_push(struct request *request)
@@ -407,14 +490,18 @@ void call_queues_pushed(struct request *request, const struct inflight_outcome *
  * stopping process does not let the request wait. */
 void call_queues_pop(struct request *request)
 {
+    const struct board *board = request->shared->board;
     struct command command;
-    if (!write_take(request, &command))
+    if (!write_take(request, &command) || !queues_check_no_order_key(request))
+        return;
+    if ((!board_knows_level(board) || board_level(board) >= SUSPECTS_LEVEL) &&
+        !queues_take_name(request, "consumer", LIMIT_CONSUMER_BYTES, &command.consumer))
         return;
     const struct json_value *body = request_object(request);
     request->write.is_list = json_find(body, "count") != NULL;
-    bool is_new =
-        request->call != NULL || request->write.is_list || json_find(body, "lease") != NULL;
-    if (!is_new && board_level(request->shared->board) < command_level(COMMAND_QUEUE_TAKE))
+    bool is_new = request->call != NULL || command.consumer.len > 0 || request->write.is_list ||
+                  json_find(body, "lease") != NULL;
+    if (!is_new && board_level(board) < command_level(COMMAND_QUEUE_TAKE))
         command.operation = COMMAND_QUEUE_POP;
     if (request->shared->process->stopping)
         command.wait_ms = 0;
@@ -431,6 +518,8 @@ static void queues_put_item(const struct request *request, struct buf *out,
     queues_put_priority(out, item->priority);
     if (item->order_key.len > 0)
         json_put_string(out, "order_key", item->order_key);
+    if (item->is_suspect)
+        json_put_bool(out, "suspect", true);
     if (item->lease_ms == 0)
         return;
     leases_put_id(out, "id", &item->id);
@@ -477,4 +566,36 @@ void call_queues_popped(struct request *request, const struct inflight_outcome *
         queues_put_items(request, out, outcome);
     json_end(out);
     response_ok(request);
+}
+
+struct queues_lack {
+    const struct request *request;
+    enum queue_lack lack;
+};
+
+static int queues_read_lack(struct map *map, MDB_txn *txn, void *arg)
+{
+    struct queues_lack *found = arg;
+    const struct request *request = found->request;
+    struct queue_view queue;
+    if (queue_get(txn, map_database(map, MAP_QUEUES), &request->who.scope, request->write.key,
+                  &queue) == 0)
+        found->lack = queue_lack(&queue);
+    return 0;
+}
+
+/* The result has no cause after a wait, or below level 7. Then the queue shows what it is now. */
+void call_queues_not_popped(struct request *request, const struct inflight_outcome *outcome)
+{
+    struct queues_lack found = {request, QUEUE_LACK_UNKNOWN};
+    if (outcome->error != E_QUEUE_EMPTY) {
+        request_refuse_outcome(request, outcome->error);
+        return;
+    }
+    if (outcome->detail.len > 0)
+        found.lack = *(const uint8_t *)outcome->detail.data;
+    else
+        (void)read_now(request_reads(request->shared, PROC_CACHEQ), READ_STALE, 0, queues_read_lack,
+                       &found);
+    queues_refuse_empty(request, found.lack);
 }

@@ -13,8 +13,9 @@ void queues_refuse_missing(struct request *request, struct slice key);
 
 struct queues_state {
     uint64_t ready, leased, delayed, blocked;
-    uint64_t oldest_ms; /* as queue_ready_since (shm/queue_items.h) finds it; 0: none is ready */
-    bool knows_oldest;  /* not below level 3, and not before the node knows cluster time */
+    uint64_t oldest_ms, oldest_blocked_ms; /* as queue_find_oldest finds them; 0: there is none */
+    bool knows_oldest;         /* not below level 3, and not before the node knows cluster time */
+    bool knows_oldest_blocked; /* the same with level 7, if any item is blocked */
     bool is_paused;
 };
 int queues_measure(const struct board *board, struct map *map, MDB_txn *txn,

@@ -58,6 +58,10 @@
     X(CONFLICT, REPLACED, "replaced")                                                              \
     X(CONFLICT, NO_DEAD, "no_dead")                                                                \
     X(CONFLICT, CLUSTER, "cluster")                                                                \
+    X(QUEUE_EMPTY, PAUSED, "paused")                                                               \
+    X(QUEUE_EMPTY, MAX_LEASED, "max_leased")                                                       \
+    X(QUEUE_EMPTY, BLOCKED, "blocked")                                                             \
+    X(QUOTA_EXCEEDED, MAX_LENGTH, "max_length")                                                    \
     X(NOT_FOUND, KEY, "key")                                                                       \
     X(NOT_FOUND, PATH, "path")
 

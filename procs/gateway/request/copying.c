@@ -59,7 +59,7 @@ static int copying_measure_first(struct map *map, MDB_txn *txn, void *arg)
     struct queue_view queue;
     struct value_view item;
     if (copying_find_queue(map, txn, measure->command, &queue) &&
-        queue_peek(txn, map_database(map, MAP_ITEMS), &queue, &item) == 0)
+        queue_peek(map, txn, &queue, &item) == 0)
         measure->bytes = item.data.len;
     return 0;
 }

@@ -87,6 +87,8 @@ void take_propose(struct request *request, const struct command *wanted)
         request->idempotency_key = NULL; /* the command has the key, and needs no wrapper */
         request->write.has_slot = false;
     }
+    if (command.consumer.len > 0)
+        command.operation = COMMAND_QUEUE_TAKE_OPTIONS;
     request->write.key = command.key;
     request->write.take_operation = command.operation;
     request->write.gives_back = command.operation == COMMAND_LOCK_ACQUIRE_IDEMPOTENT

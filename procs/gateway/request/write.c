@@ -362,6 +362,11 @@ void write_answer(struct request *request, const struct inflight_outcome *outcom
 
 static void write_refuse_quota(struct request *request, struct slice limit)
 {
+    if (slice_equal(limit, slice_text(QUEUE_MAX_LENGTH_NAME))) { /* it may be a consumer group */
+        request_refuse(request, REPLY_QUOTA_EXCEEDED_MAX_LENGTH,
+                       "a queue has reached its max_length; nothing was written");
+        return;
+    }
     metric_add(&metrics->quota_refused_writes_total, 1);
     request_refuse_about(request, REPLY_QUOTA_EXCEEDED, "the write would exceed the scope's ",
                          limit, "; nothing was written; see GET /limits");

@@ -237,10 +237,14 @@ static int applier_raise(struct applier *applier, uint32_t level, uint64_t stamp
     if (level <= applier->level)
         return 0;
     const bool begins_jobs = applier->level < JOB_ID_LEVEL && level >= JOB_ID_LEVEL;
+    const bool begins_insight =
+        applier->level < QUEUE_INSIGHT_LEVEL && level >= QUEUE_INSIGHT_LEVEL;
     applier->level = level;
     int error = map_meta_put(applier->map, applier->txn, applier_meta_level, level);
     if (error == 0 && begins_jobs)
         error = map_meta_put(applier->map, applier->txn, MAP_META_RAISED, stamp_ms);
+    if (error == 0 && begins_insight)
+        error = map_meta_put(applier->map, applier->txn, MAP_META_RAISED_7, stamp_ms);
     if (error != 0 || level < command_level(COMMAND_QUOTA_COUNT))
         return error;
     return usage_count(&applier->usage, applier->txn);

@@ -381,7 +381,7 @@ const char *peek(const char *key)
     caching_commit();
     cr_assert_eq(map_write_begin(map, &txn), 0);
     cr_assert_eq(read_queue(txn, key, &queue), 0);
-    int error = queue_peek(txn, cacheq.items, &queue, &item);
+    int error = queue_peek(map, txn, &queue, &item);
     cr_assert(error == 0 || error == E_QUEUE_EMPTY);
     if (error == 0)
         snprintf(text, sizeof(text), "%.*s", (int)item.data.len, (const char *)item.data.data);

@@ -238,7 +238,9 @@ uint64_t ready_since(const char *key)
     struct queue_view queue;
     uint64_t since_ms;
     MDB_txn *txn = begin_reading(key, &queue);
-    cr_assert_eq(queue_ready_since(applier.map, txn, &queue, &since_ms), 0);
+    cr_assert_eq(
+        queue_find_oldest(applier.map, txn, &queue, QUEUE_READY, &(struct queue_job){0}, &since_ms),
+        0);
     end_reading();
     return since_ms;
 }

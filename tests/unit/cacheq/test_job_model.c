@@ -639,7 +639,8 @@ static void compare_queue(unsigned number)
     EXPECT(queue.tail - queue.head == counts[QUEUE_READY] && queue.leased == counts[QUEUE_LEASED] &&
            queue.delayed == counts[QUEUE_DELAYED]);
     EXPECT(queue.waiters == queues[number].waiters && queue.is_paused == queues[number].is_paused);
-    EXPECT(queue_ready_since(applier.map, txn, &queue, &since_ms) == 0);
+    EXPECT(queue_find_oldest(applier.map, txn, &queue, QUEUE_READY, &(struct queue_job){0},
+                             &since_ms) == 0);
     EXPECT(since_ms == earliest_ready_ms(number));
     end_reading();
 }

@@ -119,6 +119,8 @@ static const struct {
     {COMMAND_QUEUE_PUSH_OPTIONS, 6, "96cca4" SCOPE "c4016bc40176049a010802fd03c4017504c305c4016f"},
     {COMMAND_QUEUE_NEW_OPTIONS, 6,
      "97cca5" SCOPE "c4016b0609049c01c40464656164020203c304c305170601"},
+    {COMMAND_QUEUE_TAKE_OPTIONS, 7,
+     "97cca6" SCOPE "c4016b0506079601c41068617368206f66203136206279746573021303c40163"},
     {COMMAND_LOCK_ACQUIRE, 1, "975a" SCOPE "c4016b030507c4056f776e6572"},
     {COMMAND_LOCK_RENEW, 1, "955b" SCOPE "c4016b0b03"},
     {COMMAND_LOCK_RELEASE, 1, "945c" SCOPE "c4016b0b"},
@@ -172,6 +174,7 @@ static struct command sample(enum command_operation operation)
         .priority = -3,
         .unique = slice_text("u"),
         .order_key = slice_text("o"),
+        .consumer = slice_text("c"),
         .order_by_topic = COMMAND_SWITCH_ON,
         .max_leased = 23,
         .follows_up = true,
@@ -267,6 +270,16 @@ Test(command_bytes, options_are_omitted_if_unset_and_need_known_tags_that_ascend
         cr_assert_eq(buf_append(&bytes, wrong[i], strlen(wrong[i])), 0);
         cr_assert_eq(command_decode(&command, buf_slice(&bytes)), E_BAD_COMMAND, "%zu", i);
     }
+    buf_fini(&bytes);
+}
+
+Test(command_bytes, the_bounds_of_a_queue_follow_the_options_of_level_6)
+{
+    struct command command = {COMMAND_QUEUE_NEW_OPTIONS, .key = slice_text("k"), .max_length = 24,
+                              .expire_ms = 25};
+    struct buf bytes;
+    encode(&bytes, &command);
+    expect_hex(buf_slice(&bytes), "97cca5" SCOPE "c4016b0000009407180819", "bounds");
     buf_fini(&bytes);
 }
 

@@ -134,15 +134,14 @@ Test(volatile_map, the_first_item_of_a_queue_is_at_its_head)
     put_queue("q", 3, 5);
     cr_assert_eq(find_queue("q", &queue), 0);
     cr_assert_eq(queue.tail - queue.head, 2);
-    cr_assert_eq(queue_peek(txn, map_database(map, MAP_ITEMS), &queue, &item), E_CORRUPT,
-                 "an item that has to be there");
+    cr_assert_eq(queue_peek(map, txn, &queue, &item), E_CORRUPT, "an item that has to be there");
     put(MAP_ITEMS, queue_part_key(key_bytes, 42, 3), "\5\0\0\0\0\0\0\0item", 12);
-    cr_assert_eq(queue_peek(txn, map_database(map, MAP_ITEMS), &queue, &item), 0);
+    cr_assert_eq(queue_peek(map, txn, &queue, &item), 0);
     cr_assert_eq(item.index, 5);
     cr_assert(slice_equal(item.data, slice_text("item")));
     put_queue("empty", 5, 5);
     cr_assert_eq(find_queue("empty", &queue), 0);
-    cr_assert_eq(queue_peek(txn, map_database(map, MAP_ITEMS), &queue, &item), E_QUEUE_EMPTY);
+    cr_assert_eq(queue_peek(map, txn, &queue, &item), E_QUEUE_EMPTY);
 }
 
 Test(volatile_map, queues_that_cannot_be_are_corrupt)
