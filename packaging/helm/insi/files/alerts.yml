@@ -194,25 +194,6 @@ groups:
             A job has been blocked for {{ $value | humanizeDuration }}. Its scope is
             {{ $labels.scope }}. See "An order key is stuck" in docs/operations/runbook.md.
 
-      # Blocked jobs are not ready, so InsiQueueStalled misses a key whose first job keeps failing.
-      - alert: InsiOrderKeyStuck
-        expr: >-
-          max by (job, scope, queue) (
-            insi_queue_oldest_blocked_seconds > 3600
-            and on (job, instance) (
-              insi_raft_is_leader == 1
-              or (insi_raft_has_leader == 1 unless on (job) insi_raft_is_leader == 1)
-            )
-            unless max_over_time(insi_queue_paused[10m]) == 1
-          )
-        for: 1m
-        labels: {severity: warning}
-        annotations:
-          summary: "An order key of the queue {{ $labels.queue }} of INSI is stuck"
-          description: >-
-            A job has been blocked for {{ $value | humanizeDuration }}. Its scope is
-            {{ $labels.scope }}. See "An order key is stuck" in docs/operations/runbook.md.
-
       - alert: InsiSubscribersAtLimit
         expr: >-
           insi_subscribers + insi_watchers > 0.9 * insi_subscribers_limit
