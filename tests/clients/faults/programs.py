@@ -1,5 +1,6 @@
 """The programs. Each has a tenant and a client of its own, and repeats one step in a thread."""
 
+import collections
 import contextlib
 import os
 import select
@@ -15,7 +16,7 @@ from harness import binaries
 from harness.client import Client, Dropped, expect
 from harness.wait import until
 
-from .faults import HEALTHY, LEADER
+from .faults import FIRST, HEALTHY, LEADER
 
 INSIC = os.environ.get("INSI_TEST_INSIC", binaries.INSIC)
 CALLS, STREAMS = 2, 6  # seconds that these may pause for longer than the cluster
@@ -41,12 +42,19 @@ class Program:
     goal = CALLS
     follows_leader = False
     is_idle = False  # until the fault
+    only_streams = False
 
     def __init__(self, site, library, driver=None):
         self.site, self.library, self.driver = site, library, driver
         self.token = site.cluster.create_key(repr(self), HEALTHY)
         self.api = Witness(site.cluster.nodes[HEALTHY], self.token)
-        self.db = driver and driver.connect(endpoints=site.urls, token=self.token)
+        # Where it must be at the fault. One that stops the cluster also reaches the first node.
+        self.node = site.victim
+        if site.stops_cluster:
+            self.node = LEADER if self.follows_leader else FIRST
+        begin = FIRST if self.follows_leader else self.node
+        self.urls = site.urls[begin:] + site.urls[:begin]
+        self.db = driver and driver.connect(endpoints=self.urls, token=self.token)
         self.task = None  # a call of the driver that must last
         self.steps = []  # when each began and ended
         self.error = None
@@ -83,9 +91,9 @@ class Program:
         self.steps.append((began, time.monotonic()))
 
     def warm_up(self):
-        """Works until it is at the node where it would stay, and then waits to be woken."""
+        """Works until it is at its node, and then waits to be woken."""
         self.take_step()
-        while self.follows_leader and not (self.is_at_leader() or self.awake.wait(PACE / 2)):
+        while self.follows_leader and not (self.has_arrived() or self.awake.wait(PACE / 2)):
             self.take_step()
         self.is_settled = True
         self.awake.wait()
@@ -101,8 +109,12 @@ class Program:
         key = os.urandom(8).hex()
         self.wait(lambda: self.api.post(path, body, key).status == 200, f"{path} succeeds")
 
-    def is_at_leader(self):
-        return self.site.writes_at.get(f"Bearer {self.token}") == LEADER
+    def has_arrived(self):
+        return self.site.writes_at.get(f"Bearer {self.token}") == self.node
+
+    def has_met_fault(self):
+        nodes = (FIRST, LEADER) if self.site.outage else (self.node,)
+        return any((f"Bearer {self.token}", node) in self.site.met for node in nodes)
 
     def has_continued(self, since):
         """One step could still have used a request from before the fault."""
@@ -118,6 +130,9 @@ class Cluster(Program):
 
     def step(self, number):
         self.post("/set", key="key", value=str(number))
+
+    def has_met_fault(self):
+        return True  # it does not use the proxy
 
 
 # ---- in each library
@@ -216,8 +231,55 @@ class LockHolder(Program):
         self.lock("lock.release")
 
 
+class LockTaker(Program):
+    """Its lock outlasts the test, so a grant that reaches nobody stops it."""
+
+    follows_leader = True
+    limit = 1
+
+    def acquire(self):
+        return self.db.start("lock", key="lock", ttl=600, wait=600, limit=self.limit)
+
+    def step(self, number):
+        lock = self.acquire()
+        lock.result()
+        lock("lock.release")
+
+    def judge(self):
+        answer = self.api.acquire("lock", wait=10)  # behind the copies that a node has kept
+        assert answer.status == 200, f"held by nobody: {reading.holders(self.api, 'lock')}"
+
+
+class SemaphoreWaiter(LockTaker):
+    """Holds both places, and waits for a third. So the fault meets a wait that is open."""
+
+    limit = 2
+
+    def open(self):
+        self.line = collections.deque()
+        for _ in range(self.limit):
+            self.line.append(self.acquire())
+            self.line[-1].result()
+        self.line.append(self.acquire())
+
+    def pass_on(self):
+        assert not self.line[-1].ended.is_set(), f"one holder too many: {self.line[-1].reply}"
+        self.line.popleft()("lock.release")
+        self.line[-1].result()
+
+    def step(self, number):
+        self.pass_on()
+        self.line.append(self.acquire())
+
+    def judge(self):
+        self.pass_on()
+        for lock in self.line:
+            lock("lock.release")
+        super().judge()
+
+
 class Subscriber(Program):
-    goal = STREAMS
+    goal, only_streams = STREAMS, True
 
     def open(self):
         self.task = self.db.start("subscribe", topic="news", after="0")
@@ -231,7 +293,7 @@ class Subscriber(Program):
 
 
 class Mirror(Program):
-    goal = STREAMS
+    goal, only_streams = STREAMS, True
 
     def open(self):
         self.mirror = self.db.open("mirror", prefix="cfg/")
@@ -259,6 +321,10 @@ class Schedule(Program):
         self.set_clock(number)
         self.wait(lambda: self.api.queue_length("jobs").json.get("length") == number, "it pushes")
 
+    def has_met_fault(self):
+        # A stall of all nodes may stop the witness before the clock moves to the next hour.
+        return bool(self.site.outage) or super().has_met_fault()
+
     def judge(self):
         assert expect(self.api.queue_length("jobs"), 200).json["length"] == len(self.steps)
 
@@ -269,7 +335,7 @@ class Schedule(Program):
 class Process(Program):
     def spawn(self, arguments):
         """Its stdin and stdout are pipes. It gets a file for its effects in EFFECTS."""
-        variables = {"INSI_ENDPOINT": ",".join(self.site.urls), "INSI_API_KEY": self.token}
+        variables = {"INSI_ENDPOINT": ",".join(self.urls), "INSI_API_KEY": self.token}
         process = subprocess.Popen(
             arguments,
             env=environment(**variables, EFFECTS=self.site.cluster.scratch.file(repr(self))),
@@ -340,6 +406,8 @@ IN_EACH_LIBRARY = (
     BusyConsumer,
     IdleConsumer,
     LockHolder,
+    LockTaker,
+    SemaphoreWaiter,
     Subscriber,
     Mirror,
     Schedule,

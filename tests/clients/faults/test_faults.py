@@ -29,6 +29,8 @@ def make_programs(site, get_driver):
     yield programs.Work(site, "insic")
     for name, driver in [(name, get_driver(name)) for name in LIBRARIES]:
         for kind in programs.IN_EACH_LIBRARY:
+            if kind.only_streams and site.spares_streams:
+                continue
             if kind is not programs.CallsWithDeadline or name not in WITHOUT_DEADLINES:
                 yield kind(site, name, driver)
         if name not in LEFT_OUT:
@@ -57,7 +59,8 @@ def run(site, everyone, fault):
             program.awake.set()
 
     def have_all_continued():
-        return all(one.error or one.has_continued(injected) for one in everyone)
+        working = [one for one in everyone if not one.error]
+        return all(one.has_met_fault() and one.has_continued(injected) for one in working)
 
     load = Load([lambda one=one: one.run(load.stopping) for one in everyone])
     with load, contextlib.ExitStack() as cleanup:
@@ -84,6 +87,8 @@ def describe(program, pauses):
         return "fails"
     if program not in pauses:
         return "stuck"
+    if not program.has_met_fault():
+        return "missed"
     return f"{pauses[program]:.1f}" if program.goal else "ok"
 
 
@@ -98,7 +103,7 @@ def test_programs_pause_and_lose_nothing(case, make_cluster, servers, get_driver
     cluster.start().wait_voters()
     for member in cluster.nodes:
         servers.callback(member.kill)  # a clean stop of all three takes seconds
-    site = faults.Site(cluster, make_cluster, faults.STALL_SECONDS * (fault is faults.stalled))
+    site = faults.Site(cluster, make_cluster, fault, node)
     servers.callback(site.close)
     everyone = list(make_programs(site, get_driver))
 
@@ -114,10 +119,11 @@ def test_programs_pause_and_lose_nothing(case, make_cluster, servers, get_driver
     ]
     assert not problems, "\n".join(problems)
     if fault is faults.late:
-        kind = programs.Subscriber if node == faults.FIRST else programs.Calls
-        longest = max(pause for one, pause in pauses.items() if type(one) is kind)
-        assert longest >= faults.LATE_SECONDS, f"the fault has missed {kind.__name__}"
+        longest = max(pause for one, pause in pauses.items() if type(one) is programs.Calls)
+        assert longest >= faults.LATE_SECONDS, "the answers were not late"
     for program, pause in pauses.items():
+        if not program.has_met_fault():  # a busy machine can make it leave its node too early
+            timing.missed.append(f"the fault has missed {program}")
         if program.goal and fault is not faults.late:  # a program may keep a late node
             bound = pauses[everyone[0]] + program.goal + SLACK_SECONDS
             timing.expect_below(pause, bound, f"the pause of {program}")
