@@ -243,15 +243,6 @@ groups:
           summary: "INSI node {{ $labels.instance }} has led without writes that a member has"
           description: "See \"A conflict\" in docs/operations/runbook.md."
 
-      - alert: InsiLogsConflict
-        expr: >-
-          insi_log_conflicts_total > 0
-          unless insi_log_conflicts_total == insi_log_conflicts_total offset 2h
-        labels: {severity: critical}
-        annotations:
-          summary: "INSI node {{ $labels.instance }} has led without writes that a member has"
-          description: "See \"A conflict\" in docs/operations/runbook.md."
-
       - alert: InsiStatesDiffer
         expr: increase(insi_state_differences_total[1h]) > 0
         labels: {severity: critical}
