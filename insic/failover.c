@@ -21,7 +21,6 @@
 #define FAILOVER_PAUSE_MS 100       /* before another round */
 #define FAILOVER_PROBE_MS 1000      /* a node that works answers /healthz and /readyz sooner */
 #define FAILOVER_REFUSED_PARTS 5    /* a probe after a refusal gets one such part of --timeout */
-#define FAILOVER_UNKNOWN_FIELD "unknown field '"
 
 /* The share of --timeout for the first node that gets a write. By default it is more than
  * limits.requestTimeout, after which a node without a leader says that nothing was written. */
@@ -82,7 +81,7 @@ static bool failover_is_refusal(const struct client_attempt *attempt, long statu
     return found;
 }
 
-/* Releases without reasons end the message in this way. */
+/* Releases before 0.4.0 give no reason, and end the message in this way. */
 bool failover_lacks_path(const struct http_answer *answer)
 {
     static const char end[] = "no such path";
@@ -90,8 +89,8 @@ bool failover_lacks_path(const struct http_answer *answer)
     const char *reason = json_string_value(json_object_get(json, "reason"));
     const char *message = json_string_value(json_object_get(json, "message"));
     size_t len = message ? strlen(message) : 0;
-    bool lacks = (reason && strcmp(reason, "path") == 0) ||
-                 (len >= strlen(end) && strcmp(message + len - strlen(end), end) == 0);
+    bool lacks = reason ? strcmp(reason, "path") == 0
+                        : len >= strlen(end) && strcmp(message + len - strlen(end), end) == 0;
     json_decref(json);
     return lacks;
 }
@@ -361,17 +360,25 @@ static bool failover_is_unset(struct slice body, const char *name)
     return is_found;
 }
 
-/* Whether a message names an unknown field that cannot be a misspelled condition. */
-static bool failover_may_ignore(const char *message, struct slice body)
+/* Releases before 0.8.0 name an unknown field only in the message. Adds their missing members. */
+static void failover_complete_old_refusal(json_t *refusal, const char *message)
 {
-    const char *found = strstr(message, FAILOVER_UNKNOWN_FIELD);
-    if (!found)
-        return false;
-    char name[LIMIT_KEY_BYTES + 1];
-    found += strlen(FAILOVER_UNKNOWN_FIELD);
-    snprintf(name, sizeof(name), "%.*s", (int)strcspn(found, "'"), found);
-    return strncmp(name, "if", 2) != 0 &&
-           (!strstr(message, "did you mean") || failover_is_unset(body, name));
+    static const char before[] = "unknown field '";
+    const char *name = strstr(message, before);
+    if (!name || json_object_get(refusal, "unknown_field"))
+        return;
+    name += strlen(before);
+    json_object_set_new(refusal, "unknown_field", json_stringn(name, strcspn(name, "'")));
+    if (strstr(name, "did you mean"))
+        json_object_set_new(refusal, "suggestion", json_true());
+}
+
+/* Whether a refusal is for an unknown field that cannot be a misspelled condition. */
+static bool failover_may_ignore(const json_t *refusal, struct slice body)
+{
+    const char *name = json_string_value(json_object_get(refusal, "unknown_field"));
+    return name && strncmp(name, "if", 2) != 0 &&
+           (!json_object_get(refusal, "suggestion") || failover_is_unset(body, name));
 }
 
 /* After a strict request was refused for an unknown field, sends it without that demand, unless the
@@ -382,7 +389,9 @@ static void failover_try_leniently(struct client *client, struct http_request *r
     CHECK(request->body != NULL);
     json_t *refusal = http_answer_json(&attempt->answer);
     const char *message = json_string_value(json_object_get(refusal, "message"));
-    if (message && failover_may_ignore(message, buf_slice(request->body))) {
+    if (message)
+        failover_complete_old_refusal(refusal, message);
+    if (message && failover_may_ignore(refusal, buf_slice(request->body))) {
         http_answer_fini(&attempt->answer);
         request->is_strict = false;
         attempt->error = http_send(client->http, request, &attempt->answer);

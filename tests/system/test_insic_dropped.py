@@ -34,6 +34,22 @@ def test_an_unknown_flag_that_becomes_an_argument_is_reported(insic):
         assert insic.at(server, "set", "k", "-----BEGIN").error == ""
 
 
+@pytest.mark.parametrize(
+    "members, is_ignored",
+    [
+        ({"message": "reworded", "unknown_field": "note"}, True),
+        ({"message": "reworded", "unknown_field": "lok", "suggestion": "lock"}, False),
+        ({"message": "unknown field 'note'"}, True),  # as before 0.8.0
+        ({"message": "unknown field 'lok'; did you mean 'lock'?"}, False),
+    ],
+)
+def test_only_old_nodes_name_an_unknown_field_in_the_message(insic, members, is_ignored):
+    refused = answer(400, error_type="BAD_REQUEST", **members)
+    with FakeServer(refused, answer(index=1, results=[{}]), level=3) as server:
+        run = insic.at(server, "transaction", '[{"call":"/delete","key":"k","lok":"l","note":1}]')
+    assert (run.status, len(server.asked)) == ((0, 2) if is_ignored else (1, 1))
+
+
 def test_an_unknown_field_in_a_transaction_is_reported(insic, shared, token):
     insic.environment.update(
         INSI_ENDPOINT=f"http://127.0.0.1:{shared.http_port}", INSI_API_KEY=token

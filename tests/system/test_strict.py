@@ -180,3 +180,16 @@ def test_a_page_may_send_the_headers_and_read_the_confirmation(make_cluster):
     exposed = set(answer.headers["Access-Control-Expose-Headers"].split(", "))
     assert {"preference-applied", "insi-index", "insi-ttl", "insi-evict"} <= exposed
     client.close()
+
+
+@pytest.mark.parametrize(
+    "target, more, members",
+    [
+        ("/set", {"it's": 1}, {"unknown_field": "it's"}),
+        ("/set", {"lok": "l"}, {"unknown_field": "lok", "suggestion": "lock"}),
+        ("/set?colour=red", {}, {"unknown_parameter": "colour"}),
+    ],
+)
+def test_programs_find_the_unknown_name_outside_the_message(api, target, more, members):
+    error = expect(api.call("POST", target, {"key": "k", "value": ""} | more, STRICT), 400).json
+    assert error == {"error_type": "BAD_REQUEST", "message": error["message"]} | members

@@ -208,6 +208,9 @@ components:
         owner: {type: string, description: A holder of the lock., x-since: 0.2.0}
         ttl: {<<: *Seconds, description: The time that this holder has left., x-since: 0.2.0}
         max_ttl: {<<: *Seconds, description: The limit of a TTL_TOO_LONG., x-since: 0.7.0}
+        unknown_field: &unknown {type: string, description: The call lacks it., x-since: 0.8.0}
+        unknown_parameter: *unknown
+        suggestion: {type: string, description: A similar name that the call has., x-since: 0.8.0}
 
   parameters:
     Prefer: &Prefer

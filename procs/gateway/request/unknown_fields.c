@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/utf8.h"
 #include "ipc/transaction.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/answer.h"
 
 #define UNKNOWN_FIELDS_TEXT_BYTES 64
@@ -45,13 +46,29 @@ static bool unknown_fields_is_near(struct slice name, const char *wanted)
     return strncasecmp(text + name.len - left, wanted + len - wanted_left, left) == 0;
 }
 
+/* what, after: the message before and after the name. meant: a similar name, or NULL. */
+static bool unknown_fields_refuse_with(struct request *request, const char *what, struct slice name,
+                                       const char *after, const char *meant)
+{
+    if (name.len > LIMIT_KEY_BYTES || !utf8_is_valid(name))
+        name = slice_text("...");
+    request_refuse_about(request, REPLY_BAD_REQUEST, what, name, after);
+    struct buf *out = request_reopen_refusal(request);
+    const bool is_field = strcmp(what, UNKNOWN_FIELDS_FIELD) == 0;
+    json_put_string(out, is_field ? "unknown_field" : "unknown_parameter", name);
+    if (meant != NULL)
+        json_put_text(out, "suggestion", meant);
+    request_close_refusal(request);
+    return false;
+}
+
 static bool unknown_fields_refuse(struct request *request, const char *what, struct slice name,
                                   const char *meant)
 {
-    char after[UNKNOWN_FIELDS_TEXT_BYTES];
-    snprintf(after, sizeof(after), "'; did you mean '%s'?", meant);
-    request_refuse_about(request, REPLY_BAD_REQUEST, what, name, after);
-    return false;
+    char after[UNKNOWN_FIELDS_TEXT_BYTES] = "'";
+    if (meant != NULL)
+        snprintf(after, sizeof(after), "'; did you mean '%s'?", meant);
+    return unknown_fields_refuse_with(request, what, name, after, meant);
 }
 
 static bool unknown_fields_takes_value(const struct route *route)
@@ -161,10 +178,7 @@ static bool unknown_fields_check_name(struct request *request, const char *what,
         if (unknown_fields_is_near(name, *taken))
             return unknown_fields_refuse(request, what, name, *taken);
     }
-    request_refuse_about(
-        request, REPLY_BAD_REQUEST, what,
-        name.len <= LIMIT_KEY_BYTES && utf8_is_valid(name) ? name : slice_text("..."), "'");
-    return false;
+    return unknown_fields_refuse(request, what, name, NULL);
 }
 
 /* ---- selections ---- */
@@ -407,12 +421,9 @@ bool unknown_fields_check_only(struct request *request, const struct json_value 
     const struct json_value *end = json_next(object);
     for (const struct json_value *name = json_first(object); name < end;
          name = json_next(json_next(name))) {
-        if (unknown_fields_is_among(name->text, names))
-            continue;
-        request_refuse_about(request, REPLY_BAD_REQUEST, UNKNOWN_FIELDS_FIELD,
-                             name->text.len <= LIMIT_KEY_BYTES ? name->text : slice_text("..."),
-                             advice);
-        return false;
+        if (!unknown_fields_is_among(name->text, names))
+            return unknown_fields_refuse_with(request, UNKNOWN_FIELDS_FIELD, name->text, advice,
+                                              NULL);
     }
     return true;
 }
@@ -500,8 +511,7 @@ static bool unknown_fields_check_restriction(struct request *request, struct sli
     }
     if (!is_strict || slice_equal(name, slice_text("key_name")))
         return true;
-    request_refuse_about(request, REPLY_BAD_REQUEST, UNKNOWN_FIELDS_FIELD, name, "'");
-    return false;
+    return unknown_fields_refuse(request, UNKNOWN_FIELDS_FIELD, name, NULL);
 }
 
 bool unknown_fields_check_new_key(struct request *request, const struct json_value *object)
