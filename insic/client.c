@@ -222,7 +222,8 @@ static int client_report_foreign(const struct call *call, const struct target *t
 {
     bool unknown = client_is_write(call) && answer->status >= 500;
     print_error("Error", "HTTP %ld from %s did not come from an INSI server%s", answer->status,
-                target->url, unknown ? "; the write may or may not have happened" : "");
+                target->url,
+                unknown ? "; the write may or may not have happened (OUTCOME_UNKNOWN)" : "");
     return unknown ? E_OUTCOME_UNKNOWN : E_IO;
 }
 
@@ -378,12 +379,17 @@ static void client_note_problem(struct client *client, const struct client_attem
 }
 
 /* The error of a refusal, for a caller that tries again unless it is final. Once the cluster has
- * served this client, neither a proxy nor a part of the servers can deny it for good. */
+ * served this client, neither a proxy nor a part of the servers can deny it for good. But a
+ * firewall may refuse this very request, so the caller bounds its retries after E_BUSY. */
 static int client_judge_refusal(const struct client *client, const struct failover_round *round,
                                 const char *type)
 {
-    int error = client_code_of(&round->counts->answer, type);
-    if (!http_answer_refuses_client(&round->counts->answer))
+    const struct http_answer *answer = &round->counts->answer;
+    int error = client_code_of(answer, type);
+    bool is_outage = answer->status == 429 || answer->status >= 500;
+    if (client->was_served && !is_outage && http_answer_is_foreign(answer))
+        return E_BUSY;
+    if (!http_answer_refuses_client(answer))
         return error;
     if (error != E_DENIED)
         return E_IO;

@@ -97,7 +97,7 @@ struct call {
 /* Returns 0 with the response in *out; the caller decrefs it. Otherwise it has reported the error:
  * E_NOT_FOUND, E_CONFLICT, E_DENIED (401, 403), E_TIMEOUT, E_PEER_DOWN, E_OUTCOME_UNKNOWN, or E_IO
  * for any other refusal. With -o json it has printed the response, also that of a refusal.
- * A call with `refusal` gets E_BUSY in place of an E_DENIED that may pass. */
+ * A call with `refusal` gets E_BUSY for a proxy's refusal, and for an E_DENIED that may pass. */
 int client_call(struct client *client, const struct call *call, json_t **out);
 
 /* For a field that is safe to leave out: finds whether the cluster has the level that it needs. If

@@ -313,7 +313,9 @@ func (c *Client) askLevel(ctx context.Context) error {
 	return nil
 }
 
-func lacksPath(err error) bool { return isAny(err, ErrBadResponse, ErrNoSuchCall) && !isOutage(err) }
+func lacksPath(err error) bool {
+	return isAny(err, ErrBadResponse, ErrNoSuchCall) && !isAny(err, ErrUnavailable, ErrOutcomeUnknown)
+}
 
 // report logs an error that no caller can receive.
 func (c *Client) report(what string, err error, args ...any) {

@@ -35,7 +35,7 @@ func (c *Client) Lock(ctx context.Context, key string, options LockOptions) (*Lo
 	until := time.Now().Add(cmp.Or(options.Wait, math.MaxInt64/2))
 	for failures := 1; ; failures++ {
 		lock, err := c.acquire(ctx, key, options, time.Until(until))
-		mayPass := (isAny(err, ErrLockLost) || c.isUnreachable(err)) && !isMisconfigured(err)
+		mayPass := (isAny(err, ErrLockLost) || c.isOutage(err)) && !isMisconfigured(err)
 		if !mayPass || ctx.Err() != nil || time.Now().After(until) {
 			return lock, err
 		}

@@ -1,11 +1,22 @@
 package insi
 
 import (
+	"context"
+	"encoding/json"
 	"errors"
 	"net/http"
+	"time"
 )
 
-// isEndpointRefusal reports whether an endpoint has refused the client rather than this request:
+const (
+	// A refusal concerns only its request if the endpoint has served a harmless one after each of
+	// this many. After a single one, a proxy's route may just have returned.
+	confirmations   = 3
+	harmlessPath    = "/limits?consistency=stale" // any token may read it, even without a leader
+	harmlessTimeout = 2 * time.Second
+)
+
+// isEndpointRefusal reports whether an endpoint may refuse the client rather than this request:
 // a proxy has lost its route, or leads to another cluster.
 func isEndpointRefusal(err error) bool {
 	var e *Error
@@ -56,6 +67,27 @@ func (c *Client) finalRefusal(tried tally) *Error {
 	return refusal
 }
 
+// findServing returns an endpoint that has refused a call, but through which a harmless request
+// reaches a node, or -1.
+func (c *Client) findServing(ctx context.Context, tried tally, deadline time.Time) int {
+	for index, err := range tried {
+		limit := min(harmlessTimeout, time.Until(deadline))
+		if limit <= 0 || !isEndpointRefusal(err) || !errors.Is(err, ErrBadResponse) {
+			continue
+		}
+		var body struct{ Limits *struct{} }
+		harmless := &request{method: http.MethodGet, path: harmlessPath}
+		_, err = c.attempt(ctx, harmless, nil, uint64(index), limit, func(r *response) error {
+			data, err := r.read()
+			return errors.Join(err, json.Unmarshal(data, &body))
+		})
+		if body.Limits != nil || isAny(err, ErrNoSuchCall, ErrForbidden) {
+			return index
+		}
+	}
+	return -1
+}
+
 // isFatal reports whether an error ends background work. After any other, a task tries again.
 func (c *Client) isFatal(err error) bool {
 	switch {
@@ -68,7 +100,10 @@ func (c *Client) isFatal(err error) bool {
 	return isAny(err, ErrClosed, ErrBadRequest, ErrForbidden, ErrNoSuchCall, ErrNotANumber)
 }
 
-// isUnreachable reports whether a call has failed on its way to the cluster, and that may pass.
-func (c *Client) isUnreachable(err error) bool {
+// isOutage reports whether a call has failed as any other would have, so that it may succeed later.
+func (c *Client) isOutage(err error) bool {
+	if refusal := new(Error); errors.As(err, &refusal) && refusal.isBlocked {
+		return false
+	}
 	return isAny(err, ErrUnavailable, ErrOutcomeUnknown) || isEndpointRefusal(err) && !c.isFatal(err)
 }

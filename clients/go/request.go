@@ -107,6 +107,7 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 	var last error
 	unknown := false // an attempt may have written
 	tried := tally{}
+	confirmed := 0 // harmless requests in a row that were served after a refusal
 	var slot *slot
 	defer func() { c.slots.put(slot) }()
 	for failures := 1; c.interrupted(ctx) == nil; failures++ {
@@ -170,10 +171,23 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 			break
 		}
 		if final := c.finalRefusal(tried); final != nil {
+			if c.wasServed.Load() && !r.isOptional {
+				if at := c.findServing(ctx, tried, deadline); at >= 0 {
+					if confirmed++; confirmed < confirmations {
+						delete(tried, at) // so it gets the next attempt
+						continue
+					}
+					errors.As(tried[at], &final)
+					final.isBlocked = true
+				}
+			}
 			if unknown {
 				return giveUp(true, nil, final)
 			}
 			return final
+		}
+		if !isEndpointRefusal(err) {
+			confirmed = 0
 		}
 		if _, wasRefusal := last.(*Error); !wasRefusal || !errors.Is(err, errSilent) {
 			last = err // silence says less than a refusal before it
@@ -403,10 +417,4 @@ func giveUp(unknown bool, interruption, last error) error {
 func isMisconfigured(err error) bool {
 	return errors.As(err, new(*tls.CertificateVerificationError)) ||
 		errors.As(err, new(tls.RecordHeaderError))
-}
-
-// isOutage reports whether a call that has failed may succeed later, although the program does
-// not change.
-func isOutage(err error) bool {
-	return isAny(err, ErrUnavailable, ErrOutcomeUnknown, ErrInternal, ErrStorageFull, ErrQuotaExceeded)
 }

@@ -55,7 +55,7 @@ func (q *Queue) pollResult(ctx context.Context, id string, end time.Time) (Entry
 		switch _, err := q.client.do(ctx, &request{method: http.MethodGet, path: path, wait: wait}, &it); {
 		case err == nil:
 			return it.entry(OfCache)
-		case isOutage(err) || ctx.Err() != nil:
+		case q.client.isOutage(err) || ctx.Err() != nil:
 			return Entry{}, err
 		case time.Since(began) < wait/2:
 			return q.watchResult(ctx, id, end)
@@ -143,8 +143,8 @@ func (tx *Tx) commitWithResults(ctx context.Context, jobs []*Job) (Commit, error
 	if len(jobs) == 0 || errors.Is(err, ErrUnavailable) || !errors.As(err, &refusal) {
 		return commit, err
 	}
-	// A proxy may have lost its route for a moment, or a firewall may refuse this very result.
-	if tx.client.isUnreachable(err) && time.Since(jobs[0].firstAck) < jobs[0].left/2 {
+	// A proxy may have lost its route for a moment, or a firewall may refuse the harmless request, too.
+	if tx.client.isOutage(err) && time.Since(jobs[0].firstAck) < jobs[0].left/2 {
 		return commit, err
 	}
 	refused, others := jobs, []*Job(nil) // an error without a call may concern any of them

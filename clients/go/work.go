@@ -113,7 +113,7 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs,
 			err := call()
 			// If the renewals get through for a whole lease, a firewall refuses this very request.
 			isBlocked := isEndpointRefusal(err) && time.Since(began) > j.left
-			if isBlocked || !c.isUnreachable(err) || j.lease.err() != nil || !c.sleep(worker, time.Second) {
+			if isBlocked || !c.isOutage(err) || j.lease.err() != nil || !c.sleep(worker, time.Second) {
 				return err
 			}
 		}

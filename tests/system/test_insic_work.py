@@ -296,6 +296,14 @@ def test_a_key_that_is_revoked_during_a_wait_stops_the_worker(insic):
     assert (run.status, run.out) == (1, b"") and "AUTHENTICATION_FAILED" in run.error
 
 
+@pytest.mark.parametrize("status", [403, 406, 413])
+def test_an_ack_that_a_firewall_refuses_holds_its_slot_only_for_the_lease(insic, status):
+    brief = answer(value="v", id="1-1-1", job="j1", attempt=1, lease=1)
+    with Script(insic, pop=[brief, REVOKED], ack=[Answer(status, b"a page")] * 1000) as server:
+        assert insic("work", "q", "--", "cat").status == 1
+    assert server.calls("ack") and len(server.calls("pop")) == 2
+
+
 @pytest.mark.parametrize("refused", [REVOKED, Answer(403, b"a page"), Answer(409, b"a page")])
 def test_only_a_401_from_all_endpoints_stops_a_worker_that_was_served(insic, refused):
     answers = {"pop": [refused, popped(), REVOKED], "ack": [refused]}

@@ -2,6 +2,12 @@ import { AuthenticationFailed, InsiError } from "./errors.js";
 import { isEndpointRefusal, Moved } from "./failures.js";
 import { now } from "./time.js";
 
+/**
+ * A refusal concerns only its request if the endpoint has served a harmless one after each of this
+ * many. After a single one, a proxy's route may just have returned.
+ */
+const CONFIRMATIONS = 3;
+
 /** What the failed attempts of one call, or of one stream, have shown about the endpoints. */
 export class Attempts {
   readonly untried: Set<string>;
@@ -13,6 +19,9 @@ export class Attempts {
   readonly #nodeCount: number;
   readonly #refusals = new Map<string, InsiError>();
   #hasMetBusyNode = false;
+  #confirmations = 0;
+  /** The endpoint that has served the last harmless request. */
+  #serving: string | undefined;
 
   constructor(nodes: readonly string[]) {
     this.untried = new Set(nodes);
@@ -27,6 +36,7 @@ export class Attempts {
       this.#refusals.set(node, error);
     } else if (error instanceof InsiError) {
       this.#refusals.delete(node);
+      this.noteCheck(undefined);
       // A node holds its calls during an election, so they may move before they get its 503.
       this.#hasMetBusyNode ||=
         error instanceof Moved || error.status === 503 || error.status === 429;
@@ -34,8 +44,27 @@ export class Attempts {
     }
   }
 
+  /** The endpoints whose proxies may refuse only this request. */
+  get doubtful(): string[] {
+    const refusals = [...this.#refusals];
+    return refusals.flatMap(([node, error]) => (error instanceof AuthenticationFailed ? [] : node));
+  }
+
+  /** Takes the one of them that has served a harmless request, if any. */
+  noteCheck(serving: string | undefined): void {
+    this.#serving = serving;
+    this.#confirmations = serving ? this.#confirmations + 1 : 0;
+  }
+
+  /** The refusal, if a proxy refuses this very request, as a firewall does, and passes others. */
+  get block(): InsiError | undefined {
+    const isConfirmed = this.#confirmations >= CONFIRMATIONS;
+    return this.#serving && isConfirmed ? this.#refusals.get(this.#serving) : undefined;
+  }
+
   /** The node to try next. Other calls move the current one, so this one might always skip some. */
   choose(current: string): string {
+    if (this.#serving) return this.#serving;
     if (this.#refusals.size === 0 || this.untried.has(current)) return current;
     return this.untried.values().next().value ?? current;
   }

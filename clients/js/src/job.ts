@@ -1,6 +1,6 @@
 import { guard } from "./arguments.js";
 import { Conflict, InsiError, LeaseLost, UpgradePending } from "./errors.js";
-import { isEndpointRefusal } from "./failures.js";
+import { isEndpointRefusal, isOutage } from "./failures.js";
 import { Lease } from "./lease.js";
 import { resultKey } from "./result.js";
 import { backoff, now, Scope, sleep } from "./time.js";
@@ -290,7 +290,7 @@ export class Job extends Payload {
 
   /**
    * Makes a call for this job. A worker repeats it while the endpoints refuse it, but only for one
-   * lease, because a firewall may refuse its body for ever.
+   * lease, because a firewall may refuse the harmless request, too.
    * @internal
    */
   async persist<Result>(call: () => Promise<Result>): Promise<Result> {
@@ -300,7 +300,7 @@ export class Job extends Payload {
       try {
         return await call();
       } catch (error) {
-        const mayPass = isEndpointRefusal(error) && this.#transport.isOutage(error);
+        const mayPass = isEndpointRefusal(error) && isOutage(error);
         if (!isWorker || !mayPass || now() >= end) throw error;
         if (failures === 1) report(error, this);
         if (!(await sleep(backoff(failures), stopping))) throw error;

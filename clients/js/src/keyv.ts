@@ -1,7 +1,7 @@
 // A store for Keyv 5, on the cache of INSI: new Keyv({ store: new KeyvInsi() })
 
 import { cacheKey, clientOf, DAY, HASHED, TtlLimit } from "./adapter.js";
-import { isTransient } from "./failures.js";
+import { isOutage } from "./failures.js";
 import { BatchTooLarge, Conflict, NoSuchCall, PayloadTooLarge } from "./index.js";
 import type { Client, ConnectOptions, Entry } from "./index.js";
 
@@ -70,7 +70,7 @@ export class KeyvInsi {
       else await cache.delete(name);
     } catch (error) {
       // The old value is outdated now. During an outage, deleting it would only fail as slowly.
-      if (!isTransient(error)) await cache.delete(name);
+      if (!isOutage(error)) await cache.delete(name);
       throw error;
     }
   }

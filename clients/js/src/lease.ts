@@ -139,7 +139,7 @@ export class Lease {
         await this.#renew(signal, this.#transport.closed);
         break;
       } catch (error) {
-        if (isVerdict(error) || !this.#transport.isOutage(error)) this.lose(error);
+        if (isVerdict(error) || !this.#transport.mayPass(error)) this.lose(error);
         else await sleep(error.retryAfter ?? backoff(failures), signal);
       }
     }

@@ -120,7 +120,7 @@ async function waitForLock(context: Context, key: string, options: LockOptions):
       }
       // A lock that was granted, but is over or cannot be renewed, does not end the wait.
       const hasSlipped =
-        error instanceof LockLost || (fence !== undefined && context.transport.isOutage(error));
+        error instanceof LockLost || (fence !== undefined && context.transport.mayPass(error));
       if (!hasSlipped || now() >= end) throw error;
     }
   }

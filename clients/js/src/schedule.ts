@@ -109,7 +109,7 @@ export function every(
       } catch (error) {
         if (isStopped()) break;
         const hasLostRace = error instanceof Conflict || error instanceof LockLost;
-        if (!context.transport.isOutage(error)) throw error;
+        if (!context.transport.mayPass(error)) throw error;
         if (!hasLostRace) report(error);
         await sleep(error.retryAfter ?? backoff(++failures), stop);
       }
@@ -216,7 +216,7 @@ export function schedule(
         }
       } catch (error) {
         if (isStopped()) break;
-        if (!transport.isOutage(error)) throw error;
+        if (!transport.mayPass(error)) throw error;
         if (!(error instanceof Conflict)) context.report(error, `schedule '${key}'`);
         await sleep(error.retryAfter ?? backoff(++failures), stop);
       }

@@ -147,10 +147,10 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
           else attempts.add(exchange.node, error);
           this.#isConnected = false;
           if (isOver()) return;
-          if (!isEndpointRefusal(error) && !transport.isOutage(error)) throw error;
+          if (!isEndpointRefusal(error) && !transport.mayPass(error)) throw error;
           transport.leave(exchange.node, error);
           const refusal = attempts.finalRefusal(transport.wasServed);
-          if (refusal && !transport.isOutage(refusal)) throw refusal as InsiError;
+          if (refusal && !transport.mayPass(refusal)) throw refusal as InsiError;
           if (refusal && !isReported) transport.report(refusal, `stream ${withQuery(path, query)}`);
           isReported ||= refusal !== undefined;
           const pause = transport.pause(error, failures);

@@ -5,7 +5,13 @@ import { AuthenticationFailed, BadRequest, BadResponse, Closed, Forbidden } from
 import { InsiError, KeyReused, NoSuchCall, NotANumber, OutcomeUnknown } from "./errors.js";
 import { RateLimited, Unavailable, UpgradePending } from "./errors.js";
 import { Exchange, type MayMove } from "./exchange.js";
-import { isEndpointRefusal, isTransient, isVerdict, mayHideSuccess } from "./failures.js";
+import {
+  isEndpointRefusal,
+  isTransient,
+  isVerdict,
+  mayHideSuccess,
+  refusedOutages,
+} from "./failures.js";
 import { Moved, Untrusted } from "./failures.js";
 import { Semaphore } from "./semaphore.js";
 import { LARGEST_CALL, Pipeline, Unsent } from "./pipeline.js";
@@ -74,6 +80,9 @@ export type Feature = readonly [level: keyof typeof RELEASES, what: string];
 
 /** No repetition cures these errors. */
 const FATAL = [BadRequest, Closed, Forbidden, NoSuchCall, NotANumber];
+
+/** Any token may read this, even without a leader. */
+const HARMLESS = { method: "GET", path: "/limits?consistency=stale" };
 
 const always = () => true;
 
@@ -172,8 +181,8 @@ export class Transport {
     if (this.#unauthorized.size > 0) this.#unauthorized.clear();
   }
 
-  /** Whether work in the background should wait for the cause to pass, which may take long. */
-  isOutage(error: unknown): error is InsiError {
+  /** Whether work in the background should continue. Unlike `isOutage`, this covers most errors. */
+  mayPass(error: unknown): error is InsiError {
     if (error instanceof AuthenticationFailed) {
       return this.#wasServed && this.nodes.some((node) => !this.#unauthorized.has(node));
     }
@@ -513,17 +522,22 @@ export class Transport {
           const pause =
             isLimited && this.node !== node ? 0 : this.pause(cause, failures, policy.patience);
           const refusal = attempts.finalRefusal(this.#wasServed);
+          const isInDoubt = refusal && this.#wasServed && !policy.isPublic;
+          const serving = isInDoubt && (await this.#findServing(attempts, deadline, signal));
           const mayRepeat =
-            !refusal &&
+            (!refusal || (serving && !attempts.block)) &&
             !((doubt ?? garbled) && effect === "once") &&
             untrusted < this.nodeCount &&
             now() + pause < deadline &&
             (policy.mayRepeat?.(cause, !!(doubt ?? garbled ?? suspect)) ?? true);
           if (mayRepeat) {
-            await this.#unlessStopped(signal, (stop) => sleep(pause, stop));
+            if (!serving) await this.#unlessStopped(signal, (stop) => sleep(pause, stop));
             continue;
           }
-          error = refusal ?? attempts.outage ?? cause;
+          error = attempts.block ?? refusal ?? attempts.outage ?? cause;
+          if (!attempts.block && isEndpointRefusal(error) && this.mayPass(error)) {
+            refusedOutages.add(error);
+          }
         }
         if (isVerdict(error)) {
           this.noteServed();
@@ -539,6 +553,23 @@ export class Transport {
         throw new Unavailable(error.message, { cause: error }); // a read that was lost
       }
     }
+  }
+
+  /** Whether a harmless request reaches a node through an endpoint that has refused a call. */
+  async #findServing(attempts: Attempts, deadline: number, signal: AbortSignal | undefined) {
+    for (const node of attempts.doubtful) {
+      const patience = Math.min(PING_TIMEOUT, deadline - now());
+      if (patience <= 0) break;
+      const isServed = await this.ask<object | null>(node, HARMLESS, { signal, patience }).then(
+        ({ body }) => "limits" in Object(body),
+        (error: unknown) => error instanceof NoSuchCall || error instanceof Forbidden,
+      );
+      if (!isServed) continue;
+      attempts.noteCheck(node);
+      return true;
+    }
+    attempts.noteCheck(undefined);
+    return false;
   }
 
   async #unlessStopped(signal: AbortSignal | undefined, wait: (stop: AbortSignal) => unknown) {

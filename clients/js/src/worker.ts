@@ -267,7 +267,7 @@ export function work(
           failures = 0;
         } catch (error) {
           if (isStopped()) break;
-          if (!context.transport.isOutage(error)) throw error;
+          if (!context.transport.mayPass(error)) throw error;
           report(error);
           await sleep(error.retryAfter ?? backoff(++failures), stop);
         }

@@ -4,6 +4,9 @@ import os
 import django
 import insi
 import pytest
+from conformance import proxy as faults
+
+from fake_server import Answer
 
 from . import pidfd
 
@@ -36,6 +39,15 @@ def connect(monkeypatch):
 @pytest.fixture
 def db(connect, shared, token):
     return connect(token, shared)
+
+
+@pytest.fixture
+def firewall(db, shared, monkeypatch):
+    """Adapters reach the node through a proxy that refuses each body with a script."""
+    with contextlib.closing(faults.Proxy([shared])) as proxy:
+        proxy.always(lambda sent: b"<script>" in sent.body, faults.reply(Answer(403, b"blocked")))
+        monkeypatch.setenv("INSI_ENDPOINT", proxy.urls[0])
+        yield proxy
 
 
 @pytest.fixture

@@ -13,10 +13,12 @@ import pytest
 import redis
 import test_backend_cache as upstream
 from cachelib.serializers import JSONSerializer
+from conformance import proxy as faults
 from insi.channels import ChannelLayer
 from insi.django_tasks import Backend
 from insi.flask import InsiCache
 
+from fake_server import Answer
 from harness import binaries
 from harness.wait import until
 
@@ -37,6 +39,25 @@ def test_djangos_own_tests_pass(node_in_memory, tmp_path):
 def test_a_lock_raises_the_error_that_applications_catch(db):
     with pytest.raises(redis.exceptions.LockError):
         insi.django.Cache("", {}).lock("lock").release()
+
+
+def test_a_request_that_a_firewall_refuses_leaves_the_cache_on(firewall):
+    cache = insi.django.Cache("", {"OPTIONS": {"ignore_exceptions": True}})
+    cache.set_many({"kept": 1, "outdated": 1})
+    assert cache.set_many({"outdated": 2, "<script>": 2}) == ["outdated", "<script>"]
+    assert cache.get_many(["kept", "outdated"]) == {"kept": 1}
+    with pytest.raises(insi.BadResponse):
+        insi.django.Cache("", {}).set("<script>", 1)
+
+
+def test_a_key_that_a_firewall_refuses_does_not_prolong_an_outage(firewall):
+    cache = insi.django.Cache("", {"OPTIONS": {"ignore_exceptions": True}})
+    cache.set_many({"kept": 1, "outdated": 1})
+    lost_route = firewall.always(faults.is_any, faults.reply(Answer(404, b"no route")))
+    cache.set_many({"outdated": 2, "<script>": 2})
+    lost_route.times = 0
+    until(lambda: cache.get("kept"), "the cache is on again", PATIENCE)
+    assert cache.get("outdated") is None
 
 
 def test_database_numbers_keep_sites_apart(db):

@@ -185,3 +185,10 @@ def test_each_task_runs_once_through_a_failover_and_a_stop(leader, start_worker)
         worker.terminate()
     assert worker.wait(PATIENCE) == 0
     assert (reaches(running).return_value, running.attempts) == (31, 1)
+
+
+def test_a_result_that_a_firewall_refuses_fails_only_its_task(db, firewall):
+    result = jobs.repeat.enqueue("ipt><scr", 2)
+    run_next(db)
+    result.refresh()
+    assert result.status == "FAILED" and "a proxy refuses it" in result.errors[0].traceback

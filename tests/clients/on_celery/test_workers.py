@@ -3,12 +3,13 @@
 import os
 import signal
 import threading
+from pathlib import Path
 from urllib.parse import quote
 
 import insi
 import pytest
 from celery import chord, group
-from celery.exceptions import TaskRevokedError, TimeLimitExceeded
+from celery.exceptions import TaskRevokedError, TimeLimitExceeded, WorkerLostError
 from conformance import proxy as faults
 from kombu import Exchange, Queue
 
@@ -157,6 +158,31 @@ def test_a_worker_outlasts_the_refusals_of_a_proxy(db, proxy, make_app):
         proxy.on(faults.has(call), faults.reply(Answer(404)))
     app.start_worker()
     assert result.get(PATIENCE) == 7 and result.parent.get(PATIENCE) == 3
+
+
+@pytest.mark.parametrize("status", [403, 500])
+def test_a_result_that_a_firewall_refuses_fails_only_its_task(db, proxy, make_app, status):
+    def has_page(request):
+        return request.has("/cache/setnx") and b"<script>" in request.body
+
+    proxy.always(has_page, faults.reply(Answer(status, b"blocked")))
+    app = make_app()
+    app.start_worker("--concurrency=1")
+    refused = add.delay("<scr", "ipt>")
+    assert add.delay(1, 2).get(PATIENCE) == 3
+    assert refused.state == "FAILURE"
+
+
+def test_a_task_fails_if_its_child_dies_in_the_ack(db, proxy, make_app):
+    proxy.on(faults.has("/queue/remove"), faults.delay(answer_by=PATIENCE))
+    worker = make_app(task_time_limit=300).start_worker("--concurrency=1", pool="prefork")
+    result, pid = add.delay(1, 2), worker.process.pid
+    proxy.wait_for(faults.has("/queue/remove"), timeout=PATIENCE)
+    wait(lambda: db.queue("celery").length() == insi.QueueLength(), "the job is removed")
+    for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
+        os.kill(int(child), signal.SIGKILL)
+    with pytest.raises(WorkerLostError):
+        result.get(PATIENCE)
 
 
 def test_a_lost_child_and_a_worker_without_prefetch(db, make_app):

@@ -10,6 +10,7 @@ from typing import Any, Generic, Self, TypeVar
 
 from . import errors
 from ._callbacks import EXITS
+from ._net.outages import is_outage
 from ._net.runtime import Coro, Flag, T, log
 from ._net.session import Resource, Session
 
@@ -37,7 +38,7 @@ _workers: set["Background"] = set()  # the running workers and schedules of all 
 
 def is_fatal(error: BaseException) -> bool:
     """Whether no repetition cures the error. After all others, background work tries again."""
-    return isinstance(error, _FATAL) and not error._is_transient
+    return isinstance(error, _FATAL) and not is_outage(error)
 
 
 class Closing:

@@ -3,6 +3,7 @@
 import math
 
 from . import errors
+from ._net.outages import is_outage
 from ._net.request import Request, write_request
 from ._net.runtime import Flag, Task, log, now
 from ._net.session import ATTEMPT_TIMEOUT, Reply, Session, backoff
@@ -106,7 +107,7 @@ class Lease:
         try:
             await send_renewal(self._session, request, ttl, timeout, stop)
         except _GONE as error:
-            if not error._is_transient:
+            if not is_outage(error):
                 self.lost._flag.set()
             raise
         self.ttl, self.lost._expiry = ttl, began + ttl

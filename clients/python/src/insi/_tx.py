@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Generic, Protocol, Self, TypedDict, TypeV
 from . import errors
 from ._background import OUTAGE
 from ._lock import Lock
+from ._net.outages import is_blocked, is_outage
 from ._net.request import dumps, write_request
 from ._net.runtime import Coro, Mailbox, T, log, now
 from ._net.session import Session
@@ -210,12 +211,14 @@ async def _commit_with_sequels(session: Session, calls: list[Call], first: Call 
         return await _commit(session, calls, first)
     try:
         done = await _commit(session, calls + sequels, first)
-    except (*OUTAGE, errors.Closed, errors.LeaseLost):
+    except (errors.Closed, errors.LeaseLost):
         raise
     except errors.Error as error:
+        if isinstance(error, OUTAGE) and not is_blocked(error):
+            raise
         if error.call is not None and error.call < len(calls):
             raise
-        if error._is_transient and first and first.keeps_sequel:
+        if is_outage(error) and first and first.keeps_sequel:
             raise
         done = await _commit(session, calls, first)  # fails too, unless a sequel was the cause
         labels = ", ".join(call.label for call in sequels)

@@ -39,6 +39,7 @@ from ._adapters.common import (
 from ._background import is_fatal
 from ._jobs.queue import DEFAULT_LEASE
 from ._net.fork import may_start_threads
+from ._net.outages import wait_out
 from ._net.runtime import T, log, now
 from ._net.session import backoff
 from ._net.url import hide, parse
@@ -167,15 +168,11 @@ class _Topics:
 
     def _reopen(self, stream: Stream[Event | Gap], pattern: str) -> Stream[Event | Gap]:
         stream.close()
-        failures = 0
-        while True:
-            try:
-                return self._cluster.db.subscribe(self._prefix + pattern, after=stream.cursor)
-            except errors.Error as error:
-                if is_fatal(error):
-                    raise
-                log.warning("the channel layer cannot subscribe, and will retry: %r", error)
-                time.sleep(backoff(failures := failures + 1))
+        return wait_out(
+            lambda: self._cluster.db.subscribe(self._prefix + pattern, after=stream.cursor),
+            "subscribe for the channel layer",
+            counts=lambda error: isinstance(error, errors.Error) and not is_fatal(error),
+        )
 
 
 class _Sweeper:

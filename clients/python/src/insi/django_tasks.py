@@ -29,8 +29,9 @@ from django.utils.json import normalize_json
 from django.utils.module_loading import import_string
 
 from . import Item, Job, Queue, errors
-from ._adapters.common import hide_secrets, is_outage, to_ttl
+from ._adapters.common import hide_secrets, to_ttl
 from ._adapters.object_cache import ObjectCache
+from ._net.outages import is_blocked, wait_out
 from ._net.runtime import log
 from ._values import Json
 
@@ -213,9 +214,8 @@ class Backend(BaseTaskBackend):
         def finish(outcome: Json) -> None:
             record.update(outcome, finished_at=timezone.now().isoformat())
             if not self._store(job, result.id, record):
-                record.update(
-                    _failure(errors.Error("the task has run, but its result does not fit"))
-                )
+                reason = "the task has run, but its result does not fit, or a proxy refuses it"
+                record.update(_failure(errors.Error(reason)))
                 self._store(job, result.id, record)
             finished = self._result(result.id, record, result.task)
             signals.task_finished.send_robust(type(self), task_result=finished)
@@ -231,12 +231,13 @@ class Backend(BaseTaskBackend):
 
     def _store(self, job: Job, result_id: str, record: Json) -> bool:
         """Waits out an outage. In `job.tx`, a refused record would make the task run again."""
-        while True:
-            try:
-                return self._records.set(self._records.key(result_id), record, self._result_ttl)
-            except errors.Error as error:
-                if not is_outage(error):
-                    raise
-                log.warning("cannot store the result of %s yet: %r", record["task"], error)
-                if job.stopping.wait(1):
-                    raise
+        key, what = self._records.key(result_id), f"store the result of {record['task']}"
+        try:
+            return wait_out(
+                lambda: self._records.set(key, record, self._result_ttl), what, job.stopping.wait
+            )
+        except errors.Error as error:
+            if not is_blocked(error):
+                raise
+            log.warning("cannot %s: %r", what, error)
+            return False

@@ -16,7 +16,7 @@ class Error(Exception):
     details: Mapping[str, Any] = {}
     """The server's whole response, such as the `owner` of a lock that is held."""
 
-    _is_transient = False  # endpoints have refused a client that the cluster has served before
+    _is_outage = _is_blocked = False  # see _net/outages.py
     _classes: ClassVar[dict[str, type["Error"]]] = {}
 
     def __init_subclass__(cls, error_type: str | None = None) -> None:
@@ -40,9 +40,13 @@ class Error(Exception):
 class Unavailable(Error):
     """The client gave up, and nothing was written. A subclass names the node's last answer."""
 
+    _is_outage = True
+
 
 class OutcomeUnknown(Error, error_type="OUTCOME_UNKNOWN"):
     """The client gave up, and the write may or may not have happened."""
+
+    _is_outage = True
 
 
 class Closed(Error):

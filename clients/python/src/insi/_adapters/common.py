@@ -9,7 +9,6 @@ from typing import Any
 from urllib.parse import quote
 
 from .. import _client, errors
-from .._background import OUTAGE
 from .._net.runtime import T, log, now
 from .._net.url import Location, hide
 from .._sync import Client, connect
@@ -107,11 +106,6 @@ def warn_of_options(names: Iterable[str]) -> None:
         if name in _DATABASE_OPTIONS:
             message += "; to keep sites apart, put the database number into the URL: insi://host/N"
         warnings.warn(message, stacklevel=1)
-
-
-def is_outage(error: BaseException) -> bool:
-    """Whether the same call may succeed later, also after a refusal by a proxy."""
-    return isinstance(error, OUTAGE) or (isinstance(error, errors.Error) and error._is_transient)
 
 
 def to_ttl(timeout: Duration | None) -> float:

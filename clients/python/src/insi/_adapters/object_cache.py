@@ -7,13 +7,13 @@ import itertools
 import os
 import pickle
 import threading
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, cast
 from urllib.parse import quote
 
 from .. import errors
 from .._net.fork import may_start_threads
+from .._net.outages import is_blocked, is_outage, wait_out
 from .._net.runtime import T, log, now
 from .._net.url import Endpoints, hide, parse
 from .._sync import Client, Tx
@@ -27,7 +27,6 @@ from .common import (
     cluster_for,
     hide_secrets,
     in_parts,
-    is_outage,
     list_keys,
 )
 
@@ -81,7 +80,8 @@ class _Breaker:
         Writes resume before reads. Otherwise steady writes would add stale keys for ever.
         """
         while self.is_open and not self._has_thread and now() >= self._retry_at:
-            self._delete_some()
+            with contextlib.suppress(errors.Error):
+                self._delete_some()
         return self.is_open and not (changes and self._answers)
 
     def delete_after_outage(self, keys: Sequence[str]) -> None:
@@ -105,23 +105,22 @@ class _Breaker:
                 if not self._stale:
                     self._has_thread = False
                     return
-            self._delete_some()
-            if not self._answers:
-                time.sleep(0.5)
+            wait_out(self._delete_some, "delete the cache keys that have changed in the outage")
 
     def _delete_some(self) -> None:
+        """Raises only in an outage. The breaker would stay open without its thread."""
         with self._lock:
             keys = [self._stale.pop() for _ in range(min(len(self._stale), BATCH))]
         try:
-            _delete_all(self._db, keys)
+            _delete_unblocked(self._db, keys)
             self._answers = True
-        except Exception as error:  # noqa: BLE001 (the breaker would stay open without its thread)
+        except Exception as error:
             if is_outage(error):
                 with self._lock:
                     self._answers, self._retry_at = False, now() + _RETRY_IN_CALL
                     self._stale.update(keys)
-            else:
-                log.error("cannot delete cache keys that have changed in an outage: %r", error)
+                raise
+            log.error("cannot delete cache keys that have changed in an outage: %r", error)
 
 
 _breaker = functools.cache(_Breaker)
@@ -129,6 +128,20 @@ _breaker = functools.cache(_Breaker)
 
 def _delete_all(db: Client, keys: Sequence[str]) -> None:
     in_parts(keys, lambda part: functools.reduce(Tx.cache_delete, part, db.tx()).commit().results)
+
+
+def _delete_unblocked(db: Client, keys: Sequence[str]) -> None:
+    """A key that a firewall refuses must not keep the others from being deleted."""
+    try:
+        _delete_all(db, keys)
+    except errors.Error as error:
+        if not is_blocked(error):
+            raise
+        if len(keys) == 1:
+            log.error("cannot delete a cache key, which may keep its old value: %r", error)
+            return
+        _delete_unblocked(db, keys[: len(keys) // 2])
+        _delete_unblocked(db, keys[len(keys) // 2 :])
 
 
 class ObjectCache:
@@ -196,6 +209,12 @@ class ObjectCache:
             try:
                 return call()
             except errors.Error as error:
+                if is_blocked(error) and (may_skip or has_copy):
+                    delete = functools.partial(_delete_unblocked, self.db, changes)
+                    self._unless_down(delete, None, key, changes)  # the old values are outdated
+                    if may_skip:
+                        log.warning("a proxy has refused a call of the cache: %r", error)
+                        return instead
                 if not is_outage(error):
                     raise
                 if not may_skip:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from .. import errors
 from .._background import OUTAGE, is_fatal
 from .._callbacks import EXITS, run_callback
+from .._net.outages import is_blocked, is_outage
 from .._net.runtime import Coro, Flag, Mailbox, Task, log, now
 from .._net.session import MAX_JOBS_A_CALL, backoff
 from .._tx import Call
@@ -280,14 +281,14 @@ class Worker:
         return []
 
     async def _outlast_refusals(self, job: Job, call: Callable[[], Coro[object]]) -> None:
-        """Retries for only one lease, because a firewall may refuse this very body for ever."""
+        """Retries for only one lease, because a firewall may refuse the harmless request, too."""
         deadline, failures = now() + job._lease.ttl, 0
         while True:
             try:
                 await call()
                 return
             except errors.Error as error:
-                if not error._is_transient or now() >= deadline:
+                if isinstance(error, OUTAGE) or not is_outage(error) or now() >= deadline:
                     raise
                 if (failures := failures + 1) == 1:
                     log.warning("retrying a call for %s: %r", job._label, error)
@@ -486,6 +487,8 @@ class Worker:
                     self._remember_run(job)
                 return
             except OUTAGE as error:
+                if is_blocked(error):
+                    raise
                 log.warning("cannot acknowledge %s: %r", job._label, error)
                 if await self._stop.wait(backoff(1, first=1)):
                     return

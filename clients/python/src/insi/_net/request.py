@@ -19,6 +19,9 @@ _ABOUT_THE_REQUEST = (400, 413, 414, 431)  # other endpoints would refuse it, to
 _OPTIONAL = ("/healthz", "/ping", "/readyz")  # a proxy may hide these, and pass all other paths
 # The server refuses these in a pipeline.
 _ALONE = ("/admin/", "/alias/", "/blob", "/healthz", "/join", "/lock/acquire", "/queue/pop")
+# A refusal concerns only its request if the endpoint has served a harmless one after each of this
+# many. After a single one, a proxy's route may just have returned.
+_CONFIRMATIONS = 3
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
@@ -64,7 +67,7 @@ class Request:
     may_share: bool = False
     """Its attempts may be batched."""
     outlasts_refusals: bool = False
-    """Of the refusals by endpoints, only a 401 from each ends it before its deadline."""
+    """An outage ends it only at its deadline, even if all endpoints refuse it."""
     on_move: Callable[[str], None] | None = None
     """Gets the silent endpoint that the client has left. The attempt there then stays open."""
 
@@ -180,6 +183,7 @@ class Failures:
         self._last: errors.Error | None = None  # except for refusals
         self._has_met_node = False  # one is busy or electing, so the address may be right
         self._has_foreign_success = False  # a proxy may have replaced a node's response
+        self._confirmations = 0  # harmless requests in a row that were served after a refusal
 
     def add_network_error(self, endpoint: str, failure: NetworkError) -> None:
         error = errors.Unavailable(f"{endpoint.removesuffix(BASE_PATH)}: {failure}")
@@ -212,6 +216,7 @@ class Failures:
         self.tried.add(endpoint)
         self._refusals.pop(endpoint, None)
         self._last = error
+        self._confirmations = 0
 
     def blames(self, endpoint: str, answer: Answer, error: errors.Error) -> bool:
         """Whether the answer that was just added is a reason to try another endpoint."""
@@ -236,19 +241,40 @@ class Failures:
 
     def are_final(self, was_served: bool) -> bool:
         """`was_served`: the cluster has ever accepted a call of this client."""
+        if not self._can_repeat() or self._is_blocked:
+            return True
+        if self._request.outlasts_refusals:
+            is_refused = len(self._token_refusals()) == len(self._endpoints)
+        else:
+            is_refused = self._is_refused(was_served)
+        return is_refused or len(self._untrusted) == len(self._endpoints)
+
+    def _can_repeat(self) -> bool:
         request = self._request
         if request.source and not request.source.can_repeat():
-            return True
-        if not request.is_idempotent and (request.may_be_written or self._has_foreign_success):
-            return True
-        return len(self._untrusted) == len(self._endpoints) or self._is_refused(was_served)
+            return False
+        return request.is_idempotent or not (request.may_be_written or self._has_foreign_success)
+
+    def doubtful(self, was_served: bool) -> list[str]:
+        """Once the call counts as refused: the endpoints that may refuse only this request."""
+        may_be_outage = was_served or self._request.outlasts_refusals
+        if not (may_be_outage and self._is_refused(was_served) and self._can_repeat()):
+            return []
+        return [at for at, why in self._refusals.items() if isinstance(why, errors.BadResponse)]
+
+    def add_check(self, is_served: bool) -> bool:
+        """Takes the result of a harmless request to those. Returns whether to repeat the call."""
+        self._confirmations = self._confirmations + 1 if is_served else 0
+        return is_served and not self._is_blocked
+
+    @property
+    def _is_blocked(self) -> bool:
+        return self._confirmations >= _CONFIRMATIONS
 
     def _is_refused(self, was_served: bool) -> bool:
         """A minority of refusals proves nothing while the other nodes may be electing."""
         if not self._refusals or len(self.tried) < len(self._endpoints):
             return False
-        if self._request.outlasts_refusals:
-            return len(self._token_refusals()) == len(self._endpoints)
         share = len(self._refusals) / len(self._endpoints)
         may_recover = self._has_met_node or (was_served and share < 0.5)
         return share > 0.5 or not may_recover
@@ -259,11 +285,21 @@ class Failures:
 
     def error(self, was_served: bool) -> errors.Error:
         """The error of the whole call. Afterwards `may_be_written` of the request is final."""
-        is_outage = isinstance(self._last, errors.Unavailable | errors.OutcomeUnknown)
-        if self._last and not (is_outage and self._is_refused(was_served)):
+        if self._last and not (self._last._is_outage and self._is_refused(was_served)):
             self._request.may_be_written |= self._has_foreign_success
             return self._last
         of_token = self._token_refusals()
+        if self._is_blocked:
+            error = next(error for error in self._refusals.values() if error not in of_token)
+            error._is_blocked = True
+            return error
         error = next(iter(of_token or self._refusals.values()))
-        error._is_transient = was_served and len(of_token) < len(self._endpoints)
+        error._is_outage = was_served and len(of_token) < len(self._endpoints)
         return error
+
+
+def unknown_outcome(cause: errors.Error) -> errors.OutcomeUnknown:
+    """The error of a call that may have written."""
+    error = errors.OutcomeUnknown(f"the write may have happened: {cause}")
+    error._is_outage, error._is_blocked = not cause._is_blocked, cause._is_blocked
+    return error

@@ -24,6 +24,7 @@ from .request import (
     is_verdict,
     raw_fields,
     read_request,
+    unknown_outcome,
     write_request,
 )
 from .router import PING_TIMEOUT, Router
@@ -48,6 +49,8 @@ MAX_TIMEOUT = 300.0  # the cluster remembers an idempotency key for ten minutes
 MAX_JOBS_A_CALL = 1000
 _SLOWEST_BYTES_PER_SECOND = 256 * 1024
 _CONNECTIONS = 100  # for short calls, and as many for uploads
+_HARMLESS = "/limits?consistency=stale"  # any token may read it, even without a leader
+_OF_A_NODE = {"limits", "error_type"}  # its response has one of these fields
 _RELEASES = {3: "0.4.0", 4: "0.5.0", 5: "0.6.0", 6: "0.7.0", 7: "0.8.0"}  # by level
 
 
@@ -395,6 +398,11 @@ class Session:
                 if request.writes and not request.may_be_written:
                     # Breaking off the next attempt would make a known outcome unknown.
                     reserve = now() - began + margin
+            if doubtful := failures.doubtful(cluster.has_served):
+                serving = await self._find_serving(doubtful, deadline)
+                if failures.add_check(bool(serving)) and serving and not (stop and stop.is_set()):
+                    endpoint = serving
+                    continue
             if failures.choose(self._endpoint_for(request)) in failures.tried:
                 pauses += 1
                 pause += backoff(pauses)
@@ -411,8 +419,20 @@ class Session:
         if failures:
             error = failures.error(cluster.has_served)
         if request.may_be_written:
-            raise errors.OutcomeUnknown(f"the write may have happened: {error}") from error
+            raise unknown_outcome(error) from error
         raise errors.Closed("the client is closed") if self.closed.is_set() else error
+
+    async def _find_serving(self, endpoints: list[str], deadline: float) -> str | None:
+        """The first endpoint through which a harmless request reaches a node of the cluster."""
+        for endpoint in endpoints:
+            if (timeout := min(PING_TIMEOUT, deadline - now())) <= 0:
+                break
+            with contextlib.suppress(NetworkError):
+                answer = await self._exchange(endpoint, Request("GET", _HARMLESS), False, timeout)
+                is_of_node = isinstance(answer.json, dict) and answer.json.keys() & _OF_A_NODE
+                if is_of_node and answer.status != 401:
+                    return endpoint
+        return None
 
     def _heed_limit(self, request: Request, answer: Answer, endpoint: str) -> float:
         """Leaves a leader that has answered 429, or else returns the seconds to pause."""

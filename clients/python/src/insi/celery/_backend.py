@@ -20,8 +20,9 @@ from celery.utils.functional import _regen
 from kombu.utils.encoding import bytes_to_str
 
 from .. import errors
-from .._adapters.common import FULL, in_parts, is_outage, to_ttl, warn_of_options
+from .._adapters.common import FULL, in_parts, to_ttl, warn_of_options
 from .._jobs.results import poll_cache
+from .._net.outages import is_outage
 from .._net.runtime import T, log, now
 from .._net.threads import run
 from .._net.url import hide, parse

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from billiard.einfo import ExceptionInfo
+from billiard.exceptions import WorkerLostError
 from celery.app import default_app
 from celery.exceptions import Ignore
 
@@ -67,10 +68,11 @@ class _Trace:
     def __call__(self, *arguments: Any, **options: Any) -> Any:
         return self.ack()(*arguments, **options)
 
-    def ack(self) -> Callable[..., Any]:
+    def ack(self, is_resent: bool = False) -> Callable[..., Any]:
         """Removes the job, and returns a function that runs the task, or one that skips it.
 
-        All attempts share an idempotency key, or a lost response would lose the task.
+        All attempts share an idempotency key, or a lost response would lose the task. If the pool
+        has resent the task, a child that died may have removed the job, and even begun the task.
         """
         request = write_request("/queue/remove", {"key": self.queue, "jobs": [self.job]})
         request.may_share = request.outlasts_refusals = True
@@ -81,13 +83,19 @@ class _Trace:
             reason = "another worker has begun it, or it was removed from its queue"
         except Exception as error:  # noqa: BLE001 (during unpickling, it would end the child)
             reason = f"cannot acknowledge it: {error!r}"
-        return functools.partial(_skip, reason)
+        return _fail if is_resent else functools.partial(_skip, reason)
 
 
 def _ack_in_child(trace: _Trace, ticket: int) -> Callable[..., Any]:
+    is_resent = bool(_pids and _pids[ticket])
     if _pids:
         _pids[ticket] = os.getpid()
-    return trace.ack()
+    return trace.ack(is_resent)
+
+
+def _fail(*arguments: Any, **options: Any) -> Any:
+    """Celery stores the failure and calls the errbacks, as for any child that is lost."""
+    raise WorkerLostError("a child of the pool has ended while it acknowledged the task")
 
 
 def _skip(reason: str, name: str, id: str, *arguments: Any, **options: Any) -> Any:

@@ -13,8 +13,9 @@ from celery.exceptions import Reject
 from kombu.exceptions import OperationalError
 
 from .. import errors
-from .._adapters.common import FULL, is_outage
+from .._adapters.common import FULL
 from .._jobs.worker import SPACE_WAIT
+from .._net.outages import is_blocked, is_outage, wait_out
 from .._net.runtime import T, log, now
 from .._net.session import backoff
 
@@ -32,7 +33,9 @@ def in_worker() -> bool:
 
 
 def is_any_outage(error: Exception) -> bool:
-    return is_outage(error) or isinstance(error, OperationalError)  # kombu wraps a broker's errors
+    """kombu wraps the errors of a broker, which need not be INSI."""
+    is_wrapped = isinstance(error, OperationalError) and not is_blocked(error.__cause__ or error)
+    return is_wrapped or is_outage(error)
 
 
 @contextlib.contextmanager
@@ -47,15 +50,7 @@ def refusals_as_outages() -> Iterator[None]:
 
 
 def retry_during_outage(write: Callable[[], T]) -> T:
-    while in_worker():
-        try:
-            return write()
-        except Exception as error:
-            if not is_any_outage(error):
-                raise
-            log.warning("cannot store a result, and will try again: %r", error)
-            time.sleep(1)
-    return write()
+    return wait_out(write, "store a result", counts=is_any_outage) if in_worker() else write()
 
 
 def retry_while_full(write: Callable[[], T]) -> T:
