@@ -30,6 +30,7 @@ conda_env = $(Q)command -v micromamba >/dev/null || \
 
 deps-clients: $(CHOSEN_LANGUAGES:%=deps-clients-%) $(CLIENTS)/celery/installed
 programs-clients: $(CHOSEN_LANGUAGES:%=programs-clients-%)
+	$(call launcher,driver-insic,/usr/bin/python3 $(CURDIR)/tests/clients/drivers/cli.py $(abspath $(BUILD)))
 
 ## make test-clients  the client libraries: linters, their own tests, and the conformance suite
 ##                    (needs Node.js 20 and micromamba, and installs the rest)

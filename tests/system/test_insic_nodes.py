@@ -1,4 +1,5 @@
-"""insic and several servers: who is asked in which order, what is tried again, TLS, tokens, times."""
+"""insic and several servers: who is asked in which order, old nodes, TLS and tokens. The rules that
+insic shares with the libraries are in tests/clients/conformance, with the mark `also_insic`."""
 
 import subprocess
 import time
@@ -63,16 +64,6 @@ def test_an_unknown_target(insic):
     assert run.error == (
         "Error: --target: no node 'node7' in the configuration; it has: node0 node1 node2\n"
     )
-
-
-@pytest.mark.parametrize("command", [READ, WRITE])
-@pytest.mark.parametrize("first", ["refused", "no leader"])
-def test_the_next_node_is_asked_when_one_is_down_or_without_leader(insic, command, first):
-    with ClosedPort() as closed, FakeServer(NO_LEADER) as lost, FakeServer(VALUE) as good:
-        down = closed if first == "refused" else lost
-        insic.configure(down.binding, good.binding)
-        run = insic("--root", *command)
-    assert run.status == 0 and run.err == b"" and len(good.asked) == 1
 
 
 @pytest.mark.parametrize(
@@ -147,19 +138,6 @@ def test_a_write_without_an_answer_ends_with_the_timeout_and_is_unknown(insic):
     timing.expect_below(took, 7)
 
 
-@pytest.mark.parametrize("loss", [DROP, Answer(body=VALUE.body, cut=True)])
-def test_a_read_is_repeated_at_the_next_node(insic, loss):
-    with three(insic, [loss], [NO_LEADER], [VALUE]) as servers:
-        assert insic("--root", *READ).out == b"v\n"
-    assert counts(servers) == [1, 1, 1]
-
-
-def test_a_read_leaves_a_node_that_hangs(insic):
-    with three(insic, [HANG], [VALUE], [VALUE]) as servers:
-        run = insic("--root", "--timeout", "6s", *READ)
-        assert (run.out, counts(servers)) == (b"v\n", [1, 1, 0])
-
-
 def test_a_node_that_takes_connections_and_is_silent_gets_no_write(insic):
     with SilentPort() as silent, FakeServer(DONE) as good:
         insic.configure(silent.binding, good.binding)
@@ -170,25 +148,8 @@ def test_a_node_that_takes_connections_and_is_silent_gets_no_write(insic):
 # ---- with an idempotency key
 
 
-UNKNOWN = refusal(503, "OUTCOME_UNKNOWN")
-
-
 def keys(servers):
     return {asked.headers.get("idempotency-key") for server in servers for asked in server.asked}
-
-
-@pytest.mark.parametrize(
-    "loss",
-    [DROP, Answer(body=b'{"index": 1234567890}', cut=True), UNKNOWN, Answer(502, b"bad gateway")],
-    ids=["dropped", "cut", "unknown", "proxy"],
-)
-def test_a_write_is_repeated_with_its_key(insic, loss):
-    with three(insic, [loss, loss, DONE], [loss, DONE], [NO_LEADER], level=1) as servers:
-        run = insic("--root", *WRITE)
-    assert (run.status, run.text) == (0, "OK\n")
-    (key,) = keys(servers)
-    assert len(key) == 32
-    assert len({asked.body for server in servers for asked in server.asked}) == 1
 
 
 def test_a_leased_pop_is_repeated_with_its_key(insic):
@@ -197,38 +158,6 @@ def test_a_leased_pop_is_repeated_with_its_key(insic):
         run = insic("--root", "queue", "pop", "q", "--lease", "1m")
     assert (run.status, run.text) == (0, "1-2-1\tv\n")
     assert len(keys(servers)) == 1 and counts(servers) == [1, 1, 0]
-
-
-def test_each_write_has_a_key_of_its_own(insic):
-    with three(insic, [DONE], [DONE], [DONE], level=1) as servers:
-        insic("--root", *WRITE)
-        insic("--root", *WRITE)
-        assert len(keys(servers)) == 2 and counts(servers) == [2, 0, 0]
-
-
-def test_a_write_that_never_gets_an_answer_is_unknown(insic):
-    with three(insic, [DROP, NO_LEADER], [NO_LEADER], [refusal(507, "STORAGE_FULL")], level=1):
-        run = insic("--root", "--timeout", "3s", *WRITE)
-    assert run.status == 1 and run.error.endswith("(OUTCOME_UNKNOWN)\n")
-
-
-def test_a_repeated_write_may_have_been_refused_at_first(insic):
-    with three(insic, [DROP], [refusal(409, "CONFLICT")], [DONE], level=1) as servers:
-        run = insic("--root", "--exit-codes", "setnx", "k", "v")
-    assert run.status == 3 and servers[2].asked == []
-
-
-def test_a_write_leaves_a_node_that_hangs(insic):
-    with three(insic, [HANG], [DONE], [DONE], level=1) as servers:
-        assert insic("--root", *WRITE).status == 0
-        assert counts(servers) == [1, 1, 0]
-
-
-def test_pops_and_admin_calls_have_no_key_and_are_not_repeated(insic):
-    with three(insic, [DROP], [DONE], [DONE], level=1) as servers:
-        assert "OUTCOME_UNKNOWN" in insic("--root", "queue", "pop", "q").error
-        assert "OUTCOME_UNKNOWN" in insic("--root", "api", "add", "shop").error
-        assert counts(servers) == [2, 0, 0] and keys(servers) == {None}
 
 
 def test_a_command_of_many_writes_does_not_repeat_one_without_a_key(insic):
@@ -392,14 +321,6 @@ def test_proxies_of_the_environment_are_not_used(insic):
             name: proxy.url for name in ("http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY")
         }
         assert insic.at(server, *READ, env=environment).out == b"v\n"
-
-
-def test_a_redirect_is_not_followed(insic):
-    with FakeServer(VALUE) as other:
-        redirect = Answer(307, b"", {"Location": other.url + "/db/api/v1/get?key=k"})
-        with FakeServer(redirect) as server:
-            assert insic.at(server, *READ).status == 1
-        assert not other.asked
 
 
 @pytest.mark.parametrize("binding, host", [("0.0.0.0", "127.0.0.1"), ("[::]", "::1"), ("[::1]", "::1")])

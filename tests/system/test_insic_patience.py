@@ -36,7 +36,6 @@ def paths(server):
     "words, good",
     [
         (["get", "k"], DONE),
-        (["set", "k", "v"], DONE),
         (["import", "items"], DONE),
         (["export"], answer(data=[])),
         (["queue", "pop", "q", "--wait", "1s"], answer(value="v")),

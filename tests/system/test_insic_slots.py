@@ -1,7 +1,5 @@
 """From level 4 on, insic's writes take a slot, and still happen at most once."""
 
-import pytest
-
 from fake_server import DROP, FakeServer, answer, refusal
 from harness.client import expect
 from harness.wait import until
@@ -47,9 +45,8 @@ def test_after_a_restore_to_a_lower_level_writes_take_keys_again(insic):
     assert [slot is not None for slot in slots(server)] == [True, False]
 
 
-@pytest.mark.parametrize("refused", [REUSED, PENDING], ids=["clone", "restore"])
-def test_a_write_in_doubt_never_changes_its_slot(insic, refused):
-    with FakeServer(DROP, refused, LAST, level=4) as server:
+def test_a_write_in_doubt_keeps_its_slot_after_a_restore(insic):
+    with FakeServer(DROP, PENDING, LAST, level=4) as server:
         run = insic.at(server, *DELETE)
     assert run.status == 1 and "OUTCOME_UNKNOWN" in run.error
     assert len(slots(server)) == 2 and len(set(slots(server))) == 1

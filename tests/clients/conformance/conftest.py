@@ -12,15 +12,21 @@ from harness.cluster import Cluster
 from system.conftest import FAILED
 
 from . import released
-from .driver import NAMES, Driver
+from .driver import INSIC, NAMES, Driver
 from .proxy import Proxy
 
 NO_ELECTIONS = {"electionTimeout": "3s"}  # when a busy machine holds up the leader
 
 
+def is_wanted(test):
+    if hasattr(test, "callspec") and test.callspec.params.get("name") == INSIC:
+        return test.get_closest_marker("also_insic") is not None
+    release = os.environ.get("INSI_TEST_CHANGED_SINCE")
+    return not (release and released.has_test(release, test.path, test.originalname))
+
+
 def pytest_collection_modifyitems(items):
-    if release := os.environ.get("INSI_TEST_CHANGED_SINCE"):
-        items[:] = [it for it in items if not released.has_test(release, it.path, it.originalname)]
+    items[:] = filter(is_wanted, items)
 
 
 def run_three(name, **settings):
@@ -118,7 +124,7 @@ def get_driver(request, idle_drivers, servers, proxies):
             driver.close()
 
 
-@pytest.fixture(params=NAMES)
+@pytest.fixture(params=[*NAMES, INSIC])
 def name(request):
     return request.param
 

@@ -19,12 +19,13 @@ PROGRAMS = os.environ.get("INSI_TEST_CLIENTS") or os.path.join(binaries.SOURCE, 
 NAMES = os.environ.get("INSI_TEST_DRIVERS", "python asyncio js go").split()
 GREEN = ["gevent", "eventlet"] if "python" in NAMES else []  # that driver, with greenlets
 FORKING = ["python", *GREEN] if GREEN else []
+INSIC = "insic"  # it takes part only in tests with the mark `also_insic`
 PATIENCE = 40  # seconds for whatever must come; only a test that fails waits this long
 
 # How the runtimes report races, leaks and errors that nobody has handled.
 ALARMS = re.compile(r"DATA RACE|Exception in thread|never retrieved|was destroyed|\w+Warning:")
 
-also_green = pytest.mark.parametrize("name", NAMES + GREEN)
+also_green = pytest.mark.parametrize("name", [*NAMES, *GREEN, INSIC])
 
 
 def command(kind, name, *arguments, folder=PROGRAMS):

@@ -16,6 +16,7 @@ from .driver import GREEN, NAMES
 from .proxy import has, is_any, reply, reset, with_json, without_header, without_parameter
 
 
+@pytest.mark.also_insic
 def test_endpoints_and_token_come_from_the_environment(get_driver, name, proxy, token, api):
     proxy.cut(0)
     driver = get_driver(name, INSI_ENDPOINT=",".join(proxy.urls), INSI_API_KEY=token)
@@ -34,6 +35,7 @@ def test_one_url_has_nodes_and_token(get_driver, name, proxy, token, api):
     assert reading.values(api) == {"a": "1", "b": "2", "c": "3"}
 
 
+@pytest.mark.also_insic
 def test_an_endpoint_may_have_the_base_path(connect, proxy, api):
     expect(api.set("k", "1"), 200)
     for end in ("/", BASE, f"{BASE}/"):
@@ -65,6 +67,7 @@ def test_errors_are_of_the_same_kinds(db, proxy):
     assert db.fails("call", "NoSuchCall", path="/nowhere").kinds == []
 
 
+@pytest.mark.also_insic
 def test_a_redirect_is_not_followed(connect, proxy, servers):
     elsewhere = servers.enter_context(FakeServer())
     proxy.always(is_any, reply(Answer(307, b"{}", {"location": f"{elsewhere.url}{BASE}/set"})))

@@ -52,6 +52,7 @@ def test_open_writes_move_to_the_node_that_is_ready(db, api, proxy):
 
 
 @pytest.mark.timing
+@pytest.mark.also_insic
 def test_a_call_moves_while_its_response_stalls(db, proxy):
     proxy.on(is_add, stall_answer)
     proxy.always(probe_at(0), reply(NO_LEADER))
@@ -62,6 +63,7 @@ def test_a_call_moves_while_its_response_stalls(db, proxy):
 
 @pytest.mark.timing
 @also_green
+@pytest.mark.also_insic
 def test_a_call_moves_while_it_connects(connect, proxy, servers):
     """A listener whose backlog is full drops packets, as a machine without power does."""
     address = servers.enter_context(socket.create_server(("127.0.0.1", 0), backlog=0)).getsockname()
@@ -173,6 +175,7 @@ def test_idle_consumers_share_one_probe_a_second(connect, db, proxy):
 
 
 @pytest.mark.parametrize("status", [200, 404])
+@pytest.mark.also_insic
 def test_a_hidden_path_is_probed_once_and_moves_nothing(db, proxy, status):
     proxy.always(probe_at(0), reply(Answer(status, b"<p>", {"content-type": "text/html"})))
     proxy.on(is_add, delay(answer_by=2.5))
@@ -181,6 +184,7 @@ def test_a_hidden_path_is_probed_once_and_moves_nothing(db, proxy, status):
 
 
 @pytest.mark.parametrize("probe", [delay(answer_by=1), reply(NO_LEADER)], ids=["slow", "electing"])
+@pytest.mark.also_insic
 def test_nothing_is_resent_while_no_node_is_better(db, proxy, probe):
     proxy.always(is_probe, probe)
     proxy.always(is_add, delay(answer_by=3))

@@ -41,6 +41,7 @@ def test_a_client_leaves_an_endpoint_that_refuses_it(connect, proxy, api, kind):
     assert connect().open("mirror", prefix="")("mirror.read") == {"k": "1"}
 
 
+@pytest.mark.also_insic
 def test_a_request_that_a_proxy_finds_too_large_is_not_repeated(db, proxy):
     proxy.always(has("/set"), reply(page(413)))
     db.fails("set", key="k", value="1")
@@ -60,6 +61,7 @@ def test_a_wrong_token_or_address_fails_fast_with_a_node_down(connect, proxy, se
         db.open("queue", name="jobs").fails("queue.work", error, concurrency=1)
 
 
+@pytest.mark.also_insic
 def test_a_revoked_token_fails_fast_with_one_of_two_endpoints_down(connect, proxy, servers):
     db = connect(endpoints=[proxy.urls[0], servers.enter_context(ClosedPort()).url], timeout=300)
     db("set", key="k", value="1")
@@ -77,12 +79,14 @@ def test_a_call_fails_once_most_endpoints_refuse_it(connect, proxy):
 
 
 @pytest.mark.parametrize("kind", ["token", "404"])
+@pytest.mark.also_insic
 def test_one_refusal_does_not_end_a_call_during_an_election(db, proxy, kind):
     proxy.always(at(0), reply(REFUSALS[kind]))
     proxy.on(has("/atomic/add"), reply(NO_LEADER), times=4)
     assert db("counter.add", key="n", amount="1") == "1"
 
 
+@pytest.mark.also_insic
 def test_a_first_call_returns_to_its_node_if_the_ready_one_refuses_it(connect, proxy):
     """A node holds calls during an election, while another cluster is ready."""
     proxy.always(lambda one: is_probe(one) and one.node == 0, reply(NO_LEADER))
@@ -91,6 +95,7 @@ def test_a_first_call_returns_to_its_node_if_the_ready_one_refuses_it(connect, p
     assert connect(endpoints=proxy.urls[:2])("get", key="k") is None
 
 
+@pytest.mark.also_insic
 def test_a_call_finds_the_last_node_past_a_refusing_and_a_frozen_one(db, proxy):
     proxy.always(lambda one: is_any(one) and one.node == 0, reply(WRONG_TOKEN))
     proxy.freeze(1)
@@ -211,6 +216,31 @@ def test_an_ack_that_a_firewall_always_refuses_does_not_hold_its_job(db, proxy):
     work = fill(db, ["x"], lease=2).start("queue.work", concurrency=1, retry_delay=0)
     work.next().answer(calls=EFFECT)
     assert work.next().attempt > 1
+
+
+@pytest.mark.parametrize("endpoints", [1, 3])
+@pytest.mark.parametrize("status", [200, 403, 406])
+def test_a_request_that_a_firewall_refuses_is_no_outage(connect, proxy, api, status, endpoints):
+    """In an outage, the consumer would keep its result for much of the lease."""
+    proxy.always(lambda request: b"<script>" in request.body, reply(page(status)))
+    db = connect(endpoints=proxy.urls[:endpoints])
+    work = fill(db, ["x"], lease=600, results=600).start("queue.work", concurrency=1)
+    db.fails("set", "BadResponse", key="k", value="<script>")
+    work.next().answer(calls=EFFECT, value="<script>")
+    wait_empty(api)
+    assert reading.counter(api, "effects") == 1
+
+
+def test_a_lost_route_is_an_outage_and_costs_no_result(connect, proxy, api):
+    jobs = connect(endpoints=proxy.urls[:1]).open("queue", name="jobs", lease=600, results=600)
+    pushed = jobs("queue.push", value="x")
+    job = jobs.start("queue.work", concurrency=1).next()
+    proxy.always(is_any, reply(page(404)))
+    job.answer(value="done")
+    proxy.wait_for(has("/queue/ack"), 4)
+    proxy.heal()
+    wait_empty(api)
+    assert jobs("queue.result", id=pushed) == {"value": "done"}
 
 
 def test_a_job_commits_without_a_result_that_a_firewall_refuses(db, proxy, api):

@@ -13,7 +13,7 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .driver import PATIENCE, Failed, also_green
+from .driver import INSIC, PATIENCE, Failed, also_green
 from .proxy import cut_answer, drop_answer, has, hold, is_any, is_write, reply, reset, swallow
 
 UNKNOWN = refusal(503, "OUTCOME_UNKNOWN")
@@ -74,6 +74,7 @@ def test_a_client_with_one_endpoint_leaves_all_its_dead_connections(connect, pro
 
 
 @also_green
+@pytest.mark.also_insic
 def test_a_write_whose_answers_are_lost_happens_once(db, proxy, api):
     jobs = db.open("queue", name="jobs")
     expect(api.queue_new("jobs"), 200)
@@ -108,6 +109,34 @@ def test_a_write_whose_answers_are_lost_happens_once(db, proxy, api):
     assert reading.items(api, "jobs") == (1, 0, 0)
 
 
+LOSSES = {
+    "dropped": drop_answer,
+    "cut": cut_answer,
+    "unknown": reply(UNKNOWN),
+    "proxy": reply(Answer(502, b"bad gateway")),
+}
+
+
+@pytest.mark.parametrize("loss", LOSSES)
+@pytest.mark.also_insic
+def test_a_write_passes_a_failing_node_and_one_without_a_leader(db, proxy, api, loss):
+    is_add = has("/atomic/add")
+    proxy.on(is_add, LOSSES[loss])
+    proxy.on(is_add, reply(NO_LEADER))
+    assert db("counter.add", key="n", amount="1") == "1"
+    assert [one.node for one in proxy.seen(is_add)] == [0, 1, 2]
+    assert len({(one.key, one.slot, one.body) for one in proxy.seen(is_add)}) == 1
+
+
+@pytest.mark.parametrize("loss", ["dropped", "cut", "proxy"])
+@pytest.mark.also_insic
+def test_a_read_passes_a_failing_node_and_one_without_a_leader(db, proxy, api, loss):
+    expect(api.set("k", "1"), 200)
+    proxy.always(lambda one: is_any(one) and one.node == 0, LOSSES[loss])
+    proxy.always(lambda one: is_any(one) and one.node == 1, reply(NO_LEADER))
+    assert db("get", key="k")["value"] == "1"
+
+
 @also_green
 def test_a_read_is_repeated(db, proxy, api):
     expect(api.set("k", "1"), 200)
@@ -116,6 +145,7 @@ def test_a_read_is_repeated(db, proxy, api):
     assert db("get", key="k")["value"] == "1"
 
 
+@pytest.mark.also_insic
 def test_what_has_no_idempotency_key_is_not_repeated(connect, db, proxy, api, three, tmp_path):
     expect(api.queue_new("jobs"), 200)
     for value in "ab":
@@ -130,6 +160,8 @@ def test_what_has_no_idempotency_key_is_not_repeated(connect, db, proxy, api, th
         (db, "call", {"path": "/alias/set"}),
         (root, "admin.create_key", {"name": "once"}),
     ):
+        if (op, db.driver.name) == ("blobs.delete", INSIC):
+            continue  # it uses /blob/delete, which takes a key
         client("get", key="k")  # HTTP libraries repeat by themselves on a connection that was used
         begin = len(proxy.seen())
         proxy.on(is_any, drop_answer)
@@ -138,6 +170,7 @@ def test_what_has_no_idempotency_key_is_not_repeated(connect, db, proxy, api, th
     assert reading.items(api, "jobs") == (1, 0, 0)
 
 
+@pytest.mark.also_insic
 def test_a_blob_is_not_refused_for_its_own_success(db, proxy, api, tmp_path):
     source = tmp_path / "source"
     source.write_text("content")
@@ -150,6 +183,7 @@ def test_a_blob_is_not_refused_for_its_own_success(db, proxy, api, tmp_path):
 
 
 @also_green
+@pytest.mark.also_insic
 def test_a_download_that_is_cut_does_not_pass_for_whole(db, proxy, api, tmp_path):
     content, copy = random.randbytes(300_000), tmp_path / "copy"
     expect(api.blob("PUT", "b", content), 200)
@@ -165,6 +199,7 @@ def test_a_download_that_is_cut_does_not_pass_for_whole(db, proxy, api, tmp_path
         assert copy.read_bytes() == content
 
 
+@pytest.mark.also_insic
 def test_retry_after_is_obeyed(db, proxy):
     proxy.on(is_write, reply(rate_limited(1)))
     db("set", key="k", value="1")
@@ -212,6 +247,7 @@ def test_a_client_backs_off_and_gives_up_in_time(connect, proxy):
 
 
 @also_green
+@pytest.mark.also_insic
 def test_a_refused_connection_has_written_nothing(connect, proxy, servers, three):
     closed = servers.enter_context(ClosedPort())
     connect(endpoints=[closed.url], timeout=3).fails("set", "Unavailable", key="k", value="1")
@@ -221,6 +257,7 @@ def test_a_refused_connection_has_written_nothing(connect, proxy, servers, three
     connect(endpoints=endpoints, token=three.settings.root_token())("admin.create_key", name="k")
 
 
+@pytest.mark.also_insic
 def test_one_unknown_outcome_outweighs_all_later_refusals(connect, proxy):
     firsts = [drop_answer, reply(UNKNOWN), reply(Answer(504, b"a load balancer's page"))]
     laters = [
@@ -255,6 +292,7 @@ def test_silence_is_an_unknown_outcome_only_for_a_write(connect, proxy):
     read.error("Unavailable")
 
 
+@pytest.mark.also_insic
 def test_a_replayed_refusal_is_a_known_outcome(db, proxy, api):
     expect(api.set("k", "1"), 200)
     proxy.on(is_write, drop_answer)

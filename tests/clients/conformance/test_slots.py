@@ -110,6 +110,7 @@ def test_a_client_leaves_a_slot_that_its_clone_has_used(db, api, proxy):
     assert slot_of(proxy.seen(is_add)[-1])[0] != shared
 
 
+@pytest.mark.also_insic
 def test_a_write_that_a_clone_has_overtaken_has_an_unknown_outcome(db, api, proxy):
     async def overtake(connection, request):
         await connection.forward(request)
@@ -124,6 +125,7 @@ def test_a_write_that_a_clone_has_overtaken_has_an_unknown_outcome(db, api, prox
     assert slot_of(last)[0] != slot_of(first)[0]
 
 
+@pytest.mark.also_insic
 def test_a_retry_across_the_raise_of_the_level_keeps_to_its_key(db, api, proxy):
     is_raised = threading.Event()
 
