@@ -28,21 +28,23 @@ public class Main {
     static void transact(ApiClient client) throws ApiException {
         var wanted = new LockAcquireRequest().key("lock");
         var fence = new LocksApi(client).acquireLock(wanted, null, null, null).getFence();
+        var five = new WholeNumber(5L);
         var calls =
             List.of(
                 new Call(new CheckCall().call("/check").lock("lock").fence(fence)),
                 new Call(new SetCall().call("/set").key("b").value("two")),
                 new Call(new GetCall().call("/get").key("b")),
+                new Call(new CounterAddCall().call("/atomic/add").key("n").delta(five)),
                 new Call(new CounterGetCall().call("/atomic/get").key("n")),
                 new Call(new PushCall().call("/queue/push").key("jobs").value("three")),
                 new Call(new PopCall().call("/queue/pop").key("jobs")),
                 new Call(new GetCall().call("/get").key("missing")));
         var request = new TransactionRequest()._do(calls);
         var results = new TransactionsApi(client).transact(request, null, null, null).getResults();
-        System.out.println(results.get(2).getData() + " " + results.get(3).getValue().getLong());
-        var job = results.get(5);
+        System.out.println(results.get(2).getData() + " " + results.get(4).getValue().getLong());
+        var job = results.get(6);
         System.out.println(job.getValue().getString() + " " + job.getAttempt());
-        assert results.get(6) == null;
+        assert results.get(7) == null;
     }
 
     static void readMissingKeys(ValuesApi values) throws ApiException {

@@ -27,16 +27,18 @@ async fn run_job(db: &Configuration) -> Outcome {
 
 /// The variant of `Call` sends the field `call`.
 async fn transact(db: &Configuration) -> Outcome {
+    let five = WholeNumber::Integer(5);
     let calls = vec![
         Call::SlashSet(SetCall::new("b".into(), "two".into(), None).into()),
         Call::SlashGet(GetCall::new("b".into(), None).into()),
+        Call::SlashAtomicSlashAdd(CounterAddCall::new("n".into(), five, None).into()),
         Call::SlashAtomicSlashGet(CounterGetCall::new("n".into(), None).into()),
         Call::SlashQueueSlashPush(PushCall::new("jobs".into(), "three".into(), None).into()),
         Call::SlashQueueSlashPop(PopCall::new("jobs".into(), None).into()),
     ];
     let request = TransactionRequest::new(calls);
     let done = transactions_api::transact(db, request, None, None, None).await?;
-    let [_, read, counter, _, job] = &done.results[..] else {
+    let [_, read, _, counter, _, job] = &done.results[..] else {
         panic!("{done:?}")
     };
     let (Some(ResultValue::Integer(count)), Some(ResultValue::String(value))) =

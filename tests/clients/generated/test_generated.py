@@ -14,7 +14,7 @@ from harness.client import BASE, expect
 HERE = Path(__file__).parent
 OAPI_CODEGEN = "github.com/oapi-codegen/oapi-codegen/v2/cmd/oapi-codegen@v2.9.0"
 OPENAPI_GENERATOR = "org.openapitools:openapi-generator-cli:7.27.0"
-PRINTED = "one 0\ntwo 0\nthree 1\n404\n"  # by Java and Rust
+PRINTED = "one 0\ntwo 5\nthree 1\n404\n"  # by Java and Rust
 
 pytestmark = pytest.mark.timeout(1200)
 
