@@ -53,6 +53,12 @@ static bool failover_writes_body(const struct failover *failover)
     return failover->body && !failover->call->is_read;
 }
 
+static bool failover_writes(const struct failover *failover)
+{
+    const struct call *call = failover->call;
+    return failover_writes_body(failover) || call->upload || strcmp(call->path, "/alias/set") == 0;
+}
+
 static uint64_t failover_least(uint64_t a, uint64_t b)
 {
     return a < b ? a : b;
@@ -452,8 +458,7 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
         failover_try_waiting_read(failover, request, attempt, left);
         return;
     }
-    bool writes = failover_writes_body(failover) || strcmp(call->path, "/alias/set") == 0;
-    bool can_move = left > 1 && (!writes || request.key || call->may_abandon);
+    bool can_move = left > 1 && (!failover_writes(failover) || request.key || call->may_abandon);
     uint64_t sent_ms = clock_boot_ms();
     bool has_moved = failover_request(failover, request, attempt, can_move);
     if (has_moved && call->is_leased && !call->without_wait) /* it begins its wait again */
@@ -535,7 +540,7 @@ static bool failover_is_served(const struct call *call, const struct client_atte
 static bool failover_may_have_written(const struct failover *failover,
                                       const struct client_attempt *attempt)
 {
-    return (failover_writes_body(failover) || failover->call->upload) &&
+    return failover_writes(failover) &&
            (attempt->error != 0 ? attempt->answer.sent : failover_is_lost(&attempt->answer));
 }
 
@@ -555,7 +560,9 @@ static void failover_try_all(struct failover *failover, struct failover_round *r
         if (attempt->error == 0)
             round->counts = attempt;
         if (failover_is_served(failover->call, attempt)) {
-            client->first = failover->present;
+            bool is_repeated_elsewhere =
+                failover->key[0] && failover_is_refusal(attempt, 503, "OUTCOME_UNKNOWN");
+            client->first = is_repeated_elsewhere ? failover->next : failover->present;
             client->was_served |= !http_answer_is_foreign(&attempt->answer);
             return;
         }

@@ -55,9 +55,10 @@ def test_go_of_oapi_codegen(run, tmp_path):
 @pytest.fixture
 def generate(run, api, tmp_path):
     """Runs openapi-generator. Afterwards, the program must have left a consumer group its topics."""
+    expect(api.post("/queue/new", {"key": "mailer", "topics": ["orders.*"]}), 200)
+    api.close()  # the node would close the idle connection; the next call opens one
     run(f"mvn -q -B dependency:copy -Dartifact={OPENAPI_GENERATOR} -DoutputDirectory=.")
     (generator,) = tmp_path.glob("*.jar")
-    expect(api.post("/queue/new", {"key": "mailer", "topics": ["orders.*"]}), 200)
     yield lambda options: run(f"java -jar {generator.name} generate -i openapi.json {options}")
     (group,) = expect(api.get_path("/queue/list?prefix=mailer"), 200).json["data"]
     assert group["paused"] and group["topics"] == ["orders.*"]
