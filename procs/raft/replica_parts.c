@@ -176,9 +176,11 @@ static void replica_take_forwarded(void *arg, const struct proposal_origin *orig
 
 void replica_make_parts(struct replica *replica, bool has_log)
 {
+    relocation_init(&replica->relocation, replica->process);
     replica->admission = (struct admission){.process = replica->process,
                                             .group = &replica->group,
                                             .founding = &replica->joining.founding,
+                                            .relocation = &replica->relocation,
                                             .peers = replica->peers,
                                             .change = replica_change,
                                             .arg = replica};

@@ -6,6 +6,7 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "base/version.h"
+#include "procs/raft/recovery/copy.h"
 #include "procs/raft/replica_state.h"
 #include "shm/metrics.h"
 
@@ -72,6 +73,8 @@ static void replica_on_raft_message(struct replica *replica, struct peer *from,
     message->to = replica->group.raft_id;
     if (number == PEER_VOTE)
         survivors_on_vote(&replica->survivors, message);
+    if (number == PEER_APPEND_REPLY && message->append_reply.ok)
+        peer_note_followed(from);
     if (number == PEER_APPEND && message->term > replica->greeting.term) {
         replica->greeting.term = message->term;
         replica->greeting.commit_index = message->append.commit;
@@ -185,6 +188,8 @@ void replica_publish_absent(struct replica *replica)
 static void replica_on_peer_up(void *arg, struct peer *peer)
 {
     struct replica *replica = arg;
+    if (peer_info(peer)->knows_original)
+        copy_stop(replica->process, peer_info(peer)->name);
     handover_note_process(&replica->handover, peer);
     replica_report_link(replica, peer, true);
     replica_publish_absent(replica);
@@ -252,12 +257,15 @@ void replica_update_peers(struct replica *replica)
     if (!replica->group.is_verified)
         return;
     if (replica->members_are_new) {
-        peers_set_members(replica->peers, &replica->group.members);
+        struct members *dialed = mem_copy(&replica->group.members, sizeof(*dialed));
+        relocation_filter(&replica->relocation, dialed);
+        peers_set_members(replica->peers, dialed);
+        free(dialed);
         replica_publish_absent(replica);
     }
     replica->members_are_new = false;
-    peers_set_leading(replica->peers,
-                      group_leads(&replica->group) && replica->group.config_committed);
+    peers_set_settled(replica->peers,
+                      replica->group.leader != RAFT_NONE && replica->group.config_committed);
     peers_seek(replica->peers, replica->joining.seeks && !replica->group.is_sealed);
 }
 

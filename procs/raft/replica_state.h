@@ -68,6 +68,7 @@ struct replica {
     /* The parts. */
     struct joining joining;
     struct survivors survivors;
+    struct relocation relocation;
     struct admission admission;
     struct absent absent;
     struct forwarding forwarding;

@@ -45,6 +45,10 @@
     X(writes_lost, "crashes that lost a queued write")                                             \
     X(loss_proven, "nodes whose maps proved that the end of their log was lost")                   \
     X(rejoined, "... and that the leader let in under a new id")                                   \
+    X(read_error_passed, "nodes that could read their log again, and kept it")                     \
+    X(read_error_lasted, "nodes that took a new id because they could not")                        \
+    X(copy_refused, "second processes with a member's raft id that were proven to be copies")      \
+    X(copy_stood_in, "... that were let in while the member was away")                             \
     X(write_torn, "crashes that kept a part of a write")                                           \
     X(old_suffix_back, "crashes that brought overridden entries back")                             \
     X(vote_in_grace, "votes asked of a node that has just started")                                \

@@ -19,7 +19,7 @@ static bool sim_members_live(struct sim_world *world, const struct raft_config *
     return voters > 0 && alive > voters / 2;
 }
 
-static struct sim_node *sim_members_leader(struct sim_world *world)
+struct sim_node *sim_members_leader(struct sim_world *world)
 {
     uint32_t first = (uint32_t)sim_below(world, world->node_count);
     for (uint32_t i = 0; i < world->node_count; i++) {
@@ -119,7 +119,8 @@ static void sim_members_transfer(struct sim_world *world, struct sim_node *leade
         leader->asked_transfer = asked;
 }
 
-/* A machine whose disk is lost for ever, or that restarts without the end of its log. */
+/* A machine whose disk is lost for ever, or that restarts without the end of its log, or cannot
+ * read it. */
 static void sim_members_wipe(struct sim_world *world, enum sim_fault fault)
 {
     struct sim_node *victim = sim_nemesis_pick(world);
@@ -137,39 +138,40 @@ static void sim_members_wipe(struct sim_world *world, enum sim_fault fault)
         victim->gone = true;
         return;
     }
+    if (sim_chance(world, 400)) {
+        const uint64_t span_ns = 1 + sim_below(world, 4 * world->profile.election_ns);
+        sim_rejoin_begin(world, victim,
+                         sim_chance(world, 300) ? SIM_NEVER : world->now_ns + span_ns);
+        return;
+    }
     if (sim_worker_applied(victim) > victim->disk.newest.index)
         victim->saved_index = sim_worker_applied(victim);
     sim_node_start_machine(world, victim);
 }
 
-/* As procs/raft/members/admission.c: removes the old id once it is silent. True: that is
+/* As procs/raft/members/admission.c: removes the old id once it is silent, and accepts when that is
  * committed. */
-static bool sim_members_replace(struct sim_world *world, struct sim_node *leader, uint64_t id)
+enum peer_verdict sim_members_replace(struct sim_world *world, struct sim_node *leader, uint64_t id)
 {
     struct raft_peer_status peers[RAFT_MEMBERS_MAX];
     uint32_t count = raft_peers(leader->raft, sim_node_clock(world, leader), peers);
     if (!leader->config_committed)
-        return false;
+        return PEER_VERDICT_WAIT;
     for (uint32_t i = 0; i < count; i++) {
         if (peers[i].id != id)
             continue;
-        if (!peers[i].active)
-            sim_members_change(world, leader, RAFT_CHANGE_REMOVE, id);
-        return false;
+        if (peers[i].active)
+            return PEER_VERDICT_NAME_TAKEN;
+        sim_members_change(world, leader, RAFT_CHANGE_REMOVE, id);
+        return PEER_VERDICT_WAIT;
     }
-    return true;
+    return PEER_VERDICT_ACCEPTED;
 }
 
-void sim_members_rejoin(struct sim_world *world, struct sim_node *node)
+bool sim_members_add_new(struct sim_world *world, struct sim_node *leader)
 {
-    struct sim_node *leader = sim_members_leader(world);
-    if (!leader || !sim_members_replace(world, leader, node->id))
-        sim_push(world, (struct sim_event){.time = world->now_ns + world->profile.heartbeat_ns,
-                                           .kind = SIM_REJOIN,
-                                           .node = sim_node_number(world, node)});
-    else if (world->node_count < SIM_NODES_MAX &&
-             sim_members_change(world, leader, RAFT_CHANGE_ADD, sim_members_new(world)->id))
-        SIM_MARK(world, rejoined);
+    return world->node_count < SIM_NODES_MAX &&
+           sim_members_change(world, leader, RAFT_CHANGE_ADD, sim_members_new(world)->id);
 }
 
 void sim_members_act(struct sim_world *world, enum sim_fault fault)

@@ -6,7 +6,8 @@
  *              clogged links; links that break with notice
  *   disk       slow fsync, stalls; a full disk, which takes a few more entries and then waits for
  *              space; a crash keeps any prefix of what was not synced, and a part of the next
- *              write; a crash during an install; a log loses its end, and the node rejoins
+ *              write; a crash during an install; a log loses its end, and the node rejoins;
+ *              reads of the log fail, for a while or for good
  *   processes  raft is killed (it loses what it knew, and the board stays), and starts again at
  *              once or late; a machine loses power (maps, board and gateways are lost); all
  *              machines at once; raft or the whole machine stops for up to four election timeouts;

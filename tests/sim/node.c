@@ -81,10 +81,7 @@ static void sim_node_leave(struct sim_world *world, struct sim_node *node)
     SIM_MARK(world, loss_proven);
     sim_trace(world, "%lu finds that its log ends before %lu", node->id, node->saved_index);
     sim_node_kill_machine(world, node);
-    node->gone = true;
-    sim_push(world, (struct sim_event){.time = world->now_ns,
-                                       .kind = SIM_REJOIN,
-                                       .node = sim_node_number(world, node)});
+    sim_rejoin_begin(world, node, 0);
 }
 
 /* A damaged log ends anywhere between the newest snapshot and what the saved maps have applied. */

@@ -21,6 +21,7 @@
 #include "base/rng.h"
 #include "procs/raft/clock/node_clock.h"
 #include "procs/raft/core/raft.h"
+#include "procs/raft/recovery/rejoin_policy.h"
 #include "tests/sim/marks.h"
 
 #define SIM_NODES_MAX 12 /* members at the start and those that join later */
@@ -127,6 +128,12 @@ struct sim_making {                /* a snapshot whose parts are being collected
     bool writing;
 };
 
+struct sim_rejoin { /* a node that runs no core, because its log is damaged or unreadable */
+    enum rejoin_state state;
+    uint64_t begin_ns;
+    uint64_t unreadable_until; /* 0: reads do not fail */
+};
+
 struct sim_node {
     uint64_t id;
     bool exists;          /* it was started once */
@@ -153,6 +160,7 @@ struct sim_node {
     bool report_pending;
     bool reported_ok; /* the last report to the core about the workers */
     struct sim_making making;
+    struct sim_rejoin rejoin;
     /* During a step: the event's data. */
     const struct sim_message *receiving;
     const uint32_t *proposing;
@@ -220,7 +228,7 @@ enum sim_event_kind {
     SIM_RETRY, /* open writes once more */
     /* For the world. */
     SIM_MACHINE_START,
-    SIM_REJOIN, /* a node with a damaged log asks the leader to replace it */
+    SIM_REJOIN, /* a node takes the next step of its rejoin */
     SIM_CLIENT,
     SIM_NEMESIS, /* a: the fault's number plus 1; 0: any */
     SIM_HEAL,    /* a, b: the link; node: unused */
@@ -499,11 +507,21 @@ void sim_links_break(struct sim_world *world, enum sim_fault fault, uint64_t unt
 void sim_links_isolate(struct sim_world *world, uint32_t victim, bool deaf, bool mute,
                        uint64_t until);
 void sim_members_act(struct sim_world *world, enum sim_fault fault);
-void sim_members_rejoin(struct sim_world *world, struct sim_node *node);
+struct sim_node *sim_members_leader(struct sim_world *world); /* one that runs, or NULL */
+enum peer_verdict sim_members_replace(struct sim_world *world, struct sim_node *leader,
+                                      uint64_t id);
+bool sim_members_add_new(struct sim_world *world, struct sim_node *leader);
 bool sim_calm_can_spare(struct sim_world *world, uint32_t number); /* and takes it from the core */
 bool sim_calm_is_learner(const struct sim_world *world, uint64_t id); /* by any disk */
 void sim_calm_begin(struct sim_world *world);
 bool sim_calm_done(struct sim_world *world); /* all is well; fails the seed when it is too late */
+
+/* rejoin.c: the product's rejoin_policy.h, on a node that counts as gone meanwhile */
+void sim_rejoin_begin(struct sim_world *world, struct sim_node *node, uint64_t unreadable_until);
+void sim_rejoin_step(struct sim_world *world, struct sim_node *node);
+
+/* copies.c: several processes with one raft id; a small world of its own, with the same seed */
+void sim_copies_run(struct sim_world *sim);
 
 /* founding.c: who founds a cluster; a small world of its own, with the same seed */
 void sim_founding_run(struct sim_world *world);

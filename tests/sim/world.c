@@ -212,7 +212,7 @@ static bool sim_dispatch_world(struct sim_world *world, struct sim_node *node,
         return false;
     case SIM_REJOIN:
         if (!world->calm)
-            sim_members_rejoin(world, node);
+            sim_rejoin_step(world, node);
         return false;
     case SIM_CLIENT:
         if (!world->calm)

@@ -1,8 +1,8 @@
 /* mutation.h - deliberate faults, only for the simulator.
  *
- * With RAFT_MUTATIONS, the core, cluster time and founding can be told to break one of their rules,
- * and the simulator has to notice (tests/sim). In every other build RAFT_MUTANT is the constant
- * false.
+ * With RAFT_MUTATIONS, the core and the other rules that the simulator runs can be told to break
+ * one of them, and the simulator has to notice (tests/sim). In every other build RAFT_MUTANT is the
+ * constant false.
  */
 #ifndef INSI_RAFT_CORE_MUTATION_H
 #define INSI_RAFT_CORE_MUTATION_H
@@ -26,6 +26,8 @@
     X(COMMIT_BY_LEARNERS, "learners count for commit")                                             \
     X(APPLY_UNDURABLE, "entries are applied before they are on the disk")                          \
     X(LOSS_UNNOTICED, "a node takes part although its maps are ahead of its log")                  \
+    X(COPY_LET_IN, "a second process with a member's raft id displaces the member")                \
+    X(READ_ERROR_PROVES, "a node gives up its log for a read error that has passed")               \
     X(TRUNCATE_SHORT, "a short or old append cuts the log behind it")                              \
     X(KEEP_CONFLICT, "a conflicting suffix is kept")                                               \
     X(ANNOUNCE_UNAPPLIED, "a commit is announced that the leader has not applied")                 \

@@ -10,12 +10,18 @@
 
 /* ---- new members ---- */
 
-/* The node has the name of a member. If that member is down, it has come back as a new node. */
+/* The node has the name of a member. If that member is down, it has come back as a new node. One
+ * with an empty directory names no cluster, and was started by an operator. */
 static enum peer_verdict admission_replace(const struct admission *admission,
-                                           const struct member *old)
+                                           const struct peer *from, const struct member *old)
 {
+    const struct peer_info *info = peer_info(from);
     struct member member = *old;
-    if (group_is_active(admission->group, member.id))
+    const bool may_be_copy = group_is_cluster(info->cluster) && !peer_is_at_home(from) &&
+                             strcmp(info->raft_address, member.raft_address) != 0;
+    if (may_be_copy)
+        peers_note_copy(admission->peers, from);
+    if (may_be_copy || group_is_active(admission->group, member.id))
         return PEER_VERDICT_NAME_TAKEN;
     if (admission->change(admission->arg, RAFT_CHANGE_REMOVE, &member) == RAFT_TAKEN)
         LOG_INFO("member_replaced", LOG_STR("member", member.name), LOG_U64("raft_id", member.id));
@@ -34,12 +40,13 @@ static bool admission_make_member(struct member *member, const struct peer_info 
 }
 
 static enum peer_verdict admission_judge_new(const struct admission *admission,
-                                             const struct peer_info *info)
+                                             const struct peer *from)
 {
+    const struct peer_info *info = peer_info(from);
     const struct member *old = members_named(&admission->group->members, slice_text(info->name));
     struct member member;
     if (old)
-        return admission_replace(admission, old);
+        return admission_replace(admission, from, old);
     if (admission->group->members.count == RAFT_MEMBERS_MAX ||
         !admission_make_member(&member, info))
         return PEER_VERDICT_FULL;
@@ -77,7 +84,7 @@ static enum peer_verdict admission_judge(const struct admission *admission, cons
      * not survive a crash, so no node may join it until then. */
     if (admission->group->is_stopping || !admission->group->config_committed)
         return PEER_VERDICT_WAIT;
-    return has_log ? PEER_VERDICT_REMOVED : admission_judge_new(admission, info);
+    return has_log ? PEER_VERDICT_REMOVED : admission_judge_new(admission, from);
 }
 
 /* ---- members that have moved ---- */
@@ -92,7 +99,10 @@ static bool admission_has_moved(const struct admission *admission, const struct 
             peer_address_is_any(self.list[0].raft_address))
             return false;
         *now = self.list[0];
-    } else if (!peer || !peer_info(peer)->is_up || !admission_make_member(now, peer_info(peer))) {
+    } else if (!peer || !peer_info(peer)->is_up) {
+        if (!relocation_correct(admission->relocation, member, now))
+            return false;
+    } else if (!peer_info(peer)->has_followed || !admission_make_member(now, peer_info(peer))) {
         return false;
     }
     return strcmp(now->raft_address, member->raft_address) != 0 ||

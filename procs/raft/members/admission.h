@@ -3,9 +3,11 @@
  *
  *   1. The leader lets in new nodes. If a member of the same name exists and is down (a node that
  *      lost its disk comes back under a new id), the leader removes that member first. Ids are
- *      never used twice.
+ *      never used twice. A node that rejoins by itself may be a copy, so it replaces only the
+ *      member at its own address.
  *   2. A node that was removed while it was away learns so.
  *   3. When a member has other addresses than its config entry says, the leader writes a new entry.
+ *      It waits until the member follows it from there, which an outdated copy never does.
  *   4. A node that does not know the cluster's level may not join (level.h).
  *
  * This module has no state. Everything that its struct points to is borrowed for life.
@@ -16,6 +18,7 @@
 #include "procs/process/process.h"
 #include "procs/raft/members/founding.h"
 #include "procs/raft/members/group.h"
+#include "procs/raft/members/relocation.h"
 #include "procs/raft/peers/peer_cluster.h"
 #include "procs/raft/peers/peers.h"
 
@@ -23,6 +26,7 @@ struct admission {
     const struct process *process; /* for this node's own addresses */
     const struct group *group;
     const struct founding *founding; /* answers while this node belongs to no cluster */
+    const struct relocation *relocation;
     struct peers *peers;
     /* Asks the core to change the members. */
     enum raft_refusal (*change)(void *arg, enum raft_change_kind kind, const struct member *member);

@@ -302,8 +302,9 @@ void joining_on_up(struct joining *joining, struct peer *peer)
 {
     if (joining->options.group->leader != RAFT_NONE)
         return;
-    if (joining->was_member && peer_info(peer)->knows_successor) {
-        const struct peer_join_answer answer = {.verdict = PEER_VERDICT_REMOVED};
+    if (peer_info(peer)->knows_successor) {
+        const struct peer_join_answer answer = {
+            .verdict = joining->was_member ? PEER_VERDICT_REMOVED : PEER_VERDICT_NAME_TAKEN};
         joining_hear_verdict(joining, peer, &answer);
         joining_stand(joining);
     } else if (joining->seeks) {

@@ -105,13 +105,6 @@ static void peer_in_drop_oldest_stranger(struct peers *peers)
 
 /* ---- a frame ---- */
 
-static bool peer_in_is_of_cluster(const struct peers *peers, const struct peer_head *head)
-{
-    static const uint8_t none[WAL_CLUSTER_BYTES];
-    return memcmp(peers->cluster, none, sizeof(none)) != 0 &&
-           memcmp(peers->cluster, head->cluster, sizeof(none)) == 0;
-}
-
 /* False: the connection has ended. */
 static bool peer_in_on_message(struct inbound *in, const struct peer_head *head, struct slice bytes)
 {
@@ -125,7 +118,7 @@ static bool peer_in_on_message(struct inbound *in, const struct peer_head *head,
         peer_in_fault(in, PEER_FAULT_MALFORMED, "malformed message");
         return false;
     }
-    if (peer_message_is_for_members((int)number) && !peer_in_is_of_cluster(peers, head)) {
+    if (peer_message_is_for_members((int)number) && !peers_share_cluster(peers, head)) {
         peers_note_fault(peers, PEER_FAULT_FOREIGN, in->peer->info.name,
                          peer_message_name((int)number));
         return true;
@@ -236,16 +229,18 @@ static void peer_in_accept(struct inbound *in, struct peer *peer)
     peers->hooks.heard(peers->hooks.arg, peer);
 }
 
-/* The running member that has the name of the sender, if the sender is a former one. */
-static const struct peer *peer_in_find_successor(const struct peers *peers,
-                                                 const struct peer_head *head, struct slice name)
+/* A refused process gets a WELCOME, too, so that it does not take this node for absent. The
+ * receiver in it gives the reason. */
+static void peer_in_turn_away(struct inbound *in, struct peer *peer, const struct peer_head *head,
+                              const struct peer_hello *hello, enum peer_ruling ruling)
 {
-    const struct peer *peer = peers_by_name(peers, name);
-    bool is_successor =
-        peers->leads && peer && peer->in && peer->info.id == peer->member_id &&
-        peer->member_id != head->sender && peer_in_is_of_cluster(peers, head) &&
-        loop_now_ns(peers->loop) - peer->info.heard_ns < PEER_SILENCE_MS * NS_PER_MS;
-    return is_successor ? peer : NULL;
+    const uint64_t receiver = ruling == PEER_RULING_COPY    ? PEER_RECEIVER_COPY
+                              : ruling == PEER_RULING_TAKEN ? peer->member_id
+                                                            : head->sender;
+    if (peer_in_welcome(in, hello, receiver))
+        peer_in_close(in);
+    if (ruling == PEER_RULING_CHECK)
+        peer_out_redial(peer);
 }
 
 static void peer_in_on_hello(struct inbound *in, const struct peer_head *head,
@@ -256,14 +251,16 @@ static void peer_in_on_hello(struct inbound *in, const struct peer_head *head,
         peer_in_fault(in, PEER_FAULT_MALFORMED, "malformed hello");
         return;
     }
-    const struct peer *successor = peer_in_find_successor(in->peers, head, hello.name);
-    if (successor) {
-        if (peer_in_welcome(in, &hello, successor->member_id))
-            peer_in_fault(in, PEER_FAULT_IDENTITY,
-                          "a former member; another node has its name now");
+    struct peer *peer = peers_by_name(in->peers, hello.name);
+    enum peer_ruling ruling = peer ? peer_judge(peer, head, &hello, &in->from) : PEER_RULING_ACCEPT;
+    if (ruling != PEER_RULING_ACCEPT) {
+        peer_in_turn_away(in, peer, head, &hello, ruling);
         return;
     }
-    struct peer *peer = peers_introduce(in->peers, head, &hello, &in->from);
+    if (peer && peer->info.is_up && peer->info.start_id != hello.start_id)
+        peer_out_redial(peer); /* that connection leads to the displaced process */
+    in->start_id = hello.start_id;
+    peer = peers_introduce(in->peers, head, &hello, &in->from);
     if (!peer) {
         peer_in_close(in);
         return;
@@ -295,6 +292,10 @@ static void peer_in_on_frame(struct inbound *in, struct slice frame)
     in->number = head.number;
     if (!in->peer) {
         peer_in_on_hello(in, &head, messages);
+        return;
+    }
+    if (in->start_id != in->peer->info.start_id) {
+        peer_in_close(in); /* another process has answered this node's dial since */
         return;
     }
     if (head.sender != in->peer->info.id || head.receiver != peers->raft_id) {

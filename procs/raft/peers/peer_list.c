@@ -11,13 +11,19 @@
 
 const char *peer_fault_name(enum peer_fault fault)
 {
-    static const char *const names[PEER_FAULTS] = {
-        [PEER_FAULT_LENGTH] = "length",       [PEER_FAULT_VERSION] = "version",
-        [PEER_FAULT_FORGED] = "forged",       [PEER_FAULT_REPLAYED] = "replayed",
-        [PEER_FAULT_MALFORMED] = "malformed", [PEER_FAULT_FOREIGN] = "foreign",
-        [PEER_FAULT_IDENTITY] = "identity",   [PEER_FAULT_TLS] = "tls",
-        [PEER_FAULT_SILENT] = "silent",       [PEER_FAULT_CROWD] = "crowd",
-        [PEER_FAULT_REFUSED] = "refused",     [PEER_FAULT_OLD] = "old"};
+    static const char *const names[PEER_FAULTS] = {[PEER_FAULT_LENGTH] = "length",
+                                                   [PEER_FAULT_VERSION] = "version",
+                                                   [PEER_FAULT_FORGED] = "forged",
+                                                   [PEER_FAULT_REPLAYED] = "replayed",
+                                                   [PEER_FAULT_MALFORMED] = "malformed",
+                                                   [PEER_FAULT_FOREIGN] = "foreign",
+                                                   [PEER_FAULT_IDENTITY] = "identity",
+                                                   [PEER_FAULT_TLS] = "tls",
+                                                   [PEER_FAULT_SILENT] = "silent",
+                                                   [PEER_FAULT_CROWD] = "crowd",
+                                                   [PEER_FAULT_REFUSED] = "refused",
+                                                   [PEER_FAULT_COPY] = "copy",
+                                                   [PEER_FAULT_OLD] = "old"};
     return names[fault];
 }
 
@@ -31,10 +37,14 @@ void peers_note_fault(struct peers *peers, enum peer_fault fault, const char *wh
     if (!log_limit_allows(&peers->faults[fault].log_limit, clock_boot_ns(),
                           PEERS_LOG_MS * NS_PER_MS))
         return;
-    LOG_WARN(
-        "peer_refused", LOG_STR("fault", peer_fault_name(fault)), LOG_STR("peer", who),
-        LOG_STR("detail", detail), LOG_U64("count", peers->faults[fault].count),
-        LOG_U64("since_last_line", peers->faults[fault].count - peers->faults[fault].logged_count));
+    const uint64_t count = peers->faults[fault].count;
+    if (fault == PEER_FAULT_COPY)
+        LOG_WARN("copy_refused", LOG_STR("member", who), LOG_STR("detail", detail),
+                 LOG_U64("count", count));
+    else
+        LOG_WARN("peer_refused", LOG_STR("fault", peer_fault_name(fault)), LOG_STR("peer", who),
+                 LOG_STR("detail", detail), LOG_U64("count", count),
+                 LOG_U64("since_last_line", count - peers->faults[fault].logged_count));
     peers->faults[fault].logged_count = peers->faults[fault].count;
 }
 
@@ -61,6 +71,14 @@ void peers_note_old(struct peers *peers, const struct peer *from)
              "of the other nodes on it",
              from->info.level, peers->level);
     peers_note_fault(peers, PEER_FAULT_OLD, from->info.name, detail);
+}
+
+void peers_note_copy(struct peers *peers, const struct peer *from)
+{
+    char detail[MEMBER_ADDRESS_BYTES + 96];
+    snprintf(detail, sizeof(detail), "it asks to replace this member, but from another address, %s",
+             from->info.raft_address);
+    peers_note_fault(peers, PEER_FAULT_COPY, from->info.name, detail);
 }
 
 uint64_t peers_frames_sent(const struct peers *peers)
@@ -107,7 +125,49 @@ bool peer_is_cut_off(const struct peer *peer)
     return peer->info.id != RAFT_NONE && peer->info.level < peer->peers->level;
 }
 
+void peer_note_followed(struct peer *peer)
+{
+    peer->info.has_followed = true;
+}
+
+/* ---- addresses ---- */
+
+unsigned peer_list_places(const struct peer *peer, const char *out[PEER_PLACES])
+{
+    unsigned count = 0;
+    for (unsigned i = 0; i < PEER_PLACES; i++) {
+        const char *place = i == 0 ? peer->info.raft_address : peer->places[i];
+        bool is_known = place[0] == '\0';
+        for (unsigned j = 0; j < count; j++)
+            is_known |= strcmp(out[j], place) == 0;
+        if (!is_known)
+            out[count++] = place;
+    }
+    return count;
+}
+
+enum peer_rank peer_rank_of(const struct peer *peer, const char *address)
+{
+    if (address[0] == '\0')
+        return PEER_RANK_OTHER;
+    if (strcmp(address, peer->places[1]) == 0)
+        return PEER_RANK_CONFIGURED;
+    return strcmp(address, peer->first_address) == 0 ? PEER_RANK_FIRST : PEER_RANK_OTHER;
+}
+
+bool peer_is_at_home(const struct peer *peer)
+{
+    return peer_rank_of(peer, peer->info.raft_address) != PEER_RANK_OTHER;
+}
+
 /* ---- introductions ---- */
+
+bool peers_share_cluster(const struct peers *peers, const struct peer_head *head)
+{
+    static const uint8_t none[WAL_CLUSTER_BYTES];
+    return memcmp(peers->cluster, none, sizeof(none)) != 0 &&
+           memcmp(peers->cluster, head->cluster, sizeof(none)) == 0;
+}
 
 void peers_fill_hello(const struct peers *peers, struct peer_hello *hello)
 {
@@ -145,14 +205,59 @@ void peer_note_hello(struct peer *peer, const struct peer_head *head,
                      const struct peer_hello *hello, const struct sockaddr_storage *from)
 {
     struct peer_info *info = &peer->info;
-    if (info->start_id != hello->start_id)
+    if (info->start_id != hello->start_id) {
         info->release[0] = '\0'; /* it may run another release now */
+        info->has_followed = false;
+    }
     info->id = head->sender;
     info->start_id = hello->start_id;
     info->level = head->level;
     memcpy(info->cluster, head->cluster, WAL_CLUSTER_BYTES);
     peer_note_place(info->raft_address, hello->raft_address, from);
     peer_note_place(info->http_address, hello->http_address, from);
+}
+
+/* A node of another cluster is always heard, because its cluster may have replaced this one. */
+static bool peer_is_contested(const struct peer *peer, const struct peer_head *head)
+{
+    static const uint8_t none[WAL_CLUSTER_BYTES];
+    if (!peer->is_member ||
+        (!peers_share_cluster(peer->peers, head) && memcmp(head->cluster, none, sizeof(none)) != 0))
+        return false;
+    return head->sender == peer->member_id || peer->peers->is_settled;
+}
+
+enum peer_ruling peer_judge(struct peer *peer, const struct peer_head *head,
+                            const struct peer_hello *hello, const struct sockaddr_storage *from)
+{
+    char address[MEMBER_ADDRESS_BYTES], source[MEMBER_ADDRESS_BYTES];
+    char detail[2 * MEMBER_ADDRESS_BYTES + 96];
+    const char *places[PEER_PLACES];
+    const struct peer_info *info = &peer->info;
+    if (!peer_is_contested(peer, head))
+        return PEER_RULING_ACCEPT;
+    peer_note_place(address, hello->raft_address, from);
+    const bool has_member_id = info->id == peer->member_id;
+    const struct peer_claim claim = {
+        .claimant = {hello->start_id, head->sender == peer->member_id, peer_rank_of(peer, address)},
+        .holder = {info->start_id, has_member_id, peer_rank_of(peer, info->raft_address)},
+        .was_dialed = head->direction == PEER_ANSWERED,
+        .is_expected = strcmp(address, has_member_id ? info->raft_address : peer->places[2]) == 0,
+        .is_connected = info->is_up || (peer->in && peer->in->start_id == info->start_id),
+        .is_unreachable = !info->is_up && peer->out.tries >= peer_list_places(peer, places),
+        .heard_ns = info->heard_ns};
+    const enum peer_ruling ruling =
+        peer_claim_judge(&peer->rival, &claim, loop_now_ns(peer->peers->loop));
+    if (ruling != PEER_RULING_COPY && ruling != PEER_RULING_TAKEN)
+        return ruling;
+    peer_address_name(source, from);
+    snprintf(detail, sizeof(detail), "%s; it announces %s, and its connection is with %s",
+             ruling == PEER_RULING_COPY ? "a copy of this member" : "a running member has its name",
+             address, source);
+    peers_note_fault(peer->peers,
+                     ruling == PEER_RULING_COPY ? PEER_FAULT_COPY : PEER_FAULT_IDENTITY, info->name,
+                     detail);
+    return ruling;
 }
 
 void peer_set_release(struct peer *peer, struct slice release)

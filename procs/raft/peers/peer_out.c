@@ -164,15 +164,7 @@ static void peer_out_fault(struct peer *peer, enum peer_fault fault, const char 
 static const char *peer_out_place(const struct peer *peer)
 {
     const char *places[PEER_PLACES] = {NULL};
-    unsigned count = 0;
-    for (unsigned i = 0; i < PEER_PLACES; i++) {
-        const char *place = i == 0 ? peer->info.raft_address : peer->places[i];
-        bool is_known = place[0] == '\0';
-        for (unsigned j = 0; j < count; j++)
-            is_known |= strcmp(places[j], place) == 0;
-        if (!is_known)
-            places[count++] = place;
-    }
+    const unsigned count = peer_list_places(peer, places);
     return count > 0 ? places[peer->out.tries % count] : NULL;
 }
 
@@ -253,6 +245,19 @@ void peer_out_dial(struct peer *peer)
     } else {
         peer_out_connect(peer);
     }
+}
+
+void peer_out_redial(struct peer *peer)
+{
+    struct peer_out *out = &peer->out;
+    const bool was_up = peer->info.is_up;
+    peer_out_disconnect(peer);
+    peer->info.is_up = false;
+    out->tries = 0;
+    out->delay_ms = OUT_DELAY_MIN_MS;
+    peer_out_retry_later(peer);
+    if (was_up && peer->peers->hooks.down)
+        peer->peers->hooks.down(peer->peers->hooks.arg, peer);
 }
 
 void peer_out_on_heard(struct peer *peer, uint64_t trip_ns)
@@ -392,15 +397,23 @@ static bool peer_out_is_right(struct peer *peer, const struct peer_head *head,
     return false;
 }
 
+/* A peer that may be a copy itself takes originals for copies. */
+static bool peer_out_is_original(const struct peer *peer)
+{
+    return peer_rank_of(peer, peer->info.raft_address) ==
+           (peer->places[1][0] ? PEER_RANK_CONFIGURED : PEER_RANK_FIRST);
+}
+
 static void peer_out_open(struct peer *peer, const struct peer_head *head,
                           const struct peer_hello *hello)
 {
     struct peers *peers = peer->peers;
     struct peer_out *out = &peer->out;
+    const struct sockaddr_storage *to = &out->found.list[out->tries % out->found.count].storage;
     if (!peer_out_is_right(peer, head, hello))
         return;
-    if (!peers_introduce(peers, head, hello,
-                         &out->found.list[out->tries % out->found.count].storage)) {
+    if (peer_judge(peer, head, hello, to) != PEER_RULING_ACCEPT ||
+        !peers_introduce(peers, head, hello, to)) {
         peer_out_hang_up(peer, "identity");
         return;
     }
@@ -410,7 +423,9 @@ static void peer_out_open(struct peer *peer, const struct peer_head *head,
     out->is_logged = false;
     out->tries = 0;
     peer->info.is_up = true;
-    peer->info.knows_successor = head->receiver != RAFT_NONE && head->receiver != peers->raft_id;
+    peer->info.knows_successor = head->receiver != RAFT_NONE && head->receiver != peers->raft_id &&
+                                 head->receiver != PEER_RECEIVER_COPY;
+    peer->info.knows_original = head->receiver == PEER_RECEIVER_COPY && peer_out_is_original(peer);
     peer_out_watch(peer);
     peers->hooks.up(peers->hooks.arg, peer);
 }

@@ -68,15 +68,18 @@ void peers_set_members(struct peers *peers, const struct members *members)
         peer->is_member = true;
         peer->member_id = member->id;
         snprintf(peer->places[2], sizeof(peer->places[2]), "%s", member->raft_address);
+        if (peer->first_id != member->id)
+            memcpy(peer->first_address, peer->places[2], sizeof(peer->first_address));
+        peer->first_id = member->id;
     }
     for (struct peer *peer = peers->list; peer; peer = peer->next)
         peer_reconsider(peer);
     peers->sweeps = true;
 }
 
-void peers_set_leading(struct peers *peers, bool leads)
+void peers_set_settled(struct peers *peers, bool is_settled)
 {
-    peers->leads = leads;
+    peers->is_settled = is_settled;
 }
 
 void peers_set_level(struct peers *peers, uint32_t level)

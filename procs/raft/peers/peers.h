@@ -8,7 +8,7 @@
  *
  * A peer is identified by the name of its node. There are up to three addresses for it: the one
  * that it last reported, the configured one, and the one in the list of members. They are tried in
- * this order.
+ * this order. Of two processes with a member's name, peer_claim.h chooses one.
  *
  * Strangers: before the first frame of a connection has proved that the sender knows instanceSecret
  * (and TLS has verified its certificate), nothing on it is trusted, and only the size of a HELLO is
@@ -53,7 +53,9 @@ struct peer_info {
     char raft_address[MEMBER_ADDRESS_BYTES], http_address[MEMBER_ADDRESS_BYTES];
     bool is_up;           /* this node has a connection to it */
     bool is_heard;        /* it has a connection to this node */
-    bool knows_successor; /* it knows another member of this name (peers_set_leading) */
+    bool knows_successor; /* it knows a running member with this node's name and another id */
+    bool knows_original;  /* it has proof that this node is a copy of a member */
+    bool has_followed;    /* its current process has accepted an APPEND of this node */
     uint64_t heard_ns;    /* when its last frame arrived; 0: none */
 };
 
@@ -69,9 +71,10 @@ enum peer_fault {
     PEER_FAULT_SILENT,    /* sent nothing in time */
     PEER_FAULT_CROWD,     /* too many strangers, or too many peers */
     PEER_FAULT_REFUSED,   /* the core refused the message (peers_note_refused) */
+    PEER_FAULT_COPY,      /* a second process with a member's name and raft id */
     PEER_FAULT_OLD        /* a member's message from a node that is cut off (peers_set_level) */
 };
-#define PEER_FAULTS 12
+#define PEER_FAULTS 13
 
 struct peers_hooks { /* no hook may free peers */
     /* The connection to it is up or down. Messages that it has not received yet are lost. */
@@ -111,10 +114,9 @@ void peers_set_cluster(struct peers *peers, const uint8_t cluster[WAL_CLUSTER_BY
 void peers_set_level(struct peers *peers, uint32_t level);
 /* These nodes are dialed. Others are dialed only while they send messages. */
 void peers_set_members(struct peers *peers, const struct members *members);
-/* A member may have been replaced under its name, and then start with its old disk. A peer has one
- * connection for each name, so a leader keeps that of the member while the member runs. It welcomes
- * the other node with the member's raft id, and disconnects it. */
-void peers_set_leading(struct peers *peers, bool leads);
+/* Whether there is a leader, and the members are committed. Only then can this node refuse a
+ * process for having a running member's name but not its raft id: it may be the successor. */
+void peers_set_settled(struct peers *peers, bool is_settled);
 /* Whether to dial all configured nodes, or only the members. */
 void peers_seek(struct peers *peers, bool all);
 
@@ -138,6 +140,9 @@ struct peer *peers_meet(struct peers *peers, struct slice name, const char *addr
 const struct peer_info *peer_info(const struct peer *peer);
 void peer_set_release(struct peer *peer, struct slice release); /* as it reported */
 bool peer_is_cut_off(const struct peer *peer);                  /* by peers_set_level */
+void peer_note_followed(struct peer *peer);                     /* sets has_followed */
+/* Whether it announces the address that the configuration, or earlier the log, has for it. */
+bool peer_is_at_home(const struct peer *peer);
 
 /* Starts a message. Write its elements, and end it with peer_end or drop it with peer_cancel.
  * E_PEER_DOWN (also for NULL, and for a peer that is cut off), E_BUSY: nothing was started. If a
@@ -167,6 +172,7 @@ uint64_t peers_faults(const struct peers *peers, enum peer_fault fault);
 bool peers_are_refused(const struct peers *peers);
 void peers_note_refused(struct peers *peers, const struct peer *from);
 void peers_note_old(struct peers *peers, const struct peer *from);
+void peers_note_copy(struct peers *peers, const struct peer *from); /* rejoins from elsewhere */
 uint64_t peers_frames_sent(const struct peers *peers);
 
 #endif

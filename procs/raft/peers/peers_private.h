@@ -12,11 +12,13 @@
 #include "base/log_limit.h"
 #include "base/rng.h"
 #include "ipc/helper.h"
+#include "procs/raft/peers/peer_claim.h"
 #include "procs/raft/peers/peer_socket.h"
 #include "procs/raft/peers/peer_tls.h"
 #include "procs/raft/peers/peers.h"
 
 #define PEER_PLACES 3 /* as the node reported, as configured, as in the list of members */
+#define PEER_RECEIVER_COPY UINT64_MAX /* the receiver in a WELCOME that refuses a copy */
 
 enum peer_phase {
     PEER_PHASE_IDLE,      /* not connected; the timer dials again */
@@ -72,6 +74,7 @@ struct inbound {
     struct peer_socket socket;
     struct sockaddr_storage from;
     struct peer *peer; /* NULL: a stranger */
+    uint64_t start_id; /* of the process that has dialed */
     struct loop_timer timer;
     uint8_t nonce[PEER_NONCE_BYTES];
     uint64_t greeted_ns; /* when it was sent */
@@ -91,6 +94,9 @@ struct peer {
     char domain[PEER_HOST_BYTES];                   /* clientDomain; "" if not configured */
     bool is_configured, is_member;
     uint64_t member_id; /* the raft id that the config has for this name; 0: none */
+    char first_address[MEMBER_ADDRESS_BYTES]; /* PEER_RANK_FIRST, for the member first_id */
+    uint64_t first_id;
+    struct peer_rival rival;
     uint64_t wanted_until_ns;
     struct peer_out out;
     struct inbound *in; /* NULL: it has no connection to this node */
@@ -116,8 +122,8 @@ struct peers {
     struct peer_tls *tls; /* NULL: no TLS */
     struct rng rng;
     bool seeks;
-    bool leads;  /* peers_set_leading */
-    bool sweeps; /* at the end of this turn, removes peers that are no longer needed */
+    bool is_settled; /* peers_set_settled */
+    bool sweeps;     /* at the end of this turn, removes peers that are no longer needed */
     struct peer *list;
     unsigned count;
     struct peers_listener listeners[PEER_SOCKADDRS];
@@ -143,6 +149,13 @@ void peers_note_fault(struct peers *peers, enum peer_fault fault, const char *wh
 /* Stores what the peer has reported about itself. */
 void peer_note_hello(struct peer *peer, const struct peer_head *head,
                      const struct peer_hello *hello, const struct sockaddr_storage *from);
+enum peer_rank peer_rank_of(const struct peer *peer, const char *address);
+/* Fills out with its different addresses, in the order in which they are dialed. */
+unsigned peer_list_places(const struct peer *peer, const char *out[PEER_PLACES]);
+/* Whether the process that has sent this HELLO or WELCOME may be this peer. Logs a refusal. */
+enum peer_ruling peer_judge(struct peer *peer, const struct peer_head *head,
+                            const struct peer_hello *hello, const struct sockaddr_storage *from);
+bool peers_share_cluster(const struct peers *peers, const struct peer_head *head);
 void peers_fill_hello(const struct peers *peers, struct peer_hello *hello);
 void peers_fill_head(const struct peers *peers, struct peer_head *head);
 
@@ -156,6 +169,8 @@ struct peer *peers_introduce(struct peers *peers, const struct peer_head *head,
 void peer_out_flush(struct peer *peer);
 void peer_out_fini(struct peer *peer);
 void peer_out_dial(struct peer *peer); /* at once if it is idle */
+/* Ends the connection, or the attempt, and soon dials the first of its addresses. */
+void peer_out_redial(struct peer *peer);
 /* The peer has a new connection to this node, so it is up. If it has not answered this node's first
  * packet within twice this round trip, the packet was lost: dials again. */
 void peer_out_on_heard(struct peer *peer, uint64_t trip_ns);

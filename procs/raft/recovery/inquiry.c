@@ -4,26 +4,20 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/check.h"
 #include "base/log.h"
 #include "base/log_limit.h"
-#include "base/token.h"
-#include "base/version.h"
 #include "procs/raft/members/group.h"
 #include "procs/raft/members/recovery_id.h"
 #include "procs/raft/peers/peer_cluster.h"
-#include "procs/raft/peers/peers.h"
+#include "procs/raft/recovery/join_loop.h"
 #include "procs/raft/recovery/survivors.h"
 
-#define INQUIRY_ASK_NS (NS_PER_S / 10)
 #define INQUIRY_LOG_NS (60 * NS_PER_S) /* interval between two log lines about a missing node */
 
 struct inquirer {
     const struct config *config;
     struct inquiry *out;
-    struct loop *loop;
-    struct peers *peers;
-    struct loop_timer timer;
+    struct join_loop join;
     bool waits_for_all;
     struct log_limit wait_log_limit;
     uint64_t begin_ns;
@@ -65,19 +59,23 @@ static void inquiry_on_message(void *arg, struct peer *from, enum peer_message n
         return;
     }
     inquiry_note(inquirer->out, INQUIRY_LEADER, peer_info(from));
-    loop_stop(inquirer->loop);
+    loop_stop(inquirer->join.loop);
 }
 
-static void inquiry_on_peer(void *arg, struct peer *peer)
+/* Only a peer with a leader turns this node away for the running member of its name. */
+static void inquiry_on_up(void *arg, struct peer *peer)
 {
-    (void)arg;
-    (void)peer; /* the timer checks all peers */
+    struct inquirer *inquirer = arg;
+    if (!peer_info(peer)->knows_successor)
+        return;
+    inquiry_note(inquirer->out, INQUIRY_LEADER, peer_info(peer));
+    loop_stop(inquirer->join.loop);
 }
 
 /* Returns for how long a node that cannot be reached is waited for. */
 static uint64_t inquiry_miss(struct inquirer *inquirer, const struct peer_info *info)
 {
-    uint64_t now_ns = loop_now_ns(inquirer->loop);
+    uint64_t now_ns = loop_now_ns(inquirer->join.loop);
     if (!inquirer->waits_for_all)
         return INQUIRY_REACH_NS;
     if (now_ns - inquirer->begin_ns >= INQUIRY_REACH_NS &&
@@ -87,16 +85,14 @@ static uint64_t inquiry_miss(struct inquirer *inquirer, const struct peer_info *
     return UINT64_MAX;
 }
 
-/* Asks all nodes. Returns for how long since the beginning their answers are worth waiting for. */
-static uint64_t inquiry_ask(struct inquirer *inquirer)
+/* For how long since the beginning the answers are worth waiting for. */
+static uint64_t inquiry_wait_ns(struct inquirer *inquirer)
 {
     uint64_t wait_ns = 0;
-    if (!peers_are_listening(inquirer->peers))
+    if (!peers_are_listening(inquirer->join.peers))
         return INQUIRY_REACH_NS;
-    peers_seek(inquirer->peers, true);
-    for (struct peer *peer = NULL; (peer = peers_next(inquirer->peers, peer));) {
+    for (struct peer *peer = NULL; (peer = peers_next(inquirer->join.peers, peer));) {
         const struct peer_info *info = peer_info(peer);
-        (void)peer_send_join(peer, true);
         if (group_is_cluster(info->cluster))
             wait_ns = survivors_wait_ns(inquirer->config);
         else if (!info->is_up && wait_ns == 0)
@@ -108,7 +104,7 @@ static uint64_t inquiry_ask(struct inquirer *inquirer)
 /* No node has named a leader. */
 static void inquiry_sum_up(const struct inquirer *inquirer)
 {
-    for (struct peer *peer = NULL; (peer = peers_next(inquirer->peers, peer));) {
+    for (struct peer *peer = NULL; (peer = peers_next(inquirer->join.peers, peer));) {
         const struct peer_info *info = peer_info(peer);
         bool has_answered = inquirer->answered & inquiry_bit(inquirer, info);
         if (group_is_cluster(info->cluster))
@@ -118,58 +114,35 @@ static void inquiry_sum_up(const struct inquirer *inquirer)
                      LOG_STR("reason", "cannot reach this node; if it still runs, a new cluster "
                                        "replaces its cluster as soon as they meet"));
     }
-    if (!peers_are_listening(inquirer->peers))
+    if (!peers_are_listening(inquirer->join.peers))
         inquirer->out->finding = INQUIRY_NOT_ASKED;
 }
 
-static void inquiry_on_timer(void *arg)
+static void inquiry_on_tick(void *arg)
 {
     struct inquirer *inquirer = arg;
-    uint64_t now_ns = loop_now_ns(inquirer->loop);
-    if (now_ns - inquirer->begin_ns < inquiry_ask(inquirer)) {
-        loop_timer_set(inquirer->loop, &inquirer->timer, now_ns + INQUIRY_ASK_NS);
+    if (loop_now_ns(inquirer->join.loop) - inquirer->begin_ns < inquiry_wait_ns(inquirer))
         return;
-    }
     inquiry_sum_up(inquirer);
-    loop_stop(inquirer->loop);
-}
-
-static void inquiry_on_turn_end(void *arg)
-{
-    peers_flush(arg);
+    loop_stop(inquirer->join.loop);
 }
 
 void inquiry_run(struct inquiry *out, const struct process *process)
 {
-    struct inquirer inquirer = {
-        .config = &process->config, .out = out, .waits_for_all = process->founding.only_if_new};
-    struct peers_options options = {.config = &process->config,
-                                    .node = process->node,
-                                    .start_id = process->start_id,
-                                    .level = INSI_LEVEL,
-                                    .hooks = {.up = inquiry_on_peer,
-                                              .heard = inquiry_on_peer,
-                                              .message = inquiry_on_message,
-                                              .arg = &inquirer}};
+    struct inquirer inquirer = {.config = &process->config,
+                                .out = out,
+                                .join = {.process = process,
+                                         .raft_id = join_loop_random_id(),
+                                         .has_log = true,
+                                         .message = inquiry_on_message,
+                                         .tick = inquiry_on_tick,
+                                         .up = inquiry_on_up,
+                                         .arg = &inquirer},
+                                .waits_for_all = process->founding.only_if_new,
+                                .begin_ns = clock_boot_ns()};
     *out = (struct inquiry){.finding = INQUIRY_NO_CLUSTER};
-    if (process->config.node_count == 1)
-        return;
-    while (options.raft_id == RAFT_NONE)
-        token_random(&options.raft_id, sizeof(options.raft_id));
-    inquirer.loop = loop_new();
-    if (peers_new(&inquirer.peers, &options, inquirer.loop) == 0) {
-        inquirer.begin_ns = loop_now_ns(inquirer.loop);
-        inquirer.timer = (struct loop_timer){.fire = inquiry_on_timer, .arg = &inquirer};
-        peers_listen(inquirer.peers);
-        CHECK(loop_add_runner(inquirer.loop, inquiry_on_turn_end, inquirer.peers) == 0);
-        loop_timer_set(inquirer.loop, &inquirer.timer, inquirer.begin_ns);
-        loop_run(inquirer.loop);
-        loop_timer_clear(inquirer.loop, &inquirer.timer);
-    } else {
+    if (process->config.node_count > 1 && join_loop_run(&inquirer.join) != 0)
         out->finding = INQUIRY_NOT_ASKED;
-    }
-    peers_free(&inquirer.peers);
-    loop_free(&inquirer.loop);
 }
 
 const char *inquiry_objection(const struct inquiry *inquiry)

@@ -1,4 +1,4 @@
-/* rejoin.c - see rejoin.h, whose questions are cited by number. */
+/* rejoin.c - carries out the steps of rejoin_policy.h. */
 #include "procs/raft/recovery/rejoin.h"
 
 #include <stdarg.h>
@@ -9,41 +9,48 @@
 #include "base/error.h"
 #include "base/failpoint.h"
 #include "base/log.h"
-#include "base/token.h"
-#include "base/version.h"
 #include "procs/raft/members/joining.h"
+#include "procs/raft/recovery/copy.h"
 #include "procs/raft/recovery/damage.h"
+#include "procs/raft/recovery/join_loop.h"
 #include "procs/raft/recovery/seal.h"
 #include "procs/raft/recovery/survivors.h"
 #include "procs/raft/wal/wal_meta.h"
 #include "shm/metrics.h"
 
-#define REJOIN_ASK_NS (NS_PER_S / 10)
+#define REJOIN_READ_NS (5 * NS_PER_S) /* between two attempts to read an unreadable log */
 #define REJOIN_LOG_NS (60 * NS_PER_S)
-
-enum rejoin_question { REJOIN_LEADER, REJOIN_OLD_MEMBER, REJOIN_NEW_MEMBER };
 
 struct rejoin {
     struct process *process;
     const char *finding;
-    bool may_pass; /* a read error, which the next process may not meet */
+    bool is_read_error; /* the only finding, so the log is read again */
+    bool may_pass;      /* the next process may not meet the reason for a refusal */
     struct wal_identity identity;
-    uint64_t confirmed_ns; /* by then, a leader that needs this node has stepped down (E7) */
-    /* the current question */
-    enum rejoin_question question;
-    const char *obstacle; /* why it is still open */
-    uint64_t overdue_ns;
-    struct loop *loop;
-    struct peers *peers;
-    struct loop_timer timer;
+    struct rejoin_step step;
+    bool has_answer; /* to the question that the loop asks */
+    uint64_t begin_ns, read_ns, overdue_ns;
+    struct join_loop join;
 };
 
-/* Stops the node. After a read error the supervisor tries again, because a disk may come back. */
-static _Noreturn void rejoin_refuse(const struct rejoin *rejoin, const char *reason)
+/* A new state ends the run of the loop. Later events of that turn are about the old question. */
+static void rejoin_note(struct rejoin *rejoin, enum rejoin_event event)
 {
-    LOG_ERROR("rejoin_refused", LOG_STR("found", rejoin->finding), LOG_STR("reason", reason),
-              LOG_STR("help", "see 'A damaged log' in the runbook"));
-    process_exit(rejoin->process, rejoin->may_pass ? 1 : PROC_EXIT_STOP_NODE);
+    if (rejoin->has_answer)
+        return;
+    const struct rejoin_step next = rejoin_next_step(rejoin->step.state, event);
+    rejoin->has_answer = next.state != rejoin->step.state;
+    if (rejoin->has_answer)
+        loop_stop(rejoin->join.loop);
+    if (rejoin->has_answer || next.reason)
+        rejoin->step = next;
+}
+
+static void rejoin_read_again(struct rejoin *rejoin)
+{
+    if (rejoin->is_read_error && !wal_has_bad_sector(rejoin->process->paths.log))
+        rejoin_note(rejoin, REJOIN_ON_READ_WORKS);
+    rejoin->read_ns = clock_boot_ns() + REJOIN_READ_NS;
 }
 
 /* ---- messages ---- */
@@ -72,25 +79,15 @@ static void rejoin_on_join(const struct rejoin *rejoin, struct peer *from)
 static void rejoin_on_answer(struct rejoin *rejoin, struct peer *from,
                              const struct peer_join_answer *answer)
 {
-    const enum peer_verdict verdict = answer->verdict;
-    if (verdict == PEER_VERDICT_OLD) {
-        rejoin_refuse(rejoin, "this release is too old for the cluster");
-    } else if (verdict == PEER_VERDICT_FOREIGN) {
-        rejoin->obstacle = "a peer belongs to another cluster, which may have replaced this one";
-    } else if (rejoin->question == REJOIN_LEADER) {
-        if (verdict == PEER_VERDICT_ASK_LEADER || verdict == PEER_VERDICT_REMOVED)
-            loop_stop(rejoin->loop);
-    } else if (verdict == PEER_VERDICT_ASK_LEADER) {
-        joining_meet_leader(rejoin->peers, rejoin->process->node, answer);
-    } else if (verdict == PEER_VERDICT_REMOVED) {
-        rejoin_refuse(rejoin, "this node is not a member of its peers' cluster");
-    } else if (verdict == PEER_VERDICT_ACCEPTED && rejoin->question == REJOIN_OLD_MEMBER) {
+    if (answer->verdict == PEER_VERDICT_ASK_LEADER)
+        joining_meet_leader(rejoin->join.peers, rejoin->process->node, answer);
+    if (answer->verdict == PEER_VERDICT_ACCEPTED && rejoin->step.state == REJOIN_ASKING_AS_OLD &&
+        !rejoin->has_answer) {
         memcpy(rejoin->identity.cluster, answer->cluster, WAL_CLUSTER_BYTES);
-        peers_set_cluster(rejoin->peers, answer->cluster);
+        peers_set_cluster(rejoin->join.peers, answer->cluster);
         (void)peer_send_status_ask(from, 1);
-    } else if (verdict == PEER_VERDICT_ACCEPTED) {
-        loop_stop(rejoin->loop);
     }
+    rejoin_note(rejoin, rejoin_event_of_verdict(answer->verdict));
 }
 
 static void rejoin_on_message(void *arg, struct peer *from, enum peer_message number,
@@ -103,102 +100,95 @@ static void rejoin_on_message(void *arg, struct peer *from, enum peer_message nu
         rejoin_on_join(rejoin, from);
     } else if (number == PEER_JOIN_ANSWER && peer_join_answer_decode(&answer, body) == 0) {
         rejoin_on_answer(rejoin, from, &answer);
-    } else if (number == PEER_STATUS_ANSWER && rejoin->question == REJOIN_OLD_MEMBER &&
-               peer_status_decode(&status, body) == 0) {
-        if (status.member_count < REJOIN_MEMBERS)
-            rejoin->obstacle = "the cluster has fewer than three members";
-        else if (loop_now_ns(rejoin->loop) >= rejoin->confirmed_ns)
-            loop_stop(rejoin->loop);
+    } else if (number == PEER_STATUS_ANSWER && peer_status_decode(&status, body) == 0) {
+        const uint64_t timeout_ns = rejoin->process->config.raft.election_timeout_ms * NS_PER_MS;
+        const uint64_t waited_ns = loop_now_ns(rejoin->join.loop) - rejoin->begin_ns;
+        const enum rejoin_event event =
+            rejoin_event_of_status(status.member_count, waited_ns, timeout_ns);
+        if (event == REJOIN_ON_MAJORITY_STAYS)
+            rejoin_read_again(rejoin); /* the last chance to keep the log */
+        rejoin_note(rejoin, event);
     }
     body->at = body->end;
 }
 
-static void rejoin_on_peer(void *arg, struct peer *peer)
+static void rejoin_on_up(void *arg, struct peer *peer)
 {
-    const struct rejoin *rejoin = arg;
-    if (rejoin->question == REJOIN_OLD_MEMBER && peer_info(peer)->knows_successor)
-        rejoin_refuse(rejoin, "another node has taken this node's place");
+    struct rejoin *rejoin = arg;
+    if (peer_info(peer)->knows_original)
+        copy_stop(rejoin->process, peer_info(peer)->name);
+    if (peer_info(peer)->knows_successor)
+        rejoin_note(rejoin, REJOIN_ON_NAME_HELD);
 }
 
 /* ---- asking ---- */
 
-static void rejoin_on_timer(void *arg)
+static void rejoin_on_tick(void *arg)
 {
     struct rejoin *rejoin = arg;
-    const uint64_t now_ns = loop_now_ns(rejoin->loop);
-    if (now_ns >= rejoin->overdue_ns) {
+    const uint64_t now_ns = loop_now_ns(rejoin->join.loop);
+    if (now_ns >= rejoin->read_ns)
+        rejoin_read_again(rejoin);
+    if (now_ns >= rejoin->overdue_ns && !rejoin->has_answer) {
         rejoin->overdue_ns = now_ns + REJOIN_LOG_NS;
         LOG_WARN("rejoin_waits", LOG_STR("found", rejoin->finding),
-                 LOG_STR("reason", rejoin->obstacle));
-        if (rejoin->may_pass) /* the next process reads the log again */
-            process_exit(rejoin->process, 1);
+                 LOG_STR("reason", rejoin->step.reason));
     }
-    for (struct peer *peer = NULL; (peer = peers_next(rejoin->peers, peer));)
-        (void)peer_send_join(peer, rejoin->question != REJOIN_NEW_MEMBER);
-    loop_timer_set(rejoin->loop, &rejoin->timer, now_ns + REJOIN_ASK_NS);
-}
-
-static void rejoin_on_turn_end(void *arg)
-{
-    peers_flush(arg);
 }
 
 static void rejoin_on_reload(void *arg)
 {
     const struct rejoin *rejoin = arg;
-    (void)peers_reload(rejoin->peers, &rejoin->process->config);
+    (void)peers_reload(rejoin->join.peers, &rejoin->process->config);
 }
 
-/* Returns when the answer is yes. */
-static void rejoin_ask(struct rejoin *rejoin, enum rejoin_question question, uint64_t raft_id)
+/* Returns in the next state. */
+static void rejoin_ask(struct rejoin *rejoin)
 {
-    struct process *process = rejoin->process;
-    struct peers_options options = {.config = &process->config,
-                                    .node = process->node,
-                                    .raft_id = raft_id,
-                                    .start_id = process->start_id,
-                                    .level = INSI_LEVEL,
-                                    .hooks = {.up = rejoin_on_peer,
-                                              .heard = rejoin_on_peer,
-                                              .message = rejoin_on_message,
-                                              .arg = rejoin}};
-    memcpy(options.cluster, rejoin->identity.cluster, WAL_CLUSTER_BYTES);
-    rejoin->question = question;
-    rejoin->obstacle = question == REJOIN_NEW_MEMBER
-                           ? "no leader has removed this node's old raft id yet"
-                           : "no leader of this node's cluster answers; start the other nodes";
-    rejoin->overdue_ns = clock_boot_ns() + survivors_wait_ns(&process->config);
-    rejoin->loop = loop_new();
-    if (peers_new(&rejoin->peers, &options, rejoin->loop) != 0)
-        process_exit(process, 1);
-    peers_listen(rejoin->peers);
-    peers_seek(rejoin->peers, true);
-    process_attach(process, rejoin->loop);
-    CHECK(loop_add_runner(rejoin->loop, rejoin_on_turn_end, rejoin->peers) == 0);
-    rejoin->timer = (struct loop_timer){.fire = rejoin_on_timer, .arg = rejoin};
-    loop_timer_set(rejoin->loop, &rejoin->timer, clock_boot_ns());
-    loop_run(rejoin->loop);
-    loop_timer_clear(rejoin->loop, &rejoin->timer);
-    peers_free(&rejoin->peers);
-    loop_free(&rejoin->loop);
+    const enum rejoin_state state = rejoin->step.state;
+    rejoin->join = (struct join_loop){
+        .process = rejoin->process,
+        .attached = rejoin->process,
+        .raft_id = state == REJOIN_ASKING_LEADER ? join_loop_random_id() : rejoin->identity.raft_id,
+        .has_log = state != REJOIN_ASKING_AS_NEW,
+        .up = rejoin_on_up,
+        .message = rejoin_on_message,
+        .tick = rejoin_on_tick,
+        .arg = rejoin};
+    memcpy(rejoin->join.cluster, rejoin->identity.cluster, WAL_CLUSTER_BYTES);
+    rejoin->has_answer = false;
+    rejoin->overdue_ns = clock_boot_ns() + survivors_wait_ns(&rejoin->process->config);
+    if (join_loop_run(&rejoin->join) != 0)
+        process_exit(rejoin->process, 1);
 }
 
 /* ---- the steps ---- */
 
-/* Whether the operator wants a new cluster with this node's data. A rejoin does the opposite. */
-static bool rejoin_is_overruled(const struct rejoin *rejoin)
+static struct rejoin_step rejoin_assess(struct rejoin *rejoin)
 {
     const struct process *process = rejoin->process;
-    return seal_exists(&process->paths) ||
-           (process->found_anew && !survivors_is_used(process, rejoin->identity.cluster));
+    const struct node_paths *paths = &process->paths;
+    struct rejoin_facts facts = {.is_read_error = rejoin->is_read_error,
+                                 .is_halted = damage_is_marked(paths, DAMAGE_HALTED),
+                                 .has_next = damage_is_marked(paths, DAMAGE_NEXT),
+                                 .is_mount_point = !damage_can_set_aside(paths),
+                                 .is_second = damage_is_recent(paths),
+                                 .node_count = process->config.node_count};
+    const int error = facts.has_next
+                          ? damage_load_next(process, &rejoin->identity)
+                          : wal_salvage_identity(paths->log, process->node, &rejoin->identity);
+    rejoin->may_pass = rejoin->is_read_error || (error == E_IO && !facts.is_halted);
+    facts.has_identity = error == 0;
+    facts.is_overruled =
+        seal_exists(paths) ||
+        (process->found_anew && !survivors_is_used(process, rejoin->identity.cluster));
+    return rejoin_first_step(&facts);
 }
 
 /* From here on the node runs, and its gateways explain why they refuse requests. */
 static void rejoin_begin(struct rejoin *rejoin, struct board *board)
 {
     struct board_lease lease;
-    if (rejoin_is_overruled(rejoin))
-        rejoin_refuse(rejoin, "--found-anew needs an intact log");
     CHECK(board_read_lease(board, &lease) == 0); /* only this process writes it */
     lease.standing = BOARD_STANDING_DAMAGED;
     board_write_lease(board, &lease);
@@ -208,47 +198,52 @@ static void rejoin_begin(struct rejoin *rejoin, struct board *board)
     process_ready(rejoin->process);
 }
 
-/* Question 3. */
-static _Noreturn void rejoin_finish(struct rejoin *rejoin)
+/* A restart continues under the new identity. It names the cluster, so the node never founds one. */
+static void rejoin_rename(struct rejoin *rejoin)
 {
-    rejoin_ask(rejoin, REJOIN_NEW_MEMBER, rejoin->identity.raft_id);
+    rejoin->identity.raft_id = join_loop_random_id();
+    rejoin->identity.founder = false;
+    rejoin->is_read_error = false;
+    if (damage_store_next(&rejoin->process->paths, &rejoin->identity) != 0)
+        process_exit(rejoin->process, 1);
+    FAILPOINT("rejoin_named");
+}
+
+/* With status 1, the supervisor restarts the process. */
+static _Noreturn void rejoin_end(const struct rejoin *rejoin)
+{
+    struct process *process = rejoin->process;
+    if (rejoin->step.state == REJOIN_HALTED)
+        rejoin_record(process, DAMAGE_HALTED, "%s; %s", rejoin->finding, rejoin->step.reason);
+    if (rejoin->step.state == REJOIN_REFUSED) {
+        LOG_ERROR("rejoin_refused", LOG_STR("found", rejoin->finding),
+                  LOG_STR("reason", rejoin->step.reason),
+                  LOG_STR("help", "see 'A damaged log' in the runbook"));
+        process_exit(process, rejoin->may_pass ? 1 : PROC_EXIT_STOP_NODE);
+    }
+    if (rejoin->step.state == REJOIN_READABLE) {
+        LOG_INFO("log_readable_again", LOG_STR("folder", process->paths.log));
+        process_exit(process, 1);
+    }
     FAILPOINT("rejoin_accepted");
-    if (damage_set_aside(&rejoin->process->paths) == 0)
+    if (damage_set_aside(&process->paths) == 0)
         metric_add(&metrics->log_repairs_total, 1);
-    process_exit(rejoin->process, 1); /* the supervisor restarts it */
+    process_exit(process, 1);
 }
 
 static _Noreturn void rejoin_run(struct rejoin *rejoin, struct board *board)
 {
-    struct process *process = rejoin->process;
-    uint64_t new_id = RAFT_NONE;
-    if (process->config.node_count < REJOIN_MEMBERS)
-        rejoin_refuse(rejoin, "with fewer than three nodes, its data may be the only good copy");
-    if (!damage_can_set_aside(&process->paths))
-        rejoin_refuse(rejoin, "log/ or snapshots/ is a mount point, and cannot be set aside");
-    const bool is_second = damage_is_recent(&process->paths);
-    if (is_second && rejoin->may_pass)
-        rejoin_refuse(rejoin, "this is the second damage within a day");
-    if (is_second)
-        rejoin_record(process, DAMAGE_HALTED, "%s; this is the second damage within a day",
-                      rejoin->finding);
-    const int error = wal_salvage_identity(process->paths.log, process->node, &rejoin->identity);
-    rejoin->may_pass |= error == E_IO;
-    if (error != 0)
-        rejoin_refuse(rejoin, "no file proves that the log belongs to this node");
-    while (new_id == RAFT_NONE)
-        token_random(&new_id, sizeof(new_id));
-    rejoin->confirmed_ns =
-        clock_boot_ns() + process->config.raft.election_timeout_ms * NS_PER_MS * 3 / 2;
-    rejoin_begin(rejoin, board);
-    rejoin_ask(rejoin, REJOIN_LEADER, new_id);
-    rejoin_ask(rejoin, REJOIN_OLD_MEMBER, rejoin->identity.raft_id);
-    rejoin->identity.raft_id = new_id;
-    rejoin->identity.founder = false;
-    if (damage_store_next(&process->paths, &rejoin->identity) != 0)
-        process_exit(process, 1);
-    FAILPOINT("rejoin_named");
-    rejoin_finish(rejoin);
+    rejoin->begin_ns = clock_boot_ns();
+    rejoin->read_ns = rejoin->begin_ns + REJOIN_READ_NS;
+    rejoin->step = rejoin_assess(rejoin);
+    if (!rejoin_state_is_final(rejoin->step.state))
+        rejoin_begin(rejoin, board);
+    while (!rejoin_state_is_final(rejoin->step.state)) {
+        rejoin_ask(rejoin);
+        if (rejoin->step.state == REJOIN_ASKING_AS_NEW)
+            rejoin_rename(rejoin);
+    }
+    rejoin_end(rejoin);
 }
 
 void rejoin_record(struct process *process, const char *mark, const char *format, ...)
@@ -267,23 +262,14 @@ void rejoin_if_recorded(struct process *process, struct board *board)
 {
     const struct node_paths *paths = &process->paths;
     char finding[DAMAGE_TEXT_BYTES] = "an interrupted rejoin";
-    struct rejoin rejoin = {.process = process, .finding = finding};
-    if (damage_is_marked(paths, DAMAGE_HALTED)) {
+    copy_stop_if_marked(process);
+    if (damage_is_marked(paths, DAMAGE_HALTED))
         damage_read_mark(paths, DAMAGE_HALTED, finding);
-        rejoin_refuse(&rejoin, "the operator has to decide what happens to this node's data");
-    }
-    if (damage_is_marked(paths, DAMAGE_NEXT)) {
-        const int error = damage_load_next(process, &rejoin.identity);
-        rejoin.may_pass = error == E_IO;
-        if (error != 0)
-            rejoin_refuse(&rejoin, "cannot read the new identity");
-        rejoin_begin(&rejoin, board);
-        rejoin_finish(&rejoin);
-    }
-    if (damage_is_marked(paths, DAMAGE_LOST)) {
+    else if (damage_is_marked(paths, DAMAGE_LOST))
         damage_read_mark(paths, DAMAGE_LOST, finding);
-        rejoin_run(&rejoin, board);
-    }
+    else if (!damage_is_marked(paths, DAMAGE_NEXT))
+        return;
+    rejoin_run(&(struct rejoin){.process = process, .finding = finding}, board);
 }
 
 /* Such damage needs no mark, because every start finds it again. So an operator can still put the
@@ -292,8 +278,8 @@ void rejoin_if_damaged(struct process *process, struct board *board, int error)
 {
     struct rejoin rejoin = {.process = process,
                             .finding = "a file of the log is damaged; log_refused names it"};
-    rejoin.may_pass = error == E_IO && process->config.node_count >= REJOIN_MEMBERS &&
-                      wal_has_bad_sector(process->paths.log);
-    if (error == E_CORRUPT || rejoin.may_pass)
+    rejoin.is_read_error = error == E_IO && process->config.node_count >= REJOIN_MEMBERS &&
+                           wal_has_bad_sector(process->paths.log);
+    if (error == E_CORRUPT || rejoin.is_read_error)
         rejoin_run(&rejoin, board);
 }

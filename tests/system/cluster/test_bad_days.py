@@ -17,6 +17,7 @@ import pytest
 from harness import maps, volume, wal
 from harness.client import expect
 from harness.cluster import Cluster
+from harness.copies import Copies
 from harness.damage import counted
 from harness.leading import lead
 from harness.node import Node
@@ -297,6 +298,29 @@ def passing_error_of_volume(day: Day) -> None:
     start_in_vain(day, volume.failing_reads, "[ls]*/*", "log_refused")
 
 
+def clones(day: Day) -> None:
+    """Images of the victims boot at other addresses, and stay on while each original restarts."""
+    with Copies(day.cluster, day.victims) as copies:
+        day.write(day.victims[0])
+        start(*copies.nodes)
+        for clone in copies.nodes:
+            if day.healthy:  # their file names these
+                assert clone.wait_exit(30) == 1
+                assert clone.log.find("node_is_copy")
+            else:
+                clone.wait_ready()
+                with closing(clone.root()) as client:
+                    expect(client.set("order0000", "written to the copy"), 200)
+        for node in day.cluster.nodes:
+            stop(node)
+            start(*(clone for clone in copies.nodes if not clone.is_running()))
+            node.start()
+        heals(day)
+    for node in day.cluster.nodes:
+        assert not node.log.find("member_replaced")
+        assert not node.log.find("log_damaged")
+
+
 def row(fault: Callable[[Day], None], victims: int, outcome: Callable[[Day], None], ci=False):
     """A row runs in `make test-long`, or with `ci` in every run."""
     marks = [] if ci else [pytest.mark.long]
@@ -304,6 +328,9 @@ def row(fault: Callable[[Day], None], victims: int, outcome: Callable[[Day], Non
 
 
 ROWS = [
+    row(clones, 1, heals),
+    row(clones, 2, heals, ci=True),
+    row(clones, 3, heals),
     row(old_disks, 1, heals),
     row(old_disks, 2, halts),
     row(old_disks, 3, agrees),

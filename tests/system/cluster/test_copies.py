@@ -1,0 +1,227 @@
+"""Copies of machines stay apart from their originals, and nodes that really move are let in."""
+
+import shutil
+import signal
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from harness import wal
+from harness.client import expect
+from harness.cluster import Cluster
+from harness.copies import Copies
+from harness.leading import lead
+from harness.node import Node
+from harness.wait import until
+
+long = pytest.mark.long
+
+
+def write(node: Node, key: str = "order") -> None:
+    with closing(node.root()) as client:
+        expect(client.set(key, "paid"), 200)
+
+
+def has(node: Node, key: str = "order") -> bool:
+    with closing(node.root()) as client:
+        answer = client.get(key)
+    assert answer.status in (200, 404), answer
+    return answer.status == 200
+
+
+def addresses(cluster: Cluster, node: Node) -> dict[str, str]:
+    members = (cluster.status(node) or {}).get("members", [])
+    return {one["id"]: one["raft_address"] for one in members}
+
+
+def address(node: Node) -> str:
+    return node.settings.values["nodes"][node.id]["raftBinding"]
+
+
+def wait_listed(cluster: Cluster, asked: Node, node: Node) -> None:
+    until(lambda: addresses(cluster, asked).get(node.id) == address(node), "it has moved", 30, 0.05)
+
+
+def check_refused(clone: Node) -> None:
+    assert clone.wait_exit(30) == 1
+    assert clone.log.find("node_is_copy")
+
+
+def check_untouched(three: Cluster) -> None:
+    for node in three.nodes:
+        node.wait_ready()
+        assert has(node)
+        assert not [e for e in ("member_replaced", "member_moved") if node.log.find(e)]
+
+
+@pytest.mark.varied
+@pytest.mark.parametrize("number", [2, 0], ids=["follower", "leader"])
+def test_a_clone_stops_and_stays_out_while_its_original_restarts(three: Cluster, number: int):
+    original = three.nodes[number]
+    lead(three.nodes[0])
+    with Copies(three, [original]) as copies:
+        (clone,) = copies.nodes
+        write(original)
+        check_refused(clone.start(wait=False))
+        assert any(node.log.find("copy_refused", member=original.id) for node in three.nodes)
+        assert original.stop() == 0
+        position = clone.log.size()
+        check_refused(clone.start(wait=False))
+        assert not clone.log.find("peers_listening", position)
+        original.start()
+    check_untouched(three)
+
+
+@long
+def test_a_clone_that_announces_the_address_of_its_original_stops(three: Cluster) -> None:
+    """As with a DNS name in raftAddress."""
+    original = three.nodes[2]
+    with Copies(three, [original]) as copies:
+        copies.settings.values["nodes"][original.id]["raftAddress"] = address(original)
+        copies.write_config()
+        write(original)
+        check_refused(copies.nodes[0].start(wait=False))
+    check_untouched(three)
+
+
+@long
+def test_an_outdated_clone_does_not_have_an_absent_member_replaced(three: Cluster) -> None:
+    leader, _, original = three.nodes
+    lead(leader)
+    with Copies(three, [original]) as copies:
+        (clone,) = copies.nodes
+        write(original)
+        assert original.stop() == 0
+        clone.start(wait=False)
+        assert "A copy of a node" in clone.log.wait_for("rejoin_waits", timeout=30).text
+        assert leader.log.find("copy_refused", member=original.id)
+        original.start()
+        check_untouched(three)
+
+
+@long
+def test_a_clone_that_has_stood_in_yields_to_its_original(three: Cluster) -> None:
+    """The original lacks what the clone has acknowledged, so it has to rejoin."""
+    three.allow("event=(log_damaged|rebuild_ordered)")
+    leader, _, original = three.nodes
+    lead(leader)
+    assert original.stop() == 0
+    with Copies(three, [original]) as copies:
+        clone = copies.nodes[0].start()
+        wait_listed(three, leader, clone)
+        write(clone)
+        original.start(wait=False)
+        check_refused(clone)
+    original.log.wait_for("log_set_aside", timeout=30)
+    original.wait_ready()
+    three.wait_voters()
+    assert has(original)
+    assert addresses(three, leader)[original.id] == address(original)
+
+
+@long
+@pytest.mark.parametrize("is_empty", [True, False], ids=["empty", "damaged"])
+def test_a_node_with_the_name_of_a_running_member_waits(three: Cluster, is_empty: bool) -> None:
+    with Copies(three, three.nodes[2:]) as copies:
+        (second,) = copies.nodes
+        write(three.nodes[0])
+        if is_empty:
+            shutil.rmtree(second.data)
+            second.start(wait=False).log.wait_for("node_not_let_in", timeout=30)
+        else:
+            segment = wal.segments(second)[0]
+            segment.flip_bit(segment.batches()[0].payload)
+            check_refused(second.start(wait=False))
+        check_untouched(three)
+
+
+@long
+def test_a_frozen_member_gives_way_to_a_node_with_a_new_disk(three: Cluster) -> None:
+    """Its kernel keeps the connections open."""
+    three.allow("event=node_removed")  # insid restarts a process that hangs
+    leader, _, frozen = three.nodes
+    lead(leader)
+    write(leader)
+    with Copies(three, [frozen]) as copies:
+        (new,) = copies.nodes
+        shutil.rmtree(new.data)
+        frozen.signal_worker("raft", signal.SIGSTOP)
+        assert has(new.start())
+        frozen.kill()
+
+
+@long
+def test_a_clone_does_not_replace_the_cluster(three: Cluster) -> None:
+    write(three.nodes[0])
+    with Copies(three, three.nodes[2:]) as copies:
+        clone = copies.nodes[0].start(wait=False, options=["--found-anew"])
+        assert clone.wait_exit(30) == 1
+        assert "has a leader" in clone.log.wait_for("founding_anew_refused").text
+    check_untouched(three)
+
+
+def test_a_copy_of_the_cluster_leaves_the_original_alone(three: Cluster) -> None:
+    """Not even while the third original is down, when its copy could pass for it."""
+    write(three.nodes[0])
+    three.wait_equal()
+    with Copies(three, three.nodes) as copies:
+        late, *early = copies.nodes
+        assert three.nodes[1].stop() == 0
+        for _ in range(2):
+            for node in early:
+                node.start(wait=False)
+            for node in early:
+                node.wait_ready()
+            write(early[0], "test")
+            wait_listed(three, early[0], late)
+            for node in early:
+                assert node.stop() == 0
+        for node in early:
+            assert node.log.find("address_not_dialed", address=address(three.nodes[0]))
+            dialed = {line.fields["address"] for line in node.log.find("peer_up")}
+            assert dialed <= {address(one) for one in copies.nodes}
+    three.nodes[1].start()
+    check_untouched(three)
+    assert not has(three.nodes[0], "test")
+
+
+@long
+def test_a_copy_of_one_node_becomes_a_cluster_of_its_own(three: Cluster) -> None:
+    original = three.nodes[0]
+    write(original)
+    assert original.stop() == 0
+    with Copies(three, [original]) as copies:
+        nodes = copies.settings.values["nodes"]
+        copies.settings.values["nodes"] = {original.id: nodes[original.id]}
+        copies.write_config()
+        single = copies.nodes[0].start(options=["--found-anew"])
+        assert has(single)
+        assert not single.log.find("peer_up")
+    original.start()
+    check_untouched(three)
+
+
+@long
+def test_nodes_move_one_by_one_and_each_file_knows_only_its_own_move(three: Cluster) -> None:
+    moved: list[Copies] = []
+    running = list(three.nodes)
+    write(running[0])
+    try:
+        for number, old in enumerate(three.nodes):
+            assert old.stop() == 0
+            moved.append(Copies(three, [old], f"moved{number}"))
+            running[number] = moved[-1].nodes[0].start()
+            for node in running:
+                wait_listed(three, node, running[number])
+        for node in running:
+            assert node.stop() == 0
+        for node in running:
+            node.start(wait=False)
+        for node in running:
+            node.wait_ready()
+            assert has(node)
+            assert "former" not in Path(node.data, "addresses").read_text()
+    finally:
+        for copies in moved:
+            copies.nodes[0].clean_up()
