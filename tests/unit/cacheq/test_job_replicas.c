@@ -1,4 +1,4 @@
-/* A random log at level 3 to 6, with what test_job_model.c avoids: late and repeated ids, rings of
+/* A random log at level 3 to 7, with what test_job_model.c avoids: late and repeated ids, rings of
  * dead queues, deleted queues, dead waiters, and a cache and a quota that are mostly full. No
  * command may fail the worker, replicas must agree, and nothing may be left at the end. */
 #include "base/hash.h"
@@ -6,7 +6,7 @@
 #include "base/version.h"
 #include "steering.h"
 
-#define SEEDS 8 /* two for each level */
+#define SEEDS 10 /* two for each level */
 #define STEPS 2500
 #define CALLS 3 /* of a transaction */
 #define IDS 3   /* of a command */
@@ -26,6 +26,7 @@ static struct step { /* an entry of the log */
 
 static struct rng rng;
 static uint64_t level;
+static unsigned steps_with_holds;
 static unsigned outcomes[UINT8_MAX + 1]; /* by error */
 
 static bool chance(unsigned one_in)
@@ -98,6 +99,8 @@ static enum command_operation some_operation(bool is_call)
         COMMAND_QUEUE_REMOVE,     COMMAND_QUEUE_LENGTH};
     if (chance(60))
         return seldom[rng_below(&rng, sizeof(seldom) / sizeof(seldom[0]))];
+    if (level >= SUSPECTS_LEVEL && chance(3))
+        return COMMAND_QUEUE_TAKE_OPTIONS;
     if (level >= ORDER_KEYS_LEVEL && chance(4))
         return chance(5) ? COMMAND_QUEUE_NEW_OPTIONS : COMMAND_QUEUE_PUSH_OPTIONS;
     if (level >= EVICTION_LEVEL && chance(10))
@@ -140,6 +143,14 @@ static void make_call(struct step *step, unsigned place)
     command->refunds = chance(4);
     command->idempotency_hash = slice_text(chance(2) ? "key of 16 bytes0" : "key of 16 bytes1");
     command->sequence = step->sequence - rng_between(&rng, 1, step->sequence < 9 ? 1 : 8);
+    if (level >= SUSPECTS_LEVEL) {
+        command->consumer = slice_of(text, rng_below(&rng, 3));
+        command->max_attempts = chance(2) ? 0 : 3;
+        command->max_length = rng_below(&rng, 20);
+        command->expire_ms = rng_below(&rng, 3) * 1000;
+        if (command->operation == COMMAND_QUEUE_TAKE_OPTIONS && (is_call || !chance(4)))
+            command->idempotency_hash.len = 0;
+    }
     choose_ids(command, step->leases[place], step->jobs[place]);
 }
 
@@ -197,6 +208,7 @@ static void lead(void)
         outcomes[apply_step(step)]++;
         for (unsigned i = 0; i < QUEUES && level >= ORDER_KEYS_LEVEL; i++)
             check_holders(names[i]);
+        steps_with_holds += level >= SUSPECTS_LEVEL && count(cacheq.holds) > 0;
     }
     caching_commit();
 }
@@ -219,9 +231,9 @@ static void follow(void)
 static uint64_t checksum(void)
 {
     const MDB_dbi databases[] = {
-        cacheq.queues, cacheq.items,   cacheq.leased,    cacheq.timers,      cacheq.wakes,
-        cacheq.acked,  cacheq.taken,   cacheq.jobs,      cacheq.acked_order, cacheq.evictable,
-        cacheq.unique, cacheq.blocked, cacheq.order_keys};
+        cacheq.queues, cacheq.items,   cacheq.leased,     cacheq.timers,      cacheq.wakes,
+        cacheq.acked,  cacheq.taken,   cacheq.jobs,       cacheq.acked_order, cacheq.evictable,
+        cacheq.unique, cacheq.blocked, cacheq.order_keys, cacheq.suspects,    cacheq.holds};
     uint64_t sum = applier.state_hash + cacheq.used_bytes + quota_used();
     MDB_txn *txn = begin_reading(NULL, NULL);
     for (size_t i = 0; i < sizeof(databases) / sizeof(databases[0]); i++) {
@@ -247,6 +259,7 @@ static void expect_that_deletes_free_all(void)
     cr_assert_eq(count(cacheq.leased) + count(cacheq.timers) + count(cacheq.wakes), 0);
     cr_assert_eq(count(cacheq.acked) + count(cacheq.taken) + count(cacheq.jobs), 0);
     cr_assert_eq(count(cacheq.blocked) + count(cacheq.order_keys), 0);
+    cr_assert_eq(count(cacheq.suspects) + count(cacheq.holds), 0);
     cr_assert_eq(cacheq_spare_bytes(&cacheq) + count(cacheq.acked_order) + count(cacheq.unique), 0);
 }
 
@@ -256,7 +269,8 @@ Test(job_replicas, they_agree_on_any_log_and_count_every_byte)
                                    E_REPLAYED,     E_NO_ORIGIN,      E_LEASE_LOST};
     for (unsigned seed = 1; seed <= SEEDS; seed++) {
         rng_init(&rng, seed);
-        level = seed > 6   ? ORDER_KEYS_LEVEL
+        level = seed > 8   ? SUSPECTS_LEVEL
+                : seed > 6 ? ORDER_KEYS_LEVEL
                 : seed > 4 ? ADMISSION_LEVEL
                            : EVICTION_LEVEL - seed % 2;
         begin();
@@ -269,4 +283,5 @@ Test(job_replicas, they_agree_on_any_log_and_count_every_byte)
     }
     for (size_t i = 0; i < sizeof(expected) / sizeof(expected[0]); i++)
         cr_assert_gt(outcomes[expected[i]], 0, "%s", error_name(expected[i]));
+    cr_assert_gt(steps_with_holds, 0);
 }
