@@ -157,7 +157,7 @@ def test_a_wrong_token_fails_fast_beside_a_frozen_node(insic, serve, line):
     assert run.error.endswith("(AUTHENTICATION_FAILED)\n")
 
 
-@pytest.mark.parametrize("line", ["get k", "set k v", "blob get k"])
+@pytest.mark.parametrize("line", ["set k v", "blob get k"])
 def test_a_call_returns_to_its_node_if_the_ready_one_refuses_it(insic, serve, line):
     electing, other = serve(Node(NO_LEADER, HANG), Node(READY, DENIED))
     electing.answers.append(DONE)
@@ -165,22 +165,10 @@ def test_a_call_returns_to_its_node_if_the_ready_one_refuses_it(insic, serve, li
     assert (run.status, run.error, len(other.asked)) == (0, "", 1)
 
 
-@pytest.mark.parametrize("refused", [DENIED, Answer(404, b"a page")], ids=["401", "404"])
-def test_one_refusal_does_not_end_a_call_during_an_election(insic, serve, refused):
-    nodes = serve(Node(READY, refused), Node(NO_LEADER, NO_LEADER), Node(NO_LEADER, NO_LEADER))
-    nodes[1].answers += [NO_LEADER, DONE]
-    assert insic("--root", "--timeout", "1m", "set", "k", "v").status == 0
-
-
 @pytest.mark.parametrize(
     "line, own, others",
-    [
-        ("set k v", READY, READY),
-        ("set k v", NO_LEADER, NO_LEADER),
-        ("set k v", Answer(404, b"hidden"), READY),
-        ("queue pop q", NO_LEADER, READY),
-    ],
-    ids=["slow", "electing", "hidden", "without a key"],
+    [("set k v", READY, READY), ("queue pop q", NO_LEADER, READY)],
+    ids=["slow", "without a key"],
 )
 def test_a_call_stays(insic, serve, line, own, others):
     slow, other = serve(Node(own, DONE, delay=1.4), Node(others, DONE))

@@ -165,6 +165,10 @@ components:
       required: [key, value]
       properties: {key: *Key, value: *Value, encoding: *Encoding}
     Indexed: &Indexed {type: object, required: [index], properties: {index: *Index}}
+    Done:  # nothing refers to it, but generated clients have its name
+      type: object
+      properties: &done
+        lost: {type: array, items: *LeaseId, description: Those `ids` that failed.}
     Page: &Page
       type: object
       required: [data]
@@ -1416,12 +1420,8 @@ paths:
             application/json:
               schema:
                 title: AckResponse
-                allOf:
-                  - *Indexed
-                  - title: Done
-                    type: object
-                    properties: &done
-                      lost: {type: array, items: *LeaseId, description: Those `ids` that failed.}
+                allOf: [*Indexed]
+                properties: *done
         '404': *NoQueue
         '409': *LeaseLost
   /queue/nack:
