@@ -213,14 +213,17 @@ const struct insic_command command_table[] = {
      "--lease: pops get items for this long, and have to acknowledge them with 'queue ack'.\n"
      "--max-attempts: an item that failed this often moves to the queue of --dead.\n"
      "--max-leased N: all consumers together hold at most N jobs. 0 removes the limit.\n"
+     "--max-length N: refuse producers while the queue has N jobs, in any state. 0: no limit.\n"
+     "--expire-after D: a job that is ready or blocked for this long moves to the queue of\n"
+     "--dead, or is deleted if there is none. 0: never.\n"
      "--topic T: each later event of this topic also becomes a job, so the queue is a consumer\n"
      "group. 'orders.*' stands for all topics with that prefix. Repeat the flag for up to 16\n"
      "topics; they replace those that the queue has. --no-topics: remove them all.\n"
      "--order-by-topic: its topic is the order key of such a job, until "
      "--no-order-by-topic.\n" FOLLOW_UP_HELP,
      .run = command_queue_new,
-     .more_flags = "[--topic T]... [--no-topics] [--order-by-topic] "
-                   "[--no-order-by-topic] [--follow-up]"},
+     .more_flags = "[--max-length N] [--expire-after D] [--topic T]... [--no-topics] "
+                   "[--order-by-topic] [--no-order-by-topic] [--follow-up]"},
     {"queue push", "<key> <value> [--delay 10m] [--priority 5] [--unique NAME] [--print-job]",
      TOKEN,
      "add an item to the end of a queue\n--delay: nobody gets it before this time has passed.\n"
@@ -250,12 +253,14 @@ const struct insic_command command_table[] = {
      .run = command_queue_extend},
     {"queue list", "[prefix]", TOKEN,
      "list queues with their lengths and settings\n"
-     "OLDEST is the longest time for which an item has been ready.",
+     "OLDEST is the longest time for which an item has been ready, and OLDEST-BLOCKED that\n"
+     "for which one has waited for its order key.",
      .run = command_queue_list},
-    {"queue items", "<key> [job] [--state ready] [--limit 100] [--raw]", TOKEN,
+    {"queue items", "<key> [job] [--state ready] [--order-key K] [--limit 100] [--raw]", TOKEN,
      "list the jobs of a queue, or show one\n"
      "The list has the order in which they will come, and shortens values and errors.\n"
      "--state: list the 'ready', 'leased', 'delayed' or 'blocked' jobs.\n"
+     "--order-key K: list the jobs with this key, by default in any state; its holder is first.\n"
      "--raw: print only the value of the job, byte for byte.",
      .run = command_queue_items},
     {"queue schedules", "<key>", TOKEN,
@@ -302,8 +307,10 @@ const struct insic_command command_table[] = {
      "--job-timeout: end a command that runs this long, and fail its attempt. --timeout limits\n"
      "only requests.\n"
      "--burst: exit when no job is ready and all commands have ended. Delayed jobs stay, also\n"
-     "those that wait for another attempt.\n" NEWLINE_HELP,
-     .run = command_work},
+     "those that wait for another attempt. insic reports how many jobs stay.\n"
+     "--consumer NAME: replaces host and process in the name that 'queue items' "
+     "shows.\n" NEWLINE_HELP,
+     .run = command_work, .more_flags = "[--consumer NAME]"},
     {"publish", "<topic> <data> [--json]", TOKEN,
      "send an event to the subscribers of a topic\n"
      "The data is a string, or any JSON value with --json.\n" FOLLOW_UP_HELP,

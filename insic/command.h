@@ -115,9 +115,7 @@ int command_print_popped(json_t *answer, bool raw, bool with_jobs);
  * if the queue does not exist. It reports no errors (struct call has the same refusal). */
 int command_find_queue(struct client *client, const char *key, json_t **refusal, json_t **out);
 
-/* After a pop or a peek that found nothing, reports if the queue is paused. It reports no errors,
- * because the token may lack the right to read. */
-void command_report_pause(struct client *client, const char *key);
+#define COMMAND_PAUSE_NOTE "the queue is paused; 'insic queue resume' ends the pause"
 
 /* Adds a page of up to limit items to the rows. The call has the rest of the query. *after: where
  * the page begins, and then the next one; NULL: the first page, and then no more. The caller frees

@@ -87,18 +87,21 @@ static void jobs_describe(json_t *item)
 }
 
 static int jobs_print_table(struct client *client, const char *key, const char *state,
-                            uint64_t limit)
+                            const char *order_key, uint64_t limit)
 {
-    static const char *const members[] = {"job",  "attempts", "priority", "age",
-                                          "due",  "held",     "unique",   "order_key",
+    static const char *const members[] = {"job",  "attempts", "state",    "priority", "age",
+                                          "due",  "held",     "consumer", "unique",   "order_key",
                                           "from", "value",    "error",    NULL};
-    static const char *const titles[] = {"JOB",  "ATTEMPTS", "PRIORITY", "AGE",
-                                         "DUE",  "HELD",     "UNIQUE",   "ORDER-KEY",
+    static const char *const titles[] = {"JOB",  "ATTEMPTS", "STATE",    "PRIORITY", "AGE",
+                                         "DUE",  "HELD",     "CONSUMER", "UNIQUE",   "ORDER-KEY",
                                          "FROM", "VALUE",    "ERROR",    NULL};
     bool is_json = client->options->json;
-    char *query =
-        URL_QUERY("key", key, "state", state, "max_bytes", is_json ? NULL : JOBS_VALUE_BYTES_MAX);
-    const struct call call = {.path = "/queue/items", .query = query};
+    char *query = URL_QUERY("key", key, "state", state, "order_key", order_key, "max_bytes",
+                            is_json ? NULL : JOBS_VALUE_BYTES_MAX);
+    const struct call call = {.path = "/queue/items",
+                              .query = query,
+                              .level = order_key ? QUEUE_INSIGHT_LEVEL : 0,
+                              .needs_strict = order_key != NULL}; /* or it may list all keys */
     json_t *rows = json_array();
     char *after = NULL;
     int error;
@@ -142,9 +145,9 @@ static void jobs_print_text(struct slice text)
 
 static void jobs_print_members(json_t *item)
 {
-    static const char *const members[] = {"job",   "state", "attempts", "priority",  "age",
-                                          "due",   "held",  "unique",   "order_key", "from",
-                                          "value", "error", NULL};
+    static const char *const members[] = {"job",  "state", "attempts", "priority", "age",
+                                          "due",  "held",  "consumer", "unique",   "order_key",
+                                          "from", "value", "error",    NULL};
     jobs_describe(item);
     for (const char *const *member = members; *member; member++) {
         const json_t *value = json_object_get(item, *member);
@@ -187,14 +190,16 @@ int command_queue_items(struct client *client, struct arguments *arguments)
 {
     const char *key = arguments->list[0], *state = arguments_flag(arguments, "--state");
     bool raw = arguments_flag(arguments, "--raw"), has_job = arguments->count > 1;
-    const char *wrong = NULL;
+    const char *order_key = arguments_flag(arguments, "--order-key"), *wrong = NULL;
     json_t *number;
     if (arguments_refuse_flags(arguments, "queue items", 1, arguments->count) != 0 ||
         arguments_flag_number(arguments, "--limit", &number) != 0)
         return E_USAGE;
     json_int_t limit = number ? json_integer_value(number) : JOBS_LIMIT_DEFAULT;
-    if (has_job && (state || number))
-        wrong = "--state and --limit are for a list, not for one job";
+    if (has_job && (state || number || order_key))
+        wrong = "--state, --order-key and --limit are for a list, not for one job";
+    else if (order_key && !*order_key)
+        wrong = "--order-key must not be empty";
     else if (raw && !has_job)
         wrong = "--raw needs a job";
     else if (limit == 0)
@@ -205,7 +210,7 @@ int command_queue_items(struct client *client, struct arguments *arguments)
         return E_USAGE;
     }
     return has_job ? jobs_print_one(client, key, arguments->list[1], raw)
-                   : jobs_print_table(client, key, state, (uint64_t)limit);
+                   : jobs_print_table(client, key, state, order_key, (uint64_t)limit);
 }
 
 /* ---- move, retry, now, remove ---- */
@@ -274,34 +279,8 @@ static int jobs_send_named(struct jobs_change *change, const json_t *jobs)
     return error;
 }
 
-/* Moves the first ready jobs by name. A retry leaves out those without an origin. */
-static int jobs_move_first(struct jobs_change *change, uint64_t count)
-{
-    char *query = URL_QUERY("key", change->key, "values", "false"), *after = NULL;
-    const struct call call = {.path = "/queue/items", .query = query, .keep_quiet = true};
-    json_t *items = json_array(), *jobs = json_array();
-    int error;
-    do
-        error =
-            command_fetch_page(change->client, call, count - json_array_size(items), items, &after);
-    while (error == 0 && after && json_array_size(items) < count);
-    for (size_t i = 0; error == 0 && i < json_array_size(items); i++) {
-        json_t *item = json_array_get(items, i), *job = json_object_get(item, "job");
-        if (!change->to && !json_object_get(item, "from"))
-            jobs_note_skipped(change, job);
-        else if (json_array_append(jobs, job) != 0)
-            error = client_refuse_answer();
-    }
-    error = error != 0 ? error : jobs_send_named(change, jobs);
-    json_decref(jobs);
-    json_decref(items);
-    free(after);
-    free(query);
-    return error;
-}
-
-/* Moves until count jobs have left. Blocked ones are never named, because they could overtake a job
- * that stays. */
+/* Moves until count jobs have left. It names none, because only the server knows the order of the
+ * jobs of a key. */
 static int jobs_move_ordered(struct jobs_change *change, uint64_t count)
 {
     bool has_more;
@@ -312,6 +291,38 @@ static int jobs_move_ordered(struct jobs_change *change, uint64_t count)
     uint64_t rest = change->done < count ? count - change->done : 0;
     if (rest < change->blocked)
         change->blocked = rest;
+    return error;
+}
+
+/* Moves the first ready jobs by name, unless they have order keys: the list goes by priority, which
+ * does not apply within a key. A retry leaves out those without an origin. */
+static int jobs_move_first(struct jobs_change *change, uint64_t count)
+{
+    char *query = URL_QUERY("key", change->key, "values", "false"), *after = NULL;
+    const struct call call = {.path = "/queue/items", .query = query, .keep_quiet = true};
+    json_t *items = json_array(), *jobs = json_array();
+    bool has_keys = false;
+    int error;
+    do
+        error =
+            command_fetch_page(change->client, call, count - json_array_size(items), items, &after);
+    while (error == 0 && after && json_array_size(items) < count);
+    for (size_t i = 0; error == 0 && i < json_array_size(items); i++) {
+        json_t *item = json_array_get(items, i), *job = json_object_get(item, "job");
+        has_keys |= json_object_get(item, "order_key") != NULL;
+        if (!change->to && !json_object_get(item, "from"))
+            jobs_note_skipped(change, job);
+        else if (json_array_append(jobs, job) != 0)
+            error = client_refuse_answer();
+    }
+    if (error == 0 && has_keys && json_array_size(jobs) > 0)
+        error = jobs_move_ordered(change, change->done + count);
+    else if (error == 0)
+        error = jobs_send_named(change, jobs);
+    json_decref(jobs);
+    json_decref(items);
+    free(after);
+    free(query);
     return error;
 }
 

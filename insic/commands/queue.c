@@ -85,12 +85,14 @@ int command_find_queue(struct client *client, const char *key, json_t **refusal,
     return error;
 }
 
-void command_report_pause(struct client *client, const char *key)
+/* After a pop or a peek that found nothing. It reports no errors, because the token may lack the
+ * right to read. */
+static void queue_report_pause(struct client *client, const char *key)
 {
     json_t *queue = NULL, *refusal = NULL;
     (void)command_find_queue(client, key, &refusal, &queue);
     if (json_is_true(json_object_get(queue, "paused")))
-        print_error("Note", "the queue is paused; 'insic queue resume' ends the pause");
+        print_error("Note", COMMAND_PAUSE_NOTE);
     json_decref(queue);
     json_decref(refusal);
 }
@@ -138,6 +140,16 @@ static int queue_add_concurrency(const struct arguments *arguments, struct call 
                       : queue_add_number(arguments, "--max-leased", call->body, "max_leased");
 }
 
+static int queue_add_bounds(const struct arguments *arguments, struct call *call)
+{
+    if (arguments_flag(arguments, "--max-length") || arguments_flag(arguments, "--expire-after"))
+        call->level = QUEUE_BOUNDS_LEVEL;
+    int error = queue_add_number(arguments, "--max-length", call->body, "max_length");
+    return error != 0
+               ? error
+               : command_add_duration(arguments, "--expire-after", call->body, "expire_after");
+}
+
 int command_queue_new(struct client *client, struct arguments *arguments)
 {
     json_t *body = json_pack("{s:s}", "key", arguments->list[0]);
@@ -154,6 +166,7 @@ int command_queue_new(struct client *client, struct arguments *arguments)
         call.level = JOBS_FIELDS_LEVEL;
     }
     error = error != 0 ? error : queue_add_concurrency(arguments, &call);
+    error = error != 0 ? error : queue_add_bounds(arguments, &call);
     error = error != 0 ? error : command_add_follow_up(client, arguments, &call);
     if (error != 0) {
         json_decref(body);
@@ -387,7 +400,7 @@ int command_queue_pop(struct client *client, struct arguments *arguments)
     error = client_call(client, &call, &answer);
     buf_fini(&without_wait);
     if (error == E_NOT_FOUND)
-        command_report_pause(client, arguments->list[0]);
+        queue_report_pause(client, arguments->list[0]);
     if (error != 0)
         return error;
     if (!client->options->json)
@@ -402,7 +415,7 @@ int command_queue_peek(struct client *client, struct arguments *arguments)
     const struct call call = {.path = "/queue/peek", .raw = arguments_flag(arguments, "--raw")};
     int error = client_get_member(client, &call, arguments->list[0], "value", JSON_STRING);
     if (error == E_NOT_FOUND)
-        command_report_pause(client, arguments->list[0]);
+        queue_report_pause(client, arguments->list[0]);
     return error;
 }
 
@@ -442,13 +455,18 @@ static void queue_describe(json_t *row)
     double lease = json_number_value(json_object_get(row, "lease"));
     if (json_integer_value(json_object_get(row, "length")) == 0)
         json_object_del(row, "oldest");
+    if (json_integer_value(json_object_get(row, "blocked")) == 0)
+        json_object_del(row, "oldest_blocked");
     command_describe_seconds(row, "oldest");
+    command_describe_seconds(row, "oldest_blocked");
+    command_describe_seconds(row, "expire_after");
     command_describe_seconds(row, "lease");
     if (lease > 0 && lease < UINT32_MAX && lease > (uint32_t)lease)
         json_object_set_new(row, "lease", json_sprintf("%.0fms", lease * 1000));
     queue_describe_optional(row, "blocked");
     queue_describe_optional(row, "max_attempts");
     queue_describe_optional(row, "max_leased");
+    queue_describe_optional(row, "max_length");
     queue_describe_optional(row, "paused");
     queue_describe_optional(row, "order_by_topic");
     queue_describe_topics(row);
@@ -456,12 +474,27 @@ static void queue_describe(json_t *row)
 
 int command_queue_list(struct client *client, struct arguments *arguments)
 {
-    static const char *const members[] = {
-        "key",          "length", "leased",     "delayed", "blocked",        "oldest", "lease",
-        "max_attempts", "dead",   "max_leased", "paused",  "order_by_topic", "topics", NULL};
+    static const char *const members[] = {"key",
+                                          "length",
+                                          "leased",
+                                          "delayed",
+                                          "blocked",
+                                          "oldest",
+                                          "oldest_blocked",
+                                          "lease",
+                                          "max_attempts",
+                                          "dead",
+                                          "max_leased",
+                                          "max_length",
+                                          "expire_after",
+                                          "paused",
+                                          "order_by_topic",
+                                          "topics",
+                                          NULL};
     static const char *const titles[] = {
-        "QUEUE",        "LENGTH", "LEASED",     "DELAYED", "BLOCKED",        "OLDEST", "LEASE",
-        "MAX-ATTEMPTS", "DEAD",   "MAX-LEASED", "PAUSED",  "ORDER-BY-TOPIC", "TOPICS", NULL};
+        "QUEUE",          "LENGTH", "LEASED",         "DELAYED", "BLOCKED",    "OLDEST",
+        "OLDEST-BLOCKED", "LEASE",  "MAX-ATTEMPTS",   "DEAD",    "MAX-LEASED", "MAX-LENGTH",
+        "EXPIRE-AFTER",   "PAUSED", "ORDER-BY-TOPIC", "TOPICS",  NULL};
     json_t *rows = json_array();
     int error = command_fetch_list(client, "/queue/list", arguments, rows);
     for (size_t i = 0; i < json_array_size(rows); i++)

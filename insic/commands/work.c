@@ -17,12 +17,14 @@
 #include "base/error.h"
 #include "base/hash.h"
 #include "base/token.h"
+#include "base/utf8.h"
+#include "base/version.h"
 #include "insic/child.h"
 #include "insic/command.h"
+#include "insic/failover.h"
 #include "insic/lease.h"
 #include "insic/print.h"
 #include "insic/relay.h"
-#include "insic/url.h"
 #include "insic/value.h"
 
 #define WORK_SLOTS_MAX 1000
@@ -34,36 +36,30 @@
 #define WORK_PAUSE_MAX_MS 2000
 #define WORK_DELAY_MS 1000 /* after an attempt that failed */
 #define WORK_DELAY_MAX_MS 300000
-#define WORK_SETTINGS_MS 10000    /* then a slot reads the lease of the queue again */
-#define WORK_SUSPECT_ATTEMPT 3    /* the first, so that recovery from one crash is parallel */
-#define WORK_ALONE WORK_SLOTS_MAX /* the weight of a suspect on its last attempt */
-#define WORK_RETURN_MS 1000       /* for the cluster to notice the end of a delay */
+#define WORK_SETTINGS_MS 10000 /* then a slot reads the lease of the queue again */
 #define WORK_TEXT_BYTES 64
+#define WORK_NAME_BYTES 128
+#define WORK_LABEL_BYTES (WORK_NAME_BYTES - 9) /* a colon and eight hex digits follow */
 
-struct work_pool {               /* in memory that all slots share */
-    _Atomic uint64_t problem;    /* a hash of the error_type that was reported last; 0: none */
-    _Atomic unsigned running;    /* slots that have a job */
-    _Atomic unsigned awake;      /* in a burst: slots that do not rest after an empty pop */
-    _Atomic unsigned screening;  /* slots that hold a job which they may have to give back */
-    _Atomic unsigned weight;     /* the sum for all suspects that slots have; at most WORK_ALONE */
-    _Atomic uint64_t suspect_ms; /* boot time at which the last suspect was admitted */
-    _Atomic uint64_t return_ms;  /* boot time by which those that were given back are ready again */
+struct work_pool {            /* in memory that all slots share */
+    _Atomic uint64_t problem; /* a hash of the error_type that was reported last; 0: none */
+    _Atomic unsigned running; /* slots that have a job */
+    _Atomic unsigned awake;   /* in a burst: slots that do not rest after an empty pop */
 };
 
 struct work { /* one slot */
     struct client *client;
     const char *queue;
     char *const *words;
-    bool ends_line;          /* --newline */
-    bool is_burst;           /* --burst */
-    const char *job_timeout; /* --job-timeout, as the user wrote it; NULL: none */
+    char consumer[WORK_NAME_BYTES + 1]; /* the same in all slots, because a job can kill them all */
+    bool ends_line;                     /* --newline */
+    bool is_burst;                      /* --burst */
+    const char *job_timeout;            /* --job-timeout, as the user wrote it; NULL: none */
     uint64_t job_timeout_ms;
     int errors; /* the stderr of commands */
     struct work_pool *pool;
     uint64_t run_until_ms;      /* boot time at which the command exceeds --job-timeout */
     uint64_t settings_until_ms; /* boot time until which the lease counts as that of the queue */
-    json_int_t max_attempts;    /* of the queue; 0: no limit */
-    unsigned weight;            /* of its job; 0: that is not a suspect */
     struct lease lease;
 
     /* results of the thread that takes a job */
@@ -149,27 +145,40 @@ static int work_learn_lease(struct work *work, json_t **refusal)
     int error = command_find_queue(work->client, work->queue, refusal, &queue);
     uint64_t ms = (uint64_t)(json_number_value(json_object_get(queue, "lease")) * 1000);
     work->lease.ttl_ms = ms == 0 ? LEASE_TTL_MS : ms < LEASE_TTL_MIN_MS ? LEASE_TTL_MIN_MS : ms;
-    work->max_attempts = json_integer_value(json_object_get(queue, "max_attempts"));
     work->settings_until_ms = queue ? clock_boot_ms() + WORK_SETTINGS_MS : 0;
     json_decref(queue);
     return error;
 }
 
+/* An older node would refuse a pop that names its consumer. rereads: ask again if the level is low. */
+static bool work_may_name_consumer(struct client *client, bool rereads)
+{
+    const struct client_level *level = &client->levels[client->first];
+    if (!level->is_known || (rereads && level->number < SUSPECTS_LEVEL)) {
+        struct failover_round round;
+        level = failover_ask_level(client, &round);
+        failover_round_fini(&round);
+    }
+    return level && level->number >= SUSPECTS_LEVEL;
+}
+
 static int work_pop(struct work *work, json_t **refusal)
 {
-    int error = clock_boot_ms() < work->settings_until_ms ? 0 : work_learn_lease(work, refusal);
+    bool rereads = clock_boot_ms() >= work->settings_until_ms;
+    int error = rereads ? work_learn_lease(work, refusal) : 0;
     if (error != 0)
         return error;
+    const char *consumer = work_may_name_consumer(work->client, rereads) ? work->consumer : NULL;
     uint64_t sent_ms = clock_boot_ms(), ttl_ms = work->lease.ttl_ms;
     /* Idle consumers end their waits at whole seconds, so that their log entries share a sync. */
     uint64_t wait_ms = work->is_burst ? 0 : WORK_WAIT_MS - clock_wall_ms() % 1000;
-    const struct call call = {.path = "/queue/pop",
-                              .body = json_pack("{s:s, s:o, s:o}", "key", work->queue, "lease",
-                                                command_seconds(ttl_ms), "wait",
-                                                command_seconds(wait_ms)),
-                              .hold_ms = wait_ms,
-                              .is_leased = true,
-                              .refusal = refusal};
+    const struct call call = {
+        .path = "/queue/pop",
+        .body = json_pack("{s:s, s:s*, s:o, s:o}", "key", work->queue, "consumer", consumer,
+                          "lease", command_seconds(ttl_ms), "wait", command_seconds(wait_ms)),
+        .hold_ms = wait_ms,
+        .is_leased = true,
+        .refusal = refusal};
     error = client_call(work->client, &call, &work->job);
     if (client_refusal_is(*refusal, "QUEUE_NOT_FOUND"))
         work->settings_until_ms = 0;
@@ -180,12 +189,35 @@ static int work_pop(struct work *work, json_t **refusal)
     return error;
 }
 
+/* At the end of a burst, reports the jobs that stay, and what holds back those that are ready. */
+static void work_report_rest(const struct work *work)
+{
+    json_t *queue = NULL, *refusal = NULL;
+    (void)command_find_queue(work->client, work->queue, &refusal, &queue);
+    json_int_t ready = json_integer_value(json_object_get(queue, "length"));
+    json_int_t leased = json_integer_value(json_object_get(queue, "leased"));
+    json_int_t delayed = json_integer_value(json_object_get(queue, "delayed"));
+    json_int_t blocked = json_integer_value(json_object_get(queue, "blocked"));
+    json_int_t max_leased = json_integer_value(json_object_get(queue, "max_leased"));
+    if (ready + leased + delayed + blocked > 0)
+        print_error("Note",
+                    "jobs stay: %" JSON_INTEGER_FORMAT " ready, %" JSON_INTEGER_FORMAT
+                    " leased, %" JSON_INTEGER_FORMAT " delayed, %" JSON_INTEGER_FORMAT " blocked",
+                    ready, leased, delayed, blocked);
+    if (json_is_true(json_object_get(queue, "paused")))
+        print_error("Note", COMMAND_PAUSE_NOTE);
+    else if (ready > 0 && max_leased > 0 && leased >= max_leased)
+        print_error("Note", "other consumers hold all the jobs that --max-leased allows");
+    json_decref(queue);
+    json_decref(refusal);
+}
+
 /* In a burst, waits after an empty pop. A running command may push more jobs, so the slot pops
  * again while there is one. Returns false in the last slot that finds the queue empty. */
 static bool work_rest(struct work *work, uint64_t empty_pops)
 {
     if (atomic_fetch_sub(&work->pool->awake, 1) == 1) {
-        command_report_pause(work->client, work->queue);
+        work_report_rest(work);
         work->has_ended_burst = true;
         return false;
     }
@@ -210,7 +242,7 @@ static int work_await_job(struct work *work)
             work_report_success(work);
         if (!continues)
             return error;
-        if (work->is_burst && !has_failed && begin_ms >= atomic_load(&work->pool->return_ms)) {
+        if (work->is_burst && !has_failed) {
             if (!work_rest(work, ++failures))
                 break;
             continue;
@@ -310,84 +342,6 @@ static int work_nack(struct work *work, json_t *error, const char *ending)
                        json_pack("{s:o, s:O}", "delay", command_seconds(delay_ms), "error", error));
 }
 
-/* ---- suspects ---- */
-
-/* A job can kill all slots, as when their container runs out of memory. Its neighbours would then
- * always return with it, and become dead letters. So a job whose lease has ended gets its last
- * attempt without other suspects. Jobs with one more attempt count too, because the culprit may be
- * an attempt behind, but they run together. */
-static bool work_is_suspect(const struct work *work)
-{
-    json_int_t attempt = json_integer_value(json_object_get(work->job, "attempt"));
-    const char *job = work_text(work, "job");
-    if (!job || work->max_attempts == 0 || attempt < WORK_SUSPECT_ATTEMPT ||
-        attempt + 1 < work->max_attempts)
-        return false;
-    char *query = URL_QUERY("key", work->queue, "job", job, "values", "false");
-    json_t *answer = NULL, *refusal = NULL;
-    const struct call call = {.path = "/queue/items", .query = query, .refusal = &refusal};
-    int error = client_call(work->client, &call, &answer);
-    const json_t *item = json_array_get(json_object_get(answer, "data"), 0);
-    const char *last = json_string_value(json_object_get(item, "error"));
-    bool is_suspect = error != 0 || (last && strcmp(last, "lease ended") == 0);
-    json_decref(answer);
-    json_decref(refusal);
-    free(query);
-    return is_suspect;
-}
-
-static bool work_admit_suspect(struct work *work)
-{
-    json_int_t attempt = json_integer_value(json_object_get(work->job, "attempt"));
-    unsigned weight = attempt >= work->max_attempts ? WORK_ALONE : 1;
-    unsigned sum = atomic_load(&work->pool->weight);
-    do {
-        if (sum + weight > WORK_ALONE)
-            return false;
-        atomic_store(&work->pool->suspect_ms, clock_boot_ms());
-    } while (!atomic_compare_exchange_weak(&work->pool->weight, &sum, sum + weight));
-    work->weight = weight;
-    return true;
-}
-
-/* Whether slots have suspects, of which the last came less than one lease ago. */
-static bool work_awaits_suspect(const struct work *work)
-{
-    return atomic_load(&work->pool->weight) > 0 &&
-           clock_boot_ms() < atomic_load(&work->pool->suspect_ms) + work->lease.ttl_ms &&
-           !child_is_stopping();
-}
-
-/* Gives a suspect back, and drops it, if it cannot run beside those of other slots. */
-static int work_screen(struct work *work)
-{
-    struct work_pool *pool = work->pool;
-    int error = 0;
-    atomic_fetch_add(&pool->screening, 1);
-    if (work_is_suspect(work) && !work_admit_suspect(work)) {
-        uint64_t ttl_ms = work->lease.ttl_ms;
-        bool is_long = clock_boot_ms() >= atomic_load(&pool->suspect_ms) + ttl_ms;
-        error = work_settle(work, "/queue/nack",
-                            json_pack("{s:b, s:o}", "counts", false, "delay",
-                                      command_seconds(is_long ? ttl_ms : 0)));
-        if (is_long) /* a burst must not end without this job */
-            atomic_store(&pool->return_ms, clock_boot_ms() + ttl_ms + WORK_RETURN_MS);
-        json_decref(work->job);
-        work->job = NULL;
-    }
-    atomic_fetch_sub(&pool->screening, 1);
-    while (!work->job && work_awaits_suspect(work))
-        work_pause(1);
-    /* Its neighbours reach their slots at about the same time, and must be back before it runs. */
-    uint64_t until_ms = clock_boot_ms() + work->lease.ttl_ms / 3;
-    for (bool waits = work->weight > 0; waits;) {
-        work_pause(1);
-        waits =
-            atomic_load(&pool->screening) > 0 && clock_boot_ms() < until_ms && !child_is_stopping();
-    }
-    return error == E_CONFLICT ? 0 : error;
-}
-
 /* ---- running it ---- */
 
 static void *work_run_take(void *arg)
@@ -395,8 +349,6 @@ static void *work_run_take(void *arg)
     struct work *work = arg;
     work->error = work_await_job(work);
     work_name_subject(work);
-    if (work->job)
-        work->error = work_screen(work);
     if (work->job)
         work->error = work_open_input(work);
     if (work->job && work->error == 0)
@@ -553,6 +505,25 @@ static int work_take_slots(const struct arguments *arguments, unsigned *out)
     return 0;
 }
 
+static int work_take_consumer(const struct arguments *arguments, char out[WORK_NAME_BYTES + 1])
+{
+    const char *label = arguments_flag(arguments, "--consumer");
+    char host[65] = "";
+    uint32_t random;
+    if (label && (!*label || strlen(label) > WORK_LABEL_BYTES)) {
+        print_error("Error", "--consumer must have 1 to %d bytes", WORK_LABEL_BYTES);
+        return E_USAGE;
+    }
+    token_random(&random, sizeof(random));
+    if (gethostname(host, sizeof(host) - 1) != 0 || !utf8_is_valid(slice_text(host)))
+        host[0] = '\0'; /* the random part alone makes the name unique */
+    if (label)
+        snprintf(out, WORK_NAME_BYTES + 1, "%s:%08x", label, random);
+    else
+        snprintf(out, WORK_NAME_BYTES + 1, "%s:%d:%08x", host, (int)getpid(), random);
+    return 0;
+}
+
 int command_work(struct client *client, struct arguments *arguments)
 {
     struct work work = {.client = client,
@@ -565,6 +536,7 @@ int command_work(struct client *client, struct arguments *arguments)
     unsigned slots;
     if (arguments_check_command(arguments, "work") != 0 ||
         work_take_slots(arguments, &slots) != 0 ||
+        work_take_consumer(arguments, work.consumer) != 0 ||
         arguments_flag_duration(arguments, "--job-timeout", 1, INT64_MAX,
                                 "above 0 such as 30s or 5m", &work.job_timeout_ms) != 0)
         return E_USAGE;
@@ -583,8 +555,6 @@ int command_work(struct client *client, struct arguments *arguments)
         error = work_take(&work);
         if (error == 0 && work.job)
             error = work_run(&work);
-        atomic_fetch_sub(&work.pool->weight, work.weight);
-        work.weight = 0;
         json_decref(work.job);
         work.job = NULL;
         work_name_subject(&work);

@@ -313,6 +313,44 @@ def test_a_move_takes_blocked_jobs_along_and_warns_of_those_that_stay(queue, api
     assert column(api, "other", "value", state="blocked") == values[1:]
 
 
+def test_a_retry_in_several_calls_keeps_the_order_of_each_key(queue, api):
+    keys = [{"call": "/queue/push", "key": "q", "order_key": f"k{number}"} for number in range(520)]
+    for job in {"value": "created"}, {"value": "cancelled", "priority": 5}:
+        expect(api.post("/transaction", {"do": [key | job for key in keys]}), 200)
+        expect(api.post("/queue/nack", {"key": "q", "ids": pop(api, len(keys))}), 200)
+    assert queue("retry", "dead").text == "OK (1040 jobs moved)\n"
+    assert column(api, "q", "value") == ["created"] * len(keys)
+
+
+def test_the_jobs_of_a_key_and_the_bounds_are_shown(queue, api):
+    for key, value in ("é&", "first"), ("other", "third"), ("é&", "second"):
+        queue("push", "q", value, "--order-key", key)
+    title, *rows = map(str.split, queue("items", "q", "--order-key", "é&").text.splitlines())
+    shown = [(row[title.index("STATE")], row[-1]) for row in rows]
+    assert shown == [("ready", "first"), ("blocked", "second")]
+    queue("new", "q", "--max-length", "3", "--expire-after", "2h")
+    listed = dict(zip(*map(str.split, queue("list", "q").text.splitlines()), strict=True))
+    assert (listed["MAX-LENGTH"], listed["EXPIRE-AFTER"]) == ("3", "2h0m0s")
+    assert "OLDEST-BLOCKED" in listed and "QUOTA_EXCEEDED" in queue("push", "q", "v").error
+    queue("new", "q", "--max-length", "0", "--expire-after", "0")
+    assert not {"MAX-LENGTH", "EXPIRE-AFTER"} & set(queue("list", "q").text.split())
+
+
+@pytest.mark.parametrize(
+    ("level", "words"),
+    [
+        (6, "new q --max-length 1"),
+        (6, "new q --expire-after 1h"),
+        (6, "items q --order-key k"),
+        (7, "items q --order-key k"),  # behind a load balancer, an older node may answer
+    ],
+)
+def test_a_node_that_would_ignore_a_bound_or_a_key_is_not_trusted(insic, level, words):
+    with FakeServer(respond=lambda _: answer(data=[{"job": "j1"}]), level=level) as server:
+        run = insic.at(server, "queue", *words.split(), "--timeout", "1s")
+    assert (run.status, run.text) == (1, "") and "UPGRADE_PENDING" in run.error
+
+
 def test_an_old_node_without_a_level_is_not_asked_to_ignore_a_priority(insic):
     with FakeServer(refusal(400, "BAD_REQUEST", "unknown field 'priority'")) as server:
         server.health = answer(status="ok", level_known=False)

@@ -1,10 +1,13 @@
 """`insic work` runs a command for each job, and loses none when something fails or stops."""
 
+import contextlib
 import os
 import pty
 import signal
+import socket
 import subprocess
 import time
+from pathlib import Path
 
 import pytest
 
@@ -16,6 +19,7 @@ from insic_tool import INSIC, KEY
 # Writes its pid to a file named after its value, and runs until the file "go" exists.
 HOLD = "name=$(cat); echo $$ > $name.new; mv $name.new $name; until [ -e go ]; do sleep 0.02; done"
 STOPPING = "Another signal ends them."
+LEFT = "jobs stay: {} ready, {} leased, {} delayed, {} blocked"
 OK = answer(index=7)
 REVOKED = refusal(401, "AUTHENTICATION_FAILED")
 
@@ -53,6 +57,18 @@ def pid_of(insic, name):
 
 def runs(pid):
     return os.path.exists(f"/proc/{pid}")
+
+
+def kill_with_descendants(root):
+    """As when a container runs out of memory: none of them sees another one end."""
+    pids = [root]
+    for pid in pids:
+        with contextlib.suppress(OSError):
+            os.kill(pid, signal.SIGSTOP)
+            pids += map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split())
+    for pid in reversed(pids):
+        with contextlib.suppress(OSError):
+            os.kill(pid, signal.SIGKILL)
 
 
 class Script(FakeServer):
@@ -152,7 +168,8 @@ def test_a_burst_runs_what_its_jobs_push_in_all_slots(work, api, insic):
         until [ -e a -a -e b ]; do sleep 0.02; done"""
     with work(script, "--jobs", "3", "--burst") as running:
         run = running.end(timeout=30)
-    assert (run.status, run.error) == (0, "") and (insic.folder / "c").exists()
+    assert (run.status, run.error) == (0, f"Note: queue 'q': {LEFT.format(0, 1, 1, 0)}\n")
+    assert (insic.folder / "c").exists()
     assert [len(attempts(api, state)) for state in ("ready", "leased", "delayed")] == [0, 1, 1]
 
 
@@ -162,6 +179,17 @@ def test_a_burst_reports_a_missing_or_paused_queue(work, api, insic):
     fill(api, "v", paused=True)
     run = insic("work", "q", "--burst", "--jobs", "2", "--", "true")
     assert run.status == 0 and "the queue is paused" in run.error and attempts(api) == [("v", 0)]
+
+
+def test_a_burst_names_the_limit_and_the_blocked_jobs(work, api, insic):
+    fill(api, "plain", max_leased=1)
+    for _ in range(3):
+        expect(api.push("q", "v", order_key="k"), 200)
+    held = expect(api.pop("q", lease=600), 200).json
+    run = insic("work", "q", "--burst", "--", "true")
+    assert run.status == 0 and LEFT.format(1, 1, 0, 2) in run.error and "--max-leased" in run.error
+    expect(api.ack("q", held["id"]), 200)
+    assert insic("work", "q", "--burst", "--", "true").error == ""
 
 
 def test_each_line_names_the_queue_and_the_job(insic):
@@ -330,18 +358,52 @@ def test_jobs_that_have_died_together_repeatedly_run_apart(work, api, insic, cra
         await_empty(api)
 
 
-@pytest.mark.long
-def test_a_burst_waits_for_the_suspect_that_it_has_delayed(work, api, insic):
-    fill(api, *"ab", lease=6, max_attempts=4, dead="dead")
-    for count in (2, 2, 1):  # one job is an attempt behind
-        expect(api.pop("q", count=count, lease=0.1), 200)
-        until(lambda: len(attempts(api)) == 2, "the leases end")
-    with work(f"echo $INSI_ATTEMPT; {HOLD}", "--jobs", "2", "--burst") as running:
-        until(lambda: attempts(api, "delayed"), "one job runs for a whole lease", 60)
-        running.wait_lines(1)
-        assert len(running.lines) == 1
+@pytest.mark.parametrize("settings", [{"max_attempts": 3, "dead": "dead"}, {}], ids=["3", "any"])
+def test_only_the_job_that_kills_all_slots_fails(work, api, insic, settings):
+    """Each command prints its value, and runs until a file of that name exists."""
+
+    def held():
+        return {value for value, _ in attempts(api, "leased")}
+
+    def is_over():
+        return {value for value, _ in attempts(api)} | held() <= {"X"}
+
+    def runs_poison_or_is_over():
+        if "X" not in held():
+            for value in held():  # the others take longer than it does
+                (insic.folder / f"{value}.go").touch()
+        return "X" in running.lines or is_over()
+
+    fill(api, *"Xab", lease=2, **settings)
+    script = "name=$(cat); echo $name; until [ -e $name.go ]; do sleep 0.02; done"
+    for _ in range(5):
+        with work(script, "--jobs", "3") as running:
+            until(runs_poison_or_is_over, "the poison job runs", 30)
+            kill_with_descendants(running.process.pid)
+        until(lambda: not held(), "the leases end", 30)
+        if is_over():
+            break
+    assert is_over()
+    if settings:
+        assert {item["value"] for item in api.all_items("dead")} <= {"X"}
+
+
+@pytest.mark.parametrize("flags", [[], ["--consumer", "é" * 59]])
+def test_all_slots_share_one_name(work, api, insic, flags):
+    fill(api, "a", "b")
+    with work(HOLD, "--jobs", "2", *flags) as running:
+        pid_of(insic, "a"), pid_of(insic, "b")
+        (name,) = {item["consumer"] for item in api.all_items("q", state="leased")}
+        label = flags[1] if flags else f"{socket.gethostname()}:{running.process.pid}"
+        assert name[:-9] == label and name in insic("queue", "items", "q", "--state", "leased").text
         (insic.folder / "go").touch()
-        assert running.end().status == 0 and sorted(running.lines) == ["3", "4"]
+    for wrong in "", "é" * 60:
+        assert "1 to 119 bytes" in insic("work", "q", "--consumer", wrong, "--", "true").error
+
+
+def test_an_older_cluster_gets_no_name(insic):
+    with Script(insic) as server, insic.start("work", "q", "--", "true"):
+        assert "consumer" not in server.await_calls("pop", 1)[0].json
 
 
 def test_an_idle_wait_ends_at_a_whole_second(insic):
