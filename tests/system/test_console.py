@@ -850,6 +850,48 @@ def test_order_keys_and_the_limit_on_leases(console, api, token):
     console.confirm("Move", "Moved 2 jobs. 1 blocked, 0 delayed and 1 leased ones stay")
 
 
+def test_an_order_key_leads_to_its_jobs_and_their_consumer(console, api, token):
+    expect(api.queue_new("mail", lease=600, max_leased=1, dead="dead"), 200)
+    for key, value in ("<b>&é", "first"), ("bob", "other"), ("<b>&é", "second"):
+        expect(api.push("mail", value, order_key=key), 200)
+    expect(api.pop("mail", consumer="web-1:4711:0a1b2c3d"), 200)
+    console.sign_in(token)
+    console.visit("queues", key="mail", state="blocked")
+    console.wait_text("consumers hold as many as “Max. leased” allows")
+    assert "Oldest blocked job" in console.facts()
+    console.click("<b>&é")
+    console.wait_column("State", ["leased", "blocked"])
+    console.wait_row(Value="first", Consumer="web-1:4711:0a1b2c3d")
+    assert not {"Purge", "Move all"} & set(console.buttons())
+    console.fill("Or order key", "bob")
+    console.click("Find")
+    console.wait_column("Value", ["other"])
+
+    console.click("Settings")
+    console.fill("Max. length", "3")
+    console.fill("Expire after", "7d")
+    console.confirm("Save", "Saved.")
+    console.wait_text("has reached its “Max. length”")
+    (queue,) = api.get_path("/queue/list", prefix="mail").data
+    assert (queue["max_length"], queue["expire_after"]) == (3, 7 * 86400)
+
+
+def test_chosen_dead_letters_of_a_key_are_retried_in_order(console, api, token):
+    expect(api.queue_new("mail", lease=600, dead="dead"), 200)
+    for priority, value in enumerate(["created", "cancelled"]):
+        expect(api.push("mail", value, order_key="ada", priority=priority), 200)
+        until(lambda: api.all_items("mail")[0]["age"] > 0.02, "its age differs from the next one's")
+        failure = {"key": "mail", "id": api.pop("mail").json["id"], "dead": True}
+        expect(api.post("/queue/nack", failure), 200)
+    console.sign_in(token)
+    console.visit("queues", key="mail", state="dead")
+    console.wait_column("Value", ["cancelled", "created"])
+    console.click("All on this page")
+    console.click("Retry chosen")
+    console.wait_text("Retried 2 jobs.")
+    assert api.pop("mail").json["value"] == "created"
+
+
 def test_a_queue_becomes_a_consumer_group(console, api, token):
     console.sign_in(token)
     console.go("Queues")

@@ -17,7 +17,7 @@ import { address, go } from "./route.js";
 import { loadSchedules, scheduleCards } from "./schedules.js";
 import { patternWarning } from "./topics.js";
 import {
-  FULL_LEVEL, hasLevel, Heading, isUpgrading, Live, PRIORITIES_LEVEL, refresh,
+  BOUNDS_LEVEL, FULL_LEVEL, hasLevel, Heading, isUpgrading, Live, PRIORITIES_LEVEL, refresh,
 } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
@@ -27,7 +27,8 @@ import {
  * An item of /queue/items. One that was pushed below level 3 may have no `job` yet.
  * @typedef {Partial<import("./content.js").Encoded> & {job?: string, bytes: number,
  *   attempts: number, age?: number, due?: number, error?: string, from?: string,
- *   priority?: number, unique?: string, order_key?: string, held?: number, state?: string}} Job
+ *   priority?: number, unique?: string, order_key?: string, held?: number, state?: string,
+ *   consumer?: string}} Job
  */
 
 const PREVIEWED_BYTES = 4096;
@@ -49,6 +50,23 @@ const TABS = {
 
 /** @param {string} key @param {string} [state] */
 export const queueLink = (key, state) => link(address("queues", { key, state }), code(key));
+
+/** @param {Context} context @param {import("./route.js").Params & {order_key: string}} place */
+const orderKeyLink = (context, place) => (hasLevel(context, BOUNDS_LEVEL)
+  ? link(address("queues", place), code(place.order_key)) : code(place.order_key));
+
+/**
+ * Loads a page of the jobs of an order key. An older node would list those of all keys.
+ * @param {Context} context @param {import("./client.js").Query} query
+ */
+function loadJobsOfKey(context, query) {
+  const refusal = new Error(`The jobs of an order key need level ${BOUNDS_LEVEL} on all nodes.`);
+  if (!hasLevel(context, BOUNDS_LEVEL)) throw refusal;
+  const read = (/** @type {Response} */ response) =>
+    (response.headers.has("Preference-Applied") ? response.json() : Promise.reject(refusal));
+  const headers = { Prefer: "handling=strict" };
+  return context.client.send("/queue/items", read, { query, headers });
+}
 
 /** @param {Job} job @returns {Record<string, any>} empty unless its value is a JSON object */
 function membersOf({ value = "", encoding }) {
@@ -113,11 +131,27 @@ function tabLinks(queue, state, text) {
   });
 }
 
+/** @param {Queue} queue @param {string} state the present one @param {string} order_key */
+function orderKeyTabs({ key, dead }, state, order_key) {
+  const isDead = state === "dead";
+  return [
+    tabLink(address("queues", { key, order_key }), !isDead, "Order key ", code(order_key)),
+    ...(dead ? [tabLink(address("queues", { key, order_key, state: "dead" }), isDead,
+      "Its dead letters")] : []),
+    tabLink(address("queues", { key }), false, "All jobs"),
+  ];
+}
+
 /** @param {Context} context @param {Queue} queue */
 function overview(context, queue) {
   const { paused, oldest, lease, max_attempts, max_leased, dead, topics = [] } = queue;
+  const { blocked = 0, oldest_blocked, max_length, expire_after } = queue;
   const notes = [
     paused && "This queue is paused. It takes new jobs, but consumers get none.",
+    max_leased && queue.length > 0 && queue.leased >= max_leased &&
+      "Ready jobs wait, because consumers hold as many as “Max. leased” allows.",
+    max_length && queue.length + queue.leased + queue.delayed + blocked >= max_length &&
+      "This queue has reached its “Max. length”, and refuses the jobs of producers.",
     patternWarning(topics),
     isUpgrading(context) && `The cluster is at level ${context.cluster.level}. Retry, move, ` +
       `remove, pause and purge need level ${FULL_LEVEL}: upgrade the other nodes.`,
@@ -128,9 +162,12 @@ function overview(context, queue) {
     html("div", { class: "stack" }, ...notes.flatMap((note) => (note ? [hint(note)] : []))),
     tiles({
       "Oldest ready job": format.span(queue.length > 0 ? oldest : null),
+      ...(blocked > 0 && { "Oldest blocked job": format.span(oldest_blocked) }),
       "Lease": format.seconds(lease),
       "Max. attempts": format.count(max_attempts),
       ...(max_leased && { "Max. leased": format.count(max_leased) }),
+      ...(max_length && { "Max. length": format.count(max_length) }),
+      ...(expire_after && { "Expire after": format.seconds(expire_after) }),
       "Dead-letter queue": dead ? queueLink(dead) : format.NONE,
     }),
     ...(topics.length > 0 ? [paragraph(badge("consumer group", "info"),
@@ -145,28 +182,32 @@ function queueButtons(context, latest, state) {
   if (!actions.mayChange(context, latest())) return [];
   const pause = button(paused ? "Resume" : "Pause", () => actions.setPaused(context, key, !paused));
   const purge = button("Purge", () => actions.purgeQueue(context, key), "danger");
+  // Above some of the jobs, Purge would seem to mean only those.
+  const isSelection = state === "dead" || context.params.text || context.params.order_key;
   return [
     button("New job", () => actions.addJob(context, key), "primary"),
     button("Settings", () => actions.editSettings(context, latest())),
-    // Above the dead letters or a search, Purge would seem to mean those jobs.
-    ...(isUpgrading(context) ? [] : state === "dead" || context.params.text ? [pause]
-      : [pause, purge]),
+    ...(isUpgrading(context) ? [] : isSelection ? [pause] : [pause, purge]),
     button("Delete queue", () => actions.deleteQueue(context, key), "danger"),
   ];
 }
 
 /** @param {Context} context @param {string} key */
 export function queueView(context, key) {
-  const state = Object.keys(TABS).find((name) => name === context.params.state) ?? "ready";
+  const { order_key: orderKey } = context.params;
+  const text = orderKey ? undefined : context.params.text;
+  const states = orderKey ? ["dead"] : Object.keys(TABS);
+  const state = states.find((name) => name === context.params.state) ?? "ready";
   const tab = TABS[state];
-  const { text } = context.params;
+  /** The jobs of an order key are in one list, whatever their states. */
+  const isMixed = Boolean(orderKey) && state !== "dead";
   const heading = new Heading(code(key), [link(address("queues"), "Queues")]);
   /** @type {Queue} as it was last seen */
   let queue;
   /** The queue that has the jobs of this tab. */
   const holder = () => (state === "dead" ? queue.dead : undefined) ?? key;
   const maySteer = () => actions.mayChange(context, queue) && !isUpgrading(context);
-  const mayRunNow = () => state === "delayed" && hasLevel(context, PRIORITIES_LEVEL);
+  const mayRunNow = (its = state) => its === "delayed" && hasLevel(context, PRIORITIES_LEVEL);
   /** @type {string[]} */
   let chosen = [];
   const search = text ? new JobSearch(context, text) : null;
@@ -202,8 +243,9 @@ export function queueView(context, key) {
     if (state === "dead" && !queue.dead_length) return { data: [] };
     const query = { key: holder(), state: state === "dead" ? "ready" : state, after };
     if (search) return search.run(query, tab.count(queue));
-    return context.client.get("/queue/items",
-      { ...query, limit: PAGE_ROWS, max_bytes: PREVIEWED_BYTES });
+    const page = { ...query, limit: PAGE_ROWS, max_bytes: PREVIEWED_BYTES };
+    return orderKey ? loadJobsOfKey(context, { ...page, state: undefined, order_key: orderKey })
+      : context.client.get("/queue/items", page);
   }
 
   /** @param {typeof actions.retryJobs} action @param {string[]} ids */
@@ -211,9 +253,10 @@ export function queueView(context, key) {
     action(context, { key: holder(), ids }, () => list.choose(ids, false));
 
   /** @param {Job} job */
-  const jobButtons = ({ job, from }) => (job ? buttons(
+  const jobButtons = ({ job, from, state: its }) => (job ? buttons(
     ...(from ? [button("Retry", () => apply(actions.retryJobs, [job]), "quiet", job)] : []),
-    ...(mayRunNow() ? [button("Run now", () => apply(actions.runNow, [job]), "quiet", job)] : []),
+    ...(mayRunNow(its) ? [button("Run now", () => apply(actions.runNow, [job]), "quiet", job)]
+      : []),
     button("Remove", () => apply(actions.removeJobs, [job]), "quiet danger", job)) : "");
 
   /** @param {Job[]} jobs */
@@ -224,14 +267,17 @@ export function queueView(context, key) {
         : format.NONE), "id"],
       ["Value", valueCell, "wide"],
     ];
+    if (isMixed) all.push(["State", (job) => job.state ?? format.NONE]);
     if (jobs.some(({ error }) => error)) {
       all.push(["Error", (job) => errorCell(context, job), "wide"]);
     }
     if (jobs.some(({ from }) => from)) {
       all.push(["From", ({ from }) => (from ? queueLink(from) : format.NONE)]);
     }
-    if (jobs.some(({ order_key }) => order_key)) {
-      all.push(["Order key", ({ order_key }) => (order_key ? code(order_key) : format.NONE)]);
+    if (!orderKey && jobs.some(({ order_key }) => order_key)) {
+      const place = { key, state: state === "dead" ? state : undefined };
+      all.push(["Order key", ({ order_key }) =>
+        (order_key ? orderKeyLink(context, { ...place, order_key }) : format.NONE)]);
     }
     if (jobs.some(({ priority }) => priority)) {
       all.push(["Priority", ({ priority = 0 }) => format.count(priority), "number"]);
@@ -241,14 +287,21 @@ export function queueView(context, key) {
     if (jobs.some(({ held }) => held !== undefined)) {
       all.push(["Held for", ({ held }) => format.span(held), "number"]);
     }
-    if (tab.due) all.push([tab.due, ({ due }) => format.span(due), "number"]);
+    if (jobs.some(({ consumer }) => consumer)) {
+      all.push(["Consumer", ({ consumer }) => (consumer ? code(consumer) : format.NONE)]);
+    }
+    const dueTitle = isMixed ? "Due in" : tab.due;
+    if (dueTitle) all.push([dueTitle, ({ due }) => format.span(due), "number"]);
     if (maySteer()) all.push(["Actions", jobButtons, "actions"]);
     return all;
   }
 
   /** @param {Job[]} jobs @param {string[]} ids */
   function listButtons(jobs, ids) {
-    chosen = ids;
+    // Jobs move in the order in which they are named, and priorities must not reorder a key.
+    const keyed = jobs.filter(({ job = "", order_key }) => order_key && ids.includes(job))
+      .sort((a, b) => (b.age ?? 0) - (a.age ?? 0)).flatMap(({ job }) => job ?? []);
+    chosen = [...ids.filter((id) => !keyed.includes(id)), ...keyed];
     if (!maySteer() || jobs.length + ids.length === 0) return null;
     const mayRetry = jobs.some(({ from }) => from);
     const all = () => ({ key: holder(), ready: tab.count(queue) });
@@ -260,7 +313,7 @@ export function queueView(context, key) {
         button("Remove chosen", () => apply(actions.removeJobs, chosen), "danger"),
       ];
     }
-    if (tab.due || text) return []; // “All” would seem to mean the jobs that were found.
+    if (tab.due || text || orderKey) return []; // “All” would seem to mean only these jobs.
     const purge = () => actions.purgeQueue(context, holder());
     return [
       ...(mayRetry ? [button("Retry all", () => actions.retryJobs(context, all()))] : []),
@@ -270,25 +323,30 @@ export function queueView(context, key) {
   }
 
   const sought = input(text, { placeholder: "or text in value or error" });
+  const soughtKey = input(orderKey);
   function find() {
     const typed = sought.value.trim();
-    go(address("queues",
-      JOB_ID.test(typed) ? { key: holder(), job: typed } : { key, state, text: typed }));
+    go(address("queues", JOB_ID.test(typed) ? { key: holder(), job: typed }
+      : { key, state, text: typed, order_key: typed ? undefined : soughtKey.value }));
   }
   const tabs = html("nav", { class: "tabs", "aria-label": "States" });
-  const finder = searchForm({ "Job id": sought }, "Find", find);
+  const finder = searchForm(
+    { "Job id": sought, ...(hasLevel(context, BOUNDS_LEVEL) && { "Or order key": soughtKey }) },
+    "Find", find);
   const bar = html("div", { "class": "bar", "data-key": "tabs" }, tabs, finder);
 
   function above() {
     heading.offer(...queueButtons(context, () => queue, state),
       ...(text ? [button("Refresh", () => refresh(context))] : []));
-    update(tabs, ...tabLinks(queue, state, text));
+    update(tabs,
+      ...(orderKey ? orderKeyTabs(queue, state, orderKey) : tabLinks(queue, state, text)));
     finder.hidden = isUpgrading(context);
     const summary = search?.summary ? [paragraph(muted(search.summary))] : [];
     return [...overview(context, queue), ...scheduleCards(schedules), bar, ...summary];
   }
 
   const nothing = text ? "No job of this tab has this text in its id, value or error."
+    : orderKey ? "No job of this tab has this order key."
     : state === "dead" ? "No dead letters." : `No jobs are ${state}.`;
   const identify = (/** @type {Job} */ { job }) => job;
   /** @type {List<Job>} */
@@ -344,8 +402,10 @@ export function jobView(context, key, id) {
         State: job.from && job.state === "ready" ? "dead letter" : job.state ?? format.NONE,
         ...(due && { [due]: format.span(job.due) }),
         ...(job.held !== undefined && { "Held for": format.span(job.held) }),
+        ...(job.consumer && { Consumer: code(job.consumer) }),
         ...(job.unique && { "Unique name": code(job.unique) }),
-        ...(job.order_key && { "Order key": code(job.order_key) }),
+        ...(job.order_key &&
+          { "Order key": orderKeyLink(context, { key, order_key: job.order_key }) }),
         ...(job.priority && { Priority: format.count(job.priority) }),
         Attempts: format.count(job.attempts),
         Age: format.span(job.age),

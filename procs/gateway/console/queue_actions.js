@@ -10,7 +10,9 @@ import * as format from "./format.js";
 import { findOne, newName } from "./list.js";
 import { address, go } from "./route.js";
 import { replacementWarning } from "./topics.js";
-import { hasLevel, isUpgrading, nullIfLimited, ORDER_LEVEL, PRIORITIES_LEVEL } from "./view.js";
+import {
+  BOUNDS_LEVEL, hasLevel, isUpgrading, nullIfLimited, ORDER_LEVEL, PRIORITIES_LEVEL,
+} from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
 /** @typedef {import("./dialog.js").Tools} Tools */
@@ -20,7 +22,8 @@ import { hasLevel, isUpgrading, nullIfLimited, ORDER_LEVEL, PRIORITIES_LEVEL } f
  * @typedef {{key: string, length: number, leased: number, delayed: number, oldest?: number,
  *   paused?: boolean, lease?: number, max_attempts?: number, dead?: string,
  *   dead_length?: number, topics?: string[], blocked?: number, max_leased?: number,
- *   order_by_topic?: boolean}} Queue
+ *   order_by_topic?: boolean, oldest_blocked?: number, max_length?: number,
+ *   expire_after?: number}} Queue
  */
 
 /**
@@ -54,6 +57,8 @@ function settingsFields(context, queue) {
     lease: input(typed(lease, format.TIME_UNITS)),
     attempts: input(typed(max_attempts), { inputmode: "numeric" }),
     leased: input(typed(max_leased), { inputmode: "numeric" }),
+    length: input(typed(queue.max_length), { inputmode: "numeric" }),
+    expiry: input(typed(queue.expire_after, format.TIME_UNITS)),
     dead: input(dead, dead ? { required: "" } : {}), // No call removes this setting.
     topics: html("textarea", { rows: "3", class: "short", ...VERBATIM }, topics.join("\n")),
     byTopic: checkbox(order_by_topic ? { checked: "" } : {}),
@@ -65,6 +70,10 @@ function settingsFields(context, queue) {
       html("div", { class: "columns" },
         field("Max. attempts", fields.attempts, "Empty: no limit."),
         ...(mayOrder ? [field("Max. leased", fields.leased, "By all consumers together.")] : [])),
+      ...(hasLevel(context, BOUNDS_LEVEL) ? [html("div", { class: "columns" },
+        field("Max. length", fields.length, "Producers are refused at this many jobs."),
+        field("Expire after", fields.expiry, "Jobs that wait this long, such as 7d, become " +
+          "dead letters. Without a queue for those, they are deleted."))] : []),
       field("Dead-letter queue", fields.dead, "Jobs move there after their last attempt, or " +
         "when a consumer fails them for good."),
       ...(maySubscribe ? [field("Topics", fields.topics, "One on each line, such as orders.new " +
@@ -76,6 +85,8 @@ function settingsFields(context, queue) {
       ...(isChanged(fields.lease) && { lease: secondsIn(fields.lease) ?? 0 }),
       ...(isChanged(fields.attempts) && { max_attempts: countIn(fields.attempts) ?? 0 }),
       ...(isChanged(fields.leased) && { max_leased: countIn(fields.leased) ?? 0 }),
+      ...(isChanged(fields.length) && { max_length: countIn(fields.length) ?? 0 }),
+      ...(isChanged(fields.expiry) && { expire_after: secondsIn(fields.expiry) ?? 0 }),
       ...(fields.byTopic.checked !== order_by_topic && { order_by_topic: !order_by_topic }),
       // The server takes `max_attempts` only with `dead`.
       ...((isChanged(fields.attempts) || isChanged(fields.dead)) &&

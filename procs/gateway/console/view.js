@@ -55,8 +55,11 @@ export const FULL_LEVEL = 3;
 /** The level that brings eviction, priorities and consumer groups. */
 export const PRIORITIES_LEVEL = 4;
 
-/** The level that brings order keys and `max_leased`. No view needs a higher one. */
+/** The level that brings order keys and `max_leased`. */
 export const ORDER_LEVEL = 6;
+
+/** The level that brings the bounds of a queue, and the list of an order key's jobs. */
+export const BOUNDS_LEVEL = 7;
 
 /** @param {Pick<Session, "cluster">} session @param {number} level */
 export const hasLevel = ({ cluster }, level) => (cluster.level ?? 0) >= level;
