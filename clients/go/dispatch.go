@@ -52,12 +52,8 @@ func (d *dispatcher) awaitDemand(ctx context.Context) int {
 	}
 }
 
-// start runs the jobs of a pop in their order, and gives back those that cannot start in time. It
-// returns the others.
-func (d *dispatcher) start(ctx context.Context, jobs []*Job, work func(*Job)) []*Job {
-	if len(jobs) == 0 {
-		return nil
-	}
+// start runs the jobs of a pop in their order, and gives back those that cannot start in time.
+func (d *dispatcher) start(ctx context.Context, jobs []*Job, work func(*Job)) {
 	// Nothing renews the lease of a job that waits.
 	ctx, cancel := context.WithTimeout(ctx, min(longestAckWait, jobs[0].left/3))
 	defer cancel()
@@ -70,18 +66,12 @@ func (d *dispatcher) start(ctx context.Context, jobs []*Job, work func(*Job)) []
 		}
 		d.next <- jobs[started]
 	}
-	concurrently(jobs[started:], func(job *Job) { job.giveBack(0) })
-	return jobs[:started]
-}
-
-// concurrently calls do for all jobs at once, so that its calls are batched, and waits for them.
-func concurrently(jobs []*Job, do func(*Job)) {
-	var all sync.WaitGroup
-	all.Add(len(jobs))
-	for _, job := range jobs {
-		go func() { do(job); all.Done() }()
+	var returns sync.WaitGroup // they are concurrent, so that they are batched
+	for _, job := range jobs[started:] {
+		returns.Add(1)
+		go func() { job.giveBack(); returns.Done() }()
 	}
-	all.Wait()
+	returns.Wait()
 }
 
 func (d *dispatcher) run(work func(*Job)) {

@@ -35,8 +35,8 @@ type Job struct {
 	isOverdue atomic.Bool           // only the worker's nack may follow
 	isSealed  atomic.Bool           // a further call of Tx would come too late
 	isDone    atomic.Bool
-	isSuspect bool          // see quarantine
-	settled   chan struct{} // closed when a worker has ended the attempt
+
+	returnedFor atomic.Pointer[error] // the cause of a nack that has succeeded; that may be nil
 
 	spaceWait    time.Duration // for retries of a commit; only a worker keeps the lease meanwhile
 	firstAck     time.Time     // of a worker, which retries it; otherwise zero
@@ -82,7 +82,10 @@ func (j *Job) SetResult(value []byte) {
 
 // Ack commits the job's Tx, and completes the job. It returns [ErrLeaseLost], and commits nothing,
 // if another consumer has got the job.
-func (j *Job) Ack(ctx context.Context) error {
+func (j *Job) Ack(ctx context.Context) error { return j.ack(ctx, nil) }
+
+// ack lets a plain ack share a call, unless acks is nil.
+func (j *Job) ack(ctx context.Context, acks *acker) error {
 	if err := j.checkNotDropped(); err != nil {
 		return err
 	}
@@ -90,7 +93,12 @@ func (j *Job) Ack(ctx context.Context) error {
 		_, err := j.Tx.Commit(ctx)
 		return err
 	}
-	err := j.queue.client.post(ctx, "/queue/ack", j.fields(), nil)
+	var err error
+	if acks != nil {
+		err = acks.ack(ctx, j.attemptID)
+	} else {
+		err = j.queue.client.post(ctx, "/queue/ack", j.fields(), nil)
+	}
 	if err == nil {
 		j.finish()
 	}
@@ -177,6 +185,7 @@ func (j *Job) nack(ctx context.Context, body fields, cause error) error {
 	defer j.lease.mu.Unlock()
 	err := j.queue.client.post(ctx, "/queue/nack", body, nil)
 	if err == nil {
+		j.returnedFor.Store(&cause)
 		j.finish()
 	}
 	return err

@@ -26,6 +26,8 @@ type queueSettings struct {
 	topics       *[]string
 	maxLeased    *int
 	orderByTopic *bool
+	maxLength    *int
+	expireAfter  *time.Duration
 }
 
 // WithLease sets for how long a consumer gets a job, and so how soon the job of a dead one
@@ -53,6 +55,20 @@ func WithOrderByTopic(on bool) QueueOption { return func(q *Queue) { q.settings.
 // WithMaxLeased limits how many jobs all consumers together hold at a time. 0 removes the limit.
 func WithMaxLeased(n int) QueueOption { return func(q *Queue) { q.settings.maxLeased = &n } }
 
+// WithMaxLength limits the queue's jobs in all states. A push beyond it returns [ErrQuotaExceeded],
+// unless it is a consumer's. 0 removes the limit.
+func WithMaxLength(n int) QueueOption { return func(q *Queue) { q.settings.maxLength = &n } }
+
+// WithExpireAfter moves a job that has been ready or blocked for this long to the queue of
+// [WithDead], or deletes it if there is none. 0 removes the limit.
+func WithExpireAfter(d time.Duration) QueueOption {
+	return func(q *Queue) { q.settings.expireAfter = &d }
+}
+
+// WithConsumer replaces host and process in the name of [Queue.Work], which [Item.Consumer] shows.
+// It has up to 119 bytes, and a random part follows. The cluster does not store the option.
+func WithConsumer(name string) QueueOption { return func(q *Queue) { q.consumer = name } }
+
 // WithResults keeps the result of each job for this long; see [Job.SetResult] and [Queue.Result].
 // The cluster does not store the option, so each consumer needs it.
 func WithResults(ttl time.Duration) QueueOption { return func(q *Queue) { q.results = ttl } }
@@ -79,14 +95,14 @@ type Queue struct {
 	retryDelay func(*Job) time.Duration
 	results    time.Duration
 	timeout    time.Duration
-	stored     atomic.Pointer[storedSettings]
+	consumer   string
+	stored     atomic.Pointer[storedLease]
 }
 
-// storedSettings are the settings of a queue as the cluster had them.
-type storedSettings struct {
-	lease       time.Duration
-	maxAttempts int
-	read        time.Time
+// A storedLease is the setting of a queue as the cluster had it.
+type storedLease struct {
+	lease time.Duration
+	read  time.Time
 }
 
 // Queue returns the queue of a name. It does no I/O: the first push or pop creates the queue, and
@@ -178,17 +194,18 @@ func (q *Queue) pushFields(value []byte, o PushOptions) fields {
 
 // Pop takes a job, or returns [ErrQueueEmpty] if none comes within wait. Nothing renews its lease:
 // call [Job.Extend], or use [Queue.Work]. If a job comes just as ctx ends, the client gives it back.
+// If the queue is not really empty, [Error.Reason] is "paused", "max_leased" or "blocked".
 func (q *Queue) Pop(ctx context.Context, wait time.Duration) (*Job, error) {
 	q.client.allowTiny("wait", wait)
 	return obtain(ctx, q.client, wait, func(ctx context.Context, w waiter) (*Job, error) {
-		jobs, err := q.pop(ctx, w, 1)
+		jobs, err := q.pop(ctx, w, 1, "")
 		if err != nil {
 			return nil, err
 		}
 		return jobs[0], jobs[0].begin(ctx)
 	}, func(late *Job) {
 		late.finish()
-		late.giveBack(0)
+		late.giveBack()
 	})
 }
 
@@ -240,6 +257,15 @@ func (q *Queue) CreateWith(ctx context.Context, options CreateOptions) error {
 		}
 		body["max_leased"], body["order_by_topic"] = s.maxLeased, s.orderByTopic // null keeps a setting
 	}
+	if s.maxLength != nil || s.expireAfter != nil {
+		if err := q.client.needLevel(ctx, level7, "WithMaxLength or WithExpireAfter"); err != nil {
+			return err
+		}
+		body["max_length"] = s.maxLength
+		if s.expireAfter != nil {
+			body["expire_after"] = *s.expireAfter
+		}
+	}
 	var stored listedQueue // only for a warning
 	if s.topics != nil {
 		for _, topic := range *s.topics {
@@ -276,25 +302,20 @@ func (q *Queue) leaseTime(ctx context.Context) (time.Duration, error) {
 	if q.settings.lease != 0 {
 		return q.settings.lease, nil
 	}
-	stored, err := q.storedSettings(ctx)
-	return stored.lease, err
-}
-
-func (q *Queue) storedSettings(ctx context.Context) (storedSettings, error) {
 	if stored := q.stored.Load(); stored != nil && time.Since(stored.read) < settingsMemory {
-		return *stored, nil
+		return stored.lease, nil
 	}
 	listed, err := q.listed(ctx)
 	if err != nil {
-		return storedSettings{}, err
+		return 0, err
 	}
-	stored := storedSettings{cmp.Or(time.Duration(listed.Lease), defaultTTL), listed.MaxAttempts, time.Now()}
-	q.stored.Store(&stored)
-	return stored, nil
+	lease := cmp.Or(time.Duration(listed.Lease), defaultTTL)
+	q.stored.Store(&storedLease{lease, time.Now()})
+	return lease, nil
 }
 
-// pop returns 1 to count jobs, whose leases have yet to begin.
-func (q *Queue) pop(ctx context.Context, w waiter, count int) ([]*Job, error) {
+// pop returns 1 to count jobs, whose leases have yet to begin. consumer may be empty.
+func (q *Queue) pop(ctx context.Context, w waiter, count int, consumer string) ([]*Job, error) {
 	type leased struct {
 		item
 		ID, Job           string
@@ -316,10 +337,21 @@ func (q *Queue) pop(ctx context.Context, w waiter, count int) ([]*Job, error) {
 	if err != nil {
 		return nil, err
 	}
+	if consumer != "" { // the first pop after a crash needs the name most
+		if _, err := q.client.supports(ctx, level7); err != nil {
+			return nil, err
+		}
+	}
 	var result popped
 	var sent time.Time
 	err = q.use(ctx, true, func() (err error) {
-		body := func() fields { return fields{"key": q.name, "lease": ttl, "count": count} }
+		body := func() fields {
+			body := fields{"key": q.name, "lease": ttl, "count": count}
+			if q.client.level.Load() >= level7 {
+				body.with("consumer", consumer)
+			}
+			return body
+		}
 		result, sent, err = await[popped](ctx, w, "/queue/pop", body, ErrQueueEmpty)
 		return err
 	})
@@ -336,7 +368,7 @@ func (q *Queue) pop(ctx context.Context, w waiter, count int) ([]*Job, error) {
 			return nil, err
 		}
 		job := &Job{ID: one.Job, Value: entry.Value, Attempt: one.Attempt, Priority: one.Priority, OrderKey: one.OrderKey,
-			queue: q, attemptID: one.ID, stopping: q.client.workers.ctx.Done(), settled: make(chan struct{}),
+			queue: q, attemptID: one.ID, stopping: q.client.workers.ctx.Done(),
 			sent: sent, left: time.Duration(one.Lease), lease: lease{lost: ErrLeaseLost, ttl: ttl}}
 		job.Tx = &Tx{client: q.client, job: job}
 		jobs = append(jobs, job)

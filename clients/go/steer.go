@@ -19,7 +19,8 @@ type QueueLength struct {
 	Ready, Leased, Delayed int
 	Oldest                 time.Duration // the longest time for which a job has been ready; 0 if that is not known
 	Paused                 bool
-	Blocked                int // they wait for an earlier job with their order key
+	Blocked                int           // they wait for an earlier job with their order key
+	OldestBlocked          time.Duration // for which the first of those has been blocked; 0 if that is not known
 }
 
 // A QueueInfo is a queue with its settings. One that it does not have is zero.
@@ -31,6 +32,8 @@ type QueueInfo struct {
 	Dead         string
 	MaxLeased    int
 	OrderByTopic bool
+	MaxLength    int
+	ExpireAfter  time.Duration
 	topics       string // in JSON, so that programs can compare a QueueInfo
 }
 
@@ -45,19 +48,23 @@ type listedQueue struct {
 	Length, Leased, Delayed, Blocked int
 	Oldest, Lease                    seconds
 	Paused                           bool
-	MaxAttempts                      int  `json:"max_attempts"`
-	MaxLeased                        int  `json:"max_leased"`
-	OrderByTopic                     bool `json:"order_by_topic"`
+	MaxAttempts                      int     `json:"max_attempts"`
+	MaxLeased                        int     `json:"max_leased"`
+	OrderByTopic                     bool    `json:"order_by_topic"`
+	MaxLength                        int     `json:"max_length"`
+	ExpireAfter                      seconds `json:"expire_after"`
+	OldestBlocked                    seconds `json:"oldest_blocked"`
 	Topics                           json.RawMessage
 }
 
 func (q listedQueue) length() QueueLength {
-	return QueueLength{q.Length, q.Leased, q.Delayed, time.Duration(q.Oldest), q.Paused, q.Blocked}
+	return QueueLength{q.Length, q.Leased, q.Delayed, time.Duration(q.Oldest), q.Paused, q.Blocked,
+		time.Duration(q.OldestBlocked)}
 }
 
 func (q listedQueue) info() QueueInfo {
 	return QueueInfo{q.Key, q.length(), time.Duration(q.Lease), q.MaxAttempts, q.Dead,
-		q.MaxLeased, q.OrderByTopic, string(q.Topics)}
+		q.MaxLeased, q.OrderByTopic, q.MaxLength, time.Duration(q.ExpireAfter), string(q.Topics)}
 }
 
 // Queues yields the queues whose names begin with prefix. An error is the last item.
@@ -102,6 +109,8 @@ const (
 type ItemsOptions struct {
 	State    State // Ready by default
 	NoValues bool  // leave the values out
+	// OrderKey selects the jobs with this key, the one that holds it first. State is then by default any.
+	OrderKey string
 }
 
 // An Item is a job as a list shows it.
@@ -117,6 +126,7 @@ type Item struct {
 	Error    string        // why the last attempt has failed
 	Origin   string        // the queue that a dead letter came from
 	OrderKey string
+	Consumer string // the worker that holds a leased job; see [WithConsumer]
 }
 
 // Text returns the value as a string.
@@ -124,27 +134,43 @@ func (it Item) Text() string { return string(it.Value) }
 
 type listedItem struct {
 	item
-	Job, Error, From          string
-	State                     State // only if it was asked for by its id
-	Bytes, Attempts, Priority int
-	OrderKey                  string `json:"order_key"`
-	Age, Due                  seconds
+	Job, Error, From, Consumer string
+	State                      State // only if it was asked for by its id or order key
+	Bytes, Attempts, Priority  int
+	OrderKey                   string `json:"order_key"`
+	Age, Due                   seconds
 }
 
 func (it listedItem) in(state State) (Item, error) {
 	entry, err := it.entry(OfValues)
 	return Item{ID: it.Job, State: state, Value: entry.Value, Size: it.Bytes, Attempts: it.Attempts,
 		Age: time.Duration(it.Age), Due: time.Duration(it.Due), Error: it.Error, Origin: it.From,
-		Priority: it.Priority, OrderKey: it.OrderKey}, err
+		Priority: it.Priority, OrderKey: it.OrderKey, Consumer: it.Consumer}, err
 }
 
 // Items yields the jobs of a state, in the order in which they will come. A job that changes its
 // place during the loop may be missed, or come twice. An error is the last item.
 func (q *Queue) Items(ctx context.Context, options ItemsOptions) iter.Seq2[Item, error] {
-	state := cmp.Or(options.State, Ready)
-	query := url.Values{"key": {q.name}, "state": {string(state)}, "values": {strconv.FormatBool(!options.NoValues)}}
+	state := options.State
+	query := url.Values{"key": {q.name}, "values": {strconv.FormatBool(!options.NoValues)}}
+	var needs requirement
+	if options.OrderKey == "" {
+		state = cmp.Or(state, Ready)
+	} else {
+		query.Set("order_key", options.OrderKey)
+		needs = requirement{level7, "listing the jobs of an order key"}
+	}
+	if state != "" {
+		query.Set("state", string(state))
+	}
 	items := pages[listedItem](ctx, q.client, "/queue/items", query, 0)
-	return convert(items, func(it listedItem) (Item, error) { return it.in(state) })
+	return func(yield func(Item, error) bool) {
+		if err := needs.await(ctx, q.client); err != nil {
+			yield(Item{}, err)
+			return
+		}
+		convert(items, func(it listedItem) (Item, error) { return it.in(cmp.Or(it.State, state)) })(yield)
+	}
 }
 
 // Item returns the job of an id, in whichever state, or [ErrNotFound] if the queue does not have it.

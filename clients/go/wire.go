@@ -254,7 +254,7 @@ func pages[T any](ctx context.Context, c *Client, path string, filter url.Values
 				Next string
 			}
 			query.Set("limit", strconv.Itoa(min(left, 1000)))
-			isRange := query.Has("from") || query.Has("to") || query.Has("reverse")
+			isRange := query.Has("from") || query.Has("to") || query.Has("reverse") || query.Has("order_key")
 			r := &request{method: http.MethodGet, path: path + "?" + query.Encode(), isStrict: isRange, isRange: isRange}
 			if _, err := c.do(ctx, r, &page); err != nil {
 				yield(*new(T), err)

@@ -2,17 +2,23 @@ package insi
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
+	"os"
 	"runtime"
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 )
 
 const (
 	maxDelay  = 30 * 24 * time.Hour
 	spaceWait = 5 * time.Minute // for this long, a commit that gets 507 is retried
+
+	consumerRandomBytes = 8
+	maxConsumerLabel    = 128 - 1 - consumerRandomBytes
 )
 
 // Work runs handle for each job of the queue, for up to concurrency of them at a time.
@@ -27,8 +33,8 @@ const (
 // While an ack is in flight, Work already pops the next job. That job starts once the ack has
 // committed. After a second of waiting, it returns to the queue without losing an attempt.
 //
-// Jobs whose consumers have died repeatedly get their last attempts one at a time, so that one which
-// kills the program takes no others to the dead letters.
+// Work names itself to the cluster; see [WithConsumer]. It then gets only one job at a time whose
+// consumers have died repeatedly, so that one which kills the program takes no others to the dead letters.
 //
 // Work outlasts any outage. When ctx ends or the client is closed, it takes no more jobs, lets the
 // running ones finish, and returns nil. It returns an error if the cluster refuses it for good,
@@ -36,6 +42,10 @@ const (
 func (q *Queue) Work(ctx context.Context, concurrency int, handle func(context.Context, *Job) error) error {
 	if concurrency < 1 || handle == nil {
 		return fmt.Errorf("%w: Work needs a handler, and a concurrency of at least 1", ErrBadRequest)
+	}
+	consumer, err := consumerName(q.consumer)
+	if err != nil {
+		return err
 	}
 	ctx, leave, err := q.client.workers.enter(ctx)
 	if err != nil {
@@ -47,25 +57,20 @@ func (q *Queue) Work(ctx context.Context, concurrency int, handle func(context.C
 	ctx, stop := context.WithCancel(ctx) // handlers also see a stop for an error
 	defer stop()
 	overdue := &overdueJobs{concurrency: concurrency, jobs: map[*Job]bool{}}
+	acks := &acker{queue: q, running: func() int { return len(d.busy) }}
 	work := func(job *Job) {
-		ended := job.work(ctx, d, overdue, handle)
-		if close(job.settled); ended != nil {
+		if ended := job.work(ctx, d, overdue, acks, handle); ended != nil {
 			<-ended // the handler keeps its place, so that those that hang do not pile up
 		}
 	}
-	var suspects quarantine
 	for failures := 0; ; {
 		count := d.awaitDemand(ctx)
 		if count == 0 {
 			return nil
 		}
-		if !suspects.mayPop(ctx) {
-			continue
-		}
-		jobs, err := q.popForWork(ctx, min(count, maxJobsPerCall))
+		jobs, err := q.popForWork(ctx, min(count, maxJobsPerCall), consumer)
 		if err == nil {
-			started := d.start(ctx, suspects.screen(ctx, jobs), work)
-			suspects.await(ctx, started)
+			d.start(ctx, jobs, work)
 		}
 		switch {
 		case err == nil || ctx.Err() != nil || isAny(err, ErrQueueEmpty, ErrQueueNotFound):
@@ -80,24 +85,36 @@ func (q *Queue) Work(ctx context.Context, concurrency int, handle func(context.C
 	}
 }
 
+// consumerName returns a name that no other worker has. The label is by default host and process.
+func consumerName(label string) (string, error) {
+	if len(label) > maxConsumerLabel || !utf8.ValidString(label) {
+		return "", fmt.Errorf("%w: WithConsumer takes up to %d bytes of UTF-8", ErrBadRequest, maxConsumerLabel)
+	}
+	if label == "" {
+		host, _ := os.Hostname() // the random part alone makes the name unique
+		label = fmt.Sprintf("%s:%d", strings.ToValidUTF8(host[:min(len(host), 64)], ""), os.Getpid())
+	}
+	return label + ":" + strings.ToLower(rand.Text()[:consumerRandomBytes]), nil
+}
+
 // popForWork pops jobs. When ctx ends, a young pop may still finish. An older one is cut off, unlike
 // that of [Queue.Pop]: the program may exit as soon as Work returns, so it must take nothing then.
-func (q *Queue) popForWork(ctx context.Context, count int) ([]*Job, error) {
+func (q *Queue) popForWork(ctx context.Context, count int, consumer string) ([]*Job, error) {
 	popping, cancel := linger(ctx, ctx)
 	defer cancel()
 	// Idle consumers end their waits at whole seconds, so that their log entries share a sync.
 	now := time.Now()
 	until := now.Add(waitStep/2 - time.Duration(now.Nanosecond())) // Truncate would drop the monotonic clock
-	return q.pop(popping, waiter{q.client, ctx, until}, count)
+	return q.pop(popping, waiter{q.client, ctx, until}, count, consumer)
 }
 
 // work takes a job from its pop to its ack or nack. The worker stops when its context ends. If the
 // handler is overdue, work returns a channel that is closed when it ends.
-func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs,
+func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs, acks *acker,
 	handle func(context.Context, *Job) error) (ended <-chan struct{}) {
 	c, ctx := j.queue.client, context.WithoutCancel(worker)
 	if worker.Err() != nil {
-		j.giveBack(0)
+		j.giveBack()
 		return nil
 	}
 	if err := j.begin(ctx); err != nil {
@@ -134,7 +151,7 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs,
 	}
 	if err == nil && !j.isDone.Load() {
 		j.firstAck = time.Now()
-		ack := func() error { return persist(func() error { return j.Ack(ctx) }) }
+		ack := func() error { return persist(func() error { return j.ack(ctx, acks) }) }
 		if j.canOverlap() {
 			err = d.overlap(j, ack)
 		} else {
@@ -146,7 +163,9 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs,
 			return ended
 		}
 	}
-	j.report("a job has failed", err)
+	if !j.explains(err) {
+		j.report("a job has failed", err)
+	}
 	if !j.isDone.Load() {
 		delay := c.allowTiny("delay", max(j.retryDelay(), minDelay))
 		nack := func() error { return j.nack(ctx, j.fields().with("delay", delay), err) }
@@ -155,6 +174,13 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs,
 		}
 	}
 	return ended
+}
+
+// explains reports whether the handler's error only repeats its own nack: it is the cause that the
+// job has kept, or the end of the job's context.
+func (j *Job) explains(err error) bool {
+	cause := j.returnedFor.Load()
+	return cause != nil && (errors.Is(err, *cause) || errors.Is(err, context.Canceled))
 }
 
 // canOverlap reports whether the next pop may overtake the job's ack. It may not if the Tx changes
@@ -210,9 +236,9 @@ func (j *Job) retryDelay() (delay time.Duration) {
 }
 
 // giveBack returns a job that has not begun. Below level 3, that costs it an attempt.
-func (j *Job) giveBack(delay time.Duration) {
+func (j *Job) giveBack() {
 	c, ctx := j.queue.client, context.Background()
-	body := j.fields().with("delay", delay)
+	body := j.fields()
 	body["counts"] = false
 	r, err := body.request("/queue/nack")
 	if err == nil {

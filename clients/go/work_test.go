@@ -86,6 +86,32 @@ func TestCallsThatMissTheAckAreReported(t *testing.T) {
 	wantText(t, logged, "the calls of job.Tx are left out")
 }
 
+func TestDeliberateNackIsNotLoggedAsAFailure(t *testing.T) {
+	t.Parallel()
+	cause := errors.New("not yet")
+	for _, result := range []error{nil, cause, context.Canceled, errors.New("another error")} {
+		db, logged := workOnce(t, func(ctx context.Context, job *insi.Job) error {
+			return errors.Join(job.Nack(ctx, time.Hour, cause), result)
+		})
+		want(t, failure(t, db), "not yet")
+		if result != nil && result.Error() == "another error" {
+			wantText(t, logged, "another error")
+		} else {
+			want(t, logged, "")
+		}
+	}
+}
+
+func TestEmptyPopHasItsReason(t *testing.T) {
+	t.Parallel()
+	ctx, queue := t.Context(), connect(t).Queue("q")
+	must(queue.Push(ctx, nil))
+	wantErr(t, queue.Pause(ctx))
+	_, err := queue.Pop(ctx, 0)
+	var refusal *insi.Error
+	want(t, errors.As(err, &refusal) && refusal.Reason == "paused", true)
+}
+
 func TestJobKeepsItsErrorIfTheRetryDelayFails(t *testing.T) {
 	t.Parallel()
 	for _, delay := range []func(*insi.Job) time.Duration{

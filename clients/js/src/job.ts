@@ -28,6 +28,10 @@ export interface Consumer {
   stopping: AbortSignal;
   /** Only a worker renews the lease, and so can wait for a refusal to pass. */
   isWorker?: boolean;
+  /** By which the cluster knows a worker. */
+  name?: string;
+  /** Sends a plain ack together with those of the worker's other jobs. */
+  ack?: (attemptId: string) => Promise<void>;
   /** Receives the errors that no call throws. */
   report: (error: unknown, job: Job) => void;
 }
@@ -193,7 +197,9 @@ export class Job extends Payload {
     if (this.#wasReturned) throw new LeaseLost(`the job was returned to '${this.queue}'`);
     this.tx.seal();
     const isPlain = this.tx.size === 1 && this.#consumer.results === undefined;
-    if (isPlain) await this.#send("/queue/ack", {}, options);
+    const ack = options?.signal ? undefined : this.#consumer.ack; // a signal would end them all
+    if (isPlain && ack) await this.#call(() => ack(this.attemptId));
+    else if (isPlain) await this.#send("/queue/ack", {}, options);
     else if (!this.tx.isCommitted) await this.tx.send(options);
     this.settle();
   }
@@ -342,20 +348,15 @@ export class Job extends Payload {
    * Returns a job that was not begun. The attempt counts only in a cluster before 0.4.0.
    * @internal
    */
-  async giveBack(delay?: number): Promise<void> {
+  async giveBack(): Promise<void> {
     this.settle();
-    const request = post("/queue/nack", {
-      key: this.queue,
-      id: this.attemptId,
-      counts: false,
-      delay,
-    });
+    const request = post("/queue/nack", { key: this.queue, id: this.attemptId, counts: false });
     const mayRepeat = (error: unknown) => !(error instanceof UpgradePending);
     try {
       await this.persist(() => this.#transport.send(request, { effect: "keyed", mayRepeat }));
     } catch (error) {
       if (mayRepeat(error)) throw error;
-      await this.nack({ delay });
+      await this.nack();
     }
   }
 
@@ -387,10 +388,14 @@ export class Job extends Payload {
     });
   }
 
-  async #send(path: string, fields: object, options: CallOptions | undefined): Promise<void> {
+  #send(path: string, fields: object, options: CallOptions | undefined): Promise<void> {
     const body = { key: this.queue, id: this.attemptId, ...fields };
+    return this.#call(() => this.#transport.write(path, body, options));
+  }
+
+  async #call(send: () => Promise<unknown>): Promise<void> {
     try {
-      await this.persist(() => this.#transport.write(path, body, options));
+      await this.persist(send);
     } catch (error) {
       if (error instanceof LeaseLost) this.#lease.lose(error);
       throw error;

@@ -18,7 +18,16 @@ const FILTERS =
   /^((id|job|key)s?|start|end|from|to|before|after|olderthan|limit|count|state|status|match|pattern|filter|where)$/;
 
 /** JSON turns NaN and Infinity into null, for which the server takes its default. */
-const FINITE = new Set(["ttl", "lease", "delay", "maxAttempts", "maxLeased", "priority"]);
+const FINITE = new Set([
+  "ttl",
+  "lease",
+  "delay",
+  "maxAttempts",
+  "maxLeased",
+  "maxLength",
+  "expireAfter",
+  "priority",
+]);
 
 /** Each mistake gets one warning. Topics can make any number of them, so the set has a bound. */
 const warned = new Set<string>();

@@ -21,6 +21,10 @@ export interface QueueOptions {
   dead?: string | undefined;
   /** The most jobs that all consumers together hold at a time. 0 removes the limit. */
   maxLeased?: number | undefined;
+  /** The most jobs in all states. A producer's push beyond it throws QuotaExceeded. 0: no limit. */
+  maxLength?: number | undefined;
+  /** A job that is ready or blocked for this many seconds moves to `dead`, or is deleted. 0: never. */
+  expireAfter?: number | undefined;
   /** Makes a consumer group: each event of these topics, or prefixes with `*`, becomes a job. */
   topics?: readonly string[] | undefined;
   /** The jobs of a consumer group get the topic of their event as `orderKey`. */
@@ -44,11 +48,15 @@ export interface ResultOptions extends CallOptions {
 export interface PopOptions extends CallOptions {
   /** The seconds to wait while the queue is empty. Default: 0. */
   wait?: number | undefined;
+  /** Throws QueueEmpty if no job comes. Its `reason` may be `paused`, `max_leased` or `blocked`. */
+  required?: boolean | undefined;
 }
 
 export interface ItemsOptions extends CallOptions {
   /** `false` leaves the values out. */
   values?: boolean | undefined;
+  /** Only the jobs with this key, the one that holds it first. The state is then by default any. */
+  orderKey?: string | undefined;
 }
 
 export type State = "ready" | "leased" | "delayed" | "blocked";
@@ -62,6 +70,8 @@ export class Item extends Payload<Value | undefined> {
   readonly attempts: number;
   readonly priority: number;
   readonly orderKey?: string | undefined;
+  /** The worker that holds a leased job. */
+  readonly consumer?: string | undefined;
   /** The seconds since the push. A job of a release before 0.4.0 has none. */
   readonly age: number | undefined;
   /** The seconds until the lease or delay ends. */
@@ -82,6 +92,7 @@ export class Item extends Payload<Value | undefined> {
     this.attempts = body.attempts;
     this.priority = body.priority ?? 0;
     this.orderKey = body.order_key;
+    this.consumer = body.consumer;
     this.age = body.age;
     this.due = body.due;
     this.error = body.error;
@@ -96,6 +107,8 @@ export interface QueueLength {
   delayed: number;
   /** They wait for an earlier job with their `orderKey`. Only a program's own mock may lack it. */
   blocked?: number;
+  /** The seconds for which the first of those has been blocked, if that is known. */
+  oldestBlocked?: number | undefined;
   /** The seconds for which the first ready job has been ready, if that is known. */
   oldest: number | undefined;
   paused: boolean;
@@ -106,7 +119,7 @@ export interface QueueInfo extends QueueLength, Omit<QueueOptions, "results"> {
   name: string;
 }
 
-type ItemBody = Pick<Item, "attempts" | "age" | "due" | "error"> & {
+type ItemBody = Pick<Item, "attempts" | "age" | "due" | "error" | "consumer"> & {
   job?: string;
   value?: string;
   encoding?: string;
@@ -114,16 +127,21 @@ type ItemBody = Pick<Item, "attempts" | "age" | "due" | "error"> & {
   from?: string;
   priority?: number;
   order_key?: string;
+  /** Only if it was asked for by its id or order key. */
+  state?: State;
 };
 interface SettingsBody extends Pick<QueueOptions, "lease" | "dead" | "topics"> {
   max_attempts?: number | undefined;
   max_leased?: number | undefined;
+  max_length?: number | undefined;
+  expire_after?: number | undefined;
   order_by_topic?: boolean | undefined;
 }
 interface QueueBody extends SettingsBody, Pick<QueueLength, "leased" | "delayed" | "oldest"> {
   key: string;
   length: number;
   blocked?: number;
+  oldest_blocked?: number;
   paused?: boolean;
 }
 
@@ -137,16 +155,23 @@ function checkIds(ids: readonly string[]): readonly string[] {
   return ids as readonly string[];
 }
 
+function noJobs(error: unknown): Job[] {
+  if (error instanceof QueueEmpty) return [];
+  throw error;
+}
+
 function lengthOf(body: QueueBody): QueueLength {
   const { length: ready, leased, delayed, blocked = 0, oldest, paused = false } = body;
-  return { ready, leased, delayed, blocked, oldest, paused };
+  const oldestBlocked = blocked > 0 ? body.oldest_blocked : 0;
+  return { ready, leased, delayed, blocked, oldestBlocked, oldest, paused };
 }
 
 export async function* listQueues(transport: Transport, prefix: string, options?: CallOptions) {
   for await (const body of transport.pages<QueueBody>("/queue/list", { prefix }, options)) {
     const { key: name, lease, max_attempts: maxAttempts, dead, topics } = body;
     const { max_leased: maxLeased, order_by_topic: orderByTopic } = body;
-    yield { name, ...lengthOf(body), lease, maxAttempts, dead, maxLeased, topics, orderByTopic };
+    const limits = { maxLeased, maxLength: body.max_length, expireAfter: body.expire_after };
+    yield { name, ...lengthOf(body), lease, maxAttempts, dead, ...limits, topics, orderByTopic };
   }
 }
 
@@ -165,8 +190,9 @@ export class Queue {
   constructor(
     context: Context,
     readonly name: string,
-    { lease, maxAttempts, dead, maxLeased, topics, orderByTopic, results }: QueueOptions,
+    options: QueueOptions,
   ) {
+    const { lease, maxAttempts, dead, maxLeased, topics, orderByTopic, results } = options;
     this.#context = context;
     if (lease !== undefined) checkDuration("lease", lease);
     if (results !== undefined) checkDuration("results", results);
@@ -175,6 +201,8 @@ export class Queue {
       max_attempts: maxAttempts,
       dead,
       max_leased: maxLeased,
+      max_length: options.maxLength,
+      expire_after: options.expireAfter,
       topics: topics?.slice(),
       order_by_topic: orderByTopic,
     };
@@ -238,10 +266,12 @@ export class Queue {
   }
 
   /** The next job, or undefined if there is none. Unlike `work`, this does not renew the lease. */
-  async pop({ wait = 0, signal }: PopOptions = {}): Promise<Job | undefined> {
+  async pop({ wait = 0, required, signal }: PopOptions = {}): Promise<Job | undefined> {
     const end = now() + wait;
     for (let left = wait; ; left = Math.max(end - now(), 0)) {
-      const [job] = await this.#take(1, { wait: left, signal });
+      const [job] = await this.#take(1, { wait: left, signal }).catch(
+        required ? undefined : noJobs,
+      );
       try {
         if (job?.lease.isStale) await job.lease.refresh(signal);
         job?.lease.watch({ renew: false });
@@ -265,15 +295,21 @@ export class Queue {
       return lengthOf(await transport.read("/queue/length", { key: this.name }, options));
     } catch (error) {
       if (!(error instanceof QueueNotFound)) throw error;
-      return { ready: 0, leased: 0, delayed: 0, blocked: 0, oldest: 0, paused: false };
+      return lengthOf({ key: this.name, length: 0, leased: 0, delayed: 0, oldest: 0 });
     }
   }
 
-  /** The jobs of a state, in the order in which they will come. This is not a snapshot. */
-  async *items(state: State = "ready", options?: ItemsOptions): AsyncGenerator<Item, void> {
-    const query = { key: this.name, state, values: options?.values };
-    const bodies = this.#context.transport.pages<ItemBody>("/queue/items", query, options);
-    for await (const body of bodies) yield new Item(body, state);
+  /** The jobs of a state, by default `ready`, in the order in which they will come. No snapshot. */
+  async *items(state?: State, options?: ItemsOptions): AsyncGenerator<Item, void> {
+    const { transport } = this.#context;
+    const { values, orderKey } = options ?? {};
+    if (orderKey === undefined) state ??= "ready";
+    else if (!orderKey) throw new RangeError("orderKey must have 1 to 480 bytes");
+    else await transport.needLevel(7, "listing the jobs of an order key", options);
+    const query = { key: this.name, state, values, order_key: orderKey };
+    for await (const body of transport.pages<ItemBody>("/queue/items", query, options)) {
+      yield new Item(body, body.state ?? state ?? "ready");
+    }
   }
 
   /** The job with this id, in whichever state, or undefined if the queue does not have it. */
@@ -333,12 +369,9 @@ export class Queue {
    * outage, and rejects only if the cluster refuses the worker, as for a revoked API key.
    */
   work(handler: Handler, options: WorkOptions = {}): Promise<void> {
-    const source = {
-      name: this.name,
-      take: this.#take.bind(this),
-      isSuspect: this.#isSuspect.bind(this),
-    };
-    return work(this.#context, source, handler, options);
+    const take = (count: number, wait: Partial<Wait>, worker: Partial<Consumer>) =>
+      this.#take(count, wait, worker).catch(noJobs);
+    return work(this.#context, { name: this.name, take }, handler, options);
   }
 
   /**
@@ -352,6 +385,9 @@ export class Queue {
     const { topics, max_leased: maxLeased, order_by_topic: orderByTopic } = this.#settings;
     if ((maxLeased ?? orderByTopic) !== undefined) {
       await transport.needLevel(6, "a queue with maxLeased or orderByTopic", options);
+    }
+    if ((this.#settings.max_length ?? this.#settings.expire_after) !== undefined) {
+      await transport.needLevel(7, "a queue with maxLength or expireAfter", options);
     }
     let stored: QueueBody | undefined;
     if (topics) {
@@ -410,40 +446,23 @@ export class Queue {
     await transport.write("/queue/new", { key: this.name, paused, create: false }, options);
   }
 
-  /** Without a time, it waits as an idle consumer does. */
+  /** Without a time, it waits as an idle consumer does. Throws QueueEmpty. */
   async #take(count: number, wait: Partial<Wait>, worker?: Partial<Consumer>): Promise<Job[]> {
     const consumer = { ...this.#consumer, ...worker };
     const [context, { signal }] = [this.#context, wait];
     // Every pop names its lease, because one without may delete the job at once.
     const lease =
       this.#settings.lease ?? (await this.#recentSettings(signal))?.lease ?? DEFAULT_LEASE;
-    const fields = { key: this.name, lease, count };
+    const isNamed = consumer.name && (await context.transport.supports(7, { signal }));
+    const fields = { key: this.name, lease, count, consumer: isNamed ? consumer.name : undefined };
     type Popped = Reply<JobBody & { items?: JobBody[] }>;
     // Nodes before 0.4.0 send no `items` for a count of 1.
     const jobsOf = ({ body, sentAt }: Popped) =>
       (body.items ?? [body]).map((one) => new Job(consumer, this.name, one, lease, sentAt));
     const giveBack = (late: Popped) => Promise.all(jobsOf(late).map((job) => job.giveBack()));
-    try {
-      const pop = () =>
-        waitInLine(context, "/queue/pop", fields, { wait: idleWait(), ...wait }, giveBack);
-      return jobsOf(await this.#use({ signal, followUp: true }, pop));
-    } catch (error) {
-      if (error instanceof QueueEmpty) return [];
-      throw error;
-    }
-  }
-
-  async #isSuspect(job: Job): Promise<boolean> {
-    if (!job.id) return false; // Before 0.4.0, giving a job back would cost its last attempt.
-    // Nothing renews the lease meanwhile.
-    const signal = AbortSignal.timeout(Math.ceil((job.lease.ttl / 3) * 1000));
-    try {
-      const last = (await this.#recentSettings(signal))?.max_attempts;
-      if (!last || job.attempt < last) return false;
-      return (await this.#find(this.name, job.id, false, signal))?.error === "lease ended";
-    } catch {
-      return true; // A false suspicion costs only time.
-    }
+    const pop = () =>
+      waitInLine(context, "/queue/pop", fields, { wait: idleWait(), ...wait }, giveBack);
+    return jobsOf(await this.#use({ signal, followUp: true }, pop));
   }
 
   async #recentSettings(signal: AbortSignal | undefined): Promise<QueueBody | undefined> {
@@ -484,9 +503,9 @@ export class Queue {
       "async result(id, { wait, signal })",
       "async schedule(name, cron, value, { tz, priority, unique, orderKey, signal })",
       "async now(ids, { signal })",
-      "async pop({ wait, signal })",
+      "async pop({ wait, required, signal })",
       "async length({ signal })",
-      "items(state, { values, signal })",
+      "items(state, { values, orderKey, signal })",
       "async item(id, { signal })",
       "async retry(ids, { signal })",
       "async move(name, ids, { signal })",
@@ -495,7 +514,7 @@ export class Queue {
       "async pause({ signal })",
       "async resume({ signal })",
       "async delete({ signal })",
-      "async work(handler, { concurrency, jobTimeout, retryDelay, onError, signal })",
+      "async work(handler, { concurrency, jobTimeout, retryDelay, onError, consumer, signal })",
     ]);
   }
 }

@@ -68,7 +68,7 @@ const PATIENCE = 6;
 const SLOW_LINK = 256 * 1024;
 
 /** The server's limit for `jobs`. */
-const MOST_JOBS = 1000;
+export const MOST_JOBS = 1000;
 
 /** The level of 0.5.0, which has slots. */
 const LEVEL_4 = 4;
@@ -87,7 +87,7 @@ const HARMLESS = { method: "GET", path: "/limits?consistency=stale" };
 const always = () => true;
 
 /** 32 letters and digits. */
-function randomName(): string {
+export function randomName(): string {
   // This is the fast way, but pages that came over plain HTTP lack it.
   if ((crypto as Partial<Crypto>).randomUUID) return crypto.randomUUID().replaceAll("-", "");
   const numbers = crypto.getRandomValues(new Uint32Array(4));
@@ -242,7 +242,7 @@ export class Transport {
     options?: CallOptions,
     limit = Infinity,
   ): AsyncGenerator<Item, void> {
-    const isRange = [query.from, query.to, query.reverse].some(Boolean);
+    const isRange = [query.from, query.to, query.reverse, query.order_key].some(Boolean);
     const headers: Record<string, string> = isRange ? { prefer: "handling=strict" } : {};
     const pipeline = this.#settings.preflights ? this.#reads : undefined;
     for (let after: string | undefined; limit !== 0;) {

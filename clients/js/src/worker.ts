@@ -1,11 +1,12 @@
+import { acker } from "./acks.js";
 import { checkFunction, finished } from "./arguments.js";
+import { consumerName } from "./consumer.js";
 import type { Context } from "./context.js";
 import { InsiError, LeaseLost, QueueNotFound } from "./errors.js";
 import { isTransient } from "./failures.js";
 import { isolator } from "./isolation.js";
 import { sourceOf, type Consumer, type Job } from "./job.js";
 import { HOLD, type Wait } from "./line.js";
-import { Suspects, type IsSuspect } from "./suspects.js";
 import { backoff, checkDuration, LONGEST_TIMER, now, onAbort, sleep } from "./time.js";
 import type { Tx } from "./transaction.js";
 
@@ -25,6 +26,8 @@ export interface WorkOptions {
   retryDelay?: ((job: Job) => number) | undefined;
   /** Receives the errors of jobs, and outages without a job. Default: that of the client. */
   onError?: ((error: unknown, job?: Job) => void) | undefined;
+  /** Replaces host and process in the name that `Item.consumer` shows. A random part follows. */
+  consumer?: string | undefined;
 }
 
 /** What a worker needs of its queue. */
@@ -33,9 +36,8 @@ interface Source {
   take: (
     count: number,
     wait: Omit<Wait, "wait">,
-    worker: Pick<Consumer, "stopping" | "report" | "isWorker">,
+    worker: Pick<Consumer, "stopping" | "report" | "isWorker" | "name" | "ack">,
   ) => Promise<Job[]>;
-  isSuspect: IsSuspect;
 }
 
 /** The server's limit for `count`. */
@@ -59,7 +61,7 @@ interface Run {
 
 export function work(
   context: Context,
-  { name: queue, take, isSuspect }: Source,
+  { name: queue, take }: Source,
   handler: Handler,
   options: WorkOptions,
 ): Promise<void> {
@@ -81,18 +83,8 @@ export function work(
     context.report(error, source, onError && (() => onError(error, job)));
   }
 
-  const giveBack = (jobs: Job[], delay?: number) =>
-    Promise.all(
-      jobs.map((job) => job.giveBack(delay).catch((error: unknown) => report(error, job))),
-    );
-
-  /** The first ready jobs, or none if they cannot be read. */
-  async function readyJobs(signal: AbortSignal) {
-    type Page = { data: { attempts: number }[] };
-    const query = { key: queue, values: false };
-    const page = context.transport.read<Page>("/queue/items", query, { signal });
-    return page.then(({ data }) => data).catch(() => []);
-  }
+  const giveBack = (jobs: Job[]) =>
+    Promise.all(jobs.map((job) => job.giveBack().catch((error: unknown) => report(error, job))));
 
   function reportStall(): void {
     report(new InsiError("all handlers are overdue: they still run after their timeout"));
@@ -204,9 +196,9 @@ export function work(
       throw new RangeError("concurrency must be an integer, 1 or more");
     }
     if (timeout !== Infinity) checkDuration("jobTimeout", timeout);
-    const worker = { stopping: stop, report, isWorker: true };
+    const [name, ack] = [consumerName(options.consumer), acker(context.transport, queue)];
+    const worker = { stopping: stop, report, isWorker: true, name, ack };
     const runs = new Set<Promise<unknown>>();
-    const suspects = new Suspects(isSuspect, giveBack);
     const popping = new AbortController();
     onAbort(stop, () => wake?.());
     function begin(job: Job): void {
@@ -215,10 +207,8 @@ export function work(
       const undone = perform(job, earlier?.job.heedsLoss ? undefined : earlier, stop);
       recent.set(name, { job, undone });
       runs.add(undone);
-      suspects.begin(job);
       void undone.then(async (calls) => {
         runs.delete(undone);
-        suspects.end(job);
         wake?.();
         if (calls) await sleep(HOLD, popping.signal); // The next pop may bring the job back.
         recent.delete(name);
@@ -247,10 +237,6 @@ export function work(
     }
     try {
       for (let failures = 0; !isStopped();) {
-        if (suspects.pause > 0) {
-          await changeWithin(suspects.pause);
-          continue;
-        }
         const free = Math.min(idle() + acking.size, LARGEST_POP);
         if (free <= 0) {
           if (overdue.size >= concurrency) alarm = setTimeout(reportStall, STALL_GRACE * 1000);
@@ -258,12 +244,11 @@ export function work(
           clearTimeout(alarm);
           continue;
         }
-        if (suspects.isOnProbation && !suspects.mayPop(await readyJobs(stop))) continue;
         acking.clear();
         hasAckFailed = false;
         try {
           const wait = { signal: stop, cut: popping.signal };
-          await start(await suspects.separate(await take(free, wait, worker)));
+          await start(await take(free, wait, worker));
           failures = 0;
         } catch (error) {
           if (isStopped()) break;

@@ -195,3 +195,13 @@ test("an idle worker's wait ends at a whole second, and a pop's as it was asked"
   await queue.work(() => stop.abort(), stop);
   expect(waits).toMatchObject([{ wait: 10 }, { wait: 9.75 }]);
 });
+
+test("a required pop tells why no job came", async () => {
+  const queue = client().queue("limited", { maxLeased: 1 });
+  await Promise.all([queue.push("a"), queue.push("b")]);
+  expect(await queue.pop({ required: true })).toBeDefined();
+  expect(await queue.pop()).toBeUndefined();
+  const refusal = { name: "QueueEmpty", reason: "max_leased" };
+  await expect(queue.pop({ required: true })).rejects.toMatchObject(refusal);
+  await expect(queue.items(undefined, { orderKey: "" }).next()).rejects.toThrow(RangeError);
+});

@@ -105,6 +105,23 @@ def test_a_pickle_begins_with_the_fields_that_0_6_0_reads():
     assert pickle.loads(pickle.dumps(info)) == info
 
 
+def test_a_pickle_begins_with_the_fields_that_0_7_0_reads():
+    settings = {"name": "q", "lease": 5, "max_attempts": 6, "dead": "d", "max_leased": 7}
+    info = insi.QueueInfo(blocked=4, oldest_blocked=9, max_length=8, **settings)
+    assert info.__getstate__()[10:13] == [4, 7, False]
+
+
+def test_a_required_pop_tells_why_no_job_came(db):
+    queue = db.queue("q", max_leased=1)
+    for value in "ab":
+        queue.push(value)
+    assert queue.pop(required=True).text == "a" and queue.pop() is None
+    for wait in 0, 0.05:
+        with pytest.raises(insi.QueueEmpty) as raised:
+            queue.pop(wait, required=True)
+        assert raised.value.reason == "max_leased"
+
+
 def test_a_healthy_call_starts_no_thread_and_none_does_in_the_master_of_uwsgi(
     balancer, monkeypatch
 ):
@@ -122,7 +139,7 @@ def test_a_healthy_call_starts_no_thread_and_none_does_in_the_master_of_uwsgi(
 
 
 def test_a_pop_follows_the_lease_of_the_queue(db, monkeypatch):
-    monkeypatch.setattr("insi._jobs.queue._SETTINGS_AGE", 0)
+    monkeypatch.setattr("insi._jobs.queue.SETTINGS_AGE", 0)
     consumer = db.queue("q")
     for lease in (500, 700):
         db.queue("q", lease=lease).push("x")

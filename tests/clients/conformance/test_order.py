@@ -13,7 +13,7 @@ from harness.wait import until
 
 from . import reading
 from .driver import NAMES, PATIENCE
-from .proxy import at_level, delay, drop_answer, has, hold, is_write, reply
+from .proxy import at_level, delay, drop_answer, has, hold, is_write, reply, without_header
 from .test_job_features import queue_of
 from .test_storm import JOBS
 from .test_warnings import warnings
@@ -183,3 +183,46 @@ def test_the_effects_of_each_key_happen_once_and_in_order_under_kills(make_clust
     assert (max(leased), workers) == (limit, set(NAMES))
     for consumer in consumers:
         consumer.stop()
+
+
+def test_the_jobs_of_one_key_are_listed_with_their_states(db):
+    jobs = queue_of(db)
+    push_all(db, jobs, [("é&", "1"), ("other", "x"), ("é&", "2"), ("other", "y"), ("é&", "3")])
+    jobs.open("queue.pop")
+    listed = [(item["value"], item["state"]) for item in jobs("queue.items", order_key="é&")]
+    assert listed == [("1", "leased"), ("2", "blocked"), ("3", "blocked")]
+    for state, values in ("blocked", ["y"]), ("ready", ["x"]), ("leased", []):
+        found = jobs("queue.items", order_key="other", state=state)
+        assert [item["value"] for item in found] == values
+    until(lambda: jobs("queue.length")["oldest_blocked"] > 0, "a job has been blocked")
+    assert db("queues", prefix="jobs")[0]["oldest_blocked"] > 0
+
+
+def test_only_a_strict_answer_lists_the_jobs_of_a_key(connect, proxy):
+    jobs = queue_of(connect(timeout=1))
+    jobs("queue.push", value="x", order_key="k")
+    proxy.change_request = lambda request: without_header(request, "prefer")
+    assert "unavailable" in jobs.fails("queue.items", order_key="k").kinds
+
+
+def test_the_bounds_of_a_queue_stay_until_they_are_removed(db):
+    def bounds(**settings):
+        db.open("queue", name="jobs", **settings)("queue.create")
+        (listed,) = db("queues", prefix="jobs")
+        return listed.get("max_length"), listed.get("expire_after")
+
+    assert bounds(max_length=1, expire_after=600) == bounds(lease=60) == (1, 600)
+    jobs = db.open("queue", name="jobs")
+    jobs("queue.push", value="x")
+    assert jobs.fails("queue.push", "QuotaExceeded", value="y").reason == "max_length"
+    assert bounds(max_length=0) == (None, 600) and bounds(expire_after=0) == (None, None)
+
+
+def test_bounds_and_the_list_of_a_key_wait_for_level_7(connect, proxy):
+    proxy.change_answer = at_level(6)
+    db = connect(timeout=1)
+    calls = [db.open("queue", name="jobs").start("queue.items", order_key="k")]
+    for bound in "max_length", "expire_after":
+        calls.append(db.open("queue", name="jobs", **{bound: 60}).start("queue.push", value="x"))
+    assert all("0.8.0" in call.error().message for call in calls)
+    assert not proxy.seen(lambda request: request.call.startswith("/queue/"))

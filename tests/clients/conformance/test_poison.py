@@ -1,5 +1,9 @@
 """A job that kills its consumer must not take others along to the dead letters."""
 
+import json
+import re
+import socket
+
 import pytest
 
 from harness.client import expect
@@ -7,7 +11,7 @@ from harness.wait import until
 
 from . import reading
 from .driver import PATIENCE
-from .proxy import has, swallow
+from .proxy import at_level, has
 from .test_jobs import LEASE, fill, wait_empty
 
 LAST = 4  # attempt
@@ -38,30 +42,6 @@ def test_jobs_that_have_died_together_have_their_last_attempts_apart(db, api):
     assert reading.items(api, "dead") == (0, 0, 0)
 
 
-def test_a_last_attempt_does_not_run_beside_jobs_that_are_one_attempt_behind(db, api):
-    jobs = queue_with(db, "abc")
-    crash(api, LAST - 2)
-    crash(api, 1, count=1)
-    work = jobs.start("queue.work", concurrency=8)
-    job = work.next()
-    assert (job.attempt, reading.items(api, "jobs")) == (LAST, (2, 1, 0))
-    job.answer()
-    assert [job.attempt for job in work.take(2)] == [LAST - 1] * 2
-
-
-def test_a_last_attempt_waits_for_such_a_job_that_has_begun_before(db, api, proxy):
-    jobs = queue_with(db, "ab")
-    crash(api, LAST - 2)
-    held = expect(api.pop("jobs", lease=600), 200).json
-    work = jobs.start("queue.work", concurrency=8)
-    behind = work.next()
-    expect(api.extend("jobs", held["id"], 0.1), 200)
-    proxy.wait_for(lambda request: request.has("/queue/nack") and request.status)
-    assert reading.items(api, "jobs") == (1, 1, 0) and not work.rest()
-    behind.answer()
-    assert work.next().attempt == LAST
-
-
 @pytest.mark.parametrize("attempts", [2, LAST])
 def test_recovery_from_one_crash_is_parallel(db, api, attempts):
     jobs = fill(db, "abc", lease=600, max_attempts=attempts, dead="dead")
@@ -77,38 +57,80 @@ def test_last_attempts_after_ordinary_failures_are_parallel(db):
             job.answer(fail="no paper")
 
 
-def test_the_last_attempts_that_wait_are_popped_only_to_let_a_new_job_pass(db, api, proxy):
+def test_new_jobs_pass_the_suspects_that_wait(db, api, proxy):
     jobs = queue_with(db, "abc")
-    crash(api, LAST - 1)
-    work = jobs.start("queue.work", concurrency=2)
-    first = work.next()
-    nacks = proxy.always(has("/queue/nack"), swallow)  # as if the job had blocked its process
-
-    def has_looked_twice() -> bool:
-        return sum("job" not in one.query for one in proxy.seen(has("/queue/items"))) >= 2
-
-    until(lambda: nacks.used or has_looked_twice(), "it looks for new jobs", PATIENCE, 0.02)
-    assert reading.items(api, "jobs") == (2, 1, 0)
-
-    proxy.heal()
-    expect(api.push("jobs", "new"), 200)
-    second = work.next()
-    assert second.value == "new"
-    second.answer()
-    first.answer()
-    for _ in "bc":
-        job = work.next()
-        assert job.attempt == LAST
-        job.answer()
-
-
-@pytest.mark.slow
-def test_a_last_attempt_that_outlasts_a_lease_defers_the_others_by_a_lease(db, api, proxy):
-    jobs = queue_with(db, "ab", LEASE)
     crash(api, LAST - 1)
     work = jobs.start("queue.work", concurrency=8)
     work.next()
-    nack = proxy.wait_for(lambda one: one.has("/queue/nack") and one.json.get("delay") == LEASE)
-    assert nack.json["counts"] is False
-    expect(api.push("jobs", "new"), 200)
-    assert work.next().value == "new"
+    for value in "xyz":
+        expect(api.push("jobs", value), 200)
+        assert work.next().value == value
+    assert reading.items(api, "jobs") == (2, 4, 0) and not proxy.seen(has("/queue/nack"))
+
+
+@pytest.mark.slow
+def test_a_suspect_that_outlasts_a_lease_lets_the_next_one_begin(db, api):
+    jobs = queue_with(db, "ab", LEASE)
+    crash(api, LAST - 1)
+    first, second = jobs.start("queue.work", concurrency=8).take(2)
+    assert (first.attempt, second.attempt) == (LAST, LAST) and not first.lost.is_set()
+
+
+@pytest.mark.parametrize("settings", [{"max_attempts": 3, "dead": "dead"}, {}], ids=["3", "any"])
+def test_only_the_job_that_kills_its_process_fails(
+    db, api, proxy, token, name, get_driver, settings
+):
+    leases = []
+
+    def note_leases(request, answer):
+        if request.call == "/queue/pop" and answer.status == 200:
+            leases.extend(item["id"] for item in json.loads(answer.body)["items"])
+        return answer
+
+    proxy.change_answer = note_leases
+    fill(db, "aXbc", lease=600, **settings)
+    done = set()
+    for _ in range(4):
+        driver = get_driver(name, is_own=True)
+        jobs = driver.connect(endpoints=proxy.urls, token=token).open("queue", name="jobs")
+        work = jobs.start("queue.work", concurrency=8)
+        while (job := work.next()).value != "X":  # the others take longer than it does
+            if all(item["value"] != "X" for item in api.all_items("jobs", state="leased")):
+                done.add(job.value)
+                job.answer()
+        driver.kill()
+        until(lambda: not proxy.under_way, "its pops have ended", PATIENCE, 0.02)
+        expect(api.post("/queue/extend", {"key": "jobs", "ids": leases, "lease": 0.01}), 200)
+        until(lambda: not reading.items(api, "jobs")[1], "its leases end", PATIENCE, 0.02)
+        if settings and api.queue_peek("dead").status == 200:
+            break
+    work = db.open("queue", name="jobs").start("queue.work", concurrency=8)
+    while not done >= set("abc"):
+        job = work.next()
+        done.add(job.value)
+        job.answer()
+    if settings:
+        assert [item["value"] for item in api.all_items("dead")] == ["X"]
+
+
+def test_each_worker_has_a_name_of_its_own(db, api, driver):
+    jobs = fill(db, "abc", lease=600)
+    for options in {}, {}, {"consumer": "é" * 59}:
+        jobs.start("queue.work", concurrency=1, **options).next()
+    names = {item["value"]: item["consumer"] for item in jobs("queue.items", state="leased")}
+    process = re.escape(f"{socket.gethostname()}:{driver.process.pid}")
+    assert re.fullmatch(process + r":\w{8}", names["a"]) and names["a"] != names["b"]
+    assert re.fullmatch(r"é{59}:\w{8}", names["c"])
+    assert "119" in jobs.fails("queue.work", concurrency=1, consumer="é" * 60).message
+
+
+def test_a_worker_sends_its_name_from_the_raise_on(db, api, proxy):
+    proxy.change_answer = at_level(6)
+    work = fill(db, "abcd", lease=600).start("queue.work", concurrency=1)
+    job = work.next()
+    assert "consumer" not in proxy.wait_for(has("/queue/pop")).json
+    proxy.change_answer = at_level(7)
+    for _ in "bcd":
+        job.answer()
+        job = work.next()
+    assert "consumer" in api.all_items("jobs", state="leased")[0]

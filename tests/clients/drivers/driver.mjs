@@ -180,6 +180,8 @@ const OPERATIONS = {
         ...pick(a, "lease", "dead", "topics", "results"),
         maxAttempts: a.max_attempts,
         maxLeased: a.max_leased,
+        maxLength: a.max_length,
+        expireAfter: a.expire_after,
         orderByTopic: a.order_by_topic,
       }),
     ),
@@ -196,8 +198,9 @@ const OPERATIONS = {
     const job = await queue.pop({ ...a, signal: signalOf(id) });
     return keep(id, job, jobOut(job));
   },
-  "queue.length": (queue) => queue.length(),
-  "queue.items": (queue, a) => collect(queue.items(a.state, { values: a.values }), itemOut),
+  "queue.length": async (queue) => recordOut(await queue.length()),
+  "queue.items": (queue, a) =>
+    collect(queue.items(a.state, { values: a.values, orderKey: a.order_key }), itemOut),
   "queue.item": async (queue, a) => itemOut(await queue.item(a.id)),
   "queue.retry": (queue, a) => queue.retry(a.ids),
   "queue.move": (queue, a) => queue.move(a.to, a.ids),
@@ -213,6 +216,7 @@ const OPERATIONS = {
       {
         concurrency: a.concurrency,
         jobTimeout: a.timeout,
+        consumer: a.consumer,
         retryDelay: a.retry_delay === undefined ? undefined : (job) => a.retry_delay * job.attempt,
         signal: signalOf(id),
       },

@@ -169,8 +169,9 @@ def add_calls(tx, calls):
 
 
 BLOB = ("index", "size", "content_type", "content_disposition", "cache_control")
-LENGTH = ("ready", "leased", "delayed", "blocked", "oldest", "paused")
+LENGTH = ("ready", "leased", "delayed", "blocked", "oldest", "oldest_blocked", "paused")
 SETTINGS = ("lease", "max_attempts", "dead", "topics", "max_leased", "order_by_topic")
+BOUNDS = ("max_length", "expire_after")
 ITEM = ("id", "state", "value", "size", "attempts", "age", "due", "error", "origin")
 SHOWN = {
     "Entry": ("key", "value", "index", "ttl"),
@@ -180,8 +181,8 @@ SHOWN = {
     "BlobInfo": ("key", *BLOB),
     "Download": BLOB,
     "QueueLength": LENGTH,
-    "QueueInfo": ("name", *SETTINGS, *LENGTH),
-    "Item": (*ITEM, "priority", "order_key"),
+    "QueueInfo": ("name", *SETTINGS, *BOUNDS, *LENGTH),
+    "Item": (*ITEM, "priority", "order_key", "consumer"),
     "LockInfo": ("key", "holders", "waiting"),
     "Holder": ("owner", "fence", "ttl"),
     "ApiKey": ("id", "key"),
@@ -263,6 +264,8 @@ async def perform(request, on, op, arguments):
         case "queue.result":
             value = await done(on.result(**arguments))
             return None if value is None else {"value": value}
+        case "queue.items" if "order_key" in arguments:
+            return [item async for item in each(on.items_of_key(**arguments))]
         case "job.ack":
             if "result" in arguments:
                 on.set_result(arguments["result"])

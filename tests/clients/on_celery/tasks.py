@@ -5,6 +5,7 @@ import json
 import os
 import signal
 import threading
+import time
 
 import insi.celery
 from celery import Celery, chord, shared_task, signals
@@ -84,6 +85,17 @@ def part(number):
 @shared_task(name="kill_worker")
 def kill_worker():
     os.killpg(0, signal.SIGKILL)  # each worker of the tests has its own process group
+
+
+@shared_task(name="kill_or_wait", acks_late=True)
+def kill_or_wait(name):
+    """The task X kills its worker. The others take longer than it does."""
+    queue = database().queue("celery")
+    if name == "X":
+        os.killpg(0, signal.SIGKILL)
+    while any("'X'" in job.text for job in queue.items("leased")):
+        time.sleep(0.05)
+    database().append("notes", name)
 
 
 @shared_task(name="block")

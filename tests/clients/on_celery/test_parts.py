@@ -289,6 +289,48 @@ def test_tasks_whose_workers_have_died_get_their_last_attempt_apart(db, max_atte
     assert queue.length() == db.queue("dead").length() == insi.QueueLength()
 
 
+@pytest.mark.parametrize("cause", ["suspect", "max_leased"])
+def test_a_task_that_would_hold_up_others_waits_for_its_eta_in_the_queue(db, make_app, cause):
+    app, queue = make_app(), db.queue("celery", max_attempts=3, dead="dead")
+    queue.create()
+    waiting = add.apply_async((1, 2), countdown=700)
+    if cause == "max_leased":
+        db.queue("celery", max_leased=1).create()
+    for _ in range(2 if cause == "suspect" else 0):
+        db.call("/queue/pop", {"key": "celery", "lease": 0.01})
+        until(lambda: queue.length().ready, "the lease ends")
+    plain = add.delay(3, 4)
+    with app.connection() as connection, connection.channel() as channel:
+        assert channel.basic_get("celery").headers["id"] == plain.id
+    (job,) = queue.items("delayed")
+    assert waiting.id in job.text and 600 < job.due < 700
+    assert job.attempts == (2 if cause == "suspect" else 0)
+
+
+@pytest.mark.parametrize("setting", [{"max_leased": 1}, {"paused": True}])
+def test_get_nowait_returns_while_ready_jobs_are_held_back(db, setting):
+    options = {"transport_options": {"consumer": "reader"}}
+    with kombu.Connection("insi://", **options) as connection, connection.SimpleQueue("q") as queue:
+        for body in "ab":
+            queue.put(body)
+        queue.get_nowait()
+        db.call("/queue/new", {"key": "q", **setting})
+        with pytest.raises(queue.Empty):
+            queue.get_nowait()
+        assert next(db.queue("q").items("leased")).consumer.startswith("reader:")
+
+
+def test_an_order_key_is_passed_on_and_outlasts_a_requeue(db, make_app):
+    app, queue = make_app(), db.queue("celery")
+    first, _ = (add.apply_async((1, number), order_key=7) for number in range(2))
+    with app.connection() as connection, connection.channel() as channel:
+        channel.basic_get("celery").requeue()
+    holder, blocked = queue.items_of_key("7")
+    assert first.id in holder.text and blocked.state == "blocked"
+    with pytest.warns(UserWarning, match="order_key has no effect"):
+        add.apply_async((1, 2), order_key="k" * 481)
+
+
 def test_the_lease_of_a_task_lasts_most_of_the_time_to_its_eta(db, make_app):
     app = make_app(broker_transport_options={"lease": 4})
     add.apply_async((1, 2), countdown=700)

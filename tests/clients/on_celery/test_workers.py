@@ -24,6 +24,7 @@ from .tasks import (
     die_once,
     hang,
     hold,
+    kill_or_wait,
     kill_worker,
     large,
     note,
@@ -91,6 +92,50 @@ def test_without_acks_late_a_task_kills_only_one_worker(db, make_app, pool):
     assert worker.process.wait(PATIENCE) == -signal.SIGKILL
     (job,) = db.queue("celery").items("leased")
     assert prefetched.id in job.text and not db.queue("celery").length().ready
+
+
+@pytest.mark.parametrize("attempts", [3, pytest.param(None, marks=pytest.mark.long)])
+def test_only_the_task_that_kills_its_worker_fails(db, make_app, attempts):
+    def is_done():
+        return (notes := db.get("notes")) and set(notes.text) == set("abc")
+
+    app = make_app(broker_transport_options={"lease": 3})
+    queue = db.queue("celery", max_attempts=attempts, dead="dead")
+    queue.create()
+    for name in "aXbc":
+        kill_or_wait.delay(name)
+    for number in range(5):
+        worker = app.start_worker("--concurrency=4", name=f"worker{number}").process
+        wait(lambda worker=worker: worker.poll() or is_done(), "it is killed, or has finished")
+        if is_done():
+            break
+        wait(lambda: not queue.length().leased, "its leases end")
+    assert is_done() and all("'X'" in job.text for job in db.queue("dead").items())
+
+
+def test_a_worker_takes_no_second_suspect_while_the_first_is_only_prefetched(db, proxy, make_app):
+    app = make_app(broker_transport_options={"lease": 3})
+    queue = db.queue("celery", max_attempts=3, dead="dead")
+    queue.create()
+    results = [add.apply_async((1, number), priority=5) for number in range(2)]
+    for _ in range(2):
+        db.call("/queue/pop", {"key": "celery", "count": 2, "lease": 0.01})
+        wait(lambda: queue.length().ready == 2, "the leases end")
+    hold.delay()
+    app.start_worker("--concurrency=1")
+    nack = proxy.wait_for(faults.has("/queue/nack"), timeout=PATIENCE).json
+    assert nack["counts"] is False and nack["delay"] and len(nack["ids"]) == 1
+    db.set("release", "")
+    assert [result.get(PATIENCE) for result in results] == [1, 2]
+
+
+def test_a_worker_warns_where_an_order_key_cannot_keep_the_order(db, proxy, make_app):
+    db.queue("celery").create()
+    worker = make_app().start_worker()
+    assert succeed_at_last.apply_async(order_key="k").get(PATIENCE) == 2
+    assert [push.json["order_key"] for push in proxy.seen(faults.has("/queue/push"))] == ["k"] * 3
+    worker.wait_for("succeed_at_last lacks acks_late")
+    worker.wait_for("a retry of succeed_at_last runs after the later tasks")
 
 
 def test_a_blocked_worker_skips_the_task_that_another_has_taken_over(db, make_app, tmp_path):

@@ -85,6 +85,8 @@ class Client(Values, Closing):
         results: Duration | None = None,
         max_leased: int | None = None,
         order_by_topic: bool | None = None,
+        max_length: int | None = None,
+        expire_after: Duration | None = None,
     ) -> Queue:
         """Names a queue, without any I/O. Its first use applies the settings that are given.
 
@@ -95,11 +97,16 @@ class Client(Values, Closing):
 
         All consumers together hold at most `max_leased` jobs; 0 is no limit. With `order_by_topic`,
         the job of an event has the topic as its order key.
+
+        A producer's push beyond `max_length` jobs raises QuotaExceeded. A job that has been ready or
+        blocked for `expire_after` seconds moves to `dead`, or is deleted. 0 turns each off.
         """
         lease = None if lease is None else renewable("lease", lease)
         topics = None if topics is None else as_list(topics)
         settings = present(lease=lease, max_attempts=max_attempts, dead=dead, topics=topics)
         settings |= present(max_leased=max_leased, order_by_topic=order_by_topic)
+        expire_after = None if expire_after is None else seconds(expire_after)
+        settings |= present(max_length=max_length, expire_after=expire_after)
         return Queue(self._session, name, settings, positive("results", results))
 
     async def queues(self, prefix: str = "") -> AsyncIterator[QueueInfo]:
@@ -107,7 +114,8 @@ class Client(Values, Closing):
         async for queue in self._session.pages("/queue/list", prefix=prefix):
             settings: Json = {name: queue.get(name) for name in ("lease", "max_attempts", "dead")}
             settings["topics"] = tuple(queue.get("topics", ()))
-            settings["max_leased"] = queue.get("max_leased") or None
+            for limit in ("max_leased", "max_length", "expire_after"):
+                settings[limit] = queue.get(limit) or None
             settings["order_by_topic"] = queue.get("order_by_topic", False)
             yield QueueInfo(*length_fields(queue), name=queue["key"], **settings)
 

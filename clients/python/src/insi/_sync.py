@@ -184,6 +184,7 @@ class Queue(_Wrapper[_queue.Queue]):
     result = _blocking(_queue.Queue.result)
     length = _blocking(_queue.Queue.length)
     items = _iterating(_queue.Queue.items)
+    items_of_key = _iterating(_queue.Queue.items_of_key)
     item = _blocking(_queue.Queue.item)
     retry = _blocking(_queue.Queue.retry)
     move = _blocking(_queue.Queue.move)
@@ -195,8 +196,8 @@ class Queue(_Wrapper[_queue.Queue]):
     delete = _blocking(_queue.Queue.delete)
 
     @_like(_queue.Queue.pop)
-    def pop(self, wait: Duration = 0) -> Job | None:
-        job = run(self._inner.pop(wait))
+    def pop(self, wait: Duration = 0, *, required: bool = False) -> Job | None:
+        job = run(self._inner.pop(wait, required=required))
         return Job(job) if job else None
 
     @_like(_queue.Queue.schedule)
@@ -224,9 +225,14 @@ class Queue(_Wrapper[_queue.Queue]):
         concurrency: int = 1,
         retry_delay: RetryDelay = None,
         timeout: Duration | None = None,
+        consumer: str | None = None,
     ) -> None:
         worker = self.worker(
-            handler, concurrency=concurrency, retry_delay=retry_delay, timeout=timeout
+            handler,
+            concurrency=concurrency,
+            retry_delay=retry_delay,
+            timeout=timeout,
+            consumer=consumer,
         )
         run(worker._inner._wait_for_signal())
 
@@ -238,11 +244,12 @@ class Queue(_Wrapper[_queue.Queue]):
         concurrency: int = 1,
         retry_delay: RetryDelay = None,
         timeout: Duration | None = None,
+        consumer: str | None = None,
     ) -> Background:
         handle = _for_job("handler", handler)
         delay = _for_job("retry_delay", retry_delay) if callable(retry_delay) else retry_delay
         inner = self._inner.worker(
-            handle, concurrency=concurrency, retry_delay=delay, timeout=timeout
+            handle, concurrency=concurrency, retry_delay=delay, timeout=timeout, consumer=consumer
         )
         return Background(inner)
 
@@ -423,6 +430,8 @@ class Client(_Closing[_client.Client]):
         results: Duration | None = None,
         max_leased: int | None = None,
         order_by_topic: bool | None = None,
+        max_length: int | None = None,
+        expire_after: Duration | None = None,
     ) -> Queue:
         inner = self._inner.queue(
             name,
@@ -433,6 +442,8 @@ class Client(_Closing[_client.Client]):
             results=results,
             max_leased=max_leased,
             order_by_topic=order_by_topic,
+            max_length=max_length,
+            expire_after=expire_after,
         )
         return Queue(inner)
 

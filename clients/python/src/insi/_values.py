@@ -137,10 +137,14 @@ class RateLimit:
 
 
 def _added_later(*names: str) -> Callable[[T], T]:
-    """Lets a record share pickles with earlier releases, which ignore values at the end."""
+    """Lets a record share pickles with earlier releases, which ignore values at the end.
+
+    `names` are in the order in which the fields were added.
+    """
+    places = {name: place for place, name in enumerate(names, 1)}
 
     def fields(record: Any) -> list[dataclasses.Field[Any]]:
-        return sorted(dataclasses.fields(record), key=lambda one: one.name in names)
+        return sorted(dataclasses.fields(record), key=lambda one: places.get(one.name, 0))
 
     def dump(record: Any) -> list[Any]:
         return [getattr(record, one.name) for one in fields(record)]
@@ -157,7 +161,7 @@ def _added_later(*names: str) -> Callable[[T], T]:
     return decorate
 
 
-@_added_later("order_key")
+@_added_later("order_key", "consumer")
 @dataclass(frozen=True, slots=True)
 class Item(HasValue):
     """A job as a list shows it."""
@@ -180,16 +184,18 @@ class Item(HasValue):
     """The queue that a dead letter came from."""
     priority: int = 0
     order_key: str | None = None
+    consumer: str | None = None
+    """The worker that holds a leased job."""
 
 
 def read_item(item: Json, state: State) -> Item:
     value = decode(item) if "value" in item else None
     optional: list[Any] = [item.get(name) for name in ("age", "due", "error", "from")]
-    optional += item.get("priority", 0), item.get("order_key")
+    optional += item.get("priority", 0), item.get("order_key"), item.get("consumer")
     return Item(item.get("job", ""), state, value, item["bytes"], item["attempts"], *optional)
 
 
-@_added_later("blocked")
+@_added_later("blocked", "oldest_blocked")
 @dataclass(frozen=True, slots=True)
 class QueueLength:
     """The jobs of a queue by their state."""
@@ -202,14 +208,20 @@ class QueueLength:
     paused: bool = False
     blocked: int = 0
     """Jobs that wait for an earlier one with their order key."""
+    oldest_blocked: float | None = 0
+    """Seconds for which the first of those has been blocked; None if that is not known."""
 
 
-def length_fields(queue: Json) -> tuple[int, int, int, float | None, bool, int]:
+def length_fields(queue: Json) -> tuple[int, int, int, float | None, bool, int, float | None]:
     counts = queue["length"], queue["leased"], queue["delayed"]
-    return *counts, queue.get("oldest"), queue.get("paused", False), queue.get("blocked", 0)
+    blocked = queue.get("blocked", 0)
+    oldest_blocked = queue.get("oldest_blocked") if blocked else 0
+    return *counts, queue.get("oldest"), queue.get("paused", False), blocked, oldest_blocked
 
 
-@_added_later("blocked", "max_leased", "order_by_topic")
+@_added_later(
+    "blocked", "max_leased", "order_by_topic", "oldest_blocked", "max_length", "expire_after"
+)
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QueueInfo(QueueLength):
     """A queue with the settings that it has."""
@@ -222,6 +234,8 @@ class QueueInfo(QueueLength):
     """The topics whose events become jobs of this queue."""
     max_leased: int | None = None
     order_by_topic: bool = False
+    max_length: int | None = None
+    expire_after: float | None = None
 
 
 @dataclass(frozen=True, slots=True)

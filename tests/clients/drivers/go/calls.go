@@ -181,6 +181,7 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 			shown["name"], shown["lease"] = queue.Name, known(queue.Lease.Seconds())
 			shown["max_attempts"], shown["dead"] = known(queue.MaxAttempts), known(queue.Dead)
 			shown["max_leased"], shown["order_by_topic"] = known(queue.MaxLeased), queue.OrderByTopic
+			shown["max_length"], shown["expire_after"] = known(queue.MaxLength), known(queue.ExpireAfter.Seconds())
 			shown["topics"] = append([]string{}, queue.Topics()...)
 			return shown
 		})
@@ -204,6 +205,12 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 			}
 			if r.MaxLeased != nil {
 				options = append(options, insi.WithMaxLeased(*r.MaxLeased))
+			}
+			if r.MaxLength != nil {
+				options = append(options, insi.WithMaxLength(*r.MaxLength))
+			}
+			if r.ExpireAfter != nil {
+				options = append(options, insi.WithExpireAfter(r.ExpireAfter.duration()))
 			}
 			if r.OrderByTopic != nil {
 				options = append(options, insi.WithOrderByTopic(*r.OrderByTopic))
@@ -361,7 +368,8 @@ func (r request) queue(queue queue, op string) (any, error) {
 		length, err := queue.Length(r.ctx)
 		return showLength(length), err
 	case "items":
-		options := insi.ItemsOptions{State: insi.State(r.State), NoValues: r.Values != nil && !*r.Values}
+		options := insi.ItemsOptions{State: insi.State(r.State), NoValues: r.Values != nil && !*r.Values,
+			OrderKey: r.OrderKey}
 		return collect(queue.Items(r.ctx, options), showItem)
 	case "item":
 		item, err := queue.Item(r.ctx, r.ID)
@@ -387,7 +395,7 @@ func (r request) queue(queue queue, op string) (any, error) {
 	case "delete":
 		return nil, queue.Delete(r.ctx)
 	case "work":
-		options := []insi.QueueOption{insi.WithJobTimeout(r.Timeout.duration())}
+		options := []insi.QueueOption{insi.WithJobTimeout(r.Timeout.duration()), insi.WithConsumer(r.Consumer)}
 		if r.RetryDelay != nil {
 			options = append(options, insi.WithRetryDelay(func(job *insi.Job) time.Duration {
 				return r.RetryDelay.duration() * time.Duration(job.Attempt)
@@ -667,12 +675,13 @@ func showItem(item insi.Item) any {
 	return object{"id": item.ID, "state": item.State, "value": value(item.Value), "size": item.Size,
 		"attempts": item.Attempts, "age": item.Age.Seconds(), "due": known(item.Due.Seconds()),
 		"error": known(item.Error), "origin": known(item.Origin), "priority": item.Priority,
-		"order_key": known(item.OrderKey)}
+		"order_key": known(item.OrderKey), "consumer": known(item.Consumer)}
 }
 
 func showLength(length insi.QueueLength) object {
 	return object{"ready": length.Ready, "leased": length.Leased, "delayed": length.Delayed,
-		"oldest": length.Oldest.Seconds(), "paused": length.Paused, "blocked": length.Blocked}
+		"oldest": length.Oldest.Seconds(), "paused": length.Paused, "blocked": length.Blocked,
+		"oldest_blocked": length.OldestBlocked.Seconds()}
 }
 
 // known turns the zero value into null.

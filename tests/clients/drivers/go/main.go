@@ -67,13 +67,16 @@ type arguments struct {
 	OrderKey                                       string   `json:"order_key"`
 	OrderByTopic                                   *bool    `json:"order_by_topic"`
 	MaxLeased                                      *int     `json:"max_leased"`
-	MaxAttempts                                    int      `json:"max_attempts"`
-	ContentType                                    string   `json:"content_type"`
-	ContentDisposition                             string   `json:"content_disposition"`
-	CacheControl                                   string   `json:"cache_control"`
-	IfIndex                                        uint64   `json:"if_index"`
-	IfAbsent                                       bool     `json:"if_absent"`
-	ValueBytes                                     int64    `json:"value_bytes"`
+	MaxLength                                      *int     `json:"max_length"`
+	ExpireAfter                                    *seconds `json:"expire_after"`
+	Consumer                                       string
+	MaxAttempts                                    int    `json:"max_attempts"`
+	ContentType                                    string `json:"content_type"`
+	ContentDisposition                             string `json:"content_disposition"`
+	CacheControl                                   string `json:"cache_control"`
+	IfIndex                                        uint64 `json:"if_index"`
+	IfAbsent                                       bool   `json:"if_absent"`
+	ValueBytes                                     int64  `json:"value_bytes"`
 }
 
 type seconds float64

@@ -13,6 +13,7 @@ from .._net.runtime import log, now
 from .._net.session import Session, backoff
 from .._tx import Call, Commit, Tx, commit, make_call
 from .._values import Duration, HasValue, JobEvent, Json, Value, decode, encode, seconds
+from .acks import Acks
 from .results import result_key
 
 if TYPE_CHECKING:
@@ -56,6 +57,7 @@ class Job(HasValue):
         self._heeds_loss = False  # the handler can learn of a lost lease, and may then stop early
         self._stop = session.closed  # a worker puts its own flag here
         self._space_wait = 0.0  # for retries of a commit; only a worker keeps the lease meanwhile
+        self._acks: Acks | None = None  # of its worker, once the handler has returned
         self._refusals, self._first_refusal = 0, math.inf
         self._deadline = math.inf  # the end of the handler's time
         self._result_ttl = queue._results
@@ -158,6 +160,8 @@ class Job(HasValue):
         try:
             if calls or self._result_ttl:
                 result = await commit(self._session, calls, first=self._ack_call())
+            elif self._acks:
+                result = Commit((await self._acks.send(self._name["id"]))["index"], [])
             else:
                 acked = await self._session.write("/queue/ack", **self._name)
                 result = Commit(acked["index"], [])

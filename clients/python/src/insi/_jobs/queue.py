@@ -18,7 +18,6 @@ from .._tx import (
     in_order,
     push_body,
     push_call,
-    read_settings,
 )
 from .._values import (
     MAX_KEY_BYTES,
@@ -36,13 +35,14 @@ from .._values import (
 )
 from .._waiting import wait_in_line
 from .claims import start_schedule
+from .consumer import check_label
 from .job import Job
-from .results import find_job, wait_for_result
-from .worker import SUSPECT_FROM, Handler, RetryDelay, Worker, delay_in_seconds
+from .results import wait_for_result
+from .worker import Handler, RetryDelay, Worker, delay_in_seconds
 
 DEFAULT_LEASE = 30.0
 
-_SETTINGS_AGE = 5.0  # after this many seconds, a consumer reads a setting of its queue again
+SETTINGS_AGE = 5.0  # after this many seconds, a consumer reads a setting of its queue again
 
 
 class Queue:
@@ -58,8 +58,6 @@ class Queue:
         self._spec = QueueSpec(name, settings)
         self._lease: float | None = settings.get("lease")
         self._lease_due = math.inf if self._lease else 0
-        self._max_attempts: int | None = settings.get("max_attempts")
-        self._max_attempts_due = 0.0
 
     async def create(self, *, follow_up: bool = False) -> None:
         """Creates the queue, or applies its settings, now instead of at its first use.
@@ -138,8 +136,12 @@ class Queue:
         schedule = Schedule(self._session, self.name, name, Cron(cron, tz), push)
         return start_schedule(self._session, schedule.key, schedule.run)
 
-    async def pop(self, wait: Duration = 0) -> Job | None:
-        """Leases the next job, or returns None if none comes within `wait` seconds."""
+    async def pop(self, wait: Duration = 0, *, required: bool = False) -> Job | None:
+        """Leases the next job, or returns None if none comes within `wait` seconds.
+
+        With `required` it raises QueueEmpty instead. If the queue is not really empty, the error's
+        `reason` is "paused", "max_leased" or "blocked".
+        """
         session, deadline = self._session, now() + seconds(wait)
         lease = await self._find_lease(session)
 
@@ -161,6 +163,8 @@ class Queue:
                 with contextlib.suppress(errors.LeaseLost):
                     return await self._spec.use(session, take, follow_up=True)
             except errors.QueueEmpty:
+                if required:
+                    raise
                 return None
 
     async def length(self) -> QueueLength:
@@ -176,6 +180,17 @@ class Queue:
         query = {"key": self.name, "state": state, "values": None if values else "false"}
         async for item in self._session.pages("/queue/items", **query):
             yield read_item(item, state)
+
+    async def items_of_key(
+        self, order_key: str, state: State | None = None, *, values: bool = True
+    ) -> AsyncIterator[Item]:
+        """The jobs with this order key, by default in any state. The one that holds it is first."""
+        if not order_key:  # it would select all jobs
+            raise ValueError(f"order_key must have 1 to {MAX_KEY_BYTES} bytes")
+        await self._session.need_level(7, "listing the jobs of an order key")
+        query = {"key": self.name, "state": state, "values": None if values else "false"}
+        async for item in self._session.pages("/queue/items", order_key=order_key, **query):
+            yield read_item(item, item["state"])
 
     async def item(self, id: str) -> Item | None:
         """The job with this id, in whichever state, or None if the queue does not have it."""
@@ -247,6 +262,7 @@ class Queue:
         concurrency: int = 1,
         retry_delay: RetryDelay = None,
         timeout: Duration | None = None,
+        consumer: str | None = None,
     ) -> None:
         """Runs `handler` for each job, until the client is closed, or SIGINT or SIGTERM arrives.
 
@@ -263,9 +279,16 @@ class Queue:
         While one job holds half of the handlers that way, its attempts fail without running.
 
         Each job runs in its own copy of the caller's `contextvars`.
+
+        The worker's name, which `Item.consumer` shows, has host, process and a random part.
+        `consumer` replaces the first two.
         """
         worker = self.worker(
-            handler, concurrency=concurrency, retry_delay=retry_delay, timeout=timeout
+            handler,
+            concurrency=concurrency,
+            retry_delay=retry_delay,
+            timeout=timeout,
+            consumer=consumer,
         )
         await worker._wait_for_signal()
 
@@ -276,6 +299,7 @@ class Queue:
         concurrency: int = 1,
         retry_delay: RetryDelay = None,
         timeout: Duration | None = None,
+        consumer: str | None = None,
     ) -> Background:
         """Does what `work` does, but in the background, until it is closed."""
         check_callback("handler", handler, "job")
@@ -286,20 +310,29 @@ class Queue:
         if concurrency < 1:
             raise ValueError(f"concurrency must be at least 1: {concurrency}")
         limit = positive("timeout", timeout) or math.inf
+        options = concurrency, retry_delay, limit, check_label(consumer)
         return Background(
             self._session,
             f"the worker of queue {self.name!r}",
-            lambda stop: Worker(self, handler, concurrency, retry_delay, limit, stop).run(),
+            lambda stop: Worker(self, handler, *options, stop).run(),
             is_worker=True,
         )
 
     async def _pop_items(
-        self, session: Session, lease: float, count: int, wait: float, stop: Flag | None = None
+        self,
+        session: Session,
+        lease: float,
+        count: int,
+        wait: float,
+        consumer: str,
+        stop: Flag | None = None,
     ) -> tuple[list[Json], float]:
         """Leases up to `count` jobs. Also returns when the request that got them was sent."""
 
         async def send() -> Reply:
             body = {"key": self.name, "lease": lease, "count": count, "wait": wait}
+            if await session.supports(7):
+                body["consumer"] = consumer
             request = write_request("/queue/pop", body)
             request.wait = wait
             return await session.send_until(request, now() + session.timeout, stop=stop)
@@ -324,21 +357,5 @@ class Queue:
         except errors.Unavailable:
             if not self._lease:  # otherwise the pop may outlast the outage
                 raise
-        self._lease_due = now() + _SETTINGS_AGE
+        self._lease_due = now() + SETTINGS_AGE
         return self._lease
-
-    async def _is_suspect(self, session: Session, item: Json) -> bool:
-        """Whether this is the last attempt of a job that may have killed its consumers."""
-        if item["attempt"] < SUSPECT_FROM or not item.get("job"):
-            return False
-        if now() >= self._max_attempts_due:
-            with contextlib.suppress(errors.Error):  # the last known setting stays
-                self._max_attempts = (await read_settings(session, self.name)).get("max_attempts")
-            self._max_attempts_due = now() + _SETTINGS_AGE
-        if item["attempt"] < (self._max_attempts or math.inf):
-            return False
-        try:
-            found = await find_job(session, self.name, item["job"])
-        except errors.Error:
-            return True
-        return found is not None and found.get("error") == "lease ended"

@@ -5,7 +5,7 @@ import functools
 import math
 import threading
 from collections.abc import Awaitable, Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from enum import Enum, auto
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -18,6 +18,8 @@ from .._net.session import MAX_JOBS_A_CALL, backoff
 from .._tx import Call
 from .._values import Duration, seconds
 from .._waiting import aligned_wait
+from .acks import Acks
+from .consumer import new_name
 from .job import Job
 
 if TYPE_CHECKING:
@@ -28,8 +30,6 @@ _LAST_POP_GRACE = 0.5  # a job that is on its way when the pop is broken off wai
 _LONGEST_ACK_WAIT = 1.0  # for this long, jobs that were popped during acks wait for them
 _TAKEOVER_TIME = 10.0  # the pop that has got the job again has answered by then
 SPACE_WAIT = 300.0  # for this long, a commit that gets 507 is retried
-SUSPECT_FROM = 3  # an attempt; recovery from a single crash stays parallel
-_SUSPECT_WAIT = 1.0  # while a suspect runs, the worker waits this long to look for new jobs
 _STALL_GRACE = 1.0  # for a handler that heeds `job.lost`, before the worker counts as stalled
 _STALL_REMINDER = 60.0
 _STALLED = "all handlers are overdue: they still run after their timeout"
@@ -61,13 +61,6 @@ class _Attempt:
     ended: Flag
     """The job is settled, although an overdue handler may still run."""
     state: _State = _State.WAITING
-    began: float = field(default_factory=now)
-
-    def probation(self) -> float:
-        """For how many more seconds it counts as likely to kill the process."""
-        if self.job.attempt < SUSPECT_FROM or self.ended.is_set():
-            return 0
-        return max(self.began + self.job._lease.ttl - now(), 0)
 
 
 class Worker:
@@ -83,6 +76,7 @@ class Worker:
         concurrency: int,
         retry_delay: RetryDelay,
         timeout: float,
+        consumer: str | None,
         stop: Flag,
     ) -> None:
         self._queue = queue
@@ -92,6 +86,7 @@ class Worker:
         self._concurrency = concurrency
         self._retry_delay = retry_delay
         self._timeout = timeout
+        self._name = new_name(consumer)
         self._stop = stop
         self._starts: Mailbox[_Attempt | None] = self._session.runtime.mailbox()  # None: the end
         # An item wakes the task that pops, and is the number of runners that have become idle.
@@ -100,8 +95,7 @@ class Worker:
         self._has_ack_failed = False  # since the last pop began
         self._attempts: set[_Attempt] = set()
         self._lock = threading.Lock()  # for `_change`
-        self._suspect: Job | None = None  # the last one that was allowed to start
-        self._is_isolating = False  # pops wait; see `_isolation`
+        self._acks = Acks(self._session, queue.name, self._attempts.__len__)
         # Runs whose ack came too late, by job: until when they count, their calls and result.
         self._refused: dict[str | None, tuple[float, list[Call], object]] = {}
 
@@ -160,9 +154,6 @@ class Worker:
     async def _pop_jobs(self) -> None:
         failures = 0
         while count := await self._await_demand():
-            if not await self._may_pop():
-                self._idle += await self._freed.get(_SUSPECT_WAIT) or 0
-                continue
             try:
                 jobs = await self._pop(min(count, MAX_JOBS_A_CALL))
             except errors.Error as error:
@@ -175,7 +166,6 @@ class Worker:
                 await self._stop.wait(backoff(failures, first=0.2, longest=5))
                 continue
             failures = 0
-            jobs = await self._keep_suspects_apart(jobs)
             if jobs and (rest := await self._start(jobs)):
                 await self._give_back(rest)
 
@@ -183,85 +173,15 @@ class Worker:
         """Waits until the worker can take jobs, and returns how many; or 0 once it stops."""
         while not self._stop.is_set():
             self._has_ack_failed = False
-            pause = self._isolation() if self._is_isolating else 0
-            self._is_isolating = pause > 0
-            if self._freed.empty() and not pause:
+            if self._freed.empty():
                 # Each ack counts for one pop only, so a slow one holds up at most one job.
                 acking = self._in_state(_State.ACKING)
                 for attempt in acking:
                     attempt.state = _State.SETTLING
                 if count := self._idle + len(acking):
                     return count
-            self._idle += await self._freed.get(pause or None) or 0
+            self._idle += await self._freed.get() or 0
         return 0
-
-    def _probation(self) -> float:
-        return max(map(_Attempt.probation, self._attempts.copy()), default=0)
-
-    def _running_suspect(self) -> _Attempt | None:
-        running = (one for one in self._attempts.copy() if not one.ended.is_set())
-        return next((one for one in running if one.job is self._suspect), None)
-
-    def _isolation(self) -> float:
-        """The seconds for which pops wait: briefly for a suspect, or else until one may start."""
-        if running := self._running_suspect():
-            return max(running.began + _SUSPECT_WAIT - now(), 0)
-        return self._probation()
-
-    async def _may_pop(self) -> bool:
-        """While a suspect runs, a pop needs a new job that is ready.
-
-        A pop that waits would get the other suspects, even once the process is blocked and dying.
-        """
-        running = self._suspect and self._running_suspect()
-        if not (running and running.probation()):
-            return True
-        try:
-            ready = await self._pops.read("/queue/items", key=self._queue.name, values="false")
-        except errors.Error:
-            return False
-        return any(item["attempts"] + 1 < SUSPECT_FROM for item in ready["data"])
-
-    async def _keep_suspects_apart(self, jobs: list[Job]) -> list[Job]:
-        """Returns the jobs of a pop that may start, and gives the others back.
-
-        Jobs that die with their process return together, and would all become dead letters. The
-        culprit may be an attempt behind, so a suspect avoids all jobs that have failed repeatedly.
-        """
-        risky = [job for job in jobs if job.attempt >= SUSPECT_FROM]
-        if not risky or self._concurrency == 1:
-            return jobs
-        running, delay = self._running_suspect(), None
-        if running and running.probation():  # a delay lets the jobs behind them pass
-            returned, delay = risky, round((now() - running.began) / 2, 3)
-        elif not (suspects := await self._find_suspects(risky, one_is_enough=not running)):
-            return jobs
-        elif running:
-            returned, delay = suspects, jobs[0]._lease.ttl
-        else:
-            self._is_isolating = True
-            self._suspect = None if self._probation() else suspects[0]
-            returned = [job for job in risky if job is not self._suspect]
-        if returned:
-            await self._give_back(returned, delay)
-        return [job for job in jobs if job not in returned]
-
-    async def _find_suspects(self, jobs: list[Job], one_is_enough: bool) -> list[Job]:
-        """The lookups are concurrent, because nothing renews the leases yet."""
-        queue, pops, suspects = self._queue, self._pops, set[Job]()
-        deadline = now() + min(jobs[0]._lease.ttl / 3, pops.timeout)
-
-        async def check(job: Job) -> None:
-            item = {"job": job.id, "attempt": job.attempt}
-            if await queue._is_suspect(pops.with_timeout(deadline - now()), item):
-                suspects.add(job)
-
-        await check(jobs[0])  # it reads the queue's settings, too
-        if not (suspects and one_is_enough):
-            last = [job for job in jobs[1:] if job.attempt >= (queue._max_attempts or math.inf)]
-            for task in [pops.runtime.spawn(check(job)) for job in last]:
-                await task.join()
-        return [job for job in jobs if job in suspects]
 
     async def _start(self, jobs: list[Job]) -> list[Job]:
         """Hands jobs to the runners in their order. Returns those that cannot start in time."""
@@ -295,10 +215,10 @@ class Worker:
                 if await self._stop.wait(backoff(failures, first=0.1)):
                     raise
 
-    async def _give_back(self, jobs: list[Job], delay: float | None = None) -> None:
+    async def _give_back(self, jobs: list[Job]) -> None:
         name, ids = self._queue.name, [job._name["id"] for job in jobs]
         nack = functools.partial(
-            self._session.write, "/queue/nack", key=name, ids=ids, counts=False, delay=delay
+            self._session.write, "/queue/nack", key=name, ids=ids, counts=False
         )
         try:
             await self._outlast_refusals(jobs[0], nack)
@@ -308,7 +228,7 @@ class Worker:
     async def _pop(self, count: int) -> list[Job]:
         queue, lease = self._queue, await self._queue._find_lease(self._pops)
         wait = aligned_wait(_WORKER_WAIT)
-        items, sent = await queue._pop_items(self._pops, lease, count, wait, self._stop)
+        items, sent = await queue._pop_items(self._pops, lease, count, wait, self._name, self._stop)
         return [Job(self._session, queue, item, lease, sent) for item in items]
 
     async def _watch_jobs(self, finished: Flag) -> None:
@@ -341,7 +261,6 @@ class Worker:
             await self._nack(job, error)
         finally:
             attempt.ended.set()
-            self._freed.put(0)  # pops may have waited for it
 
     async def _run_jobs(self) -> None:
         try:
@@ -473,7 +392,7 @@ class Worker:
 
     async def _ack(self, job: Job) -> None:
         """Outlasts an outage. Repeating is safe, because a job is acknowledged only once."""
-        is_whole_run = not job._heeds_loss
+        is_whole_run, job._acks = not job._heeds_loss, self._acks
         while not job._is_settled:
             # The later retries go without the result, which may be what a firewall refuses.
             job._keeps_result_until = now() + job._lease.ttl / 2

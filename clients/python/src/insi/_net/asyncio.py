@@ -277,6 +277,9 @@ class AsyncioRuntime:
         task.add_done_callback(self._optional_tasks.discard)
         return True
 
+    async def pass_turn(self) -> None:
+        await asyncio.sleep(0)
+
     async def isolate(self, coroutine: Coro[None]) -> None:
         async def catch_exit() -> BaseException | None:
             try:

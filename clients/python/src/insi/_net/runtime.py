@@ -148,6 +148,9 @@ class Runtime(Protocol):
     def spawn_optional(self, coroutine: Coro[None]) -> bool:
         """Starts a task that nobody joins, and that `close` may cancel. False if it cannot."""
 
+    async def pass_turn(self) -> None:
+        """Lets the tasks run that are ready, without waiting for any."""
+
     async def isolate(self, coroutine: Coro[None]) -> None:
         """Runs a coroutine in a copy of the context, so that the variables it sets end with it."""
 

@@ -224,7 +224,7 @@ class Session:
         after, left = None, math.inf if limit is None else limit
         while left:
             request = read_request(path, query | {"limit": str(min(left, 1000)), "after": after})
-            if any(query.get(name) for name in ("from", "to", "reverse")):
+            if any(query.get(name) for name in ("from", "to", "reverse", "order_key")):
                 request.is_range, request.headers["Prefer"] = True, "handling=strict"
             page = (await self.send(request)).json
             for item in page["data"]:

@@ -5,6 +5,7 @@ import contextvars
 import queue
 import ssl
 import threading
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Mapping
 from typing import Any, Generic, cast
 
@@ -154,6 +155,9 @@ class ThreadRuntime:
                 return True
         coroutine.close()
         return False
+
+    async def pass_turn(self) -> None:
+        time.sleep(0)  # noqa: ASYNC251
 
     async def isolate(self, coroutine: Coro[None]) -> None:
         contextvars.copy_context().run(run, coroutine)

@@ -14,6 +14,7 @@ from kombu.transport import TRANSPORT_ALIASES
 from .._net.url import SCHEMES
 from ._backend import Backend
 from ._early_ack import note_app, wrap_pool
+from ._order import check_acks_late
 from ._retries import StillFull
 from ._transport import Transport
 
@@ -23,6 +24,7 @@ TRANSPORT_ALIASES.update(dict.fromkeys(SCHEMES, f"{__name__}:Transport"))
 BACKEND_ALIASES.update(dict.fromkeys(SCHEMES, f"{__name__}:Backend"))
 signals.worker_init.connect(note_app)
 signals.task_received.connect(wrap_pool)
+signals.task_received.connect(check_acks_late)
 
 
 class Loader(AppLoader):

@@ -3,6 +3,7 @@
 import atexit
 import collections
 import contextlib
+import functools
 import math
 import os
 import queue
@@ -18,7 +19,8 @@ from kombu.utils.json import dumps, loads
 from .. import errors
 from .._adapters.common import in_parts
 from .._background import is_fatal
-from .._jobs.worker import SUSPECT_FROM
+from .._jobs.consumer import new_name
+from .._jobs.queue import SETTINGS_AGE
 from .._lease import send_renewal
 from .._net.request import write_request
 from .._net.runtime import log, now
@@ -26,11 +28,13 @@ from .._net.session import Session, backoff
 from .._net.threads import run
 from .._streams import Event, Gap
 from .._sync import Client, Stream
+from .._tx import read_settings
 from .._values import Json, Value, decode
 from .._waiting import aligned_wait
 from ._fragments import Reassembler
 
 LONGEST_LEASE = 24 * 3600
+LONGEST_DELAY = 30 * 24 * 3600
 _WAIT = 10  # of a pop
 _BUSY = 0.5  # a younger pop probably has jobs on their way, so it is not broken off
 _MAX_WAIT = 1.0  # jobs that the consumer cannot take for this long go back, for other workers
@@ -54,6 +58,12 @@ def seconds_to_eta(message: Json) -> float:
     return 0
 
 
+@functools.cache
+def _consumer_name(label: str | None, pid: int) -> str:
+    """All channels of a process die together, and its tasks outlast a reconnect."""
+    return new_name(label)
+
+
 class Leases:
     """The jobs that a channel holds of one queue. The name of a job is its delivery tag.
 
@@ -61,13 +71,14 @@ class Leases:
     together, where each `Job` would take a thread and a request of its own.
     """
 
-    def __init__(self, db: Client, name: str, seconds: float) -> None:
+    def __init__(self, db: Client, name: str, seconds: float, consumer: str | None) -> None:
         self.queue, self.session = db.queue(name), db._inner._session
-        self._db, self._seconds = db, seconds
+        self._db, self._seconds, self._consumer = db, seconds, consumer
         self._held: dict[str, str] = {}  # the id of each job's lease, or "" if that is lost
         self._etas: dict[str, float] = {}  # by the id of a lease
         self._not_before: dict[str, float] = {}  # when each long lease needs its next renewal
-        self._retried: dict[str, bool] = {}  # whether each is a suspect
+        self._has_max_leased, self._settings_due = False, 0.0
+        self._suspect = "", ""  # the job and the task of the last one that we have kept
         self._handed_over: set[str] = set()
         self._done: set[str] = set()
         self._removed: dict[str, float] = {}  # done without a lease, and skipped until this time
@@ -76,10 +87,16 @@ class Leases:
         self._pid, self._keeper = os.getpid(), self.session.runtime.spawn(self._keep())
         atexit.register(self.close)
 
-    def pop(self, session: Session, count: int, wait: float = 0) -> list[Json]:
-        """Skips a job that we hold already, whose lease has ended during an outage."""
-        messages, deferred = [], []
-        for item in run(self.queue._inner._pop_items(session, self._seconds, count, wait))[0]:
+    def pop(self, session: Session, count: int, wait: float = 0) -> list[Json] | None:
+        """None if no job came. Skips one that we hold already, whose lease has ended in an outage.
+
+        A task waits for its ETA in the queue if it would keep others from running: as a suspect, or
+        by taking a place of `max_leased`.
+        """
+        name = _consumer_name(self._consumer, os.getpid())
+        items, _ = run(self.queue._inner._pop_items(session, self._seconds, count, wait, name))
+        messages, by_delay = [], collections.defaultdict[int, list[str]](list)
+        for item in items:
             is_new, self._held[item["job"]] = item["job"] not in self._held, item["id"]
             message: Json = _parse(decode(item)) | {"leases": self}
             message["properties"]["delivery_tag"] = item["job"]
@@ -89,29 +106,35 @@ class Leases:
                 self._etas[item["id"]] = now() + left
             if "expires" in message and message["expires"] < time.time():
                 self.ack(item["job"])
-            elif is_new and left <= self._seconds and not self._admit(session, item):
-                deferred.append(item["job"])
+            elif is_new and left >= 1 and (item.get("suspect") or self._is_limited(session)):
+                by_delay[min(int(left), LONGEST_DELAY)].append(item["job"])
+            elif is_new and item.get("suspect") and self._has_untried_suspect():
+                by_delay[math.ceil(self._seconds / 10)].append(item["job"])
             elif is_new:
                 messages.append(message)
-        if deferred:
-            self.nack(deferred, counts=False, delay=self._seconds / 10)
-        return messages
+                if item.get("suspect"):
+                    self._suspect = item["job"], (message.get("headers") or {}).get("id", "")
+        for delay, jobs in by_delay.items():
+            self.nack(jobs, counts=False, delay=delay)
+        return messages if items else None
 
-    def _admit(self, session: Session, item: Json) -> bool:
-        """Keeps a suspect apart from other jobs that have failed repeatedly.
+    def _has_untried_suspect(self) -> bool:
+        """The cluster trusts a suspect after one lease, but ours may have spent that prefetched."""
+        from celery.worker.state import requests  # producers need not load the worker
 
-        Otherwise a task that kills its worker would take them to the dead-letter queue.
-        """
-        if item["attempt"] < SUSPECT_FROM:
-            return True
-        others = [job for job in self._retried if job in self._held and job != item["job"]]
-        self._retried = {job: self._retried[job] for job in others}
-        if any(self._retried.values()):
+        job, task = self._suspect
+        if job not in self._held or not (request := requests.get(task)):
             return False
-        if (is_suspect := run(self.queue._inner._is_suspect(session, item))) and others:
-            return False
-        self._retried[item["job"]] = is_suspect
-        return True
+        return not request.time_start or time.time() < request.time_start + self._seconds
+
+    def _is_limited(self, session: Session) -> bool:
+        if now() >= self._settings_due:
+            brief = session.with_timeout(min(self._seconds / 3, session.timeout))
+            with contextlib.suppress(errors.Error):  # the last known setting stays
+                settings = run(read_settings(brief, self.queue.name))
+                self._has_max_leased = bool(settings.get("max_leased"))
+            self._settings_due = now() + SETTINGS_AGE
+        return self._has_max_leased
 
     def hand_over(self, job: str) -> None:
         """The pool will remove this job. From now on, `ack` only ends its renewals."""
@@ -136,20 +159,24 @@ class Leases:
     def requeue(self, job: str) -> None:
         """Replaces the job by one at the end of the queue, where it cannot block the others.
 
-        With `max_attempts` it keeps its place instead, because a new job has no attempts.
+        With `max_attempts` it keeps its place instead, because a new job has no attempts. So does
+        a job with an order key, and a delay lets other keys pass.
         """
+        how: Json = {}
         try:
             if (id := self._held.get(job)) and (item := self.queue.item(job)):
                 name, message = self.queue.name, _parse(item.value or "")
                 settings = next(self._db.queues(name), None)
-                if "headers" in message and settings and not settings.max_attempts:
+                if item.order_key:
+                    how["delay"] = round(backoff(item.attempts, first=0.1, longest=5), 3)
+                elif "headers" in message and settings and not settings.max_attempts:
                     tx = self._db.tx().call("/queue/ack", {"key": name, "id": id})
                     tx.push(name, dumps(message | {"requeued": True}), priority=item.priority)
                     tx.commit()
                     self._held.pop(job, None)
         except errors.Error as error:
             log.warning("a requeued message may keep its place in the queue: %r", error)
-        self.nack([job], error="requeued by its consumer")
+        self.nack([job], error="requeued by its consumer", **how)
 
     def close(self) -> None:
         """Sends the last acks, and gives all other jobs back."""
@@ -296,7 +323,7 @@ class Jobs(Source):
         super().__init__(wake)
 
     def _fetch(self, count: int) -> list[Json]:
-        return self.leases.pop(self._session, count, aligned_wait(_WAIT))
+        return self.leases.pop(self._session, count, aligned_wait(_WAIT)) or []
 
     def _give_back(self) -> None:
         jobs = [message["properties"]["delivery_tag"] for message in iter(self.take, None)]

@@ -17,6 +17,7 @@ from kombu.utils.json import dumps, loads
 from .. import errors
 from .._adapters.common import FULL
 from .._background import OUTAGE
+from .._jobs.consumer import check_label
 from .._jobs.queue import DEFAULT_LEASE
 from .._net.request import read_request
 from .._net.runtime import now
@@ -26,12 +27,12 @@ from .._values import Json, seconds
 from ._clients import cluster_of, outbox, take_over_urls
 from ._fragments import publish_any_size
 from ._lists import Lists
+from ._order import order_key_for
 from ._retries import in_worker, refusals_as_outages, retry_while_full
-from ._sources import LONGEST_LEASE, Broadcasts, Jobs, Leases, Source, seconds_to_eta
+from ._sources import LONGEST_DELAY, LONGEST_LEASE, Broadcasts, Jobs, Leases, Source, seconds_to_eta
 
 _MAX_PER_POP = 100
-_LONGEST_DELAY = 30 * 24 * 3600
-_OPTIONS = {"lease", "eta_horizon", *virtual.Channel.from_transport_options}
+_OPTIONS = {"lease", "eta_horizon", "consumer", *virtual.Channel.from_transport_options}
 _OPTIONS |= {"max_retries", "retry_errors", "connect_retries_timeout", "errback", "callback"}
 _OPTIONS |= {"interval_start", "interval_step", "interval_max"}  # kombu reads these itself
 _REPLIES = re.compile(r"reply\..+\.pidbox")  # the exchange for answers to `inspect` and `control`
@@ -195,10 +196,11 @@ class Channel(virtual.Channel):
     def _put(self, queue: str, message: Json, **options: Any) -> None:
         how: Json = {"priority": -self._get_message_priority(message)}  # 0 is first, as on Redis
         how["follow_up"] = in_worker()
+        how["order_key"] = order_key_for(message, self._db._inner._session)
         if task := message["headers"].get("task"):
             message = {"task": task} | message  # the console shows the beginning of a job
             if (delay := int(seconds_to_eta(message) - self.connection.eta_horizon)) > 0:
-                how["delay"] = min(delay, _LONGEST_DELAY)  # the worker waits for the rest
+                how["delay"] = min(delay, LONGEST_DELAY)  # the worker waits for the rest
         elif expiration := message["properties"].get("expiration"):  # Celery expires tasks itself
             message = message | {"expires": time.time() + int(expiration) / 1000}
         if (chord := outbox.get()) and chord[0].place == self.connection.cluster.place:
@@ -208,6 +210,8 @@ class Channel(virtual.Channel):
 
     @refusals_as_outages()
     def _put_fanout(self, exchange: str, message: Json, routing_key: str, **options: Any) -> None:
+        if message["properties"].get("order_key") is not None:
+            warnings.warn("order_key has no effect on a broadcast", stacklevel=1)
         topic = self._key("fanout", exchange, routing_key or "")
         publish = functools.partial(self._db.publish, follow_up=in_worker())
         if "task" in message["headers"]:
@@ -221,13 +225,14 @@ class Channel(virtual.Channel):
         if queue not in self._leases:
             for name in self._ignored.get(queue, ()):  # a queue of broadcasts needs no limit
                 warnings.warn(f"{name} of a queue has no effect on INSI", stacklevel=1)
-            self._leases[queue] = Leases(self._db, self._prefix + queue, self.connection.lease)
+            how = self.connection.lease, self.connection.consumer_label
+            self._leases[queue] = Leases(self._db, self._prefix + queue, *how)
         return self._leases[queue]
 
     def basic_get(self, queue: str, no_ack: bool = False, **options: Any) -> Any:
         leases = self._leases_of(queue)
         while not (found := leases.pop(leases.session, 1)):
-            if not self._queue(queue).length().ready:
+            if found is None:
                 return None
         message = self.Message(found[0], channel=self)
         if no_ack:
@@ -319,6 +324,7 @@ class Transport(virtual.Transport):
         self.eta_horizon = seconds(options.get("eta_horizon", 3600))
         if not 1 <= self.lease <= LONGEST_LEASE or self.eta_horizon < 0:
             raise ValueError("lease must be a second to a day, and eta_horizon at least 0")
+        self.consumer_label = check_label(options.get("consumer"))
         if client.ssl:
             raise ValueError("broker_use_ssl is not supported; use insis://, and the option ca")
         self.cluster = cluster_of(location, options, _OPTIONS)
