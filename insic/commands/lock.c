@@ -177,7 +177,8 @@ static int lock_acquire(struct lock *lock, uint64_t wait_ms)
         if (error == 0 && lease_is_fresh(&lock->lease))
             return 0;
         const char *owner = json_string_value(json_object_get(refusal, "owner"));
-        bool may_hold = error != E_CONFLICT || (owner && strcmp(owner, lock->owner) == 0);
+        /* A conflict has no owner if a late copy of the request has taken its place. */
+        bool may_hold = error != E_CONFLICT || !owner || strcmp(owner, lock->owner) == 0;
         bool is_reachable = !may_hold || lock_release_lost(lock);
         /* insic itself ends a long or abandoned wait, so one more request has to decide. */
         bool was_ended = left_ms > LOCK_WAIT_MAX_MS ||

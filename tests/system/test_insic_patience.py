@@ -113,6 +113,21 @@ def test_a_long_wait_is_repeated_while_the_request_before_is_open(insic):
     assert server.asked[0].json["wait"] == 60 and server.asked[0].headers["idempotency-key"]
 
 
+def test_the_grant_of_a_late_copy_that_replaces_a_wait_is_released(insic):
+    def respond(asked):
+        if len(server.asked) == 1:
+            return REPLACED
+        if asked.path.endswith("/lock/get"):
+            return answer(holders=[{"owner": server.asked[0].json["owner"], "fence": 5}])
+        return DONE
+
+    with FakeServer(respond=respond, level=2) as server:
+        run = insic.at(server, "lock", "l", "--wait", "1h", "--", "true")
+    assert run.status == 0
+    assert paths(server)[:4] == ["/lock/acquire", "/lock/get", "/lock/release", "/lock/acquire"]
+    assert server.asked[2].json["fence"] == 5
+
+
 def conflicts(root):
     lines = root.get_path("/metrics").body.decode().splitlines()
     return sum(
