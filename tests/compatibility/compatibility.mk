@@ -82,4 +82,4 @@ bench-faults-released: all releases $(FAULT_PROGRAMS) $(RELEASED)/Makefile
 	$(call go_build,$(RELEASED)/tests/clients/drivers/go,driver-go)
 	$(Q)$(CHOSEN_PROGRAMS) INSI_TEST_CLIENTS=$(CLIENTS_BIN) PYTHONPATH=$(RELEASED)/clients/python/src \
 	    INSI_TEST_INSIC=$(abspath $(lastword $(RELEASE_BUILDS)))/bin/insic \
-	    INSI_TEST_NO_DEADLINES=go INSI_TEST_NO_ADAPTERS=js $(MEASURE_FAULTS) || [ $$? = 1 ]
+	    INSI_TEST_NO_ADAPTERS=js $(MEASURE_FAULTS) || [ $$? = 1 ]

@@ -17,9 +17,8 @@ from harness.wait import Timeout, until
 from . import faults, programs
 
 LIBRARIES = NAMES + ["gevent"] * ("python" in NAMES)
-# Nothing interrupts a thread. The drivers of older releases may lack deadlines, and adapters.
-WITHOUT_DEADLINES = ["python", *os.environ.get("INSI_TEST_NO_DEADLINES", "").split()]
-LEFT_OUT = os.environ.get("INSI_TEST_NO_ADAPTERS", "").split()
+WITHOUT_DEADLINES = ["python"]  # nothing interrupts a thread
+LEFT_OUT = os.environ.get("INSI_TEST_NO_ADAPTERS", "").split()  # the languages of adapters
 RECOVERY_SECONDS = 20  # a program that has not continued by then is stuck
 SLACK_SECONDS = 2.5  # beyond a goal, for a busy machine
 
