@@ -7,7 +7,7 @@ from contextlib import ExitStack, closing
 import pytest
 import yaml
 
-from harness import binaries
+from harness import binaries, metrics
 from harness.client import expect
 from harness.quotas import fill_queue, shown
 from harness.subscriber import Refused, Subscriber
@@ -89,6 +89,18 @@ def test_with_the_templates_limits_a_flood_refuses_nobody_else(make_cluster):
         expect(quiet.push("q", "x" * 200_000), 200)
         expect(quiet.cache_set("session", "x" * 200_000), 200)
         stack.enter_context(Subscriber(node, quiet.token, "t"))
+
+
+def test_metrics_show_the_name_and_the_use_of_a_scope_without_limits(cluster, node):
+    name = 'the "shop"\n'
+    with closing(cluster.tenant(name)) as client, closing(node.root()) as root:
+        expect(client.set("a", "1"), 200)
+        scope = shown(client)["scope"]
+        expect(root.create_key("later", scope=scope), 200)
+        seen = metrics.read(root)
+        assert seen.samples["insi_scope_info"] == [({"scope": scope, "name": name}, 1)]
+        used = seen.get("scope_used_bytes", scope=scope, limit="value_bytes")
+        assert used == shown(client)["use"]["value_bytes"] > 0
 
 
 def test_the_root_token_is_also_accepted_without_base64(shared, root):

@@ -514,4 +514,11 @@ def test_metrics_show_a_bounded_number_of_queues(cluster, node, insic):
     names = [labels["queue"] for labels, _ in seen.samples["insi_queue_paused"]]
     assert len(names) == 1000 and "49" in names and "50" not in names
     assert seen.get("queues_omitted") == 2 + 21 * 51 - 1000
+
+    with closing(cluster.tenant("troubled")) as client:
+        transact(client, [{"call": "/queue/new", "key": f"{it:03}"} for it in range(200)])
+        expect(client.queue_new("q", lease=LONG, max_attempts=1, dead="r"), 200)
+        kill(client, "x")
+        scope = client.get_path("/limits").json["scope"]
+    assert metrics.read(root).get("queue_dead_letters", scope=scope, queue="q") == 1
     root.close()

@@ -8,57 +8,17 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/decimal.h"
 #include "base/error.h"
 #include "base/memory.h"
 #include "base/version.h"
 #include "procs/gateway/api/handlers.h"
-#include "procs/gateway/api/queues.h"
+#include "procs/gateway/api/metrics_tenants.h"
+#include "procs/gateway/api/metrics_text.h"
 #include "procs/gateway/request/write.h"
 #include "shm/metrics.h"
 
-#define METRICS_QUOTAS_READ 20000 /* scopes of a map, with or without limits */
-#define METRICS_QUEUES 1000
-#define METRICS_QUEUES_OF_SCOPE 50
-#define METRICS_LEASES_OF_QUEUE 1000 /* leases that a scrape reads to find the oldest */
-#define METRICS_LEASES 20000         /* in all; the remaining queues then share as many again */
 #define METRICS_TEXT_TYPE "text/plain; version=0.0.4; charset=utf-8"
-#define METRICS_LABELS_BYTES 192
 #define METRICS_WORDS (METRICS_BUCKETS + 1) /* words per histogram */
-
-/* ---- Prometheus' text format, version 0.0.4 ---- */
-
-/* A family is a metric with all its lines. labels: "" or `worker="storage"`, without the braces.
- * The answer's buffer is large enough for all metrics, so no function returns an error. */
-
-/* name: without "insi_". type: "counter", "gauge" or "histogram". */
-static void metrics_text_family(struct buf *out, const char *name, const char *type,
-                                const char *help)
-{
-    CHECK(buf_printf(out, "# HELP insi_%s %s\n# TYPE insi_%s %s\n", name, help, name, type) == 0);
-}
-
-/* There may be thousands of lines, so this does without printf. */
-static void metrics_text_line(struct buf *out, const char *name, const char *labels, uint64_t value)
-{
-    char text[DECIMAL_BYTES];
-    const struct slice digits = decimal_format(value, text);
-    uint8_t *line =
-        buf_reserve(out, strlen(name) + strlen(labels) + sizeof("insi_{} \n") + digits.len);
-    CHECK(line != NULL);
-    char *at = stpcpy(stpcpy((char *)line, "insi_"), name);
-    if (*labels)
-        at = stpcpy(stpcpy(stpcpy(at, "{"), labels), "}");
-    at = stpcpy(mempcpy(stpcpy(at, " "), digits.data, digits.len), "\n");
-    out->len += (size_t)(at - (char *)line);
-}
-
-/* A family of one line without labels. */
-static void metrics_text_gauge(struct buf *out, const char *name, const char *help, uint64_t value)
-{
-    metrics_text_family(out, name, "gauge", help);
-    metrics_text_line(out, name, "", value);
-}
 
 /* ---- histograms ---- */
 
@@ -265,54 +225,6 @@ static void metrics_print_requests(struct buf *out, const struct metrics_page *p
     metrics_print_duration(out, page, routes, METRICS_NO_ROUTE);
 }
 
-/* ---- scopes ---- */
-
-static const char *metrics_scope_name(char hex[2 * SCOPE_BYTES + 1], const void *id,
-                                      const struct auth *auth)
-{
-    hash_hex(id, SCOPE_BYTES, hex);
-    return memcmp(id, auth->root_scope.id, SCOPE_BYTES) == 0 ? "root" : hex;
-}
-
-static void metrics_scope_label(char out[METRICS_LABELS_BYTES], const struct metrics_page *page,
-                                const struct auth *auth, unsigned slot)
-{
-    char hex[2 * SCOPE_BYTES + 1];
-    const uint64_t words[] = {metric_get(&page->scope_ids[slot].first),
-                              metric_get(&page->scope_ids[slot].second)};
-    snprintf(out, METRICS_LABELS_BYTES, "scope=\"%s\"",
-             slot == METRICS_SCOPE_SLOTS - 1 ? "other" : metrics_scope_name(hex, words, auth));
-}
-
-static void metrics_print_scopes(struct buf *out, const struct metrics_page *page,
-                                 const struct auth *auth)
-{
-    static const struct {
-        const char *name, *help;
-        size_t offset;
-    } rows[] = {
-        {"scope_requests_total", "Requests by scope of the token.",
-         offsetof(struct metrics_scope, requests)},
-        {"scope_request_bytes_total", "Bytes of request bodies by scope.",
-         offsetof(struct metrics_scope, request_bytes)},
-        {"scope_response_bytes_total", "Bytes of response bodies by scope.",
-         offsetof(struct metrics_scope, response_bytes)},
-    };
-    char labels[METRICS_LABELS_BYTES];
-    for (unsigned i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        metrics_text_family(out, rows[i].name, "counter", rows[i].help);
-        for (unsigned slot = 0; slot < METRICS_SCOPE_SLOTS; slot++) {
-            uint64_t value;
-            if (slot < METRICS_SCOPE_SLOTS - 1 && metric_get(&page->scope_ids[slot].second) == 0)
-                continue;
-            metrics_sum_gateways(
-                page, offsetof(struct metrics_gateway, scopes[slot]) + rows[i].offset, 1, &value);
-            metrics_scope_label(labels, page, auth, slot);
-            metrics_text_line(out, rows[i].name, labels, value);
-        }
-    }
-}
-
 /* ---- stored items ---- */
 
 /* All sizes are read in bounded time: LMDB counts the entries of each database, and file systems
@@ -361,226 +273,6 @@ static int metrics_print_items(struct map *map, MDB_txn *txn, void *arg)
         metrics_text_line(scan->out, "stored_items", labels, stat.ms_entries);
     }
     return 0;
-}
-
-/* ---- scopes with limits ---- */
-
-struct metrics_quotas {
-    struct buf *out;
-    const char *name;
-    bool shows_use;
-    enum map_kind map_kind;
-    unsigned read, shown; /* scopes of this map */
-};
-
-static bool metrics_print_quota(const struct scope *scope, const struct quota *quota, void *arg)
-{
-    static const enum map_kind homes[] = {[QUOTA_VALUES] = MAP_VALUES,
-                                          [QUOTA_CACHE] = MAP_VOLATILE,
-                                          [QUOTA_QUEUES] = MAP_VOLATILE,
-                                          [QUOTA_BLOBS] = MAP_VALUES,
-                                          [QUOTA_EVENTS] = MAP_EVENTS};
-    struct metrics_quotas *walk = arg;
-    const size_t before = walk->out->len;
-    for (enum quota_kind kind = 0; kind <= QUOTA_EVENTS; kind++) {
-        char hex[2 * SCOPE_BYTES + 1], labels[METRICS_LABELS_BYTES];
-        if (homes[kind] != walk->map_kind || quota->limit[kind] == QUOTA_NONE)
-            continue;
-        hash_hex(scope->id, SCOPE_BYTES, hex);
-        snprintf(labels, sizeof(labels), "scope=\"%s\",limit=\"%s\"", hex, quota_name(kind));
-        metrics_text_line(walk->out, walk->name, labels,
-                          walk->shows_use ? quota->used[kind] : quota->limit[kind]);
-    }
-    walk->shown += walk->out->len > before;
-    return ++walk->read < METRICS_QUOTAS_READ && walk->shown < METRICS_SCOPES;
-}
-
-static int metrics_scan_quotas(struct map *map, MDB_txn *txn, void *arg)
-{
-    struct metrics_quotas *walk = arg;
-    walk->map_kind = map_kind(map);
-    return quota_scan(map, txn, metrics_print_quota, walk);
-}
-
-static void metrics_print_quotas(struct buf *out, const struct request_shared *shared,
-                                 bool shows_use)
-{
-    const char *name = shows_use ? "scope_used_bytes" : "scope_limit_bytes";
-    metrics_text_family(out, name, "gauge",
-                        shows_use ? "How much of a limit a scope uses." : "A limit of a scope.");
-    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
-        struct metrics_quotas walk = {.out = out, .name = name, .shows_use = shows_use};
-        (void)read_now(request_reads(shared, worker), READ_STALE, 0, metrics_scan_quotas, &walk);
-    }
-}
-
-/* ---- queues ---- */
-
-/* The lines of a family must be adjacent. So one walk fills a buffer for each family. */
-enum metrics_queue_family {
-    METRICS_QUEUE_ITEMS,
-    METRICS_QUEUE_OLDEST,
-    METRICS_QUEUE_OLDEST_BLOCKED,
-    METRICS_QUEUE_HELD,
-    METRICS_QUEUE_PAUSED,
-    METRICS_QUEUE_DEAD,
-    METRICS_QUEUE_FAMILIES
-};
-
-static const struct {
-    const char *name, *help;
-} metrics_queue_families[] = {
-    [METRICS_QUEUE_ITEMS] = {"queue_items", "Items of a queue by state."},
-    [METRICS_QUEUE_OLDEST] = {"queue_oldest_seconds",
-                              "How long the first ready item of any priority has been ready."},
-    [METRICS_QUEUE_OLDEST_BLOCKED] = {"queue_oldest_blocked_seconds",
-                                      "How long the first blocked item has been blocked."},
-    [METRICS_QUEUE_HELD] = {"queue_held_seconds",
-                            "The longest time for which a consumer has held a lease."},
-    [METRICS_QUEUE_PAUSED] = {"queue_paused", "1 if the queue is paused."},
-    [METRICS_QUEUE_DEAD] = {"queue_dead_letters", "Ready items in the dead queue of a queue."},
-};
-
-struct metrics_queues {
-    const struct request_shared *shared;
-    struct buf *out;
-    struct buf lines[METRICS_QUEUE_FAMILIES];
-    struct map *map;
-    MDB_txn *txn;
-    struct scope scope;
-    unsigned shown, shown_of_scope;
-    unsigned leases_read, leases_end;
-    uint64_t since_ms; /* the earliest beginning of a lease of the current queue */
-    int error;
-};
-
-/* Appends `,name="value"` with the format's three escapes, and returns where its NUL is. */
-static char *metrics_add_label(char *at, const char *name, struct slice value)
-{
-    const char *text = value.data;
-    at = stpcpy(stpcpy(stpcpy(at, ","), name), "=\"");
-    for (size_t i = 0; i < value.len; i++) {
-        if (text[i] == '\\' || text[i] == '"' || text[i] == '\n')
-            *at++ = '\\';
-        *at++ = (char)(text[i] == '\n' ? 'n' : text[i]);
-    }
-    return stpcpy(at, "\"");
-}
-
-static void metrics_queue_line(struct metrics_queues *walk, enum metrics_queue_family family,
-                               const char *labels, uint64_t value)
-{
-    metrics_text_line(&walk->lines[family], metrics_queue_families[family].name, labels, value);
-}
-
-static void metrics_queue_seconds(struct metrics_queues *walk, enum metrics_queue_family family,
-                                  const char *labels, uint64_t ms)
-{
-    CHECK(buf_printf(&walk->lines[family], "insi_%s{%s} %.15g\n",
-                     metrics_queue_families[family].name, labels,
-                     (double)(ms * NS_PER_MS) / NS_PER_S) == 0);
-}
-
-static bool metrics_note_lease(const struct queue_job *job, void *arg)
-{
-    struct metrics_queues *walk = arg;
-    if (job->since_ms != 0 && job->since_ms < walk->since_ms)
-        walk->since_ms = job->since_ms;
-    return ++walk->leases_read < walk->leases_end;
-}
-
-/* An index by the beginnings of leases would cost each pop and ack a write. So this reads the
- * leases that end first. Those that it leaves out have just begun, or were just extended. */
-static int metrics_print_held(struct metrics_queues *walk, const struct queue_view *queue,
-                              const char *labels)
-{
-    const uint64_t now_ms = board_cluster_time_ms(walk->shared->board);
-    struct queue_place place = {0};
-    bool has_more;
-    walk->since_ms = now_ms;
-    walk->leases_end =
-        walk->leases_read + (walk->leases_read < METRICS_LEASES ? METRICS_LEASES_OF_QUEUE
-                                                                : METRICS_LEASES / METRICS_QUEUES);
-    int error = queue_scan_items(walk->map, walk->txn, queue, QUEUE_LEASED, &place,
-                                 metrics_note_lease, walk, &has_more);
-    if (error == 0)
-        metrics_queue_seconds(walk, METRICS_QUEUE_HELD, labels, now_ms - walk->since_ms);
-    return error;
-}
-
-static bool metrics_print_queue(struct slice key, const struct queue_view *queue, void *arg)
-{
-    struct metrics_queues *walk = arg;
-    char hex[2 * SCOPE_BYTES + 1], labels[METRICS_LABELS_BYTES + 4 * LIMIT_KEY_BYTES];
-    struct queues_state state;
-    uint64_t dead_letters = 0;
-    walk->error = queues_measure(walk->shared->board, walk->map, walk->txn, queue, &state);
-    if (walk->error == 0 && queue->dead_len > 0)
-        walk->error = queues_count_dead(walk->map, walk->txn, &walk->scope, queue, &dead_letters);
-    if (walk->error != 0)
-        return false;
-
-    const char *scope = metrics_scope_name(hex, walk->scope.id, &walk->shared->auth);
-    char *end = stpcpy(stpcpy(stpcpy(labels, "scope=\""), scope), "\"");
-    end = metrics_add_label(end, "queue", key);
-    if (state.knows_oldest)
-        metrics_queue_seconds(walk, METRICS_QUEUE_OLDEST, labels, state.oldest_ms);
-    if (state.knows_oldest_blocked)
-        metrics_queue_seconds(walk, METRICS_QUEUE_OLDEST_BLOCKED, labels, state.oldest_blocked_ms);
-    if (state.knows_oldest && board_level(walk->shared->board) >= LEASES_HELD_LEVEL)
-        walk->error = metrics_print_held(walk, queue, labels);
-    metrics_queue_line(walk, METRICS_QUEUE_PAUSED, labels, state.is_paused);
-    metrics_add_label(end, "state", slice_text("ready"));
-    metrics_queue_line(walk, METRICS_QUEUE_ITEMS, labels, state.ready);
-    metrics_add_label(end, "state", slice_text("leased"));
-    metrics_queue_line(walk, METRICS_QUEUE_ITEMS, labels, state.leased);
-    metrics_add_label(end, "state", slice_text("delayed"));
-    metrics_queue_line(walk, METRICS_QUEUE_ITEMS, labels, state.delayed);
-    metrics_add_label(end, "state", slice_text("blocked"));
-    metrics_queue_line(walk, METRICS_QUEUE_ITEMS, labels, state.blocked);
-    if (queue->dead_len > 0) {
-        metrics_add_label(end, "dead", slice_of(queue->dead, queue->dead_len));
-        metrics_queue_line(walk, METRICS_QUEUE_DEAD, labels, dead_letters);
-    }
-    return walk->error == 0 && ++walk->shown < METRICS_QUEUES &&
-           ++walk->shown_of_scope < METRICS_QUEUES_OF_SCOPE;
-}
-
-/* It seeks past the other queues of a scope, and visits only scopes that have one. So its cost
- * depends only on the queues that it shows. */
-static int metrics_scan_queues(struct map *map, MDB_txn *txn, void *arg)
-{
-    struct metrics_queues *walk = arg;
-    const MDB_dbi queues = map_database(map, MAP_QUEUES);
-    const struct slice none = slice_of("", 0);
-    MDB_stat stat;
-    walk->map = map;
-    walk->txn = txn;
-    int error = key_next_scope(txn, queues, NULL, &walk->scope);
-    while (error == 0 && walk->error == 0 && walk->shown < METRICS_QUEUES) {
-        walk->shown_of_scope = 0;
-        error = queue_scan(txn, queues, &walk->scope, none, none, metrics_print_queue, walk);
-        if (error == 0)
-            error = key_next_scope(txn, queues, &walk->scope, &walk->scope);
-    }
-    if (mdb_stat(txn, queues, &stat) == 0)
-        metrics_text_gauge(walk->out, "queues_omitted", "Queues that have no lines of their own.",
-                           stat.ms_entries - walk->shown);
-    return error == E_NOT_FOUND ? 0 : error;
-}
-
-static void metrics_print_queues(struct buf *out, const struct request_shared *shared)
-{
-    struct metrics_queues walk = {.shared = shared, .out = out};
-    for (unsigned i = 0; i < METRICS_QUEUE_FAMILIES; i++)
-        buf_init(&walk.lines[i], out->max);
-    (void)read_now(request_reads(shared, PROC_CACHEQ), READ_STALE, 0, metrics_scan_queues, &walk);
-    for (unsigned i = 0; i < METRICS_QUEUE_FAMILIES; i++) {
-        metrics_text_family(out, metrics_queue_families[i].name, "gauge",
-                            metrics_queue_families[i].help);
-        CHECK(buf_append(out, walk.lines[i].data, walk.lines[i].len) == 0);
-        buf_fini(&walk.lines[i]);
-    }
 }
 
 /* ---- sizes ---- */
@@ -647,8 +339,6 @@ static void metrics_print_data(struct buf *out, const struct request_shared *sha
     struct stat backup;
     metrics_print_maps(out, paths, shared->board);
     metrics_print_space(out, paths);
-    metrics_print_quotas(out, shared, false);
-    metrics_print_quotas(out, shared, true);
     metrics_print_memory(out, metrics_page());
     metrics_text_gauge(out, "cache_limit_bytes",
                        "What cache and queues may take: cache.maxBytes, or less if a member has "
@@ -759,10 +449,9 @@ void call_metrics(struct request *request)
     metrics_print_peers(out, page);
     metrics_text_list(out, page);
     metrics_print_data(out, shared);
-    metrics_print_queues(out, shared);
     metrics_print_refusals(out, page);
     metrics_print_requests(out, page, shared->routes);
-    metrics_print_scopes(out, page, &shared->auth);
+    metrics_tenants_print(out, shared);
     response_ok(request);
     request->reply.type = METRICS_TEXT_TYPE;
 }
