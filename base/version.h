@@ -56,6 +56,7 @@
 
 /* Release 0.8.0 */
 #define LOCKS_GRANTS_LEVEL 7  /* a holder with an idempotency key counts its grants */
+#define NEW_LIMITS_LEVEL 7    /* /admin/api/create knows "limits" */
 #define SIGNED_TOKENS_LEVEL 7 /* every gateway accepts short-lived tokens */
 #define TOPIC_LISTS_LEVEL 7   /* every gateway accepts several topics in one subscription */
 #define PEER_CONFLICT_LEVEL 7 /* a follower tells the leader of a conflict before it halts */

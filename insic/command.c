@@ -315,8 +315,8 @@ const struct insic_command command_table[] = {
      "send an event to the subscribers of a topic\n"
      "The data is a string, or any JSON value with --json.\n" FOLLOW_UP_HELP,
      .run = command_publish, .more_flags = "[--follow-up]", .conditions = IF_LOCK},
-    {"subscribe", "<topic> [--after N]", TOKEN,
-     "print the events of a topic as they arrive\n"
+    {"subscribe", "<topic>... [--after N]", TOKEN,
+     "print the events of up to 16 topics as they arrive\n"
      "'news/*' stands for all topics with that prefix. --after N: begin with the retained events\n"
      "after index N. insic reconnects if the connection is lost, and runs until Ctrl-C.",
      .run = command_subscribe},
@@ -353,15 +353,17 @@ const struct insic_command command_table[] = {
      "create an API key\n"
      "The key is shown only once, because the server stores only its hash. It gets a key space\n"
      "of its own. --scope: it shares that of this id or scope instead. --rights: only these of\n"
-     "read,write,publish,subscribe. --prefix: only keys and topics that begin with this.",
-     .run = command_api_add},
+     "read,write,publish,subscribe. --prefix: only keys and topics that begin with this.\n"
+     "--limit cache_bytes=16MiB: a limit of the new scope, as with 'api limit'.",
+     .run = command_api_add, .more_flags = "[--limit NAME=N]..."},
     {"api revoke", "<key>", ADMIN,
      "end an API key and keep its data\n<key> is the key itself or its id.",
      .run = command_api_revoke},
-    {"api delete", "<key> [--data]", ADMIN,
+    {"api delete", "<key> [--data] [--yes]", ADMIN,
      "delete an API key and all its data\n"
      "<key> is the key itself, its id, or a scope. The key stops working at once on every node.\n"
-     "--data: also if other keys use the data. They end, too.",
+     "--data: also if other keys use the data. They end, too.\n"
+     "--yes: do not ask on a terminal.",
      .run = command_api_delete},
     {"api list", "", ADMIN, "list all API keys, and scopes without keys", .run = command_api_list},
     {"api verify", "<key>", COMMAND_NEEDS_NONE, "check whether an API key works",
@@ -376,6 +378,11 @@ const struct insic_command command_table[] = {
      "show the limits of the token's scope, and its use\n"
      "With the root token, [scope] names another one, by its id or that of one of its keys.",
      .run = command_limits},
+    {"token", "<lifetime> [--rights read] [--prefix a/] [--topic T]...", TOKEN,
+     "print a short-lived token that is narrower than your API key\n"
+     "<lifetime> is a duration from 1s to 24h. --rights and --prefix are as for 'api add'.\n"
+     "--topic: the token can only subscribe, and only to these topics or prefixes with '*'.",
+     .run = command_token},
     {"alias add", "", TOKEN,
      "create and print an alias of your API key\nIt can do the same as your key, and ends with it.",
      .run = command_alias_add},

@@ -103,6 +103,9 @@ int command_take_hold(const struct arguments *arguments, uint64_t *out_ms);
 int command_add_follow_up(struct client *client, const struct arguments *arguments,
                           struct call *call);
 
+/* Adds each "--limit name=number" to the member "limits" of a body. E_USAGE. */
+int command_add_limits(const struct arguments *arguments, json_t *body);
+
 /* The body of the call that lets this node join. */
 json_t *command_join_body(const struct config_node *node);
 
@@ -179,6 +182,7 @@ int command_ready(struct client *client, struct arguments *arguments);
 int command_api_add(struct client *client, struct arguments *arguments);
 int command_api_revoke(struct client *client, struct arguments *arguments);
 int command_api_delete(struct client *client, struct arguments *arguments);
+int command_token(struct client *client, struct arguments *arguments);
 int command_alias_add(struct client *client, struct arguments *arguments);
 int command_alias_list(struct client *client, struct arguments *arguments);
 int command_api_list(struct client *client, struct arguments *arguments);

@@ -12,7 +12,7 @@
 #include "insic/url.h"
 #include "insic/value.h"
 
-#define SUBSCRIPTION_QUERY_BYTES_MAX (1u << 20)
+#define SUBSCRIPTION_QUERY_BYTES_MAX (8u << 20) /* 16 of the longest arguments, with escapes */
 
 struct subscription {
     struct following following; /* its position may be ahead of `printed` */
@@ -141,7 +141,8 @@ static void subscription_on_return(void *arg)
         print_error("Gap", "events may be missing from the time without a connection");
 }
 
-int subscription_follow(struct client *client, const char *topic, const struct position *after)
+int subscription_follow(struct client *client, const char *const *topics, unsigned count,
+                        const struct position *after)
 {
     struct subscription subscription = {.following = {.client = client,
                                                       .path = CLIENT_API "/events/stream",
@@ -150,7 +151,8 @@ int subscription_follow(struct client *client, const char *topic, const struct p
                                                       .arg = &subscription}};
     struct buf query;
     buf_init(&query, SUBSCRIPTION_QUERY_BYTES_MAX);
-    url_add_text(&query, "topic", topic);
+    for (unsigned i = 0; i < count; i++)
+        url_add_text(&query, "topic", topics[i]);
     url_add_text(&query, "rewind", "true");
     if (after) {
         char text[POSITION_TEXT_BYTES];

@@ -10,9 +10,10 @@
 #include "base/position.h"
 #include "insic/client.h"
 
-/* Follows a topic, or with a '*' at its end all topics with that prefix. Begins with new events, or
+/* Follows topics. One that ends in '*' stands for all with that prefix. Begins with new events, or
  * with the retained ones after a position. Returns only with an error: E_CLOSED if the reader of
  * stdout has gone, otherwise after reporting it. */
-int subscription_follow(struct client *client, const char *topic, const struct position *after);
+int subscription_follow(struct client *client, const char *const *topics, unsigned count,
+                        const struct position *after);
 
 #endif

@@ -86,7 +86,22 @@ int command_subscribe(struct client *client, struct arguments *arguments)
                     after);
         return E_USAGE;
     }
-    topics_check_pattern(arguments->list[0]);
+    bool has_level = true;
+    int error = arguments_refuse_flags(arguments, "subscribe", 1, arguments->count);
+    if (error == 0 && arguments->count > LIMIT_TOPICS) {
+        print_error("Error", "a subscription has at most %d topics", LIMIT_TOPICS);
+        return E_USAGE;
+    }
+    if (error == 0 && arguments->count > 1)
+        error = client_check_flag(client, NULL, TOPIC_LISTS_LEVEL, &has_level);
+    if (error != 0)
+        return error;
+    if (!has_level) {
+        print_error("Error", "several topics need release 0.8.0 on all nodes");
+        return E_UPGRADE_PENDING;
+    }
+    for (unsigned i = 0; i < arguments->count; i++)
+        topics_check_pattern(arguments->list[i]);
     print_end_on_signals();
-    return subscription_follow(client, arguments->list[0], after ? &position : NULL);
+    return subscription_follow(client, arguments->list, arguments->count, after ? &position : NULL);
 }

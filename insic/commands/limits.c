@@ -36,7 +36,7 @@ static int limits_print(const json_t *answer)
 {
     static const char *const titles[] = {"NAME", "USE", "LIMIT", NULL};
     const json_t *use = json_object_get(answer, "use"), *limits = json_object_get(answer, "limits");
-    if (!json_is_object(use) || !json_is_object(limits))
+    if (!json_is_object(limits)) /* a short-lived token gets no use */
         return client_refuse_answer();
     json_t *rows = json_array();
     for (const struct limits_kind *kind = limits_kinds; kind->name; kind++)
@@ -86,18 +86,42 @@ static json_t *limits_parse(const struct limits_kind *kind, const char *text)
     return NULL;
 }
 
-int command_api_limit(struct client *client, struct arguments *arguments)
+/* Adds a limit to an object. Returns E_USAGE after reporting a wrong name or number. */
+static int limits_add(json_t *object, struct slice name, const char *text)
 {
     const struct limits_kind *kind = limits_kinds;
-    while (kind->name && strcmp(kind->name, arguments->list[1]) != 0)
+    while (kind->name && !slice_equal(slice_text(kind->name), name))
         kind++;
     if (!kind->name) {
-        print_error("Error", "unknown limit '%s'; see 'insic help api limit'", arguments->list[1]);
+        print_error("Error", "unknown limit '%.*s'; see 'insic help api limit'", (int)name.len,
+                    (const char *)name.data);
         return E_USAGE;
     }
-    json_t *limit = limits_parse(kind, arguments->list[2]);
-    if (!limit)
-        return E_USAGE;
-    json_t *body = json_pack("{s:s,s:o}", "scope", arguments->list[0], kind->name, limit);
-    return client_call_ok(client, &(struct call){.path = "/admin/limits", .body = body});
+    return json_object_set_new(object, kind->name, limits_parse(kind, text)) == 0 ? 0 : E_USAGE;
+}
+
+int command_add_limits(const struct arguments *arguments, json_t *body)
+{
+    json_t *texts = arguments_flag_texts(arguments, "--limit"), *limits = json_object();
+    int error = 0;
+    for (size_t i = 0; i < json_array_size(texts) && error == 0; i++) {
+        const char *text = json_string_value(json_array_get(texts, i));
+        const size_t len = strcspn(text, "=");
+        error = limits_add(limits, slice_of(text, len), text + len + (text[len] == '='));
+    }
+    if (json_object_size(limits) > 0)
+        json_object_set(body, "limits", limits);
+    json_decref(limits);
+    json_decref(texts);
+    return error;
+}
+
+int command_api_limit(struct client *client, struct arguments *arguments)
+{
+    json_t *body = json_pack("{s:s}", "scope", arguments->list[0]);
+    int error = limits_add(body, slice_text(arguments->list[1]), arguments->list[2]);
+    if (error == 0)
+        return client_call_ok(client, &(struct call){.path = "/admin/limits", .body = body});
+    json_decref(body);
+    return error;
 }

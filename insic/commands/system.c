@@ -1,9 +1,11 @@
-/* system.c - ping and the API keys. */
+/* system.c - ping, API keys and short-lived tokens. */
 #include <string.h>
+#include <unistd.h>
 
 #include "base/error.h"
 #include "base/limits.h"
 #include "base/token.h"
+#include "base/version.h"
 #include "insic/command.h"
 #include "insic/print.h"
 #include "insic/target.h"
@@ -99,17 +101,36 @@ static int api_print_key(struct client *client, const json_t *answer, bool has_f
 int command_api_add(struct client *client, struct arguments *arguments)
 {
     json_t *answer = NULL, *body = json_pack("{s:s}", "key_name", arguments->list[0]);
-    const struct call call = {.path = "/admin/api/create", .body = body, .keep_quiet = true};
+    struct call call = {.path = "/admin/api/create", .body = body, .keep_quiet = true};
     int error = api_add_flags(arguments, body);
+    error = error != 0 ? error : command_add_limits(arguments, body);
     if (error != 0) {
         json_decref(body);
         return error;
     }
+    call.level = json_object_get(body, "limits") ? NEW_LIMITS_LEVEL : 0;
     error = client_call(client, &call, &answer);
     if (error == 0)
         error = api_print_key(client, answer, arguments->flag_count > 0);
     json_decref(answer);
     return error;
+}
+
+int command_token(struct client *client, struct arguments *arguments)
+{
+    json_t *body = json_object(), *lifetime = NULL;
+    int error = command_take_seconds(arguments, 0, "<lifetime>", &lifetime);
+    error = error != 0 ? error : api_add_flags(arguments, body);
+    if (error != 0) {
+        json_decref(lifetime);
+        json_decref(body);
+        return error;
+    }
+    json_object_set_new(body, "expires_in", lifetime);
+    if (arguments_flag(arguments, "--topic"))
+        json_object_set_new(body, "topics", arguments_flag_texts(arguments, "--topic"));
+    const struct call call = {.path = "/token", .body = body, .is_read = true};
+    return client_call_member(client, &call, "token", JSON_STRING);
 }
 
 /* Returns the field for the argument, whose form shows whether it is a key, an id or a scope. */
@@ -128,8 +149,26 @@ int command_api_revoke(struct client *client, struct arguments *arguments)
     return client_call_ok(client, &(struct call){.path = "/admin/api/revoke", .body = body});
 }
 
+/* Asks only a person, so a script with other input or output, or in the background, runs on. */
+static bool api_confirm_delete(const struct arguments *arguments)
+{
+    char answer[8] = "";
+    if (arguments_flag(arguments, "--yes") || !isatty(STDERR_FILENO) ||
+        tcgetpgrp(STDIN_FILENO) != getpgrp())
+        return true;
+    fputs("This deletes all data of the key's scope; 'api revoke' would keep it. Delete? [y/N] ",
+          stderr);
+    if (fgets(answer, sizeof(answer), stdin) &&
+        (strcasecmp(answer, "y\n") == 0 || strcasecmp(answer, "yes\n") == 0))
+        return true;
+    print_error("Error", "nothing was deleted");
+    return false;
+}
+
 int command_api_delete(struct client *client, struct arguments *arguments)
 {
+    if (!api_confirm_delete(arguments))
+        return E_IO;
     const char *field = api_field_of(arguments->list[0]);
     const struct call call = {
         .path = "/admin/api/delete",

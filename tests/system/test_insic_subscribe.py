@@ -100,15 +100,16 @@ def test_after_is_passed_on(insic, words):
         ("t --after -1", "--after must be the index of an event such as 42, not '-1'"),
         ("t --after=", "--after must be the index of an event such as 42, not ''"),
         ("t --after", "a value is missing, as in '--after N'"),
-        ("--after 5", "'subscribe' takes 1 argument, not 0"),
-        ("a b", "'subscribe' takes 1 argument, not 2"),
+        ("--after 5", "'subscribe' takes at least 1 argument, not 0"),
+        ("a --afte 5", "'subscribe' has no flag '--afte'"),
+        ("a " * 17, "a subscription has at most 16 topics"),
     ],
 )
 def test_subscribe_takes_a_topic_and_an_index(insic, words, message):
     with FakeServer() as server:
         run = insic.at(server, "subscribe", *words.split())
     assert run.status == 2 and not server.asked
-    assert run.error == f"Error: {message}\nUsage: insic subscribe <topic> [--after N]\n"
+    assert run.error == f"Error: {message}\nUsage: insic subscribe <topic>... [--after N]\n"
 
 
 def test_behind_two_dashes_a_topic_may_look_like_a_flag(insic):

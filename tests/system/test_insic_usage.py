@@ -155,7 +155,7 @@ def test_half_a_command_shows_the_other_halves(insic, arguments):
         "Error: 'api' needs a subcommand\n"
         f"Usage: insic {API_ADD}\n"
         "       insic --root api revoke <key>\n"
-        "       insic --root api delete <key> [--data]\n"
+        "       insic --root api delete <key> [--data] [--yes]\n"
         "       insic --root api list\n"
         "       insic api verify <key>\n"
         "       insic --root api limit <scope> <name> <limit>\n"
@@ -258,14 +258,14 @@ COMMANDS = {
     "queue length": "queue length <key>",
     "queue peek": "queue peek <key> [--raw]",
     "publish": "publish <topic> <data> [--json]",
-    "subscribe": "subscribe <topic> [--after N]",
+    "subscribe": "subscribe <topic>... [--after N]",
     "watch": "watch <prefix> [--after N] [--of cache] [--exact] [--newline] [-- command]...",
     "transaction": "transaction <calls>",
     "ping": "ping",
     "api add": API_ADD,
     "api revoke": "--root api revoke <key>",
     "alias delete": "alias delete <alias>",
-    "api delete": "--root api delete <key> [--data]",
+    "api delete": "--root api delete <key> [--data] [--yes]",
     "api list": "--root api list",
     "api verify": "api verify <key>",
     "api limit": "--root api limit <scope> <name> <limit>",
