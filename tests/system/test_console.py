@@ -291,6 +291,27 @@ def test_root_creates_limits_and_revokes_keys(console, root, tenant, shared):
     client.close()
 
 
+def test_a_new_tenant_takes_limits_and_its_keys_come_in_pages(console, root):
+    console.sign_in(root.token)
+    console.visit("tenants")
+    console.click("New tenant")
+    console.fill("Name", "paged")
+    console.fill("Cache", "2 MiB")
+    console.confirm("Create", "Created.")
+    [first] = [row for row in root.list_keys().data if row["key_name"] == "paged"]
+    assert root.get_path("/limits", scope=first["id"]).json["limits"]["cache_bytes"] == 2 << 20
+    console.press("Escape")
+    console.wait_text("The secret is not shown again.", "dialog")
+    console.click("Close")
+    for number in range(51):
+        create_key(root, f"visit {number}", scope=first["id"], prefix="a")
+    names = [row["key_name"] for row in root.list_keys().data if row["scope"] == first["scope"]]
+    console.visit("tenants", scope=first["scope"])
+    console.wait_column("Name", names[:50])
+    console.click("Next")
+    console.wait_column("Name", names[50:])
+
+
 def test_a_tenant_keeps_its_name_when_a_key_is_replaced(console, root):
     old = create_key(root, "rotated")
     for name, fields in (

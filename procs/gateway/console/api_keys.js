@@ -6,7 +6,8 @@ import { checkbox, field, input, option, secondsIn } from "./fields.js";
 import * as format from "./format.js";
 import { List, PAGE_ROWS } from "./list.js";
 import { address } from "./route.js";
-import { Heading } from "./view.js";
+import { limitFields } from "./usage.js";
+import { hasLevel, Heading, NEW_LIMITS_LEVEL } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
 
@@ -40,6 +41,7 @@ function showSecret(context, { key_name, key }) {
 export function createKey(context, scope) {
   const [name, prefix, expiry] = [input("", { required: "" }), input(), input()];
   const boxes = RIGHTS.map((value) => checkbox({ value, checked: "" }));
+  const limits = !scope && hasLevel(context, NEW_LIMITS_LEVEL) ? limitFields({}) : undefined;
   /** @type {{key_name: string, key: string}} */
   let created;
   ask(context, {
@@ -52,17 +54,22 @@ export function createKey(context, scope) {
         ...boxes.map((box) => option(box, box.value))),
       field("Prefix", prefix, "It can use only keys and topics that begin with this. Empty: all."),
       field("Expires in", expiry, "Such as 12h or 90d. Empty: never."),
+      ...(limits ? [paragraph("Limits of the tenant. ",
+        muted("Sizes are such as 10MiB. Empty: as in limits.newScope, or else none.")),
+      limits.element] : []),
     ],
     verb: "Create",
     async run({ write }) {
       const rights = boxes.filter(({ checked }) => checked).map(({ value }) => value);
       if (rights.length === 0) throw new Error("Choose at least one right.");
+      const limited = limits?.changed() ?? [];
       created = await write("/admin/api/create", {
         key_name: name.value,
         scope,
         rights: rights.length < RIGHTS.length ? rights : undefined,
         prefix: prefix.value || undefined,
         expires_in: secondsIn(expiry),
+        limits: limited.length > 0 ? Object.fromEntries(limited) : undefined,
       });
       return "Created.";
     },

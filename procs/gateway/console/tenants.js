@@ -3,15 +3,13 @@
 import { createKey, identifyKey, keyColumns, shortScope } from "./api_keys.js";
 import { nullIfMissing } from "./client.js";
 import { ask, attempt } from "./dialog.js";
-import {
-  badge, button, buttons, card, code, empty, html, link, muted, paragraph, table,
-} from "./dom.js";
-import { bytesIn, countIn, field, input, isChanged, searchForm, typed } from "./fields.js";
+import { badge, button, buttons, code, html, link, muted, paragraph } from "./dom.js";
+import { input, searchForm } from "./fields.js";
 import * as format from "./format.js";
 import { List, PAGE_ROWS } from "./list.js";
 import { address, go } from "./route.js";
-import { percentUsed, RESOURCES, usageCard } from "./usage.js";
-import { Heading, Live, refresh } from "./view.js";
+import { limitFields, percentUsed, RESOURCES, usageCard } from "./usage.js";
+import { Heading, refresh } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
 /** @typedef {import("./api_keys.js").ApiKey} ApiKey */
@@ -102,27 +100,32 @@ const usageOf = ({ client, signal }, scope) =>
 
 /** @param {Context} context @param {Tenant & Usage} tenant */
 function editLimits(context, { scope, name, limits }) {
-  const fields = RESOURCES.map(({ field: id, title, print }) => {
-    const isSize = print === format.bytes;
-    const control = input(typed(limits[id], isSize ? format.BYTE_UNITS : {}));
-    return { id, title, control, read: isSize ? bytesIn : countIn };
-  });
+  const fields = limitFields(limits);
   ask(context, {
     title: "Limits of the tenant",
     body: [
       paragraph(code(name), ". Sizes are such as 64KiB, 10MiB or 2GiB. Empty: no limit."),
-      html("div", { class: "columns" },
-        ...fields.map(({ title, control }) => field(title, control))),
+      fields.element,
     ],
     verb: "Save",
     async run({ write }) {
-      const changed = fields.filter(({ control }) => isChanged(control))
-        .map(({ id, control, read }) => [id, read(control) ?? null]);
+      const changed = fields.changed();
       if (changed.length === 0) return "Nothing has changed.";
       await write("/admin/limits", { scope, ...Object.fromEntries(changed) });
       return "Saved.";
     },
   });
+}
+
+/**
+ * One page of rows that were all read.
+ * @template Row @param {Row[]} rows @param {(row: Row) => string} identify
+ * @param {string | undefined} after
+ */
+function pageOf(rows, identify, after) {
+  const rest = rows.slice(rows.findIndex((row) => identify(row) === after) + 1);
+  const next = rest.length > PAGE_ROWS ? identify(rest[PAGE_ROWS - 1]) : undefined;
+  return { data: rest.slice(0, PAGE_ROWS), next, isCostly: true };
 }
 
 /** @param {Context} context @param {string} scope */
@@ -132,32 +135,36 @@ function tenantView(context, scope) {
   /** @type {(Tenant & Usage)?} */
   let last = null;
 
-  async function load() {
+  /** @param {string | undefined} after */
+  async function load(after) {
     const tenant = (await allTenants(context)).get(scope);
     const usage = tenant && await usageOf(context, scope);
-    return (last = tenant && usage ? { ...tenant, ...usage } : null);
+    last = tenant && usage ? { ...tenant, ...usage } : null;
+    return pageOf(last?.keys ?? [], identifyKey, after);
   }
 
-  /** @param {(Tenant & Usage)?} tenant */
-  function draw(tenant) {
-    heading.offer(...(tenant ? [
+  function above() {
+    heading.offer(...(last ? [
       button("Open", () => last && open(context, last), "primary"),
       button("New API key", () => createKey(context, scope)),
       button("Set limits", () => last && editLimits(context, last)),
       button("Refresh", () => refresh(context)),
     ] : []));
-    if (!tenant) return [empty("This tenant does not exist.")];
-    const columns = keyColumns(context).filter(([title]) => title !== "Tenant");
-    return [
-      paragraph(code(tenant.name), muted(" has the scope ", code(scope))),
-      usageCard(tenant),
-      card("API keys", tenant.keys.length > 0
-        ? table(tenant.keys, columns, identifyKey)
-        : empty("No key opens this tenant. Its data stay until you delete them.")),
-    ];
+    if (!last) return [];
+    return [paragraph(code(last.name), muted(" has the scope ", code(scope))), usageCard(last)];
   }
 
-  return [heading.element, ...new Live(context, { load, draw, isCostly: () => true }).elements];
+  const list = new List(context, {
+    load,
+    above,
+    identify: identifyKey,
+    columns: () => keyColumns(context).filter(([title]) => title !== "Tenant"),
+    get nothing() {
+      return last ? "No key opens this tenant. Its data stay until you delete them."
+        : "This tenant does not exist.";
+    },
+  });
+  return [heading.element, ...list.elements];
 }
 
 /** @param {Usage} usage @param {(typeof RESOURCES)[number]} resource */
@@ -187,13 +194,12 @@ export function tenantsView(context) {
   async function load(after) {
     const found = [...(await allTenants(context)).values()].filter((tenant) =>
       [tenant.name, ...tenant.keys.map((key) => key.key_name)].some((one) => one.includes(name)));
-    const rest = found.slice(found.findIndex((tenant) => tenant.scope === after) + 1);
-    const rows = await Promise.all(rest.slice(0, PAGE_ROWS).map(async (tenant) => {
+    const page = pageOf(found, (tenant) => tenant.scope, after);
+    const rows = await Promise.all(page.data.map(async (tenant) => {
       const usage = await usageOf(context, tenant.scope);
       return usage ? [{ ...tenant, ...usage }] : [];
     }));
-    const next = rest.length > PAGE_ROWS ? rest[PAGE_ROWS - 1].scope : undefined;
-    return { data: rows.flat(), next, isCostly: true };
+    return { ...page, data: rows.flat() };
   }
 
   const heading = new Heading("Tenants");

@@ -1,6 +1,7 @@
 // usage.js - the limits of a scope and what it uses, and the view of the token's own.
 
 import { card, code, html, table, tiles } from "./dom.js";
+import { bytesIn, countIn, field, input, isChanged, typed } from "./fields.js";
 import * as format from "./format.js";
 import { Heading, Live } from "./view.js";
 
@@ -17,9 +18,27 @@ export const RESOURCES = [
   { field: "subscribers", title: "Subscribers at a node", print: format.count },
 ];
 
-/** @param {Usage} usage @param {string} field */
-export function percentUsed({ use, limits }, field) {
-  const [used, limit] = [use[field], limits[field]];
+/**
+ * The fields of a dialog for limits. `changed` returns those that the user has changed.
+ * @param {Amounts} limits
+ */
+export function limitFields(limits) {
+  const fields = RESOURCES.map(({ field: id, title, print }) => {
+    const isSize = print === format.bytes;
+    const control = input(typed(limits[id], isSize ? format.BYTE_UNITS : {}));
+    return { id, title, control, read: isSize ? bytesIn : countIn };
+  });
+  return {
+    element: html("div", { class: "columns" },
+      ...fields.map(({ title, control }) => field(title, control))),
+    changed: () => fields.filter(({ control }) => isChanged(control))
+      .map(({ id, control, read }) => [id, read(control) ?? null]),
+  };
+}
+
+/** @param {Usage} usage @param {string} id */
+export function percentUsed({ use, limits }, id) {
+  const [used, limit] = [use[id], limits[id]];
   if (used == null || limit == null) return null;
   return limit > 0 ? Math.floor(100 * used / limit) : 100;
 }
@@ -37,17 +56,18 @@ export function usageCard(usage) {
   const title = `Limits and use${counting ? " (the cluster is still counting)" : ""}`;
   return card(title, table(RESOURCES, [
     ["Resource", (resource) => resource.title],
-    ["Used", ({ field, print }) => print(use[field]), "number"],
-    ["Limit", ({ field, print }) => (limits[field] == null ? "none" : print(limits[field])),
+    ["Used", ({ field: id, print }) => print(use[id]), "number"],
+    ["Limit", ({ field: id, print }) => (limits[id] == null ? "none" : print(limits[id])),
       "number"],
-    ["Share", ({ field }) => share(percentUsed(usage, field))],
+    ["Share", ({ field: id }) => share(percentUsed(usage, id))],
   ]));
 }
 
 /** @param {import("./view.js").Context} context */
 export function usageView(context) {
   const { entity, rights, prefix } = context.who;
-  const load = () => context.client.get("/limits");
+  // A short-lived token gets no use.
+  const load = async () => ({ use: {}, ...await context.client.get("/limits") });
   return [
     new Heading("Usage").element,
     tiles({

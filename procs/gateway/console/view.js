@@ -61,6 +61,9 @@ export const ORDER_LEVEL = 6;
 /** The level that brings the bounds of a queue, and the list of an order key's jobs. */
 export const BOUNDS_LEVEL = 7;
 
+/** From this level on, a new tenant can get its limits with its first key. */
+export const NEW_LIMITS_LEVEL = 7;
+
 /** @param {Pick<Session, "cluster">} session @param {number} level */
 export const hasLevel = ({ cluster }, level) => (cluster.level ?? 0) >= level;
 
