@@ -212,7 +212,8 @@ JS_DIST     := clients/js/dist/index.js
 JS_DRIVER   := tests/clients/drivers/driver.mjs
 JS_BENCH    := tests/bench/clients/bench.mjs
 JS_SHOP     := examples/shop/js/shop.js
-JS_LINTED   := clients/js $(JS_DRIVER) $(JS_BENCH) $(JS_SHOP) tests/compatibility/typescript.mjs
+JS_LINTED   := clients/js $(JS_DRIVER) $(JS_BENCH) $(JS_SHOP) examples/live \
+	tests/compatibility/typescript.mjs
 
 # Keyv's test suite depends on SQLite without using it. Its install script would compile that.
 deps-clients-js: $(JS_DEPS)
@@ -242,7 +243,8 @@ lint-clients-js: $(JS_DIST)
 	$(Q)$(JS_TOOLS)/eslint --max-warnings 0 --config clients/js/eslint.config.js $(JS_LINTED)
 
 test-clients-js: all $(JS_DIST)
-	$(Q)$(SUITE) pytest $@ $(call PARALLEL,2) -m 'not long' tests/clients/test_js.py $(PYTEST_ARGS)
+	$(Q)$(SUITE) pytest $@ $(call PARALLEL,2) -m 'not long' tests/clients/test_js.py \
+	    tests/clients/test_live_example.py $(PYTEST_ARGS)
 
 ## make test-js-long  the TypeScript library under Jest and Next.js
 .PHONY: test-js-long

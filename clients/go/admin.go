@@ -25,6 +25,7 @@ type KeyOptions struct {
 	Rights    []string      // some of "read", "write", "publish" and "subscribe"
 	Prefix    string        // of all keys and topics that it may use
 	ExpiresIn time.Duration // until the cluster revokes it
+	Limits    Limits        // of a new scope, which has them from its first moment
 }
 
 // An APIKey describes an API key. CreateKey sets only ID, Name and Key.
@@ -48,8 +49,47 @@ func (a Admin) CreateKey(ctx context.Context, name string, options KeyOptions) (
 		body["rights"] = options.Rights
 	}
 	body.with("expires_in", a.client.allowTiny("expiry", options.ExpiresIn))
+	if len(options.Limits) > 0 {
+		if err := a.client.needLevel(ctx, level7, "a new scope with limits"); err != nil {
+			return key, err
+		}
+		body["limits"] = options.Limits.fields()
+	}
 	err = a.client.post(ctx, "/admin/api/create", body, &key)
 	return key, err
+}
+
+// TokenOptions narrow a short-lived token. The zero value keeps all that the API key may do.
+type TokenOptions struct {
+	Rights []string // some of the key's rights
+	Prefix string   // of all keys and topics that it may use
+	Topics []string // it can only subscribe, and only to these topics, or prefixes with "*"
+}
+
+// A Token is a short-lived token, which a client can use in place of an API key.
+type Token struct {
+	Token     string    `json:"token"`
+	ExpiresAt time.Time `json:"expires_at"`
+}
+
+// CreateToken signs a token that is narrower than the client's API key, and lasts from a second to
+// a day. The cluster stores nothing. An empty list that is not nil is refused.
+func (c *Client) CreateToken(ctx context.Context, expiresIn time.Duration, options TokenOptions) (token Token, err error) {
+	body := fields{"expires_in": expiresIn}.with("prefix", options.Prefix)
+	if options.Rights != nil {
+		body["rights"] = options.Rights
+	}
+	if options.Topics != nil {
+		body["topics"] = options.Topics
+	}
+	data, err := body.encode()
+	if err == nil {
+		err = c.needLevel(ctx, level7, "a short-lived token")
+	}
+	if err == nil {
+		_, err = c.do(ctx, &request{method: http.MethodPost, path: "/token", body: data, isStrict: true}, &token)
+	}
+	return token, err
 }
 
 // ListKeys yields the API keys, oldest first. An error is the last item.
@@ -78,15 +118,19 @@ type Limits map[string]int64
 // Unlimited stands for no limit in [Limits].
 const Unlimited = -1
 
-// SetLimits sets limits of a scope, which its id or that of an API key names. Others stay.
-func (a Admin) SetLimits(ctx context.Context, scope string, limits Limits) error {
+func (l Limits) fields() fields {
 	body := fields{}
-	for name, limit := range limits {
+	for name, limit := range l {
 		if body[name] = limit; limit == Unlimited {
 			body[name] = nil
 		}
 	}
-	return a.client.post(ctx, "/admin/limits", body.with("scope", scope), nil)
+	return body
+}
+
+// SetLimits sets limits of a scope, which its id or that of an API key names. Others stay.
+func (a Admin) SetLimits(ctx context.Context, scope string, limits Limits) error {
+	return a.client.post(ctx, "/admin/limits", limits.fields().with("scope", scope), nil)
 }
 
 // Limits returns the limits of a scope, and what it uses. With "", any token gets those of its own.

@@ -30,7 +30,7 @@ const (
 	level4 = 4 // it has slots, eviction, priorities, unique jobs and consumer groups
 	level5 = 5 // it has follow-up writes
 	level6 = 6 // it has order keys, and a limit on leased jobs
-	level7 = 7
+	level7 = 7 // it has short-lived tokens, and names of consumers
 )
 
 var releases = map[int32]string{

@@ -178,6 +178,33 @@ func TestAdmin(t *testing.T) {
 	want(t, must(admin.Cluster(ctx)).Members[0].State, "leader")
 }
 
+func TestTokensAndSeveralTopics(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	key := must(root.Admin().CreateKey(ctx, "shop", insi.KeyOptions{Limits: insi.Limits{"subscribers": 1}}))
+	backend := connect(t, insi.WithToken(key.Key))
+	_, err := backend.CreateToken(ctx, time.Hour, insi.TokenOptions{Topics: []string{}})
+	wantErr(t, err, insi.ErrBadRequest)
+	token := must(backend.CreateToken(ctx, time.Hour, insi.TokenOptions{Topics: []string{"a", "b/*"}}))
+	want(t, token.ExpiresAt.After(time.Now()), true)
+	page := connect(t, insi.WithToken(token.Token))
+	limits, _, err := page.Admin().Limits(ctx, "")
+	wantErr(t, err)
+	want(t, limits["subscribers"], 1)
+	events := page.SubscribeMany(ctx, []string{"b/1", "*"}, "")
+	for _, topic := range []string{"b/1", "c", "a"} {
+		must(backend.Publish(ctx, topic, 1))
+	}
+	var topics []string
+	for event, err := range events {
+		wantErr(t, err)
+		if topics = append(topics, event.Topic); len(topics) == 2 {
+			break
+		}
+	}
+	want(t, fmt.Sprint(topics), "[b/1 a]")
+}
+
 func TestPanicOfAHandlerReturnsTheJob(t *testing.T) {
 	t.Parallel()
 	var logged bytes.Buffer

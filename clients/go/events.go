@@ -78,8 +78,21 @@ func eventData(data any) any {
 // An error is the last item: that of ctx, [ErrClosed], a refusal, or [ErrUnavailable] if the first
 // connection failed. Leave the loop or end ctx to free the connection.
 func (c *Client) Subscribe(ctx context.Context, topic, after string) iter.Seq2[Event, error] {
-	c.checkPattern(topic)
-	query := url.Values{"topic": {topic}, "rewind": {"true"}}
+	return c.SubscribeMany(ctx, []string{topic}, after)
+}
+
+// SubscribeMany is like [Client.Subscribe], for up to 16 topics in one stream. An event that matches
+// several comes once.
+func (c *Client) SubscribeMany(ctx context.Context, topics []string, after string) iter.Seq2[Event, error] {
+	for _, topic := range topics {
+		c.checkPattern(topic)
+	}
+	if len(topics) > 1 {
+		if err := c.needLevel(ctx, level7, "a subscription to several topics"); err != nil {
+			return func(yield func(Event, error) bool) { yield(Event{}, err) }
+		}
+	}
+	query := url.Values{"topic": topics, "rewind": {"true"}}
 	return follow(ctx, c.newStream("/events/stream", query, after), decodeEvent)
 }
 

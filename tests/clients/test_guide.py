@@ -163,9 +163,9 @@ def test_blobs(shell, tmp_path):
 def test_tenants(shared, root, tmp_path):
     tenant, page, leak, limits = examples("tenants")
     visit = """
-visitor = insi.connect(token=page.key)
+visitor = insi.connect(token=page.token)
 print(refusal(lambda: visitor.get("greeting")))
-print([refusal(lambda: visitor.subscribe(topic)) for topic in ("orders/*", "public/*")])
+print([refusal(lambda: visitor.subscribe(topic)) for topic in ("user/8", "user/7")])
 """
     steal = "print(refusal(lambda: insi.connect(token=shop.key).get('greeting')))"
     program = python(REFUSAL, tenant, page, visit, leak, steal, limits)

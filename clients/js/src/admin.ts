@@ -14,6 +14,22 @@ export interface CreateKeyOptions extends CallOptions {
   prefix?: string | undefined;
   /** The seconds until the cluster revokes the key. */
   expiresIn?: number | undefined;
+  /** The limits that a new scope has from its first moment. */
+  limits?: Partial<Limits> | undefined;
+}
+
+export interface TokenOptions extends CallOptions {
+  /** Default: those of the API key. */
+  rights?: readonly Right[] | undefined;
+  /** The token can use only keys and topics that begin with this. */
+  prefix?: string | undefined;
+  /** It can only subscribe, and only to these topics, or prefixes followed by `*`. */
+  topics?: readonly string[] | undefined;
+}
+
+export interface Token {
+  token: string;
+  expiresAt: Date;
 }
 
 export interface ApiKey {
@@ -67,6 +83,34 @@ function camelCase(json: unknown): unknown {
   return Object.fromEntries(Object.entries(json).map(([k, v]) => [rename(k), camelCase(v)]));
 }
 
+function limitFields(limits: Partial<Limits>): Record<string, unknown> {
+  const fields: Record<string, unknown> = {};
+  for (const [name, limit] of Object.entries(limits)) {
+    fields[name.replace(/[A-Z]/g, (first) => `_${first.toLowerCase()}`)] = limit;
+  }
+  return checkNumbers(fields);
+}
+
+/** JSON would turn NaN into null, which means no limit. */
+function checkNumbers<Fields extends object>(fields: Fields): Fields {
+  const [broken] = Object.entries(fields).find(([, value]) => Number.isNaN(value)) ?? [];
+  if (broken) throw new RangeError(`${broken} cannot be NaN`);
+  return fields;
+}
+
+export async function createToken(
+  transport: Transport,
+  expiresIn: number,
+  { signal, ...others }: TokenOptions,
+): Promise<Token> {
+  // The server refuses an unknown option. To drop it could give the token more than was meant.
+  const request = post("/token", { ...others, expires_in: expiresIn }, { keyed: false });
+  await transport.needLevel(7, "a short-lived token", { signal });
+  type Body = { token: string; expires_at: string };
+  const { body } = await transport.send<Body>(request, { effect: "none", signal });
+  return { token: body.token, expiresAt: new Date(body.expires_at) };
+}
+
 /** The calls of the root token. Its writes are not repeated after an unknown outcome. */
 export class Admin {
   readonly #transport: Transport;
@@ -80,8 +124,14 @@ export class Admin {
   /** Creates an API key. No other call ever shows `key`. */
   async createKey(name: string, options?: CreateKeyOptions): Promise<{ id: string; key: string }> {
     // The server refuses an unknown option. To drop it could give the key more than was meant.
-    const { signal, expiresIn, ...others } = options ?? {};
-    const fields = { ...others, key_name: name, expires_in: expiresIn };
+    const { signal, expiresIn, limits, ...others } = options ?? {};
+    const fields = {
+      ...others,
+      key_name: name,
+      expires_in: expiresIn,
+      limits: limits ? limitFields(limits) : undefined,
+    };
+    if (limits) await this.#transport.needLevel(7, "a new scope with limits", { signal });
     const create = async () => {
       const created = await this.#write("/admin/api/create", fields, { signal });
       const { id, key } = created as { id: string; key: string };
@@ -121,7 +171,7 @@ export class Admin {
     await this.#write("/admin/api/delete", { id, data: options?.data }, options);
   }
 
-  /** The limits and the use of a scope. Any token may ask for its own, without `scope`. */
+  /** The limits and the use of a scope. Any API key may ask for its own, without `scope`. */
   async limits(scope?: string, options?: CallOptions): Promise<{ limits: Limits; use: Use }> {
     const body = await this.#transport.read("/limits", { scope }, options);
     return camelCase(body) as { limits: Limits; use: Use };
@@ -129,11 +179,7 @@ export class Admin {
 
   /** Changes these limits of a scope, which is named by its id or that of one of its keys. */
   async setLimits(scope: string, limits: Partial<Limits>, options?: CallOptions): Promise<void> {
-    const fields: Record<string, unknown> = { scope };
-    for (const [name, limit] of Object.entries(limits)) {
-      fields[name.replace(/[A-Z]/g, (first) => `_${first.toLowerCase()}`)] = limit;
-    }
-    await this.#write("/admin/limits", fields, options);
+    await this.#write("/admin/limits", { scope, ...limitFields(limits) }, options);
   }
 
   async cluster(options?: CallOptions): Promise<Cluster> {
@@ -168,9 +214,7 @@ export class Admin {
   }
 
   async #write(path: string, fields: object, options: CallOptions | undefined): Promise<unknown> {
-    // JSON would turn NaN into null, which means no limit.
-    const [broken] = Object.entries(fields).find(([, value]) => Number.isNaN(value)) ?? [];
-    if (broken) throw new RangeError(`${broken} cannot be NaN`);
+    checkNumbers(fields);
     const patience = Math.min(CHANGE_PATIENCE, this.#transport.timeout);
     const policy = { effect: "once", signal: options?.signal, patience } as const;
     return (await this.#transport.send(post(path, fields, { keyed: false }), policy)).body;

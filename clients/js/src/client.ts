@@ -1,4 +1,4 @@
-import { Admin } from "./admin.js";
+import { Admin, createToken, type Token, type TokenOptions } from "./admin.js";
 import { guard } from "./arguments.js";
 import { Blobs } from "./blobs.js";
 import { CONDITIONS } from "./conditions.js";
@@ -120,8 +120,14 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
     return (await written).index;
   }
 
-  /** The events of a topic, or of a prefix followed by `*`: in order, each once, or else a gap. */
-  subscribe(topic: string, options: StreamOptions = {}): Stream<TopicEvent | Gap> {
+  /**
+   * The events of a topic, or of a prefix followed by `*`: in order, each once, or else a gap. A
+   * list of up to 16 is one stream.
+   */
+  subscribe(
+    topic: string | readonly string[],
+    options: StreamOptions = {},
+  ): Stream<TopicEvent | Gap> {
     return subscribe(this.#transport, topic, options);
   }
 
@@ -153,6 +159,11 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
    */
   every(name: string, interval: number, task: () => unknown, options?: CallOptions): Promise<void> {
     return every(this.#context, this, name, interval, task, options?.signal);
+  }
+
+  /** Signs a token that is narrower than this client's API key, for 1 to 86,400 seconds. */
+  createToken(expiresIn: number, options?: TokenOptions): Promise<Token> {
+    return createToken(this.#transport, expiresIn, options ?? {});
   }
 
   /** Makes any call of the HTTP API: a POST of the body, or else a GET. Resolves to its JSON. */
@@ -208,12 +219,13 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
       "locks(prefix, { signal })",
       "tx()",
       "async publish(topic, data, { ordered, followUp, signal })",
-      "subscribe(topic, { after, signal })",
+      "subscribe(topics, { after, signal })",
       "watch(prefix, { of, exact, after, signal })",
       "async mirror(prefix, { of, onChange, signal })",
       "async rateLimit(key, { limit, per, signal })",
       "async register(key, value, { ttl, signal })",
       "async every(name, interval, task, { signal })",
+      "async createToken(expiresIn, options)",
       "async call(path, body, { signal })",
     ]);
   }

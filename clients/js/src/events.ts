@@ -1,6 +1,7 @@
+import { tagOf } from "./options.js";
 import { Stream, type StreamOptions } from "./stream.js";
 import { checkPattern } from "./topics.js";
-import type { Transport } from "./transport.js";
+import type { Feature, Transport } from "./transport.js";
 import { decode } from "./value.js";
 
 export interface TopicEvent {
@@ -36,7 +37,18 @@ function parse(frame: Frame, cursor = ""): TopicEvent | Gap {
   return { type: "event", topic, data, index, emittedAt: new Date(frame.emitted_at), cursor };
 }
 
-export function subscribe(transport: Transport, topic: string, options: StreamOptions) {
-  checkPattern(topic);
-  return new Stream(transport, "/events/stream", { topic, rewind: true }, options, parse);
+export function subscribe(
+  transport: Transport,
+  given: string | readonly string[],
+  options: StreamOptions,
+) {
+  const topic = [given].flat();
+  for (const one of topic) {
+    if (Object(one) === one)
+      throw new TypeError(`subscribe takes a string as topic, but got: ${tagOf(one)}`);
+    checkPattern(one);
+  }
+  const feature: Feature | undefined =
+    topic.length > 1 ? [7, "a subscription to several topics"] : undefined;
+  return new Stream(transport, "/events/stream", { topic, rewind: true }, options, parse, feature);
 }

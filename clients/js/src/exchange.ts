@@ -1,7 +1,6 @@
 import { Closed, OutcomeUnknown } from "./errors.js";
 import { breakdownOf, refusalOf } from "./failures.js";
-import type { Settings } from "./settings.js";
-import type { HttpRequest, HttpResponse, Sender } from "./stack.js";
+import type { HttpRequest, HttpResponse, Sender, Stack } from "./stack.js";
 import { LONGEST_TIMER, now, onAbort, unref } from "./time.js";
 
 /** Created on first use, so that the library also loads in Jest's jsdom, which lacks the class. */
@@ -111,7 +110,8 @@ export class Exchange implements Sender {
 
   /** Resolves when the head of a successful response has arrived. Throws all others as errors. */
   async send(
-    { stack, token }: Settings,
+    stack: Stack,
+    token: string,
     request: HttpRequest,
     patience: number,
   ): Promise<HttpResponse> {

@@ -4,7 +4,7 @@ export { connect } from "./client.js";
 export * from "./errors.js";
 
 export type { Admin, ApiKey, Cluster, CreateKeyOptions, Limits, Member } from "./admin.js";
-export type { Right, Use } from "./admin.js";
+export type { Right, Token, TokenOptions, Use } from "./admin.js";
 export type { BlobConditions, BlobInfo, Blobs, BlobSource, Download } from "./blobs.js";
 export type { GetOptions, PutOptions } from "./blobs.js";
 export type { Client, PublishOptions } from "./client.js";
@@ -19,6 +19,7 @@ export type { ResultOptions, ScheduleOptions } from "./queue.js";
 export type { RateLimit, RateLimitOptions, RegisterOptions, Registration } from "./recipes.js";
 export type { ConnectOptions } from "./settings.js";
 export type { Stream, StreamOptions } from "./stream.js";
+export type { TokenFunction } from "./token.js";
 export type { Commit, FollowUpOptions, JobOptions, Tx } from "./transaction.js";
 export type { CallOptions } from "./transport.js";
 export type { Amount, Entry, Kind, Value } from "./value.js";

@@ -1,12 +1,16 @@
 import { pickOptions, warnOnce } from "./options.js";
 import { fetchStack, isPlainNodeFetch, type Fetch, type Stack } from "./stack.js";
+import { checkToken, type TokenFunction } from "./token.js";
 import { locate } from "./url.js";
 
 export interface ConnectOptions {
   /** The nodes' URLs, as an array or separated by commas. Default: `INSI_ENDPOINT`. */
   endpoints?: string | readonly string[] | undefined;
-  /** An API key, or the root token. Default: `INSI_API_KEY`. */
-  token?: string | undefined;
+  /**
+   * An API key, the root token, or a short-lived token. Default: `INSI_API_KEY`. A function is
+   * asked before the first call, and again when its token is refused.
+   */
+  token?: string | TokenFunction | undefined;
   /** The seconds after which a call makes no further attempt: 30 by default, at most 300. */
   timeout?: number | undefined;
   /** Whether calls move to the leader, if it is one of the endpoints. Default: true. */
@@ -22,7 +26,7 @@ export interface ConnectOptions {
 export interface Settings {
   /** The base URL of each node's API. */
   nodes: readonly string[];
-  token: string;
+  token: string | TokenFunction;
   timeout: number;
   followLeader: boolean;
   stack: Stack;
@@ -91,15 +95,14 @@ export function settingsOf(given: ConnectOptions): Settings {
   const options: ConnectOptions = pickOptions(`connect({ ${OPTIONS.join(", ")} })`, given, OPTIONS);
   const { endpoints = "insi://", timeout = 30, followLeader = true } = options;
   const { nodes, ...url } = locate(endpoints, process?.env?.INSI_ENDPOINT ?? "");
-  const token = (options.token ?? (url.token || process?.env?.INSI_API_KEY) ?? "").trim();
+  const named = options.token ?? (url.token || process?.env?.INSI_API_KEY) ?? "";
+  const token = typeof named === "function" ? named : checkToken(named.trim());
   const ca = options.ca ?? (url.caFile ? readCa(url.caFile) : undefined);
   if (url.hasPrefix) {
     warnOnce("a URL's prefix and database are for Python's adapters;", "keys stay as they are");
   }
   if (nodes.length === 0) throw new TypeError("no endpoint: pass endpoints, or set INSI_ENDPOINT");
   if (!token) throw new TypeError("no token: pass token, or set INSI_API_KEY");
-  // The HTTP stack would refuse it, too, but might quote it in its message.
-  if (/[^ -~]/.test(token)) throw new TypeError("the token has characters that no token has");
   if (!(timeout > 0 && timeout <= LONGEST_TIMEOUT)) {
     throw new RangeError(`timeout must be above 0 and at most ${LONGEST_TIMEOUT} seconds`);
   }

@@ -4,8 +4,9 @@ import { Attempts } from "./attempts.js";
 import { BadResponse, InsiError, Unavailable } from "./errors.js";
 import { Exchange } from "./exchange.js";
 import { isEndpointRefusal } from "./failures.js";
-import { now, Scope, sleep } from "./time.js";
-import { withQuery, type Query, type Transport } from "./transport.js";
+import { backoff, now, Scope, sleep } from "./time.js";
+import { NoToken } from "./token.js";
+import { withQuery, type Feature, type Query, type Transport } from "./transport.js";
 
 export interface StreamOptions {
   /** The cursor after which to resume. */
@@ -54,6 +55,7 @@ async function* blocksOf(exchange: Exchange, silence: number): AsyncGenerator<Bl
 export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposable {
   readonly #stop = new AbortController();
   readonly #items: AsyncGenerator<Item | undefined, void>;
+  readonly #feature: Feature | undefined;
   #opened: Promise<unknown> | undefined;
   #cursor: string | undefined;
   #isConnected = false;
@@ -65,8 +67,10 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
     query: Query,
     options: StreamOptions,
     parse: (frame: never, cursor: string | undefined) => Item,
+    feature?: Feature,
   ) {
     this.#cursor = options.after;
+    this.#feature = feature;
     this.#items = this.#follow(transport, path, query, options.signal, parse);
   }
 
@@ -121,11 +125,14 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
     let wasOpen = false;
     let attempts = new Attempts(transport.nodes); // since the last connection
     let isReported = false;
+    let renewal = transport.newRenewal(); // since the last connection, too
     try {
       for (let failures = 1; !isOver(); failures++) {
         const exchange = new Exchange(attempts.choose(transport.home), scope.signal);
         exchange.mayMove = (node) => !attempts.movedFrom.has(node);
         try {
+          await renewal?.ready(scope.signal);
+          if (this.#feature) await transport.needLevel(...this.#feature, { signal: scope.signal });
           const target = withQuery(path, { ...query, ping: PING, after: this.#cursor });
           let count = 0;
           for await (const { id, data } of connect(transport, exchange, target)) {
@@ -143,10 +150,22 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
             if (data !== undefined) yield parse(JSON.parse(data) as never, cursor);
           }
         } catch (error) {
-          if (this.#isConnected) [attempts, isReported] = [new Attempts(transport.nodes), false];
-          else attempts.add(exchange.node, error);
+          if (this.#isConnected) {
+            [attempts, isReported] = [new Attempts(transport.nodes), false];
+            renewal = transport.newRenewal();
+          }
+          const wasConnected = this.#isConnected;
           this.#isConnected = false;
           if (isOver()) return;
+          if (renewal?.follows(error)) continue;
+          if (error instanceof NoToken) {
+            if (!wasOpen && now() >= deadline) throw error;
+            if (!isReported) transport.report(error, `stream ${withQuery(path, query)}`);
+            isReported = true;
+            await sleep(backoff(failures, 0.1, 5), scope.signal);
+            continue;
+          }
+          if (!wasConnected) attempts.add(exchange.node, error);
           if (!isEndpointRefusal(error) && !transport.mayPass(error)) throw error;
           transport.leave(exchange.node, error);
           const refusal = attempts.finalRefusal(transport.wasServed);

@@ -20,6 +20,7 @@ import { PING_TIMEOUT, Router } from "./router.js";
 import type { Settings } from "./settings.js";
 import type { HttpRequest, HttpResponse } from "./stack.js";
 import { backoff, now, onAbort, Scope, sleep } from "./time.js";
+import { Renewal, TokenSource } from "./token.js";
 import { rawEntryBody } from "./value.js";
 
 export interface CallOptions {
@@ -47,7 +48,8 @@ export interface Policy extends CallOptions {
   mayRepeat?: ((error: InsiError, isInDoubt: boolean) => boolean) | undefined;
 }
 
-export type Query = Record<string, string | number | boolean | undefined>;
+/** An array repeats its parameter. */
+export type Query = Record<string, string | readonly string[] | number | boolean | undefined>;
 
 export interface Reply<Body> {
   body: Body;
@@ -98,9 +100,11 @@ export function withQuery(path: string, query: Query): string {
   let separator = "?";
   for (const [name, value] of Object.entries(query)) {
     if (value === undefined) continue;
-    // URLSearchParams would turn an unpaired surrogate into another key. This refuses it.
-    path += `${separator}${name}=${encodeURIComponent(value)}`;
-    separator = "&";
+    for (const one of Array.isArray(value) ? (value as string[]) : [value as string]) {
+      // URLSearchParams would turn an unpaired surrogate into another key. This refuses it.
+      path += `${separator}${name}=${encodeURIComponent(one)}`;
+      separator = "&";
+    }
   }
   return path;
 }
@@ -119,6 +123,7 @@ export class Transport {
   readonly nodeCount: number;
   readonly resends: boolean;
   readonly #settings: Settings;
+  readonly #tokens: TokenSource | { token: string };
   /** Calls that hang, and long uploads, must not hold up a renewal or each other. */
   readonly #semaphores = {
     calls: new Semaphore(100),
@@ -148,6 +153,8 @@ export class Transport {
     readonly report: (error: unknown, source: string) => void,
   ) {
     this.#settings = settings;
+    const { token } = settings;
+    this.#tokens = typeof token === "string" ? { token } : new TokenSource(token, settings.timeout);
     onAbort(closed, () => undefined); // Otherwise each single call adds and removes a listener.
     this.timeout = settings.timeout;
     this.resends = settings.resends;
@@ -188,6 +195,11 @@ export class Transport {
     }
     if (error instanceof BadResponse) return this.#wasServed;
     return error instanceof InsiError && !FATAL.some((Class) => error instanceof Class);
+  }
+
+  /** For a call or a stream, if a function supplies the tokens. */
+  newRenewal(): Renewal | undefined {
+    return this.#tokens instanceof TokenSource ? new Renewal(this.#tokens) : undefined;
   }
 
   /** The node that calls go to. */
@@ -439,14 +451,16 @@ export class Transport {
     isBuffered = false,
   ): Promise<HttpResponse> {
     const { method, path, body, isOptional = false } = request;
+    const { token } = this.#tokens;
     const headers = request.isAnonymous
       ? {}
-      : { authorization: `Bearer ${this.#settings.token}`, ...request.headers };
+      : { authorization: `Bearer ${token}`, ...request.headers };
     const takesRaw = this.#readsRaw && request.takesRaw === true;
     if (!isOptional) exchange.observer = this.#prober.observerOf(exchange.node);
     try {
       return await exchange.send(
-        this.#settings,
+        this.#settings.stack,
+        token,
         { method, path, headers, body, isOptional, isBuffered, takesRaw },
         patience,
       );
@@ -473,6 +487,7 @@ export class Transport {
     let untrusted = 0;
     let garbled: InsiError | undefined; // a success that was not INSI's, but may have replaced one
     let attempts: Attempts | undefined;
+    const renewal = this.newRenewal();
     const mayMove = (node: string) =>
       effect !== "once" && !signal?.aborted && now() < deadline && !attempts?.movedFrom.has(node);
     for (let failures = 1; ; failures++) {
@@ -480,6 +495,7 @@ export class Transport {
       try {
         this.closed.throwIfAborted();
         signal?.throwIfAborted();
+        if (renewal) await this.#unlessStopped(signal, (stop) => renewal.ready(stop));
         const hasToWait = semaphore?.tryEnter() === false;
         if (hasToWait) await this.#unlessStopped(signal, (stop) => semaphore.wait(stop));
         try {
@@ -511,6 +527,16 @@ export class Transport {
         const wasWrite = node && effect !== "none";
         if (this.resends && wasWrite && mayHideSuccess(error, effect === "keyed")) suspect = error;
         if (wasWrite && error instanceof BadResponse && error.status === 200) garbled = error;
+        const isOpen = !!(doubt ?? garbled ?? suspect);
+        if (
+          renewal?.follows(error) &&
+          now() < deadline &&
+          !(isOpen && effect === "once") &&
+          (policy.mayRepeat?.(error as InsiError, isOpen) ?? true)
+        ) {
+          attempts = undefined;
+          continue;
+        }
         // Another node may have a later release.
         const mayBeNewer = error instanceof NoSuchCall && attempts.untried.size > 0;
         if (node && !stopped && (isTransient(error) || isEndpointRefusal(error) || mayBeNewer)) {
@@ -529,7 +555,7 @@ export class Transport {
             !((doubt ?? garbled) && effect === "once") &&
             untrusted < this.nodeCount &&
             now() + pause < deadline &&
-            (policy.mayRepeat?.(cause, !!(doubt ?? garbled ?? suspect)) ?? true);
+            (policy.mayRepeat?.(cause, isOpen) ?? true);
           if (mayRepeat) {
             if (!serving) await this.#unlessStopped(signal, (stop) => sleep(pause, stop));
             continue;

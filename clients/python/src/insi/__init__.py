@@ -3,7 +3,7 @@
 import importlib
 from typing import TYPE_CHECKING
 
-from ._admin import ApiKey
+from ._admin import ApiKey, Token
 from ._blobs import BlobInfo
 from ._streams import Batch, Deleted, Event, Gap
 from ._sync import (
@@ -151,6 +151,7 @@ __all__ = [
     "Signal",
     "StorageFull",
     "Stream",
+    "Token",
     "TooManySessions",
     "TtlTooLong",
     "Tx",

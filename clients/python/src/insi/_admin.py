@@ -1,7 +1,8 @@
 """API keys, limits, the cluster and backups."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import datetime
 
 from ._blobs import Download
 from ._net.request import Request, write_request
@@ -17,6 +18,14 @@ class ApiKey:
     id: str
     key: str = field(repr=False)
     """The token. The server shows it only this once."""
+
+
+@dataclass(frozen=True, slots=True)
+class Token:
+    """A short-lived token, which a client can use in place of an API key."""
+
+    token: str = field(repr=False)
+    expires_at: datetime
 
 
 class Admin:
@@ -38,9 +47,16 @@ class Admin:
         rights: Sequence[str] | None = None,
         prefix: str | None = None,
         expires_in: Duration | None = None,
+        limits: Mapping[str, int | None] | None = None,
     ) -> ApiKey:
-        """Creates an API key; by default with all rights, for a new, empty scope."""
+        """Creates an API key; by default with all rights, for a new, empty scope.
+
+        A new scope has its `limits`, such as `value_bytes`, from its first moment.
+        """
         options = present(scope=scope, rights=rights, prefix=prefix, expires_in=expires_in)
+        if limits:
+            await self._session.need_level(7, "a new scope with limits")
+            options["limits"] = dict(limits)
         created = await self._change("/admin/api/create", {"key_name": name} | options)
         return ApiKey(created["id"], created["key"])
 
@@ -57,7 +73,7 @@ class Admin:
         await self._change("/admin/api/delete", present(id=id, data=data or None))
 
     async def limits(self, scope: str | None = None) -> Json:
-        """The limits and the use of a scope. Any token may ask for its own."""
+        """The limits and the use of a scope. Any API key may ask for its own."""
         return await self._session.read("/limits", scope=scope)
 
     async def set_limits(self, /, scope: str, **limits: int | None) -> None:

@@ -5,11 +5,12 @@ import math
 import re
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterable
+from datetime import datetime
 from typing import Any, Self
 from urllib.parse import parse_qsl, quote
 
 from . import _lock, _streams, errors
-from ._admin import Admin
+from ._admin import Admin, Token
 from ._background import Background, Closing, Opening, OpeningStream, close_session, is_fatal
 from ._blobs import Blobs
 from ._callbacks import EXITS, check_callback, run_callback
@@ -152,11 +153,16 @@ class Client(Values, Closing):
         return int(reply.json["index"])
 
     def subscribe(
-        self, topic: str, *, after: str | int | None = None
+        self, topic: str | Iterable[str], *, after: str | int | None = None
     ) -> OpeningStream[Stream[Event | Gap], Event | Gap]:
-        """The events of a topic, or of all that match `prefix*`: from now on, or after a cursor."""
-        check_pattern(topic)
-        return OpeningStream(lambda: _streams.subscribe(self._session, topic, after))
+        """The events of a topic, or of all that match `prefix*`: from now on, or after a cursor.
+
+        A list of up to 16 is one stream, in which an event that matches several comes once.
+        """
+        topics = [topic] if isinstance(topic, str | bytes) else list(topic)
+        for one in topics:
+            check_pattern(one)
+        return OpeningStream(lambda: _streams.subscribe(self._session, topics, after))
 
     def watch(
         self,
@@ -270,6 +276,28 @@ class Client(Values, Closing):
                 if isinstance(error, EXITS) or runtime.is_cancellation(error):
                     raise
                 log.exception("a run of %r failed", name)
+
+    async def create_token(
+        self,
+        expires_in: Duration,
+        *,
+        rights: Iterable[str] | None = None,
+        prefix: str | None = None,
+        topics: Iterable[str] | None = None,
+    ) -> Token:
+        """Signs a token that is narrower than this client's API key, and lasts up to a day.
+
+        With `topics`, it can only subscribe to these. The cluster stores nothing.
+        """
+        body = present(expires_in=expires_in, prefix=prefix)
+        for name, names in (("rights", rights), ("topics", topics)):
+            if names is not None:
+                body[name] = as_list(names)
+        await self._session.need_level(7, "a short-lived token")
+        request = write_request("/token", body, idempotent=False)
+        request.writes = False
+        signed = (await self._session.send(request)).json
+        return Token(signed["token"], datetime.fromisoformat(signed["expires_at"]))
 
     async def call(self, path: str, body: Json | None = None) -> Json:
         """Makes any call of the HTTP API: a POST of `body`, or without one a GET."""

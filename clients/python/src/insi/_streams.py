@@ -11,7 +11,7 @@ from typing import Any, Generic, Self, TypeAlias
 from . import errors
 from ._background import Closing, is_fatal
 from ._callbacks import run_callback
-from ._net.request import read_request
+from ._net.request import Repeated, read_request
 from ._net.runtime import Mailbox, NetworkError, Runtime, T, log, now
 from ._net.session import Reply, Session, backoff
 from ._values import Duration, Entry, Json, Kind, Value, decode, kind_name, read_entry, seconds
@@ -207,14 +207,20 @@ class Stream(Closing, Generic[T]):
             reply.response.close()
 
 
-async def subscribe(session: Session, topic: str, after: str | int | None) -> Stream[Event | Gap]:
+async def subscribe(
+    session: Session, topics: list[str], after: str | int | None
+) -> Stream[Event | Gap]:
     def convert(frame: Json, cursor: str) -> Event | Gap:
         if "gap" in frame:
             return Gap(cursor)
         data, emitted_at = decode(frame, "data"), datetime.fromisoformat(frame["emitted_at"])
         return Event(frame["topic"], data, frame["index"], emitted_at, cursor)
 
-    stream = Stream(session, "/events/stream", {"topic": topic, "rewind": "true"}, after, convert)
+    if len(topics) > 1:
+        await session.need_level(7, "a subscription to several topics")
+    stream = Stream(
+        session, "/events/stream", {"topic": Repeated(topics), "rewind": "true"}, after, convert
+    )
     await stream._connect()
     try:
         # The first message has the cursor. Without it, a reconnect would skip events in silence.

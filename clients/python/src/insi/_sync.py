@@ -404,6 +404,7 @@ class Client(_Closing[_client.Client]):
     locks = _iterating(_client.Client.locks)
     publish = _blocking(_client.Client.publish)
     rate_limit = _blocking(_client.Client.rate_limit)
+    create_token = _blocking(_client.Client.create_token)
     call = _blocking(_client.Client.call)
 
     @_like(_client.Client.update)
@@ -460,7 +461,9 @@ class Client(_Closing[_client.Client]):
         return Lock(_open(self._inner.lock(key, ttl=ttl, wait=wait, owner=owner, limit=limit)))
 
     @_like(_client.Client.subscribe)
-    def subscribe(self, topic: str, *, after: str | int | None = None) -> Stream[Event | Gap]:
+    def subscribe(
+        self, topic: str | Iterable[str], *, after: str | int | None = None
+    ) -> Stream[Event | Gap]:
         return Stream(_open(self._inner.subscribe(topic, after=after)))
 
     @_like(_client.Client.watch)

@@ -100,13 +100,18 @@ class Request:
         return b'%b,"body":%b}' % (item[:-1], self.body) if self.body else item
 
 
+class Repeated(list[str]):
+    """The values of a parameter that comes several times."""
+
+
 def read_request(path: str, query: Json) -> Request:
     fields = []
     for name, value in query.items():
-        if isinstance(value, str):
-            fields.append(f"{name}={quote(value)}")
-        elif value is not None:
-            raise TypeError(f"{name} must be str, not {type(value).__name__}")
+        for one in value if isinstance(value, Repeated) else (value,):
+            if isinstance(one, str):
+                fields.append(f"{name}={quote(one)}")
+            elif value is not None:
+                raise TypeError(f"{name} must be str, not {type(one).__name__}")
     return Request("GET", f"{path}?{'&'.join(fields)}" if fields else path)
 
 

@@ -1,0 +1,81 @@
+import { setTimeout } from "node:timers/promises";
+
+import { AuthenticationFailed, BadRequest, Forbidden, Unavailable } from "insi";
+import { expect, test, vi } from "vitest";
+
+import { client } from "./helpers.js";
+
+const mint = async (seconds = 600) => (await client().createToken(seconds)).token;
+
+test("a token is narrower than its key, and no option is dropped", async () => {
+  const backend = client();
+  const { token, expiresAt } = await backend.createToken(600, { topics: ["token/a", "token/b*"] });
+  expect(expiresAt.getTime()).toBeGreaterThan(Date.now());
+  const page = client({ token });
+  await expect(page.get("k")).rejects.toThrow(Forbidden);
+  const events = await page.subscribe(["token/a", "token/*"]).ready();
+  for (const topic of ["token/a", "token/c", "token/bb"]) await backend.publish(topic, 1);
+  expect((await events.next()).value).toMatchObject({ topic: "token/a" });
+  expect((await events.next()).value).toMatchObject({ topic: "token/bb" });
+  await expect(backend.createToken(600, { topic: "a" } as object)).rejects.toThrow(BadRequest);
+});
+
+test("concurrent calls share the first token, and the one after a 401", async () => {
+  const token = vi.fn(() => mint()).mockResolvedValueOnce("expired");
+  const db = client({ token });
+  const calls = Array.from({ length: 20 }, () => db.counter("token/shared").add(1));
+  expect(new Set(await Promise.all(calls)).size).toBe(20);
+  await db.blobs.put("token/blob", "content");
+  expect(token).toHaveBeenCalledTimes(2);
+});
+
+test("a call ends if the new token is refused, too", async () => {
+  const token = vi.fn(() => "wrong");
+  const db = client({ token });
+  await expect(db.set("k", "1")).rejects.toThrow(AuthenticationFailed);
+  expect(token).toHaveBeenCalledTimes(2);
+});
+
+test.each([
+  ["throws", () => Promise.reject(new Error("signed out")), /signed out/],
+  ["returns no string", () => ({ token: "t" }) as unknown as string, /no string/],
+  ["hangs", () => new Promise<string>(() => undefined), /in time/],
+])("a call fails without a write if the function %s", async (_, token, message) => {
+  const failure = client({ token, timeout: 0.2 }).set("k", "1");
+  await expect(failure).rejects.toThrow(Unavailable);
+  await expect(failure).rejects.toThrow(message);
+});
+
+test("a signal and close() end the wait for a token", async () => {
+  const db = client({ token: () => new Promise<string>(() => undefined) });
+  await expect(db.set("k", "1", { signal: AbortSignal.timeout(1) })).rejects.toThrow(/timeout/);
+  const waiting = expect(db.get("k")).rejects.toThrow(/closed/);
+  await db.close();
+  await waiting;
+});
+
+test("a stream misses nothing while its token expires and the function fails", async () => {
+  const backend = client();
+  const onError = vi.fn();
+  let [asked, published] = [0, 0];
+  async function token() {
+    await backend.publish("token/stream", ++published);
+    if (++asked >= 2 && asked <= 4) throw new Error("the backend is down");
+    return mint(asked === 1 ? 3 : 600);
+  }
+  const events = client({ token, onError }).subscribe("token/stream", { after: "0" });
+  const seen = [];
+  for await (const event of events) {
+    if (event.type === "event" && seen.push(event.data) === 5) break;
+  }
+  expect(seen).toEqual([1, 2, 3, 4, 5]);
+  expect(onError).toHaveBeenCalledOnce();
+}, 60_000);
+
+test("a waiting pop outlasts its token", async () => {
+  const token = vi.fn(() => mint()).mockImplementationOnce(() => mint(2));
+  const popped = client({ token }).queue("token/queue").pop({ wait: 50 });
+  while (token.mock.calls.length < 2) await setTimeout(20);
+  await client().queue("token/queue").push("job");
+  expect((await popped)?.text).toBe("job");
+}, 60_000);
