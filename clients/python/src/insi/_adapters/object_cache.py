@@ -105,7 +105,7 @@ class _Breaker:
                 if not self._stale:
                     self._has_thread = False
                     return
-            wait_out(self._delete_some, "delete the cache keys that have changed in the outage")
+            wait_out(self._delete_some)  # the call that met the outage has reported it
 
     def _delete_some(self) -> None:
         """Raises only in an outage. The breaker would stay open without its thread."""

@@ -24,13 +24,13 @@ def is_blocked(error: BaseException) -> bool:
 
 def wait_out(
     call: Callable[[], T],
-    what: str,
+    what: str | None = None,
     pause: Callable[[float], object] = time.sleep,
     counts: Callable[[Exception], bool] = is_outage,
 ) -> T:
     """Repeats a blocking call for as long as an outage lasts, or until `pause` returns true.
 
-    `what` follows "cannot" in the log. `counts` may add other errors, such as wrapped ones.
+    With `what`, it logs "cannot <what>". `counts` may add other errors, such as wrapped ones.
     """
     failures = itertools.count(1)
     while True:
@@ -39,6 +39,7 @@ def wait_out(
         except Exception as error:
             if not counts(error):
                 raise
-            log.warning("cannot %s, and will try again: %r", what, error)
+            if what:
+                log.warning("cannot %s, and will try again: %r", what, error)
             if pause(backoff(next(failures), first=0.25)):
                 raise
