@@ -45,10 +45,11 @@ static int replica_make_folder(const struct node_paths *paths)
     return error != 0 ? error : path_sync_folder(dirname(parent));
 }
 
-static void replica_open_log(struct replica *replica, struct wal_state *state)
+/* Returns whether it had to be repaired. */
+static bool replica_open_log(struct replica *replica, struct wal_state *state)
 {
     const struct node_paths *paths = &replica->process->paths;
-    bool is_damaged;
+    enum opening_damage damage;
     if (replica_make_folder(paths) != 0) {
         LOG_ERROR("log_not_made", LOG_STR("folder", paths->log), LOG_ERRNO(errno));
         replica_give_up(replica, E_IO);
@@ -57,10 +58,10 @@ static void replica_open_log(struct replica *replica, struct wal_state *state)
     if (damage_is_marked(paths, DAMAGE_LOST))
         (void)unlink(paths->log_end);
     rejoin_if_recorded(replica->process, replica->board);
-    int error = opening_log(replica->process, &replica->wal, state, &is_damaged);
+    int error = opening_log(replica->process, &replica->wal, state, &damage);
     if (error == 0)
-        return;
-    if (is_damaged)
+        return damage == OPENING_REPAIRED;
+    if (damage == OPENING_DAMAGED)
         rejoin_if_damaged(replica->process, replica->board, error);
     replica_give_up(replica, error);
 }
@@ -391,12 +392,13 @@ bool replica_load(struct replica *replica, struct wal_state *state)
         replica_give_up(replica, error);
     if (survivors_have_agreed(process) || seal_exists(&process->paths))
         replica_recover(replica);
-    replica_open_log(replica, state);
+    const bool was_repaired = replica_open_log(replica, state);
     replica_forget_founding(replica, state);
     replica_note_identity(replica, state);
     bool has_log = state->last_index > 0;
     replica_open_snapshots(replica, state);
     replica_check_end(replica, state);
+    replica->snapshots.is_wanted |= was_repaired; /* the log continues from only one now */
     replica_find_base(replica, state, &base);
     if (!group_has_cluster(&replica->group) && process->config.node_count == 1)
         replica_make_cluster(replica);

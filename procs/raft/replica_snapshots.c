@@ -294,6 +294,8 @@ static bool replica_on_received(void *arg, uint64_t from, uint64_t term,
     event.snapshot_received.config_index = snapshot->config_index;
     members_to_config(&snapshot->members, &config);
     replica_step(replica, &event);
+    if (replica->installing == 0)
+        wal_repeat_hard_state(replica->wal); /* as for a snapshot of its own */
     return replica->installing == index;
 }
 

@@ -248,7 +248,8 @@ def test_damage_that_a_snapshot_covers_stops_no_start(cluster, node, writes_on):
     if writes_on:
         with closing(node.root()) as root:
             expect(root.set("newer", "kept"), 200)
-    node.kill()
+    assert node.stop() == 0
+    maps.remove_saved(node)
     (segment,) = wal.segments(node)
     segment.flip_bit(damage.read(Path(segment.path)).rindex(RIGHT))
     assert account(node.start()) == RIGHT

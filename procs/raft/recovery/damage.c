@@ -44,7 +44,12 @@ int damage_mark(const struct node_paths *paths, const char *mark, const char *te
 bool damage_is_marked(const struct node_paths *paths, const char *mark)
 {
     char path[DAMAGE_PATH_BYTES];
-    return access(damage_path(path, paths->log, mark), F_OK) == 0;
+    if (access(damage_path(path, paths->log, mark), F_OK) == 0)
+        return true;
+    if (errno == ENOENT || errno == ENOTDIR)
+        return false;
+    LOG_ERROR("log_refused", LOG_STR("file", path), LOG_ERRNO(errno));
+    _exit(1);
 }
 
 void damage_read_mark(const struct node_paths *paths, const char *mark, char out[DAMAGE_TEXT_BYTES])

@@ -22,6 +22,7 @@
 #define DAMAGE_TEXT_BYTES 256
 
 int damage_mark(const struct node_paths *paths, const char *mark, const char *text);
+/* Ends the process if the folder cannot be read, because neither answer would be safe. */
 bool damage_is_marked(const struct node_paths *paths, const char *mark);
 /* out is empty if the mark cannot be read. */
 void damage_read_mark(const struct node_paths *paths, const char *mark,

@@ -63,35 +63,35 @@ static int opening_salvage(struct process *process, const struct wal_options *op
     return error;
 }
 
-/* Sets *is_damaged if the error is still there after the wait. */
 static int opening_try_log(const struct wal_options *options, struct wal **wal,
-                           struct wal_state *state, bool *is_damaged)
+                           struct wal_state *state, enum opening_damage *damage)
 {
     for (uint64_t since_ns = 0;; opening_on_progress(options->arg)) {
         const int error = wal_open(wal, options, state);
-        *is_damaged = error == E_CORRUPT;
-        if (error != E_IO || !wal_has_bad_sector(options->folder))
-            return error;
-        *is_damaged = !read_error_wait(&since_ns);
-        if (*is_damaged)
-            return error;
+        const bool may_pass = error == E_IO && wal_has_bad_sector(options->folder);
+        if (may_pass && read_error_wait(&since_ns))
+            continue;
+        if (may_pass || error == E_CORRUPT)
+            *damage = OPENING_DAMAGED;
+        return error;
     }
 }
 
 int opening_log(struct process *process, struct wal **wal, struct wal_state *state,
-                bool *is_damaged)
+                enum opening_damage *damage)
 {
     const struct wal_options options = {.folder = process->paths.log,
                                         .end_path = process->paths.log_end,
                                         .node = process->node,
                                         .progress = opening_on_progress,
                                         .arg = process};
-    const int error = opening_try_log(&options, wal, state, is_damaged);
-    if (!*is_damaged)
+    *damage = OPENING_NO_DAMAGE;
+    const int error = opening_try_log(&options, wal, state, damage);
+    if (*damage != OPENING_DAMAGED)
         return error;
     const int salvage_error = opening_salvage(process, &options);
-    if (salvage_error == 0)
-        return opening_try_log(&options, wal, state, is_damaged);
-    *is_damaged = salvage_error != E_IO;
-    return *is_damaged ? error : E_IO;
+    if (salvage_error != 0 && salvage_error != E_IO)
+        return error;
+    *damage = salvage_error == 0 ? OPENING_REPAIRED : OPENING_NO_DAMAGE;
+    return salvage_error == 0 ? opening_try_log(&options, wal, state, damage) : E_IO;
 }

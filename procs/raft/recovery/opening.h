@@ -10,10 +10,15 @@
 #include "procs/raft/snapshots/snapshot_store.h"
 #include "procs/raft/wal/wal.h"
 
-/* Errors as for wal_open. *is_damaged: the error proves damage, which only other nodes can repair.
- * That is so for E_CORRUPT, and for E_IO after a lasting error of the device. */
+enum opening_damage {
+    OPENING_NO_DAMAGE, /* whatever the error, nothing proves any */
+    OPENING_REPAIRED,  /* the log now begins after a snapshot */
+    OPENING_DAMAGED    /* E_CORRUPT, or a lasting E_IO: only other nodes can repair the log */
+};
+
+/* Errors as for wal_open. */
 int opening_log(struct process *process, struct wal **wal, struct wal_state *state,
-                bool *is_damaged);
+                enum opening_damage *damage);
 
 /* Errors as for snapshot_store_open. Sets aside what the device keeps failing to read. */
 int opening_snapshots(struct process *process, const uint8_t cluster[WAL_CLUSTER_BYTES],

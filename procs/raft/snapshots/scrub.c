@@ -213,6 +213,8 @@ static void scrub_on_read(struct helper_job *job)
     scrub_note_log_repairs(scrub, scrub->log.rewritten);
     for (size_t i = 0; i < list->count; i++)
         scrub->run.result.has_read_all &= list->items[i]->trust != SNAPSHOT_UNVERIFIED;
+    if (!scrub->run.result.has_read_all) /* its repairs may need that file, and wait for long */
+        scrub_fail(scrub, scrub_result_failure(&scrub->run.result));
     scrub->state = SCRUB_REPAIRING;
     snapshots_check_maps(scrub->options.snapshots);
     scrub_step(scrub);

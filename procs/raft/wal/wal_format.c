@@ -116,6 +116,13 @@ bool wal_decode_batch_header(struct wal_batch_header *header, uint64_t salt,
            (header->kind == WAL_BATCH_RECORDS || header->payload_bytes == 0);
 }
 
+bool wal_decode_batch_salt(uint64_t *salt, const uint8_t bytes[WAL_BATCH_HEADER_BYTES])
+{
+    struct wal_batch_header header;
+    *salt = bytes_get_u64(bytes + 24);
+    return wal_decode_batch_header(&header, *salt, bytes);
+}
+
 /* Computes checksums only where magic and salt match. Nobody who writes payloads knows the salt. */
 size_t wal_find_batch_header(struct wal_batch_header *header, uint64_t salt, const uint8_t *data,
                              size_t len, size_t offset)

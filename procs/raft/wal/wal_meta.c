@@ -125,7 +125,7 @@ bool wal_is_suspect(const char *folder)
 {
     char name[WAL_NAME_BYTES];
     wal_meta_name(name, folder, "suspect");
-    return access(name, F_OK) == 0;
+    return access(name, F_OK) == 0 || errno != ENOENT;
 }
 
 void wal_clear_suspect(const char *folder)

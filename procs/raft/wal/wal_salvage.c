@@ -10,11 +10,13 @@
 #include "base/failpoint.h"
 #include "base/file.h"
 #include "base/log.h"
+#include "base/read_error.h"
 #include "procs/raft/wal/wal_meta.h"
 
 struct salvage_start {                /* a batch with which the log could begin */
     struct wal_segment_header header; /* as its segment would then need it */
     size_t offset;
+    bool follows_damage; /* in its segment, which must then be rewritten */
     bool has_hard_state; /* header has the first term and vote that are known from here on */
 };
 
@@ -129,6 +131,7 @@ static void salvage_batches(struct salvage *salvage, const struct wal_file *file
         if (at != expected || batch.number != run->next_batch) {
             salvage_break(salvage);
             salvage_begin_run(run, header, at, batch.number);
+            run->here.follows_damage = true;
             run->start = run->here;
             run->continues_snapshot = at == after_snapshot;
         }
@@ -142,30 +145,48 @@ static void salvage_batches(struct salvage *salvage, const struct wal_file *file
     }
 }
 
-static int salvage_segment(struct salvage *salvage, uint64_t sequence)
+/* The place of the first batch is known, so that batch can be trusted to have the salt. */
+static bool salvage_make_header(const struct salvage *salvage, const struct wal_file *file,
+                                uint64_t sequence, struct wal_segment_header *header)
+{
+    *header = (struct wal_segment_header){
+        .identity = *salvage->identity, .sequence = sequence, .segment_bytes = file->len};
+    return file->len >= WAL_HEADER_BYTES + WAL_BATCH_HEADER_BYTES &&
+           wal_decode_batch_salt(&header->salt, file->data + WAL_HEADER_BYTES);
+}
+
+static void salvage_file(struct salvage *salvage, const struct wal_file *file, uint64_t sequence,
+                         size_t readable_from)
 {
     struct salvage_run *run = &salvage->run;
     struct wal_segment_header header;
+    const int error =
+        file->len < WAL_HEADER_BYTES ? E_TRUNCATED : wal_decode_segment_header(&header, file->data);
+    const bool is_usable =
+        error == 0 ? header.identity.raft_id == salvage->identity->raft_id &&
+                         header.sequence == sequence && file->len >= header.segment_bytes
+                   : error == E_CORRUPT && salvage_make_header(salvage, file, sequence, &header);
+    if (!is_usable || error != 0 || readable_from > 0) {
+        salvage_break(salvage);
+    } else {
+        if (run->next_batch != 0 && (!run->is_sealed || run->next_batch != header.first_batch))
+            salvage_break(salvage);
+        salvage_begin_run(run, &header, WAL_HEADER_BYTES, header.first_batch);
+        salvage_note_hard_state(run, header.term, header.vote);
+    }
+    if (is_usable)
+        salvage_batches(salvage, file, &header, MAX(readable_from, WAL_HEADER_BYTES));
+}
+
+static int salvage_segment(struct salvage *salvage, uint64_t sequence)
+{
     char path[WAL_NAME_BYTES];
     struct wal_file file;
     size_t readable_from;
     wal_segment_name(path, salvage->options->folder, sequence);
-    if (wal_file_read_around(&file, path, &readable_from) != 0)
+    if (wal_file_read_around(&file, path, &readable_from) != 0 && !read_error_is_of_device(errno))
         return salvage_failed(path);
-    const bool has_header = file.len >= WAL_HEADER_BYTES &&
-                            wal_decode_segment_header(&header, file.data) == 0 &&
-                            header.identity.raft_id == salvage->identity->raft_id &&
-                            header.sequence == sequence && file.len >= header.segment_bytes;
-    const bool follows = run->next_batch == 0 ||
-                         (has_header && run->is_sealed && run->next_batch == header.first_batch);
-    if (!has_header || readable_from > 0 || !follows)
-        salvage_break(salvage);
-    if (has_header && readable_from == 0) {
-        salvage_begin_run(run, &header, WAL_HEADER_BYTES, header.first_batch);
-        salvage_note_hard_state(run, header.term, header.vote);
-    }
-    if (has_header)
-        salvage_batches(salvage, &file, &header, MAX(readable_from, WAL_HEADER_BYTES));
+    salvage_file(salvage, &file, sequence, readable_from); /* after an error it is empty */
     wal_file_free(&file);
     return 0;
 }
@@ -226,7 +247,7 @@ int wal_salvage(const struct wal_options *options, const struct wal_identity *id
     const struct salvage_run *run = &salvage.run;
     struct wal_floor floor;
     int error = wal_load_floor(options->folder, identity->raft_id, &floor);
-    if (error == E_NOT_FOUND || error == E_CORRUPT) {
+    if (error == E_NOT_FOUND || error == E_CORRUPT || error == E_IO) {
         floor = (struct wal_floor){0}; /* so the first segment follows a gap */
         error = 0;
     }
@@ -241,7 +262,7 @@ int wal_salvage(const struct wal_options *options, const struct wal_identity *id
     floor = (struct wal_floor){run->start.header.sequence, index, term};
     error = wal_store_floor(options->folder, identity->raft_id, &floor);
     FAILPOINT("salvage_floor_stored");
-    if (error == 0 && run->start.offset > WAL_HEADER_BYTES)
+    if (error == 0 && run->start.follows_damage)
         error = salvage_rewrite(options->folder, &run->start);
     return error;
 }

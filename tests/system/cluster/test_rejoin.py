@@ -253,7 +253,7 @@ def test_old_snapshots_do_not_fill_a_small_disk(
     make_cluster: Callable[..., Cluster], disk_of: Callable[..., disk.Disk]
 ) -> None:
     three = make_cluster(3)
-    three.allow("event=(log_refused|rebuild_ordered)")
+    three.allow("event=(log_refused|rebuild_ordered|snapshot_damaged)")
     small, node = disk_of(three, lambda made: made.tmpfs(256)), three.nodes[0]
     node.data = small.path(node.id)
     three.start().wait_voters()
@@ -262,7 +262,7 @@ def test_old_snapshots_do_not_fill_a_small_disk(
         expect(client.call("GET", "/admin/backup"), 200)  # makes a snapshot
     stop(node)
     (snapshot,) = Path(node.data, "snapshots").glob("*/storage.mdb")
-    snapshot.write_bytes(bytes(100 << 20))  # stands for much data; the node never reads it again
+    snapshot.write_bytes(bytes(100 << 20))  # stands for much data, and covers nothing
     flip_bit(node)
     node.start(wait=False)
     check_rejoined(three, node)

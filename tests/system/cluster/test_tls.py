@@ -166,6 +166,7 @@ def test_a_node_with_a_certificate_that_the_authority_did_not_sign_is_kept_out(
     work.check(pair)
 
 
+@pytest.mark.long
 def test_refused_certificates_are_no_reason_for_a_new_cluster(secure, tmp_path):
     cluster, _ = secure
     for node in cluster.nodes:

@@ -20,7 +20,7 @@ long = pytest.mark.long
 
 
 def fill(node: Node) -> None:
-    """More than one segment, and more than raft keeps in memory."""
+    """More than one segment."""
     with closing(node.root()) as root:
         expect(root.set("account", "balance=100"), 200)
         for _ in range(12):
@@ -60,6 +60,7 @@ def single(cluster: Cluster, node: Node) -> Node:
 # ---- the scrub
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("files", ["log/*.log", "snapshots/*/manifest", "snapshots/*/*.mdb"])
 def test_a_scrub_fails_if_it_may_not_read(cluster: Cluster, single: Node, files: str) -> None:
     cluster.allow("event=scrub_failed")
@@ -102,6 +103,7 @@ def test_the_page_cache_does_not_hide_a_bad_sector(cluster: Cluster, single: Nod
 # ---- a start
 
 
+@long
 def test_a_start_rewrites_a_segment_that_only_the_cache_has(cluster: Cluster, single: Node) -> None:
     cluster.allow("event=log_check_failed")
     fill(single)
@@ -123,12 +125,14 @@ def test_a_saved_map_survives_an_error_that_passes(single: Node) -> None:
 
 
 @long
-def test_a_lasting_error_is_cut_if_a_snapshot_covers_it(single: Node) -> None:
+@pytest.mark.parametrize("name", [f"{1:016x}.log", "floor"])
+def test_a_lasting_error_is_cut_if_a_snapshot_covers_it(single: Node, name: str) -> None:
     fill(single)
     back_up(single)
     assert single.stop() == 0
-    with volume.failing_reads(single, f"log/{1:016x}.log"):
-        single.start(wait=False).wait_ready(60)
+    with volume.failing_reads(single, f"log/{name}"):
+        single.start(wait=False).log.wait_for("log_damage_cut", timeout=60)
+    single.wait_ready()
     check_account(single)
 
 
@@ -178,15 +182,15 @@ def test_a_worker_loads_its_snapshot_when_the_error_has_passed(single: Node) -> 
 
 
 @pytest.mark.varied
-@pytest.mark.parametrize("fault", ["deleted", "flipped", "denied", "failing"])
+@pytest.mark.parametrize("fault", ["failing", "flipped", "denied", "deleted"])
 def test_a_leader_sends_a_snapshot_for_entries_that_it_cannot_read(
     three: Cluster, fault: str
 ) -> None:
     three.allow(UNREADABLE, "event=(log_check_failed|scrub_failed|rebuild_ordered)")
     leader, _, replaced = three.nodes
-    restart_prepared(leader)
-    lead(leader)
     fill(leader)
+    restart_prepared(leader)  # it now has no entries in memory, and the first segment is closed
+    lead(leader)
     assert replaced.stop() == 0
     shutil.rmtree(replaced.data)
     first, position = wal.segments(leader)[0], leader.log.size()

@@ -111,6 +111,14 @@ Test(salvage, a_missing_segment_must_be_covered)
     expect_log(40, 60);
 }
 
+Test(salvage, a_damaged_header_is_replaced)
+{
+    make_log(0, 20, 12);
+    spoil(1, -(int)WAL_HEADER_BYTES, 100);
+    cr_assert_eq(salvage(12, TERM), 0);
+    expect_log(12, 20);
+}
+
 Test(salvage, a_lost_floor_is_replaced)
 {
     char name[WAL_NAME_BYTES];
