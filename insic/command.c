@@ -215,7 +215,7 @@ const struct insic_command command_table[] = {
      "--max-leased N: all consumers together hold at most N jobs. 0 removes the limit.\n"
      "--max-length N: refuse producers while the queue has N jobs, in any state. 0: no limit.\n"
      "--expire-after D: a job that is ready or blocked for this long moves to the queue of\n"
-     "--dead, or is deleted if there is none. 0: never.\n"
+     "--dead, or is deleted if there is none. 0s: never.\n"
      "--topic T: each later event of this topic also becomes a job, so the queue is a consumer\n"
      "group. 'orders.*' stands for all topics with that prefix. Repeat the flag for up to 16\n"
      "topics; they replace those that the queue has. --no-topics: remove them all.\n"

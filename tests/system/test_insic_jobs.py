@@ -332,7 +332,7 @@ def test_the_jobs_of_a_key_and_the_bounds_are_shown(queue, api):
     listed = dict(zip(*map(str.split, queue("list", "q").text.splitlines()), strict=True))
     assert (listed["MAX-LENGTH"], listed["EXPIRE-AFTER"]) == ("3", "2h0m0s")
     assert "OLDEST-BLOCKED" in listed and "QUOTA_EXCEEDED" in queue("push", "q", "v").error
-    queue("new", "q", "--max-length", "0", "--expire-after", "0")
+    queue("new", "q", "--max-length", "0", "--expire-after", "0s")
     assert not {"MAX-LENGTH", "EXPIRE-AFTER"} & set(queue("list", "q").text.split())
 
 
