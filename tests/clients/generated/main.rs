@@ -41,7 +41,7 @@ async fn transact(db: &Configuration) -> Outcome {
     let [_, read, _, counter, _, job] = &done.results[..] else {
         panic!("{done:?}")
     };
-    let (Some(ResultValue::Integer(count)), Some(ResultValue::String(value))) =
+    let (Some(ResultValue::Count(count)), Some(ResultValue::Value(value))) =
         (counter.value.as_deref(), job.value.as_deref())
     else {
         panic!("{done:?}")
