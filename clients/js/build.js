@@ -1,6 +1,6 @@
 // Compiles the library twice: to ES modules in dist, and to CommonJS in dist/cjs.
 import { spawnSync } from "node:child_process";
-import { rmSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 
 function compile(...options) {
   const command = ["node_modules/typescript/bin/tsc", "-p", "tsconfig.build.json", ...options];
@@ -16,3 +16,14 @@ compile(
 // Node.js and bundlers read only the nearest package.json.
 const manifest = { type: "commonjs", sideEffects: false, browser: { "./node.js": false } };
 writeFileSync("dist/cjs/package.json", JSON.stringify(manifest));
+
+// TypeScript takes two declarations of a class for different types. So only CommonJS keeps its
+// own, which an ES module can import, and the entry points re-export them.
+for (const name of readdirSync("dist")) if (name.endsWith(".d.ts")) rmSync(`dist/${name}`);
+for (const entry of Object.values(JSON.parse(readFileSync("package.json", "utf8")).exports)) {
+  const source = entry.require.replace("/dist", "");
+  const types = readFileSync(entry.require.replace(/js$/, "d.ts"), "utf8");
+  const [, main] = /^export default (\w+);/m.exec(types) ?? [];
+  const asDefault = main ? `export { ${main} as default } from "${source}";\n` : "";
+  writeFileSync(entry.default.replace(/js$/, "d.ts"), `export * from "${source}";\n${asDefault}`);
+}

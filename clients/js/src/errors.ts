@@ -1,5 +1,3 @@
-import * as exported from "./errors.js";
-
 /** What an error knows beyond its message. */
 export interface ErrorDetails {
   status?: number | undefined;
@@ -89,9 +87,49 @@ export class UpgradePending extends Unavailable {}
 export class UpgradeRequired extends InsiError {}
 export class ValueTooLarge extends BadRequest {}
 
+const CLASSES = {
+  InsiError,
+  Unavailable,
+  OutcomeUnknown,
+  BadResponse,
+  NoSuchCall,
+  Closed,
+  Conflict,
+  Insufficient,
+  JobFailed,
+  ApiKeyNotFound,
+  AuthenticationFailed,
+  BadRequest,
+  BatchTooLarge,
+  Forbidden,
+  Internal,
+  KeyReused,
+  KeyTooLong,
+  LeaseLost,
+  LockLost,
+  MethodNotAllowed,
+  NoLeader,
+  NotANumber,
+  NotFound,
+  Overflow,
+  PayloadTooLarge,
+  PreconditionFailed,
+  QueueEmpty,
+  QueueNotFound,
+  QuotaExceeded,
+  RangeNotSatisfiable,
+  RateLimited,
+  StorageFull,
+  TooManySessions,
+  TtlTooLong,
+  UpgradePending,
+  UpgradeRequired,
+  ValueTooLarge,
+};
+
 // A bundler renames classes, and a program may have several copies of them. So the name of its
 // export identifies each class. Subclasses of a program keep the usual `instanceof`.
-for (const [name, Class] of Object.entries(exported)) {
+for (const [name, Class] of Object.entries(CLASSES)) {
   const brand = Symbol.for(`insi.${name}`);
   function hasInstance(this: object, value: unknown): boolean {
     if (this === Class) return typeof value === "object" && value !== null && brand in value;

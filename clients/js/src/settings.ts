@@ -57,6 +57,15 @@ const PAGE_ORIGIN = IS_NODE
   ? undefined
   : (globalThis as Partial<typeof globalThis>).location?.origin;
 
+/** Deno throws for a variable that the program may not read. */
+function variable(name: string): string {
+  try {
+    return process?.env?.[name] ?? "";
+  } catch {
+    return "";
+  }
+}
+
 function readCa(file: string): Uint8Array {
   const fs = process?.getBuiltinModule?.("fs");
   if (!fs) throw new TypeError("ca in a URL needs Node.js 20.16 or later");
@@ -94,8 +103,8 @@ export function settingsOf(given: ConnectOptions): Settings {
   }
   const options: ConnectOptions = pickOptions(`connect({ ${OPTIONS.join(", ")} })`, given, OPTIONS);
   const { endpoints = "insi://", timeout = 30, followLeader = true } = options;
-  const { nodes, ...url } = locate(endpoints, process?.env?.INSI_ENDPOINT ?? "");
-  const named = options.token ?? (url.token || process?.env?.INSI_API_KEY) ?? "";
+  const { nodes, ...url } = locate(endpoints, variable("INSI_ENDPOINT"));
+  const named = options.token ?? (url.token || variable("INSI_API_KEY"));
   const token = typeof named === "function" ? named : checkToken(named.trim());
   const ca = options.ca ?? (url.caFile ? readCa(url.caFile) : undefined);
   if (url.hasPrefix) {

@@ -52,11 +52,12 @@ export interface Stack {
   disconnect?(node: string): void;
 }
 
-/** Whether Next.js is serving. Its bundler replaces the first variable by its value. */
+/** Next.js sets this global when it replaces `fetch`, however its server was started. */
+const NEXT_PATCH = Symbol.for("next-patch");
+
+/** Only then is the variable read, which other runtimes may forbid. */
 const isNextServing = () =>
-  typeof process === "object" &&
-  (process as Partial<typeof process>).env !== undefined &&
-  process.env.NEXT_RUNTIME === "nodejs" &&
+  Reflect.get(globalThis, NEXT_PATCH) === true &&
   process.env.NEXT_PHASE !== "phase-production-build";
 
 export function fetchStack(fetch: Fetch, isInPage: boolean): Stack {

@@ -90,8 +90,10 @@ const always = () => true;
 
 /** 32 letters and digits. */
 export function randomName(): string {
-  // This is the fast way, but pages that came over plain HTTP lack it.
-  if ((crypto as Partial<Crypto>).randomUUID) return crypto.randomUUID().replaceAll("-", "");
+  // This is the fast way, but pages that came over plain HTTP lack it. Next.js hides it behind a
+  // method that fails a prerender, although no name ever reaches a page.
+  const { randomUUID } = Object.getPrototypeOf(crypto) as Partial<Crypto>;
+  if (randomUUID) return randomUUID.call(crypto).replaceAll("-", "");
   const numbers = crypto.getRandomValues(new Uint32Array(4));
   return Array.from(numbers, (number) => number.toString(16).padStart(8, "0")).join("");
 }
