@@ -1,6 +1,6 @@
-// What the adapters for other packages share: their client, and the cache's limits.
+// What the adapters for other packages share: their client, their errors, and the cache's limits.
 
-import { connect, TtlTooLong, type Client, type ConnectOptions } from "./index.js";
+import { connect, InsiError, TtlTooLong, type Client, type ConnectOptions } from "./index.js";
 import { pickOptions, warnOnce } from "./options.js";
 import { now } from "./time.js";
 import { base64, fitsKey } from "./value.js";
@@ -24,6 +24,20 @@ export function clientOf(adapter: string, { client, ...others }: AdapterOptions)
     throw new TypeError(`the client of ${adapter} must come from INSI's connect`);
   pickOptions(`${adapter} with a client`, others, []);
   return client;
+}
+
+/** Web frameworks answer a visitor with the `status` of an error. So only its cause keeps that. */
+export function withoutStatus(error: unknown): unknown {
+  if (!(error instanceof InsiError) || error.status === undefined) return error;
+  const { reason, call, retryAfter, maxTtl } = error;
+  const Class = error.constructor as typeof InsiError;
+  return new Class(error.message, { reason, call, retryAfter, maxTtl, cause: error });
+}
+
+/** Reports the failure of a write that its caller may not await, which would end the process. */
+export function reporting(client: Client, source: string, write: Promise<void>): Promise<void> {
+  write.catch((error: unknown) => client.context.report(error, source));
+  return write;
 }
 
 /** The key in the cache for any text. */

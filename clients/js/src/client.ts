@@ -55,6 +55,11 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
     this.admin = new Admin(context.transport);
   }
 
+  /** @internal */
+  get context(): Context {
+    return this.#context;
+  }
+
   /** Adds to the end of a value, which need not exist. */
   async append(key: string, value: Value, options?: CallOptions): Promise<number> {
     const fields = { key, ...encode({ value }) };

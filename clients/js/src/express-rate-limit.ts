@@ -2,7 +2,8 @@
 
 import type { ClientRateLimitInfo, Options, Store } from "express-rate-limit";
 
-import { cacheKey, clientOf, TtlLimit, type AdapterOptions } from "./adapter.js";
+import { cacheKey, clientOf, reporting, TtlLimit, type AdapterOptions } from "./adapter.js";
+import { CallOrder } from "./call-order.js";
 import { Conflict, type Client } from "./index.js";
 
 export interface InsiStoreOptions extends AdapterOptions {
@@ -15,6 +16,14 @@ interface Count {
   ttl?: number | undefined;
 }
 
+/** An increment or a decrement. It gets the count as it was right after it. */
+interface Hit {
+  amount: 1 | -1;
+  total: number;
+}
+
+const SOURCE = "rate limit store";
+
 function infoOf({ value, ttl = 0 }: Count): ClientRateLimitInfo {
   return { totalHits: Number(value), resetTime: new Date(Date.now() + ttl * 1000) };
 }
@@ -24,11 +33,13 @@ export class InsiStore implements Store {
   readonly client: Client;
   readonly prefix: string;
   readonly #limit = new TtlLimit();
+  readonly #order: CallOrder<Count>;
   #window = 60;
 
   constructor({ prefix, ...others }: InsiStoreOptions = {}) {
     this.client = clientOf("a rate limit store", others);
     this.prefix = prefix ?? "rate/";
+    this.#order = new CallOrder(this.client);
   }
 
   init({ windowMs }: Pick<Options, "windowMs">): void {
@@ -36,31 +47,55 @@ export class InsiStore implements Store {
   }
 
   async get(key: string): Promise<ClientRateLimitInfo | undefined> {
-    const entry = await this.client.cache.get(await cacheKey(this.prefix, key));
-    return entry && infoOf(entry);
+    const count = await this.#order.get(key, async () =>
+      this.client.cache.get(await cacheKey(this.prefix, key)),
+    );
+    return count && infoOf(count);
   }
 
   async increment(key: string): Promise<ClientRateLimitInfo> {
-    return infoOf(await this.#bump(key, { value: 1 }));
+    const hit: Hit = { amount: 1, total: 0 };
+    const { ttl } = await this.#count(key, hit);
+    return infoOf({ value: hit.total, ttl });
   }
 
-  /** A request that ends after its window does not begin a new one. */
+  /** It never rejects, because before 8.7 the limiter leaves that unhandled. */
   async decrement(key: string): Promise<void> {
-    await this.#bump(key, { value: -1, exists: true }).catch((error: unknown) => {
-      if (!(error instanceof Conflict)) throw error;
+    await this.#count(key, { amount: -1, total: 0 }).catch((error: unknown) => {
+      if (!(error instanceof Conflict)) this.client.context.report(error, SOURCE);
     });
   }
 
-  async resetKey(key: string): Promise<void> {
-    await this.client.cache.delete(await cacheKey(this.prefix, key));
+  resetKey(key: string): Promise<void> {
+    const reset = this.#order.set(key, undefined, async () => {
+      await this.client.cache.delete(await cacheKey(this.prefix, key));
+    });
+    return reporting(this.client, SOURCE, reset);
   }
 
-  async resetAll(): Promise<void> {
-    await this.client.cache.deletePrefix(this.prefix);
+  resetAll(): Promise<void> {
+    const reset = this.#order.clear(() => this.client.cache.deletePrefix(this.prefix));
+    return reporting(this.client, SOURCE, reset);
   }
 
-  async #bump(name: string, fields: object): Promise<Count> {
-    const key = await cacheKey(this.prefix, name);
+  /** The hits that pile up for a key share one write. */
+  #count(name: string, own: Hit): Promise<Count> {
+    return this.#order.together(name, own, async (hits) => {
+      const key = await cacheKey(this.prefix, name);
+      const sum = hits.reduce((sum, { amount }) => sum + amount, 0);
+      const increments = hits.filter(({ amount }) => amount > 0);
+      // A request that ends after its window neither begins a new one, nor counts in it.
+      const exists = increments.length === 0 || undefined;
+      const count = await this.#bump(key, { value: sum, exists });
+      let total = Number(count.value) - sum;
+      for (const hit of hits) hit.total = total += hit.amount;
+      const excess = increments.reduce((most, { total }) => Math.max(most, 1 - total), 0);
+      for (const hit of hits) hit.total += excess;
+      return excess > 0 ? this.#bump(key, { value: excess }) : count;
+    });
+  }
+
+  #bump(key: string, fields: object): Promise<Count> {
     return this.#limit.apply(this.#window, (ttl) =>
       this.client.call<Count>("/cache/bump", { key, ttl, ...fields }),
     );

@@ -2,8 +2,10 @@
 
 import session, { type SessionData } from "express-session";
 
-import { cacheKey, clientOf, DAY, TtlLimit, type AdapterOptions } from "./adapter.js";
-import type { Client } from "./index.js";
+import { cacheKey, clientOf, DAY, HASHED, reporting, TtlLimit } from "./adapter.js";
+import type { AdapterOptions } from "./adapter.js";
+import { CallOrder } from "./call-order.js";
+import type { Client, Entry } from "./index.js";
 import { checkDuration } from "./time.js";
 
 export interface InsiStoreOptions extends AdapterOptions {
@@ -17,21 +19,29 @@ export interface InsiStoreOptions extends AdapterOptions {
 
 type Callback<Result = void> = (error: unknown, result?: Result) => void;
 
-/** Passes the outcome to the callback, if there is one. */
-function respond<Result>(callback: Callback<Result> | undefined, task: () => Promise<Result>) {
-  task().then(
-    (result) => callback?.(null, result),
-    callback ?? ((error: unknown) => console.error("insi: session store:", error)),
-  );
+type Listed = SessionData & { id: string };
+
+/** Passes the outcome to the callback, or else returns its promise. */
+function respond<Result>(callback: Callback<Result> | undefined, outcome: Promise<Result>) {
+  if (!callback) return outcome;
+  outcome.then((result) => callback(null, result), callback);
+  return undefined;
 }
 
-/** A full cache never evicts its sessions. */
+/* eslint-disable @typescript-eslint/no-misused-promises -- Store's callers pass callbacks. */
+
+/**
+ * The calls for one session take effect in their order. Without a callback, each method returns a
+ * promise. A full cache never evicts sessions.
+ */
 export class InsiStore extends session.Store {
   readonly client: Client;
   readonly #prefix: string;
   readonly #ttl: number;
   readonly #touches: boolean;
   readonly #limit = new TtlLimit();
+  /** Its values are JSON, so that no two requests share an object. */
+  readonly #order: CallOrder<string>;
 
   constructor({ prefix, ttl, disableTouch, ...others }: InsiStoreOptions = {}) {
     super();
@@ -39,70 +49,114 @@ export class InsiStore extends session.Store {
     this.#prefix = prefix ?? "session/";
     this.#ttl = ttl ?? DAY;
     this.#touches = !disableTouch;
+    this.#order = new CallOrder(this.client);
     checkDuration("ttl", this.#ttl);
   }
 
-  get(id: string, callback: Callback<SessionData | null>): void {
-    respond(callback, async () => {
-      const entry = await this.client.cache.get(await cacheKey(this.#prefix, id));
-      return entry ? (JSON.parse(entry.text) as SessionData) : null;
+  get(id: string): Promise<SessionData | null>;
+  get(id: string, callback: Callback<SessionData | null>): void;
+  get(id: string, callback?: Callback<SessionData | null>): unknown {
+    const read = this.#order.get(id, async () => {
+      return (await this.client.cache.get(await cacheKey(this.#prefix, id)))?.text;
+    });
+    const parse = (text = "null") => JSON.parse(text) as SessionData | null;
+    return respond(callback, read.then(parse));
+  }
+
+  set(id: string, data: SessionData): Promise<void>;
+  set(id: string, data: SessionData, callback?: Callback): void;
+  set(id: string, data: SessionData, callback?: Callback): unknown {
+    return this.#respondToWrite(callback, this.#set(id, data));
+  }
+
+  override touch(id: string, data: SessionData): Promise<void>;
+  override touch(id: string, data: SessionData, callback?: Callback): void;
+  override touch(id: string, data: SessionData, callback?: Callback): unknown {
+    return this.#respondToWrite(callback, this.#touch(id, data));
+  }
+
+  destroy(id: string): Promise<void>;
+  destroy(id: string, callback?: Callback): void;
+  destroy(id: string, callback?: Callback): unknown {
+    return this.#respondToWrite(callback, this.#destroy(id));
+  }
+
+  override all(): Promise<Listed[]>;
+  override all(callback: Callback<Listed[]>): void;
+  override all(callback?: Callback<Listed[]>): unknown {
+    const read = (entry: Entry) => ({
+      ...(JSON.parse(entry.text) as SessionData),
+      id: this.#idOf(entry),
+    });
+    return respond(callback, this.#list(read));
+  }
+
+  ids(): Promise<string[]>;
+  ids(callback: Callback<string[]>): void;
+  ids(callback?: Callback<string[]>): unknown {
+    const ids = this.#list((entry) => this.#idOf(entry));
+    return respond(callback, ids);
+  }
+
+  override length(): Promise<number>;
+  override length(callback: Callback<number>): void;
+  override length(callback?: Callback<number>): unknown {
+    const count = this.#list(() => null).then(({ length }) => length);
+    return respond(callback, count);
+  }
+
+  override clear(): Promise<void>;
+  override clear(callback?: Callback): void;
+  override clear(callback?: Callback): unknown {
+    const cleared = this.#order.clear(() => this.client.cache.deletePrefix(this.#prefix));
+    return this.#respondToWrite(callback, cleared);
+  }
+
+  #respondToWrite(callback: Callback | undefined, write: Promise<void>) {
+    return callback ? respond(callback, write) : reporting(this.client, "session store", write);
+  }
+
+  async #set(id: string, data: SessionData): Promise<void> {
+    const [text, left] = [JSON.stringify(data), this.#secondsLeft(data)];
+    if (!(left > 0)) return this.#destroy(id);
+    await this.#order.set(id, text, async () => {
+      const key = await cacheKey(this.#prefix, id);
+      // A digest does not show the id, which the lists need.
+      const value = key === this.#prefix + id ? text : JSON.stringify({ ...JSON.parse(text), id });
+      await this.#limit.apply(left, (ttl) => this.client.cache.set(key, value, { ttl }));
     });
   }
 
-  set(id: string, data: SessionData, callback?: Callback): void {
-    respond(callback, async () => {
-      const value = JSON.stringify(data);
-      await this.#keep(id, data, (key, ttl) => this.client.cache.set(key, value, { ttl }));
+  async #touch(id: string, data: SessionData): Promise<void> {
+    if (!this.#touches) return;
+    const left = this.#secondsLeft(data);
+    if (!(left > 0)) return this.#destroy(id);
+    await this.#order.touch(id, async () => {
+      const key = await cacheKey(this.#prefix, id);
+      await this.#limit.apply(left, (ttl) => this.client.cache.touch(key, ttl));
     });
   }
 
-  override touch(id: string, data: SessionData, callback?: Callback): void {
-    respond(callback, async () => {
-      if (this.#touches)
-        await this.#keep(id, data, (key, ttl) => this.client.cache.touch(key, ttl));
-    });
-  }
-
-  destroy(id: string, callback?: Callback): void {
-    respond(callback, async () => {
+  #destroy(id: string): Promise<void> {
+    return this.#order.set(id, undefined, async () => {
       await this.client.cache.delete(await cacheKey(this.#prefix, id));
     });
   }
 
-  override all(callback: Callback<(SessionData & { id: string })[]>): void {
-    respond(callback, async () => {
-      const sessions = [];
-      for await (const { key, text } of this.client.cache.list(this.#prefix)) {
-        sessions.push({ ...(JSON.parse(text) as SessionData), id: key.slice(this.#prefix.length) });
-      }
-      return sessions;
+  #list<Item>(read: (entry: Entry) => Item): Promise<Item[]> {
+    return this.#order.scan(async () => {
+      const items = [];
+      for await (const entry of this.client.cache.list(this.#prefix)) items.push(read(entry));
+      return items;
     });
   }
 
-  override length(callback: Callback<number>): void {
-    respond(callback, async () => {
-      const entries = this.client.cache.list(this.#prefix);
-      let count = 0;
-      while (!(await entries.next()).done) count++;
-      return count;
-    });
+  #idOf({ key, text }: Entry): string {
+    const name = key.slice(this.#prefix.length);
+    return name.startsWith(HASHED) ? ((JSON.parse(text) as Partial<Listed>).id ?? name) : name;
   }
 
-  override clear(callback?: Callback): void {
-    respond(callback, async () => {
-      await this.client.cache.deletePrefix(this.#prefix);
-    });
-  }
-
-  /** Writes a session with the time that its cookie has left, or deletes it if that is over. */
-  async #keep(
-    id: string,
-    { cookie }: { cookie?: { expires?: Date | string | null | undefined } },
-    write: (key: string, ttl: number) => Promise<unknown>,
-  ) {
-    const key = await cacheKey(this.#prefix, id);
-    const left = cookie?.expires ? (+new Date(cookie.expires) - Date.now()) / 1000 : this.#ttl;
-    if (left > 0) await this.#limit.apply(left, (ttl) => write(key, ttl));
-    else await this.client.cache.delete(key);
+  #secondsLeft({ cookie }: { cookie?: { expires?: Date | string | null | undefined } }): number {
+    return cookie?.expires ? (+new Date(cookie.expires) - Date.now()) / 1000 : this.#ttl;
   }
 }

@@ -1,6 +1,7 @@
 // A store for Keyv 5, on the cache of INSI: new Keyv({ store: new KeyvInsi() })
 
-import { cacheKey, clientOf, DAY, HASHED, TtlLimit } from "./adapter.js";
+import { cacheKey, clientOf, DAY, HASHED, TtlLimit, withoutStatus } from "./adapter.js";
+import { CallOrder } from "./call-order.js";
 import { isOutage } from "./failures.js";
 import { BatchTooLarge, Conflict, NoSuchCall, PayloadTooLarge } from "./index.js";
 import type { Client, ConnectOptions, Entry } from "./index.js";
@@ -27,6 +28,7 @@ export class KeyvInsi {
   readonly #maxTtl: number | undefined;
   readonly #limit = new TtlLimit();
   readonly #evict: boolean;
+  readonly #order: CallOrder<string>;
 
   constructor(options: KeyvInsiOptions = {}) {
     const { prefix, maxTtl, evict, ...others } = options;
@@ -35,73 +37,93 @@ export class KeyvInsi {
     this.#prefix = prefix ?? "keyv/";
     this.#maxTtl = maxTtl;
     this.#evict = evict ?? true;
+    this.#order = new CallOrder(this.client);
   }
 
-  async get(key: string): Promise<string | undefined> {
-    const entry = await this.client.cache.get(await this.#nameOf(key));
-    return entry && this.#unpack(entry)[1];
+  get(key: string): Promise<string | undefined> {
+    return this.#order.get(key, () => this.#get(key));
   }
 
-  /** Reads in as few calls as the server's limits allow. */
-  async getMany(keys: string[]): Promise<(string | undefined)[]> {
-    try {
-      const names = await Promise.all(keys.map((key) => this.#nameOf(key)));
-      const entries = await this.client.cache.getMany(names);
-      return entries.map((entry) => entry && this.#unpack(entry)[1]);
-    } catch (error) {
-      // A node before 0.4.0 does not know the call.
-      if (error instanceof NoSuchCall) return Promise.all(keys.map((key) => this.get(key)));
-      const isTooMuch = error instanceof BatchTooLarge || error instanceof PayloadTooLarge;
-      if (!isTooMuch || keys.length === 1) throw error;
-    }
-    const half = keys.length >> 1;
-    return (await this.getMany(keys.slice(0, half))).concat(await this.getMany(keys.slice(half)));
+  getMany(keys: string[]): Promise<(string | undefined)[]> {
+    const asked = keys.slice();
+    return this.#order.scan(() => this.#getMany(asked), asked);
   }
 
   /** Keyv counts `ttl` in milliseconds. */
-  async set(key: string, value: string, ttl?: number): Promise<void> {
+  set(key: string, value: string, ttl?: number): Promise<void> {
     const wanted = ttl && ttl !== Infinity ? Math.ceil(ttl) / 1000 : (this.#maxTtl ?? DAY);
     const seconds = Math.min(wanted, this.#maxTtl ?? Infinity);
-    const [{ cache }, name] = [this.client, await this.#nameOf(key)];
-    const stored = name === this.#base + key ? value : JSON.stringify([key, value]);
-    const set = (ttl: number) => cache.set(name, stored, { ttl, evict: this.#evict });
-    try {
-      if (seconds > 0) await this.#limit.apply(seconds, set);
-      else await cache.delete(name);
-    } catch (error) {
-      // The old value is outdated now. During an outage, deleting it would only fail as slowly.
-      if (!isOutage(error)) await cache.delete(name);
-      throw error;
-    }
+    return this.#order.set(key, seconds > 0 ? value : undefined, async () => {
+      const [{ cache }, name] = [this.client, await this.#nameOf(key)];
+      const stored = name === this.#base + key ? value : JSON.stringify([key, value]);
+      const set = (ttl: number) => cache.set(name, stored, { ttl, evict: this.#evict });
+      try {
+        if (seconds > 0) await this.#limit.apply(seconds, set);
+        else await cache.delete(name);
+      } catch (error) {
+        // The old value is outdated now. During an outage, deleting it would only fail as slowly.
+        if (!isOutage(error)) await cache.delete(name);
+        throw error;
+      }
+    });
   }
 
   /** Resolves to whether the entry existed. */
-  async delete(key: string): Promise<boolean> {
-    const exists = { key: await this.#nameOf(key), of: "cache", exists: true };
-    try {
-      await this.client.tx().call("/check", exists).cacheDelete(exists.key).commit();
-      return true;
-    } catch (error) {
-      if (error instanceof Conflict) return false;
-      throw error;
-    }
+  delete(key: string): Promise<boolean> {
+    return this.#order.delete(key, async () => {
+      const exists = { key: await this.#nameOf(key), of: "cache", exists: true };
+      try {
+        await this.client.tx().call("/check", exists).cacheDelete(exists.key).commit();
+        return true;
+      } catch (error) {
+        if (error instanceof Conflict) return false;
+        throw error;
+      }
+    });
   }
 
-  async clear(): Promise<void> {
-    await this.client.cache.deletePrefix(this.#base);
+  clear(): Promise<void> {
+    return this.#order.clear(() => this.client.cache.deletePrefix(this.#base));
   }
 
   async *iterator(): AsyncGenerator<[key: string, value: string], void> {
-    for await (const entry of this.client.cache.list(this.#base)) yield this.#unpack(entry);
+    await this.#order.earlier();
+    try {
+      for await (const entry of this.client.cache.list(this.#base)) yield this.#unpack(entry);
+    } catch (error) {
+      throw withoutStatus(error);
+    }
   }
 
   async disconnect(): Promise<void> {
+    await this.#order.earlier();
     if (this.#ownsClient) await this.client.close();
   }
 
   /** Keyv listens for errors here. The store has none but those that its calls throw. */
   on(): this {
     return this;
+  }
+
+  async #get(key: string): Promise<string | undefined> {
+    const entry = await this.client.cache.get(await this.#nameOf(key));
+    return entry && this.#unpack(entry)[1];
+  }
+
+  /** Reads in as few calls as the server's limits allow. */
+  async #getMany(keys: string[]): Promise<(string | undefined)[]> {
+    try {
+      const names = await Promise.all(keys.map((key) => this.#nameOf(key)));
+      const entries = await this.client.cache.getMany(names);
+      return entries.map((entry) => entry && this.#unpack(entry)[1]);
+    } catch (error) {
+      // A node before 0.4.0 does not know the call.
+      if (error instanceof NoSuchCall) return Promise.all(keys.map((key) => this.#get(key)));
+      const isTooMuch = error instanceof BatchTooLarge || error instanceof PayloadTooLarge;
+      if (!isTooMuch || keys.length === 1) throw error;
+    }
+    const half = keys.length >> 1;
+    return (await this.#getMany(keys.slice(0, half))).concat(await this.#getMany(keys.slice(half)));
   }
 
   /** The key in the cache. If that is a digest, the entry has the key beside the value. */

@@ -1,20 +1,16 @@
-// Each adapter with its real framework, on two servers.
-import { once } from "node:events";
-import { createServer } from "node:http";
-import type { AddressInfo } from "node:net";
-import { promisify } from "node:util";
+// The stores with their real frameworks, on two servers. beside-redis.js has more.
+import { setImmediate } from "node:timers/promises";
 
 import express, { type RequestHandler } from "express";
 import { rateLimit } from "express-rate-limit";
 import session from "express-session";
+import { AuthenticationFailed, OutcomeUnknown, Unavailable } from "insi";
 import { InsiStore as RateStore } from "insi/express-rate-limit";
 import { InsiStore as SessionStore } from "insi/express-session";
-import { createAdapter, type InsiAdapterOptions } from "insi/socket.io";
-import { Server } from "socket.io";
-import { io as dial } from "socket.io-client";
-import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { KeyvInsi } from "insi/keyv";
+import { describe, expect, test, vi } from "vitest";
 
-import { client, serve } from "./helpers.js";
+import { client, latch, serve } from "./helpers.js";
 
 declare module "express-session" {
   interface SessionData {
@@ -23,7 +19,6 @@ declare module "express-session" {
 }
 
 const DAY = 86_400;
-const PATIENCE = 60_000;
 
 const twice = <Result>(make: () => Promise<Result>) => Promise.all([make(), make()]);
 const site = (...handlers: RequestHandler[]) => serve(express().use(...handlers));
@@ -52,7 +47,7 @@ describe("express-session", () => {
     expect([await login.text(), await visit(b), await visit(a)]).toEqual(["1", "2", "3"]);
 
     const store = new SessionStore({ client: client(), prefix });
-    const [{ id, visits } = { id: "" }] = (await promisify(store.all.bind(store))()) ?? [];
+    const [{ id, visits } = { id: "" }] = await store.all();
     const daysLeft = async () => ((await store.client.cache.get(prefix + id))?.ttl ?? 0) / DAY;
     expect([visits, await daysLeft()]).toEqual([3, expect.closeTo(kept)]);
     await store.client.cache.touch(prefix + id, 600);
@@ -60,15 +55,15 @@ describe("express-session", () => {
 
     await visit(`${a}/logout`);
     expect(await visit(b)).toBe("1");
-    const length = promisify(store.length.bind(store));
-    expect(await length()).toBe(1);
-    await promisify(store.clear.bind(store))();
-    expect(await length()).toBe(0);
+    expect(await store.length()).toBe(1);
+    await store.clear();
+    expect(await store.length()).toBe(0);
   });
 
   test("a failure is not taken for a missing session", async () => {
     const store = new SessionStore({ token: "insi_unknown" });
-    await expect(promisify(store.get.bind(store))("id")).rejects.toMatchObject({ status: 401 });
+    const failure = await new Promise((resolve) => store.get("id", resolve));
+    expect(failure).toBeInstanceOf(AuthenticationFailed);
     expect(() => new SessionStore({ client: {} as never })).toThrow("INSI's connect");
   });
 });
@@ -99,54 +94,100 @@ describe("express-rate-limit", () => {
   });
 });
 
-describe("Socket.IO", () => {
-  /** A server with one socket in the namespace /chat, and the news that this has received. */
-  async function start(options: InsiAdapterOptions) {
-    const http = createServer().listen(0, "127.0.0.1");
-    const io = new Server(http, { adapter: createAdapter(options) });
-    const chat = io.of("/chat");
-    await once(http, "listening");
-    const socket = dial(`http://127.0.0.1:${(http.address() as AddressInfo).port}/chat`, {
-      transports: ["websocket"],
-    });
-    onTestFinished(() => (socket.close(), io.close()));
-    const news: unknown[] = [];
-    socket.on("news", (item) => news.push(item));
-    socket.on("who", (reply: (id?: string) => void) => reply(socket.id));
-    await new Promise<void>((resolve) => socket.on("connect", resolve));
-    const meets = (count: number) =>
-      vi.waitUntil(async () => (await chat.adapter.serverCount()) === count, PATIENCE);
-    return { io, chat, news, meets, id: socket.id ?? "" };
-  }
+describe("all stores", () => {
+  const data = (visits: number) => ({ visits, cookie: { originalMaxAge: null } });
 
-  test("broadcasts, rooms, acknowledgements and fetchSockets span the servers", async () => {
-    const [a, b] = await twice(() => start({}));
-    await Promise.all([a.meets(2), b.meets(2)]);
-    const items = [...Array(300).keys(), { file: [Buffer.of(255, 0)] }, "\0bAA==", "\ud800"];
-    for (const item of items) a.chat.emit("news", item);
-    a.io.emit("news", "of another namespace");
-    a.chat.in(b.id).socketsJoin("room");
-    a.chat.to("room").emit("news", "for the room");
-    expect(await a.chat.timeout(PATIENCE).emitWithAck("who")).toEqual([a.id, b.id]);
-    await vi.waitUntil(() => a.news.length >= items.length, PATIENCE);
-    expect([a.news, b.news]).toEqual([items, [...items, "for the room"]]);
-    const members = await a.chat.in("room").timeout(PATIENCE).fetchSockets();
-    expect(members.map(({ id }) => id)).toEqual([b.id]);
-    await b.io.close();
-    await a.meets(1);
+  test("errors keep their class, but have no status for a framework to send", async () => {
+    const options = { token: "insi_unknown", onError: vi.fn() };
+    const sessions = new SessionStore(options);
+    const [rates, keyv] = [new RateStore(options), new KeyvInsi(options)];
+    const calls = [
+      ...[sessions.get("id"), sessions.set("id", data(1)), sessions.ids(), sessions.clear()],
+      ...[rates.increment("k"), rates.get("k"), rates.resetKey("k"), rates.resetAll()],
+      ...[keyv.get("k"), keyv.getMany(["k"]), keyv.delete("k"), keyv.iterator().next()],
+    ];
+    for (const error of await Promise.all(calls.map((call) => call.catch((e: unknown) => e)))) {
+      expect(error).toBeInstanceOf(AuthenticationFailed);
+      expect(error).toMatchObject({ status: undefined, cause: { status: 401 } });
+    }
   });
 
-  test("a server that starts in an outage reports it, serves its sockets, and joins", async () => {
-    const [topic, onError] = ["outage", vi.fn()];
-    let isDown = true;
-    const route: typeof fetch = async (...request) =>
-      isDown ? new Response("", { status: 404 }) : fetch(...request);
-    const [a, b] = await Promise.all([start({ topic, onError, fetch: route }), start({ topic })]);
-    a.chat.emit("news", "local");
-    await vi.waitUntil(() => a.news.length > 0 && onError.mock.calls.length > 1, PATIENCE);
-    isDown = false;
-    await a.meets(2);
-    b.chat.emit("news", "remote");
-    await vi.waitFor(() => expect(a.news).toEqual(["local", "remote"]), PATIENCE);
+  test("writes that nobody awaits report an outage, and reject nothing unhandled", async () => {
+    const onError = vi.fn();
+    const endpoints = await serve((_, response) => response.writeHead(503).end());
+    const db = client({ endpoints, timeout: 0.2, onError });
+    const [sessions, rates] = [new SessionStore({ client: db }), new RateStore({ client: db })];
+    void sessions.set("a", data(1));
+    void sessions.touch("b", data(1));
+    void sessions.destroy("c");
+    void sessions.clear();
+    void rates.resetKey("a");
+    await rates.decrement("b");
+    void rates.resetAll();
+    await vi.waitUntil(() => onError.mock.calls.length === 7, 60_000);
+  });
+
+  test("in an outage, the timeouts of one key's calls do not add up", async () => {
+    let requests = 0;
+    const endpoints = await serve(() => requests++);
+    const sessions = new SessionStore({
+      client: client({ endpoints, timeout: 0.3, onError: vi.fn() }),
+    });
+    const calls = Array.from({ length: 50 }, () => [
+      expect(sessions.touch("id", data(1))).rejects.toThrow(OutcomeUnknown),
+      expect(sessions.destroy("id")).rejects.toThrow(OutcomeUnknown),
+      expect(sessions.get("id")).rejects.toThrow(Unavailable),
+    ]);
+    await Promise.all(calls.flat());
+    expect(requests).toBeLessThan(10);
+  });
+
+  test("the calls that pile up for a key share requests", async () => {
+    const [opened, open] = latch();
+    const route = vi.fn<typeof fetch>((...request) => opened.then(() => fetch(...request)));
+    const db = client({ fetch: route });
+    const sessions = new SessionStore({ client: db, prefix: "busy/" });
+    const rates = new RateStore({ client: db, prefix: "busy-rate/" });
+    const rounds = [];
+    for (let visit = 1; visit <= 100; visit++) {
+      void sessions.set("id", data(visit));
+      rounds.push(Promise.all([sessions.get("id"), rates.increment("k")]));
+      await setImmediate();
+    }
+    open();
+    for (const [at, [seen, { totalHits }]] of (await Promise.all(rounds)).entries()) {
+      expect([seen?.visits, totalHits]).toEqual([at + 1, at + 1]);
+    }
+    expect(route.mock.calls.length).toBeLessThan(10);
+    expect((await sessions.get("id"))?.visits).toBe(100);
+  });
+
+  test("a refused write is not read, and does not undo a deletion", async () => {
+    const sessions = new SessionStore({ prefix: "refused/", onError: vi.fn() });
+    await sessions.set("id", data(1));
+    const large = Object.assign(data(2), { large: "x".repeat(5_000_000) });
+    void sessions.set("id", large);
+    expect((await sessions.get("id"))?.visits).toBe(1);
+    void sessions.destroy("id");
+    void sessions.set("id", large);
+    expect(await sessions.get("id")).toBeNull();
+  });
+
+  test("a decrement of an earlier window does not count in the next", async () => {
+    const rates = new RateStore({ prefix: "late/" });
+    void rates.decrement("k");
+    expect((await rates.increment("k")).totalHits).toBe(1);
+    expect((await rates.get("k"))?.totalHits).toBe(1);
+  });
+
+  test("Keyv's calls take effect in their order", async () => {
+    const keyv = new KeyvInsi({ client: client(), prefix: "ordered/" });
+    for (let round = 0; round < 20; round++) {
+      const results = await Promise.all([
+        ...[keyv.set("k", "1"), keyv.delete("k"), keyv.get("k"), keyv.set("k", "2")],
+        ...[keyv.clear(), keyv.get("k"), keyv.set("k", "3"), keyv.getMany(["k"])],
+      ]);
+      expect(results.filter((result) => result !== undefined)).toEqual([true, ["3"]]);
+    }
   });
 });
