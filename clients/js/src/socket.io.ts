@@ -1,144 +1,198 @@
 // An adapter for Socket.IO, on the events of INSI: new Server({ adapter: createAdapter() })
 
-import type { Namespace } from "socket.io";
-import { ClusterAdapterWithHeartbeat, type Adapter } from "socket.io-adapter";
-import type { ClusterAdapterOptions, ClusterMessage, ClusterResponse } from "socket.io-adapter";
+import type { Namespace, Socket } from "socket.io";
+import { Adapter, type BroadcastOptions, type Room } from "socket.io-adapter";
 
 import { clientOf, type AdapterOptions } from "./adapter.js";
-import { Closed, InsiError, type Client, type Gap, type TopicEvent } from "./index.js";
-import { tagOf, warnOnce } from "./options.js";
-import { backoff, sleep } from "./time.js";
+import type { Client } from "./index.js";
+import { warnOnce } from "./options.js";
+import { Channel } from "./socket.io-channel.js";
+import { timingOf } from "./socket.io-members.js";
+import { Type, type Data, type Message } from "./socket.io-messages.js";
 
-export interface InsiAdapterOptions extends AdapterOptions, ClusterAdapterOptions {
+export interface InsiAdapterOptions extends AdapterOptions {
   /** The topic that the servers of one application share. Default: `socket.io`. */
   topic?: string | undefined;
+  /** The milliseconds between two heartbeats of this server. Default: 1000. */
+  heartbeatInterval?: number | undefined;
+  /** The milliseconds of silence after which it counts as gone. Default: 5000. */
+  heartbeatTimeout?: number | undefined;
+  /** The milliseconds that a request may take unless it has a `timeout`. Default: 5000. */
+  requestsTimeout?: number | undefined;
 }
 
-/** In JSON, a string that begins with one of these is base64, or a text that began with NUL. */
-const [BYTES, TEXT] = ["\0b", "\0t"];
+const encodeOptions = ({ rooms, except, flags }: BroadcastOptions) => ({
+  rooms: [...rooms],
+  except: [...(except ?? [])],
+  flags,
+});
 
-function replacer(this: Record<string, unknown>, name: string, value: unknown): unknown {
-  const raw = this[name]; // `value` has passed Buffer's toJSON.
-  const view = tagOf(raw) === "ArrayBuffer" ? new Uint8Array(raw as ArrayBuffer) : raw;
-  if (ArrayBuffer.isView(view)) {
-    return BYTES + Buffer.from(view.buffer, view.byteOffset, view.byteLength).toString("base64");
-  }
-  return typeof value === "string" && value.startsWith("\0") ? TEXT + value : value;
+const decodeOptions = ({ opts }: Data): BroadcastOptions => ({
+  rooms: new Set(opts?.rooms),
+  except: new Set(opts?.except),
+  flags: opts?.flags ?? {},
+});
+
+function describe({ id, handshake, rooms, data }: Socket): object {
+  // The store of express-session has circular references.
+  const shown = { ...handshake, sessionStore: undefined };
+  return { id, handshake: shown, rooms: [...rooms], data: data as unknown };
 }
 
-function reviver(_: string, value: unknown): unknown {
-  if (typeof value !== "string" || !value.startsWith("\0")) return value;
-  return value.startsWith(BYTES) ? Buffer.from(value.slice(2), "base64") : value.slice(2);
-}
-
-/** All namespaces share one subscription, because a node limits its streams. */
-class Channel {
-  readonly #namespaces = new Map<string, Set<InsiAdapter>>();
-  #stop: AbortController | undefined;
-  #isOpen = false;
-
-  constructor(
-    readonly client: Client,
-    readonly topic: string,
-    readonly report: (error: unknown) => void,
-  ) {}
-
-  join(name: string, adapter: InsiAdapter): void {
-    this.#namespaces.set(name, (this.#namespaces.get(name) ?? new Set<InsiAdapter>()).add(adapter));
-    if (this.#isOpen) adapter.announce();
-    if (!this.#stop) void this.#listen((this.#stop = new AbortController()).signal);
-  }
-
-  leave(name: string, adapter: InsiAdapter): void {
-    const adapters = this.#namespaces.get(name);
-    if (adapters?.delete(adapter) && adapters.size === 0) this.#namespaces.delete(name);
-    if (this.#namespaces.size > 0) return;
-    this.#stop?.abort();
-    [this.#stop, this.#isOpen] = [undefined, false];
-  }
-
-  /** The event is a string, because a node limits the depth of JSON. */
-  async publish(message: ClusterMessage | ClusterResponse): Promise<void> {
-    try {
-      await this.client.publish(this.topic, JSON.stringify(message, replacer), { ordered: true });
-    } catch (error) {
-      this.report(error);
-    }
-  }
-
-  /** A server that starts during an outage has no caller to fail, so it keeps trying. */
-  async #listen(signal: AbortSignal): Promise<void> {
-    let after: string | undefined;
-    for (let failures = 1; !signal.aborted; failures++) {
-      const events = this.client.subscribe(this.topic, { after, signal });
-      try {
-        await events.ready();
-        if (this.#stop?.signal !== signal) return;
-        this.#isOpen = true;
-        for (const adapters of this.#namespaces.values()) adapters.forEach((one) => one.announce());
-        for await (const event of events) this.#deliver(event);
-        return;
-      } catch (error) {
-        this.report(error);
-        if (error instanceof Closed) return;
-        after = events.cursor;
-        await sleep(backoff(failures, 1, 10), signal);
-      }
-    }
-  }
-
-  #deliver(event: TopicEvent | Gap): void {
-    try {
-      if (event.type === "gap") throw new InsiError("broadcasts may be lost; see events.retention");
-      const message = JSON.parse(event.data as string, reviver) as ClusterMessage;
-      for (const adapter of this.#namespaces.get(message.nsp) ?? []) adapter.onMessage(message, "");
-    } catch (error) {
-      this.report(error);
-    }
-  }
-}
-
-class InsiAdapter extends ClusterAdapterWithHeartbeat {
-  readonly #name: string;
+/** Each call is published and then applied to this server's sockets at once, as with Redis. */
+class InsiAdapter extends Adapter {
+  readonly #namespace: Namespace;
   readonly #channel: Channel;
-  #published: Promise<void> | undefined;
+  readonly #timeout: number;
+  /** The number of servers that have counted their sockets for the broadcast just made. */
+  #counted: Promise<number> | undefined;
 
-  constructor(namespace: Namespace, channel: Channel, options: ClusterAdapterOptions) {
-    super(namespace, options);
-    this.#name = namespace.name;
+  constructor(namespace: Namespace, channel: Channel, timeout: number) {
+    super(namespace);
+    this.#namespace = namespace;
     this.#channel = channel;
-    channel.join(this.#name, this);
+    this.#timeout = timeout;
+    channel.join(namespace.name, this.#receive);
   }
 
-  override init(): void {
-    // The channel calls `announce` instead, once the replies of the other servers can arrive.
-  }
-
-  announce(): void {
-    super.init();
-  }
-
-  // eslint-disable-next-line @typescript-eslint/no-misused-promises -- Socket.IO awaits it.
-  override async close(): Promise<void> {
-    super.close();
-    this.#channel.leave(this.#name, this);
-    await this.#published;
+  override close(): Promise<void> {
+    return this.#channel.leave(this.#namespace.name, this.#receive);
   }
 
   override persistSession(): void {
     warnOnce("the adapter for Socket.IO ignores", "connectionStateRecovery");
   }
 
-  /** Resolves at once, so that this server's own sockets do not wait for the cluster. */
-  protected doPublish(message: ClusterMessage): Promise<string> {
-    this.#published = this.#channel.publish(message);
-    return Promise.resolve("");
+  override broadcast(packet: unknown, opts: BroadcastOptions): void {
+    this.#publish(Type.BROADCAST, opts, { packet });
+    super.broadcast(packet, opts);
   }
 
-  /** The other servers ignore it, because they do not know its request. */
-  protected doPublishResponse(_: string, response: ClusterResponse): Promise<void> {
-    return this.#channel.publish(response);
+  override addSockets(opts: BroadcastOptions, rooms: Room[]): void {
+    this.#publish(Type.SOCKETS_JOIN, opts, { rooms });
+    super.addSockets(opts, rooms);
   }
+
+  override delSockets(opts: BroadcastOptions, rooms: Room[]): void {
+    this.#publish(Type.SOCKETS_LEAVE, opts, { rooms });
+    super.delSockets(opts, rooms);
+  }
+
+  override disconnectSockets(opts: BroadcastOptions, close: boolean): void {
+    this.#publish(Type.DISCONNECT_SOCKETS, opts, { close });
+    super.disconnectSockets(opts, close);
+  }
+
+  /** Socket.IO calls `serverCount` right after this, and then waits for that many counts. */
+  override broadcastWithAck(
+    packet: unknown,
+    opts: BroadcastOptions,
+    onCount: (clientCount: number) => void,
+    onAck: (response: unknown) => void,
+  ): void {
+    let servers = 1;
+    const onResponse = ({ clientCount = 0 }: Data) => {
+      servers++;
+      onCount(clientCount);
+    };
+    const asked = this.#ask(Type.BROADCAST, opts, { packet }, onResponse, onAck);
+    // After a failure, Socket.IO's own timer informs the caller.
+    const counted = new Promise<number>((resolve) => {
+      asked.then(
+        () => resolve(servers),
+        () => undefined,
+      );
+    });
+    super.broadcastWithAck(packet, opts, onCount, onAck);
+    this.#counted = counted;
+    queueMicrotask(() => (this.#counted = undefined));
+  }
+
+  override async serverCount(): Promise<number> {
+    const counted = this.#counted;
+    this.#counted = undefined;
+    return counted ?? 1 + (await this.#channel.count(this.#namespace.name, this.#timeout));
+  }
+
+  override async fetchSockets(opts: BroadcastOptions): Promise<unknown[]> {
+    const remote: unknown[][] = [];
+    const [local] = await Promise.all([
+      super.fetchSockets(opts) as Promise<unknown[]>,
+      this.#ask(Type.FETCH_SOCKETS, opts, {}, ({ sockets = [] }) => remote.push(sockets)),
+    ]);
+    return local.concat(remote.flat());
+  }
+
+  override serverSideEmit(packet: unknown[]): void {
+    const content = { type: Type.SERVER_SIDE_EMIT, nsp: this.#namespace.name, data: { packet } };
+    if (typeof packet.at(-1) !== "function") {
+      this.#channel.send(content);
+      return;
+    }
+    const ack = packet.pop() as (error: unknown, responses: unknown[]) => void;
+    const responses: unknown[] = [];
+    this.#channel
+      .request(content, this.#timeout, (data) => responses.push(data.packet))
+      .then(
+        () => ack(null, responses),
+        (error: unknown) => ack(error, responses),
+      )
+      .catch(this.#channel.report);
+  }
+
+  #contentOf(type: number, opts: BroadcastOptions, data: Data) {
+    return { type, nsp: this.#namespace.name, data: { ...data, opts: encodeOptions(opts) } };
+  }
+
+  #publish(type: number, opts: BroadcastOptions, data: Data): void {
+    if (!opts.flags?.local) this.#channel.send(this.#contentOf(type, opts, data));
+  }
+
+  async #ask(
+    type: number,
+    opts: BroadcastOptions,
+    data: Data,
+    onResponse: (data: Data) => void,
+    onAck?: (response: unknown) => void,
+  ): Promise<void> {
+    if (opts.flags?.local) return;
+    const timeout = opts.flags?.timeout || this.#timeout;
+    await this.#channel.request(this.#contentOf(type, opts, data), timeout, onResponse, onAck);
+  }
+
+  readonly #receive = (message: Message): void => {
+    const { type, data = {} } = message;
+    const [opts, { packet, rooms = [] }] = [decodeOptions(data), data];
+    const respond = (type: number, fields: Data) => this.#channel.respond(message, type, fields);
+    if (type === Type.BROADCAST && data.requestId) {
+      super.broadcastWithAck(
+        packet,
+        opts,
+        (clientCount) => respond(Type.BROADCAST_CLIENT_COUNT, { clientCount }),
+        (response: unknown) => respond(Type.BROADCAST_ACK, { packet: response }),
+      );
+    } else if (type === Type.BROADCAST) {
+      super.broadcast(packet, opts);
+    } else if (type === Type.SOCKETS_JOIN) {
+      super.addSockets(opts, rooms);
+    } else if (type === Type.SOCKETS_LEAVE) {
+      super.delSockets(opts, rooms);
+    } else if (type === Type.DISCONNECT_SOCKETS) {
+      super.disconnectSockets(opts, data.close === true);
+    } else if (type === Type.FETCH_SOCKETS) {
+      void super.fetchSockets(opts).then((sockets: Socket[]) => {
+        respond(Type.FETCH_SOCKETS_RESPONSE, { sockets: sockets.map(describe) });
+      });
+    } else if (type === Type.SERVER_SIDE_EMIT) {
+      let isAnswered = false;
+      const ack = (response: unknown) => {
+        if (!isAnswered) respond(Type.SERVER_SIDE_EMIT_RESPONSE, { packet: response });
+        isAnswered = true;
+      };
+      const event = packet as [string, ...unknown[]];
+      this.#namespace._onServerSideEmit(data.requestId ? [...event, ack] : event);
+    }
+  };
 }
 
 /** Takes options, or a client and then options, as the adapters for other databases do. */
@@ -147,23 +201,21 @@ export function createAdapter(
   second: InsiAdapterOptions = {},
 ): (namespace: Namespace) => Adapter {
   const options = { ...("publish" in first ? { client: first } : first), ...second };
-  // The timeout lets a stream leave a frozen node before the other servers count as gone.
-  const {
-    topic,
-    heartbeatInterval = 5000,
-    heartbeatTimeout = 15_000,
-    onError,
-    ...others
-  } = options;
+  const { topic, heartbeatInterval, heartbeatTimeout, requestsTimeout, onError, ...others } =
+    options;
   const client = clientOf(
     "the adapter for Socket.IO",
     others.client ? others : { ...others, onError },
   );
   const report = (error: unknown) =>
-    onError ? onError(error, "Socket.IO") : console.error("insi: Socket.IO:", error);
-  const channel = new Channel(client, topic ?? "socket.io", report);
+    client.context.report(error, "Socket.IO", onError ?? undefined);
+  const timing = timingOf(heartbeatInterval, heartbeatTimeout);
+  const channels = new WeakMap<object, Channel>();
   // Socket.IO calls this with `new`, which an arrow function would refuse.
   return function (namespace) {
-    return new InsiAdapter(namespace, channel, { heartbeatInterval, heartbeatTimeout });
+    let channel = channels.get(namespace.server);
+    if (!channel?.isOpen) channel = new Channel(client, topic ?? "socket.io", timing, report);
+    channels.set(namespace.server, channel);
+    return new InsiAdapter(namespace, channel, requestsTimeout ?? 5000);
   };
 }

@@ -61,6 +61,7 @@ const PROGRAMS = {
     return async (number) => {
       for (const part of "abc") await setTimeout(1, sender.emit("news", number, part));
       for (const part of "abc") assert.deepEqual((await news.next()).value, [number, part]);
+      for (const io of [sender, receiver]) assert.equal(await io.of("/").adapter.serverCount(), 2);
       return number;
     };
   },

@@ -1,0 +1,287 @@
+// Connects one Socket.IO server with the others. All its namespaces share one subscription, one
+// heartbeat and one list of members.
+//
+// All servers see the topic in one order. So a request must be answered by those that were members
+// when it came back to its sender, and it fails if it does not come back.
+
+import { withoutStatus } from "./adapter.js";
+import { Closed, InsiError, Unavailable } from "./index.js";
+import type { Client, Gap, TopicEvent } from "./index.js";
+import { Members, type Timing } from "./socket.io-members.js";
+import { Assembler, decode, encode, Outbox, Type } from "./socket.io-messages.js";
+import type { Content, Data, Message } from "./socket.io-messages.js";
+import { backoff, now, sleep, unref } from "./time.js";
+
+/** Handles the messages for one namespace. */
+export type Receiver = (message: Message) => void;
+
+interface Request {
+  nsp: string;
+  /** Its place in the topic, once it has come back. */
+  position?: number;
+  answered: Set<string>;
+  onResponse: (data: Data) => void;
+  resolve: () => void;
+}
+
+const RESPONSES: number[] = [
+  Type.FETCH_SOCKETS_RESPONSE,
+  Type.SERVER_SIDE_EMIT_RESPONSE,
+  Type.BROADCAST_CLIENT_COUNT,
+  Type.NO_NAMESPACE,
+];
+
+const randomId = () => crypto.randomUUID().slice(-17).replace("-", "");
+
+export class Channel {
+  readonly #uid = randomId();
+  readonly #receivers = new Map<string, Receiver>();
+  readonly #requests = new Map<string, Request>();
+  /** For each broadcast that collects acknowledgements, the function that takes them. */
+  readonly #acks = new Map<string, (message: Message) => void>();
+  /** The writes and requests that `leave` waits for. */
+  readonly #pending = new Set<Promise<unknown>>();
+  readonly #members: Members;
+  readonly #outbox: Outbox;
+  readonly #assembler = new Assembler();
+  readonly #stop = new AbortController();
+  /** It aborts once all members are known. */
+  readonly #meeting = new AbortController();
+  readonly #startedAt = now();
+  /** The number of messages so far. Indexes would not do, because a restore rewinds them. */
+  #position = 0;
+  /** The number of the last heartbeat, and what that was when the clock last advanced. */
+  #beat = 0;
+  #countedBeat: number | undefined;
+  #isFailing = false;
+  #legacyBeatAt = now();
+
+  constructor(
+    readonly client: Client,
+    readonly topic: string,
+    readonly timing: Timing,
+    readonly report: (error: unknown) => void,
+  ) {
+    this.#members = new Members(this.#uid, timing);
+    this.#outbox = new Outbox(client, topic, this.#uid);
+    void this.#listen(this.#stop.signal);
+  }
+
+  /** Whether a namespace still uses it. After the last one, it is closed for good. */
+  get isOpen(): boolean {
+    return this.#receivers.size > 0;
+  }
+
+  join(nsp: string, receiver: Receiver): void {
+    this.#receivers.set(nsp, receiver);
+    this.#greetLegacy([nsp]);
+  }
+
+  async leave(nsp: string, receiver: Receiver): Promise<void> {
+    if (this.#receivers.get(nsp) !== receiver) return;
+    this.#receivers.delete(nsp);
+    if (this.#members.hasLegacy(nsp)) this.send({ type: Type.ADAPTER_CLOSE, nsp });
+    if (this.isOpen) return;
+    this.send({ type: Type.ADAPTER_CLOSE });
+    // Handlers of `disconnect` may have asked who is left.
+    await Promise.allSettled(this.#pending);
+    this.#stop.abort();
+  }
+
+  send(content: Content): void {
+    this.#publish(content).catch(this.report);
+  }
+
+  /** Only the responses to 0.7.0 name the namespace, which that release needs. */
+  respond({ nsp, version, data }: Message, type: number, fields: Data = {}): void {
+    const response = { type, data: { ...fields, requestId: data?.requestId } };
+    this.send(version || nsp === undefined ? response : { ...response, nsp });
+  }
+
+  /**
+   * Resolves when each other server has answered or is gone, and rejects after `timeout` ms.
+   * Until that time, `onAck` gets the acknowledgements of the servers that have answered.
+   */
+  request(
+    content: Content & { nsp: string },
+    timeout: number,
+    onResponse: (data: Data) => void,
+    onAck?: (packet: unknown) => void,
+  ): Promise<void> {
+    const [requestId, { nsp }, answered] = [randomId(), content, new Set<string>()];
+    if (this.#stop.signal.aborted) {
+      const isAlone = this.#members.isComplete && this.#members.of(nsp).length === 0;
+      return isAlone ? Promise.resolve() : Promise.reject(new Closed("the server is closed"));
+    }
+    if (onAck) {
+      this.#acks.set(requestId, ({ uid, data }) => answered.has(uid) && onAck(data?.packet));
+      unref(setTimeout(() => this.#acks.delete(requestId), timeout));
+    }
+    let timer: ReturnType<typeof setTimeout>;
+    const outcome = new Promise<void>((resolve, reject) => {
+      const request = { nsp, answered, onResponse, resolve };
+      this.#requests.set(requestId, request);
+      timer = setTimeout(() => reject(this.#timeoutOf(request)), timeout);
+      this.#publish({ ...content, data: { ...content.data, requestId } })
+        .catch((error: unknown) => {
+          this.report(error);
+          throw withoutStatus(error);
+        })
+        .catch(reject);
+    }).finally(() => {
+      clearTimeout(timer);
+      this.#requests.delete(requestId);
+    });
+    return this.#track(outcome);
+  }
+
+  /** The number of other servers. A server that has just started waits up to `timeout` ms. */
+  async count(nsp: string, timeout: number): Promise<number> {
+    if (this.isOpen) await sleep(timeout / 1000, this.#meeting.signal);
+    return this.#members.of(nsp).length;
+  }
+
+  #publish(content: Content): Promise<number> {
+    const prefersWhole = !this.#members.isComplete || this.#members.hasLegacy();
+    return this.#track(this.#outbox.send(content, prefersWhole));
+  }
+
+  #track<Result>(work: Promise<Result>): Promise<Result> {
+    const forget = () => this.#pending.delete(work);
+    this.#pending.add(work);
+    work.then(forget, forget);
+    return work;
+  }
+
+  #missing({ nsp, position, answered }: Request): number | undefined {
+    if (position === undefined || !this.#members.isComplete) return undefined;
+    return this.#members.of(nsp, position).filter((uid) => !answered.has(uid)).length;
+  }
+
+  #timeoutOf(request: Request): Error {
+    const missing = this.#missing(request);
+    const cause = missing ? `missing ${missing} responses` : "the other servers cannot be reached";
+    return new Unavailable(`timeout reached: ${cause}`);
+  }
+
+  /** Completes what has waited for a change of the members. */
+  #review(requests: Iterable<Request> = this.#requests.values()): void {
+    if (this.#members.isComplete && !this.#meeting.signal.aborted) this.#meeting.abort();
+    for (const request of requests) if (this.#missing(request) === 0) request.resolve();
+  }
+
+  #heartbeat(): Content {
+    return { type: Type.HEARTBEAT, data: { beat: ++this.#beat, timeout: this.timing.timeout } };
+  }
+
+  /** These heartbeats wait neither for a backlog of messages, nor for each other. */
+  readonly #pulse = (): void => {
+    if (!this.isOpen && this.#requests.size === 0) return;
+    const event = encode(this.#uid, this.#heartbeat());
+    this.client.publish(this.topic, event, { signal: this.#stop.signal }).then(
+      () => (this.#isFailing = false),
+      (error: unknown) => {
+        if (!this.#isFailing && this.isOpen) this.report(error);
+        this.#isFailing = true;
+      },
+    );
+    const { interval, legacyInterval } = this.timing;
+    if ((now() - this.#legacyBeatAt) * 1000 + interval < legacyInterval) return;
+    this.#greetLegacy();
+    this.#legacyBeatAt = now();
+  };
+
+  /** 0.7.0 expects heartbeats in each namespace. */
+  #greetLegacy(namespaces: Iterable<string> = this.#receivers.keys()): void {
+    for (const nsp of namespaces) {
+      if (this.#receivers.has(nsp) && this.#members.hasLegacy(nsp))
+        this.send({ type: Type.HEARTBEAT, nsp });
+    }
+  }
+
+  /** A server that starts during an outage has no caller to fail, so it keeps trying. */
+  async #listen(signal: AbortSignal): Promise<void> {
+    // The others count on this server from its first heartbeat on, so the stream begins there.
+    const index = await this.#publish(this.#heartbeat()).catch(this.report);
+    let after = index ? String(index - 1) : undefined;
+    for (let failures = 1; !signal.aborted; failures++) {
+      const events = this.client.subscribe(this.topic, { after, signal });
+      let timer;
+      try {
+        await events.ready();
+        unref((timer = setInterval(this.#pulse, this.timing.interval)));
+        for await (const event of events) this.#deliver(event);
+        return;
+      } catch (error) {
+        this.report(error);
+        if (error instanceof Closed) return;
+        after = events.cursor;
+      } finally {
+        clearInterval(timer);
+      }
+      await sleep(backoff(failures, 1, 10), signal);
+    }
+  }
+
+  #deliver(event: TopicEvent | Gap): void {
+    try {
+      if (event.type === "gap") {
+        this.#members.doubt();
+        throw new InsiError("broadcasts may be lost; see events.retention");
+      }
+      const piece = decode(event.data);
+      const isNew = this.#members.hear(piece, ++this.#position);
+      const greets = !piece.version && (isNew || piece.type === Type.INITIAL_HEARTBEAT);
+      if (greets && piece.nsp !== undefined) this.#greetLegacy([piece.nsp]);
+      const message = this.#assembler.add(piece);
+      if (message?.uid === this.#uid) this.#onEcho(message, event);
+      else if (message) this.#onMessage(message);
+    } catch (error) {
+      this.report(error);
+    }
+  }
+
+  #onEcho({ data }: Message, event: TopicEvent): void {
+    const request = this.#requests.get(data?.requestId ?? "");
+    if (request) {
+      request.position = this.#position;
+      this.#review([request]);
+    } else if (data?.beat && this.#countedBeat === undefined) {
+      this.#countedBeat = this.#beat;
+      void this.#recall(event);
+    } else if (data?.beat && data.beat > (this.#countedBeat ?? 0)) {
+      // The heartbeats that have piled up in an outage count as one.
+      this.#countedBeat = this.#beat;
+      this.#members.tick();
+      this.#assembler.expire();
+      this.#review();
+    }
+  }
+
+  async #recall(first: TopicEvent): Promise<void> {
+    const wasLate = (now() - this.#startedAt) * 1000 > this.timing.interval;
+    await this.#members.recall(this.client, first, wasLate, this.#stop.signal).catch(this.report);
+    this.#greetLegacy();
+    this.#review();
+  }
+
+  #onMessage(message: Message): void {
+    const { uid, version, type, nsp, data = {} } = message;
+    const { requestId = "" } = data;
+    if (RESPONSES.includes(type)) {
+      const request = this.#requests.get(requestId);
+      if (!request) return;
+      request.answered.add(uid);
+      if (type !== Type.NO_NAMESPACE) request.onResponse(data);
+      this.#review([request]);
+    } else if (type === Type.BROADCAST_ACK) {
+      this.#acks.get(requestId)?.(message);
+    } else if (type === Type.ADAPTER_CLOSE) {
+      this.#review();
+    } else if (nsp !== undefined) {
+      const receiver = this.#receivers.get(nsp);
+      if (receiver) receiver(message);
+      else if (version && requestId) this.respond(message, Type.NO_NAMESPACE);
+    }
+  }
+}

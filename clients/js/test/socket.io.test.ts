@@ -1,0 +1,215 @@
+// What the adapter for Socket.IO does differently from that for Redis. beside-redis.js has the rest.
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+
+import { Unavailable, type ConnectOptions } from "insi";
+import { createAdapter, type InsiAdapterOptions } from "insi/socket.io";
+import { Server } from "socket.io";
+import { io as dial } from "socket.io-client";
+import { expect, onTestFinished, test, vi } from "vitest";
+
+import { client, latch } from "./helpers.js";
+
+const PATIENCE = 60_000;
+
+/** Only heartbeats of the same process are compared, so a busy machine delays them all. */
+const FAST = { heartbeatInterval: 50, heartbeatTimeout: 1000 };
+
+const old = (await import(`${process.env.INSI_LIBRARY_070 ?? ""}/socket.io.js`)) as {
+  createAdapter: typeof createAdapter;
+};
+
+/** A server with one socket in the namespace /chat, and the news that this has received. */
+async function start(options: InsiAdapterOptions, create = createAdapter) {
+  const http = createServer().listen(0, "127.0.0.1");
+  const io = new Server(http, { adapter: create(options) });
+  const chat = io.of("/chat").on("who", (reply: (id?: string) => void) => reply(socket.id));
+  await once(http, "listening");
+  const socket = dial(`http://127.0.0.1:${(http.address() as AddressInfo).port}/chat`, {
+    transports: ["websocket"],
+  });
+  onTestFinished(() => (socket.close(), io.close()));
+  const news: unknown[] = [];
+  socket.on("news", (item) => news.push(item));
+  socket.on("who", (reply: (id?: string) => void) => reply(socket.id));
+  await new Promise<void>((resolve) => socket.on("connect", resolve));
+  const meets = (count: number) =>
+    vi.waitUntil(async () => (await chat.adapter.serverCount()) === count, PATIENCE);
+  const online = async (timeout = PATIENCE) =>
+    (await chat.timeout(timeout).fetchSockets()).map(({ id }) => id);
+  return { io, chat, news, meets, online, id: socket.id ?? "" };
+}
+
+/** A way to the cluster that holds up requests, or what streams receive, until it is opened. */
+function gate() {
+  const held: Partial<Record<"requests" | "streams", Promise<void>>> = {};
+  const route: ConnectOptions["fetch"] = async (url, init) => {
+    await held.requests;
+    const response = await fetch(url, init);
+    if (!url.includes("/events/stream")) return response;
+    const delay = new TransformStream({
+      transform: async (piece, stream) => {
+        await held.streams;
+        stream.enqueue(piece);
+      },
+    });
+    return new Response(response.body?.pipeThrough(delay), response);
+  };
+  const hold = (what: keyof typeof held) => {
+    const [opened, open] = latch();
+    held[what] = opened;
+    return open;
+  };
+  return { route, hold };
+}
+
+/** The next events of a topic. */
+async function overhear(topic: string, count: number): Promise<string[]> {
+  const events: string[] = [];
+  for await (const event of client().subscribe(topic)) {
+    if (event.type === "event" && events.push(event.data as string) === count) break;
+  }
+  return events;
+}
+
+test("any data keeps its order and its form", async () => {
+  const [a, b] = await Promise.all([start({}), start({})]);
+  await Promise.all([a.meets(2), b.meets(2)]);
+  const items = [...Array(300).keys(), { file: [Buffer.of(255, 0)] }, "\0bAA==", "\ud800"];
+  for (const item of items) a.chat.emit("news", item);
+  a.io.emit("news", "of another namespace");
+  a.chat.in(b.id).socketsJoin("room");
+  a.chat.to("room").emit("news", "for the room");
+  expect(await a.chat.timeout(PATIENCE).emitWithAck("who")).toEqual([a.id, b.id]);
+  expect([a.news, b.news]).toEqual([items, [...items, "for the room"]]);
+  expect(await a.chat.local.timeout(PATIENCE).emitWithAck("who")).toEqual([a.id]);
+  await b.io.close();
+  await a.meets(1);
+});
+
+test("a server that starts in an outage reports it, serves its sockets, and joins", async () => {
+  const [topic, onError] = ["outage", vi.fn()];
+  let isDown = true;
+  const route: typeof fetch = async (...request) =>
+    isDown ? new Response("", { status: 404 }) : fetch(...request);
+  const [a, b] = await Promise.all([start({ topic, onError, fetch: route }), start({ topic })]);
+  a.chat.emit("news", "local");
+  await expect(a.online()).rejects.toMatchObject({ status: undefined, cause: { status: 404 } });
+  await vi.waitUntil(() => a.news.length > 0 && onError.mock.calls.length > 1, PATIENCE);
+  isDown = false;
+  await a.meets(2);
+  b.chat.emit("news", "remote");
+  await vi.waitFor(() => expect(a.news).toEqual(["local", "remote"]), PATIENCE);
+});
+
+test("a server whose stream is stuck makes requests fail, and stays a member", async () => {
+  const [options, { route, hold }] = [{ topic: "stuck", ...FAST }, gate()];
+  const [a, b] = await Promise.all([start(options), start({ ...options, fetch: route })]);
+  await Promise.all([a.meets(2), b.meets(2)]);
+  const open = hold("streams");
+  await Promise.all(
+    [a, b].flatMap(({ online, chat }) => [
+      expect(online(1500)).rejects.toThrow(Unavailable),
+      expect(chat.timeout(1500).emitWithAck("who")).rejects.toThrow("timed out"),
+    ]),
+  );
+  const lists = Promise.all([a.online(), b.online()]);
+  open();
+  expect((await lists).flat()).toEqual([a.id, b.id, b.id, a.id]);
+});
+
+test("an outage of any length makes no server count as gone", async () => {
+  const [first, second] = [gate(), gate()];
+  const join = ({ route }: typeof first) => start({ topic: "stall", fetch: route, ...FAST });
+  const [a, b] = await Promise.all([join(first), join(second)]);
+  await a.meets(2);
+  const [openFirst, openSecond] = [first.hold("requests"), second.hold("requests")];
+  await expect(a.online(1500)).rejects.toThrow(Unavailable);
+  const list = a.online();
+  openFirst();
+  await overhear("stall", 2);
+  openSecond();
+  expect(await list).toEqual([a.id, b.id]);
+});
+
+test("a new server knows one that is silent just then", async () => {
+  const [options, { route, hold }] = [{ topic: "new", heartbeatTimeout: PATIENCE }, gate()];
+  const a = await start({ ...options, fetch: route });
+  await a.online();
+  const open = hold("requests");
+  await Promise.all(Array.from({ length: 100 }, () => client().publish("other", "")));
+  const b = await start(options);
+  await b.meets(2);
+  const list = b.online();
+  open();
+  expect(await list).toEqual([b.id, a.id]);
+});
+
+test("a single server needs no second heartbeat to know that it is alone", async () => {
+  const { online, id } = await start({ topic: "alone", heartbeatInterval: 10 * PATIENCE });
+  expect(await online()).toEqual([id]);
+});
+
+test("idle namespaces write nothing", async () => {
+  const options = { topic: "idle", ...FAST };
+  const servers = await Promise.all([start(options), start(options)]);
+  const events = overhear("idle", 20);
+  for (const { io } of servers) for (let at = 0; at < 200; at++) io.of(`/${at}`);
+  expect((await events).filter((event) => event.includes("nsp"))).toEqual([]);
+});
+
+test("a message is split until a proxy lets it pass, and later ones wait", async () => {
+  const route: typeof fetch = async (url, init) =>
+    typeof init?.body === "string" && init.body.length > 20_000
+      ? new Response("", { status: 413 })
+      : fetch(url, init);
+  const [topic, onError] = ["proxy", vi.fn()];
+  const [a, b] = await Promise.all([start({ topic, fetch: route, onError }), start({ topic })]);
+  await a.meets(2);
+  const items = ["first", '😀"\n'.repeat(30_000), "second", Buffer.alloc(50_000, 7), "last"];
+  for (const item of items) a.chat.emit("news", item);
+  await a.chat.timeout(PATIENCE).emitWithAck("who");
+  expect([b.news, onError.mock.calls]).toEqual([items, []]);
+});
+
+test("servers with 0.7.0 and with this library work together", async () => {
+  const options = {
+    topic: "deploy",
+    onError: vi.fn(),
+    heartbeatInterval: 200,
+    heartbeatTimeout: 4000,
+  };
+  const before = await start(options, old.createAdapter);
+  await before.meets(1);
+  const [a, b] = await Promise.all([start(options), start(options)]);
+  const after = await start(options, old.createAdapter);
+  const servers = [before, a, b, after];
+  const ids = new Set(servers.map(({ id }) => id));
+  await Promise.all(servers.map(({ meets }) => meets(4)));
+  // Without heartbeats in its namespace, 0.7.0 would have dropped the others by then.
+  const until = Date.now() + options.heartbeatTimeout + 1000;
+  while (Date.now() < until) await overhear("deploy", 10);
+
+  const large = "x".repeat(1_000_000);
+  for (const { chat, online, id } of servers) {
+    expect(await chat.adapter.serverCount()).toBe(4);
+    chat.emit("news", large);
+    expect(new Set(await online())).toEqual(ids);
+    expect(new Set((await chat.timeout(PATIENCE).emitWithAck("who")) as string[])).toEqual(ids);
+    expect(new Set([id, ...((await chat.serverSideEmitWithAck("who")) as string[])])).toEqual(ids);
+  }
+  for (const { news } of servers) expect(news.filter((item) => item === large)).toHaveLength(4);
+
+  const larger = "x".repeat(10_000_000);
+  a.chat.emit("news", larger);
+  await vi.waitUntil(() => b.news.at(-1) === larger, PATIENCE);
+
+  await b.io.close();
+  await before.meets(3);
+  await Promise.all([before.io.close(), after.io.close()]);
+  expect(await a.online()).toEqual([a.id]);
+  await a.online(); // It follows whatever was sent while the others were heard.
+  expect((await overhear("deploy", 5)).filter((event) => event.includes("nsp"))).toEqual([]);
+  expect(options.onError).not.toHaveBeenCalled();
+});
