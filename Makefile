@@ -32,7 +32,7 @@ DEPS_DEB   := dpkg-dev
 DEPS_MORE  := chromium prometheus haproxy zsh debootstrap
 DEPS_CHECK := clang-format clang-tidy cppcheck node-typescript libasan8 libubsan1 shellcheck \
 	python3-venv
-DEPS_CLIENTS := python3-venv git chromium $(if $(shell command -v npm),,npm)
+DEPS_CLIENTS := python3-venv git chromium redis-server $(if $(shell command -v npm),,npm)
 DEPS_FUZZ  := clang libclang-rt-dev
 DEPS_BENCH := wrk redis-server nats-server
 

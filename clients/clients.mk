@@ -243,12 +243,14 @@ lint-clients-js: $(JS_DIST)
 	$(Q)$(JS_TOOLS)/eslint --max-warnings 0 --config clients/js/eslint.config.js $(JS_LINTED)
 
 test-clients-js: all $(JS_DIST)
+	$(call install_missing,redis-server,redis-server)
 	$(Q)$(SUITE) pytest $@ $(call PARALLEL,2) -m 'not long' tests/clients/test_js.py \
 	    tests/clients/test_live_example.py $(PYTEST_ARGS)
 
-## make test-js-long  the TypeScript library under Jest and Next.js
+## make test-js-long  the TypeScript library under Jest, Next.js and Deno, and with old frameworks
 .PHONY: test-js-long
 test-js-long: all $(JS_DIST)
+	$(call install_missing,redis-server,redis-server)
 	$(Q)$(SUITE) pytest $@ -m long tests/clients/test_js.py $(PYTEST_ARGS)
 
 ## make test-newest-node  the TypeScript library's own tests with Node.js 26 (needs micromamba)
@@ -257,6 +259,7 @@ NEWEST_NODE := 26
 $(CLIENTS)/node%/bin/node:
 	$(call conda_env,$(CLIENTS)/node$*,nodejs=$*)
 test-newest-node: all $(JS_DIST) $(CLIENTS)/node$(NEWEST_NODE)/bin/node
+	$(call install_missing,redis-server,redis-server)
 	$(Q)PATH=$(CLIENTS)/node$(NEWEST_NODE)/bin:"$$PATH" $(SUITE) pytest $@ $(call PARALLEL,2) \
 	    -m 'not long' tests/clients/test_js.py $(PYTEST_ARGS)
 

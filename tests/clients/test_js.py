@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import graphlib
 import http.server
 import json
 import os
@@ -20,6 +21,7 @@ from harness import binaries
 from harness.certificates import Authority
 from harness.client import expect
 from harness.shell import scripts
+from harness.wait import until
 
 LIBRARY = Path(binaries.SOURCE, "clients/js")
 TOOLS = LIBRARY / "node_modules/.bin"
@@ -52,8 +54,22 @@ def variables(shared, token):
     return {"INSI_ENDPOINT": f"http://127.0.0.1:{shared.http_port}", "INSI_API_KEY": token}
 
 
-def test_its_own_tests_and_those_of_keyv(node_in_memory):
-    run(TOOLS / "vitest", "run", **node_in_memory)
+@pytest.fixture
+def library_070(tmp_path):
+    """The compiled library of 0.7.0, whose adapter for Socket.IO has another protocol."""
+    releases = Path(binaries.SOURCE, "RELEASES").read_text()
+    commit = re.search(r"(?m)^0\.7\.0 .* (\w+)$", releases)[1]
+    archive, folder = tmp_path / "old.tar", tmp_path / "clients/js"
+    run("git", "archive", "--output", archive, commit, "clients/js", folder=binaries.SOURCE)
+    run("tar", "-xf", archive, folder=tmp_path)
+    (folder / "node_modules").symlink_to(LIBRARY / "node_modules")
+    options = "--noCheck", "--declaration", "false", "--stripInternal", "false"
+    run(TOOLS / "tsc", "-p", "tsconfig.build.json", *options, folder=folder)
+    return str(folder / "dist")
+
+
+def test_its_own_tests_and_those_of_keyv(node_in_memory, library_070):
+    run(TOOLS / "vitest", "run", INSI_LIBRARY_070=library_070, **node_in_memory)
 
 
 @pytest.mark.parametrize("before", ["", "await db.get('k');"])
@@ -148,9 +164,7 @@ def test_a_private_ca_needs_no_variable(make_cluster, tmp_path):
 
 # What the examples of the README take for granted.
 DECLARATIONS = """
-declare const db: import("insi").Client, body: string, signal: AbortSignal;
-declare function price(job: import("insi").Job): Promise<string>;
-declare let cursor: string | undefined;
+declare const db: import("insi").Client, signal: AbortSignal;
 """
 
 # Mocks that were written for 0.6.0 lack the later fields.
@@ -160,22 +174,22 @@ const length: QueueLength = { ready: 1, leased: 0, delayed: 0, oldest: 0, paused
 const item = (mock: Omit<Item, "orderKey">): Item => mock;
 """
 
-# The first example: its job stops the worker, and its event stops the subscription.
-SURROUNDINGS = """
-const [working, subscribing] = [new AbortController(), new AbortController()];
-Object.assign(globalThis, { body: "2 apples", signal: working.signal });
-globalThis.price = async () => {
-  working.abort();
-  globalThis.signal = subscribing.signal;
-  return "30";
-};
-Object.defineProperty(globalThis, "cursor", {
-  get: () => process.env.CURSOR,
-  set: (cursor) => subscribing.abort(console.log(cursor)),
-});
+# Each entry point has one set of types, however it is loaded.
+REQUIRED = """
+import insi = require("insi");
+import keyv = require("insi/keyv");
+export const read = (db: insi.Client, store?: keyv.KeyvInsi) => (store?.client ?? db).get("k");
+void read(insi.connect());
+void import("insi").then(({ connect }) => read(connect()));
+"""
+IMPORTED = """
+import { connect } from "insi";
+import Store from "insi/keyv";
+import { read } from "./required.cjs";
+await read(connect(), new Store());
 """
 
-# The others end at their first call that lasts.
+# The examples after the first end at their first call that lasts.
 STOPPED = """
 import { connect } from "insi";
 Object.assign(globalThis, { db: connect(), signal: AbortSignal.abort() });
@@ -201,7 +215,8 @@ def test_the_tarball_installs_elsewhere_and_runs_the_readme(api, variables, tmp_
     examples = re.findall(r"(?ms)^```ts\n(.*?)^```$", (LIBRARY / "README.md").read_text())
     for number, example in enumerate(examples):
         (project / f"{number}.ts").write_text(example)
-    (project / "required.cts").write_text('import insi = require("insi"); insi.connect().get("k");')
+    (project / "required.cts").write_text(REQUIRED)
+    (project / "imported.mts").write_text(IMPORTED)
     (project / "declarations.d.ts").write_text(DECLARATIONS)
     (project / "mocks.ts").write_text(MOCKS)
     # As in a project for Node.js alone, without the types of browsers.
@@ -209,18 +224,51 @@ def test_the_tarball_installs_elsewhere_and_runs_the_readme(api, variables, tmp_
     options |= {"types": ["node"], "skipLibCheck": False}
     (project / "tsconfig.json").write_text(json.dumps({"compilerOptions": options}))
     run(TOOLS / "tsc", folder=project)
-    run("node", "required.cjs", folder=project, **variables)
+    run("node", "imported.mjs", folder=project, **variables)
 
-    index = expect(api.publish("orders.new", 9), 200).index
-    (project / "surroundings.js").write_text(SURROUNDINGS)
-    command = "node", "--import", "./surroundings.js", "0.js"
-    assert run(*command, folder=project, CURSOR=str(index - 1), **variables) == f"{index}\n"
-    assert (api.get("order:9").data, api.get("invoice:9").data) == ("2 apples", "30")
+    assert run("node", "0.js", folder=project, **variables) == "hello\n99n\ninvoice for 2 apples\n"
 
     (project / "others.js").write_text(STOPPED)
     others = [f"./{number}.js" for number in range(1, len(examples))]
     assert "Hello" in run("node", "others.js", *others, folder=project, **variables)
     assert api.get("report").data == "done"
+
+
+def test_no_module_imports_itself():
+    """Bundlers report each cycle in the user's build."""
+    imports = {
+        module.name: re.findall(r'(?m)^(?:import|export) [^;]* from "\./(.*)";', module.read_text())
+        for module in LIBRARY.glob("dist/*.js")
+    }
+    assert "errors.js" in imports["index.js"]
+    graphlib.TopologicalSorter(imports).prepare()
+
+
+def test_each_error_is_recognized_by_another_copy_of_the_library():
+    source = """
+        import { createRequire } from "node:module";
+        import * as imported from "insi";
+        const { connect, ...required } = createRequire(import.meta.url)("insi");
+        const isForeign = (name) => !(new required[name]("") instanceof imported[name]);
+        console.log(Object.keys(required).filter(isForeign), imported.Closed === required.Closed);
+    """
+    assert script(source) == "[] false\n"
+
+
+def test_calls_read_no_variables_but_the_two_of_the_readme(variables):
+    """Deno throws for any other one."""
+    source = """
+        import { connect } from "insi";
+        const read = new Set();
+        const get = (all, name) => {
+          if (new Error().stack.split("\\n")[2].includes("/dist/")) read.add(name);
+          return all[name];
+        };
+        process.env = new Proxy(process.env, { get });
+        await connect({ fetch }).set("k", "1");
+        console.log([...read].join());
+    """
+    assert script(source, **variables) == "INSI_ENDPOINT,INSI_API_KEY\n"
 
 
 def test_the_guide_serves_a_request(variables):
@@ -239,7 +287,7 @@ def test_the_guide_serves_a_request(variables):
     assert script(source, **variables) == "rate\nsession\n"
 
 
-# ---- Jest and Next.js
+# ---- other packages and runtimes
 
 
 def make_project(folder: Path, files: dict[str, str], *packages: str) -> None:
@@ -249,6 +297,64 @@ def make_project(folder: Path, files: dict[str, str], *packages: str) -> None:
     run("npm", "install", "--prefer-offline", "--no-audit", "croner@11", *packages, folder=folder)
     shutil.copytree(LIBRARY / "dist", folder / "node_modules/insi/dist")
     shutil.copy(LIBRARY / "package.json", folder / "node_modules/insi")
+
+
+@pytest.fixture
+def redis(tmp_path):
+    """The socket of a Redis server."""
+    socket = tmp_path / "redis"
+    command = ["redis-server", "--port", "0", "--unixsocket", socket, "--save", ""]
+    with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.DEVNULL) as server:
+        try:
+            until(socket.exists, "Redis listens")
+            yield str(socket)
+        finally:
+            server.kill()
+
+
+def compare_with_redis(program: Path, variables: dict[str, str], redis: str) -> None:
+    def results(**more: str) -> dict[str, object]:
+        return json.loads(run("node", program, **more).splitlines()[-1])
+
+    assert results(**variables) == results(REDIS_SOCKET=redis)
+
+
+def test_the_adapters_behave_as_those_for_redis(variables, redis):
+    compare_with_redis(LIBRARY / "test/beside-redis.js", variables, redis)
+
+
+# docs/guide/node.md names these.
+OLDEST = {
+    "express": "4.17.1",
+    "express-rate-limit": "6.0.0",
+    "express-session": "1.17.0",
+    "socket.io": "4.8.0",
+    "socket.io-adapter": "2.5.4",
+    "socket.io-client": "4.8.0",
+}
+
+
+@pytest.mark.long
+def test_so_they_do_with_the_oldest_frameworks(variables, redis, tmp_path):
+    pinned = json.loads((LIBRARY / "package.json").read_text())["devDependencies"]
+    versions = {name: version for name, version in pinned.items() if "redis" in name} | OLDEST
+    files = {"programs.mjs": (LIBRARY / "test/beside-redis.js").read_text()}
+    make_project(tmp_path, files, "--legacy-peer-deps", *map("@".join, versions.items()))
+    compare_with_redis(tmp_path / "programs.mjs", variables, redis)
+
+
+@pytest.mark.long
+def test_deno_with_few_permissions(variables, tmp_path):
+    source = """
+        import { connect } from "insi";
+        const db = connect({ endpoints: Deno.args[0], token: Deno.args[1], timeout: 10 });
+        await db.set("k", "v");
+        console.log((await db.get("k")).text);
+    """
+    make_project(tmp_path, {"main.mjs": source}, "deno@2.9.6")
+    command = "node_modules/.bin/deno", "run", "--no-prompt", "--allow-net=127.0.0.1", "main.mjs"
+    offline = {"DENO_DIR": str(tmp_path / "deno"), "DENO_NO_UPDATE_CHECK": "1"}
+    assert run(*command, *variables.values(), folder=tmp_path, **offline) == "v\n"
 
 
 @pytest.mark.long
@@ -287,6 +393,15 @@ SITE = {
           globalThis.fetch = (url, init) => ((globalThis.traced = url), original(url, init));
         }
     """,
+    "custom.js": """
+        globalThis.db = require("insi").connect();
+        const app = require("next")({ dev: false });
+        app.prepare().then(() => {
+          const server = require("http").createServer(app.getRequestHandler());
+          const show = () => console.log(`Local: http://127.0.0.1:${server.address().port}`);
+          server.listen(0, "127.0.0.1", show);
+        });
+    """,
     "app/traced/route.js": "export const GET = () => new Response(globalThis.traced);",
     "app/page.js": PAGE,
     "app/product/[id]/page.js": f"""{PAGE}
@@ -302,30 +417,73 @@ SITE = {
 }
 
 
-@pytest.mark.long
-def test_a_production_build_of_next_js(api, variables, tmp_path):
+NEXT = "node_modules/.bin/next"
+NEXT_START = NEXT, "start", "-H", "127.0.0.1", "-p", "0"
+
+
+def build_site(folder: Path, files: dict[str, str], variables: dict[str, str]) -> None:
+    make_project(folder, files, "next@16.5.3", "react@19.3.1", "react-dom@19.3.1")
+    variables["NEXT_TELEMETRY_DISABLED"] = "1"
+    run(NEXT, "build", folder=folder, **variables)
+
+
+@contextlib.contextmanager
+def serve_site(command, folder: Path, variables: dict[str, str]):
+    """Yields a function that gets a page."""
+
     def get(path: str) -> str:
         with urllib.request.urlopen(address + path, timeout=60) as response:
             return response.read().decode()
 
-    make_project(tmp_path, SITE, "next@16.5.3", "react@19.3.1", "react-dom@19.3.1")
-    variables["NEXT_TELEMETRY_DISABLED"] = "1"
-    expect(api.set("price", "10"), 200)
-    run("node_modules/.bin/next", "build", folder=tmp_path, **variables)
-    start = ["node_modules/.bin/next", "start", "-H", "127.0.0.1", "-p", "0"]
     with subprocess.Popen(
-        start, cwd=tmp_path, env=os.environ | variables, stdout=subprocess.PIPE, text=True
+        command, cwd=folder, env=os.environ | variables, stdout=subprocess.PIPE, text=True
     ) as server:
         try:
             address = next(line for line in server.stdout if "Local:" in line).split()[-1]
+            yield get
+        finally:
+            server.kill()
+
+
+@pytest.mark.long
+def test_a_production_build_of_next_js(api, variables, tmp_path):
+    expect(api.set("price", "10"), 200)
+    build_site(tmp_path, SITE, variables)
+    for product, command in enumerate([NEXT_START, ("node", "custom.js")]):
+        with serve_site(command, tmp_path, variables) as get:
             for price in ("20", "30"):
                 expect(api.set("price", price), 200)
                 assert f"price {price}" in get("/")
-                assert "price 20" in get("/product/7")
+                assert "price 20" in get(f"/product/{product}")
             assert get("/create") == "Conflict true"  # its bundle has another copy of the library
             assert get("/traced").endswith("/setnx")
-        finally:
-            server.kill()
+
+
+@pytest.mark.long
+def test_a_write_within_suspense_with_the_cache_components_of_next_js(api, variables, tmp_path):
+    files = {name: SITE[name] for name in ("jsconfig.json", "db.js", "app/layout.js")}
+    files["next.config.js"] = SITE["next.config.js"].replace("{", "{ cacheComponents: true,", 1)
+    files["app/page.js"] = """
+        import { Suspense } from "react";
+        import { db } from "@/db";
+        const Views = async () => <p>{`views ${await db.counter("views").add(1)}.`}</p>;
+        const Write = async ({ call }) => void (await call());
+        export default () => [
+          <Suspense key="views"><Views /></Suspense>,
+          ...[
+            () => db.cache.set("seen", "1", { evict: true }),
+            () => db.publish("views", 1, { ordered: true }),
+            () => db.queue("views").push("1"),
+            async () => (await db.lock("views")).release(),
+          ].map((call, key) => <Suspense key={key}><Write call={call} /></Suspense>),
+        ];
+    """
+    build_site(tmp_path, files, variables)
+    expect(api.cache_get("seen"), 404)
+    with serve_site(NEXT_START, tmp_path, variables) as get:
+        assert "views 1." in get("/")
+        assert "views 2." in get("/")
+    expect(api.cache_get("seen"), 200)
 
 
 # ---- a browser
