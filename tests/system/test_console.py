@@ -879,7 +879,7 @@ def test_an_order_key_leads_to_its_jobs_and_their_consumer(console, api, token):
     console.sign_in(token)
     console.visit("queues", key="mail", state="blocked")
     console.wait_text("consumers hold as many as “Max. leased” allows")
-    assert "Oldest blocked job" in console.facts()
+    assert "Oldest blocked" in console.facts()
     console.click("<b>&é")
     console.wait_column("State", ["leased", "blocked"])
     console.wait_row(Value="first", Consumer="web-1:4711:0a1b2c3d")

@@ -162,7 +162,7 @@ function overview(context, queue) {
     html("div", { class: "stack" }, ...notes.flatMap((note) => (note ? [hint(note)] : []))),
     tiles({
       "Oldest ready job": format.span(queue.length > 0 ? oldest : null),
-      ...(blocked > 0 && { "Oldest blocked job": format.span(oldest_blocked) }),
+      ...(blocked > 0 && { "Oldest blocked": format.span(oldest_blocked) }),
       "Lease": format.seconds(lease),
       "Max. attempts": format.count(max_attempts),
       ...(max_leased && { "Max. leased": format.count(max_leased) }),
@@ -288,7 +288,7 @@ export function queueView(context, key) {
       all.push(["Held for", ({ held }) => format.span(held), "number"]);
     }
     if (jobs.some(({ consumer }) => consumer)) {
-      all.push(["Consumer", ({ consumer }) => (consumer ? code(consumer) : format.NONE)]);
+      all.push(["Consumer", ({ consumer }) => (consumer ? code(consumer) : format.NONE), "wide"]);
     }
     const dueTitle = isMixed ? "Due in" : tab.due;
     if (dueTitle) all.push([dueTitle, ({ due }) => format.span(due), "number"]);
