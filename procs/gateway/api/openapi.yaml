@@ -1945,8 +1945,8 @@ paths:
                           properties:
                             <<: [*queue_length, *pushed, *popped_item, *popped, *done, *moved]
                             data: *Value
-                            value: {title: ResultValue, oneOf: [*Value, *Count],
-                                    description: A number for counters.}
+                            # Without a type: for Jackson, a number would match both choices.
+                            value: {description: 'A string, or the number of a counter.'}
                             text: *text
                             new_value: *Count
                             ttl: *Seconds

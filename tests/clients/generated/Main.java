@@ -41,9 +41,10 @@ public class Main {
                 new Call(new GetCall().call("/get").key("missing")));
         var request = new TransactionRequest()._do(calls);
         var results = new TransactionsApi(client).transact(request, null, null, null).getResults();
-        System.out.println(results.get(2).getData() + " " + results.get(4).getValue().getLong());
+        var count = (Number) results.get(4).getValue();
+        System.out.println(results.get(2).getData() + " " + count.longValue());
         var job = results.get(6);
-        System.out.println(job.getValue().getString() + " " + job.getAttempt());
+        System.out.println(job.getValue() + " " + job.getAttempt());
         assert results.get(7) == null;
     }
 

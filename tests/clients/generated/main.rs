@@ -3,6 +3,7 @@
 use openapi::apis::configuration::Configuration;
 use openapi::apis::{queues_api as queues, transactions_api, values_api, Error};
 use openapi::models::*;
+use serde_json::json;
 
 type Outcome = std::result::Result<(), Box<dyn std::error::Error>>;
 
@@ -41,13 +42,9 @@ async fn transact(db: &Configuration) -> Outcome {
     let [_, read, _, counter, _, job] = &done.results[..] else {
         panic!("{done:?}")
     };
-    let (Some(ResultValue::Count(count)), Some(ResultValue::Value(value))) =
-        (counter.value.as_deref(), job.value.as_deref())
-    else {
-        panic!("{done:?}")
-    };
+    let (count, value) = (json!(counter.value), json!(job.value));
     println!("{} {count}", read.data.as_ref().unwrap());
-    println!("{value} {}", job.attempt.unwrap());
+    println!("{} {}", value.as_str().unwrap(), job.attempt.unwrap());
     Ok(())
 }
 
