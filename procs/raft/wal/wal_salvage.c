@@ -5,7 +5,6 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
-#include "base/bytes.h"
 #include "base/error.h"
 #include "base/failpoint.h"
 #include "base/file.h"
@@ -24,6 +23,8 @@ struct salvage {
     const struct wal_options *options;
     const struct wal_identity *identity;
     uint64_t index, term; /* the snapshot's */
+    struct wal_end_record end_record;
+    uint64_t device_sequence; /* from this one on, wal_open reads past the page cache */
     bool has_damage;
     uint64_t needed_batch; /* the log had all batches before this one */
     struct wal_span span;
@@ -79,19 +80,20 @@ static void salvage_note_entries(struct salvage *salvage)
     run->last_index = last;
 }
 
-/* On an idle node, the damaged batch may hold the last entry, and then no later one shows where the
- * entries ended. Its records must still parse and end with the snapshot's entry. A changed length
- * could hide the next entry, but not the bytes of its index. */
-static bool salvage_ends_at_snapshot(struct salvage *salvage, struct slice payload)
+/* The record states term, vote and last entry as they were before one batch. On an idle node,
+ * nothing else shows that the damage has hidden no entry after the snapshot. */
+static void salvage_note_end_record(struct salvage *salvage)
 {
-    const struct wal_span *span = &salvage->span;
-    uint8_t next[sizeof(uint64_t)];
-    bytes_put_u64(next, salvage->index + 1);
-    if (wal_span_decode(&salvage->span, payload) != 0 || span->count == 0)
-        return false;
-    const struct wal_entry *last = &span->entries[span->count - 1];
-    return last->index == salvage->index && last->term == salvage->term &&
-           !memmem(last->payload.data, last->payload.len, next, sizeof(next));
+    const struct wal_end_record *record = &salvage->end_record;
+    struct salvage_run *run = &salvage->run;
+    if (run->next_batch == 0 || run->next_batch != record->next_batch || run->is_sealed)
+        return;
+    salvage_note_hard_state(run, record->term, record->vote);
+    if (record->last.index != salvage->index || record->last.term != salvage->term)
+        return;
+    run->continues_snapshot = true;
+    run->start = run->here;
+    run->last_index = salvage->index;
 }
 
 /* ---- reading ---- */
@@ -111,7 +113,7 @@ static void salvage_batches(struct salvage *salvage, const struct wal_file *file
 {
     struct salvage_run *run = &salvage->run;
     struct wal_batch_header batch;
-    size_t expected = WAL_HEADER_BYTES, after_snapshot = 0;
+    size_t expected = WAL_HEADER_BYTES;
     while (!run->is_sealed) {
         const size_t at = wal_find_batch_header(&batch, header->salt, file->data, file->len, from);
         if (at == file->len)
@@ -124,17 +126,15 @@ static void salvage_batches(struct salvage *salvage, const struct wal_file *file
                                wal_span_decode(&salvage->span, payload) == 0;
         salvage->needed_batch = MAX(salvage->needed_batch, batch.number + is_intact);
         from = is_intact ? begin + payload.len : begin;
-        if (!is_intact) {
-            after_snapshot = salvage_ends_at_snapshot(salvage, payload) ? begin + payload.len : 0;
+        if (!is_intact)
             continue;
-        }
         if (at != expected || batch.number != run->next_batch) {
             salvage_break(salvage);
             salvage_begin_run(run, header, at, batch.number);
             run->here.follows_damage = true;
             run->start = run->here;
-            run->continues_snapshot = at == after_snapshot;
         }
+        salvage_note_end_record(salvage);
         if (salvage->span.has_hard_state)
             salvage_note_hard_state(run, salvage->span.term, salvage->span.vote);
         if (salvage->span.count > 0)
@@ -176,6 +176,17 @@ static void salvage_file(struct salvage *salvage, const struct wal_file *file, u
     }
     if (is_usable)
         salvage_batches(salvage, file, &header, MAX(readable_from, WAL_HEADER_BYTES));
+    salvage_note_end_record(salvage);
+}
+
+/* Sees the same bytes as wal_open, if the whole file is readable. */
+static int salvage_read(const struct salvage *salvage, uint64_t sequence, const char *path,
+                        struct wal_file *file, size_t *readable_from)
+{
+    *readable_from = 0;
+    if (wal_file_read(file, path, sequence >= salvage->device_sequence) == 0)
+        return 0;
+    return wal_file_read_around(file, path, readable_from);
 }
 
 static int salvage_segment(struct salvage *salvage, uint64_t sequence)
@@ -184,7 +195,8 @@ static int salvage_segment(struct salvage *salvage, uint64_t sequence)
     struct wal_file file;
     size_t readable_from;
     wal_segment_name(path, salvage->options->folder, sequence);
-    if (wal_file_read_around(&file, path, &readable_from) != 0 && !read_error_is_of_device(errno))
+    if (salvage_read(salvage, sequence, path, &file, &readable_from) != 0 &&
+        !read_error_is_of_device(errno))
         return salvage_failed(path);
     salvage_file(salvage, &file, sequence, readable_from); /* after an error it is empty */
     wal_file_free(&file);
@@ -199,6 +211,8 @@ static int salvage_segments(struct salvage *salvage, uint64_t next_sequence)
     int error = wal_list_segments(options->folder, &sequences, &count) == 0
                     ? 0
                     : salvage_failed(options->folder);
+    if (count > 0 && !wal_is_suspect(options->folder))
+        salvage->device_sequence = sequences[count - 1];
     for (size_t i = 0; i < count && error == 0; i++) {
         if (sequences[i] < next_sequence)
             continue;
@@ -216,13 +230,14 @@ static int salvage_segments(struct salvage *salvage, uint64_t next_sequence)
 /* ---- writing ---- */
 
 /* Moves the intact batches of a segment to its beginning. No batch depends on its offset. */
-static int salvage_rewrite(const char *folder, const struct salvage_start *start)
+static int salvage_rewrite(const struct salvage *salvage)
 {
+    const struct salvage_start *start = &salvage->run.start;
     char path[WAL_NAME_BYTES];
     struct wal_file file;
     size_t readable_from;
-    wal_segment_name(path, folder, start->header.sequence);
-    int error = wal_file_read_around(&file, path, &readable_from);
+    wal_segment_name(path, salvage->options->folder, start->header.sequence);
+    int error = salvage_read(salvage, start->header.sequence, path, &file, &readable_from);
     if (error == 0 && (readable_from > start->offset || file.len < start->offset)) {
         errno = EIO; /* it was readable a moment ago */
         error = E_IO;
@@ -246,6 +261,8 @@ int wal_salvage(const struct wal_options *options, const struct wal_identity *id
         .options = options, .identity = identity, .index = index, .term = term};
     const struct salvage_run *run = &salvage.run;
     struct wal_floor floor;
+    if (options->end_path)
+        (void)wal_end_record_load(options->end_path, identity->raft_id, &salvage.end_record);
     int error = wal_load_floor(options->folder, identity->raft_id, &floor);
     if (error == E_NOT_FOUND || error == E_CORRUPT || error == E_IO) {
         floor = (struct wal_floor){0}; /* so the first segment follows a gap */
@@ -263,6 +280,6 @@ int wal_salvage(const struct wal_options *options, const struct wal_identity *id
     error = wal_store_floor(options->folder, identity->raft_id, &floor);
     FAILPOINT("salvage_floor_stored");
     if (error == 0 && run->start.follows_damage)
-        error = salvage_rewrite(options->folder, &run->start);
+        error = salvage_rewrite(&salvage);
     return error;
 }

@@ -7,6 +7,9 @@
  *   2. continues the snapshot, so that it has every later entry; and
  *   3. states term and vote, in a segment's header or in a record. The log repeats them after each
  *      snapshot for this purpose (wal_repeat_hard_state).
+ *
+ * If the record of the log's end (wal_end_record.h) is about a batch of that run, it counts for
+ * conditions 2 and 3. The bytes of a damaged batch count for nothing.
  */
 #ifndef INSI_RAFT_WAL_SALVAGE_H
 #define INSI_RAFT_WAL_SALVAGE_H

@@ -13,6 +13,8 @@
 #include <unistd.h>
 
 #include "base/error.h"
+#include "procs/raft/wal/wal_meta.h"
+#include "procs/raft/wal/wal_salvage.h"
 #include "tests/unit/raft/log_folder.h"
 
 static struct log_folder folder;
@@ -128,14 +130,22 @@ Test(disk, the_device_counts_not_the_page_cache)
     cr_assert_str_eq(log_entries(&folder, 1), "1.1 2.1 3.2");
 }
 
-Test(disk, damage_that_only_the_device_shows_is_corruption)
+Test(disk, damage_that_only_the_device_shows_is_corruption_that_a_snapshot_can_cover)
 {
+    struct wal_identity identity;
     char name[WAL_NAME_BYTES];
     disk_mount_ext4();
     disk_fill();
     log_file_name(&folder, name, 1);
+    log_reopen(&folder);
+    wal_repeat_hard_state(folder.wal);
+    log_close(&folder);
     disk_flip(disk_place(name, WAL_HEADER_BYTES + WAL_BATCH_HEADER_BYTES + 30));
     cr_assert_eq(log_open(&folder), E_CORRUPT);
+    cr_assert_eq(wal_load_identity(folder.path, LOG_NODE, &identity), 0);
+    cr_assert_eq(wal_salvage(&folder.options, &identity, 1, 1), 0);
+    log_reopen(&folder);
+    cr_assert_str_eq(log_entries(&folder, 2), "2.1 3.1");
 }
 
 /* After a failed sync every segment is read from the device, not only the last one. */

@@ -42,8 +42,8 @@ static void make_log(size_t segment_bytes, uint64_t last, uint64_t repeated)
     log_close(&folder);
 }
 
-/* Inverts bytes, from this distance to the entry's payload on. */
-static void spoil(uint64_t index, int distance, size_t count)
+/* Inverts these bits of bytes, from this distance to the entry's payload on. */
+static void spoil_bits(uint64_t index, int distance, size_t count, uint8_t bits)
 {
     char name[WAL_NAME_BYTES], head[32];
     const int head_bytes = snprintf(head, sizeof(head), "%c%lu.%d.", 0, index, TERM);
@@ -54,10 +54,15 @@ static void spoil(uint64_t index, int distance, size_t count)
         const size_t len = log_file_load(name, &bytes);
         found = memmem(bytes, len, head, (size_t)head_bytes);
         for (size_t i = 0; found && i < count; i++)
-            (found + 1 + distance)[i] ^= 0xff;
+            (found + 1 + distance)[i] ^= bits;
         log_file_store(name, bytes, len);
         free(bytes);
     }
+}
+
+static void spoil(uint64_t index, int distance, size_t count)
+{
+    spoil_bits(index, distance, count, 0xff);
 }
 
 static int salvage(uint64_t index, uint64_t term)
@@ -136,16 +141,54 @@ Test(salvage, damage_that_may_hide_a_vote_stays)
     cr_assert_eq(salvage(12, TERM), E_CORRUPT);
 }
 
-Test(salvage, a_damaged_last_entry_must_show_that_it_is_the_last)
+static void keep_end_record(void)
 {
+    static char path[WAL_NAME_BYTES];
+    snprintf(path, sizeof(path), "%s/log-end", folder.path);
+    folder.options.end_path = path;
+}
+
+Test(salvage, the_record_of_the_end_states_term_and_vote)
+{
+    keep_end_record();
+    make_log(0, 20, 0);
+    spoil(5, 20, 1);
+    cr_assert_eq(salvage(12, TERM), 0);
+    expect_log(12, 20);
+}
+
+Test(salvage, a_record_from_before_the_damage_states_nothing)
+{
+    keep_end_record();
+    make_log(0, 4, 0);
+    folder.options.end_path = NULL;
+    log_reopen(&folder);
+    log_add_hard_state(&folder, TERM + 1, VOTE);
+    log_add(&folder, 5, 1, TERM, ENTRY_BYTES);
+    log_close(&folder);
+    keep_end_record();
+    spoil(5, 20, 1);
+    cr_assert_eq(salvage(4, TERM), E_CORRUPT);
+    cr_assert_eq(salvage(5, TERM), E_CORRUPT);
+}
+
+Test(salvage, a_damaged_last_entry_is_cut_if_the_record_shows_that_it_is_the_last)
+{
+    keep_end_record();
     make_log(0, 12, 12);
-    spoil(12, -WAL_ENTRY_HEAD_BYTES, 1);
-    cr_assert_eq(salvage(12, TERM), E_CORRUPT);
-    spoil(12, -WAL_ENTRY_HEAD_BYTES, 1);
-    spoil(12, 20, 100);
+    spoil(12, -WAL_ENTRY_HEAD_BYTES - WAL_BATCH_HEADER_BYTES, 200);
     cr_assert_eq(salvage(11, TERM), E_CORRUPT);
     cr_assert_eq(salvage(12, TERM), 0);
     expect_log(12, 12);
+}
+
+/* One bit of its index makes entry 13 look like entry 12. */
+Test(salvage, a_damaged_entry_never_passes_for_that_of_the_snapshot)
+{
+    keep_end_record();
+    make_log(0, 13, 13);
+    spoil_bits(13, 2 - WAL_ENTRY_HEAD_BYTES, 1, 1);
+    cr_assert_eq(salvage(12, TERM), E_CORRUPT);
 }
 
 Test(salvage, a_copy_of_old_batches_after_the_end_is_not_taken_for_the_end)
