@@ -13,7 +13,8 @@
  *   5. An answer that is old or out of order changes nothing: match only grows.
  *   6. A snapshot replaces the peer's log, and does not show where the two histories part. So APPENDs
  *      of round 0 first tell the peer where the terms before the cut began, as far as this process
- *      has seen them. A peer whose committed entries contradict that keeps its log (follow.c).
+ *      has seen them, and a heartbeat names the cut. A peer whose committed entries contradict that
+ *      halts before it stores the snapshot, which a start would prefer to its log (follow.c).
  */
 #include "base/check.h"
 #include "base/error.h"
@@ -118,6 +119,7 @@ static void raft_append_flush_snapshot(struct raft *raft, struct raft_peer *peer
         raft_peer_probe(raft, peer, peer->next);
     if (peer->state == RAFT_PEER_PROBE && !peer->probe_sent && raft_lease_is_active(raft, peer)) {
         raft_append_show_cut_terms(raft, peer);
+        peer->must_send = true;
         raft_snap_want(raft, peer);
     }
 }
