@@ -178,7 +178,7 @@ test("servers with 0.7.0 and with this library work together", async () => {
     topic: "deploy",
     onError: vi.fn(),
     heartbeatInterval: 200,
-    heartbeatTimeout: 4000,
+    heartbeatTimeout: PATIENCE,
   };
   const before = await start(options, old.createAdapter);
   await before.meets(1);
@@ -187,9 +187,14 @@ test("servers with 0.7.0 and with this library work together", async () => {
   const servers = [before, a, b, after];
   const ids = new Set(servers.map(({ id }) => id));
   await Promise.all(servers.map(({ meets }) => meets(4)));
-  // Without heartbeats in its namespace, 0.7.0 would have dropped the others by then.
-  const until = Date.now() + options.heartbeatTimeout + 1000;
-  while (Date.now() < until) await overhear("deploy", 10);
+  // 0.7.0 drops a server that does not keep sending heartbeats in the namespace.
+  const beats = new Map<string, number>();
+  for await (const event of client().subscribe("deploy")) {
+    if (event.type === "gap") continue;
+    const { uid, nsp, type } = JSON.parse(event.data as string) as Record<string, unknown>;
+    if (nsp === "/chat" && type === 2) beats.set(String(uid), (beats.get(String(uid)) ?? 0) + 1);
+    if ([...beats.values()].filter((count) => count >= 5).length === servers.length) break;
+  }
 
   const large = "x".repeat(1_000_000);
   for (const { chat, online, id } of servers) {
