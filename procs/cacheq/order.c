@@ -141,6 +141,8 @@ int order_drop_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queu
     if (queue->blocked == 0)
         return E_CORRUPT;
     queue->blocked--;
+    if (queue->expire_ms != 0 && queue->blocked > 0) /* its delay may have put off their expiry */
+        queue_wake_by(queue, item->blocked_ms + queue->expire_ms);
     int error = items_leave(cacheq, txn, queue->id, item);
     return error != 0 ? error : map_delete(txn, cacheq->blocked, &key);
 }

@@ -318,6 +318,8 @@ static int ready_expire_first(struct cacheq *cacheq, const struct apply_context 
                                   &blocked_ms);
     if (error != 0 || (ready_ms | blocked_ms) == 0)
         return error != 0 ? error : E_NOT_FOUND;
+    if (blocked_ms != 0) /* its own delay does not count as waiting */
+        blocked_ms = MAX(blocked_ms, blocked.until_ms);
     const bool is_ready = ready_ms != 0 && (blocked_ms == 0 || ready_ms <= blocked_ms);
     struct queue_job *oldest = is_ready ? &ready : &blocked;
     queue_wake_by(queue, (is_ready ? ready_ms : blocked_ms) + queue->expire_ms);
@@ -331,8 +333,8 @@ static int ready_expire_first(struct cacheq *cacheq, const struct apply_context 
     return error;
 }
 
-/* Does one handover, runs the first timer that is due, or expires an item. If nothing is due, it updates
- * queue->next_ms and returns E_NOT_FOUND. E_TOO_LARGE: see ready_hand_over. */
+/* Does one handover, runs the first timer that is due, or expires an item. If nothing is due, it
+ * updates queue->next_ms and returns E_NOT_FOUND. E_TOO_LARGE: see ready_hand_over. */
 static int ready_do_first(struct cacheq *cacheq, const struct apply_context *context,
                           const struct scope *scope, struct queue_view *queue, uint64_t *bytes)
 {

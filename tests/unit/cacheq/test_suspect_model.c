@@ -1,6 +1,8 @@
 /* Random commands with consumers, max_length and expire_after. The test derives suspects, holds and
  * waiting times from what pops and lists show, and checks the rules after each command. Time may
  * pass without QUEUE_WAKE, so pushes and pops also do what is due. */
+#include <sys/param.h>
+
 #include "base/rng.h"
 #include "base/version.h"
 #include "shm/queue_keyed.h"
@@ -157,7 +159,7 @@ static bool note_listed(const struct queue_job *found, void *arg)
     if (job->is_leased && (found->state != QUEUE_LEASED || found->item.hand != job->lease.hand))
         time_out(job, job->seen.until_ms);
     if (!job->was_listed || found->state != job->seen.state)
-        job->since_ms = now_ms;
+        job->since_ms = found->state == QUEUE_BLOCKED ? MAX(now_ms, found->until_ms) : now_ms;
     if (found->state == QUEUE_READY)
         ready[ready_count++] = job;
     job->seen = *found;
@@ -208,8 +210,11 @@ static void check_waiting(void)
     for (unsigned i = 0; i < waiter_count && queue_can_lease(&view); i++)
         REQUIRE(waiters[i].deadline_ms <= now_ms || next_for(waiters[i]) == NULL);
     EACH_JOB (job) {
-        if (job->seen.state == QUEUE_BLOCKED && view.expire_ms > 0)
-            REQUIRE(job->since_ms + view.expire_ms > now_ms);
+        if (job->seen.state != QUEUE_BLOCKED || view.expire_ms == 0)
+            continue;
+        REQUIRE(job->since_ms + view.expire_ms > now_ms);
+        if (job->seen.until_ms != 0) /* those behind it may be late */
+            break;
     }
 }
 

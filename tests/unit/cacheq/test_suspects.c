@@ -43,13 +43,19 @@ static struct popped last_popped(void)
     return popped;
 }
 
-static void push_keyed(const char *order_key, const char *value)
+static void push_keyed_later(const char *order_key, const char *value, uint64_t delay_ms)
 {
     struct command command = command_for(COMMAND_QUEUE_PUSH_OPTIONS, "q");
     command.order_key = slice_text(order_key);
     command.value = slice_text(value);
+    command.delay_ms = delay_ms;
     if (apply(&command) != 0)
         cr_assert_fail("a push was refused");
+}
+
+static void push_keyed(const char *order_key, const char *value)
+{
+    push_keyed_later(order_key, value, 0);
 }
 
 static int set_expiry(uint64_t expire_ms)
@@ -96,6 +102,41 @@ Test(suspects, a_repeated_pop_gets_its_suspect_again_also_after_a_wait)
     cr_assert_str_eq(recalled(SESSION_B, last_sequence(SESSION_B)), "b/4");
     cr_assert(last_popped().is_suspect);
     cr_assert_eq(apply(&pop), E_REPLAYED);
+}
+
+/* Leaves the consumer "c" with the suspect "a", and with a pop that waits beside "b". */
+static struct lease_id hold_and_wait(void)
+{
+    struct command pop = pop_by("c");
+    raise_to(SUSPECTS_LEVEL);
+    push_keyed("", "a");
+    push_keyed("", "b");
+    crash("q", 3);
+    cr_assert_eq(queue_set("q", 100, 0, NULL), 0);
+    pop.lease_ms = QUEUE_LEASE_KEPT;
+    cr_assert_eq(apply(&pop), 0);
+    const struct lease_id lease = last_popped().id;
+    pop.wait_ms = 1000;
+    cr_assert_eq(apply_as(SESSION_A, &pop), E_WAITING);
+    return lease;
+}
+
+Test(suspects, the_extend_that_ends_a_hold_serves_the_waiting_pop)
+{
+    const struct lease_id lease = hold_and_wait();
+    pass_time(99);
+    cr_assert_eq(extend("q", lease, 100), 0);
+    cr_assert_str_eq(lengths("q"), "1 1 0");
+    pass_time(1);
+    cr_assert_eq(extend("q", lease, 100), 0);
+    cr_assert_str_eq(given(), "b/4");
+}
+
+Test(suspects, a_waiting_pop_gets_a_second_suspect_once_it_has_no_lease)
+{
+    (void)hold_and_wait();
+    cr_assert_eq(queue_set("q", 0, 0, NULL), 0);
+    cr_assert_str_eq(lengths("q"), "0 1 0");
 }
 
 Test(suspects, a_line_of_holders_is_walked_once_and_an_entry_bounds_its_walks)
@@ -170,6 +211,35 @@ Test(suspects, jobs_expire_at_their_time_and_older_blocked_ones_count_from_the_r
     pass_time(1);
     cr_assert_str_eq(items("dead", QUEUE_READY), "ready!expired<q,blocked!expired<q");
     cr_assert_str_eq(lengths("q"), "0 1 0");
+}
+
+Test(suspects, a_blocked_job_counts_from_the_end_of_its_delay)
+{
+    raise_to(QUEUE_BOUNDS_LEVEL);
+    cr_assert_eq(queue_set("q", 0, 0, "dead"), 0);
+    cr_assert_eq(set_expiry(1000), 0);
+    push_keyed_later("k", "holder", 9000);
+    push_keyed_later("k", "later", 5000);
+    pass_time(5999);
+    cr_assert_eq(length("dead"), 0);
+    pass_time(1);
+    cr_assert_str_eq(items("dead", QUEUE_READY), "later!expired<q");
+}
+
+Test(suspects, a_delayed_job_holds_up_other_expiries_only_while_it_is_blocked)
+{
+    raise_to(QUEUE_BOUNDS_LEVEL);
+    cr_assert_eq(queue_set("q", 0, 0, "dead"), 0);
+    cr_assert_eq(set_expiry(1000), 0);
+    push_keyed("k", "holder");
+    cr_assert_eq(apply((struct command[]){pop_by("c")}), 0);
+    const struct lease_id lease = last_popped().id;
+    push_keyed_later("k", "next month", LIMIT_QUEUE_DELAY_MS);
+    push_keyed("k", "blocked");
+    pass_time(1000);
+    cr_assert_eq(apply((struct command[]){settle_command(COMMAND_QUEUE_ACK, "q", &lease, 1)}), 0);
+    pass_time(0);
+    cr_assert_str_eq(items("dead", QUEUE_READY), "blocked!expired<q");
 }
 
 Test(suspects, a_backlog_expires_in_steps_and_makes_no_transaction_too_large)
