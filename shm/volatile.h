@@ -35,7 +35,7 @@
  *   blocked    id(8) number(8)              -> due_ms(6) priority(1) item    This number, and
  *                                              those in order_keys, are without their lane. Highest
  *                                              bit of due_ms: blocked_ms(6) follows priority
- *   order_keys id(8) length(4) key          -> job               holds this key; empty below level 7
+ *   order_keys id(8) length(4) key          -> job               its holder; empty below level 7
  *              id(8) length(4) key number(8)  -> nothing         the items that wait for it
  *              id(8) 0(4) number(8)         -> nothing           successors (procs/cacheq/order.h)
  *   later      id(8) time_ms(8) number(8)   -> kind(1) ...       what happens to a queue at a time:

@@ -150,7 +150,7 @@ static int work_learn_lease(struct work *work, json_t **refusal)
     return error;
 }
 
-/* An older node would refuse a pop that names its consumer. rereads: ask again if the level is low. */
+/* An older node would refuse a pop that names its consumer. rereads: check a low level again. */
 static bool work_may_name_consumer(struct client *client, bool rereads)
 {
     const struct client_level *level = &client->levels[client->first];

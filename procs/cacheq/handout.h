@@ -12,7 +12,7 @@
 struct take_params handout_params(const struct command *command);
 /* Whether max_leased lets such a pop have an item now. */
 bool handout_is_allowed(const struct queue_view *queue, const struct take_params *params);
-/* Sets *passes if such a pop has to pass over the ready suspects, because its consumer holds one. */
+/* Sets *passes if such a pop must pass over the ready suspects, because its consumer holds one. */
 int handout_passes_suspects(const struct cacheq *cacheq, MDB_txn *txn,
                             const struct queue_view *queue, const struct take_params *params,
                             bool *passes);

@@ -171,9 +171,9 @@ static int items_forget(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *
     return map_delete(txn, cacheq->suspects, &key);
 }
 
-/* Without priorities and suspects, the newest item of the newest queue with items is the last record of the
- * database. With MDB_APPEND, LMDB then fills its pages. Other items lie between those of other
- * queues. */
+/* Without priorities and suspects, the newest item of the newest queue with items is the last
+ * record of the database. With MDB_APPEND, LMDB then fills its pages. Other items lie between those
+ * of other queues. */
 int items_put(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
               const struct queue_item *item)
 {

@@ -33,7 +33,7 @@ int items_leave(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
 
 int items_put(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
               const struct queue_item *item);
-/* Removes the ready item that returned from this lease (NULL: the first one that is no suspect), and
+/* Removes the ready item that returned from this lease (NULL: the first one, except suspects), and
  * appends its data to `to`. If `to` is NULL, it only finds the item. E_NOT_FOUND: there is none. */
 int items_take(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
                const struct lease_id *lease, struct buf *to, struct queue_item *out);

@@ -213,7 +213,8 @@ static bool jobs_plan_one(const struct queue_job *job, void *arg)
 }
 
 /* Plans the first ready items. All dead letters of a key are ready at once, so their priorities,
- * or being suspects, would reorder them. A plan that has one therefore starts over, with the oldest items. */
+ * or being suspects, would reorder them. A plan that has one therefore starts over, with the
+ * oldest items. */
 static int jobs_plan_ready(struct jobs_plan *plan, const struct queue_view *queue)
 {
     const struct map *map = plan->cacheq->map;

@@ -8,10 +8,10 @@
  * keep their numbers, so a push need not wait for them, however many of them turn out to be dead.
  * Acks can wait.
  *
- * A *handover* gives a waiter a suspect, or a ready item after a pause or at max_leased, or unblocks
- * a successor (order.h). Handovers are due at once, and come before all else. Meanwhile, items that
- * arrive get in line. From level 6 on, a log entry does at most as many as a QUEUE_WAKE, and they
- * count toward no limit of a transaction: a large successor must not make an ack fail.
+ * A *handover* gives a waiter a suspect, or a ready item after a pause or at max_leased, or
+ * unblocks a successor (order.h). Handovers are due at once, and come before all else. Meanwhile,
+ * items that arrive get in line. From level 6 on, a log entry does at most as many as a QUEUE_WAKE,
+ * and they count toward no limit of a transaction: a large successor must not make an ack fail.
  *
  * Expiries come after all else. They share the budget of handovers, and are exempt in the same way.
  */

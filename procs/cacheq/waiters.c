@@ -1,5 +1,6 @@
 /* waiters.c - the parameters that a waiter keeps are lease_ms(8) for a QUEUE_TAKE, and lease_ms(8)
- * idempotency_hash(16) body_hash(8) for a QUEUE_TAKE_IDEMPOTENT. A QUEUE_POP has none. With a consumer, all three are followed by is_idempotent(1) consumer. */
+ * idempotency_hash(16) body_hash(8) for a QUEUE_TAKE_IDEMPOTENT. A QUEUE_POP has none. With a
+ * consumer, all three are followed by is_idempotent(1) consumer. */
 #include "procs/cacheq/waiters.h"
 
 #include <string.h>

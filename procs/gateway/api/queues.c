@@ -494,7 +494,7 @@ void call_queues_pop(struct request *request)
     struct command command;
     if (!write_take(request, &command) || !queues_check_no_order_key(request))
         return;
-    if ((!board_knows_level(board) || board_level(board) >= SUSPECTS_LEVEL) &&
+    if (board_level(board) >= SUSPECTS_LEVEL &&
         !queues_take_name(request, "consumer", LIMIT_CONSUMER_BYTES, &command.consumer))
         return;
     const struct json_value *body = request_object(request);

@@ -11,7 +11,8 @@
 #include "procs/gateway/request/request.h"
 
 /* Proposes a QUEUE_POP, QUEUE_TAKE or LOCK_ACQUIRE, which may wait. With an idempotency key it
- * becomes a QUEUE_TAKE_IDEMPOTENT or LOCK_ACQUIRE_IDEMPOTENT, and with a consumer a QUEUE_TAKE_OPTIONS. */
+ * becomes a QUEUE_TAKE_IDEMPOTENT or LOCK_ACQUIRE_IDEMPOTENT, and with a consumer a
+ * QUEUE_TAKE_OPTIONS. */
 void take_propose(struct request *request, const struct command *wanted);
 
 /* To be called with the successful outcome of a write that gives_back, before its answer is built.
