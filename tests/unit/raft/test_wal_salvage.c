@@ -182,7 +182,7 @@ Test(salvage, a_damaged_last_entry_is_cut_if_the_record_shows_that_it_is_the_las
     expect_log(12, 12);
 }
 
-/* One bit of its index makes entry 13 look like entry 12. */
+/* One bit of its index turns entry 13 into entry 12. */
 Test(salvage, a_damaged_entry_never_passes_for_that_of_the_snapshot)
 {
     keep_end_record();
