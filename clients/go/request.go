@@ -171,7 +171,7 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 			break
 		}
 		if final := c.finalRefusal(tried); final != nil {
-			if c.wasServed.Load() && !r.isOptional {
+			if c.wasServed.Load() && r.mayRepeat(unknown) {
 				if at := c.findServing(ctx, tried, deadline); at >= 0 {
 					if confirmed++; confirmed < confirmations {
 						delete(tried, at) // so it gets the next attempt
@@ -213,7 +213,7 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 			reserve = time.Since(began) + c.timeout/20
 		}
 		isHopeless := time.Until(deadline) <= pause+reserve || rounds > 0 && isMisconfigured(err)
-		if isHopeless || r.isOptional || unknown && r.effect == writesOnce || !r.upload.rewind() {
+		if isHopeless || !r.mayRepeat(unknown) {
 			break
 		}
 		c.sleep(ctx, pause)
@@ -222,6 +222,11 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 		last = refusal
 	}
 	return giveUp(unknown, c.interrupted(ctx), last)
+}
+
+// mayRepeat reports whether another attempt is allowed, and rewinds an upload for it.
+func (r *request) mayRepeat(mayHaveWritten bool) bool {
+	return !r.isOptional && (!mayHaveWritten || r.effect != writesOnce) && r.upload.rewind()
 }
 
 // attemptNext is attemptBatched, except that a call which an endpoint has refused asks each of the

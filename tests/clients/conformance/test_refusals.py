@@ -8,7 +8,7 @@ from harness.wait import until
 
 from . import reading
 from .driver import PATIENCE
-from .proxy import has, is_any, is_probe, reply, swallow
+from .proxy import drop_answer, has, is_any, is_probe, reply, swallow
 from .test_jobs import EFFECT, LEASE, fill, wait_empty
 from .test_streams import wait_equal
 
@@ -229,6 +229,16 @@ def test_a_request_that_a_firewall_refuses_is_no_outage(connect, proxy, api, sta
     work.next().answer(calls=EFFECT, value="<script>")
     wait_empty(api)
     assert reading.counter(api, "effects") == 1
+
+
+def test_a_write_without_a_key_is_not_repeated_where_it_was_refused(db, proxy, api):
+    """The last endpoint may have written, although the others pass harmless requests."""
+    pop = has("/queue/pop")
+    fill(db, ["a", "b"])
+    proxy.on(pop, reply(page(403)), times=2)
+    proxy.on(pop, drop_answer)
+    db.fails("call", "OutcomeUnknown", path="/queue/pop", body={"key": "jobs"})
+    assert reading.items(api, "jobs") == (1, 0, 0)
 
 
 def test_a_lost_route_is_an_outage_and_costs_no_result(connect, proxy, api):
