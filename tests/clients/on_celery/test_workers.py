@@ -22,6 +22,7 @@ from .tasks import (
     add,
     block,
     die_once,
+    grow,
     hang,
     hold,
     kill_or_wait,
@@ -216,6 +217,13 @@ def test_a_result_that_a_firewall_refuses_fails_only_its_task(db, proxy, make_ap
     refused = add.delay("<scr", "ipt>")
     assert add.delay(1, 2).get(PATIENCE) == 3
     assert refused.state == "FAILURE"
+
+
+def test_a_task_fails_visibly_if_a_firewall_refuses_its_retry(db, proxy, make_app):
+    proxy.always(lambda request: b"x" * 20 in request.body, faults.reply(Answer(403, b"blocked")))
+    make_app().start_worker()
+    with pytest.raises(Exception, match="403"):
+        grow.delay(20).get(PATIENCE)
 
 
 def test_a_task_fails_if_its_child_dies_in_the_ack(db, proxy, make_app):

@@ -32,10 +32,13 @@ def in_worker() -> bool:
     return _has_worker or bool(task and not (task.request.is_eager or task.request.called_directly))
 
 
+def _is_blocked(error: Exception) -> bool:
+    return is_blocked(error.__cause__ or error)  # kombu may have wrapped it
+
+
 def is_any_outage(error: Exception) -> bool:
     """kombu wraps the errors of a broker, which need not be INSI."""
-    is_wrapped = isinstance(error, OperationalError) and not is_blocked(error.__cause__ or error)
-    return is_wrapped or is_outage(error)
+    return (isinstance(error, OperationalError) and not _is_blocked(error)) or is_outage(error)
 
 
 @contextlib.contextmanager
@@ -75,8 +78,9 @@ def _note_role(signal: object, **rest: Any) -> None:
 
 def _fail_refused_retry(task: Any, retval: Any, **rest: Any) -> None:
     """Before 5.7, Celery drops a task whose `retry` cannot be sent, and leaves it PENDING."""
-    if isinstance(retval, Reject) and isinstance(retval.reason, StillFull):
-        task.backend.mark_as_failure(task.request.id, retval.reason, request=task.request)
+    reason = retval.reason if isinstance(retval, Reject) else None
+    if isinstance(reason, Exception) and (isinstance(reason, StillFull) or _is_blocked(reason)):
+        task.backend.mark_as_failure(task.request.id, reason, request=task.request)
 
 
 for _signal in (signals.worker_init, signals.task_received, signals.beat_init):
