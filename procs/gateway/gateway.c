@@ -125,7 +125,7 @@ static void gateway_on_stop(void *arg)
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
         subscribers_stop(gateway->shared.subscribers[i]);
     http_stop(&gateway->http);
-    audit_log_flush(gateway->shared.audit_log);
+    audit_log_stop(gateway->shared.audit_log);
 }
 
 static void gateway_on_reload(void *arg)

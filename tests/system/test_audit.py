@@ -1,13 +1,16 @@
 """The log says who has changed the cluster, and who has destroyed or handed out data."""
 
 import signal
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
 
 from harness import routes
 from harness.client import Hung, expect
+from harness.subscriber import Subscriber
 from harness.tenants import Tenant
+from harness.wait import until
 
 
 @pytest.fixture
@@ -101,6 +104,12 @@ def test_bulk_deletes_in_each_form(node, shop, form):
     assert "private" not in node.log.text()
 
 
+def test_each_call_of_a_transaction_has_a_line(node, shop):
+    calls = [{"call": "/delete/prefix", "prefix": "a", "of": of} for of in ("values", "cache") * 3]
+    answer, lines = audited(node, lambda: shop.owner.post("/transaction", {"do": calls}))
+    assert lines == [line("/delete/prefix", shop.owner.id, answer, scope=shop.scope)] * 6
+
+
 def test_a_refused_transaction_has_no_line_and_a_replay_says_so(node, shop):
     calls = [
         {"call": "/delete/prefix", "prefix": "a"},
@@ -128,6 +137,34 @@ def test_an_unknown_outcome_has_a_line(cluster, node, client_leaves):
         node.log.wait_for("audit", call="/queue/purge", outcome="unknown", by="root")
         node.signal_worker("cacheq", signal.SIGCONT)
     assert len(node.log.find("audit")) == 1
+
+
+def test_a_purge_of_subscribers_that_times_out_has_a_line(cluster, node):
+    cluster.set_request_timeout("1s")
+    with closing(node.root()) as root:
+        node.signal_worker("events", signal.SIGSTOP)
+        _, lines = audited(node, lambda: expect(root.post("/events/purge", {}), 503))
+        node.signal_worker("events", signal.SIGCONT)
+    assert [(one["call"], one["outcome"]) for one in lines] == [("/events/purge", "unknown")]
+
+
+def test_calls_that_end_while_the_gateway_stops_are_all_accounted_for(node, shop):
+    since = node.log.size()
+    calls = [{"call": "/queue/purge", "body": {"key": "q"}}] * 300
+    expect(shop.owner.queue_new("q"), 200)
+    expect(shop.owner.set("k", "0"), 200)
+    node.signal_worker("cacheq", signal.SIGSTOP)
+    with ThreadPoolExecutor(1) as pool, closing(node.client(shop.owner.token)) as other:
+        sent = pool.submit(other.pipeline, *calls, {"call": "/delete", "body": {"key": "k"}})
+        until(lambda: shop.owner.get("k").status == 404, "the calls are under way")
+        with Subscriber(node, shop.owner.token, "t") as socket:
+            node.process.terminate()
+            socket.wait_closed()
+        node.signal_worker("cacheq", signal.SIGCONT)
+        sent.result()
+    node.wait_exit()
+    omitted = sum(int(one.fields["count"]) for one in node.log.find("audit_omitted", since))
+    assert len(node.log.find("audit", since, call="/queue/purge")) + omitted == 300
 
 
 def test_a_flood_is_summarized_and_hides_nothing_else(node, shop):

@@ -47,11 +47,19 @@ def test_wrong_limits_create_nothing(root, fields):
     assert all(row["key_name"] != "never" for row in root.list_keys().data)
 
 
-@pytest.mark.parametrize("query", ["prefix=a", "x=%&rights=read", "expiresIn=5", "limits=%ff"])
+@pytest.mark.parametrize(
+    "query", ["prefix=a", "x=%&rights=read", "expiresIn=5", "limits=%ff", "ttl=5", "topic=a"]
+)
 def test_a_restriction_in_the_query_is_refused(api, root, query):
     expect(root.post(f"/admin/api/create?{query}", {"key_name": "never"}), 400)
     assert "/token" in expect(api.call("GET", f"/alias/set?{query}"), 400).json["message"]
     expect(api.call("GET", "/alias/set?x=%"), 200)
+
+
+def test_a_restriction_in_the_body_of_an_alias_is_refused(api):
+    for body in (b'{"prefix":"a"}', b'{"expires_in":5}', b"rights=read"):
+        assert "/token" in expect(api.call("GET", "/alias/set", body), 400).json["message"]
+    expect(api.call("GET", "/alias/set", b"{}"), 200)
 
 
 def test_the_setting_fills_in_what_the_call_leaves_out(make_cluster):

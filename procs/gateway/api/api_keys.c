@@ -277,8 +277,9 @@ void call_alias_create(struct request *request)
 {
     struct command command = {.operation = COMMAND_APIKEY_ALIAS,
                               .target = slice_of(request->token_hash, TOKEN_ID_BYTES)};
-    if (!unknown_fields_check_key_query(
-            request, "' cannot restrict an alias; POST /token makes a narrower token"))
+    const char *advice = "' cannot restrict an alias; POST /token makes a narrower token";
+    if (!unknown_fields_check_key_query(request, advice) ||
+        !unknown_fields_check_unread_body(request, advice))
         return;
     api_keys_make_key(request, &command);
     write_propose(request, &command);

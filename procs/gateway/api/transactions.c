@@ -602,12 +602,12 @@ static void transactions_propose(struct request *request, struct transaction *tr
         parts[count++] = (struct upload_command){worker, list};
     }
     write_submit_all(request, parts, count, transactions_answer);
-    for (unsigned i = 0; i < transaction->answered; i++)
-        audit_begin(request, transaction->commands[i].route);
     if (request->verdict == REQUEST_ANSWERED || transaction->is_one_write ||
         transaction->is_counted)
         return;
     transaction->is_counted = true;
+    for (unsigned i = 0; i < transaction->answered; i++)
+        audit_add_call(request, transaction->commands[i].route);
     metric_size(&metrics->transaction_calls, transaction->calls);
     metric_add(&metrics->transactions_shared_total, count > 1);
 }

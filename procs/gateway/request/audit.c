@@ -11,7 +11,7 @@
 #include "procs/gateway/http/tcp.h"
 #include "shm/apikeys.h"
 
-#define AUDIT_CALLS 4 /* more than the audited calls that a transaction can have */
+#define AUDIT_CALLS 4 /* more than the audited paths that a transaction can have */
 #define AUDIT_SCOPE_BYTES (2 * SCOPE_BYTES + 1)
 
 /* ---- floods ---- */
@@ -19,6 +19,7 @@
 struct audit_log {
     struct table counts;
     struct timer timer; /* ends the period */
+    bool is_stopping;   /* no summary would follow, so no line is omitted */
 };
 
 struct audit_count { /* the lines of one scope and call in this period, also the omitted ones */
@@ -40,26 +41,30 @@ static void audit_count_end(struct table_entry *entry, void *arg)
     free(count);
 }
 
-void audit_log_flush(struct audit_log *log)
+static void audit_log_end_period(void *arg)
 {
+    struct audit_log *log = arg;
     table_visit(&log->counts, audit_count_end, NULL);
     table_free(&log->counts);
 }
 
-static void audit_log_on_timer(void *arg)
+void audit_log_stop(struct audit_log *log)
 {
-    audit_log_flush(arg);
+    audit_log_end_period(log);
+    log->is_stopping = true;
 }
 
 struct audit_log *audit_log_new(struct timers *timers)
 {
     struct audit_log *log = mem_alloc(sizeof(*log));
-    timer_init(&log->timer, timers, audit_log_on_timer, log);
+    timer_init(&log->timer, timers, audit_log_end_period, log);
     return log;
 }
 
 static bool audit_log_allows(struct audit_log *log, const struct scope *scope, const char *call)
 {
+    if (log->is_stopping)
+        return true;
     const uint64_t hash = bytes_get_u64(scope->id); /* the ids of scopes are random */
     struct audit_count *count = (struct audit_count *)table_first(&log->counts, hash);
     while (count != NULL &&
@@ -79,7 +84,10 @@ static bool audit_log_allows(struct audit_log *log, const struct scope *scope, c
 
 struct audit {
     struct audit_log *log;
-    const struct route *calls[AUDIT_CALLS]; /* those whose outcome it waits for */
+    struct audit_call {
+        const struct route *route;
+        unsigned times;
+    } calls[AUDIT_CALLS]; /* those whose outcome it waits for */
     unsigned count;
     struct scope scope;
     bool has_scope;
@@ -107,8 +115,10 @@ static void audit_write(struct audit *audit, const struct route *call, const cha
 
 static void audit_write_all(struct audit *audit, const char *outcome)
 {
-    for (unsigned i = 0; i < audit->count && log_enabled(LOG_LEVEL_INFO); i++)
-        audit_write(audit, audit->calls[i], outcome);
+    for (unsigned i = 0; i < audit->count && log_enabled(LOG_LEVEL_INFO); i++) {
+        for (unsigned time = 0; time < audit->calls[i].times; time++)
+            audit_write(audit, audit->calls[i].route, outcome);
+    }
     audit->count = 0;
 }
 
@@ -176,17 +186,25 @@ void audit_about_node(struct request *request, struct slice name)
     snprintf(audit->target, sizeof(audit->target), "%.*s", (int)name.len, (const char *)name.data);
 }
 
-void audit_begin(struct request *request, const struct route *route)
+void audit_add_call(struct request *request, const struct route *route)
 {
     if (!route_has(route, ROUTE_AUDITED))
         return;
     struct audit *audit = audit_of(request);
-    for (unsigned i = 0; i < audit->count; i++) {
-        if (strcmp(audit->calls[i]->path, route->path) == 0)
-            return;
+    unsigned i = 0;
+    while (i < audit->count && strcmp(audit->calls[i].route->path, route->path) != 0)
+        i++;
+    if (i == audit->count) {
+        CHECK(audit->count < AUDIT_CALLS);
+        audit->calls[audit->count++] = (struct audit_call){.route = route};
     }
-    CHECK(audit->count < AUDIT_CALLS);
-    audit->calls[audit->count++] = route;
+    audit->calls[i].times++;
+}
+
+void audit_begin(struct request *request)
+{
+    if (request->audit == NULL || request->audit->count == 0)
+        audit_add_call(request, request->route);
 }
 
 void audit_set_index(const struct request *request, uint64_t index)

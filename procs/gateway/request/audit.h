@@ -16,16 +16,18 @@
 #define AUDIT_PERIOD_MS 10000
 
 struct audit_log *audit_log_new(struct timers *timers);
-void audit_log_flush(struct audit_log *log); /* logs the summaries now, and begins a new period */
+void audit_log_stop(struct audit_log *log); /* logs the summaries now, and omits no more lines */
 
 /* These name what the request concerns. Otherwise that is the caller's scope. The first does
  * nothing unless the request's row is audited. */
 void audit_about_command(struct request *request, const struct command *command);
 void audit_about_node(struct request *request, struct slice name);
 
-/* The request now waits for the outcome of this row's call: its own, or one in its transaction. It
- * does nothing unless the row is audited. */
-void audit_begin(struct request *request, const struct route *route);
+/* The request now waits for the outcome of its own call, perhaps once again, or of one more call in
+ * its transaction. These do nothing unless the call's row is audited. */
+void audit_begin(struct request *request);
+void audit_add_call(struct request *request, const struct route *route);
+
 void audit_set_index(const struct request *request, uint64_t index);
 void audit_end(const struct request *request, unsigned status); /* its response begins */
 

@@ -529,16 +529,31 @@ bool unknown_fields_check_new_key(struct request *request, const struct json_val
     return true;
 }
 
+static const char *const unknown_fields_key_bounds[] = {
+    "rights", "permissions", "prefix", "expiresin", "expires",
+    "ttl",    "limits",      "topics", "topic",     NULL};
+
 bool unknown_fields_check_key_query(struct request *request, const char *advice)
 {
     struct unknown_fields_query query;
     unknown_fields_query_begin(&query, request->http);
     while (unknown_fields_query_next(&query)) {
-        if (!unknown_fields_is_spelt_as(
-                query.name,
-                UNKNOWN_FIELDS_LIST("rights", "prefix", "expiresin", "limits", "topics")))
+        if (!unknown_fields_is_spelt_as(query.name, unknown_fields_key_bounds))
             continue;
         request_refuse_about(request, REPLY_BAD_REQUEST, "'", query.name, advice);
+        return false;
+    }
+    return true;
+}
+
+bool unknown_fields_check_unread_body(struct request *request, const char *advice)
+{
+    const http_bytes_t body = request->http->entity;
+    for (const char *const *word = unknown_fields_key_bounds; *word != NULL && body.len > 0;
+         word++) {
+        if (memmem(body.base, body.len, *word, strlen(*word)) == NULL)
+            continue;
+        request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(*word), advice);
         return false;
     }
     return true;

@@ -46,5 +46,7 @@ bool unknown_fields_check_only(struct request *request, const struct json_value 
 bool unknown_fields_check_new_key(struct request *request, const struct json_value *object);
 /* Refuses these restrictions in the query. `advice` follows the name, and closes its quote. */
 bool unknown_fields_check_key_query(struct request *request, const char *advice);
+/* The same for a body that the call does not read, and which may therefore have any format. */
+bool unknown_fields_check_unread_body(struct request *request, const char *advice);
 
 #endif

@@ -34,6 +34,7 @@ static void go_on_purged(struct request *request, const struct admin_result *ans
 {
     if (answer->error != 0) {
         request_refuse(request, REPLY_NO_LEADER, "this node's events process does not answer");
+        request->reply.is_outcome_unknown = true; /* it may still read the call */
         return;
     }
     char id[TOKEN_ID_TEXT_BYTES] = "root";
