@@ -59,7 +59,8 @@ func (a Admin) CreateKey(ctx context.Context, name string, options KeyOptions) (
 	return key, err
 }
 
-// TokenOptions narrow a short-lived token. The zero value keeps all that the API key may do.
+// TokenOptions narrow a short-lived token. At least one must be set, so that a list of topics that
+// has stayed nil does not sign away the whole key. To keep all that the key may do, list its Rights.
 type TokenOptions struct {
 	Rights []string // some of the key's rights
 	Prefix string   // of all keys and topics that it may use
@@ -81,6 +82,9 @@ func (c *Client) CreateToken(ctx context.Context, expiresIn time.Duration, optio
 	}
 	if options.Topics != nil {
 		body["topics"] = options.Topics
+	}
+	if len(body) == 1 {
+		return token, fmt.Errorf("%w: a token needs Rights, a Prefix or Topics", ErrBadRequest)
 	}
 	data, err := body.encode()
 	if err == nil {

@@ -185,6 +185,8 @@ func TestTokensAndSeveralTopics(t *testing.T) {
 	backend := connect(t, insi.WithToken(key.Key))
 	_, err := backend.CreateToken(ctx, time.Hour, insi.TokenOptions{Topics: []string{}})
 	wantErr(t, err, insi.ErrBadRequest)
+	_, err = backend.CreateToken(ctx, time.Hour, insi.TokenOptions{Topics: nil})
+	wantErr(t, err, insi.ErrBadRequest)
 	token := must(backend.CreateToken(ctx, time.Hour, insi.TokenOptions{Topics: []string{"a", "b/*"}}))
 	want(t, token.ExpiresAt.After(time.Now()), true)
 	page := connect(t, insi.WithToken(token.Token))

@@ -1,6 +1,7 @@
 import { guard } from "./arguments.js";
 import { download } from "./blobs.js";
 import { OutcomeUnknown } from "./errors.js";
+import { tagOf } from "./options.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
 
 export type Right = "read" | "write" | "publish" | "subscribe";
@@ -101,8 +102,14 @@ function checkNumbers<Fields extends object>(fields: Fields): Fields {
 export async function createToken(
   transport: Transport,
   expiresIn: number,
-  { signal, ...others }: TokenOptions,
+  options: TokenOptions,
 ): Promise<Token> {
+  const { signal, ...others } = options;
+  // Neither a missing `await` nor a lookup that has found nothing may sign away the whole key.
+  const values = Object.values<unknown>(others);
+  if (tagOf(options) !== "Object" || (values.length > 0 && values.every((v) => v === undefined))) {
+    throw new TypeError("the options of createToken restrict nothing; leave them out to mean that");
+  }
   // The server refuses an unknown option. To drop it could give the token more than was meant.
   const request = post("/token", { ...others, expires_in: expiresIn }, { keyed: false });
   await transport.needLevel(7, "a short-lived token", { signal });

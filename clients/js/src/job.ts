@@ -4,6 +4,7 @@ import { isEndpointRefusal, isOutage } from "./failures.js";
 import { Lease } from "./lease.js";
 import { resultKey } from "./result.js";
 import { backoff, now, Scope, sleep } from "./time.js";
+import { NoToken } from "./token.js";
 import { Tx } from "./transaction.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
 import { decode, encode, Payload, type Value } from "./value.js";
@@ -295,8 +296,8 @@ export class Job extends Payload {
   }
 
   /**
-   * Makes a call for this job. A worker repeats it while the endpoints refuse it, but only for one
-   * lease, because a firewall may refuse the harmless request, too.
+   * Makes a call for this job. A worker repeats it while the token function fails or the endpoints
+   * refuse it, but only for one lease, because a firewall may refuse the harmless request, too.
    * @internal
    */
   async persist<Result>(call: () => Promise<Result>): Promise<Result> {
@@ -306,7 +307,7 @@ export class Job extends Payload {
       try {
         return await call();
       } catch (error) {
-        const mayPass = isEndpointRefusal(error) && isOutage(error);
+        const mayPass = error instanceof NoToken || (isEndpointRefusal(error) && isOutage(error));
         if (!isWorker || !mayPass || now() >= end) throw error;
         if (failures === 1) report(error, this);
         if (!(await sleep(backoff(failures), stopping))) throw error;

@@ -157,7 +157,7 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
           const wasConnected = this.#isConnected;
           this.#isConnected = false;
           if (isOver()) return;
-          if (renewal?.follows(error)) continue;
+          if (renewal?.follows(error, wasOpen || now() < deadline)) continue;
           if (error instanceof NoToken) {
             if (!wasOpen && now() >= deadline) throw error;
             if (!isReported) transport.report(error, `stream ${withQuery(path, query)}`);

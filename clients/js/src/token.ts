@@ -84,10 +84,11 @@ export class Renewal {
     [this.#token, this.#usedAt] = [this.#source.token, now()];
   }
 
-  /** Whether the next attempt gets a new token, because of this error. */
-  follows(error: unknown): boolean {
-    if (!(error instanceof AuthenticationFailed)) return false;
-    if (this.#isNew && now() < this.#usedAt + SHORTEST_LIFE) return false;
+  /** Whether the next attempt gets a new token, because of this error. The first 401 always does. */
+  follows(error: unknown, hasTime: boolean): boolean {
+    // An outage may outlast the new token.
+    if (!(error instanceof AuthenticationFailed)) return (this.#isNew = false);
+    if (this.#isNew && (!hasTime || now() < this.#usedAt + SHORTEST_LIFE)) return false;
     this.#source.refuse(this.#token);
     return (this.#isNew = true);
   }

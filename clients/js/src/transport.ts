@@ -531,8 +531,7 @@ export class Transport {
         if (wasWrite && error instanceof BadResponse && error.status === 200) garbled = error;
         const isOpen = !!(doubt ?? garbled ?? suspect);
         if (
-          renewal?.follows(error) &&
-          now() < deadline &&
+          renewal?.follows(error, now() < deadline) &&
           !(isOpen && effect === "once") &&
           (policy.mayRepeat?.(error as InsiError, isOpen) ?? true)
         ) {

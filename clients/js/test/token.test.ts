@@ -1,6 +1,12 @@
 import { setTimeout } from "node:timers/promises";
 
-import { AuthenticationFailed, BadRequest, Forbidden, Unavailable } from "insi";
+import {
+  AuthenticationFailed,
+  BadRequest,
+  Forbidden,
+  Unavailable,
+  type ConnectOptions,
+} from "insi";
 import { expect, test, vi } from "vitest";
 
 import { client } from "./helpers.js";
@@ -18,6 +24,12 @@ test("a token is narrower than its key, and no option is dropped", async () => {
   expect((await events.next()).value).toMatchObject({ topic: "token/a" });
   expect((await events.next()).value).toMatchObject({ topic: "token/bb" });
   await expect(backend.createToken(600, { topic: "a" } as object)).rejects.toThrow(BadRequest);
+});
+
+test("a restriction that is missing by mistake signs nothing", async () => {
+  for (const options of [{ topics: undefined }, Promise.resolve({ prefix: "a" }) as object]) {
+    await expect(client().createToken(600, options)).rejects.toThrow(/restrict nothing/);
+  }
 });
 
 test("concurrent calls share the first token, and the one after a 401", async () => {
@@ -78,4 +90,54 @@ test("a waiting pop outlasts its token", async () => {
   while (token.mock.calls.length < 2) await setTimeout(20);
   await client().queue("token/queue").push("job");
   expect((await popped)?.text).toBe("job");
+}, 60_000);
+
+/** A client whose requests get these statuses first, as far as their URL has this path. */
+function refused(path: string, statuses: number[], options: ConnectOptions, delayMs = 0) {
+  return client({
+    ...options,
+    async fetch(url, init) {
+      const status = url.includes(path) ? statuses.shift() : undefined;
+      if (!status) return fetch(url, init);
+      await setTimeout(delayMs);
+      const type = status === 401 ? "AUTHENTICATION_FAILED" : "NO_LEADER";
+      return Response.json({ error_type: type }, { status });
+    },
+  });
+}
+
+test("a new token that expires during an outage is replaced, too", async () => {
+  const token = vi.fn(() => mint());
+  await refused("/events/stream", [401, 503, 401], { token }).subscribe("token/outage").ready();
+  await refused("/set", [401, 503, 401], { token }).set("token/outage", "1");
+  expect(token).toHaveBeenCalledTimes(6);
+});
+
+test("a stream does not ask for ever if a distant node refuses each token", async () => {
+  const statuses = Array<number>(100).fill(401);
+  const db = refused("/events/stream", statuses, { token: () => "wrong", timeout: 2 }, 600);
+  await expect(db.subscribe("token/distant").ready()).rejects.toThrow();
+  expect(statuses.length).toBeGreaterThan(90);
+});
+
+test("an upload of a stream begins with a token that works", async () => {
+  const db = client({ token: vi.fn(() => mint()).mockResolvedValueOnce("expired") });
+  await db.blobs.put("token/streamed", new Blob(["content"]).stream());
+  expect((await db.blobs.stat("token/streamed"))?.size).toBe(7);
+});
+
+test("a worker acknowledges its job although the function fails meanwhile", async () => {
+  const queue = client().queue("token/worked");
+  await queue.push("job");
+  const token = vi.fn(() => mint());
+  const db = refused("/queue/ack", [401], { token, onError: vi.fn() });
+  const stop = new AbortController();
+  const handler = vi.fn(() => void token.mockRejectedValueOnce(new Error("the backend is down")));
+  const working = db.queue("token/worked", { lease: 600 }).work(handler, { signal: stop.signal });
+  await expect
+    .poll(() => queue.length(), { timeout: 30_000 })
+    .toMatchObject({ ready: 0, leased: 0 });
+  stop.abort();
+  await working;
+  expect(handler).toHaveBeenCalledOnce();
 }, 60_000);

@@ -19,8 +19,9 @@ def test_a_token_follows_several_topics_in_one_stream(db):
 
 
 def test_a_mistake_never_makes_a_wider_token(db):
-    with pytest.raises(TypeError):
-        db.create_token(60, topics="user/7")
-    for options in ({"topics": []}, {"rights": []}, {"prefix": ""}):
+    for topics in ("user/7", None):
+        with pytest.raises(TypeError):
+            db.create_token(60, topics=topics)
+    for options in ({"topics": []}, {"rights": []}, {"prefix": ""}, {"prefix": None}):
         with pytest.raises(insi.BadRequest):
             db.create_token(60, **options)

@@ -6,6 +6,7 @@ import re
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterable
 from datetime import datetime
+from types import EllipsisType
 from typing import Any, Self
 from urllib.parse import parse_qsl, quote
 
@@ -281,17 +282,20 @@ class Client(Values, Closing):
         self,
         expires_in: Duration,
         *,
-        rights: Iterable[str] | None = None,
-        prefix: str | None = None,
-        topics: Iterable[str] | None = None,
+        rights: Iterable[str] | EllipsisType = ...,
+        prefix: str | EllipsisType = ...,
+        topics: Iterable[str] | EllipsisType = ...,
     ) -> Token:
         """Signs a token that is narrower than this client's API key, and lasts up to a day.
 
-        With `topics`, it can only subscribe to these. The cluster stores nothing.
+        With `topics`, it can only subscribe to these. The cluster stores nothing. A restriction
+        cannot be None, so that a lookup that has found nothing does not sign away the whole key.
         """
-        body = present(expires_in=expires_in, prefix=prefix)
+        body = present(expires_in=expires_in)
+        if prefix is not ...:
+            body["prefix"] = prefix
         for name, names in (("rights", rights), ("topics", topics)):
-            if names is not None:
+            if not isinstance(names, EllipsisType):
                 body[name] = as_list(names)
         await self._session.need_level(7, "a short-lived token")
         request = write_request("/token", body, idempotent=False)
