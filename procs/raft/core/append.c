@@ -11,10 +11,10 @@
  *      write costs each peer one answer. If the announcement is lost, the next heartbeat repeats
  *      it.
  *   5. An answer that is old or out of order changes nothing: match only grows.
- *   6. A snapshot replaces the peer's log, and does not show where the two histories part. So APPENDs
- *      of round 0 first tell the peer where the terms before the cut began, as far as this process
- *      has seen them, and a heartbeat names the cut. A peer whose committed entries contradict that
- *      halts before it stores the snapshot, which a start would prefer to its log (follow.c).
+ *   6. A snapshot replaces the peer's log, and does not show where the two histories part. So a
+ *      heartbeat first names the cut, and APPENDs of round 0 say where the terms before it began,
+ *      as far as this process has seen them. A peer whose committed entries contradict that halts
+ *      before it stores the snapshot, which a start would prefer to its log (follow.c).
  */
 #include "base/check.h"
 #include "base/error.h"

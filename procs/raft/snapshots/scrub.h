@@ -2,8 +2,9 @@
  * (docs/internals/snapshots.md#the-scrub).
  *
  * A scrub runs daily, on request, after a failed read of the log, and whenever the board shows a
- * map that is not trusted. It first reads snapshots and log, so that it knows from what a map can be rebuilt. A scrub that cannot
- * finish reports that once, and keeps trying. Everything in the options is borrowed for life.
+ * map that is not trusted. It first reads snapshots and log, so that it knows from what a map can
+ * be rebuilt. A scrub that cannot finish reports that once, and keeps trying. Everything in the
+ * options is borrowed for life.
  */
 #ifndef INSI_RAFT_SCRUB_H
 #define INSI_RAFT_SCRUB_H

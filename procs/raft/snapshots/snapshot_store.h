@@ -62,8 +62,8 @@ int snapshot_store_name(const char *folder, const char *name, const struct snaps
 int snapshot_store_sum(int fd, uint64_t *bytes, uint8_t out[SHA256_BYTES],
                        void (*progress)(void *arg), void *arg);
 /* Reads a snapshot from the device, and compares its files with its manifest. E_CORRUPT: they
- * differ, or a read error has lasted; *is_unreadable (or NULL) distinguishes the two. A missing file
- * is not logged, because the snapshot may have been removed meanwhile. E_IO: no verdict. */
+ * differ, or a read error has lasted; *is_unreadable (or NULL) distinguishes the two. A missing
+ * file is not logged, because the snapshot may have been removed meanwhile. E_IO: no verdict. */
 int snapshot_store_verify(const struct snapshot_reading *reading, uint64_t index,
                           bool *is_unreadable);
 

@@ -87,8 +87,8 @@ bool wal_decode_batch_header(struct wal_batch_header *header, uint64_t salt,
                              const uint8_t bytes[WAL_BATCH_HEADER_BYTES]);
 /* Whether the bytes are a batch header of any segment, and if so, that segment's salt. */
 bool wal_decode_batch_salt(uint64_t *salt, const uint8_t bytes[WAL_BATCH_HEADER_BYTES]);
-/* The offset of the first header with this salt in data, from offset on; len: there is none. Takes one pass,
- * whatever the bytes are. */
+/* The offset of the first header with this salt in data, from offset on; len: there is none.
+ * Takes one pass, whatever the bytes are. */
 size_t wal_find_batch_header(struct wal_batch_header *header, uint64_t salt, const uint8_t *data,
                              size_t len, size_t offset);
 

@@ -197,8 +197,8 @@ int wal_use_prepared(const char *folder, uint64_t sequence)
 
 /* ---- reading ---- */
 
-/* Reads the file's bytes from `done` up to `end`. A direct read must end at a whole block, so a read
- * may ask for more, up to `limit`. */
+/* Reads the file's bytes from `done` up to `end`. A direct read must end at a whole block, so a
+ * read may ask for more, up to `limit`. */
 static int wal_read_range(int fd, struct wal_file *file, size_t done, size_t end, size_t limit)
 {
     while (done < end) {
