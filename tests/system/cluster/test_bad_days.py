@@ -254,9 +254,11 @@ def deleted_old_segment(day: Day) -> None:
 
 
 def flipped_old_bit(day: Day) -> None:
-    """In the current segment, before the snapshot."""
+    """In the current segment, before the snapshot. The log alone has to state term and vote."""
     snapshot_and_stop(day)
     flip_write(day, -15)
+    for node in day.victims:
+        Path(node.data, "log-end").unlink()
 
 
 def flipped_new_bit(day: Day) -> None:

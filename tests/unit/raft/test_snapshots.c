@@ -6,6 +6,8 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/file.h"
+#include "base/path.h"
 #include "procs/raft/snapshots/snapshots.h"
 
 static bool add(struct snapshots *snapshots, uint64_t index)
@@ -63,4 +65,28 @@ Test(snapshots, one_that_arrives_after_newer_ones_is_not_kept)
     snapshots_close(&snapshots);
     loop_free(&loop);
     rmdir(folder);
+}
+
+/* Its checksums are right, so a start would take it back if it kept its manifest. */
+Test(snapshots, one_of_a_wrong_state_is_set_aside_for_good)
+{
+    char folder[] = "/tmp/insi-snapshots-XXXXXX", path[SNAPSHOT_PATH_BYTES];
+    struct snapshots snapshots;
+    struct loop *loop = loop_new();
+    cr_assert_not_null(mkdtemp(folder));
+    snprintf(path, sizeof(path), "%s/7", folder);
+    cr_assert_eq(path_make_folder(path), 0);
+    snprintf(path, sizeof(path), "%s/7/manifest", folder);
+    cr_assert_eq(file_touch(path), 0);
+    snapshots_init(&snapshots, &(struct snapshots_options){.folder = folder},
+                   &(struct snapshot_list){0});
+    snapshots_start(&snapshots, loop, NULL);
+    cr_assert(add(&snapshots, 7));
+    snapshots_distrust(&snapshots);
+    finish_jobs(&snapshots, loop);
+    snprintf(path, sizeof(path), "%s/7.damaged/manifest.wrong", folder);
+    cr_assert_eq(access(path, F_OK), 0);
+    snapshots_close(&snapshots);
+    loop_free(&loop);
+    cr_assert_eq(path_remove_tree(folder), 0);
 }

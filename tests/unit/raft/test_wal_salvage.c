@@ -1,6 +1,7 @@
 /* A refused log begins after a snapshot that covers its damage, and only then. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "base/error.h"
@@ -202,4 +203,103 @@ Test(salvage, a_copy_of_old_batches_after_the_end_is_not_taken_for_the_end)
     log_file_store(name, bytes, len);
     free(bytes);
     cr_assert_eq(salvage(2, TERM), E_CORRUPT);
+}
+
+/* ---- random logs with random damage ---- */
+
+#define RANDOM_STEPS 40
+
+struct history {
+    uint64_t term, vote, last, snapshot;
+    uint64_t terms[3 * RANDOM_STEPS + 1]; /* of the entries */
+};
+
+static unsigned seed;
+
+static size_t below(size_t limit)
+{
+    return (size_t)rand_r(&seed) % limit;
+}
+
+/* Entries, votes, and new leaders that override what the snapshot does not cover. */
+static void make_random_log(struct history *history)
+{
+    const size_t snapshot_step = RANDOM_STEPS - below(RANDOM_STEPS / 2);
+    *history = (struct history){.term = 1};
+    folder.options.segment_bytes = (2 + below(8)) * WAL_HEADER_BYTES;
+    cr_assert_eq(log_open(&folder), 0);
+    log_add_hard_state(&folder, 1, 0);
+    for (size_t step = 1; step <= RANDOM_STEPS; step++) {
+        if (below(6) == 0) {
+            history->vote = 1 + below(9);
+            log_add_hard_state(&folder, ++history->term, history->vote);
+            history->last -= below(MIN(history->last - history->snapshot, 4) + 1);
+        }
+        const uint32_t count = 1 + (uint32_t)below(3);
+        log_add(&folder, history->last + 1, count, history->term, 30 + below(600));
+        for (uint32_t i = 0; i < count; i++)
+            history->terms[++history->last] = history->term;
+        log_sync(&folder);
+        if (step == snapshot_step) {
+            history->snapshot = history->last - below(2);
+            wal_repeat_hard_state(folder.wal);
+        }
+    }
+    log_close(&folder);
+}
+
+/* A flipped bit, a lost sector, a misplaced one, or a missing segment. */
+static void spoil_randomly(uint64_t segment_count)
+{
+    const size_t sector = 512, kind = below(8);
+    char name[WAL_NAME_BYTES];
+    uint8_t *bytes;
+    log_file_name(&folder, name, 1 + below(segment_count));
+    if (access(name, F_OK) != 0 || (kind == 0 && unlink(name) == 0))
+        return;
+    const size_t len = log_file_load(name, &bytes);
+    uint8_t *to = bytes + below(len / sector) * sector;
+    if (kind <= 2)
+        to[below(sector)] ^= 1u << below(8);
+    else if (kind <= 4)
+        memset(to, 0, sector);
+    else
+        memmove(to, bytes + below(len / sector) * sector, sector);
+    log_file_store(name, bytes, len);
+    free(bytes);
+}
+
+static bool check_entry(const struct wal_entry *entry, void *arg)
+{
+    const struct history *history = arg;
+    cr_assert(entry->term == history->terms[entry->index] && log_payload_is_right(entry));
+    return true;
+}
+
+Test(salvage, a_log_that_opens_after_any_damage_has_all_that_it_promised)
+{
+    unsigned salvaged = 0;
+    for (unsigned round = 0; round < 300; round++, end(), begin()) {
+        struct history history;
+        seed = round;
+        keep_end_record();
+        make_random_log(&history);
+        const uint64_t segment_count = log_segment_count(&folder, NULL);
+        for (size_t left = 1 + below(3); left > 0; left--)
+            spoil_randomly(segment_count);
+        const bool is_refused = log_open(&folder) != 0;
+        if (is_refused && (salvage(history.snapshot, history.terms[history.snapshot]) != 0 ||
+                           log_open(&folder) != 0))
+            continue;
+        const struct wal_state *state = &folder.state;
+        if (wal_has_lost_end(state, history.snapshot))
+            continue;
+        salvaged += is_refused;
+        cr_assert(state->term == history.term && state->vote == history.vote, "seed %u", round);
+        cr_assert_eq(MAX(state->last_index, history.snapshot), history.last, "seed %u", round);
+        if (history.last > history.snapshot)
+            cr_assert_eq(
+                wal_read(folder.wal, history.snapshot + 1, SIZE_MAX, check_entry, &history), 0);
+    }
+    cr_assert_gt(salvaged, 50, "%u", salvaged);
 }
