@@ -132,10 +132,14 @@ def put_disks_back(day: Day) -> None:
 
 
 def cut_log(day: Day, node: Node) -> None:
-    for _ in range(2):
+    """That takes two snapshots, or more at a new leader: it keeps its log for every peer."""
+
+    def is_cut() -> bool:
         day.write(node, 1)
         back_up(node)
-    node.log.wait_for("log_cut")
+        return bool(node.log.find("log_cut"))
+
+    until(is_cut, f"{node.id} cuts its log")
 
 
 def start_old_majority(day: Day, writes: int = 0) -> None:
