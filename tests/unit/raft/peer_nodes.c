@@ -28,6 +28,11 @@ static void nodes_on_config_error(const char *message, void *arg)
     cr_assert_fail("%s", message);
 }
 
+static unsigned nodes_public_port(unsigned i)
+{
+    return nodes.list[i].proxy_port != 0 ? nodes.list[i].proxy_port : nodes.list[i].port;
+}
+
 static void nodes_parse(struct node *node, const char *secret, const char *extra)
 {
     struct buf text;
@@ -39,8 +44,9 @@ static void nodes_parse(struct node *node, const char *secret, const char *extra
     for (unsigned i = 0; i < nodes.count; i++)
         buf_printf(&text,
                    "  node%u: {raftBinding: \"127.0.0.1:%u\", httpBinding: \"127.0.0.1:%u\", "
+                   "raftAddress: \"127.0.0.1:%u\", "
                    "clientDomain: localhost, nodeSecret: \"%u%s\"}\n",
-                   i, nodes.list[i].port, 60000 + i, i, NODES_SECRET);
+                   i, nodes.list[i].port, 60000 + i, nodes_public_port(i), i, NODES_SECRET);
     cr_assert_eq(config_parse(&node->config, buf_slice(&text), "test", nodes_on_config_error, NULL),
                  0);
     cr_assert_eq(config_load_certificates(&node->config, nodes_on_config_error, NULL), 0);
@@ -159,7 +165,7 @@ void node_open_as(unsigned i, const char *cluster, uint64_t raft_id, const char 
         member->id = 100 + j;
         snprintf(member->name, sizeof(member->name), "node%u", j);
         snprintf(member->raft_address, sizeof(member->raft_address), "127.0.0.1:%u",
-                 nodes.list[j].port);
+                 nodes_public_port(j));
     }
     peers_listen(node->peers);
     peers_set_members(node->peers, members);

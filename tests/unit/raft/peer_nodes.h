@@ -22,7 +22,8 @@ struct node_message {
 struct node {
     char name[16];
     unsigned port;
-    uint32_t level; /* that its release knows: INSI_LEVEL, unless a test says otherwise */
+    unsigned proxy_port; /* where the others reach it, and what it announces; 0: port */
+    uint32_t level;      /* that its release knows: INSI_LEVEL, unless a test says otherwise */
     struct config config;
     struct peers *peers;
     unsigned ups, downs, heards;

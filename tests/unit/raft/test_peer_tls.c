@@ -35,13 +35,11 @@ static void pieces_open(void)
     nodes_init(2, extra);
     stpcpy(nodes.folder, folder);
     cr_assert_eq(loop_add_runner(nodes.loop, pieces_on_turn, NULL), 0);
-    unsigned port = nodes.list[1].port;
-    nodes.list[1].port = cable_init(&cable);
+    nodes.list[1].proxy_port = cable_init(&cable);
     node_open(0, "c");
     cable_accept(&cable);
-    nodes.list[1].port = port;
     node_open(1, "c");
-    cable_lead_to(&cable, port);
+    cable_lead_to(&cable, nodes.list[1].port);
 }
 
 /* Runs one turn, then passes on what both ends have sent, in pieces of this many bytes. */
