@@ -76,11 +76,12 @@
 
 #define EVENT_LINK_WINDOW_BYTES (8u << 20)
 #define EVENT_LINK_CREDIT_BYTES (EVENT_LINK_WINDOW_BYTES / 8)
-#define EVENT_SUBSCRIBERS_MAX (1u << 20)      /* per link */
-#define EVENT_RECIPIENTS_MAX (1u << 16)       /* per EVENT */
-#define EVENT_RECIPIENT_BYTES 8               /* a number in an EVENT's list: little-endian */
-#define EVENT_COST_BYTES 128                  /* overhead per event, besides topic and data */
-#define EVENT_PATTERNS_MAX (2 * LIMIT_TOPICS) /* per SUBSCRIBE: its own, and those of its token */
+#define EVENT_SUBSCRIBERS_MAX (1u << 20) /* per link */
+#define EVENT_RECIPIENTS_MAX (1u << 16)  /* per EVENT */
+#define EVENT_RECIPIENT_BYTES 8          /* a number in an EVENT's list: little-endian */
+#define EVENT_COST_BYTES 128             /* overhead per event, besides topic and data */
+
+#define EVENT_PATTERNS_MAX (LIMIT_TOPICS + LIMIT_TOPICS) /* per SUBSCRIBE: its own, its token's */
 
 /* Returns an event's cost for each recipient: roughly its length as a frame. */
 static inline uint64_t event_cost(size_t topic_len, size_t data_len)
