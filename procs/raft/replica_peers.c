@@ -174,6 +174,7 @@ static void replica_report_link(struct replica *replica, const struct peer *peer
     struct raft_event event = {.kind = RAFT_EVENT_PEER};
     event.peer.id = peer_info(peer)->id;
     event.peer.up = up;
+    event.peer.had_stand_in = up && peer_info(peer)->had_stand_in;
     replica_step(replica, &event);
     loop_run_again(replica->loop);
 }

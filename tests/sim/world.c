@@ -122,7 +122,8 @@ static void sim_dispatch_raft(struct sim_world *world, struct sim_node *node,
         sim_gateway_question(world, node, event->a);
         break;
     case SIM_PEER: {
-        struct raft_event peer = {.kind = RAFT_EVENT_PEER, .peer = {event->a, event->b != 0}};
+        struct raft_event peer = {.kind = RAFT_EVENT_PEER,
+                                  .peer = {.id = event->a, .up = event->b != 0}};
         struct raft_update update;
         sim_node_step(world, node, &peer, &update);
         break;

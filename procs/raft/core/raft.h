@@ -232,6 +232,7 @@ struct raft_event {
         struct {
             uint64_t id;
             bool up;
+            bool had_stand_in; /* its answers so far may have come from a copy of its disk */
         } peer;
         bool workers_ok; /* WORKERS */
     };

@@ -230,6 +230,7 @@ void raft_peer_sync(struct raft *raft); /* after the config in effect changed */
 void raft_peer_forget_all(struct raft *raft);
 void raft_peer_probe(const struct raft *raft, struct raft_peer *peer, uint64_t next);
 void raft_peer_replicate(struct raft_peer *peer);
+void raft_peer_forget_match(const struct raft *raft, struct raft_peer *peer); /* if that is safe */
 void raft_peer_flight_add(struct raft *raft, struct raft_peer *peer, uint64_t last, uint32_t bytes);
 void raft_peer_flight_done(struct raft *raft, struct raft_peer *peer, uint64_t match);
 bool raft_peer_window_is_open(const struct raft *raft, const struct raft_peer *peer);

@@ -157,14 +157,18 @@ static void raft_step_persisted(struct raft *raft, uint64_t write)
     raft_vote_on_persisted(raft);
 }
 
-static void raft_step_peer(struct raft *raft, uint64_t id, bool up)
+static void raft_step_peer(struct raft *raft, const struct raft_event *event)
 {
-    struct raft_peer *peer = raft_peer_find(raft, id);
-    if (!peer || peer->state == RAFT_PEER_SNAPSHOT)
+    struct raft_peer *peer = raft_peer_find(raft, event->peer.id);
+    if (!peer)
         return;
-    raft_peer_probe(raft, peer, peer->match + 1); /* messages in flight may be lost */
-    peer->probe_sent = !up;
-    peer->must_send = up;
+    if (peer->state != RAFT_PEER_SNAPSHOT) {
+        raft_peer_probe(raft, peer, peer->match + 1); /* messages in flight may be lost */
+        peer->probe_sent = !event->peer.up;
+        peer->must_send = event->peer.up;
+    }
+    if (event->peer.had_stand_in)
+        raft_peer_forget_match(raft, peer);
 }
 
 static void raft_step_workers(struct raft *raft, bool ok)
@@ -225,7 +229,7 @@ static int raft_step_dispatch(struct raft *raft, const struct raft_event *event)
         raft_snap_on_installed(raft, event->installed_index);
         break;
     case RAFT_EVENT_PEER:
-        raft_step_peer(raft, event->peer.id, event->peer.up);
+        raft_step_peer(raft, event);
         break;
     case RAFT_EVENT_WORKERS:
         raft_step_workers(raft, event->workers_ok);

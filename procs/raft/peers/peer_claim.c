@@ -22,10 +22,10 @@ static enum peer_ruling peer_claim_accept(struct peer_rival *rival, const struct
 static enum peer_ruling peer_claim_check(struct peer_rival *rival, const struct peer_claim *claim,
                                          uint64_t now_ns)
 {
-    const struct peer_process *claimant = &claim->claimant;
+    const struct peer_process *claimant = &claim->claimant, *holder = &claim->holder;
     const bool is_heard = peer_claim_is_recent(claim->heard_ns, now_ns);
     const bool is_rival = rival->process.start_id == claimant->start_id;
-    if (!claimant->has_member_id && claim->holder.has_member_id && claim->is_connected &&
+    if (!claimant->has_member_id && holder->has_member_id && claim->is_connected &&
         (is_heard || (is_rival && rival->is_refuted && !claim->is_unreachable)))
         return PEER_RULING_TAKEN;
     if (is_rival && rival->is_refuted && claimant->has_member_id) {
@@ -33,9 +33,12 @@ static enum peer_ruling peer_claim_check(struct peer_rival *rival, const struct 
         return PEER_RULING_COPY;
     }
     if (is_rival) {
-        const bool is_silent = !is_heard && !peer_claim_is_recent(rival->first_ns, now_ns);
-        return claim->is_unreachable && is_silent ? peer_claim_accept(rival, claim)
-                                                  : PEER_RULING_WAIT;
+        const bool is_vacant = (claim->is_unreachable && !is_heard) ||
+                               (holder->start_id != 0 && !holder->has_member_id &&
+                                claimant->rank >= holder->rank); /* rule 4 */
+        return is_vacant && !peer_claim_is_recent(rival->first_ns, now_ns)
+                   ? peer_claim_accept(rival, claim)
+                   : PEER_RULING_WAIT;
     }
     if (peer_claim_is_recent(rival->last_ns, now_ns))
         return PEER_RULING_WAIT; /* two rivals must not take turns at breaking the connection */

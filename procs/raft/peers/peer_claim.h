@@ -10,6 +10,8 @@
  *      a claimant with the member's raft id is a copy. It is refused as long as it runs.
  *   3. A copy that started while the member was down cannot be told from a move. So a process with
  *      the member's raft id and a better rank displaces the holder, which is then the copy.
+ *   4. A holder without the member's raft id only waits to be let in, maybe for ever. That it
+ *      answers keeps nobody out.
  */
 #ifndef INSI_RAFT_PEER_CLAIM_H
 #define INSI_RAFT_PEER_CLAIM_H
@@ -21,10 +23,11 @@
 
 #define PEER_CLAIM_SILENCE_NS (3 * NS_PER_S) /* a process that runs is heard within this time */
 
-enum peer_rank { /* of the address that a process announces, ascending */
-                 PEER_RANK_OTHER,
-                 PEER_RANK_FIRST, /* the first one that this process has seen for the member in the log */
-                 PEER_RANK_CONFIGURED
+/* Of the address that a process announces, in ascending order. */
+enum peer_rank {
+    PEER_RANK_OTHER,
+    PEER_RANK_FIRST, /* the first one that this process has seen for the member in the log */
+    PEER_RANK_CONFIGURED
 };
 
 struct peer_process {

@@ -205,16 +205,19 @@ void peer_note_hello(struct peer *peer, const struct peer_head *head,
                      const struct peer_hello *hello, const struct sockaddr_storage *from)
 {
     struct peer_info *info = &peer->info;
+    const enum peer_rank old_rank = peer_rank_of(peer, info->raft_address);
+    peer_note_place(info->raft_address, hello->raft_address, from);
+    peer_note_place(info->http_address, hello->http_address, from);
     if (info->start_id != hello->start_id) {
         info->release[0] = '\0'; /* it may run another release now */
         info->has_followed = false;
+        info->had_stand_in =
+            info->id == head->sender && peer_rank_of(peer, info->raft_address) > old_rank;
     }
     info->id = head->sender;
     info->start_id = hello->start_id;
     info->level = head->level;
     memcpy(info->cluster, head->cluster, WAL_CLUSTER_BYTES);
-    peer_note_place(info->raft_address, hello->raft_address, from);
-    peer_note_place(info->http_address, hello->http_address, from);
 }
 
 /* A node of another cluster is always heard, because its cluster may have replaced this one. */

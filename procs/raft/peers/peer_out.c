@@ -426,8 +426,12 @@ static void peer_out_open(struct peer *peer, const struct peer_head *head,
     peer->info.knows_successor = head->receiver != RAFT_NONE && head->receiver != peers->raft_id &&
                                  head->receiver != PEER_RECEIVER_COPY;
     peer->info.knows_original = head->receiver == PEER_RECEIVER_COPY && peer_out_is_original(peer);
+    if (head->receiver == PEER_RECEIVER_COPY && !peer->info.knows_original)
+        peers_note_fault(peers, PEER_FAULT_IDENTITY, peer->info.name,
+                         "it takes this node for a copy, but may be one itself");
     peer_out_watch(peer);
     peers->hooks.up(peers->hooks.arg, peer);
+    peer->info.had_stand_in = false;
 }
 
 static void peer_out_on_welcome(struct peer *peer, struct slice frame)

@@ -55,6 +55,7 @@ struct peer_info {
     bool is_heard;        /* it has a connection to this node */
     bool knows_successor; /* it knows a running member with this node's name and another id */
     bool knows_original;  /* it has proof that this node is a copy of a member */
+    bool had_stand_in;    /* it has just displaced a copy; true until hooks.up has returned */
     bool has_followed;    /* its current process has accepted an APPEND of this node */
     uint64_t heard_ns;    /* when its last frame arrived; 0: none */
 };

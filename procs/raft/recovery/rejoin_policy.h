@@ -2,7 +2,7 @@
  *
  * A node gives up its files only on proof of damage, and only when a leader has committed the
  * removal of its old raft id. That leader has every committed entry, and a majority without this
- * node. docs/internals/log.md has a diagram.
+ * node.
  */
 #ifndef INSI_RAFT_REJOIN_POLICY_H
 #define INSI_RAFT_REJOIN_POLICY_H

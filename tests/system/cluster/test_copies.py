@@ -86,7 +86,8 @@ def test_a_clone_that_announces_the_address_of_its_original_stops(three: Cluster
 
 
 @long
-def test_an_outdated_clone_does_not_have_an_absent_member_replaced(three: Cluster) -> None:
+@pytest.mark.parametrize("moves", [False, True], ids=["returns", "moves"])
+def test_an_outdated_clone_does_not_have_an_absent_member_replaced(three: Cluster, moves: bool):
     leader, _, original = three.nodes
     lead(leader)
     with Copies(three, [original]) as copies:
@@ -96,28 +97,68 @@ def test_an_outdated_clone_does_not_have_an_absent_member_replaced(three: Cluste
         clone.start(wait=False)
         assert "A copy of a node" in clone.log.wait_for("rejoin_waits", timeout=30).text
         assert leader.log.find("copy_refused", member=original.id)
-        original.start()
-        check_untouched(three)
+        if moves:
+            three.move_node(original)
+        assert has(original.start())
+        wait_listed(three, leader, original)
+        assert not leader.log.find("member_replaced")
 
 
-@long
-def test_a_clone_that_has_stood_in_yields_to_its_original(three: Cluster) -> None:
-    """The original lacks what the clone has acknowledged, so it has to rejoin."""
-    three.allow("event=(log_damaged|rebuild_ordered)")
+@pytest.mark.parametrize("clone_leads", [False, pytest.param(True, marks=long)])
+def test_a_clone_that_has_stood_in_yields_to_its_original(three: Cluster, clone_leads: bool):
     leader, _, original = three.nodes
     lead(leader)
     assert original.stop() == 0
     with Copies(three, [original]) as copies:
         clone = copies.nodes[0].start()
         wait_listed(three, leader, clone)
+        if clone_leads:
+            lead(clone)
+        write(clone)
+        three.wait_equal(three.nodes[:2])
+        original.start(wait=False)
+        check_refused(clone)
+    original.wait_ready()
+    assert has(original)
+    wait_listed(three, leader, original)
+    assert not any(node.log.find("member_replaced") for node in three.nodes)
+
+
+@long
+def test_the_original_rejoins_if_a_majority_needed_its_stand_in(three: Cluster) -> None:
+    """With the third node, it could otherwise elect a leader that lacks the write."""
+    three.allow("event=(log_damaged|rebuild_ordered)")
+    leader, third, original = three.nodes
+    lead(leader)
+    assert original.stop() == 0
+    with Copies(three, [original]) as copies:
+        clone = copies.nodes[0].start()
+        assert third.stop() == 0
         write(clone)
         original.start(wait=False)
         check_refused(clone)
+    original.log.wait_for("log_damaged", timeout=30)
+    third.start()
     original.log.wait_for("log_set_aside", timeout=30)
     original.wait_ready()
-    three.wait_voters()
     assert has(original)
-    assert addresses(three, leader)[original.id] == address(original)
+
+
+@long
+def test_a_stand_in_cannot_stop_a_member_by_calling_it_a_copy(three: Cluster) -> None:
+    """The stand-in's file names the clone of that member, so it prefers the clone."""
+    leader, member, absent = three.nodes
+    lead(leader)
+    assert absent.stop() == 0
+    with Copies(three, [member, absent]) as copies:
+        clone, stand_in = copies.nodes
+        stand_in.start()
+        until(lambda: member.log.find("peer_up", address=address(stand_in)), "they have met", 30)
+        clone.start(wait=False)
+        member.log.wait_for("peer_refused", timeout=30, fault="identity", peer=absent.id)
+        check_refused(clone)
+        write(member)
+    assert not member.log.find("node_is_copy")
 
 
 @long
@@ -225,3 +266,25 @@ def test_nodes_move_one_by_one_and_each_file_knows_only_its_own_move(three: Clus
     finally:
         for copies in moved:
             copies.nodes[0].clean_up()
+
+
+@long
+def test_a_node_that_is_bound_to_all_addresses_moves_and_gets_a_new_disk(three: Cluster) -> None:
+    """No file says where it is."""
+    node = three.nodes[2]
+    own = three.settings.values["nodes"][node.id]
+    write(node)
+    for loses_disk in (False, False, True):
+        assert node.stop() == 0
+        if loses_disk:
+            shutil.rmtree(node.data)
+        three.move_node(node)
+        reached_at = own["raftBinding"]
+        own["raftBinding"] = reached_at.replace("127.0.0.1", "0.0.0.0")
+        three.rewrite()
+        assert has(node.start())
+        three.wait_voters(node=node)
+        until(lambda at=reached_at: addresses(three, node)[node.id] == at, "it has moved", 30)
+        for other in three.nodes[:2]:  # they read the file
+            assert other.stop() == 0
+            other.start()

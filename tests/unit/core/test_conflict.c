@@ -115,7 +115,7 @@ Test(conflict, a_leader_shows_where_its_terms_began_before_it_sends_a_snapshot)
     const struct raft_event made = {
         .kind = RAFT_EVENT_SNAPSHOT_MADE, .now_ns = node.now_ns, .snapshot_made = {10, 10}};
     const struct raft_event up = {
-        .kind = RAFT_EVENT_PEER, .now_ns = node.now_ns, .peer = {3, true}};
+        .kind = RAFT_EVENT_PEER, .now_ns = node.now_ns, .peer = {.id = 3, .up = true}};
     cr_assert_eq(raft_step(node.raft, &made, &node.update), 0);
     cr_assert_eq(raft_step(node.raft, &up, &node.update), 0);
     cr_assert_eq(node.update.snapshot_peer_count, 1);

@@ -64,3 +64,13 @@ Test(peer_claim, a_new_disk_waits_only_while_the_member_runs)
     EXPECT(TAKEN, .claimant = new_disk, .holder = original, .is_connected = true);
     EXPECT(ACCEPT, .claimant = new_disk, .holder = original, .is_unreachable = true);
 }
+
+Test(peer_claim, a_copy_that_waits_to_rejoin_does_not_keep_a_moved_member_out)
+{
+    EXPECT(CHECK, .claimant = elsewhere, .holder = new_disk, .is_connected = true);
+    EXPECT(ACCEPT, .claimant = new_disk, .holder = new_disk, .was_dialed = true);
+    EXPECT(WAIT, .claimant = elsewhere, .holder = new_disk, .is_connected = true);
+    now_ns += PEER_CLAIM_SILENCE_NS;
+    EXPECT(ACCEPT, .claimant = elsewhere, .holder = new_disk, .is_connected = true,
+           .heard_ns = now_ns);
+}
