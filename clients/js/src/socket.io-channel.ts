@@ -22,6 +22,7 @@ interface Request {
   answered: Set<string>;
   onResponse: (data: Data) => void;
   resolve: () => void;
+  reject: (error: unknown) => void;
 }
 
 const RESPONSES: number[] = [
@@ -86,6 +87,7 @@ export class Channel {
     // Handlers of `disconnect` may have asked who is left.
     await Promise.allSettled(this.#pending);
     this.#stop.abort();
+    for (const request of this.#requests.values()) this.#endClosed(request);
   }
 
   send(content: Content): void {
@@ -109,17 +111,17 @@ export class Channel {
     onAck?: (packet: unknown) => void,
   ): Promise<void> {
     const [requestId, { nsp }, answered] = [randomId(), content, new Set<string>()];
-    if (this.#stop.signal.aborted) {
-      const isAlone = this.#members.isComplete && this.#members.of(nsp).length === 0;
-      return isAlone ? Promise.resolve() : Promise.reject(new Closed("the server is closed"));
-    }
     if (onAck) {
       this.#acks.set(requestId, ({ uid, data }) => answered.has(uid) && onAck(data?.packet));
       unref(setTimeout(() => this.#acks.delete(requestId), timeout));
     }
     let timer: ReturnType<typeof setTimeout>;
     const outcome = new Promise<void>((resolve, reject) => {
-      const request = { nsp, answered, onResponse, resolve };
+      const request = { nsp, answered, onResponse, resolve, reject };
+      if (this.#stop.signal.aborted) {
+        this.#endClosed(request);
+        return;
+      }
       this.#requests.set(requestId, request);
       timer = setTimeout(() => reject(this.#timeoutOf(request)), timeout);
       this.#publish({ ...content, data: { ...content.data, requestId } })
@@ -156,6 +158,12 @@ export class Channel {
   #missing({ nsp, position, answered }: Request): number | undefined {
     if (position === undefined || !this.#members.isComplete) return undefined;
     return this.#members.of(nsp, position).filter((uid) => !answered.has(uid)).length;
+  }
+
+  /** No response arrives after the stream has ended, but the only server needs none. */
+  #endClosed({ nsp, resolve, reject }: Request): void {
+    if (this.#members.isComplete && this.#members.of(nsp).length === 0) resolve();
+    else reject(new Closed("the server is closed"));
   }
 
   #timeoutOf(request: Request): Error {

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 
-import { Unavailable, type ConnectOptions } from "insi";
+import { Closed, Unavailable, type ConnectOptions } from "insi";
 import { createAdapter, type InsiAdapterOptions } from "insi/socket.io";
 import { Server } from "socket.io";
 import { io as dial } from "socket.io-client";
@@ -149,6 +149,20 @@ test("a new server knows one that is silent just then", async () => {
 test("a single server needs no second heartbeat to know that it is alone", async () => {
   const { online, id } = await start({ topic: "alone", heartbeatInterval: 10 * PATIENCE });
   expect(await online()).toEqual([id]);
+});
+
+test("a request that begins while its server closes ends with the stream", async () => {
+  const { route, hold } = gate();
+  const join = () => start({ topic: "closing", fetch: route, heartbeatTimeout: PATIENCE });
+  const askWhileClosing = async ({ io, online }: Awaited<ReturnType<typeof start>>) => {
+    await online();
+    const open = hold("streams");
+    const [, list] = await Promise.all([io.close(), online()]).finally(open);
+    return list;
+  };
+  const [a, b] = [await join(), await join()];
+  await expect(askWhileClosing(b)).rejects.toThrow(Closed);
+  expect(await askWhileClosing(a)).toEqual([]);
 });
 
 test("idle namespaces write nothing", async () => {
