@@ -28,13 +28,18 @@ interface Member {
 /** The heartbeats within which servers return after an outage. */
 const RETURN = 2;
 
+/** The milliseconds by which a heartbeat may be late, as when its server leaves a frozen node. */
+const LATENESS = 4000;
+
 export function timingOf(interval: number | undefined, timeout: number | undefined): Timing {
   const every = interval ?? Math.min(1000, (timeout ?? Infinity) / 3);
+  const legacyInterval = interval ?? 5000;
+  const timeoutAfter = (pause: number) => timeout ?? Math.max(pause + LATENESS, every * 3);
   return {
     interval: every,
-    timeout: timeout ?? Math.max(every + 4000, every * 3),
-    legacyInterval: interval ?? 5000,
-    legacyTimeout: timeout ?? Math.max(15_000, every * 3),
+    timeout: timeoutAfter(every),
+    legacyInterval,
+    legacyTimeout: timeoutAfter(legacyInterval),
   };
 }
 

@@ -17,9 +17,12 @@ export interface InsiAdapterOptions extends AdapterOptions {
   heartbeatInterval?: number | undefined;
   /** The milliseconds of silence after which it counts as gone. Default: 5000. */
   heartbeatTimeout?: number | undefined;
-  /** The milliseconds that a request may take unless it has a `timeout`. Default: 5000. */
+  /** The milliseconds that a request may take unless it has a `timeout`. Default: 7000. */
   requestsTimeout?: number | undefined;
 }
+
+/** It outlasts the wait for a killed server: 5 s of silence, a heartbeat, and time to spare. */
+const REQUESTS_TIMEOUT = 7000;
 
 const encodeOptions = ({ rooms, except, flags }: BroadcastOptions) => ({
   rooms: [...rooms],
@@ -216,6 +219,6 @@ export function createAdapter(
     let channel = channels.get(namespace.server);
     if (!channel?.isOpen) channel = new Channel(client, topic ?? "socket.io", timing, report);
     channels.set(namespace.server, channel);
-    return new InsiAdapter(namespace, channel, requestsTimeout ?? 5000);
+    return new InsiAdapter(namespace, channel, requestsTimeout ?? REQUESTS_TIMEOUT);
   };
 }
