@@ -42,6 +42,7 @@ OTHER_BODIES = {
     "/blob/delete": {"key": "k"},
     "/events/purge": {},
     "/events/shake": {},
+    "/token": {"expires_in": 1, "rights": ["subscribe"], "prefix": "p", "topics": ["p*"]},
     "/alias/delete": {"alias": "none"},
     "/admin/api/create": {
         "key_name": "n",
