@@ -126,18 +126,17 @@ test("an upload of a stream begins with a token that works", async () => {
   expect((await db.blobs.stat("token/streamed"))?.size).toBe(7);
 });
 
-test("a worker acknowledges its job although the function fails meanwhile", async () => {
-  const queue = client().queue("token/worked");
-  await queue.push("job");
+test("a worker returns a failed job although the function fails meanwhile", async () => {
+  await client().queue("token/worked").push("job");
   const token = vi.fn(() => mint());
-  const db = refused("/queue/ack", [401], { token, onError: vi.fn() });
+  const db = refused("/queue/nack", [401], { token, onError: vi.fn() });
   const stop = new AbortController();
-  const handler = vi.fn(() => void token.mockRejectedValueOnce(new Error("the backend is down")));
-  const working = db.queue("token/worked", { lease: 600 }).work(handler, { signal: stop.signal });
-  await expect
-    .poll(() => queue.length(), { timeout: 30_000 })
-    .toMatchObject({ ready: 0, leased: 0 });
-  stop.abort();
-  await working;
-  expect(handler).toHaveBeenCalledOnce();
-}, 60_000);
+  const handler = vi.fn(() => stop.abort());
+  handler.mockImplementationOnce(() => {
+    token.mockRejectedValueOnce(new Error("the backend is down"));
+    throw new Error("the job fails");
+  });
+  const options = { signal: stop.signal, retryDelay: () => 0 };
+  await db.queue("token/worked", { lease: 600 }).work(handler, options);
+  expect(handler).toHaveBeenCalledTimes(2);
+}, 30_000);
