@@ -243,7 +243,7 @@ COMMANDS = {
     "queue ack": "queue ack <key> <id>...",
     "queue nack": "queue nack <key> <id>... [--delay 10s] [--error TEXT] [--uncounted] [--dead]",
     "queue extend": "queue extend <key> <id>... <lease>",
-    "queue items": "queue items <key> [job] [--state ready] [--limit 100] [--raw]",
+    "queue items": "queue items <key> [job] [--state ready] [--order-key K] [--limit 100] [--raw]",
     "queue schedules": "queue schedules <key>",
     "queue retry": "queue retry <dead-queue> [job]...",
     "queue move": "queue move <key> <to> [job]...",
