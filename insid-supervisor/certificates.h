@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/config/config.h"
+#include "base/tls_files.h"
 
 /* The earliest expiry among the certificates and their signers. Warnings begin two weeks before it,
  * or in the last quarter of the certificate's life if that is shorter. Wall time; zeros: there is
@@ -23,5 +24,26 @@ bool certificates_expire(const struct certificates_end *end, char text[CLOCK_RFC
 typedef void certificates_report_fn(bool is_warning, const char *message, void *arg);
 int certificates_load(struct config *config, struct certificates_end *end,
                       certificates_report_fn *report, void *arg);
+
+/* Which changed files a node may load although nobody has asked for it. They may have been staged
+ * for a later reload, and the node cannot see whom its peers and clients trust. So it takes only
+ * what keeps every connection possible that is possible now:
+ *
+ * - a valid certificate from the same CA as the one in use, for at least the same names;
+ * - a CA file that still has every CA of the one in use, except those that have expired.
+ *
+ * From CERTIFICATES_LAST_MS before the certificate in use expires, there is nothing left to keep,
+ * and the node takes any valid files that last longer. */
+#define CERTIFICATES_LAST_MS 5000
+
+struct certificates_choice {
+    bool takes_pair, takes_ca;
+    uint64_t end_ms;        /* when the certificate in use, or a signer, expires; wall time */
+    struct tls_fault fault; /* its text says why a changed file is not taken, or is empty */
+};
+
+/* used must have passed certificates_load, and found must have all three texts. */
+void certificates_choose(struct certificates_choice *choice, const struct tls_files *used,
+                         const struct tls_files *found);
 
 #endif

@@ -139,6 +139,27 @@ int config_file_read_again(struct config_file *fresh, const struct config_file *
     return config_file_parse(fresh, &text, error, report, arg);
 }
 
+void config_file_copy(struct config_file *copy, const struct config_file *file)
+{
+    *copy = (struct config_file){.path = file->path};
+    CHECK(config_parse(&copy->config, slice_of(file->text, file->len), file->path,
+                       config_file_to_stderr, NULL) == 0);
+    config_file_print(copy);
+}
+
+void config_file_adopt(struct config_file *file, struct config_file *fresh)
+{
+    const struct config_file old = *file;
+    file->text = fresh->text;
+    file->len = fresh->len;
+    file->config.tls = fresh->config.tls;
+    file->certificates = fresh->certificates;
+    fresh->text = old.text;
+    fresh->len = old.len;
+    fresh->config.tls = old.config.tls;
+    config_file_fini(fresh);
+}
+
 int config_file_load_certificates(struct config_file *file, certificates_report_fn *report,
                                   void *arg)
 {

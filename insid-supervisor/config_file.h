@@ -31,6 +31,13 @@ int config_file_read_as(struct config_file *file, const char *path,
 int config_file_read_again(struct config_file *fresh, const struct config_file *file,
                            config_error_fn *report, void *arg);
 
+/* Makes a copy of the configuration that the workers have, without reading any file. */
+void config_file_copy(struct config_file *copy, const struct config_file *file);
+
+/* Takes over the text for workers and the tls section, and frees fresh. The other settings of
+ * file->config stay: those that the supervisor itself uses cannot change while it runs. */
+void config_file_adopt(struct config_file *file, struct config_file *fresh);
+
 /* Prints an error of config_file_read to stderr. */
 void config_file_to_stderr(const char *message, void *arg);
 

@@ -40,11 +40,8 @@ static void supervise_on_stop(void *arg)
     supervise_stop_as_asked(arg);
 }
 
-int supervise_reload(struct supervisor *supervisor, struct buf *errors)
+static void supervise_hand_over_config(struct supervisor *supervisor)
 {
-    int error = reload_file(supervisor->options.file, supervisor->options.node->self->id, errors);
-    if (error != 0)
-        return error;
     supervisor->certificates = (struct log_limit){0};
     int fd = config_file_share(supervisor->options.file);
     for (unsigned i = 0; i < supervisor->child_count; i++) {
@@ -54,12 +51,23 @@ int supervise_reload(struct supervisor *supervisor, struct buf *errors)
     }
     if (fd >= 0)
         close(fd);
+}
+
+int supervise_reload(struct supervisor *supervisor, struct buf *errors)
+{
+    int error = reload_file(supervisor->options.file, supervisor->options.node->self->id, errors);
+    if (error != 0)
+        return error;
+    supervisor->renewal = (struct renewal){0};
+    supervise_hand_over_config(supervisor);
     return 0;
 }
 
 void supervise_check_certificates(struct supervisor *supervisor)
 {
     char expires[CLOCK_RFC3339_BYTES];
+    if (!supervisor->stopping && renewal_poll(&supervisor->renewal, supervisor->options.file))
+        supervise_hand_over_config(supervisor);
     if (certificates_expire(&supervisor->options.file->certificates, expires) &&
         log_limit_allows(&supervisor->certificates, clock_boot_ns(), SUPERVISE_REMIND_NS))
         LOG_WARN("certificate_expires", LOG_STR("expires", expires),

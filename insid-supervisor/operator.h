@@ -8,7 +8,7 @@ void supervise_open_control(struct supervisor *supervisor); /* failing that, log
 void supervise_stop_as_asked(struct supervisor *supervisor);
 /* Returns the errors of reload_file, and appends their text to errors, if that is not NULL. */
 int supervise_reload(struct supervisor *supervisor, struct buf *errors);
-/* Reminds the operator once a day of a certificate that expires soon. */
+/* Loads renewed certificates, and reminds the operator once a day of one that expires soon. */
 void supervise_check_certificates(struct supervisor *supervisor);
 
 #endif

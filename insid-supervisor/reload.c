@@ -96,16 +96,7 @@ int reload_file(struct config_file *file, const char *node, struct buf *errors)
         return reload_refuse(&fresh, "tls", "the certificates cannot be used", errors);
     config_file_log_notes(&fresh);
     log_set_level(fresh.config.logging.level);
-    /* Swap only the text, not the parsed struct: the settings that the supervisor itself uses
-     * cannot have changed. config_file_fini then frees the old text and the new struct. */
-    char *text = file->text;
-    size_t len = file->len;
-    file->text = fresh.text;
-    file->len = fresh.len;
-    fresh.text = text;
-    fresh.len = len;
-    file->certificates = fresh.certificates;
-    config_file_fini(&fresh);
+    config_file_adopt(file, &fresh);
     LOG_INFO("config_reloaded", LOG_STR("file", file->path));
     return 0;
 }

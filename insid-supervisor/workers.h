@@ -8,6 +8,7 @@
 #include "insid-supervisor/config_file.h"
 #include "insid-supervisor/control.h"
 #include "insid-supervisor/node.h"
+#include "insid-supervisor/renewal.h"
 
 #define SUPERVISE_CHILDREN_MAX (LIMIT_GATEWAYS + PROC_COUNT)
 
@@ -28,6 +29,7 @@ struct supervisor {
     uint64_t expected_ms;          /* the last reading of the clock, or the planned end of a wait */
     uint32_t broken;               /* workers that cannot start, as on the board */
     struct log_limit certificates; /* limits warnings about an expiring certificate */
+    struct renewal renewal;
     bool stopping, announced, failed;
     bool is_asked_to_stop; /* by a signal or by insid ctl */
     /* State of the stop. */

@@ -67,8 +67,9 @@ struct config {
     char *shm_dir;
     bool server_must_use_tls;
     bool client_skip_verify;
-    struct {
+    struct config_tls {
         bool enabled; /* the tls section exists; then all three paths are set */
+        bool auto_reload;
         struct config_pem cert, key, ca;
         struct { /* tls.peers: for links between nodes; if not set, they use the files above */
             struct config_pem cert, key, ca;

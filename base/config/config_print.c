@@ -14,6 +14,7 @@
 struct printer {
     yaml_emitter_t emitter;
     struct buf out;
+    bool has_tls; /* if not, no default of that section is printed, because it would turn TLS on */
 };
 
 static int print_write(void *arg, unsigned char *bytes, size_t len)
@@ -119,7 +120,7 @@ static void print_settings(struct printer *printer, const struct setting *settin
         const char *at = (const char *)base + setting->offset;
         const bool is_set = (!config_is_text(setting) && setting->kind != SETTING_ADDRESS) ||
                             *(char *const *)at; /* an address begins with its host */
-        if (!is_set)
+        if (!is_set || (!printer->has_tls && strncmp(setting->path, "tls.", 4) == 0))
             continue;
         print_enter(printer, open, setting->path);
         print_text(printer, setting->path + strlen(open));
@@ -153,7 +154,7 @@ static void print_document(struct printer *printer, const struct config *config)
 
 char *config_print(const struct config *config)
 {
-    struct printer printer;
+    struct printer printer = {.has_tls = config->tls.enabled};
     yaml_event_t event;
     buf_init(&printer.out, PRINT_BYTES_MAX);
     CHECK(yaml_emitter_initialize(&printer.emitter));

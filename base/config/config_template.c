@@ -21,6 +21,7 @@ static const char config_template_settings[] =
     "\n"
     "# A tls section enables HTTPS on httpBinding and mutual TLS on raftBinding.\n"
     "# tls: {cert: server.crt, key: server.key, ca: ca.crt}\n"
+    "# A node loads renewed files by itself, unless the section has autoReload: false.\n"
     "serverMustUseTLS: false     # true: refuse to start without a tls section\n"
     "clientSkipVerify: false     # true: insic accepts any certificate\n"
     "\n"

@@ -85,6 +85,12 @@ def test_nulls_turn_all_optional_parts_off():
     assert tmpfs(**dict.fromkeys(names)) == tmpfs()
 
 
+def test_loading_renewed_certificates_can_be_turned_off():
+    off = Manifests(tls={"existingSecret": "tls", "autoReload": False})
+    assert "autoReload: false" in str(off.all("ConfigMap"))
+    assert "autoReload" not in str(Manifests(tls={"existingSecret": "tls"}).all("ConfigMap"))
+
+
 def test_a_rollout_does_not_count_on_min_ready_seconds():
     spec = Manifests().one("StatefulSet")["spec"]
     (container,) = spec["template"]["spec"]["containers"]

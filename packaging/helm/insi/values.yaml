@@ -60,6 +60,8 @@ tls:
   # certificate must be valid for *.<name>-nodes.<namespace>.svc.<clusterDomain>, and for the names
   # that your clients use.
   existingSecret: ""
+  # false: nodes load a changed Secret only at a reload or a restart.
+  autoReload: true
 
 service:
   type: ClusterIP

@@ -4,6 +4,7 @@ import os
 import shutil
 import signal
 import ssl
+import tempfile
 import time
 
 import pytest
@@ -116,6 +117,50 @@ def test_certificates_are_changed_while_nodes_run(secure):
             work.wait_progress()
     work.check_no_errors()
     work.check()
+
+
+def mount(folder, files):
+    """Publishes the files as Kubernetes does a Secret: behind a link that it swaps."""
+    version = tempfile.mkdtemp(dir=folder)
+    for name, path in files.items():
+        shutil.copy(path, os.path.join(version, name))
+        if not (folder / name).is_symlink():
+            (folder / name).symlink_to(f"..data/{name}")
+    (folder / "..data_tmp").symlink_to(version)
+    (folder / "..data_tmp").rename(folder / "..data")
+    return {name: str(folder / name) for name in files}
+
+
+def shows(cluster, files):
+    """Whether all nodes show this certificate, to clients and to peers."""
+    nodes = cluster.settings.values["nodes"].values()
+    bindings = [node[name].split(":") for node in nodes for name in ("httpBinding", "raftBinding")]
+    shown = {ssl.get_server_certificate((host, int(port))) for host, port in bindings}
+    return shown == {read(files["cert"])}
+
+
+def test_a_renewal_is_loaded_unasked_but_a_staged_authority_is_not(make_three, authority, tmp_path):
+    secret = tmp_path / "secret"
+    secret.mkdir()
+    cluster = make_three(tls=mount(secret, authority.sign()))
+    cluster.rewrite(frob="not to be read")
+    renewed = authority.sign("renewed")
+    mount(secret, renewed)
+    for node in cluster.nodes:
+        for process in ("raft", "gateway0"):
+            node.log.wait_for("config_reloaded", process=process)
+    until(lambda: shows(cluster, renewed), "all nodes show the renewed certificate")
+
+    staged = Authority(authority.path("next"), "next CA").sign()
+    both = tmp_path / "both.crt"
+    both.write_text(read(renewed["ca"]) + read(staged["ca"]))
+    mount(secret, staged | {"ca": both})
+    for node in cluster.nodes:
+        assert "insid ctl reload" in node.log.wait_for("certificate_not_loaded").fields["reason"]
+    follower = cluster.followers(cluster.wait_leader())[0]
+    follower.restart_worker("raft", signal.SIGTERM)
+    follower.wait_ready()
+    assert shows(cluster, renewed)
 
 
 def of_another_authority(authority):

@@ -18,6 +18,10 @@ tls:
   cert: /etc/insi-tls/tls.crt
   key: /etc/insi-tls/tls.key
   ca: /etc/insi-tls/ca.crt
+  {{- /* Only if it is off, because older images refuse the setting. */}}
+  {{- if eq (toString .Values.tls.autoReload) "false" }}
+  autoReload: false
+  {{- end }}
 {{- end }}
 {{- with .Values.config }}
 {{ toYaml . }}
