@@ -1,6 +1,7 @@
 /* http.c - one request to one server, with libcurl. */
 #include "insic/http.h"
 
+#include <ctype.h>
 #include <curl/curl.h>
 #include <errno.h>
 #include <limits.h>
@@ -32,6 +33,26 @@
 #define HTTP_REPEAT_PAUSE_MS 1000
 #define HTTP_POLL_MS 1000 /* as in curl_easy_perform */
 
+/* The headers of a response that insic reads. libcurl keeps them itself only from 7.83 on. */
+enum header {
+    HEADER_RETRY,
+    HEADER_PREFERENCE,
+    HEADER_LEVEL,
+    HEADER_NODE,
+    HEADER_ABSENT,
+    HEADER_PING,
+    HEADER_COUNT
+};
+
+static const char *const header_names[HEADER_COUNT] = {
+    [HEADER_RETRY] = "Retry-After:",  [HEADER_PREFERENCE] = "Preference-Applied:",
+    [HEADER_LEVEL] = "Insi-Level:",   [HEADER_NODE] = "Insi-Node:",
+    [HEADER_ABSENT] = "Insi-Absent:", [HEADER_PING] = "Ping-Interval:"};
+
+struct http_head {
+    char values[HEADER_COUNT][MISSING_LIST_BYTES]; /* the longest of them; "": missing */
+};
+
 struct insic_http {
     CURL *easy;
     CURLM *multi; /* keeps the connections; NULL until it is used, because it opens sockets */
@@ -44,6 +65,7 @@ struct insic_http {
     bool is_added;        /* to multi */
     char error[CURL_ERROR_SIZE];
     struct slice rest; /* the part of the body that libcurl has not read yet */
+    struct http_head head;
 };
 
 static void http_drop_request(struct insic_http *http)
@@ -99,12 +121,47 @@ static size_t http_on_body(char *data, size_t size, size_t count, void *arg)
     return buf_append(body, data, size * count) == 0 ? size * count : 0;
 }
 
+/* Gets one line of a head. The first printable value of a header counts. */
+static size_t http_on_header(char *line, size_t size, size_t count, void *arg)
+{
+    struct http_head *head = arg;
+    size_t len = size * count;
+    if (len > 5 && memcmp(line, "HTTP/", 5) == 0) /* an interim response may have come before */
+        *head = (struct http_head){0};
+    while (len > 0 && isspace((unsigned char)line[len - 1]))
+        len--;
+    for (enum header header = 0; header < HEADER_COUNT; header++) {
+        char *value = head->values[header];
+        size_t at = strlen(header_names[header]);
+        if (value[0] || len < at || strncasecmp(line, header_names[header], at) != 0)
+            continue;
+        while (at < len && isblank((unsigned char)line[at]))
+            at++;
+        if (slice_is_printable(slice_of(line + at, len - at)))
+            snprintf(value, sizeof(head->values[0]), "%.*s", (int)(len - at), line + at);
+    }
+    return size * count;
+}
+
 #define HTTP_SET(http, option, value)                                                              \
     CHECK(curl_easy_setopt((http)->easy, (option), (value)) == CURLE_OK)
 
-/* The tarball's libcurl knows only the first place of the system's CAs. */
-#define HTTP_DEBIAN_CAS "/etc/ssl/certs/ca-certificates.crt"
-#define HTTP_RED_HAT_CAS "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem"
+/* The tarball's libcurl knows only Debian's file of CAs, and fails if that is missing. Without any
+ * such file, it still finds CAs by their hashes in /etc/ssl/certs. */
+static void http_set_system_cas(struct insic_http *http)
+{
+    static const char *const places[] = {
+        "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem", /* Red Hat */
+        "/etc/ssl/ca-bundle.pem",                            /* SUSE */
+        "/etc/ssl/cert.pem",                                 /* Alpine, Arch */
+        NULL};
+    const char *built_in = curl_version_info(CURLVERSION_NOW)->cainfo, *const *place = places;
+    if (!built_in || access(built_in, R_OK) == 0)
+        return;
+    while (*place && access(*place, R_OK) != 0)
+        place++;
+    HTTP_SET(http, CURLOPT_CAINFO, *place);
+}
 
 static void http_set_tls(struct insic_http *http)
 {
@@ -114,8 +171,8 @@ static void http_set_tls(struct insic_http *http)
     }
     if (http->options.ca)
         HTTP_SET(http, CURLOPT_CAINFO, http->options.ca);
-    else if (access(HTTP_DEBIAN_CAS, R_OK) != 0 && access(HTTP_RED_HAT_CAS, R_OK) == 0)
-        HTTP_SET(http, CURLOPT_CAINFO, HTTP_RED_HAT_CAS);
+    else
+        http_set_system_cas(http);
     if (http->options.ca_only)
         HTTP_SET(http, CURLOPT_CAPATH, NULL);
 }
@@ -126,11 +183,18 @@ static void http_set_defaults(struct insic_http *http)
     curl_easy_reset(http->easy);
     HTTP_SET(http, CURLOPT_ERRORBUFFER, http->error);
     HTTP_SET(http, CURLOPT_NOSIGNAL, 1L);
-    /* Otherwise a timeout would wait for the thread that resolves the name. */
+    http->head = (struct http_head){0};
+    HTTP_SET(http, CURLOPT_HEADERFUNCTION, http_on_header);
+    HTTP_SET(http, CURLOPT_HEADERDATA, &http->head);
+#if LIBCURL_VERSION_NUM >= 0x075700 /* 7.87 */
+    /* Otherwise a timeout waits for the thread that resolves the name. */
     HTTP_SET(http, CURLOPT_QUICK_EXIT, 1L);
+    HTTP_SET(http, CURLOPT_PROTOCOLS_STR, "http,https");
+#else
+    HTTP_SET(http, CURLOPT_PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
+#endif
     HTTP_SET(http, CURLOPT_PROXY, "");
     HTTP_SET(http, CURLOPT_PATH_AS_IS, 1L); /* ".." is a valid key of a blob */
-    HTTP_SET(http, CURLOPT_PROTOCOLS_STR, "http,https");
     HTTP_SET(http, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
     HTTP_SET(http, CURLOPT_USERAGENT, "insic/" INSI_VERSION);
     http_set_tls(http);
@@ -210,30 +274,19 @@ static void http_explain(struct insic_http *http, CURLcode code, struct http_ans
                  text);
 }
 
-/* Leaves out as it is if the response lacks the header. */
-static void http_copy_header(struct insic_http *http, const char *name, char *out, size_t size)
-{
-    struct curl_header *header;
-    if (curl_easy_header(http->easy, name, 0, CURLH_HEADER, -1, &header) == CURLHE_OK &&
-        slice_is_printable(slice_text(header->value)))
-        snprintf(out, size, "%s", header->value);
-}
-
 static void http_take_headers(struct insic_http *http, struct http_answer *answer)
 {
-    char retry[2] = "", preference[32] = "", level[8] = "";
+    const struct http_head *head = &http->head;
     curl_off_t retry_s = 0;
     CHECK(curl_easy_getinfo(http->easy, CURLINFO_RESPONSE_CODE, &answer->status) == CURLE_OK);
     CHECK(curl_easy_getinfo(http->easy, CURLINFO_RETRY_AFTER, &retry_s) == CURLE_OK);
-    http_copy_header(http, "Retry-After", retry, sizeof(retry));
-    if (answer->status == 429 && retry[0] && retry_s < INT_MAX / 1000)
+    if (answer->status == 429 && head->values[HEADER_RETRY][0] && retry_s < INT_MAX / 1000)
         answer->retry_ms = retry_s > 0 ? (uint64_t)retry_s * 1000 : HTTP_RETRY_LEAST_MS;
-    http_copy_header(http, "Preference-Applied", preference, sizeof(preference));
-    answer->is_strict = strstr(preference, "handling=strict") != NULL;
-    http_copy_header(http, "Insi-Level", level, sizeof(level));
-    answer->level = strtol(level, NULL, 10);
-    http_copy_header(http, "Insi-Node", answer->node, sizeof(answer->node));
-    http_copy_header(http, "Insi-Absent", answer->absent, sizeof(answer->absent));
+    answer->is_strict = strstr(head->values[HEADER_PREFERENCE], "handling=strict") != NULL;
+    answer->level = strtol(head->values[HEADER_LEVEL], NULL, 10);
+    snprintf(answer->node, sizeof(answer->node), "%.*s", (int)sizeof(answer->node) - 1,
+             head->values[HEADER_NODE]);
+    snprintf(answer->absent, sizeof(answer->absent), "%s", head->values[HEADER_ABSENT]);
 }
 
 /* Shortens *wait_ms if the request wants to be asked again sooner. */
@@ -270,17 +323,15 @@ static bool follow_is_stream(struct insic_http *http, const char *wanted)
 static void follow_take(struct follow *follow, struct slice bytes)
 {
     const struct http_stream *stream = follow->stream;
-    char interval[2] = "";
+    bool is_pinged = stream->pinged_silence_ms > 0 && follow->http->head.values[HEADER_PING][0];
     curl_off_t length;
     CHECK(curl_easy_getinfo(follow->http->easy, CURLINFO_CONTENT_LENGTH_DOWNLOAD_T, &length) ==
           CURLE_OK);
     follow->answer->length = length > 0 ? (uint64_t)length : 0;
     if (follow->error == 0)
         follow->error = stream->on_bytes(stream->arg, bytes);
-    if (stream->pinged_silence_ms > 0)
-        http_copy_header(follow->http, "Ping-Interval", interval, sizeof(interval));
     follow->deadline_ms =
-        clock_boot_ms() + (interval[0] ? stream->pinged_silence_ms : stream->silence_ms);
+        clock_boot_ms() + (is_pinged ? stream->pinged_silence_ms : stream->silence_ms);
 }
 
 static bool follow_begins(struct follow *follow)
@@ -361,6 +412,7 @@ static int follow_result(const struct follow *follow, int error)
 struct repeat { /* one copy of the request */
     CURL *easy; /* NULL: none */
     struct slice rest;
+    struct http_head head;
     struct buf body;
     char error[CURL_ERROR_SIZE];
     bool is_done;
@@ -381,6 +433,7 @@ static void repeat_start(struct repeat *repeat, CURLM *multi, struct insic_http 
     CHECK(repeat->easy);
     buf_init(&repeat->body, HTTP_ANSWER_BYTES_MAX);
     HTTP_SET(repeat, CURLOPT_READDATA, &repeat->rest);
+    HTTP_SET(repeat, CURLOPT_HEADERDATA, &repeat->head);
     HTTP_SET(repeat, CURLOPT_WRITEDATA, &repeat->body);
     HTTP_SET(repeat, CURLOPT_ERRORBUFFER, repeat->error);
     HTTP_SET(repeat, CURLOPT_PRIVATE, repeat);
@@ -488,6 +541,8 @@ static CURLcode repeat_perform(struct insic_http *http, const struct http_reques
     last->easy = NULL;
     HTTP_SET(http, CURLOPT_ERRORBUFFER, http->error);
     memcpy(http->error, last->error, sizeof(http->error));
+    HTTP_SET(http, CURLOPT_HEADERDATA, &http->head);
+    http->head = last->head;
     buf_fini(&answer->body);
     answer->body = last->body;
     repeats_free(repeats);

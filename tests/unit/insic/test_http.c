@@ -1,5 +1,6 @@
 /* One request to a server whose name no DNS server resolves in time. */
 #include <criterion/criterion.h>
+#include <curl/curl.h>
 #include <dlfcn.h>
 #include <netdb.h>
 #include <unistd.h>
@@ -22,7 +23,9 @@ int getaddrinfo(const char *node, const char *service, const struct addrinfo *hi
     return resolve(node, service, hints, result);
 }
 
-Test(http, the_timeout_includes_the_time_for_dns, .timeout = 20)
+/* Before 7.87, libcurl always waits for its resolver. */
+Test(http, the_timeout_includes_the_time_for_dns, .timeout = 20,
+     .disabled = LIBCURL_VERSION_NUM < 0x075700)
 {
     const struct http_options options = {0};
     char url[] = "http://" SILENT_HOST;
