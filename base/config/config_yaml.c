@@ -6,7 +6,6 @@
  */
 #include "base/config/config_yaml.h"
 
-#include <iconv.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -102,31 +101,52 @@ void config_report_yaml(struct config_reader *reader, const yaml_parser_t *parse
                   reason ? reason : "", reason ? ")" : "");
 }
 
-/* Windows programs save "Unicode" in UTF-16, with or without a byte order mark. A configuration
- * begins with an ASCII character, which has one zero byte in UTF-16. */
-static const char *config_find_utf16(struct slice text)
+static uint32_t config_utf16_unit(const uint8_t *at, bool is_big)
 {
+    return (uint32_t)at[!is_big] << 8 | at[is_big];
+}
+
+/* Returns the length of the UTF-8 in out, which has space for 2 * text.len bytes, or 0 if the text
+ * is broken. iconv would load a module of the system, which the tarball cannot rely on. */
+static size_t config_from_utf16(struct slice text, bool is_big, uint8_t *out)
+{
+    static const uint8_t leads[] = {0, 0xc0, 0xe0, 0xf0};
     const uint8_t *bytes = text.data;
-    if (text.len < 2)
-        return NULL;
-    if ((bytes[0] == 0xff && bytes[1] == 0xfe) || (bytes[0] && !bytes[1]))
-        return "UTF-16LE";
-    return (bytes[0] == 0xfe && bytes[1] == 0xff) || (!bytes[0] && bytes[1]) ? "UTF-16BE" : NULL;
+    size_t len = 0;
+    if (text.len % 2 != 0)
+        return 0;
+    for (size_t i = 0; i < text.len; i += 2) {
+        uint32_t code = config_utf16_unit(bytes + i, is_big);
+        if (code >= 0xd800 && code < 0xe000) { /* a surrogate */
+            i += 2;
+            uint32_t low = i < text.len ? config_utf16_unit(bytes + i, is_big) : 0;
+            if (code >= 0xdc00 || low < 0xdc00 || low >= 0xe000)
+                return 0;
+            code = 0x10000 + ((code - 0xd800) << 10) + (low - 0xdc00);
+        }
+        int more = (code >= 0x80) + (code >= 0x800) + (code >= 0x10000);
+        out[len++] = (uint8_t)(leads[more] | code >> 6 * more);
+        while (more-- > 0)
+            out[len++] = (uint8_t)(0x80 | (code >> 6 * more & 0x3f));
+    }
+    return len;
 }
 
 struct slice config_decode(struct slice text, char **own)
 {
     static const char mark[] = "\ufeff";
-    const char *encoding = config_find_utf16(text);
-    iconv_t iconv_fd = encoding ? iconv_open("UTF-8", encoding) : (iconv_t)-1;
+    const uint8_t *bytes = text.data;
+    /* Windows programs save "Unicode" in UTF-16, with or without a byte order mark. A configuration
+     * begins with an ASCII character, which has one zero byte in UTF-16. */
+    uint32_t first = text.len >= 2 ? config_utf16_unit(bytes, true) : 0;
+    bool is_big = first == 0xfeff || (first != 0 && !bytes[0]);
+    bool is_little = first == 0xfffe || (first != 0 && !bytes[1]);
     *own = NULL;
-    if (iconv_fd != (iconv_t)-1) {
-        size_t in_left = text.len, capacity = 2 * text.len + 1, out_left = capacity;
-        char *in = (char *)text.data, *out = *own = mem_alloc(capacity + 1);
-        (void)iconv(iconv_fd, &in, &in_left, &out, &out_left); /* stops where the text is broken */
-        iconv_close(iconv_fd);
-        if (in_left == 0)
-            text = slice_of(*own, capacity - out_left);
+    if (is_big || is_little) {
+        *own = mem_alloc(2 * text.len + 1);
+        size_t len = config_from_utf16(text, is_big, (uint8_t *)*own);
+        if (len > 0)
+            text = slice_of(*own, len);
     }
     if (text.len >= strlen(mark) && memcmp(text.data, mark, strlen(mark)) == 0)
         text = slice_of((const char *)text.data + strlen(mark), text.len - strlen(mark));

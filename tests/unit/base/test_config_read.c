@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "base/config/config.h"
+#include "base/config/config_yaml.h"
 #include "base/error.h"
 #include "base/path.h"
 
@@ -454,6 +455,21 @@ static int parse_utf16(struct config *config, bool big, bool marked)
     }
     reported[0] = '\0';
     return config_parse(config, slice_of(bytes, len), "f.yaml", collect, NULL);
+}
+
+Test(config_read, utf16_beyond_ascii_is_converted_unless_it_is_broken)
+{
+    static const char good[] = "\0a\0\xe9\x20\xac\xd8\x3d\xde\x00";
+    static const char *const broken[] = {"\0a\xd8\x3d\0b", "\0a\xde\x00\xde\x00", "\0a\0b\xd8\x3d"};
+    char *own;
+    config_decode(slice_of(good, sizeof(good) - 1), &own);
+    cr_expect_str_eq(own, "a\u00e9\u20ac\U0001f600");
+    free(own);
+    for (size_t i = 0; i < 3; i++)
+        for (size_t len = 5; len <= 6; len++) {
+            cr_expect_eq(config_decode(slice_of(broken[i], len), &own).data, broken[i]);
+            free(own);
+        }
 }
 
 Test(config_read, utf16_is_read)
