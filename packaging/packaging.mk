@@ -1,7 +1,7 @@
 # packaging.mk - what operators install: `make install`, `make service`, `make deb`, `make tarball`
 # (included by the top Makefile).
 
-.PHONY: install uninstall service deb deps-deb tarball
+.PHONY: install uninstall service deb deps-deb tarball install-tarball
 
 PREFIX   ?= /usr/local
 BASH_COMPLETION := share/bash-completion/completions
@@ -53,6 +53,15 @@ DEB ?= $(BUILD)
 deb: deps-deb
 	$(Q)$(MAKE) --no-print-directory all
 	$(Q)packaging/deb/build.sh $(DEB) $(MAKE)
+
+$(BUILD)/launcher: packaging/launcher.c Makefile
+	$(call say,LD,$@)
+	$(Q)$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) -static-pie -Wl,-z,relro,-z,now -s $(LDFLAGS) -o $@ $<
+install-tarball: install $(BUILD)/launcher
+	install -D -m 0755 $(BUILD)/launcher $(IN)/lib/insi/launcher
+	install -D -m 0644 packaging/insi.logrotate $(IN)/share/insi/insi.logrotate
+	sed 's|@BIN@|$(PREFIX)/bin|' packaging/insi.init >$(IN)/share/insi/insi.init
+	chmod 0755 $(IN)/share/insi/insi.init
 
 ## make tarball       an archive with all libraries, which runs in any folder of any Linux
 ##                    (TARBALL=folder)

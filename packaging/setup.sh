@@ -8,8 +8,11 @@ config=/etc/insi/cluster.yaml
 if ! id insi >/dev/null 2>&1; then
     if [ -e /etc/debian_version ] && command -v adduser >/dev/null; then
         adduser --system --group --quiet --home /var/lib/insi insi
-    else
+    elif command -v useradd >/dev/null; then
         useradd --system --user-group --home-dir /var/lib/insi --shell /sbin/nologin insi
+    else # BusyBox
+        grep -q '^insi:' /etc/group || addgroup -S insi
+        adduser -S -D -H -h /var/lib/insi -s /sbin/nologin -G insi insi
     fi
 fi
 install -d -m 0700 -o insi -g insi /var/lib/insi

@@ -2,8 +2,9 @@
 # Packs what `make install` installs, with all its libraries: tarball.sh FOLDER MAKE
 #
 # A program names its dynamic loader by an absolute path, which a relocatable tree does not have. So
-# the programs move to lib/programs/, and launchers run them with the bundled loader. Linux names a
-# process after the file that it executes, so the loader has a link for each program.
+# the programs move to lib/insi/programs/, and launchers (launcher.c) run them with the bundled
+# loader. Linux names a process after the file that it executes, so the loader has a link for each
+# program. No library is directly in lib/: in /usr/local, it would replace the system's.
 set -eu
 umask 022
 folder=$1 make=$2
@@ -16,29 +17,19 @@ work=$(mktemp -d "$folder/tarball.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 trap 'exit 1' HUP INT TERM
 root=$work/opt/insi
+lib=$root/lib/insi
 
-# A launcher exports nothing, because insic runs the system's programs.
-add_launcher() {
-    name=${1##*/}
-    install -D -s "$1" "$root/lib/programs/$name"
-    ln -sr "$root"/lib/ld*.so.* "$root/lib/$name"
-    cat >"$1" <<END
-#!/bin/sh
-insi_self=\$(PATH=/usr/bin:/bin:\$PATH readlink -f -- "\$0") || exit
-insi_lib=\${insi_self%/${1#"$root"/}}/lib
-exec "\$insi_lib/$name" --inhibit-cache --library-path '\$ORIGIN/..' --argv0 "\$insi_self" \\
-    "\$insi_lib/programs/$name" "\$@"
-END
-}
-
-# Only the unit of systemd and the manual pages name the prefix.
-"$make" --no-print-directory install DESTDIR="$work" PREFIX=/opt/insi >/dev/null
+# Only the services and the manual pages name the prefix.
+"$make" --no-print-directory install-tarball DESTDIR="$work" PREFIX=/opt/insi >/dev/null
 set -- "$root"/bin/* "$root"/libexec/insi/insi-*
 libraries=$(packaging/deps.sh libraries "$@")
-echo "$libraries" | xargs cp --dereference -t "$root/lib"
+echo "$libraries" | xargs cp --dereference -t "$lib"
 for program; do
-    add_launcher "$program"
+    install -D -s "$program" "$lib/programs/${program##*/}"
+    ln -sr "$lib"/ld*.so.* "$lib/${program##*/}"
+    ln -f "$lib/launcher" "$program"
 done
+rm "$lib/launcher"
 
 # The copyright files refer to the common licences, and `sources` has the arguments of `apt source`.
 licences=$root/share/licenses

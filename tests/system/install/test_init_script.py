@@ -97,6 +97,14 @@ def test_the_statuses_say_what_happened(script):
     assert script.call("start") == NOT_CONFIGURED
 
 
+def test_a_pid_that_another_program_has_got_is_left_alone(script):
+    os.makedirs(os.path.dirname(script.pid_file))
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as other:
+        with open(script.pid_file, "w", encoding="ascii") as file:
+            file.write(f"{other.pid}\n")
+        assert (script.call("status"), script.call("stop"), other.poll()) == (1, 0, None)
+
+
 def test_a_node_that_cannot_start_is_reported_at_once(script):
     script.write(NODE="node7")
     assert script.call("start") == 1
