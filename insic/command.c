@@ -106,11 +106,12 @@ const struct insic_command command_table[] = {
      "print keys and values as lines of JSON\n"
      "'insic import' reads them. Without a prefix insic prints all keys.",
      .run = command_export},
-    {"import", "<file>", TOKEN,
+    {"import", "<file> [--if-absent]", TOKEN,
      "set the keys of a file that 'insic export' printed\n"
      "Each line of the file (or of stdin, for '-') is {\"key\":\"a\",\"value\":\"1\"}. The "
      "objects\n"
-     "may also be indented, or in one array.",
+     "may also be indented, or in one array.\n"
+     "--if-absent: keys that exist keep their values.",
      .run = command_import},
     {"cache set", "<key> <value> [ttl] [--evict]", TOKEN,
      "set a cache entry that expires\n" TTL_HELP "\n" EVICT_HELP, .path = "/cache/set",

@@ -2,10 +2,13 @@
  * items of a file, and delete --prefix. insic checks the items, so that a message can name the
  * place. The server checks how many items a batch has. */
 #include <inttypes.h>
+#include <limits.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/error.h"
 #include "base/limits.h"
 #include "insic/command.h"
@@ -14,6 +17,7 @@
 #include "insic/print.h"
 
 #define IMPORT_BATCH_BYTES (256u << 10) /* far below limits.maxBody, unless one item is longer */
+#define IMPORT_PAUSE_MS 200             /* after a refusal that names no time */
 
 /* Reads items into a new array, until it has this many, or more than this many bytes of the file.
  * *is_over: the file has ended. The caller decrefs the array in every case. */
@@ -78,22 +82,115 @@ int command_batchdelete(struct client *client, struct arguments *arguments)
     return 0;
 }
 
-/* *done counts the keys that were set. */
-static int import_run(struct client *client, struct items *items, uint64_t *done)
+struct import {
+    uint64_t set, kept; /* keys */
+};
+
+static int import_batch(struct client *client, json_t *batch, struct import *import)
+{
+    json_t *body = json_pack("{s:O}", "items", batch), *answer = NULL;
+    int error = client_call(client, &(struct call){.path = "/batchset", .body = body}, &answer);
+    if (error == 0)
+        import->set += json_array_size(batch);
+    json_decref(answer);
+    return error;
+}
+
+static json_int_t import_number(const json_t *result, const char *member)
+{
+    return json_integer_value(json_object_get(result, member));
+}
+
+static bool import_may_pass(const json_t *result)
+{
+    return import_number(result, "status") == 429 || import_number(result, "status") == 503;
+}
+
+/* Sends calls of /setnx, and leaves those in the array that were refused. *refused gets the result
+ * of the first one that cannot pass later, or else of the first one, with its "key". */
+static int import_pipeline(struct client *client, json_t *calls, struct import *import,
+                           json_t **refused)
+{
+    json_t *body = json_pack("{s:O}", "do", calls), *answer = NULL;
+    const struct call call = {.path = "/pipeline", .body = body, .is_read = true};
+    int error = client_call(client, &call, &answer);
+    const json_t *results = json_object_get(answer, "results");
+    if (error == 0 && json_array_size(results) != json_array_size(calls))
+        error = client_refuse_answer();
+    for (size_t i = json_array_size(calls); error == 0 && i-- > 0;) {
+        json_t *result = json_array_get(results, i);
+        bool is_set = import_number(result, "status") == 200;
+        bool is_kept = client_refusal_is(json_object_get(result, "body"), "CONFLICT");
+        import->set += is_set;
+        import->kept += is_kept;
+        if (is_set || is_kept) {
+            CHECK(json_array_remove(calls, i) == 0);
+        } else if (!json_is_object(result)) {
+            error = client_refuse_answer();
+        } else if (!*refused || import_may_pass(*refused) || !import_may_pass(result)) {
+            const json_t *item = json_object_get(json_array_get(calls, i), "body");
+            CHECK(json_object_set(result, "key", json_object_get(item, "key")) == 0);
+            json_decref(*refused);
+            *refused = json_incref(result);
+        }
+    }
+    json_decref(answer);
+    return error;
+}
+
+/* Waits until refused calls may be sent again. Otherwise reports the refusal, and returns E_IO. */
+static int import_await_retry(const json_t *refused, uint64_t deadline_ms)
+{
+    json_int_t retry_s = import_number(refused, "retry_after");
+    int pause_ms = retry_s > 0 && retry_s < INT_MAX / 1000 ? (int)retry_s * 1000 : IMPORT_PAUSE_MS;
+    if (import_may_pass(refused) && clock_boot_ms() + (uint64_t)pause_ms < deadline_ms) {
+        (void)poll(NULL, 0, pause_ms);
+        return 0;
+    }
+    const char *key = json_string_value(json_object_get(refused, "key"));
+    const char *why =
+        json_string_value(json_object_get(json_object_get(refused, "body"), "message"));
+    print_progress_end();
+    print_error("Error", "key '%s': %s", key, why ? why : "refused");
+    return E_IO;
+}
+
+/* The server decides for each key whether it exists, so no concurrent write is lost. A transaction
+ * would fail as a whole at the first key that does. --timeout limits the time without progress. */
+static int import_batch_if_absent(struct client *client, json_t *batch, struct import *import)
+{
+    json_t *calls = json_array();
+    uint64_t progress_ms = clock_boot_ms();
+    int error = 0;
+    for (size_t i = 0; i < json_array_size(batch); i++) {
+        json_t *call = json_pack("{s:s, s:O}", "call", "/setnx", "body", json_array_get(batch, i));
+        CHECK(json_array_append_new(calls, call) == 0);
+    }
+    for (size_t left; error == 0 && (left = json_array_size(calls)) > 0;) {
+        json_t *refused = NULL;
+        error = import_pipeline(client, calls, import, &refused);
+        if (json_array_size(calls) < left)
+            progress_ms = clock_boot_ms();
+        if (error == 0 && refused)
+            error = import_await_retry(refused, progress_ms + client->options->timeout_ms);
+        json_decref(refused);
+    }
+    json_decref(calls);
+    return error;
+}
+
+static int import_run(struct client *client, struct items *items, bool if_absent,
+                      struct import *import)
 {
     int error = 0;
     for (bool is_over = false; error == 0 && !is_over;) {
-        json_t *batch, *answer = NULL;
+        json_t *batch;
         error = batch_read(items, LIMIT_BATCH_ITEMS, IMPORT_BATCH_BYTES, &batch, &is_over);
         if (error == 0 && json_array_size(batch) > 0) {
-            json_t *body = json_pack("{s:O}", "items", batch);
-            error = client_call(client, &(struct call){.path = "/batchset", .body = body}, &answer);
+            error = (if_absent ? import_batch_if_absent : import_batch)(client, batch, import);
+            if (error == 0)
+                print_progress(import->set + import->kept);
         }
-        if (answer) {
-            *done += json_array_size(batch);
-            print_progress(*done);
-        }
-        json_decref(answer);
         json_decref(batch);
     }
     return error;
@@ -102,17 +199,20 @@ static int import_run(struct client *client, struct items *items, uint64_t *done
 int command_import(struct client *client, struct arguments *arguments)
 {
     const char *path = arguments->list[0];
+    bool if_absent = arguments_flag(arguments, "--if-absent");
     struct items items;
-    uint64_t done = 0;
+    struct import import = {0};
     int error = items_open(&items, ITEMS_VALUES, path, strcmp(path, "-") == 0 ? "stdin" : path);
     if (error == 0) {
-        error = import_run(client, &items, &done);
+        error = import_run(client, &items, if_absent, &import);
         print_progress_end();
         if (error != 0)
-            print_note("Imported %" PRIu64 " keys before the error.", done);
+            print_note("Imported %" PRIu64 " keys before the error.", import.set);
     }
-    if (error == 0 && !client->options->json)
-        printf("OK (%" PRIu64 " keys imported)\n", done);
+    if (error == 0 && !client->options->json && if_absent)
+        printf("OK (%" PRIu64 " keys imported, %" PRIu64 " kept)\n", import.set, import.kept);
+    else if (error == 0 && !client->options->json)
+        printf("OK (%" PRIu64 " keys imported)\n", import.set);
     items_close(&items);
     return error;
 }

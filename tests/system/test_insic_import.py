@@ -1,10 +1,17 @@
 """insic export and import: keys and values as lines of JSON."""
 
 import json
+import os
+import subprocess
+from pathlib import Path
 
 import pytest
 
 from fake_server import FakeServer, answer, refusal
+from harness import binaries
+from harness.manual import blocks
+from harness.ports import Ports
+from harness.restoring import back_up
 from harness.terminal import on_a_terminal
 from insic_tool import KEY
 
@@ -35,6 +42,86 @@ def test_what_was_exported_can_be_imported(shared, shared_cluster, token, insic)
     assert insic(*server, other, "export", "k249").out == b"".join(
         exported.out.splitlines(keepends=True)[2490:]
     )
+
+
+def test_if_absent_keeps_what_exists(shared, token, insic):
+    server = ["--endpoint", f"http://127.0.0.1:{shared.http_port}", "--key", token]
+    items = [{"key": f"k{number:04}", "value": "old"} for number in range(2500)]
+    items[1] |= {"value": "/w==", "encoding": "base64"}
+    newer = [item | {"value": ""} for item in items[::5]]
+    assert insic(*server, "import", "-", stdin=lines(newer).encode()).status == 0
+    for counts in b"2000 keys imported, 500 kept", b"0 keys imported, 2500 kept":
+        run = insic(*server, "import", "--if-absent", "-", stdin=lines(items).encode())
+        assert (run.status, run.out, run.err) == (0, b"OK (%s)\n" % counts, b"")
+    items[::5] = newer
+    assert [json.loads(line) for line in insic(*server, "export").text.splitlines()] == items
+
+
+def results(*statuses):
+    types = {409: "CONFLICT", 413: "TOO_LARGE", 429: "RATE_LIMITED", 503: "NO_LEADER"}
+    bodies = {status: {"error_type": name, "message": name} for status, name in types.items()}
+    return answer(results=[{"status": each, "body": bodies.get(each, {})} for each in statuses])
+
+
+def import_if_absent(insic, server, *flags):
+    text = lines({"key": key, "value": "1"} for key in "abcd")
+    return insic.at(server, *flags, "import", "--if-absent", "-", stdin=text.encode())
+
+
+def test_if_absent_repeats_only_the_calls_that_may_pass_later(insic):
+    with FakeServer(results(200, 429, 409, 503), results(200, 200)) as server:
+        assert import_if_absent(insic, server).out == b"OK (3 keys imported, 1 kept)\n"
+    assert [call["body"]["key"] for call in server.asked[-1].json["do"]] == ["b", "d"]
+
+
+@pytest.mark.parametrize(
+    "reply, message, count",
+    [
+        (results(429, 200, 413, 429), "key 'c': TOO_LARGE", 1),
+        (results(429, 429, 429, 429), "key 'a': RATE_LIMITED", 0),  # until --timeout
+        (results(200), "Error: ", 0),
+    ],
+)
+def test_if_absent_stops_at_a_refusal(insic, reply, message, count):
+    with FakeServer(reply) as server:
+        run = import_if_absent(insic, server, "--timeout", "2s")
+    assert (run.status, run.out) == (1, b"")
+    assert message in run.error and f"Imported {count} keys before" in run.error
+
+
+def test_a_deleted_prefix_comes_back_as_the_manual_says(make_cluster, insic, request):
+    cluster = make_cluster().start()
+    node, key = cluster.nodes[0], cluster.create_key("shop")
+    url = f"http://127.0.0.1:{node.http_port}"
+
+    def live(*words):
+        run = insic("--endpoint", url, "--key", key, *words)
+        assert run.status == 0, run.error
+        return run.text
+
+    for name in "cart:1", "cart:2", "other":
+        live("set", name, "old")
+    backup = Path(cluster.scratch.file("backup"))  # in a folder whose path suits a socket
+    backup.write_bytes(back_up(node))
+    live("delete", "--prefix", "cart:")
+    live("delete", "other")
+    live("set", "cart:2", "new")
+
+    (block,) = blocks("Get deleted keys back", "operations/backup.md")
+    script = "\n".join(block)
+    ports = Ports()
+    request.addfinalizer(ports.release)
+    for port in ":12222", ":18443":
+        script = script.replace(port, f":{ports.take()}")
+    path = f"{binaries.BUILD}:{os.environ['PATH']}"
+    subprocess.run(
+        ["bash", "-ec", f"trap 'kill $(jobs -p) 2>/dev/null || :; wait' EXIT\n{script}"],
+        env={"PATH": path, "BACKUP": backup, "URL": url, "KEY": key},
+        cwd=backup.parent,
+        check=True,
+        timeout=90,
+    )
+    assert live("iterate", "prefix", "", "--values") == "cart:1\told\ncart:2\tnew\n"
 
 
 def test_batches_are_bounded_by_count_and_size(insic):

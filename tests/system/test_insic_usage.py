@@ -220,7 +220,7 @@ COMMANDS = {
     "batchset": "batchset <file.json>",
     "batchdelete": "batchdelete <file.json>",
     "export": "export [prefix]",
-    "import": "import <file>",
+    "import": "import <file> [--if-absent]",
     "cache set": "cache set <key> <value> [ttl] [--evict]",
     "cache get": "cache get <key> [--wait 5s] [--raw]",
     "cache setnx": "cache setnx <key> <value> [ttl] [--evict]",
