@@ -135,7 +135,7 @@ SYS_GATEWAY := $(or $(LIB_H2O),$(call libs,libh2o-evloop)) $(call libs,libnghttp
 .DEFAULT_GOAL := all
 # The other targets. The Containerfile builds the programs without these files.
 PARTS := packaging/packaging.mk packaging/containers.mk tests/tests.mk clients/clients.mk \
-	tests/compatibility/compatibility.mk
+	tests/compatibility/compatibility.mk packaging/site/site.mk
 
 .PHONY: all help deps deps-build deps-more deps-check deps-fuzz deps-bench run clean FORCE
 .DELETE_ON_ERROR:
@@ -270,7 +270,7 @@ endif
 
 -include $(PARTS)
 # These folders hold other trees. The rules of an earlier release would make our objects look stale.
-OTHER_TREES := $(foreach folder,image releases clients arm64,-path $(BUILD)/$(folder) -prune -o)
+OTHER_TREES := $(foreach folder,image releases clients arm64 site-tools,-path $(BUILD)/$(folder) -prune -o)
 -include $(shell find $(BUILD) $(OTHER_TREES) -name '*.d' -type f -print 2>/dev/null)
 
 # ---- run, clean -------------------------------------------------------------------------------

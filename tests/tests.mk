@@ -52,7 +52,7 @@ test-long: deps-more
 	$(call suites,system-long nemesis 'test-upgrade MINUTES=5' system-san 'sim SEEDS=100000' \
 	    'fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=2' link-kills soak-files soak-programs \
 	    test-debian13 conformance 'test-openapi SEED=$(SEED)' test-newest-node test-generated \
-	    test-arm64 test-celery-long test-js-long test-apps test-containers lint)
+	    test-arm64 test-celery-long test-js-long test-apps test-containers test-site lint)
 
 # ---- programs that tests start -----------------------------------------------------------------
 # Beside insid's twin in build/tests, worker programs that behave as they are told.

@@ -1,0 +1,125 @@
+"""Hooks of MkDocs that make a site of docs/ as it is.
+
+The navigation follows the tables of docs/README.md. Files outside docs/ that a page links to become
+pages below repository/, and the generated references are below api/.
+"""
+
+import json
+import os
+import re
+from pathlib import Path
+
+import griffe
+import http_pages
+from mkdocs.config.defaults import MkDocsConfig
+from mkdocs.structure.files import File, Files
+
+ROOT = Path(__file__).resolve().parents[2]
+SOURCES = (".md", ".py", ".js", ".ts", ".go")  # what the page of a folder lists
+FENCE = r"^ *```.*?^ *```"
+LINK = r"(?<=\]\()(?![a-z]+:)([^)\s#]+)"  # the path of a relative link
+
+
+def address(path: Path, docs: Path) -> str:
+    """The name of a file or folder of the repository in the site."""
+    if path.is_relative_to(docs):
+        return str(path.relative_to(docs))
+    return f"repository/{path.relative_to(ROOT)}".removesuffix(".md") + ".md"
+
+
+def as_markdown(path: Path) -> str:
+    if path.suffix == ".md":
+        return path.read_text()
+    title = f"# {path.relative_to(ROOT)}\n\n"
+    if path.is_dir():
+        files = (file for file in path.rglob("*") if file.suffix in SOURCES)
+        names = sorted(file.relative_to(path) for file in files if "node_modules" not in file.parts)
+        return title + "".join(f"- [{name}]({path.name}/{name})\n" for name in names)
+    return f"{title}```{path.suffix[1:]}\n{path.read_text()}```\n"
+
+
+def indent_lists(text: str) -> str:
+    """Python-Markdown needs four spaces in a list item, and an empty line after a long item."""
+
+    def indent(item: re.Match[str]) -> str:
+        if not item[1]:
+            return item[0]
+        body = re.sub(rf"\n {{{len(item[1])}}}", "\n    ", item[0])
+        return body + "\n" if "\n\n" in body else body
+
+    return re.sub(
+        rf"{FENCE}|^(- |\d+\. )[^\n]*(?:\n+  [^\n]*)*", indent, text, flags=re.MULTILINE | re.DOTALL
+    )
+
+
+def linked_pages(docs: Path) -> dict[str, str]:
+    """The text of each page of docs/ and of all that these link to, by address."""
+    pages: dict[str, str] = {}
+    pending = list(docs.rglob("*.md"))
+
+    def relink(link: re.Match[str]) -> str:
+        target = (path.parent / (link[1] or "")).resolve()
+        if not link[1] or not target.exists():
+            return link[0]  # code, or a broken link, which MkDocs reports
+        if not target.is_relative_to(docs):
+            pending.append(target)
+        return os.path.relpath(address(target, docs), os.path.dirname(name) or ".")
+
+    while pending:
+        path = pending.pop()
+        if (name := address(path, docs)) not in pages:
+            text = re.sub(
+                f"{FENCE}|{LINK}", relink, as_markdown(path), flags=re.MULTILINE | re.DOTALL
+            )
+            pages[name] = indent_lists(text)
+    return pages
+
+
+def python_page() -> str:
+    """Classes for threads get their methods at run time, so those of insi.aio stand for both."""
+    package = griffe.load("insi", search_paths=[ROOT / "clients/python/src"])
+    shared = set(package["aio"].exports) - {"connect"}
+    names = [f"aio.{name}" for name in package["aio"].exports]
+    names += sorted(set(package.exports) - shared - {"aio", "connect"})
+    options = "    options: {show_root_heading: true}\n\n"
+    return (
+        "# Python API\n\nEach class of `insi.aio` has a namesake in `insi`, with the same methods "
+        "but without `await`. Begin with the [manual](../repository/clients/python/README.md).\n\n"
+    ) + "".join(f"::: insi.{name}\n{options}" for name in ["connect", *names])
+
+
+def navigation(docs: Path) -> list[object]:
+    sections: list[object] = [{"Contents": "README.md"}]
+    for section in (docs / "README.md").read_text().split("\n## ")[1:]:
+        links = re.findall(LINK, "".join(re.findall(r"^\|[^|]*", section, re.MULTILINE)))
+        pages = [address((docs / link).resolve(), docs) for link in links]
+        sections.append({section.splitlines()[0]: pages})
+    return sections
+
+
+def on_files(files: Files, config: MkDocsConfig) -> Files:
+    docs = Path(config.docs_dir).resolve()
+    calls = http_pages.pages(json.loads(Path(os.environ["SITE_OPENAPI"]).read_text()))
+    pages = linked_pages(docs) | {"api/python.md": python_page()}
+    pages |= {f"api/http/{name}": text for name, text in calls.items()}
+    typescript = Path(os.environ["SITE_TYPESCRIPT"])
+    for path in typescript.rglob("*.md"):
+        pages[f"api/typescript/{path.relative_to(typescript)}"] = path.read_text()
+    for name, text in pages.items():
+        if original := files.get_file_from_path(name):
+            files.remove(original)
+        files.append(File.generated(config, name, content=text))
+
+    libraries = [
+        {"Python": "repository/clients/python/README.md"},
+        {"Python API": "api/python.md"},
+        {"TypeScript": "repository/clients/js/README.md"},
+        {"TypeScript API": "api/typescript/README.md"},
+        {"Go": "repository/clients/go/README.md"},
+    ]
+    config.nav = [
+        *navigation(docs),
+        {"HTTP API": [f"api/http/{name}" for name in calls]},
+        {"Libraries": libraries},
+    ]
+    return files
