@@ -309,8 +309,9 @@ FAULT_PROGRAMS := programs-clients $(addprefix adapters-,$(filter python js,$(CH
 
 ## make test-faults   all kinds of programs at once, against each fault of a node (DRIVERS=,
 ##                    PYTEST_ARGS='-k leader-frozen')
+# One fault at a time: its programs need more than a processor.
 test-faults: all $(FAULT_PROGRAMS)
-	$(Q)$(CHOSEN_PROGRAMS) $(SUITE) pytest $@ $(call PARALLEL,2) tests/clients/faults $(PYTEST_ARGS)
+	$(Q)$(CHOSEN_PROGRAMS) $(SUITE) pytest $@ tests/clients/faults $(PYTEST_ARGS)
 
 # ---- measuring --------------------------------------------------------------------------------
 .PHONY: bench-clients bench-peers bench-rivals bench-zones

@@ -35,11 +35,13 @@ class Site(Proxy):
             self.loop.call_soon_threadsafe(cluster.network.hub.adopt_thread)
 
     def hide_leader(self, request, answer):
-        """Each node claims to lead, so that callers stay where they are."""
+        """Callers come to the first node, also after a hiccup. In the fault, each node claims to
+        lead, so that they stay where they are."""
         if request.call != "/ping" or answer.status != 200:
             return answer
         body = json.loads(answer.body)
-        return with_json(answer, body | {"leader": body["node"]})
+        leader = body["node"] if self.is_faulty else self.cluster.nodes[FIRST].id
+        return with_json(answer, body | {"leader": leader})
 
     def choose_action(self, request):
         action = self.actions.get(request.node, relay)
