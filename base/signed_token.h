@@ -1,6 +1,6 @@
 /* signed_token.h - short-lived tokens, which stand for an API key with fewer rights
- * (docs/reference/http.md, "Tokens"). Nothing is stored: a token carries its claims, and proves them
- * with an HMAC. This module never logs.
+ * (docs/reference/http.md, "Tokens"). Nothing is stored: a token carries its claims, and proves
+ * them with an HMAC. This module never logs.
  *
  *   token   "insi_t1." base64url(claims) "." base64url(HMAC-SHA256 of all that precedes the ".")
  *   claims  id(12) deadline_ms(8) rights(1) prefix NUL topics

@@ -12,8 +12,8 @@
  *
  * Subscribers. A subscriber has one subscription. The gateway chooses its number, which is never 0
  * and never used twice on one link. SUBSCRIBE names a scope, and in `topic` a list of patterns
- * (base/topics.h), which may overlap. The subscriber gets all events that match any of them and come
- * after its beginning, each once and in index order:
+ * (base/topics.h), which may overlap. The subscriber gets all events that match any of them and
+ * come after its beginning, each once and in index order:
  *   - with from_now, everything after what the worker has applied by then; `after` does not count.
  *     An event that anybody publishes after SUBSCRIBED has arrived is certain to come, because it
  *     gets a higher index;

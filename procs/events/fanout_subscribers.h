@@ -62,7 +62,8 @@ void fanout_subscriber_queue_take(struct fanout_subscriber_queue *queue,
 /* ---- the table of a gateway ---- */
 
 struct fanout_subscriber *fanout_subscribers_find(const struct table *all, uint64_t number);
-/* Adds a subscriber, zeroed except for its number, which must not be in use. It has space for this many patterns. */
+/* Adds a subscriber, zeroed except for its number, which must not be in use. It has space for this
+ * many patterns. */
 struct fanout_subscriber *fanout_subscribers_add(struct table *all, uint64_t number,
                                                  unsigned patterns);
 void fanout_subscribers_remove(struct table *all,

@@ -1,5 +1,6 @@
 /* rejoin.c - a node with a damaged or unreadable log follows the product's rejoin_policy.h. It must
- * keep a log that it can read again, and give one up only when a majority has stored its removal. */
+ * keep a log that it can read again, and give one up only when a majority has stored its
+ * removal. */
 #include "tests/sim/sim.h"
 
 static void sim_rejoin_later(struct sim_world *world, const struct sim_node *node)

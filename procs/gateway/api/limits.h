@@ -26,8 +26,9 @@ void limits_answer(struct request *request, struct limits_account *account);
 bool go_limits_take(struct request *request, const struct json_value *body,
                     uint8_t wanted[COMMAND_LIMITS_BYTES]);
 
-/* Takes the field "limits" of a new scope, which may be NULL, and completes it from limits.newScope.
- * *out is in the request's memory, or NULL if the scope gets no limit. False after a refusal. */
+/* Takes the field "limits" of a new scope, which may be NULL, and completes it from
+ * limits.newScope. *out is in the request's memory, or NULL if the scope gets no limit. False after
+ * a refusal. */
 bool limits_take_new(struct request *request, const struct json_value *limits, uint8_t **out);
 
 /* Proposes the limits, and answers. wanted must stay as long as the request. create: NULL, or the

@@ -1,8 +1,8 @@
 /* metrics_text.h - writes Prometheus' text format, version 0.0.4.
  *
  * A family is a metric with all its lines. Names lack their "insi_". labels: "" or
- * `worker="storage"`, without the braces. The answer's buffer is large enough for all metrics, so no
- * function returns an error.
+ * `worker="storage"`, without the braces. The answer's buffer is large enough for all metrics, so
+ * no function returns an error.
  */
 #ifndef INSI_GATEWAY_API_METRICS_TEXT_H
 #define INSI_GATEWAY_API_METRICS_TEXT_H

@@ -42,7 +42,8 @@ struct apikeys_check {    /* progress of rechecking a set of API keys; zeroed be
 };
 
 /* Marks the API keys of the set that were deleted or revoked, or have expired, for one step. Costs
- * nothing while storage applies nothing, and no token is due. Returns true if there are more to check. */
+ * nothing while storage applies nothing, and no token is due. Returns true if there are more to
+ * check. */
 bool apikeys_check(const struct request_shared *shared, struct apikeys_check *check,
                    struct apikey_refs *keys);
 

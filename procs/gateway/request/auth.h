@@ -61,8 +61,8 @@ bool auth_is_root(const struct auth *auth, const uint8_t hash[SHA256_BYTES]);
 void auth_root(const struct auth *auth, struct identity *out);
 
 /* claims: all zero unless the token is short-lived; `out` borrows their topics.
- * E_NOT_FOUND: the map has no such key in this transaction, or key or token has expired. E_BUSY: one
- * of them expires, and this node does not know cluster time yet (I8). E_IO, E_CORRUPT. */
+ * E_NOT_FOUND: the map has no such key in this transaction, or key or token has expired. E_BUSY:
+ * one of them expires, and this node does not know cluster time yet (I8). E_IO, E_CORRUPT. */
 int auth_find_apikey(const struct board *board, struct map *map, MDB_txn *txn,
                      const uint8_t hash[SHA256_BYTES], const struct signed_token *claims,
                      struct identity *out);

@@ -198,7 +198,8 @@ static void rejoin_begin(struct rejoin *rejoin, struct board *board)
     process_ready(rejoin->process);
 }
 
-/* A restart continues under the new identity. It names the cluster, so the node never founds one. */
+/* A restart continues under the new identity. It names the cluster, so the node never founds
+ * one. */
 static void rejoin_rename(struct rejoin *rejoin)
 {
     rejoin->identity.raft_id = join_loop_random_id();

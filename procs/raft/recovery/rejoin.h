@@ -20,7 +20,8 @@ _Noreturn void rejoin_record(struct process *process, const char *mark, const ch
 void rejoin_if_recorded(struct process *process, struct board *board);
 
 /* wal_open has failed with this error. Returns only if that is no damage. Otherwise the process
- * ends when the files are set aside or can be read again, or stops the node if the operator has to decide. */
+ * ends when the files are set aside or can be read again, or stops the node if the operator has to
+ * decide. */
 void rejoin_if_damaged(struct process *process, struct board *board, int error);
 
 #endif
