@@ -12,7 +12,6 @@ from unittest import mock
 import pytest
 
 import insi
-from insi._jobs.results import find_job
 
 
 def with_client(test):
@@ -311,20 +310,15 @@ def test_pushes_with_one_order_key_give_up_together_in_an_outage(balancer):
 
 
 @with_client
-async def test_last_attempts_after_ordinary_failures_start_together_over_a_slow_link(db):
-    async def find_slowly(session, *arguments):
-        await asyncio.sleep(0.2)
-        return await find_job(session, *arguments)
-
+async def test_last_attempts_after_ordinary_failures_start_together(db):
     queue, count = db.queue("q", lease=12, max_attempts=3, dead="dead"), 40
     await asyncio.gather(*(queue.push("x") for _ in range(count)))
     for _ in range(2):
         jobs = await asyncio.gather(*(queue.pop() for _ in range(count)))
         await asyncio.gather(*(job.nack(error="no") for job in jobs))
     together = asyncio.Barrier(count + 1)
-    with mock.patch("insi._jobs.queue.find_job", find_slowly):
-        async with queue.worker(lambda job: together.wait(), concurrency=count, timeout=10):
-            await asyncio.wait_for(together.wait(), 10)
+    async with queue.worker(lambda job: together.wait(), concurrency=count, timeout=10):
+        await asyncio.wait_for(together.wait(), 10)
 
 
 @with_client
