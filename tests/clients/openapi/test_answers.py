@@ -217,14 +217,15 @@ def test_answers_to_joins_of_a_member(described, root):
     assert described.send(get, root.token).status_code == 200
 
 
-def test_the_examples_are_valid_requests(described, root):
+def test_the_examples_are_valid_requests(described, root, token):
     for (method, path), operation in described.operations.items():
         media = operation.get("requestBody", {}).get("content", {}).get("application/json", {})
         if "example" in media:
             case = described.case(method, path, body=copy.deepcopy(media["example"]))
             shorten_wait(case)
             case.headers["Prefer"] = "handling=strict"
-            assert described.send(case, root.token).status_code in (200, 409), path
+            caller = token if path == "/token" else root.token  # only an API key signs
+            assert described.send(case, caller).status_code in (200, 409), path
 
 
 def defaults_of(schema):
