@@ -127,6 +127,20 @@ def test_a_grant_without_a_wait_stays_for_a_retry(site, version):
     assert site.fences() == [retry.json["fence"]]
 
 
+@pytest.mark.parametrize("is_held", [False, True])
+def test_a_grant_after_an_unknown_outcome_is_released(make_cluster, is_held):
+    with contextlib.ExitStack() as cleanup:
+        site = Site(make_cluster(limits={"requestTimeout": "3s"}).start(), cleanup)
+        fence = expect(site.api.acquire("l", wait=1, ttl=3600), 200).json["fence"]
+        if not is_held:
+            expect(site.api.release("l", fence), 200)
+        with site.stopped("raft"):
+            expect(site.api.post("/lock/acquire", BODY, key="once"), 503, "OUTCOME_UNKNOWN")
+        if is_held:
+            expect(site.api.release("l", fence), 200)
+        assert [expect(site.api.acquire("l", wait=10), 200).json["fence"]] == site.fences()
+
+
 def test_an_abandoned_copy_does_not_take_the_place_of_the_one_that_waits(site):
     fence = expect(site.api.acquire("l", ttl=3600), 200).json["fence"]
     waiter, late = site.send(site.client()), site.client()

@@ -37,6 +37,7 @@ struct waiter {
     bool is_over;                   /* its wait has ended or has to end */
     bool is_moving;                 /* it is cancelled or carried, but continues */
     bool owes_cancel;               /* its cancel was refused, and has to be repeated */
+    bool is_lingering;              /* a broken session does not end it before its cancel */
     bool gives_back;
     struct command command; /* its key is the one below */
     uint8_t key[LIMIT_KEY_BYTES];
@@ -333,11 +334,15 @@ static void waiter_finish(struct waiter *waiter, const struct inflight_outcome *
 }
 
 static void waiter_on_outcome(void *arg, const struct inflight_outcome *outcome);
+static bool waiter_on_overdue(void *arg);
 
 static int waiter_propose(struct waiter *waiter, uint64_t wait_ms)
 {
-    const struct inflight_write write = {
-        .origin = waiter->origin, .may_wait = true, .done = waiter_on_outcome, .arg = waiter};
+    const struct inflight_write write = {.origin = waiter->origin,
+                                         .may_wait = true,
+                                         .done = waiter_on_outcome,
+                                         .overdue = waiter_on_overdue,
+                                         .arg = waiter};
     struct session *session = blocking_choose_session(waiter->blocking);
     if (session == NULL)
         return E_BUSY;
@@ -391,6 +396,7 @@ static void waiter_on_cancelled(void *arg, const struct inflight_outcome *outcom
         inflight_await_final(waiter->session->inflight, waiter->ticket,
                              blocking_now(blocking) + blocking->timeout_ms * NS_PER_MS);
     } else {
+        waiter->is_lingering = false;
         session_break(waiter->session);
     }
 }
@@ -463,9 +469,36 @@ static void waiter_free_floor(struct waiter *waiter)
 static void waiter_end(struct waiter *waiter)
 {
     bool needs_cancel = (waiter->state == WAITER_PROPOSED || waiter->state == WAITER_WAITING) &&
-                        !waiter->session->is_broken;
+                        (!waiter->session->is_broken || waiter->is_lingering);
     waiter->is_over = true;
     waiter->owes_cancel = needs_cancel && !waiter_propose_cancel(waiter);
+}
+
+/* Answers with E_OUTCOME_UNKNOWN, but still cancels the waiter, or gives its lock back. False: it
+ * is not of that kind. An item needs no such care, because its lease is short. */
+static bool waiter_linger(struct waiter *waiter)
+{
+    inflight_done_fn *done = waiter->done;
+    if (waiter->command.operation != COMMAND_LOCK_ACQUIRE_IDEMPOTENT || !waiter->gives_back)
+        return false;
+    waiter->done = NULL;
+    waiter->is_lingering = true;
+    wait_end(&waiter->wait);
+    waiter_end(waiter);
+    if (done != NULL)
+        done(waiter->arg, &(struct inflight_outcome){.error = E_OUTCOME_UNKNOWN});
+    return true;
+}
+
+static bool waiter_on_overdue(void *arg)
+{
+    struct waiter *waiter = arg;
+    const struct blocking *blocking = waiter->blocking;
+    if (waiter->state != WAITER_PROPOSED || !waiter_linger(waiter))
+        return false;
+    inflight_await_final(waiter->session->inflight, waiter->ticket,
+                         blocking_now(blocking) + blocking->timeout_ms * NS_PER_MS);
+    return true;
 }
 
 static void waiter_on_waiting(struct waiter *waiter)
@@ -476,12 +509,14 @@ static void waiter_on_waiting(struct waiter *waiter)
     waiter_set_state(waiter, WAITER_WAITING);
     if (session->waiting_count == 1)
         timer_set_in(&session->renewal_timer, BLOCKING_RENEW_MS);
-    if (session->is_broken)
-        session_review_in(session, 0);
-    else if (waiter->is_over)
+    if (session->is_broken) {
+        if (!waiter_linger(waiter))
+            session_review_in(session, 0);
+    } else if (waiter->is_over) {
         waiter_end(waiter);
-    else
+    } else {
         waiter_free_floor(waiter);
+    }
 }
 
 static void waiter_on_outcome(void *arg, const struct inflight_outcome *outcome)
@@ -506,7 +541,7 @@ static void session_on_review_timer(void *arg)
     for (struct waiter *waiter = TAILQ_FIRST(&session->waiters), *next; waiter != NULL;
          waiter = next) {
         next = TAILQ_NEXT(waiter, in_session);
-        if (session->is_broken && waiter->state != WAITER_PROPOSED)
+        if (session->is_broken && waiter->state != WAITER_PROPOSED && !waiter->is_lingering)
             waiter_finish(waiter, &(struct inflight_outcome){.error = E_OUTCOME_UNKNOWN});
         else if (waiter->owes_cancel)
             waiter_end(waiter);

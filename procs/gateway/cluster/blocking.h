@@ -36,6 +36,9 @@
  *   session was forgotten, the outcome of its waiters is unknown. They end with E_OUTCOME_UNKNOWN.
  *   The gateway never renews that session again, so the worker ends whatever is left of them.
  *
+ *   Lingering. A node that has paused may apply a keyed acquisition after its client got
+ *   E_OUTCOME_UNKNOWN. So it counts as one whose client has left, for one more request timeout.
+ *
  * Limits: BLOCKING_MAX waiters at a time, which scopes share (base/share.h), and BLOCKING_SESSIONS
  * sessions that are not used up; above that E_BUSY. So the worker keeps for a gateway at most
  * BLOCKING_SESSIONS times BLOCKING_HEAVY_BYTES, and the items of the waiters that are in flight.

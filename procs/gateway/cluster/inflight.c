@@ -35,6 +35,7 @@ struct slot {
     size_t len;
     uint64_t sent_ns;       /* when it was last sent; for a waiter: last recalled */
     inflight_done_fn *done; /* NULL: the client has left */
+    bool (*overdue)(void *arg);
     void *arg;
     uint64_t index;
     struct inflight_outcome *parts; /* copies of the results of several workers; NULL: none */
@@ -43,7 +44,7 @@ struct slot {
     uint16_t origin;
     uint8_t waiting; /* workers whose result is missing */
     uint8_t workers; /* all workers that it concerns */
-    bool is_parked, is_lost, is_recalled;
+    bool is_parked, is_lost, is_recalled, is_overdue;
     bool gives_back, may_wait;
     bool is_waiter; /* it was applied, and waits for its deferred result */
     int error;      /* from the first worker that reported one */
@@ -211,7 +212,10 @@ static int slot_deadline_error(const struct slot *slot)
 static void slot_expire(void *arg)
 {
     struct slot *slot = arg;
-    slot_finish(slot->inflight, slot, slot_deadline_error(slot), slice_of(NULL, 0));
+    const bool may_linger = slot->overdue != NULL && !slot->is_overdue && !slot_is_clean(slot);
+    slot->is_overdue = true;
+    if (!may_linger || !slot->overdue(slot->arg))
+        slot_finish(slot->inflight, slot, slot_deadline_error(slot), slice_of(NULL, 0));
 }
 
 static void slot_cancel(void *arg)
@@ -226,7 +230,7 @@ static const struct wait_kind slot_wait_kind = {.cancel = slot_cancel, .expire =
 
 static bool inflight_may_send(const struct inflight *inflight, const struct slot *slot)
 {
-    if (!inflight->leader_is_known || inflight->is_expired)
+    if (!inflight->leader_is_known || inflight->is_expired || slot->is_overdue)
         return false;
     if (slot->refusal != 0 && slot_is_clean(slot) &&
         slot->wait.deadline.due_ns < inflight_now(inflight) + INFLIGHT_LAST_MS * NS_PER_MS)
@@ -523,6 +527,7 @@ static int inflight_take(struct inflight *inflight, const struct inflight_write 
     struct entry entry = {.session = inflight->session, .part_count = write->part_count};
     struct slot fresh = {.inflight = inflight,
                          .done = write->done,
+                         .overdue = write->overdue,
                          .arg = write->arg,
                          .origin = inflight_origin(write->origin),
                          .level = write->level,

@@ -118,6 +118,10 @@ struct inflight_write {
     bool may_wait;   /* E_WAITING is not final, and removes the deadline */
     bool gives_back; /* its one command takes an item or a lock, which must not stay unclaimed */
     inflight_done_fn *done;
+    /* May be NULL. Called with arg, at most once, before the deadline would end the proposal with
+     * E_OUTCOME_UNKNOWN. True: it has set a new deadline (inflight_await_final). The proposal
+     * is not sent again. */
+    bool (*overdue)(void *arg);
     void *arg;
 };
 
@@ -142,8 +146,8 @@ void inflight_follow(struct inflight *inflight, uint64_t ticket, inflight_done_f
 /* Ends a proposal without calling done, because its owner knows the outcome. */
 void inflight_drop(struct inflight *inflight, uint64_t ticket);
 
-/* For a waiter whose deferred result exists by now: asks the worker for it, and gives the
- * proposal a deadline again. */
+/* For a proposal that is overdue, or a waiter whose deferred result exists by now: asks the worker
+ * for the result, and gives the proposal a deadline again. */
 void inflight_await_final(struct inflight *inflight, uint64_t ticket, uint64_t deadline_ns);
 
 /* The number of sequences from the oldest open proposal on. */

@@ -130,10 +130,16 @@ unsigned count_of(enum command_operation operation)
 
 int begin_from(struct client *client, uint64_t wait_ms, uint64_t origin)
 {
-    const struct command command = {.operation = COMMAND_QUEUE_POP,
-                                    .scope = rig.scope,
-                                    .key = slice_text("jobs"),
-                                    .wait_ms = wait_ms};
+    static const uint8_t hash[IDEMPOTENCY_HASH_BYTES];
+    struct command command = {.operation = COMMAND_QUEUE_POP,
+                              .scope = rig.scope,
+                              .key = slice_text("jobs"),
+                              .wait_ms = wait_ms};
+    if (rig.acquires) {
+        command.operation = COMMAND_LOCK_ACQUIRE_IDEMPOTENT;
+        command.ttl_ms = command.count = 1;
+        command.idempotency_hash = slice_of(hash, sizeof(hash));
+    }
     const struct blocking_params params = {.command = &command,
                                            .timeout_ms = TIMEOUT_MS,
                                            .origin = origin,

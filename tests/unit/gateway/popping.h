@@ -32,6 +32,7 @@ struct popping {
     uint64_t index;
     uint32_t level;
     struct scope scope; /* of the next pops */
+    bool acquires;      /* they are keyed acquisitions instead */
     unsigned served;    /* entries of `sent` that were checked for openings */
 };
 

@@ -259,6 +259,56 @@ Test(blocking, without_a_leader_for_too_long_nobody_knows_what_becomes_of_it)
     cr_assert_eq(sessions[0], rig.sessions[1]);
 }
 
+static struct sent begin_overdue_acquisition(struct client *client)
+{
+    rig.acquires = true;
+    cr_assert_eq(begin(client, 60000), 0);
+    pass_ms(TIMEOUT_MS);
+    expect(client, E_OUTCOME_UNKNOWN);
+    return *find_last(COMMAND_LOCK_ACQUIRE_IDEMPOTENT);
+}
+
+Test(blocking, an_overdue_acquisition_is_not_repeated_and_its_grant_is_unclaimed)
+{
+    struct client client;
+    const struct sent sent = begin_overdue_acquisition(&client);
+    blocking_on_leader(rig.blocking, true);
+    cr_assert_eq(count_of(COMMAND_LOCK_ACQUIRE_IDEMPOTENT), 1);
+    result(&sent, 0, "");
+    cr_assert(rig.unclaimed == 1 && blocking_count(rig.blocking) == 0);
+    expect(&client, E_OUTCOME_UNKNOWN);
+}
+
+Test(blocking, an_overdue_acquisition_lingers_for_one_timeout)
+{
+    struct client client;
+    const struct sent sent = begin_overdue_acquisition(&client);
+    result(&sent, E_WAITING, "");
+    pass_ms(TIMEOUT_MS - 1);
+    cr_assert_eq(blocking_count(rig.blocking), 1);
+    pass_ms(1);
+    pass_ms(0);
+    cr_assert_eq(blocking_count(rig.blocking), 0);
+    expect(&client, E_OUTCOME_UNKNOWN);
+}
+
+Test(blocking, an_acquisition_that_begins_to_wait_in_a_broken_session_is_cancelled)
+{
+    struct client other, client;
+    begin_waiting(&other, 60000);
+    pass_ms(BLOCKING_RENEW_MS);
+    rig.acquires = true;
+    cr_assert_eq(begin(&client, 60000), 0);
+    const struct sent sent = *find_last(COMMAND_LOCK_ACQUIRE_IDEMPOTENT);
+    result(find_last(COMMAND_QUEUE_WAIT_RENEW), E_OUTCOME_UNKNOWN, "");
+    result(&sent, E_WAITING, "");
+    pass_ms(0);
+    expect(&client, E_OUTCOME_UNKNOWN);
+    cr_assert_eq(find_last(COMMAND_QUEUE_POP_CANCEL)->cancelled, sent.sequence);
+    result(&sent, 0, "");
+    cr_assert_eq(rig.unclaimed, 1);
+}
+
 Test(blocking, one_that_was_never_proposed_is_surely_not_done)
 {
     struct client client;
