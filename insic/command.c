@@ -223,8 +223,8 @@ const struct insic_command command_table[] = {
      "--order-by-topic: its topic is the order key of such a job, until "
      "--no-order-by-topic.\n" FOLLOW_UP_HELP,
      .run = command_queue_new,
-     .more_flags = "[--max-length N] [--expire-after D] [--topic T]... [--no-topics] "
-                   "[--order-by-topic] [--no-order-by-topic] [--follow-up]"},
+     .more_flags = "[--max-length N] [--expire-after D] [--topic T]... [--no-topics]\n"
+                   "      [--order-by-topic] [--no-order-by-topic] [--follow-up]"},
     {"queue push", "<key> <value> [--delay 10m] [--priority 5] [--unique NAME] [--print-job]",
      TOKEN,
      "add an item to the end of a queue\n--delay: nobody gets it before this time has passed.\n"
@@ -380,7 +380,7 @@ const struct insic_command command_table[] = {
      "With the root token, [scope] names another one, by its id or that of one of its keys.",
      .run = command_limits},
     {"token", "<lifetime> [--rights read] [--prefix a/] [--topic T]...", TOKEN,
-     "print a short-lived token that is narrower than your API key\n"
+     "print a short-lived token, narrower than your API key\n"
      "<lifetime> is a duration from 1s to 24h. --rights and --prefix are as for 'api add'.\n"
      "--topic: the token can only subscribe, and only to these topics or prefixes with '*'.",
      .run = command_token},
