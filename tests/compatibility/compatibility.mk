@@ -24,6 +24,7 @@ $(COMPARERS)/installed: tests/compatibility/compatibility.mk | $(GO_ROOT)/bin/go
 
 interfaces: SUITE_PYTHON := $(COMPARERS)/bin/python
 interfaces: $(BUILD)/openapi/convert $(COMPARERS)/installed $(JS_DEPS) $(RELEASED)/Makefile
+	$(Q)ln -sfn $(CURDIR)/clients/js/node_modules $(RELEASED)/clients/js/node_modules
 	$(Q)$(GO_ENV) INSI_TEST_RELEASED=$(RELEASED) $(SUITE) pytest $@ $(call PARALLEL,2) \
 	    tests/compatibility $(PYTEST_ARGS)
 

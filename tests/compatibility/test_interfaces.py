@@ -139,7 +139,7 @@ PLANTED = [
 @pytest.mark.parametrize(("compare", "files", "before", "after"), PLANTED)
 def test_a_planted_break_is_named(tmp_path, compare, files, before, after):
     folder = Path(*Path(files).parts[:2])
-    shutil.copytree(RELEASED / folder, tmp_path / folder)
+    shutil.copytree(RELEASED / folder, tmp_path / folder, symlinks=True)
     for file in tmp_path.glob(files):
         file.write_text(file.read_text().replace(before, after))
     assert before.strip("?:]") in "\n".join(compare(RELEASED, tmp_path))
