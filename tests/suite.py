@@ -4,14 +4,15 @@
     suite.py FOLDER criterion NAME PROGRAM [ARGUMENT...]
     suite.py FOLDER pytest NAME [ARGUMENT...]
     suite.py FOLDER command NAME PROGRAM [ARGUMENT...]    counts as one test
-    suite.py FOLDER total                                 names all failures, and adds up
+    suite.py FOLDER total                                 names failures and repeats, adds up
 
 FOLDER receives the output and the result of each suite. Each failure is printed with the command
 that replays it, and makes the exit status 1. A suite that takes longer than
 INSI_TEST_SUITE_SECONDS is killed, and fails.
 
 No test gets a second try, with one exception. A test whose only failures are marked as durations
-(system/harness/timing.py, unit/lib/timing.h) runs once more, alone, with the same seed.
+(system/harness/timing.py, unit/lib/timing.h) runs once more, alone, with the same seed. The
+suite's result and the total name each such test, with the bounds that it missed.
 """
 
 import contextlib
@@ -145,23 +146,22 @@ def run_pytest(command: list[str], log: Path) -> Result:
 RUNNERS = {"command": run_command, "criterion": run_criterion, "pytest": run_pytest}
 
 
-def repeat_durations(kind: str, result: Result, log: Path) -> list[str]:
-    """Replaces each failure that is only a duration by the result of one more try. Returns a note
-    on each test that passed then."""
-    notes = []
+def repeat_durations(kind: str, result: Result, log: Path) -> dict[str, str]:
+    """Replaces each failure that is only a duration by the result of one more try. Returns what
+    each of these tests missed at first."""
+    repeated = {}
     failures, result.failures = result.failures, []
     for number, failure in enumerate(failures):
         if not failure.is_duration:
             result.failures.append(failure)
             continue
+        repeated[failure.test] = "; ".join(re.findall(f"{TOO_SLOW}.*", failure.text))
         again = RUNNERS[kind](failure.replay, log.with_stem(f"{log.stem}-again-{number}"))
         if again.passed == 1 and not again.failures:
             result.passed += 1
-            missed = re.search(f"{TOO_SLOW}.*", failure.text)
-            notes.append(f"repeated: {failure.test} ({missed[0] if missed else TOO_SLOW})")
         else:
             result.failures += again.failures or [failure]
-    return notes
+    return repeated
 
 
 def describe_skipped(skipped: dict[str, str]) -> list[str]:
@@ -185,10 +185,13 @@ def run_suite(folder: Path, kind: str, name: str, arguments: list[str]) -> int:
     log, begun = folder / f"{name}.log", time.monotonic()
     seeds.of_run()
     result = RUNNERS[kind]([*PYTEST, *arguments] if kind == "pytest" else arguments, log)
-    notes = repeat_durations(kind, result, log) + describe_skipped(result.skipped)
+    repeated = repeat_durations(kind, result, log)
+    notes = [f"repeated: {test} ({missed})" for test, missed in repeated.items()]
+    notes += describe_skipped(result.skipped)
 
     counts = [result.passed, len(result.failures), len(result.skipped)]
-    summary = {"counts": counts, "failed": [failure.test for failure in result.failures]}
+    failed = [failure.test for failure in result.failures]
+    summary = {"counts": counts, "failed": failed, "repeated": repeated}
     log.with_suffix(".json").write_text(json.dumps(summary))
     variables = [f"{name}={os.environ[name]}" for name in filter(VARIABLES.match, os.environ)]
     lines = []
@@ -206,10 +209,17 @@ def run_suite(folder: Path, kind: str, name: str, arguments: list[str]) -> int:
 def print_total(folder: Path) -> int:
     suites = {path.stem: json.loads(path.read_text()) for path in sorted(folder.glob("*.json"))}
     failed = [(name, test) for name, suite in suites.items() for test in suite["failed"]]
+    repeats = [
+        f"repeated in {name}: {test} ({missed})"
+        for name, suite in suites.items()
+        for test, missed in suite["repeated"].items()
+    ]
+    for line in repeats:
+        print(line)
     for name, test in failed:
         print(f"failed in {name}: {test}")
     totals = [sum(suite["counts"][column] for suite in suites.values()) for column in range(3)]
-    print(f"total: {describe_counts(*totals)}")
+    print(f"total: {describe_counts(*totals)}, {len(repeats)} repeated")
     return 1 if failed or not suites else 0
 
 

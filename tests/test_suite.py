@@ -1,7 +1,9 @@
 """suite.py hides no failure, and repeats only durations. `make san` runs this with the faults that
 are planted in tests/fake/."""
 
+import json
 import os
+import re
 import subprocess
 from pathlib import Path
 
@@ -52,7 +54,8 @@ def test_a_fault_fails_the_run_and_names_its_replay(tmp_path, kind, name):
     assert run.returncode == 1, run.stdout + run.stderr
     assert any(line.startswith("replay: ") and name in line for line in run.stdout.splitlines())
     total = suite(tmp_path, "total")
-    assert total.returncode == 1 and total.stdout.startswith("failed in planted: ")
+    assert total.returncode == 1 and re.search("^failed in planted: ", total.stdout, re.MULTILINE)
+    assert ("repeated in planted: " in total.stdout) == (name == "slow_always")
 
 
 @pytest.mark.parametrize("kind", ["criterion", "command"])
@@ -67,13 +70,23 @@ def test_a_passing_suite_prints_one_line(tmp_path, kind):
     run = run_planted(tmp_path, kind, "nothing")
     assert (run.returncode, len(run.stdout.splitlines())) == (0, 1), run.stdout + run.stderr
     total = suite(tmp_path, "total")
-    assert (total.returncode, total.stdout) == (0, "total: 1 passed, 0 failed, 0 skipped\n")
+    assert total.returncode == 0
+    assert total.stdout == "total: 1 passed, 0 failed, 0 skipped, 0 repeated\n"
 
 
 @pytest.mark.parametrize("kind", ["criterion", "pytest"])
 def test_a_missed_duration_is_repeated_and_named(tmp_path, kind):
     run = run_planted(tmp_path, kind, "slow_once")
     assert run.returncode == 0 and "repeated: " in run.stdout, run.stdout + run.stderr
+    result = json.loads((tmp_path / "results/planted.json").read_text())
+    [(test, missed)] = result["repeated"].items()
+    assert test.endswith("slow_once") and re.fullmatch("too slow: .* 2,? .*not below 1", missed)
+    total = suite(tmp_path, "total")
+    assert total.returncode == 0
+    assert total.stdout.splitlines() == [
+        f"repeated in planted: {test} ({missed})",
+        "total: 1 passed, 0 failed, 0 skipped, 1 repeated",
+    ]
     if kind == "pytest":
         first, second = (tmp_path / "tried").read_text().split()
         assert first == second
