@@ -276,14 +276,17 @@ void certificates_choose(struct certificates_choice *choice, const struct tls_fi
     *choice = (struct certificates_choice){0};
     if (!has_pair && !has_ca)
         return;
-    if (certificates_must_change(used, found, &choice->end_ms)) {
-        choice->takes_pair = has_pair;
-        choice->takes_ca = has_ca;
-        return;
-    }
     struct tls_files chosen = *used, tried = *found;
     tried.ca = used->ca;
-    choice->takes_pair = has_pair && certificates_may_change(used, &tried, false, &choice->fault);
+    if (certificates_must_change(used, &tried, &choice->end_ms)) {
+        choice->takes_pair = has_pair;
+    } else if (has_ca && certificates_must_change(used, found, &choice->end_ms)) {
+        choice->takes_pair = has_pair;
+        choice->takes_ca = true;
+        return;
+    } else if (has_pair) {
+        choice->takes_pair = certificates_may_change(used, &tried, false, &choice->fault);
+    }
     if (choice->takes_pair)
         chosen = tried;
     tried = chosen;

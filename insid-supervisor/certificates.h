@@ -32,8 +32,9 @@ int certificates_load(struct config *config, struct certificates_end *end,
  * - a valid certificate from the same CA as the one in use, for at least the same names;
  * - a CA file that still has every CA of the one in use, except those that have expired.
  *
- * From CERTIFICATES_LAST_MS before the certificate in use expires, there is nothing left to keep,
- * and the node takes any valid files that last longer. */
+ * From CERTIFICATES_LAST_MS before the certificate in use expires, the node takes any valid one
+ * that lasts longer. It takes any CA file with it only if that certificate needs it, because other
+ * nodes may still depend on the CAs in use. */
 #define CERTIFICATES_LAST_MS 5000
 
 struct certificates_choice {

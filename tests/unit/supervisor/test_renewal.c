@@ -243,6 +243,18 @@ Test(renewal, staged_files_are_better_than_a_certificate_at_its_end)
     cr_assert(is_in_use(&file.config.tls.cert) && is_in_use(&file.config.tls.ca));
 }
 
+Test(renewal, a_certificate_at_its_end_is_no_reason_to_drop_the_ca_of_other_nodes)
+{
+    put_pair(ISSUE(.issuer = ca, .end_s = CERTIFICATES_LAST_MS / 1000 - 1));
+    put("ca", ca, next_ca);
+    start(TLS);
+    put_pair(ISSUE(.issuer = next_ca));
+    put("ca", next_ca, NULL);
+    cr_assert(loads());
+    cr_assert(is_in_use(&file.config.tls.cert));
+    cr_assert_not(is_in_use(&file.config.tls.ca));
+}
+
 Test(renewal, the_files_for_peers_do_not_depend_on_those_for_clients)
 {
     put("peer-cert", first, NULL);
