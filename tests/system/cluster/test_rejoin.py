@@ -364,12 +364,34 @@ def test_one_step_accepts_a_lost_end(
     zero_end(node)
     for _ in range(2):  # systemd starts it again
         check_stops(cluster, node, "a lost end")
+    for partner in cluster.nodes[1:]:  # as a leader, it remembers what the node has acknowledged
+        until(
+            lambda log=partner.log: log.find("role_changed")[-1].fields["role"] != "leader",
+            "the partner has stepped down",
+        )
     Manual(cluster, "A lost end of the log").run(0)
     with closing(node.start().root()) as client:
         kept = [key for key in KEYS if client.get(key).status == 200]
     assert kept == (KEYS if count > 1 else KEYS[:5])
     stop(node)
     node.start()
+
+
+def test_the_same_step_accepts_an_older_log_before_a_start_has_refused_it(
+    cluster: Cluster, node: Node, tmp_path: Path
+) -> None:
+    """A copy of a running node can look like this, too."""
+    write(node)
+    stop(node)
+    log = Path(node.data, "log")
+    older = shutil.copytree(log, tmp_path / "older")
+    write(node.start(), "newer")
+    stop(node)
+    shutil.rmtree(log)
+    shutil.move(older, log)
+    Manual(cluster, "A lost end of the log").run(0)
+    with closing(node.start().root()) as client:
+        assert expect(client.get(KEYS[-1]), 200).data == "paid"
 
 
 def test_a_snapshot_covers_a_lost_end(cluster: Cluster, node: Node) -> None:
