@@ -369,8 +369,9 @@ def test_only_the_job_that_kills_all_slots_fails(work, api, insic, settings):
         return {value for value, _ in attempts(api)} | held() <= {"X"}
 
     def runs_poison_or_is_over():
-        if "X" not in held():
-            for value in held():  # the others take longer than it does
+        values = held()  # once, or X could arrive in between, and finish
+        if "X" not in values:
+            for value in values:  # the others take longer than it does
                 (insic.folder / f"{value}.go").touch()
         return "X" in running.lines or is_over()
 
