@@ -24,6 +24,9 @@ const (
 	defaultTimeout = 30 * time.Second
 	maxTimeout     = 5 * time.Minute // the cluster remembers an idempotency key for ten
 
+	defaultConnections = 128
+	defaultPipelined   = 512 // calls; a gateway accepts 8192 writes from all its clients
+
 	levelNotShown = -1 // a node was asked in vain
 
 	level3 = 3 // it has conditions, and calls that steer jobs
@@ -47,6 +50,7 @@ type config struct {
 	tls           *tls.Config
 	timeout       time.Duration
 	connections   int
+	pipelined     int
 	followLeader  bool
 	log           *slog.Logger
 }
@@ -82,10 +86,11 @@ func WithTLS(settings *tls.Config) Option { return func(c *config) { c.tls = set
 // most. The context of a call can end it sooner.
 func WithTimeout(d time.Duration) Option { return func(c *config) { c.timeout = d } }
 
-// WithConnections sets how many calls are under way at a time: 128 by default. Further ones wait,
-// within their timeout. Renewals have as many again, and exceed that rather than come late. Waits,
-// streams and blobs do not count.
-func WithConnections(n int) Option { return func(c *config) { c.connections = n } }
+// WithConnections sets how many calls are under way at a time. Further ones wait, within their
+// timeout. Renewals have as many again, and exceed that rather than come late. Waits, streams and
+// blobs do not count. By default the limit is 128, and up to 512 calls in pipelines count only as
+// one for each pipeline.
+func WithConnections(n int) Option { return func(c *config) { c.connections, c.pipelined = n, 0 } }
 
 // WithFollowLeader sets whether calls move to the leader, if it is one of the endpoints. By default
 // they do. Otherwise the client stays with a node until that fails.
@@ -121,6 +126,7 @@ type Client struct {
 	pool          atomic.Pointer[pool]
 
 	turns, renewalTurns chan struct{} // each attempt that is under way has an element
+	pipelinedTurns      chan struct{} // or here, if it shares the turn of a pipeline
 	resultWaits         chan struct{} // and each wait for a result that has a connection
 
 	// Close stops these in this order. Workers need all the others, and the waits for locks must
@@ -130,7 +136,8 @@ type Client struct {
 
 // Connect returns a client. It checks the options, but opens no connection before the first call.
 func Connect(options ...Option) (*Client, error) {
-	cfg := config{timeout: defaultTimeout, connections: 128, followLeader: true}
+	cfg := config{timeout: defaultTimeout, connections: defaultConnections, pipelined: defaultPipelined,
+		followLeader: true}
 	FromEnv()(&cfg)
 	for _, option := range options {
 		option(&cfg)
@@ -159,14 +166,15 @@ func Connect(options ...Option) (*Client, error) {
 		return nil, errors.New("insi: the number of connections must be at least 1")
 	}
 	c := &Client{
-		endpoints:     cluster.endpoints,
-		authorization: &[]string{"Bearer " + cfg.token},
-		timeout:       cfg.timeout,
-		log:           cfg.log,
-		turns:         make(chan struct{}, cfg.connections),
-		renewalTurns:  make(chan struct{}, cfg.connections),
-		resultWaits:   make(chan struct{}, maxResultWaits),
-		workers:       newGroup(), waits: newGroup(), background: newGroup(), connections: newGroup(),
+		endpoints:      cluster.endpoints,
+		authorization:  &[]string{"Bearer " + cfg.token},
+		timeout:        cfg.timeout,
+		log:            cfg.log,
+		turns:          make(chan struct{}, cfg.connections),
+		renewalTurns:   make(chan struct{}, cfg.connections),
+		pipelinedTurns: make(chan struct{}, cfg.pipelined),
+		resultWaits:    make(chan struct{}, maxResultWaits),
+		workers:        newGroup(), waits: newGroup(), background: newGroup(), connections: newGroup(),
 	}
 	c.router.follows = cfg.followLeader && len(c.endpoints) > 1
 	c.router.nextCheck = time.Now().Add(checkInterval)

@@ -19,6 +19,7 @@ const (
 	// longestHold is how long calls wait for requests that are slow, or hang.
 	longestHold      = 20 * time.Millisecond
 	maxCallBytes     = 8 << 10 // a larger call would delay its neighbours
+	callOverhead     = 128     // about what add puts around a path and a body
 	maxPipelineBytes = 256 << 10
 	maxPipelineCalls = 1000
 	pipelineMemory   = time.Minute // until a node without pipelines is asked again
@@ -41,6 +42,7 @@ type batcher struct {
 type call struct {
 	request *request
 	slot    *slot
+	turn    *turn         // guarded by the batcher until the call is done, or has left
 	done    chan struct{} // closed when the fields below it are set
 
 	hasLeft bool   // guarded by the batcher
@@ -55,6 +57,7 @@ type call struct {
 type batch struct {
 	node   uint64
 	pool   *pool
+	turn   turn // for its connection, unless all its calls have kept theirs
 	calls  []*call
 	body   []byte
 	active atomic.Int32 // the calls that have not left
@@ -76,13 +79,13 @@ func (r *request) canBatch() bool {
 
 // attemptBatched is attempt, in a pipeline if the call finds its batcher busy. It updates node,
 // because the client may move on while the call waits.
-func (c *Client) attemptBatched(ctx context.Context, r *request, slot *slot, node *uint64, limit time.Duration,
-	accept func(*response) error) (delivered bool, err error) {
+func (c *Client) attemptBatched(ctx context.Context, r *request, slot *slot, turn *turn, node *uint64,
+	limit time.Duration, accept func(*response) error) (delivered bool, err error) {
 	if !r.canBatch() || c.lacksPipelines(*node) {
 		return c.attempt(ctx, r, slot, *node, limit, accept)
 	}
 	q := &c.batchers[r.effect]
-	me, generation := c.join(q, r, slot)
+	me, generation := c.join(q, r, slot, turn)
 	if me == nil {
 		defer c.release(q, generation)
 		return c.attempt(ctx, r, slot, *node, limit, accept)
@@ -98,6 +101,11 @@ func (c *Client) attemptBatched(ctx context.Context, r *request, slot *slot, nod
 		return c.abandon(q, me, node, ctx.Err())
 	}
 	if me.err == errAlone {
+		if turn.in != c.turns {
+			if turn.end(); !c.takeTurn(ctx, r, turn, began.Add(limit)) {
+				return false, errNoTurn
+			}
+		}
 		*node = c.moves.Load()
 		return c.attempt(ctx, r, slot, *node, limit-time.Since(began), accept)
 	}
@@ -110,11 +118,11 @@ func (c *Client) attemptBatched(ctx context.Context, r *request, slot *slot, nod
 
 // join adds a call to the next batch. It returns nil if the caller must send the request itself,
 // and then release it.
-func (c *Client) join(q *batcher, r *request, slot *slot) (_ *call, generation int) {
+func (c *Client) join(q *batcher, r *request, slot *slot, turn *turn) (_ *call, generation int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.inFlight >= batchFrom || len(q.waiting) > 0 {
-		me := &call{request: r, slot: slot, done: make(chan struct{})}
+		me := &call{request: r, slot: slot, turn: turn, done: make(chan struct{})}
 		if q.waiting = append(q.waiting, me); len(q.waiting) > 1 {
 			return me, 0
 		}
@@ -194,12 +202,17 @@ func (c *Client) flush(q *batcher) {
 	}
 	q.hold.Stop()
 	var b *batch
+	size := 0
+	for _, one := range q.waiting {
+		size += len(one.request.path) + len(one.request.body) + callOverhead
+	}
 	for _, one := range q.waiting {
 		if one.hasLeft {
 			continue
 		}
 		if b == nil {
 			b = &batch{node: c.moves.Load(), pool: c.pool.Load()}
+			b.body = make([]byte, 0, min(size, maxPipelineBytes))
 			b.ctx, b.cancel = context.WithCancel(context.Background())
 		}
 		if b.add(one); len(b.calls) == maxPipelineCalls || len(b.body) >= maxPipelineBytes {
@@ -219,10 +232,17 @@ func (c *Client) launch(q *batcher, b *batch) {
 		b.calls[0].finish(false, errAlone)
 		return
 	}
+	for _, one := range b.calls { // they need only one connection, so other calls may begin
+		if own := *one.turn; one.turn.tryTake(c.pipelinedTurns) {
+			b.turn.end()
+			b.turn = own
+		}
+	}
 	q.inFlight++
 	go func(generation int) {
 		defer b.cancel()
 		data, delivered, err := c.sendBatch(b)
+		b.turn.end()
 		c.release(q, generation)
 		b.distribute(data, delivered, err)
 	}(q.generation)

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"insi.internal/insi"
 )
@@ -113,4 +114,74 @@ func TestCallsLeaveAPipelineThatHangs(t *testing.T) {
 	})
 	<-ended
 	want(t, unknown.Load() >= batched.Load(), true)
+}
+
+// A gauge remembers its highest value.
+type gauge struct {
+	mu        sync.Mutex
+	now, most int
+}
+
+func (g *gauge) add(count int) (most int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.now += count
+	g.most = max(g.most, g.now)
+	return g.most
+}
+
+func TestCallsInFlightAndTheirConnectionsAreBounded(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		options                             []insi.Option
+		status                              int // of pipelines
+		leastCalls, mostCalls, mostRequests int
+	}{
+		"by default":      {nil, 200, 400, 640, 128},
+		"by the option":   {[]insi.Option{insi.WithConnections(20)}, 200, 20, 20, 20},
+		"after a refusal": {nil, 403, 400, 640, 128},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var calls, requests gauge
+			release := make(chan struct{})
+			db := fakeNode(t, func(_ int32, w http.ResponseWriter, r *http.Request) {
+				var pipeline struct{ Do []struct{} }
+				if err := json.NewDecoder(r.Body).Decode(&pipeline); err != nil {
+					t.Error(err)
+				}
+				count := max(len(pipeline.Do), 1)
+				calls.add(count)
+				requests.add(1)
+				select {
+				case <-release:
+				case <-t.Context().Done():
+				}
+				if pipeline.Do == nil {
+					time.Sleep(20 * time.Millisecond) // a slow node, at which calls overlap
+				} else {
+					w.WriteHeader(c.status)
+				}
+				calls.add(-count)
+				requests.add(-1)
+				fmt.Fprintf(w, `{"results":[%s{"status":200,"body":{}}]}`,
+					strings.Repeat(`{"status":200,"body":{}},`, count-1))
+			}, c.options...)
+			done := make(chan struct{})
+			go func() {
+				defer close(done)
+				concurrently(1000, func(int) {
+					if _, err := db.Set(t.Context(), "k", nil); err != nil {
+						t.Error(err)
+					}
+				})
+			}()
+			eventually(t, func() string { return "too few calls are in flight" },
+				func() bool { return calls.add(0) >= c.leastCalls })
+			close(release)
+			<-done
+			if calls.add(0) > c.mostCalls || requests.add(0) > c.mostRequests {
+				t.Errorf("%d calls were in flight, and %d requests", calls.add(0), requests.add(0))
+			}
+		})
+	}
 }

@@ -54,32 +54,51 @@ func (c *Client) retire(p *pool) {
 	}
 }
 
+// A turn is the element that an attempt has in one of the client's bounds, if any.
+type turn struct{ in chan struct{} }
+
+// tryTake takes an element if that needs no wait.
+func (t *turn) tryTake(bound chan struct{}) bool {
+	select {
+	case bound <- struct{}{}:
+		t.in = bound
+		return true
+	default:
+		return false
+	}
+}
+
+func (t *turn) end() {
+	if t.in != nil {
+		<-t.in
+		t.in = nil
+	}
+}
+
 // takeTurn bounds the attempts that are under way, and so the connections. Waits, streams and
 // transfers need no turn, because they would keep it for long. Renewals have their own turns, and
 // soon go without one: those ahead of them may be at a frozen node, and have more time.
-func (c *Client) takeTurn(ctx context.Context, r *request, deadline time.Time) (end func(), ok bool) {
+func (c *Client) takeTurn(ctx context.Context, r *request, t *turn, deadline time.Time) bool {
 	if r.wait > 0 || r.isBulk || r.isStream {
-		return func() {}, true
+		return true
 	}
 	turns := c.turns
 	if r.isRenewal {
 		turns, deadline = c.renewalTurns, time.Now().Add(min(r.patience, c.timeout)/4)
 	}
-	end = func() { <-turns }
-	select {
-	case turns <- struct{}{}:
-		return end, true
-	default: // most calls need no timer
+	if t.tryTake(turns) { // most calls need no timer
+		return true
 	}
 	select {
 	case turns <- struct{}{}:
-		return end, true
+		t.in = turns
+		return true
 	case <-time.After(time.Until(deadline)):
-		return func() {}, r.isRenewal
+		return r.isRenewal
 	case <-ctx.Done():
 	case <-c.connections.ctx.Done():
 	}
-	return nil, false
+	return false
 }
 
 // dial opens a connection that ends with the group. A transport itself closes only idle ones.

@@ -109,10 +109,10 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 	tried := tally{}
 	confirmed := 0 // harmless requests in a row that were served after a refusal
 	var slot *slot
+	turn := new(turn)
 	defer func() { c.slots.put(slot) }()
 	for failures := 1; c.interrupted(ctx) == nil; failures++ {
-		endTurn, ok := c.takeTurn(ctx, r, deadline)
-		if !ok {
+		if !c.takeTurn(ctx, r, turn, deadline) {
 			last = cmp.Or(last, errNoTurn)
 			break
 		}
@@ -121,8 +121,9 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 			slot = c.slots.take()
 		}
 		node, began := c.nodeFor(r), time.Now()
-		delivered, err := c.attemptNext(ctx, r, slot, &node, tried, r.wait+min(patience, deadline.Sub(began)), accept)
-		endTurn()
+		limit := r.wait + min(patience, deadline.Sub(began))
+		delivered, err := c.attemptNext(ctx, r, slot, turn, &node, tried, limit, accept)
+		turn.end()
 		if err == nil {
 			if !r.isOptional {
 				c.countCall()
@@ -231,10 +232,10 @@ func (r *request) mayRepeat(mayHaveWritten bool) bool {
 
 // attemptNext is attemptBatched, except that a call which an endpoint has refused asks each of the
 // others itself. Probes and concurrent calls move the client, too, and would make it skip some.
-func (c *Client) attemptNext(ctx context.Context, r *request, slot *slot, node *uint64, tried tally,
+func (c *Client) attemptNext(ctx context.Context, r *request, slot *slot, turn *turn, node *uint64, tried tally,
 	limit time.Duration, accept func(*response) error) (delivered bool, err error) {
 	if _, count := tried.refusal(); count == 0 || len(tried) == len(c.endpoints) {
-		return c.attemptBatched(ctx, r, slot, node, limit, accept)
+		return c.attemptBatched(ctx, r, slot, turn, node, limit, accept)
 	}
 	for tried[c.index(*node)] != nil {
 		*node++
