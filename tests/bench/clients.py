@@ -46,6 +46,7 @@ from harness.client import expect
 VALUE = "x" * 64
 CONCURRENCY = 16
 CALLERS = 64
+MANY_CALLERS = 512
 # A worker whose pop waits takes up to a second to stop, which must not count as work.
 SPARE_JOBS = 4 * CONCURRENCY
 RIVALS = {"bullmq": "BullMQ", "rq": "RQ"}
@@ -61,10 +62,13 @@ SINGLE_PAIRS = [
     ("js", "js", "ioredis", 1),
 ]
 PEER_ROWS = [  # mode, callers, goal
+    ("set", MANY_CALLERS, "1 x NATS"),
     ("set", CALLERS, "1.5 x NATS"),
     ("set", 1, ""),
+    ("get", MANY_CALLERS, ""),
     ("get", CALLERS, "2 x NATS"),
     ("get", 1, ""),
+    ("jobs", MANY_CALLERS, ""),
     ("jobs", CALLERS, "1.5 x NATS"),
     ("jobs", 1, ""),
 ]
@@ -120,7 +124,7 @@ class Build:
     """The running cluster of one build, with a tenant's client and that build's bench programs."""
 
     def __init__(self, cluster, api):
-        self.api, self.programs = api, programs_of(cluster)
+        self.cluster, self.api, self.programs = cluster, api, programs_of(cluster)
         self.urls = [f"http://{node.http_host}:{node.http_port}" for node in cluster.nodes]
         variables = {"INSI_ENDPOINT": self.urls[0], "INSI_API_KEY": api.token}
         self.run = functools.partial(Run, variables, folder=self.programs)
@@ -159,29 +163,37 @@ def on_one_node(measure):
 
 
 def measure_peers(rows, options):
-    def load(system, mode, callers):
-        # A client starts at its first endpoint, so each node has its turn, whichever leads.
-        urls = endpoints[system] = endpoints[system][1:] + endpoints[system][:1]
+    def run(system, *arguments):
         name, build = ("insi", system) if system in ours else (system, ours[0])
-        arguments = name, mode, length(options, callers), callers, *urls
-        program = command("bench", "peers", *arguments, folder=build.programs)
+        program = command("bench", "peers", name, *arguments, folder=build.programs)
         output = subprocess.check_output(program, env=environment(INSI_API_KEY=build.api.token))
         return types.SimpleNamespace(figures=json.loads(output))
+
+    def load(system, mode, callers):
+        # INSI's client would find its leader, so the others get theirs, too.
+        if system == "nats":
+            url = nats.urls[nats.leader("jobs" if mode == "jobs" else "KV_values")]
+        elif system == "etcd":
+            url = etcd.urls[etcd.client_ports.index(etcd.port)]
+        else:
+            url = system.urls[system.cluster.number(system.cluster.wait_leader())]
+        return run(system, mode, length(options, callers), callers, url)
 
     table = Table("etcd", "NATS")
     with serving(options, 3) as ours, running(Etcd(3)) as etcd, running(JetStream()) as nats:
         print(f"Three nodes each: etcd {version('etcd')}, NATS {version('nats-server')}")
-        print("Reads of NATS may be stale.")
+        print("Each client connects to the leader. Reads of NATS may be stale.")
         if not nats.syncs:
             print(
                 "THIS NATS CANNOT SYNC EACH WRITE, unlike the others. Name 2.10 or later in PEERS."
             )
-        endpoints = {build: build.urls for build in ours} | {"etcd": etcd.urls, "nats": nats.urls}
+        run("nats", "jobs", 0.1, 1, nats.urls[0])  # creates both streams
+        columns = [*ours, "etcd", "nats"]
         for mode, callers, goal in rows:
-            systems = [name for name in endpoints if (name, mode) != ("etcd", "jobs")]
+            systems = [name for name in columns if (name, mode) != ("etcd", "jobs")]
             loads = [functools.partial(load, name, mode, callers) for name in systems]
             turns = dict(zip(systems, take_turns(options, "figures", *loads), strict=True))
-            rates, cpus = (medians_of(turns, endpoints, figure) for figure in ("rate", "cpu"))
+            rates, cpus = (medians_of(turns, columns, figure) for figure in ("rate", "cpu"))
             table.add(f"{mode}, {callers} at a time", rates[:-2], "/s", rates[-2:], goal)
             table.add("  processor time of the program", cpus[:-2], "µs", cpus[-2:], "", False)
     table.print()
