@@ -9,7 +9,7 @@ import pytest
 
 from harness.client import expect
 from harness.nemesis import wipe
-from harness.settings import SHORT
+from harness.settings import PATIENT
 from harness.wait import until
 
 ORDERS = list(itertools.permutations(range(3)))
@@ -66,7 +66,7 @@ def test_machines_are_started_in_any_order_with_pauses(make_cluster, order):
 
 def test_a_default_leader_without_its_disk_founds_no_second_database(make_three):
     """All lose their power; it comes back first."""
-    three = make_three(limits=SHORT)
+    three = make_three()
     token = three.create_key("tenant")
     client = three.nodes[0].client(token)
     expect(client.set("order", "1001"), 200)
@@ -78,12 +78,14 @@ def test_a_default_leader_without_its_disk_founds_no_second_database(make_three)
     three.allow("node=node0 .*event=rebuild_ordered")
     wipe(default)
     position = default.log.size()
+    three.rewrite(limits={"requestTimeout": "1s"})
     default.start(wait=False)
     default.log.wait_for("founding_waits", position)
     client = default.client(token)
     for answer in (client.get("order"), client.set("order", "1")):
         expect(answer, 503, "NO_LEADER")
         assert "waits for node1, node2: " in answer.json["message"]
+    three.set_request_timeout(PATIENT["requestTimeout"], default)
     for node in three.nodes[1:]:
         node.start(wait=False)
     check_one(three, ["node0"])

@@ -7,11 +7,12 @@ import pytest
 
 from harness import seeds, timing
 from harness.client import expect
-from harness.settings import DEFAULT_REQUEST_SECONDS, SHORT
+from harness.settings import DEFAULT_REQUEST_SECONDS, PATIENT
 from harness.workload import Workload
 
 ELECTION = 1.0  # raft.electionTimeout, the default
 LONG_ELECTION = 2  # the same, where a busy machine must not cause an election
+REFUSAL = 2  # limits.requestTimeout while requests must fail; a leader steps down within it
 
 
 def others(cluster, node):
@@ -41,7 +42,7 @@ def test_a_leader_that_is_cut_off_is_latency_to_the_clients_of_others(networked)
 @pytest.mark.timing
 def test_a_node_that_is_cut_off_refuses_within_the_request_timeout(make_three):
     """And shows what it has to those who want that."""
-    networked = make_three(network=True, limits=SHORT)
+    networked = make_three(network=True)
     leader = networked.wait_leader()
     client = networked.tenant("tenant", networked.number(leader))
     expect(client.set("k", "before"), 200)
@@ -50,15 +51,17 @@ def test_a_node_that_is_cut_off_refuses_within_the_request_timeout(make_three):
     networked.wait_leader(rest, other_than=leader)
     elsewhere = rest[0].client(client.token)
     expect(elsewhere.set("k", "after"), 200)
+    networked.set_request_timeout(f"{REFUSAL}s", leader)
     for call in (lambda: client.get("k"), lambda: client.set("k", "never")):
         begun = time.monotonic()
         answer = call()
         assert answer.status == 503, answer
         assert answer.error_type in ("NO_LEADER", "OUTCOME_UNKNOWN"), answer
-        timing.expect_below(time.monotonic() - begun, DEFAULT_REQUEST_SECONDS + 1)
+        timing.expect_below(time.monotonic() - begun, REFUSAL + 1)
     assert expect(client.get("k", consistency="stale"), 200).data == "before"
     expect(client.call("GET", "/readyz"), 503)
     assert expect(elsewhere.get("k"), 200).data == "after"
+    networked.set_request_timeout(PATIENT["requestTimeout"], leader)
     networked.network.heal()
     leader.wait_ready()
     assert expect(client.get("k"), 200).data == "after"
@@ -83,19 +86,22 @@ def test_a_follower_that_is_cut_off_is_nothing_to_the_others(make_three):
 
 @pytest.mark.timing
 def test_nodes_that_are_all_alone_take_no_writes_and_go_on_together(make_three):
-    networked = make_three(network=True, limits=SHORT)
+    networked = make_three(network=True)
     leader = networked.wait_leader()
     client = networked.tenant("tenant", networked.number(leader))
     expect(client.set("k", "v"), 200)
     networked.wait_equal()
+    for node in networked.nodes:
+        networked.set_request_timeout(f"{REFUSAL}s", node)
     networked.network.part([0], [1], [2])
     for node in networked.nodes:
         one, begun = node.client(client.token), time.monotonic()
         answer = one.set("k", node.id)
         assert answer.error_type in ("NO_LEADER", "OUTCOME_UNKNOWN"), answer
-        timing.expect_below(time.monotonic() - begun, DEFAULT_REQUEST_SECONDS + 1)
+        timing.expect_below(time.monotonic() - begun, REFUSAL + 1)
         assert expect(one.get("k", consistency="stale"), 200).data == "v"
         one.close()
+        networked.set_request_timeout(PATIENT["requestTimeout"], node)
     networked.network.heal()
     networked.wait_leader()
     assert expect(client.get("k"), 200).data in ["v"] + [node.id for node in networked.nodes]
