@@ -1,8 +1,10 @@
 """Queues: every row of the contract, every answer of it, and pops that wait."""
 
 import concurrent.futures
+import select
 import socket
 import time
+from contextlib import closing
 from unittest.mock import ANY
 
 import pytest
@@ -11,6 +13,7 @@ from harness import timing
 from harness.client import Client, expect
 from harness.maps import wait_for_pops
 from harness.queues import Popper
+from harness.raw import Raw, request
 from harness.wait import until
 
 
@@ -180,17 +183,20 @@ def test_an_item_that_is_there_is_had_without_waiting(queue):
     assert time.monotonic() - begun < 5
 
 
-@pytest.mark.timing
-def test_a_push_feeds_the_pop_that_waits(queue, more, shared_cluster, patience):
-    popper = Popper(more(), 30)
-    wait_for_pops(shared_cluster, 1)
-    pushed = expect(queue.push("q", "item"), 200)
-    at = time.monotonic()
-    answer = expect(popper.join(), 200).json
-    assert answer == {"key": "q", "value": "item", "index": pushed.index}
-    assert pushed.json["new_length"] == 0
-    assert expect(queue.queue_length("q"), 200).json["length"] == 0
-    timing.expect_below(popper.at - at, 0.25 * patience)
+def test_a_push_feeds_the_pop_that_waits(make_cluster):
+    """One gateway answers in the order of the log, so the pop has its item before a later write."""
+    cluster = make_cluster(gateway={"processes": 1}).start()
+    with closing(cluster.tenant("tenant")) as queue, Raw(cluster.nodes[0].http_port) as popper:
+        expect(queue.queue_new("q"), 200)
+        popper.send(request("POST", "/queue/pop", queue.token, b'{"key": "q", "wait": 30}'))
+        wait_for_pops(cluster, 1)
+        pushed = expect(queue.push("q", "item"), 200)
+        expect(queue.queue_new("later"), 200)
+        assert select.select([popper.socket], [], [], 0)[0], "the pop still waits"
+        answer = expect(popper.answer(), 200).json
+        assert answer == {"key": "q", "value": "item", "index": pushed.index}
+        assert pushed.json["new_length"] == 0
+        assert expect(queue.queue_length("q"), 200).json["length"] == 0
 
 
 @pytest.mark.timing

@@ -4,11 +4,10 @@ import base64
 import os
 import re
 import signal
-import time
 
 import pytest
 
-from harness import maps, timing
+from harness import maps
 from harness.client import Client, expect, query
 from harness.wait import until
 
@@ -346,18 +345,18 @@ def test_a_deleted_keys_data_disappears_in_the_background(cluster, node, disturb
         client.close()
 
 
-@pytest.mark.timing
 def test_others_are_served_while_a_large_scope_is_removed(cluster, node):
     doomed, other, root = cluster.tenant("doomed"), cluster.tenant("other"), node.root()
     fill(doomed, 50_000, "doomed")
-    expect(root.delete_key(doomed.token), 200)
-    slowest = 0.0
+    indexes = [expect(root.delete_key(doomed.token), 200).index]
     while maps.entries(node, "values") > 1:
-        started = time.monotonic()
-        expect(other.set("k", "v"), 200)
+        indexes.append(expect(other.set("k", "v"), 200).index)
         expect(other.get("k"), 200)
-        slowest = max(slowest, time.monotonic() - started)
-    timing.expect_below(slowest, 1.0, "removal goes in small steps")
+    indexes.append(expect(other.set("k", "v"), 200).index)
+    # Each step is an entry of the log.
+    steps = [after - before - 1 for before, after in zip(indexes, indexes[1:])]
+    assert sum(steps) >= 100, "removal goes in small steps"
+    assert max(steps) < sum(steps), "the writes of others come between them"
     for client in (doomed, other, root):
         client.close()
 

@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 
-from harness import nemesis, timing
+from harness import nemesis
 from harness.client import expect
 from harness.node import Node
 from harness.settings import PATIENT, SHORT
@@ -230,8 +230,8 @@ def test_a_replaced_node_learns_that_beside_its_running_successor(three):
         old.clean_up()
 
 
-@pytest.mark.timing
-def test_a_leader_that_is_removed_hands_over_first(three):
+def test_a_leader_that_is_removed_hands_over_first(make_three):
+    three = make_three(raft={"electionTimeout": "1m"})  # a request that waits for one fails
     three.allow("event=node_removed")
     leader = three.wait_leader()
     rest = three.followers(leader)
@@ -243,7 +243,6 @@ def test_a_leader_that_is_removed_hands_over_first(three):
         three.wait_voters([node.id for node in rest], rest[0])
         work.wait_progress()
     work.check_no_errors()
-    timing.expect_below(work.slowest(), 1, "they waited for an election")
     work.check(rest)
 
 

@@ -93,17 +93,21 @@ def test_an_entry_is_gone_on_all_nodes_at_once_whatever_their_clocks_say(
         cluster.wait_leader()
 
     def gone_at(node, **how):
-        client = clients(node, token)
+        """A time at which it was still there, and one at which it was gone. A pause of the test
+        only moves these apart."""
+        client, seen, asked = clients(node, token), sent, time.monotonic()
         while client.cache_get("key", **how).status == 200:
-            assert time.monotonic() < begun + 10
+            assert asked < begun + 10
             time.sleep(0.002)
-        return time.monotonic()
+            seen, asked = asked, time.monotonic()
+        return seen, time.monotonic()
 
-    times = run_all([lambda node=node: gone_at(node, consistency="stale") for node in cluster.nodes])
+    seen, times = zip(*run_all([lambda node=node: gone_at(node, consistency="stale") for node in cluster.nodes]))
     record_property("measured expiry on three nodes", f"within {(max(times) - min(times)) * 1000:.1f} ms")
-    timing.expect_below(max(times) - min(times), TOGETHER * patience)
+    # On a busy machine, the nodes' first estimates of cluster time can be off.
+    timing.expect_below(max(seen) - min(times), TOGETHER * patience)
     assert 3.9 < min(times) - sent
-    timing.expect_below(min(times) - begun, 4.1 + TOGETHER * patience)
+    assert min(seen) - begun < 4.1 + TOGETHER * patience
     for node in cluster.nodes:
         expect(clients(node, token).cache_get("key"), 404, "NOT_FOUND")
 

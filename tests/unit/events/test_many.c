@@ -38,11 +38,11 @@ static void publish_to(unsigned i)
 
 static uint64_t publish_some_ns(unsigned count)
 {
-    uint64_t start_ns = clock_boot_ns();
+    uint64_t start_ns = timing_processor_ns();
     for (unsigned i = 0; i < count; i++)
         publish_to(1 + i * 7919 % MANY);
     turns();
-    return clock_boot_ns() - start_ns;
+    return timing_processor_ns() - start_ns;
 }
 
 Test(many, each_gets_what_is_its_own_and_the_others_cost_nothing)
@@ -55,7 +55,7 @@ Test(many, each_gets_what_is_its_own_and_the_others_cost_nothing)
         deliveries += gateways[0].clients[i].events;
     cr_assert_eq(deliveries, 20000);
     cr_assert_eq(gateways[0].messages, 20000);
-    timing_expect_below(many_ns, 20 * alone_ns + NS_PER_S);
+    cr_assert_lt(many_ns, 20 * alone_ns + NS_PER_S);
     for (unsigned i = 1; i <= MANY; i++)
         unsubscribe(i);
     cr_assert_eq(events.fanouts[0].topics.entries.count, 0);

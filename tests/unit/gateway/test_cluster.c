@@ -8,7 +8,6 @@
 #include "fake_node.h"
 #include "fake_storage.h"
 #include "ipc/gateway_raft.h"
-#include "tests/unit/lib/timing.h"
 
 #define BASE "/db/api/v1"
 #define CLUSTER BASE "/admin/cluster"
@@ -322,9 +321,12 @@ Test(cluster, wrong_changes_are_refused_here)
 
 /* ---- a node that has no leader ---- */
 
-static void start_as(uint32_t standing)
+#define SHORT "limits: {requestTimeout: 700ms}\n"
+#define ENDLESS "limits: {requestTimeout: 10m}\n" /* a request that waits fails the test */
+
+static void start_as(uint32_t standing, const char *settings)
 {
-    fake_prepare(&fake, &(struct fake_options){.settings = "limits: {requestTimeout: 700ms}\n"});
+    fake_prepare(&fake, &(struct fake_options){.settings = settings});
     fake.standing = standing;
     fake_set_lease(&fake, false);
     fake_launch(&fake);
@@ -344,7 +346,7 @@ static void expect_no_leader(const char *message)
 
 Test(cluster, without_a_leader_requests_learn_what_is_missing)
 {
-    start_as(BOARD_STANDING_MEMBER);
+    start_as(BOARD_STANDING_MEMBER, SHORT);
     uint64_t start_ms = clock_boot_ms();
     expect_no_leader("no leader is known");
     cr_assert_geq(clock_boot_ms() - start_ms, 700 + 500 + 700); /* readyz is less patient */
@@ -352,7 +354,7 @@ Test(cluster, without_a_leader_requests_learn_what_is_missing)
 
 Test(cluster, a_node_that_waits_to_be_let_in_reports_it_and_serves_when_it_is)
 {
-    start_as(BOARD_STANDING_WAITING);
+    start_as(BOARD_STANDING_WAITING, SHORT);
     expect_no_leader("has not joined a cluster yet");
     fake_reload(&fake, NULL); /* what follows must not time out */
     int fd = begin("POST", BASE "/set", "{\"key\":\"k\",\"value\":\"v\"}");
@@ -366,7 +368,7 @@ Test(cluster, a_node_that_waits_to_be_let_in_reports_it_and_serves_when_it_is)
 
 Test(cluster, a_node_that_waits_for_others_names_them)
 {
-    start_as(BOARD_STANDING_WAITING);
+    start_as(BOARD_STANDING_WAITING, SHORT);
     fake.missing = 1; /* the only node of the fake's file */
     fake_set_lease(&fake, false);
     expect_no_leader("waits for node0: insid founds a new cluster when all nodes of the file "
@@ -375,10 +377,8 @@ Test(cluster, a_node_that_waits_for_others_names_them)
 
 Test(cluster, a_removed_node_refuses_at_once_and_still_shows_its_own_view)
 {
-    start_as(BOARD_STANDING_REMOVED);
-    uint64_t start_ms = clock_boot_ms();
+    start_as(BOARD_STANDING_REMOVED, ENDLESS);
     expect_no_leader("was removed from its cluster");
-    timing_expect_below(clock_boot_ms() - start_ms, 600);
     expect_call("GET", BASE "/get?key=k&consistency=stale", NULL, 404, "NOT_FOUND");
     expect_call("GET", BASE "/ping", NULL, 200, NULL);
     expect_call("GET", "/healthz", NULL, 200, NULL);
@@ -387,8 +387,6 @@ Test(cluster, a_removed_node_refuses_at_once_and_still_shows_its_own_view)
 
 Test(cluster, a_node_of_another_cluster_refuses_at_once)
 {
-    start_as(BOARD_STANDING_FOREIGN);
-    uint64_t start_ms = clock_boot_ms();
+    start_as(BOARD_STANDING_FOREIGN, ENDLESS);
     expect_no_leader("belongs to a different cluster");
-    timing_expect_below(clock_boot_ms() - start_ms, 600);
 }

@@ -386,9 +386,12 @@ Test(connections, a_stop_lets_requests_finish_and_idle_connections_go)
     client_send(idle, bytes,
                 client_format(bytes, sizeof(bytes), "GET", BASE "/ping", fake_root(),
                               NULL)); /* was on its way */
-    timing_assert_below(clock_boot_ms() - stopped_ms, HTTP_STOP_IDLE_MS);
+    uint64_t sent_ms = clock_boot_ms();
     struct answer answer;
-    cr_assert(client_read(&fake, idle, &answer, true));
+    bool is_answered = client_read(&fake, idle, &answer, true);
+    if (!is_answered) /* a request that came too late is rightly lost */
+        timing_assert_below(sent_ms - stopped_ms, HTTP_STOP_IDLE_MS);
+    cr_assert(is_answered);
     answer_expect(&answer, 200, NULL);
     cr_assert_not_null(strstr(answer.head, "Connection: close"));
     answer_fini(&answer);

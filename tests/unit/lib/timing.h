@@ -4,6 +4,17 @@
 
 #include <criterion/criterion.h>
 #include <stdint.h>
+#include <time.h>
+
+#include "base/clock.h"
+
+/* This process's processor time, which measures work without what other programs take. */
+static inline uint64_t timing_processor_ns(void)
+{
+    struct timespec time;
+    cr_assert_eq(clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &time), 0);
+    return (uint64_t)time.tv_sec * NS_PER_S + (uint64_t)time.tv_nsec;
+}
 
 #define timing_check_below(check, text, duration, bound)                                           \
     do {                                                                                           \

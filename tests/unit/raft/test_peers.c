@@ -9,6 +9,7 @@
 #include "base/error.h"
 #include "base/version.h"
 #include "procs/raft/peers/peer_socket.h"
+#include "procs/raft/peers/peers_private.h"
 #include "tests/unit/lib/ports.h"
 #include "tests/unit/lib/timing.h"
 #include "tests/unit/raft/peer_nodes.h"
@@ -116,11 +117,11 @@ Test(peers, a_restart_takes_milliseconds_not_the_longest_delay)
     peers_open_two();
     peers_connect();
     node_close(1);
-    nodes_turn(4000); /* long enough for the delays to have grown */
-    uint64_t begin_ms = clock_boot_ms();
+    struct peer_out *out = &node_peer(0, 1)->out;
+    NODES_WAIT(out->tries > 2 && out->phase == PEER_PHASE_IDLE);
+    loop_timer_set(nodes.loop, &out->timer, clock_boot_ns() + 600 * NS_PER_S); /* its delay */
     node_open(1, "c");
     peers_connect();
-    timing_expect_below(clock_boot_ms() - begin_ms, 500);
 }
 
 Test(peers, a_peer_at_another_address_is_believed)

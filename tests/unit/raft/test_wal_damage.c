@@ -289,13 +289,13 @@ Test(damage, the_log_continues_after_a_torn_tail)
     cr_assert_str_eq(log_entries(&folder, 1), "1.1 2.1 3.1 4.1");
 }
 
-/* ---- how long it takes ---- */
+/* ---- how much processor time it takes ---- */
 
 static uint64_t damage_open_ms(void)
 {
-    uint64_t begin = clock_boot_ns();
+    uint64_t begin = timing_processor_ns();
     cr_assert_eq(log_open(&folder), 0);
-    return (clock_boot_ns() - begin) / NS_PER_MS;
+    return (timing_processor_ns() - begin) / NS_PER_MS;
 }
 
 #ifdef __SANITIZE_ADDRESS__
@@ -328,11 +328,11 @@ Test(damage, a_log_of_64_mib_is_open_and_read_within_two_seconds)
 {
     damage_fill(64ul << 20);
     uint64_t ms = damage_open_ms(), last = 0;
-    uint64_t begin = clock_boot_ns();
+    uint64_t begin = timing_processor_ns();
     cr_assert_eq(wal_read(folder.wal, 1, SIZE_MAX, damage_skip, &last), 0);
-    uint64_t read_ms = (clock_boot_ns() - begin) / NS_PER_MS;
+    uint64_t read_ms = (timing_processor_ns() - begin) / NS_PER_MS;
     cr_assert_eq(last, folder.state.last_index);
-    timing_expect_below(ms + read_ms, 2000 * DAMAGE_SLOWER);
+    cr_assert_lt(ms + read_ms, 2000 * DAMAGE_SLOWER);
 }
 
 /* A torn batch is full of bytes that resemble headers. Each offset is checked once. */
@@ -360,5 +360,5 @@ Test(damage, the_search_for_a_later_batch_takes_one_pass_whatever_the_bytes_are)
     uint64_t ms = damage_open_ms();
     cr_assert_eq(folder.state.last_index, 1);
     cr_assert_gt(folder.state.torn_bytes, 40u << 20);
-    timing_expect_below(ms, 1500 * DAMAGE_SLOWER);
+    cr_assert_lt(ms, 1500 * DAMAGE_SLOWER);
 }

@@ -17,6 +17,7 @@ TestSuite(supervise, .init = fakes_init, .fini = fakes_fini, .timeout = 60);
 
 #define STOP_MS 2500 /* a healthy worker stops in this time, even on a busy machine */
 #define LEAVE_MS 150 /* for a worker that does not end without SIGKILL */
+#define ENDLESS_MS 600000
 
 #define WORKERS 5
 static const char *const names[WORKERS] = {"raft", "storage", "cacheq", "events", "gateway0"};
@@ -31,6 +32,14 @@ static int stop(void)
 {
     cr_assert_eq(kill(fakes_pid(), SIGTERM), 0);
     return fakes_wait();
+}
+
+/* A stop that waits for one of these limits then fails the test. */
+static void make_limits_endless(void)
+{
+    fakes_limits.answer_ms = fakes_limits.start_ms = fakes_limits.leave_ms = ENDLESS_MS;
+    fakes_limits.yield_ms = fakes_limits.stop_gateway_ms = fakes_limits.stop_ms = ENDLESS_MS;
+    fakes_limits.end_ms = fakes_limits.stop_total_ms = ENDLESS_MS;
 }
 
 static bool exists(const char *name)
@@ -87,43 +96,49 @@ Test(supervise, before_a_stop_raft_hands_over_while_everything_serves)
 
 Test(supervise, a_raft_that_does_not_hand_over_holds_up_the_stop_for_a_bounded_time)
 {
+    make_limits_endless();
     fakes_limits.yield_ms = 600;
+    fakes_script("raft", "clings");
+    start_ready();
+    uint64_t start_ms = clock_boot_ms();
+    cr_assert_eq(stop(), 0);
+    cr_assert_geq(fakes_traced_ms("gateway0", "stop", 0) - start_ms, fakes_limits.yield_ms - 1);
+    cr_assert_eq(fakes_logged("yield_not_answered", ""), 1);
+    cr_assert_eq(fakes_traced("raft", "end"), 1);
+}
+
+Test(supervise, the_time_to_hand_over_counts_toward_the_time_in_which_gateways_stop)
+{
+    fakes_limits.yield_ms = 2000;
     fakes_limits.stop_gateway_ms = 2500;
     fakes_script("raft", "clings");
     fakes_script("gateway0", "hold");
     start_ready();
     uint64_t start_ms = clock_boot_ms();
     cr_assert_eq(stop(), 0);
-    uint64_t took_ms = fakes_traced_ms("gateway0", "stop", 0) - start_ms;
-    cr_assert_geq(took_ms, fakes_limits.yield_ms - 1);
-    timing_expect_below(took_ms, fakes_limits.yield_ms + 500);
-    cr_assert_eq(fakes_logged("yield_not_answered", ""), 1);
-    /* the time to yield counts toward the gateways' time to stop */
-    took_ms = fakes_traced_ms("storage", "stop", 0) - start_ms;
+    uint64_t took_ms = fakes_traced_ms("storage", "stop", 0) - start_ms;
     cr_assert_geq(took_ms, fakes_limits.stop_gateway_ms - 1);
-    timing_expect_below(took_ms, fakes_limits.stop_gateway_ms + 500);
+    timing_expect_below(took_ms, 2 * fakes_limits.yield_ms);
     cr_assert_eq(fakes_traced("raft", "end"), 1);
 }
 
 Test(supervise, a_raft_that_ends_instead_of_handing_over_is_not_waited_for)
 {
+    make_limits_endless();
     fakes_script("raft", "bolts");
     start_ready();
-    uint64_t start_ms = clock_boot_ms();
     cr_assert_eq(stop(), 0);
-    timing_expect_below(clock_boot_ms() - start_ms, 3000);
     cr_assert_eq(fakes_traced("raft", "yield"), 1);
     cr_assert_eq(fakes_traced("gateway0", "end"), 1);
 }
 
 Test(supervise, a_raft_that_is_not_ready_has_nothing_to_hand_over)
 {
+    make_limits_endless();
     fakes_script("raft", "slow");
     fakes_start();
     FAKES_WAIT_FOR(fakes_traced("raft", "start") == 1 && fakes_traced("gateway0", "ready") == 1);
-    uint64_t start_ms = clock_boot_ms();
     cr_assert_eq(stop(), 0);
-    timing_expect_below(clock_boot_ms() - start_ms, 3000);
     cr_assert_eq(fakes_traced("raft", "yield"), 0);
 }
 
