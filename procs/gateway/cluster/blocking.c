@@ -494,7 +494,7 @@ static bool waiter_on_overdue(void *arg)
 {
     struct waiter *waiter = arg;
     const struct blocking *blocking = waiter->blocking;
-    if (waiter->state != WAITER_PROPOSED || !waiter_linger(waiter))
+    if (waiter->state == WAITER_SERVED || !waiter_linger(waiter))
         return false;
     inflight_await_final(waiter->session->inflight, waiter->ticket,
                          blocking_now(blocking) + blocking->timeout_ms * NS_PER_MS);

@@ -37,7 +37,7 @@
  *   The gateway never renews that session again, so the worker ends whatever is left of them.
  *
  *   Lingering. A node that has paused may apply a keyed acquisition after its client got
- *   E_OUTCOME_UNKNOWN. So it counts as one whose client has left, for one more request timeout.
+ *   E_OUTCOME_UNKNOWN. So it counts as one whose client has left, until its cancel is overdue too.
  *
  * Limits: BLOCKING_MAX waiters at a time, which scopes share (base/share.h), and BLOCKING_SESSIONS
  * sessions that are not used up; above that E_BUSY. So the worker keeps for a gateway at most

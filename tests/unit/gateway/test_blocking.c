@@ -279,6 +279,20 @@ Test(blocking, an_overdue_acquisition_is_not_repeated_and_its_grant_is_unclaimed
     expect(&client, E_OUTCOME_UNKNOWN);
 }
 
+Test(blocking, an_acquisition_lingers_too_if_its_client_left_before_it_was_overdue)
+{
+    struct client client;
+    rig.acquires = true;
+    cr_assert_eq(begin(&client, 60000), 0);
+    const struct sent sent = *find_last(COMMAND_LOCK_ACQUIRE_IDEMPOTENT);
+    pass_ms(TIMEOUT_MS - 1);
+    wait_cancel(client.wait);
+    pass_ms(1);
+    result(&sent, 0, "");
+    cr_assert(rig.unclaimed == 1 && blocking_count(rig.blocking) == 0);
+    cr_assert_eq(count_of(COMMAND_QUEUE_POP_CANCEL), 1);
+}
+
 Test(blocking, an_overdue_acquisition_lingers_for_one_timeout)
 {
     struct client client;
