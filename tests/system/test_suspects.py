@@ -71,8 +71,7 @@ def test_a_suspect_that_returns_goes_to_a_waiting_pop_which_can_be_repeated(jobs
 
 @pytest.mark.parametrize(
     ("name", "fields"),
-    [("pop", {"consumer": wrong}) for wrong in ("c" * 129, 7, ["c"])]
-    + [(name, {"order_key": wrong}) for name in ("pop", "new") for wrong in ("k", 7)]
+    [(name, {"order_key": wrong}) for name in ("pop", "new") for wrong in ("k", 7)]
     + [("new", {"max_length": wrong}) for wrong in (-1, 1.5, "9", True)]
     + [("new", {"expire_after": wrong}) for wrong in (-1, 0.5, "9", 400 * 86400 + 1)],
 )
@@ -80,6 +79,18 @@ def test_a_suspect_that_returns_goes_to_a_waiting_pop_which_can_be_repeated(jobs
 def test_bad_fields_are_named(jobs, send, name, fields):
     refusal = expect(send(jobs, f"/queue/{name}", {"key": "q"} | fields), 400, "BAD_REQUEST")
     assert next(iter(fields)) in refusal.json["message"]
+
+
+@both_ways
+def test_a_bad_consumer_is_ignored_unless_the_request_is_strict(shared, jobs, send):
+    for wrong in ("c" * 129, 7, ["c"]):
+        body = {"key": "q", "consumer": wrong}
+        expect(jobs.push("q", "job"), 200)
+        refusal = expect(jobs.call("POST", "/queue/pop", body, STRICT), 400)
+        assert "consumer" in refusal.json["message"]
+        expect(send(jobs, "/queue/pop", body), 200)
+    assert [one.get("consumer") for one in jobs.all_items("q", state="leased")] == [None] * 3
+    shared.log.wait_for("consumer_ignored")
 
 
 def test_unset_fields_are_ignored_unless_the_request_is_strict(jobs):

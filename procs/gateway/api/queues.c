@@ -6,6 +6,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "base/log.h"
 #include "base/version.h"
 #include "ipc/command.h"
 #include "ipc/popped.h"
@@ -486,6 +487,23 @@ void call_queues_pushed(struct request *request, const struct inflight_outcome *
     response_ok(request);
 }
 
+/* Earlier releases ignored the field, so only a strict request is refused for a bad one. */
+static bool queues_take_consumer(struct request *request, struct slice *out)
+{
+    const struct json_value *name = params_find_added(request, request_object(request), "consumer");
+    struct slice text;
+    if (name == NULL || request->is_strict ||
+        (json_text(name, &text) && text.len <= LIMIT_CONSUMER_BYTES))
+        return queues_take_name(request, "consumer", LIMIT_CONSUMER_BYTES, out);
+    if (!request->shared->has_ignored_consumer) {
+        char scope[2 * SCOPE_BYTES + 1];
+        hash_hex(&request->who.scope, SCOPE_BYTES, scope);
+        LOG_WARN("consumer_ignored", LOG_STR("scope", scope));
+    }
+    request->shared->has_ignored_consumer = true;
+    return true;
+}
+
 /* A queue with leases gives one to every pop, so QUEUE_POP is only for levels without leases. A
  * stopping process does not let the request wait. */
 void call_queues_pop(struct request *request)
@@ -494,8 +512,7 @@ void call_queues_pop(struct request *request)
     struct command command;
     if (!write_take(request, &command) || !queues_check_no_order_key(request))
         return;
-    if (board_level(board) >= SUSPECTS_LEVEL &&
-        !queues_take_name(request, "consumer", LIMIT_CONSUMER_BYTES, &command.consumer))
+    if (board_level(board) >= SUSPECTS_LEVEL && !queues_take_consumer(request, &command.consumer))
         return;
     const struct json_value *body = request_object(request);
     request->write.is_list = json_find(body, "count") != NULL;

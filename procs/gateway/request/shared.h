@@ -31,6 +31,7 @@ struct request_shared {
     struct apikeys *apikeys;       /* apikeys.h */
     struct long_waits *long_waits; /* hold.h */
     struct audit_log *audit_log;   /* audit.h */
+    bool has_ignored_consumer;     /* so that is logged only once */
 
     /* The arrays are by PROC_WORKER_SLOT. */
     struct reads *reads[PROC_WORKER_COUNT];
