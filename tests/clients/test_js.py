@@ -419,10 +419,12 @@ SITE = {
 
 NEXT = "node_modules/.bin/next"
 NEXT_START = NEXT, "start", "-H", "127.0.0.1", "-p", "0"
+NEXT_16 = "next@16.5.3", "react@19.3.1", "react-dom@19.3.1"
+NEXT_14 = "next@14.2.33", "react@18.3.1", "react-dom@18.3.1"
 
 
-def build_site(folder: Path, files: dict[str, str], variables: dict[str, str]) -> None:
-    make_project(folder, files, "next@16.5.3", "react@19.3.1", "react-dom@19.3.1")
+def build_site(folder: Path, files: dict[str, str], variables: dict, packages=NEXT_16) -> None:
+    make_project(folder, files, *packages)
     variables["NEXT_TELEMETRY_DISABLED"] = "1"
     run(NEXT, "build", folder=folder, **variables)
 
@@ -457,6 +459,15 @@ def test_a_production_build_of_next_js(api, variables, tmp_path):
                 assert "price 20" in get(f"/product/{product}")
             assert get("/create") == "Conflict true"  # its bundle has another copy of the library
             assert get("/traced").endswith("/setnx")
+
+
+@pytest.mark.long
+def test_next_js_14_generates_a_static_page_at_its_first_visit(api, variables, tmp_path):
+    expect(api.set("price", "10"), 200)
+    files = {name: text for name, text in SITE.items() if not name.endswith("route.js")}
+    build_site(tmp_path, files, variables, NEXT_14)
+    with serve_site(NEXT_START, tmp_path, variables) as get:
+        assert "price 10" in get("/product/1")
 
 
 @pytest.mark.long

@@ -55,10 +55,12 @@ export interface Stack {
 /** Next.js sets this global when it replaces `fetch`, however its server was started. */
 const NEXT_PATCH = Symbol.for("next-patch");
 
+/** Before version 15 it marks only the function. */
+const isInNext = () =>
+  Reflect.get(globalThis, NEXT_PATCH) === true || "__nextPatched" in Object(globalThis.fetch);
+
 /** Only then is the variable read, which other runtimes may forbid. */
-const isNextServing = () =>
-  Reflect.get(globalThis, NEXT_PATCH) === true &&
-  process.env.NEXT_PHASE !== "phase-production-build";
+const isNextServing = () => isInNext() && process.env.NEXT_PHASE !== "phase-production-build";
 
 export function fetchStack(fetch: Fetch, isInPage: boolean): Stack {
   return {
