@@ -43,6 +43,11 @@ func (a *acker) ack(ctx context.Context, id string) error {
 		a.send(ctx, shared)
 	}
 	<-shared.done
+	client := a.queue.client
+	if shared.err != nil && len(shared.ids) > 1 && !client.isOutage(shared.err) {
+		// A proxy may refuse the shared call for its size.
+		return client.post(ctx, "/queue/ack", fields{"key": a.queue.name, "id": id}, nil)
+	}
 	if slices.Contains(shared.lost, id) {
 		return &Error{Code: ErrLeaseLost, Message: fmt.Sprintf("the queue has no lease with the id %q", id),
 			Call: -1, Path: "/queue/ack", Status: http.StatusConflict}

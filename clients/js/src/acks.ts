@@ -1,6 +1,7 @@
 // Sends the plain acks that a worker has at one time as one call, and so as one log entry.
 
 import { LeaseLost } from "./errors.js";
+import { isOutage } from "./failures.js";
 import { MOST_JOBS, type Transport } from "./transport.js";
 
 interface SharedAck {
@@ -24,8 +25,13 @@ export function acker(transport: Transport, key: string): (id: string) => Promis
       const ids: string[] = [];
       open = { ids, reply: send(ids) };
     }
-    open.ids.push(id);
-    if ((await open.reply).lost?.includes(id)) {
+    const { ids, reply } = open;
+    ids.push(id);
+    const { lost } = await reply.catch((error: unknown) => {
+      if (ids.length === 1 || isOutage(error)) throw error;
+      return send([id]); // A proxy may refuse the shared call for its size.
+    });
+    if (lost?.includes(id)) {
       throw new LeaseLost(`the queue has no lease with the id '${id}'`, { status: 409 });
     }
   };

@@ -4,12 +4,15 @@ import json
 import re
 import signal
 
+import pytest
+
 from harness.wait import until
 
 from . import reading
 from .driver import PATIENCE, also_green
-from .proxy import drop_answer, has, with_json
+from .proxy import drop_answer, has, reply, with_json
 from .test_jobs import EFFECT, fill, wait_empty
+from .test_refusals import page
 
 JOBS = 32
 
@@ -60,3 +63,9 @@ def test_a_lost_lease_concerns_only_its_own_job(db, api, proxy):
     work_until_shared(db, api, proxy)
     reported = re.findall(r"no lease with the id \W+([\w-]+)", db.driver.log())
     assert set(reported) == {ack.json["ids"][-1] for ack in proxy.seen(is_shared)}
+
+
+@pytest.mark.parametrize("status", [403, 413])
+def test_a_shared_ack_that_a_proxy_finds_too_large_fails_no_job(db, api, proxy, status):
+    proxy.always(is_shared, reply(page(status)))
+    work_until_shared(db, api, proxy)

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from .. import errors
+from .._net.outages import is_outage
 from .._net.runtime import Flag
 from .._net.session import MAX_JOBS_A_CALL, Session
 from .._values import Json
@@ -16,7 +17,7 @@ class _SharedAck:
     ended: Flag
     ids: list[str] = field(default_factory=list)
     outcome: Json | errors.Error | None = None
-    """None if the task that carried it was interrupted."""
+    """None if each ack must go alone, as after its carrier was interrupted."""
 
 
 class Acks:
@@ -52,7 +53,8 @@ class Acks:
             await self._gather(shared)
             shared.outcome = await self._write(shared.ids)
         except errors.Error as error:
-            shared.outcome = error
+            if len(shared.ids) == 1 or is_outage(error):  # a proxy may refuse it for its size
+                shared.outcome = error
         finally:
             shared.ended.set()
 
