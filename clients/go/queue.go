@@ -338,7 +338,8 @@ func (q *Queue) pop(ctx context.Context, w waiter, count int, consumer string) (
 		return nil, err
 	}
 	if consumer != "" { // the first pop after a crash needs the name most
-		if _, err := q.client.supports(ctx, level7); err != nil {
+		// A proxy that hides the level may look like an outage. The response shows it, too.
+		if _, err := q.client.supports(ctx, level7); err != nil && !isAny(err, ErrUnavailable) {
 			return nil, err
 		}
 	}

@@ -1,6 +1,7 @@
 import { guard } from "./arguments.js";
 import type { Context } from "./context.js";
 import { BadResponse, Forbidden, LeaseLost, QueueEmpty, QueueNotFound } from "./errors.js";
+import { Unavailable } from "./errors.js";
 import { Job, sourceOf, type Consumer, type JobBody } from "./job.js";
 import { idleWait, waitInLine, type Wait } from "./line.js";
 import { waitForResult } from "./result.js";
@@ -453,16 +454,25 @@ export class Queue {
     // Every pop names its lease, because one without may delete the job at once.
     const lease =
       this.#settings.lease ?? (await this.#recentSettings(signal))?.lease ?? DEFAULT_LEASE;
-    const isNamed = consumer.name && (await context.transport.supports(7, { signal }));
-    const fields = { key: this.name, lease, count, consumer: isNamed ? consumer.name : undefined };
     type Popped = Reply<JobBody & { items?: JobBody[] }>;
     // Nodes before 0.4.0 send no `items` for a count of 1.
     const jobsOf = ({ body, sentAt }: Popped) =>
       (body.items ?? [body]).map((one) => new Job(consumer, this.name, one, lease, sentAt));
     const giveBack = (late: Popped) => Promise.all(jobsOf(late).map((job) => job.giveBack()));
-    const pop = () =>
-      waitInLine(context, "/queue/pop", fields, { wait: idleWait(), ...wait }, giveBack);
+    const pop = async () => {
+      const name = consumer.name && (await this.#takesNames(signal)) ? consumer.name : undefined;
+      const fields = { key: this.name, lease, count, consumer: name };
+      return waitInLine(context, "/queue/pop", fields, { wait: idleWait(), ...wait }, giveBack);
+    };
     return jobsOf(await this.#use({ signal, followUp: true }, pop));
+  }
+
+  /** A proxy that hides the level may look like an outage. The pop's response shows it, too. */
+  #takesNames(signal: AbortSignal | undefined): Promise<boolean> {
+    return this.#context.transport.supports(7, { signal }).catch((error: unknown) => {
+      if (error instanceof Unavailable) return false;
+      throw error;
+    });
   }
 
   async #recentSettings(signal: AbortSignal | undefined): Promise<QueueBody | undefined> {

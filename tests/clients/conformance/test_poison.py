@@ -11,8 +11,9 @@ from harness.wait import until
 
 from . import reading
 from .driver import PATIENCE
-from .proxy import at_level, has
+from .proxy import at_level, has, reply
 from .test_jobs import LEASE, fill, wait_empty
+from .test_refusals import page
 
 LAST = 4  # attempt
 
@@ -134,3 +135,12 @@ def test_a_worker_sends_its_name_from_the_raise_on(db, api, proxy):
         job.answer()
         job = work.next()
     assert "consumer" in api.all_items("jobs", state="leased")[0]
+
+
+@pytest.mark.parametrize("status", [404, 503])
+def test_a_worker_works_behind_a_proxy_that_passes_only_queues(connect, api, proxy, status):
+    expect(api.queue_new("jobs"), 200)
+    expect(api.push("jobs", "x"), 200)
+    proxy.always(lambda request: not request.call.startswith("/queue/"), reply(page(status)))
+    jobs = connect(endpoints=proxy.urls[:1], timeout=2).open("queue", name="jobs")
+    assert jobs.start("queue.work", concurrency=1).next().value == "x"

@@ -331,8 +331,10 @@ class Queue:
 
         async def send() -> Reply:
             body = {"key": self.name, "lease": lease, "count": count, "wait": wait}
-            if await session.supports(7):
-                body["consumer"] = consumer
+            # A proxy that hides the level may look like an outage. The response shows it, too.
+            with contextlib.suppress(errors.Unavailable):
+                if await session.supports(7):
+                    body["consumer"] = consumer
             request = write_request("/queue/pop", body)
             request.wait = wait
             return await session.send_until(request, now() + session.timeout, stop=stop)
