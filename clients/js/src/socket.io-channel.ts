@@ -56,6 +56,7 @@ export class Channel {
   #countedBeat: number | undefined;
   #isFailing = false;
   #legacyBeatAt = now();
+  #pulsedAt = now();
 
   constructor(
     readonly client: Client,
@@ -184,6 +185,7 @@ export class Channel {
 
   /** These heartbeats wait neither for a backlog of messages, nor for each other. */
   readonly #pulse = (): void => {
+    this.#reportBlock();
     if (!this.isOpen && this.#requests.size === 0) return;
     const event = encode(this.#uid, this.#heartbeat());
     this.client.publish(this.topic, event, { signal: this.#stop.signal }).then(
@@ -198,6 +200,15 @@ export class Channel {
     this.#greetLegacy();
     this.#legacyBeatAt = now();
   };
+
+  /** The others cannot tell a blocked server from a killed one, so only this one can warn. */
+  #reportBlock(): void {
+    const silence = Math.round((now() - this.#pulsedAt) * 1000);
+    this.#pulsedAt = now();
+    if (silence <= this.timing.timeout || this.#members.of("/").length === 0) return;
+    const effect = "so the others may have left it out of requests; raise heartbeatTimeout";
+    this.report(new InsiError(`this server was blocked for ${silence} ms, ${effect}`));
+  }
 
   /** 0.7.0 expects heartbeats in each namespace. */
   #greetLegacy(namespaces: Iterable<string> = this.#receivers.keys()): void {
@@ -217,6 +228,7 @@ export class Channel {
       let timer;
       try {
         await events.ready();
+        this.#pulsedAt = now();
         unref((timer = setInterval(this.#pulse, this.timing.interval)));
         for await (const event of events) this.#deliver(event);
         return;

@@ -133,6 +133,15 @@ test("an outage of any length makes no server count as gone", async () => {
   expect(await list).toEqual([a.id, b.id]);
 });
 
+test("a server that was blocked for long enough to count as gone reports that", async () => {
+  const onError = vi.fn();
+  const options = { topic: "blocked", ...FAST };
+  const [a] = await Promise.all([start({ ...options, onError }), start(options)]);
+  await a.meets(2);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, FAST.heartbeatTimeout + 100);
+  await vi.waitUntil(() => String(onError.mock.calls).includes("heartbeatTimeout"), PATIENCE);
+});
+
 test("a new server knows one that is silent just then", async () => {
   const [options, { route, hold }] = [{ topic: "new", heartbeatTimeout: PATIENCE }, gate()];
   const a = await start({ ...options, fetch: route });
