@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// A refusal concerns only its request if the endpoint has served a harmless one after each of
+	// A refusal concerns only its request if the endpoint has served harmless ones after each of
 	// this many. After a single one, a proxy's route may just have returned.
 	confirmations   = 3
 	harmlessPath    = "/limits?consistency=stale" // any token may read it, even without a leader
@@ -67,25 +67,40 @@ func (c *Client) finalRefusal(tried tally) *Error {
 	return refusal
 }
 
-// findServing returns an endpoint that has refused a call, but through which a harmless request
-// reaches a node, or -1.
-func (c *Client) findServing(ctx context.Context, tried tally, deadline time.Time) int {
+// findServing returns an endpoint that has refused a call, but through which harmless requests
+// reach a node, or -1. Each check is longer than the confirmed ones, or a round robin could give
+// only the call to the replica of a proxy that lacks the route.
+func (c *Client) findServing(ctx context.Context, refused *request, tried tally, confirmed int,
+	deadline time.Time) int {
 	for index, err := range tried {
-		limit := min(harmlessTimeout, time.Until(deadline))
-		if limit <= 0 || !isEndpointRefusal(err) || !errors.Is(err, ErrBadResponse) {
-			continue
+		isServed := isEndpointRefusal(err) && errors.Is(err, ErrBadResponse)
+		for range confirmed + 1 {
+			isServed = isServed && c.reachesNode(ctx, refused, index, deadline)
 		}
-		var body struct{ Limits *struct{} }
-		harmless := &request{method: http.MethodGet, path: harmlessPath}
-		_, err = c.attempt(ctx, harmless, nil, uint64(index), limit, func(r *response) error {
-			data, err := r.read()
-			return errors.Join(err, json.Unmarshal(data, &body))
-		})
-		if body.Limits != nil || isAny(err, ErrNoSuchCall, ErrForbidden) {
+		if isServed {
 			return index
 		}
 	}
 	return -1
+}
+
+// reachesNode sends one harmless request. A proxy may refuse all writes for a while, so a write is
+// checked with a POST.
+func (c *Client) reachesNode(ctx context.Context, refused *request, index int, deadline time.Time) bool {
+	limit := min(harmlessTimeout, time.Until(deadline))
+	if limit <= 0 {
+		return false
+	}
+	harmless := &request{method: http.MethodGet, path: harmlessPath}
+	if refused.effect != reads {
+		harmless.method, harmless.body = http.MethodPost, []byte("{}")
+	}
+	var body struct{ Limits *struct{} }
+	_, err := c.attempt(ctx, harmless, nil, uint64(index), limit, func(r *response) error {
+		data, err := r.read()
+		return errors.Join(err, json.Unmarshal(data, &body))
+	})
+	return body.Limits != nil || isAny(err, ErrForbidden, ErrMethodNotAllowed, ErrNoSuchCall)
 }
 
 // isFatal reports whether an error ends background work. After any other, a task tries again.

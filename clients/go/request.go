@@ -107,7 +107,7 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 	var last error
 	unknown := false // an attempt may have written
 	tried := tally{}
-	confirmed := 0 // harmless requests in a row that were served after a refusal
+	confirmed := 0 // checks in a row that were served after a refusal
 	var slot *slot
 	turn := new(turn)
 	defer func() { c.slots.put(slot) }()
@@ -173,7 +173,7 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 		}
 		if final := c.finalRefusal(tried); final != nil {
 			if c.wasServed.Load() && r.mayRepeat(unknown) {
-				if at := c.findServing(ctx, tried, deadline); at >= 0 {
+				if at := c.findServing(ctx, r, tried, confirmed, deadline); at >= 0 {
 					if confirmed++; confirmed < confirmations {
 						delete(tried, at) // so it gets the next attempt
 						continue

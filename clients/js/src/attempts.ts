@@ -3,7 +3,7 @@ import { isEndpointRefusal, Moved } from "./failures.js";
 import { now } from "./time.js";
 
 /**
- * A refusal concerns only its request if the endpoint has served a harmless one after each of this
+ * A refusal concerns only its request if the endpoint has served harmless ones after each of this
  * many. After a single one, a proxy's route may just have returned.
  */
 const CONFIRMATIONS = 3;
@@ -50,7 +50,15 @@ export class Attempts {
     return refusals.flatMap(([node, error]) => (error instanceof AuthenticationFailed ? [] : node));
   }
 
-  /** Takes the one of them that has served a harmless request, if any. */
+  /**
+   * The harmless requests of the next check of those. Each check is longer than the last, or a
+   * round robin could give only the call to the replica of a proxy that lacks the route.
+   */
+  get checkLength(): number {
+    return this.#confirmations + 1;
+  }
+
+  /** Takes the endpoint that has served them all, if any. */
   noteCheck(serving: string | undefined): void {
     this.#serving = serving;
     this.#confirmations = serving ? this.#confirmations + 1 : 0;

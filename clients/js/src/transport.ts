@@ -2,8 +2,8 @@
 
 import { Attempts } from "./attempts.js";
 import { AuthenticationFailed, BadRequest, BadResponse, Closed, Forbidden } from "./errors.js";
-import { InsiError, KeyReused, NoSuchCall, NotANumber, OutcomeUnknown } from "./errors.js";
-import { RateLimited, Unavailable, UpgradePending } from "./errors.js";
+import { InsiError, KeyReused, MethodNotAllowed, NoSuchCall, NotANumber } from "./errors.js";
+import { OutcomeUnknown, RateLimited, Unavailable, UpgradePending } from "./errors.js";
 import { Exchange, type MayMove } from "./exchange.js";
 import {
   isEndpointRefusal,
@@ -84,7 +84,10 @@ export type Feature = readonly [level: keyof typeof RELEASES, what: string];
 const FATAL = [BadRequest, Closed, Forbidden, NoSuchCall, NotANumber];
 
 /** Any token may read this, even without a leader. */
-const HARMLESS = { method: "GET", path: "/limits?consistency=stale" };
+const HARMLESS = "/limits?consistency=stale";
+
+/** How a node may refuse a request for that path. */
+const OF_A_NODE = [Forbidden, MethodNotAllowed, NoSuchCall];
 
 const always = () => true;
 
@@ -550,7 +553,7 @@ export class Transport {
             isLimited && this.node !== node ? 0 : this.pause(cause, failures, policy.patience);
           const refusal = attempts.finalRefusal(this.#wasServed);
           const isInDoubt = refusal && this.#wasServed && !policy.isPublic;
-          const serving = isInDoubt && (await this.#findServing(attempts, deadline, signal));
+          const serving = isInDoubt && (await this.#findServing(attempts, policy, deadline));
           const mayRepeat =
             (!refusal || (serving && !attempts.block)) &&
             !((doubt ?? garbled) && effect === "once") &&
@@ -582,21 +585,29 @@ export class Transport {
     }
   }
 
-  /** Whether a harmless request reaches a node through an endpoint that has refused a call. */
-  async #findServing(attempts: Attempts, deadline: number, signal: AbortSignal | undefined) {
+  /** Whether harmless requests reach a node through an endpoint that has refused a call. */
+  async #findServing(attempts: Attempts, policy: Policy, deadline: number): Promise<boolean> {
     for (const node of attempts.doubtful) {
-      const patience = Math.min(PING_TIMEOUT, deadline - now());
-      if (patience <= 0) break;
-      const isServed = await this.ask<object | null>(node, HARMLESS, { signal, patience }).then(
-        ({ body }) => "limits" in Object(body),
-        (error: unknown) => error instanceof NoSuchCall || error instanceof Forbidden,
-      );
-      if (!isServed) continue;
+      let left = attempts.checkLength;
+      while (left > 0 && (await this.#reachesNode(node, policy, deadline))) left--;
+      if (left > 0) continue;
       attempts.noteCheck(node);
       return true;
     }
     attempts.noteCheck(undefined);
     return false;
+  }
+
+  /** A proxy may refuse all writes for a while, so a write is checked with a POST. */
+  async #reachesNode(node: string, { effect, signal }: Policy, deadline: number) {
+    const patience = Math.min(PING_TIMEOUT, deadline - now());
+    if (patience <= 0) return false;
+    const request =
+      effect === "none" ? { method: "GET", path: HARMLESS } : post(HARMLESS, {}, { keyed: false });
+    return this.ask<object | null>(node, request, { signal, patience }).then(
+      ({ body }) => "limits" in Object(body),
+      (error: unknown) => OF_A_NODE.some((Class) => error instanceof Class),
+    );
   }
 
   async #unlessStopped(signal: AbortSignal | undefined, wait: (stop: AbortSignal) => unknown) {

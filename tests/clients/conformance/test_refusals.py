@@ -1,5 +1,7 @@
 """Endpoints that refuse a client, and which errors end background work."""
 
+import itertools
+
 import pytest
 
 from fake_server import NO_LEADER, Answer, ClosedPort, refusal
@@ -8,7 +10,7 @@ from harness.wait import until
 
 from . import reading
 from .driver import PATIENCE
-from .proxy import drop_answer, has, is_any, is_probe, reply, swallow
+from .proxy import drop_answer, has, is_any, is_probe, is_write, reply, swallow
 from .test_jobs import EFFECT, LEASE, fill, wait_empty
 from .test_streams import wait_equal
 
@@ -241,11 +243,28 @@ def test_a_write_without_a_key_is_not_repeated_where_it_was_refused(db, proxy, a
     assert reading.items(api, "jobs") == (1, 0, 0)
 
 
-def test_a_lost_route_is_an_outage_and_costs_no_result(connect, proxy, api):
+@pytest.mark.parametrize("replicas", [2, 3])
+def test_a_replica_of_a_proxy_that_lacks_the_route_costs_no_result(connect, proxy, api, replicas):
     jobs = connect(endpoints=proxy.urls[:1]).open("queue", name="jobs", lease=600, results=600)
     pushed = jobs("queue.push", value="x")
     job = jobs.start("queue.work", concurrency=1).next()
-    proxy.always(is_any, reply(page(404)))
+    turns = itertools.cycle(range(replicas))  # of a balancer in front of them
+
+    def meets_it(request) -> bool:
+        return (request.has("/queue/ack") or request.call == "/limits") and next(turns) == 0
+
+    proxy.always(meets_it, reply(page(404)))
+    job.answer(value="done")
+    wait_empty(api)
+    assert jobs("queue.result", id=pushed) == {"value": "done"}
+
+
+@pytest.mark.parametrize("refused", [is_any, is_write], ids=["all", "writes"])
+def test_a_lost_route_is_an_outage_and_costs_no_result(connect, proxy, api, refused):
+    jobs = connect(endpoints=proxy.urls[:1]).open("queue", name="jobs", lease=600, results=600)
+    pushed = jobs("queue.push", value="x")
+    job = jobs.start("queue.work", concurrency=1).next()
+    proxy.always(refused, reply(page(404)))
     job.answer(value="done")
     proxy.wait_for(has("/queue/ack"), 4)
     proxy.heal()

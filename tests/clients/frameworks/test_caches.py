@@ -60,6 +60,16 @@ def test_a_key_that_a_firewall_refuses_does_not_prolong_an_outage(firewall):
     assert cache.get("outdated") is None
 
 
+def test_a_proxy_that_refuses_all_writes_for_a_while_leaves_no_old_value(firewall):
+    cache = insi.django.Cache("", {"OPTIONS": {"ignore_exceptions": True}})
+    cache.set_many({"kept": 1, "outdated": 1})
+    read_only = firewall.always(faults.is_write, faults.reply(Answer(403, b"maintenance")))
+    cache.set("outdated", 2)
+    read_only.times = 0
+    until(lambda: cache.get("kept"), "the cache is on again", PATIENCE)
+    assert cache.get("outdated") is None
+
+
 def test_database_numbers_keep_sites_apart(db):
     sites = [insi.django.Cache(f"insi:///{number}?prefix=shop:", {}) for number in (0, 1, 10)]
     assert all(site.add("k", "v") for site in sites)

@@ -19,9 +19,10 @@ _ABOUT_THE_REQUEST = (400, 413, 414, 431)  # other endpoints would refuse it, to
 _OPTIONAL = ("/healthz", "/ping", "/readyz")  # a proxy may hide these, and pass all other paths
 # The server refuses these in a pipeline.
 _ALONE = ("/admin/", "/alias/", "/blob", "/healthz", "/join", "/lock/acquire", "/queue/pop")
-# A refusal concerns only its request if the endpoint has served a harmless one after each of this
+# A refusal concerns only its request if the endpoint has served harmless ones after each of this
 # many. After a single one, a proxy's route may just have returned.
 _CONFIRMATIONS = 3
+_HARMLESS = "/limits?consistency=stale"  # any token may read it, even without a leader
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
@@ -188,7 +189,7 @@ class Failures:
         self._last: errors.Error | None = None  # except for refusals
         self._has_met_node = False  # one is busy or electing, so the address may be right
         self._has_foreign_success = False  # a proxy may have replaced a node's response
-        self._confirmations = 0  # harmless requests in a row that were served after a refusal
+        self._confirmations = 0  # checks in a row that were served after a refusal
 
     def add_network_error(self, endpoint: str, failure: NetworkError) -> None:
         error = errors.Unavailable(f"{endpoint.removesuffix(BASE_PATH)}: {failure}")
@@ -267,8 +268,19 @@ class Failures:
             return []
         return [at for at, why in self._refusals.items() if isinstance(why, errors.BadResponse)]
 
+    def harmless(self) -> list[Request]:
+        """The requests of the next check of those.
+
+        A proxy may refuse all writes for a while, so a write is checked with a POST, which a node
+        answers with 405. Each check is longer than the last, or a round robin could give only the
+        call to the replica of a proxy that lacks the route.
+        """
+        post = write_request(_HARMLESS, {}, idempotent=False)
+        request = post if self._request.writes else Request("GET", _HARMLESS)
+        return [request] * (self._confirmations + 1)
+
     def add_check(self, is_served: bool) -> bool:
-        """Takes the result of a harmless request to those. Returns whether to repeat the call."""
+        """Takes the result of a check. Returns whether to repeat the call."""
         self._confirmations = self._confirmations + 1 if is_served else 0
         return is_served and not self._is_blocked
 

@@ -49,7 +49,6 @@ MAX_TIMEOUT = 300.0  # the cluster remembers an idempotency key for ten minutes
 MAX_JOBS_A_CALL = 1000
 _SLOWEST_BYTES_PER_SECOND = 256 * 1024
 _CONNECTIONS = 100  # for short calls, and as many for uploads
-_HARMLESS = "/limits?consistency=stale"  # any token may read it, even without a leader
 _OF_A_NODE = {"limits", "error_type"}  # its response has one of these fields
 _RELEASES = {3: "0.4.0", 4: "0.5.0", 5: "0.6.0", 6: "0.7.0", 7: "0.8.0"}  # by level
 
@@ -399,7 +398,7 @@ class Session:
                     # Breaking off the next attempt would make a known outcome unknown.
                     reserve = now() - began + margin
             if doubtful := failures.doubtful(cluster.has_served):
-                serving = await self._find_serving(doubtful, deadline)
+                serving = await self._find_serving(doubtful, failures.harmless(), deadline)
                 if failures.add_check(bool(serving)) and serving and not (stop and stop.is_set()):
                     endpoint = serving
                     continue
@@ -422,17 +421,25 @@ class Session:
             raise unknown_outcome(error) from error
         raise errors.Closed("the client is closed") if self.closed.is_set() else error
 
-    async def _find_serving(self, endpoints: list[str], deadline: float) -> str | None:
-        """The first endpoint through which a harmless request reaches a node of the cluster."""
+    async def _find_serving(
+        self, endpoints: list[str], harmless: list[Request], deadline: float
+    ) -> str | None:
+        """The first endpoint through which all these requests reach a node of the cluster."""
         for endpoint in endpoints:
-            if (timeout := min(PING_TIMEOUT, deadline - now())) <= 0:
-                break
-            with contextlib.suppress(NetworkError):
-                answer = await self._exchange(endpoint, Request("GET", _HARMLESS), False, timeout)
-                is_of_node = isinstance(answer.json, dict) and answer.json.keys() & _OF_A_NODE
-                if is_of_node and answer.status != 401:
-                    return endpoint
+            for request in harmless:
+                if not await self._reaches_node(endpoint, request, deadline):
+                    break
+            else:
+                return endpoint
         return None
+
+    async def _reaches_node(self, endpoint: str, request: Request, deadline: float) -> bool:
+        if (timeout := min(PING_TIMEOUT, deadline - now())) > 0:
+            with contextlib.suppress(NetworkError):
+                answer = await self._exchange(endpoint, request, False, timeout)
+                is_of_node = isinstance(answer.json, dict) and answer.json.keys() & _OF_A_NODE
+                return bool(is_of_node) and answer.status != 401
+        return False
 
     def _heed_limit(self, request: Request, answer: Answer, endpoint: str) -> float:
         """Leaves a leader that has answered 429, or else returns the seconds to pause."""
