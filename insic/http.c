@@ -1,7 +1,6 @@
 /* http.c - one request to one server, with libcurl. */
 #include "insic/http.h"
 
-#include <ctype.h>
 #include <curl/curl.h>
 #include <errno.h>
 #include <limits.h>
@@ -16,6 +15,7 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "base/version.h"
+#include "insic/head.h"
 #include "insic/print.h"
 
 /* The largest value with every byte escaped ("\u0001"), and the JSON around it. */
@@ -33,26 +33,6 @@
 #define HTTP_REPEAT_PAUSE_MS 1000
 #define HTTP_POLL_MS 1000 /* as in curl_easy_perform */
 
-/* The headers of a response that insic reads. libcurl keeps them itself only from 7.83 on. */
-enum header {
-    HEADER_RETRY,
-    HEADER_PREFERENCE,
-    HEADER_LEVEL,
-    HEADER_NODE,
-    HEADER_ABSENT,
-    HEADER_PING,
-    HEADER_COUNT
-};
-
-static const char *const header_names[HEADER_COUNT] = {
-    [HEADER_RETRY] = "Retry-After:",  [HEADER_PREFERENCE] = "Preference-Applied:",
-    [HEADER_LEVEL] = "Insi-Level:",   [HEADER_NODE] = "Insi-Node:",
-    [HEADER_ABSENT] = "Insi-Absent:", [HEADER_PING] = "Ping-Interval:"};
-
-struct http_head {
-    char values[HEADER_COUNT][MISSING_LIST_BYTES]; /* the longest of them; "": missing */
-};
-
 struct insic_http {
     CURL *easy;
     CURLM *multi; /* keeps the connections; NULL until it is used, because it opens sockets */
@@ -65,7 +45,7 @@ struct insic_http {
     bool is_added;        /* to multi */
     char error[CURL_ERROR_SIZE];
     struct slice rest; /* the part of the body that libcurl has not read yet */
-    struct http_head head;
+    struct head head;
 };
 
 static void http_drop_request(struct insic_http *http)
@@ -121,28 +101,6 @@ static size_t http_on_body(char *data, size_t size, size_t count, void *arg)
     return buf_append(body, data, size * count) == 0 ? size * count : 0;
 }
 
-/* Gets one line of a head. The first printable value of a header counts. */
-static size_t http_on_header(char *line, size_t size, size_t count, void *arg)
-{
-    struct http_head *head = arg;
-    size_t len = size * count;
-    if (len > 5 && memcmp(line, "HTTP/", 5) == 0) /* an interim response may have come before */
-        *head = (struct http_head){0};
-    while (len > 0 && isspace((unsigned char)line[len - 1]))
-        len--;
-    for (enum header header = 0; header < HEADER_COUNT; header++) {
-        char *value = head->values[header];
-        size_t at = strlen(header_names[header]);
-        if (value[0] || len < at || strncasecmp(line, header_names[header], at) != 0)
-            continue;
-        while (at < len && isblank((unsigned char)line[at]))
-            at++;
-        if (slice_is_printable(slice_of(line + at, len - at)))
-            snprintf(value, sizeof(head->values[0]), "%.*s", (int)(len - at), line + at);
-    }
-    return size * count;
-}
-
 #define HTTP_SET(http, option, value)                                                              \
     CHECK(curl_easy_setopt((http)->easy, (option), (value)) == CURLE_OK)
 
@@ -183,8 +141,8 @@ static void http_set_defaults(struct insic_http *http)
     curl_easy_reset(http->easy);
     HTTP_SET(http, CURLOPT_ERRORBUFFER, http->error);
     HTTP_SET(http, CURLOPT_NOSIGNAL, 1L);
-    http->head = (struct http_head){0};
-    HTTP_SET(http, CURLOPT_HEADERFUNCTION, http_on_header);
+    http->head = (struct head){0};
+    HTTP_SET(http, CURLOPT_HEADERFUNCTION, head_on_line);
     HTTP_SET(http, CURLOPT_HEADERDATA, &http->head);
 #if LIBCURL_VERSION_NUM >= 0x075700 /* 7.87 */
     /* Otherwise a timeout waits for the thread that resolves the name. */
@@ -276,17 +234,17 @@ static void http_explain(struct insic_http *http, CURLcode code, struct http_ans
 
 static void http_take_headers(struct insic_http *http, struct http_answer *answer)
 {
-    const struct http_head *head = &http->head;
+    const struct head *head = &http->head;
     curl_off_t retry_s = 0;
     CHECK(curl_easy_getinfo(http->easy, CURLINFO_RESPONSE_CODE, &answer->status) == CURLE_OK);
     CHECK(curl_easy_getinfo(http->easy, CURLINFO_RETRY_AFTER, &retry_s) == CURLE_OK);
-    if (answer->status == 429 && head->values[HEADER_RETRY][0] && retry_s < INT_MAX / 1000)
+    if (answer->status == 429 && head->values[HEAD_RETRY][0] && retry_s < INT_MAX / 1000)
         answer->retry_ms = retry_s > 0 ? (uint64_t)retry_s * 1000 : HTTP_RETRY_LEAST_MS;
-    answer->is_strict = strstr(head->values[HEADER_PREFERENCE], "handling=strict") != NULL;
-    answer->level = strtol(head->values[HEADER_LEVEL], NULL, 10);
+    answer->is_strict = strstr(head->values[HEAD_PREFERENCE], "handling=strict") != NULL;
+    answer->level = strtol(head->values[HEAD_LEVEL], NULL, 10);
     snprintf(answer->node, sizeof(answer->node), "%.*s", (int)sizeof(answer->node) - 1,
-             head->values[HEADER_NODE]);
-    snprintf(answer->absent, sizeof(answer->absent), "%s", head->values[HEADER_ABSENT]);
+             head->values[HEAD_NODE]);
+    snprintf(answer->absent, sizeof(answer->absent), "%s", head->values[HEAD_ABSENT]);
 }
 
 /* Shortens *wait_ms if the request wants to be asked again sooner. */
@@ -323,7 +281,7 @@ static bool follow_is_stream(struct insic_http *http, const char *wanted)
 static void follow_take(struct follow *follow, struct slice bytes)
 {
     const struct http_stream *stream = follow->stream;
-    bool is_pinged = stream->pinged_silence_ms > 0 && follow->http->head.values[HEADER_PING][0];
+    bool is_pinged = stream->pinged_silence_ms > 0 && follow->http->head.values[HEAD_PING][0];
     curl_off_t length;
     CHECK(curl_easy_getinfo(follow->http->easy, CURLINFO_CONTENT_LENGTH_DOWNLOAD_T, &length) ==
           CURLE_OK);
@@ -412,7 +370,7 @@ static int follow_result(const struct follow *follow, int error)
 struct repeat { /* one copy of the request */
     CURL *easy; /* NULL: none */
     struct slice rest;
-    struct http_head head;
+    struct head head;
     struct buf body;
     char error[CURL_ERROR_SIZE];
     bool is_done;
