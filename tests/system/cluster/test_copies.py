@@ -180,14 +180,15 @@ def test_a_node_with_the_name_of_a_running_member_waits(three: Cluster, is_empty
 @long
 def test_a_frozen_member_gives_way_to_a_node_with_a_new_disk(three: Cluster) -> None:
     """Its kernel keeps the connections open."""
-    three.allow("event=node_removed")  # insid restarts a process that hangs
+    three.allow("event=node_removed")
     leader, _, frozen = three.nodes
     lead(leader)
     write(leader)
     with Copies(three, [frozen]) as copies:
         (new,) = copies.nodes
         shutil.rmtree(new.data)
-        frozen.signal_worker("raft", signal.SIGSTOP)
+        for process in frozen.all_processes():  # insid, too, or it would restart its workers
+            process.signal(signal.SIGSTOP)
         assert has(new.start())
         frozen.kill()
 
