@@ -281,12 +281,27 @@ static int work_confirm_lease(struct work *work)
 
 /* ---- settling it ---- */
 
+/* Whether a harmless POST reaches a node, which refuses it for its method or, if old, its path. */
+static bool work_reaches_node(const struct work *work)
+{
+    json_t *answer = NULL, *refusal = NULL;
+    const struct call call = {
+        .path = "/limits", .body = json_object(), .is_read = true, .refusal = &refusal};
+    bool is_reached = client_call(work->client, &call, &answer) == 0 ||
+                      client_refusal_is(refusal, "METHOD_NOT_ALLOWED") ||
+                      client_refusal_is(refusal, "NOT_FOUND");
+    json_decref(answer);
+    json_decref(refusal);
+    return is_reached;
+}
+
 /* Sends an ack or a nack with these fields, which it takes. It retries during an outage, but only
  * for --timeout once insic stops. Returns E_CONFLICT if the lease is lost. */
 static int work_settle(struct work *work, const char *path, json_t *body)
 {
     uint64_t timeout_ms = work->client->options->timeout_ms;
     uint64_t until_ms = clock_boot_ms() + timeout_ms;
+    bool passes_others = false;
     int error;
     json_object_set_new(body, "key", json_string(work->queue));
     json_object_set(body, "id", json_object_get(work->job, "id"));
@@ -294,9 +309,9 @@ static int work_settle(struct work *work, const char *path, json_t *body)
         json_t *answer = NULL, *refusal = NULL;
         const struct call call = {.path = path, .body = json_incref(body), .refusal = &refusal};
         error = client_call(work->client, &call, &answer);
-        /* A firewall may refuse this very request for ever. */
-        bool is_blocked = error == E_BUSY && clock_boot_ms() > atomic_load(&work->lease.end_ms);
-        if (is_blocked || client_refusal_is(refusal, "QUEUE_NOT_FOUND"))
+        /* A firewall may refuse this very request for ever, while it passes others. */
+        bool is_late = error == E_BUSY && clock_boot_ms() > atomic_load(&work->lease.end_ms);
+        if ((is_late && passes_others) || client_refusal_is(refusal, "QUEUE_NOT_FOUND"))
             error = E_CONFLICT;
         /* Below level 3 every attempt counts. */
         bool counts_now =
@@ -310,6 +325,7 @@ static int work_settle(struct work *work, const char *path, json_t *body)
         if (!continues || clock_boot_ms() >= until_ms)
             break;
         work_pause(failures);
+        passes_others = is_late && work_reaches_node(work);
     }
     json_decref(body);
     if (error != 0 && error != E_CONFLICT)

@@ -327,9 +327,22 @@ def test_a_key_that_is_revoked_during_a_wait_stops_the_worker(insic):
 @pytest.mark.parametrize("status", [403, 406, 413])
 def test_an_ack_that_a_firewall_refuses_holds_its_slot_only_for_the_lease(insic, status):
     brief = answer(value="v", id="1-1-1", job="j1", attempt=1, lease=1)
-    with Script(insic, pop=[brief, REVOKED], ack=[Answer(status, b"a page")] * 1000) as server:
+    answers = {"pop": [brief, REVOKED], "ack": [Answer(status, b"a page")] * 1000}
+    with Script(insic, {"lease": 1}, **answers) as server:
         assert insic("work", "q", "--", "cat").status == 1
     assert server.calls("ack") and len(server.calls("pop")) == 2
+
+
+def test_an_ack_outlasts_a_route_that_is_lost_for_longer_than_the_lease(insic):
+    brief, no_route = answer(value="v", id="1-1-1", job="j1", attempt=1, lease=1), Answer(404, b"-")
+
+    def ack():
+        return no_route if server.left["limits"] else OK
+
+    answers = {"pop": [brief, REVOKED], "ack": [ack] * 1000, "limits": [no_route]}
+    with Script(insic, {"lease": 1}, **answers) as server:
+        run = insic("work", "q", "--", "cat")
+    assert "lease was lost" not in run.error and len(server.calls("pop")) == 2
 
 
 @pytest.mark.parametrize("refused", [REVOKED, Answer(403, b"a page"), Answer(409, b"a page")])
