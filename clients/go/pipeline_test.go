@@ -116,6 +116,24 @@ func TestCallsLeaveAPipelineThatHangs(t *testing.T) {
 	want(t, unknown.Load() >= batched.Load(), true)
 }
 
+func TestPipelinesGiveTheirTurnsBack(t *testing.T) {
+	t.Parallel()
+	var pipelines atomic.Int32
+	db := pipelineNode(t, func(w http.ResponseWriter, _ *http.Request, calls []string) {
+		pipelines.Add(1)
+		fmt.Fprintf(w, `{"results":[%s{"status":200,"body":{}}]}`,
+			strings.Repeat(`{"status":200,"body":{}},`, len(calls)-1))
+	})
+	eventually(t, func() string { return fmt.Sprint("only ", pipelines.Load(), " pipelines were sent") }, func() bool {
+		concurrently(30, func(int) {
+			if _, err := db.Set(t.Context(), "k", nil); err != nil {
+				t.Error(err)
+			}
+		})
+		return pipelines.Load() > 150 // more than there are turns
+	})
+}
+
 // A gauge remembers its highest value.
 type gauge struct {
 	mu        sync.Mutex
