@@ -124,6 +124,7 @@ type Client struct {
 	log           *slog.Logger
 	tls           *tls.Config
 	pool          atomic.Pointer[pool]
+	limitedAt     atomic.Pointer[time.Time] // when a call has last got 429
 
 	turns, renewalTurns chan struct{} // each attempt that is under way has an element
 	pipelinedTurns      chan struct{} // or here, if it shares the turn of a pipeline

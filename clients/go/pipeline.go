@@ -232,12 +232,7 @@ func (c *Client) launch(q *batcher, b *batch) {
 		b.calls[0].finish(false, errAlone)
 		return
 	}
-	for _, one := range b.calls { // they need only one connection, so other calls may begin
-		if own := *one.turn; one.turn.tryTake(c.pipelinedTurns) {
-			b.turn.end()
-			b.turn = own
-		}
-	}
+	c.shareTurn(b)
 	q.inFlight++
 	go func(generation int) {
 		defer b.cancel()
@@ -246,6 +241,20 @@ func (c *Client) launch(q *batcher, b *batch) {
 		c.release(q, generation)
 		b.distribute(data, delivered, err)
 	}(q.generation)
+}
+
+// shareTurn frees all turns of a batch but one, since it needs only one connection. After a 429,
+// more calls in flight would only get others refused, such as renewals.
+func (c *Client) shareTurn(b *batch) {
+	if at := c.limitedAt.Load(); at != nil && time.Since(*at) < retryInterval {
+		return
+	}
+	for _, one := range b.calls {
+		if own := *one.turn; one.turn.tryTake(c.pipelinedTurns) {
+			b.turn.end()
+			b.turn = own
+		}
+	}
 }
 
 // add appends a call to the body. Its path, key and slot are the library's own, and need no escapes.

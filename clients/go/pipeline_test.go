@@ -152,17 +152,26 @@ func TestCallsInFlightAndTheirConnectionsAreBounded(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		options                             []insi.Option
-		status                              int // of pipelines
+		isLimited                           bool // an earlier call has got 429
+		status                              int  // of pipelines
 		leastCalls, mostCalls, mostRequests int
 	}{
-		"by default":      {nil, 200, 400, 640, 128},
-		"by the option":   {[]insi.Option{insi.WithConnections(20)}, 200, 20, 20, 20},
-		"after a refusal": {nil, 403, 400, 640, 128},
+		"by default":      {nil, false, 200, 400, 640, 128},
+		"by the option":   {[]insi.Option{insi.WithConnections(20)}, false, 200, 20, 20, 20},
+		"after a refusal": {nil, false, 403, 400, 640, 128},
+		"after a 429":     {nil, true, 200, 128, 128, 128},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var calls, requests gauge
 			release := make(chan struct{})
-			db := fakeNode(t, func(_ int32, w http.ResponseWriter, r *http.Request) {
+			db := fakeNode(t, func(number int32, w http.ResponseWriter, r *http.Request) {
+				if r.Method == http.MethodGet {
+					if c.isLimited && number == 1 {
+						w.WriteHeader(http.StatusTooManyRequests)
+					}
+					io.WriteString(w, `{"data":""}`)
+					return
+				}
 				var pipeline struct{ Do []struct{} }
 				if err := json.NewDecoder(r.Body).Decode(&pipeline); err != nil {
 					t.Error(err)
@@ -184,6 +193,7 @@ func TestCallsInFlightAndTheirConnectionsAreBounded(t *testing.T) {
 				fmt.Fprintf(w, `{"results":[%s{"status":200,"body":{}}]}`,
 					strings.Repeat(`{"status":200,"body":{}},`, count-1))
 			}, c.options...)
+			must(db.Get(t.Context(), "k"))
 			done := make(chan struct{})
 			go func() {
 				defer close(done)

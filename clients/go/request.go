@@ -198,6 +198,8 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 		rounds := failures / len(c.endpoints)
 		if isRefusal && refusal.Status == http.StatusTooManyRequests {
 			if !r.isStream {
+				now := time.Now()
+				c.limitedAt.Store(&now)
 				c.returnHome(node)
 			}
 			if c.endpoint(c.nodeFor(r)) == c.endpoint(node) {
