@@ -69,18 +69,19 @@ func connectEtcd(endpoints []string) system {
 	}
 }
 
+// create retries, because a new cluster of NATS is healthy before it can place three replicas.
+func create[C, T any](call func(context.Context, C) (T, error), config C) T {
+	for end := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
+		if result, err := call(ctx, config); err == nil || time.Now().After(end) {
+			return must(result, err)
+		}
+	}
+}
+
 // Any replica of NATS answers a read, so it may be stale.
 func connectNATS(endpoints []string) system {
 	js := must(jetstream.New(must(nats.Connect(strings.Join(endpoints, ","), nats.DontRandomize()))))
-	var bucket jetstream.KeyValue
-	var err error
-	for range 100 { // a new cluster is healthy before it can place three replicas
-		if bucket, err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "values", Replicas: 3}); err == nil {
-			break
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
-	check(err)
+	bucket := create(js.CreateKeyValue, jetstream.KeyValueConfig{Bucket: "values", Replicas: 3})
 	return system{
 		get: func(key string) ([]byte, error) {
 			entry, err := bucket.Get(ctx, key)
@@ -91,10 +92,10 @@ func connectNATS(endpoints []string) system {
 		},
 		set: func(key string, value []byte) error { _, err := bucket.Put(ctx, key, value); return err },
 		work: func(_ int, done func([]byte)) func([]byte) error {
-			stream := must(js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{Name: "jobs", Replicas: 3,
-				Retention: jetstream.WorkQueuePolicy}))
-			consumer := must(stream.CreateOrUpdateConsumer(ctx, jetstream.ConsumerConfig{Durable: "worker",
-				AckPolicy: jetstream.AckExplicitPolicy}))
+			stream := create(js.CreateOrUpdateStream, jetstream.StreamConfig{Name: "jobs", Replicas: 3,
+				Retention: jetstream.WorkQueuePolicy})
+			consumer := create(stream.CreateOrUpdateConsumer, jetstream.ConsumerConfig{Durable: "worker",
+				AckPolicy: jetstream.AckExplicitPolicy})
 			must(consumer.Consume(func(job jetstream.Msg) {
 				go func() { // Consume calls this for one job after the other
 					check(job.DoubleAck(ctx))
