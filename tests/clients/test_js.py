@@ -450,7 +450,7 @@ def serve_site(command, folder: Path, variables: dict[str, str]):
 @pytest.mark.long
 def test_a_production_build_of_next_js(api, variables, tmp_path):
     expect(api.set("price", "10"), 200)
-    api.close()  # the build can outlast an idle connection
+    api.close()  # the node may close an idle connection during the build
     build_site(tmp_path, SITE, variables)
     for product, command in enumerate([NEXT_START, ("node", "custom.js")]):
         with serve_site(command, tmp_path, variables) as get:
