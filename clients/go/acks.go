@@ -43,10 +43,8 @@ func (a *acker) ack(ctx context.Context, id string) error {
 		a.send(ctx, shared)
 	}
 	<-shared.done
-	client := a.queue.client
-	if shared.err != nil && len(shared.ids) > 1 && !client.isOutage(shared.err) {
-		// A proxy may refuse the shared call for its size.
-		return client.post(ctx, "/queue/ack", fields{"key": a.queue.name, "id": id}, nil)
+	if shared.err != nil && len(shared.ids) > 1 && !a.queue.client.isOutage(shared.err) {
+		return a.sendAlone(ctx, id) // a proxy may refuse the shared call for its size
 	}
 	if slices.Contains(shared.lost, id) {
 		return &Error{Code: ErrLeaseLost, Message: fmt.Sprintf("the queue has no lease with the id %q", id),
@@ -70,12 +68,15 @@ func (a *acker) gather(shared *sharedAck) {
 
 func (a *acker) send(ctx context.Context, shared *sharedAck) {
 	defer close(shared.done)
-	client, key := a.queue.client, a.queue.name
 	if len(shared.ids) == 1 {
-		shared.err = client.post(ctx, "/queue/ack", fields{"key": key, "id": shared.ids[0]}, nil)
+		shared.err = a.sendAlone(ctx, shared.ids[0])
 		return
 	}
 	var result struct{ Lost []string }
-	shared.err = client.post(ctx, "/queue/ack", fields{"key": key, "ids": shared.ids}, &result)
+	shared.err = a.queue.client.post(ctx, "/queue/ack", fields{"key": a.queue.name, "ids": shared.ids}, &result)
 	shared.lost = result.Lost
+}
+
+func (a *acker) sendAlone(ctx context.Context, id string) error {
+	return a.queue.client.post(ctx, "/queue/ack", fields{"key": a.queue.name, "id": id}, nil)
 }
