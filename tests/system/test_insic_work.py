@@ -328,6 +328,7 @@ def test_a_key_that_is_revoked_during_a_wait_stops_the_worker(insic):
 def test_an_ack_that_a_firewall_refuses_holds_its_slot_only_for_the_lease(insic, status):
     brief = answer(value="v", id="1-1-1", job="j1", attempt=1, lease=1)
     answers = {"pop": [brief, REVOKED], "ack": [Answer(status, b"a page")] * 1000}
+    answers["limits"] = [refusal(405, "METHOD_NOT_ALLOWED")] * 1000  # as a node answers a POST
     with Script(insic, {"lease": 1}, **answers) as server:
         assert insic("work", "q", "--", "cat").status == 1
     assert server.calls("ack") and len(server.calls("pop")) == 2
