@@ -171,10 +171,8 @@ def measure_peers(rows, options):
 
     def load(system, mode, callers):
         # INSI's client would find its leader, so the others get theirs, too.
-        if system == "nats":
-            url = nats.urls[nats.leader("jobs" if mode == "jobs" else "KV_values")]
-        elif system == "etcd":
-            url = etcd.urls[etcd.client_ports.index(etcd.port)]
+        if peer := {"etcd": etcd, "nats": nats}.get(system):
+            url = peer.urls[peer.leader(mode)]
         else:
             url = system.urls[system.cluster.number(system.cluster.wait_leader())]
         return run(system, mode, length(options, callers), callers, url)

@@ -136,8 +136,9 @@ class JetStream:
         with contextlib.suppress(Dropped):
             return self.ask(number, "/healthz").status == 200
 
-    def leader(self, stream):
-        """The number of the server that leads this stream."""
+    def leader(self, mode):
+        """The number of the server that leads the stream which this mode of bench-peers uses."""
+        stream = "jobs" if mode == "jobs" else "KV_values"
         [account] = self.ask(0, "/jsz?streams=true").json["account_details"]
         [found] = [one for one in account["stream_detail"] if one["name"] == stream]
         return int(found["cluster"]["leader"].removeprefix("server"))
@@ -194,6 +195,10 @@ class Etcd:
             "logger": "zap",
         }
         return [self.is_there(), *(f"--{name}={value}" for name, value in settings.items())]
+
+    def leader(self, _mode):
+        """The number of the member that led after the start."""
+        return self.client_ports.index(self.port)
 
     def find_leader(self):
         for number, port in enumerate(self.client_ports):

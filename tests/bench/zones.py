@@ -110,11 +110,9 @@ class Zones:
         if system.startswith("insi"):
             urls = [f"http://{node.http_host}:{node.http_port}" for node in self.cluster.nodes]
             leader = self.cluster.number(self.cluster.wait_leader())
-        elif system == "etcd":
-            urls, leader = self.etcd.urls, self.etcd.client_ports.index(self.etcd.port)
         else:
-            urls = self.nats.urls
-            leader = self.nats.leader("jobs" if mode == "jobs" else "KV_values")
+            peer = self.etcd if system == "etcd" else self.nats
+            urls, leader = peer.urls, peer.leader(mode)
         first = leader if system == "nats-leader" else leader + 1
         return urls[first:] + urls[:first]
 
