@@ -22,6 +22,8 @@ class Site:
         self.token = cluster.create_key("tenant")
         self.api, self.root = self.client(), self.node.root()
         cleanup.callback(self.root.close)
+        # Until storage has opened the gateway's session for waits, none of them enters the log.
+        expect(self.api.acquire("other", wait=1), 200)
 
     def client(self):
         return self.cleanup.enter_context(contextlib.closing(self.node.client(self.token)))
@@ -79,8 +81,10 @@ def answer_of(client):
 
 @pytest.fixture
 def site(make_cluster, tmp_path):
+    limits = {"requestTimeout": "60s"}  # it bounds how long a worker may stay stopped
     with contextlib.ExitStack() as cleanup:
-        yield Site(make_cluster(tls=Authority(tmp_path / "ca").sign()).start(), cleanup)
+        cluster = make_cluster(tls=Authority(tmp_path / "ca").sign(), limits=limits)
+        yield Site(cluster.start(), cleanup)
 
 
 both_versions = pytest.mark.parametrize("version", [1, 2])
@@ -100,6 +104,18 @@ def test_a_grant_that_reaches_nobody_is_released(site, version, copies, limit):
     expect(site.api.release("l", fence), 200)
     repeat = expect(site.api.post("/lock/acquire", body, key="once"), 200)
     assert repeat.json["fence"] > fence and "Idempotency-Replayed" not in repeat.headers
+
+
+@pytest.mark.long
+@both_versions
+def test_a_grant_of_a_worker_that_has_hung_is_released(make_cluster, tmp_path, version):
+    with contextlib.ExitStack() as cleanup:
+        site = Site(make_cluster(tls=Authority(tmp_path / "ca").sign()).start(), cleanup)
+        site.node.wait_started()
+        with site.stopped("storage"):
+            site.abandon(version)
+            site.node.log.wait_for("child_killed")
+        assert [expect(site.api.acquire("l", wait=10), 200).json["fence"]] == site.fences()
 
 
 @both_versions

@@ -8,6 +8,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/check.h"
 #include "base/clock.h"
@@ -88,7 +89,7 @@ static bool blocking_was_applied(int error)
 
 /* ---- a session ---- */
 
-/* As inflight_add, for one command. */
+/* As inflight_add, for one command. Its deadline is at least one timeout away. */
 static int session_propose(struct session *session, const struct command *command,
                            struct inflight_write write, uint64_t *ticket)
 {
@@ -99,7 +100,8 @@ static int session_propose(struct session *session, const struct command *comman
     const struct entry_part part = {blocking->worker, buf_slice(&bytes)};
     write.parts = &part;
     write.part_count = 1;
-    write.deadline_ns = blocking_now(blocking) + blocking->timeout_ms * NS_PER_MS;
+    write.deadline_ns =
+        MAX(write.deadline_ns, blocking_now(blocking) + blocking->timeout_ms * NS_PER_MS);
     int error = inflight_add(session->inflight, &write, ticket);
     buf_fini(&bytes);
     return error;
@@ -401,6 +403,12 @@ static void waiter_on_cancelled(void *arg, const struct inflight_outcome *outcom
     }
 }
 
+/* An item needs no such care, because its lease is short. */
+static bool waiter_may_linger(const struct waiter *waiter)
+{
+    return waiter->command.operation == COMMAND_LOCK_ACQUIRE_IDEMPOTENT && waiter->gives_back;
+}
+
 /* The waiter may not have been applied yet. A cancel that comes before it in the log is valid too.
  * False: it was refused, and the session's review will try again. */
 static bool waiter_propose_cancel(struct waiter *waiter)
@@ -409,8 +417,10 @@ static bool waiter_propose_cancel(struct waiter *waiter)
                                                      ? COMMAND_LOCK_CANCEL
                                                      : COMMAND_QUEUE_POP_CANCEL,
                                     .sequence = waiter->ticket};
-    const struct inflight_write write = {
+    struct inflight_write write = {
         .origin = INFLIGHT_NO_ORIGIN, .done = waiter_on_cancelled, .arg = waiter};
+    if (waiter->state == WAITER_PROPOSED && waiter_may_linger(waiter))
+        write.deadline_ns = waiter->proposed_ns + 2 * waiter->blocking->timeout_ms * NS_PER_MS;
     if (session_propose(waiter->session, &command, write, &waiter->cancel_ticket) != 0) {
         session_review_in(waiter->session, BLOCKING_AGAIN_MS);
         return false;
@@ -475,11 +485,11 @@ static void waiter_end(struct waiter *waiter)
 }
 
 /* Answers with E_OUTCOME_UNKNOWN, but still cancels the waiter, or gives its lock back. False: it
- * is not of that kind. An item needs no such care, because its lease is short. */
+ * is not of that kind. */
 static bool waiter_linger(struct waiter *waiter)
 {
     inflight_done_fn *done = waiter->done;
-    if (waiter->command.operation != COMMAND_LOCK_ACQUIRE_IDEMPOTENT || !waiter->gives_back)
+    if (!waiter_may_linger(waiter))
         return false;
     waiter->done = NULL;
     waiter->is_lingering = true;

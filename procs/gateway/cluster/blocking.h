@@ -38,6 +38,7 @@
  *
  *   Lingering. A node that has paused may apply a keyed acquisition after its client got
  *   E_OUTCOME_UNKNOWN. So it counts as one whose client has left, until its cancel is overdue too.
+ *   Without a first result, that takes two request timeouts, however soon the client has left.
  *
  * Limits: BLOCKING_MAX waiters at a time, which scopes share (base/share.h), and BLOCKING_SESSIONS
  * sessions that are not used up; above that E_BUSY. So the worker keeps for a gateway at most

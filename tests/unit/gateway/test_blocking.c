@@ -293,6 +293,24 @@ Test(blocking, an_acquisition_lingers_too_if_its_client_left_before_it_was_overd
     cr_assert_eq(count_of(COMMAND_QUEUE_POP_CANCEL), 1);
 }
 
+Test(blocking, an_acquisition_that_is_left_at_once_is_followed_for_two_timeouts)
+{
+    struct client granted, unanswered;
+    rig.acquires = true;
+    cr_assert_eq(begin(&granted, 60000), 0);
+    const struct sent sent = *find_last(COMMAND_LOCK_ACQUIRE_IDEMPOTENT);
+    cr_assert_eq(begin(&unanswered, 60000), 0);
+    wait_cancel(granted.wait);
+    wait_cancel(unanswered.wait);
+    pass_ms(TIMEOUT_MS);
+    pass_ms(TIMEOUT_MS - 1);
+    result(&sent, 0, "");
+    cr_assert(rig.unclaimed == 1 && blocking_count(rig.blocking) == 1);
+    pass_ms(1);
+    pass_ms(0);
+    cr_assert_eq(blocking_count(rig.blocking), 0);
+}
+
 Test(blocking, an_overdue_acquisition_lingers_for_one_timeout)
 {
     struct client client;
