@@ -387,7 +387,9 @@ def test_only_the_job_that_kills_all_slots_fails(work, api, insic, settings):
         if "X" not in values:
             for value in values:  # the others take longer than it does
                 (insic.folder / f"{value}.go").touch()
-        return "X" in running.lines or is_over()
+        # A job that no slot has popped yet would miss this attempt, and need further rounds.
+        has_all = all(item.get("suspect") for item in api.all_items("q", state="ready"))
+        return ("X" in running.lines and has_all) or is_over()
 
     fill(api, *"Xab", lease=2, **settings)
     script = "name=$(cat); echo $name; until [ -e $name.go ]; do sleep 0.02; done"
