@@ -3,6 +3,7 @@
  * in half of the seeds, the others lack power, a disk, disk space or a worker, or cannot send or
  * receive. */
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/check.h"
 #include "tests/sim/oracle.h"
@@ -171,6 +172,21 @@ static void sim_calm_mend(struct sim_world *world, uint32_t number)
             sim_worker_start(world, node, i, false);
 }
 
+/* A single voter commits without the network, so it can be far ahead of its learners. */
+static uint64_t sim_calm_catch_up_ns(const struct sim_world *world)
+{
+    uint64_t shortest = UINT64_MAX, longest = 0;
+    for (uint32_t i = 0; i < world->node_count; i++) {
+        if (!world->core[i])
+            continue;
+        const uint64_t last = sim_log_last(&world->nodes[i].disk.log);
+        shortest = MIN(shortest, last);
+        longest = MAX(longest, last);
+    }
+    const uint64_t round_trip_ns = 2 * (world->profile.delay_ns + world->profile.fsync_ns);
+    return (longest - shortest) / SIM_WINDOW_MIN * round_trip_ns;
+}
+
 void sim_calm_begin(struct sim_world *world)
 {
     sim_trace(world, "calm");
@@ -185,6 +201,7 @@ void sim_calm_begin(struct sim_world *world)
     for (uint32_t i = 0; i < world->node_count; i++)
         if (!world->core[i])
             sim_calm_break(world, i);
+    world->catch_up_ns = sim_calm_catch_up_ns(world);
 }
 
 /* ---- liveness ---- */
@@ -281,7 +298,7 @@ bool sim_calm_done(struct sim_world *world)
         sim_calm_compare(world, leader);
         return true;
     }
-    if (world->now_ns > world->calm_ns + CALM_DONE_TIMEOUTS * timeout)
+    if (world->now_ns > world->calm_ns + world->catch_up_ns + CALM_DONE_TIMEOUTS * timeout)
         sim_fail(world, "progress", "after %d election timeouts: %s", CALM_DONE_TIMEOUTS, missing);
     return false;
 }

@@ -66,7 +66,7 @@ static void sim_profile_core(struct sim_world *world)
     uint32_t entries = profile->append_bytes / SIM_ENTRY_BYTES;
     if (entries == 0 || entries > profile->append_entries)
         entries = profile->append_entries;
-    uint32_t window = 16 / entries; /* less would not carry the load */
+    uint32_t window = SIM_WINDOW_MIN / entries;
     profile->window_messages = (uint32_t)sim_draw(world, window + 1, window + 3);
     if (sim_chance(world, 500))
         profile->window_messages = 64;
