@@ -21,8 +21,9 @@ static void survivors_teardown(void)
 
 TestSuite(survivors, .fini = survivors_teardown, .timeout = 60);
 
-/* node0 has followed the friend, whose term is 3, and both have two entries. */
-static void survivors_start(void)
+/* node0 has followed the friend, whose term is 3, and both have two entries. Replace the friend
+ * before node0 starts: a dial that meets a closing listener may hang for as long as node0 waits. */
+static void survivors_prepare(void)
 {
     rig_init(QUICK);
     rig_start();
@@ -37,6 +38,11 @@ static void survivors_start(void)
     FRIEND_WAIT(friend_node.last_index == 2);
     rig_kill();
     rig.founds_anew = true;
+}
+
+static void survivors_start(void)
+{
+    survivors_prepare();
     rig_start();
 }
 
@@ -105,9 +111,10 @@ Test(survivors, a_sealed_log_is_applied_without_peers_and_clients)
 /* This node may have been removed. Then a cluster that it does not know continues without it. */
 Test(survivors, a_node_that_joined_later_is_waited_for)
 {
-    survivors_start();
+    survivors_prepare();
     friend_close();
     friend_open_as(CLUSTER, FRIEND_ID + 1);
+    rig_start();
     FRIEND_WAIT(rig_logged("event=founding_anew_waits peer=node1") == 1 ||
                 rig_logged("event=worker_ended") == 1);
     cr_assert_eq(rig_logged("event=worker_ended"), 0);
@@ -118,12 +125,13 @@ Test(survivors, a_node_that_joined_later_is_waited_for)
 Test(survivors, a_replaced_cluster_is_not_continued)
 {
     uint8_t own[WAL_CLUSTER_BYTES], newer[WAL_CLUSTER_BYTES];
-    survivors_start();
+    survivors_prepare();
     memset(own, CLUSTER, sizeof(own));
     recovery_id_make(newer, own, clock_wall_ms() / 1000);
     friend_close();
     friend_open_as(0, FRIEND_ID + 1);
     friend_set_cluster(newer);
+    rig_start();
     FRIEND_WAIT(rig_logged("event=cluster_replaced") == 1);
     FRIEND_WAIT(rig_logged("event=founding_anew_refused") == 1 ||
                 rig_logged("event=worker_ended") == 1);
