@@ -19,8 +19,9 @@ class Site:
 
     def __init__(self, cluster, cleanup):
         self.node, self.cleanup = cluster.nodes[0], cleanup
-        self.token = cluster.create_key("tenant")
-        self.api, self.root = self.client(), self.node.root()
+        self.root = self.node.root()
+        self.token = self.root.token  # the check of an API key would wait for a stopped storage
+        self.api = self.client()
         cleanup.callback(self.root.close)
         # Until storage has opened the gateway's session for waits, none of them enters the log.
         expect(self.api.acquire("other", wait=1), 200)
