@@ -32,7 +32,7 @@
 #define SIM_OPEN_MAX 48   /* ... at one node, unanswered */
 #define SIM_BATCH_MAX 8   /* commands in one proposal */
 #define SIM_APPEND_MAX 64 /* entries of one APPEND */
-#define SIM_WINDOW_MIN 16 /* entries under way to a peer; less would not carry the load */
+#define SIM_WINDOW_MIN 16 /* entries in flight to a peer; with fewer, it cannot keep up */
 #define SIM_ENTRY_BYTES 100
 #define SIM_MS 1000000ul
 #define SIM_NEVER UINT64_MAX
@@ -358,8 +358,8 @@ struct sim_world {
     bool calm;                /* faults are over: liveness is required ... */
     bool core[SIM_NODES_MAX]; /* ... of these nodes */
     uint64_t calm_ns, leader_ns, busy_ns;
-    uint64_t catch_up_ns; /* to send the shortest log of the core what it lacked at the calm */
-    uint64_t changed_ns;  /* when a leader last put a config into its log */
+    uint64_t catch_up_ns;           /* how long the core's shortest log needs once the faults end */
+    uint64_t changed_ns;            /* when a leader last put a config into its log */
     struct sim_op ops[SIM_OPS_MAX]; /* [0] is not used; a write's number is its command */
     uint32_t op_count;
     struct sim_oracle *oracle;

@@ -403,7 +403,7 @@ static void waiter_on_cancelled(void *arg, const struct inflight_outcome *outcom
     }
 }
 
-/* An item needs no such care, because its lease is short. */
+/* A pop never lingers, because the lease of an unclaimed item is short. */
 static bool waiter_may_linger(const struct waiter *waiter)
 {
     return waiter->command.operation == COMMAND_LOCK_ACQUIRE_IDEMPOTENT && waiter->gives_back;
