@@ -156,19 +156,19 @@ def test_a_snapshot_goes_from_one_release_to_the_other(make_old, old_leads):
     old, new = cluster.nodes[:2]
     upgrade.install(new)
     leader, follower = (old, new) if old_leads else (new, old)
-    if follower is old:
-        # 0.1.0 aborts if a snapshot is due while it has applied more than it knows to be committed.
-        cluster.allow(r"check_failed .*next_index <= .* file=procs/raft/apply_snapshot\.c")
-        cluster.allow(f"node={old.id} .* child=raft .* signal=6")
     upgrade.lead(leader)
     client = leader.client(contents.token)
     expect(client.push("queue", "x" * 2**20), 507)  # the queue stays as it was
     client.close()
     assert follower.stop() == 0
     outrun(cluster, follower, contents.token)
+    if follower is old:
+        # 0.1.0 aborts if a snapshot of its own is due while it has applied more than it knows to be
+        # committed. With the default snapshotLogSize, none is due.
+        cluster.rewrite(raft={})
     position = follower.log.size()
     follower.start()
-    assert follower.log.find("snapshot_installed", position)
+    follower.log.wait_for("snapshot_installed", position)
     contents.check(follower)
     cluster.wait_equal()
     for node in cluster.nodes:
