@@ -201,7 +201,7 @@ def test_a_node_starts_backs_up_and_rebuilds_on_a_full_tmpfs(on_tmpfs):
     position = node.log.size()
     node.start()
     data.check()
-    assert node.log.find("snapshot_loaded", position, process="cacheq")
+    node.log.wait_for("snapshot_loaded", position, process="cacheq")
     wait_on_disk(node, *FOLDERS)
 
 
@@ -241,7 +241,7 @@ def test_a_saved_map_that_does_not_fit_is_used_on_the_disk(on_tmpfs):
         assert on_disk(node) == set(FOLDERS)
         data.write()
         data.check()
-    assert node.log.find("map_moved_to_disk", process="cacheq")
+    node.log.wait_for("map_moved_to_disk", process="cacheq")
     tmpfs.empty()
     wait_on_disk(node)
     data.check()
@@ -339,7 +339,7 @@ def test_a_map_moves_right_after_a_snapshot_was_loaded(on_tmpfs):
     node.start()
     data.check()
     node.log.wait_for("map_moved_to_disk", position, process="cacheq")
-    assert node.log.find("snapshot_loaded", position, process="cacheq")
+    node.log.wait_for("snapshot_loaded", position, process="cacheq")
     assert not node.log.find("apply_held")
 
 

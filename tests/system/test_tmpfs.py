@@ -201,7 +201,7 @@ def test_a_large_event_that_does_not_fit_goes_to_the_disk(on_tmpfs):
     disks[0].fill(30)
     for event in ("v" * (38 << 20), "v"):
         expect(client.publish("t", event), 200)
-    assert cluster.nodes[0].log.find("map_moved_to_disk", process="events")
+    cluster.nodes[0].log.wait_for("map_moved_to_disk", process="events")
     client.close()
 
 

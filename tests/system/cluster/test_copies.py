@@ -96,7 +96,7 @@ def test_an_outdated_clone_does_not_have_an_absent_member_replaced(three: Cluste
         assert original.stop() == 0
         clone.start(wait=False)
         assert "A copy of a node" in clone.log.wait_for("rejoin_waits", timeout=30).text
-        assert leader.log.find("copy_refused", member=original.id)
+        leader.log.wait_for("copy_refused", member=original.id)
         if moves:
             three.move_node(original)
         assert has(original.start())

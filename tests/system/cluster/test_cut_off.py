@@ -60,7 +60,8 @@ def test_a_leader_that_is_cut_off_ends_its_streams_and_the_election_ends_no_othe
             assert not stale_poll.done()
         expect_changed(stale)
         assert expect(stale_poll.result(30), 200).data == "new"
-    assert leader.log.find("watchers_closed") and leader.log.find("subscribers_closed")
+    leader.log.wait_for("watchers_closed")
+    leader.log.wait_for("subscribers_closed")
 
 
 @pytest.mark.parametrize("fault", ["raft frozen", "raft dead"])
@@ -137,7 +138,7 @@ def test_a_replaced_node_ends_even_stale_streams(three):
                 node.kill()
             founder.start(options=["--found-anew"])
         expect_sent_away(stale)
-    assert old.log.find("cluster_replaced")
+    old.log.wait_for("cluster_replaced")
 
 
 # ---- pings

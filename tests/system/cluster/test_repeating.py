@@ -157,7 +157,7 @@ def test_a_node_that_comes_with_a_snapshot_remembers_too(make_three):
 
     until(is_cut, "the log of the leader is cut", 60)
     away.start()
-    assert away.log.find("snapshot_installed", position)
+    away.log.wait_for("snapshot_installed", position)
     there = Client(away.http_port, client.token)
     for number, call in enumerate(CALLS[:3]):
         again = expect(there.post(*call, f"key {number}"), 200)

@@ -57,7 +57,7 @@ def test_a_leader_with_a_slow_disk_chooses_the_fast_member(three: Cluster) -> No
     with Workload(three, [fast]) as work:
         assert three.wait_leader(other_than=leader) is fast
     work.check_no_errors()
-    assert leader.log.find("leader_slow", member=fast.id)
+    leader.log.wait_for("leader_slow", member=fast.id)
 
 
 @pytest.mark.long

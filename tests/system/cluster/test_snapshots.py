@@ -115,7 +115,7 @@ def test_nodes_evict_alike_after_a_restart_and_from_a_snapshot(make_three):
     position = behind.log.size()
     behind.start()
     crawl(behind, "third")
-    assert behind.log.find("snapshot_installed", position)
+    behind.log.wait_for("snapshot_installed", position)
     three.wait_equal()
     site, shop = keys(leader)
     assert abs(len(site) - len(shop)) <= 2 and len(site) + len(shop) == 28
@@ -139,7 +139,7 @@ def test_a_follower_too_far_behind_goes_on_from_a_snapshot(three):
     follower.start()
     wait_caught_up(three, token)
     assert follower.log.find("snapshot_received", position)
-    assert follower.log.find("snapshot_installed", position)
+    follower.log.wait_for("snapshot_installed", position)
     assert len(snapshots(follower)) >= 1
     # and it is a member like any other
     client = follower.client(token)
@@ -163,7 +163,7 @@ def test_a_wiped_node_comes_back_into_a_cluster_whose_log_was_cut(three):
     position = follower.log.size()
     follower.start()
     wait_caught_up(three, token)
-    assert follower.log.find("snapshot_installed", position)
+    follower.log.wait_for("snapshot_installed", position)
 
 
 def commit_index(cluster, node):

@@ -124,7 +124,7 @@ def test_a_snapshot_goes_from_one_release_to_the_other(make_old, old_leads):
     outrun(cluster, follower, claims.token)
     position = follower.log.size()
     follower.start()
-    assert follower.log.find("snapshot_installed", position)
+    follower.log.wait_for("snapshot_installed", position)
     claims.check(follower)
     upgrade.install(new, RELEASES[1], kill=True)  # it can still go back
     claims.check(new)
