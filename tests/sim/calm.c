@@ -172,7 +172,8 @@ static void sim_calm_mend(struct sim_world *world, uint32_t number)
             sim_worker_start(world, node, i, false);
 }
 
-/* A single voter commits without the network, so it can be far ahead of its learners. */
+/* The time that the largest backlog needs with the smallest window. A single voter commits without
+ * the network, so it can be far ahead of its learners. */
 static uint64_t sim_calm_catch_up_ns(const struct sim_world *world)
 {
     uint64_t shortest = UINT64_MAX, longest = 0;
@@ -299,6 +300,7 @@ bool sim_calm_done(struct sim_world *world)
         return true;
     }
     if (world->now_ns > world->calm_ns + world->catch_up_ns + CALM_DONE_TIMEOUTS * timeout)
-        sim_fail(world, "progress", "after %d election timeouts: %s", CALM_DONE_TIMEOUTS, missing);
+        sim_fail(world, "progress", "after %d election timeouts and the time to catch up: %s",
+                 CALM_DONE_TIMEOUTS, missing);
     return false;
 }
