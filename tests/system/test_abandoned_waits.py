@@ -17,14 +17,14 @@ BODY = {"key": "l", "wait": 60, "ttl": 3600}
 class Site:
     """One node, and copies of a request that all have the same idempotency key."""
 
-    def __init__(self, cluster, cleanup):
-        self.node, self.cleanup = cluster.nodes[0], cleanup
+    def __init__(self, cluster, cleanup, node=None):
+        self.node, self.cleanup = node or cluster.nodes[0], cleanup
         self.root = self.node.root()
         self.token = self.root.token  # the check of an API key would wait for a stopped storage
         self.api = self.client()
         cleanup.callback(self.root.close)
         # Until storage has opened the gateway's session for waits, none of them enters the log.
-        expect(self.api.acquire("other", wait=1), 200)
+        expect(self.api.acquire(self.node.id, wait=1, ttl=3600), 200)
 
     def client(self):
         return self.cleanup.enter_context(contextlib.closing(self.node.client(self.token)))
@@ -44,8 +44,8 @@ class Site:
         yield
         until(lambda: metrics.read(self.root).get("log_batch_entries_sum") > before, "an entry")
 
-    def send(self, client, body=BODY, path="/lock/acquire"):
-        headers = {"Authorization": f"Bearer {self.token}", "Idempotency-Key": "once"}
+    def send(self, client, body=BODY, path="/lock/acquire", key="once"):
+        headers = {"Authorization": f"Bearer {self.token}", "Idempotency-Key": key}
         client.connection.request("POST", BASE + path, json.dumps(body), headers)
         return client
 
@@ -82,7 +82,7 @@ def answer_of(client):
 
 @pytest.fixture
 def site(make_cluster, tmp_path):
-    limits = {"requestTimeout": "60s"}  # it bounds how long a worker may stay stopped
+    limits = {"requestTimeout": "60s"}  # so that no copy is overdue while a worker is stopped
     with contextlib.ExitStack() as cleanup:
         cluster = make_cluster(tls=Authority(tmp_path / "ca").sign(), limits=limits)
         yield Site(cluster.start(), cleanup)
@@ -117,6 +117,29 @@ def test_a_grant_of_a_worker_that_has_hung_is_released(make_cluster, tmp_path, v
             site.abandon(version)
             site.node.log.wait_for("child_killed")
         assert [expect(site.api.acquire("l", wait=10), 200).json["fence"]] == site.fences()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("leads", [True, False])
+def test_a_grant_is_released_although_another_wait_has_timed_out(make_cluster, leads):
+    """Waits share a session, which breaks when the hung worker leaves its renewal unanswered."""
+    cluster = make_cluster(3).start()
+    cluster.wait_voters()
+    leader = cluster.wait_leader()
+    node = leader if leads else cluster.followers(leader)[0]
+    with contextlib.ExitStack() as cleanup:
+        site = Site(cluster, cleanup, node)
+        healthy = Site(cluster, cleanup, cluster.followers(node)[0])
+        site.send(site.client(), BODY | {"key": node.id}, key="other")  # Site holds that lock
+        until(lambda: site.api.lock_get(node.id).json["waiting"], "it waits")
+        with site.stopped("storage"):
+            with site.logging():
+                pass  # the renewal
+            client = site.send(site.client())
+            (abandoned,) = until(healthy.fences, "the lock is granted")
+            client.close()
+            node.log.wait_for("child_killed")
+        assert expect(healthy.api.acquire("l", wait=10), 200).json["fence"] > abandoned
 
 
 @both_versions

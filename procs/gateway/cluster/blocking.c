@@ -419,8 +419,10 @@ static bool waiter_propose_cancel(struct waiter *waiter)
                                     .sequence = waiter->ticket};
     struct inflight_write write = {
         .origin = INFLIGHT_NO_ORIGIN, .done = waiter_on_cancelled, .arg = waiter};
-    if (waiter->state == WAITER_PROPOSED && waiter_may_linger(waiter))
+    if (waiter->state == WAITER_PROPOSED && waiter_may_linger(waiter)) {
+        waiter->is_lingering = true;
         write.deadline_ns = waiter->proposed_ns + 2 * waiter->blocking->timeout_ms * NS_PER_MS;
+    }
     if (session_propose(waiter->session, &command, write, &waiter->cancel_ticket) != 0) {
         session_review_in(waiter->session, BLOCKING_AGAIN_MS);
         return false;

@@ -311,6 +311,22 @@ Test(blocking, an_acquisition_that_is_left_at_once_is_followed_for_two_timeouts)
     cr_assert_eq(blocking_count(rig.blocking), 0);
 }
 
+Test(blocking, an_acquisition_that_is_left_at_once_outlasts_its_broken_session)
+{
+    struct client other, client;
+    begin_waiting(&other, 60000);
+    pass_ms(BLOCKING_RENEW_MS);
+    rig.acquires = true;
+    cr_assert_eq(begin(&client, 60000), 0);
+    const struct sent sent = *find_last(COMMAND_LOCK_ACQUIRE_IDEMPOTENT);
+    wait_cancel(client.wait);
+    result(find_last(COMMAND_QUEUE_WAIT_RENEW), E_OUTCOME_UNKNOWN, "");
+    pass_ms(0);
+    expect(&other, E_OUTCOME_UNKNOWN);
+    result(&sent, 0, "");
+    cr_assert(rig.unclaimed == 1 && blocking_count(rig.blocking) == 0);
+}
+
 Test(blocking, an_overdue_acquisition_lingers_for_one_timeout)
 {
     struct client client;
