@@ -525,7 +525,9 @@ def test_pops_that_waited_cannot_exceed_the_bound_of_unread_responses(make_clust
 
 @pytest.mark.long
 def test_the_bound_of_unread_responses_drops_no_popped_item(make_cluster, tmp_path):
-    cluster = make_cluster(tls=Authority(tmp_path / "ca").sign(), gateway={"processes": 1}).start()
+    limits = {"requestTimeout": "30s"}  # the last pop waits while 480 MiB of JSON are written
+    tls = Authority(tmp_path / "ca").sign()
+    cluster = make_cluster(tls=tls, gateway={"processes": 1}, limits=limits).start()
     node, streams = cluster.nodes[0], range(3, 163, 2)
     with (
         closing(cluster.tenant("busy")) as client,
