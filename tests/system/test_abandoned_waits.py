@@ -9,6 +9,7 @@ import pytest
 from harness import http2, metrics
 from harness.certificates import Authority
 from harness.client import BASE, expect
+from harness.metrics import growing_log
 from harness.wait import until
 
 BODY = {"key": "l", "wait": 60, "ttl": 3600}
@@ -37,13 +38,6 @@ class Site:
         finally:
             self.node.signal_worker(worker, signal.SIGCONT)
 
-    @contextlib.contextmanager
-    def logging(self):
-        """Ends when the log has grown."""
-        before = metrics.read(self.root).get("log_batch_entries_sum")
-        yield
-        until(lambda: metrics.read(self.root).get("log_batch_entries_sum") > before, "an entry")
-
     def send(self, client, body=BODY, path="/lock/acquire", key="once"):
         headers = {"Authorization": f"Bearer {self.token}", "Idempotency-Key": key}
         client.connection.request("POST", BASE + path, json.dumps(body), headers)
@@ -52,22 +46,15 @@ class Site:
     def abandon(self, version, body=BODY):
         """Sends a copy, and leaves when it is in the log."""
         if version == 1:
-            with self.logging():
+            with growing_log(self.node):
                 client = self.send(self.client(), body)
             client.close()
             return
-        block = http2.block("POST", "/lock/acquire", self.token, {"idempotency-key": "once"})
+        headers = {"idempotency-key": "once"}
         with http2.connect(self.node) as connection:
-            with self.logging():
-                connection.sendall(
-                    http2.frame(http2.HEADERS, http2.END_HEADERS, 1, block)
-                    + http2.frame(http2.DATA, http2.END_STREAM, 1, json.dumps(body).encode())
-                )
-            connection.sendall(
-                http2.frame(http2.RST_STREAM, 0, 1, bytes(4))
-                + http2.frame(http2.PING, 0, 0, bytes(8))
-            )
-            http2.receive(connection, http2.PING, 0)
+            with growing_log(self.node):
+                http2.post(connection, 1, "/lock/acquire", self.token, body, headers)
+            http2.abandon(connection, 1)
 
     def fences(self):
         return [holder["fence"] for holder in expect(self.api.lock_get("l"), 200).json["holders"]]
@@ -123,22 +110,22 @@ def test_a_grant_of_a_worker_that_has_hung_is_released(make_cluster, tmp_path, v
 @pytest.mark.parametrize("leads", [True, False])
 def test_a_grant_is_released_although_another_wait_has_timed_out(make_cluster, leads):
     """Waits share a session, which breaks when the hung worker leaves its renewal unanswered."""
-    cluster = make_cluster(3).start()
+    cluster = make_cluster(3).start(environment={"INSI_TEST_HANG_MS": "600000"})
     cluster.wait_voters()
     leader = cluster.wait_leader()
     node = leader if leads else cluster.followers(leader)[0]
     with contextlib.ExitStack() as cleanup:
         site = Site(cluster, cleanup, node)
         healthy = Site(cluster, cleanup, cluster.followers(node)[0])
-        site.send(site.client(), BODY | {"key": node.id}, key="other")  # Site holds that lock
+        other = site.send(site.client(), BODY | {"key": node.id}, key="other")  # Site holds it
         until(lambda: site.api.lock_get(node.id).json["waiting"], "it waits")
         with site.stopped("storage"):
-            with site.logging():
+            with growing_log(site.node):
                 pass  # the renewal
             client = site.send(site.client())
             (abandoned,) = until(healthy.fences, "the lock is granted")
             client.close()
-            node.log.wait_for("child_killed")
+            assert json.load(other.connection.getresponse())["error_type"] == "OUTCOME_UNKNOWN"
         assert expect(healthy.api.acquire("l", wait=10), 200).json["fence"] > abandoned
 
 
@@ -148,7 +135,7 @@ def test_a_grant_that_another_copy_has_received_stays(site, version, abandoned):
     with site.stopped("storage"):
         if abandoned == "first":
             site.abandon(version)
-        with site.logging():
+        with growing_log(site.node):
             client = site.send(site.client())
         if abandoned == "last":
             site.abandon(version)

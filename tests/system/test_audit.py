@@ -6,8 +6,10 @@ from contextlib import closing
 
 import pytest
 
-from harness import routes
-from harness.client import Hung, expect
+from harness import http2, routes
+from harness.certificates import Authority
+from harness.client import BASE, expect
+from harness.metrics import growing_log
 from harness.subscriber import Subscriber
 from harness.tenants import Tenant
 from harness.wait import until
@@ -125,17 +127,32 @@ def test_a_refused_transaction_has_no_line_and_a_replay_says_so(node, shop):
         assert lines == [line("/delete/prefix", shop.owner.id, answer, outcome, scope=shop.scope)]
 
 
-@pytest.mark.parametrize("client_leaves", [False, True])
-def test_an_unknown_outcome_has_a_line(cluster, node, client_leaves):
-    cluster.set_request_timeout("2s")
-    with closing(node.root(timeout=1 if client_leaves else 30)) as root:
+@pytest.mark.parametrize("end", ["timeout", "close", "reset"])
+def test_an_unknown_outcome_has_a_line(make_cluster, tmp_path, end):
+    """The gateway learns at once of a stream that is reset, but not of a closed HTTP/1 socket."""
+    tls = Authority(tmp_path / "ca").sign()
+    cluster = make_cluster(tls=tls, limits={"requestTimeout": "60s"}).start()
+    (node,) = cluster.nodes
+    node.wait_started()
+    with closing(node.root()) as root, http2.connect(node) as connection:
+        expect(root.queue_new("q"), 200)  # cacheq has opened the gateway's session now
+        if end != "reset":
+            cluster.set_request_timeout("2s")
         node.signal_worker("cacheq", signal.SIGSTOP)
-        try:
-            expect(root.post("/queue/purge", {"key": "q"}), 503, "OUTCOME_UNKNOWN")
-        except Hung:
-            assert client_leaves
+        if end == "timeout":
+            expect(root.queue_purge("q"), 503, "OUTCOME_UNKNOWN")
+        elif end == "close":
+            headers = {"Authorization": f"Bearer {root.token}"}
+            with growing_log(node):
+                root.connection.request("POST", f"{BASE}/queue/purge", '{"key": "q"}', headers)
+            root.close()
+        else:
+            with growing_log(node):
+                http2.post(connection, 1, "/queue/purge", root.token, {"key": "q"})
+            http2.abandon(connection, 1)
         node.log.wait_for("audit", call="/queue/purge", outcome="unknown", by="root")
         node.signal_worker("cacheq", signal.SIGCONT)
+    cluster.wait_equal()
     assert len(node.log.find("audit")) == 1
 
 

@@ -1,5 +1,6 @@
 """HTTP/2 frame by frame, for what ordinary clients cannot be made to send."""
 
+import json
 import socket
 import ssl
 import struct
@@ -79,6 +80,20 @@ def receive(connection, kind, stream):
         found, _, number, payload = next_frame(connection)
         if (found, number) == (kind, stream):
             return payload
+
+
+def post(connection, stream, path, token, body, headers=None):
+    """Sends a short request, and does not wait for its answer."""
+    connection.sendall(
+        frame(HEADERS, END_HEADERS, stream, block("POST", path, token, headers))
+        + frame(DATA, END_STREAM, stream, json.dumps(body).encode())
+    )
+
+
+def abandon(connection, stream):
+    """Resets the stream, and waits until the node has read that."""
+    connection.sendall(frame(RST_STREAM, 0, stream, bytes(4)) + frame(PING, 0, 0, bytes(8)))
+    receive(connection, PING, 0)
 
 
 def put(node, token, path, body, timeout):

@@ -2,11 +2,13 @@
 it has to agree."""
 
 import collections
+import contextlib
 import re
 import shutil
 import subprocess
 
 from .client import expect
+from .wait import until
 
 NAME = re.compile(r"insi_[a-z][a-z0-9_]*")
 SAMPLE = re.compile(r"([a-z0-9_]+)(?:\{(.*)\})? (\S+)")
@@ -91,3 +93,12 @@ def read(client, base=""):
         )
         assert (verdict.returncode, verdict.stdout, verdict.stderr) == (0, "", ""), verdict
     return Metrics(text)
+
+
+@contextlib.contextmanager
+def growing_log(node):
+    """Ends when the node has added an entry to its Raft log."""
+    with contextlib.closing(node.root()) as root:
+        before = read(root).get("log_batch_entries_sum")
+        yield
+        until(lambda: read(root).get("log_batch_entries_sum") > before, "an entry")
