@@ -10,6 +10,7 @@ from harness import http2, routes
 from harness.certificates import Authority
 from harness.client import BASE, expect
 from harness.metrics import growing_log
+from harness.settings import NEVER_HUNG
 from harness.subscriber import Subscriber
 from harness.tenants import Tenant
 from harness.wait import until
@@ -131,7 +132,7 @@ def test_a_refused_transaction_has_no_line_and_a_replay_says_so(node, shop):
 def test_an_unknown_outcome_has_a_line(make_cluster, tmp_path, end):
     """The gateway learns at once of a stream that is reset, but not of a closed HTTP/1 socket."""
     tls = Authority(tmp_path / "ca").sign()
-    cluster = make_cluster(tls=tls, limits={"requestTimeout": "60s"}).start()
+    cluster = make_cluster(tls=tls, limits={"requestTimeout": "60s"}).start(environment=NEVER_HUNG)
     (node,) = cluster.nodes
     node.wait_started()
     with closing(node.root()) as root, http2.connect(node) as connection:

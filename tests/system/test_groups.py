@@ -12,6 +12,7 @@ from harness import metrics, quotas
 from harness.client import expect
 from harness.idempotency import expect_replay, first_time, send
 from harness.queues import Popper, lengths
+from harness.settings import NEVER_HUNG
 from harness.subscriber import Stream
 from harness.wait import until
 
@@ -283,7 +284,8 @@ def test_a_large_event_travels_in_pieces_and_is_pushed_once(make_cluster):
 
 def test_a_write_that_comes_too_late_for_its_form_is_proposed_again(make_cluster):
     """While events is stopped, the gateway's maps do not show the new groups."""
-    cluster = make_cluster(limits={"maxValue": "2MiB", "requestTimeout": "60s"}).start()
+    limits = {"maxValue": "2MiB", "requestTimeout": "60s"}
+    cluster = make_cluster(limits=limits).start(environment=NEVER_HUNG)
     (node,) = cluster.nodes
     node.wait_started()
     token = cluster.create_key("late")

@@ -27,6 +27,7 @@ from harness.http2 import (
     text,
     window_update,
 )
+from harness.settings import NEVER_HUNG
 from harness.wait import until
 
 NO_ERROR, PROTOCOL_ERROR, CANCEL, ENHANCE_YOUR_CALM = 0, 1, 8, 11
@@ -527,7 +528,8 @@ def test_pops_that_waited_cannot_exceed_the_bound_of_unread_responses(make_clust
 def test_the_bound_of_unread_responses_drops_no_popped_item(make_cluster, tmp_path):
     limits = {"requestTimeout": "30s"}  # the last pop waits while 480 MiB of JSON are written
     tls = Authority(tmp_path / "ca").sign()
-    cluster = make_cluster(tls=tls, gateway={"processes": 1}, limits=limits).start()
+    cluster = make_cluster(tls=tls, gateway={"processes": 1}, limits=limits)
+    cluster.start(environment=NEVER_HUNG)
     node, streams = cluster.nodes[0], range(3, 163, 2)
     with (
         closing(cluster.tenant("busy")) as client,

@@ -9,6 +9,7 @@ import pytest
 from harness import metrics
 from harness.client import Client, expect
 from harness.maps import wait_for_pops
+from harness.settings import NEVER_HUNG
 from harness.subscriber import Subscriber
 from harness.wait import until
 from harness.watcher import WatchSocket
@@ -253,7 +254,8 @@ def test_the_earliest_refusal_of_all_workers_counts(api):
 def test_nobody_reads_half_of_a_transaction(make_cluster, tmp_path, early, late):
     cluster = make_cluster()
     node = cluster.nodes[0]
-    node.start(environment={"INSI_TEST_FAIL": f"shared_applied_{late}:hold:{tmp_path}/held"})
+    hold = {"INSI_TEST_FAIL": f"shared_applied_{late}:hold:{tmp_path}/held"}
+    node.start(environment=hold | NEVER_HUNG)
     node.wait_started()
     client, root = cluster.tenant("reader"), node.root()
     shown, hidden = ("/cache/get", "/get") if late == "storage" else ("/get", "/cache/get")

@@ -17,7 +17,7 @@ from harness import maps
 from harness.client import Dropped, expect
 from harness.damage import remove_checksums
 from harness.leading import lead
-from harness.settings import PATIENT, SHORT
+from harness.settings import NEVER_HUNG, PATIENT, SHORT
 from harness.snapshots import SMALL, VALUE, outrun, write
 from harness.steered_jobs import SteeredJobs
 from harness.wait import until
@@ -205,7 +205,7 @@ def test_a_worker_that_catches_up_while_the_log_begins_anew_is_sent_to_load(make
     """It has so much to do that it was not sent all of the old log yet, and goes on at the wrong
     moment."""
     held = tmp_path / "held"
-    environment = {"INSI_TEST_FAIL": f"log_reset:hold:{held}", "INSI_TEST_HANG_MS": "600000"}
+    environment = {"INSI_TEST_FAIL": f"log_reset:hold:{held}"} | NEVER_HUNG
     raft = {**SMALL["raft"], "electionTimeout": "5s"}  # whatever the machine does meanwhile
     networked = make_three(environment, network=True, raft=raft, limits={"requestTimeout": "25s"})
     token = networked.create_key("tenant")
@@ -240,7 +240,7 @@ def test_a_worker_told_to_load_what_is_gone_by_then_loads_the_next(make_three, t
     follower.stop()
     outrun(networked, token, follower)
     position = follower.log.size()
-    environment = {"INSI_TEST_FAIL": f"load_asked:hold:{held}", "INSI_TEST_HANG_MS": "600000"}
+    environment = {"INSI_TEST_FAIL": f"load_asked:hold:{held}"} | NEVER_HUNG
     follower.start(wait=False, environment=environment)
     first = follower.log.wait_for("snapshot_installed", position, 60).fields["index"]
     until(held.exists, "a worker was told to load it", 30)

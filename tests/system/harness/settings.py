@@ -15,6 +15,10 @@ DEFAULT_REQUEST_SECONDS = 5.0  # limits.requestTimeout
 PATIENT = {"requestTimeout": "12s"}
 SHORT = {"requestTimeout": "5s"}  # insid's default, for tests that wait until a request times out
 
+# The environment of a node whose worker a test freezes for several steps: insid would replace it
+# after 5 s.
+NEVER_HUNG = {"INSI_TEST_HANG_MS": "600000"}
+
 
 class Settings:
     """A configuration of nodes node0, node1, ... with random secrets. options: anything of the

@@ -13,6 +13,7 @@ from harness import binaries, maps, seeds
 from harness.client import expect
 from harness.nemesis import Nemesis, wipe
 from harness.publisher import Publishers
+from harness.settings import NEVER_HUNG
 from harness.subscriber import Follower
 from harness.restoring import index_shift
 from harness.wait import until
@@ -217,7 +218,7 @@ def test_a_node_is_set_back_while_its_values_are_copied(make_old, tmp_path):
     cluster = upgrade.cluster
     contents, node = Contents(cluster), cluster.nodes[1]
     held = tmp_path / "held"
-    environment = {"INSI_TEST_FAIL": f"copy_half:hold:{held}", "INSI_TEST_HANG_MS": "600000"}
+    environment = {"INSI_TEST_FAIL": f"copy_half:hold:{held}"} | NEVER_HUNG
     upgrade.install(node)
     node.log.wait_for("scrub_done")  # its snapshot must not be the one that is held
     upgrade.install(node, environment=environment)
