@@ -110,7 +110,7 @@ def test_a_grant_of_a_worker_that_has_hung_is_released(make_cluster, tmp_path, v
 @pytest.mark.long
 @pytest.mark.parametrize("leads", [True, False])
 def test_a_grant_is_released_although_another_wait_has_timed_out(make_cluster, leads):
-    """Waits share a session, which breaks when the hung worker leaves its renewal unanswered."""
+    """Waits share a session, which breaks when a frozen worker leaves its renewal unanswered."""
     cluster = make_cluster(3).start(environment=NEVER_HUNG)
     cluster.wait_voters()
     leader = cluster.wait_leader()
@@ -120,9 +120,9 @@ def test_a_grant_is_released_although_another_wait_has_timed_out(make_cluster, l
         healthy = Site(cluster, cleanup, cluster.followers(node)[0])
         other = site.send(site.client(), BODY | {"key": node.id}, key="other")  # Site holds it
         until(lambda: site.api.lock_get(node.id).json["waiting"], "it waits")
+        position = node.log.size()
         with site.stopped("storage"):
-            with growing_log(site.node):
-                pass  # the renewal
+            node.log.wait_for("worker_stalled", position, worker="storage")  # on the renewal
             client = site.send(site.client())
             (abandoned,) = until(healthy.fences, "the lock is granted")
             client.close()

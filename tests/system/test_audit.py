@@ -130,10 +130,10 @@ def test_a_refused_transaction_has_no_line_and_a_replay_says_so(node, shop):
 
 @pytest.mark.parametrize("end", ["timeout", "close", "reset"])
 def test_an_unknown_outcome_has_a_line(make_cluster, tmp_path, end):
-    """The gateway learns at once of a stream that is reset, but not of a closed HTTP/1 socket."""
+    """During a write, the gateway notices a stream that is reset, but no closed HTTP/1 socket."""
     tls = Authority(tmp_path / "ca").sign()
-    cluster = make_cluster(tls=tls, limits={"requestTimeout": "60s"}).start(environment=NEVER_HUNG)
-    (node,) = cluster.nodes
+    cluster = make_cluster(tls=tls, gateway={"processes": 1}, limits={"requestTimeout": "60s"})
+    (node,) = cluster.start(environment=NEVER_HUNG).nodes
     node.wait_started()
     with closing(node.root()) as root, http2.connect(node) as connection:
         expect(root.queue_new("q"), 200)  # cacheq has opened the gateway's session now

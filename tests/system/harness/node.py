@@ -82,7 +82,7 @@ class Node:
     def wait_started(self):
         """Waits for the end of the node's first start; /readyz does not wait for cacheq and events.
         The gateway opens a session with each of them, which adds an entry to the Raft log. That
-        entry may still be under way: only a write through the worker shows that it was applied."""
+        entry may still be in flight: only a write through the worker shows that it was applied."""
         self.log.wait_for("node_ready")
         for worker in ("cacheq", "events"):
             self.log.wait_for("link_up", process="gateway0", peer=worker)
