@@ -297,11 +297,12 @@ def test_a_write_that_comes_too_late_for_its_form_is_proposed_again(make_cluster
         ("/events", EVENT),
         ("/events", EVENT | {"data": 2}, "key"),
         ("/events", EVENT | {"data": 3}, "key", "0123456789abcdef:1"),
-        ("/transaction", {"do": [{"call": "/bump", "key": "n", "value": 1}, PUBLISH]}, "key"),
         ("/pipeline", {"do": [{"call": "/events", "body": EVENT | {"data": 4}}]}),
         ("/queue/delete", {"key": "a"}, "key"),
         ("/transaction", {"do": [{"call": "/queue/delete", "key": "b"}]}),
         ("/events", large),
+        # Last, because storage waits for events here, and later checks of the API key may wait too.
+        ("/transaction", {"do": [{"call": "/bump", "key": "n", "value": 1}, PUBLISH]}, "key"),
     ]
 
     def post(*write):

@@ -209,8 +209,8 @@ def test_each_call_counts_for_limits_and_metrics(cluster, node):
 
 
 @pytest.mark.sanitized
-def test_a_client_may_leave_while_its_calls_wait(cluster, node):
-    with closing(cluster.tenant("shop")) as client:
+def test_a_client_may_leave_while_its_calls_wait(node):
+    with closing(node.root()) as client:  # the check of an API key could wait for storage
         expect(client.set("n", "0"), 200)
         body = {
             "do": [write("/bump", BUMP)] * 100 + [write("/cache/set", {"key": "sent", "value": ""})]
