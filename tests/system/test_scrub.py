@@ -237,6 +237,7 @@ def test_a_damaged_log_is_repaired_before_a_start_refuses_it(cluster, node):
     assert node.scrub().stdout == REPAIRED
     assert damage.counted(node, "log_repairs_total") == 3
     assert node.scrub().stdout == CLEAN
+    until(lambda: not Path(segment.path).exists(), "the damaged segment is removed")
     node.kill()
     assert account(node.start()) == RIGHT
 

@@ -493,8 +493,14 @@ def test_a_node_whose_snapshots_are_all_damaged_gets_one_from_the_leader(three):
     token = three.create_key("tenant")
     follower = three.followers(three.wait_leader())[0]
     drop_first_segment(three, token, follower)
+
+    def has_two():
+        """An older one that is much larger than the data is dropped. A new one needs a write."""
+        write(three, token, follower, 1, "more")
+        return len(snapshots(follower)) == 2
+
+    until(has_two, "two snapshots are kept")
     three.wait_equal()
-    until(lambda: len(snapshots(follower)) == 2, "two snapshots are kept", 30)
     follower.stop()
     for index in snapshots(follower):
         damage(os.path.join(snapshot_folder(follower), str(index), "storage.mdb"))
