@@ -7,11 +7,14 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <time.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/error.h"
 
 #define LISTEN_BACKLOG 4096
+#define LISTEN_RETRY_NS (10 * NS_PER_MS)
 
 /* Returns a bound socket, or -1 with errno. */
 static int listen_bind(const struct addrinfo *address, bool shared)
@@ -30,17 +33,22 @@ static int listen_bind(const struct addrinfo *address, bool shared)
     return -1;
 }
 
-/* Binds once without SO_REUSEPORT, which fails if any other process listens on the address. */
-static int listen_probe(const struct addrinfo *address)
+/* Binds without SO_REUSEPORT, which fails if any other process listens on the address. */
+static int listen_probe(const struct addrinfo *address, unsigned wait_ms)
 {
-    int fd = listen_bind(address, false);
-    if (fd < 0)
-        return E_IO;
+    const uint64_t give_up_ms = clock_boot_ms() + wait_ms;
+    int fd;
+    while ((fd = listen_bind(address, false)) < 0) {
+        if (errno != EADDRINUSE || clock_boot_ms() >= give_up_ms)
+            return E_IO;
+        (void)nanosleep(&(struct timespec){.tv_nsec = LISTEN_RETRY_NS}, NULL);
+    }
     close(fd);
     return 0;
 }
 
-int listen_open(const struct config_address *binding, const char *key, int *fds, unsigned count)
+int listen_open(const struct config_address *binding, const char *key, int *fds, unsigned count,
+                unsigned wait_ms)
 {
     const struct addrinfo hints = {
         .ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};
@@ -54,7 +62,7 @@ int listen_open(const struct config_address *binding, const char *key, int *fds,
         fprintf(stderr, "insid: %s %s: %s\n", key, binding->host, gai_strerror(failed));
         return E_IO;
     }
-    int error = listen_probe(found);
+    int error = listen_probe(found, wait_ms);
     for (unsigned i = 0; i < count && error == 0; i++) {
         fds[i] = listen_bind(found, true);
         if (fds[i] < 0 || listen(fds[i], LISTEN_BACKLOG) != 0)

@@ -330,11 +330,13 @@ static int node_raise_limits(void)
     return 0;
 }
 
+/* The kernel may release the lock of a killed gateway before it closes its listening sockets. */
 static int node_open_sockets(struct node *node)
 {
-    int error = listen_open(&node->self->http, "httpBinding", node->http_fds, node->gateway_count);
+    int error = listen_open(&node->self->http, "httpBinding", node->http_fds, node->gateway_count,
+                            NODE_DYING_MS);
     if (error == 0 && node->self->admin.host)
-        error = listen_open(&node->self->admin, "adminBinding", &node->admin_fd, 1);
+        error = listen_open(&node->self->admin, "adminBinding", &node->admin_fd, 1, NODE_DYING_MS);
     return error;
 }
 

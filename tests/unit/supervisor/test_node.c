@@ -249,7 +249,7 @@ Test(node, a_failed_start_gives_everything_back)
     struct stat info;
     int fds[1];
     parse(&config, folder, "", "");
-    cr_assert_eq(listen_open(&config.nodes[0].http, "httpBinding", fds, 1), 0);
+    cr_assert_eq(listen_open(&config.nodes[0].http, "httpBinding", fds, 1, 0), 0);
     cr_assert_eq(node_lock(&node, &config, "node0"), 0);
     cr_assert_eq(node_prepare(&node), E_IO, "its port is taken");
     cr_assert_neq(stat(node.paths.shm, &info), 0);
@@ -290,19 +290,37 @@ Test(node, a_binding_is_shared_among_our_own_sockets_but_with_nobody_else)
     char host[] = "127.0.0.1";
     const struct config_address address = address_of(host, port_find(true));
     int fds[3], more[1] = {0};
-    cr_assert_eq(listen_open(&address, "httpBinding", fds, 3), 0);
+    cr_assert_eq(listen_open(&address, "httpBinding", fds, 3, 0), 0);
     for (unsigned i = 0; i < 3; i++) {
         int listens = 0;
         socklen_t len = sizeof(listens);
         cr_assert_eq(getsockopt(fds[i], SOL_SOCKET, SO_ACCEPTCONN, &listens, &len), 0);
         cr_assert(listens);
     }
-    cr_assert_eq(listen_open(&address, "httpBinding", more, 1), E_IO);
+    cr_assert_eq(listen_open(&address, "httpBinding", more, 1, 0), E_IO);
     cr_assert_eq(more[0], -1);
     listen_close(fds, 3);
     cr_assert_eq(fds[0], -1);
-    cr_assert_eq(listen_open(&address, "httpBinding", more, 1), 0, "free again");
+    cr_assert_eq(listen_open(&address, "httpBinding", more, 1, 0), 0, "free again");
     listen_close(more, 1);
+}
+
+Test(node, a_binding_that_a_dying_process_still_holds_is_waited_for)
+{
+    char host[] = "127.0.0.1";
+    const struct config_address address = address_of(host, port_find(true));
+    int fds[1];
+    cr_assert_eq(listen_open(&address, "httpBinding", fds, 1, 0), 0);
+    pid_t dying = fork();
+    cr_assert_geq(dying, 0);
+    if (dying == 0) {
+        usleep(100000); /* a slow exit */
+        _exit(0);
+    }
+    listen_close(fds, 1);
+    cr_assert_eq(listen_open(&address, "httpBinding", fds, 1, 30000), 0);
+    listen_close(fds, 1);
+    cr_assert_eq(waitpid(dying, NULL, 0), dying);
 }
 
 Test(node, connections_that_ended_lately_do_not_hold_a_binding)
@@ -313,7 +331,7 @@ Test(node, connections_that_ended_lately_do_not_hold_a_binding)
                              .sin_port = htons(address.port),
                              .sin_addr = {htonl(INADDR_LOOPBACK)}};
     int fds[1];
-    cr_assert_eq(listen_open(&address, "httpBinding", fds, 1), 0);
+    cr_assert_eq(listen_open(&address, "httpBinding", fds, 1, 0), 0);
     int client = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     cr_assert_eq(connect(client, (struct sockaddr *)&to, sizeof(to)), 0);
     int server = accept(fds[0], NULL, NULL);
@@ -321,7 +339,7 @@ Test(node, connections_that_ended_lately_do_not_hold_a_binding)
     close(server); /* this side goes to TIME_WAIT */
     close(client);
     listen_close(fds, 1);
-    cr_assert_eq(listen_open(&address, "httpBinding", fds, 1), 0);
+    cr_assert_eq(listen_open(&address, "httpBinding", fds, 1, 0), 0);
     listen_close(fds, 1);
 }
 
@@ -330,7 +348,7 @@ Test(node, a_host_that_is_not_ours_is_an_error)
     char host[] = "192.0.2.1"; /* for documentation: nobody has it */
     const struct config_address address = address_of(host, port_find(false));
     int fds[2];
-    cr_assert_eq(listen_open(&address, "httpBinding", fds, 2), E_IO);
+    cr_assert_eq(listen_open(&address, "httpBinding", fds, 2, 0), E_IO);
     cr_assert_eq(fds[0], -1);
     cr_assert_eq(fds[1], -1);
 }
