@@ -413,9 +413,10 @@ Test(connections, a_stop_does_not_wait_for_ever)
     char bytes[512];
     int busy = client_connect(&fake);
     fake.mode = FAKE_LOSE;
+    unsigned before = fake.proposals;
     client_send(busy, bytes,
                 client_format(bytes, sizeof(bytes), "POST", BASE "/set", fake_root(), SET));
-    FAKE_WAIT(&fake, fake.proposals > 0);
+    FAKE_WAIT(&fake, fake.proposals > before);
     fake_supervisor_sends(&fake, PROC_CONTROL_STOP);
     expect_end(0);
     close(busy);

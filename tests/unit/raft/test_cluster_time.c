@@ -78,16 +78,25 @@ static uint64_t time_write(void)
     return sequence;
 }
 
+/* Proposes until node0 refuses while it leads, and not because a pause has deposed it. */
+static void time_write_in_vain(void)
+{
+    struct board_lease lease;
+    do {
+        FRIEND_WAIT((lease = rig_lease()).role == BOARD_ROLE_LEADER && rig.gateway.leader_is_known);
+        uint64_t sequence = rig_propose(PROC_STORAGE, 10);
+        FRIEND_WAIT(rig.gateway.refused_sequence == sequence);
+    } while (!time_leads() || rig_lease().term != lease.term);
+}
+
 Test(cluster_time, a_new_leader_asks_and_takes_no_command_before)
 {
     time_restart();
     rig_start();
-    FRIEND_WAIT(time_leads() && rig.gateway.leader_is_known);
+    time_write_in_vain();
     uint64_t until_ms = clock_boot_ms() + 300; /* longer than it waits for others than a majority */
-    rig_propose(PROC_STORAGE, 10);
     time_read();
-    FRIEND_WAIT(rig.gateway.refused == 1 && friend_node.clock_asks > 3 &&
-                clock_boot_ms() >= until_ms);
+    FRIEND_WAIT(friend_node.clock_asks > 3 && clock_boot_ms() >= until_ms);
     cr_assert_eq(rig.gateway.refused_error, E_NO_LEADER);
     cr_assert_not(board_has_cluster_time(rig.board));
     unsigned before = rig.gateway.leaders;

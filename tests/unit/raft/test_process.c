@@ -48,7 +48,7 @@ Test(process, there_is_no_lease_before_all_workers_have_applied)
     rig_open_worker(PROC_STORAGE);
     rig_open_worker(PROC_CACHEQ);
     RIG_WAIT(rig_applied_index(PROC_STORAGE) == RIG_BEGINNING &&
-             rig_applied_index(PROC_CACHEQ) == RIG_BEGINNING);
+             rig_applied_index(PROC_CACHEQ) == RIG_BEGINNING && rig.gateway.leader_is_known);
     rig_ask(1);
     RIG_WAIT(rig.gateway.answered == 1); /* in a later turn than APPLIED */
     cr_assert_eq(rig_lease().lease_end_ns, 0);

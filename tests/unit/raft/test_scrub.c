@@ -80,11 +80,13 @@ static void stop_loop(void *arg)
     loop_stop(arg);
 }
 
+/* Exactly one turn of the loop, so that the scrub takes at most one step. */
 static void turn(void)
 {
     struct loop_timer timer = {.fire = stop_loop, .arg = loop};
     scrub_turn(&scrub);
-    loop_timer_set(loop, &timer, clock_boot_ns() + NS_PER_MS);
+    usleep(1000);
+    loop_timer_set(loop, &timer, clock_boot_ns());
     loop_run(loop);
 }
 

@@ -471,7 +471,8 @@ Test(wal, a_cut_within_the_first_segment_changes_nothing)
 Test(wal, a_cut_can_leave_overridden_entries_at_the_front)
 {
     wal_open_small(2 * WAL_HEADER_BYTES);
-    wal_add_batches(1, 7, 1, 500);
+    log_add(&folder, 1, 7, 1, 500); /* one batch: a pause between two would add a mark */
+    log_sync(&folder);
     cr_assert_eq(log_segment_count(&folder, NULL), 1);
     log_add(&folder, 8, 1, 1, 500); /* begins the second segment */
     log_sync(&folder);

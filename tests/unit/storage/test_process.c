@@ -333,7 +333,6 @@ Test(process, others_entries_count_for_who_waits_and_are_shown_on_the_board)
     RIG_WAIT_FOR(rig.resumes == 2);
     cr_assert_eq(board_read_applied(rig.board, PROC_STORAGE), 12, "true still");
     rig_append_other();
-    rig_stream_part(rig.resume.applied_index + 1);
     RIG_WAIT_FOR(rig.applied_index >= 3);
     cr_assert_geq(board_read_applied(rig.board, PROC_STORAGE), 12, "never taken back");
     wait_until_all_is_applied();
