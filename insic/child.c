@@ -448,7 +448,7 @@ static void child_kill_orphans(void)
 
 _Noreturn static void child_guard(pid_t keeper)
 {
-    sigset_t received;
+    sigset_t received, pending;
     int status = 0;
     sigemptyset(&received);
     while (!child_reap(keeper, &status)) {
@@ -459,6 +459,8 @@ _Noreturn static void child_guard(pid_t keeper)
         if (signal != 0 && !of_terminal)
             kill(keeper, signal);
     }
+    /* A terminal signals both at once, so the keeper may end before the guard takes the signal. */
+    CHECK(sigpending(&pending) == 0 && sigorset(&received, &received, &pending) == 0);
     int signal = WIFSIGNALED(status)                   ? WTERMSIG(status)
                  : WEXITSTATUS(status) == 128 + SIGINT ? SIGINT
                                                        : 0;

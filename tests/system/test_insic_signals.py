@@ -9,6 +9,7 @@ import subprocess
 import pytest
 
 from fake_server import HOLD, FakeServer, answer, stream
+from harness import processes
 from harness.wait import WAIT_SECONDS, until
 from insic_tool import INSIC, KEY
 
@@ -186,6 +187,18 @@ def test_ctrl_c_reaches_every_process(scene, command, script):
         assert process.wait(WAIT_SECONDS) == (-signal.SIGINT if command is LOCK else 0)
     assert scene.got() == "INT"
     scene.check_ended(command)
+
+
+def test_ctrl_c_counts_when_the_command_ends_before_insic_takes_it(scene):
+    with scene.terminal(INSIC, *LOCK, "sh", "-c", "sh program; :") as (process, keyboard):
+        scene.pid()
+        guard = processes.Process(process.pid)
+        (keeper,) = (processes.Process(pid) for pid, _ in processes.children(process.pid))
+        guard.signal(signal.SIGSTOP)
+        os.write(keyboard, b"\x03")
+        assert keeper.wait_gone(WAIT_SECONDS)
+        guard.signal(signal.SIGCONT)
+        assert process.wait(WAIT_SECONDS) == -signal.SIGINT
 
 
 def test_children_from_before_insic_are_left_alone(scene):
