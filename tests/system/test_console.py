@@ -370,6 +370,7 @@ def test_root_opens_a_tenant_and_leaves_no_key(open_console, node):
     console.click(f"Open {name}")
     console.wait(lambda: console.run("window.hasFailed"), "the tenant's first request fails")
     await_revocation()
+    console.click("Cancel")  # The error's dialog opens when the revocation is answered.
     open_tenant()
     console.run("""const send = fetch;
         window.fetch = (url, options) => url.pathname.endsWith("/revoke")

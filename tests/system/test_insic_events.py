@@ -292,7 +292,7 @@ def test_who_reads_slowly_gets_everything_later(make_cluster, nodes):
 
 
 def test_no_room_at_the_only_node(make_cluster, nodes):
-    cluster = make_cluster(sessions={"maxConnections": 1}).start()
+    cluster = make_cluster(sessions={"maxConnections": 1}, gateway={"processes": 1}).start()
     insic = nodes(cluster)
     assert insic("--root", "publish", "t", "1").status == 0
     with insic.start("--root", "subscribe", "t", "--after", "0") as running:
@@ -324,7 +324,7 @@ def test_a_worker_of_the_only_node_is_restarted(make_cluster, nodes, worker, num
 @pytest.mark.slow
 @pytest.mark.parametrize("after", [True, False], ids=["all", "from now"])
 def test_the_node_is_killed_and_another_goes_on(make_cluster, nodes, after):
-    cluster = make_cluster(3).start()
+    cluster = make_cluster(3, gateway={"processes": 1}).start()
     cluster.wait_voters()
     insic = nodes(cluster)
     words = ["--after", "0"] if after else []

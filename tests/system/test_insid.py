@@ -206,6 +206,9 @@ def test_a_worker_that_cannot_start_is_named_to_operators_and_clients(make_clust
     node.start()
     client = node.root()
     node.wait_started()
+    # Until every worker has confirmed the gateway's session, its opening may be proposed again.
+    expect(client.cache_delete("none"), 200)
+    expect(client.publish("t", 0), 200)
     expect(client.set("a", "before"), 200)
     cluster.wait_equal()  # reads would wait for storage to pass an entry of the node's start
     put_back = block_values(node)

@@ -102,6 +102,7 @@ def test_the_map_follows_its_size_and_the_setting(make_cluster):
     node = cluster.start(environment=SOON).nodes[0]
     write(node, range(26))  # more than three quarters of the bound, and less than all
     wait_in(node, "disk")
+    node.log.wait_for("map_moved_to_disk")
     assert moves(node) == [("storage", "info", "storage.maxMemory is nearly reached")]
     assert node.stop() == 0
     node.start(environment=SOON)
@@ -148,6 +149,7 @@ def test_an_idle_map_makes_way_before_the_others_have_to(on_tmpfs):
     assert place(node) == "memory"
     tmpfs.fill(10)
     wait_in(node, "disk")
+    node.log.wait_for("map_moved_to_disk")
     assert moves(node) == [("storage", "info", "cache, queues and events may need the memory")]
     tmpfs.empty()
     wait_in(node, "memory")

@@ -349,6 +349,7 @@ def test_others_are_served_while_a_large_scope_is_removed(cluster, node):
     doomed, other, root = cluster.tenant("doomed"), cluster.tenant("other"), node.root()
     fill(doomed, 50_000, "doomed")
     indexes = [expect(root.delete_key(doomed.token), 200).index]
+    indexes.append(expect(other.set("k", "v"), 200).index)  # at once: counting takes a while
     while maps.entries(node, "values") > 1:
         indexes.append(expect(other.set("k", "v"), 200).index)
         expect(other.get("k"), 200)

@@ -193,7 +193,7 @@ def test_background_work_ends(connect, proxy, error):
     tasks, mirror = start_tasks(connect, proxy, FATAL[error])
     for task in tasks.values():
         task.error(error)
-    assert not mirror("mirror.state")["connected"]
+    until(lambda: not mirror("mirror.state")["connected"], "the mirror is disconnected", PATIENCE)
 
 
 def test_a_brief_refusal_costs_no_lease_no_attempt_and_no_result(connect, proxy, api):

@@ -117,6 +117,7 @@ def test_a_schedule_never_lowers_its_slot(db, api, proxy, driver):
     proxy.wait_for(has("/get"))
     db.start("every", handler=lambda ask: ask.answer(), name="clock", interval=0.1)
     proxy.wait_for(lambda request: is_write(request) and b"clock" in request.body, 3)
+    until(lambda: "minutes in the future" in driver.log(), "it is logged", PATIENCE, 0.02)
     schedule.stop()
     assert not schedule.rest()
     assert reading.values(api)["tick"] == ahead

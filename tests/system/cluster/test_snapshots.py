@@ -609,6 +609,7 @@ def test_a_node_whose_state_differs_is_made_anew(make_three, role, cut):
     for turn in range(1100):
         expect(client.set("many", str(turn)), 200)
     odd.log.wait_for("state_differs", positions[odd.id], 30)
+    odd.log.wait_for("map_discarded", positions[odd.id], process="storage")
     reader = odd.client(token)
     right = until(lambda: value_if_served(reader, "counter"), "it serves again", 30)
     assert right == "6", "what is wrong is not served"
@@ -634,11 +635,13 @@ def test_a_wrong_verdict_does_not_survive_in_a_sibling(make_three):
     three.wait_equal()
     odd.stop()
     overwrite(odd, "guard", "5", "7")
+    position = odd.log.size()
     odd.start()
     expect(client.call("POST", "/transaction", {"do": calls}), 200)
     for turn in range(1100):
         expect(client.set("many", str(turn)), 200)
-    until(lambda: len(odd.log.find("rebuild_ordered")) == 3, "all maps are discarded", 30)
+    until(lambda: len(odd.log.find("rebuild_ordered")) == 3, "all workers are told", 30)
+    until(lambda: len(odd.log.find("map_discarded", position)) >= 3, "the maps are discarded", 30)
     reader = odd.client(token)
     assert until(lambda: value_if_served(reader, "counter"), "it serves again", 30) == "2"
     assert expect(reader.cache_get("counter"), 200).data == "2"

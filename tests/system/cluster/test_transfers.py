@@ -268,6 +268,8 @@ def test_a_worker_without_room_holds_the_others_and_another_node_leads(make_clus
         request.addfinalizer(one.close)
         request.addfinalizer(node.clean_up)
     cluster.start(environment=NEVER_HUNG).wait_voters()
+    for node in cluster.nodes:
+        node.wait_started()  # or the opening of a session could be taken for the transfer
     bank, full = Bank(cluster), cluster.wait_leader()
     others = cluster.followers(full)
     # The leader would refuse the transfer if its workers noticed the lack before.

@@ -79,13 +79,14 @@ class Node:
         except Timeout as error:
             raise Timeout(f"{error}\n{self.log.text()[-3000:]}") from None
 
-    def wait_started(self):
-        """Waits for the end of the node's first start; /readyz does not wait for cacheq and events.
-        The gateway opens a session with each of them, which adds an entry to the Raft log. That
-        entry may still be in flight: only a write through the worker shows that it was applied."""
-        self.log.wait_for("node_ready")
+    def wait_started(self, since=0):
+        """Waits for the end of the first start after this position of the log; /readyz does not
+        wait for cacheq and events. The gateway opens a session with each of them, which adds an
+        entry to the Raft log. That entry may still be in flight: only a write through the worker
+        shows that it was applied."""
+        self.log.wait_for("node_ready", since)
         for worker in ("cacheq", "events"):
-            self.log.wait_for("link_up", process="gateway0", peer=worker)
+            self.log.wait_for("link_up", since, process="gateway0", peer=worker)
 
     def wait_exit(self, timeout=STOP_SECONDS + 5):
         """The exit status; the node must end by itself."""

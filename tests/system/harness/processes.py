@@ -113,6 +113,13 @@ def private_kib(pid):
     return total
 
 
+def catches(pid, number):
+    """Whether the process has a handler for this signal."""
+    with open(f"/proc/{pid}/status", encoding="utf-8") as file:
+        (mask,) = (line.split()[1] for line in file if line.startswith("SigCgt:"))
+    return bool(int(mask, 16) & 1 << (number - 1))
+
+
 def thread_switches(pid):
     """{thread: its context switches because it waited}"""
     found = {}

@@ -26,7 +26,7 @@ def abandon(node, token, key, witness):
 def test_only_locks_of_level_7_are_given_back(make_old):
     upgrade = make_old(new=2, level=6)
     cluster, (first, second, last) = upgrade.cluster, upgrade.nodes
-    token = cluster.create_key("locks")
+    token = cluster.settings.root_token()  # the check of an API key could wait for storage
     upgrade.lead(last)
     with closing(second.client(token)) as witness:
         abandon(first, token, "old", witness)
