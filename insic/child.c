@@ -459,7 +459,7 @@ _Noreturn static void child_guard(pid_t keeper)
         if (signal != 0 && !of_terminal)
             kill(keeper, signal);
     }
-    /* A terminal signals both at once, so the keeper may end before the guard takes the signal. */
+    /* A terminal signals guard and keeper at once, so the signal may still be pending here. */
     CHECK(sigpending(&pending) == 0 && sigorset(&received, &received, &pending) == 0);
     int signal = WIFSIGNALED(status)                   ? WTERMSIG(status)
                  : WEXITSTATUS(status) == 128 + SIGINT ? SIGINT

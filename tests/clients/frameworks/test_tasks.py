@@ -139,7 +139,7 @@ def test_text_is_stored_as_utf8_where_possible(db, text, times):
 def test_a_worker_stops_although_an_import_handles_sigterm(db, start_worker, tmp_path):
     worker = start_worker(SITE_TOUCH_ON_SIGTERM=str(tmp_path / "flushed"))
     reaches(jobs.count.using(queue_name="queue_1").enqueue())
-    until(lambda: processes.catches(worker.pid, signal.SIGTERM), "the worker has started")
+    until(lambda: processes.catches(worker.pid, signal.SIGTERM), "the worker handles SIGTERM")
     worker.terminate()
     assert worker.wait(PATIENCE) == 0 and (tmp_path / "flushed").exists()
 

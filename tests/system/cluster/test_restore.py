@@ -137,7 +137,7 @@ def test_an_init_container_may_run_at_every_start(make_three):
 @pytest.mark.slow
 def test_nodes_that_come_back_during_a_restore_are_noticed(three):
     lost, *rest = three.nodes
-    write(lost, "x")  # then one of the rest has stored that they are voters
+    write(lost, "x")  # after this, another node has stored that all three are voters
     backup = back_up(lost)
     for node in three.nodes:
         node.kill()

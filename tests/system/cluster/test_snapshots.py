@@ -640,7 +640,7 @@ def test_a_wrong_verdict_does_not_survive_in_a_sibling(make_three):
     expect(client.call("POST", "/transaction", {"do": calls}), 200)
     for turn in range(1100):
         expect(client.set("many", str(turn)), 200)
-    until(lambda: len(odd.log.find("rebuild_ordered")) == 3, "all workers are told", 30)
+    until(lambda: len(odd.log.find("rebuild_ordered")) == 3, "all have the rebuild order", 30)
     until(lambda: len(odd.log.find("map_discarded", position)) >= 3, "the maps are discarded", 30)
     reader = odd.client(token)
     assert until(lambda: value_if_served(reader, "counter"), "it serves again", 30) == "2"

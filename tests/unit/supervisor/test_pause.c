@@ -28,7 +28,8 @@ Test(pause, a_pause_between_messages_and_deadlines_is_not_held_against_the_worke
     FAKES_WAIT_FOR(fakes_logged("child_ready", "") == 4);
     cr_assert_eq(kill(fakes_pid(), SIGTERM), 0);
     cr_assert_eq(fakes_wait(), 0);
-    /* The four may have been ready before the pause. Only the exit proves that its turn is over. */
+    /* The workers may have been ready before the pause. Only the exit proves that the supervisor
+     * has finished the paused turn. */
     cr_expect_geq(fakes_logged("supervisor_paused", ""), 1);
     cr_expect_eq(fakes_logged("child_hung", ""), 0);
 }
