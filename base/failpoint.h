@@ -1,9 +1,9 @@
 /* failpoint.h - places where a test can kill or pause a process.
  *
  * FAILPOINT("snapshot_renamed") names a place between two steps whose order matters: a crash there
- * must do no harm. The environment selects one place:
+ * must do no harm. The environment selects one or two places:
  *
- *     INSI_TEST_FAIL=<name>:<what>:<file>
+ *     INSI_TEST_FAIL=<name>:<what>:<file>[;<name>:<what>:<file>]
  *
  * With "kill" the process sends itself SIGKILL, with "stop" SIGSTOP. With "hold" the thread waits
  * until the test writes to the file, while the other threads of the process continue. This happens

@@ -11,7 +11,7 @@
 #define LARGE_BYTES (900ull << 10)
 #define HUGE_BYTES (20ull << 20)
 
-static char file[96], hold[96];
+static char file[96], compact_hold[96], copy_hold[96];
 
 static void name_file(void)
 {
@@ -98,17 +98,19 @@ static void start_on_tmpfs(void)
     rig_open_session();
 }
 
-/* Starts the worker, which pauses at this failpoint. */
-static void start_held(const char *failpoint)
+/* Starts the worker. It pauses once in a compaction, and once in the copying of a snapshot. */
+static void start_held(void)
 {
-    char variable[160];
-    snprintf(hold, sizeof(hold), "/tmp/insi-hold-%d", (int)getpid());
-    snprintf(variable, sizeof(variable), "%s:hold:%s", failpoint, hold);
+    char variable[256];
+    snprintf(compact_hold, sizeof(compact_hold), "/tmp/insi-compact-hold-%d", (int)getpid());
+    snprintf(copy_hold, sizeof(copy_hold), "/tmp/insi-copy-hold-%d", (int)getpid());
+    snprintf(variable, sizeof(variable), "compact_half:hold:%s;copy_half:hold:%s", compact_hold,
+             copy_hold);
     setenv("INSI_TEST_FAIL", variable, 1);
     start_on_tmpfs();
 }
 
-static void release(void)
+static void release(const char *hold)
 {
     int fd = open(hold, O_WRONLY | O_CLOEXEC);
     cr_assert_eq(write(fd, "x", 1), 1);
@@ -119,24 +121,27 @@ static void end(void)
 {
     rig_fini();
     small_disk_close();
-    unlink(hold);
+    unlink(compact_hold);
+    unlink(copy_hold);
 }
 
 /* The copying of the snapshot stands still, and the compact map waits for its end. */
 Test(snapshots, a_compact_map_gives_way_when_tmpfs_fills_up_while_the_old_one_is_copied,
      .timeout = 120)
 {
-    start_held("copy_half");
+    start_held();
     write_large(COMMAND_CACHE_SET, 0, 100);
-    write_large(COMMAND_CACHE_DELETE, 60, 100);
-    RIG_WAIT_FOR(compact_file_bytes() > 0);
+    send_large(COMMAND_CACHE_DELETE, 60, 100);
+    RIG_WAIT_FOR(access(compact_hold, F_OK) == 0);
     ask_for_snapshot();
-    RIG_WAIT_FOR(access(hold, F_OK) == 0);
+    RIG_WAIT_FOR(link_is_idle(rig.raft));
+    release(compact_hold);
+    RIG_WAIT_FOR(access(copy_hold, F_OK) == 0);
     RIG_WAIT_FOR(compact_file_bytes() >= 60 * LARGE_BYTES);
     small_disk_fill(6u << 20);
     RIG_WAIT_FOR(compact_file_bytes() == 0);
     cr_assert_eq(rig.made.index, 0);
-    release();
+    release(copy_hold);
     RIG_WAIT_FOR(rig.made.index == rig.last_index);
     cr_assert_eq(rig.made.error, 0);
     end();
@@ -145,14 +150,14 @@ Test(snapshots, a_compact_map_gives_way_when_tmpfs_fills_up_while_the_old_one_is
 /* The compaction pauses before a value for which there is no space any more. */
 Test(snapshots, a_compaction_ends_before_a_value_that_does_not_fit_on_tmpfs, .timeout = 120)
 {
-    start_held("compact_half");
+    start_held();
     write_large(COMMAND_CACHE_SET, 0, 50);
     append(COMMAND_CACHE_SET, "the last", HUGE_BYTES);
     /* The failpoint holds the worker's loop, possibly before it has reported the deletes. */
     send_large(COMMAND_CACHE_DELETE, 1, 50);
-    RIG_WAIT_FOR(access(hold, F_OK) == 0);
+    RIG_WAIT_FOR(access(compact_hold, F_OK) == 0);
     small_disk_fill(HUGE_BYTES / 2);
-    release();
+    release(compact_hold);
     RIG_WAIT_FOR(compact_file_bytes() == 0);
     small_disk_empty();
     append(COMMAND_CACHE_DELETE, "the last", 0);
