@@ -14,7 +14,7 @@ import pytest
 
 from harness import binaries, maps
 from harness.certificates import Authority, paste_recipe, read
-from harness.client import expect
+from harness.client import confirm_session, expect
 from harness.wait import until
 
 
@@ -206,9 +206,7 @@ def test_a_worker_that_cannot_start_is_named_to_operators_and_clients(make_clust
     node.start()
     client = node.root()
     node.wait_started()
-    # Until every worker has confirmed the gateway's session, its opening may be proposed again.
-    expect(client.cache_delete("none"), 200)
-    expect(client.publish("t", 0), 200)
+    confirm_session(client)
     expect(client.set("a", "before"), 200)
     cluster.wait_equal()  # reads would wait for storage to pass an entry of the node's start
     put_back = block_values(node)

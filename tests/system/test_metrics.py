@@ -8,7 +8,7 @@ import time
 
 from harness import binaries, metrics
 from harness.certificates import Authority
-from harness.client import Client, expect
+from harness.client import Client, confirm_session, expect
 from harness.raw import Raw
 from harness.subscriber import Stream, Subscriber
 from harness.wait import until
@@ -26,9 +26,7 @@ def test_the_manual_explains_every_metric(root):
 
 def test_requests_are_counted_by_call_and_status(cluster, node):
     root, tenant = node.root(), cluster.tenant("shop")
-    # Until every worker has confirmed the gateway's session, its opening may be proposed again.
-    expect(root.cache_delete("none"), 200)
-    expect(root.publish("t", 0), 200)
+    confirm_session(root)
     before = metrics.read(root)
     for number in range(7):
         expect(tenant.set(f"key{number}", "x" * 100), 200)
