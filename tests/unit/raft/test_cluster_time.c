@@ -78,25 +78,30 @@ static uint64_t time_write(void)
     return sequence;
 }
 
-/* Proposes until node0 refuses while it leads, and not because a pause has deposed it. */
-static void time_write_in_vain(void)
+/* Proposes until node0 refuses while it leads, and not because a pause has deposed it. Returns
+ * the number of proposals. */
+static unsigned time_write_in_vain(void)
 {
     struct board_lease lease;
+    unsigned count = 0;
     do {
         FRIEND_WAIT((lease = rig_lease()).role == BOARD_ROLE_LEADER && rig.gateway.leader_is_known);
         uint64_t sequence = rig_propose(PROC_STORAGE, 10);
         FRIEND_WAIT(rig.gateway.refused_sequence == sequence);
+        count++;
     } while (!time_leads() || rig_lease().term != lease.term);
+    return count;
 }
 
 Test(cluster_time, a_new_leader_asks_and_takes_no_command_before)
 {
     time_restart();
     rig_start();
-    time_write_in_vain();
+    unsigned proposals = time_write_in_vain();
     uint64_t until_ms = clock_boot_ms() + 300; /* longer than it waits for others than a majority */
     time_read();
-    FRIEND_WAIT(friend_node.clock_asks > 3 && clock_boot_ms() >= until_ms);
+    FRIEND_WAIT(rig.gateway.refused == proposals && friend_node.clock_asks > 3 &&
+                clock_boot_ms() >= until_ms);
     cr_assert_eq(rig.gateway.refused_error, E_NO_LEADER);
     cr_assert_not(board_has_cluster_time(rig.board));
     unsigned before = rig.gateway.leaders;
