@@ -78,14 +78,10 @@ def http(old, new):
     for name, tree in ("old.json", old), ("new.json", new):
         Path(name).write_text(openapi_of(tree))
     changes = json.loads(run(TOOLS / "oasdiff", "breaking", "-f", "json", "old.json", "new.json"))
-    # 0.8.0 describes the same response of a transaction without `allOf` and without a union.
-    schemas = json.loads(Path("old.json").read_text())["components"]["schemas"]
-    reworded = "/transaction" if "allOf" in schemas["TransactionResponse"] else None
     return [
         f"{change['path']}: {change['text']}"
         for change in changes
         if change["id"] != "response-property-enum-value-added"
-        and not (change["path"] == reworded and change["id"].startswith("response-body-"))
     ]
 
 

@@ -2,7 +2,7 @@ module test/driver
 
 go 1.25
 
-require insi.internal/insi v0.8.0
+require insi.internal/insi v0.9.0
 
 require github.com/netresearch/go-cron v0.15.1
 
