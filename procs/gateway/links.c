@@ -78,6 +78,11 @@ static void links_on_session_begun(void *arg)
         links_report_sessions_to(&links->workers[i]);
 }
 
+static void links_on_session_opened(uint64_t session)
+{
+    LOG_INFO("session_opened", LOG_U64("session", session));
+}
+
 static uint64_t links_count_bulk(void *arg, size_t bytes)
 {
     const struct request_shared *shared = arg;
@@ -495,16 +500,17 @@ static void links_open_reads(struct links *links, enum proc worker, enum map_kin
 static void links_open_writes(struct links *links)
 {
     struct request_shared *shared = links->shared;
-    const struct inflight_wire wire = {.propose = links_send_proposal,
-                                       .recall = links_send_recall,
-                                       .level = links_level,
-                                       .session_begun = links_on_session_begun,
-                                       .unclaimed = links_on_unclaimed,
-                                       .arg = links,
-                                       .timers = shared->timers};
-    shared->inflight = inflight_new(shared->process->start_id, &wire);
+    struct inflight_wire wire = {.propose = links_send_proposal,
+                                 .recall = links_send_recall,
+                                 .level = links_level,
+                                 .session_begun = links_on_session_begun,
+                                 .unclaimed = links_on_unclaimed,
+                                 .arg = links,
+                                 .timers = shared->timers};
     for (unsigned i = 0; i < BLOCKING_WORKERS; i++)
         shared->blocking[i] = blocking_new((enum proc)(PROC_FIRST_WORKER + i), &wire);
+    wire.session_opened = links_on_session_opened; /* those of waiters would flood the log */
+    shared->inflight = inflight_new(shared->process->start_id, &wire);
     piece_sender_init(&shared->pieces, shared->inflight, shared->timers, links_count_bulk, shared);
 }
 

@@ -407,8 +407,11 @@ static void inflight_on_known(struct inflight *inflight, unsigned bit)
     if ((inflight->confirmed & bit) != 0 || inflight->is_expired)
         return;
     inflight->confirmed |= bit;
-    if (inflight_unconfirmed(inflight) == 0)
+    if (inflight_unconfirmed(inflight) == 0) {
         timer_clear(&inflight->opening_timer);
+        if (inflight->wire.session_opened != NULL)
+            inflight->wire.session_opened(inflight->session);
+    }
     inflight_send_parked(inflight, SIZE_MAX);
 }
 

@@ -101,6 +101,7 @@ struct inflight_wire {
     uint32_t (*level)(void *arg); /* the cluster's level, or INFLIGHT_LEVEL_UNKNOWN */
     /* A session was replaced or added. The owner reports its sessions to the workers (SESSION). */
     void (*session_begun)(void *arg);
+    void (*session_opened)(uint64_t session); /* every worker has confirmed it; may be NULL */
     /* A command with gives_back has succeeded, or was replayed, after its client has left. */
     void (*unclaimed)(void *arg, const struct command *command,
                       const struct inflight_outcome *outcome);
