@@ -81,8 +81,8 @@ class Bench:
 
         def are_made():
             return all(
-                len(node.log.find("snapshot_begun"))
-                == len(node.log.find("snapshot_made") + node.log.find("snapshot_not_made"))
+                len(node.log.so_far("snapshot_begun"))
+                == len(node.log.so_far("snapshot_made") + node.log.so_far("snapshot_not_made"))
                 for node in self.nodes
             )
 

@@ -185,7 +185,7 @@ def snapshot_round(cluster, leader, token):
         return time.monotonic(), cluster.status(leader)["node"]["commit_index"]
 
     def begun(nodes):
-        return any(node.log.find("snapshot_begun", positions[node.id]) for node in nodes)
+        return any(node.log.so_far("snapshot_begun", positions[node.id]) for node in nodes)
 
     def rate(start, end):
         return end[0] - start[0], (end[1] - start[1]) / (end[0] - start[0])

@@ -77,7 +77,7 @@ class Container:
         self.user, self.groups = user or image.config["User"], list(groups)
         self.shm_bytes = shm_bytes
         self.folder.mkdir(parents=True)
-        self.log = Log(str(self.folder / "log"))  # stdout and stderr of all starts
+        self.log = Log(str(self.folder / "log"), self.is_running)  # the output of all starts
         self.process = None
         self._runc = ["runc", "--root", str(self.folder / "state")]
         self._id = f"insi-test-{os.urandom(6).hex()}"  # also names its cgroup

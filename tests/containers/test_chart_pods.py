@@ -23,7 +23,7 @@ def release(make_container, make_network, tmp_path):
     machines = Machines(make_container, make_network, tmp_path)
     yield Release(machines)
     logs = [container.log for pod in machines.started for container in pod.containers]
-    assert not [line for log in logs for event in MISFITS for line in log.find(event)]
+    assert all(log.lacks(event) for log in logs for event in MISFITS)
 
 
 @contextlib.contextmanager
@@ -132,7 +132,7 @@ def test_backup_and_restore(release):
     for ordinal in range(3):
         release.machines.delete_claim(f"data-insi-{ordinal}")
     release.upgrade(backup=backup | {"keep": 1}, restore={"file": newest})
-    restored = [pod.containers[0].log.find("cluster_restored") for pod in release.pods.values()]
+    restored = [pod.containers[0].log.so_far("cluster_restored") for pod in release.pods.values()]
     assert [len(lines) for lines in restored] == [1, 0, 0]
     with contextlib.closing(release.client()) as client:
         writers.check(client)

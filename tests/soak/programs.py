@@ -125,7 +125,7 @@ def judge_node(node, counted):
     """The libraries retry a refusal, so only the node knows that there was one."""
     refused = sum(counted.get("http_requests_total", status=status) for status in ("429", "507"))
     evicted = counted.get("cache_evictions_total")
-    moves = len(node.log.find("map_moved_to_disk"))
+    moves = len(node.log.so_far("map_moved_to_disk"))
     print(f"{node.id}: {refused:.0f} refusals, {evicted:.0f} evictions, {moves} moves of maps")
     keys, slots = counted.get("idempotency_keys"), counted.get("idempotency_slots")
     print(f"{node.id}: remembers {keys:.0f} keys and {slots:.0f} slots")

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from harness import binaries, browser, disk, scratch, seeds, timing
+from harness import binaries, browser, disk, scratch, seeds, settings, timing
 from harness.client import Client
 from harness.cluster import Cluster
 from harness.tenants import Tenant
@@ -46,6 +46,7 @@ def pytest_collection_modifyitems(items):
 
 def pytest_configure():
     seeds.of_run()  # before xdist starts its processes
+    os.environ.setdefault(settings.GATEWAYS, "1")  # insid's default depends on the cores
 
 
 def pytest_report_header():
@@ -56,6 +57,8 @@ def pytest_report_header():
 def pytest_runtest_setup(item):
     if item.get_closest_marker("root") and os.geteuid() != 0:
         pytest.skip("only root can look into a worker")
+    # insid replaces a worker that is silent for 5 s, also one that the test has frozen.
+    os.environ["INSI_TEST_HANG_MS"] = "" if item.get_closest_marker("watchdog") else "600000"
     seeds.begin(f"{item.path.name}::{item.name}")
 
 
@@ -117,10 +120,8 @@ def make_cluster(request):
 
 @pytest.fixture
 def cluster(make_cluster):
-    """One node with the default settings. All its workers have started."""
-    cluster = make_cluster().start()
-    cluster.nodes[0].wait_started()
-    return cluster
+    """One node with the default settings."""
+    return make_cluster().start()
 
 
 @pytest.fixture
@@ -139,7 +140,7 @@ def on_tmpfs(make_cluster, request):
             request.addfinalizer(one.close)
         for node in cluster.nodes:
             request.addfinalizer(node.clean_up)
-        cluster.start(environment=environment).wait_voters()
+        cluster.start(environment=environment)
         return cluster, disks
 
     return make
@@ -175,7 +176,7 @@ def node(cluster):
 @pytest.fixture(scope="session")
 def shared_cluster():
     cluster = Cluster(1)
-    cluster.start().nodes[0].wait_started()
+    cluster.start()
     yield cluster
     problems = cluster.finish(False, "shared")
     if cluster.kept:

@@ -10,7 +10,6 @@ from harness import http2, metrics
 from harness.certificates import Authority
 from harness.client import BASE, expect
 from harness.metrics import growing_log
-from harness.settings import NEVER_HUNG
 from harness.wait import until
 
 BODY = {"key": "l", "wait": 60, "ttl": 3600}
@@ -73,7 +72,7 @@ def site(make_cluster, tmp_path):
     limits = {"requestTimeout": "60s"}  # so that no copy is overdue while a worker is stopped
     with contextlib.ExitStack() as cleanup:
         cluster = make_cluster(tls=Authority(tmp_path / "ca").sign(), limits=limits)
-        yield Site(cluster.start(environment=NEVER_HUNG), cleanup)
+        yield Site(cluster.start(), cleanup)
 
 
 both_versions = pytest.mark.parametrize("version", [1, 2])
@@ -97,10 +96,10 @@ def test_a_grant_that_reaches_nobody_is_released(site, version, copies, limit):
 
 @pytest.mark.long
 @both_versions
+@pytest.mark.watchdog
 def test_a_grant_of_a_worker_that_has_hung_is_released(make_cluster, tmp_path, version):
     with contextlib.ExitStack() as cleanup:
         site = Site(make_cluster(tls=Authority(tmp_path / "ca").sign()).start(), cleanup)
-        site.node.wait_started()
         with site.stopped("storage"):
             site.abandon(version)
             site.node.log.wait_for("child_killed")
@@ -111,7 +110,7 @@ def test_a_grant_of_a_worker_that_has_hung_is_released(make_cluster, tmp_path, v
 @pytest.mark.parametrize("leads", [True, False])
 def test_a_grant_is_released_although_another_wait_has_timed_out(make_cluster, leads):
     """Waits share a session, which breaks when a frozen worker leaves its renewal unanswered."""
-    cluster = make_cluster(3).start(environment=NEVER_HUNG)
+    cluster = make_cluster(3).start()
     cluster.wait_voters()
     leader = cluster.wait_leader()
     node = leader if leads else cluster.followers(leader)[0]

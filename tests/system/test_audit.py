@@ -10,7 +10,6 @@ from harness import http2, routes
 from harness.certificates import Authority
 from harness.client import BASE, expect
 from harness.metrics import growing_log
-from harness.settings import NEVER_HUNG
 from harness.subscriber import Subscriber
 from harness.tenants import Tenant
 from harness.wait import until
@@ -29,7 +28,7 @@ def audited(node, send):
     names = ("call", "outcome", "by", "client", "scope", "target", "index")
     return answer, [
         {name: line.fields[name] for name in names if name in line.fields}
-        for line in node.log.find("audit", since)
+        for line in node.log.so_far("audit", since)
     ]
 
 
@@ -133,10 +132,9 @@ def test_an_unknown_outcome_has_a_line(make_cluster, tmp_path, end):
     """During a write, the gateway notices a stream that is reset, but no closed HTTP/1 socket."""
     tls = Authority(tmp_path / "ca").sign()
     cluster = make_cluster(tls=tls, gateway={"processes": 1}, limits={"requestTimeout": "60s"})
-    (node,) = cluster.start(environment=NEVER_HUNG).nodes
-    node.wait_started()
+    (node,) = cluster.start().nodes
     with closing(node.root()) as root, http2.connect(node) as connection:
-        expect(root.queue_new("q"), 200)  # cacheq has opened the gateway's session now
+        expect(root.queue_new("q"), 200)
         if end != "reset":
             cluster.set_request_timeout("2s")
         node.signal_worker("cacheq", signal.SIGSTOP)
@@ -154,7 +152,7 @@ def test_an_unknown_outcome_has_a_line(make_cluster, tmp_path, end):
         node.log.wait_for("audit", call="/queue/purge", outcome="unknown", by="root")
         node.signal_worker("cacheq", signal.SIGCONT)
     cluster.wait_equal()
-    assert len(node.log.find("audit")) == 1
+    assert len(node.log.wait_all("audit")) == 1
 
 
 def test_a_purge_of_subscribers_that_times_out_has_a_line(cluster, node):
@@ -198,5 +196,5 @@ def test_a_flood_is_summarized_and_hides_nothing_else(node, shop):
         int(one.fields["count"]) for one in node.log.find("audit_omitted", since, **flood)
     )
     assert lines <= 200 and lines + omitted == 500
-    assert node.log.find("audit", since, call="/alias/set", scope=shop.scope)
-    assert node.log.find("audit", since, call="/delete/prefix", scope=other.scope)
+    node.log.wait_for("audit", since, call="/alias/set", scope=shop.scope)
+    node.log.wait_for("audit", since, call="/delete/prefix", scope=other.scope)

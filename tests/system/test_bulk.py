@@ -94,6 +94,7 @@ def test_small_requests_do_not_wait_for_the_bulk_rate_and_a_reload_lifts_it(make
     expect_below(time.monotonic() - begin, 16, "an upload that needed 32 s")
 
 
+@pytest.mark.watchdog
 def test_clients_that_leave_while_they_wait_for_the_bulk_rate_leave_nothing(make_cluster):
     cluster, connect = start(make_cluster, bulkRate="4MiB")
     node, token = cluster.nodes[0], connect().token
@@ -102,4 +103,4 @@ def test_clients_that_leave_while_they_wait_for_the_bulk_rate_leave_nothing(make
             downloads.enter_context(Download(node, token, "down"))
     assert expect(connect().blob("GET", "down"), 200).body == CONTENT
     until(lambda: stored(node)[2] == 0, "the upload is dropped")
-    assert not node.log.find("child_exited") + node.log.find("child_killed")
+    assert node.log.lacks("child_exited") and node.log.lacks("child_killed")

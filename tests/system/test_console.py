@@ -1290,8 +1290,7 @@ def test_over_tls_and_http_2(open_console, make_cluster, tmp_path):
 def test_the_workers_are_shown_while_raft_is_down(open_console, make_cluster):
     node = make_cluster(limits={"requestTimeout": "300ms"}).start().nodes[0]
     console = open_console(node)
-    supervisor, raft = node.all_processes()[0], node.worker("raft")
-    supervisor.signal(signal.SIGSTOP)  # or it would replace raft after five seconds
+    raft = node.worker("raft")
     try:
         raft.signal(signal.SIGSTOP)
         console.sign_in(node.root().token)
@@ -1299,7 +1298,6 @@ def test_the_workers_are_shown_while_raft_is_down(open_console, make_cluster):
         console.wait_row(Worker="raft")
     finally:
         raft.signal(signal.SIGCONT)
-        supervisor.signal(signal.SIGCONT)
     console.wait_text("1 of 1")
 
 

@@ -244,10 +244,10 @@ def test_the_map_outlives_its_worker_and_a_clean_stop_but_not_a_killed_insid(mak
     node.wait_ready()
     assert node.stop() == 0
     node.start()
-    assert not node.log.find("map_discarded")
+    assert node.log.lacks("map_discarded")
     node.kill()
     node.start()
-    assert node.log.find("map_discarded", process="storage")
+    node.log.wait_for("map_discarded", process="storage")
     client.close()
     check_filled(client, 100)
     client.close()

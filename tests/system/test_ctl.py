@@ -85,7 +85,6 @@ def test_status_shows_how_busy_the_node_is(cluster, node):
 def test_a_restart_of_each_worker_is_latency_to_clients(make_cluster):
     cluster = make_cluster(limits={"requestTimeout": "20s"}).start()
     node = cluster.nodes[0]
-    node.wait_started()
     client = cluster.tenant("tenant")
     with Writers(node.http_port, client.token) as writers:
         for name in ("raft", "storage", "cacheq", "events"):
@@ -107,7 +106,6 @@ def test_a_restart_of_each_worker_is_latency_to_clients(make_cluster):
 def test_gateways_restart_one_after_the_other_so_one_serves_always(make_cluster):
     cluster = make_cluster(gateway={"processes": 2}).start()
     node = cluster.nodes[0]
-    node.wait_started()  # a gateway that is still starting would not be restarted
     client = cluster.tenant("tenant")
     client.close()
     with Writers(node.http_port, client.token, count=8) as writers:
@@ -125,7 +123,7 @@ def test_stop_stops_the_node_and_waits_for_its_end(cluster, node):
     client.close()
     run = ctl(cluster, "stop")
     assert (run.returncode, run.stdout, run.stderr) == (0, "stopped\n", "")
-    assert node.log.find("node_stopped") and node.wait_exit() == 0
+    assert node.log.so_far("node_stopped") and node.wait_exit() == 0
     assert node.shm_leftovers() == []
     run = ctl(cluster, "status", "--as", "node0")
     assert (run.returncode, run.stdout) == (1, "")

@@ -47,7 +47,7 @@ def test_a_map_is_not_trusted_after_a_remount_without_a_reboot(make_cluster, req
     disk.remount()
     node.start()
     assert stored(client) == wanted
-    assert "not closed cleanly" in node.log.find("map_discarded", process="storage")[0].text
+    assert "not closed cleanly" in node.log.wait_for("map_discarded", process="storage").text
     client.close()
 
 
@@ -90,7 +90,7 @@ def test_a_gateway_that_finds_damage_has_the_map_rebuilt(cluster, node, damage, 
         return answer.status != 503 and expect(answer, 200).data
 
     assert until(read, "the value is back", 30) == wanted["k0500"]
-    assert reason in node.log.find("map_discarded", process="storage")[0].fields["reason"]
+    assert reason in node.log.wait_for("map_discarded", process="storage").fields["reason"]
     assert stored(client) == wanted
     client.close()
 
@@ -102,6 +102,6 @@ def test_a_map_that_crashes_its_snapshots_is_rebuilt(cluster, node):
     wanted = store(client, "only")
     damage_leaves(node, b"only value 500 ", make_a_branch_without_children)
     assert node.scrub().stdout == REPAIRED
-    assert "crashed" in node.log.find("map_check_failed")[0].fields["reason"]
+    assert "crashed" in node.log.wait_for("map_check_failed").fields["reason"]
     assert stored(client) == wanted
     client.close()

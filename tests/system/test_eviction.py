@@ -124,7 +124,8 @@ def test_a_node_warns_when_unevictable_entries_take_half_of_the_cache(small):
                 expect((site, root)[number % 2].cache_set(str(number), PAGE), 200)
             size = sessions * (CACHE_ENTRY + 1 + len(PAGE))
             until(lambda: metrics.read(root).get("cache_unevictable_bytes") == size, "sum", 30, 0.2)
-            return len(node.log.find("cache_mostly_unevictable", limit_bytes=str(LIMIT)))
+            warning = "cache_mostly_unevictable"
+            return len(node.log.wait_all(warning, at_least=int(sessions > 7), limit_bytes=LIMIT))
 
         expect(put(site, "page", PAGE * 2), 200)
         expect(site.queue_new("q"), 200)

@@ -12,7 +12,6 @@ from harness import metrics, quotas
 from harness.client import expect
 from harness.idempotency import expect_replay, first_time, send
 from harness.queues import Popper, lengths
-from harness.settings import NEVER_HUNG
 from harness.subscriber import Stream
 from harness.wait import until
 
@@ -285,9 +284,8 @@ def test_a_large_event_travels_in_pieces_and_is_pushed_once(make_cluster):
 def test_a_write_that_comes_too_late_for_its_form_is_proposed_again(make_cluster):
     """While events is stopped, the gateway's maps do not show the new groups."""
     limits = {"maxValue": "2MiB", "requestTimeout": "60s"}
-    cluster = make_cluster(limits=limits).start(environment=NEVER_HUNG)
+    cluster = make_cluster(limits=limits).start()
     (node,) = cluster.nodes
-    node.wait_started()
     token = cluster.create_key("late")
     large = EVENT | {"data": "x" * (MIB + 1)}
     writes = [

@@ -27,7 +27,6 @@ from harness.http2 import (
     text,
     window_update,
 )
-from harness.settings import NEVER_HUNG
 from harness.wait import until
 
 NO_ERROR, PROTOCOL_ERROR, CANCEL, ENHANCE_YOUR_CALM = 0, 1, 8, 11
@@ -361,7 +360,7 @@ def test_a_node_that_stops_answers_its_open_requests(make_cluster, tmp_path):
         assert "index" in peer.answer(3) and "index" in peer.answer(5)
         peer.expect_closed()
     assert node.wait_exit() == 0
-    assert not node.log.find("connections_dropped")
+    assert node.log.lacks("connections_dropped")
 
 
 # ---- the bounds of a connection
@@ -529,7 +528,7 @@ def test_the_bound_of_unread_responses_drops_no_popped_item(make_cluster, tmp_pa
     limits = {"requestTimeout": "30s"}  # the last pop waits while 480 MiB of JSON are written
     tls = Authority(tmp_path / "ca").sign()
     cluster = make_cluster(tls=tls, gateway={"processes": 1}, limits=limits)
-    cluster.start(environment=NEVER_HUNG)
+    cluster.start()
     node, streams = cluster.nodes[0], range(3, 163, 2)
     with (
         closing(cluster.tenant("busy")) as client,

@@ -14,7 +14,7 @@ import pytest
 
 from harness import binaries, maps
 from harness.certificates import Authority, paste_recipe, read
-from harness.client import confirm_session, expect
+from harness.client import expect
 from harness.wait import until
 
 
@@ -182,7 +182,7 @@ def test_a_limit_that_no_map_fits_ends_the_start_and_is_named(make_cluster, limi
     node.start(wait=False)
     assert node.wait_exit() == 1
     assert message in node.log.text()
-    assert node.log.find("child_started") == []
+    assert node.log.lacks("child_started")
 
 
 def block_values(node):
@@ -206,7 +206,6 @@ def test_a_worker_that_cannot_start_is_named_to_operators_and_clients(make_clust
     node.start()
     client = node.root()
     node.wait_started()
-    confirm_session(client)
     expect(client.set("a", "before"), 200)
     cluster.wait_equal()  # reads would wait for storage to pass an entry of the node's start
     put_back = block_values(node)
@@ -236,7 +235,7 @@ def test_a_worker_that_never_starts_ends_the_node_with_its_cause(make_cluster):
     os.mkdir(identity)
     node.start(wait=False)
     assert node.wait_exit(30) == 1
-    gave_up = node.log.find("child_gave_up", child="raft")[0]
+    gave_up = node.log.wait_for("child_gave_up", child="raft")
     assert "Is a directory" in gave_up.fields["reason"]
     os.rmdir(identity)
     os.rename(identity + ".aside", identity)

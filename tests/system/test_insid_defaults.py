@@ -32,7 +32,7 @@ def test_each_node_takes_its_name_from_the_host_unless_it_is_given(make_cluster)
         node.start(wait=False, arguments=["--config", node.config_path, *more])
     for node in cluster.nodes:
         node.wait_ready()
-        assert node.log.find("node_starting", data=node.data)
+        node.log.wait_for("node_starting", data=node.data)
     ctl = [binaries.INSID, "ctl", "reload", "--as", "node1", "--config", cluster.config_path]
     subprocess.run(ctl, check=True, timeout=20)
 
@@ -74,7 +74,7 @@ def test_only_a_file_with_secrets_must_be_private(make_cluster, tmp_path, secret
     rewrite(node.config_path, change)
     os.chmod(node.config_path, 0o644)
     node.start(environment={"SECRET": "from the environment"})
-    assert bool(node.log.find("config_open_to_others")) == warns
+    node.log.expect_if(warns, "config_open_to_others")
 
 
 def test_new_secrets_are_made_once_also_by_several_at_a_time(tmp_path):

@@ -34,7 +34,7 @@ def start(make_cluster, tmp_path):
         since = node.log.size()
         node.start()
         events = (CHANGED, "config_note")
-        return node, [event for event in events if node.log.find(event, since)]
+        return node, [event for event in events if node.log.so_far(event, since)]
 
     return run
 

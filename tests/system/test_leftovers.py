@@ -60,9 +60,7 @@ def test_a_node_serves_what_its_folder_holds(cluster, node, kept, lost):
     os.rename(node.data, second)
 
     os.rename(first, node.data)
-    position = node.log.size()
-    node.start()
-    node.wait_started(position)
+    node.start().wait_started()
     write(node, lost)
     kill_with_clean_maps(node)
     shutil.rmtree(node.data)
@@ -77,9 +75,7 @@ def test_no_file_on_the_tmpfs_survives_a_start(cluster, node):
     node.kill()
     paths = filter(os.path.isfile, glob.glob(f"{cluster.scratch.tmpfs}/*/**", recursive=True))
     files = {path: os.open(path, os.O_RDONLY) for path in paths}
-    position = node.log.size()
-    node.start()
-    node.wait_started(position)
+    node.start().wait_started()
     survivors = [path for path, fd in files.items() if os.fstat(fd).st_nlink]
     for fd in files.values():
         os.close(fd)

@@ -55,6 +55,7 @@ def test_the_rate_is_the_nodes_not_a_gateways(make_cluster):
     assert 10 <= accepted <= 11 + time.monotonic() - begun
 
 
+@pytest.mark.watchdog
 def test_many_small_appends_to_a_large_value_stop_nobody(make_cluster):
     """Each of them makes storage write 50 MiB. Storage was killed because it answered nobody."""
     limits = {"maxBody": "64MiB", "maxValue": "64MiB", "requestTimeout": "20s"}
@@ -78,7 +79,7 @@ def test_many_small_appends_to_a_large_value_stop_nobody(make_cluster):
     assert len(expect(client.get("log"), 200).data) == size + statuses.count(200)
     for _ in range(12):  # one after the other they are always accepted
         expect(client.append("log", "x"), 200)
-    assert not node.log.find("child_hung") and not node.log.find("worker_stalled")
+    assert node.log.lacks("child_hung") and node.log.lacks("worker_stalled")
     client.close()
 
 

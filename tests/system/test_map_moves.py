@@ -64,6 +64,7 @@ def wait_on_disk(node, *workers):
 
 
 @pytest.mark.sanitized
+@pytest.mark.watchdog
 def test_maps_leave_a_tmpfs_that_others_fill_and_return(on_tmpfs):
     cluster, (tmpfs,) = on_tmpfs([64], environment=SOON)
     node, data = cluster.nodes[0], Data(cluster)
@@ -72,14 +73,14 @@ def test_maps_leave_a_tmpfs_that_others_fill_and_return(on_tmpfs):
         data.write(3)
         wait_on_disk(node, *FOLDERS)
         data.check()
-        assert not node.log.find("child_exited") and not node.log.find("map_returned")
+        assert node.log.lacks("child_exited") and node.log.lacks("map_returned")
 
         tmpfs.fill(0)  # what the maps have given back
         for name in (*FOLDERS, "gateway"):
             node.restart_worker(name, signal.SIGTERM if name == "events" else signal.SIGKILL)
         node.wait_ready()
         data.write()
-        assert not node.log.find("map_discarded")
+        assert node.log.lacks("map_discarded")
         with open(f"{node.data}/events/mark", encoding="ascii") as mark:
             assert "clean 0" in mark.read()
         assert live.indexes[:3] == data.indexes[6:9]
@@ -162,7 +163,7 @@ def test_a_node_starts_although_the_tmpfs_fills_meanwhile(on_tmpfs, tmp_path, mo
     node.log.wait_for("node_ready", position)
     data.write()
     data.check()
-    assert bool(node.log.find("board_on_disk")) == (moment == "board_made")
+    node.log.expect_if(moment == "board_made", "board_on_disk")
 
 
 def test_a_node_starts_backs_up_and_rebuilds_on_a_full_tmpfs(on_tmpfs):
@@ -172,13 +173,13 @@ def test_a_node_starts_backs_up_and_rebuilds_on_a_full_tmpfs(on_tmpfs):
     tmpfs.fill(0)
     node.start()
     data.check()
-    assert not node.log.find("board_on_disk"), "the old maps have made way"
+    assert node.log.lacks("board_on_disk"), "the old maps have made way"
 
     assert node.stop() == 0
     maps.remove_saved(node, *FOLDERS)
     tmpfs.fill(0)
     node.start()
-    assert node.log.find("board_on_disk")
+    node.log.wait_for("board_on_disk")
     data.write()
     wait_on_disk(node, *FOLDERS)
     backup = back_up(node)
@@ -225,7 +226,7 @@ def test_all_maps_survive_a_stop_and_none_a_kill(cluster, node):
         assert not set(maps.FOLDERS.values()) & set(os.listdir(node.data))
         data.write()
         data.check()
-    assert not node.log.find("map_moved_to_disk") and not node.log.find("map_discarded")
+    assert node.log.lacks("map_moved_to_disk") and node.log.lacks("map_discarded")
     node.kill()
     assert start_and_list_kept(node) == set()
     data.check()
@@ -254,7 +255,7 @@ def test_a_cache_that_the_disk_cannot_take_is_rebuilt(make_cluster, disk_of):
     write_spare(data, 20)
     small.fill(20)
     assert node.stop() == 0
-    assert node.log.find("map_not_copied", process="cacheq")
+    node.log.wait_for("map_not_copied", process="cacheq")
     assert start_and_list_kept(node) - {"events"} == {"storage"}
     data.check()
 
@@ -291,9 +292,9 @@ def test_a_write_that_finds_no_page_costs_a_restart_of_its_worker(on_tmpfs):
         tmpfs.fill(5)
         answer = client.post("/queue/extend", {"key": "large", "ids": ids, "lease": 600})
         assert expect(answer, 200).json["lost"] == []
-    (line,) = node.log.find("map_moved_to_disk", process="cacheq")
+    (line,) = node.log.wait_all("map_moved_to_disk", process="cacheq")
     assert "a write found no space" in line.text
-    assert not node.log.find("map_discarded")
+    assert node.log.lacks("map_discarded")
     data.check()
 
 
@@ -320,7 +321,7 @@ def test_a_worker_that_is_killed_while_its_map_moves_keeps_it(on_tmpfs, tmp_path
     assert mark.exists()
     data.write()
     data.check()
-    assert not node.log.find("map_discarded")
+    assert node.log.lacks("map_discarded")
 
 
 def test_a_map_moves_right_after_a_snapshot_was_loaded(on_tmpfs):
@@ -340,7 +341,7 @@ def test_a_map_moves_right_after_a_snapshot_was_loaded(on_tmpfs):
     data.check()
     node.log.wait_for("map_moved_to_disk", position, process="cacheq")
     node.log.wait_for("snapshot_loaded", position, process="cacheq")
-    assert not node.log.find("apply_held")
+    assert node.log.lacks("apply_held")
 
 
 def test_a_worker_waits_for_the_tmpfs_if_the_disk_is_full_too(make_cluster, request):
@@ -512,5 +513,5 @@ def test_no_sequence_of_calls_stops_a_node(on_tmpfs, mib, steps):
             node.kill()
             node.start()
         until(comes_back, "the node comes back", 60, 0.05)
-    assert not node.log.find("apply_held") and not node.log.find("map_has_no_room")
+    assert node.log.lacks("apply_held") and node.log.lacks("map_has_no_room")
     client.close()

@@ -52,7 +52,7 @@ def check_serves(client):
 def test_a_node_serves_with_less_memory_than_configured(in_memory, mib):
     cluster, memory = in_memory(mib, raft={"snapshotLogSize": "16MiB"})
     node, token = cluster.nodes[0], cluster.create_key("tenant")
-    assert node.log.find("setting_too_large", setting="cache.maxBytes")
+    node.log.wait_for("setting_too_large", setting="cache.maxBytes")
     pids = [process.pid for process in node.all_processes()]
     client = node.client(token)
     with CacheLoad([node], token, 64, [80], 1_000_000) as load:
@@ -88,6 +88,7 @@ def test_a_limit_that_is_lowered_is_kept(in_memory):
     client.close()
 
 
+@pytest.mark.watchdog
 def test_a_map_leaves_the_memory_that_another_program_takes(in_memory):
     cluster, memory = in_memory(256)
     node, client = cluster.nodes[0], cluster.tenant("tenant")
@@ -105,7 +106,7 @@ def test_a_map_leaves_the_memory_that_another_program_takes(in_memory):
         os.unlink(filler)
     assert "memory is nearly exhausted" in line.text
     assert expect(client.cache_get("kept"), 200).data == "v"
-    assert not node.log.find("child_exited")
+    assert node.log.lacks("child_exited")
     client.close()
 
 

@@ -8,7 +8,7 @@ import time
 
 from harness import binaries, metrics
 from harness.certificates import Authority
-from harness.client import Client, confirm_session, expect
+from harness.client import Client, expect
 from harness.raw import Raw
 from harness.subscriber import Stream, Subscriber
 from harness.wait import until
@@ -26,7 +26,6 @@ def test_the_manual_explains_every_metric(root):
 
 def test_requests_are_counted_by_call_and_status(cluster, node):
     root, tenant = node.root(), cluster.tenant("shop")
-    confirm_session(root)
     before = metrics.read(root)
     for number in range(7):
         expect(tenant.set(f"key{number}", "x" * 100), 200)
@@ -80,7 +79,6 @@ def test_a_cluster_shows_peers_commits_and_backups(make_cluster):
     cluster = make_cluster(3, raft={"electionTimeout": "3s"}).start()  # a slow fsync deposes nobody
     cluster.wait_voters()
     leader = cluster.wait_leader()
-    leader.wait_started()
     root = leader.root()
     for number in range(5):
         expect(root.set(f"key{number}", "value"), 200)

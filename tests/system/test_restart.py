@@ -24,10 +24,8 @@ def signal_name(value):
 
 @pytest.fixture
 def cluster(make_cluster):
-    """All its workers have started, and requests outlast a restart on a slow disk."""
-    cluster = make_cluster(limits={"requestTimeout": "20s"}).start()
-    cluster.nodes[0].wait_started()
-    return cluster
+    """Requests outlast a restart on a slow disk."""
+    return make_cluster(limits={"requestTimeout": "20s"}).start()
 
 
 # ---- one worker at a time
@@ -250,11 +248,11 @@ def test_a_day_of_restarts_in_miniature(make_cluster, patience):
 @pytest.mark.varied
 @pytest.mark.slow
 @pytest.mark.parametrize("worker", WORKERS)
+@pytest.mark.watchdog
 def test_a_hung_worker_is_found_and_restarted(make_cluster, worker):
     """SIGSTOP: the process lives, but answers no heartbeat."""
     cluster = make_cluster(limits={"requestTimeout": "30s"}).start()
     node = cluster.nodes[0]
-    node.wait_started()  # a worker that is still starting may be silent for a minute
     client = cluster.tenant("tenant")
     with Writers(node.http_port, client.token, timeout=60, patience=60) as writers:
         process, position = node.signal_worker(worker, signal.SIGSTOP)
@@ -262,7 +260,7 @@ def test_a_hung_worker_is_found_and_restarted(make_cluster, worker):
         assert process.wait_gone(20), "a hung worker is not left alone"
         assert time.monotonic() - started > 3, "a short pause is forgiven"
         node.wait_worker_ready(worker, position)
-        assert node.log.find("child_hung", position)
+        node.log.wait_for("child_hung", position)
         writers.wait_progress()
     print(writers.summary())
     if worker == "gateway":
@@ -275,6 +273,7 @@ def test_a_hung_worker_is_found_and_restarted(make_cluster, worker):
 
 
 @pytest.mark.parametrize("worker", WORKERS)
+@pytest.mark.watchdog
 def test_a_short_pause_of_a_worker_is_forgiven(cluster, node, worker):
     client = cluster.tenant("tenant")
     with Writers(node.http_port, client.token) as writers:
@@ -283,7 +282,7 @@ def test_a_short_pause_of_a_worker_is_forgiven(cluster, node, worker):
         process.signal(signal.SIGCONT)
         writers.wait_progress()
         assert node.worker(worker).pid == process.pid
-        assert not node.log.find("child_hung", position)
+        assert node.log.lacks("child_hung", position)
     writers.check_no_errors()
     writers.check(client)
     client.close()
@@ -301,7 +300,8 @@ def test_a_worker_that_ends_at_once_is_started_with_growing_delays(cluster, node
         process.signal(signal.SIGKILL)
         assert process.wait_gone(5)
         until(lambda: node.workers("events"), "events is started again", 15)
-    delays = [int(line.fields["delay_ms"]) for line in node.log.find("child_restarting", position)]
+    restarts = node.log.wait_all("child_restarting", position, at_least=5)
+    delays = [int(line.fields["delay_ms"]) for line in restarts]
     assert delays == [0, 100, 200, 400, 800], delays
     assert {name: node.worker(name).pid for name in others} == others
 

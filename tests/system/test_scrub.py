@@ -96,7 +96,7 @@ def test_a_map_that_was_damaged_at_rest_is_rebuilt_once_and_alone(cluster, node)
     assert node.stop() == 0
     damage.replace(damage.map_file(node), RIGHT, WRONG)
     node.start().log.wait_for("scrub_done", repairs=1)
-    assert len(node.log.find("map_discarded")) == 1
+    assert len(node.log.wait_all("map_discarded")) == 1
 
 
 def test_a_damaged_saved_map_is_kept_until_its_rebuild_has_succeeded(cluster, node):
@@ -124,7 +124,7 @@ def test_a_large_saved_map_is_left_to_a_scrub_at_once(cluster, node):
     for meta in (0, PAGE):
         damage.overwrite(path, meta + LAST_PAGE_AT, struct.pack("=Q", size // PAGE - 1))
     node.start().log.wait_for("scrub_done", repairs=1)
-    assert node.log.find("map_unverified", process="storage")
+    node.log.wait_for("map_unverified", process="storage")
     assert account(node) == RIGHT
 
 
@@ -190,7 +190,7 @@ def test_a_rebuilt_map_that_differs_again_stays_in_service(cluster, node):
     node.restart_worker("raft", signal.SIGTERM)  # it reads the manifest again
     damage.replace(damage.map_file(node), RIGHT, WRONG)
     assert RIGHT in back_up(node)
-    assert node.log.find("map_repair_failed")
+    node.log.wait_for("map_repair_failed")
     assert node.scrub().stdout == CLEAN
     assert damage.counted(node, "map_repairs_total") == 1
     assert damage.counted(node, "repair_failures_total") > 0
@@ -225,7 +225,7 @@ def test_a_backup_is_cut_off_if_a_file_changes_while_it_is_sent(cluster, node):
         damage.replace(damage.snapshots(node)[-1] / "events.mdb", RIGHT, WRONG)
         with pytest.raises((http.client.IncompleteRead, ConnectionError)):
             response.read()
-    assert node.log.find("backup_not_read", file="events.mdb")
+    node.log.wait_for("backup_not_read", file="events.mdb")
 
 
 def test_a_damaged_log_is_repaired_before_a_start_refuses_it(cluster, node):
@@ -265,7 +265,7 @@ def test_files_that_come_and_go_during_a_scrub_are_no_damage(make_cluster):
 
     def write():
         with closing(node.root()) as root:
-            while len(node.log.find("scrub_done")) < 3 and not node.log.problems():
+            while len(node.log.so_far("scrub_done")) < 3 and not node.log.problems():
                 expect(root.set("filler", "x" * 500_000), 200)
 
     with ThreadPoolExecutor() as pool:

@@ -12,7 +12,7 @@ import pytest
 from harness import metrics, timing
 from harness.client import expect
 from harness.raw import Raw, request
-from harness.settings import NEVER_HUNG, PATIENT
+from harness.settings import PATIENT
 from harness.subscriber import Refused, Subscriber
 from harness.wait import until
 
@@ -115,7 +115,7 @@ def rewriting_call(client, kind):
     "kind", ["extend", "nack", "push", "move", "move named", "move back", "transaction"]
 )
 def test_calls_that_rewrite_jobs_leave_cacheq_to_other_tenants(make_cluster, kind):
-    cluster = make_cluster(gateway={"processes": 1}, limits=PATIENT).start(environment=NEVER_HUNG)
+    cluster = make_cluster(gateway={"processes": 1}, limits=PATIENT).start()
     (node,) = cluster.nodes
     with closing(cluster.tenant("greedy")) as greedy, closing(cluster.tenant("quiet")) as quiet:
         costly, small = rewriting_call(greedy, kind), rewriting_call(quiet, "extend")
@@ -137,7 +137,7 @@ def test_calls_that_rewrite_jobs_leave_cacheq_to_other_tenants(make_cluster, kin
 
 @pytest.mark.timing
 def test_a_result_does_not_wait_for_the_costly_calls_behind_it(make_cluster):
-    cluster = make_cluster(gateway={"processes": 1}, limits=PATIENT).start(environment=NEVER_HUNG)
+    cluster = make_cluster(gateway={"processes": 1}, limits=PATIENT).start()
     (node,) = cluster.nodes
     with closing(cluster.tenant("greedy")) as greedy, closing(cluster.tenant("quiet")) as quiet:
         for queue in "ab":

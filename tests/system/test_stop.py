@@ -32,6 +32,6 @@ def test_requests_that_wait_for_the_cluster_get_503(make_cluster):
     expect(reader.answer(), 503, "NO_LEADER")
     expect(popper.answer(), 503, "OUTCOME_UNKNOWN")
     assert node.wait_exit() == 0
-    assert not node.log.find("child_killed", child="gateway0")
+    assert node.log.lacks("child_killed", child="gateway0")
     for socket in sockets:
         socket.close()

@@ -64,7 +64,7 @@ def set_bound(cluster, size):
 
 
 def moves(node):
-    lines = node.log.find("map_moved_to_disk")
+    lines = node.log.wait_all("map_moved_to_disk")
     return [(line.fields["process"], line.level, line.fields["reason"]) for line in lines]
 
 
@@ -75,15 +75,15 @@ def test_only_a_stop_of_the_node_copies_the_map(cluster, node):
     command = [node.insid, "ctl", "restart", "storage", "--config", cluster.config_path]
     subprocess.run(command, check=True, capture_output=True)
     check(node, range(3))
-    assert place(node) == "memory" and not node.log.find("map_copied")
+    assert place(node) == "memory" and node.log.lacks("map_copied")
 
     assert node.stop() == 0
     assert node.shm_leftovers() == []
     assert maps.entries_at(f"{node.data}/values/values.mdb", "values") == 3
     position = node.log.size()
     node.start()
-    assert int(node.log.find("map_opened", position, process="storage")[0].fields["applied_index"])
-    assert place(node) == "memory" and not node.log.find("map_discarded")
+    assert int(node.log.wait_for("map_opened", position, process="storage").fields["applied_index"])
+    assert place(node) == "memory" and node.log.lacks("map_discarded")
     check(node, range(3))
 
 
@@ -106,7 +106,7 @@ def test_the_map_follows_its_size_and_the_setting(make_cluster):
     assert moves(node) == [("storage", "info", "storage.maxMemory is nearly reached")]
     assert node.stop() == 0
     node.start(environment=SOON)
-    assert place(node) == "disk" and not node.log.find("map_copied", process="storage")
+    assert place(node) == "disk" and node.log.lacks("map_copied", process="storage")
 
     with closing(node.root()) as root:
         expect(root.batchdelete([f"k{number}" for number in range(1, 26)]), 200)
@@ -116,7 +116,7 @@ def test_the_map_follows_its_size_and_the_setting(make_cluster):
     set_bound(cluster, "32MiB")
     wait_in(node, "memory")
     check(node, [0])
-    assert not node.log.find("map_discarded")
+    assert node.log.lacks("map_discarded")
 
 
 def test_fast_writers_do_not_take_the_map_beyond_its_bound(make_cluster):
@@ -134,12 +134,12 @@ def test_fast_writers_do_not_take_the_map_beyond_its_bound(make_cluster):
     restore(node, backup)
     node.start()
     check(node, range(32))
-    assert place(node) == "disk" and not node.log.find("apply_held")
+    assert place(node) == "disk" and node.log.lacks("apply_held")
 
 
 def test_the_tmpfs_of_a_container_is_left_to_the_cache(on_tmpfs):
     cluster, _ = on_tmpfs([64], environment=SOON)
-    assert place(cluster.nodes[0]) == "disk" and moves(cluster.nodes[0]) == []
+    assert place(cluster.nodes[0]) == "disk" and cluster.nodes[0].log.lacks("map_moved_to_disk")
 
 
 def test_an_idle_map_makes_way_before_the_others_have_to(on_tmpfs):
@@ -149,7 +149,6 @@ def test_an_idle_map_makes_way_before_the_others_have_to(on_tmpfs):
     assert place(node) == "memory"
     tmpfs.fill(10)
     wait_in(node, "disk")
-    node.log.wait_for("map_moved_to_disk")
     assert moves(node) == [("storage", "info", "cache, queues and events may need the memory")]
     tmpfs.empty()
     wait_in(node, "memory")
@@ -187,7 +186,7 @@ def test_a_snapshot_makes_way_for_a_map_that_must_leave(make_cluster, tmp_path):
         held.write_text("continue")
         assert backup.result()
     wait_in(node, "disk")
-    assert node.log.find("snapshot_not_made")[0].fields["error"] == "closed"
+    assert node.log.wait_for("snapshot_not_made").fields["error"] == "closed"
     check(node, range(26))
 
 
@@ -202,7 +201,7 @@ def test_a_full_disk_costs_neither_writes_nor_a_clean_stop(make_cluster, disk_of
     node.log.wait_for("config_reloaded", process="storage")
     with closing(node.root()) as root:
         expect(root.delete("k0"), 200)
-    assert place(node) == "memory" and not node.log.find("apply_held")
+    assert place(node) == "memory" and node.log.lacks("apply_held")
     assert node.stop() == 0
     assert node.log.find("map_not_copied", process="storage") and node.shm_leftovers() == []
     disk.empty()
@@ -232,6 +231,7 @@ def test_a_worker_that_is_killed_while_it_copies_its_map_loses_nothing(cluster, 
 
 @pytest.mark.long
 @pytest.mark.parametrize("count", [1, 3])
+@pytest.mark.watchdog
 def test_nodes_in_one_cgroup_store_more_than_its_memory(make_cluster, request, count):
     limits = {"requestTimeout": "30s", "maxBody": "1MiB"}  # bodies may take 128 MiB
     cluster = make_cluster(count, limits=limits, gateway={"processes": 1}, **SMALL)
@@ -249,7 +249,7 @@ def test_nodes_in_one_cgroup_store_more_than_its_memory(make_cluster, request, c
     for node in cluster.nodes:
         wait_in(node, "disk")
         check(node, range(0, 320, 16))
-        assert not node.log.find("child_exited")
+        assert node.log.lacks("child_exited")
 
 
 @pytest.mark.long

@@ -97,7 +97,7 @@ def test_no_secret_stands_in_a_command_line_or_environment(cluster, node):
 
 
 def test_log_lines_name_node_and_process_and_can_be_json(make_cluster):
-    cluster = make_cluster(logging={"level": "debug", "format": "json"}).start()
+    cluster = make_cluster(logging={"level": "debug", "format": "json"}).start(settle=False)
     client = cluster.tenant("writer")
     expect(client.set("k", "v"), 200)
     client.close()
@@ -121,4 +121,4 @@ def test_nothing_a_client_sends_can_forge_a_log_line(make_cluster):
     client.call("GET", "/x%0a2026-01-01T00:00:00.000Z%20error%20event=forged")
     client.close()
     node.stop()
-    assert not node.log.find("forged")
+    assert node.log.lacks("forged")

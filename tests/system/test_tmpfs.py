@@ -9,6 +9,7 @@ import pytest
 from harness import metrics
 from harness.cache_load import KEYS, CacheLoad
 from harness.client import expect
+from harness.log import wait_for_any
 from harness.publisher import publish_all
 from harness.restoring import back_up
 from harness.wait import until
@@ -47,7 +48,7 @@ def test_what_does_not_fit_is_refused_while_snapshots_are_made(on_tmpfs):
         expect(client.cache_delete(f"k{n}"), 200)
     until(lambda: client.cache_set("again", "v" * 100_000).status == 200, "there is room again")
     assert [process.pid for process in node.all_processes()] == pids
-    assert not node.log.find("apply_held")
+    assert node.log.lacks("apply_held")
     client.close()
 
 
@@ -64,8 +65,8 @@ def test_the_smallest_tmpfs_of_a_cluster_is_not_overrun(on_tmpfs):
         load.wait_for(507, 300)
     assert set(load.counts) == {200, 507} and load.lost == 0, load.counts
     cluster.wait_equal()
-    assert not any(node.log.find("apply_held") for node in cluster.nodes)
-    assert any(node.log.find("cache_limited", id="node2") for node in cluster.nodes)
+    assert all(node.log.lacks("apply_held") for node in cluster.nodes)
+    wait_for_any(cluster.nodes, "cache_limited", id="node2")
 
 
 @pytest.mark.long
@@ -82,7 +83,7 @@ def test_a_member_that_was_away_still_counts(on_tmpfs):
         load.wait_for(507, 300)
     small.start()
     cluster.wait_equal()
-    assert not small.log.find("apply_held")
+    assert small.log.lacks("apply_held")
 
 
 @pytest.mark.long
@@ -117,7 +118,7 @@ def test_large_values_are_stored_up_to_the_limit_of_the_cache(on_tmpfs, sizes):
     expect(client.cache_set("small", "w"), 200)
     expect(client.cache_delete("small"), 200)
     cluster.wait_equal()
-    assert not any(node.log.find("apply_held") for node in cluster.nodes)
+    assert all(node.log.lacks("apply_held") for node in cluster.nodes)
     client.close()
 
 
@@ -140,12 +141,13 @@ def test_the_room_that_a_rehearsal_took_is_not_needed_again(on_tmpfs, tmp_path):
         node.log.wait_for("failpoint", process="events")
         held.write_text("continue")
     expect(answer.result(), 200)
-    assert not node.log.find("map_moved_to_disk")
+    assert node.log.lacks("map_moved_to_disk")
     expect(client.cache_delete("k"), 200)
     client.close()
 
 
 @pytest.mark.long
+@pytest.mark.watchdog
 def test_a_large_job_is_handed_out_where_it_has_little_room(on_tmpfs):
     """Each of these calls writes the whole item again."""
     cluster, _ = on_tmpfs([150], limits={"maxValue": "40MiB", "maxBody": "64MiB"})
@@ -156,7 +158,7 @@ def test_a_large_job_is_handed_out_where_it_has_little_room(on_tmpfs):
         lease = expect(client.pop("q", lease=60), 200).json["id"]
         expect(client.extend("q", lease, 90), 200)
         expect(client.nack("q", lease), 200)
-    assert not cluster.nodes[0].log.find("child_exited")
+    assert cluster.nodes[0].log.lacks("child_exited")
     client.close()
 
 
@@ -190,7 +192,7 @@ def test_a_full_queue_can_be_worked_on(on_tmpfs, mib, size, call):
         assert expect(client.post(f"/queue/{call}", body), 200).json["lost"] == []
     assert client.queue_length("dead").json["length"] == (0 if call == "extend" else count)
     expect(client.queue_purge("q"), 200)
-    assert not node.log.find("apply_held")
+    assert node.log.lacks("apply_held")
     client.close()
 
 
@@ -225,7 +227,7 @@ def test_results_of_transactions_do_not_overfill_the_tmpfs(on_tmpfs):
     assert status([pop] * 30) == 413
     assert status([pop]) == 200
     assert status([{"call": "/cache/delete", "key": "k"}], "small") == 200
-    assert not node.log.find("apply_held")
+    assert node.log.lacks("apply_held")
     client.close()
 
 
@@ -239,7 +241,7 @@ def check_without_a_size(node, gauge):
         assert gauge not in root.call("GET", "/metrics").body.decode()
     assert back_up(node)
     assert node.stop() == 0
-    assert not node.log.find("board_on_disk") and not node.log.find("map_not_copied")
+    assert node.log.lacks("board_on_disk") and node.log.lacks("map_not_copied")
 
 
 def test_only_memory_limits_a_tmpfs_without_a_size(on_tmpfs):

@@ -9,7 +9,6 @@ import pytest
 from harness import metrics
 from harness.client import Client, expect
 from harness.maps import wait_for_pops
-from harness.settings import NEVER_HUNG
 from harness.subscriber import Subscriber
 from harness.wait import until
 from harness.watcher import WatchSocket
@@ -255,7 +254,7 @@ def test_nobody_reads_half_of_a_transaction(make_cluster, tmp_path, early, late)
     cluster = make_cluster()
     node = cluster.nodes[0]
     hold = {"INSI_TEST_FAIL": f"shared_applied_{late}:hold:{tmp_path}/held"}
-    node.start(environment=hold | NEVER_HUNG)
+    node.start(environment=hold)
     node.wait_started()
     client, root = cluster.tenant("reader"), node.root()
     shown, hidden = ("/cache/get", "/get") if late == "storage" else ("/get", "/cache/get")

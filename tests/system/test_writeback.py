@@ -139,4 +139,4 @@ def test_a_small_write_changes_few_pages_of_a_copy_of_the_map(make_cluster, how)
         before = written_kib(pid)
         expect(root.batchset((f"k{n}", "x" * 1000) for n in range(0, 8000, 200)), 200)
     assert written_kib(pid) - before < 600  # 40 leaves and their branches
-    assert not node.log.find("map_discarded")
+    assert node.log.lacks("map_discarded")

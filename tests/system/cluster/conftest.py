@@ -17,11 +17,7 @@ def make_three(make_cluster):
             cluster = make_cluster(3, limits=PATIENT | (limits or {}), **options)
         except Unavailable as reason:
             pytest.skip(f"needs a network of its own (root): {reason}")
-        cluster.start(environment=environment)
-        cluster.wait_leader()
-        for node in cluster.nodes:  # a learner is ready too, but cannot replace the leader
-            cluster.wait_voters(node=node)
-            node.wait_started()
+        cluster.start(environment=environment).wait_leader()
         return cluster
 
     return make

@@ -40,7 +40,7 @@ def test_writes_after_the_last_snapshot_keep_their_outcomes(three):
         position = expect(client.publish("topic", "event"), 200).index
     lose_all(three)
     leader.start(options=ANEW)
-    assert leader.log.find("cluster_founded_anew"), "it is not ready before"
+    assert leader.log.so_far("cluster_founded_anew"), "it is not ready before"
     with closing(leader.client(claims.token)) as client:
         assert expect(client.acquire("new"), 200).json["fence"] > position + index_shift(leader)
     with Subscriber(leader, claims.token, "topic", after=position) as subscriber:
@@ -94,7 +94,7 @@ def test_an_interrupted_founding_continues_only_on_request(three, point):
     three.allow("event=founding_anew_unfinished", "event=child_gave_up child=raft")
     leader.start(wait=False)
     assert leader.wait_exit() != 0
-    assert leader.log.find("founding_anew_unfinished")
+    leader.log.wait_for("founding_anew_unfinished")
     leader.start(options=ANEW)
     claims.check(leader)
-    assert len(leader.log.find("cluster_founded_anew")) == 1
+    assert len(leader.log.wait_all("cluster_founded_anew")) == 1

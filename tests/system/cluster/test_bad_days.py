@@ -20,6 +20,7 @@ from harness.cluster import Cluster
 from harness.copies import Copies
 from harness.damage import counted
 from harness.leading import lead
+from harness.log import wait_for_any
 from harness.node import Node
 from harness.restoring import back_up
 from harness.wait import until
@@ -99,7 +100,7 @@ def halts(day: Day) -> None:
     (good,) = day.healthy
     assert good.wait_exit(60) == 1
     assert "a conflict" in good.log.find("rejoin_refused")[-1].text
-    assert any(node.log.find("log_conflict", member=good.id) for node in day.victims)
+    wait_for_any(day.victims, "log_conflict", member=good.id)
     for node in day.victims:
         node.wait_ready()
     day.cluster.allow("event=cluster_(replaced|differs)")
@@ -147,7 +148,7 @@ def start_old_majority(day: Day, writes: int = 0) -> None:
     They first pass its term, because histories that reuse a term are not told apart."""
     (good,) = day.healthy
     day.cluster.allow("event=(log_damaged|rejoin_refused|child_gave_up)")
-    term = max(int(line.fields["term"]) for line in good.log.find("role_changed"))
+    term = max(int(line.fields["term"]) for line in good.log.wait_all("role_changed"))
     start(*day.victims)
     for node in itertools.cycle(day.victims):
         node.wait_ready()
@@ -280,8 +281,8 @@ def start_in_vain(day: Day, fault, files: str, event: str) -> None:
             node.start(wait=False).log.wait_for(event)
     for node in day.victims:
         node.kill()
-        assert not list(Path(node.data).glob("**/*damaged")) and not node.log.find("rejoin_begun")
-        assert not node.log.find("log_damage_cut") and not node.log.find("anew_failed")
+        assert not list(Path(node.data).glob("**/*damaged")) and node.log.lacks("rejoin_begun")
+        assert node.log.lacks("log_damage_cut") and node.log.lacks("anew_failed")
 
 
 def wrong_owner_of_log(day: Day) -> None:
@@ -312,7 +313,7 @@ def clones(day: Day) -> None:
         for clone in copies.nodes:
             if day.healthy:  # their file names these
                 assert clone.wait_exit(30) == 1
-                assert clone.log.find("node_is_copy")
+                clone.log.wait_for("node_is_copy")
             else:
                 clone.wait_ready()
                 with closing(clone.root()) as client:
@@ -323,8 +324,8 @@ def clones(day: Day) -> None:
             node.start()
         heals(day)
     for node in day.cluster.nodes:
-        assert not node.log.find("member_replaced")
-        assert not node.log.find("log_damaged")
+        assert node.log.lacks("member_replaced")
+        assert node.log.lacks("log_damaged")
 
 
 def row(fault: Callable[[Day], None], victims: int, outcome: Callable[[Day], None], ci=False):

@@ -107,7 +107,7 @@ def test_a_clock_that_is_put_right_changes_dates_and_no_time_to_live(make_cluste
         assert in_order(wait_date(node))
         assert abs(dates(node)[max(found)] - found[max(found)]) < 0.001
         until(lambda: len(node.log.find("cluster_time_differs")) > restart + 1, "it is logged again")
-    assert len(node.log.find("cluster_time_differs")) == 3  # once for each start
+    assert len(node.log.wait_all("cluster_time_differs", at_least=3)) == 3  # once for each start
 
 
 def test_a_clock_that_is_set_while_the_node_is_stopped_ends_no_entry(make_cluster):
@@ -159,7 +159,7 @@ def test_dates_are_those_of_most_machines_and_the_same_everywhere(clocks):
         assert found[1][index] == found[2][index] == date
     wrong = cluster.nodes[0]
     until(lambda: wrong.log.find("clock_differs"), "the node whose clock is wrong says so")
-    told = [node.id for node in cluster.nodes for _ in node.log.find("clock_differs", since[node.id])]
+    told = [node.id for node in cluster.nodes for _ in node.log.so_far("clock_differs", since[node.id])]
     assert told == [wrong.id]
 
 

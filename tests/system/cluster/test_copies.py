@@ -12,6 +12,7 @@ from harness.client import expect
 from harness.cluster import Cluster
 from harness.copies import Copies
 from harness.leading import lead
+from harness.log import wait_for_any
 from harness.node import Node
 from harness.wait import until
 
@@ -45,14 +46,14 @@ def wait_listed(cluster: Cluster, asked: Node, node: Node) -> None:
 
 def check_refused(clone: Node) -> None:
     assert clone.wait_exit(30) == 1
-    assert clone.log.find("node_is_copy")
+    clone.log.wait_for("node_is_copy")
 
 
 def check_untouched(three: Cluster) -> None:
     for node in three.nodes:
         node.wait_ready()
         assert has(node)
-        assert not [e for e in ("member_replaced", "member_moved") if node.log.find(e)]
+        assert node.log.lacks("member_replaced") and node.log.lacks("member_moved")
 
 
 @pytest.mark.varied
@@ -64,11 +65,11 @@ def test_a_clone_stops_and_stays_out_while_its_original_restarts(three: Cluster,
         (clone,) = copies.nodes
         write(original)
         check_refused(clone.start(wait=False))
-        assert any(node.log.find("copy_refused", member=original.id) for node in three.nodes)
+        wait_for_any(three.nodes, "copy_refused", member=original.id)
         assert original.stop() == 0
         position = clone.log.size()
         check_refused(clone.start(wait=False))
-        assert not clone.log.find("peers_listening", position)
+        assert clone.log.lacks("peers_listening", position)
         original.start()
     check_untouched(three)
 
@@ -101,7 +102,7 @@ def test_an_outdated_clone_does_not_have_an_absent_member_replaced(three: Cluste
             three.move_node(original)
         assert has(original.start())
         wait_listed(three, leader, original)
-        assert not leader.log.find("member_replaced")
+        assert leader.log.lacks("member_replaced")
 
 
 @pytest.mark.parametrize("clone_leads", [False, pytest.param(True, marks=long)])
@@ -121,7 +122,7 @@ def test_a_clone_that_has_stood_in_yields_to_its_original(three: Cluster, clone_
     original.wait_ready()
     assert has(original)
     wait_listed(three, leader, original)
-    assert not any(node.log.find("member_replaced") for node in three.nodes)
+    assert all(node.log.lacks("member_replaced") for node in three.nodes)
 
 
 @long
@@ -158,7 +159,7 @@ def test_a_stand_in_cannot_stop_a_member_by_calling_it_a_copy(three: Cluster) ->
         member.log.wait_for("peer_refused", timeout=30, fault="identity", peer=absent.id)
         check_refused(clone)
         write(member)
-    assert not member.log.find("node_is_copy")
+    assert member.log.lacks("node_is_copy")
 
 
 @long
@@ -220,7 +221,7 @@ def test_a_copy_of_the_cluster_leaves_the_original_alone(three: Cluster) -> None
             for node in early:
                 assert node.stop() == 0
         for node in early:
-            assert node.log.find("address_not_dialed", address=address(three.nodes[0]))
+            node.log.wait_for("address_not_dialed", address=address(three.nodes[0]))
             dialed = {line.fields["address"] for line in node.log.find("peer_up")}
             assert dialed <= {address(one) for one in copies.nodes}
     three.nodes[1].start()
@@ -239,7 +240,7 @@ def test_a_copy_of_one_node_becomes_a_cluster_of_its_own(three: Cluster) -> None
         copies.write_config()
         single = copies.nodes[0].start(options=["--found-anew"])
         assert has(single)
-        assert not single.log.find("peer_up")
+        assert single.log.lacks("peer_up")
     original.start()
     check_untouched(three)
 

@@ -10,7 +10,6 @@ import pytest
 from harness.client import expect
 from harness.mirrors import cut_off, expect_sent_away, open_streams
 from harness.nemesis import wipe
-from harness.settings import NEVER_HUNG
 from harness.subscriber import Refused, Stream, Subscriber
 from harness.wait import until
 from harness.watcher import WatchSocket, WatchStream
@@ -92,8 +91,7 @@ def test_a_node_waits_for_three_election_timeouts(make_three):
 
 
 @pytest.mark.long
-def test_a_worker_that_stays_behind_ends_the_streams_of_its_data(make_three):
-    three = make_three(environment=NEVER_HUNG)
+def test_a_worker_that_stays_behind_ends_the_streams_of_its_data(three):
     token, leader = three.create_key("tenant"), three.wait_leader()
     node = three.followers(leader)[0]
     with (

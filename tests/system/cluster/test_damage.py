@@ -139,7 +139,7 @@ def play_round(cluster, data, chance, folder):
         for node in cluster.nodes:
             data.check(node)
         cluster.wait_equal()
-        if kind == "map" and when != "stopped" and not victim.log.find("map_discarded", position):
+        if kind == "map" and when != "stopped" and victim.log.lacks("map_discarded", position):
             # No record is harmed yet, but the list of free pages may be. Such damage must not
             # spread when the pages are reused, nor be a second fault in a later round.
             data.change(healthy[0], 600)
@@ -172,7 +172,7 @@ def test_a_leader_whose_map_and_log_are_damaged_gets_a_snapshot_from_its_success
     for path in (damage.map_file(leader), Path(wal.segments(leader)[0].path)):
         damage.replace(path, b"balance=100", b"balance=900")
     assert leader.scrub().stdout == damage.REPAIRED
-    assert leader.log.find("snapshot_received")
+    leader.log.wait_for("snapshot_received")
     assert served(leader, lambda root: root.get("account")).data == "balance=100"
 
 
@@ -189,4 +189,4 @@ def test_a_leader_replaces_a_snapshot_that_it_cannot_read(three):
     new.stop()
     shutil.rmtree(new.data)
     new.start()
-    assert leader.log.find("snapshot_damaged")
+    leader.log.wait_for("snapshot_damaged")

@@ -19,7 +19,7 @@ FOUND = 8.0  # seconds in which --found would have founded a cluster
 
 def founded(cluster):
     """Names of the nodes that have founded a cluster, one for each time."""
-    return [node.id for node in cluster.nodes for _ in node.log.find("cluster_founded")]
+    return [node.id for node in cluster.nodes for _ in node.log.so_far("cluster_founded")]
 
 
 def refusal(node, path="/readyz"):
@@ -43,6 +43,7 @@ def check_one(cluster, founders):
         node.wait_ready()
     cluster.wait_voters()
     assert len(cluster_ids(cluster)) == 1
+    until(lambda: len(founded(cluster)) >= len(founders), "the founding is logged")
     assert founded(cluster) == founders
     cluster.wait_equal()
 
@@ -113,7 +114,7 @@ def test_found_begins_with_fewer_and_the_others_join_later(make_cluster, founder
     check_one(cluster, [first.id])
     assert first.stop() == 0
     first.start(found=True)  # a unit file that keeps the flag
-    assert first.log.find("found_ignored")
+    first.log.wait_for("found_ignored")
     check_one(cluster, [first.id])
     for node in cluster.nodes:
         node.kill()

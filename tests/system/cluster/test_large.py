@@ -13,6 +13,8 @@ from harness.subscriber import Stream
 from harness.wait import until
 from harness.writers import Writers
 
+pytestmark = pytest.mark.watchdog
+
 MB = 1_000_000
 LIMITS = {"maxBody": "64MiB", "maxValue": "64MiB"}
 ROOM = {"cache": {"maxBytes": "512MiB"}, "events": {"retention": "128MiB"}}
@@ -32,9 +34,9 @@ def check_quiet(cluster, before):
     timing.expect_below(len(terms(cluster) - before), 1, "new terms")
     for node in cluster.nodes:
         for event in ("child_hung", "child_killed", "child_exited"):
-            assert not node.log.find(event), (node.id, node.log.find(event))
+            assert node.log.lacks(event), (node.id, event)
         for event in ("peer_down", "worker_stalled"):
-            timing.expect_below(len(node.log.find(event)), 1, f"{event} at {node.id}")
+            timing.expect_below(len(node.log.so_far(event)), 1, f"{event} at {node.id}")
 
 
 def patient_tenant(cluster, node):

@@ -72,8 +72,10 @@ def test_damaged_messages_are_dropped_and_told(proxied):
         work.wait_progress()
     flips = proxied.proxies.total("flips")
     assert pids == [process.pid for node in proxied.nodes for process in node.all_processes()]
-    told = [line for node in proxied.nodes for line in faults(node, positions[node.id])]
-    assert told, f"{flips} inverted bits, and no line says so"
+    told = until(
+        lambda: [line for node in proxied.nodes for line in faults(node, positions[node.id])],
+        f"a line reports one of {flips} inverted bits",
+    )
     assert len(told) < 60, "lines without bound"
     work.check()
 

@@ -53,7 +53,7 @@ def test_one_of_three_continues_and_old_members_stay_out(make_three):
     manual.run(0, 1, 2)
     assert os.path.exists(mark)
     client = leader.client(token)
-    founded = leader.log.find("cluster_founded_anew")
+    founded = leader.log.wait_all("cluster_founded_anew")
     assert len(founded) == 1
     writers.check(client)
     answer = expect(client.set("new", "1"), 200)
@@ -75,8 +75,8 @@ def test_one_of_three_continues_and_old_members_stay_out(make_three):
     leader.start(wait=False, options=["--found-anew"])  # the flag is still in the command
     burnt.start()
     leader.wait_ready()
-    assert leader.log.find("found_ignored")
-    assert len(leader.log.find("cluster_founded_anew")) == 1
+    leader.log.wait_for("found_ignored")
+    assert len(leader.log.wait_all("cluster_founded_anew")) == 1
     manual.run(3, node1=old)
     three.wait_voters()
     three.wait_equal()
@@ -86,7 +86,7 @@ def test_one_of_three_continues_and_old_members_stay_out(make_three):
 
 def majority_lost(node):
     node.log.wait_for("majority_lost")
-    return node.log.find("majority_lost")[0].fields["reason"]
+    return node.log.wait_for("majority_lost").fields["reason"]
 
 
 def status(node):

@@ -225,7 +225,7 @@ def test_a_replaced_node_learns_that_beside_its_running_successor(three):
     old.start(wait=False)
     try:
         old.log.wait_for("node_removed")
-        assert not leader.log.find("peer_down", position, peer=new.id)
+        assert leader.log.lacks("peer_down", position, peer=new.id)
     finally:
         old.clean_up()
 
@@ -288,10 +288,10 @@ def test_the_leader_logs_which_member_does_not_answer(make_three):
         position = leader.log.size()
         gone.kill()
         leader.log.wait_for("member_unreachable", position, timeout=40, member=gone.id)
-        assert not leader.log.find("member_answers", position)
+        assert leader.log.lacks("member_answers", position)
         gone.start()
         leader.log.wait_for("member_answers", position, member=gone.id)
-        assert len(leader.log.find("member_unreachable", position)) == 1
+        assert len(leader.log.wait_all("member_unreachable", position)) == 1
 
 
 def test_data_of_another_cluster_are_refused_and_harm_nobody(three, make_three):

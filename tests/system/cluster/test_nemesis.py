@@ -88,6 +88,7 @@ def run_round(cluster, nemesis, end):
 @pytest.mark.varied
 @pytest.mark.slow
 @pytest.mark.parametrize("place", ["network", "proxies"])
+@pytest.mark.watchdog
 def test_whatever_happens_nothing_is_lost_and_all_go_on(make_cluster, place, request):
     seed = seeds.draw()
     try:

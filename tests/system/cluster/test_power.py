@@ -88,7 +88,7 @@ def test_raft_keeps_trying_while_its_whole_disk_is_unreadable(machines):
     log.wait_for("child_exited", position, child="raft", status="1")
     machine.boot()
     machine.node.wait_ready()
-    assert not log.find("child_gave_up") and not log.find("log_set_aside")
+    assert log.lacks("child_gave_up") and log.lacks("log_set_aside")
 
 
 @pytest.mark.long

@@ -173,7 +173,7 @@ def test_a_crash_does_not_end_the_rejoin(three: Cluster, tmp_path: Path, point: 
     node.kill()
     node.start(wait=False, found=True)
     check_rejoined(three, node)
-    assert node.log.find("found_ignored")
+    node.log.wait_for("found_ignored")
     assert list(Path(node.data, "damaged/snapshots").glob("*/manifest"))
 
 
@@ -242,10 +242,10 @@ def test_a_missing_permission_is_no_damage(three: Cluster) -> None:
     for path in (Path(wal.segments(node)[0].path), Path(node.data, "log/identity")):
         path.chmod(0)
         assert node.start(wait=False).wait_exit(60) == 1
-        assert "Permission denied" in node.log.find("log_refused", file=str(path))[0].text
+        assert "Permission denied" in node.log.wait_for("log_refused", file=str(path)).text
         path.chmod(0o600)
     node.start()
-    assert not node.log.find("rejoin_begun")
+    assert node.log.lacks("rejoin_begun")
 
 
 @long
@@ -267,7 +267,7 @@ def test_old_snapshots_do_not_fill_a_small_disk(
     node.start(wait=False)
     check_rejoined(three, node)
     assert small.free() > 150 << 20
-    assert node.log.find("log_set_aside", snapshots="deleted")
+    node.log.wait_for("log_set_aside", snapshots="deleted")
 
 
 @pytest.mark.varied
@@ -446,8 +446,8 @@ def test_a_single_node_waits_for_a_slow_worker(
         node.log.wait_for("worker_resumed", position, worker=worker)
     held.write_text("continue")
     assert node.wait_exit(30) == 1
-    assert node.log.find("log_damaged")
-    assert not node.log.find("role_changed", position, role="leader")
+    node.log.wait_for("log_damaged")
+    assert node.log.lacks("role_changed", position, role="leader")
 
 
 def test_a_damaged_applied_index_proves_no_loss(cluster: Cluster, node: Node) -> None:
@@ -459,6 +459,6 @@ def test_a_damaged_applied_index_proves_no_loss(cluster: Cluster, node: Node) ->
     replace(Path(node.data, "values/values.mdb"), old, new)
     replace(Path(node.data, "values/mark"), b"+", b"-")  # as if it were too large for a CRC
     node.start()
-    assert node.log.find("map_discarded", process="storage")
+    node.log.wait_for("map_discarded", process="storage")
     with closing(node.root()) as client:
         assert expect(client.get(KEYS[-1]), 200).data == "paid"

@@ -285,7 +285,7 @@ def test_certificates_and_their_authority_are_renewed_and_no_request_fails(certi
     work.check_no_errors()
     work.check()
     for node in cluster.nodes:
-        details = [line.fields["detail"] for line in node.log.find("peer_refused")]
+        details = [line.fields["detail"] for line in node.log.so_far("peer_refused")]
         assert not [one for one in details if "refused" in one], "a node's certificate was refused"
 
 

@@ -17,7 +17,7 @@ from harness import maps
 from harness.client import Dropped, expect
 from harness.damage import remove_checksums
 from harness.leading import lead
-from harness.settings import NEVER_HUNG, PATIENT, SHORT
+from harness.settings import PATIENT, SHORT
 from harness.snapshots import SMALL, VALUE, outrun, write
 from harness.steered_jobs import SteeredJobs
 from harness.wait import until
@@ -138,7 +138,7 @@ def test_a_follower_too_far_behind_goes_on_from_a_snapshot(three):
     position = follower.log.size()
     follower.start()
     wait_caught_up(three, token)
-    assert follower.log.find("snapshot_received", position)
+    follower.log.wait_for("snapshot_received", position)
     follower.log.wait_for("snapshot_installed", position)
     assert len(snapshots(follower)) >= 1
     # and it is a member like any other
@@ -205,7 +205,7 @@ def test_a_worker_that_catches_up_while_the_log_begins_anew_is_sent_to_load(make
     """It has so much to do that it was not sent all of the old log yet, and goes on at the wrong
     moment."""
     held = tmp_path / "held"
-    environment = {"INSI_TEST_FAIL": f"log_reset:hold:{held}"} | NEVER_HUNG
+    environment = {"INSI_TEST_FAIL": f"log_reset:hold:{held}"}
     raft = {**SMALL["raft"], "electionTimeout": "5s"}  # whatever the machine does meanwhile
     networked = make_three(environment, network=True, raft=raft, limits={"requestTimeout": "25s"})
     token = networked.create_key("tenant")
@@ -220,11 +220,11 @@ def test_a_worker_that_catches_up_while_the_log_begins_anew_is_sent_to_load(make
     outrun(networked, token, follower, LARGE)
     networked.network.heal()
     until(held.exists, "its log is being begun anew", 60)
-    assert not follower.log.find("worker_sent_to_load", position)
+    assert follower.log.lacks("worker_sent_to_load", position)
     storage.signal(signal.SIGCONT)
     follower.log.wait_for("worker_sent_to_load", position, 60, worker="storage")
     for too_late in ("snapshot_installed", "worker_gone", "child_exited"):
-        assert not follower.log.find(too_late, position)
+        assert follower.log.lacks(too_late, position)
     held.write_text("go on")
     follower.log.wait_for("snapshot_installed", position, 60)
     wait_caught_up(networked, token)
@@ -240,7 +240,7 @@ def test_a_worker_told_to_load_what_is_gone_by_then_loads_the_next(make_three, t
     follower.stop()
     outrun(networked, token, follower)
     position = follower.log.size()
-    environment = {"INSI_TEST_FAIL": f"load_asked:hold:{held}"} | NEVER_HUNG
+    environment = {"INSI_TEST_FAIL": f"load_asked:hold:{held}"}
     follower.start(wait=False, environment=environment)
     first = follower.log.wait_for("snapshot_installed", position, 60).fields["index"]
     until(held.exists, "a worker was told to load it", 30)
@@ -251,7 +251,7 @@ def test_a_worker_told_to_load_what_is_gone_by_then_loads_the_next(make_three, t
     gone = follower.log.wait_for("snapshot_gone", position, 30)
     assert f"/{first}/" in gone.fields["path"]
     wait_caught_up(networked, token)
-    assert not follower.log.find("worker_not_loaded", position)
+    assert follower.log.lacks("worker_not_loaded", position)
 
 
 @pytest.mark.long
@@ -270,11 +270,11 @@ def test_connections_reset_while_one_is_sent_cost_no_more_than_a_moment(networke
         sent = leader.log.size()
         networked.network.hang_up(networked.number(follower))  # the leader keeps its majority
         leader.log.wait_for("peer_down", sent, 30, peer=follower.id)
-        assert not follower.log.find("snapshot_received", position)
+        assert follower.log.lacks("snapshot_received", position)
         networked.network.heal()
     networked.network.widen(networked.number(follower))
     wait_caught_up(networked, token)
-    assert follower.log.find("snapshot_received", position)
+    follower.log.wait_for("snapshot_received", position)
 
 
 def test_a_leader_that_was_cut_off_gives_up_what_the_others_never_had(make_three):
@@ -400,9 +400,8 @@ def test_a_receiver_whose_connection_breaks_goes_on_where_it_was(make_three):
     mark = three.scratch.file("killed")
     follower.start(environment={"INSI_TEST_FAIL": f"incoming_part:kill:{mark}"})
     wait_caught_up(three, token)
-    assert follower.log.find("snapshot_received", position)
-    begun = leader.log.find("snapshot_send_begun", sent)
-    assert len(begun) >= 2
+    follower.log.wait_for("snapshot_received", position)
+    begun = leader.log.wait_all("snapshot_send_begun", sent, at_least=2)
     same = [line for line in begun if line.fields["index"] == begun[0].fields["index"]]
     if len(same) > 1:  # else a newer one was sent
         assert int(same[1].fields["position"]) > 0
@@ -508,7 +507,7 @@ def test_a_node_whose_snapshots_are_all_damaged_gets_one_from_the_leader(three):
     position = follower.log.size()
     follower.start()
     wait_caught_up(three, token)
-    assert follower.log.find("snapshot_received", position)
+    follower.log.wait_for("snapshot_received", position)
 
 
 def test_a_single_node_takes_back_snapshots_that_it_had_set_aside(make_cluster):
@@ -540,7 +539,7 @@ def test_a_node_that_lost_all_its_snapshots_gets_one_and_is_a_voter_again(three)
     position = follower.log.size()
     follower.start()
     wait_caught_up(three, token)
-    assert follower.log.find("snapshot_received", position)
+    follower.log.wait_for("snapshot_received", position)
     lead(follower, asked=leader)
     leader.stop()
     three.wait_leader([follower, other])
@@ -616,7 +615,7 @@ def test_a_node_whose_state_differs_is_made_anew(make_three, role, cut):
     reader.close()
     for node in three.nodes:
         if node is not odd:
-            assert not node.log.find("state_differs", positions[node.id])
+            assert node.log.lacks("state_differs", positions[node.id])
     wait_caught_up(three, token)
     client.close()
 

@@ -67,7 +67,7 @@ def test_nodes_accept_what_the_authority_has_signed(make_cluster, authority, mak
     cluster.start()
     cluster.wait_voters()
     for node in cluster.nodes:
-        assert node.log.find("peer_refused") == []
+        assert node.log.lacks("peer_refused")
         host, port = cluster.settings.values["nodes"][node.id]["raftBinding"].split(":")
         shown = ssl.get_server_certificate((host, int(port)))
         assert shown in read(tls.get("peers", tls)["cert"])

@@ -20,7 +20,7 @@ from harness.clocks import reboot
 from harness.leading import lead
 from harness.nemesis import wipe
 from harness.restoring import back_up
-from harness.settings import NEVER_HUNG, PATIENT
+from harness.settings import PATIENT
 from harness.wait import until
 
 FAILPOINTS = ("verdict_given", "verdict_heard", "shared_applied")
@@ -267,9 +267,7 @@ def test_a_worker_without_room_holds_the_others_and_another_node_leads(make_clus
     for one, node in zip(tmpfs, cluster.nodes):
         request.addfinalizer(one.close)
         request.addfinalizer(node.clean_up)
-    cluster.start(environment=NEVER_HUNG).wait_voters()
-    for node in cluster.nodes:
-        node.wait_started()  # or the opening of a session could be taken for the transfer
+    cluster.start()
     bank, full = Bank(cluster), cluster.wait_leader()
     others = cluster.followers(full)
     # The leader would refuse the transfer if its workers noticed the lack before.

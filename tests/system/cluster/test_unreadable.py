@@ -121,7 +121,7 @@ def test_a_saved_map_survives_an_error_that_passes(single: Node) -> None:
     with volume.failing_reads(single, "values/values.mdb"):
         single.start(wait=False).log.wait_for("map_not_readable")
     single.wait_ready()
-    assert not single.log.find("map_discarded")
+    assert single.log.lacks("map_discarded")
 
 
 @long
@@ -205,7 +205,7 @@ def test_a_leader_sends_a_snapshot_for_entries_that_it_cannot_read(
                 (volume.denied if fault == "denied" else volume.failing_reads)(leader, name)
             )
         check_account(replaced.start())
-    assert leader.log.find("log_not_readable", position)
-    assert not leader.log.find("role_changed", position)
+    leader.log.wait_for("log_not_readable", position)
+    assert leader.log.lacks("role_changed", position)
     assert leader.scrub().returncode == 0
-    assert bool(leader.log.find("log_check_failed")) == (fault in ("deleted", "flipped"))
+    leader.log.expect_if(fault in ("deleted", "flipped"), "log_check_failed")

@@ -164,7 +164,7 @@ class StaleReader(Caller):
 
     def _has_rebuilt(self):
         """A node that joins again discards all its maps, and its numbers begin at 0."""
-        before, self.rebuilds = self.rebuilds, len(self.node.log.find("rebuild_ordered"))
+        before, self.rebuilds = self.rebuilds, len(self.node.log.so_far("rebuild_ordered"))
         return self.rebuilds > before
 
     def _connect(self):

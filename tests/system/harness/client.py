@@ -290,10 +290,3 @@ def expect(answer, status, error_type=None):
     if error_type is not None:
         assert answer.error_type == error_type, answer
     return answer
-
-
-def confirm_session(client):
-    """Writes through cacheq and events. Until every worker has confirmed the gateway's session, its
-    opening may be proposed again, which adds an entry to the Raft log."""
-    expect(client.cache_delete("none"), 200)
-    expect(client.publish("t", 0), 200)

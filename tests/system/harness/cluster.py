@@ -42,11 +42,19 @@ class Cluster:
         self.records = {}  # {file name: history} for the folder of a failure
         self.kept = None
 
-    def start(self, **how):
+    def start(self, settle=True, **how):
+        """Starts all nodes, and waits until they have started (Node.wait_started). After the first
+        start, each also knows that all are voters: a learner is ready too, but cannot replace a
+        leader. Without `settle`, it only waits until they are ready."""
+        is_new = not any(node.process for node in self.nodes)
         for node in self.nodes:
             node.start(wait=False, **how)
         for node in self.nodes:
             node.wait_ready()
+        for node in self.nodes if settle else ():
+            node.wait_started()
+            if is_new and len(self.nodes) > 1:
+                self.wait_voters(node=node)
         return self
 
     def allow(self, *patterns):

@@ -6,7 +6,7 @@ import re
 import shlex
 import signal
 
-from .wait import WAIT_SECONDS, until
+from .wait import WAIT_SECONDS, is_polling, until
 
 LINE = re.compile(r"^(\d{4}-\d\d-\d\dT\S+Z) (debug|info|warn|error) (.*)$")
 ALARMS = re.compile(
@@ -41,8 +41,12 @@ class Line:
 
 
 class Log:
-    def __init__(self, path):
+    """A line may follow the answer that it belongs to, so a test waits for it. `since` is a size()
+    of earlier, and `fields` are the values that a line must have."""
+
+    def __init__(self, path, is_growing):
         self.path = path
+        self.is_growing = is_growing  # returns whether the writer still runs
 
     def size(self):
         return os.path.getsize(self.path) if os.path.exists(self.path) else 0
@@ -57,21 +61,43 @@ class Log:
     def lines(self, since=0):
         return [Line(text) for text in self.text(since).splitlines()]
 
-    def find(self, event, since=0, **fields):
-        """Lines of an event whose fields have the given values."""
+    def so_far(self, event, since=0, **fields):
+        """The lines of an event, at once. Only for a line that is promised to precede something
+        that the test has seen, and for loads and measurements, which accept any result."""
         wanted = {key: str(value) for key, value in fields.items()}
+        lines = (Line(text) for text in self.text(since).splitlines() if event in text)
         return [
             line
-            for line in self.lines(since)
-            if event in line.text
-            and line.event == event
+            for line in lines
+            if line.event == event
             and all(line.fields.get(key) == value for key, value in wanted.items())
         ]
 
+    def find(self, event, since=0, **fields):
+        """The lines of an event, in the log of a stopped node or in a condition of `until`."""
+        assert is_polling.get() or not self.is_growing(), (
+            f"{event} may not be logged yet: use wait_for, wait_all or lacks"
+        )
+        return self.so_far(event, since, **fields)
+
+    def lacks(self, event, since=0, **fields):
+        return not self.so_far(event, since, **fields)
+
+    def wait_all(self, event, since=0, timeout=WAIT_SECONDS, at_least=1, **fields):
+        until(
+            lambda: len(self.find(event, since, **fields)) >= at_least,
+            f"{at_least} log line {event} {fields}",
+            timeout,
+        )
+        return self.so_far(event, since, **fields)
+
     def wait_for(self, event, since=0, timeout=WAIT_SECONDS, **fields):
-        return until(
-            lambda: self.find(event, since, **fields), f"log line {event} {fields}", timeout
-        )[0]
+        return self.wait_all(event, since, timeout, **fields)[0]
+
+    def expect_if(self, is_expected, event, since=0, **fields):
+        """Waits for the event if it is expected. Otherwise it must be absent."""
+        lines = self.wait_all(event, since, at_least=int(is_expected), **fields)
+        assert is_expected or not lines, lines
 
     def problems(self, allowed=(), since=0):
         """Errors, alarms and crashes that no pattern of the test allows. A pattern allows an alarm
@@ -95,3 +121,10 @@ class Log:
         """Those of the given secrets that stand in the log: none ever may."""
         text = self.text(since)
         return [secret for secret in secrets if secret in text]
+
+
+def wait_for_any(nodes, event, **fields):
+    """Until one of these nodes has logged the event."""
+    until(
+        lambda: any(node.log.find(event, **fields) for node in nodes), f"log line {event} {fields}"
+    )

@@ -43,7 +43,7 @@ def lose(node, *workers):
     """Kills these state workers, whose successors find no map."""
     stopped = [node.signal_worker(worker, signal.SIGSTOP)[0] for worker in workers]
     for worker in workers:
-        lines = [line for event in PLACED for line in node.log.find(event, process=worker)]
+        lines = [line for event in PLACED for line in node.log.so_far(event, process=worker)]
         for place in {line.fields["folder"] for line in lines}:
             for path in glob.glob(f"/proc/{node.process.pid}/root{place}/*.mdb*"):
                 os.unlink(path)

@@ -4,9 +4,10 @@ import os
 import signal
 import subprocess
 import time
+from contextlib import closing
 
 from . import binaries, processes
-from .client import Client, Dropped
+from .client import Client, Dropped, expect
 from .log import CRASH_SIGNALS, Log
 from .processes import Process
 from .wait import WAIT_SECONDS, Timeout, until
@@ -23,9 +24,10 @@ class Node:
         self.insid = insid
         self.http_host, self.http_port = settings.http_address(node_id)
         self.data = os.path.join(settings.values["dataDir"], node_id)
-        self.log = Log(os.path.join(folder, f"{node_id}.log"))
-        self.output = Log(os.path.join(folder, f"{node_id}.out"))
+        self.log = Log(os.path.join(folder, f"{node_id}.log"), self.is_running)
+        self.output = Log(os.path.join(folder, f"{node_id}.out"), self.is_running)
         self.process = None
+        self.started_at = 0  # the size of the log before the last start
         self.prefix = []  # a command that runs insid, such as nsenter
         self.connect = None  # how clients reach it, when not as usual
         self.environment = {}  # of each start
@@ -40,6 +42,7 @@ class Node:
         command = ["setpriv", "--pdeathsig", "KILL", *self.prefix, self.insid]
         command += arguments or ["--as", self.id, "--config", self.config_path]
         command += ["--found", *options] if found else options
+        self.started_at = self.log.size()
         with open(self.log.path, "ab") as log, open(self.output.path, "ab") as output:
             self.process = subprocess.Popen(
                 command,
@@ -79,14 +82,20 @@ class Node:
         except Timeout as error:
             raise Timeout(f"{error}\n{self.log.text()[-3000:]}") from None
 
-    def wait_started(self, since=0):
-        """Waits for the end of the first start after this position of the log; /readyz does not
-        wait for cacheq and events. The gateway opens a session with each of them, which adds an
-        entry to the Raft log. That entry may still be in flight: only a write through the worker
-        shows that it was applied."""
-        self.log.wait_for("node_ready", since)
-        for worker in ("cacheq", "events"):
-            self.log.wait_for("link_up", since, process="gateway0", peer=worker)
+    def wait_started(self):
+        """Waits for what /readyz does not wait for: all workers serve, and have confirmed the
+        session of each gateway. Until then a frozen worker holds up other writes, and a gateway
+        may add entries to the Raft log."""
+        self.log.wait_for("node_ready", self.started_at)
+        if self.insid != binaries.INSID:  # an earlier release does not log its sessions
+            with closing(self.root()) as root:
+                expect(root.cache_delete("none"), 200)
+                expect(root.publish("none", 0), 200)
+            return
+        children = self.log.wait_all("child_ready", self.started_at)
+        for name in {line.fields["child"] for line in children}:
+            if name.startswith("gateway"):
+                self.log.wait_for("session_opened", self.started_at, process=name)
 
     def wait_exit(self, timeout=STOP_SECONDS + 5):
         """The exit status; the node must end by itself."""

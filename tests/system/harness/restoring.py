@@ -4,6 +4,7 @@ import subprocess
 from contextlib import closing
 
 from .client import expect
+from .wait import until
 
 
 def back_up(node):
@@ -32,6 +33,9 @@ def restore(node, backup, *options):
 
 def index_shift(node):
     """By how much the node's last new cluster has raised the indexes of recent events."""
-    lines = node.log.find("cluster_restored") or node.log.find("cluster_founded_anew")
+    lines = until(
+        lambda: node.log.find("cluster_restored") or node.log.find("cluster_founded_anew"),
+        f"{node.id} has founded a cluster",
+    )
     fields = lines[-1].fields
     return int(fields["continues_after"]) - int(fields.get("index") or fields["last_index"])

@@ -15,9 +15,8 @@ DEFAULT_REQUEST_SECONDS = 5.0  # limits.requestTimeout
 PATIENT = {"requestTimeout": "12s"}
 SHORT = {"requestTimeout": "5s"}  # insid's default, for tests that wait until a request times out
 
-# The environment of a node whose worker a test freezes for several steps: insid would replace it
-# after 5 s.
-NEVER_HUNG = {"INSI_TEST_HANG_MS": "600000"}
+# How many gateway processes a node has, unless its test chooses. conftest.py sets it.
+GATEWAYS = "INSI_TEST_GATEWAYS"
 
 
 class Settings:
@@ -37,6 +36,8 @@ class Settings:
         for number in range(count):
             self.add_node(ports, hosts[number] if hosts else None)
         self.values.update(options)
+        if gateways := os.environ.get(GATEWAYS):
+            self.values["gateway"] = {"processes": int(gateways)} | options.get("gateway", {})
 
     def add_node(self, ports, host=None):
         """The next node of the file; its name."""

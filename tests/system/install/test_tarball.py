@@ -89,7 +89,7 @@ def test_three_nodes_serve_with_nothing_but_busybox(root: Path, shell: Shell) ->
 
     host = shell("insid --host >log 2>&1 & echo $!")
     shell("insic ready --wait 1m || { cat log; false; }")
-    log = Log(root / "home/log")
+    log = Log(root / "home/log", is_growing=lambda: True)
     until(lambda: len(log.find("node_ready")) == 3, "all workers have started")
     assert processes(shell) == {"insid": 4} | {f"insi-{name}": 3 for name in binaries.WORKERS}
 

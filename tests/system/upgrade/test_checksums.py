@@ -39,7 +39,7 @@ def test_a_node_goes_back_and_forth_with_its_maps_and_snapshots(make_old):
             upgrade.install(node, RELEASES[level])
             contents.check(node)
             assert level != LEVEL or node.scrub().stdout == damage.CLEAN
-            assert bool(node.log.find("snapshot_loaded", position)) == loses_maps
-    assert not node.log.find("map_discarded")
+            node.log.expect_if(loses_maps, "snapshot_loaded", position)
+    assert node.log.lacks("map_discarded")
     upgrade.check_level_is_old()
     cluster.wait_equal()

@@ -38,5 +38,5 @@ def test_a_clone_of_the_last_release_stays_refused(make_old: Callable[..., Upgra
         expect_stop(original)
         position = clone.log.size()
         until(lambda: clone.log.find("peer_down", position, peer=leader.id)[2:], "more refusals")
-        assert not leader.log.find("member_moved") + leader.log.find("member_replaced")
+        assert leader.log.lacks("member_moved") and leader.log.lacks("member_replaced")
         contents.check(original.start())

@@ -22,7 +22,7 @@ def test_a_node_rejoins_and_can_go_back(make_old: Callable[..., Upgrade], level:
     segment = wal.segments(node)[0]
     segment.flip_bit(segment.batches()[0].payload)
     upgrade.install(node)
-    assert node.log.find("log_set_aside")
+    node.log.wait_for("log_set_aside")
     cluster.wait_voters()
     upgrade.install(node, RELEASES[level])
     contents.check(node)
@@ -42,7 +42,7 @@ def test_a_node_that_goes_back_and_returns_finds_no_loss(
         back_up(node)  # which cuts its log
         contents.check(node)
     upgrade.check_level_is_old()
-    assert not node.log.find("rejoin_begun")
+    assert node.log.lacks("rejoin_begun")
     with closing(node.root()) as root:
         expect(root.set("newest", "write"), 200)
     expect_stop(node)
@@ -51,5 +51,5 @@ def test_a_node_that_goes_back_and_returns_finds_no_loss(
     maps.remove_saved(node)
     cluster.allow("event=(log_damaged|rebuild_ordered)")
     upgrade.install(node)
-    assert "a lost end" in node.log.find("rejoin_begun")[0].text
+    assert "a lost end" in node.log.wait_for("rejoin_begun").text
     contents.check(node)

@@ -13,7 +13,6 @@ from harness import binaries, maps, seeds
 from harness.client import expect
 from harness.nemesis import Nemesis, wipe
 from harness.publisher import Publishers
-from harness.settings import NEVER_HUNG
 from harness.subscriber import Follower
 from harness.restoring import index_shift
 from harness.wait import until
@@ -209,7 +208,7 @@ def test_saved_maps_hide_no_write_of_a_release_that_does_not_keep_them(make_old,
         contents.check(node)
         upgrade.cluster.wait_equal()
     client.close()
-    assert node.log.find("map_copied", process="cacheq")
+    node.log.wait_for("map_copied", process="cacheq")
 
 
 def test_a_node_is_set_back_while_its_values_are_copied(make_old, tmp_path):
@@ -218,7 +217,7 @@ def test_a_node_is_set_back_while_its_values_are_copied(make_old, tmp_path):
     cluster = upgrade.cluster
     contents, node = Contents(cluster), cluster.nodes[1]
     held = tmp_path / "held"
-    environment = {"INSI_TEST_FAIL": f"copy_half:hold:{held}"} | NEVER_HUNG
+    environment = {"INSI_TEST_FAIL": f"copy_half:hold:{held}"}
     upgrade.install(node)
     node.log.wait_for("scrub_done")  # its snapshot must not be the one that is held
     upgrade.install(node, environment=environment)
@@ -261,7 +260,7 @@ def test_a_node_alone_opens_its_data(make_old, end, lost):
     upgrade.install(node, kill=end != "stopped", environment=boot)
 
     def loaded():
-        return {line.fields["process"] for line in node.log.find("snapshot_loaded", position)}
+        return {line.fields["process"] for line in node.log.so_far("snapshot_loaded", position)}
 
     until(lambda: loaded() >= lost, "the lost maps are loaded")  # events may come after the node is ready
     assert loaded() == lost
@@ -289,7 +288,7 @@ def test_an_upgraded_node_does_not_start_with_the_old_release(make_old):
         upgrade.install(node)
         contents.check(node)
         if turn == 0:
-            raised = int(node.log.find("cluster_level")[0].fields["since_index"])
+            raised = int(node.log.wait_for("cluster_level").fields["since_index"])
             cut_log(node, contents.token, raised)
     cluster.wait_equal()
 
@@ -317,7 +316,7 @@ def test_an_old_release_with_an_empty_disk_is_kept_out(make_old):
         client = node.client(contents.token)
         expect(client.get("set"), 503, "NO_LEADER")
         client.close()
-    assert not node.log.find("cluster_founded", position)
+    assert node.log.lacks("cluster_founded", position)
     upgrade.install(node)
     cluster.wait_voters()
     contents.check(node)

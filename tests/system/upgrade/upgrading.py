@@ -26,9 +26,7 @@ class Upgrade:
         self.cluster, self.nodes, self.level = cluster, cluster.nodes, level
         for node in self.nodes[new:]:
             node.insid = RELEASES[level]
-        cluster.start()
-        cluster.wait_leader()
-        cluster.wait_voters()
+        cluster.start().wait_leader()
 
     @staticmethod
     def is_new(node):
@@ -77,7 +75,7 @@ class Upgrade:
         """{node id: log lines that say that the cluster is above the level that it had}"""
         return {
             node.id: [
-                one for one in node.log.find("cluster_level") if int(one.fields["level"]) > self.level
+                one for one in node.log.so_far("cluster_level") if int(one.fields["level"]) > self.level
             ]
             for node in self.nodes
         }
