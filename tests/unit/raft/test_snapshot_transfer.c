@@ -42,6 +42,12 @@ static void lose_at(unsigned chunk)
     transfer_restart_receiver();
 }
 
+/* Chunks that are still in flight would count for the next transfer. */
+static void wait_for_failure(void)
+{
+    TRANSFER_WAIT(transfer.failed > 0 && transfer.count == 0);
+}
+
 static void expect_received(void)
 {
     transfer.holds = false;
@@ -134,7 +140,7 @@ Test(snapshot_transfer, a_damaged_chunk_is_found_and_all_is_sent_again)
         transfer.chunks = transfer.received = transfer.sent = transfer.failed = 0;
         transfer.damage_at = at;
         transfer_begin();
-        TRANSFER_WAIT(transfer.failed > 0);
+        wait_for_failure();
         cr_assert_eq(transfer.error, E_CORRUPT);
         cr_assert_eq(transfer.received, 0);
         cr_assert_eq(incoming_bytes(), 0, "what is wrong does not stay");
@@ -274,7 +280,8 @@ Test(snapshot_transfer, chunks_out_of_order_end_it_and_what_was_written_stays)
     const struct peer_snapshot_chunk chunk = {1, 0, slice_text("again from the beginning")};
     cr_assert_eq(snapshot_receive_on_chunk(&transfer.receive, TRANSFER_SENDER, &chunk), E_INVALID);
     transfer.holds = false;
-    TRANSFER_WAIT(transfer.failed == 1);
+    wait_for_failure();
+    cr_assert_eq(transfer.failed, 1);
     cr_assert_eq(transfer.error, E_INVALID);
     transfer_begin();
     expect_received();
@@ -394,13 +401,65 @@ Test(snapshot_transfer, a_snapshot_removed_while_it_is_sent_is_sent_to_the_end)
 
 /* ---- bounds ---- */
 
+static bool has_helper_caught_up;
+
+static void do_nothing(struct helper_job *job)
+{
+    (void)job;
+}
+
+static void on_caught_up(struct helper_job *job)
+{
+    (void)job;
+    has_helper_caught_up = true;
+}
+
+/* Delivers nothing until the sender has to wait for an ACK. Its helper runs jobs in order, so a
+ * read that has begun ends before this job does. */
+static void let_sender_fill_window(void)
+{
+    static struct helper_job job;
+    const bool held = transfer.holds;
+    unsigned before;
+    transfer.holds = true;
+    do {
+        before = transfer.count;
+        has_helper_caught_up = false;
+        job = (struct helper_job){.run = do_nothing, .done = on_caught_up};
+        helper_give(transfer.helper, &job);
+        TRANSFER_WAIT(has_helper_caught_up);
+    } while (transfer.count != before);
+    transfer.holds = held;
+}
+
+/* Sends the OFFER and answers it between two turns, while the loop's time stands still. So no pause
+ * can make the quickest answer seem slow. */
+static void begin_with_instant_answer(void)
+{
+    transfer.busy_every = 1;
+    transfer_begin();
+    let_sender_fill_window(); /* it opens its files */
+    transfer.busy_every = 0;
+    snapshot_send_resume(transfer.send);
+    cr_assert_eq(transfer.count, 1);
+    cr_assert_eq(snapshot_send_on_ack(transfer.send, &(struct peer_snapshot_ack){1, 0}), 0);
+
+    /* The receiver refuses chunks that arrive before it is prepared. */
+    struct transfer_message *message = &transfer.queue[transfer.head++];
+    transfer.count--;
+    transfer_deliver(true, message->number, &message->bytes);
+    buf_fini(&message->bytes);
+    transfer.holds = true;
+    TRANSFER_WAIT(transfer.receive.is_prepared);
+    transfer.holds = false;
+}
+
 Test(snapshot_transfer, no_more_than_the_window_is_under_way)
 {
     static const uint64_t large[] = {20ull << 20, 1, 1};
     transfer_make(300, large);
     begin_and_hold_at(1);
-    for (unsigned i = 0; i < 50; i++)
-        transfer_turn(2);
+    let_sender_fill_window();
     unsigned chunks = transfer.chunks;
     for (unsigned i = 0; i < transfer.count; i++) /* the receiver adds an ACK every second */
         chunks +=
@@ -413,8 +472,15 @@ Test(snapshot_transfer, no_more_than_the_window_is_under_way)
 Test(snapshot_transfer, the_window_grows_for_a_distant_receiver)
 {
     transfer_make(300, (const uint64_t[]){32ull << 20, 1, 1});
-    transfer.delay_ms = SNAPSHOT_SEND_SOON_MS;
+    /* The first answers are the slowest, so that a busy machine does not pass for a queue. */
+    transfer.delay_ms = 5 * SNAPSHOT_SEND_SOON_MS;
     transfer_begin();
+    TRANSFER_WAIT(transfer.acked > 0);
+    transfer.delay_ms = SNAPSHOT_SEND_SOON_MS;
+    while (transfer.send) {
+        let_sender_fill_window();
+        transfer_turn(1);
+    }
     expect_received();
     cr_assert_geq(transfer.most_unacked_bytes, 2ull * SNAPSHOT_SEND_WINDOW_MIN);
     cr_assert_leq(transfer.most_unacked_bytes, SNAPSHOT_SEND_WINDOW_MAX);
@@ -424,7 +490,7 @@ Test(snapshot_transfer, the_window_stays_small_on_a_narrow_link)
 {
     transfer_make(300, (const uint64_t[]){4ull << 20, 1, 1});
     transfer.chunk_ms = 100;
-    transfer_begin();
+    begin_with_instant_answer();
     expect_received();
     cr_assert_leq(transfer.most_unacked_bytes, SNAPSHOT_SEND_WINDOW_MIN);
 }
@@ -447,7 +513,7 @@ Test(snapshot_transfer, what_came_of_one_that_is_not_needed_any_more_can_be_remo
     snapshot_receive_clean(&transfer.receive);
     TRANSFER_WAIT(!incoming_is_there(&transfer.receive.incoming));
     snapshot_receive_clean(&transfer.receive);
-    begin_and_hold_at(2);
+    begin_and_hold_at(transfer.chunks + 2);
     snapshot_receive_clean(&transfer.receive);
     expect_received();
     cr_assert_eq(transfer.chunk_bytes, TOTAL);
