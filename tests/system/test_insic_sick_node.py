@@ -2,7 +2,9 @@
 
 import contextlib
 import select
+import socket
 import time
+from collections.abc import Callable
 
 import pytest
 
@@ -29,17 +31,34 @@ DENIED = refusal(401, "AUTHENTICATION_FAILED")
 class Node(FakeServer):
     """Gives one answer to probes, and another one to calls, after a delay."""
 
-    def __init__(self, probe: Answer, call: Answer, delay: float = 0, **how):
+    def __init__(self, probe: Answer | Callable[[], Answer], call: Answer, delay: float = 0, **how):
         super().__init__(call, level=5, **how)
         self.probe, self.delay, self.probes = probe, delay, []
 
     def on_request(self, asked: Asked) -> Answer:
         if asked.path.endswith("/readyz"):
             self.probes.append(asked)
-            return self.probe
+            return self.probe() if callable(self.probe) else self.probe
         reply = super().on_request(asked)
         self.over.wait(0 if reply is self.health else self.delay)
         return reply
+
+
+def ready_after(sick: Node, call: Answer, **how) -> Node:
+    """A node that serves calls, but is ready only once `sick` has got a call and a probe.
+
+    Otherwise a pause of the test could make insic move earlier, while it still asks for the level.
+    """
+    return Node(lambda: READY if sick.asked and sick.probes else NO_LEADER, call, **how)
+
+
+def accept_call(port: SilentPort) -> socket.socket:
+    """Returns the next connection that has no probe, with its request still unread."""
+    while True:
+        connection = port.socket.accept()[0]
+        if (request := connection.recv(4096, socket.MSG_PEEK)) and b"/readyz" not in request:
+            return connection
+        connection.close()
 
 
 @pytest.fixture
@@ -63,7 +82,8 @@ def serve(insic):
     ],
 )
 def test_a_call_moves_to_the_node_that_is_ready(insic, serve, line, probe):
-    silent, electing, ready = serve(Node(probe, HANG), Node(NO_LEADER, HANG), Node(READY, DONE))
+    silent = Node(probe, HANG)
+    _, electing, ready = serve(silent, Node(NO_LEADER, HANG), ready_after(silent, DONE))
     run = insic("--root", "--timeout", "5m", *line.split())
     assert (run.status, run.error, electing.asked) == (0, "", [])
     assert not silent.probes[0].token
@@ -83,22 +103,22 @@ def test_a_frozen_first_endpoint_costs_no_share_of_the_timeout(insic, serve, lin
 def test_probes_use_tls_and_trust_only_the_ca(insic, serve, tmp_path):
     (tmp_path / "other").mkdir()
     tls, untrusted = (Authority(folder).sign() for folder in (tmp_path, tmp_path / "other"))
-    nodes = [
-        Node(probe, call, certificate=(files["cert"], files["key"]))
-        for probe, call, files in [(HANG, HANG, tls), (READY, DONE, untrusted), (READY, DONE, tls)]
-    ]
+    good, bad = ((files["cert"], files["key"]) for files in (tls, untrusted))
+    silent = Node(HANG, HANG, certificate=good)
+    nodes = silent, Node(READY, DONE, certificate=bad), ready_after(silent, DONE, certificate=good)
     serve(*nodes, more="tls: {{cert: {cert}, key: {key}, ca: {ca}}}\n".format(**tls))
     assert insic("--root", "--timeout", "10m", "set", "k", "v").status == 0
     assert [bool(node.probes) for node in nodes] == [True, False, True]
 
 
 def test_a_moved_wait_for_a_lock_stays_open_to_keep_its_place(insic, serve):
-    slow, ready = serve(SilentPort(), Node(READY, HANG))
+    slow, ready = serve(SilentPort(), Node(NO_LEADER, HANG))
     with insic.start("--root", "--timeout", "5m", "lock", "l", "--wait", "1h", "--", "true"):
         with slow.socket.accept()[0] as health:
             health.recv(4096)
             health.sendall(b'HTTP/1.0 200 OK\r\n\r\n{"level":5}')
-        with slow.socket.accept()[0] as acquire:
+        with accept_call(slow) as acquire:
+            ready.probe = READY
             until(lambda: ready.asked, "the wait moves")
             assert ready.last.headers["idempotency-key"].encode() in acquire.recv(4096)
             assert not select.select([acquire], [], [], 0)[0], "insic has left the line"
@@ -107,7 +127,7 @@ def test_a_moved_wait_for_a_lock_stays_open_to_keep_its_place(insic, serve):
 @pytest.mark.parametrize("wait", [1, 60])
 def test_a_short_wait_for_a_lock_moves_without_a_key(insic, serve, wait):
     """With a key, a lock that is granted just after insic was killed would stay for its TTL."""
-    failed, ready = serve(Node(NO_LEADER, HANG), Node(READY, DONE))
+    failed, ready = serve(sick := Node(NO_LEADER, HANG), ready_after(sick, DONE))
     run = insic("--root", "--timeout", "10m", "lock", "l", "--wait", f"{wait}s", "--", "true")
     assert (run.status, run.error) == (0, "") and "idempotency-key" not in failed.last.headers
     assert ready.asked[0].path.endswith("/lock/get") and ready.asked[1].json["wait"] <= wait - 1
@@ -116,7 +136,7 @@ def test_a_short_wait_for_a_lock_moves_without_a_key(insic, serve, wait):
 @pytest.mark.long
 @pytest.mark.parametrize("line", ["lock l --wait 1m -- true", "set k -"])
 def test_a_call_that_is_costly_to_move_waits_for_the_whole_probe(insic, serve, line):
-    serve(Node(HANG, HANG), Node(READY, DONE))
+    serve(silent := Node(HANG, HANG), ready_after(silent, DONE))
     began = time.monotonic()
     assert insic("--root", "--timeout", "10m", *line.split(), stdin=b"v" * 100_000).status == 0
     assert time.monotonic() - began > 2.9
@@ -132,7 +152,7 @@ def test_a_call_that_is_costly_to_move_waits_for_the_whole_probe(insic, serve, l
     ],
 )
 def test_a_moved_pop_neither_waits_twice_nor_abandons_its_job(insic, serve, replies, outcome):
-    failed, ready = serve(Node(NO_LEADER, HANG), Node(READY, HANG))
+    failed, ready = serve(sick := Node(NO_LEADER, HANG), ready_after(sick, HANG))
     failed.answers.append(NO_LEADER)
     ready.answers += replies
     run = insic("--root", "queue", "pop", "q", "--lease", "1m", "--wait", "7s")
@@ -159,20 +179,26 @@ def test_a_wrong_token_fails_fast_beside_a_frozen_node(insic, serve, line):
 
 @pytest.mark.parametrize("line", ["set k v", "blob get k"])
 def test_a_call_returns_to_its_node_if_the_ready_one_refuses_it(insic, serve, line):
-    electing, other = serve(Node(NO_LEADER, HANG), Node(READY, DENIED))
+    electing, other = serve(sick := Node(NO_LEADER, HANG), ready_after(sick, DENIED))
     electing.answers.append(DONE)
-    run = insic("--root", *line.split())
+    run = insic("--root", "--timeout", "5m", *line.split())
     assert (run.status, run.error, len(other.asked)) == (0, "", 1)
 
 
 @pytest.mark.parametrize(
-    "line, own, others",
-    [("set k v", READY, READY), ("queue pop q", NO_LEADER, READY)],
+    "line, own",
+    [("set k v", READY), ("queue pop q", NO_LEADER)],
     ids=["slow", "without a key"],
 )
-def test_a_call_stays(insic, serve, line, own, others):
-    slow, other = serve(Node(own, DONE, delay=1.4), Node(others, DONE))
-    assert insic("--root", *line.split()).status == 0
+def test_a_call_stays(insic, serve, line, own):
+    def tempt() -> Answer:
+        # After 1.5 s, insic may rightly leave a ready node whose answer to the probe is late.
+        may_leave = own is READY and time.monotonic() - began >= 1.5
+        return READY if slow.asked and not may_leave else NO_LEADER
+
+    slow, other = serve(Node(own, DONE, delay=1.4), Node(tempt, DONE))
+    began = time.monotonic()
+    assert insic("--root", "--timeout", "5m", *line.split()).status == 0
     assert (len(slow.asked), other.asked) == (1, [])
 
 
@@ -193,7 +219,7 @@ def test_an_endpoint_that_refuses_is_left(insic, serve, status):
     if status:
         proxy.health = refused
     for line in ("get k", "set k v", "blob get k", "cache set k v --evict"):
-        run = insic("--root", *line.split())
+        run = insic("--root", "--timeout", "5m", *line.split())
         assert (run.status, run.error) == (0, ""), line
     assert len(node.asked) == 4 and node.last.json["evict"]
 
@@ -208,5 +234,8 @@ def test_an_endpoint_that_refuses_is_left(insic, serve, status):
     ],
 )
 def test_the_most_telling_refusal_is_reported(insic, serve, replies, error):
-    serve(*(Node(READY, reply) for reply in replies))
-    assert insic("--root", "--timeout", "2s", "set", "k", "v").error.endswith(f"({error})\n")
+    hidden = Answer(404, b"a page")  # so that no probe moves the write after a pause
+    serve(*(Node(hidden, reply) for reply in replies))
+    # Where a node may still recover, insic retries for much of its timeout.
+    timeout = "5m" if error == "AUTHENTICATION_FAILED" else "8s"
+    assert insic("--root", "--timeout", timeout, "set", "k", "v").error.endswith(f"({error})\n")
