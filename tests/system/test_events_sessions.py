@@ -39,7 +39,9 @@ LIMIT = 6
 def small(make_cluster):
     """A node with room for few sessions, and two gateway processes."""
     sessions = {"maxConnections": LIMIT}
-    return make_cluster(sessions=sessions, gateway={"processes": 2}).start()
+    cluster = make_cluster(sessions=sessions, gateway={"processes": 2}).start()
+    cluster.nodes[0].wait_started()
+    return cluster
 
 
 def attempt(kind, node, token):
@@ -175,16 +177,32 @@ def count_sessions(node, token):
         return expect(client.get_path("/limits"), 200).json["usage"]["subscribers"]
 
 
+def end_one(end, node, token):
+    """Waits for a place first. A gateway frees it only after the scope's count has gone down, and a
+    request whose client has left may still take one for a moment."""
+
+    def has_ended():
+        try:
+            end(node, token)
+        except Refused as refused:
+            assert (refused.status, refused.error_type) in ((503, None), (503, "TOO_MANY_SESSIONS"))
+            return False
+        return True
+
+    until(has_ended, "there is room for the session", pause=0.02)
+
+
 def test_each_kind_of_end_gives_its_place_back(make_cluster):
     """All at once, as often as there are places, while one session stays."""
-    sessions = {"maxConnections": LIMIT, "pingInterval": "2s"}
+    # A pause of the test must not cost the session that stays its pong.
+    sessions = {"maxConnections": LIMIT, "pingInterval": "4s"}
     cluster = make_cluster(sessions=sessions, gateway={"processes": 2}).start()
     node, token = cluster.nodes[0], cluster.create_key("tenant")
     with Subscriber(node, token, "t") as stays:
         for end in ENDS:
-            until(lambda: count_sessions(node, token) == 1, "the other places are free", 15)
+            until(lambda: count_sessions(node, token) == 1, "the other places are free")
             threads = [
-                threading.Thread(target=end, args=(node, token)) for _ in range(LIMIT - 1)
+                threading.Thread(target=end_one, args=(end, node, token)) for _ in range(LIMIT - 1)
             ]
             for thread in threads:
                 thread.start()
@@ -230,7 +248,8 @@ def test_a_gateway_that_stops_says_1012(small):
 
 @pytest.mark.timing
 def test_the_server_pings_and_closes_who_does_not_answer(make_cluster):
-    cluster = make_cluster(sessions={"pingInterval": "1s"}).start()
+    interval = 3  # also the time for a pong, so it must be longer than a pause of the test
+    cluster = make_cluster(sessions={"pingInterval": f"{interval}s"}).start()
     node, token = cluster.nodes[0], cluster.create_key("tenant")
     with Subscriber(node, token, "t") as subscriber, Stream(node, token, "t") as stream:
         started = time.monotonic()
@@ -239,8 +258,8 @@ def test_the_server_pings_and_closes_who_does_not_answer(make_cluster):
                 opcode, payload = good.next()
                 assert opcode == PING
                 good.send(frame(PONG, payload))
-            assert 2.5 < time.monotonic() - started
-            timing.expect_below(time.monotonic() - started, 6)
+            assert 3 * interval - 0.5 < time.monotonic() - started
+            timing.expect_below(time.monotonic() - started, 3 * interval + 3)
             mute.end(10)
             assert mute.is_closed_within(10)
             until(lambda: len(stream.comments) >= 3, "comments keep the stream alive")
@@ -328,6 +347,7 @@ def test_no_answer_and_no_process_shows_a_token_of_a_query(shared, token):
     client.close()
 
 
+@pytest.mark.timing
 @pytest.mark.parametrize("in_query", [False, True])
 def test_a_deleted_key_ends_its_sessions_and_no_others(small, in_query):
     node, token, other = small.nodes[0], small.create_key("doomed"), small.create_key("other")
@@ -339,7 +359,9 @@ def test_a_deleted_key_ends_its_sessions_and_no_others(small, in_query):
         root = node.root()
         expect(root.delete_key(token), 200)
         for subscriber in opened:
-            code = subscriber.wait_closed(5)
+            started = time.monotonic()
+            code = subscriber.wait_closed()
+            timing.expect_below(time.monotonic() - started, 5)
             assert code == (1008 if isinstance(subscriber, Subscriber) else 0)
             assert subscriber.data == ["last"]
         for kind in KINDS:
@@ -516,6 +538,7 @@ def test_over_tls_by_websocket_and_over_http_2_by_stream(make_cluster, tmp_path)
         for each in (subscriber, stream, old):
             each.wait(201)
             assert each.texts == subscriber.texts
+        node.wait_started()
         gateway = node.worker("gateway")
         gateway.signal(signal.SIGTERM)
         assert subscriber.wait_closed() == 1012
