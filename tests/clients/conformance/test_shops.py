@@ -1,7 +1,10 @@
 """The programs of examples/shop, each alone and all on one stock."""
 
+import dataclasses
+import re
 import signal
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -46,6 +49,38 @@ def wait_revenue(api, total):
     assert reading.counter(api, "revenue") == total
 
 
+async def end_after_price(connection, request):
+    """Ends a watch after the price. A mirror applies what it has got before it resumes."""
+
+    async def until_price(pieces):
+        async for piece in pieces:
+            yield piece
+            if b"cfg/price" in piece:
+                return
+
+    answer = await connection.forward(request)
+    pieces = answer.pieces and until_price(answer.pieces)
+    await connection.respond(request, dataclasses.replace(answer, pieces=pieces))
+    connection.writer.close()
+
+
+def set_price(api, proxy, price):
+    """Returns once the shop knows it. A paused shop could bill first, although it was told."""
+    index = expect(api.set("cfg/price", price), 200).index
+    proxy.wait_for(lambda one: one.has("/watch") and int(one.cursor or 0) >= index, 1, PATIENCE)
+
+
+def stop(shop, number):
+    """A shop in Python handles signals only some time after its first pop, SIGTERM last."""
+
+    def handles_signals():
+        status = Path(f"/proc/{shop.pid}/status").read_text()
+        return int(re.search(r"SigCgt:\s*(\w+)", status)[1], 16) & 1 << signal.SIGTERM - 1
+
+    until(handles_signals, "the shop handles signals", PATIENCE)
+    shop.send_signal(number)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("shop", SHOPS)
 def test_a_shop_sells_bills_and_reports(start, api, proxy, shop):
@@ -56,18 +91,18 @@ def test_a_shop_sells_bills_and_reports(start, api, proxy, shop):
     assert outcome(start(shop, "order", 10, 4)) == (1, "sold out")
 
     proxy.on(has("/queue/ack"), drop_answer)
+    proxy.always(has("/watch"), end_after_price)
     expect(api.set("reports/schedule/report", "0"), 200)  # so the shop makes up a report at once
     serving = start(shop, "serve")
     wait_line(serving, "open")
     assert serving.stdout.readline() in ("revenue: 0\n", "revenue: 20\n")
     wait_revenue(api, 20)
-    expect(api.set("cfg/price", "7"), 200)
-    until(lambda: b"cfg/price" in b"".join(proxy.pieces), "the shop is told the price", PATIENCE)
+    set_price(api, proxy, "7")
     assert outcome(start(shop, "order", 10, 3)) == (0, "order 10 accepted")
     wait_revenue(api, 41)
     expect(api.post("/queue/push", {"key": "reports", "value": "revenue"}), 200)
     wait_line(serving, "revenue: 41")
-    serving.send_signal(signal.SIGTERM)
+    stop(serving, signal.SIGTERM)
     assert serving.wait(PATIENCE) == 0
 
     assert reading.values(api, "order:") == {"order:9": "2", "order:10": "3"}
@@ -80,14 +115,18 @@ def test_all_shops_sell_one_stock(start, api, proxy):
     servers = [start(shop, "serve") for shop in SHOPS]
     for serving in servers:
         wait_line(serving, "open")
-    # A shop in Python handles signals once it works on the invoices.
-    proxy.wait_for(lambda one: one.has("/queue/pop") and b"invoices" in one.body, len(SHOPS))
+
+    def consumers():  # a shop pops repeatedly, so the number of pops shows nothing
+        pops = proxy.seen(lambda one: one.has("/queue/pop") and b"invoices" in one.body)
+        return {pop.json.get("consumer") for pop in pops} - {None}
+
+    until(lambda: len(consumers()) == len(SHOPS), "all shops work on the invoices", PATIENCE, 0.02)
     stock = 2 * len(SHOPS) - 1
     expect(api.atomic_add("stock", stock), 200)
     orders = [start(shop, "order", number, 1) for number, shop in enumerate(SHOPS * 2)]
     assert sorted(outcome(order)[0] for order in orders) == [0] * stock + [1]
     wait_revenue(api, 10 * stock)
     for serving in servers:
-        serving.send_signal(signal.SIGINT)
+        stop(serving, signal.SIGINT)
     assert [serving.wait(PATIENCE) for serving in servers] == [0] * len(servers)
     assert list(reading.values(api, "invoice:").values()) == ["10"] * stock
