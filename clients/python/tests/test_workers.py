@@ -124,7 +124,7 @@ def test_a_wrong_retry_delay_loses_no_error(db, caplog):
 
 
 @pytest.mark.parametrize("notice", [None, "lost", "extend", "ack", "tx"])
-def test_a_worker_that_gets_its_own_job_again_keeps_the_finished_run(db, monkeypatch, notice):
+def test_a_worker_that_gets_its_own_job_again_keeps_the_finished_run(db, notice):
     """A handler that can notice the loss may have stopped early, so its run does not count."""
 
     def handle(job):
@@ -135,20 +135,16 @@ def test_a_worker_that_gets_its_own_job_again_keeps_the_finished_run(db, monkeyp
             "tx": lambda: db.tx().ack(job).commit(),
         }
         if job.attempt == 1:
+            # The lease ends here and in the cluster, as if this handler had held the GIL.
+            job._inner._lease.lost._expiry = 0
+            db.call("/queue/extend", job._inner._name | {"lease": 0.001})
             until(lambda: jobs.item(job.id).attempts >= 2)
             if notice:
                 with contextlib.suppress(insi.LeaseLost):
                     ways[notice]()
         job.tx.append("runs", str(job.attempt))
 
-    def keep_all_but_the_first(lease):  # as if that handler held the GIL
-        first.append(lease)
-        if lease is not first[0]:
-            keep(lease)
-
-    first, keep = [], insi._lease.Lease.keep
-    monkeypatch.setattr("insi._lease.Lease.keep", keep_all_but_the_first)
-    jobs = db.queue("q", lease=1)
+    jobs = db.queue("q", lease=600)
     jobs.push("x")
     with jobs.worker(handle, concurrency=2):
         until(lambda: db.get("runs"))
@@ -198,10 +194,11 @@ def test_runs_of_a_schedule_never_overlap_and_outlast_any_exception(db):
 
 
 @pytest.mark.parametrize("way", ["return", "ack", "tx", "extend", "postpone"])
-def test_a_handler_that_has_timed_out_can_do_nothing_more(db, way):
+def test_a_handler_that_has_timed_out_can_do_nothing_more(db, monkeypatch, way):
     def handle(job):
         tx = db.tx().ack(job).set("k", "v")
         job.tx.set("k", "v")
+        prepared.set()
         assert job.lost.wait(30)
         ways = {"ack": job.ack, "tx": tx.commit, "extend": job.extend}
         if way != "return":
@@ -210,6 +207,12 @@ def test_a_handler_that_has_timed_out_can_do_nothing_more(db, way):
         ended.set()
         return "late"
 
+    async def time_out_when_prepared(worker, attempt):  # after that, job.tx would refuse the call
+        prepared.wait(30)
+        await time_out(worker, attempt)
+
+    prepared, time_out = threading.Event(), insi._jobs.worker.Worker._time_out
+    monkeypatch.setattr("insi._jobs.worker.Worker._time_out", time_out_when_prepared)
     ended, jobs = threading.Event(), db.queue("q", results=600)
     job_id = jobs.push("x")
     with jobs.worker(handle, timeout=0.05, retry_delay=600):
@@ -227,7 +230,7 @@ def test_a_hung_handler_holds_up_neither_other_jobs_nor_the_end(db):
     with jobs.worker(lambda job: freed.wait() if job.text == "hangs" else "done", **options):
         until(lambda: jobs.item(job_id).attempts > 2)
         assert jobs.result(jobs.push("x"), wait=30) == "done"
-    jobs.purge()
+    jobs = db.queue("other", results=600)  # the node may not have ended the last pop of "q" yet
     job_id = jobs.push("x")
     with jobs.worker(lambda job: freed.wait(), timeout=0.01):
         until(lambda: jobs.item(job_id).error)

@@ -33,8 +33,10 @@ from .tasks import (
     total,
 )
 
-LEASE = 3
+LEASE = 4  # a renewal may be two thirds of it late, which is longer than a pause
 DAY = 24 * 3600
+# By default, a worker that is delayed for a second gives back the jobs that it has not yet read.
+KEEPS_JOBS = {"max_wait": DAY}
 
 
 def wait(condition, what):
@@ -86,7 +88,7 @@ def test_the_task_of_a_killed_worker_returns_within_a_lease(db, make_app):
 
 @pytest.mark.parametrize("pool", ["prefork", "threads", "solo", "gevent"])
 def test_without_acks_late_a_task_kills_only_one_worker(db, make_app, pool):
-    app = make_app()
+    app = make_app(**KEEPS_JOBS)
     kill_worker.delay()
     prefetched = add.delay(1, 2)
     worker = app.start_worker("--concurrency=1", pool=pool)
@@ -115,7 +117,7 @@ def test_only_the_task_that_kills_its_worker_fails(db, make_app, attempts):
 
 
 def test_a_worker_takes_no_second_suspect_while_the_first_is_only_prefetched(db, proxy, make_app):
-    app = make_app(broker_transport_options={"lease": 3})
+    app = make_app(broker_transport_options={"lease": 3}, **KEEPS_JOBS)
     queue = db.queue("celery", max_attempts=3, dead="dead")
     queue.create()
     results = [add.apply_async((1, number), priority=5) for number in range(2)]
@@ -140,7 +142,7 @@ def test_a_worker_warns_where_an_order_key_cannot_keep_the_order(db, proxy, make
 
 
 def test_a_blocked_worker_skips_the_task_that_another_has_taken_over(db, make_app, tmp_path):
-    app = make_app(broker_transport_options={"lease": 1}, task_track_started=True)
+    app = make_app(broker_transport_options={"lease": 1}, task_track_started=True, **KEEPS_JOBS)
     os.mkfifo(fifo := tmp_path / "fifo")
     first, second = block.delay(str(fifo)), note.delay("once")
     blocked = app.start_worker("--concurrency=1", pool="gevent")
@@ -167,7 +169,7 @@ def test_a_time_limit_starts_after_the_ack(db, proxy, make_app, pool):
 
 def test_a_child_that_waits_for_its_ack_survives_a_stop(db, proxy, make_app, monkeypatch):
     monkeypatch.setenv("MP_LOG", "1")  # shows billiard's log
-    proxy.on(faults.has("/queue/remove"), faults.hold(passes := threading.Event()))
+    proxy.always(faults.has("/queue/remove"), faults.hold(passes := threading.Event()))
     app = make_app(second_broker=f"insi://:wrong@{proxy.urls[0].removeprefix('http://')}")
     worker = app.start_worker("--loglevel=DEBUG", pool="prefork")
     result = add.apply_async((1, 2), soft_time_limit=PATIENCE)
@@ -182,7 +184,7 @@ def test_a_child_that_waits_for_its_ack_survives_a_stop(db, proxy, make_app, mon
 
 @pytest.mark.parametrize("when", ["connected", "after_a_flush"])
 def test_a_shrink_takes_only_children_that_wait_for_no_ack(db, proxy, make_app, when):
-    proxy.on(faults.has("/queue/remove"), faults.hold(passes := threading.Event()))
+    proxy.always(faults.has("/queue/remove"), faults.hold(passes := threading.Event()))
     app = make_app()
     app.start_worker(pool="prefork")
     result = add.apply_async((1, 2), soft_time_limit=PATIENCE)
@@ -227,7 +229,11 @@ def test_a_task_fails_visibly_if_a_firewall_refuses_its_retry(db, proxy, make_ap
 
 
 def test_a_task_fails_if_its_child_dies_in_the_ack(db, proxy, make_app):
-    proxy.on(faults.has("/queue/remove"), faults.delay(answer_by=PATIENCE))
+    def is_first_ack(request):  # or a retry of it, which must not get its answer either
+        acks = proxy.seen(faults.has("/queue/remove"))
+        return request.has("/queue/remove") and request.key == acks[0].key
+
+    proxy.always(is_first_ack, faults.delay(answer_by=PATIENCE))
     worker = make_app(task_time_limit=300).start_worker("--concurrency=1", pool="prefork")
     result, pid = add.delay(1, 2), worker.process.pid
     proxy.wait_for(faults.has("/queue/remove"), timeout=PATIENCE)
@@ -255,6 +261,7 @@ def test_a_worker_keeps_its_task_through_an_outage(make_cluster, connect, make_a
     cluster = make_cluster().start()
     db, (node,) = connect(cluster.create_key("outage"), *cluster.nodes), cluster.nodes
     app = make_app(broker_transport_options={"lease": 1, "timeout": 2})
+    app.conf.broker_transport_options = {}  # only the worker needs them; these pushes must succeed
     worker, held = app.start_worker(), hold.delay()
     wait(lambda: held.state == "HOLDING", "the task runs")
     node.kill()
@@ -339,8 +346,8 @@ def test_control_events_and_broadcasts_leave_nothing_behind(db, make_app, shared
         )
         assert len(replies) == 2
     wait(lambda: len(list(db.list("celery-binding/eu/"))) == 1, "the workers consume")
-    for queues in app.control.inspect(timeout=PATIENCE, limit=2).active_queues().values():
-        assert len(queues) == 3
+    active = app.control.inspect(timeout=PATIENCE, limit=2).active_queues
+    wait(lambda: [len(queues) for queues in active().values()] == [3, 3], "both consume")
     note.apply_async(["all"], exchange="all", routing_key="all", queue=None, declare=[])
     note.apply_async(["eu"], queue=Queue("x", Exchange("eu", "topic"), "eu.de"), declare=[])
     notes = ["all", "all", "eu"]
