@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"runtime"
 	"strings"
 	"sync"
@@ -29,6 +30,34 @@ func fakeNode(t *testing.T, handle func(int32, http.ResponseWriter, *http.Reques
 	}))
 	t.Cleanup(server.Close)
 	return connect(t, append(options, insi.WithEndpoints(server.URL))...)
+}
+
+// A lateTimeout is a context whose time begins only when a call first waits for it. An ordinary one
+// could expire during a pause, before the call has done anything.
+type lateTimeout struct {
+	context.Context
+	begin func()
+	done  chan struct{}
+}
+
+func withLateTimeout(d time.Duration) context.Context {
+	done := make(chan struct{})
+	begin := sync.OnceFunc(func() { time.AfterFunc(d, func() { close(done) }) })
+	return lateTimeout{context.Background(), begin, done}
+}
+
+func (l lateTimeout) Done() <-chan struct{} {
+	l.begin()
+	return l.done
+}
+
+func (l lateTimeout) Err() error {
+	select {
+	case <-l.done:
+		return context.DeadlineExceeded
+	default:
+		return nil
+	}
 }
 
 // On a connection that it has used before, net/http would repeat the request by itself, and the
@@ -77,9 +106,7 @@ func TestCallsWaitForAConnectionButRenewalsDoNot(t *testing.T) {
 		go func() { defer all.Done(); must(db.Get(t.Context(), "k")) }()
 	}
 	eventually(t, func() string { return "two calls are not under way" }, func() bool { return open.Load() == 2 })
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	_, err := db.Set(ctx, "k", nil)
+	_, err := db.Set(withLateTimeout(100*time.Millisecond), "k", nil)
 	wantErr(t, err, insi.ErrUnavailable)
 	wantText(t, err.Error(), "WithConnections")
 	must(db.Register(t.Context(), "me", nil, time.Hour))
@@ -244,17 +271,18 @@ func TestAProbeMovesAWriteFromAFrozenHTTP2Connection(t *testing.T) {
 	want(t, calls.Load(), 0)
 }
 
-// No ping has found the connection dead by the time that these calls give up.
+// No ping has found the connection dead by the time that the call gives up.
 func TestShortDeadlinesLeaveAFrozenHTTP2Connection(t *testing.T) {
 	t.Parallel()
 	url, freeze := balancer(t)
 	db := connect(t, insi.WithEndpoints(url))
 	wantErr(t, db.Call(t.Context(), "/ping", nil, nil))
 	frozen := freeze()
-	for range 2 {
-		ctx, cancel := context.WithTimeout(t.Context(), 1100*time.Millisecond)
-		db.Call(ctx, "/ping", nil, nil)
-		cancel()
-	}
+	db.Call(withLateTimeout(1100*time.Millisecond), "/ping", nil, nil)
+	// The next call ends at its first connection, so it cannot wait for a ping to fail.
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { cancel() }}
+	db.Call(httptrace.WithClientTrace(ctx, trace), "/ping", nil, nil)
 	eventually(t, func() string { return "the client stays with its connection" }, func() bool { return freeze() > frozen })
 }
