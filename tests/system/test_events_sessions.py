@@ -538,7 +538,6 @@ def test_over_tls_by_websocket_and_over_http_2_by_stream(make_cluster, tmp_path)
         for each in (subscriber, stream, old):
             each.wait(201)
             assert each.texts == subscriber.texts
-        node.wait_started()
         gateway = node.worker("gateway")
         gateway.signal(signal.SIGTERM)
         assert subscriber.wait_closed() == 1012

@@ -1,13 +1,12 @@
 """The programs of examples/shop, each alone and all on one stock."""
 
 import dataclasses
-import re
 import signal
 import subprocess
-from pathlib import Path
 
 import pytest
 
+from harness import processes
 from harness.client import expect
 from harness.wait import until
 
@@ -72,12 +71,7 @@ def set_price(api, proxy, price):
 
 def stop(shop, number):
     """A shop in Python handles signals only some time after its first pop, SIGTERM last."""
-
-    def handles_signals():
-        status = Path(f"/proc/{shop.pid}/status").read_text()
-        return int(re.search(r"SigCgt:\s*(\w+)", status)[1], 16) & 1 << signal.SIGTERM - 1
-
-    until(handles_signals, "the shop handles signals", PATIENCE)
+    until(lambda: processes.catches(shop.pid, signal.SIGTERM), "the shop handles signals", PATIENCE)
     shop.send_signal(number)
 
 
