@@ -85,13 +85,18 @@ class Metrics:
         )
 
 
+checked_shapes = set()  # promtool needs longer to start than a node
+
+
 def read(client, base=""):
     text = expect(client.call("GET", "/metrics", base=base), 200).body.decode()
-    if shutil.which("promtool"):
+    shape = re.sub(r"(?m)^([^#].*) \d[\d.]*$", r"\1", text)  # without its plain numbers
+    if shape not in checked_shapes and shutil.which("promtool"):
         verdict = subprocess.run(
             ["promtool", "check", "metrics"], input=text, text=True, capture_output=True, check=False
         )
         assert (verdict.returncode, verdict.stdout, verdict.stderr) == (0, "", ""), verdict
+        checked_shapes.add(shape)
     return Metrics(text)
 
 
