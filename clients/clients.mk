@@ -46,9 +46,9 @@ lint-clients:
 	    $(SUITE) command $$linter $(submake) $$linter || status=1; done; exit $$status
 
 ## make conformance   that suite alone (DRIVERS='python asyncio js go', JOBS=10000, PYTEST_ARGS=)
-conformance: all programs-clients $(if $(wildcard $(RELEASE_BUILDS)),old-shops)
+conformance: all programs-clients $(if $(SHORT),,$(if $(wildcard $(RELEASE_BUILDS)),old-shops))
 	$(Q)$(CHOSEN_PROGRAMS) $(if $(JOBS),INSI_TEST_JOBS=$(JOBS)) \
-	    INSI_RELEASES="$(abspath $(RELEASE_BUILDS))" $(SUITE) pytest $@ \
+	    $(RELEASE_FOLDERS) $(SUITE) pytest $@ \
 	    $(call PARALLEL,8) tests/clients/conformance $(PYTEST_ARGS)
 
 # Nodes of 0.3.0 have no consumer groups, so they get the shops of 0.4.0, with today's libraries.
@@ -308,10 +308,11 @@ adapters-js: $(JS_DIST)
 FAULT_PROGRAMS := programs-clients $(addprefix adapters-,$(filter python js,$(CHOSEN_LANGUAGES)))
 
 ## make test-faults   all kinds of programs at once, against each fault of a node (DRIVERS=,
-##                    PYTEST_ARGS='-k leader-frozen')
+##                    PYTEST_ARGS='-k leader-frozen'; SHORT=1: each kind of fault once)
 # One fault at a time: its programs need more than a processor.
 test-faults: all $(FAULT_PROGRAMS)
-	$(Q)$(CHOSEN_PROGRAMS) $(SUITE) pytest $@ tests/clients/faults $(PYTEST_ARGS)
+	$(Q)$(CHOSEN_PROGRAMS) $(SUITE) pytest $@ $(if $(SHORT),-m 'not long') tests/clients/faults \
+	    $(PYTEST_ARGS)
 
 # ---- measuring --------------------------------------------------------------------------------
 .PHONY: bench-clients bench-peers bench-rivals bench-zones

@@ -4,11 +4,10 @@
     suite.py FOLDER criterion NAME PROGRAM [ARGUMENT...]
     suite.py FOLDER pytest NAME [ARGUMENT...]
     suite.py FOLDER command NAME PROGRAM [ARGUMENT...]    counts as one test
-    suite.py FOLDER total                                 names failures and repeats, adds up
 
-FOLDER receives the output and the result of each suite. Each failure is printed with the command
-that replays it, and makes the exit status 1. A suite that takes longer than
-INSI_TEST_SUITE_SECONDS is killed, and fails.
+FOLDER receives the output of each suite, and its result with the duration of each test. Each
+failure is printed with the command that replays it, and makes the exit status 1. A suite that takes
+longer than INSI_TEST_SUITE_SECONDS is killed, and fails.
 
 No test gets a second try, with one exception. A test whose only failures are marked as durations
 (system/harness/timing.py, unit/lib/timing.h) runs once more, alone, with the same seed. The
@@ -58,6 +57,7 @@ class Result:
     passed: int = 0
     skipped: dict[str, str] = dataclasses.field(default_factory=dict)  # test: why
     failures: list[Failure] = dataclasses.field(default_factory=list)
+    durations: dict[str, float] = dataclasses.field(default_factory=dict)  # test: seconds
 
 
 def execute(command: list[str], log: Path) -> tuple[int, str]:
@@ -93,6 +93,8 @@ def run_criterion(command: list[str], log: Path) -> Result:
     result = Result()
     for has_failed, suite, name, remark, text in tests:
         test = f"{suite}/{name}"
+        if took := re.search(r"\(([\d.]+)s\)", remark):
+            result.durations[test] = float(took[1])
         if has_failed:
             # A remark other than the test's duration names a crash or a timeout.
             messages = re.findall(r"^ +Assertion failed: (.*)", text, re.MULTILINE)
@@ -120,12 +122,14 @@ def run_pytest(command: list[str], log: Path) -> Result:
     )
 
     # A test that fails in its teardown, too, has two elements.
+    result = Result()
     tests: dict[str, list[ElementTree.Element]] = {}
     for case in ElementTree.parse(report).iter("testcase") if report.exists() else ():
         name = re.sub(r"@\w+$", "", case.get("name", ""))  # its group in xdist
-        tests.setdefault(f"{TESTS / case.get('file', '')}::{name}", []).extend(case)
+        test = f"{TESTS / case.get('file', '')}::{name}"
+        tests.setdefault(test, []).extend(case)
+        result.durations[test] = result.durations.get(test, 0) + float(case.get("time", 0))
 
-    result = Result()
     for test, parts in tests.items():
         problems = [part for part in parts if part.tag in ("failure", "error")]
         skips = [part.get("message", "") for part in parts if part.tag == "skipped"]
@@ -191,7 +195,15 @@ def run_suite(folder: Path, kind: str, name: str, arguments: list[str]) -> int:
 
     counts = [result.passed, len(result.failures), len(result.skipped)]
     failed = [failure.test for failure in result.failures]
-    summary = {"counts": counts, "failed": failed, "repeated": repeated}
+    seconds = time.monotonic() - begun
+    summary = {
+        "counts": counts,
+        "failed": failed,
+        "repeated": repeated,
+        "seconds": seconds,
+        "cpu_seconds": sum(os.times()[:4]),  # with all descendants that a parent has waited for
+        "durations": result.durations,
+    }
     log.with_suffix(".json").write_text(json.dumps(summary))
     variables = [f"{name}={os.environ[name]}" for name in filter(VARIABLES.match, os.environ)]
     lines = []
@@ -200,33 +212,35 @@ def run_suite(folder: Path, kind: str, name: str, arguments: list[str]) -> int:
         lines += [f"---- {name}: {failure.test}", *shown]
         lines += [f"replay: {shlex.join(['env', *variables, *failure.replay])}", f"log: {log}", ""]
     verdict = "FAILED" if result.failures else "ok"
-    seconds = time.monotonic() - begun
     lines.append(f"{verdict:<7}{name:<22}{seconds:5.0f} s  {describe_counts(*counts)}")
     print("\n".join(lines + [f"{'':7}{note}" for note in notes]), flush=True)
     return 1 if result.failures else 0
 
 
-def print_total(folder: Path) -> int:
-    suites = {path.stem: json.loads(path.read_text()) for path in sorted(folder.glob("*.json"))}
-    failed = [(name, test) for name, suite in suites.items() for test in suite["failed"]]
+def read_results(folders: list[Path]) -> list[tuple[str, dict]]:
+    """The name and the result of each suite in these folders."""
+    paths = [path for folder in folders for path in sorted(folder.glob("*.json"))]
+    return [(path.stem, json.loads(path.read_text())) for path in paths]
+
+
+def print_total(folders: list[Path]) -> None:
+    """Names failures and repeats, and adds up. Prints nothing if no suite has run."""
+    suites = read_results(folders)
     repeats = [
         f"repeated in {name}: {test} ({missed})"
-        for name, suite in suites.items()
+        for name, suite in suites
         for test, missed in suite["repeated"].items()
     ]
-    for line in repeats:
+    failures = [f"failed in {name}: {test}" for name, suite in suites for test in suite["failed"]]
+    for line in repeats + failures:
         print(line)
-    for name, test in failed:
-        print(f"failed in {name}: {test}")
-    totals = [sum(suite["counts"][column] for suite in suites.values()) for column in range(3)]
-    print(f"total: {describe_counts(*totals)}, {len(repeats)} repeated")
-    return 1 if failed or not suites else 0
+    if suites:
+        totals = [sum(suite["counts"][column] for _, suite in suites) for column in range(3)]
+        print(f"total: {describe_counts(*totals)}, {len(repeats)} repeated")
 
 
 def main(arguments: list[str]) -> int:
     match arguments:
-        case [folder, "total"]:
-            return print_total(Path(folder))
         case [folder, kind, name, *rest] if kind in RUNNERS:
             return run_suite(Path(folder), kind, name, rest)
     print(__doc__, file=sys.stderr)

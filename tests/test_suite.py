@@ -1,5 +1,5 @@
-"""suite.py hides no failure, and repeats only durations. `make san` runs this with the faults that
-are planted in tests/fake/."""
+"""suite.py and stages.py hide no failure, and repeat only durations. `make san` runs this with the
+faults that are planted in tests/fake/."""
 
 import json
 import os
@@ -12,6 +12,7 @@ import pytest
 from harness import binaries
 
 TESTS = Path(__file__).parent
+STAGES = ["one", "two SIZE=2", "three"]
 FAULTS = [
     ("criterion", "leak"),
     ("criterion", "crash_in_teardown"),
@@ -29,16 +30,24 @@ FAULTS = [
 ]
 
 
-def suite(folder, *arguments):
+def script(folder, name, *arguments):
     environment = {**os.environ, "PYTHONPATH": str(TESTS / "system"), "PYTEST_PLUGINS": "conftest"}
     return subprocess.run(
-        [TESTS / "suite.py", "results", *arguments],
+        [TESTS / name, *arguments],
         cwd=folder,
         env=environment,
         capture_output=True,
         text=True,
         check=False,
     )
+
+
+def suite(folder, *arguments):
+    return script(folder, "suite.py", "results", *arguments)
+
+
+def report(folder):
+    return script(folder, "stages.py", "report", "results").stdout
 
 
 def run_planted(folder, kind, name):
@@ -53,9 +62,9 @@ def test_a_fault_fails_the_run_and_names_its_replay(tmp_path, kind, name):
     run = run_planted(tmp_path, kind, name)
     assert run.returncode == 1, run.stdout + run.stderr
     assert any(line.startswith("replay: ") and name in line for line in run.stdout.splitlines())
-    total = suite(tmp_path, "total")
-    assert total.returncode == 1 and re.search("^failed in planted: ", total.stdout, re.MULTILINE)
-    assert ("repeated in planted: " in total.stdout) == (name == "slow_always")
+    total = report(tmp_path)
+    assert re.search("^failed in planted: ", total, re.MULTILINE)
+    assert ("repeated in planted: " in total) == (name == "slow_always")
 
 
 @pytest.mark.parametrize("kind", ["criterion", "command"])
@@ -69,9 +78,11 @@ def test_a_program_that_hangs_fails_with_its_name(tmp_path, monkeypatch, kind):
 def test_a_passing_suite_prints_one_line(tmp_path, kind):
     run = run_planted(tmp_path, kind, "nothing")
     assert (run.returncode, len(run.stdout.splitlines())) == (0, 1), run.stdout + run.stderr
-    total = suite(tmp_path, "total")
-    assert total.returncode == 0
-    assert total.stdout == "total: 1 passed, 0 failed, 0 skipped, 0 repeated\n"
+    assert re.search(
+        r"in seconds:\n +\d+\.\d  planted: \S+nothing\n\n"
+        r"total: 1 passed, 0 failed, 0 skipped, 0 repeated\n$",
+        report(tmp_path),
+    )
 
 
 @pytest.mark.parametrize("kind", ["criterion", "pytest"])
@@ -81,12 +92,74 @@ def test_a_missed_duration_is_repeated_and_named(tmp_path, kind):
     result = json.loads((tmp_path / "results/planted.json").read_text())
     [(test, missed)] = result["repeated"].items()
     assert test.endswith("slow_once") and re.fullmatch("too slow: .* 2,? .*not below 1", missed)
-    total = suite(tmp_path, "total")
-    assert total.returncode == 0
-    assert total.stdout.splitlines() == [
+    assert report(tmp_path).splitlines()[-2:] == [
         f"repeated in planted: {test} ({missed})",
         "total: 1 passed, 0 failed, 0 skipped, 1 repeated",
     ]
     if kind == "pytest":
         first, second = (tmp_path / "tried").read_text().split()
         assert first == second
+
+
+MAKEFILE = """
+one two three:
+\t@echo $@$(SIZE) >>ran; [ ! -e fails-$@ ]
+\t@[ ! -e edits-$@ ] || echo >>Makefile
+"""
+
+
+@pytest.fixture
+def git(tmp_path):
+    def run(*arguments):
+        identity = ["-c", "user.name=test", "-c", "user.email=test@example.org"]
+        subprocess.run(["git", *identity, *arguments], cwd=tmp_path, check=True)
+
+    return run
+
+
+@pytest.fixture
+def stages(tmp_path, git, monkeypatch):
+    """Runs three stages in a checkout. Returns the status, the stages that ran, and the table."""
+    monkeypatch.delenv("MAKEFLAGS", raising=False)
+    (tmp_path / "Makefile").write_text(MAKEFILE)
+    (tmp_path / ".gitignore").write_text("results\nran\nfails-*\nedits-*\n")
+    git("init", "-q")
+    git("add", ".")
+    git("commit", "-q", "--no-gpg-sign", "-m", "first")
+
+    def run(*options):
+        (tmp_path / "ran").write_text("")
+        ended = script(tmp_path, "stages.py", "run", "results", *options, *STAGES)
+        table = re.findall(r"^(\w+) +\d+:\d\d  (.*)", ended.stdout, re.MULTILINE)
+        assert [name for _, name in table] == STAGES, ended.stdout + ended.stderr
+        verdicts = [verdict for verdict, _ in table]
+        return ended.returncode, (tmp_path / "ran").read_text().split(), verdicts
+
+    return run
+
+
+def test_a_resumed_run_repeats_only_the_stages_that_have_not_passed(stages, tmp_path):
+    (tmp_path / "fails-two").touch()
+    assert stages() == (1, ["one", "two2", "three"], ["ok", "FAILED", "ok"])
+    assert stages("--resume") == (1, ["two2"], ["ok", "FAILED", "ok"])
+    (tmp_path / "fails-two").unlink()
+    assert stages("--resume") == (0, ["two2"], ["ok"] * 3)
+    assert stages() == (0, ["one", "two2", "three"], ["ok"] * 3)
+
+
+@pytest.mark.parametrize("change", ["commit", "edit", "new file"])
+def test_a_run_does_not_resume_with_other_sources(stages, git, tmp_path, change):
+    stages()
+    if change == "commit":
+        git("commit", "-q", "--no-gpg-sign", "--allow-empty", "-m", "second")
+    else:
+        (tmp_path / ("Makefile" if change == "edit" else "new.c")).write_text(f"{MAKEFILE}\n")
+    assert stages("--resume")[1] == ["one", "two2", "three"]
+
+
+def test_a_stage_does_not_count_if_the_sources_have_changed_under_it(stages, git, tmp_path):
+    (tmp_path / "edits-two").touch()
+    stages()
+    (tmp_path / "edits-two").unlink()
+    git("checkout", "-q", "Makefile")
+    assert stages("--resume")[1] == ["two2", "three"]

@@ -18,11 +18,9 @@ RESULTS ?= $(BUILD)/results
 SUITE_PYTHON := /usr/bin/python3
 SUITE    = INSI_BUILD=$(abspath $(BUILD)) $(if $(SEED),INSI_TEST_SEED=$(SEED)) \
 	$(SUITE_PYTHON) tests/suite.py $(RESULTS)
-# suites(targets): runs them one after the other, also after a failure, and prints the total.
-suites = +$(Q)results=$(BUILD)/results/$@; rm -rf $$results; failed=; \
-	for target in $(1); do $(submake) RESULTS=$$results $$target || failed="$$failed $$target"; done; \
-	/usr/bin/python3 tests/suite.py $$results total && [ -z "$$failed" ] || \
-	{ echo "FAILED:$$failed"; exit 1; }
+# suites(targets): runs them one after the other, also after a failure, and prints a table of them.
+suites = +$(Q)/usr/bin/python3 tests/stages.py run $(BUILD)/results/$@ --make '$(submake)' \
+	$(if $(filter-out 0,$(RESUME)),--resume) $(1)
 # A suite that hangs fails after this time. Targets whose length the caller chooses have no limit.
 test unit sim-short: export INSI_TEST_SUITE_SECONDS ?= 600
 test-more:           export INSI_TEST_SUITE_SECONDS ?= 1800
@@ -38,21 +36,26 @@ test: deps
 # TEST_AHEAD, SAN_AHEAD, CHECK_AHEAD: the processes that run `make test-ahead`, `make san-ahead` and
 # `make check-ahead`. Each must end before the same files are built here. Suites that leave the
 # processors idle come before the last wait, so that the linters can use that time.
+# With SHORT, suites leave their costly cases to `make test-long`.
+test-more: export SHORT := 1
 test-more: deps-more
 	$(call suites,system-more $(TEST_AHEAD:%=wait-for-%) test-upgrade \
 	    $(patsubst conformance,'changed-conformance JOBS=2500',$(CLIENT_SUITES)) \
 	    released-conformance $(SAN_AHEAD:%=wait-for-%) san san-quick \
-	    $(CHECK_AHEAD:%=wait-for-%) interfaces wakeups 'sim SEEDS=2000' 'lint SHORT=1')
+	    $(CHECK_AHEAD:%=wait-for-%) interfaces wakeups 'sim SEEDS=2000' lint)
 wait-for-%:
 	$(Q)tail --pid=$* -f /dev/null
 
 ## make test-long     before a release: long faults, power cuts, real time limits, system tests under
-##                    sanitizers, long simulation and fuzzing, the soaks, containers (about 4 hours)
+##                    sanitizers, long simulation and fuzzing, the soaks, containers (about 5 hours).
+##                    RESUME=1 leaves out the parts that have passed with the same sources
+LONG_PARTS = lint unit-long system-long nemesis 'test-upgrade MINUTES=5' system-san \
+	'sim SEEDS=100000' 'fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=2' link-kills soak-files \
+	soak-programs test-debian13 conformance test-faults 'test-openapi SEED=$(SEED)' \
+	test-newest-node test-generated test-arm64 test-celery-long test-js-long test-apps \
+	test-containers test-site
 test-long: deps-more
-	$(call suites,system-long nemesis 'test-upgrade MINUTES=5' system-san 'sim SEEDS=100000' \
-	    'fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=2' link-kills soak-files soak-programs \
-	    test-debian13 conformance 'test-openapi SEED=$(SEED)' test-newest-node test-generated \
-	    test-arm64 test-celery-long test-js-long test-apps test-containers test-site lint)
+	$(call suites,$(LONG_PARTS))
 
 # ---- programs that tests start -----------------------------------------------------------------
 # Beside insid's twin in build/tests, worker programs that behave as they are told.
@@ -111,6 +114,12 @@ unit: $(UNITS)
 	$(Q)status=0; for program in $(UNITS); do \
 	    $(SUITE) criterion $$(basename $$program)$(if $(SAN),-san) $$program -j $$((4 * $$(nproc))) \
 	    || status=1; done; exit $$status
+
+## make unit-long     the same with all rounds of the random tests, plain and under sanitizers
+.PHONY: unit-long
+unit-long: export INSI_TEST_FULL := 1
+unit-long:
+	+$(Q)$(submake) unit; status=$$?; $(sanitized) RESULTS=$(RESULTS) unit && exit $$status
 
 ## make link-kills    10,000 kills of a link's peer under traffic in both directions (KILLS=)
 .PHONY: link-kills
@@ -209,10 +218,16 @@ wakeups: all
 	$(Q)$(SUITE) command $@ /usr/bin/python3 tests/bench/wakeups.py --check
 
 ## make test-upgrade  clusters of earlier releases, upgraded node by node under load; with MINUTES=10
-##                    also in any order, with faults (SEED= to choose them again)
+##                    also in any order, with faults (SEED= to choose them again). SHORT=1: only
+##                    the first release and the last two
 # One release for each level, from 0 on. They are built once, from this repository's history.
 RELEASES := $(shell awk '/^[0-9]/ { print $$3 }' RELEASES)
 RELEASE_BUILDS := $(RELEASES:%=$(BUILD)/releases/%)
+FEW_RELEASES    = $(firstword $(RELEASES)) $(shell awk '/^[0-9]/ { print $$3 }' RELEASES | tail -n 2)
+CHOSEN_RELEASES := $(addprefix $(BUILD)/releases/,$(if $(SHORT),$(FEW_RELEASES),$(RELEASES)))
+# For the tests: a folder for each level, or "-" for a release that is left out.
+RELEASE_FOLDERS := INSI_RELEASES="$(foreach folder,$(RELEASE_BUILDS),$(if \
+	$(filter $(folder),$(CHOSEN_RELEASES)),$(abspath $(folder)),-))"
 $(RELEASE_BUILDS:%=%/bin/insid): %/bin/insid:
 	$(Q)git cat-file -e $(*F)^{commit} 2>/dev/null || { \
 	    echo "make test-upgrade builds commit $(*F) from the history, which is not here:"; \
@@ -222,9 +237,9 @@ $(RELEASE_BUILDS:%=%/bin/insid): %/bin/insid:
 	    $(MAKE) -C $*/source --no-print-directory BUILD=build SAN= CFLAGS='-O0 -g0 -w' PREFIX= \
 	    DESTDIR=$(abspath $*) install >$*/build.log || { cat $*/build.log; exit 1; }
 	$(Q)rm -rf $*/source
-releases: $(RELEASE_BUILDS:%=%/bin/insid)
+releases: $(CHOSEN_RELEASES:%=%/bin/insid)
 test-upgrade: all releases
-	$(Q)INSI_RELEASES="$(abspath $(RELEASE_BUILDS))" \
+	$(Q)$(RELEASE_FOLDERS) \
 	    $(if $(filter command environment,$(origin MINUTES)),INSI_TEST_UPGRADE_SECONDS=$$(($(MINUTES) * 60))) \
 	    $(SUITE) pytest upgrade $(call PARALLEL,4) tests/system/upgrade $(PYTEST_ARGS)
 
@@ -273,8 +288,8 @@ soak-programs: all programs-clients deps-clients-python
 	$(Q)$(CHOSEN_PROGRAMS) INSI_TEST_VENV=$(PYTHON_VENV) $(SUITE) command $@ /usr/bin/python3 \
 	    tests/soak/programs.py --minutes $(MINUTES)
 
-## make check         make lint (formats, linters, documents; SHORT=1 without clang-tidy's
-##                    analyzer), and make san
+## make check         make lint (formats, linters, documents), and make san. SHORT=1: without
+##                    clang-tidy's analyzer, and only C files that differ from the last release
 LINTERS   := format-check tidy cppcheck console-check ruff shellcheck docs-check rules-check
 check:
 	$(call suites,lint san)
@@ -295,7 +310,16 @@ format-check:
 	$(Q)clang-format --dry-run -Werror $(C_FILES)
 	$(Q)! LC_ALL=C.UTF-8 grep -nE '.{101}' $(C_FILES) # comments, which it does not break
 TIDIED := $(BUILD)/tidy$(if $(SHORT),-short)
-tidy: $(patsubst %.c,$(TIDIED)/%.ok,$(filter %.c,$(C_FILES)))
+LINTED := $(filter %.c,$(C_FILES))
+ifdef SHORT
+# The last release has passed. A header is checked with the first source that includes it.
+CHANGED := $(shell git diff --name-only $(lastword $(RELEASES)) -- '*.[ch]' .clang-tidy || \
+	echo .clang-tidy)
+includer = $(or $(wildcard $(1:.h=.c)),$(firstword $(shell git grep -lF '$(notdir $(1))"' -- '*.c')))
+LINTED  := $(if $(filter .clang-tidy,$(CHANGED)),$(LINTED),$(filter $(CHANGED) \
+	$(foreach header,$(filter %.h,$(CHANGED)),$(call includer,$(header))),$(LINTED)))
+endif
+tidy: $(LINTED:%.c=$(TIDIED)/%.ok)
 # The analyzer needs most of the time. It looks for paths that fail, and tests take theirs.
 TIDY_CHECKS = $(if $(SHORT)$(filter tests/%,$<),--checks=-clang-analyzer-*)
 $(TIDIED)/%.ok: %.c .clang-tidy $(BUILD)/flags
@@ -307,8 +331,9 @@ $(TIDIED)/%.ok: %.c .clang-tidy $(BUILD)/flags
 	@touch $@
 # cppcheck ignores the system's headers, but has to know the loops of this one.
 QUEUE_H = /usr/include/$(shell $(CC) -print-multiarch)/sys/queue.h
-cppcheck: $(BUILD)/cppcheck.ok
-$(BUILD)/cppcheck.ok: $(filter-out tests/%,$(C_FILES)) $(RECIPES)
+CPPCHECKED := $(BUILD)/cppcheck$(if $(SHORT),-short).ok
+cppcheck: $(if $(filter-out tests/%,$(LINTED)),$(CPPCHECKED))
+$(CPPCHECKED): $(filter-out tests/%,$(LINTED) $(filter %.h,$(C_FILES))) $(RECIPES)
 	$(Q)cppcheck --quiet -j $(shell nproc) --std=c11 --enable=warning,performance,portability --inline-suppr \
 	    --include=$(QUEUE_H) \
 	    --suppress=missingIncludeSystem --error-exitcode=1 -I. \

@@ -32,7 +32,7 @@ def pytest_collection_modifyitems(items):
 def run_three(name, **settings):
     cluster = Cluster(3, raft=NO_ELECTIONS, **settings)
     try:
-        cluster.start().wait_voters()
+        cluster.start()
         yield cluster
     finally:
         problems = cluster.finish(False, name)

@@ -24,4 +24,4 @@ def make_old(make_cluster):
 
 @pytest.fixture(scope="session", autouse=True)
 def releases_exist():
-    assert all(os.access(insid, os.X_OK) for insid in EARLIER)
+    assert all(os.access(insid, os.X_OK) for insid in EARLIER if insid)

@@ -136,7 +136,7 @@ def test_the_level_follows_the_oldest_of_three_releases(make_old):
     cluster, (new, *others) = upgrade.cluster, upgrade.nodes
     contents = Contents(cluster)
     upgrade.lead(new)
-    for level in range(1, LEVEL + 1):
+    for level in [level for level, insid in enumerate(RELEASES) if level and insid]:
         for node in others:
             upgrade.check_level_is_old()
             upgrade.install(node, RELEASES[level])

@@ -5,13 +5,26 @@ import subprocess
 import threading
 from contextlib import closing
 
+import pytest
+
 from harness import binaries
 from harness.client import expect
 from harness.subscriber import Subscriber
 from harness.wait import until
 
-EARLIER = [os.path.join(one, "bin", "insid") for one in os.environ.get("INSI_RELEASES", "").split()]
-RELEASES = [*EARLIER, binaries.INSID]  # the insid of each level
+
+class Releases(list):
+    """The insid of each level. A test that asks for a release that is left out is skipped."""
+
+    def __getitem__(self, level):
+        return super().__getitem__(level) or pytest.skip("SHORT leaves its release out")
+
+
+EARLIER = [
+    None if one == "-" else os.path.join(one, "bin", "insid")
+    for one in os.environ.get("INSI_RELEASES", "").split()
+]
+RELEASES = Releases([*EARLIER, binaries.INSID])
 LEVEL = len(EARLIER)  # of the release under test
 OLD = RELEASES[0]
 

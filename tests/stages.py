@@ -1,0 +1,143 @@
+#!/usr/bin/python3
+"""Runs targets of make one after the other, also after a failure, and reports what they took.
+
+    stages.py run FOLDER [--resume] [--make COMMAND] STAGE...
+    stages.py report FOLDER...
+
+A stage is a target with its variables, such as 'sim SEEDS=2000'. Its suites (suite.py) keep their
+results in FOLDER. `run` ends with a table of the stages, and fails if one has failed. With
+--resume it leaves out those that have passed in FOLDER with the same sources.
+
+`report` prints the table for earlier runs, and their slowest tests.
+"""
+
+import argparse
+import dataclasses
+import hashlib
+import json
+import shlex
+import shutil
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import suite
+
+RECORD = "stages"  # a file in FOLDER
+SLOWEST_TESTS = 20
+
+
+@dataclasses.dataclass
+class Stage:
+    name: str
+    has_passed: bool
+    seconds: float
+    sources: str | None
+
+
+def identify_sources() -> str | None:
+    """The commit, and a digest of the changes since. None outside of a git checkout."""
+
+    def git(*arguments: str, given: bytes = b"") -> bytes:
+        run = subprocess.run(["git", *arguments], input=given, capture_output=True, check=True)
+        return run.stdout
+
+    try:
+        untracked = git("ls-files", "--others", "--exclude-standard")
+        changes = git("diff", "--binary", "HEAD") + untracked
+        changes += git("hash-object", "--stdin-paths", given=untracked)
+        return f"{git('rev-parse', 'HEAD').decode().strip()} {hashlib.sha256(changes).hexdigest()}"
+    except (OSError, subprocess.CalledProcessError):
+        return None
+
+
+def read_stages(folder: Path) -> list[Stage]:
+    record = folder / RECORD
+    return [Stage(**one) for one in json.loads(record.read_text())] if record.exists() else []
+
+
+def write_stages(folder: Path, stages: list[Stage]) -> None:
+    written = folder / f"{RECORD}.new"
+    written.write_text(json.dumps([dataclasses.asdict(stage) for stage in stages]))
+    written.replace(folder / RECORD)
+
+
+def print_stages(stages: list[Stage]) -> None:
+    def row(verdict: str, seconds: float, name: str) -> None:
+        minutes, rest = divmod(round(seconds), 60)
+        print(f"{verdict:<7}{minutes:4}:{rest:02}  {name}")
+
+    print("\nstages, in minutes:")
+    for stage in stages:
+        row("ok" if stage.has_passed else "FAILED", stage.seconds, stage.name)
+    row("", sum(stage.seconds for stage in stages), "all")
+
+
+def print_slowest(folders: list[Path]) -> None:
+    tests = [
+        (seconds, name, test)
+        for name, result in suite.read_results(folders)
+        for test, seconds in result["durations"].items()
+    ]
+    print("\nslowest tests, in seconds:")
+    for seconds, name, test in sorted(tests, reverse=True)[:SLOWEST_TESTS]:
+        print(f"{seconds:6.1f}  {name}: {test}")
+
+
+def run(folder: Path, names: list[str], make: list[str], resumes: bool) -> int:
+    sources = identify_sources()
+    earlier = read_stages(folder) if resumes and sources else []
+    done = {one.name: one for one in earlier if one.has_passed and one.sources == sources}
+    if not done:
+        if resumes:
+            print("no stage has passed with these sources, so all of them run")
+        shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir(parents=True, exist_ok=True)
+    for name in names:
+        if name in done:
+            print(f"has passed before: {name}")
+            continue
+        begun = time.monotonic()
+        command = [*make, f"RESULTS={folder}", *shlex.split(name)]
+        status = subprocess.call(command, close_fds=False)  # make's job server is a pipe
+        # A stage proves nothing about sources that have changed under it.
+        proven = sources if identify_sources() == sources else None
+        done[name] = Stage(name, status == 0, time.monotonic() - begun, proven)
+        write_stages(folder, list(done.values()))
+
+    stages = [done[name] for name in names]
+    print_stages(stages)
+    suite.print_total([folder])
+    return 0 if all(stage.has_passed for stage in stages) else 1
+
+
+def report(folders: list[Path]) -> int:
+    print_stages([stage for folder in folders for stage in read_stages(folder)])
+    print_slowest(folders)
+    print()
+    suite.print_total(folders)
+    return 0
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(usage=__doc__)
+    actions = parser.add_subparsers(dest="action", required=True)
+    running = actions.add_parser("run")
+    running.add_argument("folder", type=Path)
+    running.add_argument("--resume", action="store_true")
+    running.add_argument("--make", type=shlex.split, default="make --no-print-directory")
+    running.add_argument("stages", nargs="+")
+    actions.add_parser("report").add_argument("folders", type=Path, nargs="+")
+    asked = parser.parse_args()
+    sys.stdout.reconfigure(line_buffering=True)
+    if asked.action == "report":
+        return report(asked.folders)
+    return run(asked.folder, asked.stages, asked.make, asked.resume)
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except KeyboardInterrupt:
+        sys.exit(130)
