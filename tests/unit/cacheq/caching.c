@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "base/path.h"
 #include "procs/worker/store/snapshot_copy.h"
+#include "tests/unit/lib/scratch.h"
 #include "tests/unit/worker/rewriting.h"
 
 struct cacheq cacheq;
@@ -68,8 +69,7 @@ static unsigned number_of(uint64_t session)
 
 void caching_init(void)
 {
-    strcpy(folder, "/tmp/insi-cacheq-XXXXXX");
-    cr_assert_not_null(mkdtemp(folder));
+    scratch_make(folder, "cacheq");
     log_set_hook(swallow_log, NULL);
     buf_init(&encoded, LIMIT_ENTRY_BYTES);
     open_all();
@@ -103,8 +103,7 @@ void caching_move(void)
     static struct snapshot_copy copy;
     char next[64], path[96];
     cr_assert_eq(applier_settle(&applier), 0);
-    strcpy(next, "/tmp/insi-cacheq-XXXXXX");
-    cr_assert_not_null(mkdtemp(next));
+    scratch_make(next, "cacheq");
     cr_assert_eq(map_file(path, sizeof(path), next, MAP_VOLATILE), 0);
     cr_assert_eq(snapshot_copy_begin(&copy, map, path, 0), 0);
     snapshot_copy_run(&copy);

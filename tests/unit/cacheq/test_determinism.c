@@ -6,6 +6,7 @@
 #include "base/bytes.h"
 #include "leasing.h"
 #include "procs/cacheq/queue_timers.h"
+#include "tests/unit/lib/rounds.h"
 #include "tests/unit/worker/rewriting.h"
 
 #define COMMANDS 4000
@@ -307,7 +308,7 @@ static void recovery(void)
 
 Test(determinism, nothing_depends_on_where_transactions_end_or_on_kills)
 {
-    for (unsigned seed = 1; seed <= 3; seed++) {
+    for (unsigned seed = 1; seed <= rounds(1, 3); seed++) {
         recovery();
         make_log(seed);
         uint64_t expected = run(1, false);
@@ -351,7 +352,7 @@ Test(determinism, a_map_that_is_copied_and_compacted_meanwhile_ends_up_the_same)
     struct buf plain, rewritten;
     buf_init(&plain, REWRITING_STATE_BYTES);
     buf_init(&rewritten, REWRITING_STATE_BYTES);
-    for (unsigned seed = 40; seed < 46; seed++) {
+    for (unsigned seed = 40; seed < 40 + rounds(2, 6); seed++) {
         unsigned every = 1 + seed % 5;
         recovery();
         make_log(seed);
@@ -413,7 +414,7 @@ static void drain(bool found[COMMANDS])
 
 Test(determinism, no_item_is_lost)
 {
-    for (unsigned seed = 50; seed < 55; seed++) {
+    for (unsigned seed = 50; seed < 50 + rounds(2, 5); seed++) {
         bool found[COMMANDS] = {false};
         recovery();
         make_log(seed);

@@ -4,8 +4,9 @@
 #include "base/rng.h"
 #include "base/version.h"
 #include "steering.h"
+#include "tests/unit/lib/rounds.h"
 
-#define SEEDS 6 /* the even ones are at level 5 */
+#define SEEDS rounds(2, 6) /* the even ones are at level 5 */
 #define STEPS 1500
 #define SCOPES 3
 #define KEYS 12

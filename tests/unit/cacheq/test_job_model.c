@@ -10,9 +10,10 @@
 #include "ipc/transaction.h"
 #include "shm/queue_groups.h"
 #include "steering.h"
+#include "tests/unit/lib/rounds.h"
 #include "tests/unit/worker/rewriting.h"
 
-#define SEEDS 8
+#define SEEDS rounds(4, 8)
 #define JOBS 120
 #define OLD_JOBS 25                /* then the level is raised */
 #define PLAIN_JOBS (30 + 6 * seed) /* then it is raised to 4 */
@@ -764,8 +765,10 @@ Test(job_model, every_job_is_where_the_model_has_it)
 {
     for (seed = 1; seed <= SEEDS; seed++)
         run_seed();
-    cr_assert(moved_count > 100 && removed_count > 20 && buried_count > 20, "%u %u %u", moved_count,
-              removed_count, buried_count);
-    cr_assert(merged_count > 40 && hurried_count > 20 && shared_count > 10, "%u %u %u",
-              merged_count, hurried_count, shared_count);
+    cr_assert(moved_count > rounds(50, 100) && removed_count > rounds(10, 20) &&
+                  buried_count > rounds(10, 20),
+              "%u %u %u", moved_count, removed_count, buried_count);
+    cr_assert(merged_count > rounds(20, 40) && hurried_count > rounds(10, 20) &&
+                  shared_count > rounds(5, 10),
+              "%u %u %u", merged_count, hurried_count, shared_count);
 }

@@ -5,8 +5,10 @@
 #include "base/rng.h"
 #include "base/version.h"
 #include "steering.h"
+#include "tests/unit/lib/rounds.h"
 
 #define SEEDS 10 /* two for each level */
+#define SEEDS_PER_LEVEL rounds(1, 2)
 #define STEPS 2500
 #define CALLS 3 /* of a transaction */
 #define IDS 3   /* of a command */
@@ -267,12 +269,15 @@ Test(job_replicas, they_agree_on_any_log_and_count_every_byte)
 {
     static const int expected[] = {E_STORAGE_FULL, E_QUOTA_EXCEEDED, E_WAITING,
                                    E_REPLAYED,     E_NO_ORIGIN,      E_LEASE_LOST};
+    unsigned runs_at[SUSPECTS_LEVEL + 1] = {0};
     for (unsigned seed = 1; seed <= SEEDS; seed++) {
         rng_init(&rng, seed);
         level = seed > 8   ? SUSPECTS_LEVEL
                 : seed > 6 ? ORDER_KEYS_LEVEL
                 : seed > 4 ? ADMISSION_LEVEL
                            : EVICTION_LEVEL - seed % 2;
+        if (runs_at[level]++ == SEEDS_PER_LEVEL)
+            continue;
         begin();
         lead();
         const uint64_t led = checksum();

@@ -3,6 +3,7 @@
 
 #include "base/rng.h"
 #include "leasing.h"
+#include "tests/unit/lib/rounds.h"
 
 #define JOBS 400
 #define ALIVE QUEUE_DUE_PARTS /* jobs at a time, so that a pop finds all that are due */
@@ -170,7 +171,7 @@ static void run(uint64_t seed)
 
 Test(model, jobs_are_handed_out_as_in_the_model)
 {
-    for (uint64_t seed = 1; seed <= 10; seed++) {
+    for (uint64_t seed = 1; seed <= rounds(3, 10); seed++) {
         cr_assert_eq(queue_new("q"), 0);
         cr_assert_eq(queue_set("q", 0, ATTEMPTS, "dead"), 0);
         run(seed);

@@ -6,8 +6,9 @@
 #include "base/rng.h"
 #include "base/version.h"
 #include "steering.h"
+#include "tests/unit/lib/rounds.h"
 
-#define SEEDS 12
+#define SEEDS rounds(6, 12)
 #define JOBS 250 /* the value of a job is one byte: its place in `jobs` */
 #define ATTEMPTS 2
 #define WAITERS 3
@@ -495,6 +496,7 @@ Test(order_model, jobs_come_as_in_the_model_and_leave_nothing_behind)
         REQUIRE(cacheq.used_bytes + quota_used() == 0);
         REQUIRE(count(cacheq.blocked) + count(cacheq.order_keys) + count(cacheq.jobs) == 0);
     }
-    cr_assert(unblocked > 300 && refused > 300 && limited > 300, "%u %u %u", unblocked, refused,
-              limited);
+    const unsigned often = 25 * SEEDS;
+    cr_assert(unblocked > often && refused > often && limited > often, "%u %u %u", unblocked,
+              refused, limited);
 }

@@ -4,6 +4,7 @@
 #include "base/bytes.h"
 #include "base/rng.h"
 #include "leasing.h"
+#include "tests/unit/lib/rounds.h"
 
 #define SCOPES 3
 #define OLD_RECORDS (2ul * USAGE_STEP_RECORDS)
@@ -156,7 +157,7 @@ Test(quotas, the_use_equals_a_recount_and_deleted_scopes_leave_nothing)
         run(COMMAND_QUOTA_COUNT);
     }
     cr_assert_geq(steps, 4);
-    for (unsigned round = 0; round < 20; round++) {
+    for (unsigned round = 0; round < rounds(2 * SCOPES, 20); round++) {
         expect_recount();
         cr_assert_eq(limit(&scopes[round % SCOPES], rng_below(&rng, 900000)), 0);
         refused += churn(500);

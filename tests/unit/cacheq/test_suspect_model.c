@@ -7,8 +7,9 @@
 #include "base/version.h"
 #include "shm/queue_keyed.h"
 #include "steering.h"
+#include "tests/unit/lib/rounds.h"
 
-#define SEEDS 16
+#define SEEDS rounds(8, 16)
 #define JOBS 120 /* the value of a job is one byte: its place in `jobs` */
 #define WAITERS 5
 
@@ -467,6 +468,8 @@ Test(suspect_model, the_rules_hold_and_nothing_is_left_behind)
         REQUIRE(cacheq.used_bytes + quota_used() == 0);
         REQUIRE(count(cacheq.suspects) + count(cacheq.holds) + count(cacheq.order_keys) == 0);
     }
-    cr_assert(expired > 100 && refused > 100 && passed_over > 100 && held > 100 && released > 10,
+    const unsigned often = rounds(50, 100);
+    cr_assert(expired > often && refused > often && passed_over > often && held > often &&
+                  released > often / 10,
               "%u %u %u %u %u", expired, refused, passed_over, held, released);
 }

@@ -4,6 +4,7 @@
 
 #include "base/rng.h"
 #include "feeding.h"
+#include "tests/unit/lib/rounds.h"
 #include "tests/unit/worker/rewriting.h"
 
 #define EVENTS 2000
@@ -39,5 +40,5 @@ static void run(uint64_t seed, struct buf *state)
 
 Test(rewriting, a_map_that_is_copied_and_compacted_meanwhile_ends_up_the_same)
 {
-    rewriting_compare(run, 5);
+    rewriting_compare(run, rounds(2, 5));
 }

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "fake_node.h"
+#include "tests/unit/lib/pace.h"
 
 int client_connect(struct fake *fake)
 {
@@ -39,14 +40,14 @@ void client_send(int fd, const char *bytes, size_t len)
 /* So many bytes, taking turns of the node until they are there. */
 static bool client_take(struct fake *fake, int fd, char *out, size_t len)
 {
-    uint64_t end_ms = clock_boot_ms() + 20000;
+    const uint64_t begin_ms = clock_boot_ms();
     while (len > 0) {
         ssize_t got = recv(fd, out, len, MSG_DONTWAIT);
         if (got == 0 || (got < 0 && errno != EAGAIN))
             return false;
         if (got < 0) {
-            cr_assert_lt(clock_boot_ms(), end_ms, "no answer came");
-            fake_turn(fake, 1);
+            cr_assert_lt(clock_boot_ms(), begin_ms + 20000, "no answer came");
+            fake_turn(fake, pace_ms(begin_ms));
             continue;
         }
         out += got;
@@ -83,12 +84,12 @@ bool client_read(struct fake *fake, int fd, struct answer *answer, bool has_body
 
 bool client_is_closed(struct fake *fake, int fd, uint64_t within_ms)
 {
-    for (uint64_t end_ms = clock_boot_ms() + within_ms; clock_boot_ms() < end_ms;) {
+    for (const uint64_t begin_ms = clock_boot_ms(); clock_boot_ms() < begin_ms + within_ms;) {
         char byte;
         ssize_t got = recv(fd, &byte, 1, MSG_DONTWAIT);
         if (got == 0 || (got < 0 && errno != EAGAIN))
             return true;
-        fake_turn(fake, 2);
+        fake_turn(fake, pace_ms(begin_ms));
     }
     return false;
 }

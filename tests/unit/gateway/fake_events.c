@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/error.h"
+#include "tests/unit/lib/pace.h"
 
 static struct fake_events fake_events_state; /* each test has a process of its own */
 
@@ -190,14 +191,14 @@ int client_handshake(struct fake *fake, const char *target, const char *token, c
 /* False: the subscriber ended first. */
 static bool client_receive(struct fake *fake, int fd, void *out, size_t len)
 {
-    uint64_t end_ms = clock_boot_ms() + 20000;
+    const uint64_t begin_ms = clock_boot_ms();
     for (size_t got = 0; got < len;) {
         ssize_t more = recv(fd, (char *)out + got, len - got, MSG_DONTWAIT);
         if (more == 0 || (more < 0 && errno != EAGAIN))
             return false;
-        cr_assert_lt(clock_boot_ms(), end_ms, "nothing came");
+        cr_assert_lt(clock_boot_ms(), begin_ms + 20000, "nothing came");
         if (more < 0)
-            fake_turn(fake, 1);
+            fake_turn(fake, pace_ms(begin_ms));
         else
             got += (size_t)more;
     }

@@ -12,6 +12,7 @@
 #include "ipc/entry.h"
 #include "ipc/gateway_raft.h"
 #include "ipc/worker_gateway.h"
+#include "tests/unit/lib/pace.h"
 
 static const uint64_t fake_start_id = 4711;
 
@@ -407,6 +408,6 @@ void fake_turn(struct fake *fake, int timeout_ms)
 
 void fake_pass_ms(struct fake *fake, uint64_t ms)
 {
-    for (uint64_t end_ms = clock_boot_ms() + ms; clock_boot_ms() < end_ms;)
-        fake_turn(fake, 2);
+    for (const uint64_t begin_ms = clock_boot_ms(); clock_boot_ms() < begin_ms + ms;)
+        fake_turn(fake, pace_ms(begin_ms));
 }

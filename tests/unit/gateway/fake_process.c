@@ -16,25 +16,28 @@
 #include "base/path.h"
 #include "fake_private.h"
 #include "procs/gateway/gateway.h"
+#include "tests/unit/lib/scratch.h"
 
 /* ---- configuration ---- */
 
 static void fake_write_config(const struct fake *fake, const char *settings, int *fd)
 {
+    /* The default number of gateways depends on the number of cores. */
+    const bool has_gateway = settings != NULL && strstr(settings, "gateway:") != NULL;
     char text[4096];
-    int len = snprintf(text, sizeof(text),
-                       "instanceSecret: \"" FAKE_SECRET "\"\n"
-                       "rootPrefix: \"the root's own prefix\"\n"
-                       "defaultLeader: node0\n"
-                       "dataDir: %s/data\n"
-                       "shmDir: %s/shm\n"
-                       "nodes:\n"
-                       "  node0: {raftBinding: \"127.0.0.1:1\", httpBinding: \"127.0.0.1:2\", %s"
-                       "nodeSecret: \"the node's own secret\"}\n"
-                       "%s",
-                       fake->dir, fake->dir,
-                       fake->admin_port != 0 ? "adminBinding: \"127.0.0.1:3\", " : "",
-                       settings != NULL ? settings : "");
+    int len = snprintf(
+        text, sizeof(text),
+        "instanceSecret: \"" FAKE_SECRET "\"\n"
+        "rootPrefix: \"the root's own prefix\"\n"
+        "defaultLeader: node0\n"
+        "dataDir: %s/data\n"
+        "shmDir: %s/shm\n"
+        "nodes:\n"
+        "  node0: {raftBinding: \"127.0.0.1:1\", httpBinding: \"127.0.0.1:2\", %s"
+        "nodeSecret: \"the node's own secret\"}\n"
+        "%s%s",
+        fake->dir, fake->dir, fake->admin_port != 0 ? "adminBinding: \"127.0.0.1:3\", " : "",
+        has_gateway ? "" : "gateway: {processes: 1}\n", settings != NULL ? settings : "");
     cr_assert(len > 0 && (size_t)len < sizeof(text));
     *fd = memfd_create("config", MFD_CLOEXEC);
     cr_assert(*fd >= 0 && write(*fd, text, (size_t)len) == len);
@@ -147,8 +150,7 @@ void fake_prepare(struct fake *fake, const struct fake_options *options)
     const char *settings = options->settings;
     struct node_paths paths;
     memset(fake, 0, sizeof(*fake));
-    strcpy(fake->dir, "/tmp/insi-gw-XXXXXX");
-    cr_assert_not_null(mkdtemp(fake->dir));
+    scratch_make(fake->dir, "gw");
     fake_paths(fake, settings, &paths);
     cr_assert_eq(path_make_folder(paths.run), 0);
     cr_assert_eq(path_make_folder(paths.shm), 0);

@@ -13,6 +13,7 @@
 #include "base/error.h"
 #include "base/path.h"
 #include "shm/volatile.h"
+#include "tests/unit/lib/scratch.h"
 
 #define VALUE_BYTES 30000
 
@@ -313,8 +314,7 @@ void feeding_start(enum map_kind kind)
     feeding.kind = kind;
     feeding.worker = kind == MAP_VOLATILE ? PROC_CACHEQ : PROC_STORAGE;
     feeding.ttl_ms = 1000000;
-    strcpy(feeding.dir, "/tmp/insi-feed-XXXXXX");
-    cr_assert_not_null(mkdtemp(feeding.dir));
+    scratch_make(feeding.dir, "feed");
     snprintf(path, sizeof(path), "%s/board", feeding.dir);
     snprintf(feeding.folder, sizeof(feeding.folder), "%s/map", feeding.dir);
     cr_assert_eq(board_create(path), 0);

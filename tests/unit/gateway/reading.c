@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/path.h"
+#include "tests/unit/lib/scratch.h"
 
 struct reading reading;
 
@@ -54,8 +55,7 @@ void reading_start(void)
                                    .await = wire_await,
                                    .report_damage = wire_report_damage,
                                    .timers = &fake_timers};
-    strcpy(reading.dir, "/tmp/insi-read-XXXXXX");
-    cr_assert_not_null(mkdtemp(reading.dir));
+    scratch_make(reading.dir, "read");
     snprintf(reading.board_path, sizeof(reading.board_path), "%s/board", reading.dir);
     snprintf(reading.folder, sizeof(reading.folder), "%s/values", reading.dir);
     cr_assert_eq(board_create(reading.board_path), 0);

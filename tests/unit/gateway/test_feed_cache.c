@@ -6,9 +6,10 @@
 #include "base/clock.h"
 #include "feeding.h"
 #include "procs/gateway/watch/watchers.h"
+#include "tests/unit/lib/rounds.h"
 
-#define SEEDS 5
-#define STEPS 1000
+#define SEEDS rounds(2, 5)
+#define STEPS rounds(500, 1000)
 #define CLIENTS 6
 #define EXPIRED(key) "{\"changes\":[{\"key\":\"" key "\",\"deleted\":true,\"expired\":true}]}"
 

@@ -7,8 +7,9 @@
 
 #include "base/clock.h"
 #include "feeding.h"
+#include "tests/unit/lib/rounds.h"
 
-#define SEEDS 5
+#define SEEDS rounds(2, 5)
 #define STEPS 1500
 #define CLIENTS 12
 

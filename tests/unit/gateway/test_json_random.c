@@ -9,8 +9,9 @@
 #include "base/check.h"
 #include "base/rng.h"
 #include "procs/gateway/json/parse.h"
+#include "tests/unit/lib/rounds.h"
 
-#define SEEDS 200000
+#define SEEDS rounds(40000, 200000)
 #define DEPTH 4
 
 static struct rng rng;

@@ -136,7 +136,7 @@ Test(tls, http_2_is_offered_unless_it_is_switched_off)
     cr_assert(tls_connect(&client, TLS1_3_VERSION, "\x08http/1.1"));
     cr_assert(chose(&client, "http/1.1"));
     tls_close(&client);
-    configure("gateway: {http2: false}\n");
+    configure("gateway: {processes: 1, http2: false}\n");
     fake_reload(&fake, settings);
     cr_assert(tls_connect(&client, TLS1_3_VERSION, both));
     cr_assert(chose(&client, "http/1.1"));

@@ -16,6 +16,7 @@
 #include "base/rng.h"
 #include "ipc/link_private.h"
 #include "link_ends.h"
+#include "tests/unit/lib/rounds.h"
 #include "tests/unit/lib/timing.h"
 
 static struct end raft, gateway;
@@ -86,8 +87,8 @@ Test(link_peers, a_peer_killed_in_mid_stream_is_down_at_once_and_its_successor_s
 
 /* ---- kills under traffic: where NNG's sockets got stuck, once in 30 to 1000 times ---- */
 
-#define KILLS 200       /* `make test-long` sets INSI_TEST_KILLS */
-#define KILL_LIMIT_S 60 /* for each one, in place of a limit for the test */
+#define KILLS rounds(60, 200) /* `make test-long` sets INSI_TEST_KILLS */
+#define KILL_LIMIT_S 60       /* for each one, in place of a limit for the test */
 #define FLOOD_BYTES 100000
 
 TestSuite(link_kills, .init = ends_init, .fini = ends_fini);

@@ -9,8 +9,9 @@
 #include "ipc/link_private.h"
 #include "ipc/raft_worker.h"
 #include "link_ends.h"
+#include "tests/unit/lib/rounds.h"
 
-#define SEEDS 4
+#define SEEDS rounds(2, 4)
 #define STEPS 1000
 #define HEAD_BYTES (2 * sizeof(uint64_t)) /* conversation and number */
 #define SIZE_MAX_BYTES (6u << 20)

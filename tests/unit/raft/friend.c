@@ -260,16 +260,21 @@ static void friend_stop(void *arg)
     loop_stop(arg);
 }
 
-void friend_turn(void)
+void friend_turn_for(int ms)
 {
     struct loop_timer timer = {.fire = friend_stop, .arg = friend_node.loop};
-    rig_turn(1);
+    rig_turn(friend_node.loop ? 1 : ms);
     if (!friend_node.loop)
         return;
     peers_flush(friend_node.peers);
-    loop_timer_set(friend_node.loop, &timer, clock_boot_ns() + NS_PER_MS);
+    loop_timer_set(friend_node.loop, &timer, clock_boot_ns() + (uint64_t)ms * NS_PER_MS);
     loop_run(friend_node.loop);
     peers_flush(friend_node.peers);
+}
+
+void friend_turn(void)
+{
+    friend_turn_for(1);
 }
 
 bool friend_is_up(void)

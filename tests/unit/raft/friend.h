@@ -6,6 +6,7 @@
 #include "ipc/entry.h"
 #include "procs/raft/peers/peer_cluster.h"
 #include "procs/raft/peers/peers.h"
+#include "tests/unit/lib/pace.h"
 #include "tests/unit/raft/rig.h"
 
 #define FRIEND_ID 1001 /* raft id */
@@ -55,7 +56,8 @@ void friend_open_as(uint8_t cluster, uint64_t raft_id);
 void friend_close(void);
 void friend_set_cluster(const uint8_t cluster[WAL_CLUSTER_BYTES]);
 void friend_turn(void);
-bool friend_is_up(void); /* it can speak to node0 */
+void friend_turn_for(int ms); /* the rig's links wait meanwhile */
+bool friend_is_up(void);      /* it can speak to node0 */
 
 /* Starts a message to node0, which must be up. */
 struct pack *friend_begin(enum peer_message number);
@@ -78,10 +80,10 @@ void friend_append_bytes(uint64_t term, uint64_t sequence, uint64_t stamp_ms, ui
 
 #define FRIEND_WAIT(condition)                                                                     \
     do {                                                                                           \
-        uint64_t end_ms_ = clock_boot_ms() + 30000;                                                \
+        const uint64_t begin_ms_ = clock_boot_ms();                                                \
         while (!(condition)) {                                                                     \
-            cr_assert_lt(clock_boot_ms(), end_ms_, "waited in vain: %s", #condition);              \
-            friend_turn();                                                                         \
+            cr_assert_lt(clock_boot_ms(), begin_ms_ + 30000, "waited in vain: %s", #condition);    \
+            friend_turn_for(pace_ms(begin_ms_));                                                   \
         }                                                                                          \
     } while (0)
 

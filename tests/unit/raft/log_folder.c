@@ -11,6 +11,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
+#include "tests/unit/lib/filled.h"
 
 static void log_on_line(enum log_level level, const char *line, void *arg)
 {
@@ -136,10 +137,7 @@ bool log_payload_is_right(const struct wal_entry *entry)
     const char *bytes = entry->payload.data;
     if (entry->payload.len < (size_t)len || memcmp(bytes, head, (size_t)len) != 0)
         return false;
-    for (size_t i = (size_t)len; i < entry->payload.len; i++)
-        if (bytes[i] != '.')
-            return false;
-    return true;
+    return filled_with(bytes + len, entry->payload.len - (size_t)len, '.');
 }
 
 struct log_list {
@@ -164,7 +162,9 @@ static bool log_list_entry(const struct wal_entry *entry, void *arg)
 const char *log_entries(struct log_folder *folder, uint64_t first)
 {
     static struct log_list list;
-    list = (struct log_list){.next = first};
+    list.len = 0;
+    list.text[0] = '\0';
+    list.next = first;
     while (list.next <= wal_last_index(folder->wal))
         cr_assert_eq(wal_read(folder->wal, list.next, 1000, log_list_entry, &list), 0);
     return list.text;

@@ -15,6 +15,7 @@
 
 #include "base/check.h"
 #include "tests/unit/lib/ports.h"
+#include "tests/unit/lib/scratch.h"
 
 struct rig rig;
 
@@ -57,8 +58,7 @@ static void rig_write_config(const char *extra)
 void rig_init(const char *extra)
 {
     rig = (struct rig){.control_fd = -1, .port = port_find(true), .other_port = port_find(true)};
-    snprintf(rig.dir, sizeof(rig.dir), "/tmp/insi-rig-XXXXXX");
-    cr_assert_not_null(mkdtemp(rig.dir));
+    scratch_make(rig.dir, "rig");
     rig_write_config(extra);
     cr_assert_eq(path_of_node(&rig.paths, &rig.config, "node0"), 0);
     cr_assert_eq(path_make_folder(rig.paths.data), 0);
@@ -237,30 +237,29 @@ unsigned rig_logged(const char *text)
 
 /* ---- turns ---- */
 
+static void rig_flush(struct link *const links[1 + PROC_WORKER_COUNT])
+{
+    for (unsigned i = 0; i <= PROC_WORKER_COUNT; i++)
+        if (links[i])
+            link_flush(links[i]);
+}
+
 void rig_turn(int timeout_ms)
 {
-    struct pollfd fds[2 + PROC_WORKER_COUNT];
-    struct link *links[2 + PROC_WORKER_COUNT] = {rig.gateway.link};
-    unsigned count = 0;
+    struct pollfd fds[2 + PROC_WORKER_COUNT] = {{.fd = rig.control_fd, .events = POLLIN}};
+    struct link *links[1 + PROC_WORKER_COUNT] = {rig.gateway.link};
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
         links[1 + i] = rig.workers[i].link;
+    rig_flush(links);
     for (unsigned i = 0; i <= PROC_WORKER_COUNT; i++)
-        if (links[i])
-            link_flush(links[i]);
-    for (unsigned i = 0; i <= PROC_WORKER_COUNT; i++)
-        if (links[i])
-            fds[count++] = (struct pollfd){.fd = link_fd(links[i]), .events = POLLIN};
-    if (rig.control_fd >= 0)
-        fds[count++] = (struct pollfd){.fd = rig.control_fd, .events = POLLIN};
-    poll(fds, count, timeout_ms);
-    if (rig.control_fd >= 0)
+        fds[1 + i] = (struct pollfd){.fd = links[i] ? link_fd(links[i]) : -1, .events = POLLIN};
+    poll(fds, 2 + PROC_WORKER_COUNT, timeout_ms);
+    if (fds[0].revents != 0)
         rig_hear_control();
     for (unsigned i = 0; i <= PROC_WORKER_COUNT; i++)
-        if (links[i])
+        if (fds[1 + i].revents != 0)
             link_drain(links[i]);
-    for (unsigned i = 0; i <= PROC_WORKER_COUNT; i++)
-        if (links[i])
-            link_flush(links[i]);
+    rig_flush(links);
 }
 
 void rig_start_all(void)

@@ -13,6 +13,7 @@
 #include "ipc/gateway_raft.h"
 #include "ipc/raft_worker.h"
 #include "shm/board.h"
+#include "tests/unit/lib/pace.h"
 
 #define RIG_SESSION 4711
 /* A cluster begins with these entries: its members, and the raise to this release's level */
@@ -115,10 +116,10 @@ void rig_turn(int timeout_ms);
 /* Takes turns until the condition holds; fails the test after 30 seconds. */
 #define RIG_WAIT(condition)                                                                        \
     do {                                                                                           \
-        uint64_t end_ms_ = clock_boot_ms() + 30000;                                                \
+        const uint64_t begin_ms_ = clock_boot_ms();                                                \
         while (!(condition)) {                                                                     \
-            cr_assert_lt(clock_boot_ms(), end_ms_, "waited in vain: %s", #condition);              \
-            rig_turn(2);                                                                           \
+            cr_assert_lt(clock_boot_ms(), begin_ms_ + 30000, "waited in vain: %s", #condition);    \
+            rig_turn(pace_ms(begin_ms_));                                                          \
         }                                                                                          \
     } while (0)
 

@@ -11,6 +11,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "procs/raft/wal/wal_segment.h"
+#include "tests/unit/lib/rounds.h"
 #include "tests/unit/lib/timing.h"
 #include "tests/unit/raft/rig.h"
 
@@ -26,12 +27,13 @@ TestSuite(ending, .init = ending_setup, .fini = rig_fini, .timeout = 120);
 /* Whatever a worker was given once is in the log at that index for ever. */
 Test(ending, what_was_applied_survives_kill_9_in_mid_stream)
 {
+    const unsigned kills = rounds(4, 12);
     unsigned short seed[3] = {7, 7, 7};
     struct rig_worker *storage = rig_worker_of(PROC_STORAGE);
     rig_start_all();
-    for (unsigned round = 0; round < 12; round++) {
+    for (unsigned round = 0; round < kills; round++) {
         uint64_t sequence = 0;
-        for (unsigned i = 0; i < 100; i++) /* each round adds entries, however slow the disk is */
+        for (unsigned i = 0; i < 1200 / kills; i++) /* entries, however slow the disk is */
             sequence = rig_propose(PROC_STORAGE, 40);
         RIG_WAIT(rig_has(PROC_STORAGE, sequence));
         uint64_t end_ms = clock_boot_ms() + 20 + (uint64_t)nrand48(seed) % 60;

@@ -7,6 +7,7 @@
 #include "procs/raft/gateways/proposals.h"
 #include "procs/raft/gateways/read_requests.h"
 #include "procs/raft/wal/entry_cache.h"
+#include "tests/unit/lib/filled.h"
 
 /* ---- read-index requests ---- */
 
@@ -134,8 +135,7 @@ static void cache_check(const struct entry_cache *cache, uint64_t index, uint64_
     cr_assert(entry_cache_get(cache, index, &entry), "entry %lu", index);
     cr_assert_eq(entry.index, index);
     cr_assert_eq(entry.term, term);
-    for (size_t i = 0; i < entry.payload.len; i++)
-        cr_assert_eq(((const char *)entry.payload.data)[i], (char)('a' + (index + term) % 26));
+    cr_assert(filled_with(entry.payload.data, entry.payload.len, 'a' + (index + term) % 26));
 }
 
 Test(entry_cache, keeps_what_is_not_durable_and_a_little_more)

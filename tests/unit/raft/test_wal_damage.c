@@ -9,8 +9,12 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
+#include "tests/unit/lib/rounds.h"
 #include "tests/unit/lib/timing.h"
 #include "tests/unit/raft/log_folder.h"
+
+#define HEADER_FIELD_BYTES 256 /* of a segment header; the rest is zeros */
+#define BIT_STRIDE rounds(3, 1)
 
 static struct log_folder folder;
 
@@ -154,11 +158,19 @@ static unsigned small_batch_of(size_t offset)
     return offset >= small.end ? 4 : batch;
 }
 
+/* The distance to the next byte of a sweep. A quick run skips only bytes that are unused. */
+static size_t small_stride(size_t at)
+{
+    const bool is_in_header_gap = at >= HEADER_FIELD_BYTES && at < WAL_HEADER_BYTES - 32;
+    const bool is_after_batches = at >= small.end + 64 && at < small.len - 32;
+    return is_in_header_gap || is_after_batches ? rounds(17, 1) : 1;
+}
+
 static void small_flip_all(bool with_mark)
 {
     small_make(with_mark);
     for (size_t at = WAL_HEADER_BYTES; at < small.end + 64; at++) {
-        for (unsigned bit = 0; bit < 8; bit++) {
+        for (unsigned bit = at % BIT_STRIDE; bit < 8; bit += BIT_STRIDE) {
             small.bytes[at] ^= (uint8_t)(1u << bit);
             struct outcome outcome = small_try(small.bytes, small.len);
             small.bytes[at] ^= (uint8_t)(1u << bit);
@@ -195,8 +207,8 @@ Test(damage, every_flipped_bit_of_an_unmarked_log_is_found_or_cuts_the_last_batc
 Test(damage, every_flipped_bit_of_the_header_is_found)
 {
     small_make(true);
-    for (size_t at = 0; at < WAL_HEADER_BYTES; at++) {
-        for (unsigned bit = 0; bit < 8; bit++) {
+    for (size_t at = 0; at < WAL_HEADER_BYTES; at += small_stride(at)) {
+        for (unsigned bit = at % BIT_STRIDE; bit < 8; bit += BIT_STRIDE) {
             small.bytes[at] ^= (uint8_t)(1u << bit);
             struct outcome outcome = small_try(small.bytes, small.len);
             cr_assert_eq(outcome.error, E_CORRUPT, "byte %zu bit %u: %d", at, bit, outcome.error);
@@ -209,7 +221,7 @@ Test(damage, every_flipped_bit_of_the_header_is_found)
 Test(damage, a_file_cut_short_anywhere_is_refused)
 {
     small_make(true);
-    for (size_t len = 0; len < small.len; len++) {
+    for (size_t len = 0; len < small.len; len += small_stride(len)) {
         struct outcome outcome = small_try(small.bytes, len);
         cr_assert_eq(outcome.error, E_CORRUPT, "%zu bytes: %d", len, outcome.error);
     }
@@ -340,8 +352,10 @@ Test(damage, the_search_for_a_later_batch_takes_one_pass_whatever_the_bytes_are)
 {
     char name[WAL_NAME_BYTES];
     uint8_t *bytes, *payload = mem_alloc(48u << 20);
-    for (size_t i = 0; i < (48u << 20); i++)
+    for (size_t i = 0; i < 4096; i++)
         payload[i] = (uint8_t) "ILWB"[i % 4];
+    for (size_t i = 4096; i < (48u << 20); i += 4096)
+        memcpy(payload + i, payload, 4096);
     cr_assert_eq(log_open(&folder), 0);
     log_add(&folder, 1, 1, 1, 10);
     log_sync(&folder);

@@ -7,6 +7,7 @@
 #include "base/error.h"
 #include "procs/raft/wal/wal_meta.h"
 #include "procs/raft/wal/wal_salvage.h"
+#include "tests/unit/lib/rounds.h"
 #include "tests/unit/raft/log_folder.h"
 
 #define TERM 2
@@ -279,7 +280,7 @@ static bool check_entry(const struct wal_entry *entry, void *arg)
 Test(salvage, a_log_that_opens_after_any_damage_has_all_that_it_promised)
 {
     unsigned salvaged = 0;
-    for (unsigned round = 0; round < 300; round++, end(), begin()) {
+    for (unsigned round = 0; round < rounds(100, 300); round++, end(), begin()) {
         struct history history;
         seed = round;
         keep_end_record();
@@ -301,5 +302,5 @@ Test(salvage, a_log_that_opens_after_any_damage_has_all_that_it_promised)
             cr_assert_eq(
                 wal_read(folder.wal, history.snapshot + 1, SIZE_MAX, check_entry, &history), 0);
     }
-    cr_assert_gt(salvaged, 50, "%u", salvaged);
+    cr_assert_gt(salvaged, rounds(17, 50), "%u", salvaged);
 }

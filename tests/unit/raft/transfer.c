@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "base/path.h"
 #include "base/rng.h"
+#include "tests/unit/lib/scratch.h"
 
 struct transfer transfer;
 
@@ -271,8 +272,8 @@ void transfer_make(uint64_t index, const uint64_t bytes[PROC_WORKER_COUNT])
 
 void transfer_init(uint64_t index, const uint64_t bytes[PROC_WORKER_COUNT])
 {
-    transfer = (struct transfer){.folder = "/tmp/insi-transfer-XXXXXX", .term = 7};
-    cr_assert_not_null(mkdtemp(transfer.folder));
+    transfer = (struct transfer){.term = 7};
+    scratch_make(transfer.folder, "transfer");
     snprintf(transfer.from, sizeof(transfer.from), "%s/from", transfer.folder);
     snprintf(transfer.to, sizeof(transfer.to), "%s/to", transfer.folder);
     log_set_hook(swallow_log, NULL);

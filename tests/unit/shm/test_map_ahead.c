@@ -6,6 +6,7 @@
 #include "random_map.h"
 #include "shm/map/map_ahead.h"
 #include "shm/map/map_write.h"
+#include "tests/unit/lib/filled.h"
 
 #define PAGES 4096ul
 #define VALUE_BYTES (PAGES * 4096)
@@ -39,9 +40,7 @@ static void expect_value(const char *name)
     cr_assert_eq(mdb_get(txn, map_database(random_map, MAP_VALUES_DB), &key, &data), 0);
     cr_assert_eq(data.mv_size, VALUE_BYTES);
     map_ahead_value(data.mv_data, data.mv_size);
-    const uint8_t *bytes = data.mv_data;
-    for (size_t i = 0; i < data.mv_size; i++)
-        cr_assert_eq(bytes[i], name[0]);
+    cr_assert(filled_with(data.mv_data, data.mv_size, name[0]));
     map_write_abort(random_map);
 }
 

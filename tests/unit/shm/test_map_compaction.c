@@ -11,8 +11,9 @@
 #include "shm/map/map_compaction.h"
 #include "shm/map/map_copy.h"
 #include "shm/map/map_write.h"
+#include "tests/unit/lib/rounds.h"
 
-#define SEEDS 20
+#define SEEDS rounds(7, 20)
 
 static struct map *new_map;
 static char new_folder[96];
@@ -289,16 +290,17 @@ static struct map_usage compact(void)
 
 Test(map_compaction, pages_that_deletions_have_emptied_are_given_back)
 {
+    const unsigned records = rounds(50000, 200000);
     struct map_usage usage;
     cr_assert_eq(map_open_writer(&random_map, random_folder, MAP_VALUES), 0);
-    put_all(0, 200000, 1, 100);
+    put_all(0, records, 1, 100);
     for (unsigned i = 0; i < 9; i++)
-        put_all(i, 200000, 10, 0);
+        put_all(i, records, 10, 0);
     cr_assert_eq(map_usage(random_map, &usage), 0);
     uint64_t data_bytes = measure();
     cr_assert_geq(usage.page_bytes, 2 * data_bytes);
     cr_assert_geq(usage.file_bytes, 5 * data_bytes);
-    cr_assert_eq(usage.records, 20000 + 4);
+    cr_assert_eq(usage.records, records / 10 + 4);
     usage = compact();
     cr_assert_eq(measure(), data_bytes);
     cr_assert_leq(usage.file_bytes, data_bytes * 3 / 2);

@@ -9,9 +9,11 @@
 #include "random_map.h"
 #include "shm/map/map_copy.h"
 #include "shm/map/map_write.h"
+#include "tests/unit/lib/filled.h"
+#include "tests/unit/lib/rounds.h"
 #include "tests/unit/lib/small_disk.h"
 
-#define SEEDS 60
+#define SEEDS rounds(15, 60)
 
 TestSuite(map_copy, .init = random_map_init, .fini = random_map_fini, .timeout = 300);
 
@@ -213,8 +215,7 @@ static void expect_large(const char *name, size_t bytes, char content)
     cr_assert_eq(map_write_begin(random_map, &txn), 0);
     cr_assert_eq(mdb_get(txn, map_database(random_map, MAP_VALUES_DB), &key, &data), 0);
     cr_assert_eq(data.mv_size, bytes);
-    for (size_t i = 0; i < bytes; i++)
-        cr_assert_eq(((const char *)data.mv_data)[i], content, "%s, byte %zu", name, i);
+    cr_assert(filled_with(data.mv_data, bytes, content), "%s", name);
     map_write_abort(random_map);
 }
 

@@ -7,6 +7,7 @@
 #include "base/path.h"
 #include "base/version.h"
 #include "shm/keys.h"
+#include "tests/unit/lib/scratch.h"
 #include "tests/unit/worker/rewriting.h"
 
 struct storage storage;
@@ -53,8 +54,7 @@ static void close_all(void)
 
 void storing_init(void)
 {
-    strcpy(folder, "/tmp/insi-storage-XXXXXX");
-    cr_assert_not_null(mkdtemp(folder));
+    scratch_make(folder, "storage");
     log_set_hook(swallow_log, NULL);
     buf_init(&encoded, LIMIT_ENTRY_BYTES);
     open_all();

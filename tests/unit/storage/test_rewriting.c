@@ -4,6 +4,7 @@
 
 #include "base/rng.h"
 #include "storing.h"
+#include "tests/unit/lib/rounds.h"
 #include "tests/unit/worker/rewriting.h"
 
 #define COMMANDS 2500
@@ -70,5 +71,5 @@ static void run(uint64_t seed, struct buf *state)
 
 Test(rewriting, a_map_that_is_copied_and_compacted_meanwhile_ends_up_the_same)
 {
-    rewriting_compare(run, 8);
+    rewriting_compare(run, rounds(2, 8));
 }

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/rng.h"
+#include "tests/unit/lib/rounds.h"
 #include "trio.h"
 
 #define ENTRIES 300
@@ -215,7 +216,7 @@ static const char *simulate(uint64_t seed, enum trio_fault planted)
 Test(simulation, all_workers_match_the_model)
 {
     const char *text = getenv("INSI_TEST_SEEDS");
-    const unsigned long seeds = text != NULL ? strtoul(text, NULL, 10) : 100;
+    const unsigned long seeds = text != NULL ? strtoul(text, NULL, 10) : rounds(25, 100);
 
     for (unsigned long seed = 1; seed <= seeds; seed++) {
         const char *fault = simulate(seed, TRIO_NO_FAULT);

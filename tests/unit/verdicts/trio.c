@@ -10,6 +10,7 @@
 #include "procs/cacheq/admission.h"
 #include "procs/cacheq/eviction.h"
 #include "shm/board.h"
+#include "tests/unit/lib/scratch.h"
 
 struct trio trio;
 
@@ -208,8 +209,7 @@ void trio_init(void)
     char path[PATH_BYTES];
 
     memset(&trio, 0, sizeof(trio));
-    strcpy(trio.folder, "/tmp/insi-trio-XXXXXX");
-    cr_assert_not_null(mkdtemp(trio.folder));
+    scratch_make(trio.folder, "trio");
     snprintf(path, sizeof(path), "%s/board", trio.folder);
     cr_assert_eq(board_create(path), 0);
     cr_assert_eq(board_open(&trio.board, path, true), 0);

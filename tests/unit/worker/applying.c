@@ -7,6 +7,7 @@
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/path.h"
+#include "tests/unit/lib/scratch.h"
 
 char applying_folder[64];
 struct applier applier;
@@ -73,8 +74,7 @@ static void close_applier(void)
 
 void applying_init(void)
 {
-    strcpy(applying_folder, "/tmp/insi-apply-XXXXXX");
-    cr_assert_not_null(mkdtemp(applying_folder));
+    scratch_make(applying_folder, "apply");
     log_set_hook(swallow_log, NULL);
     buf_init(&command_bytes, 1 << 20);
     applied_count = stored_count = 0;

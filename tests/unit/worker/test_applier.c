@@ -9,6 +9,7 @@
 #include "base/limits.h"
 #include "base/path.h"
 #include "base/rng.h"
+#include "tests/unit/lib/rounds.h"
 
 TestSuite(applier, .init = applying_init, .fini = applying_fini, .timeout = 60);
 
@@ -347,7 +348,8 @@ Test(applier, killed_anywhere_it_continues_from_its_last_commit_as_if_nothing_ha
         pid_t pid = fork();
         if (pid == 0)
             play_until_killed(round);
-        usleep(300 + round % 10 * 150 + round * 10); /* a busy machine gets further with time */
+        /* A busy machine gets further with time. */
+        usleep(300 + round % 10 * 150 + round * rounds(100, 10));
         kill(pid, SIGKILL);
         cr_assert_eq(waitpid(pid, &status, 0), pid);
         is_done = WIFEXITED(status);

@@ -7,6 +7,7 @@
 #include "base/hash.h"
 #include "base/limits.h"
 #include "base/rng.h"
+#include "tests/unit/lib/rounds.h"
 
 TestSuite(keyed, .init = applying_init, .fini = applying_fini, .timeout = 60);
 
@@ -172,7 +173,7 @@ Test(keyed, follow_the_rules_in_any_mix)
     struct rng rng;
     rng_init(&rng, 20250101);
     begin();
-    for (unsigned step = 0; step < 60000; step++) {
+    for (unsigned step = 0; step < rounds(20000, 60000); step++) {
         unsigned key = (unsigned)rng_below(&rng, KEYS);
         bool is_known =
             known[key].index != 0 && next_stamp_ms < known[key].stamp_ms + IDEMPOTENCY_MS;

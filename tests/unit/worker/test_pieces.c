@@ -1,11 +1,13 @@
 /* Large commands in pieces: whole in any order, across restarts, within bounds. */
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "applying.h"
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/limits.h"
 #include "base/rng.h"
+#include "tests/unit/lib/rounds.h"
 
 TestSuite(pieces, .init = applying_init, .fini = applying_fini, .timeout = 60);
 
@@ -56,8 +58,11 @@ static struct buf large_set(size_t value_bytes, uint8_t kind, uint32_t *crc)
     struct buf bytes;
     struct command command = {.operation = COMMAND_VALUE_SET, .key = slice_text("large")};
     uint8_t *value = mem_alloc(value_bytes);
-    for (size_t i = 0; i < value_bytes; i++)
+    const size_t period = (size_t)251 * 256; /* the pattern repeats after this many bytes */
+    for (size_t i = 0; i < MIN(value_bytes, period); i++)
         value[i] = (uint8_t)(kind + i * i / 251);
+    for (size_t i = period; i < value_bytes; i += period)
+        memcpy(value + i, value, MIN(value_bytes - i, period));
     command.value = slice_of(value, value_bytes);
     buf_init(&bytes, LIMIT_COMMAND_BYTES);
     cr_assert_eq(command_encode(&bytes, &command), 0);
@@ -145,7 +150,7 @@ Test(pieces, any_mix_arrives_whole_across_restarts)
     begin();
     for (unsigned i = 0; i < MIX; i++)
         make_upload(&uploads[i], 1 + i, &rng);
-    for (unsigned step = 0; step < 1500; step++) {
+    for (unsigned step = 0; step < rounds(500, 1500); step++) {
         continue_upload(&uploads[rng_below(&rng, MIX)], &rng);
         if (rng_below(&rng, 3) == 0)
             commit();
@@ -154,7 +159,7 @@ Test(pieces, any_mix_arrives_whole_across_restarts)
             restart();
         }
     }
-    cr_assert_gt(applied_count, 100);
+    cr_assert_gt(applied_count, rounds(34, 100));
     for (unsigned i = 0; i < MIX; i++)
         buf_fini(&uploads[i].bytes);
 }

@@ -6,12 +6,13 @@
 #include "applying.h"
 #include "base/limits.h"
 #include "base/rng.h"
+#include "tests/unit/lib/rounds.h"
 
 TestSuite(session_model, .init = applying_init, .fini = applying_fini, .timeout = 120);
 
 #define MODEL_SESSIONS (LIMIT_SESSIONS + 200)
 #define MODEL_WIDTH 64ull /* sequences in use at a time, but for outliers */
-#define MODEL_STEPS 60000
+#define MODEL_STEPS rounds(30000, 60000)
 
 struct model_result {
     uint64_t sequence, index;
