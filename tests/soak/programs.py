@@ -25,7 +25,7 @@ sys.path[1:1] = [str(Path(__file__).parents[1] / folder) for folder in ("system"
 
 from conformance.driver import NAMES, command, environment
 
-from harness import metrics
+from harness import metrics, processes
 from harness.client import expect
 from harness.cluster import Cluster
 from harness.disk import small_tmpfs
@@ -43,6 +43,9 @@ SLACK_MIB = 16
 @dataclass
 class Step:
     writes: float  # a second
+    node_us: float  # processor time of all nodes for a write
+    program_us: float  # the same of all programs
+    probe_us: float  # processor time of a fixed task, which shows the speed of the machine
     memory: dict[str, float]  # MiB
 
 
@@ -89,20 +92,48 @@ def memory_of(cluster, disks, programs):
     return memory
 
 
+def probe_until(end):
+    """Times a fixed mix of system calls and computing now and then. Returns the median in µs."""
+    times = []
+    while not times or time.monotonic() < end:
+        time.sleep(0.25)
+        began = time.thread_time()
+        for _ in range(100):
+            json.dumps(os.stat("/"))
+        times.append(time.thread_time() - began)
+    return 1e6 * statistics.median(times)
+
+
+def totals_of(cluster, programs):
+    """The time, the writes so far, and the processor seconds of the nodes and of the programs."""
+    workers = [process for node in cluster.nodes for process in node.all_processes()]
+    return (
+        time.monotonic(),
+        WRITES_PER_ROUND * sum(program.count("rounds") for program in programs),
+        sum(processes.cpu_seconds(process.pid) for process in workers),
+        sum(processes.cpu_seconds(program.process.pid) for program in programs),
+    )
+
+
 def measure(cluster, disks, programs, seconds):
     """Prints and returns the steps. It ends early if a program does."""
     began = time.monotonic()
-    steps, rounds_before, before = [], 0, began
+    steps, before = [], (began, 0, 0, 0)
     for number in range(1, STEPS + 1):
-        time.sleep(max(0, began + seconds * number / STEPS - time.monotonic()))
+        probe_us = probe_until(began + seconds * number / STEPS)
         if any(program.process.poll() is not None for program in programs):
             break
-        rounds, now = sum(program.count("rounds") for program in programs), time.monotonic()
-        writes = WRITES_PER_ROUND * (rounds - rounds_before) / (now - before)
-        step, rounds_before, before = Step(writes, memory_of(cluster, disks, programs)), rounds, now
+        now = totals_of(cluster, programs)
+        took, writes, *used = (new - old for new, old in zip(now, before, strict=True))
+        costs = (1e6 * cpu_seconds / max(writes, 1) for cpu_seconds in used)
+        step = Step(writes / took, *costs, probe_us, memory_of(cluster, disks, programs))
         sizes = ", ".join(f"{name} {mib:.0f}" for name, mib in step.memory.items())
-        print(f"{now - began:5.0f} s: {step.writes:6.0f} writes/s; MiB: {sizes}")
+        print(
+            f"{now[0] - began:5.0f} s: {step.writes:6.0f} writes/s; µs: nodes {step.node_us:.0f}, "
+            f"programs {step.program_us:.0f}, probe {probe_us:.0f}; MiB: {sizes}"
+        )
         steps.append(step)
+        before = now
     return steps
 
 
