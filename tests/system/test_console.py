@@ -32,9 +32,23 @@ def open_console(chromium):
     assert chromium.faults == []
 
 
+@pytest.fixture(scope="module")
+def idle_consoles():
+    return []
+
+
 @pytest.fixture
-def console(open_console, shared):
-    return open_console(shared)
+def console(open_console, chromium, shared, idle_consoles):
+    """The shared node's console, signed out. Tests share its tab, because loading the page costs
+    three times as much as most tests."""
+    if not idle_consoles:
+        idle_consoles.append(open_console(shared))
+        chromium.keep_last_tab()
+    console = idle_consoles.pop()
+    console.show()
+    yield console
+    console.reset()
+    idle_consoles.append(console)
 
 
 @pytest.fixture
@@ -116,7 +130,8 @@ def test_behind_a_proxy_that_adds_a_prefix(open_console, relay, api, token, path
 # ---- tokens
 
 
-def test_a_token_is_checked_and_kept_nowhere(console, api, token):
+def test_a_token_is_checked_and_kept_nowhere(open_console, shared, api, token):
+    console = open_console(shared)
     expect(api.set("secret", "recipe"), 200)
     for wrong in ("insi_wrong", "ключ"):
         console.submit(wrong)
@@ -382,7 +397,8 @@ def test_root_opens_a_tenant_and_leaves_no_key(open_console, node):
 # ---- links and trees
 
 
-def test_keys_are_searched_and_paged_with_the_keyboard_alone(console, api, token):
+def test_keys_are_searched_and_paged_with_the_keyboard_alone(open_console, shared, api, token):
+    console = open_console(shared)
     names = [f"{number:03}" for number in range(70)]
     expect(api.batchset([("a", ""), *((f"user/{name}", f"I am {name}") for name in names)]), 200)
     console.wait_text("", "input:focus")
@@ -410,7 +426,8 @@ def test_keys_are_searched_and_paged_with_the_keyboard_alone(console, api, token
     console.wait_text("No keys begin with “nobody”.")
 
 
-def test_a_link_outlasts_a_reload_and_signing_in(console, api, token):
+def test_a_link_outlasts_a_reload_and_signing_in(open_console, shared, api, token):
+    console = open_console(shared)
     key = f"a/{MARKUP}\u202e\n"
     expect(api.batchset([(key, "found"), ("a/b", "")]), 200)
     console.sign_in(token)
@@ -806,7 +823,7 @@ def test_a_long_search_shows_its_progress_stops_and_continues(console, api, toke
         calls = [{"call": "/queue/push", "key": "mail", "value": v} for v in values[start:][:500]]
         expect(api.post("/transaction", {"do": calls}), 200)
     console.sign_in(token)
-    console.run("""const send = fetch, held = new Promise((resolve) => (window.release = resolve));
+    console.run("""var send = fetch, held = new Promise((resolve) => (window.release = resolve));
         window.fetch = (url, options) => url.searchParams.has("after")
             ? held.then(() => send(url, options)) : send(url, options)""")
     console.visit("queues", key="mail", text="needle")
@@ -1029,7 +1046,7 @@ def test_retry_all_takes_several_steps_and_waits_for_a_rate_limit(console, api, 
         expect(api.post("/queue/nack", {"key": "mail", "ids": ids}), 200)
     console.sign_in(token)
     console.visit("queues", key="dead")
-    console.run("""const send = fetch; window.moves = 0;
+    console.run("""var send = fetch; window.moves = 0;
         window.fetch = async (url, options) => url.pathname.endsWith("/move") && ++moves === 2
             ? new Response("", {status: 429}) : send(url, options)""")
     console.click("Retry all")
@@ -1059,7 +1076,7 @@ def test_a_late_answer_leaves_the_user_in_the_next_view(console, api, token):
     console.visit("queues", key="mail.dead", job=job)
     console.wait_text("cannot send")
     assert console.facts()["State"] == "dead letter"
-    console.run("""const send = fetch, held = new Promise((resolve) => (window.release = resolve));
+    console.run("""var send = fetch, held = new Promise((resolve) => (window.release = resolve));
         window.fetch = (url, options) => options.body
             ? held.then(() => send(url, options)) : send(url, options)""")
     console.click("Retry")

@@ -15,6 +15,11 @@ from .wait import WAIT_SECONDS, Timeout, until
 PROGRAM = "chromium"
 START_SECONDS = 3 * WAIT_SECONDS  # of Chromium, or of the process of a tab
 FIRST_FREE = 10  # descriptors below are Chromium's own, 3 and 4 the pipes it expects
+# No test uses these, and each starts a process: for the address bar, and for a tab that may come.
+UNUSED_FEATURES = (
+    "InitialWebUI,PreloadTopChromeWebUI,WebUIOmniboxPopup,WebUIOmniboxAimPopup,"
+    "SpareRendererForSitePerProcess"
+)
 
 
 def is_there():
@@ -51,6 +56,7 @@ class Browser:
                     "--no-first-run",
                     "--disable-background-networking",
                     "--disable-component-update",
+                    f"--disable-features={UNUSED_FEATURES}",
                     "--disable-quic",
                     "--disable-sync",
                     "--remote-debugging-pipe",
@@ -84,6 +90,10 @@ class Browser:
         is_loaded = "document.readyState === 'complete' && location.href !== 'about:blank'"
         page.wait(is_loaded, url, START_SECONDS)
         return page
+
+    def keep_last_tab(self):
+        """Excludes the tab from close_tabs, so that it ends with the browser."""
+        self.tabs.pop()
 
     def close_tabs(self):
         while self.tabs:

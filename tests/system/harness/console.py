@@ -78,7 +78,20 @@ class Console:
         self.page = browser.open(f"{scheme}://127.0.0.1:{node.http_port}{path}")
         self.run = self.page.run
         self.run(KEEP_TIMEOUTS)
+        self.run("window.realFetch = fetch")
         self.use_screen(DESK)
+
+    def reset(self):
+        """Signs out, and undoes what a test has done to the page."""
+        self.run("""window.fetch = realFetch;
+            document.querySelectorAll('dialog').forEach((e) => (e.close(), e.remove()));
+            document.getElementById('sign-out').click();
+            performance.clearResourceTimings()""")
+        self.use_screen(DESK)
+
+    def show(self):
+        self.page.call("Page.bringToFront")
+        self.page.wait("!document.hidden", "the tab is shown")
 
     def expire_timeouts(self):
         self.run("for (const [id, action] of [...timeouts]) clearTimeout(id), action()")
@@ -180,8 +193,7 @@ class Console:
         self.page.browser.call("Target.activateTarget", {"targetId": self.page.browser.new_tab()})
         self.page.wait("document.hidden", "the tab is hidden")
         yield
-        self.page.call("Page.bringToFront")
-        self.page.wait("!document.hidden", "the tab is shown")
+        self.show()
 
     def sign_in(self, token):
         self.submit(token)
