@@ -11,8 +11,13 @@ from check.models import CONFLICT, EMPTY, MISSING
 from check.random_history import CALLS, Generator
 
 
+def seeds(count):
+    """All but the first two are long."""
+    return [0, 1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, count))]
+
+
 @pytest.mark.parametrize("kind", CALLS)
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", seeds(8))
 def test_what_a_true_server_answers_passes(kind, seed):
     chance = random.Random(f"{kind} {seed}")
     lost = 0.003 if kind in ("queues", "jobs", "banks") else 0.01
@@ -245,7 +250,7 @@ SEEN_BY_INDEX = {
 }
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4))
 @pytest.mark.parametrize(
     "plant, kind, lost", FAULTS, ids=lambda value: getattr(value, "__name__", "")
 )

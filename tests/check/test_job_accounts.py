@@ -110,6 +110,7 @@ def finish(generator):
     return job_accounts.problems(generator.history)
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("lost", [0, 0.01, 0.2])
 def test_true_histories_pass(lost):
     for seed in range(15):

@@ -223,23 +223,21 @@ def every_order(model, operations):
     maybe = [one for one in operations if one.outcome == UNKNOWN and one.call not in READS]
     for size in range(len(maybe) + 1):
         for chosen in itertools.combinations(maybe, size):
-            if any(
-                explains(model, order) for order in itertools.permutations(known + list(chosen))
-            ):
+            if has_order(model, known + list(chosen), model.initial, 0):
                 return True
     return False
 
 
-def explains(model, order):
-    state, latest = model.initial, 0
-    for operation in order:
-        latest = max(latest, operation.invoked)
-        if operation.outcome == OK and operation.returned < latest:
-            return False
-        fits, state = step(model, state, operation)
-        if not fits:
-            return False
-    return True
+def has_order(model, rest, state, latest):
+    """Tries each permutation of the rest, up to its first operation that does not fit."""
+    for at, operation in enumerate(rest):
+        invoked = max(latest, operation.invoked)
+        if operation.outcome == OK and operation.returned < invoked:
+            continue
+        fits, after = step(model, state, operation)
+        if fits and has_order(model, rest[:at] + rest[at + 1 :], after, invoked):
+            return True
+    return not rest
 
 
 def spoil(chance, history):
