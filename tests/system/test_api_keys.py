@@ -85,7 +85,7 @@ def test_shared_data_is_deleted_only_on_purpose(tenant, by):
     assert tenant.rows() == []
 
 
-@pytest.mark.parametrize("end", ["revoked", "expired"])
+@pytest.mark.parametrize("end", ["revoked", pytest.param("expired", marks=pytest.mark.slow)])
 def test_whatever_waits_ends_with_its_key(shared, tenant, end, patience):
     owner = tenant.owner
     owner.queue_new("q")

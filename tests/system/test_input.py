@@ -311,7 +311,13 @@ def test_chunked_bodies_over_the_limit_are_413(shared, token, api):
 
 
 @pytest.mark.parametrize(
-    "chunk", [b"zz\r\nabc\r\n", b"-1\r\n", b"fffffffffffffffffffff\r\nabc", b"5abc\r\n"]
+    "chunk",
+    [
+        b"zz\r\nabc\r\n",
+        b"-1\r\n",
+        b"fffffffffffffffffffff\r\nabc",
+        pytest.param(b"5abc\r\n", marks=pytest.mark.slow),  # a valid size, so the gateway waits
+    ],
 )
 def test_malformed_chunks_are_refused(shared, token, api, chunk):
     with Raw(shared.http_port, timeout=30) as raw:

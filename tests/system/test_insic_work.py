@@ -152,6 +152,7 @@ def test_a_job_that_takes_too_long_fails_and_the_next_one_runs(work, api):
     assert {value: error.replace("Terminated\n", "") for value, error in errors.items()} == scripts
 
 
+@pytest.mark.slow
 def test_a_command_that_ignores_its_time_limit_is_killed(work, api):
     fill(api, "v", max_attempts=1, dead="dead", lease=600)
     with work("trap '' TERM; sleep 600", "--job-timeout", "500ms", "--burst") as running:
@@ -372,6 +373,7 @@ def test_jobs_that_have_died_together_repeatedly_run_apart(work, api, insic, cra
         await_empty(api)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{"max_attempts": 3, "dead": "dead"}, {}], ids=["3", "any"])
 def test_only_the_job_that_kills_all_slots_fails(work, api, insic, settings):
     """Each command prints its value, and runs until a file of that name exists."""
