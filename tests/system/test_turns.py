@@ -19,7 +19,6 @@ from harness.wait import until
 from harness.websocket import CLOSE, RawSocket
 
 KEYS = 300_000
-SECONDS = 1.0  # of each measurement
 SLACK = 2  # times what is promised: machines differ, and this one may be busy
 
 
@@ -111,30 +110,37 @@ def allowed_ms(count):
     return SLACK * (1 + count / (256 << 10))
 
 
-def gets_a_second(client):
-    begun, count = time.monotonic(), 0
-    while time.monotonic() < begun + SECONDS:
-        expect(client.get(key(1)), 200)
-        count += 1
-    return count / SECONDS
-
-
 # ---- offsets
 
 
 @pytest.mark.timing
-def test_others_are_served_while_large_offsets_are_walked(large_node, record_property):
+def test_others_are_served_while_large_offsets_are_walked(large_node, turns, record_property):
+    """In one go, each walk would hold the loop for 10 ms, and all would precede the GETs."""
     node, token = large_node
-    client = node.client(token)
-    alone = gets_a_second(client)
+    client, gateway = node.client(token), node.worker("gateway")
+
+    def get():
+        for _ in range(10):
+            expect(client.get(key(1)), 200)
+
+    with contextlib.ExitStack() as stack:
+        walkers = [stack.enter_context(Raw(node.http_port)) for _ in range(800)]
+        walkers[-1].send(request("GET", "/ping", token))
+        expect(walkers[-1].answer(), 200)  # all are accepted
+        gateway.signal(signal.SIGSTOP)
+        for raw in walkers:
+            raw.send(request("GET", behind(KEYS - 1), token))
+        gateway.signal(signal.SIGCONT)
+        held = held_ms(turns, get)
+        poll = select.poll()
+        for raw in walkers:
+            poll.register(raw.socket, select.POLLIN)
+        assert len(poll.poll(0)) < len(walkers), "the GETs have waited for all walks"
     with busy(node, token, behind(KEYS - 1), 4) as answers:
-        beside = gets_a_second(client)
-    alone = min(alone, gets_a_second(client))
+        until(lambda: get() or all(answers), "walks end beside the GETs")
     client.close()
-    record_property("measured GETs a second beside 4 large offsets", f"{beside:.0f} of {alone:.0f}")
-    # In one go each of them would hold up every GET for 10 ms.
-    timing.expect_below(alone / 15, beside, "a fifteenth of the GETs alone")
-    assert all(answers), "and all of them get answers"
+    record_property("measured longest turn beside 800 large offsets", f"{held:.1f} ms")
+    timing.expect_below(held, 5)
 
 
 @pytest.mark.timing
