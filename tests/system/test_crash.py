@@ -275,7 +275,10 @@ def test_an_emptied_tmpfs_is_filled_again(cluster, node):
     client.close()
 
 
-@pytest.mark.parametrize("how", ["nothing else", "a worker ends", "all workers end"])
+@pytest.mark.parametrize(
+    "how",
+    ["nothing else", pytest.param("a worker ends", marks=pytest.mark.long), "all workers end"],
+)
 def test_a_tmpfs_emptied_under_a_running_node_costs_a_restart_and_nothing_else(
     cluster, node, how
 ):
@@ -315,8 +318,8 @@ def test_a_stop_is_a_stop_also_while_a_node_begins_anew_with_another_tmpfs(clust
 def written(cluster, node):
     """A stopped node with several segments of log, and what must be read back from it."""
     client = cluster.tenant("tenant")
-    fill(client, 0, 40, 600_000)
-    fill(client, 40, 60)
+    fill(client, 0, 30, 600_000)
+    fill(client, 30, 70)
     client.close()
     assert node.stop() == 0
     assert len(wal.segments(node)) >= 3
@@ -324,17 +327,11 @@ def written(cluster, node):
 
 
 def check_written(client):
-    for n in (0, 13, 39):
+    for n in (0, 13, 29):
         assert expect(client.get(f"k{n:06d}"), 200).data == f"value {n} ".ljust(600_000, ".")
-    for n in range(40, 100):
+    for n in range(30, 100):
         assert expect(client.get(f"k{n:06d}"), 200).data == f"value {n} ".ljust(64, ".")
     client.close()
-
-
-def test_an_undamaged_log_of_several_segments_is_read_back(cluster, node, written):
-    maps.remove_saved(node)
-    node.start()
-    check_written(written)
 
 
 def refuses_to_start(cluster, node, *words):
@@ -356,6 +353,7 @@ def last_with_payload(segments):
     raise AssertionError("an empty log")
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("keep", ["half the payload", "the header", "half the header"])
 def test_a_torn_tail_is_cut_and_the_node_starts(cluster, node, written, keep):
     """What a power cut leaves of a batch that was never acknowledged."""
@@ -423,14 +421,20 @@ def test_a_flipped_bit_that_is_mended_lets_the_node_start(cluster, node, written
     segment.flip_bit(batch.payload)
     node.start()
     check_written(written)
+    assert node.stop() == 0
+    maps.remove_saved(node)  # so that the values come from the log
+    node.start()
+    check_written(written)
 
 
+@pytest.mark.long
 def test_a_damaged_segment_header_stops_the_node(cluster, node, written):
     segment = wal.segments(node)[1]
     segment.flip_bit(40)
     refuses_to_start(cluster, node, os.path.basename(segment.path))
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("which", ["first", "middle"])
 def test_a_missing_segment_stops_the_node(cluster, node, written, which):
     segments = wal.segments(node)
@@ -439,6 +443,7 @@ def test_a_missing_segment_stops_the_node(cluster, node, written, which):
     refuses_to_start(cluster, node, "log")
 
 
+@pytest.mark.long
 def test_a_segment_of_another_node_stops_the_node(cluster, node, written, make_cluster):
     stranger = make_cluster().start()
     client = stranger.tenant("tenant")
@@ -450,8 +455,10 @@ def test_a_segment_of_another_node_stops_the_node(cluster, node, written, make_c
     refuses_to_start(cluster, node, os.path.basename(mine.path))
 
 
-def test_the_log_of_another_node_is_refused(cluster, node, written):
+def test_the_log_of_another_node_is_refused(cluster, node):
     """The data folder of node0 under the name of another node."""
+    cluster.create_key("tenant")
+    assert node.stop() == 0
     other = "node9"
     os.rename(node.data, os.path.join(os.path.dirname(node.data), other))
     values = cluster.settings.values

@@ -31,7 +31,11 @@ def cluster(make_cluster):
 # ---- one worker at a time
 
 
-@pytest.mark.parametrize("number", SIGNALS, ids=signal_name)
+@pytest.mark.parametrize(
+    "number",
+    [pytest.param(signal.SIGTERM, marks=pytest.mark.long), signal.SIGKILL],
+    ids=signal_name,
+)
 @pytest.mark.parametrize("worker", BEHIND)
 def test_clients_see_the_restart_of_a_worker_as_latency_only(cluster, node, worker, number):
     client = cluster.tenant("tenant")
@@ -59,6 +63,7 @@ def test_clients_see_the_restart_of_a_gateway_as_dropped_connections_only(cluste
     client.close()
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("number", SIGNALS, ids=signal_name)
 def test_with_two_gateways_one_serves_while_the_other_restarts(make_cluster, number):
     cluster = make_cluster(gateway={"processes": 2}).start()
@@ -146,10 +151,10 @@ def answers(client):
     "pair",
     [
         ("raft", "storage"),
-        ("raft", "gateway"),
+        pytest.param(("raft", "gateway"), marks=pytest.mark.long),
         ("storage", "gateway"),
-        ("raft", "events"),
-        ("storage", "cacheq"),
+        pytest.param(("raft", "events"), marks=pytest.mark.long),
+        pytest.param(("storage", "cacheq"), marks=pytest.mark.long),
     ],
     ids="+".join,
 )
@@ -272,7 +277,8 @@ def test_a_hung_worker_is_found_and_restarted(make_cluster, worker):
     client.close()
 
 
-@pytest.mark.parametrize("worker", WORKERS)
+@pytest.mark.varied
+@pytest.mark.parametrize("worker", ["gateway", *reversed(BEHIND)])
 @pytest.mark.watchdog
 def test_a_short_pause_of_a_worker_is_forgiven(cluster, node, worker):
     client = cluster.tenant("tenant")
