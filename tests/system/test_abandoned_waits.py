@@ -79,7 +79,9 @@ both_versions = pytest.mark.parametrize("version", [1, 2])
 
 
 @both_versions
-@pytest.mark.parametrize(("copies", "limit"), [(1, 1), (3, 1), (2, 2)])
+@pytest.mark.parametrize(
+    ("copies", "limit"), [pytest.param(1, 1, marks=pytest.mark.long), (3, 1), (2, 2)]
+)
 def test_a_grant_that_reaches_nobody_is_released(site, version, copies, limit):
     body = BODY | {"limit": limit}
     others = [site.api.acquire("l", limit=limit, ttl=3600).json["fence"] for _ in range(limit - 1)]

@@ -1,5 +1,6 @@
 """Disks that become full, and power that is cut."""
 
+import json
 import os
 import random
 import shutil
@@ -37,7 +38,8 @@ def small(make_cluster, disk_of, storage):
     return cluster, cluster.nodes[0], disk
 
 
-def test_writes_are_refused_before_the_disk_is_full_and_reads_go_on(small):
+def test_writes_are_refused_before_the_disk_is_full_and_deleting_keys_makes_room(small):
+    """The database itself fills the disk. Snapshots of what is left are smaller."""
     cluster, node, disk = small
     client = cluster.tenant("tenant")
     pids = [process.pid for process in node.all_processes()]
@@ -52,6 +54,11 @@ def test_writes_are_refused_before_the_disk_is_full_and_reads_go_on(small):
         assert expect(client.get(f"k{n:05d}"), 200).data == ROW
     expect(client.call("GET", "/readyz"), 200)
     assert [process.pid for process in node.all_processes()] == pids
+
+    for n in range(fill_up(client, count)):
+        until(lambda: client.delete(f"k{n:05d}").status == 200, f"row {n} is deleted")
+    until(lambda: client.set("new", ROW).status == 200, "there is room", 60)
+    assert disk.free() > NEARLY_FULL_MIB << 20
     client.close()
 
 
@@ -171,23 +178,11 @@ def test_writes_are_taken_again_when_there_is_room(small):
     client.close()
 
 
-def test_deleting_keys_makes_room(small):
-    """The database itself has filled the disk. Snapshots of what is left are smaller."""
-    cluster, _, disk = small
-    client = cluster.tenant("tenant")
-    count = fill_up(client)
-    for n in range(count):
-        until(lambda: client.delete(f"k{n}").status == 200, f"k{n} is deleted")
-    until(lambda: client.set("new", ROW).status == 200, "there is room", 60)
-    assert disk.free() > NEARLY_FULL_MIB << 20
-    client.close()
-
-
-def fill_up(client):
+def fill_up(client, count):
     """Sets rows until none is taken for some seconds; how many there are."""
-    count, last = 0, time.monotonic()
+    last = time.monotonic()
     while time.monotonic() < last + 6:
-        if client.set(f"k{count}", ROW).status == 200:
+        if client.set(f"k{count:05d}", ROW).status == 200:
             count, last = count + 1, time.monotonic()
         else:
             time.sleep(0.1)
@@ -202,9 +197,9 @@ def test_deletes_go_on_for_as_long_as_it_takes(small):
         expect(client.set(f"k{n}", ROW), 200)
     disk.fill(NEARLY_FULL_MIB)
     pids = [process.pid for process in node.all_processes()]
+    body = json.dumps({"keys": [f"absent/{i}/" + "x" * 400 for i in range(1000)]}).encode()
     for n in range(300):  # 0.4 MB each
-        keys = [f"{n}/{i}/" + "x" * 400 for i in range(1000)]
-        until(lambda: client.batchdelete(keys).status == 200, f"delete {n} is taken", 60)
+        until(lambda: client.post("/batchdelete", body).status == 200, f"delete {n} is taken", 60)
     assert disk.free() > 0
     for n in range(20):
         assert expect(client.get(f"k{n}"), 200).data == ROW

@@ -45,6 +45,7 @@ def check_retained(node, token, indexes):
         assert subscriber.indexes == behind and len(behind) > 10
 
 
+@pytest.mark.long
 def test_less_is_retained_than_configured_and_publishing_goes_on(tight):
     node, token = tight.nodes[0], tight.create_key("tenant")
     with Subscriber(node, token, "t") as live:
@@ -69,6 +70,8 @@ def test_a_cache_that_takes_the_room_leaves_events_less_of_it(tight):
     expect(client.cache_set("k", "v" * 100_000), 507, "STORAGE_FULL")
     for size in (100, 3000, 100_000, 500_000, 200, 50_000, 2100):
         indexes += sorted(publish_all(node, token, "t", ["x" * size] * 100, 4))
+    check_retained(node, token, indexes)
+    node.restart_worker("events", 9)
     check_retained(node, token, indexes)
     expect(client.cache_get("k0"), 200)
     client.close()

@@ -8,6 +8,7 @@ import pytest
 
 from harness.client import expect
 from harness.subscriber import Refused, Stream, Subscriber
+from harness.wait import until
 
 KINDS = [Subscriber, Stream]
 MOST = 1000
@@ -78,6 +79,8 @@ def test_a_process_dies_inside_a_transaction_larger_than_all_buffers(make_cluste
             if worker == "events":
                 witness.wait(MOST)
                 assert witness.data == data
+        # Counting the lines of 16 MB at each poll would cost seconds.
+        until(lambda: len(running.out) > MOST * len(data[0]), "insic has printed nearly all")
         assert [json.loads(line)["data"] for line in running.wait_lines(MOST, 30)] == data
     cluster.allow("subscribers_too_slow")
     client.close()

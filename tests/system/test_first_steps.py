@@ -66,7 +66,7 @@ def installed(make_cluster):
     return cluster, os.path.join(destination, "usr/local")
 
 
-def test_the_installed_programs_work_from_where_they_are(installed):
+def test_the_installed_programs_work_from_where_they_are_and_have_their_documents(installed):
     cluster, prefix = installed
     insid, insic = os.path.join(prefix, "bin/insid"), os.path.join(prefix, "bin/insic")
     for name in binaries.WORKERS:
@@ -88,10 +88,10 @@ def test_the_installed_programs_work_from_where_they_are(installed):
     )
     assert (run.returncode, run.stdout) == (0, "OK\n"), run.stderr
     assert node.stop() == 0
+    check_documents(prefix)
 
 
-def test_an_installation_has_its_documents(installed):
-    _, prefix = installed
+def check_documents(prefix):
     names = os.listdir(os.path.join(prefix, "share/doc/insi"))
     files = {"README.md", "CHANGELOG.md", "CONTRIBUTING.md", "RELEASES", "cluster.yaml.example"}
     assert set(names) == files | {"docs", "monitoring", "clients", "examples"}

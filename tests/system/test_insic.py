@@ -246,8 +246,10 @@ def test_a_batch_may_come_from_stdin(insic):
         assert run.out == b"OK (0 keys processed)\n"
 
 
-def test_a_batch_of_many_megabytes_arrives(insic):
-    items = [{"key": f"k{number}", "value": "v" * 50_000} for number in range(800)]
+@pytest.mark.varied
+@pytest.mark.parametrize("count", [800, 200])
+def test_a_batch_of_many_megabytes_arrives(insic, count):
+    items = [{"key": f"k{number}", "value": "v" * 50_000} for number in range(count)]
     path = insic.write("items.json", json.dumps(items))
     with FakeServer(answer(index=9)) as server:
         assert insic.at(server, "batchset", path).out == b"OK\n"
@@ -293,6 +295,7 @@ def test_a_bad_batch_names_what_is_wrong(insic, command, content, message):
     assert run.error.startswith(f"Error: {message}") and run.error.count("\n") == 1
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("command", ["batchset", "batchdelete"])
 def test_a_batch_file_that_cannot_be_read(insic, command):
     with FakeServer() as server:

@@ -280,6 +280,8 @@ def test_who_reads_slowly_gets_everything_later(make_cluster, nodes):
         os.close(writing)
         last, begin = 0, time.monotonic()
         while last < 1000 or time.monotonic() < begin + 2.5:  # more than buffers, longer than patience
+            if last >= 1000:
+                time.sleep(0.05)
             last += 1
             data = f"{last} {'x' * 20000}"
             assert client.post("/events", {"topic": "t", "data": data}).status == 200
@@ -303,8 +305,17 @@ def test_no_room_at_the_only_node(make_cluster, nodes):
         running.wait_lines(1)
 
 
-@pytest.mark.parametrize("worker", ["gateway", "events", "raft"])
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
+@pytest.mark.parametrize(
+    ("worker", "number"),
+    [
+        ("gateway", signal.SIGTERM),
+        ("gateway", signal.SIGKILL),
+        pytest.param("events", signal.SIGTERM, marks=pytest.mark.long),
+        ("events", signal.SIGKILL),
+        pytest.param("raft", signal.SIGTERM, marks=pytest.mark.long),
+        pytest.param("raft", signal.SIGKILL, marks=pytest.mark.long),
+    ],
+)
 def test_a_worker_of_the_only_node_is_restarted(make_cluster, nodes, worker, number):
     cluster = make_cluster().start()
     insic = nodes(cluster)
@@ -321,6 +332,7 @@ def test_a_worker_of_the_only_node_is_restarted(make_cluster, nodes, worker, num
             assert running.end(signal.SIGINT).status == 0
 
 
+@pytest.mark.varied
 @pytest.mark.slow
 @pytest.mark.parametrize("after", [True, False], ids=["all", "from now"])
 def test_the_node_is_killed_and_another_goes_on(make_cluster, nodes, after):

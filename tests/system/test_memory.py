@@ -16,8 +16,6 @@ from harness.memory import Memory
 from harness.raw import Raw
 from harness.wait import until
 
-SECONDS = 12
-
 
 @pytest.fixture
 def in_memory(make_cluster, request):
@@ -48,17 +46,18 @@ def check_serves(client):
 
 @pytest.mark.varied
 @pytest.mark.slow
-@pytest.mark.parametrize("mib", [128, 256, 512])
-def test_a_node_serves_with_less_memory_than_configured(in_memory, mib):
+@pytest.mark.parametrize(("mib", "seconds"), [(128, 12), (256, 12), (512, 12), (512, 2)])
+def test_a_node_serves_with_less_memory_than_configured(in_memory, mib, seconds):
     cluster, memory = in_memory(mib, raft={"snapshotLogSize": "16MiB"})
     node, token = cluster.nodes[0], cluster.create_key("tenant")
     node.log.wait_for("setting_too_large", setting="cache.maxBytes")
     pids = [process.pid for process in node.all_processes()]
     client = node.client(token)
     with CacheLoad([node], token, 64, [80], 1_000_000) as load:
-        for _ in range(SECONDS):
+        for _ in range(seconds):
             load.stopping.wait(1)
             check_serves(client)
+        until(lambda: load.counts.get(200, 0) > 20, "the load is served")
     print(load.counts, load.lost, memory.used_mib())
     assert load.counts[200] > 20 and load.lost == 0
     assert [process.pid for process in node.all_processes()] == pids
@@ -77,8 +76,8 @@ def test_a_limit_that_is_lowered_is_kept(in_memory):
         return client.cache_set(f"new{next(fresh)}", "v" * 10_000).status
 
     expect(client.cache_set("own", "v" * 10_000), 200)
-    with CacheLoad([node], token, 8, [10_000], 6000) as load:
-        load.wait_for(200, 6000, 120)
+    with CacheLoad([node], token, 8, [50_000], 1200) as load:
+        load.wait_for(200, 1200, 120)
         memory.set_limit(128)
         until(lambda: add() == 507, "there is no room")
         check_serves(client)

@@ -116,7 +116,7 @@ def without_hints(value):
 
 
 def test_it_means_what_its_source_means_to_another_parser(shared, document):
-    source = yaml.safe_load((SOURCE / "procs/gateway/api/openapi.yaml").read_text())
+    source = yaml.load((SOURCE / "procs/gateway/api/openapi.yaml").read_text(), yaml.CSafeLoader)
     served = openapi.inline(document["paths"], document)
     calls = body(served["/transaction"]["post"])["properties"]["do"]["items"]
     assert calls["discriminator"].pop("mapping") == {
@@ -383,7 +383,7 @@ def test_x_since_agrees_with_each_release(operations, document):
     for release, commit in releases.items():
         paths = git("grep", "-h", '"/', commit, "--", "procs/gateway/*.c")
         source = git("show", f"{commit}:{SOURCE_FILE}")  # 0.4.0 is the first that has it
-        earlier = openapi.operations(yaml.safe_load(source)) if source else {}
+        earlier = openapi.operations(yaml.load(source, yaml.CSafeLoader)) if source else {}
         for (method, path), operation in operations.items():
             is_old = version_of(operation["x-since"]) <= version_of(release)
             assert is_old == (f'"{path.removesuffix("{key}")}"' in paths), (release, path)

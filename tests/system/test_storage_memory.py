@@ -155,7 +155,8 @@ def test_an_idle_map_makes_way_before_the_others_have_to(on_tmpfs):
     check(node, range(6))
 
 
-@pytest.mark.parametrize(("storage", "status"), [({}, 507), (maps.NEVER_IN_MEMORY, 200)])
+@pytest.mark.varied
+@pytest.mark.parametrize(("storage", "status"), [(maps.NEVER_IN_MEMORY, 200), ({}, 507)])
 def test_the_disk_keeps_space_for_a_map_in_memory(make_cluster, disk_of, storage, status):
     cluster = make_cluster(storage=storage, **SMALL)
     node = cluster.nodes[0]

@@ -170,20 +170,21 @@ def test_curl_uploads_over_tls(secure, tmp_path, version):
 
 @pytest.mark.varied
 @pytest.mark.slow
-@pytest.mark.parametrize("version", ["1.1", "2"])
-def test_all_uploads_together_take_little_memory(make_cluster, tmp_path, version):
+@pytest.mark.parametrize(("version", "mib"), [("1.1", 4), ("2", 4), ("2", 2)])
+def test_all_uploads_together_take_little_memory(make_cluster, tmp_path, version, mib):
     """The clients are not curl 7.88, which spins while the window of HTTP/2 is closed. 64 of those
     would leave the node no processor."""
     cluster = make_cluster(tls=Authority(tmp_path / "ca").sign(), gateway={"processes": 1}).start()
     node, token = cluster.nodes[0], cluster.create_key("tenant")
     status, sizes = Path(f"/proc/{node.worker('gateway').pid}/status"), []
     seconds = 150  # the uploads share the node, so each lasts as long as all together
+    content = LARGE[: mib << 20]
 
     def upload():
         if version == "2":
-            return http2.put(node, token, "/blobs/k", LARGE, seconds)
+            return http2.put(node, token, "/blobs/k", content, seconds)
         with closing(node.client(token, seconds)) as client:
-            return client.blob("PUT", "k", LARGE).body
+            return client.blob("PUT", "k", content).body
 
     def measure():
         sizes.append(int(re.search(r"RssAnon:\s+(\d+)", status.read_text())[1]) >> 10)

@@ -323,7 +323,9 @@ def fill(client, items, tag):
         )
 
 
-@pytest.mark.parametrize("disturb", ["nothing", "storage", "raft", "everything"])
+@pytest.mark.parametrize(
+    "disturb", ["nothing", "storage", pytest.param("raft", marks=pytest.mark.long), "everything"]
+)
 def test_a_deleted_keys_data_disappears_in_the_background(cluster, node, disturb):
     """Also when the work is interrupted, and nobody else's."""
     doomed, other, root = cluster.tenant("doomed"), cluster.tenant("other"), node.root()

@@ -42,7 +42,8 @@ def make(tmp_path):
     return run
 
 
-@pytest.mark.parametrize("target", ["all", "run", "test"])
+@pytest.mark.varied
+@pytest.mark.parametrize("target", ["all", "test", "run"])
 def test_missing_libraries_are_named_without_apt(make, target):
     run = make(target, without=["lmdb", "jansson"])
     assert run.returncode != 0
