@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from harness import timing
 from harness.client import expect
 from harness.wait import until
 
@@ -82,12 +83,11 @@ def test_many_small_appends_to_a_large_value_stop_nobody(make_cluster):
     client.close()
 
 
+@pytest.mark.timing
 @pytest.mark.parametrize("worker", ["storage", "raft"])
-def test_a_write_that_gets_no_answer_in_time_is_of_unknown_outcome(make_cluster, worker):
+def test_a_write_that_gets_no_answer_in_time_is_of_unknown_outcome(cluster, node, worker):
     """And happens once or not at all, when the worker goes on."""
-    cluster = make_cluster(limits={"requestTimeout": "60s"}).start()  # the client gives up first
-    node = cluster.nodes[0]
-    client = node.client(cluster.create_key("tenant"), timeout=15)
+    client = cluster.tenant("tenant")
     assert expect(client.bump("n", 1), 200).json["value"] == "1"
     cluster.wait_equal()  # or looking up the token could wait for storage
     cluster.set_request_timeout("500ms")
@@ -97,6 +97,7 @@ def test_a_write_that_gets_no_answer_in_time_is_of_unknown_outcome(make_cluster,
     try:
         expect(client.bump("n", 1), 503, "OUTCOME_UNKNOWN")
         assert 0.4 < time.monotonic() - started
+        timing.expect_below(time.monotonic() - started, 3)
     finally:
         process.signal(signal.SIGCONT)
     cluster.set_request_timeout("30s")
