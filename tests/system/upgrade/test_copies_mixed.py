@@ -25,14 +25,15 @@ def test_a_node_moves_and_then_gets_a_new_disk(make_old: Callable[..., Upgrade],
         contents.check(node)
 
 
-def test_a_clone_of_the_last_release_stays_refused(make_old: Callable[..., Upgrade]) -> None:
-    upgrade = make_old(new=2, level=LEVEL - 1)
+def test_a_clone_of_0_7_0_stays_refused(make_old: Callable[..., Upgrade]) -> None:
+    """It does not understand the refusal, and keeps trying."""
+    upgrade = make_old(new=2, level=6)
     leader, second, original = upgrade.nodes
     upgrade.lead(leader)
     with Copies(upgrade.cluster, [original]) as copies:
         contents = Contents(upgrade.cluster)
         clone = copies.nodes[0].start(wait=False)
-        assert clone.insid == RELEASES[LEVEL - 1]
+        assert clone.insid == RELEASES[6]
         for node in (leader, second):
             node.log.wait_for("copy_refused", timeout=30)
         expect_stop(original)
