@@ -1,4 +1,4 @@
-"""10,000 jobs on three nodes, with workers that die at every step and processes that are killed
+"""Many jobs on three nodes, with workers that die at every step and processes that are killed
 meanwhile: each job is done at least once and acknowledged exactly once, and none is lost."""
 
 import collections
@@ -166,16 +166,18 @@ def is_empty(client):
     return answer.status == 200 and sum(answer.json[name] for name in ("length", "leased", "delayed")) == 0
 
 
-def test_every_job_is_done_and_acknowledged_once(three, record_property):
+@pytest.mark.varied
+@pytest.mark.parametrize("jobs, rounds", [(JOBS, 2), (4000, 1)])
+def test_every_job_is_done_and_acknowledged_once(three, record_property, jobs, rounds):
     token = three.create_key("jobs")
     client = three.nodes[0].client(token)
     expect(client.queue_new("jobs", lease=2), 200)
     client.close()
-    parts = [range(first, JOBS, CONNECTIONS) for first in range(CONNECTIONS)]
+    parts = [range(first, jobs, CONNECTIONS) for first in range(CONNECTIONS)]
     with concurrent.futures.ThreadPoolExecutor(CONNECTIONS) as threads:
         list(threads.map(push_all, itertools.cycle(three.nodes), itertools.repeat(token), parts))
     with Pool(three, token) as pool:
-        for turn, process in enumerate(PROCESSES * 2):
+        for turn, process in enumerate(PROCESSES * rounds):
             three.nodes[turn % 3].restart_worker(process, signal.SIGKILL)
         leader = three.wait_leader()
         leader.kill()
@@ -183,8 +185,8 @@ def test_every_job_is_done_and_acknowledged_once(three, record_property):
         client = leader.client(token)
         until(lambda: is_empty(client), "all jobs are acknowledged", 60, 0.05)
         client.close()
-    pool.check({str(job) for job in range(JOBS)})
-    record_property("measured jobs that ran again", sum(pool.done.values()) - JOBS)
+    pool.check({str(job) for job in range(jobs)})
+    record_property("measured jobs that ran again", sum(pool.done.values()) - jobs)
 
 
 # ---- histories

@@ -18,10 +18,12 @@ BEHIND = ["raft", "storage", "cacheq", "events"]  # clients have no connection t
 # ---- killed
 
 
+@pytest.mark.varied
 @pytest.mark.timing
-def test_the_leaders_raft_killed_again_and_again_is_latency_to_all(three, record_property):
+@pytest.mark.parametrize("rounds", [4, 2])
+def test_the_leaders_raft_killed_again_and_again_is_latency_to_all(three, record_property, rounds):
     with Workload(three) as work:
-        for _ in range(4):
+        for _ in range(rounds):
             leader, begun = three.wait_leader(), time.monotonic()
             leader.restart_worker("raft", signal.SIGKILL)
             work.wait_progress()
@@ -131,10 +133,10 @@ def test_all_nodes_killed_at_once_lose_nothing(three):
 
 
 @pytest.mark.varied
-@pytest.mark.parametrize("seconds", [0.5, 3.0])
-def test_the_leaders_raft_stopped_for_a_while_is_latency(three, seconds):
+@pytest.mark.parametrize("seconds, rounds", [(0.5, 2), (3.0, 2), (3.0, 1)])
+def test_the_leaders_raft_stopped_for_a_while_is_latency(three, seconds, rounds):
     with Workload(three) as work:
-        for _ in range(2):
+        for _ in range(rounds):
             leader, begun = three.wait_leader(), time.monotonic()
             raft = leader.worker("raft")
             raft.signal(signal.SIGSTOP)
@@ -146,11 +148,13 @@ def test_the_leaders_raft_stopped_for_a_while_is_latency(three, seconds):
 
 
 @pytest.mark.varied
-@pytest.mark.parametrize("seconds", [0.5, 3.0])
-def test_a_leader_stopped_with_all_it_has_shows_nothing_stale_when_it_goes_on(three, seconds):
+@pytest.mark.parametrize("seconds, rounds", [(0.5, 3), (3.0, 3), (3.0, 1)])
+def test_a_leader_stopped_with_all_it_has_shows_nothing_stale_when_it_goes_on(
+    three, seconds, rounds
+):
     """Its gateway wakes up within a read, with a lease that others could not know of any more."""
     with Workload(three) as work:
-        for _ in range(3):
+        for _ in range(rounds):
             leader, begun = three.wait_leader(), time.monotonic()
             handles = leader.all_processes()
             for process in handles:

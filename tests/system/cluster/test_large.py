@@ -16,6 +16,7 @@ from harness.writers import Writers
 pytestmark = pytest.mark.watchdog
 
 MB = 1_000_000
+PIECE = 256 * 1024  # of a large write in the log
 LIMITS = {"maxBody": "64MiB", "maxValue": "64MiB"}
 ROOM = {"cache": {"maxBytes": "512MiB"}, "events": {"retention": "128MiB"}}
 
@@ -111,16 +112,19 @@ def test_large_writes_on_a_slow_network(make_three):
     cluster.wait_equal(timeout=60)
 
 
+@pytest.mark.varied
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_a_large_write_survives_its_leader(make_three):
+@pytest.mark.parametrize("size", [20 * MB, 5 * MB])
+def test_a_large_write_survives_its_leader(make_three, size):
     """The client of a follower sees a pause; each value is there whole, or not at all."""
     cluster = make_three(limits=LIMITS)
     leader = cluster.wait_leader()
     follower = cluster.followers(leader)[0]
     client = cluster.tenant("large", cluster.number(follower))
-    values = {f"k{n}": text(20 * MB + n, "abcd"[n]) for n in range(4)}
+    values = {f"k{n}": text(size + n, "abcd"[n]) for n in range(4)}
     answers = {}
+    before = until(lambda: cluster.status(follower), "it answers")["node"]["commit_index"]
 
     def write(name, value):
         one = follower.client(client.token, timeout=300)
@@ -132,7 +136,7 @@ def test_a_large_write_survives_its_leader(make_three):
 
     def has_pieces():
         status = cluster.status(follower)
-        return status and status["node"]["commit_index"] > 100
+        return status and status["node"]["commit_index"] > before + size // PIECE
 
     threads = [threading.Thread(target=write, args=item) for item in values.items()]
     for thread in threads:

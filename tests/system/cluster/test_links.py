@@ -3,6 +3,8 @@
 import random
 import time
 
+import pytest
+
 from harness.wait import until
 from harness.workload import Workload
 
@@ -10,10 +12,12 @@ ELECTION = 1.0  # raft.electionTimeout, the default
 LONG_ELECTION = 2  # the same, where a busy machine must not cause an election
 
 
-def test_messages_that_are_late(proxied):
+@pytest.mark.varied
+@pytest.mark.parametrize("writes", [10, 3])
+def test_messages_that_are_late(proxied, writes):
     with Workload(proxied) as work:
         proxied.proxies.set(delay=0.025, jitter=0.1)
-        work.wait_progress(each=10)
+        work.wait_progress(each=writes)
         proxied.proxies.clear()
         work.wait_progress()
     assert proxied.proxies.total("bytes") > 10_000, "the links do not lead through the proxies"
@@ -30,10 +34,12 @@ def test_messages_later_than_an_election(proxied):
     work.check()
 
 
-def test_links_that_stand_still(proxied):
+@pytest.mark.varied
+@pytest.mark.parametrize("rounds", [4, 1])
+def test_links_that_stand_still(proxied, rounds):
     """What was under way comes when they go on, all at once: old votes, appends, read indexes."""
     with Workload(proxied) as work:
-        for _ in range(4):
+        for _ in range(rounds):
             leader = proxied.number(proxied.wait_leader())
             links = [link for link in proxied.proxies.links() if leader in link]
             proxied.proxies.set(links, stall=True)
@@ -45,7 +51,7 @@ def test_links_that_stand_still(proxied):
 
 def test_a_slow_link_costs_the_others_nothing(make_three):
     proxied = make_three(proxies=True, raft={"electionTimeout": f"{LONG_ELECTION}s"})
-    with Workload(proxied) as work:
+    with Workload(proxied, count=1) as work:
         leader = proxied.wait_leader()
         slow, quick = proxied.followers(leader)
         links = [link for link in proxied.proxies.links() if proxied.number(slow) in link]
@@ -59,14 +65,16 @@ def test_a_slow_link_costs_the_others_nothing(make_three):
     work.check()
 
 
-def test_damaged_messages_are_dropped_and_told(proxied):
+@pytest.mark.varied
+@pytest.mark.parametrize("seconds", [6, 2])
+def test_damaged_messages_are_dropped_and_told(proxied, seconds):
     """Whatever bit is inverted: nobody believes it, nobody ends, and the log says what was
     wrong."""
     positions = proxied.log_positions()
     pids = [process.pid for node in proxied.nodes for process in node.all_processes()]
     with Workload(proxied) as work:
         proxied.proxies.set(flip=20)
-        time.sleep(6 * ELECTION)
+        time.sleep(seconds * ELECTION)
         until(lambda: proxied.proxies.total("flips") > 10, "bits are inverted", 60, 0.05)
         proxied.proxies.clear()
         work.wait_progress()
@@ -84,10 +92,12 @@ def faults(node, position):
     return node.log.find("peer_refused", position)
 
 
-def test_links_that_break_off(proxied):
+@pytest.mark.varied
+@pytest.mark.parametrize("rounds", [12, 4])
+def test_links_that_break_off(proxied, rounds):
     chance = random.Random(7)
     with Workload(proxied) as work:
-        for _ in range(12):
+        for _ in range(rounds):
             links = chance.sample(proxied.proxies.links(), 2)
             proxied.proxies.set(links, cut=True)
             time.sleep(0.1)

@@ -70,7 +70,7 @@ def test_every_node_shows_the_data_and_snapshots_of_all(three):
         shows(node, lambda shown: shown[down.id]["data_bytes"] is None)
 
 
-def test_every_node_shows_how_busy_all_are(three):
+def test_every_node_shows_how_busy_all_are_and_where_their_maps_are(three):
     """A follower serves reads, and nobody else does anything."""
     busy = three.followers(three.wait_leader())[0]
     client = busy.client(three.create_key("busy"))
@@ -85,17 +85,14 @@ def test_every_node_shows_how_busy_all_are(three):
         expected = {node.id: (node is busy, node is busy) for node in three.nodes}
         return loads == expected and min(memory) > 1 << 20
 
-    for node in three.nodes:
-        until(lambda node=node: shows(node), f"{node.id} shows that {busy.id} is busy", 30)
-    client.close()
-
-
-def test_every_node_shows_where_the_maps_of_all_are(three):
-    def shows(node):
+    def shows_maps(node):
         return [one["cacheq_on_disk"] for one in members(three, node).values()] == [0, 0, 0]
 
     for node in three.nodes:
-        until(lambda node=node: shows(node), f"{node.id} knows the places of all maps", 30)
+        until(lambda node=node: shows(node), f"{node.id} shows that {busy.id} is busy", 30)
+    for node in three.nodes:
+        until(lambda node=node: shows_maps(node), f"{node.id} knows the places of all maps", 30)
+    client.close()
 
 
 def test_a_wiped_follower_gets_everything_back(three):

@@ -28,6 +28,7 @@ from harness.workload import Workload
 
 SECONDS = float(os.environ.get("INSI_TEST_NEMESIS_SECONDS", "20"))
 ROUND = 15.0  # seconds; then the history is judged and another begun
+BRIEF = 10.0  # seconds of the case that is not long: a single round
 DISK_MIB = 1024
 ALLOWED = ["event=rebuild_ordered", "event=node_removed"]
 ALLOWED += ["event=(apply_held|map_has_no_room|map_mark_failed)"]  # of a disk that others fill
@@ -71,6 +72,7 @@ def run_round(cluster, nemesis, end):
     with Workload(cluster) as work, Bank(cluster) as bank, Revocations(cluster) as keys:
         with JobLoad(cluster) as jobs, groups, CacheLoad(cluster.nodes, token, 3) as cache:
             nemesis.full_tmpfs_everywhere(work, bank, jobs, groups, cache, keys)
+            nemesis.step(work, bank, jobs, groups, cache, keys)  # even if that has used up the time
             while time.monotonic() < end:
                 nemesis.step(work, bank, jobs, groups, cache, keys)
     wait_for_room(cluster.nodes[0].client(token))
@@ -87,9 +89,16 @@ def run_round(cluster, nemesis, end):
 
 @pytest.mark.varied
 @pytest.mark.slow
-@pytest.mark.parametrize("place", ["network", "proxies"])
+@pytest.mark.parametrize(
+    "place, seconds",
+    [
+        pytest.param("network", SECONDS, id="network"),
+        pytest.param("proxies", SECONDS, id="proxies"),
+        pytest.param("proxies", BRIEF, id="brief", marks=pytest.mark.timeout(600)),
+    ],
+)
 @pytest.mark.watchdog
-def test_whatever_happens_nothing_is_lost_and_all_go_on(make_cluster, place, request):
+def test_whatever_happens_nothing_is_lost_and_all_go_on(make_cluster, place, seconds, request):
     seed = seeds.draw()
     try:
         cluster = make_cluster(3, raft=settings(random.Random(seed)), **{place: True})
@@ -104,7 +113,7 @@ def test_whatever_happens_nothing_is_lost_and_all_go_on(make_cluster, place, req
     nemesis = Nemesis(cluster, seed, tmpfs, disks)
     cluster.start()
     cluster.wait_leader()
-    ended = time.monotonic() + SECONDS
+    ended = time.monotonic() + seconds
     while time.monotonic() < ended:
         run_round(cluster, nemesis, min(time.monotonic() + ROUND, ended))
     assert [node.scrub().stdout for node in cluster.nodes] == 3 * [CLEAN]

@@ -22,10 +22,12 @@ def others(cluster, node):
 # ---- cut off
 
 
+@pytest.mark.varied
 @pytest.mark.timing
-def test_a_leader_that_is_cut_off_is_latency_to_the_clients_of_others(networked):
+@pytest.mark.parametrize("rounds", [2, 1])
+def test_a_leader_that_is_cut_off_is_latency_to_the_clients_of_others(networked, rounds):
     with Workload(networked) as work:
-        for _ in range(2):
+        for _ in range(rounds):
             leader, begun = networked.wait_leader(), time.monotonic()
             rest = others(networked, leader)
             networked.network.isolate(networked.number(leader))
@@ -111,10 +113,14 @@ def test_nodes_that_are_all_alone_take_no_writes_and_go_on_together(make_three):
     client.close()
 
 
-def test_a_cable_between_two_nodes_that_is_cut(networked):
+@pytest.mark.varied
+@pytest.mark.parametrize("cables", [3, 1])
+def test_a_cable_between_two_nodes_that_is_cut(networked, cables):
     """The third hears both. Whoever leads, all are served: at worst after a new election."""
     with Workload(networked) as work:
-        for a, b in ((0, 1), (1, 2), (2, 0)):
+        first = networked.number(networked.wait_leader())
+        for turn in range(first, first + cables):
+            a, b = turn % 3, (turn + 1) % 3
             networked.network.cut(a, b)
             networked.network.cut(b, a)
             time.sleep(2 * ELECTION)  # the pause is part of the scenario

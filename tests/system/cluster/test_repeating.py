@@ -117,9 +117,11 @@ def test_the_leader_is_killed_again_and_again(three):
         repeaters.check(node)
 
 
-def test_the_workers_that_remember_are_killed(three):
+@pytest.mark.varied
+@pytest.mark.parametrize("rounds", [6, 3])
+def test_the_workers_that_remember_are_killed(three, rounds):
     with Repeaters(three) as repeaters:
-        for turn in range(6):
+        for turn in range(rounds):
             node = three.nodes[turn % 3]
             for worker in ("storage", "cacheq", "gateway"):
                 for process in node.workers(worker):
@@ -128,9 +130,11 @@ def test_the_workers_that_remember_are_killed(three):
     repeaters.check(three.wait_leader())
 
 
-def test_the_network_is_parted_and_healed(networked):
+@pytest.mark.varied
+@pytest.mark.parametrize("rounds", [4, 1])
+def test_the_network_is_parted_and_healed(networked, rounds):
     with Repeaters(networked) as repeaters:
-        for _ in range(4):
+        for _ in range(rounds):
             leader = networked.wait_leader()
             networked.network.isolate(networked.number(leader))
             repeaters.wait_progress()

@@ -67,15 +67,19 @@ def test_a_lost_node_is_replaced_under_its_name(three):
     manual = Manual(three, "One node lost", {"node2": lost})
     with Workload(three, rest) as work:
         lost.kill()
-        leader = three.wait_leader(rest, other_than=lost)
-        leader.log.wait_for("member_unreachable", timeout=40, member=lost.id)
+        work.wait_progress()
+    work.check_no_errors()
+    leader = three.wait_leader(rest, other_than=lost)
+    leader.log.wait_for("member_unreachable", timeout=40, member=lost.id)
+    with Workload(three, rest) as later:
         three.allow(f"node={lost.id} .*event=rebuild_ordered")
         nemesis.wipe(lost)
         three.move_node(lost)
         assert is_ready(lost, manual.run(0))
         wait_members(three, rest[0], three.nodes)
-        work.wait_progress()
-    work.check_no_errors()
+        later.wait_progress()
+    later.check_no_errors()
+    later.check(three.nodes)
     work.check(three.nodes)
 
 

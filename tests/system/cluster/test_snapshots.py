@@ -9,6 +9,7 @@ import subprocess
 from pathlib import Path
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
@@ -193,8 +194,9 @@ def test_a_follower_that_was_cut_off_installs_one_while_it_serves(networked):
     write(networked, token, follower, 300, "large", LARGE)
     networked.wait_equal()
     position = follower.log.size()
+    cut_off(networked, token, follower)
     with Readers(follower, token, consistency="stale") as readers:
-        cut_off(networked, token, follower)
+        until(lambda: readers.statuses, "it answers while it is cut off")
         networked.network.heal()
         follower.log.wait_for("snapshot_installed", position, 60)
         wait_caught_up(networked, token)
@@ -388,12 +390,14 @@ def test_a_leader_killed_while_it_sends_is_followed_by_another_one(three):
         wait_caught_up(three, token)
 
 
-def test_a_receiver_whose_connection_breaks_goes_on_where_it_was(make_three):
+@pytest.mark.varied
+@pytest.mark.parametrize("count", [500, 100])
+def test_a_receiver_whose_connection_breaks_goes_on_where_it_was(make_three, count):
     """Its raft is killed again and again: what has come is not sent again."""
     three = make_three(**SMALL)
     token = three.create_key("tenant")
     follower = three.followers(three.wait_leader())[0]
-    write(three, token, three.wait_leader(), 500, "large", LARGE)
+    write(three, token, three.wait_leader(), count, "large", LARGE)
     follower.stop()
     leader = outrun(three, token, follower)
     position, sent = follower.log.size(), leader.log.size()
@@ -571,6 +575,19 @@ def overwrite(node, scope_and_key_ends_with, old, new):
     raise AssertionError("there is no such key")
 
 
+def write_until_compared(node, token):
+    """Adds 1100 entries to the log, so that the nodes compare their states. Concurrent writes share
+    their syncs."""
+
+    def write_some(_):
+        with closing(node.client(token)) as client:
+            for turn in range(44):
+                expect(client.set("many", str(turn)), 200)
+
+    with ThreadPoolExecutor(25) as pool:
+        list(pool.map(write_some, range(25)))
+
+
 def value_if_served(client, key):
     try:
         answer = client.get(key)
@@ -605,8 +622,7 @@ def test_a_node_whose_state_differs_is_made_anew(make_three, role, cut):
     client.close()
     client = leader.client(token)
     expect(client.bump("counter", 1), 200)
-    for turn in range(1100):
-        expect(client.set("many", str(turn)), 200)
+    write_until_compared(leader, token)
     odd.log.wait_for("state_differs", positions[odd.id], 30)
     odd.log.wait_for("map_discarded", positions[odd.id], process="storage")
     reader = odd.client(token)
@@ -637,8 +653,7 @@ def test_a_wrong_verdict_does_not_survive_in_a_sibling(make_three):
     position = odd.log.size()
     odd.start()
     expect(client.call("POST", "/transaction", {"do": calls}), 200)
-    for turn in range(1100):
-        expect(client.set("many", str(turn)), 200)
+    write_until_compared(leader, token)
     until(lambda: len(odd.log.find("rebuild_ordered")) == 3, "all have the rebuild order", 30)
     until(lambda: len(odd.log.find("map_discarded", position)) >= 3, "the maps are discarded", 30)
     reader = odd.client(token)

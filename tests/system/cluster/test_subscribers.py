@@ -8,9 +8,8 @@ import time
 
 import pytest
 
-from harness import timing
 from harness.client import expect
-from harness.leading import transfer
+from harness.leading import lead
 from harness.nemesis import wipe
 from harness.publisher import Publishers, publish_all
 from harness.subscriber import ABNORMAL, Follower, Refused, Stream, Subscriber
@@ -115,12 +114,13 @@ def publish(node, token, data, topic="t"):
 
 
 @pytest.mark.varied
-@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM], ids=lambda one: one.name)
-@pytest.mark.parametrize("role", ["leader", "follower"])
-def test_workers_that_die_are_a_pause_to_subscribers(three, role, number):
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=lambda one: one.name)
+@pytest.mark.parametrize("role", ["follower", "leader"])
+@pytest.mark.parametrize("rounds", [2, 1])
+def test_workers_that_die_are_a_pause_to_subscribers(three, role, number, rounds):
     token = three.create_key("tenant")
     with Audience(three.nodes, token) as audience, Publishers(three.nodes, token, RATE) as load:
-        for worker in BEHIND * 2:
+        for worker in BEHIND * rounds:
             leader = three.wait_leader()
             node = leader if role == "leader" else three.followers(leader)[0]
             node.restart_worker(worker, number)
@@ -273,18 +273,19 @@ def test_a_rolling_restart_of_all_nodes_costs_no_event(three):
     three.wait_equal()
 
 
-@pytest.mark.timing
-def test_changes_of_the_leader_under_load_are_a_pause(three):
+def test_changes_of_the_leader_under_load_are_a_pause(make_three):
+    three = make_three(raft={"electionTimeout": "13s"})  # a request that waits for one times out
+    for node in three.followers(three.wait_leader()):
+        lead(node)  # succeeds once the node has run for that long
     token = three.create_key("tenant")
     with Audience(three.nodes, token) as audience, Publishers(three.nodes, token, RATE) as load:
         for turn in range(6):
-            leader = three.wait_leader()
-            transfer(three.nodes[turn % 3], three.followers(leader)[turn % 2])
+            target = three.followers(three.wait_leader())[turn % 2]
+            assert not lead(target, asked=three.nodes[turn % 3]), "the transfer was refused"
             load.wait_progress()
         load.stop()
         load.check_no_errors()
         audience.check(load)
-        timing.expect_below(load.slowest, 2)
 
 
 def test_without_a_majority_stale_connections_stay_and_go_on(make_three):

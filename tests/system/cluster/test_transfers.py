@@ -24,6 +24,7 @@ from harness.settings import PATIENT
 from harness.wait import until
 
 FAILPOINTS = ("verdict_given", "verdict_heard", "shared_applied")
+LOSSES = [some for size in (1, 2) for some in itertools.combinations(STATE_WORKERS, size)]
 SNAPSHOTS = {"snapshotLogSize": "64KiB"}
 MOVE = transfer("by-hand", "counter", "queue")
 OVERDRAFT = transfer("overdraft", "value", "queue", old=99)
@@ -80,10 +81,11 @@ def outrun(bank, nodes):
     write_until(bank, nodes, is_cut, 20_000)
 
 
-@pytest.mark.parametrize("reads", ["lease", "readindex"])
-def test_readers_on_all_nodes_see_whole_transfers(make_three, reads):
+@pytest.mark.varied
+@pytest.mark.parametrize("reads, rounds", [("lease", 10), ("readindex", 10), ("readindex", 3)])
+def test_readers_on_all_nodes_see_whole_transfers(make_three, reads, rounds):
     with Bank(make_three(raft={"reads": reads}), count=4) as bank:
-        for _ in range(10):
+        for _ in range(rounds):
             bank.wait_moves()
     bank.check_no_errors()
     assert all(reader.last > 0 for reader in bank.bystanders)
@@ -157,10 +159,13 @@ def test_no_read_shows_half_while_a_worker_stands_still(make_cluster, stopped, o
 
 
 @pytest.mark.varied
-@pytest.mark.parametrize("source", ["log", "snapshot"])
-def test_workers_rebuild_their_maps_while_their_siblings_are_ahead(make_three, source):
+@pytest.mark.parametrize(
+    "source, losses",
+    [("log", LOSSES), ("snapshot", LOSSES), ("snapshot", [["storage"], ["cacheq", "events"]])],
+    ids=["log", "snapshot", "each worker once"],
+)
+def test_workers_rebuild_their_maps_while_their_siblings_are_ahead(make_three, source, losses):
     cluster = make_three(**({"raft": SNAPSHOTS} if source == "snapshot" else {}))
-    losses = [some for size in (1, 2) for some in itertools.combinations(STATE_WORKERS, size)]
     bank = Bank(cluster)
     with bank.client(cluster.nodes[0]) as client:
         for _ in range(MANY_REFUSALS):
