@@ -163,6 +163,7 @@ def test_dates_are_those_of_most_machines_and_the_same_everywhere(clocks):
     assert told == [wrong.id]
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("off", ["nodes", "machines"])
 def test_cluster_time_goes_on_whoever_leads_whatever_the_clocks_say(clocks, off):
     """Two of three clocks are two hours ahead. These nodes lose all memory, and one of them leads."""

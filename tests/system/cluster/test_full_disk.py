@@ -38,7 +38,8 @@ def small(make_cluster, request):
     return cluster, disk
 
 
-@pytest.mark.parametrize("role", ["leader", "follower"])
+@pytest.mark.varied
+@pytest.mark.parametrize("role", ["follower", "leader"])
 def test_a_full_disk_refuses_writes_at_most_and_takes_them_again(small, role):
     cluster, disk = small
     full, other = cluster.nodes[1], cluster.nodes[2]

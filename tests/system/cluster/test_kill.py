@@ -76,7 +76,8 @@ def test_a_follower_killed_with_all_it_has_is_nothing_to_the_others(make_three):
     work.check()
 
 
-@pytest.mark.parametrize("role", [pytest.param("leader", marks=pytest.mark.quick), "follower"])
+@pytest.mark.varied
+@pytest.mark.parametrize("role", ["follower", pytest.param("leader", marks=pytest.mark.quick)])
 def test_workers_killed_one_after_the_other_are_latency_only(three, role):
     with Workload(three) as work:
         for worker in BEHIND:
@@ -88,6 +89,7 @@ def test_workers_killed_one_after_the_other_are_latency_only(three, role):
     work.check()
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=lambda one: one.name)
 def test_gateways_killed_are_dropped_connections_to_their_own_clients(three, number):
     with Workload(three) as work:
@@ -101,6 +103,7 @@ def test_gateways_killed_are_dropped_connections_to_their_own_clients(three, num
     work.check()
 
 
+@pytest.mark.long
 def test_a_worker_that_cannot_stay_up_makes_its_leader_hand_over(three):
     """E.g. a storage process that ends at each start: somebody else leads within two elections."""
     with Workload(three) as work:

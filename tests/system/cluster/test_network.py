@@ -71,6 +71,7 @@ def test_a_node_that_is_cut_off_refuses_within_the_request_timeout(make_three):
         one.close()
 
 
+@pytest.mark.long
 def test_a_follower_that_is_cut_off_is_nothing_to_the_others(make_three):
     networked = make_three(network=True, raft={"electionTimeout": f"{LONG_ELECTION}s"})
     with Workload(networked) as work:
@@ -86,6 +87,7 @@ def test_a_follower_that_is_cut_off_is_nothing_to_the_others(make_three):
     work.check()
 
 
+@pytest.mark.long
 @pytest.mark.timing
 def test_nodes_that_are_all_alone_take_no_writes_and_go_on_together(make_three):
     networked = make_three(network=True)
@@ -132,7 +134,8 @@ def test_a_cable_between_two_nodes_that_is_cut(networked, cables):
 # ---- one way
 
 
-@pytest.mark.parametrize("way", ["to the leader", "from the leader"])
+@pytest.mark.varied
+@pytest.mark.parametrize("way", ["from the leader", "to the leader"])
 def test_cuts_of_one_way_between_the_leader_and_all_others(networked, way):
     with Workload(networked) as work:
         leader, begun = networked.wait_leader(), time.monotonic()
@@ -181,6 +184,7 @@ def test_a_cable_that_comes_and_goes(networked):
 # ---- lossy
 
 
+@pytest.mark.long
 def test_resets_of_all_connections_are_latency(networked):
     with Workload(networked) as work:
         for _ in range(10):
@@ -193,7 +197,7 @@ def test_resets_of_all_connections_are_latency(networked):
     work.check()
 
 
-@pytest.mark.varied
+@pytest.mark.long
 @pytest.mark.parametrize("percent", [2, 15])
 def test_lost_packets(networked, percent):
     with Workload(networked) as work:

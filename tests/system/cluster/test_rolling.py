@@ -42,8 +42,9 @@ def stop_by_ctl(cluster, node):
     assert node.wait_exit() == 0
 
 
+@pytest.mark.varied
 @pytest.mark.timing
-@pytest.mark.parametrize("stop", [stop_by_signal, stop_by_ctl], ids=["signal", "ctl"])
+@pytest.mark.parametrize("stop", [stop_by_ctl, stop_by_signal], ids=["ctl", "signal"])
 def test_a_rolling_restart_of_all_nodes_fails_no_request(three, stop, record_property):
     with Workload(three, hopping=True) as work:
         leader = three.wait_leader()
@@ -78,6 +79,7 @@ def test_a_rolling_restart_of_all_workers_is_latency(three, count):
     work.check()
 
 
+@pytest.mark.long
 @pytest.mark.timing
 def test_sigterm_to_the_leaders_raft_hands_over(three, record_property):
     with Workload(three) as work:

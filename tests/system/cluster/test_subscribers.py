@@ -131,6 +131,7 @@ def test_workers_that_die_are_a_pause_to_subscribers(three, role, number, rounds
     three.wait_equal()
 
 
+@pytest.mark.long
 def test_the_events_worker_killed_everywhere_again_and_again_loses_nothing(three):
     token = three.create_key("tenant")
     with Audience(three.nodes, token) as audience, Publishers(three.nodes, token, RATE) as load:
@@ -142,7 +143,7 @@ def test_the_events_worker_killed_everywhere_again_and_again_loses_nothing(three
         audience.check(load)
 
 
-@pytest.mark.varied
+@pytest.mark.long
 @pytest.mark.parametrize("worker", ["raft", "events", "gateway"])
 def test_workers_that_stand_still_for_a_while_are_a_pause(three, worker):
     token = three.create_key("tenant")
@@ -158,6 +159,7 @@ def test_workers_that_stand_still_for_a_while_are_a_pause(three, worker):
         audience.check(load)
 
 
+@pytest.mark.long
 def test_events_raft_and_gateway_of_a_node_at_once(three):
     """The others' subscribers notice nothing, its own resume."""
     token = three.create_key("tenant")
@@ -203,7 +205,8 @@ def test_a_quiet_topic_sees_no_gap_whatever_is_restarted(make_three):
 # ---- gateways
 
 
-@pytest.mark.parametrize("number,code", [(signal.SIGTERM, 1012), (signal.SIGKILL, ABNORMAL)])
+@pytest.mark.varied
+@pytest.mark.parametrize("number,code", [(signal.SIGKILL, ABNORMAL), (signal.SIGTERM, 1012)])
 def test_only_its_gateway_ends_a_connection_and_it_goes_on_behind_it(three, number, code):
     token = three.create_key("tenant")
     with Publishers(three.nodes, token, RATE) as load:
@@ -224,7 +227,8 @@ def test_only_its_gateway_ends_a_connection_and_it_goes_on_behind_it(three, numb
 # ---- nodes
 
 
-@pytest.mark.parametrize("role", ["leader", "follower"])
+@pytest.mark.varied
+@pytest.mark.parametrize("role", ["follower", "leader"])
 def test_a_subscriber_goes_on_at_another_node_when_its_own_is_killed(three, role):
     token = three.create_key("tenant")
     leader = three.wait_leader()
@@ -249,6 +253,7 @@ def test_a_subscriber_goes_on_at_another_node_when_its_own_is_killed(three, role
             load.check(late)
 
 
+@pytest.mark.long
 def test_a_rolling_restart_of_all_nodes_costs_no_event(three):
     token = three.create_key("tenant")
     with Publishers(three.nodes, token, RATE) as load:
@@ -373,6 +378,7 @@ def write_until_cut(leader, token, known, value):
     client.close()
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("retention", ["64MiB", "64KiB"])
 def test_a_node_that_gets_a_snapshot_retains_what_the_others_do(make_three, retention):
     three = make_three(raft={"snapshotLogSize": "16KiB"}, events={"retention": retention})
@@ -442,6 +448,7 @@ def test_subscribers_of_a_node_that_takes_over_a_snapshot_miss_nothing(make_thre
     quiet.close()
 
 
+@pytest.mark.long
 def test_a_wiped_node_has_all_events_again(three):
     """Its disk is empty: it joins anew, and retains what the others do."""
     three.allow("event=rebuild_ordered")

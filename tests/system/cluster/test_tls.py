@@ -30,6 +30,7 @@ def secure(make_three, authority):
     return make_three(tls=authority.sign(), serverMustUseTLS=True), authority
 
 
+@pytest.mark.long
 def test_the_leader_of_a_cluster_with_tls_is_killed(secure):
     cluster, _ = secure
     with Workload(cluster) as work:
@@ -100,6 +101,7 @@ def test_a_leader_whose_links_stop_within_a_record_is_replaced(make_three, autho
     work.check()
 
 
+@pytest.mark.long
 def test_certificates_are_changed_while_nodes_run(secure):
     """SIGHUP: connections that are made from then on use the new ones; nobody's request fails."""
     cluster, authority = secure
@@ -178,6 +180,7 @@ def refusals(cluster, reason):
     return [line for line in lines if f"its certificate was refused: {reason}" in line.text]
 
 
+@pytest.mark.varied
 @pytest.mark.parametrize("make", [of_another_authority, signed_by_a_node])
 def test_a_node_with_a_certificate_that_the_authority_did_not_sign_is_kept_out(
     make_cluster, authority, make
