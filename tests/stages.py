@@ -8,18 +8,27 @@ A stage is a target with its variables, such as 'sim SEEDS=2000'. Its suites (su
 results in FOLDER. `run` ends with a table of the stages, and fails if one has failed. With
 --resume it leaves out those that have passed in FOLDER with the same sources.
 
+A stage that begins with `&` runs ahead of its turn, with only the processor time that the others
+leave while they wait. Such stages also run in their order. At its turn, the run waits for it, and
+the table shows only that wait.
+
 `report` prints the table for earlier runs, and their slowest tests.
 """
 
 import argparse
+import contextlib
 import dataclasses
 import hashlib
 import json
+import os
+import re
 import shlex
 import shutil
+import signal
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 import suite
@@ -85,26 +94,55 @@ def print_slowest(folders: list[Path]) -> None:
         print(f"{seconds:6.1f}  {name}: {test}")
 
 
+@contextlib.contextmanager
+def run_ahead(commands: list[list[str]]) -> Iterator[Iterator[int]]:
+    """Runs the commands in order, at idle priority. Yields their statuses, each when it has one."""
+    reader, writer = os.pipe()
+    # Linux shares time among sessions first, so their session must yield, too.
+    script = ["echo 19 2>/dev/null >/proc/self/autogroup"]
+    script += [f"{shlex.join(one)} {writer}>&-; echo $? >&{writer}" for one in commands]
+    # With a job server of its own, an idle make holds no token that the others need.
+    flags = re.sub(r"--jobserver-auth=\S+", "", os.environ.get("MAKEFLAGS", ""))
+    lane = subprocess.Popen(
+        ["chrt", "--idle", "0", "bash", "-c", "\n".join(script)],
+        env=os.environ | {"MAKEFLAGS": flags},
+        pass_fds=[writer],
+        start_new_session=True,
+    )
+    os.close(writer)
+    try:
+        with open(reader, encoding="ascii") as statuses:
+            yield map(int, statuses)
+    finally:
+        os.killpg(lane.pid, signal.SIGTERM)  # the group exists until the wait
+        lane.wait()
+
+
 def run(folder: Path, names: list[str], make: list[str], resumes: bool) -> int:
     sources = identify_sources()
     earlier = read_stages(folder) if resumes and sources else []
     done = {one.name: one for one in earlier if one.has_passed and one.sources == sources}
+    if resumes:
+        print(f"passed before with these sources: {', '.join(done) or 'nothing'}")
     if not done:
-        if resumes:
-            print("no stage has passed with these sources, so all of them run")
         shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True, exist_ok=True)
-    for name in names:
-        if name in done:
-            print(f"has passed before: {name}")
-            continue
-        begun = time.monotonic()
-        command = [*make, f"RESULTS={folder}", *shlex.split(name)]
-        status = subprocess.call(command, close_fds=False)  # make's job server is a pipe
-        # A stage proves nothing about sources that have changed under it.
-        proven = sources if identify_sources() == sources else None
-        done[name] = Stage(name, status == 0, time.monotonic() - begun, proven)
-        write_stages(folder, list(done.values()))
+    commands = {
+        name: [*make, f"RESULTS={folder}", *shlex.split(name.removeprefix("&"))]
+        for name in names
+        if name not in done
+    }
+    with run_ahead([commands[name] for name in commands if name.startswith("&")]) as statuses:
+        for name, command in commands.items():
+            begun = time.monotonic()
+            if name.startswith("&"):
+                status = next(statuses, 1)
+            else:
+                status = subprocess.call(command, close_fds=False)  # make's job server is a pipe
+            # A stage proves nothing about sources that have changed under it.
+            proven = sources if identify_sources() == sources else None
+            done[name] = Stage(name, status == 0, time.monotonic() - begun, proven)
+            write_stages(folder, list(done.values()))
 
     stages = [done[name] for name in names]
     print_stages(stages)
@@ -131,6 +169,8 @@ def main() -> int:
     actions.add_parser("report").add_argument("folders", type=Path, nargs="+")
     asked = parser.parse_args()
     sys.stdout.reconfigure(line_buffering=True)
+    for number in (signal.SIGTERM, signal.SIGHUP):  # so that the stages that run ahead end, too
+        signal.signal(number, signal.default_int_handler)
     if asked.action == "report":
         return report(asked.folders)
     return run(asked.folder, asked.stages, asked.make, asked.resume)

@@ -105,6 +105,8 @@ MAKEFILE = """
 one two three:
 \t@echo $@$(SIZE) >>ran; [ ! -e fails-$@ ]
 \t@[ ! -e edits-$@ ] || echo >>Makefile
+after-two:
+\t@timeout 120 sh -c 'until grep -q two ran; do sleep 0.05; done'
 """
 
 
@@ -127,11 +129,11 @@ def stages(tmp_path, git, monkeypatch):
     git("add", ".")
     git("commit", "-q", "--no-gpg-sign", "-m", "first")
 
-    def run(*options):
+    def run(*options, names=STAGES):
         (tmp_path / "ran").write_text("")
-        ended = script(tmp_path, "stages.py", "run", "results", *options, *STAGES)
+        ended = script(tmp_path, "stages.py", "run", "results", *options, *names)
         table = re.findall(r"^(\w+) +\d+:\d\d  (.*)", ended.stdout, re.MULTILINE)
-        assert [name for _, name in table] == STAGES, ended.stdout + ended.stderr
+        assert [name for _, name in table] == names, ended.stdout + ended.stderr
         verdicts = [verdict for verdict, _ in table]
         return ended.returncode, (tmp_path / "ran").read_text().split(), verdicts
 
@@ -163,3 +165,9 @@ def test_a_stage_does_not_count_if_the_sources_have_changed_under_it(stages, git
     (tmp_path / "edits-two").unlink()
     git("checkout", "-q", "Makefile")
     assert stages("--resume")[1] == ["two2", "three"]
+
+
+def test_a_stage_that_runs_ahead_is_waited_for_and_can_fail(stages, tmp_path):
+    (tmp_path / "fails-two").touch()
+    ended = stages(names=["after-two", "&two", "&three", "one"])
+    assert ended == (1, ["two", "three", "one"], ["ok", "FAILED", "ok", "ok"])

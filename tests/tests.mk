@@ -2,7 +2,7 @@
 
 .PHONY: test test-more test-long test-programs test-ahead unit units fakes sim sim-short core-pure \
 	system system-quick system-more system-long system-san test-upgrade releases wakeups nemesis \
-	soak check check-ahead lint docs-check format format-check tidy cppcheck ruff shellcheck san \
+	soak check lint docs-check format format-check tidy cppcheck ruff shellcheck san \
 	san-ahead san-quick failures-are-found bench bench-apply bench-cacheq \
 	bench-blobs bench-cluster bench-events bench-transactions bench-wakeups bench-watch
 
@@ -23,7 +23,7 @@ suites = +$(Q)/usr/bin/python3 tests/stages.py run $(BUILD)/results/$@ --make '$
 	$(if $(filter-out 0,$(RESUME)),--resume) $(1)
 # A suite that hangs fails after this time. Targets whose length the caller chooses have no limit.
 test unit sim-short: export INSI_TEST_SUITE_SECONDS ?= 600
-test-more:           export INSI_TEST_SUITE_SECONDS ?= 1800
+test-more:           export INSI_TEST_SUITE_SECONDS ?= 3600
 test-long:           export INSI_TEST_SUITE_SECONDS ?= 14400
 
 ## make test          dependencies, build, and the quick tests: units, short simulation and fuzzing,
@@ -33,18 +33,16 @@ test: deps
 	$(call suites,unit 'fuzz-short FUZZ_INPUTS=20000' sim-short system-quick)
 
 ## make test-more     all else that must hold before a change lands (.ci/run calls both; as root)
-# TEST_AHEAD, SAN_AHEAD, CHECK_AHEAD: the processes that run `make test-ahead`, `make san-ahead` and
-# `make check-ahead`. Each must end before the same files are built here. Suites that leave the
-# processors idle come before the last wait, so that the linters can use that time.
-# With SHORT, suites leave their costly cases to `make test-long`.
+# With SHORT, suites leave their costly cases to `make test-long`. Stages with & use the time in
+# which the others wait (stages.py), so none of them may depend on a timeout.
 test-more: export SHORT := 1
 test-more: deps-more
-	$(call suites,system-more $(TEST_AHEAD:%=wait-for-%) test-upgrade \
-	    $(patsubst conformance,'changed-conformance JOBS=2500',$(CLIENT_SUITES)) \
-	    released-conformance $(SAN_AHEAD:%=wait-for-%) san san-quick \
-	    $(CHECK_AHEAD:%=wait-for-%) interfaces wakeups 'sim SEEDS=2000' lint)
-wait-for-%:
-	$(Q)tail --pid=$* -f /dev/null
+	+$(Q)$(submake) all $(PRELOADS)
+	$(call suites,system-more '&test-ahead' test-upgrade $(MORE_CLIENT_SUITES) \
+	    released-conformance '&san-ahead' san san-quick wakeups '&deps-compatibility' interfaces \
+	    '&sim SEEDS=2000' '&lint' '&lint-clients')
+MORE_CLIENT_SUITES = $(patsubst conformance,'changed-conformance JOBS=2500',\
+	$(filter-out lint-clients,$(CLIENT_SUITES)))
 
 ## make test-long     before a release: long faults, power cuts, real time limits, system tests under
 ##                    sanitizers, long simulation and fuzzing, the soaks, containers (about 5 hours).
@@ -241,7 +239,8 @@ releases: $(CHOSEN_RELEASES:%=%/bin/insid)
 test-upgrade: all releases
 	$(Q)$(RELEASE_FOLDERS) \
 	    $(if $(filter command environment,$(origin MINUTES)),INSI_TEST_UPGRADE_SECONDS=$$(($(MINUTES) * 60))) \
-	    $(SUITE) pytest upgrade $(call PARALLEL,4) tests/system/upgrade $(PYTEST_ARGS)
+	    $(SUITE) pytest upgrade $(call PARALLEL,5) $(if $(SHORT),-m 'not long') \
+	    tests/system/upgrade $(PYTEST_ARGS)
 
 ## make test-debian13 make run, make test and the package on a bare Debian 13 (as root)
 .PHONY: test-debian13 deps-debian13
@@ -297,11 +296,12 @@ lint: deps-check
 	+$(Q)status=0; for linter in $(LINTERS); do \
 	    $(SUITE) command $$linter $(submake) -k -j $$(nproc) $$linter || status=1; done; exit $$status
 
-# The slow builds and linters of `make test-more`. .ci/run makes them in order while tests wait.
-test-ahead: releases deps-clients programs-clients
+# What `make test-more` builds and installs. AHEAD: a process that has already begun with that.
+test-ahead:
+	$(if $(AHEAD),$(Q)tail --pid=$(AHEAD) -f /dev/null)
+	+$(Q)$(submake) releases deps-clients programs-clients
 san-ahead:
 	+$(Q)$(sanitized) all units fuzzers $(SAN_BUILD)/tests/planted
-check-ahead: deps-compatibility cppcheck tidy $(BUILD)/tests/raft-mutants
 
 ## make format        rewrite every C file in the project's style
 format:

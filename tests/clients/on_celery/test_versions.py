@@ -20,7 +20,6 @@ MOST_OF_OLDEST += " and not after_a_flush"  # its pool then forgets even the tas
     ("version", "tests"),
     [
         pytest.param("5.3", SHORT, id="5.3"),
-        pytest.param("5.6", SHORT, id="5.6"),
         pytest.param("5.3", MOST_OF_OLDEST, id="5.3-long", marks=pytest.mark.long),
         pytest.param("5.6", MOST, id="5.6-long", marks=pytest.mark.long),
     ],

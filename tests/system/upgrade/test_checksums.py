@@ -10,7 +10,7 @@ LEVEL_WITHOUT = 5  # 0.6.0
 
 
 @pytest.mark.varied
-@pytest.mark.parametrize("level", range(LEVEL_WITHOUT + 1))
+@pytest.mark.parametrize("level", range(LEVEL_WITHOUT, -1, -1))
 def test_an_old_map_gets_a_checksum(make_old, level):
     upgrade = make_old(1, level=level)
     contents, node = Contents(upgrade.cluster), upgrade.nodes[0]

@@ -36,7 +36,8 @@ def outgrow_log(node, token):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("first", [True, False], ids=["leader-first", "leader-last"])
+@pytest.mark.varied
+@pytest.mark.parametrize("first", [False, True], ids=["leader-last", "leader-first"])
 def test_node_by_node_under_writers(make_old, first):
     upgrade = make_old(**SMALL)
     cluster = upgrade.cluster
