@@ -45,6 +45,18 @@ static int replica_make_folder(const struct node_paths *paths)
     return error != 0 ? error : path_sync_folder(dirname(parent));
 }
 
+/* The mark has the proof of a lost end from now on, and the operator accepts the loss by deleting
+ * it. An outdated disk keeps log-end, so that deleting the mark alone does not let it vote. */
+static void replica_drop_end_record(const struct node_paths *paths)
+{
+    char finding[DAMAGE_TEXT_BYTES];
+    if (!damage_is_marked(paths, DAMAGE_LOST))
+        return;
+    damage_read_mark(paths, DAMAGE_LOST, finding);
+    if (strncmp(finding, DAMAGE_OUTDATED, strlen(DAMAGE_OUTDATED)) != 0)
+        (void)unlink(paths->log_end);
+}
+
 /* Returns whether it had to be repaired. */
 static bool replica_open_log(struct replica *replica, struct wal_state *state)
 {
@@ -54,9 +66,7 @@ static bool replica_open_log(struct replica *replica, struct wal_state *state)
         LOG_ERROR("log_not_made", LOG_STR("folder", paths->log), LOG_ERRNO(errno));
         replica_give_up(replica, E_IO);
     }
-    /* The mark has the proof from now on, and the operator accepts the loss by deleting it. */
-    if (damage_is_marked(paths, DAMAGE_LOST))
-        (void)unlink(paths->log_end);
+    replica_drop_end_record(paths);
     rejoin_if_recorded(replica->process, replica->board);
     int error = opening_log(replica->process, &replica->wal, state, &damage);
     if (error == 0)
@@ -263,6 +273,7 @@ static int replica_load_entry(struct replica_loader *loader, const struct wal_en
         level_note(&replica->level, from->index, entry_level(from->payload));
     }
     raft_load(replica->raft, from->index, &entry);
+    floors_note_entry(&replica->copies.floors, from->index, from->kind == WAL_COMMAND);
     if (from->index > loader->snapshot_index)
         snapshots_note_log(&replica->snapshots, entry.bytes + WAL_ENTRY_HEAD_BYTES);
     loader->term = from->term;
@@ -392,6 +403,7 @@ bool replica_load(struct replica *replica, struct wal_state *state)
         replica_give_up(replica, error);
     if (survivors_have_agreed(process) || seal_exists(&process->paths))
         replica_recover(replica);
+    const bool has_end_record = access(process->paths.log_end, F_OK) == 0 || errno != ENOENT;
     const bool was_repaired = replica_open_log(replica, state);
     replica_forget_founding(replica, state);
     replica_note_identity(replica, state);
@@ -407,6 +419,7 @@ bool replica_load(struct replica *replica, struct wal_state *state)
                                                     "start it without --found"));
     replica_make_core(replica, state, &base);
     replica_load_entries(replica, state, &base);
+    replica_note_start(replica, has_end_record);
     replica_expect_maps(replica, state);
     LOG_INFO("log_recovered", LOG_U64("last_index", state->last_index),
              LOG_U64("term", state->term), LOG_U64("torn_bytes", state->torn_bytes),

@@ -182,7 +182,9 @@ void replica_make_parts(struct replica *replica, bool has_log)
                                             .founding = &replica->joining.founding,
                                             .relocation = &replica->relocation,
                                             .peers = replica->peers,
+                                            .floors = &replica->copies.floors,
                                             .change = replica_change,
+                                            .renew = replica_renew,
                                             .arg = replica};
     replica->forwarding = (struct forwarding){.group = &replica->group,
                                               .peers = replica->peers,

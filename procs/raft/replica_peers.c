@@ -6,7 +6,6 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "base/version.h"
-#include "procs/raft/recovery/copy.h"
 #include "procs/raft/replica_state.h"
 #include "shm/metrics.h"
 
@@ -73,6 +72,8 @@ static void replica_on_raft_message(struct replica *replica, struct peer *from,
     message->to = replica->group.raft_id;
     if (number == PEER_VOTE)
         survivors_on_vote(&replica->survivors, message);
+    if ((number == PEER_VOTE || number == PEER_VOTE_REPLY) && replica_abstains(replica, message))
+        return;
     if (number == PEER_APPEND_REPLY && message->append_reply.ok)
         peer_note_followed(from);
     if (number == PEER_APPEND && message->term > replica->greeting.term) {
@@ -129,6 +130,9 @@ static void replica_on_peer_message(void *arg, struct peer *from, enum peer_mess
         if (peer_id_decode(&index, body) == 0)
             replica_report_conflict(from, index);
         break;
+    case PEER_RIVAL:
+        replica_on_rival(replica, body);
+        break;
     case PEER_FIGURES:
         figures_on_message(&replica->figures, body);
         break;
@@ -174,7 +178,6 @@ static void replica_report_link(struct replica *replica, const struct peer *peer
     struct raft_event event = {.kind = RAFT_EVENT_PEER};
     event.peer.id = peer_info(peer)->id;
     event.peer.up = up;
-    event.peer.had_stand_in = up && peer_info(peer)->had_stand_in;
     replica_step(replica, &event);
     loop_run_again(replica->loop);
 }
@@ -189,8 +192,8 @@ void replica_publish_absent(struct replica *replica)
 static void replica_on_peer_up(void *arg, struct peer *peer)
 {
     struct replica *replica = arg;
-    if (peer_info(peer)->knows_original)
-        copy_stop(replica->process, peer_info(peer)->name);
+    if (peer_info(peer)->calls_copy)
+        replica_on_called_stale(replica, peer);
     handover_note_process(&replica->handover, peer);
     replica_report_link(replica, peer, true);
     replica_publish_absent(replica);
@@ -227,8 +230,8 @@ static void replica_on_peer_heard(void *arg, struct peer *peer)
         forwarding_notify_loss(&replica->forwarding);
 }
 
-/* A follower reports to its leader. The leader checks whether members have other addresses,
- * whether they answer, and whether one is much faster. */
+/* A follower reports to its leader. The leader checks whether members have other addresses or
+ * runs, whether they answer, and whether one is much faster. */
 void replica_on_tick_timer(void *arg)
 {
     struct replica *replica = arg;
@@ -239,11 +242,13 @@ void replica_on_tick_timer(void *arg)
         cluster_space_send(&replica->space, leader);
         figures_send_own(&replica->figures, leader);
         replica_send_delay(replica, leader);
+        replica_send_rival(replica, leader);
     }
     replica->tick_commit_index = replica->streams.commit_index;
     cache_limits_send(&replica->limits, replica->peers);
+    floors_tick(&replica->copies.floors, replica->raft, loop_now_ns(replica->loop), FLOORS_AGE_NS);
     if (group_leads(&replica->group)) {
-        admission_renew_addresses(&replica->admission);
+        replica_renew_members(replica);
         replica_hand_over_if_slow(replica);
     }
     absent_check(&replica->absent, &replica->group, clock_boot_ns());
@@ -257,14 +262,15 @@ void replica_update_peers(struct replica *replica)
 {
     if (!replica->group.is_verified)
         return;
+    replica_report_log(replica);
     if (replica->members_are_new) {
+        replica->members_are_new = false;
         struct members *dialed = mem_copy(&replica->group.members, sizeof(*dialed));
         relocation_filter(&replica->relocation, dialed);
         peers_set_members(replica->peers, dialed);
         free(dialed);
         replica_publish_absent(replica);
     }
-    replica->members_are_new = false;
     peers_set_settled(replica->peers,
                       replica->group.leader != RAFT_NONE && replica->group.config_committed);
     peers_seek(replica->peers, replica->joining.seeks && !replica->group.is_sealed);

@@ -6,6 +6,7 @@
  *   replica_load.c       recovers the log and makes the core
  *   replica_turn.c       collects requests during a turn; the end of a turn; the stop
  *   replica_peers.c      hands messages of peers to the core or to a part
+ *   replica_copies.c     keeps stale disks from voting
  *   replica_snapshots.c  when snapshots are made, loaded, sent and received
  *   replica_step.c       a step of the core, and the duties that its update asks for
  *   replica_damage.c     compares the log with the maps and the leader; fatal errors
@@ -28,7 +29,9 @@
 #include "procs/raft/gateways/forwarding.h"
 #include "procs/raft/gateways/gateways.h"
 #include "procs/raft/members/absent.h"
+#include "procs/raft/members/abstention.h"
 #include "procs/raft/members/admission.h"
+#include "procs/raft/members/floors.h"
 #include "procs/raft/members/group.h"
 #include "procs/raft/members/handover.h"
 #include "procs/raft/members/joining.h"
@@ -89,10 +92,10 @@ struct replica {
 
     /* replica_step.c: the current step, and the results of the last update */
     struct loop_timer timer;
-    struct peer_append received; /* the APPEND that this step handles */
-    struct member changing;      /* the member that a change adds or renews; id 0: none */
-    struct buf scratch;          /* for the payload of a config entry, or a worker's entry */
-    struct board_lease lease;    /* as it is on the board */
+    struct peer_append received;    /* the APPEND that this step handles */
+    const struct members *changing; /* the details for the entry of this change; NULL: as before */
+    struct buf scratch;             /* for the payload of a config entry, or a worker's entry */
+    struct board_lease lease;       /* as it is on the board */
     uint64_t config_index;
     uint64_t write;       /* the last one queued */
     uint64_t persisted;   /* the last one reported to the core */
@@ -117,6 +120,15 @@ struct replica {
     bool members_are_new; /* the peers get the new members at the end of the turn */
     struct loop_timer tick_timer;
     uint64_t tick_commit_index; /* the commit index at the last tick */
+
+    /* replica_copies.c */
+    struct {
+        struct peer_log log;               /* as this process reports it */
+        struct wal_entry_id waiting_start; /* of a second process of this member, by RIVAL */
+        struct floors floors;
+        struct abstention abstention;
+        struct log_limit log_limit; /* throttles log lines about a conflict */
+    } copies;
 
     /* replica_damage.c: the log and the maps as they were at the start */
     struct replica_maps {
@@ -199,6 +211,18 @@ void replica_update_peers(struct replica *replica);   /* decides which nodes to 
 void replica_publish_absent(struct replica *replica); /* the voters, on the board */
 void replica_on_tick_timer(void *arg); /* once a second, while the group has other members */
 
+/* ---- replica_copies.c ---- */
+
+/* When the log is loaded. has_end_record: whether log-end existed before the log was opened. */
+void replica_note_start(struct replica *replica, bool has_end_record);
+void replica_report_log(struct replica *replica); /* in every turn, for new connections */
+/* Ends the process, or reports a conflict. */
+void replica_on_called_stale(struct replica *replica, const struct peer *peer);
+bool replica_abstains(const struct replica *replica, const struct raft_message *message);
+void replica_send_rival(struct replica *replica, struct peer *leader); /* once a second */
+void replica_on_rival(struct replica *replica, struct unpack *body);
+void replica_renew_members(struct replica *replica); /* at the leader, once a second */
+
 /* ---- replica_snapshots.c ---- */
 
 void replica_hook_snapshots(struct replica *replica, struct snapshots_hooks *hooks);
@@ -222,6 +246,7 @@ void replica_on_snapshot_message(struct replica *replica, struct peer *from,
 enum raft_refusal replica_step(struct replica *replica, struct raft_event *event);
 enum raft_refusal replica_change(void *arg, enum raft_change_kind kind,
                                  const struct member *member);
+enum raft_refusal replica_renew(void *arg, const struct members *members);
 enum raft_refusal replica_hand_over(void *arg, uint64_t to); /* leadership, to this voter */
 /* A peer's message for the core. False: the core found it invalid. */
 bool replica_receive(struct replica *replica, const struct raft_message *message);

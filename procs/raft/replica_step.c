@@ -52,8 +52,8 @@ static struct slice replica_config_payload(struct replica *replica,
                                            const struct raft_update *update)
 {
     struct members *members = mem_alloc(sizeof(*members));
-    members_select(members, &replica->group.members, update->config);
-    members_put(members, &replica->changing);
+    members_select(members, replica->changing ? replica->changing : &replica->group.members,
+                   update->config);
     replica->group.members = *members;
     buf_clear(&replica->scratch);
     CHECK(members_encode(&replica->scratch, members) == 0);
@@ -112,6 +112,7 @@ static void replica_write(struct replica *replica, const struct raft_update *upd
         wal_add_entry(replica->wal, &entry);
         if (entry.kind == WAL_COMMAND)
             level_note(&replica->level, i, entry_level(entry.payload));
+        floors_note_entry(&replica->copies.floors, i, entry.kind == WAL_COMMAND);
         replica->entry_bytes += entry.payload.len;
         snapshots_note_log(&replica->snapshots, entry.payload.len + WAL_ENTRY_HEAD_BYTES);
     }
@@ -251,6 +252,8 @@ static void replica_note_role(struct replica *replica, const struct raft_update 
     replica->group.role = update->role;
     replica->group.term = update->term;
     replica->group.leader = update->leader;
+    if (update->leader != RAFT_NONE)
+        abstention_note_leader(&replica->copies.abstention);
     forwarding_notify(&replica->forwarding);
     joining_on_leader(&replica->joining);
     cluster_time_on_leader(&replica->time);
@@ -335,16 +338,30 @@ enum raft_refusal replica_step(struct replica *replica, struct raft_event *event
     return update.refusal;
 }
 
+static enum raft_refusal replica_step_change(struct replica *replica, enum raft_change_kind kind,
+                                             uint64_t id, const struct members *details)
+{
+    struct raft_event event = {.kind = RAFT_EVENT_CHANGE, .change = {kind, id}};
+    replica->changing = details;
+    enum raft_refusal refusal = replica_step(replica, &event);
+    replica->changing = NULL;
+    return refusal;
+}
+
 enum raft_refusal replica_change(void *arg, enum raft_change_kind kind, const struct member *member)
 {
     struct replica *replica = arg;
-    struct raft_event event = {.kind = RAFT_EVENT_CHANGE};
-    event.change.kind = kind;
-    event.change.id = member->id;
-    replica->changing = *member;
-    enum raft_refusal refusal = replica_step(replica, &event);
-    replica->changing.id = RAFT_NONE;
+    struct members *details = mem_copy(&replica->group.members, sizeof(*details));
+    if (kind == RAFT_CHANGE_ADD && details->count < RAFT_MEMBERS_MAX)
+        details->list[details->count++] = *member;
+    enum raft_refusal refusal = replica_step_change(replica, kind, member->id, details);
+    free(details);
     return refusal;
+}
+
+enum raft_refusal replica_renew(void *arg, const struct members *members)
+{
+    return replica_step_change(arg, RAFT_CHANGE_RENEW, members->list[0].id, members);
 }
 
 enum raft_refusal replica_hand_over(void *arg, uint64_t to)

@@ -275,6 +275,8 @@ void replica_activate(struct replica *replica)
     if (!replica_check_maps(replica) || replica->group.is_verified)
         return;
     replica->group.is_verified = true;
+    abstention_begin(&replica->copies.abstention, clock_boot_ns(),
+                     replica->process->config.raft.election_timeout_ms * NS_PER_MS);
     CHECK(loop_add_fd(replica->loop, wal_fd(replica->wal), replica_on_durable, replica) == 0);
     if (!replica->group.is_sealed)
         peers_listen(replica->peers);

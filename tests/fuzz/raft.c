@@ -145,6 +145,13 @@ static void give_appends(void (*add)(struct slice seed))
         pack_append(&out, &append);
         add(buf_slice(&out));
     }
+    members.list[1].record = (struct member_record){0xfedcba9876543211, {70000, 300}};
+    buf_clear(&config);
+    CHECK(members_encode(&config, &members) == 0);
+    entries[2].payload = buf_slice(&config);
+    buf_clear(&out);
+    pack_append(&out, &append);
+    add(buf_slice(&out));
     buf_fini(&command);
     buf_fini(&config);
     buf_fini(&out);

@@ -1,184 +1,420 @@
-/* copies.c - further processes with a member's raft id, and the product's peer_claim.h on a node
- * that they all connect to.
+/* copies.c - the operator (copies.h): draws episodes, and lets the cluster heal after each one.
  *
- *   The original and its clones start and die, with or without closing their connections. A clone
- *   announces an address of its own, or the original's. One of an older release keeps connecting
- *   after it was refused. In some seeds the original stops for good before a clone starts: a move.
- *   No clone may displace the running original, the original is never called a copy, and in the
- *   end the node talks to the right process.
+ * Some copies cannot be told from the member (docs/internals/peers.md). So each episode names the
+ * circumstances in which it must end well, and draws everything else.
  */
-#include "procs/raft/peers/peer_claim.h"
-#include "tests/sim/sim.h"
+#include "tests/sim/copies.h"
 
-#define COPIES_PROCESSES 3 /* the first is the original, at the configured address 0 */
-#define COPIES_TICK_NS (50 * SIM_MS)
-#define COPIES_DIAL_NS NS_PER_S
-#define COPIES_TROUBLE_NS (20 * NS_PER_S)
-#define COPIES_END_NS (32 * NS_PER_S)
+#include <stddef.h>
+#include <string.h>
 
-struct copies_process {
-    uint64_t start_id; /* 0: it does not run */
-    uint32_t address;  /* announced; it listens at the address of its own number */
-    bool is_old;       /* it ignores that it is a copy */
-    bool is_marked;    /* it never starts again */
-    uint64_t dial_ns;
-};
+#include "base/check.h"
 
-struct copies_world {
-    struct sim_world *sim;
-    struct rng rng;
-    uint64_t now_ns, starts;
-    struct copies_process list[COPIES_PROCESSES];
-    /* the node that they connect to */
-    struct copies_process holder;
-    struct peer_rival rival;
-    bool has_in, has_out; /* connections with the holder */
-    uint64_t closed_ns;   /* the kernel ends those to a dead holder; 0: it lives */
-    uint64_t heard_ns, dial_ns;
-    uint32_t tries;
-};
+#define COPIES_EPISODES 2
+#define COPIES_SHORT_AGE_NS (2 * NS_PER_S) /* in some seeds, so that floors age within one */
+#define COPIES_NOTICE_MS 4000              /* a healthy cluster has recorded a start by then */
+#define COPIES_HEAL_NS (40 * NS_PER_S)
 
-static struct peer_process copies_describe(const struct copies_process *process)
+/* ---- machines ---- */
+
+static uint32_t copies_minority(const struct copies_world *world)
 {
-    const bool is_known = process->start_id != 0;
-    return (struct peer_process){process->start_id, is_known,
-                                 is_known && process->address == 0 ? PEER_RANK_CONFIGURED
-                                                                   : PEER_RANK_OTHER};
+    return world->names / 2;
 }
 
-static uint32_t copies_places(const struct copies_world *world)
+static struct copies_machine *copies_nth_home(struct copies_world *world, uint32_t name, uint32_t n)
 {
-    return world->holder.address == 0 ? 1 : 2;
+    return copies_home(world, (name + n) % world->names);
 }
 
-static void copies_redial(struct copies_world *world)
+static bool copies_is_home(const struct copies_world *world, uint32_t address)
 {
-    world->has_out = false;
-    world->tries = 0;
-    world->dial_ns = world->now_ns + rng_below(&world->rng, 3 * COPIES_TICK_NS);
+    const struct copies_disk *disk = &world->machines[address].disk;
+    return disk->raft_id != 0 && world->homes[disk->name] == address;
 }
 
-static void copies_accept(struct copies_world *world, const struct copies_process *process)
+/* A machine that is no home and does not run: the preferred one, if it is such a one. */
+static struct copies_machine *copies_spare(struct copies_world *world, uint32_t preferred)
 {
-    const uint64_t original = world->list[0].start_id;
-    if (process->start_id == world->holder.start_id)
-        return;
-    if (original != 0 && world->holder.start_id == original)
-        sim_fail(world->sim, "copies", "a clone displaces the running original");
-    if (process->start_id != original)
-        SIM_MARK(world->sim, copy_stood_in);
-    world->holder = *process;
-    world->has_in = false;
-    world->closed_ns = 0;
-    copies_redial(world);
-}
-
-/* A HELLO of this process, or its WELCOME. True: it is accepted. */
-static bool copies_claim(struct copies_world *world, struct copies_process *process,
-                         bool was_dialed)
-{
-    const struct peer_claim claim = {.claimant = copies_describe(process),
-                                     .holder = copies_describe(&world->holder),
-                                     .was_dialed = was_dialed,
-                                     .is_expected = process->address == world->holder.address,
-                                     .is_connected = world->has_in || world->has_out,
-                                     .is_unreachable =
-                                         !world->has_out && world->tries >= copies_places(world),
-                                     .heard_ns = world->heard_ns};
-    const enum peer_ruling ruling = peer_claim_judge(&world->rival, &claim, world->now_ns);
-    sim_trace(world->sim, "%lu ms: process %lu at address %u %s: ruling %d", world->now_ns / SIM_MS,
-              process->start_id, process->address, was_dialed ? "answers" : "dials", (int)ruling);
-    if (ruling == PEER_RULING_ACCEPT)
-        copies_accept(world, process);
-    if (ruling == PEER_RULING_CHECK)
-        copies_redial(world);
-    if (ruling != PEER_RULING_COPY)
-        return ruling == PEER_RULING_ACCEPT;
-    if (process == &world->list[0])
-        sim_fail(world->sim, "copies", "the original is taken for a copy");
-    SIM_MARK(world->sim, copy_refused);
-    if (!process->is_old && !was_dialed)
-        *process = (struct copies_process){.is_marked = true};
-    return false;
-}
-
-/* The node dials the announced address and the configured one in turn. */
-static void copies_dial(struct copies_world *world)
-{
-    const uint32_t address = world->tries % copies_places(world) == 0 ? world->holder.address : 0;
-    struct copies_process *process = &world->list[address];
-    world->dial_ns = world->now_ns + rng_below(&world->rng, COPIES_DIAL_NS);
-    world->has_out = process->start_id != 0 && copies_claim(world, process, true);
-    world->tries = world->has_out ? 0 : world->tries + 1;
-}
-
-static void copies_tick(struct copies_world *world)
-{
-    if (world->closed_ns != 0 && world->closed_ns <= world->now_ns)
-        world->has_in = world->has_out = false;
-    if (world->has_in && world->closed_ns == 0 && rng_below(&world->rng, 40) == 0)
-        world->heard_ns = world->now_ns;
-    for (uint32_t i = 0; i < COPIES_PROCESSES; i++) {
-        struct copies_process *process = &world->list[i];
-        if (process->start_id == 0 || process->dial_ns > world->now_ns ||
-            (world->has_in && process->start_id == world->holder.start_id))
-            continue;
-        process->dial_ns = world->now_ns + rng_below(&world->rng, COPIES_DIAL_NS);
-        if (copies_claim(world, process, false)) {
-            world->has_in = true;
-            world->heard_ns = world->now_ns;
-        }
+    for (uint32_t i = 0; i < COPIES_MACHINES; i++) {
+        const uint32_t address = (preferred + i) % COPIES_MACHINES;
+        struct copies_machine *machine = &world->machines[address];
+        if (!copies_is_home(world, address) && machine->process.start_id == 0 &&
+            machine->boot_ns == 0)
+            return machine;
     }
-    if (!world->has_out && world->dial_ns <= world->now_ns)
-        copies_dial(world);
+    CHECK(!"the episodes of a seed need fewer machines");
 }
 
-static void copies_start(struct copies_world *world, uint32_t number)
+static void copies_put(struct copies_world *world, struct copies_machine *machine,
+                       struct copies_disk disk, enum copies_origin origin)
 {
-    struct copies_process *process = &world->list[number];
-    if (process->start_id == 0 && !process->is_marked)
-        process->start_id = ++world->starts;
+    copies_stop(world, machine, true);
+    machine->disk = disk;
+    machine->disk.origin = origin;
+    machine->boot_ns = world->now_ns + COPIES_TICK_NS;
 }
 
-static void copies_kill(struct copies_world *world, uint32_t number)
+/* The member gets a copy of its disk on a new machine. Nobody edits the other files. */
+static void copies_move_home(struct copies_world *world, uint32_t name)
 {
-    struct copies_process *process = &world->list[number];
-    const bool loses_power = rng_below(&world->rng, 2) == 0;
-    if (process->start_id != 0 && process->start_id == world->holder.start_id)
-        world->closed_ns = world->now_ns + (loses_power ? PEER_CLAIM_SILENCE_NS : 0);
-    process->start_id = 0;
+    struct copies_machine *machine = copies_spare(world, copies_below(world, COPIES_MACHINES));
+    copies_put(world, machine, copies_home(world, name)->disk, COPIES_INTACT);
+    world->homes[name] = copies_address(world, machine);
+    memcpy(machine->disk.file, world->homes, sizeof(world->homes));
+    SIM_MARK(world->sim, member_moved);
 }
 
-static void copies_disturb(struct copies_world *world, uint32_t first, uint32_t count)
+/* same_members: only an image that has the raft ids of today. NULL: there is none. */
+static const struct copies_image *copies_outdated_image(struct copies_world *world, uint32_t name,
+                                                        bool same_members)
 {
-    const uint32_t number = first + (uint32_t)rng_below(&world->rng, count);
-    if (world->list[number].start_id == 0)
-        copies_start(world, number);
+    const uint32_t first = copies_below(world, COPIES_IMAGES);
+    for (uint32_t i = 0; i < COPIES_IMAGES; i++) {
+        const struct copies_image *image = &world->images[(first + i) % COPIES_IMAGES];
+        bool fits = image->is_outdated && image->disk.name == name;
+        for (uint32_t k = 0; k < world->names && fits && same_members; k++)
+            fits = image->disk.log->members->named[k].id == copies_home(world, k)->disk.raft_id;
+        if (fits)
+            return image;
+    }
+    return NULL;
+}
+
+/* ---- healing ---- */
+
+/* Every home is a voter, is listed at its address, and follows one leader closely. */
+static bool copies_is_healthy(struct copies_world *world)
+{
+    const struct copies_machine *leader = copies_leader(world);
+    if (!leader || leader->process.log->members->config.count != world->names)
+        return false;
+    const struct copies_members *members = leader->process.log->members;
+    for (uint32_t name = 0; name < world->names; name++) {
+        const struct copies_machine *home = copies_home(world, name);
+        if (home->process.leader != leader->process.raft_id ||
+            !members->config.members[name].voter ||
+            members->named[name].id != home->process.raft_id ||
+            members->named[name].address != world->homes[name] ||
+            home->process.commit + 4 < leader->process.log->id.index ||
+            home->process.log->id.term != leader->process.term)
+            return false;
+    }
+    return true;
+}
+
+/* An image is outdated if its member has started with at least that log, or has since acknowledged
+ * a write that is older than two ages. */
+static void copies_age_images(struct copies_world *world, const struct copies_entry *acknowledged)
+{
+    while (acknowledged->previous && !acknowledged->is_command)
+        acknowledged = acknowledged->previous;
+    for (uint32_t i = 0; i < COPIES_IMAGES && i < world->image_count; i++) {
+        struct copies_image *image = &world->images[i];
+        const struct copies_process *member = &copies_home(world, image->disk.name)->process;
+        const struct wal_entry_id end = image->disk.log->id;
+        image->is_outdated |=
+            !wal_entry_id_is_before(member->reported.start, end) ||
+            (world->age_ns == COPIES_SHORT_AGE_NS && wal_entry_id_is_before(end, acknowledged->id));
+    }
+}
+
+static uint64_t copies_settle_ms(const struct copies_world *world)
+{
+    return COPIES_NOTICE_MS +
+           (world->age_ns == COPIES_SHORT_AGE_NS ? 2 * world->age_ns / SIM_MS : 0);
+}
+
+/* The faults end, but the copies stay on. The cluster must recover without the operator. */
+static void copies_heal(struct copies_world *world)
+{
+    const uint64_t due_ns = world->now_ns + COPIES_HEAL_NS;
+    const uint64_t calm_ns = world->now_ns + COPIES_TIMEOUT_NS; /* a transfer has ended by then */
+    COPIES_TRACE(world, "the faults end");
+    memset(world->cut_ns, 0, sizeof(world->cut_ns));
+    do {
+        for (uint32_t name = 0; name < world->names; name++) {
+            struct copies_machine *home = copies_home(world, name);
+            home->lag_ns = 0;
+            if (home->disk.is_old && world->is_raised) {
+                copies_stop(world, home, false);
+                home->disk.is_old = false;
+            }
+            if (home->process.start_id == 0)
+                copies_start(world, home);
+        }
+        if (world->now_ns > due_ns)
+            sim_fail(world->sim, "copies", "the cluster does not recover");
+        copies_run(world, 200);
+    } while (world->now_ns <= calm_ns || !copies_is_healthy(world));
+    const struct copies_entry *acknowledged = world->acknowledged;
+    const uint64_t term = copies_leader(world)->process.term;
+    copies_run(world, copies_settle_ms(world));
+    if (!copies_is_healthy(world) || copies_leader(world)->process.term != term)
+        sim_fail(world->sim, "copies", "a healthy cluster is disturbed");
+    for (uint32_t name = 0; name < world->names; name++)
+        copies_home(world, name)->disk.origin = COPIES_INTACT;
+    if (acknowledged->is_raised)
+        copies_age_images(world, acknowledged);
+}
+
+/* Those that wait to rejoin may stay on. */
+static void copies_stop_copies(struct copies_world *world, bool all)
+{
+    for (uint32_t i = 0; i < COPIES_MACHINES; i++)
+        if (!copies_is_home(world, i) && (all || !world->machines[i].disk.is_lost))
+            copies_stop(world, &world->machines[i], true);
+}
+
+/* ---- episodes without copies: any faults ---- */
+
+static void copies_restart_only(struct copies_world *world, uint32_t name)
+{
+    struct copies_machine *home = copies_home(world, name);
+    copies_restart(world, home);
+    home->disk.is_old = !home->disk.is_old && !world->is_raised;
+    if (home->disk.is_old)
+        SIM_MARK(world->sim, release_went_back);
+    copies_run_with_faults(world, 8000);
+}
+
+static void copies_lose_disk(struct copies_world *world, uint32_t name)
+{
+    struct copies_machine *home = copies_home(world, name);
+    copies_restart(world, home);
+    if (copies_below(world, 2) == 0)
+        copies_wipe(world, home, name);
     else
-        copies_kill(world, number);
+        home->disk.is_lost = true;
+    copies_run_with_faults(world, 8000);
+}
+
+/* The member stays down until it is removed, and comes back empty. Copies may be waiting. */
+static void copies_remove(struct copies_world *world, uint32_t name)
+{
+    struct copies_machine *home = copies_home(world, name);
+    copies_stop(world, home, copies_below(world, 2) == 0);
+    copies_run(world, 8000);
+    if (copies_leader(world))
+        copies_change(world, copies_leader(world), RAFT_CHANGE_REMOVE, name);
+    copies_run(world, 2000);
+    copies_wipe(world, home, name);
+}
+
+/* ---- episodes with copies ---- */
+
+/* Outdated images of a minority boot anywhere, amid any faults. */
+static void copies_boot_images(struct copies_world *world, uint32_t name)
+{
+    for (uint32_t i = 1 + copies_below(world, copies_minority(world)); i-- > 0;) {
+        struct copies_machine *machine = copies_nth_home(world, name, i);
+        const struct copies_image *image = copies_outdated_image(world, machine->disk.name, false);
+        if (!image)
+            continue;
+        /* An image of a replaced member only learns that it was removed. */
+        if (image->disk.raft_id != machine->disk.raft_id || copies_below(world, 3) != 0)
+            machine = copies_spare(world, image->address);
+        copies_put(world, machine, image->disk, COPIES_OUTDATED);
+    }
+    copies_run_with_faults(world, 8000);
+    if (copies_below(world, 4) != 0)
+        return;
+    copies_heal(world);
+    copies_remove(world, name);
+}
+
+/* A move amid any faults. When the cluster has recovered, the retired machine may boot. */
+static void copies_move(struct copies_world *world, uint32_t name)
+{
+    struct copies_machine *retired = copies_home(world, name);
+    copies_stop(world, retired, copies_below(world, 2) == 0);
+    copies_move_home(world, name);
+    retired->disk.origin = COPIES_OUTDATED;
+    copies_run_with_faults(world, (uint64_t)copies_below(world, 2) * 4000);
+    if (!world->acknowledged->is_raised || copies_below(world, 4) == 0)
+        return;
+    copies_heal(world);
+    copies_start(world, retired);
+    copies_run_with_faults(world, 8000);
+}
+
+/* A clone boots beside its original. Without floors, only nodes that have seen both refuse it. */
+static void copies_clone(struct copies_world *world, uint32_t name)
+{
+    struct copies_machine *original = copies_home(world, name);
+    struct copies_machine *clone = copies_spare(world, copies_below(world, COPIES_MACHINES));
+    const bool has_floors = world->acknowledged->is_raised;
+    copies_put(world, clone, original->disk, COPIES_OUTDATED);
+    memcpy(clone->disk.file, world->homes, sizeof(world->homes));
+    copies_run(world, 6000);
+    if (has_floors) {
+        copies_run_with_faults(world, 8000);
+        return;
+    }
+    copies_stop(world, original, false);
+    copies_run(world, 5000);
+    copies_stop(world, clone, false);
+}
+
+/* A member is put back by seconds, while a minority lags. All nodes can reach each other, and
+ * those that restart do so together. */
+static void copies_revert(struct copies_world *world, uint32_t name)
+{
+    struct copies_machine *home = copies_home(world, name);
+    const struct copies_disk image = home->disk;
+    if (!world->acknowledged->is_raised)
+        return;
+    for (uint32_t i = 1; i <= copies_minority(world); i++)
+        copies_nth_home(world, name, i)->lag_ns = SIM_NEVER;
+    world->has_writes = true;
+    copies_run(world, 1500);
+    for (uint32_t i = 1; i < world->names; i++) {
+        copies_nth_home(world, name, i)->lag_ns = 0;
+        if (copies_below(world, 2) == 0)
+            copies_restart(world, copies_nth_home(world, name, i));
+    }
+    copies_put(world, home, image, COPIES_RECENT);
+    for (uint32_t i = 0; i < COPIES_IMAGES; i++) /* the member's history continues without these */
+        if (world->images[i].disk.name == name && !world->images[i].is_outdated)
+            world->images[i] = (struct copies_image){.disk = image, .address = world->homes[name]};
+}
+
+/* All disks are put back to images of the same second. What the newest one has must survive. */
+static void copies_revert_all(struct copies_world *world, uint32_t name)
+{
+    struct copies_disk images[COPIES_NAMES];
+    if (!world->acknowledged->is_raised)
+        return;
+    for (uint32_t i = 0; i < world->names; i++) {
+        images[i] = copies_nth_home(world, name, i)->disk;
+        copies_run(world, 200);
+    }
+    copies_run(world, 2000);
+    copies_stop_copies(world, true);
+    memset(world->images, 0, sizeof(world->images));
+    memset(world->leaders, 0, sizeof(world->leaders));
+    world->image_count = 0;
+    world->acknowledged = world->entries;
+    for (uint32_t i = 0; i < world->names; i++) {
+        copies_put(world, copies_nth_home(world, name, i), images[i], COPIES_INTACT);
+        if (images[i].committed->id.index > world->acknowledged->id.index)
+            world->acknowledged = images[i].committed;
+    }
+}
+
+/* A majority gets outdated disks beside an intact member, and waits. The operator accepts the loss,
+ * and the intact member restores it. */
+static void copies_accept_loss(struct copies_world *world, uint32_t name)
+{
+    const uint32_t count = copies_minority(world) + 1;
+    const struct copies_image *images[COPIES_NAMES];
+    world->has_writes = false;
+    copies_run(world, 1000);
+    for (uint32_t i = 0; i < count; i++) {
+        images[i] = copies_outdated_image(world, (name + i) % world->names, true);
+        if (!images[i] || images[i]->disk.is_old)
+            return;
+    }
+    for (uint32_t i = 0; i < count; i++)
+        copies_put(world, copies_nth_home(world, name, i), images[i]->disk, COPIES_OUTDATED);
+    copies_run(world, 5000);
+    for (uint32_t i = 0; i < count; i++) {
+        struct copies_machine *home = copies_nth_home(world, name, i);
+        copies_put(world, home, home->disk, COPIES_RECENT);
+        home->disk.is_lost = false;
+        home->disk.accepts_loss = true;
+    }
+    SIM_MARK(world->sim, loss_accepted);
+}
+
+/* A member is cut off and moved, while a minority is down. Both return together. */
+static void copies_displace(struct copies_world *world, uint32_t name)
+{
+    struct copies_machine *displaced = copies_home(world, name);
+    if (!world->acknowledged->is_raised)
+        return;
+    world->has_writes = false;
+    copies_run(world, 500);
+    for (uint32_t i = 1; i <= copies_minority(world); i++)
+        copies_stop(world, copies_nth_home(world, name, i), true);
+    copies_cut(world, world->homes[name], SIM_NEVER);
+    copies_move_home(world, name);
+    displaced->disk.origin = COPIES_DISPLACED;
+    world->has_writes = true;
+    copies_run(world, 14000);
+    copies_cut(world, copies_address(world, displaced), 0);
+    for (uint32_t i = 1; i <= copies_minority(world); i++)
+        copies_start(world, copies_nth_home(world, name, i));
+    copies_run(world, (ABSTENTION_TIMEOUTS + 3) * COPIES_TIMEOUT_NS / SIM_MS);
+    copies_stop(world, displaced, false);
+}
+
+/* ---- a seed ---- */
+
+static void copies_found(struct copies_world *world, bool is_mixed)
+{
+    struct copies_members *members = &world->configs[1];
+    world->configs[0] = *members = (struct copies_members){0};
+    world->config_count = world->entry_count = 2;
+    world->entries[0] = (struct copies_entry){.members = world->configs};
+    world->entries[1] = (struct copies_entry){
+        .id = {1, 1}, .previous = world->entries, .members = members, .is_config = true};
+    world->acknowledged = world->entries;
+    for (uint32_t name = 0; name < world->names; name++)
+        world->homes[name] = name;
+    for (uint32_t name = 0; name < world->names; name++) {
+        struct copies_disk *disk = &world->machines[name].disk;
+        copies_wipe(world, &world->machines[name], name);
+        disk->term = 1;
+        disk->log = &world->entries[1];
+        disk->is_old = is_mixed && (name == 0 || copies_below(world, 4) == 0);
+        members->named[name] = (struct copies_member){.id = disk->raft_id, .address = name};
+        members->config.members[members->config.count++] =
+            (struct raft_member){disk->raft_id, true};
+        world->images[world->image_count] = (struct copies_image){.disk = *disk, .address = name};
+        world->images[world->image_count++].disk.is_old = true; /* from before the upgrade */
+    }
+}
+
+static void copies_check_idle(struct copies_world *world)
+{
+    world->has_writes = false;
+    copies_run(world, copies_settle_ms(world));
+    const uint32_t entry_count = world->entry_count;
+    copies_run(world, copies_settle_ms(world));
+    if (world->entry_count != entry_count)
+        sim_fail(world->sim, "copies", "an idle cluster writes");
 }
 
 void sim_copies_run(struct sim_world *sim)
 {
-    struct copies_world world = {.sim = sim, .now_ns = NS_PER_S};
+    static void (*const episodes[])(struct copies_world *, uint32_t) = {
+        copies_restart_only, copies_restart_only, copies_lose_disk,  copies_remove,
+        copies_boot_images,  copies_boot_images,  copies_move,       copies_move,
+        copies_clone,        copies_revert,       copies_revert_all, copies_accept_loss,
+        copies_displace};
+    static struct copies_world world; /* large */
+    memset(&world, 0, offsetof(struct copies_world, entries));
+    world.sim = sim;
     rng_init(&world.rng, ~sim->seed + 1);
-    const bool is_move = rng_below(&world.rng, 4) == 0;
-    const uint32_t right = is_move ? 1 : 0;
-    for (uint32_t i = 1; i < COPIES_PROCESSES; i++) {
-        world.list[i].address = !is_move && rng_below(&world.rng, 4) == 0 ? 0 : i;
-        world.list[i].is_old = rng_below(&world.rng, 3) == 0;
+    world.now_ns = NS_PER_S;
+    world.names = copies_below(&world, 4) == 0 ? 5 : 3;
+    world.age_ns = copies_below(&world, 3) == 0 ? COPIES_SHORT_AGE_NS : FLOORS_AGE_NS;
+    world.has_writes = true;
+    copies_found(&world, copies_below(&world, 4) == 0);
+    copies_heal(&world);
+    for (uint32_t i = 0; i < COPIES_EPISODES; i++) {
+        const uint32_t episode = copies_below(&world, sizeof(episodes) / sizeof(episodes[0]));
+        const uint32_t name = copies_below(&world, world.names);
+        COPIES_TRACE(&world, "episode %u with name %u", episode, name);
+        world.has_writes = copies_below(&world, 4) != 0;
+        copies_stop_copies(&world, false);
+        episodes[episode](&world, name);
+        copies_heal(&world);
     }
-    copies_start(&world, 0);
-    for (; world.now_ns < COPIES_END_NS; world.now_ns += COPIES_TICK_NS) {
-        if (is_move && world.now_ns == COPIES_TROUBLE_NS / 2)
-            copies_kill(&world, 0);
-        if (world.now_ns >= COPIES_TROUBLE_NS)
-            copies_start(&world, right);
-        else if (rng_below(&world.rng, 20) == 0)
-            copies_disturb(&world, is_move && world.now_ns >= COPIES_TROUBLE_NS / 2,
-                           is_move ? 1 : COPIES_PROCESSES);
-        copies_tick(&world);
-    }
-    if (world.holder.start_id != world.list[right].start_id || !world.has_in || !world.has_out)
-        sim_fail(sim, "copies", "in the end, the node does not talk to process %u", right);
+    if (copies_below(&world, 8) == 0)
+        copies_check_idle(&world);
+    sim_mix(sim, world.acknowledged->id.index * COPIES_TERMS + world.acknowledged->id.term);
+    for (uint32_t i = 0; i < COPIES_MACHINES; i++)
+        raft_free(&world.machines[i].process.core);
 }

@@ -47,8 +47,16 @@
     X(rejoined, "... and that the leader let in under a new id")                                   \
     X(read_error_passed, "nodes that could read their log again, and kept it")                     \
     X(read_error_lasted, "nodes that took a new id because they could not")                        \
-    X(copy_refused, "second processes with a member's raft id that were proven to be copies")      \
-    X(copy_stood_in, "... that were let in while the member was away")                             \
+    X(copy_refused, "second processes with a member's raft id that were refused")                  \
+    X(copy_stale, "processes that gave up because a peer called them stale")                       \
+    X(copy_rejoined, "... and that rejoined at the member's address")                              \
+    X(copy_too_old, "messages kept from a process of an earlier release")                          \
+    X(run_displaced, "recorded runs that a peer called stale")                                     \
+    X(vote_abstained, "votes and requests that a process kept from its core")                      \
+    X(floor_recorded, "entries that only renewed records or addresses")                            \
+    X(loss_accepted, "outdated majorities that the operator let vote")                             \
+    X(member_moved, "members that were moved to another machine")                                  \
+    X(release_went_back, "nodes that returned to the earlier release")                             \
     X(write_torn, "crashes that kept a part of a write")                                           \
     X(old_suffix_back, "crashes that brought overridden entries back")                             \
     X(vote_in_grace, "votes asked of a node that has just started")                                \

@@ -10,8 +10,7 @@
  *      If no entries are due, the announcement is an APPEND of round 0, which nobody answers. So a
  *      write costs each peer one answer. If the announcement is lost, the next heartbeat repeats
  *      it.
- *   5. An answer that is old or out of order changes nothing: match only grows, except in
- *      raft_peer_forget_match.
+ *   5. An answer that is old or out of order changes nothing: match only grows.
  *   6. A snapshot replaces the peer's log, and does not show where the two histories part. So a
  *      heartbeat first names the cut, and APPENDs of round 0 say where the terms before it began,
  *      as far as this process has seen them. A peer whose committed entries contradict that halts

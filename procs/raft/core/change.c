@@ -89,7 +89,7 @@ static enum raft_refusal raft_change_begin(struct raft *raft, enum raft_change_k
         return RAFT_REFUSED_NOT_READY;
     if (!raft_conf_is_committed(raft) && !RAFT_MUTANT(CONF_TWO_AT_ONCE))
         return RAFT_REFUSED_BUSY;
-    struct raft_config config = raft_conf(raft)->config;
+    struct raft_config config = *raft_conf(raft)->config;
     bool voters;
     enum raft_refusal refusal = raft_change_make(raft, kind, id, &config, &voters);
     if (refusal != RAFT_TAKEN)

@@ -4,6 +4,7 @@
  * (4.1; M2). So all configs after the base are kept, with their index. change.c ensures that at
  * most one of them is not committed.
  */
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/check.h"
@@ -32,7 +33,7 @@ const struct raft_member *raft_conf_find(const struct raft_config *config, uint6
 
 bool raft_conf_is_voter(const struct raft *raft, uint64_t id)
 {
-    const struct raft_member *member = raft_conf_find(&raft_conf(raft)->config, id);
+    const struct raft_member *member = raft_conf_find(raft_conf(raft)->config, id);
     return member && member->voter;
 }
 
@@ -45,7 +46,7 @@ bool raft_conf_may_stand(const struct raft *raft)
         return true;
     if (raft_conf_is_committed(raft) || raft->conf_count < 2 || RAFT_MUTANT(REMOVED_GIVES_UP))
         return false;
-    const struct raft_config *before = &raft->confs[raft->conf_count - 2].config;
+    const struct raft_config *before = raft->confs[raft->conf_count - 2].config;
     const struct raft_member *member = raft_conf_find(before, raft->self);
     return member && member->voter;
 }
@@ -60,7 +61,7 @@ uint32_t raft_conf_voters(const struct raft_config *config)
 
 bool raft_conf_is_sole_voter(const struct raft *raft)
 {
-    return raft_conf_voters(&raft_conf(raft)->config) == 1 && raft_conf_is_voter(raft, raft->self);
+    return raft_conf_voters(raft_conf(raft)->config) == 1 && raft_conf_is_voter(raft, raft->self);
 }
 
 /* Ids are ascending and not 0, so none appears twice. There is at least one voter. */
@@ -74,15 +75,32 @@ bool raft_conf_is_valid(const struct raft_config *config)
     return raft_conf_voters(config) > 0;
 }
 
+static bool raft_conf_is_equal(const struct raft_config *a, const struct raft_config *b)
+{
+    bool is_equal = a->count == b->count;
+    for (uint32_t i = 0; i < a->count && is_equal; i++)
+        is_equal =
+            a->members[i].id == b->members[i].id && a->members[i].voter == b->members[i].voter;
+    return is_equal;
+}
+
+static void raft_conf_drop_last(struct raft *raft)
+{
+    struct raft_config *config = raft->confs[--raft->conf_count].config;
+    if (raft->conf_count == 0 || raft_conf(raft)->config != config)
+        free(config);
+}
+
 void raft_conf_append(struct raft *raft, uint64_t index, const struct raft_config *config)
 {
     CHECK(raft->conf_count == 0 || index > raft_conf(raft)->index);
     if (raft->conf_count == raft->conf_capacity)
         raft->confs =
             mem_grow(raft->confs, &raft->conf_capacity, sizeof(raft->confs[0]), CONF_CAPACITY_MIN);
-    struct raft_conf *conf = &raft->confs[raft->conf_count++];
-    conf->index = index;
-    conf->config = *config;
+    struct raft_config *kept = raft->conf_count > 0 ? raft_conf(raft)->config : NULL;
+    if (!kept || !raft_conf_is_equal(kept, config))
+        kept = mem_copy(config, sizeof(*config));
+    raft->confs[raft->conf_count++] = (struct raft_conf){index, kept};
     raft->conf_changes++;
 }
 
@@ -95,7 +113,7 @@ void raft_conf_truncate(struct raft *raft, uint64_t from)
         return;
     }
     while (raft->conf_count > 1 && raft_conf(raft)->index >= from) {
-        raft->conf_count--;
+        raft_conf_drop_last(raft);
         raft->conf_changes++;
     }
 }
@@ -103,16 +121,23 @@ void raft_conf_truncate(struct raft *raft, uint64_t from)
 void raft_conf_compact(struct raft *raft, uint64_t base)
 {
     uint32_t keep = 0; /* the last one at or below the base */
-    while (keep + 1 < raft->conf_count && raft->confs[keep + 1].index <= base)
-        keep++;
+    for (; keep + 1 < raft->conf_count && raft->confs[keep + 1].index <= base; keep++)
+        if (raft->confs[keep].config != raft->confs[keep + 1].config)
+            free(raft->confs[keep].config);
     raft->conf_count -= keep;
     memmove(raft->confs, raft->confs + keep, raft->conf_count * sizeof(raft->confs[0]));
+}
+
+void raft_conf_forget_all(struct raft *raft)
+{
+    while (raft->conf_count > 0)
+        raft_conf_drop_last(raft);
 }
 
 void raft_conf_reset(struct raft *raft, uint64_t index, const struct raft_config *config)
 {
     struct raft_config copy = *config; /* config may point into the list that is about to change */
-    raft->conf_count = 0;
+    raft_conf_forget_all(raft);
     raft_conf_append(raft, index, &copy);
 }
 

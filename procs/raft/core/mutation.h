@@ -27,6 +27,20 @@
     X(APPLY_UNDURABLE, "entries are applied before they are on the disk")                          \
     X(LOSS_UNNOTICED, "a node takes part although its maps are ahead of its log")                  \
     X(COPY_LET_IN, "a second process with a member's raft id displaces the member")                \
+    X(COPY_RANKED, "a process at the configured address displaces the member")                     \
+    X(COPY_REFUTED_RETURNS, "a process that has run beside the member takes its place later")      \
+    X(COPY_REJOINS_ANYWHERE, "a stale process rejoins at any address")                             \
+    X(FLOOR_IGNORED, "a process that has started below the floor is let in")                       \
+    X(FLOOR_BELOW_START, "the floor is not raised when a member has started")                      \
+    X(FLOOR_BELOW_RIVAL, "the floor is not raised above a second process")                         \
+    X(FLOOR_NOT_AGED, "the floor of a member that keeps running is never raised")                  \
+    X(FLOOR_UNACKNOWLEDGED, "the floor is raised to an entry that the member may lack")            \
+    X(FLOOR_RESTLESS, "the entry that records a floor is a reason to raise it again")              \
+    X(FLOOR_OVER_ACCEPTED_LOSS, "the floor refuses a node whose loss the operator has accepted")   \
+    X(RUN_IGNORED, "the recorded run is held to the floor")                                        \
+    X(STALE_CONTINUES, "a process that is called stale keeps running")                             \
+    X(STALE_RUN_VOTES, "a run that the log has displaced takes part in elections")                 \
+    X(NEW_ELECTS_ANYBODY, "a new process helps to elect a node that lacks what another one has")   \
     X(READ_ERROR_PROVES, "a node gives up its log for a read error that has passed")               \
     X(TRUNCATE_SHORT, "a short or old append cuts the log behind it")                              \
     X(KEEP_CONFLICT, "a conflicting suffix is kept")                                               \

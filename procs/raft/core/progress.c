@@ -64,7 +64,7 @@ static void raft_peer_add(struct raft *raft, uint64_t id)
 /* A removed peer stays for two election timeouts, so that it can learn of its removal. */
 void raft_peer_sync(struct raft *raft)
 {
-    const struct raft_config *config = &raft_conf(raft)->config;
+    const struct raft_config *config = raft_conf(raft)->config;
     for (uint32_t i = 0; i < config->count; i++) {
         uint64_t id = config->members[i].id;
         if (id == raft->self)
@@ -110,20 +110,6 @@ void raft_peer_replicate(struct raft_peer *peer)
     if (peer->next <= peer->match)
         peer->next = peer->match + 1;
     raft_peer_clear_window(peer);
-}
-
-/* Without what it has acknowledged, the peer could help to elect a node that lacks those entries,
- * too. If enough voters have them, it cannot. Otherwise the match stays, and proves a loss (G5). */
-void raft_peer_forget_match(const struct raft *raft, struct raft_peer *peer)
-{
-    const uint32_t voters = raft_conf_voters(&raft_conf(raft)->config);
-    uint32_t copies = raft_conf_is_voter(raft, raft->self) && raft->durable_index >= peer->match;
-    for (uint32_t i = 0; i < raft->peer_count; i++) {
-        const struct raft_peer *other = &raft->peers[i];
-        copies += other != peer && other->voter && other->match >= peer->match;
-    }
-    if (raft_conf_is_committed(raft) && voters - copies < raft_majority(voters))
-        peer->match = 0;
 }
 
 void raft_peer_flight_add(struct raft *raft, struct raft_peer *peer, uint64_t last, uint32_t bytes)
@@ -191,7 +177,7 @@ void raft_peer_catch_up(struct raft *raft, struct raft_peer *peer)
 uint32_t raft_peers(const struct raft *raft, uint64_t now_ns,
                     struct raft_peer_status out[RAFT_MEMBERS_MAX])
 {
-    const struct raft_config *config = &raft_conf(raft)->config;
+    const struct raft_config *config = raft_conf(raft)->config;
     uint32_t count = 0;
     for (uint32_t i = 0; i < config->count; i++) {
         uint64_t id = config->members[i].id;

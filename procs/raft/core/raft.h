@@ -61,7 +61,7 @@ enum raft_change_kind {
     RAFT_CHANGE_ADD,     /* as a learner; the leader promotes it when it has caught up */
     RAFT_CHANGE_PROMOTE, /* at once, if it has caught up (thesis 4.2.1) */
     RAFT_CHANGE_REMOVE,
-    RAFT_CHANGE_RENEW /* the same members, with a new address in the payload */
+    RAFT_CHANGE_RENEW /* the same members, with other details in the payload */
 };
 
 /* ---- start ---- */
@@ -232,7 +232,6 @@ struct raft_event {
         struct {
             uint64_t id;
             bool up;
-            bool had_stand_in; /* its answers so far may have come from a copy of its disk */
         } peer;
         bool workers_ok; /* WORKERS */
     };

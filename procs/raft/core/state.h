@@ -55,7 +55,7 @@ struct raft_peer { /* the leader's state for another node */
 
 struct raft_conf { /* a config and the entry it came from */
     uint64_t index;
-    struct raft_config config;
+    struct raft_config *config; /* equal neighbours share it: a log may hold many renewals */
 };
 
 struct raft_write { /* queued, and not known to be durable */
@@ -185,6 +185,7 @@ bool raft_conf_is_valid(const struct raft_config *config);
 void raft_conf_append(struct raft *raft, uint64_t index, const struct raft_config *config);
 void raft_conf_truncate(struct raft *raft, uint64_t from);
 void raft_conf_compact(struct raft *raft, uint64_t base);
+void raft_conf_forget_all(struct raft *raft);
 void raft_conf_reset(struct raft *raft, uint64_t index, const struct raft_config *config);
 const struct raft_conf *raft_conf_as_of(const struct raft *raft, uint64_t index);
 
@@ -230,7 +231,6 @@ void raft_peer_sync(struct raft *raft); /* after the config in effect changed */
 void raft_peer_forget_all(struct raft *raft);
 void raft_peer_probe(const struct raft *raft, struct raft_peer *peer, uint64_t next);
 void raft_peer_replicate(struct raft_peer *peer);
-void raft_peer_forget_match(const struct raft *raft, struct raft_peer *peer); /* if that is safe */
 void raft_peer_flight_add(struct raft *raft, struct raft_peer *peer, uint64_t last, uint32_t bytes);
 void raft_peer_flight_done(struct raft *raft, struct raft_peer *peer, uint64_t match);
 bool raft_peer_window_is_open(const struct raft *raft, const struct raft_peer *peer);

@@ -69,6 +69,7 @@ void raft_free(struct raft **raft)
     if (!old)
         return;
     raft_peer_forget_all(old);
+    raft_conf_forget_all(old);
     raft_log_fini(&old->log);
     free(old->peers);
     free(old->requests);
@@ -167,8 +168,6 @@ static void raft_step_peer(struct raft *raft, const struct raft_event *event)
         peer->probe_sent = !event->peer.up;
         peer->must_send = event->peer.up;
     }
-    if (event->peer.had_stand_in)
-        raft_peer_forget_match(raft, peer);
 }
 
 static void raft_step_workers(struct raft *raft, bool ok)
@@ -352,7 +351,7 @@ static void raft_step_show(struct raft *raft, struct raft_update *update)
     update->board_changed = raft->role != raft->shown.role || raft->term != raft->shown.term ||
                             raft->leader != raft->shown.leader || lease != raft->shown.lease ||
                             raft->announced_index != raft->shown.announced;
-    update->config = &conf->config;
+    update->config = conf->config;
     update->config_index = conf->index;
     update->config_committed = committed;
     update->config_changed =
@@ -441,5 +440,5 @@ const struct raft_config *raft_config_at(const struct raft *raft, uint64_t index
     CHECK(index >= raft->log.base_index);
     const struct raft_conf *conf = raft_conf_as_of(raft, index);
     *config_index = conf->index;
-    return &conf->config;
+    return conf->config;
 }

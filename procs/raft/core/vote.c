@@ -28,7 +28,7 @@
 
 static void raft_vote_ask(struct raft *raft, bool pre, const struct raft_message *timeout_now)
 {
-    const struct raft_config *config = &raft_conf(raft)->config;
+    const struct raft_config *config = raft_conf(raft)->config;
     for (uint32_t i = 0; i < config->count; i++) {
         if (!config->members[i].voter || config->members[i].id == raft->self)
             continue;
@@ -80,7 +80,7 @@ static void raft_vote_win(struct raft *raft)
     raft_role_leader(raft);
     const struct raft_conf *conf = raft_conf(raft);
     if (conf->index == 0) {
-        struct raft_config config = conf->config;
+        struct raft_config config = *conf->config;
         raft_write_local(raft, RAFT_APPEND_CONFIG, 1, NULL);
         raft_conf_append(raft, raft->log.last_index, &config);
     } else {
@@ -99,7 +99,7 @@ static void raft_vote_elect(struct raft *raft, const struct raft_message *timeou
 
 static void raft_vote_count(struct raft *raft)
 {
-    uint32_t majority = raft_majority(raft_conf_voters(&raft_conf(raft)->config));
+    uint32_t majority = raft_majority(raft_conf_voters(raft_conf(raft)->config));
     bool won = raft_vote_tally(raft, true) >= majority;
     bool lost = raft_vote_tally(raft, false) >= majority;
     if (raft->role == RAFT_PRE_CANDIDATE && won)

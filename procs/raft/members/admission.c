@@ -1,7 +1,8 @@
-/* admission.c - answers requests to join, and updates addresses. */
+/* admission.c - answers requests to join, and updates addresses and records. */
 #include "procs/raft/members/admission.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/check.h"
 #include "base/log.h"
@@ -17,8 +18,7 @@ static enum peer_verdict admission_replace(const struct admission *admission,
 {
     const struct peer_info *info = peer_info(from);
     struct member member = *old;
-    const bool may_be_copy = group_is_cluster(info->cluster) && !peer_is_at_home(from) &&
-                             strcmp(info->raft_address, member.raft_address) != 0;
+    const bool may_be_copy = group_is_cluster(info->cluster) && !peer_is_at_home(from);
     if (may_be_copy)
         peers_note_copy(admission->peers, from);
     if (may_be_copy || group_is_active(admission->group, member.id))
@@ -87,39 +87,100 @@ static enum peer_verdict admission_judge(const struct admission *admission, cons
     return has_log ? PEER_VERDICT_REMOVED : admission_judge_new(admission, from);
 }
 
-/* ---- members that have moved ---- */
+/* ---- addresses and records ---- */
 
-static bool admission_has_moved(const struct admission *admission, const struct member *member,
-                                struct member *now)
+static bool admission_is_elsewhere(const struct member *a, const struct member *b)
+{
+    return strcmp(a->raft_address, b->raft_address) != 0 ||
+           strcmp(a->http_address, b->http_address) != 0;
+}
+
+/* Fills in only the addresses. False: they are unknown. */
+static bool admission_locate(const struct admission *admission, const struct member *member,
+                             struct member *now)
 {
     const struct peer *peer = peers_by_id(admission->peers, member->id);
     struct members self;
     if (member->id == admission->group->raft_id) {
-        if (members_of_self(&self, member->id, admission->process->self) != 0 ||
-            peer_address_is_any(self.list[0].raft_address))
-            return false;
+        const int error = members_of_self(&self, member->id, admission->process->self);
         *now = self.list[0];
-    } else if (!peer || !peer_info(peer)->is_up) {
-        if (!relocation_correct(admission->relocation, member, now))
-            return false;
-    } else if (!peer_info(peer)->has_followed || !admission_make_member(now, peer_info(peer))) {
-        return false;
+        return error == 0 && !peer_address_is_any(now->raft_address);
     }
-    return strcmp(now->raft_address, member->raft_address) != 0 ||
-           strcmp(now->http_address, member->http_address) != 0;
+    if (!peer || !peer_info(peer)->is_up)
+        return relocation_correct(admission->relocation, member, now);
+    return peer_info(peer)->has_followed && admission_make_member(now, peer_info(peer));
 }
 
-void admission_renew_addresses(const struct admission *admission)
+static bool admission_renew_address(const struct admission *admission, struct member *member)
 {
     struct member now;
-    for (uint32_t i = 0; i < admission->group->members.count; i++) {
-        if (!admission_has_moved(admission, &admission->group->members.list[i], &now))
-            continue;
-        if (admission->change(admission->arg, RAFT_CHANGE_RENEW, &now) == RAFT_TAKEN)
-            LOG_INFO("member_moved", LOG_STR("member", now.name),
-                     LOG_STR("address", now.raft_address));
-        return; /* the next member follows in a second */
+    if (!admission_locate(admission, member, &now) || !admission_is_elsewhere(member, &now))
+        return false;
+    memcpy(member->raft_address, now.raft_address, sizeof(now.raft_address));
+    memcpy(member->http_address, now.http_address, sizeof(now.http_address));
+    return true;
+}
+
+/* False: no process of this member has followed. */
+static bool admission_find_process(const struct admission *admission, uint64_t id,
+                                   struct floors_process *out)
+{
+    const struct peer *peer = peers_by_id(admission->peers, id);
+    if (!peer || !peer_info(peer)->has_followed)
+        return false;
+    *out = (struct floors_process){.start_id = peer_info(peer)->start_id,
+                                   .start = peer_info(peer)->log.start,
+                                   .waiting_start = peer_waiting_start(peer),
+                                   .match_index = group_status(admission->group, id).match_index};
+    return true;
+}
+
+/* From then on, every earlier image of the member's disk is stale. */
+static bool admission_is_recorded(const struct member *member, const struct floors_process *process)
+{
+    return member->record.run == process->start_id &&
+           wal_entry_id_is_before(process->start, member->record.floor);
+}
+
+struct admission_news {
+    bool has_moved, is_recorded;
+};
+
+/* Returns whether the log needs a new entry. */
+static bool admission_renew_member(const struct admission *admission,
+                                   const struct floors_process *self, struct member *member,
+                                   struct admission_news *news)
+{
+    const struct group *group = admission->group;
+    struct floors_process follower;
+    const struct floors_process *process = member->id == group->raft_id ? self : &follower;
+    *news = (struct admission_news){.has_moved = admission_renew_address(admission, member)};
+    if (!self || (process != self && !admission_find_process(admission, member->id, &follower)))
+        return news->has_moved;
+    const bool was_recorded = admission_is_recorded(member, process);
+    const bool is_due = floors_renew(admission->floors, group->core, process, &member->record);
+    news->is_recorded = !was_recorded && admission_is_recorded(member, process);
+    return is_due || news->has_moved;
+}
+
+void admission_renew(const struct admission *admission, const struct floors_process *self)
+{
+    struct members *members = mem_copy(&admission->group->members, sizeof(*members));
+    struct admission_news news[RAFT_MEMBERS_MAX] = {0};
+    bool is_due = false;
+    for (uint32_t i = 0; i < members->count; i++)
+        is_due |= admission_renew_member(admission, self, &members->list[i], &news[i]);
+    const bool is_taken = is_due && admission->renew(admission->arg, members) == RAFT_TAKEN;
+    for (uint32_t i = 0; i < members->count && is_taken; i++) {
+        const struct member *member = &members->list[i];
+        if (news[i].has_moved)
+            LOG_INFO("member_moved", LOG_STR("member", member->name),
+                     LOG_STR("address", member->raft_address));
+        if (news[i].is_recorded)
+            LOG_INFO("member_recorded", LOG_STR("member", member->name),
+                     LOG_U64("floor", member->record.floor.index));
     }
+    free(members);
 }
 
 /* ---- answers ---- */

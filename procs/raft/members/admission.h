@@ -1,5 +1,5 @@
 /* admission.h - decides who may join this cluster, and answers nodes that ask (joining.h is their
- * side). It also keeps the members' addresses up to date (docs/internals/peers.md).
+ * side). It also keeps the members' addresses and records up to date (docs/internals/peers.md).
  *
  *   1. The leader lets in new nodes. If a member of the same name exists and is down (a node that
  *      lost its disk comes back under a new id), the leader removes that member first. Ids are
@@ -7,7 +7,8 @@
  *      member at its own address.
  *   2. A node that was removed while it was away learns so.
  *   3. When a member has other addresses than its config entry says, the leader writes a new entry.
- *      It waits until the member follows it from there, which an outdated copy never does.
+ *      It waits until the member follows it from there, which an outdated copy never does. From
+ *      FLOORS_LEVEL on, the same entry renews the members' records (floors.h).
  *   4. A node that does not know the cluster's level may not join (level.h).
  *
  * This module has no state. Everything that its struct points to is borrowed for life.
@@ -16,6 +17,7 @@
 #define INSI_RAFT_ADMISSION_H
 
 #include "procs/process/process.h"
+#include "procs/raft/members/floors.h"
 #include "procs/raft/members/founding.h"
 #include "procs/raft/members/group.h"
 #include "procs/raft/members/relocation.h"
@@ -28,14 +30,16 @@ struct admission {
     const struct founding *founding; /* answers while this node belongs to no cluster */
     const struct relocation *relocation;
     struct peers *peers;
-    /* Asks the core to change the members. */
+    const struct floors *floors;
+    /* Ask the core to add or remove a member, and to write the same members with other details. */
     enum raft_refusal (*change)(void *arg, enum raft_change_kind kind, const struct member *member);
+    enum raft_refusal (*renew)(void *arg, const struct members *members);
     void *arg;
 };
 
 /* JOIN. The body is consumed or refused. */
 void admission_on_join(const struct admission *admission, struct peer *from, struct unpack *body);
-/* At the leader, once a second: rule 3. */
-void admission_renew_addresses(const struct admission *admission);
+/* At the leader, once a second: rule 3. self: this process; NULL: nothing is recorded. */
+void admission_renew(const struct admission *admission, const struct floors_process *self);
 
 #endif

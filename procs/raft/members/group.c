@@ -32,14 +32,19 @@ bool group_leads(const struct group *group)
     return group->role == RAFT_LEADER;
 }
 
-bool group_is_active(const struct group *group, uint64_t id)
+struct raft_peer_status group_status(const struct group *group, uint64_t id)
 {
     struct raft_peer_status peers[RAFT_MEMBERS_MAX];
     uint32_t count = raft_peers(group->core, clock_boot_ns(), peers);
     for (uint32_t i = 0; i < count; i++)
         if (peers[i].id == id)
-            return peers[i].active;
-    return id == group->raft_id;
+            return peers[i];
+    return (struct raft_peer_status){0};
+}
+
+bool group_is_active(const struct group *group, uint64_t id)
+{
+    return id == group->raft_id || group_status(group, id).active;
 }
 
 const char *group_name_of(const struct group *group, const struct peers *peers, uint64_t id)

@@ -33,7 +33,8 @@ bool group_is_of(const struct group *group, const uint8_t cluster[WAL_CLUSTER_BY
 bool group_is_member(const struct group *group); /* whether the newest config has this node */
 bool group_leads(const struct group *group);     /* whether this node leads */
 
-/* At the leader: whether this member answers. */
+/* At the leader: its view of another member, or zeros; whether this member answers. */
+struct raft_peer_status group_status(const struct group *group, uint64_t id);
 bool group_is_active(const struct group *group, uint64_t id);
 
 /* The member's name, borrowed until members or peers change; "" if it is unknown. */

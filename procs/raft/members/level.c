@@ -117,6 +117,10 @@ void level_turn(struct level *level, uint64_t commit_index)
     uint32_t needed = level->known;
     if (group_leads(group) && !group->is_stopping)
         needed = level_lead(level);
+    /* After a start, nothing is known to be committed yet. But records prove their level, and a
+     * process that does not report its log would escape them. */
+    if (needed < FLOORS_LEVEL && members_have_records(&group->members))
+        needed = FLOORS_LEVEL;
     peers_set_level(level->options.peers, needed);
 }
 

@@ -8,36 +8,62 @@ static bool peer_claim_is_recent(uint64_t then_ns, uint64_t now_ns)
     return then_ns != 0 && now_ns - then_ns < PEER_CLAIM_SILENCE_NS;
 }
 
-static enum peer_ruling peer_claim_accept(struct peer_rival *rival, const struct peer_claim *claim)
+bool peer_claim_is_stale(const struct peer_seat *seat, const struct peer_process *process)
 {
-    if (rival->process.start_id == claim->claimant.start_id)
+    const enum peer_intent intent = process->log.intent;
+    const bool is_bound =
+        intent == PEER_INTENT_TAKE_PART ||
+        (intent == PEER_INTENT_ACCEPT_LOSS && RAFT_MUTANT(FLOOR_OVER_ACCEPTED_LOSS));
+    return is_bound && process->raft_id == seat->member_id &&
+           (process->start_id != seat->record.run || RAFT_MUTANT(RUN_IGNORED)) &&
+           wal_entry_id_is_before(process->log.start, seat->record.floor) &&
+           !RAFT_MUTANT(FLOOR_IGNORED);
+}
+
+/* A release that reports no log is too old for a cluster with records (members/level.h). */
+static bool peer_claim_may_be_member(const struct peer_seat *seat,
+                                     const struct peer_process *process)
+{
+    return process->raft_id == seat->member_id && process->log.intent != PEER_INTENT_REJOIN &&
+           (process->log.intent != PEER_INTENT_UNKNOWN || seat->record.run == 0) &&
+           !peer_claim_is_stale(seat, process);
+}
+
+static enum peer_ruling peer_claim_accept(struct peer_seat *seat, const struct peer_claim *claim)
+{
+    struct peer_rival *rival = &seat->rival;
+    const struct peer_process *claimant = &claim->claimant;
+    if (rival->process.start_id == claimant->start_id) {
         *rival = (struct peer_rival){0};
-    else if (rival->process.start_id != 0 && claim->was_dialed && claim->claimant.has_member_id &&
-             claim->claimant.rank >= rival->process.rank)
-        rival->is_refuted = true; /* rule 2 */
+    } else if (rival->process.start_id != 0 && claim->was_dialed &&
+               peer_claim_may_be_member(seat, claimant)) {
+        const bool is_known = claimant->log.intent != PEER_INTENT_UNKNOWN;
+        rival->is_refuted = true; /* rule 4 */
+        rival->member_end = is_known ? claimant->log.end : rival->process.log.end;
+    }
     return PEER_RULING_ACCEPT;
 }
 
-/* Rule 1, for a claimant that has dialed this node. */
-static enum peer_ruling peer_claim_check(struct peer_rival *rival, const struct peer_claim *claim,
+/* Rules 3 and 4, for a claimant that has dialed this node. */
+static enum peer_ruling peer_claim_check(struct peer_seat *seat, const struct peer_claim *claim,
                                          uint64_t now_ns)
 {
+    struct peer_rival *rival = &seat->rival;
     const struct peer_process *claimant = &claim->claimant, *holder = &claim->holder;
     const bool is_heard = peer_claim_is_recent(claim->heard_ns, now_ns);
     const bool is_rival = rival->process.start_id == claimant->start_id;
-    if (!claimant->has_member_id && holder->has_member_id && claim->is_connected &&
-        (is_heard || (is_rival && rival->is_refuted && !claim->is_unreachable)))
-        return PEER_RULING_TAKEN;
-    if (is_rival && rival->is_refuted && claimant->has_member_id) {
-        rival->process = *claimant; /* a node that rejoins first asks under another id */
-        return PEER_RULING_COPY;
-    }
+    const bool is_member = peer_claim_may_be_member(seat, holder);
+    const bool is_held = is_member && claim->is_connected;
+    const bool is_beside = is_held && is_rival && rival->is_refuted && !claim->is_unreachable;
+    if (claimant->raft_id != seat->member_id && (is_beside || (is_held && is_heard)))
+        return claim->is_settled ? PEER_RULING_TAKEN : PEER_RULING_WAIT;
+    if (is_beside)
+        return PEER_RULING_SECOND;
     if (is_rival) {
         const bool is_vacant = (claim->is_unreachable && !is_heard) ||
-                               (holder->start_id != 0 && !holder->has_member_id &&
-                                claimant->rank >= holder->rank); /* rule 4 */
+                               (holder->start_id != 0 && !is_member); /* rule 5 */
         return is_vacant && !peer_claim_is_recent(rival->first_ns, now_ns)
-                   ? peer_claim_accept(rival, claim)
+                   ? peer_claim_accept(seat, claim)
                    : PEER_RULING_WAIT;
     }
     if (peer_claim_is_recent(rival->last_ns, now_ns))
@@ -46,27 +72,57 @@ static enum peer_ruling peer_claim_check(struct peer_rival *rival, const struct 
     return PEER_RULING_CHECK;
 }
 
-enum peer_ruling peer_claim_judge(struct peer_rival *rival, const struct peer_claim *claim,
-                                  uint64_t now_ns)
+/* Rules 3 to 5, for a claimant that the log neither names nor refuses. */
+static enum peer_ruling peer_claim_contest(struct peer_seat *seat, const struct peer_claim *claim,
+                                           uint64_t now_ns)
 {
+    struct peer_rival *rival = &seat->rival;
     const struct peer_process *claimant = &claim->claimant, *holder = &claim->holder;
-    const bool is_held = holder->has_member_id && claim->is_connected;
+    const bool may_be_member = peer_claim_may_be_member(seat, claimant);
+    const bool is_member = peer_claim_may_be_member(seat, holder);
     if (rival->process.start_id == claimant->start_id) {
         rival->last_ns = now_ns;
-        if (rival->is_refuted && rival->process.has_member_id)
-            return PEER_RULING_COPY;
+        if (rival->is_refuted && may_be_member && !RAFT_MUTANT(COPY_REFUTED_RETURNS) &&
+            !wal_entry_id_is_before(rival->member_end, claimant->log.end))
+            return PEER_RULING_SECOND;
     }
-    if (claimant->start_id == holder->start_id || RAFT_MUTANT(COPY_LET_IN))
-        return peer_claim_accept(rival, claim);
-    if (claimant->has_member_id && holder->has_member_id && claimant->rank > holder->rank) {
-        *rival = (struct peer_rival){.process = *holder, .is_refuted = true};
-        return PEER_RULING_ACCEPT; /* rule 3 */
-    }
+    if (claimant->start_id == holder->start_id || RAFT_MUTANT(COPY_LET_IN) ||
+        (may_be_member && holder->start_id != 0 && !is_member))
+        return peer_claim_accept(seat, claim);
+    const bool is_held = is_member && claim->is_connected;
+    const bool is_expected = is_member ? claim->is_at_holder : claim->is_at_home;
     if (claim->was_dialed)
-        return claim->is_expected || !is_held ? peer_claim_accept(rival, claim) : PEER_RULING_WAIT;
+        return is_expected || !is_held ? peer_claim_accept(seat, claim) : PEER_RULING_WAIT;
     const bool is_checking = !rival->is_refuted && peer_claim_is_recent(rival->first_ns, now_ns);
-    const bool is_plausible = claim->is_expected || claimant->rank == PEER_RANK_CONFIGURED;
-    if (!is_held && (claim->is_unreachable || (is_plausible && !is_checking)))
-        return peer_claim_accept(rival, claim);
-    return peer_claim_check(rival, claim, now_ns);
+    if (!is_held && (claim->is_unreachable || (is_expected && !is_checking)))
+        return peer_claim_accept(seat, claim);
+    return peer_claim_check(seat, claim, now_ns);
+}
+
+enum peer_ruling peer_claim_judge(struct peer_seat *seat, const struct peer_claim *claim,
+                                  uint64_t now_ns)
+{
+    const struct peer_process *claimant = &claim->claimant;
+    const bool rejoins = claimant->log.intent == PEER_INTENT_REJOIN;
+    const bool may_be_member = peer_claim_may_be_member(seat, claimant);
+    if (claim->is_at_home)
+        seat->home_start_id = claimant->start_id;
+    if (peer_claim_is_stale(seat, claimant))
+        return PEER_RULING_STALE;
+    if (may_be_member && claimant->start_id == seat->record.run)
+        return peer_claim_accept(seat, claim);
+    if (rejoins && claimant->start_id != seat->home_start_id && !RAFT_MUTANT(COPY_REJOINS_ANYWHERE))
+        return PEER_RULING_ELSEWHERE;
+    if (!rejoins && claimant->raft_id != seat->member_id && !claim->is_settled)
+        return PEER_RULING_ACCEPT; /* rule 6 */
+    const enum peer_ruling ruling = peer_claim_contest(seat, claim, now_ns);
+    if (ruling != PEER_RULING_ACCEPT && may_be_member)
+        seat->waiting_start = claimant->log.start;
+    return ruling;
+}
+
+bool peer_claim_calls_copy(enum peer_ruling ruling, const struct peer_log *claimant)
+{
+    return ruling == PEER_RULING_STALE || ruling == PEER_RULING_ELSEWHERE ||
+           (ruling == PEER_RULING_SECOND && claimant->intent == PEER_INTENT_REJOIN);
 }

@@ -1,17 +1,22 @@
-/* peer_claim.h - decides which of two processes with a member's name this node talks to. Pure.
+/* peer_claim.h - decides which of the processes with a member's name this node talks to. Pure.
  *
  * The *holder* is the process that this node has accepted last under that name. Another one
  * *claims* the name when it connects or answers: the member after a restart or a move, a node with
- * a new disk, or a copy of the member's machine.
+ * a new disk, or a copy of the member's machine. An address says nothing about a disk, so the
+ * member's record in the log (members/floors.h) comes first.
  *
- *   1. A process at an unexpected address waits until the member's known addresses were dialed in
+ *   1. The recorded run is accepted. Any other process with the member's raft id is *stale* if it
+ *      started with a log that ends before the floor, unless the operator has accepted that loss.
+ *   2. A process that asks to rejoin may be a stale copy. It is heard only at the member's *home*,
+ *      the address in the log. Elsewhere it neither holds the name, nor gets a new raft id.
+ *   3. A process at an unexpected address waits until the member's known addresses were dialed in
  *      vain. So does every process while the holder is connected.
- *   2. If the member answers a dial that began after the claim, both run at once. That proves that
- *      a claimant with the member's raft id is a copy. It is refused as long as it runs.
- *   3. A copy that started while the member was down cannot be told from a move. So a process with
- *      the member's raft id and a better rank displaces the holder, which is then the copy.
- *   4. A holder without the member's raft id only waits to be let in, maybe for ever. That it
- *      answers keeps nobody out.
+ *   4. If the member answers a dial that began after the claim, both run at once. That refutes the
+ *      claimant. It stays refused as long as it runs, unless its log is the newer one.
+ *   5. A holder that cannot be the member only waits to be let in, maybe for ever. It keeps nobody
+ *      out.
+ *   6. A process with another raft id may be the member's successor. So only a node that is sure of
+ *      the members refuses it.
  */
 #ifndef INSI_RAFT_PEER_CLAIM_H
 #define INSI_RAFT_PEER_CLAIM_H
@@ -20,47 +25,75 @@
 #include <stdint.h>
 
 #include "base/clock.h"
+#include "procs/raft/wal/members.h"
 
 #define PEER_CLAIM_SILENCE_NS (3 * NS_PER_S) /* a process that runs is heard within this time */
 
-/* Of the address that a process announces, in ascending order. */
-enum peer_rank {
-    PEER_RANK_OTHER,
-    PEER_RANK_FIRST, /* the first one that this process has seen for the member in the log */
-    PEER_RANK_CONFIGURED
+enum peer_intent {
+    PEER_INTENT_UNKNOWN, /* one of the two releases does not know FLOORS_LEVEL */
+    PEER_INTENT_TAKE_PART,
+    PEER_INTENT_ACCEPT_LOSS, /* it takes part, although its log may lack acknowledged entries */
+    PEER_INTENT_REJOIN       /* it opens no log (recovery/rejoin.h) */
+};
+#define PEER_INTENTS 4
+
+struct peer_log { /* what a process reports when it connects or answers; zeros: nothing */
+    enum peer_intent intent;
+    struct wal_entry_id start, end; /* the end of its log when it started, and now */
 };
 
 struct peer_process {
     uint64_t start_id; /* 0: there is no holder yet */
-    bool has_member_id;
-    enum peer_rank rank;
+    uint64_t raft_id;
+    struct peer_log log;
+};
+
+struct peer_rival { /* the claimant that is being checked, or was refused; zeros: none */
+    struct peer_process process;
+    bool is_refuted;                /* the member has run beside it */
+    struct wal_entry_id member_end; /* of the member's log at that time */
+    uint64_t first_ns, last_ns;     /* its claims */
+};
+
+struct peer_seat { /* what a node knows about a name; zeros at first */
+    /* The caller copies these from the newest config. */
+    uint64_t member_id;
+    struct member_record record;
+
+    struct peer_rival rival;
+    uint64_t home_start_id; /* the last process that was met at home */
+    /* The start of the last process that had to wait, but is not stale. The leader makes it so. */
+    struct wal_entry_id waiting_start;
 };
 
 struct peer_claim {
     struct peer_process claimant, holder;
     bool was_dialed;     /* the claimant answers this node's dial */
-    bool is_expected;    /* it announces the address at which the member was last known */
+    bool is_at_home;     /* it announces that address, or answers there */
+    bool is_at_holder;   /* it announces the same address as the holder */
     bool is_connected;   /* there is a connection to or from the holder */
     bool is_unreachable; /* all known addresses were dialed in vain */
+    bool is_settled;     /* there is a leader, and the members are committed */
     uint64_t heard_ns;   /* the holder's last frame */
 };
 
-struct peer_rival { /* the claimant that is being checked, or was refused; zeros: none */
-    struct peer_process process;
-    bool is_refuted;            /* the member has run beside it */
-    uint64_t first_ns, last_ns; /* its claims */
-};
-
 enum peer_ruling {
-    PEER_RULING_ACCEPT, /* it is the holder now */
-    PEER_RULING_CHECK,  /* as WAIT; drop the connection to the holder, and dial again */
-    PEER_RULING_WAIT,   /* disconnect it; it tries again */
-    PEER_RULING_TAKEN,  /* it has another raft id than the member, which runs */
-    PEER_RULING_COPY
+    PEER_RULING_ACCEPT,    /* it is the holder now */
+    PEER_RULING_CHECK,     /* as WAIT; drop the connection to the holder, and dial again */
+    PEER_RULING_WAIT,      /* disconnect it; it tries again */
+    PEER_RULING_TAKEN,     /* it has another raft id than the member, which runs */
+    PEER_RULING_SECOND,    /* it has the same raft id (rule 4) */
+    PEER_RULING_ELSEWHERE, /* rule 2 */
+    PEER_RULING_STALE      /* rule 1 */
 };
 
 /* For every HELLO and WELCOME under a member's name, also the holder's. */
-enum peer_ruling peer_claim_judge(struct peer_rival *rival, const struct peer_claim *claim,
+enum peer_ruling peer_claim_judge(struct peer_seat *seat, const struct peer_claim *claim,
                                   uint64_t now_ns);
+/* Rule 1. After each change of the record, the caller disconnects a holder that is stale. */
+bool peer_claim_is_stale(const struct peer_seat *seat, const struct peer_process *process);
+/* Whether the WELCOME calls the claimant a copy. A process that takes part gives up on that, so
+ * being second is not enough: it may be the better one of the two. */
+bool peer_claim_calls_copy(enum peer_ruling ruling, const struct peer_log *claimant);
 
 #endif

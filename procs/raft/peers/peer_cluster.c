@@ -64,6 +64,14 @@ static void peer_limits_fields(const struct fields *fields, struct peer_limits *
 FIELDS_BOTH_WAYS(peer_limits, struct peer_limits, limits)
 PEER_SEND(limits, PEER_LIMITS, peer_limits_pack, const struct peer_limits *, limits)
 
+static void peer_rival_fields(const struct fields *fields, struct wal_entry_id *start)
+{
+    field_u64(fields, &start->index);
+    field_u64(fields, &start->term);
+}
+FIELDS_BOTH_WAYS(peer_rival, struct wal_entry_id, start)
+PEER_SEND(rival, PEER_RIVAL, peer_rival_pack, const struct wal_entry_id *, start)
+
 /* ---- joining ---- */
 
 static void peer_join_fields(const struct fields *fields, bool *has_log)

@@ -59,22 +59,25 @@ struct hash_key *peer_frame_key(const char *instance_secret)
 
 /* ---- greetings ---- */
 
-void peer_encode_greeting(uint8_t out[PEER_GREETING_BYTES], const uint8_t nonce[PEER_NONCE_BYTES])
+void peer_encode_greeting(uint8_t out[PEER_GREETING_BYTES], const uint8_t nonce[PEER_NONCE_BYTES],
+                          uint32_t level)
 {
     memset(out, 0, PEER_GREETING_BYTES);
     memcpy(out, peer_magic, sizeof(peer_magic));
     peer_put_u32(out + 8, PEER_VERSION);
+    peer_put_u32(out + 12, level);
     memcpy(out + 16, nonce, PEER_NONCE_BYTES);
 }
 
 int peer_decode_greeting(const uint8_t bytes[PEER_GREETING_BYTES], uint8_t nonce[PEER_NONCE_BYTES],
-                         uint32_t *version)
+                         uint32_t *version, uint32_t *level)
 {
     if (memcmp(bytes, peer_magic, sizeof(peer_magic)) != 0)
         return E_INVALID;
     *version = peer_get_u32(bytes + 8);
     if (*version != PEER_VERSION)
         return E_VERSION;
+    *level = peer_get_u32(bytes + 12);
     memcpy(nonce, bytes + 16, PEER_NONCE_BYTES);
     return 0;
 }

@@ -4,9 +4,9 @@
  * A connection has one direction: the node that dialed sends messages. The node that listens
  * answers only once.
  *
- *     1. listener -> dialer   a greeting: version, and a new nonce for this connection
- *     2. dialer -> listener   frame 1: HELLO, with a nonce of the dialer
- *     3. listener -> dialer   frame 1: WELCOME
+ *     1. listener -> dialer   a greeting: version, level, and a new nonce for this connection
+ *     2. dialer -> listener   frame 1: HELLO, with a nonce of the dialer; LOG
+ *     3. listener -> dialer   frame 1: WELCOME; LOG
  *     4. dialer -> listener   frames 2, 3, 4, ...: messages
  *
  * A frame contains the receiver's nonce, its number and its direction, and ends with a MAC of all
@@ -49,10 +49,13 @@ struct peer_head {
 /* The key that authenticates all frames of a cluster. The caller frees it. */
 struct hash_key *peer_frame_key(const char *instance_secret);
 
-void peer_encode_greeting(uint8_t out[PEER_GREETING_BYTES], const uint8_t nonce[PEER_NONCE_BYTES]);
+/* level: the highest that the listener knows. Releases before FLOORS_LEVEL send 0, and ignore it.
+ * It is not authentic, so it only tells the dialer what the listener will expect. */
+void peer_encode_greeting(uint8_t out[PEER_GREETING_BYTES], const uint8_t nonce[PEER_NONCE_BYTES],
+                          uint32_t level);
 /* E_INVALID: not a greeting. E_VERSION: of another version, which is in *version. */
 int peer_decode_greeting(const uint8_t bytes[PEER_GREETING_BYTES], uint8_t nonce[PEER_NONCE_BYTES],
-                         uint32_t *version);
+                         uint32_t *version, uint32_t *level);
 
 /* A frame is built in place: begin reserves the head, then messages follow, then seal. */
 void peer_frame_begin(struct buf *out); /* out is empty */

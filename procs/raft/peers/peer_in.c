@@ -175,7 +175,7 @@ static void peer_in_greet(struct inbound *in)
     uint8_t greeting[PEER_GREETING_BYTES];
     in->greeted_ns = loop_now_ns(in->peers->loop);
     token_random(in->nonce, sizeof(in->nonce));
-    peer_encode_greeting(greeting, in->nonce);
+    peer_encode_greeting(greeting, in->nonce, in->peers->known_level);
     peer_in_answer(in, greeting, sizeof(greeting));
 }
 
@@ -199,17 +199,17 @@ static bool peer_in_welcome(struct inbound *in, const struct peer_hello *hello, 
     peer_welcome_pack(&pack, &own);
     CHECK(pack_result(&pack) == 0);
     peer_message_end(&out, begin);
+    if (hello->log.intent != PEER_INTENT_UNKNOWN) {
+        begin = out.len;
+        peer_message_begin(&out, &pack, PEER_LOG);
+        peer_log_pack(&pack, &own.log);
+        CHECK(pack_result(&pack) == 0);
+        peer_message_end(&out, begin);
+    }
     peer_frame_seal(&out, peers->key, &head);
     bool is_sent = peer_in_answer(in, out.data, out.len);
     buf_fini(&out);
     return is_sent;
-}
-
-static int peer_in_decode_hello(struct slice messages, struct peer_hello *hello)
-{
-    struct unpack body;
-    int error = peer_message_single(messages, PEER_HELLO, &body);
-    return error != 0 ? error : peer_hello_decode(hello, &body);
 }
 
 /* The stranger has become a known peer. This connection replaces its earlier one. */
@@ -234,9 +234,9 @@ static void peer_in_accept(struct inbound *in, struct peer *peer)
 static void peer_in_turn_away(struct inbound *in, struct peer *peer, const struct peer_head *head,
                               const struct peer_hello *hello, enum peer_ruling ruling)
 {
-    const uint64_t receiver = ruling == PEER_RULING_COPY    ? PEER_RECEIVER_COPY
-                              : ruling == PEER_RULING_TAKEN ? peer->member_id
-                                                            : head->sender;
+    const uint64_t receiver = peer_claim_calls_copy(ruling, &hello->log) ? PEER_RECEIVER_COPY
+                              : ruling == PEER_RULING_TAKEN              ? peer->seat.member_id
+                                                                         : head->sender;
     if (peer_in_welcome(in, hello, receiver))
         peer_in_close(in);
     if (ruling == PEER_RULING_CHECK)
@@ -247,7 +247,8 @@ static void peer_in_on_hello(struct inbound *in, const struct peer_head *head,
                              struct slice messages)
 {
     struct peer_hello hello;
-    if (peer_in_decode_hello(messages, &hello) != 0) {
+    if (peer_hello_open(&hello, messages, PEER_HELLO, peers_share_logs(in->peers, head->level)) !=
+        0) {
         peer_in_fault(in, PEER_FAULT_MALFORMED, "malformed hello");
         return;
     }

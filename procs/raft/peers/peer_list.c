@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/version.h"
 #include "procs/raft/peers/peers_private.h"
 
 /* ---- faults ---- */
@@ -136,7 +137,7 @@ unsigned peer_list_places(const struct peer *peer, const char *out[PEER_PLACES])
 {
     unsigned count = 0;
     for (unsigned i = 0; i < PEER_PLACES; i++) {
-        const char *place = i == 0 ? peer->info.raft_address : peer->places[i];
+        const char *place = i == PEER_PLACE_REPORTED ? peer->info.raft_address : peer->places[i];
         bool is_known = place[0] == '\0';
         for (unsigned j = 0; j < count; j++)
             is_known |= strcmp(out[j], place) == 0;
@@ -146,18 +147,17 @@ unsigned peer_list_places(const struct peer *peer, const char *out[PEER_PLACES])
     return count;
 }
 
-enum peer_rank peer_rank_of(const struct peer *peer, const char *address)
+/* The log has no address for a founder that is bound to all addresses, nor after a relocation. */
+static const char *peer_home(const struct peer *peer)
 {
-    if (address[0] == '\0')
-        return PEER_RANK_OTHER;
-    if (strcmp(address, peer->places[1]) == 0)
-        return PEER_RANK_CONFIGURED;
-    return strcmp(address, peer->first_address) == 0 ? PEER_RANK_FIRST : PEER_RANK_OTHER;
+    const char *logged = peer->places[PEER_PLACE_LOGGED];
+    return logged[0] && !peer_address_is_any(logged) ? logged : peer->places[PEER_PLACE_CONFIGURED];
 }
 
 bool peer_is_at_home(const struct peer *peer)
 {
-    return peer_rank_of(peer, peer->info.raft_address) != PEER_RANK_OTHER;
+    return peer->info.start_id == peer->seat.home_start_id ||
+           strcmp(peer->info.raft_address, peer_home(peer)) == 0;
 }
 
 /* ---- introductions ---- */
@@ -169,12 +169,18 @@ bool peers_share_cluster(const struct peers *peers, const struct peer_head *head
            memcmp(peers->cluster, head->cluster, sizeof(none)) == 0;
 }
 
+bool peers_share_logs(const struct peers *peers, uint32_t level)
+{
+    return peers->known_level >= FLOORS_LEVEL && level >= FLOORS_LEVEL;
+}
+
 void peers_fill_hello(const struct peers *peers, struct peer_hello *hello)
 {
     *hello = (struct peer_hello){.start_id = peers->start_id,
                                  .name = slice_text(peers->node),
                                  .raft_address = slice_text(peers->raft_address),
-                                 .http_address = slice_text(peers->http_address)};
+                                 .http_address = slice_text(peers->http_address),
+                                 .log = peers->log};
 }
 
 void peers_fill_head(const struct peers *peers, struct peer_head *head)
@@ -205,61 +211,88 @@ void peer_note_hello(struct peer *peer, const struct peer_head *head,
                      const struct peer_hello *hello, const struct sockaddr_storage *from)
 {
     struct peer_info *info = &peer->info;
-    const enum peer_rank old_rank = peer_rank_of(peer, info->raft_address);
     peer_note_place(info->raft_address, hello->raft_address, from);
     peer_note_place(info->http_address, hello->http_address, from);
     if (info->start_id != hello->start_id) {
         info->release[0] = '\0'; /* it may run another release now */
         info->has_followed = false;
-        info->had_stand_in =
-            info->id == head->sender && peer_rank_of(peer, info->raft_address) > old_rank;
     }
     info->id = head->sender;
     info->start_id = hello->start_id;
+    info->log = hello->log;
     info->level = head->level;
     memcpy(info->cluster, head->cluster, WAL_CLUSTER_BYTES);
+}
+
+/* ---- claims ---- */
+
+static struct peer_process peer_holder(const struct peer *peer)
+{
+    return (struct peer_process){peer->info.start_id, peer->info.id, peer->info.log};
+}
+
+bool peer_is_stale(const struct peer *peer)
+{
+    const struct peer_process holder = peer_holder(peer);
+    return peer->is_member && peer_claim_is_stale(&peer->seat, &holder);
+}
+
+struct wal_entry_id peer_waiting_start(const struct peer *peer)
+{
+    return peer->seat.waiting_start;
 }
 
 /* A node of another cluster is always heard, because its cluster may have replaced this one. */
 static bool peer_is_contested(const struct peer *peer, const struct peer_head *head)
 {
     static const uint8_t none[WAL_CLUSTER_BYTES];
-    if (!peer->is_member ||
-        (!peers_share_cluster(peer->peers, head) && memcmp(head->cluster, none, sizeof(none)) != 0))
-        return false;
-    return head->sender == peer->member_id || peer->peers->is_settled;
+    return peer->is_member && (peers_share_cluster(peer->peers, head) ||
+                               memcmp(head->cluster, none, sizeof(none)) == 0);
+}
+
+static void peer_note_ruling(struct peer *peer, enum peer_ruling ruling, const char *address,
+                             const struct sockaddr_storage *from)
+{
+    static const char *const reasons[PEER_RULING_STALE + 1] = {
+        [PEER_RULING_TAKEN] = "a running member has its name",
+        [PEER_RULING_SECOND] = "a copy of this member",
+        [PEER_RULING_ELSEWHERE] = "it asks to replace this member, but from another address",
+        [PEER_RULING_STALE] = "an outdated copy of this member"};
+    char source[MEMBER_ADDRESS_BYTES], detail[2 * MEMBER_ADDRESS_BYTES + 128];
+    if (!reasons[ruling])
+        return;
+    peer_address_name(source, from);
+    snprintf(detail, sizeof(detail), "%s; it announces %s, and its connection is with %s",
+             reasons[ruling], address, source);
+    peers_note_fault(peer->peers,
+                     ruling == PEER_RULING_TAKEN ? PEER_FAULT_IDENTITY : PEER_FAULT_COPY,
+                     peer->info.name, detail);
 }
 
 enum peer_ruling peer_judge(struct peer *peer, const struct peer_head *head,
                             const struct peer_hello *hello, const struct sockaddr_storage *from)
 {
-    char address[MEMBER_ADDRESS_BYTES], source[MEMBER_ADDRESS_BYTES];
-    char detail[2 * MEMBER_ADDRESS_BYTES + 96];
-    const char *places[PEER_PLACES];
+    char address[MEMBER_ADDRESS_BYTES];
+    const char *places[PEER_PLACES], *home = peer_home(peer);
     const struct peer_info *info = &peer->info;
+    const bool was_dialed = head->direction == PEER_ANSWERED;
     if (!peer_is_contested(peer, head))
         return PEER_RULING_ACCEPT;
     peer_note_place(address, hello->raft_address, from);
-    const bool has_member_id = info->id == peer->member_id;
     const struct peer_claim claim = {
-        .claimant = {hello->start_id, head->sender == peer->member_id, peer_rank_of(peer, address)},
-        .holder = {info->start_id, has_member_id, peer_rank_of(peer, info->raft_address)},
-        .was_dialed = head->direction == PEER_ANSWERED,
-        .is_expected = strcmp(address, has_member_id ? info->raft_address : peer->places[2]) == 0,
+        .claimant = {hello->start_id, head->sender, hello->log},
+        .holder = peer_holder(peer),
+        .was_dialed = was_dialed,
+        .is_at_home =
+            strcmp(address, home) == 0 || (was_dialed && strcmp(peer->out.address, home) == 0),
+        .is_at_holder = strcmp(address, info->raft_address) == 0,
         .is_connected = info->is_up || (peer->in && peer->in->start_id == info->start_id),
         .is_unreachable = !info->is_up && peer->out.tries >= peer_list_places(peer, places),
+        .is_settled = peer->peers->is_settled,
         .heard_ns = info->heard_ns};
     const enum peer_ruling ruling =
-        peer_claim_judge(&peer->rival, &claim, loop_now_ns(peer->peers->loop));
-    if (ruling != PEER_RULING_COPY && ruling != PEER_RULING_TAKEN)
-        return ruling;
-    peer_address_name(source, from);
-    snprintf(detail, sizeof(detail), "%s; it announces %s, and its connection is with %s",
-             ruling == PEER_RULING_COPY ? "a copy of this member" : "a running member has its name",
-             address, source);
-    peers_note_fault(peer->peers,
-                     ruling == PEER_RULING_COPY ? PEER_FAULT_COPY : PEER_FAULT_IDENTITY, info->name,
-                     detail);
+        peer_claim_judge(&peer->seat, &claim, loop_now_ns(peer->peers->loop));
+    peer_note_ruling(peer, ruling, address, from);
     return ruling;
 }
 

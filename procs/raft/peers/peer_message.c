@@ -64,18 +64,13 @@ void peer_message_end(struct buf *out, size_t begin)
     bytes_put_big_u32(out->data + begin + 1, (uint32_t)bytes);
 }
 
-int peer_message_single(struct slice messages, enum peer_message number, struct unpack *body)
+/* Opens the next message of a frame. The body is at its first element, or has an error. */
+static void peer_message_take(struct unpack *frame, enum peer_message number, struct unpack *body)
 {
-    struct unpack frame;
-    unpack_init(&frame, messages);
-    unpack_init(body, unpack_bytes(&frame));
-    int error = unpack_end(&frame);
-    if (error != 0)
-        return error;
+    unpack_init(body, unpack_bytes(frame));
     unpack_array_of(body, 1 + (uint32_t)peer_message_elements((int)number));
     if (unpack_u64(body) != (uint64_t)number)
         unpack_refuse(body);
-    return body->error;
 }
 
 /* ---- connections ---- */
@@ -95,6 +90,33 @@ static void peer_hello_fields(const struct fields *fields, struct peer_hello *he
     peer_welcome_fields(fields, hello);
 }
 FIELDS_BOTH_WAYS(peer_hello, struct peer_hello, hello)
+
+static void peer_log_fields(const struct fields *fields, struct peer_log *log)
+{
+    field_enum(fields, &log->intent, PEER_INTENTS);
+    fields_refuse_unless(fields, log->intent != PEER_INTENT_UNKNOWN);
+    field_u64(fields, &log->start.index);
+    field_u64(fields, &log->start.term);
+    field_u64(fields, &log->end.index);
+    field_u64(fields, &log->end.term);
+}
+FIELDS_BOTH_WAYS(peer_log, struct peer_log, log)
+
+int peer_hello_open(struct peer_hello *hello, struct slice messages, enum peer_message number,
+                    bool has_log)
+{
+    struct unpack frame, body;
+    *hello = (struct peer_hello){0};
+    unpack_init(&frame, messages);
+    peer_message_take(&frame, number, &body);
+    int error =
+        number == PEER_HELLO ? peer_hello_decode(hello, &body) : peer_welcome_decode(hello, &body);
+    if (error == 0 && has_log) {
+        peer_message_take(&frame, PEER_LOG, &body);
+        error = peer_log_decode(&hello->log, &body);
+    }
+    return error != 0 ? error : unpack_end(&frame);
+}
 
 /* ---- the core's messages ---- */
 

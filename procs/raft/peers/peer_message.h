@@ -12,6 +12,7 @@
 #define INSI_RAFT_PEER_MESSAGE_H
 
 #include "ipc/fields.h"
+#include "procs/raft/peers/peer_claim.h"
 #include "procs/raft/peers/peer_frame.h"
 #include "procs/raft/wal/members.h"
 
@@ -20,6 +21,7 @@
 #define PEER_MESSAGE_LIST(X)                                                                       \
     X(HELLO, 1, 5, ANYBODY)                                                                        \
     X(WELCOME, 2, 4, ANYBODY)                                                                      \
+    X(LOG, 3, 5, ANYBODY) /* after those two, between peers of level 8 */                          \
     X(VOTE, 10, 8, MEMBER)                                                                         \
     X(VOTE_REPLY, 11, 4, MEMBER)                                                                   \
     X(APPEND, 12, 10, MEMBER)                                                                      \
@@ -35,6 +37,7 @@
     X(LIMITS, 25, 1, MEMBER)   /* to peers of level 1 */                                           \
     X(DELAY, 26, 1, MEMBER)    /* to peers of level 6 */                                           \
     X(CONFLICT, 27, 1, MEMBER) /* to peers of level 7 */                                           \
+    X(RIVAL, 28, 2, MEMBER)    /* to peers of level 8 */                                           \
     X(JOIN, 30, 1, ANYBODY)                                                                        \
     X(JOIN_ANSWER, 31, 4, ANYBODY)                                                                 \
     X(INVITE, 32, 0, ANYBODY)                                                                      \
@@ -70,9 +73,6 @@ bool peer_message_is_for_members(int number); /* whether the list has MEMBER */
  * it. begin: out->len before the call. */
 void peer_message_begin(struct buf *out, struct pack *pack, enum peer_message number);
 void peer_message_end(struct buf *out, size_t begin);
-/* Opens the only message of a frame that may have no other. The body is at its first element.
- * E_INVALID, or another error of decoding. */
-int peer_message_single(struct slice messages, enum peer_message number, struct unpack *body);
 
 /* ---- connections ---- */
 
@@ -82,11 +82,18 @@ struct peer_hello { /* also WELCOME, without the nonce */
     /* The node's name in the configuration; not empty, no NUL. */
     struct slice name;
     struct slice raft_address, http_address; /* "host:port" for other nodes */
+    struct peer_log log;                     /* from the LOG that follows */
 };
 void peer_hello_pack(struct pack *pack, const struct peer_hello *hello);
 int peer_hello_decode(struct peer_hello *hello, struct unpack *body);
 void peer_welcome_pack(struct pack *pack, const struct peer_hello *hello);
 int peer_welcome_decode(struct peer_hello *hello, struct unpack *body);
+void peer_log_pack(struct pack *pack, const struct peer_log *log);
+int peer_log_decode(struct peer_log *log, struct unpack *body);
+/* Decodes the messages of a first frame: HELLO or WELCOME, and LOG if has_log. E_INVALID, or
+ * another error of decoding. */
+int peer_hello_open(struct peer_hello *hello, struct slice messages, enum peer_message number,
+                    bool has_log);
 
 /* ---- the core's messages (core/raft.h), except APPEND (peer_append.h) ---- */
 

@@ -342,7 +342,7 @@ struct peer *peers_introduce(struct peers *peers, const struct peer_head *head,
 
 /* ---- identification ---- */
 
-static void peer_out_greet(struct peer *peer)
+static void peer_out_greet(struct peer *peer, uint32_t level)
 {
     struct peer_out *out = &peer->out;
     struct peer_hello hello;
@@ -352,6 +352,10 @@ static void peer_out_greet(struct peer *peer)
     out->number = 0;
     peer_hello_pack(peer_out_start(peer, PEER_HELLO), &hello);
     CHECK(peer_end(peer) == 0);
+    if (peers_share_logs(peer->peers, level)) {
+        peer_log_pack(peer_out_start(peer, PEER_LOG), &hello.log);
+        CHECK(peer_end(peer) == 0);
+    }
     peer_out_set_phase(peer, PEER_PHASE_AWAITS_WELCOME);
     peer_out_flush(peer);
 }
@@ -359,8 +363,8 @@ static void peer_out_greet(struct peer *peer)
 static void peer_out_on_greeting(struct peer *peer)
 {
     struct peer_out *out = &peer->out;
-    uint32_t version = 0;
-    int error = peer_decode_greeting(out->in.data, out->nonce, &version);
+    uint32_t version = 0, level = 0;
+    int error = peer_decode_greeting(out->in.data, out->nonce, &version, &level);
     if (error == E_VERSION) {
         peer_out_fault(peer, PEER_FAULT_VERSION, "it uses a different protocol version");
         return;
@@ -371,14 +375,7 @@ static void peer_out_on_greeting(struct peer *peer)
         return;
     }
     buf_consume(&out->in, PEER_GREETING_BYTES);
-    peer_out_greet(peer);
-}
-
-static int peer_out_decode_welcome(struct slice messages, struct peer_hello *hello)
-{
-    struct unpack body;
-    int error = peer_message_single(messages, PEER_WELCOME, &body);
-    return error != 0 ? error : peer_welcome_decode(hello, &body);
+    peer_out_greet(peer, level);
 }
 
 /* Whether this is the node that was dialed. */
@@ -395,13 +392,6 @@ static bool peer_out_is_right(struct peer *peer, const struct peer_head *head,
         return true;
     peer_out_fault(peer, PEER_FAULT_IDENTITY, detail);
     return false;
-}
-
-/* A peer that may be a copy itself takes originals for copies. */
-static bool peer_out_is_original(const struct peer *peer)
-{
-    return peer_rank_of(peer, peer->info.raft_address) ==
-           (peer->places[1][0] ? PEER_RANK_CONFIGURED : PEER_RANK_FIRST);
 }
 
 static void peer_out_open(struct peer *peer, const struct peer_head *head,
@@ -425,13 +415,14 @@ static void peer_out_open(struct peer *peer, const struct peer_head *head,
     peer->info.is_up = true;
     peer->info.knows_successor = head->receiver != RAFT_NONE && head->receiver != peers->raft_id &&
                                  head->receiver != PEER_RECEIVER_COPY;
-    peer->info.knows_original = head->receiver == PEER_RECEIVER_COPY && peer_out_is_original(peer);
-    if (head->receiver == PEER_RECEIVER_COPY && !peer->info.knows_original)
+    /* Release 0.8.0 calls a process a copy for its address, which proves nothing. */
+    peer->info.calls_copy =
+        head->receiver == PEER_RECEIVER_COPY && peers_share_logs(peers, head->level);
+    if (head->receiver == PEER_RECEIVER_COPY && !peer->info.calls_copy)
         peers_note_fault(peers, PEER_FAULT_IDENTITY, peer->info.name,
-                         "it takes this node for a copy, but may be one itself");
+                         "it takes this node for a copy; see 'A copy of a node' in the runbook");
     peer_out_watch(peer);
     peers->hooks.up(peers->hooks.arg, peer);
-    peer->info.had_stand_in = false;
 }
 
 static void peer_out_on_welcome(struct peer *peer, struct slice frame)
@@ -451,7 +442,8 @@ static void peer_out_on_welcome(struct peer *peer, struct slice frame)
         peer_out_fault(peer, PEER_FAULT_REPLAYED, "the answer belongs to a different connection");
         return;
     }
-    if (peer_out_decode_welcome(messages, &hello) != 0) {
+    if (peer_hello_open(&hello, messages, PEER_WELCOME,
+                        peers_share_logs(peer->peers, head.level)) != 0) {
         peer_out_fault(peer, PEER_FAULT_MALFORMED, "malformed answer");
         return;
     }

@@ -46,13 +46,23 @@ void peers_seek(struct peers *peers, bool all)
         peer_reconsider(peer);
 }
 
+static void peers_seat(struct peer *peer, const struct member *member)
+{
+    char *logged = peer->places[PEER_PLACE_LOGGED];
+    if (strcmp(logged, member->raft_address) != 0)
+        peer->seat.home_start_id = 0;
+    snprintf(logged, MEMBER_ADDRESS_BYTES, "%s", member->raft_address);
+    peer->seat.member_id = member->id;
+    peer->seat.record = member->record;
+}
+
 void peers_set_members(struct peers *peers, const struct members *members)
 {
     for (struct peer *peer = peers->list; peer; peer = peer->next) {
         if (peer->is_member) /* this node may have to tell a former member about its removal */
             peer->wanted_until_ns = loop_now_ns(peers->loop) + PEERS_LINGER_MS * NS_PER_MS;
         peer->is_member = false;
-        peer->member_id = RAFT_NONE;
+        peer->seat.member_id = RAFT_NONE;
     }
     for (uint32_t i = 0; i < members->count; i++) {
         const struct member *member = &members->list[i];
@@ -66,15 +76,21 @@ void peers_set_members(struct peers *peers, const struct members *members)
             continue;
         }
         peer->is_member = true;
-        peer->member_id = member->id;
-        snprintf(peer->places[2], sizeof(peer->places[2]), "%s", member->raft_address);
-        if (peer->first_id != member->id)
-            memcpy(peer->first_address, peer->places[2], sizeof(peer->first_address));
-        peer->first_id = member->id;
+        peers_seat(peer, member);
     }
-    for (struct peer *peer = peers->list; peer; peer = peer->next)
+    for (struct peer *peer = peers->list; peer; peer = peer->next) {
+        if (peer->in && peer_is_stale(peer))
+            peer_in_close(peer->in);
+        if (peer->info.is_up && peer_is_stale(peer))
+            peer_out_redial(peer);
         peer_reconsider(peer);
+    }
     peers->sweeps = true;
+}
+
+void peers_set_log(struct peers *peers, const struct peer_log *log)
+{
+    peers->log = *log;
 }
 
 void peers_set_settled(struct peers *peers, bool is_settled)
@@ -150,9 +166,9 @@ static void peers_add_configured(struct peers *peers, const struct config *confi
         struct peer *peer = peers_add(peers, slice_text(node->id));
         CHECK(peer); /* there are at most LIMIT_NODES */
         peer->is_configured = true;
-        if (member_print_address(peer->places[1], &node->raft_address) != 0 ||
-            peer_address_is_any(peer->places[1]))
-            peer->places[1][0] = '\0';
+        char *place = peer->places[PEER_PLACE_CONFIGURED];
+        if (member_print_address(place, &node->raft_address) != 0 || peer_address_is_any(place))
+            place[0] = '\0';
         snprintf(peer->domain, sizeof(peer->domain), "%s", node->client_domain);
     }
 }
@@ -170,6 +186,7 @@ int peers_new(struct peers **out, const struct peers_options *options, struct lo
     peers->node = options->node;
     peers->raft_id = options->raft_id;
     peers->start_id = options->start_id;
+    peers->log.intent = options->rejoins ? PEER_INTENT_REJOIN : PEER_INTENT_TAKE_PART;
     peers->known_level = options->level;
     memcpy(peers->cluster, options->cluster, WAL_CLUSTER_BYTES);
     token_random(&seed, sizeof(seed));

@@ -7,7 +7,7 @@
  * loop leave as one frame with peers_flush. All functions below are for the loop's thread.
  *
  * A peer is identified by the name of its node. There are up to three addresses for it: the one
- * that it last reported, the configured one, and the one in the list of members. They are tried in
+ * that it last reported, the one in the list of members, and the configured one. They are tried in
  * this order. Of two processes with a member's name, peer_claim.h chooses one.
  *
  * Strangers: before the first frame of a connection has proved that the sender knows instanceSecret
@@ -44,7 +44,8 @@ struct peer_info {
     char name[LIMIT_NODE_ID_BYTES];
     uint64_t id; /* raft id; 0: it has never been connected */
     uint8_t cluster[WAL_CLUSTER_BYTES];
-    uint64_t start_id; /* the start id of its process */
+    uint64_t start_id;   /* the start id of its process */
+    struct peer_log log; /* as of its last handshake */
     /* The highest level that it knows (base/version.h). A message that a lower level does not know
      * ends the connection, so it is sent only from that level on. */
     uint32_t level;
@@ -54,8 +55,7 @@ struct peer_info {
     bool is_up;           /* this node has a connection to it */
     bool is_heard;        /* it has a connection to this node */
     bool knows_successor; /* it knows a running member with this node's name and another id */
-    bool knows_original;  /* it has proof that this node is a copy of a member */
-    bool had_stand_in;    /* it has just displaced a copy; true until hooks.up has returned */
+    bool calls_copy;      /* it has refused this process as a copy (peer_claim_calls_copy) */
     bool has_followed;    /* its current process has accepted an APPEND of this node */
     uint64_t heard_ns;    /* when its last frame arrived; 0: none */
 };
@@ -94,6 +94,7 @@ struct peers_options {
     const char *node;            /* this node's name; must outlive peers */
     uint64_t raft_id, start_id;
     uint32_t level; /* the highest that this release knows */
+    bool rejoins;   /* PEER_INTENT_REJOIN */
     uint8_t cluster[WAL_CLUSTER_BYTES];
     struct peers_hooks hooks;
 };
@@ -108,12 +109,15 @@ void peers_free(struct peers **peers);
 /* After a SIGHUP: new connections use the new certificates. E_INVALID: the old ones stay in use. */
 int peers_reload(struct peers *peers, const struct config *config);
 
+/* What new connections report. Until the first call, that is an empty log. */
+void peers_set_log(struct peers *peers, const struct peer_log *log);
 void peers_set_cluster(struct peers *peers, const uint8_t cluster[WAL_CLUSTER_BYTES]);
 /* Cuts off peers that know only a lower level: their messages are dropped, and they get none. The
  * exception are messages that the list marks with ANYBODY, so that a node without data still learns
  * that there is a cluster. */
 void peers_set_level(struct peers *peers, uint32_t level);
-/* These nodes are dialed. Others are dialed only while they send messages. */
+/* These nodes are dialed. Others are dialed only while they send messages. Disconnects each process
+ * that is stale by these members. */
 void peers_set_members(struct peers *peers, const struct members *members);
 /* Whether there is a leader, and the members are committed. Only then can this node refuse a
  * process for having a running member's name but not its raft id: it may be the successor. */
@@ -142,8 +146,9 @@ const struct peer_info *peer_info(const struct peer *peer);
 void peer_set_release(struct peer *peer, struct slice release); /* as it reported */
 bool peer_is_cut_off(const struct peer *peer);                  /* by peers_set_level */
 void peer_note_followed(struct peer *peer);                     /* sets has_followed */
-/* Whether it announces the address that the configuration, or earlier the log, has for it. */
+/* Whether this process is at the address of the member with its name (peer_claim.h). */
 bool peer_is_at_home(const struct peer *peer);
+struct wal_entry_id peer_waiting_start(const struct peer *peer); /* see struct peer_seat */
 
 /* Starts a message. Write its elements, and end it with peer_end or drop it with peer_cancel.
  * E_PEER_DOWN (also for NULL, and for a peer that is cut off), E_BUSY: nothing was started. If a

@@ -12,13 +12,13 @@
 #include "base/log_limit.h"
 #include "base/rng.h"
 #include "ipc/helper.h"
-#include "procs/raft/peers/peer_claim.h"
 #include "procs/raft/peers/peer_socket.h"
 #include "procs/raft/peers/peer_tls.h"
 #include "procs/raft/peers/peers.h"
 
-#define PEER_PLACES 3 /* as the node reported, as configured, as in the list of members */
 #define PEER_RECEIVER_COPY UINT64_MAX /* the receiver in a WELCOME that refuses a copy */
+
+enum { PEER_PLACE_REPORTED, PEER_PLACE_LOGGED, PEER_PLACE_CONFIGURED, PEER_PLACES };
 
 enum peer_phase {
     PEER_PHASE_IDLE,      /* not connected; the timer dials again */
@@ -90,13 +90,10 @@ struct peer {
     struct peers *peers;
     struct peer *next;
     struct peer_info info;
-    char places[PEER_PLACES][MEMBER_ADDRESS_BYTES]; /* [0] is unused: see info.raft_address */
+    char places[PEER_PLACES][MEMBER_ADDRESS_BYTES]; /* the reported one is in info instead */
     char domain[PEER_HOST_BYTES];                   /* clientDomain; "" if not configured */
     bool is_configured, is_member;
-    uint64_t member_id; /* the raft id that the config has for this name; 0: none */
-    char first_address[MEMBER_ADDRESS_BYTES]; /* PEER_RANK_FIRST, for the member first_id */
-    uint64_t first_id;
-    struct peer_rival rival;
+    struct peer_seat seat; /* member_id is 0 if the config lacks this name */
     uint64_t wanted_until_ns;
     struct peer_out out;
     struct inbound *in; /* NULL: it has no connection to this node */
@@ -113,6 +110,7 @@ struct peers {
     struct helper *helper; /* NULL: no name was resolved yet */
     const char *node;
     uint64_t raft_id, start_id;
+    struct peer_log log;
     uint8_t cluster[WAL_CLUSTER_BYTES];
     uint32_t known_level;               /* of this release */
     uint32_t level;                     /* peers below it are cut off */
@@ -149,13 +147,15 @@ void peers_note_fault(struct peers *peers, enum peer_fault fault, const char *wh
 /* Stores what the peer has reported about itself. */
 void peer_note_hello(struct peer *peer, const struct peer_head *head,
                      const struct peer_hello *hello, const struct sockaddr_storage *from);
-enum peer_rank peer_rank_of(const struct peer *peer, const char *address);
+bool peer_is_stale(const struct peer *peer); /* its holder */
 /* Fills out with its different addresses, in the order in which they are dialed. */
 unsigned peer_list_places(const struct peer *peer, const char *out[PEER_PLACES]);
 /* Whether the process that has sent this HELLO or WELCOME may be this peer. Logs a refusal. */
 enum peer_ruling peer_judge(struct peer *peer, const struct peer_head *head,
                             const struct peer_hello *hello, const struct sockaddr_storage *from);
 bool peers_share_cluster(const struct peers *peers, const struct peer_head *head);
+bool peers_share_logs(const struct peers *peers,
+                      uint32_t level); /* LOG, with a peer of this level */
 void peers_fill_hello(const struct peers *peers, struct peer_hello *hello);
 void peers_fill_head(const struct peers *peers, struct peer_head *head);
 

@@ -1,6 +1,7 @@
 /* damage.h - the files of a node whose log is damaged (docs/internals/log.md#rejoining).
  *
  *     log/lost       the log lacks entries, although it may open. The text says what was found
+ *     log/copy       release 0.8.0 has taken this node for a copy. It counts as log/lost
  *     log/halted     the node waits for the operator. The text says why
  *     log/old-maps   this log is new, and the maps may still be those of an earlier one
  *     log/next/      the log of the new member, which has only its identity so far
@@ -16,9 +17,11 @@
 #include "procs/raft/wal/wal_format.h"
 
 #define DAMAGE_LOST "lost"
+#define DAMAGE_COPY "copy"
 #define DAMAGE_HALTED "halted"
 #define DAMAGE_OLD_MAPS "old-maps"
 #define DAMAGE_NEXT "next/identity"
+#define DAMAGE_OUTDATED "an outdated disk" /* begins the text of log/lost for a stale process */
 #define DAMAGE_TEXT_BYTES 256
 
 int damage_mark(const struct node_paths *paths, const char *mark, const char *text);

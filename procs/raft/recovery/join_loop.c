@@ -39,6 +39,7 @@ int join_loop_run(struct join_loop *join)
                                     .raft_id = join->raft_id,
                                     .start_id = join->process->start_id,
                                     .level = INSI_LEVEL,
+                                    .rejoins = join->rejoins,
                                     .hooks = {.up = join->up,
                                               .heard = join_loop_on_heard,
                                               .message = join->message,

@@ -12,6 +12,7 @@ struct join_loop {
     uint64_t raft_id;
     uint8_t cluster[WAL_CLUSTER_BYTES];
     bool has_log; /* as JOIN says */
+    bool rejoins; /* as in peers_options */
     /* The hooks get arg. Any of them may end the run with loop_stop. */
     void (*up)(void *arg, struct peer *peer);
     void (*message)(void *arg, struct peer *from, enum peer_message number, struct unpack *body);

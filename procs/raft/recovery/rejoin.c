@@ -10,7 +10,6 @@
 #include "base/failpoint.h"
 #include "base/log.h"
 #include "procs/raft/members/joining.h"
-#include "procs/raft/recovery/copy.h"
 #include "procs/raft/recovery/damage.h"
 #include "procs/raft/recovery/join_loop.h"
 #include "procs/raft/recovery/seal.h"
@@ -115,8 +114,8 @@ static void rejoin_on_message(void *arg, struct peer *from, enum peer_message nu
 static void rejoin_on_up(void *arg, struct peer *peer)
 {
     struct rejoin *rejoin = arg;
-    if (peer_info(peer)->knows_original)
-        copy_stop(rejoin->process, peer_info(peer)->name);
+    if (peer_info(peer)->calls_copy)
+        rejoin_note(rejoin, REJOIN_ON_NOT_REPLACED);
     if (peer_info(peer)->knows_successor)
         rejoin_note(rejoin, REJOIN_ON_NAME_HELD);
 }
@@ -151,6 +150,7 @@ static void rejoin_ask(struct rejoin *rejoin)
         .attached = rejoin->process,
         .raft_id = state == REJOIN_ASKING_LEADER ? join_loop_random_id() : rejoin->identity.raft_id,
         .has_log = state != REJOIN_ASKING_AS_NEW,
+        .rejoins = true,
         .up = rejoin_on_up,
         .message = rejoin_on_message,
         .tick = rejoin_on_tick,
@@ -263,11 +263,12 @@ void rejoin_if_recorded(struct process *process, struct board *board)
 {
     const struct node_paths *paths = &process->paths;
     char finding[DAMAGE_TEXT_BYTES] = "an interrupted rejoin";
-    copy_stop_if_marked(process);
     if (damage_is_marked(paths, DAMAGE_HALTED))
         damage_read_mark(paths, DAMAGE_HALTED, finding);
     else if (damage_is_marked(paths, DAMAGE_LOST))
         damage_read_mark(paths, DAMAGE_LOST, finding);
+    else if (damage_is_marked(paths, DAMAGE_COPY))
+        snprintf(finding, sizeof(finding), "log/copy marks this node as a copy");
     else if (!damage_is_marked(paths, DAMAGE_NEXT))
         return;
     rejoin_run(&(struct rejoin){.process = process, .finding = finding}, board);

@@ -6,7 +6,7 @@
 #define NO_LEADER "no leader of this node's cluster answers; start the other nodes"
 #define NOT_REMOVED "no leader has removed this node's old raft id yet"
 #define NOT_REPLACED                                                                               \
-    "the leader keeps the old member, which runs, or has another address; see 'A copy of a "       \
+    "the cluster keeps the old member, which runs, or has another address; see 'A copy of a "      \
     "node' in the runbook"
 #define FOREIGN "a peer belongs to another cluster, which may have replaced this one"
 #define TOO_OLD "this release is too old for the cluster"
@@ -22,6 +22,7 @@ static const struct rejoin_transition {
     {REJOIN_ASKING_LEADER, REJOIN_ON_LEADER_NAMED, {REJOIN_ASKING_AS_OLD, NO_LEADER}},
     {REJOIN_ASKING_LEADER, REJOIN_ON_REMOVED, {REJOIN_ASKING_AS_OLD, NO_LEADER}},
     {REJOIN_ASKING_LEADER, REJOIN_ON_NAME_HELD, {REJOIN_ASKING_AS_OLD, NO_LEADER}},
+    {REJOIN_ASKING_LEADER, REJOIN_ON_NOT_REPLACED, {REJOIN_ASKING_LEADER, NOT_REPLACED}},
     {REJOIN_ASKING_LEADER, REJOIN_ON_FOREIGN, {REJOIN_ASKING_LEADER, FOREIGN}},
     {REJOIN_ASKING_LEADER, REJOIN_ON_TOO_OLD, {REJOIN_REFUSED, TOO_OLD}},
 
@@ -30,6 +31,7 @@ static const struct rejoin_transition {
     {REJOIN_ASKING_AS_OLD,
      REJOIN_ON_FEW_MEMBERS,
      {REJOIN_ASKING_AS_OLD, "the cluster has fewer than three members"}},
+    {REJOIN_ASKING_AS_OLD, REJOIN_ON_NOT_REPLACED, {REJOIN_ASKING_AS_OLD, NOT_REPLACED}},
     {REJOIN_ASKING_AS_OLD, REJOIN_ON_FOREIGN, {REJOIN_ASKING_AS_OLD, FOREIGN}},
     {REJOIN_ASKING_AS_OLD, REJOIN_ON_REMOVED, {REJOIN_REFUSED, NO_MEMBER}},
     {REJOIN_ASKING_AS_OLD,

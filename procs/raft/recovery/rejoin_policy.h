@@ -39,7 +39,7 @@ enum rejoin_event {
     REJOIN_ON_ACCEPTED,     /* the leader has the raft id that asks, or is about to add it */
     REJOIN_ON_REMOVED,      /* it has not */
     REJOIN_ON_NAME_HELD,    /* a running member has this node's name, and another raft id */
-    REJOIN_ON_NOT_REPLACED, /* the leader keeps the old member */
+    REJOIN_ON_NOT_REPLACED, /* the cluster keeps the old member */
     REJOIN_ON_FOREIGN,
     REJOIN_ON_TOO_OLD,
     REJOIN_ON_FEW_MEMBERS,

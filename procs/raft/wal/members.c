@@ -24,21 +24,35 @@ int members_of_self(struct members *members, uint64_t id, const struct config_no
     return fits ? 0 : E_TOO_LARGE;
 }
 
+bool members_have_records(const struct members *members)
+{
+    for (uint32_t i = 0; i < members->count; i++)
+        if (members->list[i].record.run != 0)
+            return true;
+    return false;
+}
+
 int members_encode(struct buf *out, const struct members *members)
 {
+    const bool has_records = members_have_records(members);
     struct pack pack;
     pack_init(&pack, out);
     pack_array(&pack, 2);
-    pack_u64(&pack, MEMBERS_VERSION);
+    pack_u64(&pack, has_records ? MEMBERS_VERSION_RECORDS : MEMBERS_VERSION);
     pack_array(&pack, members->count);
     for (uint32_t i = 0; i < members->count; i++) {
         const struct member *member = &members->list[i];
-        pack_array(&pack, 5);
+        pack_array(&pack, has_records ? 8 : 5);
         pack_u64(&pack, member->id);
         pack_bool(&pack, member->voter);
         pack_text(&pack, slice_text(member->name));
         pack_text(&pack, slice_text(member->raft_address));
         pack_text(&pack, slice_text(member->http_address));
+        if (!has_records)
+            continue;
+        pack_u64(&pack, member->record.run);
+        pack_u64(&pack, member->record.floor.index);
+        pack_u64(&pack, member->record.floor.term);
     }
     return pack_result(&pack);
 }
@@ -55,6 +69,16 @@ static void members_take_text(struct unpack *unpack, char *out, size_t capacity)
     out[text.len] = '\0';
 }
 
+static void members_take_record(struct unpack *unpack, struct member_record *record)
+{
+    record->run = unpack_u64(unpack);
+    record->floor.index = unpack_u64(unpack);
+    record->floor.term = unpack_u64(unpack);
+    if ((record->floor.index == 0) != (record->floor.term == 0) ||
+        (record->floor.index != 0 && record->run == 0))
+        unpack_refuse(unpack);
+}
+
 int members_decode(struct members *members, struct slice bytes)
 {
     struct unpack unpack;
@@ -63,19 +87,22 @@ int members_decode(struct members *members, struct slice bytes)
     unpack_init(&unpack, bytes);
     unpack_array_of(&unpack, 2);
     uint64_t version = unpack_u64(&unpack);
-    if (unpack.error == 0 && version != MEMBERS_VERSION)
+    const bool has_records = version == MEMBERS_VERSION_RECORDS;
+    if (unpack.error == 0 && version != MEMBERS_VERSION && !has_records)
         return E_VERSION;
     uint32_t count = unpack_array(&unpack);
     if (count == 0 || count > RAFT_MEMBERS_MAX)
         unpack_refuse(&unpack);
     for (uint32_t i = 0; i < count && unpack.error == 0; i++) {
         struct member *member = &members->list[i];
-        unpack_array_of(&unpack, 5);
+        unpack_array_of(&unpack, has_records ? 8 : 5);
         member->id = unpack_u64(&unpack);
         member->voter = unpack_bool(&unpack);
         members_take_text(&unpack, member->name, sizeof(member->name));
         members_take_text(&unpack, member->raft_address, sizeof(member->raft_address));
         members_take_text(&unpack, member->http_address, sizeof(member->http_address));
+        if (has_records)
+            members_take_record(&unpack, &member->record);
         if (member->id <= before)
             unpack_refuse(&unpack);
         before = member->id;
@@ -106,17 +133,6 @@ const struct member *members_named(const struct members *members, struct slice n
         if (slice_equal(slice_text(members->list[i].name), name))
             return &members->list[i];
     return NULL;
-}
-
-void members_put(struct members *members, const struct member *member)
-{
-    for (uint32_t i = 0; i < members->count; i++) {
-        if (members->list[i].id != member->id)
-            continue;
-        bool voter = members->list[i].voter;
-        members->list[i] = *member;
-        members->list[i].voter = voter;
-    }
 }
 
 void members_select(struct members *out, const struct members *members,

@@ -11,11 +11,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define WAL_END_RECORD_MS 500 /* how long a change waits for others, to share their write */
+#include "procs/raft/wal/wal_entry_id.h"
 
-struct wal_entry_id {
-    uint64_t index, term;
-};
+#define WAL_END_RECORD_MS 500 /* how long a change waits for others, to share their write */
 
 struct wal_end_record {
     uint64_t raft_id;

@@ -189,30 +189,6 @@ Test(leader, reports_on_its_peers)
     cr_assert_not(peers[0].active);
 }
 
-/* What the leader then expects on the disk of peer 2. */
-static uint64_t match_after_stand_in(void)
-{
-    const struct raft_event event = {.kind = RAFT_EVENT_PEER,
-                                     .now_ns = node.now_ns,
-                                     .peer = {.id = 2, .up = true, .had_stand_in = true}};
-    raft_step(node.raft, &event, &node.update);
-    return node_sent(&node, RAFT_MESSAGE_APPEND, 2)->append.match;
-}
-
-Test(leader, forgets_the_answers_of_a_stand_in_only_if_enough_voters_have_the_entries)
-{
-    node_propose(&node, 3);
-    node_persist(&node);
-    node_ack(&node, 2, last());
-    cr_assert_eq(match_after_stand_in(), last());
-    node_ack(&node, 3, last());
-    cr_assert_eq(match_after_stand_in(), 0);
-
-    node_propose(&node, 1);
-    ack_all();
-    cr_assert_eq(match_after_stand_in(), last(), "they are not on the leader's own disk yet");
-}
-
 /* ---- transfer ---- */
 
 Test(leader, hands_over_to_none_but_a_living_voter)

@@ -278,7 +278,7 @@ int stranger_dial(unsigned i)
 void stranger_greeting(int fd, uint8_t nonce[PEER_NONCE_BYTES])
 {
     uint8_t greeting[PEER_GREETING_BYTES];
-    uint32_t version;
+    uint32_t version, level;
     size_t len = 0;
     uint64_t end_ms = clock_boot_ms() + 10000;
     while (len < sizeof(greeting)) {
@@ -288,7 +288,7 @@ void stranger_greeting(int fd, uint8_t nonce[PEER_NONCE_BYTES])
         len += got > 0 ? (size_t)got : 0;
         nodes_turn(1);
     }
-    cr_assert_eq(peer_decode_greeting(greeting, nonce, &version), 0);
+    cr_assert_eq(peer_decode_greeting(greeting, nonce, &version, &level), 0);
 }
 
 void stranger_send(int fd, const void *data, size_t len)

@@ -32,6 +32,8 @@
         return peer_##name##_decode(&message->name, body);                                         \
     }
 MESSAGE(hello)
+MESSAGE(log)
+MESSAGE(rival)
 MESSAGE(forward)
 MESSAGE(forward_refused)
 VALUE(space)
@@ -96,12 +98,16 @@ RAFT(read_reply, PEER_READ_REPLY)
 
 #define HELLO_SAMPLE                                                                               \
     {                                                                                              \
-        SIXTEEN, BIG, BYTES("node0"), BYTES("a:1"), BYTES("b:2")                                   \
+        SIXTEEN, BIG, BYTES("node0"), BYTES("a:1"), BYTES("b:2"),                                  \
+        {                                                                                          \
+            0                                                                                      \
+        }                                                                                          \
     }
 
 const struct peer_sample peer_samples[] = {
     {PEER_HELLO, pack_hello, decode_hello, {.hello = HELLO_SAMPLE}},
     {PEER_WELCOME, pack_welcome, decode_welcome, {.hello = HELLO_SAMPLE}},
+    {PEER_LOG, pack_log, decode_log, {.log = {PEER_INTENT_ACCEPT_LOSS, {BIG, 7}, {BIG + 1, 8}}}},
     {PEER_VOTE,
      pack_raft,
      decode_vote,
@@ -173,6 +179,7 @@ const struct peer_sample peer_samples[] = {
     {PEER_FIGURES, pack_figures, decode_figures, {.figures = {2, {{BIG, {5, BIG}}, {7, {0, 1}}}}}},
     {PEER_DELAY, pack_id, decode_id, {.id = BIG}},
     {PEER_CONFLICT, pack_id, decode_id, {.id = BIG}},
+    {PEER_RIVAL, pack_rival, decode_rival, {.rival = {BIG, 7}}},
     {PEER_CLOCK_ASK, pack_id, decode_id, {.id = BIG}},
     {PEER_CLOCK_ANSWER, pack_clock_answer, decode_clock_answer, {.clock_answer = {BIG, BIG + 1}}},
     {PEER_TIME, pack_time, decode_time, {.time = {BIG, CLOCK_FOLLOWED, BIG + 1, BIG + 2}}},

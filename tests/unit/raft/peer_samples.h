@@ -10,6 +10,8 @@
 union peer_any {
     struct raft_message raft;
     struct peer_hello hello;
+    struct peer_log log;
+    struct wal_entry_id rival;
     struct peer_forward forward;
     struct peer_forward_refused forward_refused;
     uint32_t space;

@@ -4,6 +4,7 @@
 
 #include "base/error.h"
 #include "procs/raft/wal/members.h"
+#include "tests/unit/lib/hex.h"
 
 static struct members members, back;
 static struct buf out;
@@ -39,12 +40,26 @@ static void members_check_equal(void)
         cr_assert_str_eq(is->name, was->name);
         cr_assert_str_eq(is->raft_address, was->raft_address);
         cr_assert_str_eq(is->http_address, was->http_address);
+        cr_assert_arr_eq(&is->record, &was->record, sizeof(is->record));
     }
 }
 
 Test(members, come_back_as_they_were)
 {
     cr_assert_eq(members_encode(&out, &members), 0);
+    cr_assert_eq(members_decode(&back, buf_slice(&out)), 0);
+    members_check_equal();
+}
+
+Test(members, have_the_bytes_of_earlier_releases_until_one_has_a_record)
+{
+    members = (struct members){.count = 1, .list = {{7, true, "n", "a:1", "b:2", {0}}}};
+    cr_assert_eq(members_encode(&out, &members), 0);
+    expect_hex(buf_slice(&out), "9201919507c3a16ea3613a31a3623a32", "version 1");
+    members.list[0].record = (struct member_record){300, {5, 2}};
+    buf_clear(&out);
+    cr_assert_eq(members_encode(&out, &members), 0);
+    expect_hex(buf_slice(&out), "9202919807c3a16ea3613a31a3623a32cd012c0502", "version 2");
     cr_assert_eq(members_decode(&back, buf_slice(&out)), 0);
     members_check_equal();
 }
@@ -68,6 +83,7 @@ Test(members, as_many_as_the_core_allows_fit)
     members.count = RAFT_MEMBERS_MAX;
     for (uint32_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
         members.list[i].id = UINT64_MAX - RAFT_MEMBERS_MAX + i;
+        members.list[i].record = (struct member_record){UINT64_MAX, {UINT64_MAX, UINT64_MAX}};
         memset(members.list[i].name, 'n', LIMIT_NODE_ID_BYTES - 1);
         memset(members.list[i].raft_address, 'r', MEMBER_ADDRESS_BYTES - 1);
         memset(members.list[i].http_address, 'h', MEMBER_ADDRESS_BYTES - 1);
@@ -128,6 +144,13 @@ Test(members, nonsense_is_refused)
     members.list[0].id = 0;
     cr_assert_eq(members_recode(), E_INVALID);
     members.list[0].id = 100;
+    members.list[0].record = (struct member_record){1, {5, 0}}; /* no entry */
+    cr_assert_eq(members_recode(), E_INVALID);
+    members.list[0].record.floor.term = 1;
+    members.list[1].record.floor = members.list[0].record.floor; /* without a run */
+    cr_assert_eq(members_recode(), E_INVALID);
+    members.list[1].record.run = 2;
+    cr_assert_eq(members_recode(), 0);
     members.list[2].name[0] = '\0';
     cr_assert_eq(members_recode(), E_INVALID);
     members.count = 0;

@@ -1,27 +1,51 @@
-/* Which of two processes with a member's name a node talks to. tests/sim/copies.c mixes these. */
+/* Which of the processes with a member's name a node talks to. tests/sim/copies.h mixes these. */
 #include <criterion/criterion.h>
 
 #include "procs/raft/peers/peer_claim.h"
 
-static const struct peer_process original = {1, true, PEER_RANK_CONFIGURED};
-static const struct peer_process elsewhere = {2, true, PEER_RANK_OTHER};
-static const struct peer_process new_disk = {3, false, PEER_RANK_OTHER};
+#define MEMBER 100
+#define AT(index, term)                                                                            \
+    {                                                                                              \
+        PEER_INTENT_TAKE_PART, {index, term},                                                      \
+        {                                                                                          \
+            index, term                                                                            \
+        }                                                                                          \
+    }
 
-static struct peer_rival rival;
+static const struct peer_process original = {1, MEMBER, AT(50, 3)};
+static const struct peer_process elsewhere = {2, MEMBER, AT(40, 3)};
+static const struct peer_process new_disk = {3, MEMBER + 1, AT(0, 0)};
+static const struct peer_process rejoining = {4, MEMBER, {.intent = PEER_INTENT_REJOIN}};
+
+static struct peer_seat seat = {.member_id = MEMBER};
 static uint64_t now_ns = 100 * NS_PER_S;
 
 #define EXPECT(ruling, ...)                                                                        \
-    cr_assert_eq(peer_claim_judge(&rival, &(struct peer_claim){__VA_ARGS__}, now_ns),              \
+    cr_assert_eq(peer_claim_judge(&seat, &(struct peer_claim){__VA_ARGS__}, now_ns),               \
                  PEER_RULING_##ruling)
+
+/* ---- without a record ---- */
 
 Test(peer_claim, a_copy_is_proven_by_a_later_answer_and_stays_refused)
 {
     EXPECT(CHECK, .claimant = elsewhere, .holder = original, .is_connected = true);
     EXPECT(WAIT, .claimant = elsewhere, .holder = original, .is_connected = true);
     EXPECT(ACCEPT, .claimant = original, .holder = original, .was_dialed = true);
-    EXPECT(COPY, .claimant = elsewhere, .holder = original, .is_connected = true);
+    EXPECT(SECOND, .claimant = elsewhere, .holder = original, .is_connected = true);
     now_ns += 60 * NS_PER_S;
-    EXPECT(COPY, .claimant = elsewhere, .holder = original, .is_unreachable = true);
+    EXPECT(SECOND, .claimant = elsewhere, .holder = original, .is_unreachable = true);
+    cr_assert_not(peer_claim_calls_copy(PEER_RULING_SECOND, &elsewhere.log));
+    cr_assert_eq(seat.waiting_start.index, 40);
+}
+
+Test(peer_claim, a_second_process_with_the_newer_log_waits_only_while_the_holder_runs)
+{
+    EXPECT(CHECK, .claimant = original, .holder = elsewhere, .is_connected = true,
+           .is_at_home = true);
+    EXPECT(ACCEPT, .claimant = elsewhere, .holder = elsewhere, .was_dialed = true);
+    EXPECT(SECOND, .claimant = original, .holder = elsewhere, .is_connected = true,
+           .is_at_home = true);
+    EXPECT(ACCEPT, .claimant = original, .holder = elsewhere, .is_unreachable = true);
 }
 
 Test(peer_claim, a_move_is_let_in_when_the_old_address_does_not_answer)
@@ -33,44 +57,80 @@ Test(peer_claim, a_move_is_let_in_when_the_old_address_does_not_answer)
 Test(peer_claim, a_connection_to_a_dead_process_delays_its_successor_only_briefly)
 {
     struct peer_claim claim = {.claimant = elsewhere, .holder = original, .is_connected = true};
-    cr_assert_eq(peer_claim_judge(&rival, &claim, now_ns), PEER_RULING_CHECK);
+    cr_assert_eq(peer_claim_judge(&seat, &claim, now_ns), PEER_RULING_CHECK);
     claim.is_unreachable = true;
     now_ns += PEER_CLAIM_SILENCE_NS - 1;
-    cr_assert_eq(peer_claim_judge(&rival, &claim, now_ns), PEER_RULING_WAIT);
-    cr_assert_eq(peer_claim_judge(&rival, &claim, now_ns + 1), PEER_RULING_ACCEPT);
-}
-
-Test(peer_claim, the_original_displaces_a_copy_even_if_it_first_asks_under_another_id)
-{
-    const struct peer_process rejoining = {1, false, PEER_RANK_CONFIGURED};
-    EXPECT(TAKEN, .claimant = rejoining, .holder = elsewhere, .is_connected = true,
-           .heard_ns = now_ns);
-    EXPECT(ACCEPT, .claimant = original, .holder = elsewhere, .is_connected = true);
-    EXPECT(COPY, .claimant = elsewhere, .holder = original);
-}
-
-Test(peer_claim, a_worse_address_does_not_prove_a_copy)
-{
-    const struct peer_process restarted = {4, true, PEER_RANK_CONFIGURED};
-    EXPECT(CHECK, .claimant = restarted, .holder = original, .is_connected = true);
-    EXPECT(ACCEPT, .claimant = elsewhere, .holder = original, .was_dialed = true);
-    EXPECT(ACCEPT, .claimant = restarted, .holder = elsewhere, .is_connected = true);
+    cr_assert_eq(peer_claim_judge(&seat, &claim, now_ns), PEER_RULING_WAIT);
+    cr_assert_eq(peer_claim_judge(&seat, &claim, now_ns + 1), PEER_RULING_ACCEPT);
 }
 
 Test(peer_claim, a_new_disk_waits_only_while_the_member_runs)
 {
-    EXPECT(CHECK, .claimant = new_disk, .holder = original, .is_connected = true);
+    EXPECT(CHECK, .claimant = new_disk, .holder = original, .is_connected = true,
+           .is_settled = true);
     EXPECT(ACCEPT, .claimant = original, .holder = original, .was_dialed = true);
-    EXPECT(TAKEN, .claimant = new_disk, .holder = original, .is_connected = true);
-    EXPECT(ACCEPT, .claimant = new_disk, .holder = original, .is_unreachable = true);
+    EXPECT(TAKEN, .claimant = new_disk, .holder = original, .is_connected = true,
+           .is_settled = true);
+    EXPECT(ACCEPT, .claimant = new_disk, .holder = original, .is_unreachable = true,
+           .is_settled = true);
 }
 
-Test(peer_claim, a_copy_that_waits_to_rejoin_does_not_keep_a_moved_member_out)
+Test(peer_claim, another_raft_id_may_be_the_successor_but_keeps_nobody_out)
 {
-    EXPECT(CHECK, .claimant = elsewhere, .holder = new_disk, .is_connected = true);
-    EXPECT(ACCEPT, .claimant = new_disk, .holder = new_disk, .was_dialed = true);
-    EXPECT(WAIT, .claimant = elsewhere, .holder = new_disk, .is_connected = true);
-    now_ns += PEER_CLAIM_SILENCE_NS;
+    EXPECT(ACCEPT, .claimant = new_disk, .holder = original, .is_connected = true);
     EXPECT(ACCEPT, .claimant = elsewhere, .holder = new_disk, .is_connected = true,
            .heard_ns = now_ns);
+}
+
+Test(peer_claim, a_node_rejoins_only_at_home_and_while_the_member_is_down)
+{
+    EXPECT(ELSEWHERE, .claimant = rejoining, .holder = original, .is_unreachable = true);
+    EXPECT(CHECK, .claimant = rejoining, .holder = original, .is_connected = true,
+           .is_at_home = true);
+    EXPECT(ACCEPT, .claimant = original, .holder = original, .was_dialed = true);
+    EXPECT(SECOND, .claimant = rejoining, .holder = original, .is_connected = true);
+    cr_assert(peer_claim_calls_copy(PEER_RULING_SECOND, &rejoining.log));
+    EXPECT(ACCEPT, .claimant = rejoining, .holder = original, .is_unreachable = true);
+}
+
+/* ---- with a record ---- */
+
+Test(peer_claim, a_start_below_the_floor_is_stale_at_any_address)
+{
+    struct peer_process process = {5, MEMBER, AT(900, 2)}; /* a long tail that was overridden */
+    seat.record = (struct member_record){original.start_id, {51, 3}};
+    EXPECT(STALE, .claimant = process, .is_unreachable = true, .is_at_home = true);
+    process.log.start = (struct wal_entry_id){50, 3};
+    process.log.end = (struct wal_entry_id){60, 3};
+    EXPECT(STALE, .claimant = process, .was_dialed = true);
+    process.log.start.index = 51;
+    EXPECT(ACCEPT, .claimant = process, .was_dialed = true);
+}
+
+Test(peer_claim, the_recorded_run_displaces_a_holder)
+{
+    const struct peer_process holder = {5, MEMBER, AT(60, 3)};
+    seat.record = (struct member_record){original.start_id, {51, 3}};
+    EXPECT(ACCEPT, .claimant = original, .holder = holder, .is_connected = true,
+           .heard_ns = now_ns);
+    cr_assert_not(peer_claim_is_stale(&seat, &original));
+    seat.record = (struct member_record){holder.start_id, {61, 3}};
+    cr_assert(peer_claim_is_stale(&seat, &original));
+}
+
+Test(peer_claim, an_accepted_loss_overrides_the_floor_but_not_the_holder)
+{
+    struct peer_process process = elsewhere;
+    process.log.intent = PEER_INTENT_ACCEPT_LOSS;
+    seat.record = (struct member_record){original.start_id, {51, 3}};
+    EXPECT(CHECK, .claimant = process, .holder = original, .is_connected = true);
+    EXPECT(ACCEPT, .claimant = process, .holder = original, .is_unreachable = true);
+}
+
+Test(peer_claim, an_earlier_release_is_not_called_stale_and_keeps_nobody_out)
+{
+    const struct peer_process old = {.start_id = 5, .raft_id = MEMBER};
+    seat.record = (struct member_record){6, {10, 3}};
+    EXPECT(ACCEPT, .claimant = old, .is_at_home = true);
+    EXPECT(ACCEPT, .claimant = elsewhere, .holder = old, .is_connected = true, .heard_ns = now_ns);
 }

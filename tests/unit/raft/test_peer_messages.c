@@ -30,6 +30,7 @@ static const struct {
     {PEER_HELLO,
      "9601c41030313233343536373839616263646566cffedcba9876543210a56e6f646530a3613a31a3623a32"},
     {PEER_WELCOME, "9502cffedcba9876543210a56e6f646530a3613a31a3623a32"},
+    {PEER_LOG, "960302cffedcba987654321007cffedcba987654321108"},
     {PEER_VOTE, "990acffedcba9876543210c3c2cffedcba9876543211cffedcba9876543212cffedcba9876543213cf"
                 "fedcba9876543214cffedcba9876543215"},
     {PEER_VOTE_REPLY, "950bcffedcba9876543210c3c207"},
@@ -61,6 +62,7 @@ static const struct {
      "0000"},
     {PEER_DELAY, "921acffedcba9876543210"},
     {PEER_CONFLICT, "921bcffedcba9876543210"},
+    {PEER_RIVAL, "931ccffedcba987654321007"},
     {PEER_CLOCK_ASK, "9232cffedcba9876543210"},
     {PEER_CLOCK_ANSWER, "9333cffedcba9876543210cffedcba9876543211"},
     {PEER_TIME, "9534cffedcba987654321002cffedcba9876543211cffedcba9876543212"},
@@ -115,6 +117,33 @@ Test(peer_messages, every_message_comes_back_as_it_was_sent)
     buf_fini(&again);
 }
 
+static void add_to_frame(enum peer_message number)
+{
+    const struct peer_sample *sample = peer_sample_of(number);
+    const size_t begin = bytes.len;
+    struct pack pack;
+    peer_message_begin(&bytes, &pack, number);
+    sample->pack(&pack, &sample->message);
+    peer_message_end(&bytes, begin);
+}
+
+/* Otherwise a changed greeting, which is not authentic, would let a process hide its log. */
+Test(peer_messages, a_first_frame_has_a_log_exactly_if_it_is_expected)
+{
+    struct peer_hello hello;
+    add_to_frame(PEER_HELLO);
+    cr_assert_neq(peer_hello_open(&hello, buf_slice(&bytes), PEER_HELLO, true), 0);
+    cr_assert_neq(peer_hello_open(&hello, buf_slice(&bytes), PEER_WELCOME, false), 0);
+    cr_assert_eq(peer_hello_open(&hello, buf_slice(&bytes), PEER_HELLO, false), 0);
+    cr_assert_eq(hello.log.intent, PEER_INTENT_UNKNOWN);
+    add_to_frame(PEER_LOG);
+    cr_assert_neq(peer_hello_open(&hello, buf_slice(&bytes), PEER_HELLO, false), 0);
+    cr_assert_eq(peer_hello_open(&hello, buf_slice(&bytes), PEER_HELLO, true), 0);
+    cr_assert_eq(hello.log.end.term, 8);
+    for (size_t len = 0; len < bytes.len; len++)
+        cr_assert_neq(peer_hello_open(&hello, slice_of(bytes.data, len), PEER_HELLO, true), 0);
+}
+
 /* A release that knows one more figure, and one that knows only the first. */
 Test(peer_messages, figures_of_other_releases_are_ignored_or_unknown)
 {
@@ -150,9 +179,12 @@ Test(peer_messages, greetings_and_frames_travel_as_they_always_did)
                                    .number = 3,
                                    .level = 1};
     uint8_t greeting[PEER_GREETING_BYTES];
-    peer_encode_greeting(greeting, head.nonce);
+    peer_encode_greeting(greeting, head.nonce, 0);
     expect_hex(slice_of(greeting, sizeof(greeting)),
                "494e534950454552010000000000000030313233343536373839616263646566", "greeting");
+    peer_encode_greeting(greeting, head.nonce, 8);
+    expect_hex(slice_of(greeting, sizeof(greeting)),
+               "494e534950454552010000000800000030313233343536373839616263646566", "with a level");
     peer_frame_begin(&bytes);
     cr_assert_eq(buf_append_text(&bytes, "messages"), 0);
     peer_frame_seal(&bytes, key, &head);

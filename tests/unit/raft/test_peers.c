@@ -250,7 +250,7 @@ static int peers_accept_and_welcome(int listener, const char *name, uint64_t raf
         cr_assert_lt(clock_boot_ms(), end_ms);
         nodes_turn(1);
     }
-    peer_encode_greeting(greeting, nonce);
+    peer_encode_greeting(greeting, nonce, level);
     cr_assert_eq(send(fd, greeting, sizeof(greeting), 0), (ssize_t)sizeof(greeting));
     for (size_t len = 0; len < PEER_LENGTH_BYTES || len < PEER_LENGTH_BYTES + length;) {
         cr_assert_lt(clock_boot_ms(), end_ms);
@@ -372,7 +372,7 @@ Test(peers, an_answer_without_the_secret_opens_nothing)
     node_open(0, "c");
     while ((fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK)) < 0)
         nodes_turn(1);
-    peer_encode_greeting(greeting, nonce);
+    peer_encode_greeting(greeting, nonce, 0);
     send(fd, greeting, sizeof(greeting), 0);
     struct buf out;
     struct peer_head head = {.direction = PEER_ANSWERED, .sender = 101, .number = 1};

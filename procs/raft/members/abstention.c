@@ -1,0 +1,39 @@
+/* abstention.c - see abstention.h. */
+#include "procs/raft/members/abstention.h"
+
+#include "procs/raft/core/mutation.h"
+#include "procs/raft/members/floors.h"
+#include "procs/raft/peers/peer_claim.h"
+
+void abstention_begin(struct abstention *abstention, uint64_t now_ns, uint64_t election_timeout_ns)
+{
+    if (!RAFT_MUTANT(NEW_ELECTS_ANYBODY))
+        abstention->new_until_ns = now_ns + ABSTENTION_TIMEOUTS * election_timeout_ns;
+}
+
+void abstention_note_leader(struct abstention *abstention)
+{
+    abstention->new_until_ns = 0;
+}
+
+bool abstention_note_stale(struct abstention *abstention, bool is_recorded, uint64_t now_ns)
+{
+    if (is_recorded && !RAFT_MUTANT(STALE_RUN_VOTES))
+        abstention->stale_until_ns = now_ns + PEER_CLAIM_SILENCE_NS;
+    return !is_recorded && !RAFT_MUTANT(STALE_CONTINUES);
+}
+
+bool abstention_drops(const struct abstention *abstention, const struct raft *core,
+                      const struct raft_message *message, struct wal_entry_id newest,
+                      uint64_t now_ns)
+{
+    struct wal_entry_id candidate;
+    if (message->kind == RAFT_MESSAGE_VOTE)
+        candidate = (struct wal_entry_id){message->vote.last_index, message->vote.last_term};
+    else if (message->kind == RAFT_MESSAGE_VOTE_REPLY && message->vote_reply.granted)
+        candidate = floors_log_end(core);
+    else
+        return false;
+    return now_ns < abstention->stale_until_ns ||
+           (now_ns < abstention->new_until_ns && wal_entry_id_is_before(candidate, newest));
+}

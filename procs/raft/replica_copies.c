@@ -1,0 +1,98 @@
+/* replica_copies.c - keeps stale disks from voting: reports this process's log, has the leader
+ * record runs and floors, and acts when a peer calls this process stale. The decisions are in
+ * members/floors.h, members/abstention.h and peers/peer_claim.h. */
+#include <inttypes.h>
+
+#include "base/log.h"
+#include "procs/raft/recovery/damage.h"
+#include "procs/raft/recovery/rejoin.h"
+#include "procs/raft/replica_state.h"
+#include "shm/metrics.h"
+
+#define COPIES_LOG_NS (60 * NS_PER_S)
+
+/* ---- this process ---- */
+
+/* The operator accepts a loss by deleting log-end. Nothing else leaves a log of this level without
+ * that file. */
+void replica_note_start(struct replica *replica, bool has_end_record)
+{
+    const bool accepts_loss =
+        !has_end_record && level_at(&replica->level, UINT64_MAX) >= LOG_END_LEVEL;
+    replica->copies.log =
+        (struct peer_log){.intent = accepts_loss ? PEER_INTENT_ACCEPT_LOSS : PEER_INTENT_TAKE_PART,
+                          .start = floors_log_end(replica->raft)};
+}
+
+void replica_report_log(struct replica *replica)
+{
+    replica->copies.log.end = floors_log_end(replica->raft);
+    peers_set_log(replica->peers, &replica->copies.log);
+}
+
+void replica_on_called_stale(struct replica *replica, const struct peer *peer)
+{
+    const struct member *self = members_find(&replica->group.members, replica->group.raft_id);
+    const bool is_recorded = self && self->record.run == replica->process->start_id;
+    const char *name = peer_info(peer)->name;
+    const uint64_t now_ns = loop_now_ns(replica->loop);
+    if (abstention_note_stale(&replica->copies.abstention, is_recorded, now_ns)) {
+        LOG_ERROR("node_is_copy", LOG_STR("peer", name),
+                  LOG_STR("reason", "this member has acknowledged entries that this disk lacks"),
+                  LOG_STR("help", "see 'A copy of a node' in the runbook"));
+        rejoin_record(replica->process, DAMAGE_LOST,
+                      DAMAGE_OUTDATED ": the log ends at entry %" PRIu64
+                                      ", but %s knows that this member has acknowledged more",
+                      replica->copies.log.start.index, name);
+    }
+    if (!log_limit_allows(&replica->copies.log_limit, now_ns, COPIES_LOG_NS))
+        return;
+    metric_add(&metrics->log_conflicts_total, 1);
+    LOG_ERROR("log_conflict", LOG_STR("member", name),
+              LOG_U64("committed_index", peer_info(peer)->log.end.index),
+              LOG_STR("reason", "the member's log records another process as this node"),
+              LOG_STR("help", "see 'A conflict' in the runbook"));
+}
+
+bool replica_abstains(const struct replica *replica, const struct raft_message *message)
+{
+    const struct members *members = &replica->group.members;
+    struct wal_entry_id newest = {0};
+    for (uint32_t i = 0; i < members->count; i++) {
+        const struct peer *peer = peers_by_id(replica->peers, members->list[i].id);
+        if (peer && members->list[i].voter && peer_info(peer)->is_up &&
+            wal_entry_id_is_before(newest, peer_info(peer)->log.end))
+            newest = peer_info(peer)->log.end;
+    }
+    return abstention_drops(&replica->copies.abstention, replica->raft, message, newest,
+                            loop_now_ns(replica->loop));
+}
+
+/* ---- records ---- */
+
+/* A copy of the leader dials only the followers. */
+void replica_send_rival(struct replica *replica, struct peer *leader)
+{
+    const struct member *member = members_find(&replica->group.members, replica->group.leader);
+    const struct wal_entry_id start = peer_waiting_start(leader);
+    if (member && member->record.run != 0 && !wal_entry_id_is_before(start, member->record.floor))
+        (void)peer_send_rival(leader, &start);
+}
+
+void replica_on_rival(struct replica *replica, struct unpack *body)
+{
+    struct wal_entry_id start;
+    if (peer_rival_decode(&start, body) == 0)
+        replica->copies.waiting_start = start;
+}
+
+/* A single member has no peer that could refuse a copy. */
+void replica_renew_members(struct replica *replica)
+{
+    const struct floors_process self = {.start_id = replica->process->start_id,
+                                        .start = replica->copies.log.start,
+                                        .waiting_start = replica->copies.waiting_start,
+                                        .match_index = raft_durable_index(replica->raft)};
+    const bool records = replica->level.known >= FLOORS_LEVEL && replica->group.members.count > 1;
+    admission_renew(&replica->admission, records ? &self : NULL);
+}

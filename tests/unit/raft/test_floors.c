@@ -1,0 +1,134 @@
+/* What a leader records about a member, and when a process keeps out of an election. */
+#include <criterion/criterion.h>
+
+#include "procs/raft/members/abstention.h"
+#include "procs/raft/members/floors.h"
+
+#define RUN 77
+#define SECOND NS_PER_S
+
+static struct raft *core;
+static struct floors floors;
+static struct member_record record;
+
+/* The log begins after entry 10, has term 2 up to entry 15, and term 4 up to entry 20. Its last
+ * command is entry 17, and it is committed up to entry 19. */
+static void begin(void)
+{
+    core = raft_new(&(struct raft_options){.self = 1,
+                                           .election_timeout_ns = SECOND,
+                                           .heartbeat_ns = SECOND / 10,
+                                           .term = 4,
+                                           .base_index = 10,
+                                           .base_term = 2,
+                                           .snapshot_index = 10});
+    for (uint64_t index = 11; index <= 20; index++) {
+        raft_load(core, index, &(struct raft_entry){.term = index <= 15 ? 2 : 4});
+        floors_note_entry(&floors, index, index <= 17);
+    }
+    cr_assert(raft_load_applied(core, 19));
+}
+
+static void end(void)
+{
+    raft_free(&core);
+}
+
+TestSuite(floors, .init = begin, .fini = end);
+
+static bool renew(uint64_t start_index, uint64_t start_term, uint64_t match_index)
+{
+    const struct floors_process process = {
+        .start_id = RUN, .start = {start_index, start_term}, .match_index = match_index};
+    return floors_renew(&floors, core, &process, &record);
+}
+
+Test(floors, the_floor_is_the_first_entry_after_the_start)
+{
+    static const struct {
+        struct wal_entry_id start;
+        uint64_t match_index;
+        struct wal_entry_id floor;
+    } rows[] = {
+        {{12, 2}, 20, {13, 2}},  {{15, 2}, 20, {16, 4}},
+        {{900, 3}, 20, {16, 4}}, /* a tail that was overridden */
+        {{0, 0}, 20, {10, 2}},   /* a new node */
+        {{0, 0}, 5, {0, 0}},     /* the log no longer has what it has acknowledged */
+        {{17, 4}, 17, {0, 0}},   /* not acknowledged */
+        {{19, 4}, 20, {0, 0}},   /* not committed */
+    };
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        record = (struct member_record){0};
+        cr_expect(renew(rows[i].start.index, rows[i].start.term, rows[i].match_index), "row %zu",
+                  i);
+        cr_expect_eq(record.run, RUN, "row %zu", i);
+        cr_expect_arr_eq(&record.floor, &rows[i].floor, sizeof(record.floor), "row %zu", i);
+        cr_expect_not(renew(rows[i].start.index, rows[i].start.term, rows[i].match_index),
+                      "row %zu", i);
+    }
+}
+
+Test(floors, a_process_that_has_not_answered_in_this_term_is_not_recorded)
+{
+    cr_assert_not(renew(12, 2, 0));
+    cr_assert_eq(record.run, 0);
+}
+
+Test(floors, the_log_grows_for_a_start_at_its_end_but_not_for_another_history)
+{
+    struct floors_process process = {RUN, {12, 2}, {20, 4}, 20};
+    record = (struct member_record){RUN, {13, 2}};
+    cr_assert(floors_renew(&floors, core, &process, &record));
+    process.waiting_start = (struct wal_entry_id){500, 9};
+    cr_assert_not(floors_renew(&floors, core, &process, &record));
+    process.waiting_start = (struct wal_entry_id){17, 4};
+    cr_assert(floors_renew(&floors, core, &process, &record));
+    cr_assert_eq(record.floor.index, 18);
+}
+
+Test(floors, the_floor_follows_the_last_command_after_an_age)
+{
+    record = (struct member_record){RUN, {13, 2}};
+    floors_tick(&floors, core, SECOND, FLOORS_AGE_NS);
+    floors_tick(&floors, core, FLOORS_AGE_NS, FLOORS_AGE_NS);
+    cr_assert_not(renew(12, 2, 20));
+    floors_tick(&floors, core, FLOORS_AGE_NS + SECOND, FLOORS_AGE_NS);
+    cr_assert_not(renew(12, 2, 16));
+    cr_assert(renew(12, 2, 20));
+    cr_assert_eq(record.floor.index, 17);
+}
+
+/* ---- abstention ---- */
+
+static const struct raft_message request = {.kind = RAFT_MESSAGE_VOTE,
+                                            .vote = {.last_index = 25, .last_term = 4}};
+static const struct raft_message grant = {.kind = RAFT_MESSAGE_VOTE_REPLY,
+                                          .vote_reply.granted = true};
+static const struct raft_message refusal = {.kind = RAFT_MESSAGE_VOTE_REPLY};
+
+static struct abstention abstention;
+
+static bool drops(const struct raft_message *message, uint64_t newest_index, uint64_t now_ns)
+{
+    return abstention_drops(&abstention, core, message, (struct wal_entry_id){newest_index, 4},
+                            now_ns);
+}
+
+Test(floors, a_new_process_helps_only_the_newest_voter_for_a_while)
+{
+    abstention_begin(&abstention, 0, SECOND);
+    cr_assert(drops(&request, 26, 0) && drops(&grant, 21, 0));
+    cr_assert_not(drops(&request, 25, 0) || drops(&grant, 20, 0) || drops(&refusal, 26, 0));
+    cr_assert(drops(&request, 26, ABSTENTION_TIMEOUTS * SECOND - 1));
+    cr_assert_not(drops(&request, 26, ABSTENTION_TIMEOUTS * SECOND));
+    abstention_note_leader(&abstention);
+    cr_assert_not(drops(&request, 26, 0));
+}
+
+Test(floors, a_recorded_run_that_is_called_stale_abstains_while_that_lasts)
+{
+    cr_assert(abstention_note_stale(&abstention, false, SECOND));
+    cr_assert_not(abstention_note_stale(&abstention, true, SECOND));
+    cr_assert(drops(&request, 0, 2 * SECOND) && drops(&grant, 0, 2 * SECOND));
+    cr_assert_not(drops(&request, 0, 60 * SECOND));
+}
