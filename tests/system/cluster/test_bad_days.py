@@ -312,15 +312,13 @@ def clones(day: Day) -> None:
         start(*copies.nodes)
         for clone in copies.nodes:
             if day.healthy:  # their file names these
-                assert clone.wait_exit(30) == 1
-                clone.log.wait_for("node_is_copy")
+                clone.log.wait_for("node_is_copy", timeout=30)
             else:
                 clone.wait_ready()
                 with closing(clone.root()) as client:
                     expect(client.set("order0000", "written to the copy"), 200)
         for node in day.cluster.nodes:
             stop(node)
-            start(*(clone for clone in copies.nodes if not clone.is_running()))
             node.start()
         heals(day)
     for node in day.cluster.nodes:

@@ -2,7 +2,8 @@
 
 import shutil
 import signal
-from contextlib import closing
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -10,10 +11,12 @@ import pytest
 from harness import wal
 from harness.client import expect
 from harness.cluster import Cluster
-from harness.copies import Copies
+from harness.copies import Copies, image
 from harness.leading import lead
 from harness.log import wait_for_any
+from harness.manual import Manual
 from harness.node import Node
+from harness.settings import PATIENT
 from harness.wait import until
 
 long = pytest.mark.long
@@ -45,8 +48,26 @@ def wait_listed(cluster: Cluster, asked: Node, node: Node) -> None:
 
 
 def check_refused(clone: Node) -> None:
-    assert clone.wait_exit(30) == 1
-    clone.log.wait_for("node_is_copy")
+    """It waits, and has no log open."""
+    clone.log.wait_for("node_is_copy", timeout=30)
+    clone.log.wait_for("rejoin_begun", timeout=30)
+    assert not clone.is_ready()
+
+
+@contextmanager
+def recording(cluster: Cluster, leader: Node, node: Node, *others: Node) -> Iterator[None]:
+    """Afterwards, the leader and the others have the floor of a process that has started here."""
+    position = leader.log.size()
+    yield
+    leader.log.wait_for("member_recorded", position, timeout=30, member=node.id)
+    write(leader, "after the record")
+    cluster.wait_equal([leader, *others])
+
+
+def put_back(node: Node, disk: Path) -> None:
+    node.kill()
+    shutil.rmtree(node.data)
+    shutil.copytree(disk, node.data)
 
 
 def check_untouched(three: Cluster) -> None:
@@ -58,7 +79,7 @@ def check_untouched(three: Cluster) -> None:
 
 @pytest.mark.varied
 @pytest.mark.parametrize("number", [2, 0], ids=["follower", "leader"])
-def test_a_clone_stops_and_stays_out_while_its_original_restarts(three: Cluster, number: int):
+def test_a_clone_waits_and_stays_out_while_its_original_restarts(three: Cluster, number: int):
     original = three.nodes[number]
     lead(three.nodes[0])
     with Copies(three, [original]) as copies:
@@ -68,14 +89,15 @@ def test_a_clone_stops_and_stays_out_while_its_original_restarts(three: Cluster,
         wait_for_any(three.nodes, "copy_refused", member=original.id)
         assert original.stop() == 0
         position = clone.log.size()
-        check_refused(clone.start(wait=False))
-        assert clone.log.lacks("peers_listening", position)
+        assert clone.stop() == 0
+        clone.start(wait=False).log.wait_for("rejoin_begun", position)
         original.start()
+        assert clone.log.lacks("log_recovered", position)
     check_untouched(three)
 
 
 @long
-def test_a_clone_that_announces_the_address_of_its_original_stops(three: Cluster) -> None:
+def test_a_clone_that_announces_the_address_of_its_original_waits(three: Cluster) -> None:
     """As with a DNS name in raftAddress."""
     original = three.nodes[2]
     with Copies(three, [original]) as copies:
@@ -105,59 +127,161 @@ def test_an_outdated_clone_does_not_have_an_absent_member_replaced(three: Cluste
         assert leader.log.lacks("member_replaced")
 
 
-@pytest.mark.parametrize("clone_leads", [False, pytest.param(True, marks=long)])
-def test_a_clone_that_has_stood_in_yields_to_its_original(three: Cluster, clone_leads: bool):
-    leader, _, original = three.nodes
-    lead(leader)
-    assert original.stop() == 0
-    with Copies(three, [original]) as copies:
-        clone = copies.nodes[0].start()
-        wait_listed(three, leader, clone)
-        if clone_leads:
-            lead(clone)
-        write(clone)
-        three.wait_equal(three.nodes[:2])
-        original.start(wait=False)
-        check_refused(clone)
-    original.wait_ready()
-    assert has(original)
-    wait_listed(three, leader, original)
-    assert all(node.log.lacks("member_replaced") for node in three.nodes)
+@pytest.mark.varied
+@pytest.mark.parametrize("member_runs", [False, True], ids=["member down", "member runs"])
+def test_a_retired_machine_stays_out(three: Cluster, member_runs: bool) -> None:
+    """It has the address that the files name, and would make a majority with the node that lags."""
+    witness, behind, retired = three.nodes
+    lead(witness)
+    assert retired.stop() == 0
+    with Copies(three, [retired]) as copies, three.excusing(retired):
+        (moved,) = copies.nodes
+        with recording(three, witness, moved, behind):
+            moved.start()
+        assert behind.stop() == 0
+        write(moved)
+        if not member_runs:
+            moved.kill()
+            witness.kill()
+        behind.start(wait=False)
+        check_refused(retired.start(wait=False))
+        for node in (witness, moved):
+            if not node.is_running():
+                node.start(wait=False)
+        for node in (witness, behind, moved):
+            node.wait_ready()
+            assert has(node)
+        assert moved.log.lacks("log_damaged")
+        assert retired.stop() == 0
 
 
 @long
-def test_the_original_rejoins_if_a_majority_needed_its_stand_in(three: Cluster) -> None:
-    """With the third node, it could otherwise elect a leader that lacks the write."""
+@pytest.mark.parametrize("is_removed", [False, True], ids=["down", "removed"])
+def test_only_an_operator_brings_a_retired_machine_back(three: Cluster, is_removed: bool) -> None:
+    leader, second, retired = three.nodes
+    lead(leader)
+    assert retired.stop() == 0
+    with Copies(three, [retired]) as copies, three.excusing(retired):
+        with recording(three, leader, retired, second):
+            moved = copies.nodes[0].start()
+        write(moved)
+        assert moved.stop() == 0
+        check_refused(retired.start(wait=False))
+        assert "A copy of a node" in retired.log.wait_for("rejoin_waits", timeout=30).text
+        if is_removed:
+            with closing(leader.root()) as client:
+                expect(client.remove(retired.id), 200)
+            assert retired.wait_exit(30) == 1
+        assert not Path(retired.data, "log/next").exists()
+        Manual(three, "A copy of a node").run(0)
+    three.wait_voters(node=retired)
+    assert has(retired)
+
+
+@long
+def test_a_frozen_member_that_was_moved_reports_a_conflict(three: Cluster) -> None:
+    leader, second, frozen = three.nodes
+    lead(leader)
+    leader.log.wait_for("member_recorded", timeout=30, member=frozen.id)
+    write(leader, "after the record")
+    three.wait_equal()
+    with Copies(three, [frozen]) as copies, three.excusing(frozen):
+        processes = frozen.all_processes()
+        for process in processes:
+            process.signal(signal.SIGSTOP)
+        with recording(three, leader, frozen, second):
+            moved = copies.nodes[0].start()
+        for process in processes:
+            process.signal(signal.SIGCONT)
+        frozen.log.wait_for("log_conflict", timeout=30)
+        write(moved)
+        assert frozen.stop() == 0
+    assert not Path(frozen.data, "log/lost").exists()
+
+
+@long
+def test_a_member_that_is_reverted_past_a_restart_rejoins(three: Cluster, tmp_path: Path) -> None:
+    """The leader has restarted, so only the floor shows what the member had acknowledged."""
+    three.allow("event=(node_is_copy|log_damaged|rebuild_ordered)")
+    leader, second, node = three.nodes
+    lead(leader)
+    image(node, str(tmp_path / "old"))
+    assert node.stop() == 0
+    with recording(three, leader, node, second):
+        node.start()
+    write(node)
+    put_back(node, tmp_path / "old")
+    for other in (leader, second):
+        assert other.stop() == 0
+    for one in three.nodes:
+        one.start(wait=False)
+    assert "an outdated disk" in node.log.wait_for("rejoin_begun", timeout=30).text
+    node.log.wait_for("log_set_aside", timeout=30)
+    three.wait_voters(node=node)
+    assert has(node)
+
+
+def test_a_reverted_leader_elects_the_node_with_the_newest_log(three: Cluster, tmp_path: Path):
+    """Its image is newer than its floor. The witness is the last to stand for election."""
     three.allow("event=(log_damaged|rebuild_ordered)")
-    leader, third, original = three.nodes
+    leader, behind, witness = three.nodes
     lead(leader)
-    assert original.stop() == 0
-    with Copies(three, [original]) as copies:
-        clone = copies.nodes[0].start()
-        assert third.stop() == 0
-        write(clone)
-        original.start(wait=False)
-        check_refused(clone)
-    original.log.wait_for("log_damaged", timeout=30)
-    third.start()
-    original.log.wait_for("log_set_aside", timeout=30)
-    original.wait_ready()
-    assert has(original)
+    assert behind.stop() == 0
+    image(leader, str(tmp_path / "old"))
+    write(leader)
+    witness.kill()
+    put_back(leader, tmp_path / "old")
+    position = witness.log.size()
+    three.rewrite(raft={"electionTimeout": "3s"})
+    witness.start(wait=False).log.wait_for("peers_listening", position)
+    three.rewrite(raft={"electionTimeout": "1s"})
+    for node in (leader, behind):
+        node.start(wait=False)
+    for node in three.nodes:
+        node.wait_ready()
+        assert has(node)
 
 
 @long
-def test_a_stand_in_cannot_stop_a_member_by_calling_it_a_copy(three: Cluster) -> None:
-    """The stand-in's file names the clone of that member, so it prefers the clone."""
+def test_the_operator_accepts_an_outdated_disk_in_a_cluster_of_two(
+    make_cluster: Callable[..., Cluster], tmp_path: Path
+) -> None:
+    two = make_cluster(2, limits=PATIENT).start()
+    node, partner = two.nodes
+    image(node, str(tmp_path / "old"))
+    assert node.stop() == 0
+    positions = two.log_positions()
+    node.start()
+    until(
+        lambda: any(
+            one.log.find("member_recorded", positions[one.id], member=node.id) for one in two.nodes
+        ),
+        "the start is recorded",
+    )
+    write(node)
+    assert partner.stop() == 0  # as a leader, it would remember what the node has acknowledged
+    put_back(node, tmp_path / "old")
+    partner.start(wait=False)
+    with two.excusing(node):
+        for _ in range(2):
+            assert node.start(wait=False).wait_exit(30) == 1
+            Path(node.data, "log/lost").unlink()  # which is not enough
+        assert len(node.log.find("node_is_copy")) == 2
+    Manual(two, "A lost end of the log").run(0)
+    assert has(node.start())
+
+
+@long
+def test_a_stand_in_cannot_stop_a_member_by_preferring_its_clone(three: Cluster) -> None:
+    """The stand-in's file names the clone of that member."""
     leader, member, absent = three.nodes
     lead(leader)
     assert absent.stop() == 0
     with Copies(three, [member, absent]) as copies:
         clone, stand_in = copies.nodes
         stand_in.start()
-        until(lambda: member.log.find("peer_up", address=address(stand_in)), "they have met", 30)
-        clone.start(wait=False)
-        member.log.wait_for("peer_refused", timeout=30, fault="identity", peer=absent.id)
-        check_refused(clone)
+        member.log.wait_for("peer_up", timeout=30, address=address(stand_in))
+        check_refused(clone.start(wait=False))
         write(member)
     assert member.log.lacks("node_is_copy")
 
@@ -174,7 +298,8 @@ def test_a_node_with_the_name_of_a_running_member_waits(three: Cluster, is_empty
         else:
             segment = wal.segments(second)[0]
             segment.flip_bit(segment.batches()[0].payload)
-            check_refused(second.start(wait=False))
+            waits = second.start(wait=False).log.wait_for("rejoin_waits", timeout=30)
+            assert "A copy of a node" in waits.text
         check_untouched(three)
 
 

@@ -28,7 +28,7 @@ class Copies:
             for binding in ("raftBinding", "httpBinding"):
                 values["nodes"][original.id][binding] = f"127.0.0.1:{cluster.ports.take()}"
             node = Node(original.id, self.config_path, self.settings, self.folder, original.insid)
-            _image(original, node.data)
+            image(original, node.data)
             self.nodes.append(node)
         self.write_config()
 
@@ -43,7 +43,7 @@ class Copies:
             node.clean_up()
 
 
-def _image(node: Node, to: str) -> None:
+def image(node: Node, to: str) -> None:
     """All files at one moment, as a snapshot of the volume has them."""
     processes = node.all_processes() if node.is_running() else []
     for process in processes:
