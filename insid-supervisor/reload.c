@@ -23,8 +23,6 @@ static const char *reload_forbids_node(const struct config_node *old,
 {
     if (!fresh)
         return "nodes"; /* the new file no longer has this node */
-    if (!reload_same_address(&old->raft, &fresh->raft))
-        return "raftBinding";
     if (!reload_same_address(&old->http, &fresh->http))
         return "httpBinding";
     if (!reload_same_address(&old->admin, &fresh->admin))

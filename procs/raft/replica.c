@@ -86,6 +86,8 @@ void replica_yield(struct replica *replica)
 void replica_reload(struct replica *replica)
 {
     (void)peers_reload(replica->peers, &replica->process->config);
+    replica->members_are_new = true; /* relocation.h stores the new addresses */
+    loop_run_again(replica->loop);
 }
 
 void replica_scrub(struct replica *replica)

@@ -1,4 +1,5 @@
 /* replica_parts.c - creates the parts that talk to peers and gateways, and provides their hooks. */
+#include "base/check.h"
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/log.h"
@@ -176,8 +177,10 @@ static void replica_take_forwarded(void *arg, const struct proposal_origin *orig
 
 void replica_make_parts(struct replica *replica, bool has_log)
 {
+    struct members self; /* peers_new has printed the same addresses */
+    CHECK(members_of_self(&self, replica->group.raft_id, replica->process->self) == 0);
     relocation_init(&replica->relocation, replica->process);
-    replica->admission = (struct admission){.process = replica->process,
+    replica->admission = (struct admission){.self = self.list[0],
                                             .group = &replica->group,
                                             .founding = &replica->joining.founding,
                                             .relocation = &replica->relocation,

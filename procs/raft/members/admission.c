@@ -100,11 +100,9 @@ static bool admission_locate(const struct admission *admission, const struct mem
                              struct member *now)
 {
     const struct peer *peer = peers_by_id(admission->peers, member->id);
-    struct members self;
     if (member->id == admission->group->raft_id) {
-        const int error = members_of_self(&self, member->id, admission->process->self);
-        *now = self.list[0];
-        return error == 0 && !peer_address_is_any(now->raft_address);
+        *now = admission->self;
+        return !peer_address_is_any(now->raft_address);
     }
     if (!peer || !peer_info(peer)->is_up)
         return relocation_correct(admission->relocation, member, now);

@@ -11,12 +11,11 @@
  *      FLOORS_LEVEL on, the same entry renews the members' records (floors.h).
  *   4. A node that does not know the cluster's level may not join (level.h).
  *
- * This module has no state. Everything that its struct points to is borrowed for life.
+ * This module changes nothing in its struct. Everything that it points to is borrowed for life.
  */
 #ifndef INSI_RAFT_ADMISSION_H
 #define INSI_RAFT_ADMISSION_H
 
-#include "procs/process/process.h"
 #include "procs/raft/members/floors.h"
 #include "procs/raft/members/founding.h"
 #include "procs/raft/members/group.h"
@@ -25,7 +24,7 @@
 #include "procs/raft/peers/peers.h"
 
 struct admission {
-    const struct process *process; /* for this node's own addresses */
+    struct member self; /* with the addresses that this process started with; a reload keeps them */
     const struct group *group;
     const struct founding *founding; /* answers while this node belongs to no cluster */
     const struct relocation *relocation;

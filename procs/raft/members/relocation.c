@@ -77,7 +77,9 @@ static void relocation_note_former(struct relocation *relocation, const struct m
     LOG_WARN("address_not_dialed", LOG_STR("member", member->name),
              LOG_STR("address", member->raft_address),
              LOG_STR("reason", "the configuration shares no address with the log, so this node is "
-                               "part of a copy of its cluster, or all nodes have moved"));
+                               "part of a copy of its cluster, or all nodes have moved"),
+             LOG_STR("help", "if the other nodes still run at their old addresses, give them this "
+                             "file, and reload them"));
 }
 
 static void relocation_store(struct relocation *relocation)
@@ -104,6 +106,7 @@ void relocation_filter(struct relocation *relocation, struct members *members)
         return; /* there is nobody to dial */
     const bool is_relocated =
         !relocation->is_familiar && !relocation_is_confirmed(&process->config, members);
+    relocation->is_familiar = !is_relocated; /* a reload does not make this node a copy */
     for (uint32_t i = 0; i < members->count; i++) {
         struct member *member = &members->list[i];
         if (is_relocated)

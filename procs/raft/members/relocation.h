@@ -6,7 +6,8 @@
  * is a node for which the configuration has only a binding to all addresses.
  *
  * Nodes that move one by one are not relocated, however outdated their files are. Nodes that all
- * move at once are, and find each other by their files.
+ * move at once are, and find each other by their files. A file that a node has reloaded counts as
+ * that of its last run.
  *
  * The file "addresses" in the node's folder has a line "configured ADDRESS" for each node of the
  * last run's configuration, and a line "former ADDRESS" for each former one.
@@ -19,7 +20,7 @@
 
 struct relocation {
     const struct process *process; /* borrowed for life */
-    bool is_familiar;              /* the configuration shares an address with the last run's */
+    bool is_familiar;              /* by the last run's configuration, or by an earlier list */
     struct buf former;             /* those lines of the file */
     struct buf stored;             /* the whole file, as it is on the disk */
 };
@@ -27,7 +28,7 @@ struct relocation {
 /* Reads the file. Without it, only the log can confirm the configuration. */
 void relocation_init(struct relocation *relocation, const struct process *process);
 
-/* For each new list of members: empties the former addresses in it. Blocks if the file changes. */
+/* For each new list of members, and after a reload: empties the former addresses in it. Blocks if the file changes. */
 void relocation_filter(struct relocation *relocation, struct members *members);
 
 /* For a member at a former address: its addresses in the configuration. False for all others. */

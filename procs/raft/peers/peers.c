@@ -140,9 +140,22 @@ static int peers_load_tls(struct peer_tls **out, const struct config *config)
     return peer_tls_new(out, &files);
 }
 
+static void peers_configure(struct peer *peer, const struct config_node *node)
+{
+    char *place = peer->places[PEER_PLACE_CONFIGURED];
+    if (member_print_address(place, &node->raft_address) != 0 || peer_address_is_any(place))
+        place[0] = '\0';
+    snprintf(peer->domain, sizeof(peer->domain), "%s", node->client_domain);
+}
+
 int peers_reload(struct peers *peers, const struct config *config)
 {
     struct peer_tls *fresh;
+    for (struct peer *peer = peers->list; peer; peer = peer->next) {
+        const struct config_node *node = config_find_node(config, peer->info.name);
+        if (node)
+            peers_configure(peer, node);
+    }
     if (config->tls.enabled != (peers->tls != NULL)) {
         LOG_WARN("tls_not_switched",
                  LOG_STR("reason", "enabling or disabling tls requires a restart of the node"));
@@ -166,10 +179,7 @@ static void peers_add_configured(struct peers *peers, const struct config *confi
         struct peer *peer = peers_add(peers, slice_text(node->id));
         CHECK(peer); /* there are at most LIMIT_NODES */
         peer->is_configured = true;
-        char *place = peer->places[PEER_PLACE_CONFIGURED];
-        if (member_print_address(place, &node->raft_address) != 0 || peer_address_is_any(place))
-            place[0] = '\0';
-        snprintf(peer->domain, sizeof(peer->domain), "%s", node->client_domain);
+        peers_configure(peer, node);
     }
 }
 

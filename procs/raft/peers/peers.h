@@ -106,7 +106,8 @@ void peers_listen(struct peers *peers);
 bool peers_are_listening(const struct peers *peers);
 void peers_free(struct peers **peers);
 
-/* After a SIGHUP: new connections use the new certificates. E_INVALID: the old ones stay in use. */
+/* After a SIGHUP: new connections use the peers' new addresses, and the new certificates. This node
+ * keeps its own addresses. E_INVALID: the old certificates stay in use. */
 int peers_reload(struct peers *peers, const struct config *config);
 
 /* What new connections report. Until the first call, that is an empty log. */

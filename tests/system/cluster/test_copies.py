@@ -396,6 +396,34 @@ def test_nodes_move_one_by_one_and_each_file_knows_only_its_own_move(three: Clus
 
 
 @long
+@pytest.mark.parametrize("reloads_first", [True, False], ids=["reload first", "reload late"])
+def test_all_raft_addresses_change_one_node_at_a_time(three: Cluster, reloads_first: bool) -> None:
+    def reload(nodes: list[Node]) -> None:
+        for node in nodes:
+            position = node.log.size()
+            node.process.send_signal(signal.SIGHUP)
+            node.log.wait_for("config_reloaded", position, process="raft")
+
+    first, *others = three.nodes
+    write(first)
+    for own in three.settings.values["nodes"].values():
+        own["raftBinding"] = f"127.0.0.1:{three.ports.take()}"
+    three.rewrite()
+    if reloads_first:
+        reload(three.nodes)
+    for node in three.nodes:
+        assert node.stop() == 0
+        node.start(wait=False)
+        if node is first and not reloads_first:
+            assert "reload" in node.log.wait_for("address_not_dialed").text
+            reload(others)
+        node.wait_ready()
+        assert has(node)
+        wait_listed(three, node, node)
+    assert all(node.log.lacks("address_not_dialed") for node in others)
+
+
+@long
 def test_a_node_that_is_bound_to_all_addresses_moves_and_gets_a_new_disk(three: Cluster) -> None:
     """No file says where it is."""
     node = three.nodes[2]

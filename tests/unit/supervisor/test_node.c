@@ -419,10 +419,6 @@ static void change_gateways(struct config *config)
 {
     config->gateway.processes++;
 }
-static void change_raft_port(struct config *config)
-{
-    config->nodes[0].raft.port++;
-}
 static void change_http_port(struct config *config)
 {
     config->nodes[0].http.port++;
@@ -439,7 +435,6 @@ Test(node, each_setting_that_cannot_change_is_named)
     expect_changed("dataDir", change_data_dir);
     expect_changed("shmDir", change_shm_dir);
     expect_changed("gateway.processes", change_gateways);
-    expect_changed("raftBinding", change_raft_port);
     expect_changed("httpBinding", change_http_port);
     expect_changed("nodes", rename_node);
 }
