@@ -3,6 +3,8 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "base/bytes.h"
@@ -10,8 +12,10 @@
 #include "base/file.h"
 #include "base/hash.h"
 #include "base/log.h"
+#include "base/path.h"
 
 #define END_MAGIC 0x0a314e4549534e49ull /* "INSIEN1\n" */
+#define END_TWIN_PATH_BYTES (PATH_BYTES + sizeof(WAL_END_RECORD_TWIN))
 
 enum {
     END_AT_RAFT_ID = 8,
@@ -55,7 +59,15 @@ static void wal_end_record_encode(uint8_t out[END_BYTES], const struct wal_end_r
     bytes_put_u32(out + END_AT_CRC, hash_crc32c(0, out, END_AT_CRC));
 }
 
-bool wal_end_record_load(const char *path, uint64_t raft_id, struct wal_end_record *out)
+static const char *wal_end_record_twin(char out[END_TWIN_PATH_BYTES], const char *path)
+{
+    const char *slash = strrchr(path, '/');
+    snprintf(out, END_TWIN_PATH_BYTES, "%.*s%s", slash ? (int)(slash + 1 - path) : 0, path,
+             WAL_END_RECORD_TWIN);
+    return out;
+}
+
+static bool wal_end_record_read(const char *path, uint64_t raft_id, struct wal_end_record *out)
 {
     struct buf bytes;
     buf_init(&bytes, END_BYTES + 1);
@@ -72,8 +84,20 @@ bool wal_end_record_load(const char *path, uint64_t raft_id, struct wal_end_reco
     return false;
 }
 
-int wal_end_record_store(const char *path, const struct wal_end_record *record,
-                         enum wal_end_record_write how)
+bool wal_end_record_load(const char *path, uint64_t raft_id, struct wal_end_record *out)
+{
+    char twin_path[END_TWIN_PATH_BYTES];
+    struct wal_end_record twin;
+    if (!wal_end_record_read(path, raft_id, out))
+        return false;
+    if (wal_end_record_read(wal_end_record_twin(twin_path, path), raft_id, &twin) &&
+        twin.next_batch < out->next_batch)
+        *out = twin;
+    return true;
+}
+
+static int wal_end_record_write(const char *path, const struct wal_end_record *record,
+                                enum wal_end_record_write how)
 {
     uint8_t bytes[END_BYTES];
     wal_end_record_encode(bytes, record);
@@ -92,4 +116,13 @@ int wal_end_record_store(const char *path, const struct wal_end_record *record,
     close(fd);
     errno = cause;
     return error;
+}
+
+/* The twin comes first, so that whoever sees the record can count on it. */
+int wal_end_record_store(const char *path, const struct wal_end_record *record,
+                         enum wal_end_record_write how)
+{
+    char twin_path[END_TWIN_PATH_BYTES];
+    const int error = wal_end_record_write(wal_end_record_twin(twin_path, path), record, how);
+    return error != 0 ? error : wal_end_record_write(path, record, how);
 }

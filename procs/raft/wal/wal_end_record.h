@@ -4,6 +4,10 @@
  * the syncs that it reports have returned, so it is never ahead of an intact log. It may lag behind
  * by any amount, as it does while an older release runs. So it needs no sync, and the node can do
  * without it.
+ *
+ * A backup of a running node's files copies them one by one, usually by name. It would copy the
+ * record after the log, and the copy would prove a loss. So the record has a twin in the same
+ * folder, whose name sorts before the log's. The older of the two counts. The twin alone is void.
  */
 #ifndef INSI_RAFT_WAL_END_RECORD_H
 #define INSI_RAFT_WAL_END_RECORD_H
@@ -13,6 +17,7 @@
 
 #include "procs/raft/wal/wal_entry_id.h"
 
+#define WAL_END_RECORD_TWIN "end-of-log"
 #define WAL_END_RECORD_MS 500 /* how long a change waits for others, to share their write */
 
 struct wal_end_record {

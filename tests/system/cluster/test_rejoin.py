@@ -394,6 +394,23 @@ def test_the_same_step_accepts_an_older_log_before_a_start_has_refused_it(
         assert expect(client.get(KEYS[-1]), 200).data == "paid"
 
 
+def test_a_backup_that_copies_the_files_by_name_starts(node: Node, tmp_path: Path) -> None:
+    """The node keeps writing between the copy of its log and that of the next file."""
+    write(node)
+    copy = tmp_path / "copy"
+    copy.mkdir(0o700)
+    for path in sorted(set(Path(node.data).iterdir()) - {Path(node.data, "run")}):
+        (shutil.copytree if path.is_dir() else shutil.copy)(path, copy / path.name)
+        if path.name == "log":
+            with closing(node.root()) as client:
+                wal.wait_recorded(node, expect(client.set("newer", "write"), 200).index)
+    stop(node)
+    shutil.rmtree(node.data)
+    shutil.move(copy, node.data)
+    with closing(node.start().root()) as client:
+        assert expect(client.get(KEYS[-1]), 200).data == "paid"
+
+
 def test_a_snapshot_covers_a_lost_end(cluster: Cluster, node: Node) -> None:
     write(node)
     back_up(node)

@@ -125,6 +125,22 @@ Test(log_end, a_record_that_lags_proves_no_loss)
     cr_assert_not(opens_with_loss());
 }
 
+/* As in a backup that has copied the twin, then the log, and then the record. */
+Test(log_end, a_twin_that_lags_overrules_the_record_but_a_missing_one_does_not)
+{
+    struct copy twin = {0};
+    snprintf(twin.path, sizeof(twin.path), "%s/" WAL_END_RECORD_TWIN, folder.path);
+    copy_take(&twin);
+    log_add(&folder, 4, 2, 1, 30);
+    lose_new_batches();
+    cr_assert_eq(unlink(twin.path), 0);
+    cr_assert(opens_with_loss());
+    log_close(&folder);
+    copy_put_back(&twin);
+    cr_assert_not(opens_with_loss());
+    free(twin.bytes);
+}
+
 Test(log_end, a_damaged_or_foreign_record_proves_nothing_and_is_replaced)
 {
     struct wal_end_record other;
