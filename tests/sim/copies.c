@@ -193,6 +193,7 @@ static void copies_lose_disk(struct copies_world *world, uint32_t name)
 static void copies_remove(struct copies_world *world, uint32_t name)
 {
     struct copies_machine *home = copies_home(world, name);
+    copies_stop_copies(world, false);
     copies_stop(world, home, copies_below(world, 2) == 0);
     copies_run(world, 8000);
     if (copies_leader(world))

@@ -92,9 +92,8 @@ static enum peer_ruling copies_claim(struct copies_world *world, struct copies_m
         claim.claimant.log = (struct peer_log){0};
     const bool is_ranked = RAFT_MUTANT(COPY_RANKED) && address == judge->disk.file[name] &&
                            process->raft_id == link->seat.member_id;
-    const enum peer_ruling ruling = link->seat.member_id == 0 || is_ranked
-                                        ? PEER_RULING_ACCEPT
-                                        : peer_claim_judge(&link->seat, &claim, world->now_ns);
+    const enum peer_ruling ruling =
+        is_ranked ? PEER_RULING_ACCEPT : peer_claim_judge(&link->seat, &claim, world->now_ns);
     if (ruling != PEER_RULING_ACCEPT || link->holder.start_id != process->start_id)
         COPIES_TRACE(world, "machine %u %s machine %u: ruling %d", address,
                      was_dialed ? "answers" : "dials", copies_address(world, judge), (int)ruling);
@@ -261,13 +260,13 @@ void copies_links_ask(struct copies_world *world, struct copies_machine *machine
     if (process->core && (process->leader != RAFT_NONE || process->log->id.index != 0))
         return;
     for (uint32_t name = 0; name < world->names && process->start_id != 0; name++) {
-        const struct copies_link *link = &process->links[name];
+        struct copies_link *link = &machine->process.links[name];
         struct copies_machine *other = &world->machines[link->dialed];
         struct copies_link *back = &other->process.links[machine->disk.name];
         if (!copies_is_open(world, machine, link) || !other->process.core ||
             back->out != process->start_id || !copies_reaches(world, machine, other))
             continue;
-        back->heard_ns = world->now_ns;
+        back->heard_ns = link->heard_ns = world->now_ns;
         const enum peer_verdict verdict = copies_admit(world, other, machine, has_log);
         if (process->core)
             continue;

@@ -99,12 +99,29 @@ static enum peer_ruling peer_claim_contest(struct peer_seat *seat, const struct 
     return peer_claim_check(seat, claim, now_ns);
 }
 
+static bool peer_claim_takes_part(const struct peer_process *process)
+{
+    return process->log.intent == PEER_INTENT_TAKE_PART ||
+           process->log.intent == PEER_INTENT_ACCEPT_LOSS;
+}
+
+/* Rule 7. */
+static enum peer_ruling peer_claim_without_member(const struct peer_claim *claim, uint64_t now_ns)
+{
+    const bool is_held = peer_claim_takes_part(&claim->holder) && claim->is_connected &&
+                         peer_claim_is_recent(claim->heard_ns, now_ns);
+    return is_held && !peer_claim_takes_part(&claim->claimant) ? PEER_RULING_WAIT
+                                                               : PEER_RULING_ACCEPT;
+}
+
 enum peer_ruling peer_claim_judge(struct peer_seat *seat, const struct peer_claim *claim,
                                   uint64_t now_ns)
 {
     const struct peer_process *claimant = &claim->claimant;
     const bool rejoins = claimant->log.intent == PEER_INTENT_REJOIN;
     const bool may_be_member = peer_claim_may_be_member(seat, claimant);
+    if (seat->member_id == RAFT_NONE)
+        return peer_claim_without_member(claim, now_ns);
     if (claim->is_at_home)
         seat->home_start_id = claimant->start_id;
     if (peer_claim_is_stale(seat, claimant))

@@ -17,6 +17,8 @@
  *      out.
  *   6. A process with another raft id may be the member's successor. So only a node that is sure of
  *      the members refuses it.
+ *   7. A node that joins knows no members yet. It accepts any process, but keeps one that takes part
+ *      against one that may only wait. A waiting copy of the leader would keep it from catching up.
  */
 #ifndef INSI_RAFT_PEER_CLAIM_H
 #define INSI_RAFT_PEER_CLAIM_H
@@ -57,7 +59,7 @@ struct peer_rival { /* the claimant that is being checked, or was refused; zeros
 
 struct peer_seat { /* what a node knows about a name; zeros at first */
     /* The caller copies these from the newest config. */
-    uint64_t member_id;
+    uint64_t member_id; /* 0: it lacks this name */
     struct member_record record;
 
     struct peer_rival rival;
@@ -87,7 +89,7 @@ enum peer_ruling {
     PEER_RULING_STALE      /* rule 1 */
 };
 
-/* For every HELLO and WELCOME under a member's name, also the holder's. */
+/* For every HELLO and WELCOME under a name, also the holder's. */
 enum peer_ruling peer_claim_judge(struct peer_seat *seat, const struct peer_claim *claim,
                                   uint64_t now_ns);
 /* Rule 1. After each change of the record, the caller disconnects a holder that is stale. */

@@ -242,12 +242,13 @@ struct wal_entry_id peer_waiting_start(const struct peer *peer)
     return peer->seat.waiting_start;
 }
 
-/* A node of another cluster is always heard, because its cluster may have replaced this one. */
+/* Under a member's name, a node of another cluster is always heard, because its cluster may have
+ * replaced this one. */
 static bool peer_is_contested(const struct peer *peer, const struct peer_head *head)
 {
     static const uint8_t none[WAL_CLUSTER_BYTES];
-    return peer->is_member && (peers_share_cluster(peer->peers, head) ||
-                               memcmp(head->cluster, none, sizeof(none)) == 0);
+    return !peer->is_member || peers_share_cluster(peer->peers, head) ||
+           memcmp(head->cluster, none, sizeof(none)) == 0;
 }
 
 static void peer_note_ruling(struct peer *peer, enum peer_ruling ruling, const char *address,

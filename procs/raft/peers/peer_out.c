@@ -310,6 +310,9 @@ struct peer *peers_meet(struct peers *peers, struct slice name, const char *addr
     uint64_t until_ns = loop_now_ns(peers->loop) + wanted_ms * NS_PER_MS;
     if (peer->wanted_until_ns < until_ns)
         peer->wanted_until_ns = until_ns;
+    if (address[0] && peer->info.is_up && peer->info.log.intent == PEER_INTENT_REJOIN &&
+        strcmp(address, peer->info.raft_address) != 0)
+        peer_out_redial(peer); /* that connection leads to a waiting copy */
     if (address[0] && !peer->info.is_up)
         snprintf(peer->info.raft_address, sizeof(peer->info.raft_address), "%s", address);
     peer_reconsider(peer);

@@ -93,7 +93,7 @@ struct peer {
     char places[PEER_PLACES][MEMBER_ADDRESS_BYTES]; /* the reported one is in info instead */
     char domain[PEER_HOST_BYTES];                   /* clientDomain; "" if not configured */
     bool is_configured, is_member;
-    struct peer_seat seat; /* member_id is 0 if the config lacks this name */
+    struct peer_seat seat;
     uint64_t wanted_until_ns;
     struct peer_out out;
     struct inbound *in; /* NULL: it has no connection to this node */

@@ -54,6 +54,12 @@ def check_refused(clone: Node) -> None:
     assert not clone.is_ready()
 
 
+def stop_recorded(cluster: Cluster, node: Node) -> None:
+    """The next record of this member is then that of another process."""
+    wait_for_any(cluster.nodes, "member_recorded", member=node.id)
+    assert node.stop() == 0
+
+
 @contextmanager
 def recording(cluster: Cluster, leader: Node, node: Node, *others: Node) -> Iterator[None]:
     """Afterwards, the leader and the others have the floor of a process that has started here."""
@@ -128,12 +134,12 @@ def test_an_outdated_clone_does_not_have_an_absent_member_replaced(three: Cluste
 
 
 @pytest.mark.varied
-@pytest.mark.parametrize("member_runs", [False, True], ids=["member down", "member runs"])
+@pytest.mark.parametrize("member_runs", [True, False], ids=["member runs", "member down"])
 def test_a_retired_machine_stays_out(three: Cluster, member_runs: bool) -> None:
     """It has the address that the files name, and would make a majority with the node that lags."""
     witness, behind, retired = three.nodes
     lead(witness)
-    assert retired.stop() == 0
+    stop_recorded(three, retired)
     with Copies(three, [retired]) as copies, three.excusing(retired):
         (moved,) = copies.nodes
         with recording(three, witness, moved, behind):
@@ -160,7 +166,7 @@ def test_a_retired_machine_stays_out(three: Cluster, member_runs: bool) -> None:
 def test_only_an_operator_brings_a_retired_machine_back(three: Cluster, is_removed: bool) -> None:
     leader, second, retired = three.nodes
     lead(leader)
-    assert retired.stop() == 0
+    stop_recorded(three, retired)
     with Copies(three, [retired]) as copies, three.excusing(retired):
         with recording(three, leader, retired, second):
             moved = copies.nodes[0].start()
@@ -179,10 +185,23 @@ def test_only_an_operator_brings_a_retired_machine_back(three: Cluster, is_remov
 
 
 @long
+def test_a_waiting_copy_of_the_leader_does_not_disturb_a_node_that_joins(three: Cluster) -> None:
+    leader, _, joining = three.nodes
+    lead(leader)
+    with Copies(three, [leader]) as copies:
+        write(leader)
+        check_refused(copies.nodes[0].start(wait=False))
+        assert joining.stop() == 0
+        shutil.rmtree(joining.data)
+        assert has(joining.start())
+        three.wait_voters(node=joining)
+
+
+@long
 def test_a_frozen_member_that_was_moved_reports_a_conflict(three: Cluster) -> None:
     leader, second, frozen = three.nodes
     lead(leader)
-    leader.log.wait_for("member_recorded", timeout=30, member=frozen.id)
+    wait_for_any(three.nodes, "member_recorded", member=frozen.id)
     write(leader, "after the record")
     three.wait_equal()
     with Copies(three, [frozen]) as copies, three.excusing(frozen):
@@ -206,7 +225,7 @@ def test_a_member_that_is_reverted_past_a_restart_rejoins(three: Cluster, tmp_pa
     leader, second, node = three.nodes
     lead(leader)
     image(node, str(tmp_path / "old"))
-    assert node.stop() == 0
+    stop_recorded(three, node)
     with recording(three, leader, node, second):
         node.start()
     write(node)
@@ -249,7 +268,7 @@ def test_the_operator_accepts_an_outdated_disk_in_a_cluster_of_two(
     two = make_cluster(2, limits=PATIENT).start()
     node, partner = two.nodes
     image(node, str(tmp_path / "old"))
-    assert node.stop() == 0
+    stop_recorded(two, node)
     positions = two.log_positions()
     node.start()
     until(

@@ -93,6 +93,16 @@ Test(peer_claim, a_node_rejoins_only_at_home_and_while_the_member_is_down)
     EXPECT(ACCEPT, .claimant = rejoining, .holder = original, .is_unreachable = true);
 }
 
+Test(peer_claim, a_waiting_copy_does_not_displace_the_leader_of_a_node_that_joins)
+{
+    seat.member_id = RAFT_NONE;
+    EXPECT(WAIT, .claimant = rejoining, .holder = original, .is_connected = true,
+           .heard_ns = now_ns);
+    EXPECT(ACCEPT, .claimant = original, .holder = rejoining, .is_connected = true,
+           .heard_ns = now_ns);
+    EXPECT(ACCEPT, .claimant = rejoining, .holder = original, .is_connected = true);
+}
+
 /* ---- with a record ---- */
 
 Test(peer_claim, a_start_below_the_floor_is_stale_at_any_address)
