@@ -115,8 +115,8 @@ static void replica_recover(struct replica *replica)
  * 2. The core gets the log from the oldest good snapshot in it on, because the members are known
  *    there. If the log is complete, the core gets all of it.
  * 3. If the log begins after every good snapshot, the entries before it are lost. A node that is
- *    alone then stops. A node of a cluster continues with its log. It knows no members, so it
- *    does not stand for election, and it gets a snapshot from the leader.
+ *    alone then stops. A node of a cluster continues with its log. Unless that has a config,
+ *    it knows no members, and does not stand for election. It gets a snapshot from the leader.
  */
 
 struct replica_base { /* where the core's log begins */

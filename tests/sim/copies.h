@@ -53,11 +53,12 @@ struct copies_entry {
     bool is_raised; /* the log is at FLOORS_LEVEL */
 };
 
-enum copies_origin {                /* of a disk */
-                     COPIES_INTACT, /* the member's own: it has all that the member has acknowledged */
-                     COPIES_RECENT,    /* put back to an image that is only seconds old */
-                     COPIES_DISPLACED, /* its process ran on while the member was moved to a copy */
-                     COPIES_OUTDATED   /* any other copy */
+/* Where a disk has come from. */
+enum copies_origin {
+    COPIES_INTACT,    /* the member's own: it has all that the member has acknowledged */
+    COPIES_RECENT,    /* put back to an image that is only seconds old */
+    COPIES_DISPLACED, /* its process ran on while the member was moved to a copy */
+    COPIES_OUTDATED   /* any other copy */
 };
 
 struct copies_disk {

@@ -1,5 +1,6 @@
 /* copies_links.c - the connections between machines, as procs/raft/peers keeps them, and requests
- * to join. A connection to a machine without power stays open for a while; one from it, for ever. */
+ * to join. A connection to a machine without power stays open for a while, and one from it stays
+ * open for ever. */
 #include "procs/raft/core/mutation.h"
 #include "tests/sim/copies.h"
 

@@ -522,7 +522,7 @@ bool sim_calm_done(struct sim_world *world); /* all is well; fails the seed when
 void sim_rejoin_begin(struct sim_world *world, struct sim_node *node, uint64_t unreadable_until);
 void sim_rejoin_step(struct sim_world *world, struct sim_node *node);
 
-/* copies.h: what operators do with disks and machines; a small world of its own, with the same seed */
+/* copies.h: what operators do with disks and machines; a small world with the same seed */
 void sim_copies_run(struct sim_world *sim);
 
 /* founding.c: who founds a cluster; a small world of its own, with the same seed */

@@ -28,7 +28,8 @@ struct relocation {
 /* Reads the file. Without it, only the log can confirm the configuration. */
 void relocation_init(struct relocation *relocation, const struct process *process);
 
-/* For each new list of members, and after a reload: empties the former addresses in it. Blocks if the file changes. */
+/* For each new list of members, and after a reload: empties the former addresses in it. Blocks if
+ * the file changes. */
 void relocation_filter(struct relocation *relocation, struct members *members);
 
 /* For a member at a former address: its addresses in the configuration. False for all others. */

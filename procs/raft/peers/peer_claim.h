@@ -17,8 +17,9 @@
  *      out.
  *   6. A process with another raft id may be the member's successor. So only a node that is sure of
  *      the members refuses it.
- *   7. A node that joins knows no members yet. It accepts any process, but keeps one that takes part
- *      against one that may only wait. A waiting copy of the leader would keep it from catching up.
+ *   7. A node that joins knows no members yet. It accepts any process, but keeps one that takes
+ *      part against one that may only wait. Otherwise a waiting copy of the leader would keep it
+ *      from catching up.
  */
 #ifndef INSI_RAFT_PEER_CLAIM_H
 #define INSI_RAFT_PEER_CLAIM_H
