@@ -18,6 +18,7 @@ from harness.binaries import STATE_WORKERS
 from harness.client import Hung, expect
 from harness.clocks import reboot
 from harness.leading import lead
+from harness.log import wait_for_any
 from harness.nemesis import wipe
 from harness.restoring import back_up
 from harness.settings import PATIENT
@@ -276,6 +277,9 @@ def test_a_worker_without_room_holds_the_others_and_another_node_leads(make_clus
     cluster.start()
     bank, full = Bank(cluster), cluster.wait_leader()
     others = cluster.followers(full)
+    for node in cluster.nodes:  # afterwards, only the transfer raises the commit index
+        wait_for_any(cluster.nodes, "member_recorded", member=node.id)
+    cluster.wait_equal()
     # The leader would refuse the transfer if its workers noticed the lack before.
     stopped = [full.signal_worker(name, signal.SIGSTOP)[0] for name in ("cacheq", "events")]
     tmpfs[cluster.number(full)].fill()
