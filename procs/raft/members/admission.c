@@ -150,7 +150,7 @@ static bool admission_renew_member(const struct admission *admission,
                                    struct admission_news *news)
 {
     const struct group *group = admission->group;
-    struct floors_process follower;
+    struct floors_process follower = {0};
     const struct floors_process *process = member->id == group->raft_id ? self : &follower;
     *news = (struct admission_news){.has_moved = admission_renew_address(admission, member)};
     if (!self || (process != self && !admission_find_process(admission, member->id, &follower)))
