@@ -35,6 +35,7 @@ released-programs: programs-clients $(RELEASED)/Makefile
 	$(call launcher,driver-asyncio,$(VENV_PYTHON) $(RELEASED)/tests/clients/drivers/python.py asyncio)
 	$(call launcher,driver-gevent,$(VENV_PYTHON) $(RELEASED)/tests/clients/drivers/green.py gevent)
 	$(call launcher,driver-eventlet,$(VENV_PYTHON) $(RELEASED)/tests/clients/drivers/green.py eventlet)
+	$(call launcher,driver-insic,/usr/bin/python3 $(RELEASED)/tests/clients/drivers/cli.py $(abspath $(BUILD)))
 	$(call launcher,shop-python,$(VENV_PYTHON) $(RELEASED)/examples/shop/python/shop.py)
 	$(Q)ln -sfn $(CLIENTS)/js/node_modules $(RELEASED)/node_modules
 	$(call launcher,driver-js,node $(RELEASED)/$(JS_DRIVER))

@@ -19,8 +19,9 @@ NO_ELECTIONS = {"electionTimeout": "3s"}  # when a busy machine holds up the lea
 
 
 def is_wanted(test):
-    if hasattr(test, "callspec") and test.callspec.params.get("name") == INSIC:
-        return test.get_closest_marker("also_insic") is not None
+    is_of_insic = hasattr(test, "callspec") and test.callspec.params.get("name") == INSIC
+    if is_of_insic and not test.get_closest_marker("also_insic"):
+        return False
     release = os.environ.get("INSI_TEST_CHANGED_SINCE")
     return not (release and released.has_test(release, test.path, test.originalname))
 

@@ -13,8 +13,6 @@ def statements(path):
     tests, others = {}, set()
     for node in ast.parse(path.read_text() if path.exists() else "").body:
         if getattr(node, "name", "").startswith("test_"):
-            marks = node.decorator_list
-            node.decorator_list = [one for one in marks if "also_insic" not in ast.unparse(one)]
             tests[node.name] = ast.dump(node)
         elif not isinstance(node, ast.Import | ast.ImportFrom):
             others.add(ast.dump(node))
