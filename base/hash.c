@@ -80,8 +80,12 @@ void hash_hmac_sha256(struct slice key, struct slice data, uint8_t out[SHA256_BY
     CHECK(len == SHA256_BYTES);
 }
 
+#define HASH_OPENSSL_KEEPS_KEY 0x30000030 /* from 3.0.3 on, an HMAC restarts without its key */
+
 struct hash_key {
     EVP_MAC_CTX *hmac, *gmac;
+    uint8_t *secret; /* the key, if OpenSSL needs it for each message; otherwise NULL */
+    size_t secret_bytes;
 };
 
 static EVP_MAC_CTX *hash_mac_new(const char *name, const char *parameter, char *value)
@@ -110,6 +114,10 @@ struct hash_key *hash_key_new(struct slice key)
     out->hmac = hash_mac_new("HMAC", OSSL_MAC_PARAM_DIGEST, digest);
     out->gmac = hash_mac_new("GMAC", OSSL_MAC_PARAM_CIPHER, cipher);
     CHECK(EVP_MAC_init(out->hmac, key.data, key.len, NULL));
+    if (OpenSSL_version_num() < HASH_OPENSSL_KEEPS_KEY) {
+        out->secret = mem_copy(key.data, key.len);
+        out->secret_bytes = key.len;
+    }
     return out;
 }
 
@@ -121,12 +129,15 @@ void hash_key_free(struct hash_key **key)
         return;
     EVP_MAC_CTX_free(old->hmac);
     EVP_MAC_CTX_free(old->gmac);
+    if (old->secret)
+        OPENSSL_cleanse(old->secret, old->secret_bytes);
+    free(old->secret);
     free(old);
 }
 
 void hash_key_hmac(struct hash_key *key, struct slice data, uint8_t out[SHA256_BYTES])
 {
-    CHECK(EVP_MAC_init(key->hmac, NULL, 0, NULL)); /* keeps the key */
+    CHECK(EVP_MAC_init(key->hmac, key->secret, key->secret_bytes, NULL));
     hash_mac_finish(key->hmac, data, out, SHA256_BYTES);
 }
 
