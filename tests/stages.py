@@ -6,7 +6,7 @@
 
 A stage is a target with its variables, such as 'sim SEEDS=2000'. Its suites (suite.py) keep their
 results in FOLDER. `run` ends with a table of the stages, and fails if one has failed. With
---resume it leaves out those that have passed in FOLDER with the same sources.
+--resume it leaves out those that have passed in FOLDER with the same sources and variables.
 
 A stage that begins with `&` runs ahead of its turn, with only the processor time that the others
 leave while they wait. Such stages also run in their order. At its turn, the run waits for it, and
@@ -46,15 +46,19 @@ class Stage:
 
 
 def identify_sources() -> str | None:
-    """The commit, and a digest of the changes since. None outside of a git checkout."""
+    """The commit, and a digest of the changes since and of the variables that could narrow a stage.
+    None outside of a git checkout."""
 
     def git(*arguments: str, given: bytes = b"") -> bytes:
         run = subprocess.run(["git", *arguments], input=given, capture_output=True, check=True)
         return run.stdout
 
+    variables = os.environ.get("MAKEFLAGS", "").partition(" -- ")[2].split()
+    variables = [one for one in variables if not one.startswith("RESUME=")]
+    variables += [os.environ.get(name, "") for name in ("SHORT", "DRIVERS", "PYTEST_ARGS")]
     try:
         untracked = git("ls-files", "--others", "--exclude-standard")
-        changes = git("diff", "--binary", "HEAD") + untracked
+        changes = repr(sorted(variables)).encode() + git("diff", "--binary", "HEAD") + untracked
         changes += git("hash-object", "--stdin-paths", given=untracked)
         return f"{git('rev-parse', 'HEAD').decode().strip()} {hashlib.sha256(changes).hexdigest()}"
     except (OSError, subprocess.CalledProcessError):
@@ -119,6 +123,11 @@ def run_ahead(commands: list[list[str]]) -> Iterator[Iterator[int]]:
 
 
 def run(folder: Path, names: list[str], make: list[str], resumes: bool) -> int:
+    commands = {
+        name: [*make, f"RESULTS={folder}", *shlex.split(name.removeprefix("&"))] for name in names
+    }
+    if re.match(r"\w*n", os.environ.get("MAKEFLAGS", "")):  # make -n proves nothing
+        return max(subprocess.call(command, close_fds=False) for command in commands.values())
     sources = identify_sources()
     earlier = read_stages(folder) if resumes and sources else []
     done = {one.name: one for one in earlier if one.has_passed and one.sources == sources}
@@ -127,11 +136,7 @@ def run(folder: Path, names: list[str], make: list[str], resumes: bool) -> int:
     if not done:
         shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True, exist_ok=True)
-    commands = {
-        name: [*make, f"RESULTS={folder}", *shlex.split(name.removeprefix("&"))]
-        for name in names
-        if name not in done
-    }
+    commands = {name: command for name, command in commands.items() if name not in done}
     with run_ahead([commands[name] for name in commands if name.startswith("&")]) as statuses:
         for name, command in commands.items():
             begun = time.monotonic()

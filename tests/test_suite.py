@@ -171,3 +171,13 @@ def test_a_stage_that_runs_ahead_is_waited_for_and_can_fail(stages, tmp_path):
     (tmp_path / "fails-two").touch()
     ended = stages(names=["after-two", "&two", "&three", "one"])
     assert ended == (1, ["two", "three", "one"], ["ok", "FAILED", "ok", "ok"])
+
+
+@pytest.mark.parametrize("flags", ["n", " -- MINUTES=1"])
+def test_a_dry_or_narrowed_run_does_not_count(stages, tmp_path, monkeypatch, flags):
+    monkeypatch.setenv("MAKEFLAGS", flags)
+    assert script(tmp_path, "stages.py", "run", "results", *STAGES).returncode == 0
+    monkeypatch.setenv("MAKEFLAGS", " -- RESUME=1")
+    assert stages("--resume")[1] == ["one", "two2", "three"]
+    monkeypatch.delenv("MAKEFLAGS")
+    assert stages("--resume")[1] == []

@@ -51,7 +51,7 @@ LONG_PARTS = lint unit-long system-long nemesis 'test-upgrade MINUTES=5' system-
 	'sim SEEDS=100000' 'fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=2' link-kills soak-files \
 	soak-programs test-debian13 conformance test-faults 'test-openapi SEED=$(SEED)' \
 	test-newest-node test-generated test-arm64 test-celery-long test-js-long test-apps \
-	test-containers test-site
+	test-oldest-openssl test-containers test-site
 test-long: deps-more
 	$(call suites,$(LONG_PARTS))
 
@@ -107,11 +107,10 @@ $(BUILD)/obj/tests/unit/%.o: private CFLAGS_ALL += -O0 -U_FORTIFY_SOURCE -Wno-fo
 
 units: $(UNITS)
 ## make unit          unit tests, one program per layer (build/tests/unit-shm --filter 'map/*')
-# Many tests wait, so more run at a time than there are cores.
+# Many tests wait, so ten run at a time, from two programs.
 unit: $(UNITS)
-	$(Q)status=0; for program in $(UNITS); do \
-	    $(SUITE) criterion $$(basename $$program)$(if $(SAN),-san) $$program -j $$((4 * $$(nproc))) \
-	    || status=1; done; exit $$status
+	$(Q)printf '%s\n' $(notdir $(UNITS)) | xargs -P 2 -I % env $(SUITE) criterion \
+	    %$(if $(SAN),-san) $(BUILD)/tests/% -j 5
 
 ## make unit-long     the same with all rounds of the random tests, plain and under sanitizers
 .PHONY: unit-long
@@ -199,7 +198,7 @@ test-programs: all $(UNITS) $(FUZZERS) $(SIM) $(PRELOADS)
 # tests/pytest.ini explains the marks. loadgroup hands out single tests: the default would give all
 # slow ones to the first process.
 PARALLEL = --dist loadgroup -n $(1)
-system:       MARKS := not long
+system:       MARKS := not long$(if $(SAN), or extra)
 system-quick: MARKS := quick$(if $(SAN), or sanitized)
 system-more:  MARKS := not quick and not long
 system-long:  MARKS := long
@@ -249,6 +248,19 @@ deps-debian13:
 	$(call install_missing,debootstrap,debootstrap)
 test-debian13: deps-debian13
 	$(Q)$(SUITE) command debian13 tests/debian13.sh
+
+## make test-oldest-openssl  unit-base and the quick system tests with the oldest OpenSSL that
+##                    docs/operations/install.md names (needs micromamba)
+.PHONY: test-oldest-openssl
+OLDEST_OPENSSL := $(abspath $(BUILD))/clients/openssl-3.0.2
+$(OLDEST_OPENSSL)/alone:
+	$(call conda_env,$(@D),openssl=3.0.2)
+	$(Q)mkdir -p $@ && cp $(@D)/lib/libssl.so.3 $(@D)/lib/libcrypto.so.3 $@
+test-oldest-openssl: all $(PRELOADS) $(BUILD)/tests/unit-base $(OLDEST_OPENSSL)/alone
+	$(Q)export LD_LIBRARY_PATH=$(OLDEST_OPENSSL)/alone; \
+	    ldd $(LIBEXEC)/insi-raft | grep -qF $$LD_LIBRARY_PATH/libcrypto && \
+	    $(SUITE) criterion $@-unit $(BUILD)/tests/unit-base && \
+	    $(SUITE) pytest $@ $(call PARALLEL,3) -m quick tests/system $(PYTEST_ARGS)
 
 ## make test-arm64    cross-builds for arm64, and runs three nodes of that under QEMU
 # Neither the libraries nor QEMU are installed: QEMU's package would register itself in the kernel.

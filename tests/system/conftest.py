@@ -34,6 +34,8 @@ def pytest_collection_modifyitems(items):
     last_cases = {item.function: item for item in items if not item.get_closest_marker("long")}
     for item in items:
         if item.get_closest_marker("varied") and item is not last_cases.get(item.function):
+            item.add_marker("extra")
+        if item.get_closest_marker("extra"):
             item.add_marker("long")
         if is_quick(item):
             item.add_marker("quick")

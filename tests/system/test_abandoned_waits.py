@@ -80,7 +80,7 @@ both_versions = pytest.mark.parametrize("version", [1, 2])
 
 @both_versions
 @pytest.mark.parametrize(
-    ("copies", "limit"), [pytest.param(1, 1, marks=pytest.mark.long), (3, 1), (2, 2)]
+    ("copies", "limit"), [pytest.param(1, 1, marks=pytest.mark.extra), (3, 1), (2, 2)]
 )
 def test_a_grant_that_reaches_nobody_is_released(site, version, copies, limit):
     body = BODY | {"limit": limit}

@@ -277,7 +277,7 @@ def test_an_emptied_tmpfs_is_filled_again(cluster, node):
 
 @pytest.mark.parametrize(
     "how",
-    ["nothing else", pytest.param("a worker ends", marks=pytest.mark.long), "all workers end"],
+    ["nothing else", pytest.param("a worker ends", marks=pytest.mark.extra), "all workers end"],
 )
 def test_a_tmpfs_emptied_under_a_running_node_costs_a_restart_and_nothing_else(
     cluster, node, how
@@ -427,7 +427,7 @@ def test_a_flipped_bit_that_is_mended_lets_the_node_start(cluster, node, written
     check_written(written)
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_a_damaged_segment_header_stops_the_node(cluster, node, written):
     segment = wal.segments(node)[1]
     segment.flip_bit(40)
@@ -443,7 +443,7 @@ def test_a_missing_segment_stops_the_node(cluster, node, written, which):
     refuses_to_start(cluster, node, "log")
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_a_segment_of_another_node_stops_the_node(cluster, node, written, make_cluster):
     stranger = make_cluster().start()
     client = stranger.tenant("tenant")

@@ -45,7 +45,7 @@ def check_retained(node, token, indexes):
         assert subscriber.indexes == behind and len(behind) > 10
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_less_is_retained_than_configured_and_publishing_goes_on(tight):
     node, token = tight.nodes[0], tight.create_key("tenant")
     with Subscriber(node, token, "t") as live:

@@ -247,7 +247,7 @@ def test_a_batch_may_come_from_stdin(insic):
 
 
 @pytest.mark.varied
-@pytest.mark.parametrize("count", [800, 200])
+@pytest.mark.parametrize("count", [800, 400])
 def test_a_batch_of_many_megabytes_arrives(insic, count):
     items = [{"key": f"k{number}", "value": "v" * 50_000} for number in range(count)]
     path = insic.write("items.json", json.dumps(items))

@@ -310,10 +310,10 @@ def test_no_room_at_the_only_node(make_cluster, nodes):
     [
         ("gateway", signal.SIGTERM),
         ("gateway", signal.SIGKILL),
-        pytest.param("events", signal.SIGTERM, marks=pytest.mark.long),
+        pytest.param("events", signal.SIGTERM, marks=pytest.mark.extra),
         ("events", signal.SIGKILL),
-        pytest.param("raft", signal.SIGTERM, marks=pytest.mark.long),
-        pytest.param("raft", signal.SIGKILL, marks=pytest.mark.long),
+        pytest.param("raft", signal.SIGTERM, marks=pytest.mark.extra),
+        pytest.param("raft", signal.SIGKILL, marks=pytest.mark.extra),
     ],
 )
 def test_a_worker_of_the_only_node_is_restarted(make_cluster, nodes, worker, number):

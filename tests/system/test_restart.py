@@ -33,7 +33,7 @@ def cluster(make_cluster):
 
 @pytest.mark.parametrize(
     "number",
-    [pytest.param(signal.SIGTERM, marks=pytest.mark.long), signal.SIGKILL],
+    [pytest.param(signal.SIGTERM, marks=pytest.mark.extra), signal.SIGKILL],
     ids=signal_name,
 )
 @pytest.mark.parametrize("worker", BEHIND)
@@ -151,10 +151,10 @@ def answers(client):
     "pair",
     [
         ("raft", "storage"),
-        pytest.param(("raft", "gateway"), marks=pytest.mark.long),
+        pytest.param(("raft", "gateway"), marks=pytest.mark.extra),
         ("storage", "gateway"),
-        pytest.param(("raft", "events"), marks=pytest.mark.long),
-        pytest.param(("storage", "cacheq"), marks=pytest.mark.long),
+        pytest.param(("raft", "events"), marks=pytest.mark.extra),
+        pytest.param(("storage", "cacheq"), marks=pytest.mark.extra),
     ],
     ids="+".join,
 )

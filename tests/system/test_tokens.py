@@ -324,7 +324,7 @@ def fill(client, items, tag):
 
 
 @pytest.mark.parametrize(
-    "disturb", ["nothing", "storage", pytest.param("raft", marks=pytest.mark.long), "everything"]
+    "disturb", ["nothing", "storage", pytest.param("raft", marks=pytest.mark.extra), "everything"]
 )
 def test_a_deleted_keys_data_disappears_in_the_background(cluster, node, disturb):
     """Also when the work is interrupted, and nobody else's."""

@@ -103,7 +103,6 @@ def test_gateways_killed_are_dropped_connections_to_their_own_clients(three, num
     work.check()
 
 
-@pytest.mark.long
 def test_a_worker_that_cannot_stay_up_makes_its_leader_hand_over(three):
     """E.g. a storage process that ends at each start: somebody else leads within two elections."""
     with Workload(three) as work:

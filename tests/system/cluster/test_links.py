@@ -25,7 +25,7 @@ def test_messages_that_are_late(proxied, writes):
     work.check()
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_messages_later_than_an_election(proxied):
     with Workload(proxied) as work:
         proxied.proxies.set(delay=2 * ELECTION)

@@ -95,7 +95,7 @@ def test_every_node_shows_how_busy_all_are_and_where_their_maps_are(three):
     client.close()
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_a_wiped_follower_gets_everything_back(three):
     with Workload(three) as work:
         leader = three.wait_leader()
@@ -125,7 +125,7 @@ def test_a_wiped_default_leader_joins_and_founds_nothing(three):
     work.check()
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_a_removed_node_says_so_and_joins_again_when_told(three):
     leader = three.wait_leader()
     gone, stays = three.followers(leader)
@@ -156,7 +156,7 @@ def refused(client):
     return answer if answer.error_type == "NO_LEADER" else None
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_a_node_removed_while_away_stays_out(three):
     leader = three.wait_leader()
     gone, stays = three.followers(leader)
@@ -246,7 +246,7 @@ def test_a_leader_that_is_removed_hands_over_first(make_three):
     work.check(rest)
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_a_fourth_node_joins_by_itself(make_cluster):
     cluster = make_cluster(4, limits=PATIENT)
     for node in cluster.nodes[:3]:
@@ -261,7 +261,7 @@ def test_a_fourth_node_joins_by_itself(make_cluster):
     work.check(cluster.nodes)
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_a_node_that_moved_is_found_at_its_new_address(three):
     leader = three.wait_leader()
     moved = three.followers(leader)[0]

@@ -49,6 +49,7 @@ def make(make_cluster, chance):
 
 
 @pytest.mark.slow
+@pytest.mark.watchdog
 def test_mirrors_are_right_at_each_index(make_cluster):
     seed = seeds.draw()
     cluster = make(make_cluster, random.Random(seed))

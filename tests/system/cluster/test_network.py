@@ -71,7 +71,7 @@ def test_a_node_that_is_cut_off_refuses_within_the_request_timeout(make_three):
         one.close()
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_a_follower_that_is_cut_off_is_nothing_to_the_others(make_three):
     networked = make_three(network=True, raft={"electionTimeout": f"{LONG_ELECTION}s"})
     with Workload(networked) as work:
@@ -87,7 +87,7 @@ def test_a_follower_that_is_cut_off_is_nothing_to_the_others(make_three):
     work.check()
 
 
-@pytest.mark.long
+@pytest.mark.extra
 @pytest.mark.timing
 def test_nodes_that_are_all_alone_take_no_writes_and_go_on_together(make_three):
     networked = make_three(network=True)
@@ -184,7 +184,7 @@ def test_a_cable_that_comes_and_goes(networked):
 # ---- lossy
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_resets_of_all_connections_are_latency(networked):
     with Workload(networked) as work:
         for _ in range(10):
@@ -197,7 +197,7 @@ def test_resets_of_all_connections_are_latency(networked):
     work.check()
 
 
-@pytest.mark.long
+@pytest.mark.extra
 @pytest.mark.parametrize("percent", [2, 15])
 def test_lost_packets(networked, percent):
     with Workload(networked) as work:

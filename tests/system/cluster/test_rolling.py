@@ -8,17 +8,19 @@ import time
 import pytest
 
 from harness import binaries, timing
-from harness.leading import lead
+from harness.leading import lead, transfer
 from harness.workload import Workload
-
-# raft.electionTimeout. It exceeds a pause of a busy machine. It cannot be much longer: a node takes
-# over only when it has run for that long, and a leader that stops waits only a few seconds for it.
-ELECTION = 2
 
 
 @pytest.fixture
-def three(make_three):
-    return make_three(raft={"electionTimeout": f"{ELECTION}s"})
+def election():
+    """raft.electionTimeout, in seconds. Cases with the default of 1 s need a quiet machine."""
+    return 1
+
+
+@pytest.fixture
+def three(make_three, election):
+    return make_three(raft={"electionTimeout": f"{election}s"})
 
 
 def ctl(cluster, node, *arguments):
@@ -44,15 +46,19 @@ def stop_by_ctl(cluster, node):
 
 @pytest.mark.varied
 @pytest.mark.timing
-@pytest.mark.parametrize("stop", [stop_by_ctl, stop_by_signal], ids=["ctl", "signal"])
-def test_a_rolling_restart_of_all_nodes_fails_no_request(three, stop, record_property):
+@pytest.mark.parametrize(
+    "stop, election",
+    [(stop_by_ctl, 1), (stop_by_signal, 1), (stop_by_signal, 2)],
+    ids=["ctl", "signal", "busy"],
+)
+def test_a_rolling_restart_of_all_nodes_fails_no_request(three, stop, election, record_property):
     with Workload(three, hopping=True) as work:
         leader = three.wait_leader()
         for node in [*three.followers(leader), leader]:
             begun = time.monotonic()
             stop(three, node)
             work.wait_progress()
-            timing.expect_below(work.slowest(begun), ELECTION, "they waited for an election")
+            timing.expect_below(work.slowest(begun), election, "they waited for an election")
             who = "the leader" if node is leader else "a follower"
             record_property(
                 f"measured slowest request, planned stop of {who}",
@@ -79,11 +85,12 @@ def test_a_rolling_restart_of_all_workers_is_latency(three, count):
     work.check()
 
 
-@pytest.mark.long
+@pytest.mark.varied
 @pytest.mark.timing
-def test_sigterm_to_the_leaders_raft_hands_over(three, record_property):
+@pytest.mark.parametrize("election, rounds", [(1, 3), (2, 1)])
+def test_sigterm_to_the_leaders_raft_hands_over(three, election, rounds, record_property):
     with Workload(three) as work:
-        for _ in range(3):
+        for _ in range(rounds):
             leader, begun = three.wait_leader(), time.monotonic()
             leader.restart_worker("raft", signal.SIGTERM)
             work.wait_progress()
@@ -92,23 +99,26 @@ def test_sigterm_to_the_leaders_raft_hands_over(three, record_property):
                 "measured slowest request, SIGTERM to the leader's raft",
                 f"{work.slowest(begun, survivors) * 1000:.0f} ms",
             )
-            timing.expect_below(work.slowest(begun, survivors), ELECTION, "they waited for an election")
+            timing.expect_below(work.slowest(begun, survivors), election, "they waited for an election")
     work.check_no_errors()
     work.check()
 
 
 @pytest.mark.varied
-@pytest.mark.parametrize("rounds", [6, 3])
-def test_transfers_under_load_are_unseen(make_three, rounds):
-    three = make_three(raft={"electionTimeout": "13s"})  # a request that waits for one times out
+@pytest.mark.timing
+@pytest.mark.parametrize("election, rounds", [(1, 6), (4, 3)])
+def test_transfers_under_load_are_unseen(three, election, rounds):
+    """A write waits for five syncs in a row, so other tests that keep the disk busy can delay it
+    for as long as a default election."""
     for node in three.followers(three.wait_leader()):
-        lead(node)  # succeeds once the node has run for that long
+        lead(node)  # succeeds once the node has run for an election timeout
     with Workload(three) as work:
         for turn in range(rounds):
-            leader = three.wait_leader()
+            leader, begun = three.wait_leader(), time.monotonic()
             target = three.followers(leader)[turn % 2]
-            assert not lead(target, asked=three.nodes[turn % 3]), "the transfer was refused"
+            transfer(three.nodes[turn % 3], target)
             assert three.wait_leader() is target
             work.wait_progress()
+            timing.expect_below(work.slowest(begun), election)
     work.check_no_errors()
     work.check()

@@ -161,7 +161,7 @@ def test_a_wrong_clock_is_set(make_cluster):
     work.check()
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_all_nodes_move_and_no_request_fails(three):
     old = list(three.nodes)
     new = [three.add_node() for _ in old]

@@ -116,7 +116,7 @@ def test_an_entry_is_gone_on_all_nodes_at_once_whatever_their_clocks_say(
 # ---- counters
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_a_hundred_clients_count_over_a_failover_without_losing_one(three, clients):
     token, rounds, per_client = three.create_key("count"), threading.Event(), 12
     leader = three.wait_leader()
@@ -217,7 +217,7 @@ def account(cluster, clients, nodes, disturb):
     assert sum(1 for got in found if got) > 1
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_each_item_comes_out_once_while_cacheq_is_killed_everywhere(three, clients):
     def disturb():
         for turn in range(6):  # a worker that dies more often is restarted later and later
@@ -228,7 +228,7 @@ def test_each_item_comes_out_once_while_cacheq_is_killed_everywhere(three, clien
     three.wait_equal()
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_each_item_comes_out_once_while_the_leaders_raft_is_killed(three, clients):
     def disturb():
         for _ in range(3):

@@ -153,7 +153,7 @@ def test_a_follower_too_far_behind_goes_on_from_a_snapshot(three):
     three.wait_equal()
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_a_wiped_node_comes_back_into_a_cluster_whose_log_was_cut(three):
     token = three.create_key("tenant")
     write(three, token, three.nodes[0], 300)
@@ -204,7 +204,6 @@ def test_a_follower_that_was_cut_off_installs_one_while_it_serves(networked):
     assert set(readers.statuses) == {200} and readers.drops == 0, readers.statuses
 
 
-@pytest.mark.long
 def test_a_worker_that_catches_up_while_the_log_begins_anew_is_sent_to_load(make_three, tmp_path):
     """It has so much to do that it was not sent all of the old log yet, and goes on at the wrong
     moment."""
@@ -378,7 +377,7 @@ def test_killed_anywhere_while_it_gets_a_snapshot_a_node_catches_up(three, point
         assert os.path.exists(mark), f"{point} was not passed"
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_a_leader_killed_while_it_sends_is_followed_by_another_one(three):
     token = three.create_key("tenant")
     follower = three.followers(three.wait_leader())[0]
@@ -417,7 +416,7 @@ def test_a_receiver_whose_connection_breaks_goes_on_where_it_was(make_three, cou
 # ---- clients meanwhile
 
 
-@pytest.mark.long
+@pytest.mark.extra
 @pytest.mark.parametrize("consistency", ["stale", "linearizable"])
 def test_no_read_fails_while_maps_are_switched(three, consistency):
     token = three.create_key("tenant")
@@ -451,7 +450,7 @@ def serves(node, token, consistency):
         client.close()
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_writers_notice_nothing_of_snapshots_made_sent_and_installed(three):
     client = three.tenant("tenant")
     follower = three.followers(three.wait_leader())[0]
@@ -534,7 +533,7 @@ def test_a_single_node_takes_back_snapshots_that_it_had_set_aside(make_cluster):
         assert client.iterate_all(values="true") == before
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_a_node_that_lost_all_its_snapshots_gets_one_and_is_a_voter_again(three):
     three.allow("event=snapshot_missing")
     token = three.create_key("tenant")

@@ -8,8 +8,9 @@ import time
 
 import pytest
 
+from harness import timing
 from harness.client import expect
-from harness.leading import lead
+from harness.leading import lead, transfer
 from harness.nemesis import wipe
 from harness.publisher import Publishers, publish_all
 from harness.subscriber import ABNORMAL, Follower, Refused, Stream, Subscriber
@@ -131,7 +132,7 @@ def test_workers_that_die_are_a_pause_to_subscribers(three, role, number, rounds
     three.wait_equal()
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_the_events_worker_killed_everywhere_again_and_again_loses_nothing(three):
     token = three.create_key("tenant")
     with Audience(three.nodes, token) as audience, Publishers(three.nodes, token, RATE) as load:
@@ -143,7 +144,7 @@ def test_the_events_worker_killed_everywhere_again_and_again_loses_nothing(three
         audience.check(load)
 
 
-@pytest.mark.long
+@pytest.mark.extra
 @pytest.mark.parametrize("worker", ["raft", "events", "gateway"])
 def test_workers_that_stand_still_for_a_while_are_a_pause(three, worker):
     token = three.create_key("tenant")
@@ -159,7 +160,7 @@ def test_workers_that_stand_still_for_a_while_are_a_pause(three, worker):
         audience.check(load)
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_events_raft_and_gateway_of_a_node_at_once(three):
     """The others' subscribers notice nothing, its own resume."""
     token = three.create_key("tenant")
@@ -253,7 +254,7 @@ def test_a_subscriber_goes_on_at_another_node_when_its_own_is_killed(three, role
             load.check(late)
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_a_rolling_restart_of_all_nodes_costs_no_event(three):
     token = three.create_key("tenant")
     with Publishers(three.nodes, token, RATE) as load:
@@ -278,19 +279,23 @@ def test_a_rolling_restart_of_all_nodes_costs_no_event(three):
     three.wait_equal()
 
 
-def test_changes_of_the_leader_under_load_are_a_pause(make_three):
-    three = make_three(raft={"electionTimeout": "13s"})  # a request that waits for one times out
+@pytest.mark.varied
+@pytest.mark.timing
+@pytest.mark.parametrize("election, bound", [(1, 2), (4, 4)])
+def test_changes_of_the_leader_under_load_are_a_pause(make_three, election, bound):
+    three = make_three(raft={"electionTimeout": f"{election}s"})
     for node in three.followers(three.wait_leader()):
         lead(node)  # succeeds once the node has run for that long
     token = three.create_key("tenant")
     with Audience(three.nodes, token) as audience, Publishers(three.nodes, token, RATE) as load:
         for turn in range(6):
-            target = three.followers(three.wait_leader())[turn % 2]
-            assert not lead(target, asked=three.nodes[turn % 3]), "the transfer was refused"
+            leader = three.wait_leader()
+            transfer(three.nodes[turn % 3], three.followers(leader)[turn % 2])
             load.wait_progress()
         load.stop()
         load.check_no_errors()
         audience.check(load)
+        timing.expect_below(load.slowest, bound)
 
 
 def test_without_a_majority_stale_connections_stay_and_go_on(make_three):
@@ -448,7 +453,7 @@ def test_subscribers_of_a_node_that_takes_over_a_snapshot_miss_nothing(make_thre
     quiet.close()
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_a_wiped_node_has_all_events_again(three):
     """Its disk is empty: it joins anew, and retains what the others do."""
     three.allow("event=rebuild_ordered")

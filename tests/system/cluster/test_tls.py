@@ -30,7 +30,7 @@ def secure(make_three, authority):
     return make_three(tls=authority.sign(), serverMustUseTLS=True), authority
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_the_leader_of_a_cluster_with_tls_is_killed(secure):
     cluster, _ = secure
     with Workload(cluster) as work:
@@ -101,7 +101,7 @@ def test_a_leader_whose_links_stop_within_a_record_is_replaced(make_three, autho
     work.check()
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_certificates_are_changed_while_nodes_run(secure):
     """SIGHUP: connections that are made from then on use the new ones; nobody's request fails."""
     cluster, authority = secure

@@ -207,7 +207,7 @@ def test_a_worker_is_behind_when_its_siblings_load_a_snapshot(make_cluster, late
     bank.check()
 
 
-@pytest.mark.long
+@pytest.mark.extra
 def test_a_worker_replays_entries_that_the_snapshot_of_its_siblings_covers(make_three):
     """Storage starts with a map from between the two snapshots, the others with the newer one."""
     cluster = make_three(raft={"snapshotLogSize": "4MiB"})

@@ -7,7 +7,7 @@ import time
 from contextlib import closing
 
 from . import binaries, processes
-from .client import Client, Dropped, expect
+from .client import Client, Dropped
 from .log import CRASH_SIGNALS, Log
 from .processes import Process
 from .wait import WAIT_SECONDS, Timeout, until
@@ -89,8 +89,8 @@ class Node:
         self.log.wait_for("node_ready", self.started_at)
         if self.insid != binaries.INSID:  # an earlier release does not log its sessions
             with closing(self.root()) as root:
-                expect(root.cache_delete("none"), 200)
-                expect(root.publish("none", 0), 200)
+                until(lambda: root.cache_delete("none").status == 200, "cacheq takes writes")
+                until(lambda: root.publish("none", 0).status == 200, "events takes writes")
             return
         children = self.log.wait_all("child_ready", self.started_at)
         for name in {line.fields["child"] for line in children}:

@@ -120,6 +120,7 @@ def test_half_way_any_node_may_die_and_any_may_lead(make_old):
 
 @pytest.mark.slow
 @pytest.mark.timeout(SECONDS * 3 + 180)
+@pytest.mark.watchdog
 def test_to_and_fro_among_faults(make_old):
     """Any node changes its release at any time, as long as one is left at the old one."""
     ended, seed = time.monotonic() + SECONDS, seeds.draw()
