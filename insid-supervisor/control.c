@@ -121,10 +121,14 @@ static void control_reload(struct control_client *client)
     struct buf out;
     buf_init(&out, CONTROL_ANSWER_BYTES);
     buf_append_text(&out, "!the configuration is refused, and the node keeps its old one:");
+    const size_t head_bytes = out.len;
     LOG_INFO("reload_requested");
     if (options->reload(options->arg, &out) == 0) {
-        buf_clear(&out);
-        buf_append_text(&out, "+configuration reloaded\n");
+        struct buf notes = out;
+        buf_consume(&notes, head_bytes);
+        buf_init(&out, CONTROL_ANSWER_BYTES);
+        buf_printf(&out, "+configuration reloaded%.*s\n", (int)notes.len, (const char *)notes.data);
+        buf_fini(&notes);
     }
     control_send(client, buf_slice(&out));
     control_drop(client);

@@ -34,7 +34,7 @@ struct control_options {
     unsigned child_count;
     void (*restart)(void *arg, unsigned child);
     void (*stop)(void *arg);
-    int (*reload)(void *arg, struct buf *errors); /* 0, or an error with a line for each reason */
+    int (*reload)(void *arg, struct buf *errors); /* as reload_file */
     void (*remark)(void *arg, struct buf *out);   /* more lines for a status; NULL: none */
     void *arg;
 };

@@ -78,6 +78,18 @@ static int reload_refuse(struct config_file *fresh, const char *changed, const c
     return E_INVALID;
 }
 
+/* The other bindings are refused, so an operator could take success for a changed address. */
+static void reload_note_binding(const struct config_node *old, const struct config_node *fresh,
+                                struct buf *lines)
+{
+    const char *reason = "the new address takes effect at the next start of the node";
+    if (reload_same_address(&old->raft, &fresh->raft))
+        return;
+    LOG_WARN("setting_deferred", LOG_STR("changed", "raftBinding"), LOG_STR("reason", reason));
+    if (lines)
+        buf_printf(lines, "\nraftBinding: %s", reason);
+}
+
 int reload_file(struct config_file *file, const char *node, struct buf *errors)
 {
     struct config_file fresh;
@@ -93,6 +105,8 @@ int reload_file(struct config_file *file, const char *node, struct buf *errors)
     if (config_file_load_certificates(&fresh, reload_on_certificate, errors) != 0)
         return reload_refuse(&fresh, "tls", "the certificates cannot be used", errors);
     config_file_log_notes(&fresh);
+    reload_note_binding(config_find_node(&file->config, node),
+                        config_find_node(&fresh.config, node), errors);
     log_set_level(fresh.config.logging.level);
     config_file_adopt(file, &fresh);
     LOG_INFO("config_reloaded", LOG_STR("file", file->path));

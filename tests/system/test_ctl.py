@@ -216,6 +216,12 @@ def test_a_reload_is_answered_when_it_is_done_or_refused(cluster, node):
     cluster.rewrite(logging={"level": "debug"})
     run = ctl(cluster, "reload")
     assert (run.returncode, run.stdout) == (0, "configuration reloaded\n")
+    cluster.settings.values["nodes"][node.id]["raftBinding"] = f"127.0.0.1:{cluster.ports.take()}"
+    cluster.rewrite()
+    run = ctl(cluster, "reload")
+    note = "raftBinding: the new address takes effect at the next start of the node"
+    assert (run.returncode, run.stdout) == (0, f"configuration reloaded\n{note}\n")
+    node.log.wait_for("setting_deferred", changed="raftBinding")
     cluster.rewrite(gateway={"processes": 7})
     run = ctl(cluster, "reload")
     assert (run.returncode, run.stdout) == (1, "")
