@@ -237,7 +237,7 @@ const char *request_why_not_member(const struct request_shared *shared)
     if (lease.standing == BOARD_STANDING_REPLACED)
         return "this node's cluster was replaced by a new one; see its log";
     if (lease.standing == BOARD_STANDING_DAMAGED)
-        return "this node's log is damaged; it rejoins when the other nodes have a leader";
+        return "this node's log is damaged or outdated, and the node waits to rejoin; see its log";
     if (lease.standing == BOARD_STANDING_FOREIGN)
         return "this node's data belongs to a different cluster; see its log";
     return NULL;

@@ -52,6 +52,9 @@ def check_refused(clone: Node) -> None:
     clone.log.wait_for("node_is_copy", timeout=30)
     clone.log.wait_for("rejoin_begun", timeout=30)
     assert not clone.is_ready()
+    with closing(clone.root()) as client:
+        message = expect(client.set("k", "v"), 503).json["message"]
+    assert "outdated" in message and "leader" not in message
 
 
 def stop_recorded(cluster: Cluster, node: Node) -> None:
