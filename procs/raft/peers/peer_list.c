@@ -133,15 +133,16 @@ void peer_note_followed(struct peer *peer)
 
 /* ---- addresses ---- */
 
+/* The log may have a founder's binding to all addresses, which would lead to this machine. */
 unsigned peer_list_places(const struct peer *peer, const char *out[PEER_PLACES])
 {
     unsigned count = 0;
     for (unsigned i = 0; i < PEER_PLACES; i++) {
         const char *place = i == PEER_PLACE_REPORTED ? peer->info.raft_address : peer->places[i];
-        bool is_known = place[0] == '\0';
+        bool is_useless = place[0] == '\0' || peer_address_is_any(place);
         for (unsigned j = 0; j < count; j++)
-            is_known |= strcmp(out[j], place) == 0;
-        if (!is_known)
+            is_useless |= strcmp(out[j], place) == 0;
+        if (!is_useless)
             out[count++] = place;
     }
     return count;

@@ -137,6 +137,20 @@ Test(peers, a_peer_at_another_address_is_believed)
     cr_assert_str_eq(peer_info(node_peer(0, 1))->raft_address, address);
 }
 
+Test(peers, a_logged_binding_to_all_addresses_is_not_dialed)
+{
+    const char *places[PEER_PLACES];
+    struct members *members = mem_alloc(sizeof(*members));
+    nodes_init(2, NULL);
+    node_open(0, "c");
+    members->list[members->count++] = (struct member){.id = 101, .name = "node1"};
+    snprintf(members->list[0].raft_address, MEMBER_ADDRESS_BYTES, "0.0.0.0:%u", nodes.list[0].port);
+    peers_set_members(nodes.list[0].peers, members);
+    free(members);
+    cr_assert_eq(peer_list_places(node_peer(0, 1), places), 1);
+    cr_assert_not(peer_address_is_any(places[0]));
+}
+
 Test(peers, who_is_of_another_cluster_is_heard_about_joining_only)
 {
     nodes_init(2, NULL);
