@@ -59,7 +59,6 @@
 #define NEW_LIMITS_LEVEL 7    /* /admin/api/create knows "limits" */
 #define SIGNED_TOKENS_LEVEL 7 /* every gateway accepts short-lived tokens */
 #define TOPIC_LISTS_LEVEL 7   /* every gateway accepts several topics in one subscription */
-#define LOG_END_LEVEL 7       /* every release that can open the log writes log-end */
 #define PEER_CONFLICT_LEVEL 7 /* a follower tells the leader of a conflict before it halts */
 #define QUEUE_BOUNDS_LEVEL 7  /* queues know "max_length" and "expire_after" */
 #define QUEUE_INSIGHT_LEVEL 7 /* keys name their holders; blocked times; why a pop got nothing */

@@ -13,15 +13,29 @@
 
 /* ---- this process ---- */
 
-/* The operator accepts a loss by deleting log-end. Nothing else leaves a log of this level without
- * that file. */
-void replica_note_start(struct replica *replica, bool has_end_record)
+/* The operator accepts a loss by deleting log-end. */
+void replica_note_start(struct replica *replica, const struct wal_state *state)
 {
-    const bool accepts_loss =
-        !has_end_record && level_at(&replica->level, UINT64_MAX) >= LOG_END_LEVEL;
+    const bool accepts_loss = state->is_end_deleted;
+    replica->copies.keeps_end_deleted = accepts_loss;
     replica->copies.log =
         (struct peer_log){.intent = accepts_loss ? PEER_INTENT_ACCEPT_LOSS : PEER_INTENT_TAKE_PART,
                           .start = floors_log_end(replica->raft)};
+    if (accepts_loss)
+        LOG_WARN("loss_accepted", LOG_U64("last_index", replica->copies.log.start.index),
+                 LOG_STR("reason", "log-end was deleted, so this node votes although it may lack "
+                                   "writes that it has acknowledged"),
+                 LOG_STR("help", "see 'A lost end of the log' in the runbook"));
+}
+
+/* Only later processes do without the acceptance. This one has still started below its floor. */
+void replica_end_accepted_loss(struct replica *replica)
+{
+    if (!replica->copies.keeps_end_deleted ||
+        !floors_has_caught_up(replica->raft, replica->group.leader, replica->group.term))
+        return;
+    replica->copies.keeps_end_deleted = false;
+    wal_resume_end_record(replica->wal);
 }
 
 void replica_report_log(struct replica *replica)
@@ -57,14 +71,17 @@ void replica_on_called_stale(struct replica *replica, const struct peer *peer)
 bool replica_abstains(const struct replica *replica, const struct raft_message *message)
 {
     const struct members *members = &replica->group.members;
-    struct wal_entry_id newest = {0};
+    struct abstention_member known[RAFT_MEMBERS_MAX];
+    uint32_t count = 0;
     for (uint32_t i = 0; i < members->count; i++) {
         const struct peer *peer = peers_by_id(replica->peers, members->list[i].id);
-        if (peer && members->list[i].voter && peer_info(peer)->is_up &&
-            wal_entry_id_is_before(newest, peer_info(peer)->log.end))
-            newest = peer_info(peer)->log.end;
+        if (peer)
+            known[count++] = (struct abstention_member){.is_voter = members->list[i].voter,
+                                                        .is_up = peer_info(peer)->is_up,
+                                                        .end = peer_info(peer)->log.end,
+                                                        .rival_end = peer_newer_rival(peer)};
     }
-    return abstention_drops(&replica->copies.abstention, replica->raft, message, newest,
+    return abstention_drops(&replica->copies.abstention, replica->raft, message, known, count,
                             loop_now_ns(replica->loop));
 }
 

@@ -403,7 +403,6 @@ bool replica_load(struct replica *replica, struct wal_state *state)
         replica_give_up(replica, error);
     if (survivors_have_agreed(process) || seal_exists(&process->paths))
         replica_recover(replica);
-    const bool has_end_record = access(process->paths.log_end, F_OK) == 0 || errno != ENOENT;
     const bool was_repaired = replica_open_log(replica, state);
     replica_forget_founding(replica, state);
     replica_note_identity(replica, state);
@@ -419,7 +418,7 @@ bool replica_load(struct replica *replica, struct wal_state *state)
                                                     "start it without --found"));
     replica_make_core(replica, state, &base);
     replica_load_entries(replica, state, &base);
-    replica_note_start(replica, has_end_record);
+    replica_note_start(replica, state);
     replica_expect_maps(replica, state);
     LOG_INFO("log_recovered", LOG_U64("last_index", state->last_index),
              LOG_U64("term", state->term), LOG_U64("torn_bytes", state->torn_bytes),

@@ -125,6 +125,7 @@ struct replica {
     struct {
         struct peer_log log;               /* as this process reports it */
         struct wal_entry_id waiting_start; /* of a second process of this member, by RIVAL */
+        bool keeps_end_deleted;            /* so that an accepted loss survives a restart */
         struct floors floors;
         struct abstention abstention;
         struct log_limit log_limit; /* throttles log lines about a conflict */
@@ -213,9 +214,9 @@ void replica_on_tick_timer(void *arg); /* once a second, while the group has oth
 
 /* ---- replica_copies.c ---- */
 
-/* When the log is loaded. has_end_record: whether log-end existed before the log was opened. */
-void replica_note_start(struct replica *replica, bool has_end_record);
-void replica_report_log(struct replica *replica); /* in every turn, for new connections */
+void replica_note_start(struct replica *replica, const struct wal_state *state); /* once loaded */
+void replica_end_accepted_loss(struct replica *replica); /* in every turn: if it has caught up */
+void replica_report_log(struct replica *replica);        /* in every turn, for new connections */
 /* Ends the process, or reports a conflict. */
 void replica_on_called_stale(struct replica *replica, const struct peer *peer);
 bool replica_abstains(const struct replica *replica, const struct raft_message *message);

@@ -235,6 +235,7 @@ static void replica_install(struct replica *replica, const struct raft_update *u
     cluster_time_note(&replica->time, newest->stamp_ms);
     level_note_end(&replica->level, 0);
     level_note(&replica->level, newest->index, newest->level);
+    floors_note_entry(&replica->copies.floors, newest->index, true);
     wal_reset(replica->wal, update->install_index, update->install_term);
     wal_flush(replica->wal);
 }

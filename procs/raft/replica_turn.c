@@ -296,6 +296,7 @@ void replica_on_turn_end(void *arg)
     struct replica *replica = arg;
     level_turn(&replica->level, replica->streams.commit_index);
     replica_show_caught_up(replica);
+    replica_end_accepted_loss(replica);
     replica_propose(replica);
     wal_flush(replica->wal);
     replica_ask(replica);

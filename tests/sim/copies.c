@@ -239,6 +239,63 @@ static void copies_move(struct copies_world *world, uint32_t name)
     copies_run_with_faults(world, 8000);
 }
 
+/* One operator step: the node of the retired machine is stopped. The rest is a majority. */
+static void copies_retire(struct copies_world *world, struct copies_machine *retired)
+{
+    const uint64_t due_ns = world->now_ns + COPIES_HEAL_NS;
+    copies_stop(world, retired, copies_below(world, 2) == 0);
+    while (!copies_leader(world)) {
+        if (world->now_ns > due_ns)
+            sim_fail(world->sim, "copies", "no leader, although the retired machine is off");
+        copies_run(world, 200);
+    }
+}
+
+/* A minority misses a move, because it is down or cut off. Then the other witnesses fail, and it
+ * meets the retired machine first. The member dials it within an election timeout. */
+static void copies_miss_move(struct copies_world *world, uint32_t name)
+{
+    struct copies_machine *retired = copies_home(world, name);
+    const uint32_t minority = copies_minority(world);
+    if (!world->acknowledged->is_raised)
+        return;
+    for (uint32_t i = 1; i <= minority; i++) {
+        copies_cut(world, world->homes[(name + i) % world->names], SIM_NEVER);
+        if (copies_below(world, 2) == 0)
+            copies_stop(world, copies_nth_home(world, name, i), copies_below(world, 2) == 0);
+    }
+    copies_stop(world, retired, copies_below(world, 2) == 0);
+    const uint32_t old_address = world->homes[name];
+    copies_move_home(world, name);
+    retired->disk.origin = COPIES_DISPLACED;
+    for (const uint64_t due_ns = world->now_ns + COPIES_HEAL_NS;
+         world->acknowledged->members->named[name].address != world->homes[name];) {
+        if (world->now_ns > due_ns)
+            sim_fail(world->sim, "copies", "a majority does not record a move");
+        copies_run(world, 200);
+    }
+    for (uint32_t i = minority + 1; i < world->names; i++)
+        copies_stop(world, copies_nth_home(world, name, i), copies_below(world, 2) == 0);
+    copies_start(world, retired);
+    for (uint32_t i = 1; i <= minority; i++) {
+        struct copies_machine *behind = copies_nth_home(world, name, i);
+        const uint32_t address = copies_address(world, behind);
+        world->cut_ns[address][old_address] = world->cut_ns[old_address][address] = 0;
+        if (behind->process.start_id == 0)
+            copies_start(world, behind);
+    }
+    copies_run(world, (uint64_t)copies_below(world, 6) * 100);
+    memset(world->cut_ns, 0, sizeof(world->cut_ns));
+    for (uint32_t i = 0; i < world->names; i++) {
+        struct copies_link *link = &copies_home(world, name)->process.links[i];
+        link->dial_ns = link->tries = 0;
+    }
+    SIM_MARK(world->sim, move_missed);
+    copies_run(world, (ABSTENTION_TIMEOUTS + 3) * COPIES_TIMEOUT_NS / SIM_MS);
+    if (copies_below(world, 2) == 0)
+        copies_retire(world, retired);
+}
+
 /* A clone boots beside its original. Without floors, only nodes that have seen both refuse it. */
 static void copies_clone(struct copies_world *world, uint32_t name)
 {
@@ -255,6 +312,15 @@ static void copies_clone(struct copies_world *world, uint32_t name)
     copies_stop(world, original, false);
     copies_run(world, 5000);
     copies_stop(world, clone, false);
+}
+
+/* The member was put back to this image, so its history continues without the later ones. */
+static void copies_forget_images(struct copies_world *world, const struct copies_disk *image)
+{
+    for (uint32_t i = 0; i < COPIES_IMAGES; i++)
+        if (world->images[i].disk.name == image->name && !world->images[i].is_outdated)
+            world->images[i] =
+                (struct copies_image){.disk = *image, .address = world->homes[image->name]};
 }
 
 /* A member is put back by seconds, while a minority lags. All nodes can reach each other, and
@@ -275,9 +341,40 @@ static void copies_revert(struct copies_world *world, uint32_t name)
             copies_restart(world, copies_nth_home(world, name, i));
     }
     copies_put(world, home, image, COPIES_RECENT);
-    for (uint32_t i = 0; i < COPIES_IMAGES; i++) /* the member's history continues without these */
-        if (world->images[i].disk.name == name && !world->images[i].is_outdated)
-            world->images[i] = (struct copies_image){.disk = image, .address = world->homes[name]};
+    copies_forget_images(world, &image);
+}
+
+/* A member is put back with its memory by more than two ages, so it is still the same process. It
+ * meets only a minority that lags. The core cannot be copied, so it is loaded from the disk. */
+static void copies_revert_memory(struct copies_world *world, uint32_t name)
+{
+    struct copies_machine *home = copies_home(world, name);
+    const struct copies_disk image = home->disk;
+    const uint64_t start_id = home->process.start_id;
+    const struct peer_log reported = home->process.reported;
+    if (!world->acknowledged->is_raised || world->age_ns != COPIES_SHORT_AGE_NS ||
+        reported.intent != PEER_INTENT_TAKE_PART)
+        return;
+    world->has_writes = true;
+    while (!world->acknowledged->is_command || world->acknowledged->id.index <= image.log->id.index)
+        copies_run(world, 100);
+    copies_run(world, copies_settle_ms(world));
+    for (uint32_t i = 1; i <= copies_minority(world); i++)
+        copies_nth_home(world, name, i)->lag_ns = SIM_NEVER;
+    copies_run(world, 1500);
+    for (uint32_t i = 1; i < world->names; i++) {
+        copies_nth_home(world, name, i)->lag_ns = 0;
+        if (i > copies_minority(world))
+            copies_stop(world, copies_nth_home(world, name, i), false);
+    }
+    copies_put(world, home, image, COPIES_RECENT);
+    copies_forget_images(world, &image);
+    copies_start(world, home);
+    home->process.start_id = start_id;
+    home->process.reported = reported;
+    abstention_note_leader(&home->process.abstention);
+    SIM_MARK(world->sim, run_reverted);
+    copies_run(world, 8000);
 }
 
 /* All disks are put back to images of the same second. What the newest one has must survive. */
@@ -304,7 +401,7 @@ static void copies_revert_all(struct copies_world *world, uint32_t name)
 }
 
 /* A majority gets outdated disks beside an intact member, and waits. The operator accepts the loss,
- * and the intact member restores it. */
+ * and the intact member restores it. The majority may restart once more before the election. */
 static void copies_accept_loss(struct copies_world *world, uint32_t name)
 {
     const uint32_t count = copies_minority(world) + 1;
@@ -326,9 +423,15 @@ static void copies_accept_loss(struct copies_world *world, uint32_t name)
         home->disk.accepts_loss = true;
     }
     SIM_MARK(world->sim, loss_accepted);
+    if (copies_below(world, 2) == 0)
+        return;
+    copies_run(world, 500);
+    for (uint32_t i = 0; i < count; i++)
+        copies_restart(world, copies_nth_home(world, name, i));
 }
 
-/* A member is cut off and moved, while a minority is down. Both return together. */
+/* A member is cut off and moved, while a minority is down. Both return together. The minority
+ * may be unable to reach the new machine. */
 static void copies_displace(struct copies_world *world, uint32_t name)
 {
     struct copies_machine *displaced = copies_home(world, name);
@@ -344,8 +447,13 @@ static void copies_displace(struct copies_world *world, uint32_t name)
     world->has_writes = true;
     copies_run(world, 14000);
     copies_cut(world, copies_address(world, displaced), 0);
-    for (uint32_t i = 1; i <= copies_minority(world); i++)
-        copies_start(world, copies_nth_home(world, name, i));
+    const uint32_t moved = world->homes[name];
+    const uint64_t cut_ns = copies_below(world, 2) == 0 ? SIM_NEVER : 0;
+    for (uint32_t i = 1; i <= copies_minority(world); i++) {
+        const uint32_t address = world->homes[(name + i) % world->names];
+        world->cut_ns[address][moved] = world->cut_ns[moved][address] = cut_ns;
+        copies_start(world, &world->machines[address]);
+    }
     copies_run(world, (ABSTENTION_TIMEOUTS + 3) * COPIES_TIMEOUT_NS / SIM_MS);
     copies_stop(world, displaced, false);
 }
@@ -390,10 +498,10 @@ static void copies_check_idle(struct copies_world *world)
 void sim_copies_run(struct sim_world *sim)
 {
     static void (*const episodes[])(struct copies_world *, uint32_t) = {
-        copies_restart_only, copies_restart_only, copies_lose_disk,  copies_remove,
-        copies_boot_images,  copies_boot_images,  copies_move,       copies_move,
-        copies_clone,        copies_revert,       copies_revert_all, copies_accept_loss,
-        copies_displace};
+        copies_restart_only, copies_restart_only, copies_lose_disk,    copies_remove,
+        copies_boot_images,  copies_boot_images,  copies_move,         copies_move,
+        copies_clone,        copies_revert,       copies_revert_all,   copies_accept_loss,
+        copies_displace,     copies_miss_move,    copies_revert_memory};
     static struct copies_world world; /* large */
     memset(&world, 0, offsetof(struct copies_world, entries));
     world.sim = sim;

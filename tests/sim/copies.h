@@ -56,8 +56,8 @@ struct copies_entry {
 /* Where a disk has come from. */
 enum copies_origin {
     COPIES_INTACT,    /* the member's own: it has all that the member has acknowledged */
-    COPIES_RECENT,    /* put back to an image that is only seconds old */
-    COPIES_DISPLACED, /* its process ran on while the member was moved to a copy */
+    COPIES_RECENT,    /* put back by seconds, or with its memory, or with an accepted loss */
+    COPIES_DISPLACED, /* the member was moved to a copy, and some nodes have missed that */
     COPIES_OUTDATED   /* any other copy */
 };
 

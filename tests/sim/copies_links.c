@@ -86,6 +86,7 @@ static enum peer_ruling copies_claim(struct copies_world *world, struct copies_m
         .is_connected = link->out != 0 || (link->in != 0 && link->in == link->holder.start_id),
         .is_unreachable = link->out == 0 && link->tries >= copies_places(judge, name, places),
         .is_settled = judge->process.is_settled,
+        .is_for_leader = judge->process.leads,
         .heard_ns = link->heard_ns};
     if (process->core)
         claim.claimant.log.end = floors_log_end(process->core);

@@ -138,16 +138,19 @@ static bool copies_is_voter(const struct copies_members *members, uint64_t id)
 static bool copies_abstains(const struct copies_world *world, const struct copies_process *process,
                             const struct raft_message *message)
 {
-    struct wal_entry_id newest = {0};
+    struct abstention_member known[COPIES_NAMES];
     if (message->kind != RAFT_MESSAGE_VOTE && message->kind != RAFT_MESSAGE_VOTE_REPLY)
         return false;
     for (uint32_t name = 0; name < world->names; name++) {
         const struct copies_link *link = &process->links[name];
-        if (link->out != 0 && copies_is_voter(process->log->members, link->holder.raft_id) &&
-            wal_entry_id_is_before(newest, link->holder.log.end))
-            newest = link->holder.log.end;
+        known[name] = (struct abstention_member){
+            .is_voter = copies_is_voter(process->log->members, link->holder.raft_id),
+            .is_up = link->out != 0,
+            .end = link->holder.log.end,
+            .rival_end = peer_claim_newer_rival(&link->seat, &link->holder, world->now_ns)};
     }
-    return abstention_drops(&process->abstention, process->core, message, newest, world->now_ns);
+    return abstention_drops(&process->abstention, process->core, message, known, world->names,
+                            world->now_ns);
 }
 
 static void copies_receive(struct copies_world *world, struct copies_message *message)
@@ -299,6 +302,8 @@ void copies_node_tick(struct copies_world *world, struct copies_machine *machine
             world, machine,
             (struct raft_event){.kind = RAFT_EVENT_APPLIED, .applied_index = process->commit});
     }
+    if (disk->accepts_loss && floors_has_caught_up(process->core, process->leader, process->term))
+        disk->accepts_loss = false;
     if (process->deadline_ns <= world->now_ns)
         copies_step(world, machine, (struct raft_event){.kind = RAFT_EVENT_TIME});
     if (process->leader == RAFT_NONE || process->second_ns > world->now_ns)
@@ -337,7 +342,6 @@ static void copies_load(struct copies_world *world, struct copies_machine *machi
     process->reported = (struct peer_log){.intent = disk->accepts_loss ? PEER_INTENT_ACCEPT_LOSS
                                                                        : PEER_INTENT_TAKE_PART,
                                           .start = floors_log_end(process->core)};
-    disk->accepts_loss = false;
     abstention_begin(&process->abstention, world->now_ns, COPIES_TIMEOUT_NS);
     copies_step(world, machine, (struct raft_event){.kind = RAFT_EVENT_START});
 }

@@ -37,10 +37,13 @@
     X(FLOOR_UNACKNOWLEDGED, "the floor is raised to an entry that the member may lack")            \
     X(FLOOR_RESTLESS, "the entry that records a floor is a reason to raise it again")              \
     X(FLOOR_OVER_ACCEPTED_LOSS, "the floor refuses a node whose loss the operator has accepted")   \
+    X(LOSS_ACCEPTED_ONCE, "an accepted loss ends with its first process")                          \
     X(RUN_IGNORED, "the recorded run is held to the floor")                                        \
+    X(RUN_REVERTED_VOTES, "a run whose log ends below its floor is let in")                        \
     X(STALE_CONTINUES, "a process that is called stale keeps running")                             \
     X(STALE_RUN_VOTES, "a run that the log has displaced takes part in elections")                 \
     X(NEW_ELECTS_ANYBODY, "a new process helps to elect a node that lacks what another one has")   \
+    X(RIVAL_UNHEEDED, "a node elects with a retired machine although the member dials it")         \
     X(READ_ERROR_PROVES, "a node gives up its log for a read error that has passed")               \
     X(TRUNCATE_SHORT, "a short or old append cuts the log behind it")                              \
     X(KEEP_CONFLICT, "a conflicting suffix is kept")                                               \

@@ -24,8 +24,8 @@ bool abstention_note_stale(struct abstention *abstention, bool is_recorded, uint
 }
 
 bool abstention_drops(const struct abstention *abstention, const struct raft *core,
-                      const struct raft_message *message, struct wal_entry_id newest,
-                      uint64_t now_ns)
+                      const struct raft_message *message, const struct abstention_member *members,
+                      uint32_t count, uint64_t now_ns)
 {
     struct wal_entry_id candidate;
     if (message->kind == RAFT_MESSAGE_VOTE)
@@ -34,6 +34,13 @@ bool abstention_drops(const struct abstention *abstention, const struct raft *co
         candidate = floors_log_end(core);
     else
         return false;
-    return now_ns < abstention->stale_until_ns ||
-           (now_ns < abstention->new_until_ns && wal_entry_id_is_before(candidate, newest));
+    for (uint32_t i = 0; i < count; i++) {
+        const struct abstention_member *member = &members[i];
+        if (now_ns < abstention->new_until_ns && member->is_voter && member->is_up &&
+            wal_entry_id_is_before(candidate, member->end))
+            return true;
+        if (wal_entry_id_is_before(candidate, member->rival_end) && !RAFT_MUTANT(RIVAL_UNHEEDED))
+            return true;
+    }
+    return now_ns < abstention->stale_until_ns;
 }

@@ -7,6 +7,10 @@
  *   3. But if its own log records it as the run, a leader has accepted it, and there are two
  *      histories. The peer's may be the wrong one, so the process keeps its data and its leader. It
  *      only helps to elect nobody, for as long as the peer insists.
+ *   4. A node that has missed a move may talk to the retired machine, while the member waits with a
+ *      newer log (peers/peer_claim.h). It then helps to elect no node whose log ends before that
+ *      one. Time proves nothing here, so this lasts while both processes run, or until a leader
+ *      brings the member's record.
  *
  * Abstaining is the same as losing messages, so it cannot harm Raft's safety.
  */
@@ -22,16 +26,21 @@ struct abstention {
     uint64_t stale_until_ns; /* rule 3 */
 };
 
+struct abstention_member { /* what this node knows about another member */
+    bool is_voter, is_up;
+    struct wal_entry_id end;       /* of its holder's log, at the last handshake */
+    struct wal_entry_id rival_end; /* peer_claim_newer_rival */
+};
+
 /* When the process begins to talk to its peers. */
 void abstention_begin(struct abstention *abstention, uint64_t now_ns, uint64_t election_timeout_ns);
 void abstention_note_leader(struct abstention *abstention);
 /* A peer has called this process stale. Returns whether it must give up. */
 bool abstention_note_stale(struct abstention *abstention, bool is_recorded, uint64_t now_ns);
 
-/* Whether to keep a received message from the core. newest: the end of the newest log among the
- * connected voters. */
+/* Whether to keep a received message from the core. */
 bool abstention_drops(const struct abstention *abstention, const struct raft *core,
-                      const struct raft_message *message, struct wal_entry_id newest,
-                      uint64_t now_ns);
+                      const struct raft_message *message, const struct abstention_member *members,
+                      uint32_t count, uint64_t now_ns);
 
 #endif

@@ -15,6 +15,14 @@ struct wal_entry_id floors_log_end(const struct raft *core)
     return floors_entry(core, raft_last_index(core));
 }
 
+bool floors_has_caught_up(const struct raft *core, uint64_t leader, uint64_t term)
+{
+    const uint64_t index = MIN(raft_committed_index(core), raft_durable_index(core));
+    return RAFT_MUTANT(LOSS_ACCEPTED_ONCE) ||
+           (leader != RAFT_NONE && index >= raft_base_index(core) &&
+            raft_term_at(core, index) == term);
+}
+
 void floors_note_entry(struct floors *floors, uint64_t index, bool is_command)
 {
     const bool overrides = index <= floors->command_index;
@@ -28,7 +36,9 @@ void floors_tick(struct floors *floors, const struct raft *core, uint64_t now_ns
         return;
     const uint64_t index = MIN(floors->command_index, raft_committed_index(core));
     floors->aged = floors->sampled;
-    floors->sampled = floors_entry(core, MAX(index, raft_base_index(core)));
+    /* Rule 5. A cut alone is no news, or the entry that records a floor could lead to the next. */
+    if (floors->sampled.index == 0 || index > floors->sampled.index)
+        floors->sampled = floors_entry(core, MAX(index, raft_base_index(core)));
     floors->due_ns = now_ns + age_ns;
 }
 

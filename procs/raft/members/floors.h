@@ -32,7 +32,7 @@ struct floors_process { /* the leader itself, or a process that has accepted one
     uint64_t match_index;              /* what the member has acknowledged in this term */
 };
 
-/* For each entry that is loaded or appended. */
+/* For each entry that is loaded or appended. An installed snapshot counts as a command. */
 void floors_note_entry(struct floors *floors, uint64_t index, bool is_command);
 /* About once a second. */
 void floors_tick(struct floors *floors, const struct raft *core, uint64_t now_ns, uint64_t age_ns);
@@ -41,6 +41,10 @@ void floors_tick(struct floors *floors, const struct raft *core, uint64_t now_ns
  * for an unchanged record, too: an idle log has no entry yet that could be the next floor. */
 bool floors_renew(const struct floors *floors, const struct raft *core,
                   const struct floors_process *process, struct member_record *record);
+
+/* Whether the disk has a committed entry of the current leader. It then has every floor, so a
+ * process that starts from it needs no accepted loss. */
+bool floors_has_caught_up(const struct raft *core, uint64_t leader, uint64_t term);
 
 struct wal_entry_id floors_log_end(const struct raft *core);
 

@@ -114,6 +114,33 @@ static enum peer_ruling peer_claim_without_member(const struct peer_claim *claim
                                                                : PEER_RULING_ACCEPT;
 }
 
+/* Rule 9. An accepted loss is below the floor on purpose. */
+static enum peer_ruling peer_claim_of_run(struct peer_seat *seat, const struct peer_claim *claim,
+                                          uint64_t now_ns)
+{
+    const struct peer_log *log = &claim->claimant.log;
+    if (log->intent != PEER_INTENT_TAKE_PART || claim->is_for_leader ||
+        !wal_entry_id_is_before(log->end, seat->record.floor) || RAFT_MUTANT(RUN_REVERTED_VOTES)) {
+        seat->reverted_ns = 0;
+        return peer_claim_accept(seat, claim);
+    }
+    if (seat->reverted_ns == 0)
+        seat->reverted_ns = now_ns;
+    return peer_claim_is_recent(seat->reverted_ns, now_ns) ? PEER_RULING_WAIT
+                                                           : PEER_RULING_REVERTED;
+}
+
+static void peer_claim_note_waiting(struct peer_seat *seat, const struct peer_log *log,
+                                    uint64_t now_ns)
+{
+    seat->waiting_start = log->start;
+    if (peer_claim_is_recent(seat->waiting_ns, now_ns) &&
+        wal_entry_id_is_before(log->end, seat->waiting_end))
+        return;
+    seat->waiting_end = log->end;
+    seat->waiting_ns = now_ns;
+}
+
 enum peer_ruling peer_claim_judge(struct peer_seat *seat, const struct peer_claim *claim,
                                   uint64_t now_ns)
 {
@@ -127,15 +154,25 @@ enum peer_ruling peer_claim_judge(struct peer_seat *seat, const struct peer_clai
     if (peer_claim_is_stale(seat, claimant))
         return PEER_RULING_STALE;
     if (may_be_member && claimant->start_id == seat->record.run)
-        return peer_claim_accept(seat, claim);
+        return peer_claim_of_run(seat, claim, now_ns);
     if (rejoins && claimant->start_id != seat->home_start_id && !RAFT_MUTANT(COPY_REJOINS_ANYWHERE))
         return PEER_RULING_ELSEWHERE;
     if (!rejoins && claimant->raft_id != seat->member_id && !claim->is_settled)
         return PEER_RULING_ACCEPT; /* rule 6 */
     const enum peer_ruling ruling = peer_claim_contest(seat, claim, now_ns);
     if (ruling != PEER_RULING_ACCEPT && may_be_member)
-        seat->waiting_start = claimant->log.start;
+        peer_claim_note_waiting(seat, &claimant->log, now_ns);
     return ruling;
+}
+
+/* An earlier release reports no log, so nothing is known to be newer than its. */
+struct wal_entry_id peer_claim_newer_rival(const struct peer_seat *seat,
+                                           const struct peer_process *holder, uint64_t now_ns)
+{
+    const bool is_newer = peer_claim_takes_part(holder) && peer_claim_may_be_member(seat, holder) &&
+                          peer_claim_is_recent(seat->waiting_ns, now_ns) &&
+                          wal_entry_id_is_before(holder->log.end, seat->waiting_end);
+    return is_newer ? seat->waiting_end : (struct wal_entry_id){0};
 }
 
 bool peer_claim_calls_copy(enum peer_ruling ruling, const struct peer_log *claimant)

@@ -20,6 +20,12 @@
  *   7. A node that joins knows no members yet. It accepts any process, but keeps one that takes
  *      part against one that may only wait. Otherwise a waiting copy of the leader would keep it
  *      from catching up.
+ *   8. A process that has to wait may still be the member: this node may have missed its move, and
+ *      hold the retired machine. So if it has a newer log than the holder, elections heed that log
+ *      (members/abstention.h).
+ *   9. A machine that is reverted with its memory is still the run, but its log may now end before
+ *      the floor. Until it has caught up, only a leader hears it. An intact run passes at its next
+ *      handshake, because its log has the floor before any node records that.
  */
 #ifndef INSI_RAFT_PEER_CLAIM_H
 #define INSI_RAFT_PEER_CLAIM_H
@@ -67,6 +73,9 @@ struct peer_seat { /* what a node knows about a name; zeros at first */
     uint64_t home_start_id; /* the last process that was met at home */
     /* The start of the last process that had to wait, but is not stale. The leader makes it so. */
     struct wal_entry_id waiting_start;
+    struct wal_entry_id waiting_end; /* of the newest log among those that wait */
+    uint64_t waiting_ns;             /* the last claim with that log */
+    uint64_t reverted_ns;            /* the first refusal by rule 9; 0: none since the run passed */
 };
 
 struct peer_claim {
@@ -77,6 +86,7 @@ struct peer_claim {
     bool is_connected;   /* there is a connection to or from the holder */
     bool is_unreachable; /* all known addresses were dialed in vain */
     bool is_settled;     /* there is a leader, and the members are committed */
+    bool is_for_leader;  /* this node leads */
     uint64_t heard_ns;   /* the holder's last frame */
 };
 
@@ -87,6 +97,7 @@ enum peer_ruling {
     PEER_RULING_TAKEN,     /* it has another raft id than the member, which runs */
     PEER_RULING_SECOND,    /* it has the same raft id (rule 4) */
     PEER_RULING_ELSEWHERE, /* rule 2 */
+    PEER_RULING_REVERTED,  /* rule 9, for too long to blame a slow handshake; it tries again */
     PEER_RULING_STALE      /* rule 1 */
 };
 
@@ -95,6 +106,9 @@ enum peer_ruling peer_claim_judge(struct peer_seat *seat, const struct peer_clai
                                   uint64_t now_ns);
 /* Rule 1. After each change of the record, the caller disconnects a holder that is stale. */
 bool peer_claim_is_stale(const struct peer_seat *seat, const struct peer_process *process);
+/* Rule 8: the end of that process's log. Zeros: no such process has claimed the name lately. */
+struct wal_entry_id peer_claim_newer_rival(const struct peer_seat *seat,
+                                           const struct peer_process *holder, uint64_t now_ns);
 /* Whether the WELCOME calls the claimant a copy. A process that takes part gives up on that, so
  * being second is not enough: it may be the better one of the two. */
 bool peer_claim_calls_copy(enum peer_ruling ruling, const struct peer_log *claimant);

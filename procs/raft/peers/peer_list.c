@@ -238,6 +238,12 @@ bool peer_is_stale(const struct peer *peer)
     return peer->is_member && peer_claim_is_stale(&peer->seat, &holder);
 }
 
+struct wal_entry_id peer_newer_rival(const struct peer *peer)
+{
+    const struct peer_process holder = peer_holder(peer);
+    return peer_claim_newer_rival(&peer->seat, &holder, loop_now_ns(peer->peers->loop));
+}
+
 struct wal_entry_id peer_waiting_start(const struct peer *peer)
 {
     return peer->seat.waiting_start;
@@ -252,20 +258,29 @@ static bool peer_is_contested(const struct peer *peer, const struct peer_head *h
            memcmp(head->cluster, none, sizeof(none)) == 0;
 }
 
-static void peer_note_ruling(struct peer *peer, enum peer_ruling ruling, const char *address,
-                             const struct sockaddr_storage *from)
+static void peer_note_ruling(struct peer *peer, enum peer_ruling ruling, const struct peer_log *log,
+                             const char *address, const struct sockaddr_storage *from)
 {
     static const char *const reasons[PEER_RULING_STALE + 1] = {
         [PEER_RULING_TAKEN] = "a running member has its name",
         [PEER_RULING_SECOND] = "a copy of this member",
         [PEER_RULING_ELSEWHERE] = "it asks to replace this member, but from another address",
+        [PEER_RULING_REVERTED] = "this member was reverted while it ran; restart its node",
         [PEER_RULING_STALE] = "an outdated copy of this member"};
     char source[MEMBER_ADDRESS_BYTES], detail[2 * MEMBER_ADDRESS_BYTES + 128];
     if (!reasons[ruling])
         return;
     peer_address_name(source, from);
-    snprintf(detail, sizeof(detail), "%s; it announces %s, and its connection is with %s",
-             reasons[ruling], address, source);
+    /* Calling the newer one a copy would make the operator switch off the wrong machine. */
+    if (ruling == PEER_RULING_SECOND && peer_newer_rival(peer).index != 0 &&
+        wal_entry_id_is_before(peer->info.log.end, log->end))
+        snprintf(detail, sizeof(detail),
+                 "the process at %s has a newer log than the one at %s; see 'A copy of a node' in "
+                 "the runbook",
+                 address, peer->info.raft_address);
+    else
+        snprintf(detail, sizeof(detail), "%s; it announces %s, and its connection is with %s",
+                 reasons[ruling], address, source);
     peers_note_fault(peer->peers,
                      ruling == PEER_RULING_TAKEN ? PEER_FAULT_IDENTITY : PEER_FAULT_COPY,
                      peer->info.name, detail);
@@ -291,10 +306,11 @@ enum peer_ruling peer_judge(struct peer *peer, const struct peer_head *head,
         .is_connected = info->is_up || (peer->in && peer->in->start_id == info->start_id),
         .is_unreachable = !info->is_up && peer->out.tries >= peer_list_places(peer, places),
         .is_settled = peer->peers->is_settled,
+        .is_for_leader = peer->peers->leads,
         .heard_ns = info->heard_ns};
     const enum peer_ruling ruling =
         peer_claim_judge(&peer->seat, &claim, loop_now_ns(peer->peers->loop));
-    peer_note_ruling(peer, ruling, address, from);
+    peer_note_ruling(peer, ruling, &hello->log, address, from);
     return ruling;
 }
 

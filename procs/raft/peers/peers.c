@@ -98,6 +98,11 @@ void peers_set_settled(struct peers *peers, bool is_settled)
     peers->is_settled = is_settled;
 }
 
+void peers_set_leading(struct peers *peers, bool leads)
+{
+    peers->leads = leads;
+}
+
 void peers_set_level(struct peers *peers, uint32_t level)
 {
     peers->level = level;

@@ -123,6 +123,8 @@ void peers_set_members(struct peers *peers, const struct members *members);
 /* Whether there is a leader, and the members are committed. Only then can this node refuse a
  * process for having a running member's name but not its raft id: it may be the successor. */
 void peers_set_settled(struct peers *peers, bool is_settled);
+/* Only a leader hears a member that was reverted while it ran (peer_claim.h). */
+void peers_set_leading(struct peers *peers, bool leads);
 /* Whether to dial all configured nodes, or only the members. */
 void peers_seek(struct peers *peers, bool all);
 
@@ -150,6 +152,7 @@ void peer_note_followed(struct peer *peer);                     /* sets has_foll
 /* Whether this process is at the address of the member with its name (peer_claim.h). */
 bool peer_is_at_home(const struct peer *peer);
 struct wal_entry_id peer_waiting_start(const struct peer *peer); /* see struct peer_seat */
+struct wal_entry_id peer_newer_rival(const struct peer *peer);   /* see peer_claim_newer_rival */
 
 /* Starts a message. Write its elements, and end it with peer_end or drop it with peer_cancel.
  * E_PEER_DOWN (also for NULL, and for a peer that is cut off), E_BUSY: nothing was started. If a

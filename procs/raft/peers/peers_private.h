@@ -121,6 +121,7 @@ struct peers {
     struct rng rng;
     bool seeks;
     bool is_settled; /* peers_set_settled */
+    bool leads;      /* peers_set_leading */
     bool sweeps;     /* at the end of this turn, removes peers that are no longer needed */
     struct peer *list;
     unsigned count;

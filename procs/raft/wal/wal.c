@@ -147,6 +147,8 @@ static void wal_compare_end(struct wal *wal, struct wal_state *state)
                                (record->term == state->term && record->vote != state->vote);
     }
     state->committed = wal->committed = record->committed;
+    state->is_end_deleted = wal_end_record_is_deleted(wal->end_path, wal->identity.raft_id);
+    wal->end_record_rests = state->is_end_deleted;
     if (wal_has_lost_end(state, 0))
         wal->is_marked = true; /* a mark would take the number of a lost batch */
     else
@@ -200,6 +202,15 @@ void wal_close(struct wal **wal_pointer)
     wal_stop_thread(wal, &wal->helper_stops, &wal->chores, wal->helper);
     wal_store_end(wal, WAL_END_RECORD_SYNC);
     wal_free(wal);
+}
+
+void wal_resume_end_record(struct wal *wal)
+{
+    pthread_mutex_lock(&wal->mutex);
+    wal->end_record_rests = false;
+    wal->end_record_is_new = true;
+    pthread_cond_signal(&wal->work);
+    pthread_mutex_unlock(&wal->mutex);
 }
 
 int wal_set_cluster(struct wal *wal, const uint8_t cluster[WAL_CLUSTER_BYTES], bool founder)

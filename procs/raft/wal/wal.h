@@ -55,6 +55,7 @@ struct wal_state { /* the content of the log when it was opened */
     /* What the record of the log's end adds. */
     uint64_t lost_index; /* the log once ended with this entry, and has lost that end; 0: no */
     bool has_lost_vote;  /* or its term */
+    bool is_end_deleted; /* the record was deleted, and stays so until wal_resume_end_record */
     struct wal_entry_id committed; /* an older release may have overridden it since */
 };
 
@@ -69,6 +70,9 @@ int wal_open(struct wal **out, const struct wal_options *options, struct wal_sta
 /* Writes and syncs everything that is queued, then a mark and the record of the log's end, and
  * stops the threads. */
 void wal_close(struct wal **wal);
+
+/* Soon writes the record of the log's end again, if the log was opened with is_end_deleted. */
+void wal_resume_end_record(struct wal *wal);
 
 /* Stores the node's cluster durably. New segments name it. E_IO. */
 int wal_set_cluster(struct wal *wal, const uint8_t cluster[WAL_CLUSTER_BYTES], bool founder);

@@ -96,6 +96,19 @@ bool wal_end_record_load(const char *path, uint64_t raft_id, struct wal_end_reco
     return true;
 }
 
+static bool wal_end_record_is_missing(const char *path)
+{
+    return access(path, F_OK) != 0 && errno == ENOENT;
+}
+
+bool wal_end_record_is_deleted(const char *path, uint64_t raft_id)
+{
+    char twin_path[END_TWIN_PATH_BYTES];
+    struct wal_end_record twin;
+    return wal_end_record_is_missing(path) &&
+           wal_end_record_read(wal_end_record_twin(twin_path, path), raft_id, &twin);
+}
+
 static int wal_end_record_write(const char *path, const struct wal_end_record *record,
                                 enum wal_end_record_write how)
 {
@@ -118,11 +131,33 @@ static int wal_end_record_write(const char *path, const struct wal_end_record *r
     return error;
 }
 
-/* The twin comes first, so that whoever sees the record can count on it. */
-int wal_end_record_store(const char *path, const struct wal_end_record *record,
-                         enum wal_end_record_write how)
+/* A twin that cannot follow would overrule the record for ever, so it is removed. */
+static int wal_end_record_write_twin(const char *path, const struct wal_end_record *record,
+                                     enum wal_end_record_write how)
 {
     char twin_path[END_TWIN_PATH_BYTES];
     const int error = wal_end_record_write(wal_end_record_twin(twin_path, path), record, how);
-    return error != 0 ? error : wal_end_record_write(path, record, how);
+    const int cause = errno;
+    if (error != 0)
+        (void)unlink(twin_path);
+    errno = cause;
+    return error;
+}
+
+/* The twin comes first, so that whoever sees the record can count on it. But a missing record is
+ * created first: after a crash or an error, the twin alone would pass for an accepted loss. */
+int wal_end_record_store(const char *path, const struct wal_end_record *record,
+                         enum wal_end_record_write how)
+{
+    if (wal_end_record_is_missing(path)) {
+        const int error = wal_end_record_write(path, record, WAL_END_RECORD_REPLACE);
+        return error != 0 ? error : wal_end_record_write_twin(path, record, how);
+    }
+    const int twin_error = wal_end_record_write_twin(path, record, how);
+    const int cause = errno;
+    const int error = wal_end_record_write(path, record, how);
+    if (error != 0)
+        return error;
+    errno = cause;
+    return twin_error;
 }

@@ -7,7 +7,8 @@
  *
  * A backup of a running node's files copies them one by one, usually by name. It would copy the
  * record after the log, and the copy would prove a loss. So the record has a twin in the same
- * folder, whose name sorts before the log's. The older of the two counts. The twin alone is void.
+ * folder, whose name sorts before the log's. The older of the two counts. The twin alone proves
+ * no loss. It shows that the record was deleted, which is how an operator accepts a loss.
  */
 #ifndef INSI_RAFT_WAL_END_RECORD_H
 #define INSI_RAFT_WAL_END_RECORD_H
@@ -30,6 +31,8 @@ struct wal_end_record {
 
 /* False, and zeros in out: there is no record of this raft id. Logs a file that is unreadable. */
 bool wal_end_record_load(const char *path, uint64_t raft_id, struct wal_end_record *out);
+/* Whether only the twin of this raft id is left. A copy of just the log lacks both files. */
+bool wal_end_record_is_deleted(const char *path, uint64_t raft_id);
 
 enum wal_end_record_write {
     WAL_END_RECORD_REPLACE, /* a new file, durably */
@@ -37,7 +40,7 @@ enum wal_end_record_write {
     WAL_END_RECORD_SYNC     /* in place, durably */
 };
 
-/* E_IO with errno. */
+/* E_IO with errno, also if only the twin has failed. */
 int wal_end_record_store(const char *path, const struct wal_end_record *record,
                          enum wal_end_record_write how);
 

@@ -76,6 +76,7 @@ struct wal {
     uint64_t damaged_sequence; /* the last segment in which a scrub found damage; 0: none */
     struct wal_end_record end_record;
     bool end_record_is_new; /* its file does not have it yet */
+    bool end_record_rests;  /* its file stays deleted */
 
     pthread_mutex_t floor_mutex; /* whoever stores the floor holds it; taken before mutex */
 

@@ -243,10 +243,11 @@ void wal_store_end(struct wal *wal, enum wal_end_record_write how)
 {
     pthread_mutex_lock(&wal->mutex);
     const struct wal_end_record record = wal->end_record;
+    const bool stores = wal->end_path && !wal->end_record_rests;
     wal->end_record_is_new = false;
     pthread_mutex_unlock(&wal->mutex);
     wal->end_record_due_ns = 0;
-    const bool fails = wal->end_path && wal_end_record_store(wal->end_path, &record, how) != 0;
+    const bool fails = stores && wal_end_record_store(wal->end_path, &record, how) != 0;
     if (fails && !wal->end_record_fails)
         LOG_WARN("log_end_not_stored", LOG_STR("file", wal->end_path), LOG_ERRNO(errno));
     wal->end_record_fails = fails;

@@ -1,5 +1,6 @@
 """Copies of machines stay apart from their originals, and nodes that really move are let in."""
 
+import re
 import shutil
 import signal
 from collections.abc import Callable, Iterator
@@ -71,6 +72,14 @@ def recording(cluster: Cluster, leader: Node, node: Node, *others: Node) -> Iter
     leader.log.wait_for("member_recorded", position, timeout=30, member=node.id)
     write(leader, "after the record")
     cluster.wait_equal([leader, *others])
+
+
+def logged_floor(node: Node, member: Node) -> int:
+    """By the last list of members in the node's log, while indexes are below 128."""
+    data = Path(wal.segments(node)[-1].path).read_bytes()
+    http = member.settings.values["nodes"][member.id]["httpBinding"].encode()
+    run = rb"(?:\xcf.{8}|\xce.{4})"  # in msgpack
+    return re.findall(re.escape(http) + run + rb"([\x00-\x7f])", data, re.DOTALL)[-1][0]
 
 
 def put_back(node: Node, disk: Path) -> None:
@@ -164,6 +173,33 @@ def test_a_retired_machine_stays_out(three: Cluster, member_runs: bool) -> None:
         assert retired.stop() == 0
 
 
+def test_a_node_that_missed_a_move_does_not_elect_with_the_retired_machine(three: Cluster) -> None:
+    """The election timeout gives the member the time to dial that node."""
+    witness, behind, retired = three.nodes
+    lead(witness)
+    wait_for_any(three.nodes, "member_recorded", member=retired.id)
+    three.wait_equal()
+    assert behind.stop() == 0
+    assert retired.stop() == 0
+    with Copies(three, [retired]) as copies:
+        moved = copies.nodes[0].start()
+        write(moved)
+        witness.kill()
+        three.rewrite(raft={"electionTimeout": "3s"})
+        positions = three.log_positions()
+        retired.start(wait=False).log.wait_for("peers_listening", positions[retired.id])
+        behind.start(wait=False)
+        refusal = behind.log.wait_for("copy_refused", positions[behind.id])
+        assert f"at {address(moved)} has a newer log than the one at {address(retired)}" in (
+            refusal.text
+        )
+        for node in (retired, behind):
+            node.log.wait_for("role_changed", positions[node.id], timeout=30, role="pre-candidate")
+        assert retired.stop() == 0
+        behind.wait_ready()
+        assert has(behind)
+
+
 @long
 @pytest.mark.parametrize("is_removed", [False, True], ids=["down", "removed"])
 def test_only_an_operator_brings_a_retired_machine_back(three: Cluster, is_removed: bool) -> None:
@@ -243,6 +279,38 @@ def test_a_member_that_is_reverted_past_a_restart_rejoins(three: Cluster, tmp_pa
     assert has(node)
 
 
+@long
+@pytest.mark.timeout(300)
+def test_an_image_of_a_running_member_becomes_outdated(three: Cluster, tmp_path: Path) -> None:
+    """No start lies between the image and the write, so only its age raises the floor."""
+    three.allow("event=(node_is_copy|log_damaged|rebuild_ordered)")
+    leader, second, node = three.nodes
+    lead(leader)
+    wait_for_any(three.nodes, "member_recorded", member=node.id)
+    write(leader, "after the record")
+    three.wait_equal()
+    image(node, str(tmp_path / "old"))
+    with closing(leader.root()) as client:
+        index = expect(client.set("order", "paid"), 200).index
+    assert logged_floor(leader, node) < index
+    until(
+        lambda: all(logged_floor(one, node) >= index for one in (leader, second)),
+        "the floor has reached the write",
+        150,
+        1,
+    )
+    for other in (leader, second):  # so that no leader remembers what the node has acknowledged
+        other.kill()
+    put_back(node, tmp_path / "old")
+    position = node.log.size()
+    for one in three.nodes:
+        one.start(wait=False)
+    node.log.wait_for("node_is_copy", position, timeout=30)
+    node.log.wait_for("log_set_aside", timeout=30)
+    three.wait_voters(node=node)
+    assert has(node)
+
+
 def test_a_reverted_leader_elects_the_node_with_the_newest_log(three: Cluster, tmp_path: Path):
     """Its image is newer than its floor. The witness is the last to stand for election."""
     three.allow("event=(log_damaged|rebuild_ordered)")
@@ -264,11 +332,8 @@ def test_a_reverted_leader_elects_the_node_with_the_newest_log(three: Cluster, t
         assert has(node)
 
 
-@long
-def test_the_operator_accepts_an_outdated_disk_in_a_cluster_of_two(
-    make_cluster: Callable[..., Cluster], tmp_path: Path
-) -> None:
-    two = make_cluster(2, limits=PATIENT).start()
+def revert_first(two: Cluster, tmp_path: Path) -> None:
+    """Leaves the first node stopped with an outdated disk, and its partner running."""
     node, partner = two.nodes
     image(node, str(tmp_path / "old"))
     stop_recorded(two, node)
@@ -284,6 +349,38 @@ def test_the_operator_accepts_an_outdated_disk_in_a_cluster_of_two(
     assert partner.stop() == 0  # as a leader, it would remember what the node has acknowledged
     put_back(node, tmp_path / "old")
     partner.start(wait=False)
+
+
+def test_only_the_operator_accepts_a_loss_and_that_lasts_until_the_node_has_caught_up(
+    make_cluster: Callable[..., Cluster], tmp_path: Path
+) -> None:
+    """A copy of only the log and the snapshots has no log-end, but nobody has deleted that."""
+    two = make_cluster(2, limits=PATIENT).start()
+    node, partner = two.nodes
+    revert_first(two, tmp_path)
+    for name in ("log-end", "end-of-log"):
+        Path(node.data, name).unlink()
+    with two.excusing(node):
+        assert node.start(wait=False).wait_exit(30) == 1
+        assert node.log.find("node_is_copy") and node.log.lacks("loss_accepted")
+    assert partner.stop() == 0
+    Manual(two, "A lost end of the log").run(0)
+    position = node.log.size()
+    node.start(wait=False).log.wait_for("peers_listening", position)
+    assert node.stop() == 0
+    partner.start(wait=False)
+    assert has(node.start())
+    node.log.wait_all("loss_accepted", at_least=2)
+    until(Path(wal.end_record(node)).exists, "the acceptance has ended")
+
+
+@long
+def test_the_operator_accepts_an_outdated_disk_in_a_cluster_of_two(
+    make_cluster: Callable[..., Cluster], tmp_path: Path
+) -> None:
+    two = make_cluster(2, limits=PATIENT).start()
+    node = two.nodes[0]
+    revert_first(two, tmp_path)
     with two.excusing(node):
         for _ in range(2):
             assert node.start(wait=False).wait_exit(30) == 1

@@ -98,6 +98,30 @@ Test(floors, the_floor_follows_the_last_command_after_an_age)
     cr_assert_eq(record.floor.index, 17);
 }
 
+Test(floors, a_cut_of_the_log_does_not_raise_the_floor)
+{
+    record = (struct member_record){RUN, {17, 4}};
+    floors_tick(&floors, core, SECOND, FLOORS_AGE_NS);
+    raft_free(&core);
+    core = raft_new(&(struct raft_options){.self = 1,
+                                           .election_timeout_ns = SECOND,
+                                           .heartbeat_ns = SECOND / 10,
+                                           .term = 4,
+                                           .base_index = 19,
+                                           .base_term = 4,
+                                           .snapshot_index = 19});
+    for (uint64_t age = 1; age <= 3; age++)
+        floors_tick(&floors, core, SECOND + age * FLOORS_AGE_NS, FLOORS_AGE_NS);
+    cr_assert_not(renew(12, 2, 20));
+}
+
+Test(floors, only_an_entry_of_the_current_leader_ends_an_accepted_loss)
+{
+    cr_assert_not(floors_has_caught_up(core, RAFT_NONE, 4));
+    cr_assert_not(floors_has_caught_up(core, 2, 5));
+    cr_assert(floors_has_caught_up(core, 2, 4));
+}
+
 /* ---- abstention ---- */
 
 static const struct raft_message request = {.kind = RAFT_MESSAGE_VOTE,
@@ -110,8 +134,11 @@ static struct abstention abstention;
 
 static bool drops(const struct raft_message *message, uint64_t newest_index, uint64_t now_ns)
 {
-    return abstention_drops(&abstention, core, message, (struct wal_entry_id){newest_index, 4},
-                            now_ns);
+    const struct abstention_member members[] = {
+        {.is_voter = true, .is_up = true, .end = {newest_index, 4}},
+        {.is_voter = true, .end = {99, 4}},
+        {.is_up = true, .end = {99, 4}}};
+    return abstention_drops(&abstention, core, message, members, 3, now_ns);
 }
 
 Test(floors, a_new_process_helps_only_the_newest_voter_for_a_while)
@@ -131,4 +158,13 @@ Test(floors, a_recorded_run_that_is_called_stale_abstains_while_that_lasts)
     cr_assert_not(abstention_note_stale(&abstention, true, SECOND));
     cr_assert(drops(&request, 0, 2 * SECOND) && drops(&grant, 0, 2 * SECOND));
     cr_assert_not(drops(&request, 0, 60 * SECOND));
+}
+
+Test(floors, no_candidate_gets_help_while_a_newer_rival_waits)
+{
+    struct abstention_member member = {.is_voter = true, .is_up = true, .rival_end = {26, 4}};
+    cr_assert(abstention_drops(&abstention, core, &request, &member, 1, 3600 * SECOND));
+    member.rival_end.index = 25;
+    cr_assert_not(abstention_drops(&abstention, core, &request, &member, 1, 3600 * SECOND));
+    cr_assert(abstention_drops(&abstention, core, &grant, &member, 1, 3600 * SECOND));
 }

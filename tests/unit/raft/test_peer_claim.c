@@ -48,6 +48,21 @@ Test(peer_claim, a_second_process_with_the_newer_log_waits_only_while_the_holder
     EXPECT(ACCEPT, .claimant = original, .holder = elsewhere, .is_unreachable = true);
 }
 
+Test(peer_claim, a_newer_log_that_waits_counts_while_it_insists_and_the_holder_is_older)
+{
+    const struct peer_process third = {5, MEMBER, AT(45, 3)};
+    const struct peer_process old_release = {.start_id = 6, .raft_id = MEMBER};
+    EXPECT(CHECK, .claimant = original, .holder = elsewhere, .is_connected = true);
+    EXPECT(WAIT, .claimant = third, .holder = elsewhere, .is_connected = true);
+    cr_assert_eq(peer_claim_newer_rival(&seat, &elsewhere, now_ns).index, 50);
+    cr_assert_eq(peer_claim_newer_rival(&seat, &original, now_ns).index, 0);
+    cr_assert_eq(peer_claim_newer_rival(&seat, &old_release, now_ns).index, 0);
+    now_ns += PEER_CLAIM_SILENCE_NS;
+    cr_assert_eq(peer_claim_newer_rival(&seat, &elsewhere, now_ns).index, 0);
+    EXPECT(CHECK, .claimant = third, .holder = elsewhere, .is_connected = true);
+    cr_assert_eq(peer_claim_newer_rival(&seat, &elsewhere, now_ns).index, 45);
+}
+
 Test(peer_claim, a_move_is_let_in_when_the_old_address_does_not_answer)
 {
     EXPECT(CHECK, .claimant = elsewhere, .holder = original);
@@ -120,12 +135,37 @@ Test(peer_claim, a_start_below_the_floor_is_stale_at_any_address)
 Test(peer_claim, the_recorded_run_displaces_a_holder)
 {
     const struct peer_process holder = {5, MEMBER, AT(60, 3)};
+    struct peer_process run = original;
+    run.log.end.index = 51;
     seat.record = (struct member_record){original.start_id, {51, 3}};
-    EXPECT(ACCEPT, .claimant = original, .holder = holder, .is_connected = true,
-           .heard_ns = now_ns);
+    EXPECT(ACCEPT, .claimant = run, .holder = holder, .is_connected = true, .heard_ns = now_ns);
     cr_assert_not(peer_claim_is_stale(&seat, &original));
     seat.record = (struct member_record){holder.start_id, {61, 3}};
     cr_assert(peer_claim_is_stale(&seat, &original));
+}
+
+Test(peer_claim, only_a_leader_hears_a_run_whose_log_ends_before_the_floor)
+{
+    struct peer_process run = original;
+    seat.record = (struct member_record){run.start_id, {51, 3}};
+    EXPECT(WAIT, .claimant = run, .holder = run, .is_at_home = true, .is_settled = true);
+    now_ns += PEER_CLAIM_SILENCE_NS;
+    EXPECT(REVERTED, .claimant = run, .holder = run, .was_dialed = true);
+    cr_assert_not(peer_claim_calls_copy(PEER_RULING_REVERTED, &run.log));
+    EXPECT(ACCEPT, .claimant = run, .holder = run, .is_for_leader = true);
+    run.log.intent = PEER_INTENT_ACCEPT_LOSS;
+    EXPECT(ACCEPT, .claimant = run, .holder = run);
+}
+
+Test(peer_claim, a_run_with_an_old_hello_passes_at_its_next_one)
+{
+    struct peer_process run = original;
+    for (uint64_t floor = 51; floor <= 52; floor++, now_ns += 60 * NS_PER_S) {
+        seat.record = (struct member_record){run.start_id, {floor, 3}};
+        EXPECT(WAIT, .claimant = run, .holder = run);
+        run.log.end.index = floor;
+        EXPECT(ACCEPT, .claimant = run, .holder = run);
+    }
 }
 
 Test(peer_claim, an_accepted_loss_overrides_the_floor_but_not_the_holder)

@@ -7,7 +7,7 @@
 #include "tests/unit/raft/log_folder.h"
 
 static struct log_folder folder;
-static char end_path[WAL_NAME_BYTES];
+static char end_path[WAL_NAME_BYTES], twin_path[WAL_NAME_BYTES];
 
 struct copy {
     char path[WAL_NAME_BYTES];
@@ -33,6 +33,7 @@ static void begin(void)
 {
     log_folder_init(&folder, false);
     snprintf(end_path, sizeof(end_path), "%s/log-end", folder.path);
+    snprintf(twin_path, sizeof(twin_path), "%s/" WAL_END_RECORD_TWIN, folder.path);
     snprintf(record.path, sizeof(record.path), "%s", end_path);
     log_file_name(&folder, segment.path, 1);
     folder.options.end_path = end_path;
@@ -201,4 +202,44 @@ Test(log_end, the_record_follows_batches_and_commits_while_the_log_is_open)
     wal_flush(folder.wal);
     log_reopen(&folder);
     cr_assert_eq(folder.state.committed.index, 4);
+}
+
+Test(log_end, a_twin_that_cannot_be_written_does_not_hold_the_record_back)
+{
+    log_close(&folder);
+    cr_assert_eq(unlink(twin_path), 0);
+    cr_assert_eq(path_make_folder(twin_path), 0);
+    log_count_lines(&folder, "log_end_not_stored");
+    cr_assert_not(opens_with_loss());
+    log_add(&folder, 4, 2, 1, 30);
+    lose_new_batches();
+    cr_assert_eq(folder.logged, 1);
+    cr_assert(opens_with_loss());
+}
+
+Test(log_end, a_deleted_record_stays_deleted_until_the_owner_resumes_it)
+{
+    log_close(&folder);
+    cr_assert_eq(unlink(end_path), 0);
+    for (uint64_t index = 4; index <= 5; index++) {
+        log_reopen(&folder);
+        cr_assert(folder.state.is_end_deleted);
+        log_add(&folder, index, 1, 1, 30);
+    }
+    wal_resume_end_record(folder.wal);
+    await_record(5, 0);
+    log_reopen(&folder);
+    cr_assert_not(folder.state.is_end_deleted);
+}
+
+Test(log_end, a_record_counts_as_deleted_only_beside_its_own_twin)
+{
+    log_close(&folder);
+    cr_assert_eq(unlink(end_path), 0);
+    cr_assert(wal_end_record_is_deleted(end_path, folder.state.identity.raft_id));
+    cr_assert_not(wal_end_record_is_deleted(end_path, folder.state.identity.raft_id + 1));
+    cr_assert_eq(unlink(twin_path), 0);
+    log_reopen(&folder);
+    cr_assert_not(folder.state.is_end_deleted);
+    cr_assert_eq(access(end_path, F_OK), 0);
 }
