@@ -172,7 +172,10 @@ def test_reads_beyond_16_mib_are_refused(api):
     assert {answer.data for answer in answers[:16]} == {value}
 
 
-def test_writes_with_huge_answers_have_an_unknown_outcome(api):
+@pytest.mark.sanitized
+def test_writes_with_huge_answers_have_an_unknown_outcome(make_cluster):
+    """Under sanitizers, a busy machine needs more than the default timeout for these answers."""
+    api = make_cluster(limits={"requestTimeout": "60s"}).start().tenant("tenant")
     expect(api.set("escaped", "\1" * 300_000), 200)
     read = write("/transaction", {"do": [{"call": "/get", "key": "escaped"}] * 4})
     *reads, small = api.pipeline(*[read] * 11, set_call("a"))
