@@ -65,6 +65,9 @@
 #define SUSPECTS_LEVEL 7      /* a lease keeps its consumer, which holds one suspect at a time */
 
 /* Release 0.9.0 */
-#define FLOORS_LEVEL 8 /* members have a run and a floor; a peer knows LOG and RIVAL */
+#define EXPIRY_LEVEL 8  /* jobs of an order key expire in their order; a merge renews; "no_dead" */
+#define ORIGINS_LEVEL 8 /* dead letters share a long `from`, and keep their consumer */
+#define RETRIAL_LEVEL 8 /* streaks, backoff and pardons; a hold covers all queues of a scope */
+#define FLOORS_LEVEL 8  /* members have a run and a floor; a peer knows LOG and RIVAL */
 
 #endif

@@ -65,6 +65,7 @@
     X(MAX_LENGTH,           U64,   max_length,           0, QUEUE_LENGTH_ANY)                      \
     X(MUST_EXIST,           BOOL,  must_exist,           0, 0)                                     \
     X(NAME,                 BYTES, name,                 1, LIMIT_APIKEY_NAME_BYTES)               \
+    X(NO_DEAD,              BOOL,  no_dead,              0, 0)                                     \
     X(OFFSET,               U64,   offset,               0, LIMIT_COMMAND_BYTES)                   \
     X(ORDER_BY_TOPIC,       U64,   order_by_topic,       0, COMMAND_SWITCH_OFF)                    \
     X(ORDER_KEY,            BYTES, order_key,            0, LIMIT_KEY_BYTES)                       \

@@ -87,7 +87,8 @@
  * ..._OPTIONS commands have those of QUEUE_PUSH_JOB, QUEUE_CONFIGURE and QUEUE_TAKE.
  *
  * From level 7 on, a pop that results in E_QUEUE_EMPTY without a wait has one byte of detail: enum
- * queue_lack (shm/volatile.h).
+ * queue_lack (shm/volatile.h). From level 8 on, a refusal at max_length has a NUL and that limit as
+ * text after QUEUE_MAX_LENGTH_NAME.
  *
  * transaction.h describes TRANSACTION, and the reads and checks that exist for it.
  */
@@ -158,6 +159,7 @@ struct command {
     bool uncounted;  /* a gateway's QUEUE_NACK for a client that has left */
     bool refunds;    /* QUEUE_NACK_ERROR gives the attempt back, as QUEUE_NACK_REFUND does */
     bool must_exist; /* QUEUE_CONFIGURE does not create its queue: E_QUEUE_NOT_FOUND */
+    bool no_dead;    /* the queue loses its `dead` and its max_attempts */
     bool is_forced;  /* a scope is deleted even if it has other API keys */
 
     /* Batches. command_item walks the items. */
@@ -244,7 +246,7 @@ enum command_copies {
     COMMAND_COPIES_MOVED
 };
 
-#define COMMAND_OPERANDS_MAX 13
+#define COMMAND_OPERANDS_MAX 14
 
 struct command_row {
     const char *name;

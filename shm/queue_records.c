@@ -1,6 +1,8 @@
 /* queue_records.c - encodes and decodes the records of items. */
 #include "shm/queue_records.h"
 
+#include <stddef.h>
+
 #include "base/bytes.h"
 #include "base/error.h"
 
@@ -25,7 +27,8 @@ enum record_flag {
     RECORD_FROM = 16,
     RECORD_PUSHED_READY = 32,
     RECORD_LEASE_ENDED = 64,
-    RECORD_KEEPS_COST = 128
+    RECORD_KEEPS_COST = 128,
+    RECORD_TAIL = RECORD_PUSHED | RECORD_PUSHED_READY
 };
 
 enum record_held { /* the kind in "held" */
@@ -36,7 +39,7 @@ enum record_held { /* the kind in "held" */
                    RECORD_HELD_HOLD = 16
 };
 
-/* ---- an item, wherever it is ---- */
+/* ---- numbers and texts ---- */
 
 static uint8_t *record_put_number(uint8_t *out, uint64_t number, size_t len)
 {
@@ -88,6 +91,143 @@ static bool record_cut_note(struct slice *rest, size_t most, struct slice *out)
     return true;
 }
 
+/* ---- the optional fields ---- */
+
+#define RECORD_TAIL_END 0
+
+enum record_kind { RECORD_NUMBER, RECORD_TEXT };
+
+static const struct record_field {
+    uint8_t tag;
+    enum record_kind kind;
+    size_t place; /* in struct queue_item */
+    uint64_t most;
+} record_fields[] = {
+#define X(tag, kind, member, most) {tag, RECORD_##kind, offsetof(struct queue_item, member), most},
+    QUEUE_ITEM_FIELDS(X)
+#undef X
+};
+#define RECORD_FIELDS (sizeof(record_fields) / sizeof(record_fields[0]))
+
+_Static_assert(sizeof(struct queue_item_texts) < 1u << 8 * RECORD_NOTE_BYTES, "each length fits");
+
+/* Every item passes through the next three functions, so they walk no table. */
+size_t queue_item_texts_len(const struct queue_item *item)
+{
+    size_t len = 0;
+
+#define RECORD_ADD_TEXT(member) len += item->member.len;
+#define RECORD_ADD_NUMBER(member)
+#define X(tag, kind, member, most) RECORD_ADD_##kind(member)
+    QUEUE_ITEM_FIELDS(X)
+#undef X
+    return len;
+}
+
+static void record_copy_text(uint8_t *to, struct slice *text)
+{
+    if (text->len > 0)
+        text->data = memmove(to, text->data, text->len);
+}
+
+void queue_item_copy_texts(struct queue_item *item, struct queue_item_texts *to)
+{
+#define RECORD_COPY_TEXT(member) record_copy_text(to->member, &item->member);
+#define RECORD_COPY_NUMBER(member)
+#define X(tag, kind, member, most) RECORD_COPY_##kind(member)
+    QUEUE_ITEM_FIELDS(X)
+#undef X
+}
+
+static bool record_has_tail(const struct queue_item *item)
+{
+    bool has_tail = false;
+
+#define RECORD_HAS_TEXT(member) (item->member.len > 0)
+#define RECORD_HAS_NUMBER(member) (item->member != 0)
+#define X(tag, kind, member, most) has_tail |= (tag) != 0 && RECORD_HAS_##kind(member);
+    QUEUE_ITEM_FIELDS(X)
+#undef X
+    return has_tail;
+}
+
+/* The bytes of a field in the tail; empty: it is not there. A number borrows from `space`. */
+static struct slice record_field_bytes(const struct queue_item *item,
+                                       const struct record_field *field,
+                                       uint8_t space[sizeof(uint64_t)])
+{
+    const void *member = (const char *)item + field->place;
+    size_t len = sizeof(uint64_t);
+
+    if (field->tag == 0)
+        return slice_of(NULL, 0);
+    if (field->kind == RECORD_TEXT)
+        return *(const struct slice *)member;
+    bytes_put_u64(space, *(const uint64_t *)member);
+    while (len > 0 && space[len - 1] == 0)
+        len--;
+    return slice_of(space, len);
+}
+
+static size_t record_tail_len(const struct queue_item *item)
+{
+    uint8_t space[sizeof(uint64_t)];
+    size_t len = 1;
+
+    for (size_t i = 0; i < RECORD_FIELDS; i++) {
+        const struct slice bytes = record_field_bytes(item, &record_fields[i], space);
+        len += bytes.len > 0 ? 1 + record_note_len(bytes) : 0;
+    }
+    return len;
+}
+
+static uint8_t *record_put_tail(uint8_t *out, const struct queue_item *item)
+{
+    uint8_t space[sizeof(uint64_t)];
+
+    for (size_t i = 0; i < RECORD_FIELDS; i++) {
+        const struct slice bytes = record_field_bytes(item, &record_fields[i], space);
+        if (bytes.len > 0)
+            out = record_put_note(record_put_number(out, record_fields[i].tag, 1), bytes);
+    }
+    return record_put_number(out, RECORD_TAIL_END, 1);
+}
+
+static bool record_cut_field(struct slice *rest, const struct record_field *field,
+                             struct queue_item *item)
+{
+    void *member = (char *)item + field->place;
+    struct slice bytes;
+
+    if (field->kind == RECORD_TEXT)
+        return record_cut_note(rest, field->most, member);
+    return record_cut_note(rest, sizeof(uint64_t), &bytes) &&
+           record_cut_number(&bytes, bytes.len, member) && *(uint64_t *)member <= field->most;
+}
+
+/* Tags come in the order of the list, so no field comes twice. */
+static bool record_cut_tail(struct slice *rest, struct queue_item *item)
+{
+    uint64_t tag;
+
+    for (size_t i = 0; record_cut_number(rest, 1, &tag); i++) {
+        if (tag == RECORD_TAIL_END)
+            return true;
+        while (i < RECORD_FIELDS && record_fields[i].tag != tag)
+            i++;
+        if (i == RECORD_FIELDS || !record_cut_field(rest, &record_fields[i], item))
+            return false;
+    }
+    return false;
+}
+
+/* ---- an item, wherever it is ---- */
+
+static bool record_flags_tail(unsigned flags)
+{
+    return (flags & RECORD_TAIL) == RECORD_TAIL;
+}
+
 /* ready_ms: the time that the record has outside the item; 0: none. */
 static unsigned record_flags(const struct queue_item *item, uint64_t ready_ms)
 {
@@ -97,7 +237,7 @@ static unsigned record_flags(const struct queue_item *item, uint64_t ready_ms)
            (item->dead_attempts > 0 ? RECORD_DEAD_ATTEMPTS : 0) |
            (item->error.len > 0 ? RECORD_ERROR : 0) | (item->from.len > 0 ? RECORD_FROM : 0) |
            (item->has_lease_ended ? RECORD_LEASE_ENDED : 0) |
-           (item->keeps_cost ? RECORD_KEEPS_COST : 0);
+           (item->keeps_cost ? RECORD_KEEPS_COST : 0) | (record_has_tail(item) ? RECORD_TAIL : 0);
 }
 
 static size_t record_attempt_len(const struct queue_item *item)
@@ -117,7 +257,8 @@ static size_t record_len(const struct queue_item *item, uint64_t ready_ms)
            (flags & RECORD_DEAD_ATTEMPTS ? sizeof(item->dead_attempts) : 0) +
            record_note_len(item->error) + record_note_len(item->from) +
            record_note_len(item->unique) + record_note_len(item->order_key) +
-           record_attempt_len(item) + item->data.len;
+           record_attempt_len(item) + (record_flags_tail(flags) ? record_tail_len(item) : 0) +
+           item->data.len;
 }
 
 /* "held" may have a hash after the index. */
@@ -147,6 +288,8 @@ static void record_write(uint8_t *out, const struct queue_item *item, uint64_t r
         out = record_put_number(out, item->consumer.len, RECORD_NOTE_BYTES);
         out = record_put_bytes(out, item->consumer);
     }
+    if (record_flags_tail(flags))
+        out = record_put_tail(out, item);
     record_put_bytes(out, item->data);
 }
 
@@ -177,6 +320,8 @@ static int record_read(struct slice rest, size_t hash_len, struct queue_item *it
         return E_CORRUPT;
     if (head & RECORD_ATTEMPT && (!record_cut_number(&rest, QUEUE_TIME_BYTES, &item->suspect_ms) ||
                                   !record_cut_note(&rest, LIMIT_CONSUMER_BYTES, &item->consumer)))
+        return E_CORRUPT;
+    if (record_flags_tail(flags) && !record_cut_tail(&rest, item))
         return E_CORRUPT;
     item->dead_attempts = (uint32_t)dead_attempts;
     item->data = rest;

@@ -14,6 +14,11 @@
  * item's unique name follows its `from`: length(2) bytes. From level 6 on, the next bit says that
  * its order key follows in the same form. From level 7 on, the third bit says that suspect_ms(6)
  * and its consumer follow: length(2) bytes.
+ *
+ * The flags 1 and 32 exclude each other. From level 8 on, both together say that the item has
+ * pushed_ms(6), and a *tail* before its bytes: tag(1) length(2) bytes of each field, and the tag 0.
+ * A number is little-endian there, without its high zeros. A field that is 0 or empty is left out,
+ * and so is an empty tail. New fields go there (docs/internals/architecture.md#adding-a-field).
  */
 #ifndef INSI_SHM_QUEUE_RECORDS_H
 #define INSI_SHM_QUEUE_RECORDS_H
@@ -76,7 +81,45 @@ struct queue_item {
     struct slice order_key; /* empty: none */
     struct slice consumer;  /* of its lease, and after the end for a late extend; empty: none */
     struct slice data;
+
+    /* In the tail */
+    uint64_t streak;         /* its leases that have ended in a row */
+    uint64_t pardons;        /* how often its last attempt was given back */
+    uint64_t next_hold_ms;   /* the length of its hold after a pardon; 0: one lease */
+    uint64_t expiry_from_ms; /* expire_after counts from then; 0: from ready_ms */
+    uint64_t expirations;    /* how often it has expired since it was last handed out or moved */
+    uint64_t origin;         /* in place of `from`: the id under which "origins" has it; 0: none */
 };
+
+/* The members that take space only if they are set: X(tag in the tail, kind, member, most). `most`
+ * bounds a NUMBER, which is a uint64_t, and the length of a TEXT, which is a slice. A tag is never
+ * used again. Those with the tag 0 are older than the tail, and have flags. */
+/* clang-format off */
+#define QUEUE_ITEM_FIELDS(X)                                                                       \
+    X(0, TEXT,   error,          LIMIT_QUEUE_ERROR_BYTES)                                          \
+    X(0, TEXT,   from,           LIMIT_KEY_BYTES)                                                  \
+    X(0, TEXT,   unique,         LIMIT_KEY_BYTES)                                                  \
+    X(0, TEXT,   order_key,      LIMIT_KEY_BYTES)                                                  \
+    X(0, TEXT,   consumer,       LIMIT_CONSUMER_BYTES)                                             \
+    X(1, NUMBER, streak,         UINT64_MAX)                                                       \
+    X(2, NUMBER, pardons,        UINT64_MAX)                                                       \
+    X(3, NUMBER, next_hold_ms,   QUEUE_TIMER_MAX_MS)                                               \
+    X(4, NUMBER, expiry_from_ms, QUEUE_TIMER_MAX_MS)                                               \
+    X(5, NUMBER, expirations,    UINT64_MAX)                                                       \
+    X(6, NUMBER, origin,         UINT64_MAX)
+
+struct queue_item_texts { /* space for each TEXT of one item */
+#define QUEUE_ITEM_SPACE_TEXT(member, most) uint8_t member[most];
+#define QUEUE_ITEM_SPACE_NUMBER(member, most)
+#define X(tag, kind, member, most) QUEUE_ITEM_SPACE_##kind(member, most)
+    QUEUE_ITEM_FIELDS(X)
+#undef X
+};
+/* clang-format on */
+
+size_t queue_item_texts_len(const struct queue_item *item); /* their sum, without its data */
+/* Copies the item's texts, and lets it borrow the copies. It may already borrow from `to`. */
+void queue_item_copy_texts(struct queue_item *item, struct queue_item_texts *to);
 
 /* ---- "items" and "suspects" ---- */
 

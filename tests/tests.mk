@@ -127,12 +127,13 @@ link-kills: $(BUILD)/tests/unit-ipc
 # ---- decoders against damaged input: one program per layer, with the samples of its unit tests --
 # With FUZZ=1, by clang, they are run by libFuzzer.
 .PHONY: fuzz fuzz-short fuzzers
-FUZZERS := $(addprefix $(BUILD)/tests/fuzz-,base ipc raft gateway)
+FUZZERS := $(addprefix $(BUILD)/tests/fuzz-,base ipc shm raft gateway)
 FUZZ_RUNNER := tests/fuzz/$(if $(FUZZ),libfuzzer,mutate).c
 fuzz = $(call program,$(BUILD)/tests/fuzz-$(1),tests/fuzz/$(1).c $(FUZZ_RUNNER) $(2),$(3),$(4) \
 	$(if $(FUZZ),-fsanitize=fuzzer))
 $(eval $(call fuzz,base,,$(LIB_BASE),$(SYS_BASE)))
 $(eval $(call fuzz,ipc,tests/unit/ipc/message_samples.c,$(OWN_LINK),$(SYS_LINK)))
+$(eval $(call fuzz,shm,,$(LIB_SHM) $(LIB_BASE),$(SYS_STATE)))
 $(eval $(call fuzz,raft,tests/unit/raft/peer_samples.c $(call without_main,$(RAFT_SRC)),$(OWN_RAFT),\
 	$(SYS_RAFT) -Wl$(comma)--wrap=wal_read))
 $(eval $(call fuzz,gateway,$(call without_main,$(GATEWAY_SRC)),$(OWN_GATEWAY),$(SYS_GATEWAY)))

@@ -88,6 +88,8 @@ void admission_credit_item(struct cacheq *cacheq, const struct queue_item *item)
     pushed.ready_ms = pushed.pushed_ms;
     pushed.is_moved = false;
     pushed.blocked_ms = pushed.suspect_ms = 0;
+    pushed.streak = pushed.pardons = pushed.next_hold_ms = 0;
+    pushed.expiry_from_ms = pushed.expirations = pushed.origin = 0;
     pushed.from = pushed.consumer = slice_of(NULL, 0);
     const struct queue_timer delayed = {QUEUE_TIMER_ITEM, .item = pushed};
     const uint64_t quota_bytes = item->job.due_ms != 0 && item->order_key.len == 0

@@ -127,6 +127,7 @@ int cacheq_rewind(void *arg, const struct map *map, MDB_txn *txn)
     struct cacheq *cacheq = arg;
 
     cacheq->dead_items = cacheq->expired_items = cacheq->evictions = cacheq->dropped_acks = 0;
+    cacheq->discarded_items = 0;
     cacheq->applying.index = 0;
     int error = map_meta_get(map, txn, cacheq_meta_used, &cacheq->used_bytes);
     for (unsigned i = 0; i < CACHEQ_NUMBERS && error == 0; i++) {
@@ -188,9 +189,11 @@ int cacheq_store(void *arg, const struct map *map, MDB_txn *txn)
     cacheq_show(cacheq, txn);
     metric_add(&metrics->queue_dead_items_total, cacheq->dead_items);
     metric_add(&metrics->queue_expired_items_total, cacheq->expired_items);
+    metric_add(&metrics->queue_discarded_items_total, cacheq->discarded_items);
     metric_add(&metrics->cache_evictions_total, cacheq->evictions);
     metric_add(&metrics->queue_acks_dropped_total, cacheq->dropped_acks);
     cacheq->dead_items = cacheq->expired_items = cacheq->evictions = cacheq->dropped_acks = 0;
+    cacheq->discarded_items = 0;
     int error = map_meta_put(map, txn, cacheq_meta_used, cacheq->used_bytes);
     for (unsigned i = 0; i < CACHEQ_NUMBERS && error == 0; i++) {
         const uint64_t number = *cacheq_number(cacheq, i);

@@ -52,16 +52,36 @@ int handout_passes_suspects(const struct cacheq *cacheq, MDB_txn *txn,
     return leased_find_hold(cacheq, txn, queue, params->consumer, passes);
 }
 
+struct popped handout_describe(const struct cacheq *cacheq, uint64_t queue_id,
+                               const struct queue_item *item, uint64_t lease_ms, bool shows_job)
+{
+    return (struct popped){.id = handout_id(cacheq, queue_id, item->number, item->hand),
+                           .attempt = item->attempts,
+                           .lease_ms = lease_ms,
+                           .job = shows_job ? item->job : (struct job_id){0},
+                           .priority = queue_number_priority(item->number),
+                           .is_suspect = item->suspect_ms != 0,
+                           .order_key = item->order_key};
+}
+
+/* Sessions remember no data and no texts, because "held" has them (pops_recall). */
+static void handout_add_brief(const struct popped *popped, struct worker_result *result)
+{
+    const struct popped brief = {popped->id,  popped->attempt,  popped->lease_ms,
+                                 popped->job, popped->priority, .is_suspect = popped->is_suspect};
+    size_t place;
+
+    CHECK(popped_begin(&result->brief, &place) == 0);
+    CHECK(popped_end(&result->brief, place, &brief) == 0);
+}
+
 int handout_complete(struct cacheq *cacheq, const struct apply_context *context,
                      struct queue_view *queue, const struct queue_item *item,
                      const struct take_params *params, size_t place, struct worker_result *result)
 {
-    struct popped popped = {.lease_ms = handout_lease_ms(queue, params),
-                            .order_key = item->order_key,
-                            .priority = queue_number_priority(item->number),
-                            .is_suspect = item->suspect_ms != 0};
+    const uint64_t lease_ms = handout_lease_ms(queue, params);
     struct leased_item leased = {.item = *item,
-                                 .until_ms = context->stamp_ms + popped.lease_ms,
+                                 .until_ms = context->stamp_ms + lease_ms,
                                  .is_idempotent = params->is_idempotent};
 
     leased.item.hand =
@@ -69,23 +89,20 @@ int handout_complete(struct cacheq *cacheq, const struct apply_context *context,
     leased.item.attempts++;
     leased.item.is_refunded = false;
     leased.item.unique = slice_of(NULL, 0);
+    leased.item.expiry_from_ms = leased.item.expirations = 0;
     leased.item.consumer = params->consumer;
-    if (popped.is_suspect && params->consumer.len > 0)
+    if (item->suspect_ms != 0 && params->consumer.len > 0)
         leased.hold_ms = leased.until_ms;
-    popped.id = handout_id(cacheq, queue->id, item->number, leased.item.hand);
-    popped.attempt = leased.item.attempts;
-    if (popped.lease_ms == 0) {
+    const struct popped popped = handout_describe(cacheq, queue->id, &leased.item, lease_ms,
+                                                  lease_ms != 0 && context->level >= JOB_ID_LEVEL);
+    if (lease_ms == 0) {
         CHECK(popped_end(&result->detail, place, &popped) == 0);
         return order_release(cacheq, context, queue, item);
     }
     memcpy(leased.idempotency_hash, params->idempotency_hash, IDEMPOTENCY_HASH_BYTES);
     int error = leased_put(cacheq, context, queue, &leased); /* first: popped_end moves the data */
-    if (context->level >= JOB_ID_LEVEL)
-        popped.job = item->job;
     CHECK(popped_end(&result->detail, place, &popped) == 0);
-    popped.order_key = slice_of(NULL, 0); /* "held" has it, like the data */
-    CHECK(popped_begin(&result->brief, &place) == 0);
-    CHECK(popped_end(&result->brief, place, &popped) == 0);
+    handout_add_brief(&popped, result);
     return error != 0 || !params->is_idempotent
                ? error
                : repeats_add(cacheq, context, queue->id, item->number, params);

@@ -23,6 +23,11 @@ struct lease_id handout_id(const struct cacheq *cacheq, uint64_t queue_id, uint6
 /* The inverse of handout_id. An id from another cluster resolves to a number that no item has. */
 struct lease_id handout_resolve(const struct cacheq *cacheq, struct lease_id id);
 
+/* What a pop shows of an item that was handed out, also if the pop is repeated or recalled. It
+ * borrows from the item, and lacks its data. */
+struct popped handout_describe(const struct cacheq *cacheq, uint64_t queue_id,
+                               const struct queue_item *item, uint64_t lease_ms, bool shows_job);
+
 /* Hands out an item that is in no database: adds it to the result, and leases it. */
 int handout_give(struct cacheq *cacheq, const struct apply_context *context,
                  struct queue_view *queue, const struct queue_item *item,

@@ -1,8 +1,6 @@
 /* items.c - the records of the databases "items", "suspects", "jobs" and "unique". */
 #include "procs/cacheq/items.h"
 
-#include <string.h>
-
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/version.h"
@@ -11,10 +9,10 @@
 
 /* ---- sizes ---- */
 
-/* A unique name or an order key is stored twice. */
+/* A unique name or an order key is stored a second time. */
 static uint64_t items_name_cost(struct slice name)
 {
-    return name.len > 0 ? 2 * name.len + QUEUE_NAME_BYTES : 0;
+    return name.len > 0 ? name.len + QUEUE_NAME_BYTES : 0;
 }
 
 /* A delayed item is charged for its record in "jobs" from its push on, because no limit can refuse
@@ -25,10 +23,9 @@ uint64_t items_cost(const struct queue_item *item)
     const bool moves = (item->is_moved && !item->keeps_cost) || item->unique.len > 0 ||
                        item->order_key.len > 0 || (item->job.due_ms != 0 && item->pushed_ms != 0);
 
-    return item->data.len + item->error.len + item->from.len + QUEUE_ITEM_BYTES +
+    return item->data.len + queue_item_texts_len(item) + QUEUE_ITEM_BYTES +
            (moves ? QUEUE_JOB_BYTES : 0) + items_name_cost(item->unique) +
-           items_name_cost(item->order_key) + item->consumer.len +
-           (item->suspect_ms != 0 ? QUEUE_JOB_BYTES : 0);
+           items_name_cost(item->order_key) + (item->suspect_ms != 0 ? QUEUE_JOB_BYTES : 0);
 }
 
 uint64_t items_quota_cost(const struct queue_item *item)
@@ -64,7 +61,18 @@ void items_renumber(const struct apply_context *context, struct queue_view *queu
     item->ready_ms = item->blocked_ms = item->suspect_ms = 0;
     item->consumer = slice_of(NULL, 0);
     item->hand = item->attempts = 0;
+    item->streak = item->pardons = item->next_hold_ms = 0;
     item->is_refunded = false;
+}
+
+/* It clears fields instead of copying the others, so a new field survives unless it is named. */
+void items_transfer(const struct apply_context *context, struct queue_view *target,
+                    struct queue_item *item)
+{
+    item->index = context->index;
+    item->unique = item->from = slice_of(NULL, 0);
+    item->origin = item->expiry_from_ms = item->dead_attempts = 0;
+    items_renumber(context, target, item);
 }
 
 static int items_add_name(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
@@ -120,23 +128,12 @@ int items_leave(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
 
 /* ---- copies ---- */
 
-static void items_copy_note(uint8_t *to, struct slice *note)
-{
-    if (note->len > 0)
-        note->data = memmove(to, note->data, note->len);
-}
-
 void items_copy(struct cacheq *cacheq, const struct apply_context *context, struct buf *to,
                 struct queue_item *item)
 {
     apply_move(context, to, &item->data);
-    apply_keeps(context, QUEUE_MOVED_BYTES + item->error.len + item->from.len + item->unique.len +
-                             item->order_key.len + item->consumer.len);
-    items_copy_note(cacheq->item_error, &item->error);
-    items_copy_note(cacheq->item_from, &item->from);
-    items_copy_note(cacheq->item_unique, &item->unique);
-    items_copy_note(cacheq->item_order_key, &item->order_key);
-    items_copy_note(cacheq->item_consumer, &item->consumer);
+    apply_keeps(context, QUEUE_MOVED_BYTES + queue_item_texts_len(item));
+    queue_item_copy_texts(item, &cacheq->item_texts);
 }
 
 void items_keep(struct cacheq *cacheq, const struct apply_context *context, struct queue_item *item)

@@ -275,13 +275,11 @@ static int jobs_move_one(struct cacheq *cacheq, const struct apply_context *cont
         error = queue_get(context->txn, cacheq->queues, &command->scope, key, &target);
     if (error != 0)
         return error == E_QUEUE_NOT_FOUND ? E_CORRUPT : error;
-    struct queue_item moved = {.number = job.item.number,
-                               .index = context->index,
-                               .job = *id,
-                               .pushed_ms = job.item.pushed_ms,
-                               .order_key = job.item.order_key,
-                               .data = job.item.data};
-    items_renumber(context, &target, &moved);
+    struct queue_item moved = job.item;
+    items_transfer(context, &target, &moved);
+    moved.error = slice_of(NULL, 0);
+    moved.has_lease_ended = false;
+    moved.expirations = 0;
     error = order_acquire(cacheq, context->txn, &target, moved.order_key);
     if (error == 0)
         error = order_name_holder(cacheq, context, &target, &moved);

@@ -76,14 +76,10 @@ static int pops_append_repeated(struct cacheq *cacheq, const struct apply_contex
     int error = leased_get(cacheq, context->txn, queue, number, &leased);
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
-    const struct popped popped = {
-        .id = handout_id(cacheq, queue->id, number, leased.item.hand),
-        .attempt = leased.item.attempts,
-        .priority = queue_number_priority(number),
-        .is_suspect = leased.item.suspect_ms != 0,
-        .order_key = leased.item.order_key,
-        .job = context->level >= JOB_ID_LEVEL ? leased.item.job : (struct job_id){0},
-        .lease_ms = leased.until_ms > context->stamp_ms ? leased.until_ms - context->stamp_ms : 1};
+    const uint64_t left_ms =
+        leased.until_ms > context->stamp_ms ? leased.until_ms - context->stamp_ms : 1;
+    const struct popped popped =
+        handout_describe(cacheq, queue->id, &leased.item, left_ms, context->level >= JOB_ID_LEVEL);
     CHECK(popped_begin(out, &place) == 0);
     items_copy(cacheq, context, out, &leased.item);
     CHECK(popped_end(out, place, &popped) == 0);
@@ -206,7 +202,8 @@ int pops_recall(void *arg, MDB_txn *txn, struct slice brief, struct worker_resul
             return error;
         if (error != 0 || leased.is_delayed || leased.item.hand != popped.id.hand)
             continue;
-        popped.order_key = leased.item.order_key;
+        popped = handout_describe(cacheq, queue.id, &leased.item, popped.lease_ms,
+                                  popped.job.queue != 0);
         CHECK(popped_begin(&result->detail, &place) == 0);
         CHECK(buf_append(&result->detail, leased.item.data.data, leased.item.data.len) == 0);
         CHECK(popped_end(&result->detail, place, &popped) == 0);

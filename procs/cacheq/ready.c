@@ -81,9 +81,7 @@ static int ready_add_dead(struct cacheq *cacheq, const struct apply_context *con
     if (error != 0)
         return error;
     dead.has_key_index = dead.has_key_index && item->order_key.len == 0;
-    moved.index = context->index;
-    moved.unique = slice_of(NULL, 0);
-    items_renumber(context, &dead, &moved);
+    items_transfer(context, &dead, &moved);
     if (context->level >= JOB_ID_LEVEL) {
         moved.dead_attempts = item->attempts;
         error = ready_note_origin(cacheq, context, scope, queue->key, &moved);
@@ -293,6 +291,7 @@ static int ready_expire(struct cacheq *cacheq, const struct apply_context *conte
     if (queue->dead_len > 0)
         items_keep(cacheq, context, &job->item);
     cacheq->expired_items++;
+    cacheq->discarded_items += queue->dead_len == 0;
     int error = order_leave(cacheq, context, queue, job);
     if (error == 0)
         error = job->state == QUEUE_READY

@@ -106,6 +106,7 @@ struct cacheq {
     struct waiting waiting;                     /* pops that wait */
     uint64_t purges, sweeps, expiries, wakings; /* applied commands of each sweeper job */
     uint64_t dead_items, expired_items, evictions, dropped_acks; /* not yet added to the metrics */
+    uint64_t discarded_items; /* the same, of expired items that had no `dead` to move to */
     uint64_t stored_numbers[CACHEQ_NUMBERS]; /* their values in "meta" (cacheq.c) */
 
     struct cacheq_applying applying;
@@ -113,9 +114,7 @@ struct cacheq {
     struct usage *usage; /* the applier's, once small_scopes.c has needed it */
 
     struct buf item; /* an item or a value on its way from one record to another */
-    uint8_t item_error[LIMIT_QUEUE_ERROR_BYTES]; /* error text of that item */
-    uint8_t item_from[LIMIT_KEY_BYTES], item_unique[LIMIT_KEY_BYTES];
-    uint8_t item_order_key[LIMIT_KEY_BYTES], item_consumer[LIMIT_CONSUMER_BYTES];
+    struct queue_item_texts item_texts;             /* the other fields of that item */
     uint8_t matched[LIMIT_GROUPS][LIMIT_KEY_BYTES]; /* the groups of an event, by their places */
     uint16_t matched_lens[LIMIT_GROUPS];
     struct worker_result deferred; /* for the waiter that gets an item */

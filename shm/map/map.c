@@ -88,6 +88,8 @@ static const struct {
     [MAP_ORDER_KEYS] = {"order_keys", MAP_IN(MAP_VOLATILE)},
     [MAP_SUSPECTS] = {"suspects", MAP_IN(MAP_VOLATILE)},
     [MAP_HOLDS] = {"holds", MAP_IN(MAP_VOLATILE)},
+    [MAP_EXPIRIES] = {"expiries", MAP_IN(MAP_VOLATILE)},
+    [MAP_ORIGINS] = {"origins", MAP_IN(MAP_VOLATILE)},
     [MAP_EVICTABLE] = {"evictable", MAP_IN(MAP_VOLATILE)},
     [MAP_EVICTABLE_RANKS] = {"evictable_ranks", MAP_IN(MAP_VOLATILE)},
     [MAP_ACKED_ORDER] = {"acked_order", MAP_IN(MAP_VOLATILE)},
