@@ -74,12 +74,15 @@ bool replica_abstains(const struct replica *replica, const struct raft_message *
     struct abstention_member known[RAFT_MEMBERS_MAX];
     uint32_t count = 0;
     for (uint32_t i = 0; i < members->count; i++) {
-        const struct peer *peer = peers_by_id(replica->peers, members->list[i].id);
+        const struct member *member = &members->list[i];
+        const struct peer *peer = peers_by_id(replica->peers, member->id);
         if (peer)
-            known[count++] = (struct abstention_member){.is_voter = members->list[i].voter,
+            known[count++] = (struct abstention_member){.is_voter = member->voter,
                                                         .is_up = peer_info(peer)->is_up,
                                                         .end = peer_info(peer)->log.end,
                                                         .rival_end = peer_newer_rival(peer)};
+        else if (member->id != replica->group.raft_id)
+            known[count++] = (struct abstention_member){.is_voter = member->voter};
     }
     return abstention_drops(&replica->copies.abstention, replica->raft, message, known, count,
                             loop_now_ns(replica->loop));

@@ -252,7 +252,7 @@ static void copies_retire(struct copies_world *world, struct copies_machine *ret
 }
 
 /* A minority misses a move, because it is down or cut off. Then the other witnesses fail, and it
- * meets the retired machine first. The member dials it within an election timeout. */
+ * meets the retired machine first. The member dials it within 2 seconds. */
 static void copies_miss_move(struct copies_world *world, uint32_t name)
 {
     struct copies_machine *retired = copies_home(world, name);
@@ -286,9 +286,11 @@ static void copies_miss_move(struct copies_world *world, uint32_t name)
     }
     copies_run(world, (uint64_t)copies_below(world, 6) * 100);
     memset(world->cut_ns, 0, sizeof(world->cut_ns));
+    const uint64_t dial_ns = world->now_ns + copies_below(world, 14) * COPIES_TICK_NS;
     for (uint32_t i = 0; i < world->names; i++) {
         struct copies_link *link = &copies_home(world, name)->process.links[i];
-        link->dial_ns = link->tries = 0;
+        link->dial_ns = dial_ns;
+        link->tries = 0;
     }
     SIM_MARK(world->sim, move_missed);
     copies_run(world, (ABSTENTION_TIMEOUTS + 3) * COPIES_TIMEOUT_NS / SIM_MS);

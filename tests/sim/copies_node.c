@@ -135,17 +135,20 @@ static bool copies_is_voter(const struct copies_members *members, uint64_t id)
     return false;
 }
 
-static bool copies_abstains(const struct copies_world *world, const struct copies_process *process,
+static bool copies_abstains(const struct copies_world *world, const struct copies_machine *machine,
                             const struct raft_message *message)
 {
+    const struct copies_process *process = &machine->process;
+    const struct copies_members *members = process->log->members;
     struct abstention_member known[COPIES_NAMES];
     if (message->kind != RAFT_MESSAGE_VOTE && message->kind != RAFT_MESSAGE_VOTE_REPLY)
         return false;
     for (uint32_t name = 0; name < world->names; name++) {
         const struct copies_link *link = &process->links[name];
+        const uint64_t id = members->named[name].id;
         known[name] = (struct abstention_member){
-            .is_voter = copies_is_voter(process->log->members, link->holder.raft_id),
-            .is_up = link->out != 0,
+            .is_voter = name != machine->disk.name && copies_is_voter(members, id),
+            .is_up = link->out != 0 && link->holder.raft_id == id,
             .end = link->holder.log.end,
             .rival_end = peer_claim_newer_rival(&link->seat, &link->holder, world->now_ns)};
     }
@@ -169,7 +172,7 @@ static void copies_receive(struct copies_world *world, struct copies_message *me
                           (message->to->disk.is_old && message->last->is_raised)))
         return;
     copies_judge_message(world, message);
-    if (copies_abstains(world, process, &message->raft)) {
+    if (copies_abstains(world, message->to, &message->raft)) {
         SIM_MARK(world->sim, vote_abstained);
         return;
     }

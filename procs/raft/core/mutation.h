@@ -43,6 +43,7 @@
     X(STALE_CONTINUES, "a process that is called stale keeps running")                             \
     X(STALE_RUN_VOTES, "a run that the log has displaced takes part in elections")                 \
     X(NEW_ELECTS_ANYBODY, "a new process helps to elect a node that lacks what another one has")   \
+    X(NEW_ELECTS_AT_ONCE, "a new process helps to elect before a moved member can dial it")        \
     X(RIVAL_UNHEEDED, "a node elects with a retired machine although the member dials it")         \
     X(READ_ERROR_PROVES, "a node gives up its log for a read error that has passed")               \
     X(TRUNCATE_SHORT, "a short or old append cuts the log behind it")                              \

@@ -9,6 +9,8 @@ void abstention_begin(struct abstention *abstention, uint64_t now_ns, uint64_t e
 {
     if (!RAFT_MUTANT(NEW_ELECTS_ANYBODY))
         abstention->new_until_ns = now_ns + ABSTENTION_TIMEOUTS * election_timeout_ns;
+    if (!RAFT_MUTANT(NEW_ELECTS_AT_ONCE))
+        abstention->dialed_ns = now_ns + ABSTENTION_DIALED_NS;
 }
 
 void abstention_note_leader(struct abstention *abstention)
@@ -36,8 +38,9 @@ bool abstention_drops(const struct abstention *abstention, const struct raft *co
         return false;
     for (uint32_t i = 0; i < count; i++) {
         const struct abstention_member *member = &members[i];
-        if (now_ns < abstention->new_until_ns && member->is_voter && member->is_up &&
-            wal_entry_id_is_before(candidate, member->end))
+        const bool may_be_newer = member->is_up ? wal_entry_id_is_before(candidate, member->end)
+                                                : now_ns < abstention->dialed_ns;
+        if (now_ns < abstention->new_until_ns && member->is_voter && may_be_newer)
             return true;
         if (wal_entry_id_is_before(candidate, member->rival_end) && !RAFT_MUTANT(RIVAL_UNHEEDED))
             return true;

@@ -2,7 +2,9 @@
  *
  *   1. A new process may have started from an image that is newer than its floor (floors.h). So
  *      until it meets a leader, it helps to elect only the connected voter with the newest log.
- *      That voter may be unable to win, so this ends after ABSTENTION_TIMEOUTS election timeouts.
+ *      While a voter is missing, it first waits until every running peer has dialed it (rule 4).
+ *      The newest voter may be unable to win, so both end after ABSTENTION_TIMEOUTS election
+ *      timeouts.
  *   2. A process that a peer calls stale gives up, and rejoins (recovery/rejoin.h).
  *   3. But if its own log records it as the run, a leader has accepted it, and there are two
  *      histories. The peer's may be the wrong one, so the process keeps its data and its leader. It
@@ -17,13 +19,15 @@
 #ifndef INSI_RAFT_ABSTENTION_H
 #define INSI_RAFT_ABSTENTION_H
 
+#include "base/clock.h"
 #include "procs/raft/wal/members.h"
 
 #define ABSTENTION_TIMEOUTS 10
+#define ABSTENTION_DIALED_NS (2 * NS_PER_S) /* a peer pauses for up to 1.5 s between its dials */
 
 struct abstention {
-    uint64_t new_until_ns;   /* rule 1 */
-    uint64_t stale_until_ns; /* rule 3 */
+    uint64_t new_until_ns, dialed_ns; /* rule 1 */
+    uint64_t stale_until_ns;          /* rule 3 */
 };
 
 struct abstention_member { /* what this node knows about another member */

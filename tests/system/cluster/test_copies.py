@@ -5,6 +5,7 @@ import shutil
 import signal
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
+from datetime import datetime
 from pathlib import Path
 
 import pytest
@@ -198,6 +199,22 @@ def test_a_node_that_missed_a_move_does_not_elect_with_the_retired_machine(three
         assert retired.stop() == 0
         behind.wait_ready()
         assert has(behind)
+
+
+def test_nodes_that_start_without_a_voter_let_a_moved_member_dial_first(three: Cluster) -> None:
+    """A peer pauses for up to 1.5 s between its dials."""
+    for node in three.nodes:
+        node.kill()
+    three.rewrite(raft={"electionTimeout": "500ms"})
+    positions, two = three.log_positions(), three.nodes[:2]
+    for node in two:
+        node.start(wait=False)
+    leader = three.wait_leader(two)
+    for node in two:
+        listening = node.log.wait_for("peers_listening", positions[node.id])
+        led = node.log.wait_for("role_changed", positions[node.id], leader=leader.id)
+        waited = datetime.fromisoformat(led.time) - datetime.fromisoformat(listening.time)
+        assert waited.total_seconds() > 1.5
 
 
 @long

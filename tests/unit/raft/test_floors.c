@@ -143,13 +143,26 @@ static bool drops(const struct raft_message *message, uint64_t newest_index, uin
 
 Test(floors, a_new_process_helps_only_the_newest_voter_for_a_while)
 {
+    const uint64_t dialed = ABSTENTION_DIALED_NS;
     abstention_begin(&abstention, 0, SECOND);
-    cr_assert(drops(&request, 26, 0) && drops(&grant, 21, 0));
-    cr_assert_not(drops(&request, 25, 0) || drops(&grant, 20, 0) || drops(&refusal, 26, 0));
+    cr_assert(drops(&request, 26, dialed) && drops(&grant, 21, dialed));
+    cr_assert_not(drops(&request, 25, dialed) || drops(&grant, 20, dialed));
+    cr_assert_not(drops(&refusal, 26, dialed));
     cr_assert(drops(&request, 26, ABSTENTION_TIMEOUTS * SECOND - 1));
     cr_assert_not(drops(&request, 26, ABSTENTION_TIMEOUTS * SECOND));
     abstention_note_leader(&abstention);
     cr_assert_not(drops(&request, 26, 0));
+}
+
+Test(floors, a_new_process_waits_to_be_dialed_only_while_a_voter_is_missing)
+{
+    const struct abstention_member others[] = {{.is_voter = true, .is_up = true}, {0}};
+    abstention_begin(&abstention, 0, SECOND);
+    cr_assert(drops(&request, 0, 3 * SECOND / 2) && drops(&grant, 0, 3 * SECOND / 2));
+    cr_assert_not(drops(&request, 0, ABSTENTION_DIALED_NS));
+    cr_assert_not(abstention_drops(&abstention, core, &request, others, 2, 0));
+    abstention_note_leader(&abstention);
+    cr_assert_not(drops(&request, 0, 0));
 }
 
 Test(floors, a_recorded_run_that_is_called_stale_abstains_while_that_lasts)
