@@ -171,3 +171,15 @@ int file_touch(const char *path)
     close(fd);
     return error;
 }
+
+int file_link(const char *from, const char *to)
+{
+    struct stat source, target;
+    if (link(from, to) == 0)
+        return 0;
+    if (errno != EEXIST || stat(from, &source) != 0 || lstat(to, &target) != 0)
+        return E_IO;
+    if (source.st_dev == target.st_dev && source.st_ino == target.st_ino)
+        return 0;
+    return unlink(to) == 0 && link(from, to) == 0 ? 0 : E_IO;
+}

@@ -26,6 +26,10 @@ int file_write(int fd, struct slice bytes);
 /* Creates an empty file, or sets its time to now. Does not sync. Returns E_IO with errno. */
 int file_touch(const char *path);
 
+/* Makes `to` a hard link of `from`, and replaces another file of that name. Does not sync. Returns
+ * E_IO with errno. */
+int file_link(const char *from, const char *to);
+
 /* Cuts this many bytes off a file that is about to be deleted. Returns false and changes nothing if
  * the file is not larger than that, or if it may still be read: it is open anywhere, has another
  * name, or its file system cannot rule that out. */

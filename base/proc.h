@@ -68,7 +68,7 @@ enum proc_fd {
  * For --restore and --found-anew, insid first runs raft alone with --prepare and waits for it to
  * exit (insid-supervisor/restore.h). It passes on that option, --replace-cluster or --if-new, and
  * --exit. It adds --read-only unless it has locked the node's folder. Status 0 lets insid
- * continue. */
+ * continue. --rescue works in the same way, with --before. */
 #define PROC_FOUNDING_ARGUMENTS 6
 #define PROC_NOT_EMPTY /* message of both programs about a node's folder */                        \
     "is not empty: start the node without --restore, which never overwrites data. If the data is " \

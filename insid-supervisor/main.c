@@ -25,6 +25,7 @@
 #include "insid-supervisor/init.h"
 #include "insid-supervisor/node.h"
 #include "insid-supervisor/options.h"
+#include "insid-supervisor/rescue_guard.h"
 #include "insid-supervisor/restore.h"
 #include "insid-supervisor/root_scope.h"
 #include "insid-supervisor/spawn.h"
@@ -181,9 +182,10 @@ static int main_supervise_once(struct config_file *file, const struct insid_opti
 static int main_supervise(struct config_file *file, const struct insid_options *asked)
 {
     char workers[PATH_BYTES];
-    if (spawn_find_workers(workers) != 0)
+    if (spawn_find_workers(workers) != 0 || rescue_guard_check(&file->config, asked) != 0)
         return MAIN_FAILED;
-    if ((asked->restores || asked->founds_anew) && restore_prepare(file, asked, workers) != 0)
+    if ((asked->restores || asked->rescues || asked->founds_anew) &&
+        restore_prepare(file, asked, workers) != 0)
         return MAIN_FAILED;
     if (asked->exits)
         return 0;

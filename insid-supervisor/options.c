@@ -7,6 +7,7 @@
 
 #include "base/config/config.h"
 #include "base/error.h"
+#include "base/rescue.h"
 
 enum {
     OPTION_HOST = 1,
@@ -20,6 +21,8 @@ enum {
     OPTION_FOUND,
     OPTION_FOUND_ANEW,
     OPTION_RESTORE,
+    OPTION_RESCUE,
+    OPTION_BEFORE,
     OPTION_REPLACE,
     OPTION_IF_NEW,
     OPTION_EXIT
@@ -31,6 +34,8 @@ static const struct option options_long[] = {
     {"found", no_argument, NULL, OPTION_FOUND},
     {"found-anew", no_argument, NULL, OPTION_FOUND_ANEW},
     {"restore", required_argument, NULL, OPTION_RESTORE},
+    {"rescue", required_argument, NULL, OPTION_RESCUE},
+    {"before", required_argument, NULL, OPTION_BEFORE},
     {"replace-cluster", no_argument, NULL, OPTION_REPLACE},
     {"if-new", no_argument, NULL, OPTION_IF_NEW},
     {"exit", no_argument, NULL, OPTION_EXIT},
@@ -75,6 +80,11 @@ void options_print_help(void)
         "                                          if the other nodes have a leader. Their "
         "cluster\n"
         "                                          stops serving, and its newer writes are lost\n"
+        "  insid --as NODE --rescue FOLDER --before INDEX|TIME [--exit] [--config FILE]\n"
+        "  insid --as NODE --rescue BACKUP [--exit] [--config FILE]\n"
+        "                                          open a past state from another node's history,\n"
+        "                                          or a backup, on a separate node whose time\n"
+        "                                          stands still. TIME: 2027-01-31T09:30:00Z\n"
         "  insid --new-cfg FILE                    write a commented configuration with new\n"
         "                                          secrets (mode 0600; - for stdout)\n"
         "  insid --new-secrets FOLDER              write the files instance-secret and\n"
@@ -112,6 +122,24 @@ static bool options_set_mode(struct insid_options *options, bool *chosen, enum i
     return first;
 }
 
+static int options_finish_rescue(const struct insid_options *options)
+{
+    struct rescue_point point;
+    if (!options->rescues)
+        return options->before ? options_refuse("--before requires --rescue") : 0;
+    if (options->mode != INSID_AS || options->inits)
+        return options_refuse("--rescue requires --as NODE");
+    if (options->founds || options->founds_anew || options->restores)
+        return options_refuse(
+            "--rescue cannot be combined with --found, --found-anew or --restore");
+    if (strcmp(options->rescues, "-") == 0 && strcmp(options->config, "-") == 0)
+        return options_refuse("--rescue and --config cannot both read stdin");
+    if (options->before && rescue_point_parse(&point, options->before) != 0)
+        return options_refuse("--before needs an index above 0, or a time with its zone, such as "
+                              "2027-01-31T09:30:00Z or 2027-01-31T10:30:00+01:00");
+    return 0;
+}
+
 static int options_finish(const struct insid_options *options)
 {
     int ways = options->founds + options->founds_anew + (options->restores != NULL);
@@ -123,8 +151,8 @@ static int options_finish(const struct insid_options *options)
         return options_refuse("--replace-cluster requires --restore or --found-anew");
     if (options->only_if_new && (!options->restores || options->replaces_cluster))
         return options_refuse("--if-new requires --restore, without --replace-cluster");
-    if (options->exits && !options->restores)
-        return options_refuse("--exit requires --restore");
+    if (options->exits && !options->restores && !options->rescues)
+        return options_refuse("--exit requires --restore or --rescue");
     if (options->restores && strcmp(options->restores, "-") == 0 &&
         strcmp(options->config, "-") == 0)
         return options_refuse("--restore and --config cannot both read stdin");
@@ -134,7 +162,7 @@ static int options_finish(const struct insid_options *options)
         return options_refuse("--new-secrets cannot be combined with --config");
     if (options->inits && strcmp(options->config, "-") == 0)
         return options_refuse("--init cannot read the configuration from stdin");
-    return 0;
+    return options_finish_rescue(options);
 }
 
 #define OPTIONS_CTL_USAGE                                                                          \
@@ -224,6 +252,12 @@ int options_parse(struct insid_options *options, int argc, char **argv)
             break;
         case OPTION_RESTORE:
             options->restores = optarg;
+            break;
+        case OPTION_RESCUE:
+            options->rescues = optarg;
+            break;
+        case OPTION_BEFORE:
+            options->before = optarg;
             break;
         case OPTION_REPLACE:
             options->replaces_cluster = true;

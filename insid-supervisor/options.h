@@ -27,6 +27,7 @@ struct insid_options {
     bool founds;             /* --found */
     bool founds_anew;        /* --found-anew */
     char *restores;          /* --restore; NULL if not given */
+    char *rescues, *before;  /* --rescue, --before; NULL if not given */
     bool replaces_cluster;   /* --replace-cluster */
     bool exits;              /* --exit */
     bool only_if_new;        /* --if-new */

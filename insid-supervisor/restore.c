@@ -1,4 +1,4 @@
-/* restore.c - the steps before a start with --restore or --found-anew. */
+/* restore.c - the steps before a start with --restore, --rescue or --found-anew. */
 #include "insid-supervisor/restore.h"
 
 #include <dirent.h>
@@ -53,9 +53,13 @@ bool restore_folder_is_free(const struct node_paths *paths)
     return has_begun || !restore_has_files(paths->data);
 }
 
-static int restore_refuse_folder(const struct node_paths *paths)
+static int restore_refuse_folder(const struct node_paths *paths,
+                                 const struct insid_options *options)
 {
-    fprintf(stderr, "insid: %s " PROC_NOT_EMPTY "\n", paths->data);
+    fprintf(stderr, "insid: %s %s\n", paths->data,
+            options->rescues ? "is not empty, and --rescue never overwrites data. Start a prepared "
+                               "rescue node without --rescue; for a new one, set another dataDir"
+                             : PROC_NOT_EMPTY);
     return E_EXISTS;
 }
 
@@ -90,12 +94,17 @@ static void restore_set_arguments(struct node *node, const struct insid_options 
 {
     static char prepare[] = "--prepare", restore[] = "--restore", replace[] = "--replace-cluster",
                 if_new[] = "--if-new", exits[] = "--exit", read_only[] = "--read-only",
-                input[] = "standard input";
+                rescue[] = "--rescue", before[] = "--before", input[] = "standard input";
+    char *source = options->rescues ? options->rescues : options->restores;
     char **next = node->founding;
     *next++ = prepare;
-    if (options->restores) {
-        *next++ = restore;
-        *next++ = strcmp(options->restores, "-") == 0 ? input : options->restores;
+    if (source) {
+        *next++ = options->rescues ? rescue : restore;
+        *next++ = strcmp(source, "-") == 0 ? input : source;
+    }
+    if (options->before) {
+        *next++ = before;
+        *next++ = options->before;
     }
     if (options->replaces_cluster)
         *next++ = replace;
@@ -140,9 +149,10 @@ static int restore_run_locked(struct node *node, const struct config_file *file,
     if (error != 0)
         return error;
     node->backup_fd = backup_fd;
-    if (options->restores) /* another insid may have filled the folder before the lock was free */
+    /* Another insid may have filled the folder before the lock was free. */
+    if (options->restores || options->rescues)
         error = restore_folder_is_free(&node->paths) ? restore_mark(&node->paths)
-                                                     : restore_refuse_folder(&node->paths);
+                                                     : restore_refuse_folder(&node->paths, options);
     error = error != 0 ? error : node_prepare_folder(node);
     error = error != 0 ? error : restore_run_raft(node, file, options, workers);
     restore_tidy(&node->paths, has_existed);
@@ -152,16 +162,19 @@ static int restore_run_locked(struct node *node, const struct config_file *file,
 
 /* ---- the backup ---- */
 
-static int restore_open_backup(const char *name, int *out)
+static int restore_open_backup(const char *option, const char *name, int *out)
 {
     int fd = file_open_input(name);
     if (fd < 0) {
-        fprintf(stderr, "insid: cannot read %s: %s%s\n", name, strerror(errno),
-                errno == EACCES ? "; pipe it from a user who can, with --restore -" : "");
+        if (errno == EACCES)
+            fprintf(stderr, "insid: cannot read %s: %s; pipe it from a user who can, with %s -\n",
+                    name, strerror(errno), option);
+        else
+            fprintf(stderr, "insid: cannot read %s: %s\n", name, strerror(errno));
         return E_IO;
     }
     if (isatty(fd)) {
-        fprintf(stderr, "insid: --restore %s: this is a terminal; give a file or a pipe\n", name);
+        fprintf(stderr, "insid: %s %s: this is a terminal; give a file or a pipe\n", option, name);
         close(fd);
         return E_INVALID;
     }
@@ -185,8 +198,8 @@ static int restore_from_backup(struct node *node, const struct config_file *file
         return 0;
     }
     if (!is_free && !options->exits)
-        return restore_refuse_folder(&node->paths);
-    int error = restore_open_backup(options->restores, &node->backup_fd);
+        return restore_refuse_folder(&node->paths, options);
+    int error = restore_open_backup("--restore", options->restores, &node->backup_fd);
     if (error != 0)
         return error;
     int fd = node->backup_fd;
@@ -196,11 +209,27 @@ static int restore_from_backup(struct node *node, const struct config_file *file
     return error;
 }
 
+static int restore_for_rescue(struct node *node, const struct config_file *file,
+                              const struct insid_options *options, const char *workers)
+{
+    int error =
+        restore_folder_is_free(&node->paths) ? 0 : restore_refuse_folder(&node->paths, options);
+    if (error == 0 && !options->before)
+        error = restore_open_backup("--rescue", options->rescues, &node->backup_fd);
+    const int fd = node->backup_fd;
+    error = error != 0 ? error : restore_run_locked(node, file, options, workers);
+    if (fd >= 0)
+        close(fd);
+    return error;
+}
+
 int restore_prepare(const struct config_file *file, const struct insid_options *options,
                     const char *workers)
 {
     struct node node;
     node_init(&node, &file->config, options->node);
+    if (options->rescues)
+        return restore_for_rescue(&node, file, options, workers);
     if (options->restores)
         return restore_from_backup(&node, file, options, workers);
     return options->replaces_cluster ? restore_run_locked(&node, file, options, workers)

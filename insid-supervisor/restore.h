@@ -1,4 +1,4 @@
-/* restore.h - what insid does before a node starts with --restore or --found-anew.
+/* restore.h - what insid does before a node starts with --restore, --rescue or --found-anew.
  *
  * The work needs the peers' protocol and LMDB, so insi-raft does it: insid runs it alone and waits
  * for its end (base/proc.h). It asks the other nodes, and for --restore it fills the node's folder.

@@ -121,7 +121,8 @@ struct msg_cluster_release { /* the release that a member runs, as reported to t
     X(write_p99_us)                                                                                \
     X(storage_on_disk) /* 1 while that worker's map is on the disk, else 0 */                      \
     X(cacheq_on_disk)                                                                              \
-    X(events_on_disk)
+    X(events_on_disk)                                                                              \
+    X(history_seconds) /* how far back its history reaches; unknown if it has none */
 
 struct msg_figures {
 #define X(name) uint64_t name;

@@ -61,6 +61,7 @@ struct board_page {
     board_word has_date;
     board_word level;
     board_word caught_up_index; /* 0: not known yet */
+    board_word rescue_before, rescue_ms;
     struct board_slot workers[PROC_WORKER_COUNT];
     struct board_passed passed[PROC_WORKER_COUNT];
     /* cacheq and raft: limits of the cache; 0: not set yet */
@@ -208,6 +209,13 @@ void board_write_clock_offset(struct board *board, int64_t offset_ms)
 {
     CHECK(board->writable);
     atomic_store_explicit(&board->page->clock_offset_ms, offset_ms, memory_order_release);
+}
+
+void board_write_rescue(struct board *board, uint64_t before, uint64_t time_ms)
+{
+    CHECK(board->writable && before > 0);
+    board_put(&board->page->rescue_ms, time_ms);
+    atomic_store_explicit(&board->page->rescue_before, before, memory_order_release);
 }
 
 void board_write_cluster_limit(struct board *board, uint64_t limit_bytes)
@@ -574,13 +582,20 @@ int64_t board_clock_offset_ms(const struct board *board)
     return atomic_load_explicit(&board->page->clock_offset_ms, memory_order_acquire);
 }
 
+uint64_t board_rescue_before(const struct board *board)
+{
+    return atomic_load_explicit(&board->page->rescue_before, memory_order_acquire);
+}
+
 bool board_has_cluster_time(const struct board *board)
 {
-    return board_clock_offset_ms(board) != 0;
+    return board_clock_offset_ms(board) != 0 || board_rescue_before(board) != 0;
 }
 
 uint64_t board_cluster_time_ms(const struct board *board)
 {
+    if (board_rescue_before(board) != 0)
+        return board_get(&board->page->rescue_ms);
     board_word *shown = (board_word *)(uintptr_t)&board->shown_ms;
     uint64_t now_ms = clock_boot_ms() + (uint64_t)board_clock_offset_ms(board);
     uint64_t before_ms = board_get(shown);

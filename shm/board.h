@@ -130,6 +130,8 @@ void board_drop_lease(struct board *board);
 void board_write_clock_offset(struct board *board,
                               int64_t offset_ms);                   /* cluster time - boot time */
 void board_write_date_shift(struct board *board, int64_t shift_ms); /* date - cluster time */
+/* This is a rescue node with the state before this index. Cluster time stands still at time_ms. */
+void board_write_rescue(struct board *board, uint64_t before, uint64_t time_ms);
 void board_raise_level(struct board *board, uint32_t level); /* a lower one changes nothing */
 /* The commit index at which this node first had all that a leader had committed. The level at that
  * index must be on the board. */
@@ -224,6 +226,8 @@ uint32_t board_level(const struct board *board);
 bool board_knows_level(const struct board *board);
 bool board_has_cluster_time(const struct board *board);
 int64_t board_clock_offset_ms(const struct board *board);
+/* The index of board_write_rescue; 0: not a rescue node. It is known before cluster time is. */
+uint64_t board_rescue_before(const struct board *board);
 uint64_t board_read_data(const struct board *board, enum proc worker); /* 0: unknown yet */
 /* The next two only let a request fail sooner. While they are unknown, it waits for the worker. */
 uint32_t board_broken(const struct board *board);

@@ -53,6 +53,8 @@
     X(GAUGE, LATEST, snapshot_timestamp_seconds, "When the newest snapshot was made.")             \
     X(COUNTER, NODE, snapshot_progress_bytes_total, "Bytes of snapshots copied or checksummed.")   \
     X(COUNTER, NODE, snapshot_failures_total, "Snapshots that failed or were cancelled.")          \
+    X(GAUGE, NODE, history_seconds, "How far back the history reaches.")                           \
+    X(GAUGE, NODE, history_bytes, "Size of the history on the disk.")                              \
     X(GAUGE, LATEST, scrub_timestamp_seconds, "When the last scrub succeeded.")                    \
     X(COUNTER, WORKER, map_repairs_total, "Damaged maps that were discarded and rebuilt.")         \
     X(COUNTER, NODE, snapshot_repairs_total, "Damaged snapshots that were set aside.")             \

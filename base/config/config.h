@@ -109,6 +109,10 @@ struct config {
         enum config_reads reads;
     } raft;
     struct {
+        uint64_t max_age_ms; /* 0: the node keeps no history */
+        uint64_t max_bytes;
+    } history;
+    struct {
         unsigned processes; /* as in the file; 0: half the cores, at least 1 */
         bool http2;
     } gateway;

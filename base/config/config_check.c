@@ -274,6 +274,9 @@ void config_check(struct config_reader *reader, const struct config *config)
     config_relate(reader, config->raft.election_timeout_ms >= 2 * config->raft.heartbeat_ms,
                   "raft.electionTimeout", "raft.heartbeat",
                   "must be at least twice raft.heartbeat");
+    config_relate(reader, config->history.max_age_ms == 0 || config->history.max_bytes > 0,
+                  "history.maxAge", "history.maxBytes",
+                  "requires a history.maxBytes greater than 0");
 #define CHECK_RATE(name)                                                                           \
     config_check_rate(reader, &config->rate.name, "rateLimiters." #name ".limit",                  \
                       "rateLimiters." #name ".burst")

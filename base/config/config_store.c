@@ -213,8 +213,9 @@ static bool config_store_amount(struct config_reader *reader, const struct setti
         *(uint64_t *)out = CONFIG_NONE;
         return true;
     }
+    const bool is_off = setting->low == 0 && strcmp(text, "0") == 0; /* needs no unit */
     if (setting->kind == SETTING_DURATION)
-        good = config_parse_duration(slice, &value) == 0;
+        good = config_parse_duration(is_off ? slice_text("0s") : slice, &value) == 0;
     else if (setting->kind == SETTING_SIZE)
         good = config_parse_size(slice, &value) == 0;
     else

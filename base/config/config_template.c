@@ -81,6 +81,11 @@ static const char config_template_settings[] =
     "  reads: lease              # lease | readindex (the leader asks a majority before each "
     "read)\n"
     "\n"
+    "history:                    # past states, for insid --rescue; deleted data stays in it\n"
+    "  maxAge: 0                 # how far back it reaches, such as 48h; 0: off\n"
+    "  maxBytes: 0               # its limit on each disk; 1,000 small writes a second: 17GB a "
+    "day\n"
+    "\n"
     "gateway:\n"
     "  processes: 0              # HTTP processes; 0: half the cores, at least 1\n"
     "  http2: true               # used only with TLS\n";

@@ -67,6 +67,8 @@ static void process_parse(struct process *process, int argc, char **argv)
                                             {"found-anew", no_argument, NULL, 'a'},
                                             {"prepare", no_argument, NULL, 'p'},
                                             {"restore", required_argument, NULL, 'r'},
+                                            {"rescue", required_argument, NULL, 'S'},
+                                            {"before", required_argument, NULL, 'B'},
                                             {"replace-cluster", no_argument, NULL, 'R'},
                                             {"if-new", no_argument, NULL, 'N'},
                                             {"exit", no_argument, NULL, 'x'},
@@ -89,6 +91,10 @@ static void process_parse(struct process *process, int argc, char **argv)
             process->founding.prepares = true;
         else if (option == 'r')
             process->founding.backup = optarg;
+        else if (option == 'S')
+            process->founding.rescue = optarg;
+        else if (option == 'B')
+            process->founding.before = optarg;
         else if (option == 'R')
             process->founding.replaces_cluster = true;
         else if (option == 'N')
@@ -105,6 +111,8 @@ static void process_parse(struct process *process, int argc, char **argv)
     if (!process->node || !config_name || number >= LIMIT_GATEWAYS || *end ||
         !process_has_control())
         process_refuse(process->proc);
+    if (process->founding.rescue && !process->founding.before)
+        process->founding.backup = process->founding.rescue;
     process->index = (unsigned)number;
     process->config_name = config_name;
 }

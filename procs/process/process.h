@@ -34,7 +34,9 @@ struct process_hooks {
 
 struct process_founding { /* raft before the node starts: see the arguments in base/proc.h */
     bool prepares;
-    const char *backup; /* --restore: its name, for messages; NULL: none */
+    const char *backup; /* its name, for messages; NULL: none */
+    const char *rescue; /* --rescue: a folder with `before`, or else `backup`; NULL: none */
+    const char *before;
     bool replaces_cluster, only_if_new, exits, is_read_only;
 };
 

@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "procs/raft/recovery/recovery_backup.h"
 #include "procs/raft/recovery/recovery_log.h"
+#include "procs/raft/recovery/rescue.h"
 #include "procs/raft/replica.h"
 
 /* The process keeps freed memory while it works, because returning it and getting it back costs
@@ -47,8 +48,13 @@ static void raft_on_scrub(void *arg)
 
 static _Noreturn void raft_prepare(struct process *process)
 {
-    int error = process->founding.backup ? recovery_from_backup(process, PROC_FD_BACKUP)
-                                         : recovery_prepare_log(process);
+    int error;
+    if (process->founding.backup)
+        error = recovery_from_backup(process, PROC_FD_BACKUP);
+    else if (process->founding.rescue)
+        error = rescue_from_history(process);
+    else
+        error = recovery_prepare_log(process);
     _exit(error != 0 ? 1 : 0);
 }
 

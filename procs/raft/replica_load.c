@@ -3,6 +3,7 @@
 #include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -19,6 +20,7 @@
 #include "procs/raft/recovery/recovery.h"
 #include "procs/raft/recovery/recovery_log.h"
 #include "procs/raft/recovery/rejoin.h"
+#include "procs/raft/recovery/rescue_mark.h"
 #include "procs/raft/recovery/seal.h"
 #include "procs/raft/replica_state.h"
 
@@ -117,6 +119,8 @@ static void replica_recover(struct replica *replica)
  * 3. If the log begins after every good snapshot, the entries before it are lost. A node that is
  *    alone then stops. A node of a cluster continues with its log. Unless that has a config,
  *    it knows no members, and does not stand for election. It gets a snapshot from the leader.
+ * 4. On a rescue node, the entries before the point are committed, and only the workers read them.
+ *    The core begins after them, because it needs memory for each entry.
  */
 
 struct replica_base { /* where the core's log begins */
@@ -153,6 +157,7 @@ static void replica_reset_log(struct replica *replica, struct wal_state *state,
 {
     LOG_WARN("log_begun_anew", LOG_U64("snapshot_index", newest->index),
              LOG_U64("snapshot_term", newest->term), LOG_U64("last_index", state->last_index));
+    history_on_install(&replica->history, newest->index);
     wal_reset(replica->wal, newest->index, newest->term);
     state->base_index = state->last_index = newest->index;
     state->base_term = state->last_term = newest->term;
@@ -223,6 +228,33 @@ static void replica_find_base(struct replica *replica, struct wal_state *state,
     replica->group.members = oldest->members;
     cluster_time_note(&replica->time, oldest->stamp_ms);
     level_note(&replica->level, oldest->index, oldest->level);
+}
+
+/* Rule 4. */
+static void replica_take_rescue_mark(struct replica *replica, struct replica_base *base)
+{
+    const char *folder = replica->process->paths.log;
+    struct rescue_mark mark;
+    int error = rescue_mark_load(folder, &mark);
+    if (error == E_NOT_FOUND)
+        return;
+    if (error == 0 && mark.last.index > wal_last_index(replica->wal))
+        error = E_CORRUPT;
+    if (error != 0) {
+        LOG_ERROR("log_refused", LOG_STR("reason", "the mark of a rescue node is unusable"),
+                  LOG_STR("folder", folder), LOG_CAUSE(error, errno));
+        replica_give_up(replica, error);
+    }
+    replica->group.is_rescue = true;
+    cluster_time_stop(&replica->time, mark.last.index + 1, mark.time_ms, mark.date_shift_ms);
+    LOG_INFO("rescue_opened", LOG_U64("before", mark.last.index + 1));
+    if (base->index >= mark.last.index)
+        return;
+    replica->snapshots.is_wanted |= base->snapshot_index < mark.last.index;
+    base->index = mark.last.index;
+    base->term = mark.last.term;
+    base->snapshot_index = MAX(base->snapshot_index, base->index);
+    level_note(&replica->level, base->index, mark.level);
 }
 
 /* ---- the core ---- */
@@ -410,7 +442,9 @@ bool replica_load(struct replica *replica, struct wal_state *state)
     replica_open_snapshots(replica, state);
     replica_check_end(replica, state);
     replica->snapshots.is_wanted |= was_repaired; /* the log continues from only one now */
+    replica_open_history(replica);
     replica_find_base(replica, state, &base);
+    replica_take_rescue_mark(replica, &base);
     if (!group_has_cluster(&replica->group) && process->config.node_count == 1)
         replica_make_cluster(replica);
     else if (group_has_cluster(&replica->group) && process->found)

@@ -132,4 +132,5 @@ void replica_read_figures(void *arg, struct msg_figures *out)
     out->storage_on_disk = board_read_place(replica->board, PROC_STORAGE) == BOARD_PLACE_DISK;
     out->cacheq_on_disk = board_read_place(replica->board, PROC_CACHEQ) == BOARD_PLACE_DISK;
     out->events_on_disk = board_read_place(replica->board, PROC_EVENTS) == BOARD_PLACE_DISK;
+    out->history_seconds = history_seconds(&replica->history);
 }

@@ -201,6 +201,7 @@ void replica_make_parts(struct replica *replica, bool has_log)
                                                        .board = replica->board,
                                                        .loop = replica->loop,
                                                        .needs = replica_snapshot_needs,
+                                                       .free_space = replica_free_space,
                                                        .arg = replica});
     cache_limits_init(&replica->limits, &replica->group, replica->board,
                       replica->process->config.cache.max_bytes);

@@ -1,5 +1,7 @@
 /* replica_snapshots.c - connects snapshots to the core: makes them, cuts the log, has workers load
  * them, and hands the parts that send and receive them their messages. */
+#include <sys/param.h>
+
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
@@ -102,6 +104,7 @@ static void replica_on_snapshot_made(void *arg)
     snapshot_recipients_on_newest(&replica->recipients);
     backups_on_newest(&replica->backups);
     replica_show_metrics_soon(replica);
+    history_on_snapshot(&replica->history);
 }
 
 static void replica_on_snapshot_relied(void *arg)
@@ -115,12 +118,19 @@ static void replica_on_snapshot_verified(void *arg)
     backups_on_newest(&replica->backups);
 }
 
+static void replica_on_snapshots_distrusted(void *arg)
+{
+    struct replica *replica = arg;
+    history_on_wrong_state(&replica->history);
+}
+
 void replica_hook_snapshots(struct replica *replica, struct snapshots_hooks *hooks)
 {
     *hooks = (struct snapshots_hooks){.begin = replica_on_snapshot_begins,
                                       .made = replica_on_snapshot_made,
                                       .relied = replica_on_snapshot_relied,
                                       .verified = replica_on_snapshot_verified,
+                                      .distrusted = replica_on_snapshots_distrusted,
                                       .arg = replica};
 }
 
@@ -166,6 +176,20 @@ static void replica_retry_snapshots(struct replica *replica)
 
 /* ---- when to make one, and the space for it ---- */
 
+bool replica_free_space(void *arg)
+{
+    struct replica *replica = arg;
+    return history_free_space(&replica->history);
+}
+
+static bool replica_lacks_space(const struct replica *replica)
+{
+    bool lacks = replica->snapshots.full_tries > 0;
+    for (unsigned part = 0; part < PROC_WORKER_COUNT; part++)
+        lacks |= board_read_lack(replica->board, SNAPSHOT_PROC(part)) != BOARD_LACKS_NOTHING;
+    return lacks;
+}
+
 void replica_consider_snapshot(struct replica *replica)
 {
     const struct disk_guard *disk = &replica->space.guard;
@@ -181,6 +205,10 @@ void replica_consider_snapshot(struct replica *replica)
     replica_skip_unreadable(replica);
     replica_retry_snapshots(replica);
     scrub_turn(&replica->scrub);
+    if (replica_lacks_space(replica))
+        (void)replica_free_space(replica);
+    if (history_is_freeing(&replica->history))
+        return;
     snapshots_consider(&replica->snapshots, &space);
     if (replica->snapshots.freeing.is_urgent)
         wal_hurry_removal(replica->wal);
@@ -194,6 +222,31 @@ struct disk_needs replica_snapshot_needs(void *arg)
     if (board_read_place(replica->board, PROC_STORAGE) != BOARD_PLACE_DISK)
         needs.next_bytes += board_read_data(replica->board, PROC_STORAGE);
     return needs;
+}
+
+/* ---- the history ---- */
+
+static void replica_read_history_needs(void *arg, struct history_facts *out)
+{
+    const struct replica *replica = arg;
+    const struct snapshot *newest = snapshots_newest(&replica->snapshots);
+    out->snapshot_bytes = MAX(replica_data_bytes(replica), newest ? snapshot_bytes(newest) : 0);
+    out->needed_bytes = replica_snapshot_needs(arg).next_bytes;
+}
+
+void replica_open_history(struct replica *replica)
+{
+    const struct process *process = replica->process;
+    const struct history_options options = {.paths = &process->paths,
+                                            .max_age_ms = process->config.history.max_age_ms,
+                                            .max_bytes = process->config.history.max_bytes,
+                                            .snapshots = &replica->snapshots,
+                                            .wal = replica->wal,
+                                            .board = replica->board,
+                                            .loop = replica->loop,
+                                            .read_needs = replica_read_history_needs,
+                                            .arg = replica};
+    history_open(&replica->history, &options);
 }
 
 /* ---- workers load snapshots ---- */
@@ -260,6 +313,8 @@ void replica_on_worker_loaded(void *arg, enum proc worker, uint64_t index, int e
     }
     if (error == E_IO) /* finds out whether it is a read error that lasts */
         snapshots_verify(&replica->snapshots, index, true);
+    if (error == E_STORAGE_FULL)
+        (void)replica_free_space(replica);
     /* For example there was no space, and there may be soon. */
     loop_timer_set(replica->loop, &replica->load_timer,
                    loop_now_ns(replica->loop) + REPLICA_LOAD_NS);
@@ -400,7 +455,8 @@ void replica_open_snapshot_transfer(struct replica *replica)
         .snapshots = &replica->snapshots,
         .streams = &replica->streams,
         .loop = replica->loop,
-        .hooks = {replica_on_received, replica_is_installing, replica_on_restart, replica}};
+        .hooks = {replica_on_received, replica_is_installing, replica_on_restart,
+                  replica_free_space, replica}};
     const struct state_watch_options watch = {.group = &replica->group,
                                               .peers = replica->peers,
                                               .streams = &replica->streams,

@@ -28,6 +28,7 @@
 #include "procs/raft/core/raft.h"
 #include "procs/raft/gateways/forwarding.h"
 #include "procs/raft/gateways/gateways.h"
+#include "procs/raft/history/history.h"
 #include "procs/raft/members/absent.h"
 #include "procs/raft/members/abstention.h"
 #include "procs/raft/members/admission.h"
@@ -67,6 +68,7 @@ struct replica {
     struct gateways gateways;
     struct worker_streams streams;
     struct snapshots snapshots;
+    struct history history;
 
     /* The parts. */
     struct joining joining;
@@ -229,6 +231,8 @@ void replica_renew_members(struct replica *replica); /* at the leader, once a se
 void replica_hook_snapshots(struct replica *replica, struct snapshots_hooks *hooks);
 void replica_consider_snapshot(struct replica *replica); /* at the end of a turn */
 struct disk_needs replica_snapshot_needs(void *arg);     /* for cluster_space.h */
+bool replica_free_space(void *arg);                      /* for the same */
+void replica_open_history(struct replica *replica);      /* after log and snapshots */
 bool replica_on_worker_lacks(void *arg, enum proc worker, uint64_t applied_index,
                              struct msg_snapshot_load *load);
 void replica_on_worker_loaded(void *arg, enum proc worker, uint64_t index, int error);

@@ -236,6 +236,7 @@ static void replica_install(struct replica *replica, const struct raft_update *u
     level_note_end(&replica->level, 0);
     level_note(&replica->level, newest->index, newest->level);
     floors_note_entry(&replica->copies.floors, newest->index, true);
+    history_on_install(&replica->history, update->install_index);
     wal_reset(replica->wal, update->install_index, update->install_term);
     wal_flush(replica->wal);
 }

@@ -278,7 +278,7 @@ void replica_activate(struct replica *replica)
     abstention_begin(&replica->copies.abstention, clock_boot_ns(),
                      replica->process->config.raft.election_timeout_ms * NS_PER_MS);
     CHECK(loop_add_fd(replica->loop, wal_fd(replica->wal), replica_on_durable, replica) == 0);
-    if (!replica->group.is_sealed)
+    if (!replica->group.is_sealed && !replica->group.is_rescue)
         peers_listen(replica->peers);
 }
 
@@ -322,6 +322,7 @@ void replica_on_turn_end(void *arg)
 static _Noreturn void replica_finish(struct replica *replica)
 {
     replica_close_snapshot_transfer(replica);
+    history_close(&replica->history);
     snapshots_close(&replica->snapshots);
     cluster_time_close(&replica->time);
     gateways_close(&replica->gateways);

@@ -991,6 +991,13 @@ def test_a_queue_shows_its_schedules_and_the_arguments_of_tasks(console, api, to
     assert console.wait_row(Cron="–")["Last job or start"] == "2100-01-01 00:00 UTC in the future"
 
 
+def test_the_cluster_shows_how_far_back_the_history_reaches(open_console, make_cluster):
+    node = make_cluster(history={"maxAge": "1h", "maxBytes": "1GiB"}).start().nodes[0]
+    console = open_console(node)
+    console.sign_in(node.root().token)
+    until(lambda: "".join(console.column("History")).endswith(" s"), "the history is shown")
+
+
 def test_the_cluster_shows_how_full_the_cache_is_and_where_maps_are(open_console, make_cluster):
     node = make_cluster(cache={"maxBytes": "1MiB"}, storage={"maxMemory": 0}).start().nodes[0]
     root, console = node.root(), open_console(node)

@@ -7,6 +7,7 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "base/utf8.h"
+#include "procs/gateway/api/api_keys.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/hold.h"
@@ -117,6 +118,12 @@ static void cluster_on_members(struct request *request, const struct admin_resul
     cluster_put_node(out, request->shared, cluster->commit_index);
     const bool knows_level = board_knows_level(board);
     cluster_put_number(out, "level", knows_level, board_level(board));
+    if (board_rescue_before(board) != 0) {
+        json_open_object(out, "rescue");
+        json_put_uint(out, "before", board_rescue_before(board));
+        api_keys_put_date(out, "date", board_date_ms(board));
+        json_close_object(out);
+    }
     json_end(out);
     response_ok(request);
 }

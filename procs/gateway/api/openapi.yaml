@@ -2481,6 +2481,17 @@ paths:
                           x-since: 0.6.0
                         cacheq_on_disk: *on_disk
                         events_on_disk: *on_disk
+                        history_seconds:
+                          <<: *limit
+                          description: How far back its history reaches. Null without one.
+                          x-since: 0.9.0
+                  rescue:
+                    title: Rescue
+                    type: object
+                    description: Only on a rescue node.
+                    x-since: 0.9.0
+                    required: [before, date]
+                    properties: {before: *Index, date: {type: string, format: date-time}}
                   node:
                     title: NodeState
                     type: object

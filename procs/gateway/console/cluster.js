@@ -10,7 +10,8 @@ import { Heading, Live } from "./view.js";
 
 /**
  * @typedef {"lag" | "data_bytes" | "memory_bytes" | "reads_per_second" | "writes_per_second" |
- *   "read_p99_us" | "write_p99_us" | `${typeof MAPS[number]}_on_disk`} Measure
+ *   "read_p99_us" | "write_p99_us" | "history_seconds" |
+ *   `${typeof MAPS[number]}_on_disk`} Measure
  * @typedef {{id: string, http_address: string, role: string, state: string, version: string | null}
  *   & Record<Measure, number | null>} Member
  * @typedef {{leader: string, term: number, level: number | null, members: Member[],
@@ -65,6 +66,7 @@ function nodesTable({ leader, members }) {
     ["Data", ({ data_bytes }) => format.bytes(data_bytes), "number"],
     ["Memory", ({ memory_bytes }) => format.bytes(memory_bytes), "number"],
     ["Maps on disk", mapsOnDisk],
+    ["History", ({ history_seconds }) => format.span(history_seconds), "number"],
   ]);
 }
 

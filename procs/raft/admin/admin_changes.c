@@ -325,6 +325,10 @@ static void admin_changes_open(struct admin_changes *changes,
                                const struct admin_change_origin *origin,
                                const struct msg_change *msg)
 {
+    if (changes->options.group->is_rescue && msg->kind == MSG_CHANGE_JOIN) {
+        admin_changes_answer(changes, origin, E_CONFLICT, "no node can join a rescue node");
+        return;
+    }
     struct admin_change *change = NULL;
     for (unsigned i = 0; i < ADMIN_CHANGES && !change; i++)
         if (changes->list[i].stage == ADMIN_CHANGE_FREE)

@@ -30,6 +30,15 @@ void cluster_time_close(struct cluster_time *time)
     clock_memory_close(&time->memory);
 }
 
+void cluster_time_stop(struct cluster_time *time, uint64_t before, uint64_t time_ms,
+                       int64_t date_shift_ms)
+{
+    time->stopped_ms = time_ms > 0 ? time_ms : 1;
+    node_clock_resume(&time->clock, 0);
+    board_write_date_shift(time->board, date_shift_ms);
+    board_write_rescue(time->board, before, time->stopped_ms);
+}
+
 bool cluster_time_is_known(const struct cluster_time *time)
 {
     return time->clock.is_known;
@@ -101,7 +110,7 @@ static void cluster_time_show(struct cluster_time *time)
 void cluster_time_check(struct cluster_time *time)
 {
     uint64_t now_ns = loop_now_ns(time->options.loop);
-    if (now_ns < time->check_ns || !cluster_time_is_known(time))
+    if (now_ns < time->check_ns || !cluster_time_is_known(time) || time->stopped_ms != 0)
         return;
     time->check_ns = now_ns + TIME_CHECK_NS;
     clock_memory_keep(&time->memory, time->clock.offset_ms);
@@ -127,6 +136,8 @@ uint64_t cluster_time_last_ms(const struct cluster_time *time)
 uint64_t cluster_time_stamp(struct cluster_time *time)
 {
     CHECK(cluster_time_is_known(time));
+    if (time->stopped_ms != 0)
+        return time->stopped_ms;
     return cluster_clock_stamp(&time->clock.stamps, clock_boot_ms());
 }
 
@@ -164,6 +175,8 @@ void cluster_time_lead(struct cluster_time *time)
     struct clock_electorate electorate;
     bool was_known = cluster_time_is_known(time);
     uint64_t last_ms = cluster_time_last_ms(time);
+    if (time->stopped_ms != 0)
+        return;
     cluster_time_poll(time, &electorate);
     node_clock_lead(&time->clock, clock_boot_ns(), &electorate);
     if (cluster_time_is_known(time))

@@ -37,12 +37,17 @@ struct cluster_time {
     struct loop_timer timer; /* for the next request */
     uint64_t ask_ms;         /* the current pause between requests */
     uint64_t check_ns;       /* when to check the wall clock next */
+    uint64_t stopped_ms;     /* see cluster_time_stop; 0: it runs */
 };
 
 void cluster_time_init(struct cluster_time *time, const struct group *group, struct board *board);
 /* After the peers are created, and before the core's first step. */
 void cluster_time_open(struct cluster_time *time, const struct cluster_time_options *options);
 void cluster_time_close(struct cluster_time *time);
+/* On the rescue node of this point, before the core's first step: cluster time and date stand
+ * still. */
+void cluster_time_stop(struct cluster_time *time, uint64_t before, uint64_t time_ms,
+                       int64_t date_shift_ms);
 
 /* An entry with this stamp was added to the log. */
 void cluster_time_note(struct cluster_time *time, uint64_t stamp_ms);

@@ -25,6 +25,7 @@ struct group {
     bool is_stopping;      /* this process accepts no new work */
     bool is_apart;         /* its cluster is the wrong one, so it serves nobody (joining.h) */
     bool is_sealed; /* it is apart because it is about to replace its cluster (recovery/seal.h) */
+    bool is_rescue; /* it never talks to a peer (recovery/rescue.h) */
 };
 
 bool group_is_cluster(const uint8_t cluster[WAL_CLUSTER_BYTES]); /* not zeros */

@@ -14,6 +14,7 @@
 #include "base/failpoint.h"
 #include "base/file.h"
 #include "base/log.h"
+#include "procs/raft/history/history.h"
 #include "procs/raft/space/disk_guard.h"
 #include "procs/raft/wal/wal_meta.h"
 
@@ -135,6 +136,7 @@ static bool damage_can_keep_snapshots(const struct node_paths *paths)
 int damage_set_aside(const struct node_paths *paths)
 {
     char folder[DAMAGE_PATH_BYTES], to[DAMAGE_PATH_BYTES];
+    history_remove(paths); /* nothing would trim it there */
     if (path_make_folder(damage_path(folder, paths->data, "damaged")) != 0)
         return damage_failed(folder);
     /* One full disk would make the whole cluster refuse writes. */

@@ -150,10 +150,11 @@ static int recovery_describe(struct recovery *recovery, const struct snapshot *f
 {
     uint64_t raft_id, random;
     token_random(&random, sizeof(random));
-    recovery->to = (struct snapshot){.index = recovery_choose_index(from, clock_wall_ms(), random),
-                                     .term = from->term,
-                                     .level = from->level,
-                                     .stamp_ms = from->stamp_ms};
+    const uint64_t index = recovery->process->founding.rescue
+                               ? from->index
+                               : recovery_choose_index(from, clock_wall_ms(), random);
+    recovery->to = (struct snapshot){
+        .index = index, .term = from->term, .level = from->level, .stamp_ms = from->stamp_ms};
     memcpy(recovery->to.cluster, cluster, WAL_CLUSTER_BYTES);
     if (recovery->to.index == 0)
         return recovery_failed(recovery->log, E_TOO_LARGE);
@@ -204,7 +205,7 @@ static void recovery_wait(const struct recovery *recovery)
     recovery_progress(recovery->parts.arg);
 }
 
-static void recovery_sync_log(struct recovery *recovery)
+void recovery_sync_log(struct recovery *recovery)
 {
     wal_flush(recovery->wal);
     while (wal_take_durable(recovery->wal).write < recovery->write)

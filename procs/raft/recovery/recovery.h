@@ -11,6 +11,8 @@
  *      leases) matches anything new. Indexes stay below 2^53, so JavaScript reads them exactly.
  *   4. The new cluster's id says which cluster it replaces (recovery_id.h).
  *
+ * Rules 3 and 4 do not apply to a rescue (rescue.h).
+ *
  * Everything blocks, and is logged. It runs at a start, before the log is opened.
  */
 #ifndef INSI_RAFT_RECOVERY_H
@@ -45,6 +47,7 @@ int recovery_begin(struct recovery *recovery, struct process *process, const str
 /* When recovery->parts has made all files: adds the manifest and begins the log. term: no earlier
  * log had a higher one. */
 int recovery_begin_log(struct recovery *recovery, uint64_t term);
+void recovery_sync_log(struct recovery *recovery); /* up to recovery->write */
 /* error is the result of the earlier steps. 0: everything is complete, and recovery_finish will put
  * it in place. Otherwise removes it. Returns error, or its own. */
 int recovery_end(struct recovery *recovery, int error);

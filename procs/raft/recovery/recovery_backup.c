@@ -15,9 +15,11 @@
 #include "base/error.h"
 #include "base/file.h"
 #include "base/log.h"
+#include "base/rescue.h"
 #include "procs/raft/members/recovery_id.h"
 #include "procs/raft/recovery/inquiry.h"
 #include "procs/raft/recovery/recovery.h"
+#include "procs/raft/recovery/rescue.h"
 
 #define BACKUP_ORIGIN "restored-from"
 #define BACKUP_ORIGIN_BYTES (WAL_CLUSTER_BYTES + 8)
@@ -38,6 +40,8 @@ struct backup_restore {
 static int backup_refuse(const struct backup_restore *restore, int error, const char *reason)
 {
     const char *file = restore->process->founding.backup;
+    if (restore->process->founding.rescue)
+        return rescue_refuse(RESCUE_DAMAGED, file, "%s", reason);
     if (restore->inquiry.node[0] && error == E_EXISTS)
         LOG_ERROR("restore_refused", LOG_STR("file", file), LOG_STR("peer", restore->inquiry.node),
                   LOG_STR("reason", reason));
@@ -243,12 +247,27 @@ static int backup_make_cluster(struct backup_restore *restore)
     return error;
 }
 
+/* A rescue asks no other node, because it replaces nothing. */
+static int backup_rescue(struct backup_restore *restore)
+{
+    const struct rescue_mark mark = rescue_mark_of(&restore->snapshot);
+    int error = rescue_begin(&restore->recovery, restore->process, &restore->snapshot);
+    error = error != 0 ? error : backup_read_parts(restore);
+    error = error != 0 ? error : recovery_begin_log(&restore->recovery, restore->snapshot.term);
+    error = rescue_end(&restore->recovery, &mark, error);
+    if (error == 0)
+        backup_write_root_scope(restore);
+    return error;
+}
+
 static int backup_restore(struct backup_restore *restore)
 {
     const struct process_founding *founding = &restore->process->founding;
     int error = backup_read_manifest(restore);
     if (error != 0)
         return error;
+    if (founding->rescue)
+        return backup_rescue(restore);
     if (founding->is_read_only && backup_is_restored_here(restore))
         return backup_skip(restore, "the node's folder holds the restored cluster already");
     inquiry_run(&restore->inquiry, restore->process);

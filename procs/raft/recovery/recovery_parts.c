@@ -160,7 +160,8 @@ static int parts_write(const struct recovery_parts *parts, struct map *map,
     MDB_txn *txn;
     if (map_applied_index(map) != parts->from->index)
         return E_CORRUPT;
-    int error = map_kind(map) == MAP_EVENTS ? parts_shift_events(parts, map) : 0;
+    const bool jumps = parts->to->index != parts->from->index;
+    int error = jumps && map_kind(map) == MAP_EVENTS ? parts_shift_events(parts, map) : 0;
     error = error != 0 ? error : map_write_begin(map, &txn);
     if (error != 0)
         return error;
@@ -170,7 +171,7 @@ static int parts_write(const struct recovery_parts *parts, struct map *map,
     error = error != 0 ? error
                        : map_meta_put_bytes(map, txn, MAP_META_LINEAGE, parts->to->cluster,
                                             sizeof(parts->to->cluster));
-    if (error == 0 && map_kind(map) == MAP_VOLATILE)
+    if (error == 0 && jumps && map_kind(map) == MAP_VOLATILE)
         error = eras_begin(map, txn, parts->from->index, parts->to->index);
     if (error != 0) {
         map_write_abort(map);

@@ -2,7 +2,7 @@
  *
  * A state worker's map says which log it comes from, and how far it has applied that log. A copy of
  * the map that shall continue another log, at a higher index, gets new values for both. Everything
- * else in it stays as it is, the state hash included, with two exceptions:
+ * else in it stays as it is, the state hash included, with two exceptions unless the index stays:
  *
  *   - Retained events get higher indexes, too. So subscribers with a position from before get a
  *     gap, and then all retained events.

@@ -20,6 +20,8 @@ static void intake_on_acks(void *arg, uint64_t to, const struct peer_snapshot_ac
 static void intake_on_aborts(void *arg, uint64_t to, const struct peer_snapshot_abort *abort)
 {
     struct snapshot_intake *intake = arg;
+    if (abort->error == E_STORAGE_FULL)
+        (void)intake->options.hooks.free_space(intake->options.hooks.arg);
     (void)peer_send_snapshot_abort(peers_by_id(intake->options.peers, to), abort);
     loop_run_again(intake->options.loop);
 }

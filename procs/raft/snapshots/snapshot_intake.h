@@ -22,6 +22,8 @@ struct snapshot_intake_hooks {
     bool (*is_installing)(void *arg);
     /* Restart this process. */
     void (*restart)(void *arg);
+    /* A transfer was refused for lack of space. The leader repeats it. */
+    bool (*free_space)(void *arg);
     void *arg;
 };
 

@@ -242,6 +242,8 @@ void snapshots_distrust(struct snapshots *snapshots)
     while (snapshots->list.count > 0)
         snapshots_set_aside(snapshots, snapshots->list.items[0]->index, true);
     snapshots_drop(snapshots);
+    if (snapshots->options.hooks.distrusted)
+        snapshots->options.hooks.distrusted(snapshots->options.hooks.arg);
 }
 
 void snapshots_give_up_one(struct snapshots *snapshots, uint64_t index)

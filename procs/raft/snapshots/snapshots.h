@@ -40,6 +40,8 @@ struct snapshots_hooks {
     void (*relied)(void *arg);
     /* A snapshots_verify has ended. */
     void (*verified)(void *arg);
+    /* snapshots_distrust was called. May be NULL. */
+    void (*distrusted)(void *arg);
     void *arg;
 };
 

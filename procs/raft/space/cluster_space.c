@@ -101,7 +101,8 @@ static uint32_t cluster_space_own(struct cluster_space *space, size_t bytes)
     if (!wal_has_reserve(space->options.wal)) {
         if (state != DISK_FULL && space->guard.measured)
             wal_retry_reserve(space->options.wal);
-        state = DISK_FULL;
+        if (!space->options.free_space || !space->options.free_space(space->options.arg))
+            state = DISK_FULL;
     }
     uint32_t lacks = cluster_space_large(space);
     if (board_read_lack(space->options.board, PROC_CACHEQ) == BOARD_LACKS_ALL)
@@ -166,5 +167,6 @@ void cluster_space_init(struct cluster_space *space, const struct cluster_space_
     *space = (struct cluster_space){.options = *options};
     disk_guard_init(&space->guard, options->folder);
     space->guard.needs = options->needs;
+    space->guard.free_space = options->free_space;
     space->guard.arg = options->arg;
 }

@@ -32,6 +32,7 @@ struct cluster_space_options {
     const struct board *board;
     struct loop *loop;
     struct disk_needs (*needs)(void *arg); /* returns the space that has to stay free */
+    bool (*free_space)(void *arg);         /* see disk_guard.h; may be NULL */
     void *arg;
 };
 

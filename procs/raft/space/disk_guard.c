@@ -96,6 +96,10 @@ static void disk_guard_update(struct disk_guard *guard)
     if (guard->needs)
         needs = guard->needs(guard->arg);
     enum disk_state state = disk_guard_judge(guard, &space, &needs);
+    const bool is_short =
+        state == DISK_FULL || needs.lacks_snapshot || disk_guard_is_low(guard, &space, &needs);
+    if (is_short && guard->free_space && guard->free_space(guard->arg))
+        return;
     if (state != guard->state)
         disk_guard_log(guard, state, &space, &needs);
     guard->state = state;

@@ -38,6 +38,9 @@ struct disk_guard {
     const char *folder;                                         /* borrowed for life */
     int (*measure)(const char *folder, struct disk_space *out); /* E_IO: the state stays as it is */
     struct disk_needs (*needs)(void *arg);                      /* may be NULL */
+    /* Called when space is short. True: some is being freed, so the state stays as it is until
+     * the next measurement. May be NULL. */
+    bool (*free_space)(void *arg);
     void *arg;
     uint64_t data_bytes;     /* in the map of storage; the caller keeps it up to date */
     uint64_t data_max_bytes; /* more counts as a nearly full disk, because a map cannot grow */

@@ -417,6 +417,13 @@ void wal_reset(struct wal *wal, uint64_t index, uint64_t term)
     wal->base_index = wal->last_index = index;
 }
 
+void wal_link_segments(struct wal *wal, const char *folder)
+{
+    pthread_mutex_lock(&wal->mutex);
+    wal->link_folder = folder;
+    pthread_mutex_unlock(&wal->mutex);
+}
+
 /* ---- full disk ---- */
 
 void wal_hurry_removal(struct wal *wal)

@@ -127,6 +127,10 @@ void wal_cut(struct wal *wal, uint64_t index, uint64_t term);
  * log and the queue except term and vote. wal_take_durable reports when this is durable. */
 void wal_reset(struct wal *wal, uint64_t index, uint64_t term);
 
+/* From now on, each new segment gets a hard link in this folder, before a floor can name it. A link
+ * that fails is left out. The string must outlive the log. */
+void wal_link_segments(struct wal *wal, const char *folder);
+
 /* ---- full disk ---- */
 
 /* Removes the segments that were cut so far without further pauses. */

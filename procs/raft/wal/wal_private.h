@@ -72,6 +72,7 @@ struct wal {
     uint64_t removed_sequence; /* the segments below it were removed */
     uint64_t urgent_sequence;  /* those below it are removed without pauses */
     struct wal_identity identity;
+    const char *link_folder; /* see wal_link_segments; NULL: none */
     struct wal_end written;
     uint64_t damaged_sequence; /* the last segment in which a scrub found damage; 0: none */
     struct wal_end_record end_record;

@@ -15,6 +15,7 @@
 #include "base/check.h"
 #include "base/duty_cycle.h"
 #include "base/error.h"
+#include "base/file.h"
 #include "base/read_error.h"
 #include "base/spool.h"
 
@@ -193,6 +194,14 @@ int wal_use_prepared(const char *folder, uint64_t sequence)
     wal_prepared_name(prepared, folder);
     wal_segment_name(name, folder, sequence);
     return rename(prepared, name) == 0 ? 0 : E_IO;
+}
+
+int wal_share_segment(const char *folder, const char *other, uint64_t sequence)
+{
+    char name[WAL_NAME_BYTES], other_name[WAL_NAME_BYTES];
+    wal_segment_name(name, folder, sequence);
+    wal_segment_name(other_name, other, sequence);
+    return file_link(name, other_name);
 }
 
 /* ---- reading ---- */

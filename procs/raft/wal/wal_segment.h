@@ -40,6 +40,9 @@ int wal_prepare_segment(const char *folder, size_t bytes, uint64_t spare_ns,
  * is prepared, and before a floor names this one. E_IO with errno. */
 int wal_use_prepared(const char *folder, uint64_t sequence);
 
+/* Gives the segment a hard link in another folder, like file_link. */
+int wal_share_segment(const char *folder, const char *other, uint64_t sequence);
+
 /* Removes the segments below first_sequence. E_IO. */
 int wal_remove_segments(const char *folder, uint64_t first_sequence);
 

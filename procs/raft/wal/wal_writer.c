@@ -186,8 +186,11 @@ static void wal_writer_link_segment(struct wal *wal)
     wal->reserve_spare_ns = lasted_ns / 2; /* the new segment may well last as long */
     wal->reserve = WAL_RESERVE_WANTED;
     wal_note_written(wal);
+    const char *link_folder = wal->link_folder;
     pthread_cond_signal(&wal->chores);
     pthread_mutex_unlock(&wal->mutex);
+    if (link_folder)
+        (void)wal_share_segment(wal->folder, link_folder, wal->sequence);
 }
 
 void wal_begin_segment(struct wal *wal)

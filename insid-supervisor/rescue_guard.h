@@ -1,0 +1,13 @@
+/* rescue_guard.h - keeps a rescue node apart from its source, from other nodes and from the network.
+ * API keys that were revoked since its point work there. */
+#ifndef INSI_SUPERVISOR_RESCUE_GUARD_H
+#define INSI_SUPERVISOR_RESCUE_GUARD_H
+
+#include "base/path.h"
+#include "insid-supervisor/options.h"
+
+/* At every start, before a file changes. Returns 0 for an ordinary node, and for a rescue node that
+ * may start. Otherwise the cause is on stderr. */
+int rescue_guard_check(const struct config *config, const struct insid_options *options);
+
+#endif

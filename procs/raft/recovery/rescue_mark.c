@@ -1,0 +1,70 @@
+/* rescue_mark.c - reads and writes log/rescue (docs/internals/log.md). */
+#include "procs/raft/recovery/rescue_mark.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "base/bytes.h"
+#include "base/error.h"
+#include "base/file.h"
+#include "base/hash.h"
+#include "base/path.h"
+#include "base/rescue.h"
+#include "base/version.h"
+
+#define MARK_MAGIC 0x0a31535249534e49ull /* "INSIRS1\n" */
+#define MARK_PATH_BYTES (PATH_BYTES + sizeof(RESCUE_MARK))
+
+enum {
+    MARK_AT_INDEX = 8,
+    MARK_AT_TERM = 16,
+    MARK_AT_TIME = 24,
+    MARK_AT_SHIFT = 32,
+    MARK_AT_LEVEL = 40,
+    MARK_AT_CRC = 44,
+    MARK_BYTES = 48
+};
+
+int rescue_mark_store(const char *log_folder, const struct rescue_mark *mark)
+{
+    char path[MARK_PATH_BYTES];
+    uint8_t bytes[MARK_BYTES];
+    bytes_put_u64(bytes, MARK_MAGIC);
+    bytes_put_u64(bytes + MARK_AT_INDEX, mark->last.index);
+    bytes_put_u64(bytes + MARK_AT_TERM, mark->last.term);
+    bytes_put_u64(bytes + MARK_AT_TIME, mark->time_ms);
+    bytes_put_u64(bytes + MARK_AT_SHIFT, (uint64_t)mark->date_shift_ms);
+    bytes_put_u32(bytes + MARK_AT_LEVEL, mark->level);
+    bytes_put_u32(bytes + MARK_AT_CRC, hash_crc32c(0, bytes, MARK_AT_CRC));
+    snprintf(path, sizeof(path), "%s/" RESCUE_MARK, log_folder);
+    return file_replace(path, slice_of(bytes, sizeof(bytes)));
+}
+
+int rescue_mark_decode(struct rescue_mark *out, struct slice bytes)
+{
+    const uint8_t *at = bytes.data;
+    if (bytes.len != MARK_BYTES || bytes_get_u64(at) != MARK_MAGIC ||
+        bytes_get_u32(at + MARK_AT_CRC) != hash_crc32c(0, at, MARK_AT_CRC))
+        return E_CORRUPT;
+    *out = (struct rescue_mark){
+        .last = {bytes_get_u64(at + MARK_AT_INDEX), bytes_get_u64(at + MARK_AT_TERM)},
+        .level = bytes_get_u32(at + MARK_AT_LEVEL),
+        .time_ms = bytes_get_u64(at + MARK_AT_TIME),
+        .date_shift_ms = (int64_t)bytes_get_u64(at + MARK_AT_SHIFT)};
+    return out->level > INSI_LEVEL ? E_VERSION : 0;
+}
+
+int rescue_mark_load(const char *log_folder, struct rescue_mark *out)
+{
+    char path[MARK_PATH_BYTES];
+    struct buf bytes;
+    snprintf(path, sizeof(path), "%s/" RESCUE_MARK, log_folder);
+    buf_init(&bytes, MARK_BYTES + 1);
+    int error = file_read(&bytes, path);
+    if (error == E_IO && (errno == ENOENT || errno == ENOTDIR))
+        error = E_NOT_FOUND;
+    else if (error != E_IO)
+        error = rescue_mark_decode(out, buf_slice(&bytes));
+    buf_fini(&bytes);
+    return error;
+}

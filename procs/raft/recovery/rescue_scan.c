@@ -1,0 +1,39 @@
+/* rescue_scan.c - see rescue_scan.h, whose rules are cited by number. */
+#include "procs/raft/recovery/rescue_scan.h"
+
+#include <sys/param.h>
+
+/* Rule 2. */
+static bool rescue_scan_proves(const struct rescue_scan *scan, const struct wal_entry *entry)
+{
+    for (size_t i = 0; i < scan->proof_count; i++)
+        if (scan->proofs[i].term == entry->term && scan->proofs[i].index >= entry->index)
+            return true;
+    return false;
+}
+
+bool rescue_scan_take(struct rescue_scan *scan, const struct wal_entry *entry, uint64_t stamp_ms)
+{
+    if (entry->index - 1 > MAX(scan->last_index, scan->base_index) ||
+        entry->index > scan->limit_index)
+        return false;
+    scan->last_index = entry->index;
+    scan->proven_index = MIN(scan->proven_index, entry->index - 1);
+    if (scan->time_ms != 0 && entry->index <= scan->before)
+        scan->before = 0;
+    if (entry->index <= scan->base_index)
+        return false;
+    if (scan->time_ms != 0 && scan->before == 0 && stamp_ms >= scan->time_ms)
+        scan->before = entry->index;
+    const bool matters = entry->index == scan->limit_index ||
+                         (scan->before != 0 && entry->index >= scan->before - 1);
+    if (matters && rescue_scan_proves(scan, entry))
+        scan->proven_index = entry->index;
+    return true;
+}
+
+bool rescue_scan_is_done(const struct rescue_scan *scan)
+{
+    const uint64_t needed = scan->time_ms != 0 ? scan->before : scan->before - 1; /* rule 4 */
+    return scan->before != 0 && MAX(scan->proven_index, scan->base_index) >= needed;
+}

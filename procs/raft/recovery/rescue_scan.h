@@ -1,0 +1,38 @@
+/* rescue_scan.h - follows the records of a history from a whole snapshot on, finds the point of a
+ * rescue, and proves that the entries before it are committed. Pure.
+ *
+ *   1. Later records override earlier ones, as in the log.
+ *   2. A manifest or log-end names a committed entry. An entry of the same term and no higher index
+ *      is committed too, and so is everything before it in the same log.
+ *   3. Entries after the next whole snapshot prove nothing. It may have been installed, and then
+ *      the entries before it are of another log, without a visible gap.
+ *   4. The point of a time is the first entry that is stamped at or after it. That entry must be
+ *      committed too, or an earlier stamp could take its place.
+ */
+#ifndef INSI_RAFT_RESCUE_SCAN_H
+#define INSI_RAFT_RESCUE_SCAN_H
+
+#include "procs/raft/wal/wal_entry_id.h"
+#include "procs/raft/wal/wal_format.h"
+
+struct rescue_scan {
+    /* Set by the caller, with everything else zeroed. */
+    uint64_t base_index;  /* of the snapshot */
+    uint64_t limit_index; /* of the next whole one, or UINT64_MAX */
+    uint64_t before;      /* the point, above base_index; 0 until the scan finds that of time_ms */
+    uint64_t time_ms;     /* cluster time; 0: the point is an index */
+    const struct wal_entry_id *proofs;
+    size_t proof_count;
+
+    uint64_t last_index;   /* of the log so far, if it has an entry after the snapshot */
+    uint64_t proven_index; /* the entries up to here are committed */
+};
+
+/* Takes the next entry, with its stamp, or 0 if it has none. Returns whether it continues the log,
+ * in place of any entries from its index on. */
+bool rescue_scan_take(struct rescue_scan *scan, const struct wal_entry *entry, uint64_t stamp_ms);
+
+/* Whether the log so far has all entries before the point, and they are committed. */
+bool rescue_scan_is_done(const struct rescue_scan *scan);
+
+#endif
