@@ -66,7 +66,8 @@ func WithExpireAfter(d time.Duration) QueueOption {
 }
 
 // WithConsumer replaces host and process in the name of [Queue.Work], which [Item.Consumer] shows.
-// It has up to 119 bytes, and a random part follows. The cluster does not store the option.
+// It has up to 119 bytes, and a random part follows. Give all queues of a process the same one. The
+// cluster does not store the option.
 func WithConsumer(name string) QueueOption { return func(q *Queue) { q.consumer = name } }
 
 // WithResults keeps the result of each job for this long; see [Job.SetResult] and [Queue.Result].
@@ -337,18 +338,12 @@ func (q *Queue) pop(ctx context.Context, w waiter, count int, consumer string) (
 	if err != nil {
 		return nil, err
 	}
-	if consumer != "" { // the first pop after a crash needs the name most
-		// A proxy that hides the level may look like an outage. The response shows it, too.
-		if _, err := q.client.supports(ctx, level7); err != nil && !isAny(err, ErrUnavailable) {
-			return nil, err
-		}
-	}
 	var result popped
 	var sent time.Time
 	err = q.use(ctx, true, func() (err error) {
 		body := func() fields {
 			body := fields{"key": q.name, "lease": ttl, "count": count}
-			if q.client.level.Load() >= level7 {
+			if level := q.client.level.Load(); level <= 0 || level >= level7 {
 				body.with("consumer", consumer)
 			}
 			return body

@@ -87,11 +87,14 @@ func await[T any](ctx context.Context, w waiter, path string, body func() fields
 	busy Code) (result T, sent time.Time, err error) {
 	for early := 1; w.wanted.Err() == nil; early++ {
 		wait := min(max(time.Until(w.until), 0), waitStep)
-		r, err := body().with("wait", seconds(wait)).request(path)
+		body := body().with("wait", seconds(wait))
+		r, err := body.request(path)
 		if err != nil {
 			return result, sent, err
 		}
 		r.wait, r.skipsBatch = wait, true
+		// The level may be unknown or outdated, and a node before 0.8.0 must ignore the name.
+		r.isStrict = body["consumer"] == nil
 		result, sent, err = lineUp[T](ctx, w, r, busy)
 		if refusal, ok := err.(*Error); ok && refusal.Code == ErrConflict {
 			refusal.Code = busy // an earlier attempt has arrived late, and taken the place

@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 	"unicode/utf8"
 )
@@ -33,8 +34,8 @@ const (
 // While an ack is in flight, Work already pops the next job. That job starts once the ack has
 // committed. After a second of waiting, it returns to the queue without losing an attempt.
 //
-// Work names itself to the cluster; see [WithConsumer]. It then gets only one job at a time whose
-// consumers have died repeatedly, so that one which kills the program takes no others to the dead letters.
+// Work names its process to the cluster; see [WithConsumer]. The cluster then keeps the jobs apart
+// whose consumers have died repeatedly, so that one which kills the program takes no others along.
 //
 // Work outlasts any outage. When ctx ends or the client is closed, it takes no more jobs, lets the
 // running ones finish, and returns nil. It returns an error if the cluster refuses it for good,
@@ -85,7 +86,10 @@ func (q *Queue) Work(ctx context.Context, concurrency int, handle func(context.C
 	}
 }
 
-// consumerName returns a name that no other worker has. The label is by default host and process.
+var processSuffix = sync.OnceValue(func() string { return strings.ToLower(rand.Text()[:consumerRandomBytes]) })
+
+// consumerName returns the name that all workers of the process share, because one job can kill them
+// all. The label is by default host and process.
 func consumerName(label string) (string, error) {
 	if len(label) > maxConsumerLabel || !utf8.ValidString(label) {
 		return "", fmt.Errorf("%w: WithConsumer takes up to %d bytes of UTF-8", ErrBadRequest, maxConsumerLabel)
@@ -94,7 +98,7 @@ func consumerName(label string) (string, error) {
 		host, _ := os.Hostname() // the random part alone makes the name unique
 		label = fmt.Sprintf("%s:%d", strings.ToValidUTF8(host[:min(len(host), 64)], ""), os.Getpid())
 	}
-	return label + ":" + strings.ToLower(rand.Text()[:consumerRandomBytes]), nil
+	return label + ":" + processSuffix(), nil
 }
 
 // popForWork pops jobs. When ctx ends, a young pop may still finish. An older one is cut off, unlike

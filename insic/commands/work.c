@@ -18,10 +18,8 @@
 #include "base/hash.h"
 #include "base/token.h"
 #include "base/utf8.h"
-#include "base/version.h"
 #include "insic/child.h"
 #include "insic/command.h"
-#include "insic/failover.h"
 #include "insic/lease.h"
 #include "insic/print.h"
 #include "insic/relay.h"
@@ -150,34 +148,21 @@ static int work_learn_lease(struct work *work, json_t **refusal)
     return error;
 }
 
-/* An older node would refuse a pop that names its consumer. rereads: check a low level again. */
-static bool work_may_name_consumer(struct client *client, bool rereads)
-{
-    const struct client_level *level = &client->levels[client->first];
-    if (!level->is_known || (rereads && level->number < SUSPECTS_LEVEL)) {
-        struct failover_round round;
-        level = failover_ask_level(client, &round);
-        failover_round_fini(&round);
-    }
-    return level && level->number >= SUSPECTS_LEVEL;
-}
-
 static int work_pop(struct work *work, json_t **refusal)
 {
-    bool rereads = clock_boot_ms() >= work->settings_until_ms;
-    int error = rereads ? work_learn_lease(work, refusal) : 0;
+    int error = clock_boot_ms() >= work->settings_until_ms ? work_learn_lease(work, refusal) : 0;
     if (error != 0)
         return error;
-    const char *consumer = work_may_name_consumer(work->client, rereads) ? work->consumer : NULL;
     uint64_t sent_ms = clock_boot_ms(), ttl_ms = work->lease.ttl_ms;
     /* Idle consumers end their waits at whole seconds, so that their log entries share a sync. */
     uint64_t wait_ms = work->is_burst ? 0 : WORK_WAIT_MS - clock_wall_ms() % 1000;
     const struct call call = {
         .path = "/queue/pop",
-        .body = json_pack("{s:s, s:s*, s:o, s:o}", "key", work->queue, "consumer", consumer,
+        .body = json_pack("{s:s, s:s, s:o, s:o}", "key", work->queue, "consumer", work->consumer,
                           "lease", command_seconds(ttl_ms), "wait", command_seconds(wait_ms)),
         .hold_ms = wait_ms,
         .is_leased = true,
+        .is_lenient = true, /* a node before 0.8.0 must ignore the consumer */
         .refusal = refusal};
     error = client_call(work->client, &call, &work->job);
     if (client_refusal_is(*refusal, "QUEUE_NOT_FOUND"))

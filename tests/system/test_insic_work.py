@@ -420,9 +420,10 @@ def test_all_slots_share_one_name(work, api, insic, flags):
         assert "1 to 119 bytes" in insic("work", "q", "--consumer", wrong, "--", "true").error
 
 
-def test_an_older_cluster_gets_no_name(insic):
+def test_the_first_pop_has_a_name_that_an_older_node_may_ignore(insic):
     with Script(insic) as server, insic.start("work", "q", "--", "true"):
-        assert "consumer" not in server.await_calls("pop", 1)[0].json
+        pop = server.await_calls("pop", 1)[0]
+    assert "consumer" in pop.json and "prefer" not in pop.headers
 
 
 def test_an_idle_wait_ends_at_a_whole_second(insic):

@@ -68,7 +68,7 @@ export async function waitInLine<Body>(
 async function lineUp<Body>(
   transport: Transport,
   path: string,
-  fields: object,
+  fields: Record<string, unknown>,
   wait: number,
   signal: AbortSignal,
   cut: AbortSignal,
@@ -78,7 +78,9 @@ async function lineUp<Body>(
     const left = rounds === 1 ? wait : Math.max(end - now(), 0);
     const isProbe = rounds === 1 && waits >= MANY_WAITS;
     const hold = isProbe ? 0 : Math.round(Math.min(left, HOLD) * 1000) / 1000;
-    const request = post(path, { ...fields, wait: hold || undefined });
+    // The level may be unknown or outdated, and a node before 0.8.0 must ignore `consumer`.
+    const strict = fields.consumer === undefined;
+    const request = post(path, { ...fields, wait: hold || undefined }, { strict });
     const timeout = Math.max(left, transport.timeout);
     const policy = { effect: "keyed", signal, cut, timeout } as const;
     if (hold) waits++;

@@ -1,7 +1,6 @@
 import { guard } from "./arguments.js";
 import type { Context } from "./context.js";
 import { BadResponse, Forbidden, LeaseLost, QueueEmpty, QueueNotFound } from "./errors.js";
-import { Unavailable } from "./errors.js";
 import { Job, sourceOf, type Consumer, type JobBody } from "./job.js";
 import { idleWait, waitInLine, type Wait } from "./line.js";
 import { waitForResult } from "./result.js";
@@ -459,20 +458,12 @@ export class Queue {
     const jobsOf = ({ body, sentAt }: Popped) =>
       (body.items ?? [body]).map((one) => new Job(consumer, this.name, one, lease, sentAt));
     const giveBack = (late: Popped) => Promise.all(jobsOf(late).map((job) => job.giveBack()));
-    const pop = async () => {
-      const name = consumer.name && (await this.#takesNames(signal)) ? consumer.name : undefined;
+    const pop = () => {
+      const name = context.transport.lacksLevel(7) ? undefined : consumer.name;
       const fields = { key: this.name, lease, count, consumer: name };
       return waitInLine(context, "/queue/pop", fields, { wait: idleWait(), ...wait }, giveBack);
     };
     return jobsOf(await this.#use({ signal, followUp: true }, pop));
-  }
-
-  /** A proxy that hides the level may look like an outage. The pop's response shows it, too. */
-  #takesNames(signal: AbortSignal | undefined): Promise<boolean> {
-    return this.#context.transport.supports(7, { signal }).catch((error: unknown) => {
-      if (error instanceof Unavailable) return false;
-      throw error;
-    });
   }
 
   async #recentSettings(signal: AbortSignal | undefined): Promise<QueueBody | undefined> {

@@ -75,7 +75,7 @@ export const MOST_JOBS = 1000;
 /** The level of 0.5.0, which has slots. */
 const LEVEL_4 = 4;
 
-const RELEASES = { 3: "0.4.0", 4: "0.5.0", 5: "0.6.0", 6: "0.7.0", 7: "0.8.0" };
+const RELEASES = { 3: "0.4.0", 4: "0.5.0", 5: "0.6.0", 6: "0.7.0", 7: "0.8.0", 8: "0.9.0" };
 
 /** What a call has that needs a level, and that level. */
 export type Feature = readonly [level: keyof typeof RELEASES, what: string];
@@ -322,6 +322,11 @@ export class Transport {
   /** Whether the cluster is known to have a level. */
   hasLevel(level: keyof typeof RELEASES): boolean {
     return (this.#level ?? 0) >= level;
+  }
+
+  /** Whether the cluster is known to be below a level. */
+  lacksLevel(level: keyof typeof RELEASES): boolean {
+    return !!this.#level && this.#level < level;
   }
 
   /** Whether the cluster has a level. This asks once; responses to writes show a later raise. */

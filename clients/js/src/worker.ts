@@ -26,7 +26,7 @@ export interface WorkOptions {
   retryDelay?: ((job: Job) => number) | undefined;
   /** Receives the errors of jobs, and outages without a job. Default: that of the client. */
   onError?: ((error: unknown, job?: Job) => void) | undefined;
-  /** Replaces host and process in the name that `Item.consumer` shows. A random part follows. */
+  /** Replaces host and process in the name that `Item.consumer` shows. A suffix follows. */
   consumer?: string | undefined;
 }
 

@@ -268,7 +268,6 @@ def test_a_silence_drops_the_idle_connections(balancer):
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_signal_ends_work_after_the_running_job(db, number):
     def handle(job):
-        until(lambda: signal.getsignal(signal.SIGTERM) != signal.SIG_DFL)
         signal.raise_signal(number)  # the system may choose any thread for a signal
         until(lambda: signal.getsignal(signal.SIGTERM) == signal.SIG_DFL)
         job.tx.set("done", job.value)
@@ -280,9 +279,39 @@ def test_a_signal_ends_work_after_the_running_job(db, number):
     assert db.queue("q").pop().attempt == 1
 
 
+@pytest.mark.parametrize("moment", ["before", "after"])
+def test_work_handles_a_signal_that_comes_as_its_worker_starts(db, moment):
+    def start_with_signal(*arguments, **options):
+        worker = start(*arguments, **options) if moment == "after" else None
+        assert signal.getsignal(signal.SIGTERM) != signal.SIG_DFL
+        signal.raise_signal(signal.SIGTERM)
+        return worker or start(*arguments, **options)
+
+    start = insi.Queue.worker
+    with mock.patch.object(insi.Queue, "worker", start_with_signal):
+        db.queue("q").work(print)
+
+
+@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+def test_the_child_of_a_fork_is_another_consumer(db):
+    def take_job():
+        with db.queue("q").worker(lambda job: job.tx.set(job.text, own_name()), consumer="x"):
+            until(lambda: not db.queue("q").length().ready and not db.queue("q").length().leased)
+
+    def own_name():
+        return next(db.queue("q").items("leased")).consumer
+
+    db.queue("q").push("parent")
+    take_job()
+    db.queue("q").push("child")
+    child = multiprocessing.get_context("fork").Process(target=take_job)
+    child.start()
+    child.join()
+    assert db.get("parent").value != db.get("child").value
+
+
 def test_a_command_that_owns_its_signals_stops_and_calls_the_foreign_handler(db):
     def handle(job):
-        until(lambda: signal.getsignal(signal.SIGTERM) != signal.SIG_DFL)
         signal.raise_signal(signal.SIGTERM)
 
     signal.signal(signal.SIGTERM, foreign := mock.Mock(side_effect=SystemExit))
@@ -303,7 +332,6 @@ def test_a_process_that_a_handler_starts_can_be_terminated(db):
         time.sleep(10)
 
     def handle(job):
-        until(lambda: signal.getsignal(signal.SIGTERM) != signal.SIG_DFL)
         process.start()
         begun.wait()
         process.terminate()

@@ -157,7 +157,6 @@ def test_a_signal_lets_the_jobs_of_all_workers_finish(db):
         job.tx.set("bulk", "done")
 
     def signal_the_program(job):
-        until(lambda: signal.getsignal(signal.SIGTERM) != signal.SIG_DFL)
         os.kill(os.getpid(), signal.SIGTERM)
         job.tx.set("urgent", "done")
 

@@ -6,6 +6,7 @@ import socket
 
 import pytest
 
+from fake_server import refusal
 from harness.client import expect
 from harness.wait import until
 
@@ -114,15 +115,36 @@ def test_only_the_job_that_kills_its_process_fails(
         assert [item["value"] for item in api.all_items("dead")] == ["X"]
 
 
-def test_each_worker_has_a_name_of_its_own(db, api, driver):
+def test_the_workers_of_a_process_share_a_name(connect, db, api, driver):
     jobs = fill(db, "abc", lease=600)
     for options in {}, {}, {"consumer": "é" * 59}:
-        jobs.start("queue.work", concurrency=1, **options).next()
+        of_another_client = connect().open("queue", name="jobs", lease=600)
+        of_another_client.start("queue.work", concurrency=1, **options).next()
     names = {item["value"]: item["consumer"] for item in jobs("queue.items", state="leased")}
     process = re.escape(f"{socket.gethostname()}:{driver.process.pid}")
-    assert re.fullmatch(process + r":\w{8}", names["a"]) and names["a"] != names["b"]
+    assert re.fullmatch(process + r":\w{8}", names["a"]) and names["a"] == names["b"]
     assert re.fullmatch(r"é{59}:\w{8}", names["c"])
     assert "119" in jobs.fails("queue.work", concurrency=1, consumer="é" * 60).message
+
+
+def test_processes_with_one_label_have_different_names(db, proxy, token, name, get_driver):
+    jobs = fill(db, "ab", lease=600)
+    for client in db, get_driver(name, is_own=True).connect(endpoints=proxy.urls, token=token):
+        queue = client.open("queue", name="jobs")
+        queue.start("queue.work", concurrency=1, consumer="mailer").next()
+    assert len({item["consumer"] for item in jobs("queue.items", state="leased")}) == 2
+
+
+def test_a_worker_continues_when_its_cluster_goes_back_to_0_7_0(db, api, proxy):
+    def is_refused_by_0_7_0(request) -> bool:
+        is_strict = "handling=strict" in request.headers.get("prefer", "")
+        return request.call == "/queue/pop" and is_strict and "consumer" in request.json
+
+    work = fill(db, "ab", lease=600).start("queue.work", concurrency=1)
+    job = work.next()
+    proxy.always(is_refused_by_0_7_0, reply(refusal(400, "BAD_REQUEST", "unknown field")))
+    job.answer()
+    assert work.next().value == "b"
 
 
 def test_a_worker_sends_its_name_from_the_raise_on(db, api, proxy):
@@ -144,3 +166,12 @@ def test_a_worker_works_behind_a_proxy_that_passes_only_queues(connect, api, pro
     proxy.always(lambda request: not request.call.startswith("/queue/"), reply(page(status)))
     jobs = connect(endpoints=proxy.urls[:1], timeout=2).open("queue", name="jobs")
     assert jobs.start("queue.work", concurrency=1).next().value == "x"
+
+
+@pytest.mark.parametrize("status", [403, 503])
+def test_the_first_pop_has_a_name_although_a_proxy_hides_the_level(connect, api, proxy, status):
+    expect(api.queue_new("jobs"), 200)
+    expect(api.push("jobs", "x"), 200)
+    proxy.always(lambda request: not request.call.startswith("/queue/"), reply(page(status)))
+    connect().open("queue", name="jobs").start("queue.work", concurrency=1).next()
+    assert "consumer" in api.all_items("jobs", state="leased")[0]

@@ -20,10 +20,12 @@ import pytest
 from celery import chord, group
 from celery.app.task import Context
 from celery.exceptions import ChordError
+from conformance import proxy as faults
 from insi._net.request import read_request
 from insi.celery._fragments import Reassembler, publish_any_size
 from kombu.exceptions import OperationalError
 
+from fake_server import Answer
 from harness.wait import until
 
 from .tasks import add, total
@@ -289,13 +291,13 @@ def test_tasks_whose_workers_have_died_get_their_last_attempt_apart(db, max_atte
     assert queue.length() == db.queue("dead").length() == insi.QueueLength()
 
 
-@pytest.mark.parametrize("cause", ["suspect", "max_leased"])
-def test_a_task_that_would_hold_up_others_waits_for_its_eta_in_the_queue(db, make_app, cause):
+@pytest.mark.parametrize("cause", ["suspect", "max_leased", "expire_after"])
+def test_a_task_that_a_worker_must_not_hold_waits_for_its_eta_in_the_queue(db, make_app, cause):
     app, queue = make_app(), db.queue("celery", max_attempts=3, dead="dead")
     queue.create()
     waiting = add.apply_async((1, 2), countdown=700)
-    if cause == "max_leased":
-        db.queue("celery", max_leased=1).create()
+    if cause != "suspect":
+        db.queue("celery", **{cause: 1 if cause == "max_leased" else 300}).create()
     for _ in range(2 if cause == "suspect" else 0):
         db.call("/queue/pop", {"key": "celery", "lease": 0.01})
         until(lambda: queue.length().ready, "the lease ends")
@@ -305,6 +307,33 @@ def test_a_task_that_would_hold_up_others_waits_for_its_eta_in_the_queue(db, mak
     (job,) = queue.items("delayed")
     assert waiting.id in job.text and 600 < job.due < 700
     assert job.attempts == (2 if cause == "suspect" else 0)
+
+
+@pytest.mark.parametrize("countdown", [700, 5000])
+@pytest.mark.parametrize("settings", ["known", "refused"])
+def test_a_task_cannot_expire_before_its_eta(db, proxy, make_app, countdown, settings):
+    queue = db.queue("celery", expire_after=10)
+    queue.create()
+    if settings == "refused":
+        proxy.always(lambda sent: sent.query.get("prefix") == "celery", faults.reply(Answer(403)))
+    make_app()
+    add.apply_async((1, 2), countdown=countdown)
+    (job,) = queue.items("delayed")
+    assert job.age + job.due == pytest.approx(countdown, abs=60)
+
+
+@pytest.mark.parametrize(
+    ("bound", "flag"), [("max_length", "--max-length"), ("message_ttl", "--expire-after")]
+)
+def test_the_bounds_of_kombu_delete_nothing_and_name_those_of_insi(db, bound, flag):
+    with kombu.Connection("insi://") as connection:
+        queue = kombu.Queue("bounded", channel=connection.default_channel, **{bound: 1})
+        for body in "abc":
+            connection.Producer().publish(body, routing_key="bounded", declare=[queue])
+        (listed,) = db.queues()
+        assert (listed.ready, listed.max_length, listed.expire_after) == (3, None, None)
+        with pytest.warns(UserWarning, match=f"insic queue new bounded {flag}"):
+            queue.get()
 
 
 @pytest.mark.parametrize("setting", [{"max_leased": 1}, {"paused": True}])

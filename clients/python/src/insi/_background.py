@@ -152,28 +152,40 @@ class Background(Closing):
             if self not in _enclosing.get():
                 await self._ended.wait()
 
-    async def _wait_for_signal(self) -> None:
-        """A signal stops all workers and schedules: the program is about to end."""
-        stopped: list[Background] = []
 
-        def stop_all() -> None:
-            # A fork without hooks leaves the parent's workers in the set.
-            stopped.extend(task for task in _workers.copy() if task in task._session.resources)
-            for task in stopped:
-                task._session.runtime.call_from_signal(task._stop.set)
+async def run_until_signal(start: Callable[[], Background]) -> None:
+    """Starts a task once signals are handled, and waits for its end.
 
-        try:
-            with _on_signal(stop_all):
-                await self.wait()
-            pause = self._session.runtime.flag()  # the others may have another runtime
-            while (_workers & set(stopped)).difference(_enclosing.get()):
-                await pause.wait(0.02)
-        except KeyboardInterrupt:
-            self._stop.set()  # a second Ctrl-C does not wait for the jobs
-            raise
-        except BaseException:
-            await self.close()
-            raise
+    A signal stops all workers and schedules: the program is about to end.
+    """
+    stopped: list[Background] = []
+    task, has_signal = None, False
+
+    def stop_all() -> None:
+        nonlocal has_signal
+        has_signal = True
+        # A fork without hooks leaves the parent's workers in the set.
+        stopped.extend(other for other in _workers.copy() if other in other._session.resources)
+        for other in stopped:
+            other._session.runtime.call_from_signal(other._stop.set)
+
+    try:
+        with _on_signal(stop_all):
+            task = start()
+            if has_signal:  # it may have come before the task
+                stop_all()
+            await task.wait()
+        pause = task._session.runtime.flag()  # the others may have another runtime
+        while (_workers & set(stopped)).difference(_enclosing.get()):
+            await pause.wait(0.02)
+    except KeyboardInterrupt:
+        if task:
+            task._stop.set()  # a second Ctrl-C does not wait for the jobs
+        raise
+    except BaseException:
+        if task:
+            await task.close()
+        raise
 
 
 async def close_session(session: Session) -> None:

@@ -227,14 +227,16 @@ class Queue(_Wrapper[_queue.Queue]):
         timeout: Duration | None = None,
         consumer: str | None = None,
     ) -> None:
-        worker = self.worker(
-            handler,
-            concurrency=concurrency,
-            retry_delay=retry_delay,
-            timeout=timeout,
-            consumer=consumer,
-        )
-        run(worker._inner._wait_for_signal())
+        def start() -> _background.Background:
+            return self.worker(
+                handler,
+                concurrency=concurrency,
+                retry_delay=retry_delay,
+                timeout=timeout,
+                consumer=consumer,
+            )._inner
+
+        run(_background.run_until_signal(start))
 
     @_like(_queue.Queue.worker)
     def worker(

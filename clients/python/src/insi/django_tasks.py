@@ -31,8 +31,10 @@ from django.utils.module_loading import import_string
 from . import Item, Job, Queue, errors
 from ._adapters.common import hide_secrets, to_ttl
 from ._adapters.object_cache import ObjectCache
+from ._background import Background, run_until_signal
 from ._net.outages import is_blocked, wait_out
 from ._net.runtime import log
+from ._net.threads import run
 from ._values import Json
 
 _DEAD = ".dead"  # the dead-letter queue
@@ -179,11 +181,16 @@ class Backend(BaseTaskBackend):
         """Runs up to `concurrency` tasks of each queue at a time, until SIGINT or SIGTERM."""
         dead = self._queue(_DEAD).name
         settings = {"lease": self._lease, "max_attempts": self._max_attempts, "dead": dead}
-        *others, last = (self._queue(name, **settings) for name in queues)
-        with contextlib.ExitStack() as workers:
-            for queue in others:
-                workers.enter_context(queue.worker(self._handle, concurrency=concurrency))
-            last.work(self._handle, concurrency=concurrency)
+        with contextlib.ExitStack() as stack:
+
+            def start() -> Background:
+                *_, last = (
+                    stack.enter_context(queue.worker(self._handle, concurrency=concurrency))
+                    for queue in [self._queue(name, **settings) for name in queues]
+                )
+                return last._inner
+
+            run(run_until_signal(start))
 
     def _handle(self, job: Job) -> None:
         """If this raises, as for a task that only newer workers know, the job is retried."""

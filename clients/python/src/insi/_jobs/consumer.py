@@ -1,10 +1,12 @@
-"""The name by which the cluster knows a worker, and hands it one suspect at a time."""
+"""The name by which the cluster knows a process, and keeps its suspects apart."""
 
 import os
 import socket
 
 _RANDOM_BYTES = 4
 _MAX_LABEL_BYTES = 128 - 1 - 2 * _RANDOM_BYTES
+
+_suffixes: dict[int, str] = {}  # by pid, because uWSGI forks without Python's hooks
 
 
 def check_label(label: str | None) -> str | None:
@@ -13,7 +15,11 @@ def check_label(label: str | None) -> str | None:
     raise ValueError(f"consumer must be a text of 1 to {_MAX_LABEL_BYTES} bytes: {label!r}")
 
 
-def new_name(label: str | None) -> str:
-    """A name that no other worker has. The label is by default host and process."""
+def consumer_name(label: str | None) -> str:
+    """All workers of a process share the name, because one job can kill them all.
+
+    The label is by default host and process.
+    """
+    suffix = _suffixes.setdefault(os.getpid(), os.urandom(_RANDOM_BYTES).hex())
     host = socket.gethostname().encode(errors="replace")[:64].decode(errors="ignore")
-    return f"{label or f'{host}:{os.getpid()}'}:{os.urandom(_RANDOM_BYTES).hex()}"
+    return f"{label or f'{host}:{os.getpid()}'}:{suffix}"

@@ -6,7 +6,7 @@ import math
 from collections.abc import AsyncIterator, Iterable
 
 from .. import errors
-from .._background import Background
+from .._background import Background, run_until_signal
 from .._callbacks import check_callback
 from .._net.request import read_request, write_request
 from .._net.runtime import Flag, log, now
@@ -280,17 +280,18 @@ class Queue:
 
         Each job runs in its own copy of the caller's `contextvars`.
 
-        The worker's name, which `Item.consumer` shows, has host, process and a random part.
-        `consumer` replaces the first two.
+        The workers of a process share a name, which `Item.consumer` shows. It has host, process
+        and a random part. `consumer` replaces the first two.
         """
-        worker = self.worker(
-            handler,
-            concurrency=concurrency,
-            retry_delay=retry_delay,
-            timeout=timeout,
-            consumer=consumer,
+        await run_until_signal(
+            lambda: self.worker(
+                handler,
+                concurrency=concurrency,
+                retry_delay=retry_delay,
+                timeout=timeout,
+                consumer=consumer,
+            )
         )
-        await worker._wait_for_signal()
 
     def worker(
         self,
@@ -331,11 +332,11 @@ class Queue:
 
         async def send() -> Reply:
             body = {"key": self.name, "lease": lease, "count": count, "wait": wait}
-            # A proxy that hides the level may look like an outage. The response shows it, too.
-            with contextlib.suppress(errors.Unavailable):
-                if await session.supports(7):
-                    body["consumer"] = consumer
+            if not session.lacks_level(7):
+                body["consumer"] = consumer
             request = write_request("/queue/pop", body)
+            # The level may be unknown or outdated, and a node before 0.8.0 must ignore the name.
+            del request.headers["Prefer"]
             request.wait = wait
             return await session.send_until(request, now() + session.timeout, stop=stop)
 

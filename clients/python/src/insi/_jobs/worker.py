@@ -19,7 +19,7 @@ from .._tx import Call
 from .._values import Duration, seconds
 from .._waiting import aligned_wait
 from .acks import Acks
-from .consumer import new_name
+from .consumer import consumer_name
 from .job import Job
 
 if TYPE_CHECKING:
@@ -86,7 +86,7 @@ class Worker:
         self._concurrency = concurrency
         self._retry_delay = retry_delay
         self._timeout = timeout
-        self._name = new_name(consumer)
+        self._name = consumer_name(consumer)
         self._stop = stop
         self._starts: Mailbox[_Attempt | None] = self._session.runtime.mailbox()  # None: the end
         # An item wakes the task that pops, and is the number of runners that have become idle.

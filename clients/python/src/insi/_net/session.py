@@ -50,7 +50,7 @@ MAX_JOBS_A_CALL = 1000
 _SLOWEST_BYTES_PER_SECOND = 256 * 1024
 _CONNECTIONS = 100  # for short calls, and as many for uploads
 _OF_A_NODE = {"limits", "error_type"}  # its response has one of these fields
-_RELEASES = {3: "0.4.0", 4: "0.5.0", 5: "0.6.0", 6: "0.7.0", 7: "0.8.0"}  # by level
+_RELEASES = {3: "0.4.0", 4: "0.5.0", 5: "0.6.0", 6: "0.7.0", 7: "0.8.0", 8: "0.9.0"}  # by level
 
 
 def backoff(failures: int, first: float = 0.025, longest: float = 1.0) -> float:
@@ -280,6 +280,10 @@ class Session:
 
     def has_level(self, level: int) -> bool:
         return (self._cluster.level or 0) >= level
+
+    def lacks_level(self, level: int) -> bool:
+        """Whether the cluster is known to be below this level."""
+        return 0 < (self._cluster.level or 0) < level
 
     async def supports(self, level: int) -> bool:
         """Asks a node only once. The responses to writes keep the level current."""

@@ -3,7 +3,6 @@
 import atexit
 import collections
 import contextlib
-import functools
 import math
 import os
 import queue
@@ -11,7 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from datetime import datetime
-from typing import Any
+from typing import Any, ClassVar
 
 from celery.utils.time import maybe_make_aware
 from kombu.utils.json import dumps, loads
@@ -19,8 +18,7 @@ from kombu.utils.json import dumps, loads
 from .. import errors
 from .._adapters.common import in_parts
 from .._background import is_fatal
-from .._jobs.consumer import new_name
-from .._jobs.queue import SETTINGS_AGE
+from .._jobs.consumer import consumer_name
 from .._lease import send_renewal
 from .._net.request import write_request
 from .._net.runtime import log, now
@@ -28,10 +26,10 @@ from .._net.session import Session, backoff
 from .._net.threads import run
 from .._streams import Event, Gap
 from .._sync import Client, Stream
-from .._tx import read_settings
 from .._values import Json, Value, decode
 from .._waiting import aligned_wait
 from ._fragments import Reassembler
+from ._settings import Settings
 
 LONGEST_LEASE = 24 * 3600
 LONGEST_DELAY = 30 * 24 * 3600
@@ -58,12 +56,6 @@ def seconds_to_eta(message: Json) -> float:
     return 0
 
 
-@functools.cache
-def _consumer_name(label: str | None, pid: int) -> str:
-    """All channels of a process die together, and its tasks outlast a reconnect."""
-    return new_name(label)
-
-
 class Leases:
     """The jobs that a channel holds of one queue. The name of a job is its delivery tag.
 
@@ -71,14 +63,16 @@ class Leases:
     together, where each `Job` would take a thread and a request of its own.
     """
 
+    _suspect: ClassVar[tuple["Leases", str, str] | None] = None
+    """The job and the task of the last suspect that this process has kept for a last attempt."""
+
     def __init__(self, db: Client, name: str, seconds: float, consumer: str | None) -> None:
         self.queue, self.session = db.queue(name), db._inner._session
         self._db, self._seconds, self._consumer = db, seconds, consumer
         self._held: dict[str, str] = {}  # the id of each job's lease, or "" if that is lost
         self._etas: dict[str, float] = {}  # by the id of a lease
         self._not_before: dict[str, float] = {}  # when each long lease needs its next renewal
-        self._has_max_leased, self._settings_due = False, 0.0
-        self._suspect = "", ""  # the job and the task of the last one that we have kept
+        self._settings = Settings(name)
         self._handed_over: set[str] = set()
         self._done: set[str] = set()
         self._removed: dict[str, float] = {}  # done without a lease, and skipped until this time
@@ -90,10 +84,10 @@ class Leases:
     def pop(self, session: Session, count: int, wait: float = 0) -> list[Json] | None:
         """None if no job came. Skips one that we hold already, whose lease has ended in an outage.
 
-        A task waits for its ETA in the queue if it would keep others from running: as a suspect, or
-        by taking a place of `max_leased`.
+        A task waits for its ETA in the queue if it is a suspect, which may keep others from running,
+        or if the queue's settings demand that.
         """
-        name = _consumer_name(self._consumer, os.getpid())
+        name, settings = consumer_name(self._consumer), self._settings
         items, _ = run(self.queue._inner._pop_items(session, self._seconds, count, wait, name))
         messages, by_delay = [], collections.defaultdict[int, list[str]](list)
         for item in items:
@@ -106,35 +100,35 @@ class Leases:
                 self._etas[item["id"]] = now() + left
             if "expires" in message and message["expires"] < time.time():
                 self.ack(item["job"])
-            elif is_new and left >= 1 and (item.get("suspect") or self._is_limited(session)):
+            elif (
+                is_new and left >= 1 and (item.get("suspect") or settings.delays_until_eta(session))
+            ):
                 by_delay[min(int(left), LONGEST_DELAY)].append(item["job"])
             elif is_new and item.get("suspect") and self._has_untried_suspect():
                 by_delay[math.ceil(self._seconds / 10)].append(item["job"])
             elif is_new:
                 messages.append(message)
-                if item.get("suspect"):
-                    self._suspect = item["job"], (message.get("headers") or {}).get("id", "")
+                if item.get("suspect") and settings.may_be_last(session, item["attempt"]):
+                    Leases._suspect = (
+                        self,
+                        item["job"],
+                        (message.get("headers") or {}).get("id", ""),
+                    )
         for delay, jobs in by_delay.items():
             self.nack(jobs, counts=False, delay=delay)
         return messages if items else None
 
-    def _has_untried_suspect(self) -> bool:
-        """The cluster trusts a suspect after one lease, but ours may have spent that prefetched."""
+    @classmethod
+    def _has_untried_suspect(cls) -> bool:
+        """The cluster's hold begins at the pop, but our suspect may have spent it prefetched."""
         from celery.worker.state import requests  # producers need not load the worker
 
-        job, task = self._suspect
-        if job not in self._held or not (request := requests.get(task)):
+        if not cls._suspect:
             return False
-        return not request.time_start or time.time() < request.time_start + self._seconds
-
-    def _is_limited(self, session: Session) -> bool:
-        if now() >= self._settings_due:
-            brief = session.with_timeout(min(self._seconds / 3, session.timeout))
-            with contextlib.suppress(errors.Error):  # the last known setting stays
-                settings = run(read_settings(brief, self.queue.name))
-                self._has_max_leased = bool(settings.get("max_leased"))
-            self._settings_due = now() + SETTINGS_AGE
-        return self._has_max_leased
+        leases, job, task = cls._suspect
+        if job not in leases._held or not (request := requests.get(task)):
+            return False
+        return not request.time_start or time.time() < request.time_start + leases._seconds
 
     def hand_over(self, job: str) -> None:
         """The pool will remove this job. From now on, `ack` only ends its renewals."""

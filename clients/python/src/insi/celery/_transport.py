@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import math
 import os
 import re
 import socket
@@ -29,6 +30,7 @@ from ._fragments import publish_any_size
 from ._lists import Lists
 from ._order import order_key_for
 from ._retries import in_worker, refusals_as_outages, retry_while_full
+from ._settings import Settings
 from ._sources import LONGEST_DELAY, LONGEST_LEASE, Broadcasts, Jobs, Leases, Source, seconds_to_eta
 
 _MAX_PER_POP = 100
@@ -36,6 +38,9 @@ _OPTIONS = {"lease", "eta_horizon", "consumer", *virtual.Channel.from_transport_
 _OPTIONS |= {"max_retries", "retry_errors", "connect_retries_timeout", "errback", "callback"}
 _OPTIONS |= {"interval_start", "interval_step", "interval_max"}  # kombu reads these itself
 _REPLIES = re.compile(r"reply\..+\.pidbox")  # the exchange for answers to `inspect` and `control`
+# On RabbitMQ these delete tasks, which nobody expects of a declaration that once had no effect.
+_BOUNDS = dict.fromkeys(["max_length", "x-max-length"], "--max-length")
+_BOUNDS |= dict.fromkeys(["message_ttl", "x-message-ttl"], "--expire-after")
 
 
 @dataclass(slots=True, eq=False)
@@ -76,6 +81,7 @@ class Channel(virtual.Channel):
         self._db, self._prefix = connection.db, connection.prefix
         self.client = Lists(self._queue)
         self._leases: dict[str, Leases] = {}
+        self._settings = functools.cache(Settings)  # by queue
         self._ignored: dict[str, list[str]] = {}  # the arguments that each queue was declared with
 
     def close(self) -> None:
@@ -192,6 +198,13 @@ class Channel(virtual.Channel):
         """Older releases of kombu know only base64."""
         return body if encoding == "utf-8" else super().decode_body(body, encoding)
 
+    def _delay_for(self, queue: str, to_eta: float) -> float:
+        """A delayed job never expires. A ready one does, also before its task's ETA."""
+        settings, session = self._settings(self._prefix + queue), self._db._inner._session
+        if to_eta > 0 and settings.delays_until_eta(session):
+            return math.ceil(to_eta * 1000) / 1000
+        return int(to_eta - self.connection.eta_horizon)
+
     @refusals_as_outages()
     def _put(self, queue: str, message: Json, **options: Any) -> None:
         how: Json = {"priority": -self._get_message_priority(message)}  # 0 is first, as on Redis
@@ -199,7 +212,7 @@ class Channel(virtual.Channel):
         how["order_key"] = order_key_for(message, self._db._inner._session)
         if task := message["headers"].get("task"):
             message = {"task": task} | message  # the console shows the beginning of a job
-            if (delay := int(seconds_to_eta(message) - self.connection.eta_horizon)) > 0:
+            if (delay := self._delay_for(queue, seconds_to_eta(message))) > 0:
                 how["delay"] = min(delay, LONGEST_DELAY)  # the worker waits for the rest
         elif expiration := message["properties"].get("expiration"):  # Celery expires tasks itself
             message = message | {"expires": time.time() + int(expiration) / 1000}
@@ -224,7 +237,12 @@ class Channel(virtual.Channel):
     def _leases_of(self, queue: str) -> Leases:
         if queue not in self._leases:
             for name in self._ignored.get(queue, ()):  # a queue of broadcasts needs no limit
-                warnings.warn(f"{name} of a queue has no effect on INSI", stacklevel=1)
+                message = f"{name} of a queue has no effect on INSI"
+                if flag := _BOUNDS.get(name):
+                    message += (
+                        f"; to bound it, use: insic queue new {self._prefix}{queue} {flag} ..."
+                    )
+                warnings.warn(message, stacklevel=1)
             how = self.connection.lease, self.connection.consumer_label
             self._leases[queue] = Leases(self._db, self._prefix + queue, *how)
         return self._leases[queue]

@@ -1,0 +1,39 @@
+"""The settings of a queue that decide how its tasks are sent and held."""
+
+import contextlib
+
+from .. import errors
+from .._jobs.queue import SETTINGS_AGE
+from .._net.runtime import now
+from .._net.session import Session
+from .._net.threads import run
+from .._tx import read_settings
+from .._values import Json
+
+_LONGEST_READ = 2.0  # in an outage, a task's push or its lease needs the time
+
+
+class Settings:
+    """Reads them only when a task depends on them. If that fails, the last known ones stay."""
+
+    def __init__(self, queue: str) -> None:
+        self._queue = queue
+        self._known: Json | None = None
+        self._due = 0.0
+
+    def _read(self, session: Session) -> Json | None:
+        if now() >= self._due:
+            brief = session.with_timeout(min(_LONGEST_READ, session.timeout))
+            with contextlib.suppress(errors.Error):
+                self._known = run(read_settings(brief, self._queue))
+            self._due = now() + SETTINGS_AGE
+        return self._known
+
+    def delays_until_eta(self, session: Session) -> bool:
+        """Whether an early task could expire, or take a place of `max_leased`."""
+        known = self._read(session)
+        return known is None or bool(known.get("expire_after") or known.get("max_leased"))
+
+    def may_be_last(self, session: Session, attempt: int) -> bool:
+        known = self._read(session)
+        return known is None or 0 < (known.get("max_attempts") or 0) <= attempt
