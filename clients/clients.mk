@@ -49,7 +49,7 @@ lint-clients:
 conformance: all programs-clients $(if $(SHORT),,$(if $(wildcard $(RELEASE_BUILDS)),old-shops))
 	$(Q)$(CHOSEN_PROGRAMS) $(if $(JOBS),INSI_TEST_JOBS=$(JOBS)) \
 	    $(RELEASE_FOLDERS) $(SUITE) pytest $@ \
-	    $(call PARALLEL,8) tests/clients/conformance $(PYTEST_ARGS)
+	    $(call PARALLEL,8) $(if $(SHORT),-m 'not long') tests/clients/conformance $(PYTEST_ARGS)
 
 # Nodes of 0.3.0 have no consumer groups, so they get the shops of 0.4.0, with today's libraries.
 OLD_SHOPS := $(CLIENTS)/old/examples/shop

@@ -79,6 +79,14 @@ static uint64_t lease_pause_ms(struct lease *lease)
     return next_ms > now_ms ? next_ms - now_ms : 0;
 }
 
+uint64_t lease_keep(struct lease *lease)
+{
+    if (atomic_load(&lease->is_lost))
+        return UINT64_MAX;
+    bool has_failed = lease_pause_ms(lease) == 0 && lease_renew(lease, true) != 0;
+    return has_failed ? LEASE_PAUSE_MS : lease_pause_ms(lease);
+}
+
 static void *lease_run_renewals(void *arg)
 {
     struct lease *lease = arg;

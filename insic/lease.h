@@ -41,6 +41,10 @@ void lease_fini(struct lease *lease);
 /* Whether enough time is left to start a command. Renews a lease that a wait has used up. */
 bool lease_is_fresh(struct lease *lease);
 
+/* Renews the lease if that is due, for a caller that makes calls itself. Returns the time after
+ * which to call it again. */
+uint64_t lease_keep(struct lease *lease);
+
 /* Between these two calls the thread renews the lease, and only it may use the client. Call
  * child_split first. Starting returns 0, or the error of pthread_create. */
 int lease_start_renewals(struct lease *lease);

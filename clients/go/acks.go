@@ -43,8 +43,8 @@ func (a *acker) ack(ctx context.Context, id string) error {
 		a.send(ctx, shared)
 	}
 	<-shared.done
-	if shared.err != nil && len(shared.ids) > 1 && !a.queue.client.isOutage(shared.err) {
-		return a.sendAlone(ctx, id) // a proxy may refuse the shared call for its size
+	if shared.err != nil && len(shared.ids) > 1 && !isOutage(shared.err) {
+		return a.sendAlone(ctx, id) // a proxy may refuse the shared call for its size, or for one id
 	}
 	if slices.Contains(shared.lost, id) {
 		return &Error{Code: ErrLeaseLost, Message: fmt.Sprintf("the queue has no lease with the id %q", id),

@@ -100,7 +100,6 @@ type Error struct {
 	RetryAfter time.Duration `json:"-"`
 
 	isUnanimous bool // every endpoint has refused the token
-	isBlocked   bool // a proxy refuses this very request, as a firewall does, and passes others
 }
 
 func (e *Error) Error() string {

@@ -38,10 +38,10 @@ type Job struct {
 
 	returnedFor atomic.Pointer[error] // the cause of a nack that has succeeded; that may be nil
 
-	spaceWait    time.Duration // for retries of a commit; only a worker keeps the lease meanwhile
-	firstAck     time.Time     // of a worker, which retries it; otherwise zero
-	refusals     int
-	firstRefusal time.Time
+	isOfWorker bool                      // only a worker keeps the lease while a call is repeated
+	stopsAt    atomic.Pointer[time.Time] // after a stop, all its calls share one timeout of the client
+	spaceWaits int
+	fullSince  time.Time
 }
 
 // Text returns the value as a string.
@@ -93,12 +93,15 @@ func (j *Job) ack(ctx context.Context, acks *acker) error {
 		_, err := j.Tx.Commit(ctx)
 		return err
 	}
-	var err error
-	if acks != nil {
-		err = acks.ack(ctx, j.attemptID)
-	} else {
-		err = j.queue.client.post(ctx, "/queue/ack", j.fields(), nil)
-	}
+	err := j.persist(ctx, func() error {
+		if err := j.checkNotDropped(); err != nil { // the handler's time may end between two attempts
+			return err
+		}
+		if acks != nil {
+			return acks.ack(ctx, j.attemptID)
+		}
+		return j.queue.client.post(ctx, "/queue/ack", j.fields(), nil)
+	})
 	if err == nil {
 		j.finish()
 	}
@@ -156,18 +159,47 @@ func (j *Job) checkNotDropped() error {
 	return nil
 }
 
+// persist makes a call for the job, which a worker repeats while a proxy refuses it.
+func (j *Job) persist(ctx context.Context, call func() error) error {
+	if !j.isOfWorker {
+		return call()
+	}
+	read := func() error {
+		_, err := j.queue.listed(ctx)
+		return err
+	}
+	return j.queue.client.outlastRefusals(ctx, j.left, call, read, func(failures int, refusal error) bool {
+		if failures == 1 {
+			j.report("retrying a call of a job", refusal)
+		}
+		select {
+		case <-j.stopping:
+			j.limitRetries()
+		default:
+		}
+		stopsAt := j.stopsAt.Load()
+		return stopsAt == nil || time.Now().Before(*stopsAt)
+	})
+}
+
+// limitRetries leaves persist one timeout of the client, from the first such call on.
+func (j *Job) limitRetries() {
+	stopsAt := time.Now().Add(j.queue.client.timeout)
+	j.stopsAt.CompareAndSwap(nil, &stopsAt)
+}
+
 // waitForSpace pauses after a commit has got 507, and reports whether to retry it.
 func (j *Job) waitForSpace(ctx context.Context, refusal error) bool {
-	if j.spaceWait == 0 {
+	if !j.isOfWorker {
 		return false
 	}
-	if j.refusals++; j.refusals == 1 {
-		j.firstRefusal = time.Now()
-		j.report(fmt.Sprint("retrying the commit for up to ", j.spaceWait), refusal)
+	if j.spaceWaits++; j.spaceWaits == 1 {
+		j.fullSince = time.Now()
+		j.report(fmt.Sprint("retrying the commit for up to ", spaceWait), refusal)
 	}
 	select {
-	case <-time.After(backoff(j.refusals, 100*time.Millisecond, 2*time.Second)):
-		return time.Since(j.firstRefusal) < j.spaceWait && j.lease.err() == nil
+	case <-time.After(backoff(j.spaceWaits, 100*time.Millisecond, 2*time.Second)):
+		return time.Since(j.fullSince) < spaceWait && j.lease.err() == nil
 	case <-j.stopping:
 	case <-ctx.Done():
 	}
@@ -181,14 +213,16 @@ func (j *Job) nack(ctx context.Context, body fields, cause error) error {
 		text := strings.ToValidUTF8(fmt.Sprint(cause), "?")
 		body["error"] = strings.ToValidUTF8(text[:min(len(text), maxErrorBytes)], "")
 	}
-	j.lease.mu.Lock() // a renewal that arrived after the nack would lease the job again
-	defer j.lease.mu.Unlock()
-	err := j.queue.client.post(ctx, "/queue/nack", body, nil)
-	if err == nil {
-		j.returnedFor.Store(&cause)
-		j.finish()
-	}
-	return err
+	return j.persist(ctx, func() error {
+		j.lease.mu.Lock() // a renewal that arrived after the nack would lease the job again
+		defer j.lease.mu.Unlock()
+		err := j.queue.client.post(ctx, "/queue/nack", body, nil)
+		if err == nil {
+			j.returnedFor.Store(&cause)
+			j.finish()
+		}
+		return err
+	})
 }
 
 // Extend lets the lease end after d from now on.
@@ -204,10 +238,14 @@ func (j *Job) Extend(ctx context.Context, d time.Duration) error {
 func (j *Job) fields() fields { return fields{"key": j.queue.name, "id": j.attemptID} }
 
 func (j *Job) begin(ctx context.Context) error {
-	j.lease.extend = func(ctx context.Context, ttl time.Duration) error {
+	extend := func(ctx context.Context, ttl time.Duration) error {
 		return j.queue.client.renew(ctx, "/queue/extend", j.fields().with("lease", ttl), ttl)
 	}
+	j.lease.extend = func(ctx context.Context, ttl time.Duration) error { // nothing else repeats the first one
+		return j.persist(ctx, func() error { return extend(ctx, ttl) })
+	}
 	err := j.lease.begin(ctx, j.sent, j.left)
+	j.lease.extend = extend
 	j.ctx = j.lease.ctx
 	return err
 }

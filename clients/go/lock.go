@@ -27,15 +27,28 @@ type Lock struct {
 	stop  func() error
 }
 
-// Lock waits in line for a lock, also through outages. It returns [ErrConflict] if options.Wait
+// Lock waits in line for a lock, also through outages, and through a minute of a proxy's refusals.
+// It returns [ErrConflict] if options.Wait
 // passes first. ctx bounds only the wait: the lock is held until [Lock.Release] or [Client.Close].
 // If the lock is granted just as ctx ends, the client releases it.
 func (c *Client) Lock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
 	c.allowTiny("wait", options.Wait)
 	until := time.Now().Add(cmp.Or(options.Wait, math.MaxInt64/2))
+	var lock *Lock
+	acquire := func() (err error) {
+		lock, err = c.acquire(ctx, key, options, time.Until(until))
+		return err
+	}
+	read := func() error { return c.getSmall(ctx, "/lock/get", url.Values{"key": {key}}, &struct{}{}) }
+	mayWait := func(failures int, refusal error) bool {
+		if failures == 1 {
+			c.report("cannot acquire a lock yet", refusal, "key", key)
+		}
+		return time.Now().Before(until)
+	}
 	for failures := 1; ; failures++ {
-		lock, err := c.acquire(ctx, key, options, time.Until(until))
-		mayPass := (isAny(err, ErrLockLost) || c.isOutage(err)) && !isMisconfigured(err)
+		err := c.outlastRefusals(ctx, 0, acquire, read, mayWait)
+		mayPass := (isAny(err, ErrLockLost) || isOutage(err)) && !isMisconfigured(err)
 		if !mayPass || ctx.Err() != nil || time.Now().After(until) {
 			return lock, err
 		}

@@ -364,7 +364,7 @@ func (q *Queue) pop(ctx context.Context, w waiter, count int, consumer string) (
 			return nil, err
 		}
 		job := &Job{ID: one.Job, Value: entry.Value, Attempt: one.Attempt, Priority: one.Priority, OrderKey: one.OrderKey,
-			queue: q, attemptID: one.ID, stopping: q.client.workers.ctx.Done(),
+			queue: q, attemptID: one.ID, isOfWorker: consumer != "", stopping: q.client.workers.ctx.Done(),
 			sent: sent, left: time.Duration(one.Lease), lease: lease{lost: ErrLeaseLost, ttl: ttl}}
 		job.Tx = &Tx{client: q.client, job: job}
 		jobs = append(jobs, job)

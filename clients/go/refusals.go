@@ -2,19 +2,13 @@ package insi
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"net/http"
 	"time"
 )
 
-const (
-	// A refusal concerns only its request if the endpoint has served harmless ones after each of
-	// this many. After a single one, a proxy's route may just have returned.
-	confirmations   = 3
-	harmlessPath    = "/limits?consistency=stale" // any token may read it, even without a leader
-	harmlessTimeout = 2 * time.Second
-)
+// refusalPatience is how long a refused request is repeated at least. Tests shorten it.
+var refusalPatience = time.Minute
 
 // isEndpointRefusal reports whether an endpoint may refuse the client rather than this request:
 // a proxy has lost its route, or leads to another cluster.
@@ -67,42 +61,6 @@ func (c *Client) finalRefusal(tried tally) *Error {
 	return refusal
 }
 
-// findServing returns an endpoint that has refused a call, but through which harmless requests
-// reach a node, or -1. Each check is longer than the confirmed ones, or a round robin could give
-// only the call to the replica of a proxy that lacks the route.
-func (c *Client) findServing(ctx context.Context, refused *request, tried tally, confirmed int,
-	deadline time.Time) int {
-	for index, err := range tried {
-		isServed := isEndpointRefusal(err) && errors.Is(err, ErrBadResponse)
-		for range confirmed + 1 {
-			isServed = isServed && c.reachesNode(ctx, refused, index, deadline)
-		}
-		if isServed {
-			return index
-		}
-	}
-	return -1
-}
-
-// reachesNode sends one harmless request. A proxy may refuse all writes for a while, so a write is
-// checked with a POST.
-func (c *Client) reachesNode(ctx context.Context, refused *request, index int, deadline time.Time) bool {
-	limit := min(harmlessTimeout, time.Until(deadline))
-	if limit <= 0 {
-		return false
-	}
-	harmless := &request{method: http.MethodGet, path: harmlessPath}
-	if refused.effect != reads {
-		harmless.method, harmless.body = http.MethodPost, []byte("{}")
-	}
-	var body struct{ Limits *struct{} }
-	_, err := c.attempt(ctx, harmless, nil, uint64(index), limit, func(r *response) error {
-		data, err := r.read()
-		return errors.Join(err, json.Unmarshal(data, &body))
-	})
-	return body.Limits != nil || isAny(err, ErrForbidden, ErrMethodNotAllowed, ErrNoSuchCall)
-}
-
 // isFatal reports whether an error ends background work. After any other, a task tries again.
 func (c *Client) isFatal(err error) bool {
 	switch {
@@ -116,9 +74,35 @@ func (c *Client) isFatal(err error) bool {
 }
 
 // isOutage reports whether a call has failed as any other would have, so that it may succeed later.
-func (c *Client) isOutage(err error) bool {
-	if refusal := new(Error); errors.As(err, &refusal) && refusal.isBlocked {
-		return false
+func isOutage(err error) bool { return isAny(err, ErrUnavailable, ErrOutcomeUnknown) }
+
+// isPassingRefusal reports whether the endpoints have refused a call, and may not do so for ever.
+func (c *Client) isPassingRefusal(err error) bool {
+	return isEndpointRefusal(err) && !isOutage(err) && !c.isFatal(err)
+}
+
+// outlastRefusals repeats a call while a proxy refuses it, and mayWait agrees. No quick check can
+// tell a firewall, which refuses one request for ever, from a fault that passes. So the call fails
+// only if the cluster serves a read, after refusalPatience and the lease have passed.
+func (c *Client) outlastRefusals(ctx context.Context, lease time.Duration, call, read func() error,
+	mayWait func(failures int, refusal error) bool) error {
+	var deadline time.Time
+	for failures := 1; ; failures++ {
+		err := call()
+		if !c.isPassingRefusal(err) || !mayWait(failures, err) {
+			return err
+		}
+		if deadline.IsZero() {
+			deadline = time.Now().Add(max(refusalPatience, lease))
+		}
+		if time.Now().After(deadline) {
+			if failure := read(); !isOutage(failure) && !c.isPassingRefusal(failure) {
+				return call() // the route may have returned just before the read
+			}
+			deadline = time.Time{}
+		}
+		if !c.sleep(ctx, backoff(failures, firstPause, refusalPatience/30)) {
+			return giveUp(false, c.interrupted(ctx), err)
+		}
 	}
-	return isAny(err, ErrUnavailable, ErrOutcomeUnknown) || isEndpointRefusal(err) && !c.isFatal(err)
 }

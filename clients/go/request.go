@@ -107,7 +107,6 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 	var last error
 	unknown := false // an attempt may have written
 	tried := tally{}
-	confirmed := 0 // checks in a row that were served after a refusal
 	var slot *slot
 	turn := new(turn)
 	defer func() { c.slots.put(slot) }()
@@ -172,23 +171,10 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 			break
 		}
 		if final := c.finalRefusal(tried); final != nil {
-			if c.wasServed.Load() && r.mayRepeat(unknown) {
-				if at := c.findServing(ctx, r, tried, confirmed, deadline); at >= 0 {
-					if confirmed++; confirmed < confirmations {
-						delete(tried, at) // so it gets the next attempt
-						continue
-					}
-					errors.As(tried[at], &final)
-					final.isBlocked = true
-				}
-			}
 			if unknown {
 				return giveUp(true, nil, final)
 			}
 			return final
-		}
-		if !isEndpointRefusal(err) {
-			confirmed = 0
 		}
 		if _, wasRefusal := last.(*Error); !wasRefusal || !errors.Is(err, errSilent) {
 			last = err // silence says less than a refusal before it

@@ -55,7 +55,7 @@ func (q *Queue) pollResult(ctx context.Context, id string, end time.Time) (Entry
 		switch _, err := q.client.do(ctx, &request{method: http.MethodGet, path: path, wait: wait}, &it); {
 		case err == nil:
 			return it.entry(OfCache)
-		case q.client.isOutage(err) || ctx.Err() != nil:
+		case isOutage(err) || ctx.Err() != nil:
 			return Entry{}, err
 		case time.Since(began) < wait/2:
 			return q.watchResult(ctx, id, end)
@@ -134,17 +134,25 @@ func (tx *Tx) commitWithResults(ctx context.Context, jobs []*Job) (Commit, error
 	for _, job := range jobs {
 		whole.CacheSet(job.queue.resultKey(job.ID), job.result, job.queue.results)
 	}
-	commit, err := whole.commit(ctx)
+	var commit Commit
+	send := func() (err error) {
+		if err = tx.checkNotDropped(); err == nil {
+			commit, err = whole.commit(ctx)
+		}
+		return err
+	}
+	var err error
+	if job := tx.firstAcked(); job != nil {
+		err = job.persist(ctx, send)
+	} else {
+		err = send()
+	}
 	if err == nil {
 		commit.Results = commit.Results[:min(len(commit.Results), len(tx.calls))]
 		return commit, nil
 	}
 	var refusal *Error
 	if len(jobs) == 0 || errors.Is(err, ErrUnavailable) || !errors.As(err, &refusal) {
-		return commit, err
-	}
-	// A proxy may have lost its route for a moment, or a firewall may refuse the harmless request, too.
-	if tx.client.isOutage(err) && time.Since(jobs[0].firstAck) < jobs[0].left/2 {
 		return commit, err
 	}
 	refused, others := jobs, []*Job(nil) // an error without a call may concern any of them

@@ -250,16 +250,23 @@ func (tx *Tx) firstAcked() *Job {
 	return nil
 }
 
+// checkNotDropped fails if a job of the transaction must not be acknowledged any more.
+func (tx *Tx) checkNotDropped() error {
+	for _, call := range tx.calls {
+		if call.acked != nil {
+			if err := call.acked.checkNotDropped(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 func (tx *Tx) commitOnce(ctx context.Context) (Commit, error) {
 	var withResults []*Job
 	for _, call := range tx.calls {
-		if job := call.acked; job != nil {
-			if err := job.checkNotDropped(); err != nil {
-				return Commit{}, err
-			}
-			if job.keepsResult() {
-				withResults = append(withResults, job)
-			}
+		if job := call.acked; job != nil && job.keepsResult() {
+			withResults = append(withResults, job)
 		}
 	}
 	return tx.commitWithResults(ctx, withResults)

@@ -29,7 +29,7 @@ const (
 // returns after a delay; see [WithRetryDelay]. Work renews the lease while handle runs. handle gets
 // [Job.Context], which ends when the lease is lost or after [WithJobTimeout], but not when ctx does;
 // [Job.Stopping] shows that. If the cache or a quota is full, Work retries the commit for five
-// minutes before the attempt fails.
+// minutes before the attempt fails. If a proxy refuses it, Work retries for at least a minute.
 //
 // While an ack is in flight, Work already pops the next job. That job starts once the ack has
 // committed. After a second of waiting, it returns to the queue without losing an attempt.
@@ -121,6 +121,7 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs, 
 		j.giveBack()
 		return nil
 	}
+	j.stopping = worker.Done()
 	if err := j.begin(ctx); err != nil {
 		j.report("cannot begin a job", err)
 		return nil
@@ -129,17 +130,13 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs, 
 	go j.lease.keep(ctx)
 
 	// Repeating is safe even after an unknown outcome, because only one ack can succeed.
-	persist := func(call func() error) error {
-		for began := time.Now(); ; {
-			err := call()
-			// If the renewals get through for a whole lease, a firewall refuses this very request.
-			isBlocked := isEndpointRefusal(err) && time.Since(began) > j.left
-			if isBlocked || !c.isOutage(err) || j.lease.err() != nil || !c.sleep(worker, time.Second) {
+	outlastOutage := func(call func() error) error {
+		for {
+			if err := call(); !isOutage(err) || j.lease.err() != nil || !c.sleep(worker, time.Second) {
 				return err
 			}
 		}
 	}
-	j.stopping, j.spaceWait = worker.Done(), spaceWait
 	var minDelay time.Duration
 	if overdue.holdsHalf(j.ID) { // another run would probably hang too, and one job would take all places
 		handle = func(context.Context, *Job) error { return errStillRuns }
@@ -154,8 +151,7 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs, 
 		err = *reason
 	}
 	if err == nil && !j.isDone.Load() {
-		j.firstAck = time.Now()
-		ack := func() error { return persist(func() error { return j.ack(ctx, acks) }) }
+		ack := func() error { return outlastOutage(func() error { return j.ack(ctx, acks) }) }
 		if j.canOverlap() {
 			err = d.overlap(j, ack)
 		} else {
@@ -173,7 +169,7 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs, 
 	if !j.isDone.Load() {
 		delay := c.allowTiny("delay", max(j.retryDelay(), minDelay))
 		nack := func() error { return j.nack(ctx, j.fields().with("delay", delay), err) }
-		if err := persist(nack); !errors.Is(err, ErrLeaseLost) {
+		if err := outlastOutage(nack); !errors.Is(err, ErrLeaseLost) {
 			j.report("cannot return a job", err)
 		}
 	}
@@ -247,7 +243,11 @@ func (j *Job) giveBack() {
 	r, err := body.request("/queue/nack")
 	if err == nil {
 		r.final = ErrUpgradePending
-		_, err = c.do(ctx, r, nil)
+		j.limitRetries() // the next pop waits for this
+		err = j.persist(ctx, func() error {
+			_, err := c.do(ctx, r, nil)
+			return err
+		})
 	}
 	if errors.Is(err, ErrUpgradePending) {
 		err = c.post(ctx, "/queue/nack", j.fields(), nil)

@@ -32,7 +32,8 @@
 #define WORK_GRACE_MS 500
 #define WORK_PAUSE_MS 200 /* after a call that failed */
 #define WORK_PAUSE_MAX_MS 2000
-#define WORK_DELAY_MS 1000 /* after an attempt that failed */
+#define WORK_REFUSAL_MS 60000 /* an ack that a proxy refuses is repeated for at least this long */
+#define WORK_DELAY_MS 1000    /* after an attempt that failed */
 #define WORK_DELAY_MAX_MS 300000
 #define WORK_SETTINGS_MS 10000 /* then a slot reads the lease of the queue again */
 #define WORK_TEXT_BYTES 64
@@ -54,7 +55,8 @@ struct work { /* one slot */
     bool is_burst;                      /* --burst */
     const char *job_timeout;            /* --job-timeout, as the user wrote it; NULL: none */
     uint64_t job_timeout_ms;
-    int errors; /* the stderr of commands */
+    uint64_t refusal_ms; /* WORK_REFUSAL_MS, unless a test shortens it */
+    int errors;          /* the stderr of commands */
     struct work_pool *pool;
     uint64_t run_until_ms;      /* boot time at which the command exceeds --job-timeout */
     uint64_t settings_until_ms; /* boot time until which the lease counts as that of the queue */
@@ -266,27 +268,54 @@ static int work_confirm_lease(struct work *work)
 
 /* ---- settling it ---- */
 
-/* Whether a harmless POST reaches a node, which refuses it for its method or, if old, its path. */
-static bool work_reaches_node(const struct work *work)
+struct work_refusals {    /* of one ack or nack, by a proxy; zeroed at first */
+    uint64_t deadline_ms; /* boot time; 0: the last attempt was not refused */
+    bool is_last;         /* a read was served after the deadline */
+};
+
+/* No quick check can tell a firewall, which refuses one request for ever, from a fault that passes.
+ * So a refusal is final only if the cluster serves a read, after the whole time has passed. One
+ * more attempt follows that read, because the route may have returned just before it. */
+static bool work_is_blocked(const struct work *work, struct work_refusals *refusals, int error)
 {
-    json_t *answer = NULL, *refusal = NULL;
-    const struct call call = {
-        .path = "/limits", .body = json_object(), .is_read = true, .refusal = &refusal};
-    bool is_reached = client_call(work->client, &call, &answer) == 0 ||
-                      client_refusal_is(refusal, "METHOD_NOT_ALLOWED") ||
-                      client_refusal_is(refusal, "NOT_FOUND");
-    json_decref(answer);
-    json_decref(refusal);
-    return is_reached;
+    if (error != E_BUSY) {
+        *refusals = (struct work_refusals){0};
+        return false;
+    }
+    if (refusals->is_last)
+        return true;
+    if (refusals->deadline_ms != 0 && clock_boot_ms() < refusals->deadline_ms)
+        return false;
+    if (refusals->deadline_ms != 0) {
+        json_t *queue = NULL, *refusal = NULL;
+        refusals->is_last = command_find_queue(work->client, work->queue, &refusal, &queue) == 0;
+        json_decref(queue);
+        json_decref(refusal);
+    }
+    uint64_t ttl_ms = work->lease.ttl_ms;
+    refusals->deadline_ms =
+        clock_boot_ms() + (ttl_ms > work->refusal_ms ? ttl_ms : work->refusal_ms);
+    return false;
+}
+
+/* Pauses before another attempt. A job whose ack is refused must not return meanwhile. A nack needs
+ * no lease, and a renewal could undo one whose response was lost. */
+static void work_pause_settling(struct work *work, uint64_t failures, bool keeps_lease)
+{
+    uint64_t pause_ms = work_backoff_ms(failures, WORK_PAUSE_MS, work->refusal_ms / 30);
+    uint64_t renewal_ms = keeps_lease ? lease_keep(&work->lease) : UINT64_MAX;
+    usleep((useconds_t)(renewal_ms < pause_ms ? renewal_ms : pause_ms) * 1000);
 }
 
 /* Sends an ack or a nack with these fields, which it takes. It retries during an outage, but only
- * for --timeout once insic stops. Returns E_CONFLICT if the lease is lost. */
+ * for --timeout once insic stops. Returns E_CONFLICT if the lease is lost. A request that a
+ * firewall refuses fails alone, so that is reported, and no error. */
 static int work_settle(struct work *work, const char *path, json_t *body)
 {
     uint64_t timeout_ms = work->client->options->timeout_ms;
     uint64_t until_ms = clock_boot_ms() + timeout_ms;
-    bool passes_others = false;
+    struct work_refusals refusals = {0};
+    bool is_ack = strcmp(path, "/queue/ack") == 0, is_blocked = false;
     int error;
     json_object_set_new(body, "key", json_string(work->queue));
     json_object_set(body, "id", json_object_get(work->job, "id"));
@@ -294,9 +323,7 @@ static int work_settle(struct work *work, const char *path, json_t *body)
         json_t *answer = NULL, *refusal = NULL;
         const struct call call = {.path = path, .body = json_incref(body), .refusal = &refusal};
         error = client_call(work->client, &call, &answer);
-        /* A firewall may refuse this very request for ever, while it passes others. */
-        bool is_late = error == E_BUSY && clock_boot_ms() > atomic_load(&work->lease.end_ms);
-        if ((is_late && passes_others) || client_refusal_is(refusal, "QUEUE_NOT_FOUND"))
+        if (client_refusal_is(refusal, "QUEUE_NOT_FOUND"))
             error = E_CONFLICT;
         /* Below level 3 every attempt counts. */
         bool counts_now =
@@ -305,17 +332,19 @@ static int work_settle(struct work *work, const char *path, json_t *body)
             counts_now || (error != 0 && error != E_CONFLICT && work_report(work, error, refusal));
         json_decref(answer);
         json_decref(refusal);
+        is_blocked = work_is_blocked(work, &refusals, error);
         if (!child_is_stopping())
             until_ms = clock_boot_ms() + timeout_ms;
-        if (!continues || clock_boot_ms() >= until_ms)
+        if (!continues || is_blocked || clock_boot_ms() >= until_ms)
             break;
-        work_pause(failures);
-        passes_others = is_late && work_reaches_node(work);
+        work_pause_settling(work, failures, is_ack && error == E_BUSY);
     }
     json_decref(body);
-    if (error != 0 && error != E_CONFLICT)
+    if (is_blocked)
+        print_error("Error", "a proxy refuses %s; the job runs again when its lease ends", path);
+    else if (error != 0 && error != E_CONFLICT)
         print_error("Error", "the job may run again when its lease ends");
-    return error;
+    return is_blocked ? 0 : error;
 }
 
 static int work_ack(struct work *work)
@@ -525,6 +554,13 @@ static int work_take_consumer(const struct arguments *arguments, char out[WORK_N
     return 0;
 }
 
+static uint64_t work_refusal_ms(void)
+{
+    const char *seconds = getenv("INSI_TEST_REFUSAL_PATIENCE");
+    uint64_t ms = seconds ? strtoull(seconds, NULL, 10) * 1000 : 0;
+    return ms > 0 && ms < WORK_REFUSAL_MS ? ms : WORK_REFUSAL_MS;
+}
+
 int command_work(struct client *client, struct arguments *arguments)
 {
     struct work work = {.client = client,
@@ -533,6 +569,7 @@ int command_work(struct client *client, struct arguments *arguments)
                         .ends_line = arguments_flag(arguments, "--newline"),
                         .job_timeout = arguments_flag(arguments, "--job-timeout"),
                         .is_burst = arguments_flag(arguments, "--burst"),
+                        .refusal_ms = work_refusal_ms(),
                         .lease = {.client = client, .path = "/queue/extend"}};
     unsigned slots;
     if (arguments_check_command(arguments, "work") != 0 ||

@@ -326,25 +326,31 @@ def test_a_key_that_is_revoked_during_a_wait_stops_the_worker(insic):
 
 
 @pytest.mark.parametrize("status", [403, 406, 413])
-def test_an_ack_that_a_firewall_refuses_holds_its_slot_only_for_the_lease(insic, status):
-    brief = answer(value="v", id="1-1-1", job="j1", attempt=1, lease=1)
-    answers = {"pop": [brief, REVOKED], "ack": [Answer(status, b"a page")] * 1000}
-    answers["limits"] = [refusal(405, "METHOD_NOT_ALLOWED")] * 1000  # as a node answers a POST
-    with Script(insic, {"lease": 1}, **answers) as server:
-        assert insic("work", "q", "--", "cat").status == 1
-    assert server.calls("ack") and len(server.calls("pop")) == 2
+def test_an_ack_that_a_firewall_refuses_keeps_its_lease_and_then_fails_alone(insic, status):
+    def refuse():
+        times.append(time.monotonic())
+        return Answer(status, b"a page")
+
+    times = []
+    insic.environment["INSI_TEST_REFUSAL_PATIENCE"] = "2"
+    with Script(insic, {"lease": 1}, pop=[popped(), REVOKED], ack=[refuse] * 1000) as server:
+        run = insic("work", "q", "--", "cat")
+    assert "a proxy refuses /queue/ack" in run.error and len(server.calls("pop")) == 2
+    paths = [asked.path.rpartition("/")[2] for asked in server.asked]
+    assert times[-1] - times[0] >= 2 and "extend" in paths[paths.index("ack") :]
 
 
-def test_an_ack_outlasts_a_route_that_is_lost_for_longer_than_the_lease(insic):
-    brief, no_route = answer(value="v", id="1-1-1", job="j1", attempt=1, lease=1), Answer(404, b"-")
+def test_an_ack_outlasts_a_route_that_is_lost_for_any_time(insic):
+    no_route = Answer(404, b"-")
 
     def ack():
-        return no_route if server.left["limits"] else OK
+        return no_route if server.left["list"] else OK
 
-    answers = {"pop": [brief, REVOKED], "ack": [ack] * 1000, "limits": [no_route]}
-    with Script(insic, {"lease": 1}, **answers) as server:
+    insic.environment["INSI_TEST_REFUSAL_PATIENCE"] = "1"
+    lists = [answer(data=[{"key": "q", "lease": 1}]), no_route, no_route]
+    with Script(insic, pop=[popped(), REVOKED], ack=[ack] * 1000, list=lists) as server:
         run = insic("work", "q", "--", "cat")
-    assert "lease was lost" not in run.error and len(server.calls("pop")) == 2
+    assert "a proxy refuses" not in run.error and len(server.calls("pop")) == 2
 
 
 @pytest.mark.parametrize("refused", [REVOKED, Answer(403, b"a page"), Answer(409, b"a page")])

@@ -1,7 +1,7 @@
 // Sends the plain acks that a worker has at one time as one call, and so as one log entry.
 
 import { LeaseLost } from "./errors.js";
-import { isOutage } from "./failures.js";
+import { isTransient } from "./failures.js";
 import { MOST_JOBS, type Transport } from "./transport.js";
 
 interface SharedAck {
@@ -28,8 +28,8 @@ export function acker(transport: Transport, key: string): (id: string) => Promis
     const { ids, reply } = open;
     ids.push(id);
     const { lost } = await reply.catch((error: unknown) => {
-      if (ids.length === 1 || isOutage(error)) throw error;
-      return send([id]); // A proxy may refuse the shared call for its size.
+      if (ids.length === 1 || isTransient(error)) throw error;
+      return send([id]); // A proxy may refuse the shared call for its size, or for one id.
     });
     if (lost?.includes(id)) {
       throw new LeaseLost(`the queue has no lease with the id '${id}'`, { status: 409 });

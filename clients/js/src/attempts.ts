@@ -1,12 +1,6 @@
-import { AuthenticationFailed, InsiError } from "./errors.js";
-import { isEndpointRefusal, Moved } from "./failures.js";
+import { AuthenticationFailed, InsiError, NoSuchCall } from "./errors.js";
+import { isEndpointRefusal, isTransient, Moved, Untrusted } from "./failures.js";
 import { now } from "./time.js";
-
-/**
- * A refusal concerns only its request if the endpoint has served harmless ones after each of this
- * many. After a single one, a proxy's route may just have returned.
- */
-const CONFIRMATIONS = 3;
 
 /** What the failed attempts of one call, or of one stream, have shown about the endpoints. */
 export class Attempts {
@@ -19,9 +13,7 @@ export class Attempts {
   readonly #nodeCount: number;
   readonly #refusals = new Map<string, InsiError>();
   #hasMetBusyNode = false;
-  #confirmations = 0;
-  /** The endpoint that has served the last harmless request. */
-  #serving: string | undefined;
+  #untrusted = 0; // failures in a row
 
   constructor(nodes: readonly string[]) {
     this.untried = new Set(nodes);
@@ -31,12 +23,12 @@ export class Attempts {
   add(node: string, error: unknown): void {
     this.failedAt = now();
     this.untried.delete(node);
+    this.#untrusted = error instanceof Untrusted ? this.#untrusted + 1 : 0;
     if (error instanceof Moved) this.movedFrom.add(node);
     if (isEndpointRefusal(error)) {
       this.#refusals.set(node, error);
     } else if (error instanceof InsiError) {
       this.#refusals.delete(node);
-      this.noteCheck(undefined);
       // A node holds its calls during an election, so they may move before they get its 503.
       this.#hasMetBusyNode ||=
         error instanceof Moved || error.status === 503 || error.status === 429;
@@ -44,35 +36,19 @@ export class Attempts {
     }
   }
 
-  /** The endpoints whose proxies may refuse only this request. */
-  get doubtful(): string[] {
-    const refusals = [...this.#refusals];
-    return refusals.flatMap(([node, error]) => (error instanceof AuthenticationFailed ? [] : node));
+  /** Whether TLS has failed at each endpoint in a way that waiting does not fix. */
+  get areMisconfigured(): boolean {
+    return this.#untrusted >= this.#nodeCount;
   }
 
-  /**
-   * The harmless requests of the next check of those. Each check is longer than the last, or a
-   * round robin could give only the call to the replica of a proxy that lacks the route.
-   */
-  get checkLength(): number {
-    return this.#confirmations + 1;
-  }
-
-  /** Takes the endpoint that has served them all, if any. */
-  noteCheck(serving: string | undefined): void {
-    this.#serving = serving;
-    this.#confirmations = serving ? this.#confirmations + 1 : 0;
-  }
-
-  /** The refusal, if a proxy refuses this very request, as a firewall does, and passes others. */
-  get block(): InsiError | undefined {
-    const isConfirmed = this.#confirmations >= CONFIRMATIONS;
-    return this.#serving && isConfirmed ? this.#refusals.get(this.#serving) : undefined;
+  /** Whether another attempt may end differently. Another node may have a later release. */
+  mayCure(error: unknown): error is InsiError {
+    const mayBeNewer = error instanceof NoSuchCall && this.untried.size > 0;
+    return isTransient(error) || isEndpointRefusal(error) || mayBeNewer;
   }
 
   /** The node to try next. Other calls move the current one, so this one might always skip some. */
   choose(current: string): string {
-    if (this.#serving) return this.#serving;
     if (this.#refusals.size === 0 || this.untried.has(current)) return current;
     return this.untried.values().next().value ?? current;
   }

@@ -126,14 +126,6 @@ export function isTransient(error: unknown): error is errors.InsiError {
   return error instanceof errors.Unavailable || error instanceof errors.OutcomeUnknown;
 }
 
-/** The refusals that `Transport.retry` has found to concern all calls, for the time being. */
-export const refusedOutages = new WeakSet<errors.InsiError>();
-
-/** Whether a call has failed as any other would have, so that it may succeed later. */
-export function isOutage(error: unknown): error is errors.InsiError {
-  return isTransient(error) || (error instanceof errors.InsiError && refusedOutages.has(error));
-}
-
 /** Whether the endpoint may refuse any call, like a proxy without a route or another cluster. */
 export function isEndpointRefusal(error: unknown): error is errors.InsiError {
   if (error instanceof errors.BadResponse) return ![400, 413, 414, 431].includes(error.status ?? 0);

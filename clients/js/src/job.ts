@@ -1,10 +1,9 @@
 import { guard } from "./arguments.js";
 import { Conflict, InsiError, LeaseLost, UpgradePending } from "./errors.js";
-import { isEndpointRefusal, isOutage } from "./failures.js";
 import { Lease } from "./lease.js";
+import { Refusals } from "./refusals.js";
 import { resultKey } from "./result.js";
 import { backoff, now, Scope, sleep } from "./time.js";
-import { NoToken } from "./token.js";
 import { Tx } from "./transaction.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
 import { decode, encode, Payload, type Value } from "./value.js";
@@ -117,7 +116,8 @@ export class Job extends Payload {
   #isResultLost = false;
   #expiry: LeaseLost | undefined;
   #stopping: Scope | undefined;
-  #refusals: { since: number; count: number } | undefined;
+  #spaceWaits: { since: number; count: number } | undefined;
+  #refusals: Refusals | undefined;
 
   /** @internal */
   constructor(
@@ -198,9 +198,13 @@ export class Job extends Payload {
     if (this.#wasReturned) throw new LeaseLost(`the job was returned to '${this.queue}'`);
     this.tx.seal();
     const isPlain = this.tx.size === 1 && this.#consumer.results === undefined;
-    const ack = options?.signal ? undefined : this.#consumer.ack; // a signal would end them all
-    if (isPlain && ack) await this.#call(() => ack(this.attemptId));
-    else if (isPlain) await this.#send("/queue/ack", {}, options);
+    const share = options?.signal ? undefined : this.#consumer.ack; // a signal would end them all
+    const ack = () => {
+      this.checkWanted(); // The handler's time may end between two attempts.
+      const fields = { key: this.queue, id: this.attemptId };
+      return share?.(this.attemptId) ?? this.#transport.write("/queue/ack", fields, options);
+    };
+    if (isPlain) await this.#call(ack);
     else if (!this.tx.isCommitted) await this.tx.send(options);
     this.settle();
   }
@@ -285,34 +289,28 @@ export class Job extends Payload {
    */
   async waitForSpace(cause: InsiError, signal: AbortSignal | undefined): Promise<boolean> {
     const { isWorker, stopping, report } = this.#consumer;
-    const refusals = (this.#refusals ??= { since: now(), count: 0 });
-    if (!isWorker || now() >= refusals.since + SPACE_WAIT || this.#isSettled) return false;
-    if (++refusals.count === 1) {
+    const waits = (this.#spaceWaits ??= { since: now(), count: 0 });
+    if (!isWorker || now() >= waits.since + SPACE_WAIT || this.#isSettled) return false;
+    if (++waits.count === 1) {
       const message = `retrying the commit for up to ${SPACE_WAIT} s: ${cause.message}`;
       report(new InsiError(message, { cause }), this);
     }
     const scope = new Scope(stopping, this.#lease.lost, signal);
-    return sleep(backoff(refusals.count, 0.1, 2), scope.signal).finally(() => scope.detach());
+    return sleep(backoff(waits.count, 0.1, 2), scope.signal).finally(() => scope.detach());
   }
 
   /**
-   * Makes a call for this job. A worker repeats it while the token function fails or the endpoints
-   * refuse it, but only for one lease, because a firewall may refuse the harmless request, too.
+   * Makes a call for this job, which a worker repeats while a proxy refuses it. `isBrief`: only as
+   * long as at a stop, because other jobs wait for it.
    * @internal
    */
-  async persist<Result>(call: () => Promise<Result>): Promise<Result> {
+  persist<Result>(call: () => Promise<Result>, isBrief = false): Promise<Result> {
     const { isWorker, stopping, report } = this.#consumer;
-    const end = now() + this.#lease.ttl;
-    for (let failures = 1; ; failures++) {
-      try {
-        return await call();
-      } catch (error) {
-        const mayPass = error instanceof NoToken || (isEndpointRefusal(error) && isOutage(error));
-        if (!isWorker || !mayPass || now() >= end) throw error;
-        if (failures === 1) report(error, this);
-        if (!(await sleep(backoff(failures), stopping))) throw error;
-      }
-    }
+    if (!isWorker) return call();
+    this.#refusals ??= new Refusals(this.#transport, this.queue, this.#lease.ttl, (error) =>
+      report(error, this),
+    );
+    return this.#refusals.outlast(call, () => isBrief || stopping.aborted);
   }
 
   /** @internal */
@@ -354,7 +352,7 @@ export class Job extends Payload {
     const request = post("/queue/nack", { key: this.queue, id: this.attemptId, counts: false });
     const mayRepeat = (error: unknown) => !(error instanceof UpgradePending);
     try {
-      await this.persist(() => this.#transport.send(request, { effect: "keyed", mayRepeat }));
+      await this.persist(() => this.#transport.send(request, { effect: "keyed", mayRepeat }), true);
     } catch (error) {
       if (mayRepeat(error)) throw error;
       await this.nack();

@@ -2,7 +2,7 @@
 
 import { cacheKey, clientOf, DAY, HASHED, TtlLimit, withoutStatus } from "./adapter.js";
 import { CallOrder } from "./call-order.js";
-import { isOutage } from "./failures.js";
+import { isTransient } from "./failures.js";
 import { BatchTooLarge, Conflict, NoSuchCall, PayloadTooLarge } from "./index.js";
 import type { Client, ConnectOptions, Entry } from "./index.js";
 
@@ -62,7 +62,7 @@ export class KeyvInsi {
         else await cache.delete(name);
       } catch (error) {
         // The old value is outdated now. During an outage, deleting it would only fail as slowly.
-        if (!isOutage(error)) await cache.delete(name);
+        if (!isTransient(error)) await cache.delete(name);
         throw error;
       }
     });

@@ -50,11 +50,14 @@ export class Lease {
     return this.#end - now() < this.ttl / 3;
   }
 
-  /** Renews a lease that is not yet watched, or loses it. */
-  async refresh(signal: AbortSignal | undefined): Promise<void> {
+  /** Renews a lease that is not yet watched, or loses it. `persist` may repeat a renewal. */
+  async refresh(
+    signal: AbortSignal | undefined,
+    persist = (renew: () => Promise<void>) => renew(),
+  ): Promise<void> {
     try {
       // After a slow renewal, the time may be over again.
-      do await this.#renew(signal);
+      do await persist(() => this.#renew(signal));
       while (now() >= this.#end);
     } catch (error) {
       this.lose(error);

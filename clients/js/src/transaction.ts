@@ -358,13 +358,15 @@ export class Tx {
     type Body = { index: number; results: unknown[] };
     const jobs = this.#steps.flatMap(({ job }) => job ?? []);
     const send = (all: object[]) => {
-      for (const job of jobs) job.checkWanted();
-      return this.#transport.write<Body>("/transaction", { do: all }, options);
+      const commit = () => {
+        for (const job of jobs) job.checkWanted();
+        return this.#transport.write<Body>("/transaction", { do: all }, options);
+      };
+      return jobs[0]?.persist(commit) ?? commit();
     };
     const stores = jobs.flatMap((job) => job.resultCall() ?? []);
     try {
-      const sendAll = () => send([...calls, ...stores]);
-      return await (jobs[0]?.persist(sendAll) ?? sendAll());
+      return await send([...calls, ...stores]);
     } catch (error) {
       // A refusal that names no call, such as that of the whole size, may be due to a result, too.
       const isRefusal = !isTransient(error) && error instanceof InsiError && error.status;

@@ -1,18 +1,12 @@
 // Sends calls to a cluster: chooses the node, and repeats what is safe to repeat.
 
 import { Attempts } from "./attempts.js";
+import { Doubts } from "./doubts.js";
 import { AuthenticationFailed, BadRequest, BadResponse, Closed, Forbidden } from "./errors.js";
-import { InsiError, KeyReused, MethodNotAllowed, NoSuchCall, NotANumber } from "./errors.js";
+import { InsiError, KeyReused, NoSuchCall, NotANumber } from "./errors.js";
 import { OutcomeUnknown, RateLimited, Unavailable, UpgradePending } from "./errors.js";
 import { Exchange, type MayMove } from "./exchange.js";
-import {
-  isEndpointRefusal,
-  isTransient,
-  isVerdict,
-  mayHideSuccess,
-  refusedOutages,
-} from "./failures.js";
-import { Moved, Untrusted } from "./failures.js";
+import { isEndpointRefusal, isTransient, isVerdict, Moved } from "./failures.js";
 import { Semaphore } from "./semaphore.js";
 import { LARGEST_CALL, Pipeline, Unsent } from "./pipeline.js";
 import { Prober } from "./probe.js";
@@ -82,12 +76,6 @@ export type Feature = readonly [level: keyof typeof RELEASES, what: string];
 
 /** No repetition cures these errors. */
 const FATAL = [BadRequest, Closed, Forbidden, NoSuchCall, NotANumber];
-
-/** Any token may read this, even without a leader. */
-const HARMLESS = "/limits?consistency=stale";
-
-/** How a node may refuse a request for that path. */
-const OF_A_NODE = [Forbidden, MethodNotAllowed, NoSuchCall];
 
 const always = () => true;
 
@@ -193,7 +181,7 @@ export class Transport {
     if (this.#unauthorized.size > 0) this.#unauthorized.clear();
   }
 
-  /** Whether work in the background should continue. Unlike `isOutage`, this covers most errors. */
+  /** Whether work in the background should continue. This covers most errors. */
   mayPass(error: unknown): error is InsiError {
     if (error instanceof AuthenticationFailed) {
       return this.#wasServed && this.nodes.some((node) => !this.#unauthorized.has(node));
@@ -492,16 +480,14 @@ export class Transport {
     const semaphore =
       policy.semaphore === "none" ? undefined : this.#semaphores[policy.semaphore ?? "calls"];
     let deadline = now() + timeout;
-    let doubt: Error | undefined; // why an attempt may have written
-    let suspect: InsiError | undefined; // the last refusal that may have answered a browser's copy
-    let untrusted = 0;
-    let garbled: InsiError | undefined; // a success that was not INSI's, but may have replaced one
+    let doubts: Doubts | undefined; // most calls have no failure
     let attempts: Attempts | undefined;
     const renewal = this.newRenewal();
     const mayMove = (node: string) =>
       effect !== "once" && !signal?.aborted && now() < deadline && !attempts?.movedFrom.has(node);
     for (let failures = 1; ; failures++) {
       let node: string | undefined; // once the attempt is under way
+      let error: unknown;
       try {
         this.closed.throwIfAborted();
         signal?.throwIfAborted();
@@ -524,94 +510,60 @@ export class Transport {
         }
       } catch (failure) {
         if (failure instanceof Unsent) node = undefined;
-        let error = failure instanceof Unsent ? failure.cause : failure;
-        const stopped = [this.closed, signal].find((s) => s?.aborted && s.reason === error);
-        if (effect !== "none" && (stopped ? node : error instanceof OutcomeUnknown)) {
-          doubt = error instanceof Error ? error : new Error(String(error));
-        }
-        // A wait for a lock can last for days, and must not add up unrelated failures.
-        if (attempts && timeout > this.timeout && now() > attempts.failedAt + this.timeout)
-          attempts = undefined;
-        attempts ??= new Attempts(this.nodes);
-        if (node) attempts.add(node, error);
-        const wasWrite = node && effect !== "none";
-        if (this.resends && wasWrite && mayHideSuccess(error, effect === "keyed")) suspect = error;
-        if (wasWrite && error instanceof BadResponse && error.status === 200) garbled = error;
-        const isOpen = !!(doubt ?? garbled ?? suspect);
-        if (
-          renewal?.follows(error, now() < deadline) &&
-          !(isOpen && effect === "once") &&
-          (policy.mayRepeat?.(error as InsiError, isOpen) ?? true)
-        ) {
-          attempts = undefined;
-          continue;
-        }
-        // Another node may have a later release.
-        const mayBeNewer = error instanceof NoSuchCall && attempts.untried.size > 0;
-        if (node && !stopped && (isTransient(error) || isEndpointRefusal(error) || mayBeNewer)) {
-          const cause = error as InsiError;
-          const isLimited = cause instanceof RateLimited;
-          if (isLimited) this.#router.returnHome(node);
-          else this.leave(node, cause);
-          untrusted = cause instanceof Untrusted ? untrusted + 1 : 0;
-          const pause =
-            isLimited && this.node !== node ? 0 : this.pause(cause, failures, policy.patience);
-          const refusal = attempts.finalRefusal(this.#wasServed);
-          const isInDoubt = refusal && this.#wasServed && !policy.isPublic;
-          const serving = isInDoubt && (await this.#findServing(attempts, policy, deadline));
-          const mayRepeat =
-            (!refusal || (serving && !attempts.block)) &&
-            !((doubt ?? garbled) && effect === "once") &&
-            untrusted < this.nodeCount &&
-            now() + pause < deadline &&
-            (policy.mayRepeat?.(cause, isOpen) ?? true);
-          if (mayRepeat) {
-            if (!serving) await this.#unlessStopped(signal, (stop) => sleep(pause, stop));
-            continue;
-          }
-          error = attempts.block ?? refusal ?? attempts.outage ?? cause;
-          if (!attempts.block && isEndpointRefusal(error) && this.mayPass(error)) {
-            refusedOutages.add(error);
-          }
-        }
-        if (isVerdict(error)) {
-          this.noteServed();
-          this.#router.countCall();
-        }
-        if (!isEndpointRefusal(error)) doubt ??= garbled;
-        doubt ??= suspect;
-        if (doubt && (error === suspect || !isVerdict(error))) {
-          const details = { cause: error, retryAfter: suspect?.retryAfter };
-          throw new OutcomeUnknown(`the write may have happened: ${doubt.message}`, details);
-        }
-        if (stopped || !(error instanceof OutcomeUnknown)) throw error;
-        throw new Unavailable(error.message, { cause: error }); // a read that was lost
+        error = failure instanceof Unsent ? failure.cause : failure;
       }
+
+      const isStopped = [this.closed, signal].some((s) => s?.aborted && s.reason === error);
+      doubts ??= new Doubts(effect !== "once", this.resends);
+      if (node && effect !== "none") doubts.add(error, isStopped);
+      if (isStopped) throw doubts.outweigh(error) ?? error;
+
+      // A wait for a lock can last for days, and must not add up unrelated failures.
+      if (attempts && timeout > this.timeout && now() > attempts.failedAt + this.timeout)
+        attempts = undefined;
+      attempts ??= new Attempts(this.nodes);
+      if (node) attempts.add(node, error);
+      const isInDoubt = doubts.exist;
+      const mayRepeat = () => policy.mayRepeat?.(error as InsiError, isInDoubt) ?? true;
+      const hasNewToken = renewal?.follows(error, now() < deadline);
+      if (hasNewToken && !(isInDoubt && effect === "once") && mayRepeat()) {
+        attempts = undefined;
+        continue;
+      }
+      if (!node || !attempts.mayCure(error)) throw this.#giveUp(error, doubts);
+
+      const pause = this.#moveOn(node, error, failures, policy.patience);
+      const refusal = attempts.finalRefusal(this.#wasServed);
+      if (refusal) throw this.#giveUp(refusal, doubts);
+      const isHopeless = now() + pause >= deadline || attempts.areMisconfigured;
+      if (isHopeless || doubts.forbidRepeat || !mayRepeat()) {
+        throw this.#giveUp(attempts.outage ?? error, doubts);
+      }
+      await this.#unlessStopped(signal, (stop) => sleep(pause, stop));
     }
   }
 
-  /** Whether harmless requests reach a node through an endpoint that has refused a call. */
-  async #findServing(attempts: Attempts, policy: Policy, deadline: number): Promise<boolean> {
-    for (const node of attempts.doubtful) {
-      let left = attempts.checkLength;
-      while (left > 0 && (await this.#reachesNode(node, policy, deadline))) left--;
-      if (left > 0) continue;
-      attempts.noteCheck(node);
-      return true;
+  /** Chooses the node after a failure, and returns the pause before the next attempt. */
+  #moveOn(node: string, cause: InsiError, failures: number, longest?: number): number {
+    if (cause instanceof RateLimited) {
+      this.#router.returnHome(node);
+      if (this.node !== node) return 0;
+    } else {
+      this.leave(node, cause);
     }
-    attempts.noteCheck(undefined);
-    return false;
+    return this.pause(cause, failures, longest);
   }
 
-  /** A proxy may refuse all writes for a while, so a write is checked with a POST. */
-  async #reachesNode(node: string, { effect, signal }: Policy, deadline: number) {
-    const patience = Math.min(PING_TIMEOUT, deadline - now());
-    if (patience <= 0) return false;
-    const request =
-      effect === "none" ? { method: "GET", path: HARMLESS } : post(HARMLESS, {}, { keyed: false });
-    return this.ask<object | null>(node, request, { signal, patience }).then(
-      ({ body }) => "limits" in Object(body),
-      (error: unknown) => OF_A_NODE.some((Class) => error instanceof Class),
+  /** The error of a call that ends with this failure. */
+  #giveUp(error: unknown, doubts: Doubts): unknown {
+    if (isVerdict(error)) {
+      this.noteServed();
+      this.#router.countCall();
+    }
+    const isLostRead = error instanceof OutcomeUnknown;
+    return (
+      doubts.outweigh(error) ??
+      (isLostRead ? new Unavailable(error.message, { cause: error }) : error)
     );
   }
 

@@ -150,7 +150,9 @@ export function work(
    */
   async function perform(job: Job, earlier: Run | undefined, stop: AbortSignal): Run["undone"] {
     try {
-      if (!stop.aborted && job.lease.isStale) await job.lease.refresh(undefined);
+      if (!stop.aborted && job.lease.isStale) {
+        await job.lease.refresh(undefined, (renew) => job.persist(renew));
+      }
       job.lease.watch({ renew: true });
       const undone = earlier && (await earlier.undone);
       if (undone) job.tx.adopt(undone);

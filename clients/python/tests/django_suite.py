@@ -23,7 +23,7 @@ from django.test.runner import DiscoverRunner
 
 import insi
 from insi._adapters.common import Cluster
-from insi._adapters.object_cache import _delete_all
+from insi._adapters.deletions import delete_all
 from insi.django import Cache, LockError, LockNotOwnedError, SessionStore
 
 BACKEND = "insi.django.Cache"
@@ -193,10 +193,10 @@ class OwnTests(SimpleTestCase):
             delete_all(db, keys)
             patient.set("busy", 1)
 
-        patient, delete_all = Cache("", {"OPTIONS": {"ignore_exceptions": True}}), _delete_all
-        with mock.patch("insi._adapters.object_cache._delete_all", write_meanwhile):
-            patient._cache._breaker.delete_after_outage(["a", *map(str, range(1000))])
-            until(lambda: not patient._cache._breaker.is_open)
+        patient = Cache("", {"OPTIONS": {"ignore_exceptions": True}})
+        with mock.patch("insi._adapters.deletions.delete_all", write_meanwhile):
+            patient._cache._pending.add(["a", *map(str, range(1000))], is_down=True)
+            until(lambda: patient.get("busy") and not patient._cache._pending._has_thread)
 
     def test_without_threads_a_call_ends_the_outage(self):
         patient = Cache("", {"OPTIONS": {"ignore_exceptions": True}})
@@ -205,7 +205,7 @@ class OwnTests(SimpleTestCase):
         with mock.patch.dict(sys.modules, uwsgi=master), mock.patch("threading.Thread") as thread:
             with mock.patch("insi._net.session.Session.send", side_effect=insi.NoLeader) as send:
                 self.assertFalse(patient.delete("deleted") or patient.get("kept"))
-            with mock.patch("insi._adapters.object_cache.now", lambda: math.inf):
+            with mock.patch("insi._adapters.deletions.now", lambda: math.inf):
                 self.assertEqual(patient.get_many(["deleted", "kept"]), {"kept": 1})
         self.assertEqual((send.call_count, thread.call_count), (1, 0))
 
@@ -215,7 +215,7 @@ class OwnTests(SimpleTestCase):
         outage = mock.patch("insi._net.session.Session.send", side_effect=insi.NoLeader)
         with outage, mock.patch("threading.Thread"):
             patient.delete("deleted")
-        with mock.patch("insi._adapters.object_cache.os", getpid=lambda: -1):
+        with mock.patch("insi._adapters.deletions.os", getpid=lambda: -1):
             until(lambda: patient.has_key("kept"))
         self.assertIsNone(cache.get("deleted"))
 
@@ -235,8 +235,8 @@ class OwnTests(SimpleTestCase):
         cache.set(key, "old")
         with mock.patch("insi._net.session.Session.send", side_effect=insi.NoLeader):
             self.assertRaises(insi.NoLeader, cache.set, key, "new")
-        until(lambda: not cache._cache._breaker.is_open)
         self.assertIsNone(cache.get(key))
+        until(lambda: not self.db.cache.get(cache._cache.key(cache.make_key(key)).name))
 
     def test_clear_leaves_other_entries_alone(self):
         self.db.cache.set("other", "v")

@@ -213,28 +213,8 @@ def test_a_brief_refusal_costs_no_lease_no_attempt_and_no_result(connect, proxy,
     assert reading.counter(api, "effects") == 1
 
 
-def test_an_ack_that_a_firewall_always_refuses_does_not_hold_its_job(db, proxy):
-    proxy.always(has("/queue/ack"), reply(page(403)))
-    work = fill(db, ["x"], lease=2).start("queue.work", concurrency=1, retry_delay=0)
-    work.next().answer(calls=EFFECT)
-    assert work.next().attempt > 1
-
-
-@pytest.mark.parametrize("endpoints", [1, 3])
-@pytest.mark.parametrize("status", [200, 403, 406])
-def test_a_request_that_a_firewall_refuses_is_no_outage(connect, proxy, api, status, endpoints):
-    """In an outage, the consumer would keep its result for much of the lease."""
-    proxy.always(lambda request: b"<script>" in request.body, reply(page(status)))
-    db = connect(endpoints=proxy.urls[:endpoints])
-    work = fill(db, ["x"], lease=600, results=600).start("queue.work", concurrency=1)
-    db.fails("set", "BadResponse", key="k", value="<script>")
-    work.next().answer(calls=EFFECT, value="<script>")
-    wait_empty(api)
-    assert reading.counter(api, "effects") == 1
-
-
 def test_a_write_without_a_key_is_not_repeated_where_it_was_refused(db, proxy, api):
-    """The last endpoint may have written, although the others pass harmless requests."""
+    """The last endpoint may have written, although the others have refused the request."""
     pop = has("/queue/pop")
     fill(db, ["a", "b"])
     proxy.on(pop, reply(page(403)), times=2)
@@ -251,7 +231,7 @@ def test_a_replica_of_a_proxy_that_lacks_the_route_costs_no_result(connect, prox
     turns = itertools.cycle(range(replicas))  # of a balancer in front of them
 
     def meets_it(request) -> bool:
-        return (request.has("/queue/ack") or request.call == "/limits") and next(turns) == 0
+        return request.has("/queue/ack") and next(turns) == 0
 
     proxy.always(meets_it, reply(page(404)))
     job.answer(value="done")
@@ -270,11 +250,3 @@ def test_a_lost_route_is_an_outage_and_costs_no_result(connect, proxy, api, refu
     proxy.heal()
     wait_empty(api)
     assert jobs("queue.result", id=pushed) == {"value": "done"}
-
-
-def test_a_job_commits_without_a_result_that_a_firewall_refuses(db, proxy, api):
-    proxy.always(has("/cache/set"), reply(page(403)))
-    work = fill(db, ["x"], lease=4, results=600).start("queue.work", concurrency=1)
-    work.next().answer(calls=EFFECT, value="<script>")
-    wait_empty(api)
-    assert reading.counter(api, "effects") == 1

@@ -11,6 +11,11 @@ const reports = new Map(); // how often each mirror has reported a change
 const realNow = Date.now;
 let questions = 0;
 
+if (process.env.INSI_TEST_REFUSAL_PATIENCE) {
+  const { REFUSAL } = await import(new URL("refusals.js", import.meta.resolve("insi")).href);
+  REFUSAL.patience = Number(process.env.INSI_TEST_REFUSAL_PATIENCE);
+}
+
 const write = (message) => process.stdout.write(`${JSON.stringify(message)}\n`);
 const valueIn = (value) =>
   typeof value === "string" ? value : Buffer.from(value.base64, "base64");

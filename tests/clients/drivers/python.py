@@ -26,6 +26,8 @@ output = open(sys.stdout.fileno(), "w", closefd=False)  # noqa: SIM115 - for the
 output_lock = threading.Lock()
 tasks = set()
 real_time = time.time
+if patience := os.environ.get("INSI_TEST_REFUSAL_PATIENCE"):
+    insi._net.outages.REFUSAL_PATIENCE = float(patience)
 
 
 # ---- what differs between threads and asyncio

@@ -5,8 +5,10 @@ import django
 import insi
 import pytest
 from conformance import proxy as faults
+from insi._adapters.object_cache import ObjectCache
 
 from fake_server import Answer
+from harness.wait import until
 
 from . import pidfd
 
@@ -48,6 +50,10 @@ def firewall(db, shared, monkeypatch):
         proxy.always(lambda sent: b"<script>" in sent.body, faults.reply(Answer(403, b"blocked")))
         monkeypatch.setenv("INSI_ENDPOINT", proxy.urls[0])
         yield proxy
+        proxy.heal()  # or a thread would try the refused deletions for ever
+        pending = ObjectCache(None, prefix="")._pending
+        pending.catch_up()
+        until(lambda: not pending._has_thread, "the deletions succeed", PATIENCE, 0.05)
 
 
 @pytest.fixture

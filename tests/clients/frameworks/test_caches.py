@@ -1,6 +1,7 @@
 """The caches. test_python.py runs the same suite with the oldest Django."""
 
 import os
+import random
 import signal
 import subprocess
 import sys
@@ -19,7 +20,7 @@ from insi.django_tasks import Backend
 from insi.flask import InsiCache
 
 from fake_server import Answer
-from harness import binaries
+from harness import binaries, seeds
 from harness.wait import until
 
 from .conftest import PATIENCE, overfill
@@ -68,6 +69,51 @@ def test_a_proxy_that_refuses_all_writes_for_a_while_leaves_no_old_value(firewal
     read_only.times = 0
     until(lambda: cache.get("kept"), "the cache is on again", PATIENCE)
     assert cache.get("outdated") is None
+
+
+def test_a_refused_deletion_hides_only_its_key_until_it_succeeds(db, firewall):
+    cache = insi.django.Cache("", {"OPTIONS": {"ignore_exceptions": True}})
+    cache.set_many({"kept": 1, "session": 1})
+    rule = firewall.always(faults.has("/cache/delete"), faults.reply(Answer(403, b"not now")))
+    cache.delete("session")
+    firewall.wait_for(faults.has("/cache/delete"), 6)
+    assert cache.get("session") is None and not cache.touch("session")
+    with pytest.raises(ValueError, match="session"):
+        cache.incr("session")
+    assert cache.get_many(["kept", "session"]) == {"kept": 1}
+    rule.times = 0
+    until(lambda: len(list(db.cache.list())) == 1, "the key is deleted", PATIENCE, 0.05)
+
+
+@pytest.mark.parametrize("draw", range(3))
+def test_no_deleted_key_returns_whatever_a_proxy_refuses(db, firewall, draw):
+    def refuses(request):
+        return concerns(request) if is_maintenance else dice.random() < chance
+
+    dice, is_maintenance = random.Random(seeds.draw()), True
+    concerns = dice.choice([faults.is_any, faults.is_write, faults.has("/transaction")])
+    chance = dice.uniform(0, 0.4)
+    cache = insi.django.Cache("", {"OPTIONS": {"ignore_exceptions": True}})
+    keys = [f"key-{number}" for number in range(60)]
+    cache.set_many(dict.fromkeys(keys, "old"))
+    firewall.always(refuses, faults.reply(Answer(403, b"no")))
+    for number, key in enumerate(dice.sample(keys, len(keys))):
+        is_maintenance = number < 30
+        match dice.randrange(4):
+            case 0:
+                cache.delete(key)
+            case 1:
+                cache.delete_many([key, "<script>"])  # this key is refused for ever
+            case 2:
+                cache.set(key, "<script>")
+            case 3:
+                cache.set(key, "new")
+        assert cache.get(key) != "old"
+
+    def is_deleted():
+        return all(b"old" not in entry.bytes for entry in db.cache.list())
+
+    until(is_deleted, "no process can read an old value", PATIENCE, 0.1)
 
 
 def test_database_numbers_keep_sites_apart(db):

@@ -190,7 +190,9 @@ def test_each_task_runs_once_through_a_failover_and_a_stop(leader, start_worker)
     assert (reaches(running).return_value, running.attempts) == (31, 1)
 
 
-def test_a_result_that_a_firewall_refuses_fails_only_its_task(db, firewall):
+def test_a_result_that_a_firewall_refuses_fails_only_its_task(db, firewall, monkeypatch):
+    monkeypatch.setattr("insi._net.outages.REFUSAL_PATIENCE", 1)
+    db.queue(QUEUE, lease=1).create()
     result = jobs.repeat.enqueue("ipt><scr", 2)
     run_next(db)
     result.refresh()

@@ -17,6 +17,8 @@ app.conf.update(SETTINGS | json.loads(os.environ.get("INSI_TEST_CELERY", "{}")))
 database = functools.cache(insi.connect)
 if "space_wait" in app.conf:
     insi.celery._retries.SPACE_WAIT = app.conf.space_wait
+if "refusal_patience" in app.conf:
+    insi._net.outages.REFUSAL_PATIENCE = app.conf.refusal_patience
 if "max_wait" in app.conf:
     insi.celery._sources._MAX_WAIT = app.conf.max_wait
 

@@ -241,6 +241,37 @@ def test_a_job_that_is_done_is_deleted_although_another_has_its_lease(db):
     assert db.queue("jobs").length() == insi.QueueLength()
 
 
+def test_a_job_whose_ack_is_refused_keeps_its_lease_and_holds_up_no_other(db, proxy):
+    queue, options = db.queue("jobs"), {"transport_options": {"lease": 3}}
+    with kombu.Connection("insi://", **options) as connection, connection.channel() as channel:
+        for body in "abcdef":
+            connection.Producer(channel).publish(body, routing_key="jobs")
+        messages = list(iter(lambda: channel.basic_get("jobs"), None))
+        id = channel._leases["jobs"]._held[messages[0].delivery_tag]
+        firewall = proxy.always(
+            lambda sent: sent.has("/queue/ack") and id in sent.json["ids"],
+            faults.reply(Answer(403)),
+        )
+        for message in messages:
+            message.ack()
+        until(lambda: queue.length().leased == 1, "the others are acknowledged", 30, 0.05)
+        proxy.wait_for(
+            faults.has("/queue/extend"), len(proxy.seen(faults.has("/queue/extend"))) + 2
+        )
+        firewall.times = firewall.used + 2  # these may meet the end of the channel
+    assert queue.length() == insi.QueueLength()
+
+
+def test_a_job_returns_if_a_firewall_refuses_its_ack_for_ever(db, proxy, monkeypatch):
+    monkeypatch.setattr("insi._net.outages.REFUSAL_PATIENCE", 1)
+    proxy.always(faults.has("/queue/ack"), faults.reply(Answer(403)))
+    options = {"transport_options": {"lease": 1}}
+    with kombu.Connection("insi://", **options) as connection, connection.channel() as channel:
+        connection.Producer(channel).publish("x", routing_key="jobs")
+        channel.basic_get("jobs").ack()
+        until(lambda: channel.basic_get("jobs"), "it is delivered again", 30, 0.1)
+
+
 def test_a_job_that_an_operator_brings_back_is_delivered_again(db):
     options = {"transport_options": {"lease": 1}}
     with kombu.Connection("insi://", **options) as connection, connection.channel() as channel:

@@ -203,7 +203,7 @@ def test_a_worker_outlasts_the_refusals_of_a_proxy(db, proxy, make_app):
     result = (add.s(1, 2) | add.s(4)).delay()
     proxy.on(faults.has("/queue/remove"), faults.drop_answer)
     for call in ("/queue/pop", "/queue/remove", "/queue/push", "/cache/setnx"):
-        proxy.on(faults.has(call), faults.reply(Answer(404)))
+        proxy.on(faults.has(call), faults.reply(Answer(404)), times=5)
     app.start_worker()
     assert result.get(PATIENCE) == 7 and result.parent.get(PATIENCE) == 3
 
@@ -214,7 +214,7 @@ def test_a_result_that_a_firewall_refuses_fails_only_its_task(db, proxy, make_ap
         return request.has("/cache/setnx") and b"<script>" in request.body
 
     proxy.always(has_page, faults.reply(Answer(status, b"blocked")))
-    app = make_app()
+    app = make_app(refusal_patience=1)
     app.start_worker("--concurrency=1")
     refused = add.delay("<scr", "ipt>")
     assert add.delay(1, 2).get(PATIENCE) == 3
@@ -223,9 +223,19 @@ def test_a_result_that_a_firewall_refuses_fails_only_its_task(db, proxy, make_ap
 
 def test_a_task_fails_visibly_if_a_firewall_refuses_its_retry(db, proxy, make_app):
     proxy.always(lambda request: b"x" * 20 in request.body, faults.reply(Answer(403, b"blocked")))
-    make_app().start_worker()
+    make_app(refusal_patience=1).start_worker()
     with pytest.raises(Exception, match="403"):
         grow.delay(20).get(PATIENCE)
+
+
+def test_a_chord_fails_visibly_if_a_firewall_refuses_its_callback(db, proxy, make_app):
+    def is_callback(request):
+        return request.call == "/transaction" and request.has("/queue/push")
+
+    proxy.always(is_callback, faults.reply(Answer(403, b"blocked")))
+    make_app(refusal_patience=1).start_worker()
+    with pytest.raises(Exception, match="403"):
+        chord([add.s(1, 2), add.s(3, 4)])(total.s()).get(PATIENCE)
 
 
 def test_a_task_fails_if_its_child_dies_in_the_ack(db, proxy, make_app):

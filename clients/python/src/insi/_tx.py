@@ -1,15 +1,15 @@
 """Transactions."""
 
 import contextlib
+import functools
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Generic, Protocol, Self, TypedDict, TypeVar, Unpack
 
 from . import errors
-from ._background import OUTAGE
 from ._lock import Lock
-from ._net.outages import is_blocked, is_outage
+from ._net.outages import is_outage
 from ._net.request import dumps, write_request
 from ._net.runtime import Coro, Mailbox, T, log, now
 from ._net.session import Session
@@ -104,8 +104,8 @@ class Call:
     """Called as the commit begins. The call that it returns is added, unless it is refused."""
     wait_for_space: Callable[[errors.Error], Coro[bool]] | None = None
     """Only an ack has it. It pauses after 507, and returns whether to retry the commit."""
-    keeps_sequel: bool = False
-    """The commit is retried if the endpoints refuse it, so that is no reason to drop the sequel."""
+    persist: "Callable[[Callable[[], Coro[Commit]]], Coro[Commit]] | None" = None
+    """Only an ack has it. It sends the commit, and may repeat that while a proxy refuses it."""
 
     async def encode(self, session: Session) -> bytes:
         """`data`, with the options that the cluster's level allows."""
@@ -208,21 +208,23 @@ async def _commit_when_able(session: Session, calls: list[Call], first: Call | N
 
 
 async def _commit_with_sequels(session: Session, calls: list[Call], first: Call | None) -> Commit:
+    persist = next((call.persist for call in (first, *calls) if call and call.persist), None)
+
+    def send(calls: list[Call]) -> Coro[Commit]:
+        attempt = functools.partial(_commit, session, calls, first)
+        return persist(attempt) if persist else attempt()
+
     asked = (call.sequel() for call in (first, *calls) if call and call.sequel)
     if not (sequels := [call for call in asked if call]):
-        return await _commit(session, calls, first)
+        return await send(calls)
     try:
-        done = await _commit(session, calls + sequels, first)
+        done = await send(calls + sequels)
     except (errors.Closed, errors.LeaseLost):
         raise
     except errors.Error as error:
-        if isinstance(error, OUTAGE) and not is_blocked(error):
+        if is_outage(error) or (error.call is not None and error.call < len(calls)):
             raise
-        if error.call is not None and error.call < len(calls):
-            raise
-        if is_outage(error) and first and first.keeps_sequel:
-            raise
-        done = await _commit(session, calls, first)  # fails too, unless a sequel was the cause
+        done = await send(calls)  # fails too, unless a sequel was the cause
         labels = ", ".join(call.label for call in sequels)
         log.warning("cannot store %s: %r", labels, error)
     return Commit(done.index, done.results[: len(calls)])

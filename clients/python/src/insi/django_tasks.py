@@ -15,7 +15,7 @@ import socket
 import time
 import traceback
 import types
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -32,8 +32,8 @@ from . import Item, Job, Queue, errors
 from ._adapters.common import hide_secrets, to_ttl
 from ._adapters.object_cache import ObjectCache
 from ._background import Background, run_until_signal
-from ._net.outages import is_blocked, wait_out
-from ._net.runtime import log
+from ._net.outages import Refusals, is_blocked, wait_out
+from ._net.runtime import T, log
 from ._net.threads import run
 from ._values import Json
 
@@ -71,6 +71,14 @@ def _failure(error: BaseException) -> Json:
         "traceback": "".join(traceback.format_exception(error)),
     }
     return {"status": TaskResultStatus.FAILED, "errors": [details], "return_value": None}
+
+
+def _persist(job: Job, call: Callable[[], T]) -> T:
+    """Repeats a call while a proxy refuses it, as the worker does with the job's ack."""
+    inner = job._inner
+    what = f"reach the record of {inner._label}"
+    refusals = Refusals(inner._session, what, job.queue, inner._lease.ttl, inner._stop.is_set)
+    return refusals.outlast_blocking(call)
 
 
 class Backend(BaseTaskBackend):
@@ -199,15 +207,16 @@ class Backend(BaseTaskBackend):
             job.postpone(delay)
             return
         result_id, task = f"{record['nonce']}-{job.id}", self._task(record)
+        key = self._records.key(result_id)
         if job.attempt > 1:
-            record = self._records.get(self._records.key(result_id), record)
+            record = _persist(job, lambda: self._records.get(key, record))
             if "finished_at" in record:  # only the ack was missing
                 return
         record["status"] = TaskResultStatus.RUNNING
         record["last_attempted_at"] = timezone.now().isoformat()
         record.setdefault("started_at", record["last_attempted_at"])
         record.setdefault("worker_ids", []).append(f"{socket.gethostname()}:{os.getpid()}")
-        self._records.set(self._records.key(result_id), record, self._result_ttl)
+        _persist(job, lambda: self._records.set(key, record, self._result_ttl))
         before = _in_worker.set(True)
         reset_queries()  # as for a request
         close_old_connections()
@@ -239,10 +248,9 @@ class Backend(BaseTaskBackend):
     def _store(self, job: Job, result_id: str, record: Json) -> bool:
         """Waits out an outage. In `job.tx`, a refused record would make the task run again."""
         key, what = self._records.key(result_id), f"store the result of {record['task']}"
+        write = functools.partial(self._records.set, key, record, self._result_ttl)
         try:
-            return wait_out(
-                lambda: self._records.set(key, record, self._result_ttl), what, job.stopping.wait
-            )
+            return wait_out(lambda: _persist(job, write), what, job.stopping.wait)
         except errors.Error as error:
             if not is_blocked(error):
                 raise

@@ -16,7 +16,7 @@ class Error(Exception):
     details: Mapping[str, Any] = {}
     """The server's whole response, such as the `owner` of a lock that is held."""
 
-    _is_outage = _is_blocked = False  # see _net/outages.py
+    _is_outage = _is_refusal = _is_blocked = False  # see _net/outages.py
     _classes: ClassVar[dict[str, type["Error"]]] = {}
 
     def __init_subclass__(cls, error_type: str | None = None) -> None:

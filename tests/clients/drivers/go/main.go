@@ -121,9 +121,15 @@ var wallClock func() time.Time
 
 var clockShift atomic.Int64
 
+//go:linkname refusalPatience insi.internal/insi.refusalPatience
+var refusalPatience time.Duration
+
 var parseCron = cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.DowOrDom).Parse
 
 func main() {
+	if patience, err := time.ParseDuration(os.Getenv("INSI_TEST_REFUSAL_PATIENCE") + "s"); err == nil {
+		refusalPatience = patience
+	}
 	wallClock = func() time.Time { return time.Now().Add(time.Duration(clockShift.Load())) }
 	for input := json.NewDecoder(os.Stdin); ; {
 		var m message

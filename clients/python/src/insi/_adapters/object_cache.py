@@ -4,19 +4,16 @@ import contextlib
 import functools
 import hashlib
 import itertools
-import os
 import pickle
-import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple, cast
+from typing import Any, ClassVar, NamedTuple, cast
 from urllib.parse import quote
 
 from .. import errors
-from .._net.fork import may_start_threads
-from .._net.outages import is_blocked, is_outage, wait_out
+from .._net.outages import is_outage, is_refusal
 from .._net.runtime import T, log, now
 from .._net.url import Endpoints, hide, parse
-from .._sync import Client, Tx
+from .._sync import Tx
 from .._values import MAX_KEY_BYTES, Duration, Entry, Json, Value
 from . import glob
 from .common import (
@@ -29,10 +26,10 @@ from .common import (
     in_parts,
     list_keys,
 )
+from .deletions import delete_all, pending_deletions
 
 _INTEGERS = range(-(2**63), 2**63)
-_MAX_STALE_KEYS = 100_000
-_RETRY_IN_CALL = 5.0  # seconds between attempts that make a caller wait
+_WARNING_PAUSE = 5.0  # seconds; a proxy that has lost its route refuses every call
 _CANNOT_STORE = (*TOO_LARGE, *FULL)
 _BEFORE_KEY = b"\xff"  # UTF-8 never has this byte
 
@@ -48,107 +45,12 @@ class Key(NamedTuple):
     """A database has the session, too."""
 
 
-class _Breaker:
-    """A circuit breaker. It is open until the keys that an outage kept from changing are deleted.
-
-    A thread deletes them. In a process that may have none, or has inherited the keys, a call does.
-    """
-
-    def __init__(self, db: Client) -> None:
-        self._db = db
-        self._stale: set[str] = set()
-        self._has_lost_keys = False
-        self._retry_at = 0.0  # without a thread
-        self._pid = 0
-
-    def _notice_fork(self) -> None:
-        """uWSGI forks without Python's hooks, so the parent's thread would seem alive."""
-        if self._pid != os.getpid():
-            self._lock = threading.Lock()
-            self._has_thread = False
-            self._answers = False  # the last attempt to delete some keys has succeeded
-            self._pid = os.getpid()
-
-    @property
-    def is_open(self) -> bool:
-        self._notice_fork()
-        return self._has_thread or bool(self._stale)
-
-    def skips(self, changes: Sequence[str]) -> bool:
-        """Whether to skip a call during an outage.
-
-        Writes resume before reads. Otherwise steady writes would add stale keys for ever.
-        """
-        while self.is_open and not self._has_thread and now() >= self._retry_at:
-            with contextlib.suppress(errors.Error):
-                self._delete_some()
-        return self.is_open and not (changes and self._answers)
-
-    def delete_after_outage(self, keys: Sequence[str]) -> None:
-        self._notice_fork()
-        with self._lock:
-            if not self.is_open:
-                self._has_lost_keys = self._answers = False
-                self._retry_at = now() + _RETRY_IN_CALL
-            if len(self._stale) < _MAX_STALE_KEYS:
-                self._stale.update(keys)
-            elif keys and not self._has_lost_keys:
-                self._has_lost_keys = True
-                log.error("too many cache keys have changed in the outage; some keep old values")
-            if self._stale and not self._has_thread and may_start_threads():
-                threading.Thread(target=self._recover, name="insi", daemon=True).start()
-                self._has_thread = True
-
-    def _recover(self) -> None:
-        while True:
-            with self._lock:
-                if not self._stale:
-                    self._has_thread = False
-                    return
-            wait_out(self._delete_some)  # the call that met the outage has reported it
-
-    def _delete_some(self) -> None:
-        """Raises only in an outage. The breaker would stay open without its thread."""
-        with self._lock:
-            keys = [self._stale.pop() for _ in range(min(len(self._stale), BATCH))]
-        try:
-            _delete_unblocked(self._db, keys)
-            self._answers = True
-        except Exception as error:
-            if is_outage(error):
-                with self._lock:
-                    self._answers, self._retry_at = False, now() + _RETRY_IN_CALL
-                    self._stale.update(keys)
-                raise
-            log.error("cannot delete cache keys that have changed in an outage: %r", error)
-
-
-_breaker = functools.cache(_Breaker)
-
-
-def _delete_all(db: Client, keys: Sequence[str]) -> None:
-    in_parts(keys, lambda part: functools.reduce(Tx.cache_delete, part, db.tx()).commit().results)
-
-
-def _delete_unblocked(db: Client, keys: Sequence[str]) -> None:
-    """A key that a firewall refuses must not keep the others from being deleted."""
-    try:
-        _delete_all(db, keys)
-    except errors.Error as error:
-        if not is_blocked(error):
-            raise
-        if len(keys) == 1:
-            log.error("cannot delete a cache key, which may keep its old value: %r", error)
-            return
-        _delete_unblocked(db, keys[: len(keys) // 2])
-        _delete_unblocked(db, keys[len(keys) // 2 :])
-
-
 class ObjectCache:
     """The options are described in docs/guide/django.md. Each `ttl` comes from `to_ttl`."""
 
     serializer: Any = None
     """An object with `dumps` and `loads`, instead of pickle."""
+    _next_warning: ClassVar[float] = 0  # Django has a cache for each thread
 
     def __init__(
         self,
@@ -165,7 +67,7 @@ class ObjectCache:
         location = parse(urls or None)
         self._cluster = cluster_for(location, options)
         self.db = self._cluster.db
-        self._breaker = _breaker(self.db)
+        self._pending = pending_deletions(self.db)
         self.prefix = location.prefix + location.database + prefix
         self._max_ttl = max_ttl
         self._evict = evict
@@ -205,26 +107,33 @@ class ObjectCache:
         """
         is_session, has_copy = key and key.is_session, key and key.has_copy
         may_skip = self._ignores_outages and (has_copy or not is_session)
-        if not (may_skip and self._breaker.skips(changes)):
-            try:
-                return call()
-            except errors.Error as error:
-                if is_blocked(error) and (may_skip or has_copy):
-                    delete = functools.partial(_delete_unblocked, self.db, changes)
-                    self._unless_down(delete, None, key, changes)  # the old values are outdated
-                    if may_skip:
-                        log.warning("a proxy has refused a call of the cache: %r", error)
-                        return instead
-                if not is_outage(error):
-                    raise
-                if not may_skip:
-                    if has_copy:  # Django only logs the error, and would read the old session
-                        self._breaker.delete_after_outage(changes)
-                    raise
+        self._pending.catch_up()
+        if may_skip and self._pending.is_down:
+            self._pending.add(changes)
+            return instead
+        try:
+            return call()
+        except errors.Error as error:
+            # With a copy, Django only logs the error, and would read the old session.
+            if is_refusal(error) and (may_skip or has_copy):
+                self._delete_after_refusal(changes)
+            elif is_outage(error) and (may_skip or has_copy):
+                self._pending.add([*changes, f"{self.prefix}#"], is_down=True)  # something to try
+            if not (may_skip and is_outage(error)):
+                raise
+            if not is_refusal(error):
                 log.warning("the cache counts as empty until the cluster answers: %r", error)
-                changes = [*changes, f"{self.prefix}#"]  # so that there is something to try
-        self._breaker.delete_after_outage(changes)
+            elif now() >= ObjectCache._next_warning:
+                ObjectCache._next_warning = now() + _WARNING_PAUSE
+                log.warning("a proxy has refused a call of the cache: %r", error)
         return instead
+
+    def _delete_after_refusal(self, keys: Sequence[str]) -> None:
+        """Tries at once, because a firewall may refuse only a value, and the process may end soon."""
+        try:
+            delete_all(self.db, keys)
+        except errors.Error:
+            self._pending.add(keys)
 
     def _store(self, keys: Sequence[Key], ttl: float, write: Callable[[float], object]) -> bool:
         """Sets keys, or else deletes them, so that nobody reads their old values."""
@@ -234,7 +143,7 @@ class ObjectCache:
         except (*_CANNOT_STORE, errors.TtlTooLong) as error:
             if isinstance(error, TOO_LARGE) and len(keys) > 1:
                 raise
-            _delete_all(self.db, [key.name for key in keys])
+            delete_all(self.db, [key.name for key in keys])
             # Without the keys: that of a session is a secret.
             log.warning("cannot store %d cache entries, and deleted them: %r", len(keys), error)
             return False
@@ -251,7 +160,10 @@ class ObjectCache:
         return self.db.tx().call("/check", {"key": key, "of": "cache", "exists": True})
 
     def read(self, key: Key) -> Entry | None:
-        return self._unless_down(lambda: self.db.cache.get(key.name), None, key)
+        def read() -> Entry | None:
+            return None if key.name in self._pending else self.db.cache.get(key.name)
+
+        return self._unless_down(read, None, key)
 
     def get(self, key: Key, default: Any = None) -> Any:
         entry = self.read(key)
@@ -293,6 +205,8 @@ class ObjectCache:
             return self.delete(key)
 
         def touch() -> bool:
+            if key.name in self._pending:
+                return False
             evictable = ttl == NO_TIMEOUT and self._is_evictable(key.name)  # only then it matters
             return self.with_ttl(ttl, functools.partial(self.db.cache.touch, key.name), evictable)
 
@@ -313,7 +227,8 @@ class ObjectCache:
         return self._unless_down(lambda: self._incr(key, delta), None, key, [key.name])
 
     def _incr(self, key: Key, delta: int) -> Any:
-        name = key.name
+        if (name := key.name) in self._pending:
+            return None
         if type(delta) is int and delta in _INTEGERS:
             bump = {"key": name, "value": delta, "exact": True}
             with contextlib.suppress(errors.Conflict, errors.NotANumber, errors.Overflow):
@@ -332,10 +247,11 @@ class ObjectCache:
         names = {key.name: key for key in keys}
 
         def read() -> list[Entry | None]:
+            wanted = [name for name in names if name not in self._pending]
             try:
-                return in_parts(list(names), self.db.cache.get_many)
+                return in_parts(wanted, self.db.cache.get_many)
             except errors.NoSuchCall:  # nodes before 0.4.0
-                return [self.db.cache.get(name) for name in names]
+                return [self.db.cache.get(name) for name in wanted]
 
         found: list[Entry | None] = self._unless_down(read, [])
         return {names[entry.key]: self._load(entry) for entry in found if entry}
@@ -362,7 +278,7 @@ class ObjectCache:
 
     def delete_many(self, keys: Iterable[Key]) -> None:
         names = [key.name for key in keys]
-        self._unless_down(lambda: _delete_all(self.db, names), None, changes=names)
+        self._unless_down(lambda: delete_all(self.db, names), None, changes=names)
 
     def clear(self) -> None:
         self.db.cache.delete_prefix(self.prefix, all=not self.prefix)
@@ -388,7 +304,7 @@ class ObjectCache:
         def delete() -> int | None:
             count, texts = 0, self._scan(pattern)
             while names := [self.key(text).name for text in itertools.islice(texts, BATCH)]:
-                _delete_all(self.db, names)
+                delete_all(self.db, names)
                 count += len(names)
             return count
 

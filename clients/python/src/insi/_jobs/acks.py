@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from .. import errors
-from .._net.outages import is_outage
+from .._net.outages import is_outage, is_refusal
 from .._net.runtime import Flag
 from .._net.session import MAX_JOBS_A_CALL, Session
 from .._values import Json
@@ -53,7 +53,8 @@ class Acks:
             await self._gather(shared)
             shared.outcome = await self._write(shared.ids)
         except errors.Error as error:
-            if len(shared.ids) == 1 or is_outage(error):  # a proxy may refuse it for its size
+            # A proxy may refuse the shared call for its size, or for one id.
+            if len(shared.ids) == 1 or (is_outage(error) and not is_refusal(error)):
                 shared.outcome = error
         finally:
             shared.ended.set()

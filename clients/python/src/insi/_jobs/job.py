@@ -3,13 +3,15 @@
 import functools
 import json
 import math
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from .. import errors
 from .._callbacks import describe_error
 from .._lease import Lease, Lost, Signal
+from .._net.outages import Refusals
 from .._net.request import write_request
-from .._net.runtime import log, now
+from .._net.runtime import Coro, T, log, now
 from .._net.session import Session, backoff
 from .._tx import Call, Commit, Tx, commit, make_call
 from .._values import Duration, HasValue, JobEvent, Json, Value, decode, encode, seconds
@@ -58,11 +60,11 @@ class Job(HasValue):
         self._stop = session.closed  # a worker puts its own flag here
         self._space_wait = 0.0  # for retries of a commit; only a worker keeps the lease meanwhile
         self._acks: Acks | None = None  # of its worker, once the handler has returned
-        self._refusals, self._first_refusal = 0, math.inf
+        self._space_waits, self._full_since = 0, math.inf
+        self._refusals: Refusals | None = None  # only a worker waits for a refusal to pass
         self._deadline = math.inf  # the end of the handler's time
         self._result_ttl = queue._results
         self._result: object = None
-        self._keeps_result_until = 0.0  # although the endpoints refuse its commit
         self._failure: str | BaseException | None = None  # why it must not be acknowledged
 
     @functools.cached_property
@@ -111,18 +113,29 @@ class Job(HasValue):
             sequel=self._result_call,
             result=self._acknowledged,
             wait_for_space=self._wait_for_space,
-            keeps_sequel=now() < self._keeps_result_until,
+            persist=self._persist_ack,
         )
 
+    async def _persist(self, call: Callable[[], Coro[T]]) -> T:
+        """Makes a call for the job, which a worker repeats while a proxy refuses it."""
+        return await (self._refusals.outlast(call) if self._refusals else call())
+
+    async def _persist_ack(self, ack: Callable[[], Coro[T]]) -> T:
+        def send() -> Coro[T]:
+            self._check_wanted()  # the handler's time may end between two attempts
+            return ack()
+
+        return await self._persist(send)
+
     async def _wait_for_space(self, error: errors.Error) -> bool:
-        self._refusals += 1
-        self._first_refusal = min(self._first_refusal, now())
-        if now() >= self._first_refusal + self._space_wait or self._lease.lost:
+        self._space_waits += 1
+        self._full_since = min(self._full_since, now())
+        if now() >= self._full_since + self._space_wait or self._lease.lost:
             return False
-        if self._refusals == 1:
+        if self._space_waits == 1:
             message = "retrying the commit of %s for up to %g s: %r"
             log.warning(message, self._label, self._space_wait, error)
-        return not await self._stop.wait(backoff(self._refusals, first=0.1, longest=2))
+        return not await self._stop.wait(backoff(self._space_waits, first=0.1, longest=2))
 
     def _result_call(self) -> Call | None:
         self._check_wanted()
@@ -160,16 +173,21 @@ class Job(HasValue):
         try:
             if calls or self._result_ttl:
                 result = await commit(self._session, calls, first=self._ack_call())
-            elif self._acks:
-                result = Commit((await self._acks.send(self._name["id"]))["index"], [])
             else:
-                acked = await self._session.write("/queue/ack", **self._name)
-                result = Commit(acked["index"], [])
+                result = Commit((await self._persist_ack(self._send_plain_ack))["index"], [])
         finally:
             self._calls.is_open = not self._is_settled
         self._result_ttl = None
         self._settle()
         return result
+
+    def _send_plain_ack(self) -> Coro[Json]:
+        if self._acks:
+            return self._acks.send(self._name["id"])
+        return self._session.write("/queue/ack", **self._name)
+
+    async def _send_nack(self, **fields: object) -> None:
+        await self._persist(lambda: self._session.write("/queue/nack", **fields, **self._name))
 
     def _settle(self) -> None:
         self._is_settled, self._calls.is_open = True, False
@@ -190,7 +208,7 @@ class Job(HasValue):
         error = None if error is None else describe_error(error)
         self._settle()
         await self._lease.join()  # a renewal that came later would take the job back
-        await self._session.write("/queue/nack", delay=delay, error=error, **self._name)
+        await self._send_nack(delay=delay, error=error)
 
     async def postpone(self, delay: Duration) -> None:
         """Returns the job for `delay` seconds, and the attempt does not count. `tx` is dropped."""
@@ -216,7 +234,7 @@ class Job(HasValue):
         """Settles the job only if the nack succeeds, so that a worker can still send its own."""
         self._lease.end()
         await self._lease.join()
-        await self._session.write("/queue/nack", **fields, **self._name)
+        await self._send_nack(**fields)
         self._settle()
 
     async def extend(self, lease: Duration | None = None) -> None:
@@ -228,9 +246,13 @@ class Job(HasValue):
 
     async def _give_back(self) -> None:
         """Returns a job that was not begun. Before level 3 the attempt counts nevertheless."""
-        request = write_request("/queue/nack", self._name | {"counts": False})
-        deadline = now() + self._session.timeout
+        session, body = self._session, self._name | {"counts": False}
+
+        def send() -> Coro[object]:
+            request, deadline = write_request("/queue/nack", body), now() + session.timeout
+            return session.send_until(request, deadline, final=(errors.UpgradePending,))
+
         try:
-            await self._session.send_until(request, deadline, final=(errors.UpgradePending,))
+            await self._persist(send)
         except errors.UpgradePending:
             await self.nack()

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, TypeAlias
 from .. import errors
 from .._background import OUTAGE, is_fatal
 from .._callbacks import EXITS, run_callback
-from .._net.outages import is_blocked, is_outage
-from .._net.runtime import Coro, Flag, Mailbox, Task, log, now
+from .._net.outages import Refusals, is_blocked
+from .._net.runtime import Flag, Mailbox, Task, log, now
 from .._net.session import MAX_JOBS_A_CALL, backoff
 from .._tx import Call
 from .._values import Duration, seconds
@@ -200,28 +200,13 @@ class Worker:
             self._starts.put(attempt)
         return []
 
-    async def _outlast_refusals(self, job: Job, call: Callable[[], Coro[object]]) -> None:
-        """Retries for only one lease, because a firewall may refuse the harmless request, too."""
-        deadline, failures = now() + job._lease.ttl, 0
-        while True:
-            try:
-                await call()
-                return
-            except errors.Error as error:
-                if isinstance(error, OUTAGE) or not is_outage(error) or now() >= deadline:
-                    raise
-                if (failures := failures + 1) == 1:
-                    log.warning("retrying a call for %s: %r", job._label, error)
-                if await self._stop.wait(backoff(failures, first=0.1)):
-                    raise
-
     async def _give_back(self, jobs: list[Job]) -> None:
         name, ids = self._queue.name, [job._name["id"] for job in jobs]
         nack = functools.partial(
             self._session.write, "/queue/nack", key=name, ids=ids, counts=False
         )
-        try:
-            await self._outlast_refusals(jobs[0], nack)
+        try:  # as briefly as at a stop, because the next pop waits for it
+            await Refusals(self._session, "give jobs back", name, 0, lambda: True).outlast(nack)
         except errors.Error as error:
             log.warning("cannot give %d jobs back to queue %r: %r", len(jobs), name, error)
 
@@ -281,7 +266,10 @@ class Worker:
 
     async def _run(self, attempt: _Attempt) -> None:
         runtime, job = self._session.runtime, attempt.job
-        await self._outlast_refusals(job, job._lease.confirm)
+        job._refusals = Refusals(
+            self._session, f"reach {job._label}", job.queue, job._lease.ttl, self._stop.is_set
+        )
+        await job._persist(job._lease.confirm)
         if self._stop.is_set():
             await job._give_back()
             return
@@ -354,7 +342,7 @@ class Worker:
         try:
             if not job._is_settled:
                 delay = max(self._delay_after(job), min_delay)
-                await self._outlast_refusals(job, lambda: job._nack(delay, cause))
+                await job._nack(delay, cause)
         except errors.Error as error:
             log.warning("cannot return %s: %r", job._label, error)
 
@@ -394,10 +382,8 @@ class Worker:
         """Outlasts an outage. Repeating is safe, because a job is acknowledged only once."""
         is_whole_run, job._acks = not job._heeds_loss, self._acks
         while not job._is_settled:
-            # The later retries go without the result, which may be what a firewall refuses.
-            job._keeps_result_until = now() + job._lease.ttl / 2
             try:
-                await self._outlast_refusals(job, job.ack)
+                await job.ack()
             except errors.LeaseLost as error:
                 if error.call is not None:  # job.tx has the ack of another job
                     raise

@@ -10,7 +10,7 @@ from urllib.parse import quote
 from .. import errors
 from .._values import Base64, Json, Value, present
 from .pipeline import MAX_ITEM_BYTES, Answer
-from .runtime import NetworkError, Response
+from .runtime import Coro, NetworkError, Response
 from .url import BASE_PATH
 
 UNAVAILABLE = (502, 503, 504)
@@ -19,10 +19,6 @@ _ABOUT_THE_REQUEST = (400, 413, 414, 431)  # other endpoints would refuse it, to
 _OPTIONAL = ("/healthz", "/ping", "/readyz")  # a proxy may hide these, and pass all other paths
 # The server refuses these in a pipeline.
 _ALONE = ("/admin/", "/alias/", "/blob", "/healthz", "/join", "/lock/acquire", "/queue/pop")
-# A refusal concerns only its request if the endpoint has served harmless ones after each of this
-# many. After a single one, a proxy's route may just have returned.
-_CONFIRMATIONS = 3
-_HARMLESS = "/limits?consistency=stale"  # any token may read it, even without a leader
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
@@ -67,8 +63,8 @@ class Request:
     """An attempt has had an unknown outcome."""
     may_share: bool = False
     """Its attempts may be batched."""
-    outlasts_refusals: bool = False
-    """An outage ends it only at its deadline, even if all endpoints refuse it."""
+    on_refusal: Callable[[errors.Error], Coro[bool]] | None = None
+    """Gets the error before the call fails, and may let it continue with the same key and slot."""
     on_move: Callable[[str], None] | None = None
     """Gets the silent endpoint that the client has left. The attempt there then stays open."""
 
@@ -189,7 +185,7 @@ class Failures:
         self._last: errors.Error | None = None  # except for refusals
         self._has_met_node = False  # one is busy or electing, so the address may be right
         self._has_foreign_success = False  # a proxy may have replaced a node's response
-        self._confirmations = 0  # checks in a row that were served after a refusal
+        self._may_blame_batch = False  # the last answer may be due to another call of a pipeline
 
     def add_network_error(self, endpoint: str, failure: NetworkError) -> None:
         error = errors.Unavailable(f"{endpoint.removesuffix(BASE_PATH)}: {failure}")
@@ -204,7 +200,9 @@ class Failures:
 
     def add_answer(self, endpoint: str, answer: Answer, error: errors.Error) -> None:
         request, status = self._request, answer.status
-        if _leaves_outcome_open(error, answer):
+        is_open = _leaves_outcome_open(error, answer)
+        self._may_blame_batch = is_open and request.may_share
+        if is_open:
             request.may_be_written |= request.writes
             request.may_share = False  # its result may be too large for a pipeline
         is_foreign = isinstance(error, errors.BadResponse) and status not in _ABOUT_THE_REQUEST
@@ -222,7 +220,6 @@ class Failures:
         self.tried.add(endpoint)
         self._refusals.pop(endpoint, None)
         self._last = error
-        self._confirmations = 0
 
     def blames(self, endpoint: str, answer: Answer, error: errors.Error) -> bool:
         """Whether the answer that was just added is a reason to try another endpoint."""
@@ -247,12 +244,9 @@ class Failures:
 
     def are_final(self, was_served: bool) -> bool:
         """`was_served`: the cluster has ever accepted a call of this client."""
-        if not self._can_repeat() or self._is_blocked:
+        if not self._can_repeat():
             return True
-        if self._request.outlasts_refusals:
-            is_refused = len(self._token_refusals()) == len(self._endpoints)
-        else:
-            is_refused = self._is_refused(was_served)
+        is_refused = self._is_refused(was_served) and not self._may_blame_batch
         return is_refused or len(self._untrusted) == len(self._endpoints)
 
     def _can_repeat(self) -> bool:
@@ -260,33 +254,6 @@ class Failures:
         if request.source and not request.source.can_repeat():
             return False
         return request.is_idempotent or not (request.may_be_written or self._has_foreign_success)
-
-    def doubtful(self, was_served: bool) -> list[str]:
-        """Once the call counts as refused: the endpoints that may refuse only this request."""
-        may_be_outage = was_served or self._request.outlasts_refusals
-        if not (may_be_outage and self._is_refused(was_served) and self._can_repeat()):
-            return []
-        return [at for at, why in self._refusals.items() if isinstance(why, errors.BadResponse)]
-
-    def harmless(self) -> list[Request]:
-        """The requests of the next check of those.
-
-        A proxy may refuse all writes for a while, so a write is checked with a POST, which a node
-        answers with 405. Each check is longer than the last, or a round robin could give only the
-        call to the replica of a proxy that lacks the route.
-        """
-        post = write_request(_HARMLESS, {}, idempotent=False)
-        request = post if self._request.writes else Request("GET", _HARMLESS)
-        return [request] * (self._confirmations + 1)
-
-    def add_check(self, is_served: bool) -> bool:
-        """Takes the result of a check. Returns whether to repeat the call."""
-        self._confirmations = self._confirmations + 1 if is_served else 0
-        return is_served and not self._is_blocked
-
-    @property
-    def _is_blocked(self) -> bool:
-        return self._confirmations >= _CONFIRMATIONS
 
     def _is_refused(self, was_served: bool) -> bool:
         """A minority of refusals proves nothing while the other nodes may be electing."""
@@ -306,17 +273,14 @@ class Failures:
             self._request.may_be_written |= self._has_foreign_success
             return self._last
         of_token = self._token_refusals()
-        if self._is_blocked:
-            error = next(error for error in self._refusals.values() if error not in of_token)
-            error._is_blocked = True
-            return error
         error = next(iter(of_token or self._refusals.values()))
-        error._is_outage = was_served and len(of_token) < len(self._endpoints)
+        error._is_refusal = len(of_token) < len(self._endpoints)
+        error._is_outage = was_served and error._is_refusal
         return error
 
 
 def unknown_outcome(cause: errors.Error) -> errors.OutcomeUnknown:
     """The error of a call that may have written."""
     error = errors.OutcomeUnknown(f"the write may have happened: {cause}")
-    error._is_outage, error._is_blocked = not cause._is_blocked, cause._is_blocked
+    error._is_refusal = cause._is_refusal
     return error

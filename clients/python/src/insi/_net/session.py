@@ -49,7 +49,6 @@ MAX_TIMEOUT = 300.0  # the cluster remembers an idempotency key for ten minutes
 MAX_JOBS_A_CALL = 1000
 _SLOWEST_BYTES_PER_SECOND = 256 * 1024
 _CONNECTIONS = 100  # for short calls, and as many for uploads
-_OF_A_NODE = {"limits", "error_type"}  # its response has one of these fields
 _RELEASES = {3: "0.4.0", 4: "0.5.0", 5: "0.6.0", 6: "0.7.0", 7: "0.8.0", 8: "0.9.0"}  # by level
 
 
@@ -401,19 +400,17 @@ class Session:
                 if request.writes and not request.may_be_written:
                     # Breaking off the next attempt would make a known outcome unknown.
                     reserve = now() - began + margin
-            if doubtful := failures.doubtful(cluster.has_served):
-                serving = await self._find_serving(doubtful, failures.harmless(), deadline)
-                if failures.add_check(bool(serving)) and serving and not (stop and stop.is_set()):
-                    endpoint = serving
-                    continue
+            is_final = failures.are_final(cluster.has_served)
+            if is_final and request.on_refusal:
+                if not await request.on_refusal(failures.error(cluster.has_served)):
+                    break
+                failures, endpoint = None, self._endpoint_for(request)
+                continue
             if failures.choose(self._endpoint_for(request)) in failures.tried:
                 pauses += 1
                 pause += backoff(pauses)
-            if (
-                failures.are_final(cluster.has_served)
-                or now() + pause + reserve >= deadline
-                or await (stop or self.closed).wait(pause)
-            ):
+            is_hopeless = is_final or now() + pause + reserve >= deadline
+            if is_hopeless or await (stop or self.closed).wait(pause):
                 break
             endpoint = failures.choose(self._endpoint_for(request))
             is_last = len(failures.tried | {endpoint}) == len(self.endpoints)
@@ -424,26 +421,6 @@ class Session:
         if request.may_be_written:
             raise unknown_outcome(error) from error
         raise errors.Closed("the client is closed") if self.closed.is_set() else error
-
-    async def _find_serving(
-        self, endpoints: list[str], harmless: list[Request], deadline: float
-    ) -> str | None:
-        """The first endpoint through which all these requests reach a node of the cluster."""
-        for endpoint in endpoints:
-            for request in harmless:
-                if not await self._reaches_node(endpoint, request, deadline):
-                    break
-            else:
-                return endpoint
-        return None
-
-    async def _reaches_node(self, endpoint: str, request: Request, deadline: float) -> bool:
-        if (timeout := min(PING_TIMEOUT, deadline - now())) > 0:
-            with contextlib.suppress(NetworkError):
-                answer = await self._exchange(endpoint, request, False, timeout)
-                is_of_node = isinstance(answer.json, dict) and answer.json.keys() & _OF_A_NODE
-                return bool(is_of_node) and answer.status != 401
-        return False
 
     def _heed_limit(self, request: Request, answer: Answer, endpoint: str) -> float:
         """Leaves a leader that has answered 429, or else returns the seconds to pause."""

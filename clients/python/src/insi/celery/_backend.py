@@ -29,7 +29,7 @@ from .._net.url import hide, parse
 from .._sync import Client, Tx
 from .._values import Entry, Json, Value
 from ._clients import cluster_of, hide_tokens, outbox
-from ._retries import is_any_outage, retry_during_outage, retry_while_full
+from ._retries import is_any_outage, retry_during_outage, retry_while_full, retry_while_refused
 
 _MARK_SECONDS = 3600  # the mark of a chord that has fired is usually not evictable
 _LONGEST_POLL = 10.0  # a frozen node shows only after it
@@ -130,7 +130,7 @@ class Backend(KeyValueStoreBackend):
                     return
                 old = self.get(key)
 
-        retry_during_outage(lambda: self._with_ttl(write))
+        retry_during_outage(self._db, lambda: self._with_ttl(write))
         return result
 
     def wait_for_pending(
@@ -242,7 +242,7 @@ class Backend(KeyValueStoreBackend):
     def on_chord_part_return(self, request: Any, state: str, result: Any, **rest: Any) -> None:
         if request.id and request.group:
             part = self.encode([request.id, state, self.encode_result(result, state)])
-            retry_during_outage(lambda: self._return_part(request, part))
+            retry_during_outage(self._db, lambda: self._return_part(request, part))
 
     def _return_part(self, request: Any, part: Value) -> None:
         """Any step may be repeated, so a part that runs again completes what its worker began."""
@@ -264,10 +264,13 @@ class Backend(KeyValueStoreBackend):
         self._db.delete_prefix(f"{key}/")
 
     def _fire(self, key: str, callback: Any) -> None:
-        try:
+        def fire() -> None:
             values = self._join(key)
             if self._db.get(f"{key}/size"):  # otherwise another worker is deleting the parts
                 self._once(key, lambda: callback.delay(values))
+
+        try:
+            retry_while_refused(self._db, "send a chord's callback", fire)
         except Exception as cause:  # the callback's result has it
             if is_any_outage(cause):
                 raise
@@ -300,7 +303,8 @@ class Backend(KeyValueStoreBackend):
                 self._cluster.with_ttl(min(self._ttl, _MARK_SECONDS), mark)
             except (errors.PayloadTooLarge, errors.BatchTooLarge):
                 while pushes:
-                    retry_during_outage(functools.partial(retry_while_full, pushes.pop(0).commit))
+                    push = functools.partial(retry_while_full, pushes.pop(0).commit)
+                    retry_during_outage(self._db, push)
                 self._cluster.with_ttl(min(self._ttl, _MARK_SECONDS), mark)
 
     def _join(self, key: str) -> list[Any]:

@@ -22,6 +22,7 @@ from billiard.exceptions import WorkerLostError
 from celery.app import default_app
 from celery.exceptions import Ignore
 
+from .._net.outages import Refusals
 from .._net.request import write_request
 from .._net.runtime import log, now
 from .._net.session import Session
@@ -75,9 +76,10 @@ class _Trace:
         has resent the task, a child that died may have removed the job, and even begun the task.
         """
         request = write_request("/queue/remove", {"key": self.queue, "jobs": [self.job]})
-        request.may_share = request.outlasts_refusals = True
+        request.may_share = True
         try:
             session = self.session or _session_of_child()
+            request.on_refusal = Refusals(session, "acknowledge a task", self.queue).wait
             if run(session.send_until(request, now() + _LONGEST_OUTAGE)).json["removed"]:
                 return self.trace
             reason = "another worker has begun it, or it was removed from its queue"

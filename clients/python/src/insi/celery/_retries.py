@@ -15,9 +15,10 @@ from kombu.exceptions import OperationalError
 from .. import errors
 from .._adapters.common import FULL
 from .._jobs.worker import SPACE_WAIT
-from .._net.outages import is_blocked, is_outage, wait_out
+from .._net.outages import Refusals, is_blocked, is_outage, wait_out
 from .._net.runtime import T, log, now
 from .._net.session import backoff
+from .._sync import Client
 
 _has_worker = False
 
@@ -52,8 +53,17 @@ def refusals_as_outages() -> Iterator[None]:
         raise
 
 
-def retry_during_outage(write: Callable[[], T]) -> T:
-    return wait_out(write, "store a result", counts=is_any_outage) if in_worker() else write()
+def retry_while_refused(db: Client, what: str, write: Callable[[], T]) -> T:
+    if not in_worker():
+        return write()
+    return Refusals(db._inner._session, what, queue="").outlast_blocking(write)
+
+
+def retry_during_outage(db: Client, write: Callable[[], T]) -> T:
+    if not in_worker():
+        return write()
+    what = "store a result"
+    return wait_out(lambda: retry_while_refused(db, what, write), what, counts=is_any_outage)
 
 
 def retry_while_full(write: Callable[[], T]) -> T:

@@ -6,6 +6,7 @@ import contextlib
 import math
 import os
 import queue
+import random
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -20,6 +21,7 @@ from .._adapters.common import in_parts
 from .._background import is_fatal
 from .._jobs.consumer import consumer_name
 from .._lease import send_renewal
+from .._net.outages import Refusals, is_blocked, refusal_pause
 from .._net.request import write_request
 from .._net.runtime import log, now
 from .._net.session import Session, backoff
@@ -77,6 +79,10 @@ class Leases:
         self._done: set[str] = set()
         self._removed: dict[str, float] = {}  # done without a lease, and skipped until this time
         self._has_acks, self._closed = threading.Event(), threading.Event()
+        what = f"acknowledge jobs of {name!r}"
+        self._refusals = Refusals(self.session, what, name, seconds, self._closed.is_set)
+        self._refused: set[str] = set()  # the jobs that were done when those refusals began
+        self._most_acks = 1  # in one request, while there are such jobs
         self._changing = threading.Lock()  # a renewal that overtook a nack would undo it
         self._pid, self._keeper = os.getpid(), self.session.runtime.spawn(self._keep())
         atexit.register(self.close)
@@ -143,12 +149,17 @@ class Leases:
             self._has_acks.set()
 
     def nack(self, jobs: list[str], **fields: Any) -> None:
+        async def send() -> None:
+            with self._changing:
+                self._send("/queue/nack", ids, **fields)
+
         with self._changing:
             ids = [id for job in jobs if (id := self._held.pop(job, ""))]
-            try:
-                self._send("/queue/nack", ids, **fields)
-            except errors.Error as error:
-                log.warning("%d messages return only when their leases end: %r", len(ids), error)
+        try:  # as briefly as at a stop, because the consumer waits for it
+            refusals = Refusals(self.session, "return messages", self.queue.name, 0, lambda: True)
+            run(refusals.outlast(send))
+        except errors.Error as error:
+            log.warning("%d messages return only when their leases end: %r", len(ids), error)
 
     def requeue(self, job: str) -> None:
         """Replaces the job by one at the end of the queue, where it cannot block the others.
@@ -182,22 +193,53 @@ class Leases:
             self.nack(list(self._held), counts=False)
 
     async def _keep(self) -> None:
-        due, is_last = now() + self._seconds / 3, False
-        while not is_last:
+        """Renews also while acks fail, or the tasks that are done would run again."""
+        due = now() + self._seconds / 3
+        while True:
             self._has_acks.wait(max(due - now(), 0))
             self._has_acks.clear()
             is_last = self._closed.is_set()
-            try:
-                self._send_acks()
-                if (began := now()) >= due:
+            pause = await self._try_acks()
+            if is_last and not (self._done and self._refused):
+                return
+            if (began := now()) >= due:
+                try:
                     with self._changing:
                         self._renew()
                     due = began + self._seconds / 3
-                self._closed.wait(_ACK_PAUSE)
-            except errors.Error as error:
-                log.warning("cannot acknowledge or renew jobs of %r: %r", self.queue.name, error)
-                self._closed.wait(min(self._seconds / 10, 1))
+                except errors.Error as error:
+                    log.warning("cannot renew jobs of %r: %r", self.queue.name, error)
+                    due = now() + min(self._seconds / 10, 1)
+            await self.session.closed.wait(max(min(pause, due - now()), 0))
+            if self._done or self._closed.is_set():
                 self._has_acks.set()
+
+    async def _try_acks(self) -> float:
+        """Returns the pause before the next acks.
+
+        After a refusal, a random half goes next. So no job waits for one that a firewall refuses.
+        """
+        jobs = list(self._done.copy())
+        if self._refused and len(jobs) > self._most_acks:
+            jobs = random.sample(jobs, self._most_acks)
+        try:
+            self._send_acks(jobs)
+        except errors.Error as error:
+            if await self._refusals.allow_retry(error):
+                self._refused = self._refused or self._done.copy()
+                self._most_acks = max(len(jobs) // 2, 1)
+                return refusal_pause(self._refusals.count)
+            log.warning("cannot acknowledge jobs of %r: %r", self.queue.name, error)
+            for job in self._refused & self._done if is_blocked(error) else ():
+                self._done.remove(job)
+                self._held.pop(job, None)  # it returns when its lease ends
+            self._refusals.reset()
+            self._refused = set()
+            return min(self._seconds / 10, 1)
+        self._refusals.reset()
+        self._refused = self._done.copy() if self._refused else set()
+        self._most_acks = max(len(jobs) * 2, 1)
+        return _ACK_PAUSE
 
     def _renew(self) -> None:
         """A renewal makes each node copy the job, so a lease covers most of the time to an ETA.
@@ -219,8 +261,8 @@ class Leases:
             self._send("/queue/extend", ids, lease=length)
             self._not_before |= dict.fromkeys(ids, began + length - self._seconds)
 
-    def _send_acks(self) -> None:
-        done = {job: self._held.get(job, "") for job in self._done.copy()}
+    def _send_acks(self, jobs: list[str]) -> None:
+        done = {job: self._held.get(job, "") for job in jobs}
         lost = {"", *self._send("/queue/ack", list(filter(None, done.values())))}
         with contextlib.suppress(errors.QueueNotFound):  # done is done, whoever has the lease now
             self.queue.remove(job for job, id in done.items() if id in lost)

@@ -8,6 +8,7 @@ import re
 import socket
 import time
 import warnings
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, ClassVar, Self
 from urllib.parse import quote
@@ -29,7 +30,7 @@ from ._clients import cluster_of, outbox, take_over_urls
 from ._fragments import publish_any_size
 from ._lists import Lists
 from ._order import order_key_for
-from ._retries import in_worker, refusals_as_outages, retry_while_full
+from ._retries import in_worker, refusals_as_outages, retry_while_full, retry_while_refused
 from ._settings import Settings
 from ._sources import LONGEST_DELAY, LONGEST_LEASE, Broadcasts, Jobs, Leases, Source, seconds_to_eta
 
@@ -219,7 +220,10 @@ class Channel(virtual.Channel):
         if (chord := outbox.get()) and chord[0].place == self.connection.cluster.place:
             chord[1].append(self._db.tx().push(self._queue(queue), dumps(message), **how))
         else:
-            retry_while_full(lambda: self._queue(queue).push(dumps(message), **how))
+            self._send_task(lambda: self._queue(queue).push(dumps(message), **how))
+
+    def _send_task(self, send: Callable[[], object]) -> None:
+        retry_while_refused(self._db, "send a task", lambda: retry_while_full(send))
 
     @refusals_as_outages()
     def _put_fanout(self, exchange: str, message: Json, routing_key: str, **options: Any) -> None:
@@ -228,7 +232,7 @@ class Channel(virtual.Channel):
         topic = self._key("fanout", exchange, routing_key or "")
         publish = functools.partial(self._db.publish, follow_up=in_worker())
         if "task" in message["headers"]:
-            retry_while_full(lambda: publish_any_size(publish, topic, dumps(message)))
+            self._send_task(lambda: publish_any_size(publish, topic, dumps(message)))
         else:  # events and replies come from the main loop, which must continue to consume
             publish_any_size(publish, topic, dumps(message))
 

@@ -1,0 +1,129 @@
+"""Deletes the cache keys that a process could not change, so that their old values do not return."""
+
+import functools
+import heapq
+import os
+import threading
+import time
+from collections.abc import Iterable, Sequence
+
+from .. import errors
+from .._net.fork import may_start_threads
+from .._net.outages import is_outage, is_refusal
+from .._net.runtime import log, now
+from .._net.session import backoff
+from .._sync import Client, Tx
+from .common import BATCH, in_parts
+
+_MAX_KEYS = 100_000
+_RETRY_IN_CALL = 5.0  # seconds between attempts that make a caller wait
+
+
+def delete_all(db: Client, keys: Sequence[str]) -> None:
+    in_parts(keys, lambda part: functools.reduce(Tx.cache_delete, part, db.tx()).commit().results)
+
+
+class PendingDeletions:
+    """Tries each key until it is deleted. Meanwhile the key must read as missing.
+
+    A thread deletes them. In a process that may have none, or has inherited the keys, a call does.
+    """
+
+    def __init__(self, db: Client) -> None:
+        self.is_down = False
+        """A circuit breaker: the last attempt has met an outage that was no proxy's refusal."""
+        self._db = db
+        self._waiting: set[str] = set()  # the keys of `_new` and `_refused`
+        self._new: set[str] = set()
+        self._refused: list[tuple[int, list[str]]] = []  # a heap of batches, by their refusals
+        self._in_flight: set[str] = set()
+        self._has_lost_keys = False
+        self._retry_at = 0.0  # without a thread
+        self._pid = 0
+
+    def __contains__(self, key: str) -> bool:
+        if not (self._waiting or self._in_flight):
+            return False
+        self._notice_fork()
+        with self._lock:
+            return key in self._waiting or key in self._in_flight
+
+    def _notice_fork(self) -> None:
+        """uWSGI forks without Python's hooks, so the parent's thread would seem alive."""
+        if self._pid != os.getpid():
+            self._lock = threading.Lock()
+            self._has_thread = False
+            self._waiting |= self._in_flight
+            self._new, self._refused, self._in_flight = self._waiting.copy(), [], set()
+            self._pid = os.getpid()
+
+    def add(self, keys: Iterable[str], *, is_down: bool = False) -> None:
+        self._notice_fork()
+        with self._lock:
+            if not self._waiting:
+                self._has_lost_keys = False
+                self._retry_at = now() + _RETRY_IN_CALL
+            keys = set(keys) - self._waiting
+            if len(self._waiting) < _MAX_KEYS:
+                self._waiting |= keys
+                self._new |= keys
+            elif keys and not self._has_lost_keys:
+                self._has_lost_keys = True
+                log.error("too many cache keys could not be changed; some keep old values")
+            self.is_down |= is_down
+            if self._waiting and not self._has_thread and may_start_threads():
+                threading.Thread(target=self._run, name="insi", daemon=True).start()
+                self._has_thread = True
+
+    def catch_up(self) -> None:
+        """Call it before each use of the cache."""
+        self._notice_fork()
+        while self._waiting and not self._has_thread and now() >= self._retry_at:
+            if not self._delete_some():
+                return
+
+    def _run(self) -> None:
+        failures = 0
+        while True:
+            with self._lock:
+                if not self._waiting:
+                    self._has_thread = False
+                    return
+            failures = 0 if self._delete_some() else failures + 1
+            if failures:  # each refusal also costs the client its idle connections
+                time.sleep(backoff(failures, longest=1 if self.is_down else 5))
+
+    def _delete_some(self) -> bool:
+        """A batch that is refused is split, and waits for those that were refused less often.
+
+        So a key that a firewall refuses for ever holds up no other.
+        """
+        with self._lock:
+            refusals, keys = 0, [self._new.pop() for _ in range(min(len(self._new), BATCH))]
+            if not keys and self._refused:
+                refusals, keys = heapq.heappop(self._refused)
+            self._in_flight.update(keys)
+            self._waiting.difference_update(keys)
+        failure = None
+        try:
+            delete_all(self._db, keys)
+        except Exception as error:  # noqa: BLE001 (the keys would be missing for ever)
+            failure = error
+        with self._lock:
+            self.is_down = bool(failure and is_outage(failure) and not is_refusal(failure))
+            left = [key for key in keys if key not in self._waiting] if failure else []
+            self._waiting.update(left)
+            self._in_flight.difference_update(keys)
+            if self.is_down:
+                self._new.update(left)
+            else:
+                for half in filter(None, (left[::2], left[1::2])):
+                    heapq.heappush(self._refused, (refusals + 1, half))
+        if failure:
+            self._retry_at = now() + _RETRY_IN_CALL
+            if not (refusals or isinstance(failure, errors.BadResponse) or is_outage(failure)):
+                log.error("cannot delete cache keys that have changed: %r", failure)
+        return not failure
+
+
+pending_deletions = functools.cache(PendingDeletions)
