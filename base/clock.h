@@ -18,8 +18,8 @@ uint64_t clock_boot_ms(void);
 uint64_t clock_wall_ms(void); /* ms since 1970-01-01 UTC; 0 if earlier */
 
 /* Tests of nodes whose clocks differ set the environment variable INSI_TEST_WALL_OFFSET_MS, which
- * shifts the wall clock of the process. Its value is a number, or the path of a file that
- * contains one. The file is read at every call, so that a test can change the clock while the
+ * shifts the wall clock of the process. Its value is a number, or the path of a symbolic link whose
+ * target is one. The link is read at every call, so that a test can change the clock while the
  * process runs. */
 
 /* Formats a time as RFC 3339 in UTC with milliseconds: "2026-11-24T08:15:30.123Z". Later times than

@@ -77,6 +77,12 @@ void failpoint_pass(const char *name)
             failpoint_fire(&failpoints.selected[i]);
 }
 
+const char *failpoint_file(unsigned index)
+{
+    pthread_once(&failpoint_once, failpoint_read);
+    return index < failpoints.count ? failpoints.selected[index].file : NULL;
+}
+
 void failpoint_pass_of(const char *name, const char *process)
 {
     failpoint_pass(name);

@@ -20,4 +20,7 @@
 void failpoint_pass(const char *name);
 void failpoint_pass_of(const char *name, const char *process);
 
+/* The file of a selected place, which a confined worker must be able to create; NULL: no more. */
+const char *failpoint_file(unsigned index);
+
 #endif

@@ -63,7 +63,8 @@ enum proc_fd {
 #define PROC_EXIT_STOP_NODE 3
 
 /* Arguments of a worker: --node <id> --index <n> --config-name <path>. Raft also gets --found or
- * --found-anew if insid was started with it.
+ * --found-anew if insid was started with it. A confined worker gets --landlock=<ABI> and --seccomp,
+ * as far as the system offers them (base/confine/confine.h).
  *
  * For --restore and --found-anew, insid first runs raft alone with --prepare and waits for it to
  * exit (insid-supervisor/restore.h). It passes on that option, --replace-cluster or --if-new, and

@@ -2,6 +2,7 @@
 #include "insid-supervisor/child.h"
 
 #include <errno.h>
+#include <fnmatch.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,8 +14,10 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/cores.h"
 #include "base/error.h"
 #include "base/log.h"
+#include "base/memory.h"
 #include "base/packet.h"
 #include "insid-supervisor/spawn.h"
 
@@ -30,10 +33,53 @@ void child_init(struct child *child, enum proc proc, unsigned index)
         snprintf(child->name, sizeof(child->name), "%s", proc_name(proc));
 }
 
+/* Any other variable may hold a secret, of the node or of another program. */
+static bool child_needs_variable(const char *variable)
+{
+    static const char *const needed[] = {(CORES_ENV "=*"),
+                                         (MEMORY_NODES_ENV "=*"),
+                                         "INSI_TEST_*",
+                                         "LD_*",
+                                         "GLIBC_TUNABLES=*",
+                                         "MALLOC_*",
+                                         "OPENSSL_*",
+                                         "TZ=*",
+                                         "ASAN_OPTIONS=*",
+                                         "UBSAN_OPTIONS=*",
+                                         "QEMU_*"};
+    for (unsigned i = 0; i < sizeof(needed) / sizeof(needed[0]); i++)
+        if (fnmatch(needed[i], variable, 0) == 0)
+            return true;
+    return false;
+}
+
+/* Returns the environment of a confined worker. The caller frees the array, but not its strings. */
+static char **child_filter_environment(const char *instance_secret)
+{
+    size_t count = 0, kept = 0;
+    while (environ[count])
+        count++;
+    char **variables = (char **)mem_alloc((count + 1) * sizeof(*variables));
+    for (size_t i = 0; i < count; i++) {
+        const char *sign = strchr(environ[i], '=');
+        if (sign && child_needs_variable(environ[i]) && strcmp(sign + 1, instance_secret) != 0)
+            variables[kept++] = environ[i];
+    }
+    return variables;
+}
+
+/* Returns a descriptor with the configuration that this worker may know; -1 with errno. */
+static int child_share_config(const struct child *child, const struct config_file *file)
+{
+    if (child->is_confined && child->proc != PROC_GATEWAY)
+        return config_file_share_without_secrets(file);
+    return config_file_share(file);
+}
+
 static pid_t child_spawn(const struct child *child, const struct node *node,
                          const struct config_file *file, const char *workers, const int fds[2])
 {
-    char program[PATH_BYTES + 64], name[32], index[16];
+    char program[PATH_BYTES + 64], name[32], index[16], landlock[32], seccomp[] = "--seccomp";
     char option_node[] = "--node", option_index[] = "--index", option_config[] = "--config-name";
     bool gateway = child->proc == PROC_GATEWAY, raft = child->proc == PROC_RAFT;
     snprintf(program, sizeof(program), "%s/%s", workers, proc_program(child->proc));
@@ -45,14 +91,24 @@ static pid_t child_spawn(const struct child *child, const struct node *node,
     if (raft)
         memcpy((void *)&arguments[CHILD_ARGUMENTS], (const void *)node->founding,
                sizeof(node->founding));
+    char **next = &arguments[CHILD_ARGUMENTS]; /* raft is never confined */
+    snprintf(landlock, sizeof(landlock), "--landlock=%u", child->confinement.landlock_abi);
+    if (child->confinement.landlock_abi > 0)
+        *next++ = landlock;
+    if (child->confinement.has_seccomp)
+        *next = seccomp;
+    char **environment =
+        child->is_confined ? child_filter_environment(file->config.instance_secret) : NULL;
     int input = gateway ? node->http_fds[child->index] : node->backup_fd;
     const struct spawn spawn = {.program = program,
                                 .arguments = arguments,
+                                .environment = environment,
                                 .fds = {fds[0], fds[1], input,
                                         gateway && child->index == 0 ? node->admin_fd : -1,
                                         node->workers_lock_fd},
                                 .quiet = true};
     pid_t pid = spawn_start(&spawn);
+    free((void *)environment);
     free(path);
     return pid;
 }
@@ -63,7 +119,7 @@ int child_start(struct child *child, const struct node *node, const struct confi
     int pair[2];
     child->started_ms = clock_boot_ms();
     child->beat_open = child->served = child->late = child->is_garbled = child->asked = false;
-    int config = config_file_share(file);
+    int config = child_share_config(child, file);
     if (config < 0)
         return E_IO;
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, pair) != 0) {
@@ -117,6 +173,17 @@ int child_send(const struct child *child, enum proc_control what, int fd)
     }
     return packet_send(child->control_fd,
                        slice_of(bytes, what == PROC_CONTROL_STOP ? sizeof(bytes) : 1), fd);
+}
+
+int child_reload(const struct child *child, const struct config_file *file)
+{
+    int fd = child_share_config(child, file);
+    if (fd < 0)
+        return E_IO;
+    int error = child_send(child, PROC_CONTROL_RELOAD, fd), saved = errno;
+    close(fd);
+    errno = saved;
+    return error;
 }
 
 bool child_receive(struct child *child, enum child_event *out)

@@ -7,6 +7,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+#include "base/confine/confine.h"
 #include "insid-supervisor/children.h"
 #include "insid-supervisor/config_file.h"
 #include "insid-supervisor/node.h"
@@ -34,6 +35,8 @@ struct child {
     unsigned scrubs;        /* raft's answers to SCRUB so far */
     enum proc_control scrub_result; /* the last of them */
     char reason[PROC_REASON_BYTES]; /* why the last of the failed starts failed */
+    bool is_confined;               /* the setting at the start of the current process */
+    struct confinement confinement; /* what the system offers for that */
 };
 
 void child_init(struct child *child, enum proc proc, unsigned index);
@@ -41,6 +44,9 @@ void child_init(struct child *child, enum proc proc, unsigned index);
 /* Forks and executes the worker with everything that it inherits. Returns E_IO with errno. */
 int child_start(struct child *child, const struct node *node, const struct config_file *file,
                 const char *workers);
+
+/* Sends the configuration to a running worker. Returns E_IO with errno. */
+int child_reload(const struct child *child, const struct config_file *file);
 
 /* Sends one control message, with a descriptor if fd is not -1. Returns E_IO with errno. */
 int child_send(const struct child *child, enum proc_control what, int fd);

@@ -153,6 +153,7 @@ void config_file_adopt(struct config_file *file, struct config_file *fresh)
     file->text = fresh->text;
     file->len = fresh->len;
     file->config.tls = fresh->config.tls;
+    file->config.confine = fresh->config.confine;
     file->certificates = fresh->certificates;
     fresh->text = old.text;
     fresh->len = old.len;
@@ -204,6 +205,18 @@ void config_file_fini(struct config_file *file)
 int config_file_share(const struct config_file *file)
 {
     return config_file_seal(slice_of(file->text, file->len));
+}
+
+int config_file_share_without_secrets(const struct config_file *file)
+{
+    struct config_file current; /* file->config misses most of what a reload has changed */
+    config_file_copy(&current, file);
+    char *text = config_print_without_secrets(&current.config);
+    config_file_fini(&current);
+    int fd = config_file_seal(slice_text(text)), saved = errno;
+    free(text);
+    errno = saved;
+    return fd;
 }
 
 /* Returns a new descriptor, or -1 with errno. */

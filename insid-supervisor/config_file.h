@@ -34,8 +34,8 @@ int config_file_read_again(struct config_file *fresh, const struct config_file *
 /* Makes a copy of the configuration that the workers have, without reading any file. */
 void config_file_copy(struct config_file *copy, const struct config_file *file);
 
-/* Takes over the text for workers and the tls section, and frees fresh. The other settings of
- * file->config stay: those that the supervisor itself uses cannot change while it runs. */
+/* Takes over the text for workers, the tls section and confine, and frees fresh. The other settings
+ * of file->config stay: those that the supervisor itself uses cannot change while it runs. */
 void config_file_adopt(struct config_file *file, struct config_file *fresh);
 
 /* Prints an error of config_file_read to stderr. */
@@ -57,6 +57,7 @@ void config_file_fini(struct config_file *file);
 
 /* Returns a sealed memfd with the text, for workers to inherit; -1 with errno. */
 int config_file_share(const struct config_file *file);
+int config_file_share_without_secrets(const struct config_file *file);
 
 /* Writes a new configuration to a new file (mode 0600), to a pipe or terminal, or to stdout if the
  * name leads there. It never overwrites a file. Returns E_EXISTS or E_IO after printing the

@@ -5,7 +5,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <sys/epoll.h>
-#include <unistd.h>
 
 #include "base/amount.h"
 #include "base/check.h"
@@ -43,14 +42,11 @@ static void supervise_on_stop(void *arg)
 static void supervise_hand_over_config(struct supervisor *supervisor)
 {
     supervisor->certificates = (struct log_limit){0};
-    int fd = config_file_share(supervisor->options.file);
     for (unsigned i = 0; i < supervisor->child_count; i++) {
         struct child *child = &supervisor->children[i];
-        if (child->control_fd >= 0 && (fd < 0 || child_send(child, PROC_CONTROL_RELOAD, fd) != 0))
+        if (child->control_fd >= 0 && child_reload(child, supervisor->options.file) != 0)
             LOG_WARN("config_handover_failed", LOG_STR("child", child->name), LOG_ERRNO(errno));
     }
-    if (fd >= 0)
-        close(fd);
 }
 
 int supervise_reload(struct supervisor *supervisor, struct buf *errors)
@@ -133,15 +129,15 @@ static void supervise_on_status(void *arg, struct buf *out)
     if (certificates_expire(&supervisor->options.file->certificates, text))
         buf_printf(out, "%s has a certificate that expires at %s\n", node->self->id, text);
     struct board_lease lease;
-    struct board *board;
-    if (board_open(&board, node->paths.board, false) != 0)
-        return;
-    if (board_read_lease(board, &lease) == 0) {
+    struct board *board = NULL;
+    if (board_open(&board, node->paths.board, false) == 0 && board_read_lease(board, &lease) == 0) {
         if (standing_describe(text, node->config, node->self->id, board, &lease))
             buf_printf(out, "%s %s\n", node->self->id, text);
         supervise_print_load(out, node, board, lease.commit_index);
     }
     board_close(&board);
+    confining_print(out, &supervisor->confining, supervisor->children, supervisor->child_count,
+                    node, supervisor->options.file);
 }
 
 /* A node also serves its clients if the control socket cannot be opened. */

@@ -49,7 +49,7 @@ static _Noreturn void spawn_become(const struct spawn *spawn, pid_t parent)
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
     spawn_place_fds(spawn);
-    execv(spawn->program, spawn->arguments);
+    execve(spawn->program, spawn->arguments, spawn->environment ? spawn->environment : environ);
     _exit(SPAWN_EXIT);
 }
 

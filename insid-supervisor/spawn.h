@@ -8,10 +8,11 @@
 #define SPAWN_FDS_MAX 5
 
 struct spawn {
-    const char *program;    /* absolute path */
-    char *const *arguments; /* argv, ends with NULL */
-    int fds[SPAWN_FDS_MAX]; /* become descriptors 3 to 7; -1: closed */
-    bool quiet;             /* stdin is /dev/null, and stdout goes to stderr */
+    const char *program;      /* absolute path */
+    char *const *arguments;   /* argv, ends with NULL */
+    char *const *environment; /* ends with NULL; NULL: that of insid */
+    int fds[SPAWN_FDS_MAX];   /* become descriptors 3 to 7; -1: closed */
+    bool quiet;               /* stdin is /dev/null, and stdout goes to stderr */
 };
 
 /* Returns the pid, or -1 with errno. The child starts with default signal handlers, an empty signal

@@ -66,8 +66,9 @@ static bool supervise_is_hopeless(const struct supervisor *supervisor, const str
 
 static void supervise_spawn(struct supervisor *supervisor, struct child *child)
 {
-    if (child_start(child, supervisor->options.node, supervisor->options.file,
-                    supervisor->options.workers) != 0) {
+    const struct supervise_options *options = &supervisor->options;
+    if (confining_prepare(&supervisor->confining, child, options->node, options->file) != 0 ||
+        child_start(child, options->node, options->file, options->workers) != 0) {
         snprintf(child->reason, sizeof(child->reason), "cannot create a process: %s",
                  log_errno_text(errno));
         LOG_ERROR("child_start_failed", LOG_STR("child", child->name), LOG_ERRNO(errno));

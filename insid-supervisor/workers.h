@@ -6,6 +6,7 @@
 #include "base/log_limit.h"
 #include "insid-supervisor/child.h"
 #include "insid-supervisor/config_file.h"
+#include "insid-supervisor/confining.h"
 #include "insid-supervisor/control.h"
 #include "insid-supervisor/node.h"
 #include "insid-supervisor/renewal.h"
@@ -30,6 +31,7 @@ struct supervisor {
     uint32_t broken;               /* workers that cannot start, as on the board */
     struct log_limit certificates; /* limits warnings about an expiring certificate */
     struct renewal renewal;
+    struct confining confining;
     bool stopping, announced, failed;
     bool is_asked_to_stop; /* by a signal or by insid ctl */
     /* State of the stop. */

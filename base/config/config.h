@@ -57,14 +57,16 @@ struct config_origins { /* the web origins that the configuration lists */
 };
 
 struct config {
-    char *instance_secret;      /* NULL if insic cannot read the file */
-    char *instance_secret_file; /* NULL if not set, or already read */
+    char *instance_secret;        /* NULL if insic cannot read the file */
+    char *instance_secret_file;   /* NULL if not set, or already read */
+    char *instance_secret_source; /* the file that it was read from; NULL: none */
     char *root_prefix;
     char *root_prefix_file; /* like instance_secret_file */
     char *default_leader;
     char *data_dir;
     char *run_dir; /* "" if not set: <dataDir>/<node-id>/run */
     char *shm_dir;
+    bool confine;
     bool server_must_use_tls;
     bool client_skip_verify;
     struct config_tls {
@@ -170,6 +172,8 @@ int config_load_certificates(struct config *config, config_error_fn *report, voi
 /* Returns the configuration as a text for config_parse, with all variables replaced and with the
  * loaded certificates and keys; the caller frees it. */
 char *config_print(const struct config *config);
+/* The same without certificates and keys, and with a stand-in for each required secret. */
+char *config_print_without_secrets(const struct config *config);
 
 /* For a text that config_parse refuses: fills in only dataDir, runDir, shmDir and the ids of the
  * nodes, as far as the errors allow. So an operator can still query a running node whose file has

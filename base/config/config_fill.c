@@ -257,7 +257,10 @@ bool config_load_secret(struct config_reader *reader, char **secret, char **file
             isspace((unsigned char)(*secret)[strlen(*secret) - 1]))
             config_note(reader, line, path, "the file begins or ends with white space",
                         ", which is a part of the secret; keep it if the cluster has data");
-        free(*file);
+        if (secret == &reader->config->instance_secret)
+            reader->config->instance_secret_source = *file;
+        else
+            free(*file);
         *file = NULL;
         return true;
     }

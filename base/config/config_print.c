@@ -15,6 +15,7 @@ struct printer {
     yaml_emitter_t emitter;
     struct buf out;
     bool has_tls; /* if not, no default of that section is printed, because it would turn TLS on */
+    bool withholds_secrets;
 };
 
 static int print_write(void *arg, unsigned char *bytes, size_t len)
@@ -122,12 +123,16 @@ static void print_settings(struct printer *printer, const struct setting *settin
                             *(char *const *)at; /* an address begins with its host */
         if (!is_set || (!printer->has_tls && strncmp(setting->path, "tls.", 4) == 0))
             continue;
+        const bool is_withheld = printer->withholds_secrets && (setting->kind == SETTING_SECRET ||
+                                                                setting->kind == SETTING_LOADED);
+        if (is_withheld && !setting->required)
+            continue;
         print_enter(printer, open, setting->path);
         print_text(printer, setting->path + strlen(open));
         if (setting->kind == SETTING_ORIGINS) {
             print_origins(printer, (const void *)at);
         } else if (config_is_text(setting)) {
-            print_text(printer, *(char *const *)at);
+            print_text(printer, is_withheld ? "withheld" : *(char *const *)at);
         } else {
             print_scalar(text, sizeof(text), setting, at);
             print_text(printer, text);
@@ -152,9 +157,10 @@ static void print_document(struct printer *printer, const struct config *config)
     print_end(printer);
 }
 
-char *config_print(const struct config *config)
+static char *print_config(const struct config *config, bool withholds_secrets)
 {
-    struct printer printer = {.has_tls = config->tls.enabled};
+    struct printer printer = {.has_tls = config->tls.enabled,
+                              .withholds_secrets = withholds_secrets};
     yaml_event_t event;
     buf_init(&printer.out, PRINT_BYTES_MAX);
     CHECK(yaml_emitter_initialize(&printer.emitter));
@@ -169,4 +175,14 @@ char *config_print(const struct config *config)
     yaml_emitter_delete(&printer.emitter);
     CHECK(buf_append_byte(&printer.out, '\0') == 0);
     return (char *)printer.out.data;
+}
+
+char *config_print(const struct config *config)
+{
+    return print_config(config, false);
+}
+
+char *config_print_without_secrets(const struct config *config)
+{
+    return print_config(config, true);
 }

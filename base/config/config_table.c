@@ -44,6 +44,7 @@ const struct setting config_settings[] = {
     {"dataDir", SETTING_PATH, AT(data_dir), true, 1, 512, NULL, NULL},
     {"runDir", SETTING_PATH, AT(run_dir), false, 0, 512, "", NULL},
     {"shmDir", SETTING_PATH, AT(shm_dir), false, 1, 512, "/dev/shm", NULL},
+    {"confine", SETTING_BOOL, AT(confine), false, 0, 0, "false", NULL},
     {"serverMustUseTLS", SETTING_BOOL, AT(server_must_use_tls), false, 0, 0, "false", NULL},
     {"clientSkipVerify", SETTING_BOOL, AT(client_skip_verify), false, 0, 0, "false", NULL},
     PEM("tls.cert", cert),
@@ -157,6 +158,7 @@ static void config_free_origins(struct config_origins *origins)
 void config_fini(struct config *config)
 {
     config_free_settings(config_settings, config);
+    free(config->instance_secret_source);
     config_free_origins(&config->sessions.allowed_origins);
     config_free_origins(&config->cors.allowed_origins);
     for (unsigned i = 0; i < config->node_count; i++) {

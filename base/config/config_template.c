@@ -134,6 +134,8 @@ char *config_template(enum config_template kind)
                    "# Files may hold them instead: instanceSecretFile: PATH, rootPrefixFile: PATH\n"
                    "defaultLeader: node0         # founds the cluster when all nodes are running\n"
                    "dataDir: %s         # each node keeps its data in <dataDir>/<node>\n"
+                   "confine: true                # sandbox the gateway and the state workers; "
+                   "default: false\n"
                    "\n"
                    "# A node that listens on 0.0.0.0 needs a raftAddress, where other nodes reach "
                    "it.\n"

@@ -73,6 +73,8 @@ static void process_parse(struct process *process, int argc, char **argv)
                                             {"if-new", no_argument, NULL, 'N'},
                                             {"exit", no_argument, NULL, 'x'},
                                             {"read-only", no_argument, NULL, 'o'},
+                                            {"landlock", required_argument, NULL, 'l'},
+                                            {"seccomp", no_argument, NULL, 's'},
                                             {NULL, 0, NULL, 0}};
     const char *config_name = NULL, *index = NULL;
     opterr = 0;
@@ -103,6 +105,10 @@ static void process_parse(struct process *process, int argc, char **argv)
             process->founding.exits = true;
         else if (option == 'o')
             process->founding.is_read_only = true;
+        else if (option == 'l')
+            process->confinement.landlock_abi = (unsigned)strtoul(optarg, NULL, 10);
+        else if (option == 's')
+            process->confinement.has_seccomp = true;
         else
             process_refuse(process->proc);
     }
@@ -270,6 +276,17 @@ static void process_join_metrics(const struct process *process)
                  LOG_CAUSE(error, errno));
 }
 
+/* insid has tried the same, so a failure is a shortage that passes. To continue would leave the
+ * worker open while insid reports it as confined. */
+static void process_confine(struct process *process)
+{
+    int error = confine_apply(&process->confinement, process->proc, &process->paths);
+    if (error == 0)
+        return;
+    LOG_ERROR("worker_start_failed", LOG_STR("reason", "confinement"), LOG_CAUSE(error, errno));
+    process_exit(process, 1);
+}
+
 void process_start(struct process *process, enum proc proc, int argc, char **argv)
 {
     memset(process, 0, sizeof(*process));
@@ -283,6 +300,7 @@ void process_start(struct process *process, enum proc proc, int argc, char **arg
     process_open_signals(process);
     process_load_config(process);
     process_check_release(process);
+    process_confine(process);
     ballast_use(process->paths.ballast);
     if (!process->founding.prepares) /* the node does not run yet */
         process_join_metrics(process);

@@ -2,8 +2,9 @@
  *
  * process_start parses the arguments, has the kernel kill this process when the supervisor dies,
  * forbids core dumps (they would hold secrets), reads the configuration from the inherited memfd,
- * starts the log, and blocks signals into a signalfd. The worker then does its own start and calls
- * process_ready once it serves.
+ * starts the log, and blocks signals into a signalfd. It also confines the process if insid asks
+ * for that, so no thread may exist yet. The worker then does its own start and calls process_ready
+ * once it serves.
  *
  * From then on this module answers heartbeats. A STOP message or SIGTERM calls on_stop: the worker
  * finishes its work and calls process_exit. A YIELD message calls on_yield: the worker answers with
@@ -18,6 +19,7 @@
 #include <stdint.h>
 
 #include "base/config/config.h"
+#include "base/confine/confine.h"
 #include "base/path.h"
 #include "base/proc.h"
 #include "ipc/loop.h"
@@ -48,6 +50,7 @@ struct process {
     bool found;              /* raft: the operator wants a new cluster (insid --found) */
     bool found_anew;         /* raft: with the data of this node (insid --found-anew) */
     struct process_founding founding;
+    struct confinement confinement;
     uint64_t start_id; /* random, never 0 */
     struct config config;
     const struct config_node *self; /* this node in config */

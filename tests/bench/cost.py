@@ -3,6 +3,8 @@
 
     make released-build && python3 tests/bench/cost.py build/released/build [--rounds N]
 
+Without another build, it compares confined workers with unconfined ones.
+
 The two nodes take short turns on one core, so other load hits both alike. Each round starts them
 again, because the layout of a process's memory matters too. A line has the mean of the rounds, and
 twice its standard error."""
@@ -40,8 +42,9 @@ CALLS: dict[str, Call] = {
 }
 
 
-def start(stack: ExitStack, insid: str) -> tuple[Node, Client]:
-    cluster = Cluster(1, insid=insid)
+def start(stack: ExitStack, insid: str | None) -> tuple[Node, Client]:
+    """None stands for this build, unconfined."""
+    cluster = Cluster(1, insid=insid) if insid else Cluster(1, confine=None)
     stack.callback(cluster.finish)
     client = stack.enter_context(closing(cluster.start().tenant("bench")))
     expect(client.queue_new("queue"), 200)
@@ -59,7 +62,7 @@ def take_turn(node: Node, client: Client, call: Call) -> float:
     return (sum(map(processes.exact_cpu_seconds, pids)) - before) / TURN
 
 
-def run_round(other: str) -> dict[str, float]:
+def run_round(other: str | None) -> dict[str, float]:
     """Returns how much more each call costs in this build, as a fraction."""
     builds, more = (other, binaries.INSID), {}
     with ExitStack() as stack:
@@ -72,7 +75,7 @@ def run_round(other: str) -> dict[str, float]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    parser.add_argument("other", type=insid_of)
+    parser.add_argument("other", type=insid_of, nargs="?")
     parser.add_argument("--rounds", type=int, default=30)
     options = parser.parse_args()
     os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})

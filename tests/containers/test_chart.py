@@ -91,6 +91,11 @@ def test_loading_renewed_certificates_can_be_turned_off():
     assert "autoReload" not in str(Manifests(tls={"existingSecret": "tls"}).all("ConfigMap"))
 
 
+def test_confine_is_written_only_when_it_is_on():
+    assert "confine" not in str(Manifests().all("ConfigMap"))
+    assert "\\nconfine: true\\n" in str(Manifests(confine=True).all("ConfigMap"))
+
+
 def test_a_rollout_does_not_count_on_min_ready_seconds():
     spec = Manifests().one("StatefulSet")["spec"]
     (container,) = spec["template"]["spec"]["containers"]

@@ -75,6 +75,11 @@ def test_a_node_makes_its_secrets_once_and_keeps_its_data(run, network, volume):
         assert not container.log.secrets([token, *secrets])
 
 
+def test_its_workers_are_confined(run):
+    container = run().wait_healthy()
+    assert "in force: system calls, files" in container.exec("insid", "ctl", "status").stdout
+
+
 def test_insid_is_an_unprivileged_process_1_that_reaps_orphans(run):
     container = run().wait_healthy()
     status = container.exec("cat", "/proc/1/status").stdout

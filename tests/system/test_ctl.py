@@ -52,7 +52,7 @@ def test_status_shows_the_processes(cluster, node):
 
 def load(cluster):
     """(title, value) of each column of the second table of a status."""
-    titles, values = ctl(cluster, "status").stdout.partition("\n\n")[2].splitlines()
+    titles, values = ctl(cluster, "status").stdout.split("\n\n")[1].splitlines()
     return list(zip(titles.split(), values.split()))
 
 

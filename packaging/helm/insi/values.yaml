@@ -20,8 +20,8 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Settings of cluster.yaml (docs/reference/configuration.md). The chart sets nodes, folders, secrets
-# and tls itself. A change restarts the pods, one after the other.
+# Settings of cluster.yaml (docs/reference/configuration.md). The chart sets nodes, folders,
+# secrets, confine and tls itself. A change restarts the pods, one after the other.
 config:
   cache:
     maxBytes: 256MiB
@@ -54,6 +54,10 @@ persistence:
 # through upgrades and `helm uninstall`. Tools that only render the chart, such as Argo CD, cannot
 # read that Secret again, so they need this value.
 existingSecret: ""
+
+# true: sandbox the gateway and the state workers (docs/operations/security.md). It needs an image
+# of 0.9.0 or later.
+confine: false
 
 tls:
   # A Secret with tls.crt, tls.key and ca.crt, as cert-manager makes it. Empty: no TLS. The

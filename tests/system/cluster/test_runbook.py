@@ -149,7 +149,7 @@ def test_a_wrong_clock_is_set(make_cluster):
     with Workload(cluster) as work:
         node.log.wait_for("clock_differs")
         ntp = f"""timedatectl() {{
-            if [ "$*" = "set-ntp true" ]; then echo 0 > {clock.path}.new; mv {clock.path}.new {clock.path}; fi
+            if [ "$*" = "set-ntp true" ]; then ln -s 0 {clock.path}.new; mv -T {clock.path}.new {clock.path}; fi
         }}
         """
         manual = Manual(cluster, "A wrong clock", shell=ntp)

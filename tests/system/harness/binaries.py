@@ -1,5 +1,6 @@
 """Where the programs under test are: INSI_BUILD, or build/ of this source tree."""
 
+import functools
 import os
 
 SOURCE = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
@@ -9,6 +10,13 @@ INSIC = os.path.join(BUILD, "insic")
 
 STATE_WORKERS = ("storage", "cacheq", "events")
 WORKERS = ("raft", *STATE_WORKERS, "gateway")
+
+
+@functools.cache
+def knows_confine(insid):
+    """Releases before 0.9.0 refuse a file with that setting."""
+    with open(insid, "rb") as program:
+        return b"confine" in program.read()
 
 
 def sanitized():

@@ -15,8 +15,7 @@ class Clock:
     def set(self, ahead):
         """So many seconds ahead of real time. It is never read half way."""
         self.ahead = ahead
-        with open(self.path + ".new", "w", encoding="ascii") as file:
-            file.write(str(int(ahead * 1000)))
+        os.symlink(str(int(ahead * 1000)), self.path + ".new")
         os.rename(self.path + ".new", self.path)
 
 

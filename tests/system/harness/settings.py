@@ -22,7 +22,8 @@ GATEWAYS = "INSI_TEST_GATEWAYS"
 class Settings:
     """A configuration of nodes node0, node1, ... with random secrets. options: anything of the
     file, sections as dictionaries: Settings(scratch, ports, 3, limits={"maxBody": "1MiB"}).
-    hosts: addresses of the nodes, when they have a network of their own."""
+    hosts: addresses of the nodes, when they have a network of their own.
+    Workers are confined; confine=None leaves that setting out."""
 
     def __init__(self, scratch, ports, count=1, hosts=None, **options):
         self.values = {
@@ -31,11 +32,14 @@ class Settings:
             "defaultLeader": "node0",
             "dataDir": scratch.file("data"),
             "shmDir": scratch.tmpfs,
+            "confine": True,
             "nodes": {},
         }
         for number in range(count):
             self.add_node(ports, hosts[number] if hosts else None)
         self.values.update(options)
+        if self.values["confine"] is None:
+            del self.values["confine"]
         if gateways := os.environ.get(GATEWAYS):
             self.values["gateway"] = {"processes": int(gateways)} | options.get("gateway", {})
 

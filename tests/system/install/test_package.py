@@ -12,6 +12,7 @@ from harness.namespace import Unavailable
 
 CONFIG = "/etc/insi/cluster.yaml"
 SERVES = "insic --target node0 ready --wait 20s >/dev/null"
+CONFINED = "in force: system calls"
 OURS = """find /etc /usr/bin /usr/lib/systemd /usr/libexec /usr/local /usr/share/man /var/lib \
     /var/log -name insi -o -name 'insi[cd.]*'"""
 
@@ -52,6 +53,7 @@ def test_a_package_is_installed_upgraded_removed_and_purged(machine, tmp_path):
     machine.run("dpkg -i old.deb")
     machine.run(f"{SERVES} && insic --root set greeting hello")
     assert machine.run(f"stat -c '%U %a' {CONFIG} /var/lib/insi") == "insi 600\ninsi 700\n"
+    assert CONFINED in machine.run("insid ctl status")
     assert ".symtab" not in machine.run("readelf -S /usr/bin/insi[cd] /usr/libexec/insi/insi-*")
     if shutil.which("zsh"):
         found = machine.run("zsh -fc 'autoload compinit; compinit -D; echo $_comps[insid]'")
@@ -98,6 +100,7 @@ def test_a_service_is_made_from_the_sources_and_uninstalled(machine):
     shutil.copytree(f"{binaries.SOURCE}/packaging", f"{machine.root}/packaging")
     machine.run("packaging/service.sh start /usr/local")
     assert machine.run(f"{SERVES} && insic --root set greeting hello") == "OK\n"
+    assert CONFINED in machine.run("insid ctl status")
 
     machine.run("packaging/service.sh remove /usr/local")
     make("uninstall", f"DESTDIR={machine.root}")
@@ -115,6 +118,7 @@ def test_the_tarball_sets_up_a_machine_that_is_not_debian(machine, tmp_path):
     start = re.search("ExecStart=(.*)", machine.run("cat /opt/insi/lib/systemd/system/*"))[1]
     machine.run(f"NODE=node0; runuser -u insi -- {start} >log 2>&1 &")
     machine.run(f"/opt/insi/bin/{SERVES}")
+    assert CONFINED in machine.run("/opt/insi/bin/insid ctl status")
 
 
 def complete(folder, *words):

@@ -25,6 +25,7 @@ CONFIG = {
     "rootPrefix": "the root prefix of this test",
     "defaultLeader": "node0",
     "dataDir": "/home/data",
+    "confine": True,
     "gateway": {"processes": 1},
     "tls": {"cert": "node.crt", "key": "node.key", "ca": "ca.crt"},
     "nodes": {

@@ -2,7 +2,7 @@
 
 {{/* All of the file but the nodes. */}}
 {{- define "insi.settings" -}}
-{{- range list "nodes" "defaultLeader" "dataDir" "runDir" "shmDir" "tls" "instanceSecret" "instanceSecretFile" "rootPrefix" "rootPrefixFile" }}
+{{- range list "nodes" "defaultLeader" "dataDir" "runDir" "shmDir" "confine" "tls" "instanceSecret" "instanceSecretFile" "rootPrefix" "rootPrefixFile" }}
 {{- if hasKey ($.Values.config | default dict) . }}
 {{- fail (printf "config.%s: the chart sets this itself; see values.yaml" .) }}
 {{- end }}
@@ -13,6 +13,10 @@ defaultLeader: {{ include "insi.fullname" . }}-0
 dataDir: /var/lib/insi
 # Not in dataDir, where a long name would make the paths of sockets too long.
 runDir: /run/insi
+{{- /* Only if it is on, because older images refuse the setting. */}}
+{{- if .Values.confine }}
+confine: true
+{{- end }}
 {{- if (.Values.tls).existingSecret }}
 tls:
   cert: /etc/insi-tls/tls.crt
