@@ -66,7 +66,7 @@ const char *log_first_error(void);
 const char *log_errno_text(int errno_value);
 const char *log_cause_text(int code, int errno_value);
 
-/* For tests: the hook receives every finished line instead of stderr; NULL restores stderr. */
+/* The hook receives every finished line instead of stderr; NULL restores stderr. */
 typedef void log_hook_fn(enum log_level level, const char *line, void *arg);
 void log_set_hook(log_hook_fn *hook, void *arg);
 

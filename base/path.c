@@ -102,6 +102,28 @@ int path_of_node(struct node_paths *out, const struct config *config, const char
     return error != 0 ? error : path_of_maps(out);
 }
 
+bool path_is_data(const char *name)
+{
+    static const char *const others[] = {
+        ".", "..", "lost+found", "lock", "lock.workers", PATH_FILLED_IN, "restoring", PATH_ASIDE};
+    for (unsigned i = 0; i < sizeof(others) / sizeof(others[0]); i++)
+        if (strcmp(name, others[i]) == 0)
+            return false;
+    return true;
+}
+
+bool path_has_data(const char *folder)
+{
+    DIR *stream = opendir(folder);
+    bool has_data = false;
+    if (!stream)
+        return errno != ENOENT;
+    for (struct dirent *entry; !has_data && (entry = readdir(stream));)
+        has_data = path_is_data(entry->d_name);
+    closedir(stream);
+    return has_data;
+}
+
 int path_make_folder(const char *path)
 {
     char part[PATH_BYTES];

@@ -10,6 +10,7 @@
  *   <dataDir>/<node>/pages/      board, metrics, rate, seats and traffic, if the tmpfs had no space
  *                                for them when insid started
  *   <dataDir>/<node>/snapshots/  a folder per snapshot          (raft, state workers)
+ *   <dataDir>/<node>/aside/      what insid --resolve has moved   (procs/raft/recovery/resolve.h)
  *   <runDir>/<node>/             NNG sockets, control.sock, insid.pid;
  *                                without runDir: <dataDir>/<node>/run/
  *   <shmDir>/insi-<hash>/        board, metrics, rate, seats, traffic, values/, volatile/, events/;
@@ -31,6 +32,8 @@
  * first start with a configuration that has no variables there. */
 #define PATH_FILLED_IN "variables"
 #define PATH_ROOT_SCOPE "root-scope" /* in the node's folder: insid-supervisor/root_scope.h */
+#define PATH_ASIDE "aside"           /* in the node's folder, but no part of its data */
+#define PATH_RESOLVING "resolving-"  /* and the choice: insid --resolve has begun, and not ended */
 
 struct node_paths {
     char data[PATH_BYTES]; /* <dataDir>/<node> */
@@ -63,6 +66,12 @@ int path_of_node(struct node_paths *out, const struct config *config, const char
 
 /* The folder of a state worker's map, on the disk or on tmpfs. The board says which is in use. */
 const char *path_of_map(const struct node_paths *paths, enum proc worker, bool is_on_disk);
+
+/* False for the names in a node's folder that insid makes before the node has data, for PATH_ASIDE,
+ * and for those that the root of a file system has. */
+bool path_is_data(const char *name);
+/* Whether a folder has any other name, or cannot be read. */
+bool path_has_data(const char *folder);
 
 /* Creates a folder and its parents with mode 0700; existing folders do not change. Returns E_IO
  * with errno, also if something other than a folder has that name. */

@@ -53,6 +53,7 @@ enum proc_fd {
     PROC_FD_CONFIG = 4,  /* sealed memfd: configuration, certificates and keys, already checked */
     PROC_FD_HTTP = 5,    /* gateway: bound and listening socket (httpBinding) */
     PROC_FD_BACKUP = 5,  /* raft with --restore: reads the backup */
+    PROC_FD_REPORT = 5,  /* raft with --diagnose or --resolve: insid's standard output */
     PROC_FD_ADMIN = 6,   /* gateway 0: adminBinding, if set */
     PROC_FD_LOCK = 7,    /* keeps the node's folder locked while this worker runs; never used */
 };
@@ -61,6 +62,7 @@ enum proc_fd {
  * supervisor then stops the node and exits with status 1. It restarts a worker that ends in any
  * other way. */
 #define PROC_EXIT_STOP_NODE 3
+#define PROC_EXIT_MISUSED 2 /* wrong arguments */
 
 /* Arguments of a worker: --node <id> --index <n> --config-name <path>. Raft also gets --found or
  * --found-anew if insid was started with it. A confined worker gets --landlock=<ABI> and --seccomp,
@@ -69,8 +71,12 @@ enum proc_fd {
  * For --restore and --found-anew, insid first runs raft alone with --prepare and waits for it to
  * exit (insid-supervisor/restore.h). It passes on that option, --replace-cluster or --if-new, and
  * --exit. It adds --read-only unless it has locked the node's folder. Status 0 lets insid
- * continue. --rescue works in the same way, with --before. */
+ * continue. --rescue works in the same way, with --before.
+ *
+ * --diagnose and --resolve <choice> are passed on in the same way, and insid then ends
+ * with raft's status (insid-supervisor/offline.h). */
 #define PROC_FOUNDING_ARGUMENTS 6
+#define PROC_DIAGNOSE_HELP "insid --diagnose shows the choices"
 #define PROC_NOT_EMPTY /* message of both programs about a node's folder */                        \
     "is not empty: start the node without --restore, which never overwrites data. If the data is " \
     "lost or damaged, see 'All lost, with a backup' in the runbook"

@@ -236,6 +236,25 @@ void child_note_failed_start(struct child *child, int status)
                  WEXITSTATUS(status));
 }
 
+int child_run_raft(const struct node *node, const struct config_file *file, const char *workers)
+{
+    struct child raft;
+    int status = 0;
+    child_init(&raft, PROC_RAFT, 0);
+    if (child_start(&raft, node, file, workers) != 0) {
+        fprintf(stderr, "insid: cannot start %s: %s\n", proc_program(PROC_RAFT), strerror(errno));
+        return 1;
+    }
+    while (waitpid(raft.pid, &status, 0) < 0)
+        CHECK(errno == EINTR);
+    child_close(&raft);
+    if (WIFEXITED(status) && WEXITSTATUS(status) <= PROC_EXIT_MISUSED)
+        return WEXITSTATUS(status);
+    child_note_failed_start(&raft, status);
+    fprintf(stderr, "insid: %s failed: %s\n", proc_program(PROC_RAFT), raft.reason);
+    return 1;
+}
+
 void child_signal(const struct child *child, int number)
 {
     CHECK(child->pid > 0); /* kill() takes 0 and -1 for groups of processes */

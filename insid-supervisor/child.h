@@ -62,4 +62,8 @@ void child_note_failed_start(struct child *child, int status);
 void child_signal(const struct child *child, int number);
 void child_close(struct child *child); /* closes the control channel */
 
+/* Runs insi-raft alone with node->founding, and waits for its end. Returns 0, 1 or
+ * PROC_EXIT_MISUSED; the cause of a failure is on stderr. */
+int child_run_raft(const struct node *node, const struct config_file *file, const char *workers);
+
 #endif

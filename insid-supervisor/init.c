@@ -16,7 +16,6 @@
 #include "base/file.h"
 #include "base/path.h"
 #include "base/token.h"
-#include "insid-supervisor/restore.h"
 
 #define INIT_DATA "node0" /* the folder of the node in CONFIG_TEMPLATE_SINGLE */
 
@@ -75,7 +74,7 @@ static void init_check_volume(const char *path)
 
 int init_make_config(const char *path)
 {
-    bool has_data = restore_has_files(INIT_DATA); /* first, because the file comes before it */
+    bool has_data = path_has_data(INIT_DATA); /* first, because the file comes before it */
     if (!init_is_missing(path))
         return 0;
     if (has_data) {

@@ -24,6 +24,7 @@
 #include "insid-supervisor/host.h"
 #include "insid-supervisor/init.h"
 #include "insid-supervisor/node.h"
+#include "insid-supervisor/offline.h"
 #include "insid-supervisor/options.h"
 #include "insid-supervisor/rescue_guard.h"
 #include "insid-supervisor/restore.h"
@@ -182,7 +183,11 @@ static int main_supervise_once(struct config_file *file, const struct insid_opti
 static int main_supervise(struct config_file *file, const struct insid_options *asked)
 {
     char workers[PATH_BYTES];
-    if (spawn_find_workers(workers) != 0 || rescue_guard_check(&file->config, asked) != 0)
+    if (spawn_find_workers(workers) != 0)
+        return MAIN_FAILED;
+    if (asked->diagnoses || asked->resolves)
+        return offline_run(file, asked, workers);
+    if (rescue_guard_check(&file->config, asked) != 0)
         return MAIN_FAILED;
     if ((asked->restores || asked->rescues || asked->founds_anew) &&
         restore_prepare(file, asked, workers) != 0)
@@ -386,7 +391,8 @@ int main(int argc, char **argv)
         main_stop_early(0);
         return main_run_host(&options);
     case INSID_AS:
-        main_stop_early(options.exits ? MAIN_FAILED : 0); /* with --exit, 0 means restored */
+        /* For a command that ends by itself, 0 means that its work is done. */
+        main_stop_early(options.exits || options.diagnoses || options.resolves ? MAIN_FAILED : 0);
         return main_run_node(&options);
     case INSID_NEW_CONFIG:
         return main_new_config(&options);

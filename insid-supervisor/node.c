@@ -425,9 +425,30 @@ bool node_has_board(const struct node *node)
            info.st_ino == node->board_inode;
 }
 
+/* A folder that --resolve has changed only in part is neither the old node nor the new one. */
+static int node_check_resolved(const struct node *node)
+{
+    const size_t len = strlen(PATH_RESOLVING);
+    DIR *folder = opendir(node->paths.data);
+    int error = 0;
+    if (!folder)
+        return node_refuse("cannot read", node->paths.data);
+    for (const struct dirent *entry; error == 0 && (entry = readdir(folder));) {
+        if (strncmp(entry->d_name, PATH_RESOLVING, len) != 0)
+            continue;
+        LOG_ERROR("resolve_unfinished", LOG_STR("choice", entry->d_name + len),
+                  LOG_STR("reason", "insid --resolve was interrupted; repeat it"),
+                  LOG_STR("help", PROC_DIAGNOSE_HELP));
+        error = E_IO;
+    }
+    closedir(folder);
+    return error;
+}
+
 int node_prepare_folder(const struct node *node)
 {
-    int error = node_raise_limits();
+    int error = node_check_resolved(node);
+    error = error != 0 ? error : node_raise_limits();
     return error != 0 ? error : node_mark_filled_in(node);
 }
 

@@ -20,7 +20,7 @@ struct node {
                     data may share the tmpfs; -1: not locked */
     /* Arguments of raft that say how a new cluster begins (base/proc.h), up to the first NULL. */
     char *founding[PROC_FOUNDING_ARGUMENTS];
-    int backup_fd; /* for raft with --restore; borrowed; -1: none */
+    int backup_fd; /* raft's PROC_FD_BACKUP or PROC_FD_REPORT; borrowed; -1: none */
     unsigned gateway_count;
     int http_fds[LIMIT_GATEWAYS]; /* one listening socket per gateway process (SO_REUSEPORT) */
     int admin_fd;                 /* -1 without adminBinding */

@@ -24,6 +24,8 @@ enum {
     OPTION_RESCUE,
     OPTION_BEFORE,
     OPTION_REPLACE,
+    OPTION_DIAGNOSE,
+    OPTION_RESOLVE,
     OPTION_IF_NEW,
     OPTION_EXIT
 };
@@ -39,6 +41,8 @@ static const struct option options_long[] = {
     {"replace-cluster", no_argument, NULL, OPTION_REPLACE},
     {"if-new", no_argument, NULL, OPTION_IF_NEW},
     {"exit", no_argument, NULL, OPTION_EXIT},
+    {"diagnose", no_argument, NULL, OPTION_DIAGNOSE},
+    {"resolve", required_argument, NULL, OPTION_RESOLVE},
     {"config", required_argument, NULL, OPTION_CONFIG},
     {"new-cfg", required_argument, NULL, OPTION_NEW},
     {"new-secrets", required_argument, NULL, OPTION_NEW_SECRETS},
@@ -85,6 +89,13 @@ void options_print_help(void)
         "                                          open a past state from another node's history,\n"
         "                                          or a backup, on a separate node whose time\n"
         "                                          stands still. TIME: 2027-01-31T09:30:00Z\n"
+        "  insid --as NODE --diagnose [--config FILE]\n"
+        "                                          explain why a node does not start, and list\n"
+        "                                          its choices. Status 0: nothing is in the way\n"
+        "  insid --as NODE --resolve CHOICE [--config FILE]\n"
+        "                                          carry out a choice on a stopped node:\n"
+        "                                          accept-loss, keep-data, allow-found-anew or\n"
+        "                                          start-empty. It moves old files aside\n"
         "  insid --new-cfg FILE                    write a commented configuration with new\n"
         "                                          secrets (mode 0600; - for stdout)\n"
         "  insid --new-secrets FOLDER              write the files instance-secret and\n"
@@ -143,6 +154,10 @@ static int options_finish_rescue(const struct insid_options *options)
 static int options_finish(const struct insid_options *options)
 {
     int ways = options->founds + options->founds_anew + (options->restores != NULL);
+    int offline = options->diagnoses + (options->resolves != NULL);
+    if (offline > 0 &&
+        (options->mode != INSID_AS || options->inits || options->rescues || offline + ways > 1))
+        return options_refuse("--diagnose and --resolve go only with --as and --config");
     if (ways > 0 && options->mode != INSID_AS)
         return options_refuse("--found, --found-anew and --restore require --as NODE");
     if (ways > 1)
@@ -258,6 +273,14 @@ int options_parse(struct insid_options *options, int argc, char **argv)
             break;
         case OPTION_BEFORE:
             options->before = optarg;
+            break;
+        case OPTION_DIAGNOSE:
+            options->diagnoses = true;
+            break;
+        case OPTION_RESOLVE:
+            if (options->resolves)
+                return options_refuse("--resolve takes one choice at a time");
+            options->resolves = optarg;
             break;
         case OPTION_REPLACE:
             options->replaces_cluster = true;

@@ -31,6 +31,8 @@ struct insid_options {
     bool replaces_cluster;   /* --replace-cluster */
     bool exits;              /* --exit */
     bool only_if_new;        /* --if-new */
+    bool diagnoses;          /* --diagnose */
+    char *resolves;          /* --resolve; NULL if not given */
     const char *new_config;  /* --new-cfg */
     const char *new_secrets; /* --new-secrets */
     const char *ctl;         /* with ctl: "status", "reload", "restart", "scrub" or "stop" */

@@ -1,15 +1,12 @@
 /* restore.c - the steps before a start with --restore, --rescue or --found-anew. */
 #include "insid-supervisor/restore.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/check.h"
 #include "base/error.h"
 #include "base/file.h"
 #include "base/log.h"
@@ -23,34 +20,13 @@
 static const char *const restore_own_files[] = {"lock", "lock.workers", PATH_FILLED_IN,
                                                 RESTORE_MARK, NULL};
 
-static bool restore_is_listed(const char *name, const char *const *names)
-{
-    while (*names && strcmp(*names, name) != 0)
-        names++;
-    return *names != NULL;
-}
-
-bool restore_has_files(const char *folder)
-{
-    static const char *const always[] = {".", "..", "lost+found", NULL};
-    DIR *stream = opendir(folder);
-    bool is_empty = true;
-    if (!stream)
-        return errno != ENOENT;
-    for (struct dirent *entry; is_empty && (entry = readdir(stream));)
-        is_empty = restore_is_listed(entry->d_name, always) ||
-                   restore_is_listed(entry->d_name, restore_own_files);
-    closedir(stream);
-    return !is_empty;
-}
-
 /* An attempt that was interrupted leaves files, but no log. Its mark distinguishes it from a
  * damaged node, whose maps may be all that is left of its data. */
 bool restore_folder_is_free(const struct node_paths *paths)
 {
-    bool has_begun = access(paths->restoring, F_OK) == 0 && !restore_has_files(paths->log) &&
-                     !restore_has_files(paths->snapshots);
-    return has_begun || !restore_has_files(paths->data);
+    bool has_begun = access(paths->restoring, F_OK) == 0 && !path_has_data(paths->log) &&
+                     !path_has_data(paths->snapshots);
+    return has_begun || !path_has_data(paths->data);
 }
 
 static int restore_refuse_folder(const struct node_paths *paths,
@@ -78,7 +54,7 @@ static int restore_mark(const struct node_paths *paths)
 static void restore_tidy(const struct node_paths *paths, bool has_existed)
 {
     char path[PATH_BYTES + 16];
-    if (restore_has_files(paths->data))
+    if (path_has_data(paths->data))
         return;
     for (const char *const *name = restore_own_files; *name; name++) {
         snprintf(path, sizeof(path), "%s/%s", paths->data, *name);
@@ -120,22 +96,8 @@ static void restore_set_arguments(struct node *node, const struct insid_options 
 static int restore_run_raft(struct node *node, const struct config_file *file,
                             const struct insid_options *options, const char *workers)
 {
-    struct child raft;
-    int status = 0;
     restore_set_arguments(node, options);
-    child_init(&raft, PROC_RAFT, 0);
-    if (child_start(&raft, node, file, workers) != 0) {
-        fprintf(stderr, "insid: cannot start %s: %s\n", proc_program(PROC_RAFT), strerror(errno));
-        return E_IO;
-    }
-    while (waitpid(raft.pid, &status, 0) < 0)
-        CHECK(errno == EINTR);
-    child_close(&raft);
-    if (WIFEXITED(status) && WEXITSTATUS(status) <= 1)
-        return WEXITSTATUS(status) == 0 ? 0 : E_IO;
-    child_note_failed_start(&raft, status);
-    fprintf(stderr, "insid: %s failed: %s\n", proc_program(PROC_RAFT), raft.reason);
-    return E_IO;
+    return child_run_raft(node, file, workers) == 0 ? 0 : E_IO;
 }
 
 /* Like restore_run_raft, with the locks of the node's folder, so that the worker may write

@@ -10,10 +10,6 @@
 #include "insid-supervisor/config_file.h"
 #include "insid-supervisor/options.h"
 
-/* Whether a folder contains more than insid makes before a node has data, or cannot be read. It may
- * be the root of a file system. */
-bool restore_has_files(const char *folder);
-
 /* Whether a backup may be restored into the node's folder: it is missing, empty, or has only what
  * an interrupted attempt left. */
 bool restore_folder_is_free(const struct node_paths *paths);

@@ -50,6 +50,7 @@ enum board_standing {
     BOARD_STANDING_REPLACED, /* its cluster was replaced by a new one (insid --found-anew) */
     BOARD_STANDING_MINORITY, /* most members of its cluster do not answer */
     BOARD_STANDING_DAMAGED,  /* its log is damaged; it waits to rejoin as a new member */
+    BOARD_STANDING_OUTDATED, /* its disk lacks what the member has acknowledged; it waits, too */
 };
 
 struct board_lease { /* raft writes it as one record */

@@ -39,7 +39,6 @@
  * back to the system at once. Other processes need the memory that a burst of large values took. */
 #define PROCESS_LARGE_BYTES (512 << 10)
 #define PROCESS_TRIM_BYTES (4 << 20)
-#define PROCESS_EXIT_USAGE 2  /* started by hand */
 #define PROCESS_OOM_SCORE 100 /* added to oom_score_adj: a tenth of the memory */
 
 /* ---- start ---- */
@@ -47,7 +46,7 @@
 static _Noreturn void process_refuse(enum proc proc)
 {
     fprintf(stderr, "%s: started by insid only\n", proc_program(proc));
-    exit(PROCESS_EXIT_USAGE);
+    exit(PROC_EXIT_MISUSED);
 }
 
 static bool process_has_control(void)
@@ -75,6 +74,8 @@ static void process_parse(struct process *process, int argc, char **argv)
                                             {"read-only", no_argument, NULL, 'o'},
                                             {"landlock", required_argument, NULL, 'l'},
                                             {"seccomp", no_argument, NULL, 's'},
+                                            {"diagnose", no_argument, NULL, 'd'},
+                                            {"resolve", required_argument, NULL, 'S'},
                                             {NULL, 0, NULL, 0}};
     const char *config_name = NULL, *index = NULL;
     opterr = 0;
@@ -109,6 +110,10 @@ static void process_parse(struct process *process, int argc, char **argv)
             process->confinement.landlock_abi = (unsigned)strtoul(optarg, NULL, 10);
         else if (option == 's')
             process->confinement.has_seccomp = true;
+        else if (option == 'd')
+            process->founding.diagnoses = true;
+        else if (option == 'S')
+            process->founding.choice = optarg;
         else
             process_refuse(process->proc);
     }
@@ -299,7 +304,8 @@ void process_start(struct process *process, enum proc proc, int argc, char **arg
     process_keep_descriptors(process);
     process_open_signals(process);
     process_load_config(process);
-    process_check_release(process);
+    if (!process->founding.prepares) /* otherwise a board is that of another run */
+        process_check_release(process);
     process_confine(process);
     ballast_use(process->paths.ballast);
     if (!process->founding.prepares) /* the node does not run yet */

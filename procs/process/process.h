@@ -40,6 +40,8 @@ struct process_founding { /* raft before the node starts: see the arguments in b
     const char *rescue; /* --rescue: a folder with `before`, or else `backup`; NULL: none */
     const char *before;
     bool replaces_cluster, only_if_new, exits, is_read_only;
+    bool diagnoses;
+    const char *choice; /* --resolve; NULL: none */
 };
 
 struct process {

@@ -8,6 +8,7 @@
 #include "procs/raft/recovery/recovery_backup.h"
 #include "procs/raft/recovery/recovery_log.h"
 #include "procs/raft/recovery/rescue.h"
+#include "procs/raft/recovery/resolve.h"
 #include "procs/raft/replica.h"
 
 /* The process keeps freed memory while it works, because returning it and getting it back costs
@@ -49,6 +50,10 @@ static void raft_on_scrub(void *arg)
 static _Noreturn void raft_prepare(struct process *process)
 {
     int error;
+    if (process->founding.diagnoses)
+        _exit(resolve_diagnose(process, PROC_FD_REPORT));
+    if (process->founding.choice)
+        _exit(resolve_run(process, PROC_FD_REPORT));
     if (process->founding.backup)
         error = recovery_from_backup(process, PROC_FD_BACKUP);
     else if (process->founding.rescue)

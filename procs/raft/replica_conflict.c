@@ -28,11 +28,12 @@ static void replica_on_conflict_timer(void *arg)
     const bool is_old = leader && peer_info(leader)->level < PEER_CONFLICT_LEVEL;
     if (is_old || (conflict->is_sent && peers_are_idle(replica->peers)) ||
         now_ns >= conflict->deadline_ns)
-        rejoin_record(replica->process, DAMAGE_HALTED,
-                      "a conflict: the leader %s of term %" PRIu64
-                      " contradicts this log, which is committed up to entry %" PRIu64,
-                      group_name_of(&replica->group, replica->peers, conflict->leader),
-                      conflict->term, index);
+        rejoin_mark_and_exit(replica->process, DAMAGE_HALTED,
+                             DAMAGE_CONFLICT
+                             ": the leader %s of term %" PRIu64
+                             " contradicts this log, which is committed up to entry %" PRIu64,
+                             group_name_of(&replica->group, replica->peers, conflict->leader),
+                             conflict->term, index);
     conflict->is_sent = conflict->is_sent || peer_send_conflict(leader, index) == 0;
     loop_timer_set(replica->loop, &conflict->timer, now_ns + CONFLICT_POLL_NS);
 }

@@ -13,7 +13,7 @@
 
 /* ---- this process ---- */
 
-/* The operator accepts a loss by deleting log-end. */
+/* The operator accepts a loss by removing log-end, as insid --resolve does. */
 void replica_note_start(struct replica *replica, const struct wal_state *state)
 {
     const bool accepts_loss = state->is_end_deleted;
@@ -23,8 +23,9 @@ void replica_note_start(struct replica *replica, const struct wal_state *state)
                           .start = floors_log_end(replica->raft)};
     if (accepts_loss)
         LOG_WARN("loss_accepted", LOG_U64("last_index", replica->copies.log.start.index),
-                 LOG_STR("reason", "log-end was deleted, so this node votes although it may lack "
-                                   "writes that it has acknowledged"),
+                 LOG_STR("reason",
+                         "log-end was removed, as by --resolve accept-loss, so this node votes "
+                         "although it may lack writes that it has acknowledged"),
                  LOG_STR("help", "see 'A lost end of the log' in the runbook"));
 }
 
@@ -53,11 +54,12 @@ void replica_on_called_stale(struct replica *replica, const struct peer *peer)
     if (abstention_note_stale(&replica->copies.abstention, is_recorded, now_ns)) {
         LOG_ERROR("node_is_copy", LOG_STR("peer", name),
                   LOG_STR("reason", "this member has acknowledged entries that this disk lacks"),
-                  LOG_STR("help", "see 'A copy of a node' in the runbook"));
-        rejoin_record(replica->process, DAMAGE_LOST,
-                      DAMAGE_OUTDATED ": the log ends at entry %" PRIu64
-                                      ", but %s knows that this member has acknowledged more",
-                      replica->copies.log.start.index, name);
+                  LOG_STR("help", PROC_DIAGNOSE_HELP "; see 'A copy of a node' in the runbook"));
+        rejoin_mark_and_exit(replica->process, DAMAGE_LOST,
+                             DAMAGE_OUTDATED
+                             ": the log ends at entry %" PRIu64
+                             ", but %s knows that this member has acknowledged more",
+                             replica->copies.log.start.index, name);
     }
     if (!log_limit_allows(&replica->copies.log_limit, now_ns, COPIES_LOG_NS))
         return;

@@ -17,7 +17,8 @@
 void replica_give_up(struct replica *replica, int error)
 {
     bool is_final = error == E_CORRUPT || error == E_FOREIGN || error == E_VERSION;
-    LOG_ERROR("raft_failed", LOG_STR("error", error_text(error)));
+    LOG_ERROR("raft_failed", LOG_STR("error", error_text(error)),
+              LOG_STR("help", PROC_DIAGNOSE_HELP));
     process_exit(replica->process, is_final ? PROC_EXIT_STOP_NODE : 1);
 }
 
@@ -59,11 +60,12 @@ void replica_check_end(struct replica *replica, const struct wal_state *state)
     if (!wal_has_lost_end(state, newest ? newest->index : 0))
         return;
     if (state->lost_index != 0)
-        rejoin_record(replica->process, DAMAGE_LOST,
-                      "a lost end: the log ends at entry %" PRIu64
-                      ", but was synced up to entry %" PRIu64,
-                      state->last_index, state->lost_index);
-    rejoin_record(replica->process, DAMAGE_LOST, "a lost end: the log lacks its last term or vote");
+        rejoin_mark_and_exit(replica->process, DAMAGE_LOST,
+                             "a lost end: the log ends at entry %" PRIu64
+                             ", but was synced up to entry %" PRIu64,
+                             state->last_index, state->lost_index);
+    rejoin_mark_and_exit(replica->process, DAMAGE_LOST,
+                         "a lost end: the log lacks its last term or vote");
 }
 
 /* ---- the maps ---- */
@@ -71,9 +73,9 @@ void replica_check_end(struct replica *replica, const struct wal_state *state)
 static void replica_compare_map(struct replica *replica, enum proc worker, uint64_t applied_index)
 {
     if (!raft_load_applied(replica->raft, applied_index))
-        rejoin_record(replica->process, DAMAGE_LOST,
-                      "the log ends at entry %" PRIu64 ", but %s has applied entry %" PRIu64,
-                      replica->maps.last_index, proc_name(worker), applied_index);
+        rejoin_mark_and_exit(replica->process, DAMAGE_LOST,
+                             "the log ends at entry %" PRIu64 ", but %s has applied entry %" PRIu64,
+                             replica->maps.last_index, proc_name(worker), applied_index);
 }
 
 void replica_expect_maps(struct replica *replica, const struct wal_state *state)
@@ -137,8 +139,8 @@ void replica_check_update(struct replica *replica, const struct raft_update *upd
     if (update->damage == RAFT_DAMAGE_CONFLICT)
         replica_halt_for_conflict(replica, update);
     if (update->damage == RAFT_DAMAGE_LOST_ENTRIES)
-        rejoin_record(replica->process, DAMAGE_LOST,
-                      "the log ends at entry %" PRIu64
-                      ", but this node has acknowledged entry %" PRIu64,
-                      raft_durable_index(replica->raft), replica->received.message.append.match);
+        rejoin_mark_and_exit(
+            replica->process, DAMAGE_LOST,
+            "the log ends at entry %" PRIu64 ", but this node has acknowledged entry %" PRIu64,
+            raft_durable_index(replica->raft), replica->received.message.append.match);
 }

@@ -55,7 +55,7 @@ static void replica_drop_end_record(const struct node_paths *paths)
     if (!damage_is_marked(paths, DAMAGE_LOST))
         return;
     damage_read_mark(paths, DAMAGE_LOST, finding);
-    if (strncmp(finding, DAMAGE_OUTDATED, strlen(DAMAGE_OUTDATED)) != 0)
+    if (!damage_is_of_kind(finding, DAMAGE_OUTDATED))
         (void)unlink(paths->log_end);
 }
 
@@ -100,7 +100,8 @@ static void replica_recover(struct replica *replica)
         LOG_ERROR("founding_anew_unfinished",
                   LOG_STR("reason", "--found-anew was interrupted; start this node with it again. "
                                     "If the other nodes have a leader by now, see 'A majority "
-                                    "lost' in the runbook"));
+                                    "lost' in the runbook"),
+                  LOG_STR("help", PROC_DIAGNOSE_HELP));
         process_exit(process, PROC_EXIT_STOP_NODE);
     }
     if (recovery_from_log(process) != 0)

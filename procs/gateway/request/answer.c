@@ -226,6 +226,8 @@ void request_refuse_outcome(struct request *request, int error)
         request_refuse(request, type, message);
 }
 
+#define REQUEST_DIAGNOSE "run insid --diagnose on its machine"
+
 const char *request_why_not_member(const struct request_shared *shared)
 {
     struct board_lease lease;
@@ -233,13 +235,16 @@ const char *request_why_not_member(const struct request_shared *shared)
         board_read_lease(shared->board, &lease) != 0)
         return NULL;
     if (lease.standing == BOARD_STANDING_REMOVED)
-        return "this node was removed from its cluster; an operator has to add it again";
+        return "this node was removed from its cluster; an operator has to add it "
+               "again; " REQUEST_DIAGNOSE;
     if (lease.standing == BOARD_STANDING_REPLACED)
-        return "this node's cluster was replaced by a new one; see its log";
+        return "this node's cluster was replaced by a new one; " REQUEST_DIAGNOSE;
     if (lease.standing == BOARD_STANDING_DAMAGED)
-        return "this node's log is damaged or outdated, and the node waits to rejoin; see its log";
+        return "this node's log is damaged, and the node waits to rejoin; " REQUEST_DIAGNOSE;
+    if (lease.standing == BOARD_STANDING_OUTDATED)
+        return "this node has an outdated disk, and waits to rejoin; " REQUEST_DIAGNOSE;
     if (lease.standing == BOARD_STANDING_FOREIGN)
-        return "this node's data belongs to a different cluster; see its log";
+        return "this node's data belongs to a different cluster; " REQUEST_DIAGNOSE;
     return NULL;
 }
 

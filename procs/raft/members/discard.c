@@ -36,11 +36,18 @@ int discard_mark(const struct node_paths *paths)
     return error;
 }
 
+bool discard_is_marked(const struct node_paths *paths)
+{
+    char path[PATH_BYTES];
+    discard_path(paths, path);
+    return access(path, F_OK) == 0;
+}
+
 int discard_finish(const struct node_paths *paths)
 {
     char path[PATH_BYTES];
     discard_path(paths, path);
-    if (access(path, F_OK) != 0)
+    if (!discard_is_marked(paths))
         return 0;
     FAILPOINT("discard");
     if (path_remove_tree(paths->log) != 0 || path_remove_tree(paths->snapshots) != 0 ||

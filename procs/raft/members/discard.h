@@ -14,6 +14,7 @@
 
 /* The next start will remove the log. E_IO, logged. */
 int discard_mark(const struct node_paths *paths);
+bool discard_is_marked(const struct node_paths *paths);
 /* At a start, before the log is opened: removes what is marked. E_IO, logged. */
 int discard_finish(const struct node_paths *paths);
 

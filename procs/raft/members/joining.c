@@ -101,12 +101,14 @@ static void joining_log_verdict(const struct joining *joining, const struct peer
     case PEER_VERDICT_REMOVED:
         LOG_ERROR("node_removed", LOG_STR("cluster", own), LOG_STR("peer", name),
                   LOG_STR("reason", "this node was removed from its cluster; it does not rejoin "
-                                    "until an operator runs insic join"));
+                                    "until an operator runs insic join"),
+                  LOG_STR("help", PROC_DIAGNOSE_HELP));
         break;
     case PEER_VERDICT_FOREIGN:
         LOG_ERROR("cluster_differs", LOG_STR("cluster", own), LOG_STR("peer", name),
                   LOG_STR("peer_cluster", other),
-                  LOG_STR("reason", "this node and the peer have data of different clusters"));
+                  LOG_STR("reason", "this node and the peer have data of different clusters"),
+                  LOG_STR("help", PROC_DIAGNOSE_HELP));
         break;
     case PEER_VERDICT_NAME_TAKEN:
         LOG_WARN("node_not_let_in", LOG_STR("peer", name),
@@ -189,7 +191,8 @@ void joining_on_heard(struct joining *joining, const struct peer *peer)
         return;
     LOG_WARN("node_stands_apart", LOG_STR("peer", info->name),
              LOG_STR("reason", "most nodes of the configuration belong to the peer's cluster; "
-                               "this node refuses requests until it is restarted"));
+                               "this node refuses requests until it is restarted"),
+             LOG_STR("help", PROC_DIAGNOSE_HELP));
     joining->options.hooks.stand_apart(joining->options.hooks.arg);
     joining_stand(joining);
 }

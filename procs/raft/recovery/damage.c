@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -63,6 +64,26 @@ void damage_read_mark(const struct node_paths *paths, const char *mark, char out
         fclose(file);
 }
 
+bool damage_read_finding(const struct node_paths *paths, char out[DAMAGE_TEXT_BYTES])
+{
+    if (damage_is_marked(paths, DAMAGE_HALTED))
+        damage_read_mark(paths, DAMAGE_HALTED, out);
+    else if (damage_is_marked(paths, DAMAGE_LOST))
+        damage_read_mark(paths, DAMAGE_LOST, out);
+    else if (damage_is_marked(paths, DAMAGE_COPY))
+        snprintf(out, DAMAGE_TEXT_BYTES, DAMAGE_OUTDATED ": log/copy marks this node as a copy");
+    else if (damage_is_marked(paths, DAMAGE_NEXT))
+        snprintf(out, DAMAGE_TEXT_BYTES, "an interrupted rejoin");
+    else
+        return false;
+    return true;
+}
+
+bool damage_is_of_kind(const char *finding, const char *kind)
+{
+    return strncmp(finding, kind, strlen(kind)) == 0;
+}
+
 int damage_unmark(const struct node_paths *paths, const char *mark)
 {
     char path[DAMAGE_PATH_BYTES];
@@ -85,10 +106,10 @@ int damage_store_next(const struct node_paths *paths, const struct wal_identity 
     char path[DAMAGE_PATH_BYTES];
     if (path_remove_tree(damage_path(path, paths->data, "damaged")) != 0 ||
         path_sync_folder(paths->data) != 0 ||
-        path_make_folder(damage_path(path, paths->log, "next")) != 0 ||
+        path_make_folder(damage_path(path, paths->log, DAMAGE_NEXT_LOG)) != 0 ||
         path_sync_folder(paths->log) != 0)
         return damage_failed(path);
-    int error = damage_mark(paths, "next/" DAMAGE_OLD_MAPS, "");
+    int error = damage_mark(paths, DAMAGE_NEXT_LOG "/" DAMAGE_OLD_MAPS, "");
     FAILPOINT("rejoin_unnamed");
     return error != 0 ? error : wal_store_identity(path, identity);
 }
@@ -96,7 +117,8 @@ int damage_store_next(const struct node_paths *paths, const struct wal_identity 
 int damage_load_next(const struct process *process, struct wal_identity *out)
 {
     char path[DAMAGE_PATH_BYTES];
-    return wal_load_identity(damage_path(path, process->paths.log, "next"), process->node, out);
+    return wal_load_identity(damage_path(path, process->paths.log, DAMAGE_NEXT_LOG), process->node,
+                             out);
 }
 
 /* ---- setting the files aside ---- */
@@ -153,6 +175,13 @@ int damage_set_aside(const struct node_paths *paths)
              LOG_STR("snapshots", keeps ? "kept" : "deleted"));
     FAILPOINT("rejoin_log_moved");
     return 0;
+}
+
+bool damage_has_new_log(const struct node_paths *paths)
+{
+    char next[DAMAGE_PATH_BYTES];
+    return access(damage_path(next, paths->data, "damaged/log/next"), F_OK) == 0 &&
+           !path_has_data(paths->log);
 }
 
 int damage_finish(const struct node_paths *paths)

@@ -20,8 +20,10 @@
 #define DAMAGE_COPY "copy"
 #define DAMAGE_HALTED "halted"
 #define DAMAGE_OLD_MAPS "old-maps"
-#define DAMAGE_NEXT "next/identity"
+#define DAMAGE_NEXT_LOG "next"
+#define DAMAGE_NEXT DAMAGE_NEXT_LOG "/identity"
 #define DAMAGE_OUTDATED "an outdated disk" /* begins the text of log/lost for a stale process */
+#define DAMAGE_CONFLICT "a conflict"       /* begins that of log/halted */
 #define DAMAGE_TEXT_BYTES 256
 
 int damage_mark(const struct node_paths *paths, const char *mark, const char *text);
@@ -30,6 +32,10 @@ bool damage_is_marked(const struct node_paths *paths, const char *mark);
 /* out is empty if the mark cannot be read. */
 void damage_read_mark(const struct node_paths *paths, const char *mark,
                       char out[DAMAGE_TEXT_BYTES]);
+/* Why the marks forbid opening the log. False: they do not. */
+bool damage_read_finding(const struct node_paths *paths, char out[DAMAGE_TEXT_BYTES]);
+/* kind: DAMAGE_OUTDATED or DAMAGE_CONFLICT. */
+bool damage_is_of_kind(const char *finding, const char *kind);
 int damage_unmark(const struct node_paths *paths, const char *mark);
 
 /* Whether the node has set a log aside within the last day. */
@@ -44,6 +50,8 @@ bool damage_can_set_aside(const struct node_paths *paths);
 /* Moves log and snapshots to damaged/, but deletes the snapshots if the disk is short of space.
  * After a crash, it can be called again. */
 int damage_set_aside(const struct node_paths *paths);
+/* Whether damage_finish would change the log. */
+bool damage_has_new_log(const struct node_paths *paths);
 /* At every start: if the log was set aside, puts the next one in its place. */
 int damage_finish(const struct node_paths *paths);
 

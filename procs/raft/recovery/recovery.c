@@ -79,11 +79,16 @@ static int recovery_remove(const struct node_paths *paths)
     return is_unmarked && path_remove_tree(folder) == 0 ? 0 : recovery_failed(folder, E_IO);
 }
 
-int recovery_finish(const struct node_paths *paths)
+bool recovery_is_whole(const struct node_paths *paths)
 {
     char whole[PATH_BYTES];
-    int error = recovery_path(whole, paths, RECOVERY_WHOLE);
-    if (error == 0 && access(whole, F_OK) == 0) {
+    return recovery_path(whole, paths, RECOVERY_WHOLE) == 0 && access(whole, F_OK) == 0;
+}
+
+int recovery_finish(const struct node_paths *paths)
+{
+    int error = 0;
+    if (recovery_is_whole(paths)) {
         error = recovery_replace(paths, RECOVERY_FOLDER "/log", paths->log);
         FAILPOINT("anew_log_replaced");
         error = error != 0

@@ -55,6 +55,7 @@ int recovery_end(struct recovery *recovery, int error);
 /* Reads the cluster of the node's log; zeros: none. E_CORRUPT, E_FOREIGN, E_VERSION, E_IO. */
 int recovery_read_cluster(const struct process *process, uint8_t cluster[WAL_CLUSTER_BYTES]);
 
+bool recovery_is_whole(const struct node_paths *paths); /* rule 2 */
 /* Also at every start. Puts what is complete in the place of the node's log and snapshots, and
  * removes what is left of an attempt. The mark of insid --restore stays until the node has a log.
  */

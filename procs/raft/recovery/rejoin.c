@@ -131,7 +131,7 @@ static void rejoin_on_tick(void *arg)
     if (now_ns >= rejoin->overdue_ns && !rejoin->has_answer) {
         rejoin->overdue_ns = now_ns + REJOIN_LOG_NS;
         LOG_WARN("rejoin_waits", LOG_STR("found", rejoin->finding),
-                 LOG_STR("reason", rejoin->step.reason));
+                 LOG_STR("reason", rejoin->step.reason), LOG_STR("help", PROC_DIAGNOSE_HELP));
     }
 }
 
@@ -164,20 +164,33 @@ static void rejoin_ask(struct rejoin *rejoin)
 
 /* ---- the steps ---- */
 
-static struct rejoin_step rejoin_assess(struct rejoin *rejoin)
+static struct rejoin_facts rejoin_read_facts(const struct process *process)
 {
-    const struct process *process = rejoin->process;
     const struct node_paths *paths = &process->paths;
-    struct rejoin_facts facts = {.is_read_error = rejoin->is_read_error,
-                                 .is_halted = damage_is_marked(paths, DAMAGE_HALTED),
+    return (struct rejoin_facts){.is_halted = damage_is_marked(paths, DAMAGE_HALTED),
                                  .has_next = damage_is_marked(paths, DAMAGE_NEXT),
                                  .is_mount_point = !damage_can_set_aside(paths),
                                  .is_second = damage_is_recent(paths),
                                  .node_count = process->config.node_count};
+}
+
+struct rejoin_step rejoin_predict(const struct process *process, bool has_identity)
+{
+    struct rejoin_facts facts = rejoin_read_facts(process);
+    facts.has_identity = has_identity || facts.has_next;
+    return rejoin_first_step(&facts);
+}
+
+static struct rejoin_step rejoin_assess(struct rejoin *rejoin)
+{
+    const struct process *process = rejoin->process;
+    const struct node_paths *paths = &process->paths;
+    struct rejoin_facts facts = rejoin_read_facts(process);
     const int error = facts.has_next
                           ? damage_load_next(process, &rejoin->identity)
                           : wal_salvage_identity(paths->log, process->node, &rejoin->identity);
     rejoin->may_pass = rejoin->is_read_error || (error == E_IO && !facts.is_halted);
+    facts.is_read_error = rejoin->is_read_error;
     facts.has_identity = error == 0;
     facts.is_overruled =
         seal_exists(paths) ||
@@ -190,9 +203,11 @@ static void rejoin_begin(struct rejoin *rejoin, struct board *board)
 {
     struct board_lease lease;
     CHECK(board_read_lease(board, &lease) == 0); /* only this process writes it */
-    lease.standing = BOARD_STANDING_DAMAGED;
+    lease.standing = damage_is_of_kind(rejoin->finding, DAMAGE_OUTDATED) ? BOARD_STANDING_OUTDATED
+                                                                         : BOARD_STANDING_DAMAGED;
     board_write_lease(board, &lease);
-    LOG_WARN("rejoin_begun", LOG_STR("found", rejoin->finding));
+    LOG_WARN("rejoin_begun", LOG_STR("found", rejoin->finding),
+             LOG_STR("help", PROC_DIAGNOSE_HELP));
     process_set_hooks(rejoin->process,
                       &(struct process_hooks){.on_reload = rejoin_on_reload, .arg = rejoin});
     process_ready(rejoin->process);
@@ -215,11 +230,11 @@ static _Noreturn void rejoin_end(const struct rejoin *rejoin)
 {
     struct process *process = rejoin->process;
     if (rejoin->step.state == REJOIN_HALTED)
-        rejoin_record(process, DAMAGE_HALTED, "%s; %s", rejoin->finding, rejoin->step.reason);
+        rejoin_mark_and_exit(process, DAMAGE_HALTED, "%s; %s", rejoin->finding,
+                             rejoin->step.reason);
     if (rejoin->step.state == REJOIN_REFUSED) {
         LOG_ERROR("rejoin_refused", LOG_STR("found", rejoin->finding),
-                  LOG_STR("reason", rejoin->step.reason),
-                  LOG_STR("help", "see 'A damaged log' in the runbook"));
+                  LOG_STR("reason", rejoin->step.reason), LOG_STR("help", PROC_DIAGNOSE_HELP));
         process_exit(process, rejoin->may_pass ? 1 : PROC_EXIT_STOP_NODE);
     }
     if (rejoin->step.state == REJOIN_READABLE) {
@@ -247,7 +262,7 @@ static _Noreturn void rejoin_run(struct rejoin *rejoin, struct board *board)
     rejoin_end(rejoin);
 }
 
-void rejoin_record(struct process *process, const char *mark, const char *format, ...)
+void rejoin_mark_and_exit(struct process *process, const char *mark, const char *format, ...)
 {
     char finding[DAMAGE_TEXT_BYTES];
     va_list arguments;
@@ -261,17 +276,9 @@ void rejoin_record(struct process *process, const char *mark, const char *format
 
 void rejoin_if_recorded(struct process *process, struct board *board)
 {
-    const struct node_paths *paths = &process->paths;
-    char finding[DAMAGE_TEXT_BYTES] = "an interrupted rejoin";
-    if (damage_is_marked(paths, DAMAGE_HALTED))
-        damage_read_mark(paths, DAMAGE_HALTED, finding);
-    else if (damage_is_marked(paths, DAMAGE_LOST))
-        damage_read_mark(paths, DAMAGE_LOST, finding);
-    else if (damage_is_marked(paths, DAMAGE_COPY))
-        snprintf(finding, sizeof(finding), "log/copy marks this node as a copy");
-    else if (!damage_is_marked(paths, DAMAGE_NEXT))
-        return;
-    rejoin_run(&(struct rejoin){.process = process, .finding = finding}, board);
+    char finding[DAMAGE_TEXT_BYTES];
+    if (damage_read_finding(&process->paths, finding))
+        rejoin_run(&(struct rejoin){.process = process, .finding = finding}, board);
 }
 
 /* Such damage needs no mark, because every start finds it again. So an operator can still put the

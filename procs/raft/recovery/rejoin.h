@@ -13,8 +13,12 @@
 
 /* Records what a running node has found, with DAMAGE_LOST or DAMAGE_HALTED, and ends the process.
  * The next one acts on it. */
-_Noreturn void rejoin_record(struct process *process, const char *mark, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
+_Noreturn void rejoin_mark_and_exit(struct process *process, const char *mark, const char *format,
+                                    ...) __attribute__((format(printf, 3, 4)));
+
+/* The first step that a start would take if it found damage. has_identity: a file names the log's
+ * owner. Changes nothing. */
+struct rejoin_step rejoin_predict(const struct process *process, bool has_identity);
 
 /* At a start, before the log is opened. Returns only if it has no mark that forbids that. */
 void rejoin_if_recorded(struct process *process, struct board *board);

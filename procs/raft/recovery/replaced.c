@@ -27,7 +27,8 @@ static void replaced_log(const uint8_t cluster[WAL_CLUSTER_BYTES],
               LOG_STR("reason", "an operator has replaced this node's cluster with --restore or "
                                 "--found-anew. This node serves nobody, and keeps its data, which "
                                 "may have writes that the new cluster lacks; see 'A cluster was "
-                                "replaced' in the runbook"));
+                                "replaced' in the runbook"),
+              LOG_STR("help", PROC_DIAGNOSE_HELP));
 }
 
 void replaced_note(const struct node_paths *paths, const uint8_t cluster[WAL_CLUSTER_BYTES],

@@ -16,7 +16,6 @@
 #define SURVIVORS_LOG_NS (10 * NS_PER_S)
 #define SURVIVORS_PATH_BYTES (PATH_BYTES + 32)
 #define SURVIVORS_WANTED "anew-wanted"
-#define SURVIVORS_USED "found-anew-used"
 #define SURVIVORS_ID_BYTES (2ul * WAL_CLUSTER_BYTES)
 
 /* ---- files ---- */
@@ -71,8 +70,10 @@ static void survivors_log_ignored(const struct survivors_options *options)
     survivors_path(path, options->process, SURVIVORS_USED);
     hash_hex(options->group->cluster, WAL_CLUSTER_BYTES, id);
     LOG_WARN("found_ignored", LOG_STR("cluster", id), LOG_STR("marked", path),
-             LOG_STR("reason", "--found-anew was already used for this cluster; start the node "
-                               "without it, or remove the file if most nodes are lost again"));
+             LOG_STR("reason",
+                     "--found-anew was already used for this cluster; start the node "
+                     "without it, or run insid --resolve allow-found-anew if most nodes are "
+                     "lost again"));
 }
 
 /* ---- the decision ---- */

@@ -27,6 +27,7 @@
 #include "procs/raft/members/group.h"
 #include "procs/raft/peers/peers.h"
 
+#define SURVIVORS_USED "found-anew-used"
 #define SURVIVORS_WAIT_NS (5 * NS_PER_S)
 #define SURVIVORS_TIMEOUTS 5 /* election timeouts; the longer of both counts */
 

@@ -204,7 +204,7 @@ static int incoming_damaged(struct incoming *incoming)
     LOG_ERROR("snapshot_received_damaged", LOG_U64("index", incoming->snapshot->index),
               LOG_STR("worker", proc_name(SNAPSHOT_PROC(incoming->part))));
     incoming_forget(incoming);
-    (void)snapshot_store_forget(incoming->folder, SNAPSHOT_INCOMING);
+    (void)snapshot_store_delete(incoming->folder, SNAPSHOT_INCOMING);
     return E_CORRUPT;
 }
 
@@ -258,7 +258,7 @@ int incoming_finish(struct incoming *incoming)
 int incoming_clean(struct incoming *incoming)
 {
     incoming_forget(incoming);
-    return snapshot_store_forget(incoming->folder, SNAPSHOT_INCOMING);
+    return snapshot_store_delete(incoming->folder, SNAPSHOT_INCOMING);
 }
 
 bool incoming_is_there(const struct incoming *incoming)

@@ -181,6 +181,10 @@ static int snapshot_store_take(const struct snapshot_reading *reading,
         return 0;
     }
     free(snapshot);
+    if (error == E_CORRUPT && reading->is_read_only) {
+        list->damaged++;
+        return 0;
+    }
     if (error == E_CORRUPT)
         return snapshot_store_set_damaged(reading->folder, index, false);
     snapshot_store_index_path(path, reading->folder, index, "");
@@ -210,6 +214,8 @@ static int snapshot_store_take_back(const struct snapshot_reading *reading,
         return 0;
     }
     snapshot_store_list_add(list, snapshot);
+    if (reading->is_read_only)
+        return 0;
     if (rename(from, to) != 0 || path_sync_folder(reading->folder) != 0)
         return snapshot_store_failed("snapshot_not_renamed", from, E_IO);
     LOG_INFO("snapshot_taken_back", LOG_STR("path", to));
@@ -256,14 +262,20 @@ static int snapshot_store_scan(const struct snapshot_reading *reading,
     return error;
 }
 
+static int snapshot_store_tidy(const char *folder)
+{
+    if (path_make_folder(folder) != 0)
+        return snapshot_store_failed("snapshots_not_made", folder, E_IO);
+    int error = snapshot_store_delete(folder, SNAPSHOT_REMOVED);
+    return error != 0 ? error : snapshot_store_delete(folder, SNAPSHOT_MAKING);
+}
+
 int snapshot_store_open(const struct snapshot_reading *reading,
                         const uint8_t cluster[WAL_CLUSTER_BYTES], struct snapshot_list *list)
 {
-    const char *folder = reading->folder;
-    if (path_make_folder(folder) != 0)
-        return snapshot_store_failed("snapshots_not_made", folder, E_IO);
-    int error = snapshot_store_forget(folder, SNAPSHOT_REMOVED);
-    error = error != 0 ? error : snapshot_store_forget(folder, SNAPSHOT_MAKING);
+    if (reading->is_read_only && access(reading->folder, F_OK) != 0 && errno == ENOENT)
+        return 0;
+    int error = reading->is_read_only ? 0 : snapshot_store_tidy(reading->folder);
     error = error != 0 ? error : snapshot_store_scan(reading, cluster, false, list);
     return error != 0 ? error : snapshot_store_scan(reading, cluster, true, list);
 }
@@ -282,11 +294,11 @@ int snapshot_store_begin(const char *folder, const char *name, uint64_t bytes,
                          uint64_t reserve_bytes)
 {
     char path[SNAPSHOT_PATH_BYTES];
-    int error = snapshot_store_forget(folder, name);
+    int error = snapshot_store_delete(folder, name);
     if (error != 0)
         return error;
     if (spool_check_space(folder, bytes, reserve_bytes) == E_STORAGE_FULL)
-        (void)snapshot_store_forget(folder, SNAPSHOT_REMOVED);
+        (void)snapshot_store_delete(folder, SNAPSHOT_REMOVED);
     if (spool_check_space(folder, bytes, reserve_bytes) == E_STORAGE_FULL)
         return E_STORAGE_FULL; /* the caller logs it now and then */
     snapshot_store_path(path, folder, name);
@@ -383,7 +395,7 @@ uint64_t snapshot_store_taken(const char *folder, const char *name)
 
 /* ---- removing ---- */
 
-int snapshot_store_forget(const char *folder, const char *name)
+int snapshot_store_delete(const char *folder, const char *name)
 {
     char path[SNAPSHOT_PATH_BYTES];
     snapshot_store_path(path, folder, name);
@@ -395,7 +407,7 @@ int snapshot_store_forget(const char *folder, const char *name)
 static int snapshot_store_retire_folder(const char *folder, const char *path)
 {
     char removed[SNAPSHOT_PATH_BYTES];
-    int error = snapshot_store_forget(folder, SNAPSHOT_REMOVED);
+    int error = snapshot_store_delete(folder, SNAPSHOT_REMOVED);
     if (error != 0)
         return error;
     snapshot_store_path(removed, folder, SNAPSHOT_REMOVED);
@@ -408,7 +420,7 @@ static int snapshot_store_retire_folder(const char *folder, const char *path)
 static int snapshot_store_remove_folder(const char *folder, const char *path)
 {
     int error = snapshot_store_retire_folder(folder, path);
-    return error != 0 ? error : snapshot_store_forget(folder, SNAPSHOT_REMOVED);
+    return error != 0 ? error : snapshot_store_delete(folder, SNAPSHOT_REMOVED);
 }
 
 int snapshot_store_remove(const char *folder, uint64_t index)
@@ -433,7 +445,7 @@ bool snapshot_store_free_some(const char *folder)
         if (file_shrink_unused(path, SNAPSHOT_FREE_BYTES))
             return true;
     }
-    (void)snapshot_store_forget(folder, SNAPSHOT_REMOVED);
+    (void)snapshot_store_delete(folder, SNAPSHOT_REMOVED);
     return false;
 }
 

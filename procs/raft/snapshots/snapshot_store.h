@@ -35,6 +35,7 @@ struct snapshot_reading {
     const char *log_folder;
     void (*progress)(void *arg); /* after each SNAPSHOT_READ_BYTES and each pause; may be NULL */
     void *arg;
+    bool is_read_only; /* snapshot_store_open makes the same list, but changes nothing */
 };
 
 /* At a start: completes removals, removes unfinished snapshots of this node, and reads the
@@ -77,7 +78,8 @@ int snapshot_store_retire(const char *folder, uint64_t index);
 /* Frees SNAPSHOT_FREE_BYTES of removed/. False: it has deleted the rest instead. A file that a
  * transfer, a backup or a worker still reads stays whole until they close it. */
 bool snapshot_store_free_some(const char *folder);
-int snapshot_store_forget(const char *folder, const char *name);
+/* Deletes <name>/ with its files, if it exists. E_IO. */
+int snapshot_store_delete(const char *folder, const char *name);
 /* is_wrong: its checksums are right, but its state is not, so it must never come back. */
 int snapshot_store_set_damaged(const char *folder, uint64_t index, bool is_wrong);
 /* Removes all damaged snapshots. To be called when nobody needs them any more. */

@@ -93,7 +93,7 @@ static void snapshots_run_finish(struct helper_job *job)
 static void snapshots_run_forget(struct helper_job *job)
 {
     struct snapshots_job *step = (struct snapshots_job *)job;
-    step->error = snapshot_store_forget(step->folder, SNAPSHOT_MAKING);
+    step->error = snapshot_store_delete(step->folder, SNAPSHOT_MAKING);
 }
 
 static void snapshots_run_remove(struct helper_job *job)
@@ -116,7 +116,7 @@ static void snapshots_run_free(struct helper_job *job)
 {
     struct snapshots_job *step = (struct snapshots_job *)job;
     if (step->is_urgent)
-        (void)snapshot_store_forget(step->folder, SNAPSHOT_REMOVED);
+        (void)snapshot_store_delete(step->folder, SNAPSHOT_REMOVED);
     else
         duty_cycle_sleep(duty_cycle_free_pause_ns(SNAPSHOT_FREE_BYTES));
     step->has_more = !step->is_urgent && snapshot_store_free_some(step->folder);
@@ -562,8 +562,10 @@ static void snapshots_on_progress(void *arg)
 static void snapshots_run_verify(struct helper_job *job)
 {
     struct snapshots_job *step = (struct snapshots_job *)job;
-    const struct snapshot_reading reading = {step->folder, step->log_folder, snapshots_on_progress,
-                                             step};
+    const struct snapshot_reading reading = {.folder = step->folder,
+                                             .log_folder = step->log_folder,
+                                             .progress = snapshots_on_progress,
+                                             .arg = step};
     duty_cycle_init(&step->cycle, SNAPSHOTS_VERIFY_SPEED);
     step->error = snapshot_store_verify(&reading, step->index, &step->is_unreadable);
     duty_cycle_yield_disk(false);
@@ -761,7 +763,7 @@ void snapshots_close(struct snapshots *snapshots)
 {
     loop_timer_clear(snapshots->loop, &snapshots->retry);
     helper_free(&snapshots->helper);
-    (void)snapshot_store_forget(snapshots->options.folder, SNAPSHOT_REMOVED);
+    (void)snapshot_store_delete(snapshots->options.folder, SNAPSHOT_REMOVED);
     free(snapshots->making);
     loop_timer_clear(snapshots->loop, &snapshots->shrink.timer);
     snapshot_list_fini(&snapshots->list);

@@ -108,6 +108,20 @@ static int wal_resume(struct wal *wal, const struct wal_recovered *recovered)
     return E_IO;
 }
 
+static struct wal_state wal_state_of(const struct wal_identity *identity,
+                                     const struct wal_recovered *recovered)
+{
+    return (struct wal_state){.identity = *identity,
+                              .is_new = recovered->sequence == 0,
+                              .term = recovered->term,
+                              .vote = recovered->vote,
+                              .base_index = recovered->floor.base_index,
+                              .base_term = recovered->floor.base_term,
+                              .last_index = recovered->last_index,
+                              .last_term = recovered->last_term,
+                              .torn_bytes = recovered->torn_bytes};
+}
+
 static int wal_recover_into(struct wal *wal, const struct wal_options *options,
                             struct wal_state *state)
 {
@@ -123,31 +137,29 @@ static int wal_recover_into(struct wal *wal, const struct wal_options *options,
     wal->stored_sequence = wal->removed_sequence = recovered.floor.first_sequence;
     wal->base_index = recovered.floor.base_index;
     wal->last_index = recovered.last_index;
-    *state = (struct wal_state){.identity = wal->identity,
-                                .is_new = recovered.sequence == 0,
-                                .term = recovered.term,
-                                .vote = recovered.vote,
-                                .base_index = recovered.floor.base_index,
-                                .base_term = recovered.floor.base_term,
-                                .last_index = recovered.last_index,
-                                .last_term = recovered.last_term,
-                                .torn_bytes = recovered.torn_bytes};
+    *state = wal_state_of(&wal->identity, &recovered);
     return state->is_new ? wal_begin(wal) : wal_resume(wal, &recovered);
 }
 
 /* Batches may be missing without a loss: a mark contains nothing. */
-static void wal_compare_end(struct wal *wal, struct wal_state *state)
+static void wal_read_end(const char *path, uint64_t next_batch, struct wal_end_record *record,
+                         struct wal_state *state)
 {
-    const struct wal_end_record *record = &wal->end_record;
-    if (wal_end_record_load(wal->end_path, wal->identity.raft_id, &wal->end_record) &&
-        record->next_batch > wal->tail.next_batch) {
+    if (wal_end_record_load(path, state->identity.raft_id, record) &&
+        record->next_batch > next_batch) {
         if (record->last.index != state->last_index || record->last.term != state->last_term)
             state->lost_index = record->last.index;
         state->has_lost_vote = record->term > state->term ||
                                (record->term == state->term && record->vote != state->vote);
     }
-    state->committed = wal->committed = record->committed;
-    state->is_end_deleted = wal_end_record_is_deleted(wal->end_path, wal->identity.raft_id);
+    state->committed = record->committed;
+    state->is_end_deleted = wal_end_record_is_deleted(path, state->identity.raft_id);
+}
+
+static void wal_compare_end(struct wal *wal, struct wal_state *state)
+{
+    wal_read_end(wal->end_path, wal->tail.next_batch, &wal->end_record, state);
+    wal->committed = state->committed;
     wal->end_record_rests = state->is_end_deleted;
     if (wal_has_lost_end(state, 0))
         wal->is_marked = true; /* a mark would take the number of a lost batch */
@@ -179,6 +191,25 @@ int wal_open(struct wal **out, const struct wal_options *options, struct wal_sta
     CHECK(pthread_create(&wal->helper, NULL, wal_helper_run, wal) == 0);
     CHECK(pthread_create(&wal->writer, NULL, wal_writer_run, wal) == 0);
     *out = wal;
+    return 0;
+}
+
+int wal_inspect(const struct wal_options *options, struct wal_state *state)
+{
+    struct wal_identity identity;
+    struct wal_recovered recovered;
+    struct wal_end_record record;
+    struct wal_index index = {0};
+    const struct wal_recovery recovery = {
+        .folder = options->folder, .identity = &identity, .is_read_only = true};
+    int error = wal_read_identity(options->folder, options->node, &identity);
+    error = error != 0 ? error : wal_recover(&recovery, &recovered, &index);
+    wal_index_fini(&index);
+    if (error != 0)
+        return error;
+    *state = wal_state_of(&identity, &recovered);
+    if (options->end_path) /* a log that was never begun would begin with batch 1 */
+        wal_read_end(options->end_path, state->is_new ? 1 : recovered.next_batch, &record, state);
     return 0;
 }
 

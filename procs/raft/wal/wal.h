@@ -67,6 +67,10 @@ bool wal_has_lost_end(const struct wal_state *state, uint64_t snapshot_index);
  * E_STORAGE_FULL, E_IO, each logged with file and offset. */
 int wal_open(struct wal **out, const struct wal_options *options, struct wal_state *state);
 
+/* Finds the state and the errors that wal_open would, but changes nothing. E_NOT_FOUND: the
+ * folder has no log. */
+int wal_inspect(const struct wal_options *options, struct wal_state *state);
+
 /* Writes and syncs everything that is queued, then a mark and the record of the log's end, and
  * stops the threads. */
 void wal_close(struct wal **wal);

@@ -109,6 +109,17 @@ bool wal_end_record_is_deleted(const char *path, uint64_t raft_id)
            wal_end_record_read(wal_end_record_twin(twin_path, path), raft_id, &twin);
 }
 
+int wal_end_record_leave_twin(const char *path, uint64_t raft_id)
+{
+    char twin_path[END_TWIN_PATH_BYTES];
+    uint8_t bytes[END_BYTES];
+    if (wal_end_record_is_deleted(path, raft_id))
+        return 0;
+    wal_end_record_encode(bytes, &(struct wal_end_record){.raft_id = raft_id});
+    return file_replace_surely(wal_end_record_twin(twin_path, path),
+                               slice_of(bytes, sizeof(bytes)));
+}
+
 static int wal_end_record_write(const char *path, const struct wal_end_record *record,
                                 enum wal_end_record_write how)
 {

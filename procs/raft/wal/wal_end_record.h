@@ -33,6 +33,9 @@ struct wal_end_record {
 bool wal_end_record_load(const char *path, uint64_t raft_id, struct wal_end_record *out);
 /* Whether only the twin of this raft id is left. A copy of just the log lacks both files. */
 bool wal_end_record_is_deleted(const char *path, uint64_t raft_id);
+/* After the record was removed: makes sure that wal_end_record_is_deleted holds, although an older
+ * release or a copy may have left no twin. E_IO with errno. */
+int wal_end_record_leave_twin(const char *path, uint64_t raft_id);
 
 enum wal_end_record_write {
     WAL_END_RECORD_REPLACE, /* a new file, durably */

@@ -46,24 +46,22 @@ int wal_store_identity(const char *folder, const struct wal_identity *identity)
 }
 
 /* A log without an identity has lost the file. A new one would not match its segments. */
-static int wal_make_identity(const char *folder, const char *path, struct wal_identity *identity)
+static int wal_miss_identity(const char *folder, const char *path)
 {
     char floor[WAL_NAME_BYTES];
     uint64_t *sequences;
     size_t count;
     int error = wal_list_segments(folder, &sequences, &count);
     free(sequences);
-    if (error != 0)
+    if (error != 0 && errno != ENOENT)
         return wal_meta_refuse(folder, E_IO, log_errno_text(errno));
     wal_meta_name(floor, folder, "floor");
     if (count > 0 || access(floor, F_OK) == 0)
         return wal_meta_refuse(path, E_CORRUPT, "the log's identity file is missing");
-    while (identity->raft_id == 0)
-        token_random(&identity->raft_id, sizeof(identity->raft_id));
-    return wal_store_identity(folder, identity);
+    return E_NOT_FOUND;
 }
 
-int wal_load_identity(const char *folder, const char *node, struct wal_identity *out)
+int wal_read_identity(const char *folder, const char *node, struct wal_identity *out)
 {
     char path[WAL_NAME_BYTES];
     struct wal_file file;
@@ -75,7 +73,7 @@ int wal_load_identity(const char *folder, const char *node, struct wal_identity 
             return wal_meta_refuse(path, E_IO, log_errno_text(errno));
         *out = (struct wal_identity){0};
         memcpy(out->node, self, sizeof(self));
-        return wal_make_identity(folder, path, out);
+        return wal_miss_identity(folder, path);
     }
     int error = wal_decode_identity(out, slice_of(file.data, file.len));
     wal_file_free(&file);
@@ -84,6 +82,16 @@ int wal_load_identity(const char *folder, const char *node, struct wal_identity 
     if (memcmp(self, out->node, sizeof(self)) != 0)
         return wal_meta_refuse(path, E_FOREIGN, "the log belongs to a different node");
     return 0;
+}
+
+int wal_load_identity(const char *folder, const char *node, struct wal_identity *out)
+{
+    const int error = wal_read_identity(folder, node, out);
+    if (error != E_NOT_FOUND)
+        return error;
+    while (out->raft_id == 0)
+        token_random(&out->raft_id, sizeof(out->raft_id));
+    return wal_store_identity(folder, out);
 }
 
 /* ---- floor ---- */

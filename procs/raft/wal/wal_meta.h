@@ -16,6 +16,8 @@
  * E_FOREIGN: the folder belongs to another node. E_CORRUPT (also if a log has no identity),
  * E_VERSION, E_IO. */
 int wal_load_identity(const char *folder, const char *node, struct wal_identity *out);
+/* Like wal_load_identity, but E_NOT_FOUND if the folder has no log. */
+int wal_read_identity(const char *folder, const char *node, struct wal_identity *out);
 int wal_store_identity(const char *folder, const struct wal_identity *identity); /* E_IO */
 
 /* E_NOT_FOUND, E_CORRUPT, E_FOREIGN, E_VERSION, E_IO */

@@ -297,15 +297,16 @@ static int recover_read(struct recover *recover, bool is_last)
     return 0;
 }
 
+/* Reads the file at recover->path. */
 static int recover_segment(struct recover *recover, uint64_t sequence, bool is_last)
 {
-    wal_segment_name(recover->path, recover->options->folder, sequence);
     int error = recover_read(recover, is_last);
     if (error != 0)
         return error;
     error = recover_header(recover, sequence);
     error = error != 0 ? error : recover_batches(recover, is_last);
-    error = error != 0 ? error : recover_settle(recover, is_last);
+    if (error == 0 && !recover->options->is_read_only)
+        error = recover_settle(recover, is_last);
     recover->out->sequence = sequence;
     recover->out->salt = recover->header.salt;
     recover->out->segment_bytes = recover->file.len;
@@ -332,7 +333,9 @@ static int recover_next_segment(struct recover *recover)
     wal_segment_name(recover->path, recover->options->folder, sequence);
     if (!is_next)
         return recover_refuse(recover, E_CORRUPT, 0, "the last segment is missing");
-    if (wal_use_prepared(recover->options->folder, sequence) != 0)
+    if (recover->options->is_read_only)
+        wal_prepared_name(recover->path, recover->options->folder);
+    else if (wal_use_prepared(recover->options->folder, sequence) != 0)
         return recover_refuse_io(recover);
     return recover_segment(recover, sequence, true);
 }
@@ -350,6 +353,7 @@ static int recover_segments(struct recover *recover, const uint64_t *sequences, 
     for (; at < count && error == 0; at++) {
         if (sequences[at] != first + at)
             break;
+        wal_segment_name(recover->path, recover->options->folder, sequences[at]);
         error = recover_segment(recover, sequences[at], at + 1 == count);
     }
     if (error == 0 && (at < count || count == 0)) {
@@ -361,7 +365,8 @@ static int recover_segments(struct recover *recover, const uint64_t *sequences, 
     if (error == 0 &&
         (recover->gap_index != 0 || recover->out->last_index < recover->out->floor.base_index))
         error = recover_refuse(recover, E_CORRUPT, recover->out->end, "entries are missing");
-    if (error == 0 && wal_remove_segments(recover->options->folder, first) != 0)
+    if (error == 0 && !recover->options->is_read_only &&
+        wal_remove_segments(recover->options->folder, first) != 0)
         error = recover_refuse_io(recover);
     return error;
 }
@@ -390,7 +395,9 @@ static int recover_unbegun(struct recover *recover, const uint64_t *sequences, s
     if (!is_empty)
         return recover_refuse(recover, E_CORRUPT, 0, "the log's floor file is missing");
     recover->out->next_batch = 0;
-    return unlink(recover->path) == 0 ? 0 : recover_refuse_io(recover);
+    return recover->options->is_read_only || unlink(recover->path) == 0
+               ? 0
+               : recover_refuse_io(recover);
 }
 
 int wal_recover(const struct wal_recovery *recovery, struct wal_recovered *recovered,
@@ -422,7 +429,7 @@ int wal_recover(const struct wal_recovery *recovery, struct wal_recovered *recov
     free(sequences);
     wal_file_free(&recover.file);
     wal_span_fini(&recover.span);
-    if (error == 0 && recover.is_suspect)
+    if (error == 0 && recover.is_suspect && !recovery->is_read_only)
         wal_clear_suspect(recovery->folder);
     return error;
 }

@@ -27,6 +27,7 @@ struct wal_recovery {
     const struct wal_identity *identity;
     void (*progress)(void *arg); /* called after each segment; may be NULL */
     void *arg;
+    bool is_read_only; /* it comes to the same result, but repairs nothing */
 };
 
 struct wal_recovered {

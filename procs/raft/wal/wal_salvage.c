@@ -254,29 +254,49 @@ static int salvage_rewrite(const struct salvage *salvage)
     return error;
 }
 
+/* Finds the intact end, and checks the conditions. */
+static int salvage_plan(struct salvage *salvage)
+{
+    const struct wal_options *options = salvage->options;
+    const uint64_t raft_id = salvage->identity->raft_id;
+    const struct salvage_run *run = &salvage->run;
+    struct wal_floor floor;
+    if (options->end_path)
+        (void)wal_end_record_load(options->end_path, raft_id, &salvage->end_record);
+    int error = wal_load_floor(options->folder, raft_id, &floor);
+    if (error == E_NOT_FOUND || error == E_CORRUPT || error == E_IO) {
+        floor = (struct wal_floor){0}; /* so the first segment follows a gap */
+        error = 0;
+    }
+    error = error != 0 ? error : salvage_segments(salvage, floor.first_sequence);
+    wal_span_fini(&salvage->span);
+    if (error != 0)
+        return error;
+    if (!salvage->has_damage || salvage->index < floor.base_index ||
+        run->next_batch < salvage->needed_batch || !run->continues_snapshot ||
+        !run->start.has_hard_state)
+        return E_CORRUPT;
+    return 0;
+}
+
+int wal_salvage_check(const struct wal_options *options, const struct wal_identity *identity,
+                      uint64_t index, uint64_t term)
+{
+    return salvage_plan(
+        &(struct salvage){.options = options, .identity = identity, .index = index, .term = term});
+}
+
 int wal_salvage(const struct wal_options *options, const struct wal_identity *identity,
                 uint64_t index, uint64_t term)
 {
     struct salvage salvage = {
         .options = options, .identity = identity, .index = index, .term = term};
     const struct salvage_run *run = &salvage.run;
-    struct wal_floor floor;
-    if (options->end_path)
-        (void)wal_end_record_load(options->end_path, identity->raft_id, &salvage.end_record);
-    int error = wal_load_floor(options->folder, identity->raft_id, &floor);
-    if (error == E_NOT_FOUND || error == E_CORRUPT || error == E_IO) {
-        floor = (struct wal_floor){0}; /* so the first segment follows a gap */
-        error = 0;
-    }
-    error = error != 0 ? error : salvage_segments(&salvage, floor.first_sequence);
-    wal_span_fini(&salvage.span);
+    int error = salvage_plan(&salvage);
     if (error != 0)
         return error;
-    if (!salvage.has_damage || index < floor.base_index || run->next_batch < salvage.needed_batch ||
-        !run->continues_snapshot || !run->start.has_hard_state)
-        return E_CORRUPT;
     /* The floor comes first. Without it, the rewritten segment would lack entries. */
-    floor = (struct wal_floor){run->start.header.sequence, index, term};
+    const struct wal_floor floor = {run->start.header.sequence, index, term};
     error = wal_store_floor(options->folder, identity->raft_id, &floor);
     FAILPOINT("salvage_floor_stored");
     if (error == 0 && run->start.follows_damage)

@@ -22,5 +22,8 @@
  * changed. E_IO, logged. */
 int wal_salvage(const struct wal_options *options, const struct wal_identity *identity,
                 uint64_t index, uint64_t term);
+/* Returns what wal_salvage would, but changes nothing. */
+int wal_salvage_check(const struct wal_options *options, const struct wal_identity *identity,
+                      uint64_t index, uint64_t term);
 
 #endif

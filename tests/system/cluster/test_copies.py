@@ -235,7 +235,7 @@ def test_only_an_operator_brings_a_retired_machine_back(three: Cluster, is_remov
                 expect(client.remove(retired.id), 200)
             assert retired.wait_exit(30) == 1
         assert not Path(retired.data, "log/next").exists()
-        Manual(three, "A copy of a node").run(0)
+        Manual(three, "A copy of a node").run(0, 1)
     three.wait_voters(node=retired)
     assert has(retired)
 
@@ -381,9 +381,9 @@ def test_only_the_operator_accepts_a_loss_and_that_lasts_until_the_node_has_caug
         assert node.start(wait=False).wait_exit(30) == 1
         assert node.log.find("node_is_copy") and node.log.lacks("loss_accepted")
     assert partner.stop() == 0
-    Manual(two, "A lost end of the log").run(0)
     position = node.log.size()
-    node.start(wait=False).log.wait_for("peers_listening", position)
+    assert "an outdated disk" in Manual(two, "A lost end of the log").run(0, 1, 2)
+    node.log.wait_for("peers_listening", position)
     assert node.stop() == 0
     partner.start(wait=False)
     assert has(node.start())
@@ -403,8 +403,9 @@ def test_the_operator_accepts_an_outdated_disk_in_a_cluster_of_two(
             assert node.start(wait=False).wait_exit(30) == 1
             Path(node.data, "log/lost").unlink()  # which is not enough
         assert len(node.log.find("node_is_copy")) == 2
-    Manual(two, "A lost end of the log").run(0)
-    assert has(node.start())
+    Manual(two, "A lost end of the log").run(0, 1, 2)
+    node.wait_ready()
+    assert has(node)
 
 
 @long

@@ -77,9 +77,15 @@ def test_one_of_three_continues_and_old_members_stay_out(make_three):
     leader.wait_ready()
     leader.log.wait_for("found_ignored")
     assert len(leader.log.wait_all("cluster_founded_anew")) == 1
-    manual.run(3, node1=old)
+    diagnosis = Manual(three, "Diagnosing a node", {"node0": old}).run(0)
+    assert f"{old.id} runs" in diagnosis and "its cluster was replaced" in diagnosis
+    assert "--diagnose" in refusal(old)
+    Manual(three, "A cluster was replaced", {"node1": old}).run(0, 1)
     three.wait_voters()
     three.wait_equal()
+    assert leader.stop() == 0
+    assert "allow-found-anew is done" in manual.run(4)
+    assert not os.path.exists(os.path.join(leader.data, "found-anew-used"))
     for one in (client, other):
         one.close()
 

@@ -18,7 +18,7 @@ from harness.leading import lead
 from harness.manual import Manual
 from harness.metrics import read
 from harness.node import Node
-from harness.restoring import back_up
+from harness.restoring import back_up, run_insid
 from harness.settings import PATIENT
 from harness.wait import until
 
@@ -223,8 +223,7 @@ def test_a_node_whose_data_the_operator_chose_does_not_rejoin(
     lose_end(chosen)
     options = ["--found-anew", "--replace-cluster"] if replaces else ["--found-anew"]
     check_stops(three, chosen, "--found-anew needs an intact log", *options)
-    Path(chosen.data, "log/lost").unlink()
-    maps.remove_saved(chosen)
+    Manual(three, "A lost end of the log").run(1)
     three.allow("event=cluster_(replaced|differs)")
     chosen.start(options=options)
     with closing(chosen.root()) as client:
@@ -278,14 +277,12 @@ def test_a_node_with_a_mount_point_stays_a_member_until_it_is_emptied(
     node = three.nodes[0]
     folder = Path(node.data, name)
     write(node)
-    stop(node)
-    flip_bit(node)
+    flip_bit_after_snapshot(node)
     disk_of(three, lambda made: made.run("mount", "--bind", folder, folder))
     check_stops(three, node, "is a mount point")
     three.wait_voters(node=three.nodes[1])
-    for path in Path(node.data, "log").iterdir():
-        path.unlink()
-    node.start()
+    printed = Manual(three, "One node lost", {"node2": node}).run(0, 1)
+    assert f"{folder}/aside/" in printed
     three.wait_voters()
     three.wait_equal()
 
@@ -327,7 +324,8 @@ def test_the_only_good_copy_survives_a_conflict(three: Cluster, tmp_path: Path) 
     maps.remove_saved(good)
     check_stops(three, good, "a conflict")
     three.allow("event=cluster_(replaced|differs)")
-    Path(good.data, "log/halted").unlink()  # the operator chooses this node's data
+    assert b"Situation: a conflict" in run_insid(good, "--diagnose").stdout
+    Manual(three, "A conflict", {"node2": good}).run(0)
     good.start(options=["--found-anew", "--replace-cluster"])
     with closing(good.root()) as client:
         assert {expect(client.get(key), 200).data for key in KEYS} == {"paid"}
@@ -369,8 +367,9 @@ def test_one_step_accepts_a_lost_end(
             lambda log=partner.log: log.find("role_changed")[-1].fields["role"] != "leader",
             "the partner has stepped down",
         )
-    Manual(cluster, "A lost end of the log").run(0)
-    with closing(node.start().root()) as client:
+    assert "Situation: a lost end" in Manual(cluster, "A lost end of the log").run(0, 1, 2)
+    node.wait_ready()
+    with closing(node.root()) as client:
         kept = [key for key in KEYS if client.get(key).status == 200]
     assert kept == (KEYS if count > 1 else KEYS[:5])
     stop(node)
@@ -389,7 +388,7 @@ def test_the_same_step_accepts_an_older_log_before_a_start_has_refused_it(
     stop(node)
     shutil.rmtree(log)
     shutil.move(older, log)
-    Manual(cluster, "A lost end of the log").run(0)
+    Manual(cluster, "A lost end of the log").run(0, 1)
     with closing(node.start().root()) as client:
         assert expect(client.get(KEYS[-1]), 200).data == "paid"
 

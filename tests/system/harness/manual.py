@@ -14,7 +14,10 @@ from . import binaries
 MACHINE = """
 sudo() { if [ "$1" = -u ]; then shift 2; fi; "$@"; }
 insic() { if [ "$*" = ready ]; then set -- ready --wait 30s; fi; command insic --config "$CONFIG" "$@"; }
-insid() { if [ "$1" = ctl ]; then set -- "$@" --as "$NODE" --config "$CONFIG"; fi; command insid "$@"; }
+insid() {
+    if [ "$1" = ctl ]; then set -- "$@" --as "$NODE" --config "$CONFIG"; fi
+    command insid "$@" || [ "$3 $?" = "--diagnose 1" ]  # it has found something
+}
 journalctl() { cat "$LOG"; }
 """
 
@@ -70,7 +73,8 @@ class Manual:
                 line = line.replace(shown, real)
             line = re.sub(r"\bnode\d\b", lambda match: self._named(names, match[0]).id, line.strip())
             words = shlex.split(re.sub(r"^sudo (-u insi )?", "", line), comments=True)
-            if words[0] != "systemctl" and words[:2] != ["insid", "--as"]:
+            serves = words[:2] == ["insid", "--as"] and not {"--diagnose", "--resolve"} & set(words)
+            if words[0] != "systemctl" and not serves:
                 script.append(line)
                 continue
             printed += self._run_script(script)
@@ -101,7 +105,7 @@ class Manual:
             "LOG": self.node.log.path,
         }
         run = subprocess.run(
-            [*self.node.prefix, "bash", "-ec", "\n".join([self.shell, *lines])],
+            [*self.node.prefix, "sh", "-ec", "\n".join([self.shell, *lines])],
             cwd=self.folder,
             env=environment,
             stdin=subprocess.DEVNULL,

@@ -78,7 +78,7 @@ def test_insi_is_told_how_to_read_a_backup_of_root(machine):
 
 def test_a_node_is_founded_anew_by_insi(machine):
     """A single node always has a leader, so it takes the command that replaces its cluster."""
-    *copy, found = page("runbook", "A cluster was replaced")[1]
+    copy, (found,) = page("runbook", "A cluster was replaced")[2:]
     start = page("runbook", "A majority lost")[2]
     paste(machine, copy)
     interrupt = (
@@ -101,5 +101,8 @@ def test_the_daily_commands_work(machine):
     paste(machine, page("upgrade", "Upgrade")[0][1:])
     paste(machine, page("runbook", "A full disk")[0][1:])
     paste(machine, page("install", "Starting and stopping")[1])
-    paste(machine, page("backup", "Copying the directory of a node")[0])
-    paste(machine, page("runbook", "One node lost")[0])
+    for block in page("backup", "Copying the directory of a node"):
+        paste(machine, block)
+    paste(machine, page("runbook", "One node lost")[1])
+    assert "Situation: in order" in paste(machine, page("runbook", "Diagnosing a node")[0])
+    assert machine.run("find /var/lib/insi/node0 ! -user insi") == ""

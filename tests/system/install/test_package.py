@@ -146,5 +146,6 @@ def test_the_shell_completes_what_the_help_lists(tmp_path):
     commands = ["reload", "restart", "scrub", "status", "stop"]
     assert complete(tmp_path, "insid", "ctl", "") == commands
     assert complete(tmp_path, "insid", "--as", "node0", "--found") == ["--found", "--found-anew"]
+    assert complete(tmp_path, "insid", "--as", "node0", "--d") == ["--diagnose"]
     assert complete(tmp_path, "insid", "ctl", "status", "--") == ["--as"]
     assert ".SS queue pop\n" in (tmp_path / "share/man/man1/insic.1").read_text("utf-8")

@@ -64,6 +64,23 @@ Test(options, wrong_usage_is_refused)
     cr_assert_eq(PARSE(&options, name, host, node), E_USAGE);
 }
 
+Test(options, diagnose_and_resolve_go_with_no_other_action)
+{
+    char name[] = "insid", diagnose[] = "--diagnose", resolve[] = "--resolve", choice[] = "a";
+    char host[] = "--host", init[] = "--init", found[] = "--found";
+    struct insid_options options;
+    cr_redirect_stderr();
+    cr_assert_eq(PARSE(&options, name, diagnose), 0);
+    cr_assert(options.mode == INSID_AS && options.diagnoses && !options.resolves);
+    cr_assert_eq(PARSE(&options, name, resolve, choice), 0);
+    cr_assert_str_eq(options.resolves, choice);
+    cr_assert_eq(PARSE(&options, name, diagnose, resolve, choice), E_USAGE);
+    cr_assert_eq(PARSE(&options, name, resolve, choice, resolve, choice), E_USAGE);
+    cr_assert_eq(PARSE(&options, name, resolve, choice, found), E_USAGE);
+    cr_assert_eq(PARSE(&options, name, diagnose, host), E_USAGE);
+    cr_assert_eq(PARSE(&options, name, diagnose, init), E_USAGE);
+}
+
 Test(options, a_container_creates_its_configuration_or_its_secrets)
 {
     char name[] = "insid", init[] = "--init", secrets[] = "--new-secrets", host[] = "--host";

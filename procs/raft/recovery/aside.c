@@ -1,0 +1,212 @@
+/* aside.c - see aside.h, whose rules are cited by number. */
+#include "procs/raft/recovery/aside.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/ballast.h"
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/error.h"
+#include "base/failpoint.h"
+#include "base/log.h"
+#include "procs/raft/recovery/damage.h"
+#include "procs/raft/recovery/survivors.h"
+#include "procs/raft/wal/wal_end_record.h"
+
+#define ASIDE_NAME_BYTES 64
+
+struct aside {
+    const struct node_paths *paths;
+    char pending[ASIDE_NAME_BYTES]; /* rule 1 */
+    char place[ASIDE_NAME_BYTES];   /* rule 3 */
+    struct buf *report;
+};
+
+typedef int aside_visit_fn(const struct aside *aside, const char *folder, const char *name);
+
+static const char *aside_path(char out[PATH_MAX], const char *folder, const char *name)
+{
+    CHECK(snprintf(out, PATH_MAX, "%s/%s", folder, name) < PATH_MAX);
+    return out;
+}
+
+static int aside_failed(const char *path)
+{
+    LOG_ERROR("resolve_failed", LOG_STR("path", path), LOG_ERRNO(errno));
+    return E_IO;
+}
+
+/* ---- reading ---- */
+
+static void aside_name_pending(char out[ASIDE_NAME_BYTES], enum choice choice)
+{
+    snprintf(out, ASIDE_NAME_BYTES, PATH_RESOLVING "%s", situation_choice_name(choice));
+}
+
+/* CHOICE_START_EMPTY may follow any other unfinished one, so it comes first. */
+enum choice aside_find_unfinished(const struct node_paths *paths)
+{
+    char name[ASIDE_NAME_BYTES], path[PATH_MAX];
+    enum choice choice = CHOICE_START_EMPTY;
+    for (; choice != CHOICE_NONE; choice--) {
+        aside_name_pending(name, choice);
+        if (access(aside_path(path, paths->data, name), F_OK) == 0)
+            break;
+    }
+    return choice;
+}
+
+static int aside_is_data(const struct dirent *entry)
+{
+    return path_is_data(entry->d_name);
+}
+
+/* Stops at the first error of `visit`. */
+static int aside_visit(const struct aside *aside, const char *folder, aside_visit_fn *visit)
+{
+    struct dirent **entries;
+    const int count = scandir(folder, &entries, aside_is_data, alphasort);
+    int error = 0;
+    if (count < 0)
+        return errno == ENOENT ? 0 : aside_failed(folder);
+    for (int i = 0; i < count; i++) {
+        if (error == 0 && strcmp(entries[i]->d_name, aside->pending) != 0)
+            error = visit(aside, folder, entries[i]->d_name);
+        free(entries[i]);
+    }
+    free(entries);
+    return error;
+}
+
+/* ---- moving ---- */
+
+static int aside_make_folder(char out[PATH_MAX], const char *parent, const char *name)
+{
+    aside_path(out, parent, name);
+    while (path_make_folder(out) != 0)
+        if (!ballast_helps(out))
+            return aside_failed(out);
+    return path_sync_folder(parent) == 0 ? 0 : aside_failed(parent);
+}
+
+/* Each step is durable before the next, which keeps the order of rule 2 in a power cut. */
+static int aside_rename(const char *folder, const char *name, const char *into, const char *as)
+{
+    char from[PATH_MAX], to[PATH_MAX];
+    aside_path(from, folder, name);
+    aside_path(to, into, as);
+    while (rename(from, to) != 0)
+        if (!ballast_helps(to))
+            return E_IO;
+    return path_sync_folder(into) == 0 ? path_sync_folder(folder) : E_IO;
+}
+
+/* A missing file needs no move. */
+// NOLINTNEXTLINE(misc-no-recursion): through aside_visit, for each level of mount points
+static int aside_take(const struct aside *aside, const char *folder, const char *name)
+{
+    char path[PATH_MAX], into[PATH_MAX];
+    if (faccessat(AT_FDCWD, aside_path(path, folder, name), F_OK, AT_SYMLINK_NOFOLLOW) != 0)
+        return errno == ENOENT ? 0 : aside_failed(path);
+    int error =
+        aside_rename(folder, name, aside_path(into, aside->paths->data, aside->pending), name);
+    if (error != 0 && errno == EXDEV) {
+        if (aside_make_folder(into, folder, aside->pending) != 0)
+            return E_IO;
+        error = aside_rename(folder, name, into, name);
+    }
+    if (error != 0)
+        return errno == EBUSY ? aside_visit(aside, path, aside_take) : aside_failed(path);
+    FAILPOINT_OF("resolve_moved", name);
+    return 0;
+}
+
+static int aside_take_all(const struct aside *aside, const char *folder, const char *const *names)
+{
+    int error = 0;
+    for (; *names && error == 0; names++)
+        error = aside_take(aside, folder, *names);
+    return error;
+}
+
+/* Rule 3, if this folder has received anything. */
+static int aside_finish(const struct aside *aside, const char *folder)
+{
+    char path[PATH_MAX];
+    if (access(aside_path(path, folder, aside->pending), F_OK) != 0)
+        return 0;
+    if (aside_make_folder(path, folder, PATH_ASIDE) != 0)
+        return E_IO;
+    if (aside_rename(folder, aside->pending, path, aside->place) != 0)
+        return aside_failed(path);
+    buf_printf(aside->report, "The old files are in %s/%s\n", path, aside->place);
+    return 0;
+}
+
+static int aside_finish_inner(const struct aside *aside, const char *folder, const char *name)
+{
+    char path[PATH_MAX];
+    return aside_finish(aside, aside_path(path, folder, name));
+}
+
+/* ---- the choices ---- */
+
+/* The maps are ahead of the log, and would prove the loss again. */
+static int aside_accept_loss(const struct aside *aside, uint64_t raft_id)
+{
+    static const char *const proofs[] = {"values", "volatile", "events", "log-end", NULL};
+    static const char *const marks[] = {DAMAGE_NEXT_LOG, DAMAGE_HALTED, DAMAGE_COPY, DAMAGE_LOST,
+                                        NULL};
+    const struct node_paths *paths = aside->paths;
+    if (aside_take_all(aside, paths->data, proofs) != 0)
+        return E_IO;
+    if (wal_end_record_leave_twin(paths->log_end, raft_id) != 0)
+        return aside_failed(paths->data);
+    return aside_take_all(aside, paths->log, marks);
+}
+
+static int aside_carry_out(const struct aside *aside, enum choice choice, uint64_t raft_id)
+{
+    static const char *const first[] = {"log", "restoring", NULL};
+    static const char *const stops[] = {DAMAGE_NEXT_LOG, DAMAGE_HALTED, NULL};
+    const struct node_paths *paths = aside->paths;
+    if (choice == CHOICE_ACCEPT_LOSS)
+        return aside_accept_loss(aside, raft_id);
+    if (choice == CHOICE_KEEP_DATA)
+        return aside_take_all(aside, paths->log, stops);
+    if (choice == CHOICE_ALLOW_FOUND_ANEW)
+        return aside_take(aside, paths->data, SURVIVORS_USED);
+    const int error = aside_take_all(aside, paths->data, first);
+    return error != 0 ? error : aside_visit(aside, paths->data, aside_take);
+}
+
+/* Some tools take a colon in a path for the end of a host's name. */
+static void aside_name_place(char out[ASIDE_NAME_BYTES], enum choice choice)
+{
+    char time[CLOCK_RFC3339_BYTES];
+    clock_format_rfc3339(clock_wall_ms(), time);
+    for (char *colon; (colon = strchr(time, ':'));)
+        *colon = '-';
+    snprintf(out, ASIDE_NAME_BYTES, "%s-%s", time, situation_choice_name(choice));
+}
+
+int aside_move(const struct node_paths *paths, enum choice choice, uint64_t raft_id,
+               struct buf *report)
+{
+    struct aside aside = {.paths = paths, .report = report};
+    char path[PATH_MAX];
+    aside_name_pending(aside.pending, choice);
+    aside_name_place(aside.place, choice);
+    int error = aside_make_folder(path, paths->data, aside.pending);
+    FAILPOINT("resolve_begun");
+    error = error != 0 ? error : aside_carry_out(&aside, choice, raft_id);
+    error = error != 0 ? error : aside_visit(&aside, paths->data, aside_finish_inner);
+    return error != 0 ? error : aside_finish(&aside, paths->data);
+}

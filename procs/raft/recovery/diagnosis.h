@@ -1,0 +1,12 @@
+/* diagnosis.h - describes an inspection for the operator: the situation, what the folder holds, and
+ * each choice with its command and its price. */
+#ifndef INSI_RAFT_DIAGNOSIS_H
+#define INSI_RAFT_DIAGNOSIS_H
+
+#include "base/buf.h"
+#include "procs/raft/recovery/inspection.h"
+
+void diagnosis_write(struct buf *out, const struct process *process,
+                     const struct inspection *inspection);
+
+#endif

@@ -1,0 +1,270 @@
+"""insid --diagnose predicts what a start does, and --resolve carries out one of its choices."""
+
+import hashlib
+import os
+import re
+import shutil
+import subprocess
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from harness import wal
+from harness.client import expect
+from harness.restoring import back_up, command, restore, run_insid
+from harness.wait import until
+
+CHOICES = {"accept-loss", "keep-data", "allow-found-anew", "start-empty"}
+NOBODY = 65534
+
+
+def files(folder):
+    return {
+        path.relative_to(folder): (
+            path.stat().st_mtime_ns,
+            path.is_file() and hashlib.md5(path.read_bytes()).digest(),
+        )
+        for path in Path(folder).rglob("*")
+        if path.name != "lock"
+    }
+
+
+def diagnose(node):
+    """Status, situation and choices."""
+    run = run_insid(node, "--diagnose")
+    assert run.stderr == b""
+    text = run.stdout.decode()
+    situation = re.search(r"^Situation: (.*)", text, re.MULTILINE)[1]
+    return (
+        run.returncode,
+        situation,
+        set(re.findall(r"^  insid .*--resolve (\S+)", text, re.MULTILINE)),
+    )
+
+
+def resolve(node, choice):
+    """The place of the old files."""
+    run = run_insid(node, "--resolve", choice)
+    assert run.returncode == 0, run.stderr
+    return Path(re.search(r"The old files are in (.*)", run.stdout.decode())[1])
+
+
+def kept(node):
+    with closing(node.root()) as client:
+        return [key for key in ("older", "newest") if client.get(key).status == 200]
+
+
+def starts(node):
+    node.start(wait=False)
+
+    def has_decided():
+        try:
+            return node.is_ready()
+        except AssertionError:
+            return True
+
+    until(has_decided, "the node serves, or has ended", 30)
+    return node.is_running()
+
+
+@pytest.fixture
+def stopped(cluster, node):
+    """With a write before its snapshot, and one after it."""
+    with closing(node.root()) as client:
+        expect(client.set("older", "x"), 200)
+        back_up(node)
+        expect(client.set("newest", "x"), 200)
+    assert node.stop() == 0
+    with cluster.excusing(node):
+        yield node
+
+
+def find(node, key):
+    segment = wal.segments(node)[-1]
+    return segment, Path(segment.path).read_bytes().index(key)
+
+
+def lose_end(node):
+    segment, offset = find(node, b"newest")
+    segment.zero_from(offset)
+
+
+def flip(key):
+    def damage(node):
+        segment, offset = find(node, key)
+        segment.flip_bit(offset)
+
+    return damage
+
+
+def mark(name, text=""):
+    def write(node):
+        Path(node.data, name).parent.mkdir(exist_ok=True)
+        Path(node.data, name).write_text(text)
+
+    return write
+
+
+def tear(node):
+    segment = wal.segments(node)[-1]
+    segment.write(segment.batches()[-1].end, b"torn")
+    mark("log/suspect")(node)
+    mark("snapshots/making/storage.mdb")(node)
+
+
+def lose_snapshots(node):
+    flip(b"older")(node)
+    assert node.start().stop() == 0  # the log begins after its snapshot now
+    for path in Path(node.data, "snapshots").glob("*/storage.mdb"):
+        os.truncate(path, 1)
+
+
+FOLDERS = {
+    "intact": (lambda node: None, "in order", None),
+    "torn": (tear, "in order", None),
+    "covered": (flip(b"older"), "in order", None),
+    "discarded": (mark("begin-anew"), "a new log is ready", None),
+    "damaged": (flip(b"newest"), "a damaged log", "start-empty"),
+    "short": (lose_end, "a lost end of the log", "accept-loss"),
+    "copy": (mark("log/copy"), "an outdated disk", "accept-loss"),
+    "conflict": (mark("log/halted", "a conflict: ..."), "a conflict", "keep-data"),
+    "halted": (mark("log/halted", "damage"), "a second damage within a day", "keep-data"),
+    "next": (mark("log/next/identity"), "an unfinished rejoin", "keep-data"),
+    "sealed": (mark("log/sealed"), "--found-anew was interrupted", "start-empty"),
+    "rescue": (mark("log/rescue", "garbled"), "a damaged log", "start-empty"),
+    "no-snapshot": (lose_snapshots, "a missing snapshot", "start-empty"),
+    "no-log": (
+        lambda node: shutil.rmtree(Path(node.data, "log")),
+        "files of another node or cluster",
+        "start-empty",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", FOLDERS)
+def test_the_diagnosis_is_what_a_start_finds_and_its_choice_helps(stopped, name):
+    change, situation, choice = FOLDERS[name]
+    change(stopped)
+    before = files(stopped.data)
+    offered = {"start-empty", choice} - {None}
+    assert diagnose(stopped) == (int(choice is not None), situation, offered)
+    for unfit in CHOICES - offered:
+        run = run_insid(stopped, "--resolve", unfit)
+        assert run.returncode == 1 and b"does not fit" in run.stderr
+    assert files(stopped.data) == before
+    assert starts(stopped) == (choice is None)
+    if choice is None:
+        return
+    assert stopped.log.text().count("--diagnose") > 0
+    assert diagnose(stopped) == (1, situation, offered)
+    assert list(resolve(stopped, choice).iterdir())
+    assert diagnose(stopped)[0] == 0
+    left = {"start-empty": [], "keep-data": ["older", "newest"]}
+    left["accept-loss"] = ["older"] if name == "short" else ["older", "newest"]
+    assert kept(stopped.start()) == left[choice]
+
+
+@pytest.mark.parametrize("choice", ["accept-loss", "start-empty"])
+def test_a_kill_after_each_step_leaves_a_node_that_does_not_start(stopped, tmp_path, choice):
+    lose_end(stopped)
+    assert not starts(stopped)
+    sums = {entry[1] for entry in files(stopped.data).values()}
+    for step in range(50):
+        point = "resolve_moved" if step > 0 else "resolve_begun"
+        fail = {"INSI_TEST_FAIL": f"{point}:kill:{tmp_path / str(step)}"}
+        run = subprocess.run(
+            command(stopped, "--resolve", choice),
+            env=os.environ | fail,
+            capture_output=True,
+            timeout=60,
+            check=False,
+        )
+        if run.returncode == 0:
+            break
+        assert b"killed by signal 9" in run.stderr
+        assert diagnose(stopped) == (1, "--resolve was interrupted", {choice, "start-empty"})
+        start = run_insid(stopped)
+        assert start.returncode == 1 and b"event=resolve_unfinished" in start.stderr
+    assert 5 <= step < 49, "the beginning, three maps and a mark, at least"
+    assert len(list(Path(stopped.data, "aside").iterdir())) == 1
+    assert sums <= {entry[1] for entry in files(stopped.data).values()}, "no file was deleted"
+    assert b"nothing left to do" in run_insid(stopped, "--resolve", choice).stdout
+    assert kept(stopped.start()) == (["older"] if choice == "accept-loss" else [])
+
+
+def test_the_step_by_hand_of_release_0_8_0_accepts_a_loss(stopped):
+    lose_end(stopped)
+    assert not starts(stopped)
+    step = "rm -rf log-end log/lost log/copy log/halted log/next values volatile events"
+    subprocess.run(["sh", "-ec", step], cwd=stopped.data, check=True)
+    assert diagnose(stopped)[:2] == (0, "a loss was accepted")
+    assert kept(stopped.start()) == ["older"]
+
+
+def test_a_running_node_is_diagnosed_but_not_changed(node):
+    assert diagnose(node)[:2] == (0, "in order")
+    run = run_insid(node, "--resolve", "start-empty")
+    assert run.returncode == 1 and b"stop the node first" in run.stderr
+    backup = back_up(node)
+    assert node.stop() == 0
+    run = run_insid(node, "--resolve", "start-emtpy")
+    assert run.returncode == 2 and all(choice.encode() in run.stderr for choice in CHOICES)
+    resolve(node, "start-empty")
+    assert b"event=cluster_restored" in restore(node, backup)
+
+
+def test_a_missing_folder_stays_missing_and_a_foreign_one_is_named(make_cluster):
+    cluster = make_cluster(2, logging={"format": "json"})
+    first, second = cluster.nodes
+    assert diagnose(first) == (0, "no log", set())
+    assert run_insid(first, "--resolve", "start-empty").returncode == 0
+    assert not os.path.exists(first.data)
+    first.start(wait=False)
+    until(Path(first.data, "log/floor").exists, "it has a log")
+    assert first.stop() == 0
+    os.rename(first.data, second.data)
+    assert diagnose(second) == (1, "files of another node or cluster", {"start-empty"})
+
+
+def test_a_history_that_was_moved_aside_becomes_a_rescue_node(make_cluster):
+    node = make_cluster(1, history={"maxAge": "1h", "maxBytes": "1GiB"}).start().nodes[0]
+    with closing(node.root()) as client:
+        expect(client.set("older", "x"), 200)
+        back_up(node)
+        until(lambda: b"  history  " in run_insid(node, "--diagnose").stdout, "it has a history")
+        index = expect(client.set("newest", "x"), 200).index
+    assert node.stop() == 0
+    place = resolve(node, "start-empty")
+    rescuer = make_cluster(1).nodes[0]
+    run = run_insid(rescuer, "--rescue", place, "--before", str(index), "--exit")
+    assert run.returncode == 0, run.stderr
+    assert diagnose(rescuer) == (0, "a rescue node", {"start-empty"})
+    assert f"before entry {index}".encode() in run_insid(rescuer, "--diagnose").stdout
+
+
+@pytest.mark.root
+def test_root_works_as_the_owner_of_the_folder(cluster, stopped):
+    lose_end(stopped)
+    Path(stopped.data, "end-of-log").unlink()  # 0.8.0 wrote none
+    for folder in Path(stopped.data).parents:
+        if folder.is_relative_to(cluster.scratch.path):
+            folder.chmod(0o755)
+    if subprocess.run(["test", "-x", stopped.insid], user=NOBODY, check=False).returncode != 0:
+        pytest.skip("other users cannot reach the programs")
+    os.chown(stopped.data, NOBODY, NOBODY)
+    assert diagnose(stopped)[:2] == (1, "files cannot be read")
+    subprocess.run(["chown", "-R", f"{NOBODY}:{NOBODY}", stopped.data], check=True)
+    resolve(stopped, "accept-loss")
+    assert diagnose(stopped)[:2] == (0, "a loss was accepted")
+    assert {path.stat().st_uid for path in Path(stopped.data).rglob("*")} == {NOBODY}
+
+
+def test_a_loss_is_not_accepted_while_the_others_have_a_leader(three):
+    node = three.followers(three.wait_leader())[0]
+    assert node.stop() == 0
+    mark("log/lost", "an outdated disk: ...")(node)
+    assert b"It rejoins by itself" in run_insid(node, "--diagnose").stdout
+    run = run_insid(node, "--resolve", "accept-loss")
+    assert run.returncode == 1 and b"they have a leader" in run.stderr
+    assert Path(node.data, "log/lost").exists()

@@ -1,0 +1,97 @@
+/* The situation of a node's folder and its choices, over all combinations of facts. */
+#include <criterion/criterion.h>
+
+#include "procs/raft/recovery/situation.h"
+
+#define FLAGS 16
+#define COMBINATIONS ((unsigned)(CHOICES * SITUATION_LOGS) << FLAGS)
+
+/* cr_assert is too slow for millions of cases. */
+#define REQUIRE(condition)                                                                         \
+    do {                                                                                           \
+        if (!(condition))                                                                          \
+            cr_assert_fail("combination %u: %s", number, #condition);                              \
+    } while (0)
+
+static struct situation_facts facts_of(unsigned number)
+{
+    struct situation_facts facts = {.unfinished = (number >> FLAGS) % CHOICES,
+                                    .log = (number >> FLAGS) / CHOICES};
+    bool *flags[FLAGS] = {&facts.has_files,        &facts.has_new_log,  &facts.is_sealed,
+                          &facts.is_halted,        &facts.is_conflict,  &facts.is_lost,
+                          &facts.is_outdated,      &facts.has_next,     &facts.lacks_snapshot,
+                          &facts.is_replaced,      &facts.is_restoring, &facts.accepts_loss,
+                          &facts.has_founded_anew, &facts.is_removed,   &facts.is_in_other_cluster,
+                          &facts.is_rescue};
+    for (unsigned i = 0; i < FLAGS; i++)
+        *flags[i] = (number >> i) & 1;
+    return facts;
+}
+
+static bool has_obstacle(const struct situation_facts *facts)
+{
+    if (facts->unfinished != CHOICE_NONE || facts->log == SITUATION_LOG_UNREADABLE)
+        return true;
+    if (facts->has_new_log)
+        return false;
+    if (facts->is_sealed || facts->is_halted || facts->is_lost || facts->has_next)
+        return true;
+    return facts->log != SITUATION_LOG_NONE &&
+           (facts->log != SITUATION_LOG_USABLE || facts->lacks_snapshot || facts->is_replaced ||
+            facts->is_removed || facts->is_in_other_cluster);
+}
+
+Test(situation, it_is_clear_exactly_if_nothing_stands_in_the_way)
+{
+    unsigned seen = 0;
+    for (unsigned number = 0; number < COMBINATIONS; number++) {
+        const struct situation_facts facts = facts_of(number);
+        const enum situation situation = situation_of(&facts);
+        REQUIRE(situation_is_clear(situation) == !has_obstacle(&facts));
+        seen |= 1u << situation;
+    }
+    cr_assert_eq(seen, (1u << SITUATIONS) - 1);
+}
+
+Test(situation, a_choice_is_allowed_only_where_it_helps)
+{
+    for (unsigned number = 0; number < COMBINATIONS; number++) {
+        const struct situation_facts facts = facts_of(number);
+        const bool accepts = situation_allows(&facts, CHOICE_ACCEPT_LOSS);
+        const bool keeps = situation_allows(&facts, CHOICE_KEEP_DATA);
+        const bool opens = facts.log == SITUATION_LOG_USABLE || facts.log == SITUATION_LOG_SHORT;
+        REQUIRE(!facts.has_files || situation_allows(&facts, CHOICE_START_EMPTY));
+        REQUIRE(!(accepts && keeps));
+        REQUIRE(opens || !(accepts || keeps));
+        if (facts.unfinished != CHOICE_NONE) {
+            REQUIRE(!opens || situation_allows(&facts, facts.unfinished));
+            REQUIRE(!accepts || facts.unfinished == CHOICE_ACCEPT_LOSS);
+            REQUIRE(!keeps || facts.unfinished == CHOICE_KEEP_DATA);
+            continue;
+        }
+        const enum situation situation = situation_of(&facts);
+        REQUIRE(!situation_is_clear(situation) || !(accepts || keeps));
+        REQUIRE(!keeps || !facts.is_lost);
+        REQUIRE(!accepts || facts.is_lost || facts.log == SITUATION_LOG_SHORT);
+        REQUIRE(!accepts || facts.is_lost || situation != SITUATION_CONFLICT);
+        if (opens && situation >= SITUATION_CONFLICT && situation <= SITUATION_REJOINING)
+            REQUIRE(accepts || keeps);
+    }
+}
+
+Test(situation, marks_count_in_the_order_of_a_start)
+{
+    struct situation_facts facts = {.log = SITUATION_LOG_DAMAGED, .is_replaced = true};
+    cr_assert_eq(situation_of(&facts), SITUATION_DAMAGED);
+    const struct {
+        bool *mark;
+        enum situation situation;
+    } steps[] = {{&facts.has_next, SITUATION_REJOINING},   {&facts.is_lost, SITUATION_LOST_END},
+                 {&facts.is_outdated, SITUATION_OUTDATED}, {&facts.is_halted, SITUATION_HALTED},
+                 {&facts.is_conflict, SITUATION_CONFLICT}, {&facts.is_sealed, SITUATION_SEALED},
+                 {&facts.has_new_log, SITUATION_NEW_LOG}};
+    for (unsigned i = 0; i < sizeof(steps) / sizeof(steps[0]); i++) {
+        *steps[i].mark = true;
+        cr_assert_eq(situation_of(&facts), steps[i].situation, "step %u", i);
+    }
+}
