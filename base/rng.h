@@ -1,6 +1,6 @@
 /* rng.h - seeded, repeatable random numbers (splitmix64, Steele et al. 2014). Do not use them for
  * secrets; token.h creates those. The caller owns the state, so that a simulation controls every
- * random choice. */
+ * random choice. The numbers never change, because the backoff of jobs depends on them. */
 #ifndef INSI_BASE_RNG_H
 #define INSI_BASE_RNG_H
 

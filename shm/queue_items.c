@@ -1,6 +1,8 @@
 /* queue_items.c - finds and lists items. Pure functions over a transaction. */
 #include "shm/queue_items.h"
 
+#include <sys/param.h>
+
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/version.h"
@@ -78,8 +80,8 @@ static struct queue_place queue_lane_start(int priority)
     return (struct queue_place){1, queue_number_with(0, priority)};
 }
 
-static int queue_get_held(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
-                          uint64_t number, struct queue_job *out)
+static int queue_get_leased(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                            uint64_t number, struct queue_job *out)
 {
     uint8_t bytes[QUEUE_PART_BYTES];
     MDB_val key = queue_part_key(bytes, queue->id, number), stored;
@@ -115,6 +117,15 @@ int queue_find_blocked(const struct map *map, MDB_txn *txn, const struct queue_v
     return error != 0 ? error : queue_read_blocked(queue, &key, &stored, out);
 }
 
+static bool queue_suspect_precedes(const struct queue_item *suspect, const struct queue_item *other)
+{
+    const int lead = queue_number_priority(suspect->number) - queue_number_priority(other->number);
+
+    if (lead != 0)
+        return lead > 0;
+    return suspect->suspect_ms != QUEUE_SUSPECT_IN_PLACE || suspect->number < other->number;
+}
+
 int queue_find_first(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                      struct queue_job *out)
 {
@@ -127,8 +138,7 @@ int queue_find_first(const struct map *map, MDB_txn *txn, const struct queue_vie
         return error;
     const bool has_other = error == 0;
     error = queue_seek_suspect(map, txn, queue, queue_lane_start(LIMIT_QUEUE_PRIORITY), &suspect);
-    if (error == 0 && (!has_other || queue_number_priority(suspect.item.number) >=
-                                         queue_number_priority(out->item.number)))
+    if (error == 0 && (!has_other || queue_suspect_precedes(&suspect.item, &out->item)))
         *out = suspect;
     return error;
 }
@@ -199,18 +209,23 @@ int queue_find_oldest(const struct map *map, MDB_txn *txn, const struct queue_vi
                : map_meta_get(map, txn, is_ready ? MAP_META_RAISED : MAP_META_RAISED_7, since_ms);
 }
 
+int queue_find_ready(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                     uint64_t number, struct queue_job *out)
+{
+    int error = queue_seek_ready(map, txn, queue, number, out);
+    if (queue->suspects > 0 && (error == E_NOT_FOUND || (error == 0 && out->item.number != number)))
+        error = queue_seek_ready(map, txn, queue, number | QUEUE_SUSPECT, out);
+    return error == 0 && out->item.number != number ? E_NOT_FOUND : error;
+}
+
 int queue_find_number(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                       uint64_t number, struct queue_job *out)
 {
-    int error = queue_get_held(map, txn, queue, number, out);
+    int error = queue_get_leased(map, txn, queue, number, out);
     if (error == E_NOT_FOUND && queue->blocked > 0)
         error = queue_find_blocked(map, txn, queue, number, out);
-    if (error == E_NOT_FOUND && queue->suspects > 0) {
-        error = queue_seek_ready(map, txn, queue, number | QUEUE_SUSPECT, out);
-        error = error == 0 && out->item.number != number ? E_NOT_FOUND : error;
-    }
     if (error == E_NOT_FOUND)
-        error = queue_seek_ready(map, txn, queue, number, out);
+        return queue_find_ready(map, txn, queue, number, out);
     return error == 0 && out->item.number != number ? E_NOT_FOUND : error;
 }
 
@@ -327,14 +342,15 @@ static int queue_scan_numbers(const struct queue_scan *scan, MDB_cursor *cursor,
     }
 }
 
-/* Visits the suspects of one priority. */
+/* Visits the suspects of one priority that come before its other items. */
 static int queue_scan_suspects(const struct queue_scan *scan, struct queue_place from)
 {
     struct queue_job job;
 
     for (;;) {
         int error = queue_seek_suspect(scan->map, scan->txn, scan->queue, from, &job);
-        if (error != 0 || job.item.number / QUEUE_LANE != from.number / QUEUE_LANE)
+        if (error != 0 || job.item.number / QUEUE_LANE != from.number / QUEUE_LANE ||
+            job.item.suspect_ms == QUEUE_SUSPECT_IN_PLACE)
             return error != 0 ? error : E_NOT_FOUND;
         if (!queue_scan_visit(scan, &job))
             return E_CLOSED;
@@ -342,7 +358,28 @@ static int queue_scan_suspects(const struct queue_scan *scan, struct queue_place
     }
 }
 
-/* A place with a time is among the suspects of its number's priority. */
+/* Visits the rest of a lane: its suspects that keep their places, merged with its other items. */
+static int queue_scan_lane(const struct queue_scan *scan, MDB_cursor *cursor, uint64_t first)
+{
+    const uint64_t end = (first / QUEUE_LANE + 1) * QUEUE_LANE;
+    struct queue_job job;
+
+    for (;; first = job.item.number + 1) {
+        const struct queue_place from = {QUEUE_SUSPECT_IN_PLACE, first};
+        int error = queue_seek_suspect(scan->map, scan->txn, scan->queue, from, &job);
+        if (error != 0 && error != E_NOT_FOUND)
+            return error;
+        const bool has_suspect = error == 0 && job.item.number >= first && job.item.number < end;
+        error = queue_scan_numbers(scan, cursor, first, has_suspect ? job.item.number : end);
+        if (error != E_NOT_FOUND || !has_suspect)
+            return error;
+        if (!queue_scan_visit(scan, &job))
+            return E_CLOSED;
+        *scan->place = (struct queue_place){0, job.item.number + 1};
+    }
+}
+
+/* A place with a time is among the first suspects of its number's priority. */
 static int queue_scan_ready(const struct queue_scan *scan, MDB_cursor *cursor)
 {
     const int most = scan->queue->has_priorities ? LIMIT_QUEUE_PRIORITY : 0;
@@ -357,8 +394,8 @@ static int queue_scan_ready(const struct queue_scan *scan, MDB_cursor *cursor)
         if (from.time_ms != 0)
             error = queue_scan_suspects(scan, from);
         if (error == E_NOT_FOUND)
-            error = queue_scan_numbers(scan, cursor, from.time_ms != 0 ? lane : from.number,
-                                       lane + QUEUE_LANE);
+            error = queue_scan_lane(
+                scan, cursor, from.time_ms != 0 ? lane : MIN(from.number, lane + QUEUE_LANE - 1));
     }
     return error;
 }
@@ -391,7 +428,7 @@ static int queue_scan_timer(const struct queue_scan *scan, const struct queue_ti
     struct queue_job job = {timer->item, QUEUE_DELAYED, .until_ms = timer->time_ms};
 
     if (timer->kind == QUEUE_TIMER_RETURN) {
-        int error = queue_get_held(scan->map, scan->txn, scan->queue, timer->number, &job);
+        int error = queue_get_leased(scan->map, scan->txn, scan->queue, timer->number, &job);
         if (error != 0)
             return error == E_NOT_FOUND ? E_CORRUPT : error;
     }

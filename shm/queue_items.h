@@ -27,7 +27,7 @@ struct queue_job {
 uint32_t queue_item_attempts(const struct queue_item *item);
 struct slice queue_item_error(const struct queue_item *item);
 
-/* Reads the first ready item. Within a priority, suspects come first. E_NOT_FOUND. */
+/* Reads the first ready item. E_NOT_FOUND. */
 int queue_find_first(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                      struct queue_job *out);
 /* Reads the item that the next pop returns. E_QUEUE_EMPTY, also if the queue is paused. */
@@ -48,6 +48,9 @@ int queue_find_job(const struct map *map, MDB_txn *txn, const struct queue_view 
 /* E_NOT_FOUND: the name is free, or empty. */
 int queue_find_unique(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                       struct slice name, struct queue_job *out);
+/* A ready item by its number. E_NOT_FOUND. */
+int queue_find_ready(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                     uint64_t number, struct queue_job *out);
 /* An item that is ready, blocked or in "held", by its number. E_NOT_FOUND. */
 int queue_find_number(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                       uint64_t number, struct queue_job *out);

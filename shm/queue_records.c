@@ -17,7 +17,7 @@
 #define RECORD_NOTE_BYTES 2        /* the length of error, from, or a name */
 #define RECORD_REFUNDED (1u << 31) /* in the stored attempts */
 #define RECORD_LINE_SHIFT 62       /* the highest bits of the time in a key name its line */
-#define RECORD_HELD_BYTES 17       /* before the index */
+#define RECORD_LEASED_BYTES 17     /* before the index */
 
 enum record_flag {
     RECORD_PUSHED = 1,
@@ -31,12 +31,15 @@ enum record_flag {
     RECORD_TAIL = RECORD_PUSHED | RECORD_PUSHED_READY
 };
 
-enum record_held { /* the kind in "held" */
-                   RECORD_HELD_DELAYED = 1,
-                   RECORD_HELD_IDEMPOTENT = 2,
-                   RECORD_HELD_OWN_LINE = 4,
-                   RECORD_HELD_SINCE = 8,
-                   RECORD_HELD_HOLD = 16
+enum record_leased { /* the kind in "held" */
+                     RECORD_LEASED_DELAYED = 1,
+                     RECORD_LEASED_IDEMPOTENT = 2,
+                     RECORD_LEASED_OWN_LINE = 4,
+                     RECORD_LEASED_SINCE = 8,
+                     RECORD_LEASED_HOLD = 16,
+                     RECORD_LEASED_HOLD_SCOPE = 32,
+                     RECORD_LEASED_LEASE = 64,
+                     RECORD_LEASED_BACKOFF = 128
 };
 
 /* ---- numbers and texts ---- */
@@ -455,6 +458,12 @@ static struct slice record_hash(const struct leased_item *leased)
     return slice_of(leased->idempotency_hash, leased->is_idempotent ? QUEUE_HASH_BYTES : 0);
 }
 
+static struct slice record_hold_scope(const struct leased_item *leased)
+{
+    return slice_of(leased->hold_scope.id,
+                    leased->hold_ms != 0 && leased->has_hold_scope ? SCOPE_BYTES : 0);
+}
+
 /* A time of 0 takes no bytes. */
 static size_t record_time_len(uint64_t time_ms)
 {
@@ -463,8 +472,9 @@ static size_t record_time_len(uint64_t time_ms)
 
 size_t leased_item_len(const struct leased_item *leased)
 {
-    return RECORD_HELD_BYTES + record_time_len(leased->since_ms) +
-           record_time_len(leased->hold_ms) + record_hash(leased).len +
+    return RECORD_LEASED_BYTES + record_time_len(leased->since_ms) +
+           record_time_len(leased->hold_ms) + record_hold_scope(leased).len +
+           record_time_len(leased->lease_ms) + record_hash(leased).len +
            record_len(&leased->item, 0);
 }
 
@@ -473,14 +483,19 @@ void leased_item_write(uint8_t *out, const struct leased_item *leased)
     bytes_put_u64(out, leased->until_ms);
     bytes_put_u32(out + 8, leased->item.hand);
     bytes_put_u32(out + 12, record_pack_attempts(&leased->item));
-    out[16] = (uint8_t)((leased->is_delayed ? RECORD_HELD_DELAYED : 0) |
-                        (leased->is_idempotent ? RECORD_HELD_IDEMPOTENT : 0) |
-                        (leased->has_own_line ? RECORD_HELD_OWN_LINE : 0) |
-                        (leased->since_ms != 0 ? RECORD_HELD_SINCE : 0) |
-                        (leased->hold_ms != 0 ? RECORD_HELD_HOLD : 0));
-    out = record_put_number(out + RECORD_HELD_BYTES, leased->since_ms,
+    out[16] = (uint8_t)((leased->is_delayed ? RECORD_LEASED_DELAYED : 0) |
+                        (leased->is_idempotent ? RECORD_LEASED_IDEMPOTENT : 0) |
+                        (leased->has_own_line ? RECORD_LEASED_OWN_LINE : 0) |
+                        (leased->since_ms != 0 ? RECORD_LEASED_SINCE : 0) |
+                        (leased->hold_ms != 0 ? RECORD_LEASED_HOLD : 0) |
+                        (record_hold_scope(leased).len > 0 ? RECORD_LEASED_HOLD_SCOPE : 0) |
+                        (leased->lease_ms != 0 ? RECORD_LEASED_LEASE : 0) |
+                        (leased->is_backoff ? RECORD_LEASED_BACKOFF : 0));
+    out = record_put_number(out + RECORD_LEASED_BYTES, leased->since_ms,
                             record_time_len(leased->since_ms));
     out = record_put_number(out, leased->hold_ms, record_time_len(leased->hold_ms));
+    out = record_put_bytes(out, record_hold_scope(leased));
+    out = record_put_number(out, leased->lease_ms, record_time_len(leased->lease_ms));
     record_write(out, &leased->item, 0, record_hash(leased));
 }
 
@@ -488,21 +503,30 @@ int leased_item_read(const MDB_val *key, const MDB_val *stored, struct leased_it
 {
     const uint8_t *place = key->mv_data, *record = stored->mv_data;
 
-    if (key->mv_size != RECORD_PART_BYTES || stored->mv_size < RECORD_HELD_BYTES)
+    if (key->mv_size != RECORD_PART_BYTES || stored->mv_size < RECORD_LEASED_BYTES)
         return E_CORRUPT;
     *out = (struct leased_item){.item = {.job.queue = bytes_get_key_u64(place),
                                          .number = bytes_get_key_u64(place + 8),
                                          .hand = bytes_get_u32(record + 8)},
                                 .until_ms = bytes_get_u64(record),
-                                .is_delayed = (record[16] & RECORD_HELD_DELAYED) != 0,
-                                .has_own_line = (record[16] & RECORD_HELD_OWN_LINE) != 0,
-                                .is_idempotent = (record[16] & RECORD_HELD_IDEMPOTENT) != 0};
+                                .is_delayed = (record[16] & RECORD_LEASED_DELAYED) != 0,
+                                .is_backoff = (record[16] & RECORD_LEASED_BACKOFF) != 0,
+                                .has_hold_scope = (record[16] & RECORD_LEASED_HOLD_SCOPE) != 0,
+                                .has_own_line = (record[16] & RECORD_LEASED_OWN_LINE) != 0,
+                                .is_idempotent = (record[16] & RECORD_LEASED_IDEMPOTENT) != 0};
     record_unpack_attempts(&out->item, bytes_get_u32(record + 12));
-    struct slice rest = slice_of(record + RECORD_HELD_BYTES, stored->mv_size - RECORD_HELD_BYTES);
-    if ((record[16] & RECORD_HELD_SINCE &&
+    struct slice rest =
+        slice_of(record + RECORD_LEASED_BYTES, stored->mv_size - RECORD_LEASED_BYTES);
+    if ((record[16] & RECORD_LEASED_SINCE &&
          !record_cut_number(&rest, QUEUE_TIME_BYTES, &out->since_ms)) ||
-        (record[16] & RECORD_HELD_HOLD &&
-         !record_cut_number(&rest, QUEUE_TIME_BYTES, &out->hold_ms)))
+        (record[16] & RECORD_LEASED_HOLD &&
+         !record_cut_number(&rest, QUEUE_TIME_BYTES, &out->hold_ms)) ||
+        (out->has_hold_scope && rest.len < SCOPE_BYTES))
+        return E_CORRUPT;
+    if (out->has_hold_scope)
+        memcpy(out->hold_scope.id, slice_cut(&rest, SCOPE_BYTES).data, SCOPE_BYTES);
+    if (record[16] & RECORD_LEASED_LEASE &&
+        !record_cut_number(&rest, QUEUE_TIME_BYTES, &out->lease_ms))
         return E_CORRUPT;
     int error = record_read(rest, record_hash(out).len, &out->item);
     if (error == 0 && out->is_idempotent)
@@ -516,6 +540,11 @@ enum queue_line leased_item_line(const struct leased_item *leased)
     if (!leased->has_own_line)
         return QUEUE_LINE_SHARED;
     return leased->is_delayed ? QUEUE_LINE_DELAYS : QUEUE_LINE_LEASES;
+}
+
+uint64_t leased_item_lease_ms(const struct leased_item *leased)
+{
+    return leased->lease_ms != 0 ? leased->lease_ms : leased->until_ms - leased->since_ms;
 }
 
 /* ---- "blocked" and "order_keys" ---- */

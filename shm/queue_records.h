@@ -27,6 +27,7 @@
 
 #include "base/job_id.h"
 #include "base/limits.h"
+#include "base/token.h"
 
 #define QUEUE_TIME_BYTES 6
 #define QUEUE_ITEM_KEY_BYTES (24 + QUEUE_TIME_BYTES) /* the longest one */
@@ -46,6 +47,9 @@
 #define QUEUE_URGENT (QUEUE_LANES / 2 * QUEUE_LANE)
 /* Only in the keys of "items": a queue's suspects follow its other items, so no pop scans them. */
 #define QUEUE_SUSPECT (1ull << 63)
+/* The suspect_ms of a suspect that keeps its place. "suspects" so has these in the order of their
+ * numbers, after the suspects of level 7, which come before all other items of their priority. */
+#define QUEUE_SUSPECT_IN_PLACE ((1ull << 8 * QUEUE_TIME_BYTES) - 1)
 
 static inline uint64_t queue_number_with(uint64_t number, int priority)
 {
@@ -67,7 +71,7 @@ struct queue_item {
     uint64_t pushed_ms;  /* 0: it was pushed below level 3 */
     uint64_t ready_ms;   /* when it became ready; 0: it is not ready, or became so below level 3 */
     uint64_t blocked_ms; /* when it became blocked; 0: it is not, or became so below level 7 */
-    uint64_t suspect_ms; /* the end of the lease that made it a suspect; 0: it is none */
+    uint64_t suspect_ms; /* 0: no suspect; QUEUE_SUSPECT_IN_PLACE; at level 7, its lease's end */
     uint32_t hand;       /* number of deliveries with a lease */
     uint32_t attempts;   /* deliveries that count as attempts */
     uint32_t dead_attempts; /* a dead letter's attempts in its original queue */
@@ -170,18 +174,23 @@ int queue_timer_read(const MDB_val *key, const MDB_val *stored, struct queue_tim
 struct leased_item {
     struct queue_item item;
     uint64_t until_ms;
-    uint64_t since_ms;  /* when its lease began; 0: it is delayed, or was leased below level 4 */
-    uint64_t hold_ms;   /* an extend from then on ends its consumer's hold; 0: there is none */
-    bool is_delayed;    /* delayed by a nack; otherwise it is leased */
-    bool has_own_line;  /* its timer is not in QUEUE_LINE_SHARED */
-    bool is_idempotent; /* leased by a pop with this idempotency key */
+    uint64_t since_ms;   /* when its lease began; 0: it is delayed, or was leased below level 4 */
+    uint64_t hold_ms;    /* an extend from then on ends its consumer's hold; 0: there is none */
+    uint64_t lease_ms;   /* the longest of its pop and its extends; 0: no extend from level 8 on */
+    bool is_delayed;     /* otherwise it is leased */
+    bool is_backoff;     /* delayed because its lease has ended, not by its consumer */
+    bool has_hold_scope; /* its hold covers all queues of hold_scope */
+    bool has_own_line;   /* its timer is not in QUEUE_LINE_SHARED */
+    bool is_idempotent;  /* leased by a pop with this idempotency key */
     uint8_t idempotency_hash[QUEUE_HASH_BYTES];
+    struct scope hold_scope;
 };
 
 size_t leased_item_len(const struct leased_item *leased);
 void leased_item_write(uint8_t *out, const struct leased_item *leased);
 int leased_item_read(const MDB_val *key, const MDB_val *stored, struct leased_item *out);
 enum queue_line leased_item_line(const struct leased_item *leased); /* the line of its timer */
+uint64_t leased_item_lease_ms(const struct leased_item *leased);    /* the length of one lease */
 
 /* ---- "blocked" and "order_keys" ---- */
 

@@ -13,6 +13,8 @@
 #define QUEUE_ORDER_BY_TOPIC (1ull << 59) /* in the number of waiters */
 #define QUEUE_HAS_BOUNDS (1ull << 58)     /* in the number of waiters */
 #define QUEUE_HAS_KEY_INDEX (1ull << 57)  /* in the number of waiters */
+#define QUEUE_HAS_UPKEEP (1ull << 56)     /* in the number of waiters */
+#define QUEUE_UPKEEP_BYTES 32             /* recheck_ms, discarded, expiries and expiry_cursor */
 #define QUEUE_BOUNDS_BYTES 32             /* suspects, passed, max_length and expire_ms */
 #define QUEUE_PRIORITY_SHIFT 48 /* bit offset of delayed_priority in the number of waiters */
 
@@ -124,7 +126,9 @@ int queue_view_of(const MDB_val *stored, struct queue_view *out)
     const bool has_order = (waiters & QUEUE_HAS_ORDER) != 0;
     const size_t bounds_at = order_at + (has_order ? QUEUE_ORDER_BYTES : 0);
     const bool has_bounds = (waiters & QUEUE_HAS_BOUNDS) != 0;
-    const size_t head_len = bounds_at + (has_bounds ? QUEUE_BOUNDS_BYTES : 0);
+    const size_t upkeep_at = bounds_at + (has_bounds ? QUEUE_BOUNDS_BYTES : 0);
+    const bool has_upkeep = (waiters & QUEUE_HAS_UPKEEP) != 0;
+    const size_t head_len = upkeep_at + (has_upkeep ? QUEUE_UPKEEP_BYTES : 0);
     const size_t long_len = head_len + QUEUE_MORE_BYTES;
     const bool is_long =
         stored->mv_size >= long_len && stored->mv_size <= long_len + LIMIT_KEY_BYTES;
@@ -150,6 +154,10 @@ int queue_view_of(const MDB_val *stored, struct queue_view *out)
     out->passed = has_bounds ? bytes_get_u64(record + bounds_at + 8) : 0;
     out->max_length = has_bounds ? bytes_get_u64(record + bounds_at + 16) : 0;
     out->expire_ms = has_bounds ? bytes_get_u64(record + bounds_at + 24) : 0;
+    out->recheck_ms = has_upkeep ? bytes_get_u64(record + upkeep_at) : 0;
+    out->discarded = has_upkeep ? bytes_get_u64(record + upkeep_at + 8) : 0;
+    out->expiries = has_upkeep ? bytes_get_u64(record + upkeep_at + 16) : 0;
+    out->expiry_cursor = has_upkeep ? bytes_get_u64(record + upkeep_at + 24) : 0;
     out->leased = is_long ? bytes_get_u64(more) : 0;
     out->delayed = is_long ? bytes_get_u64(more + 8) : 0;
     out->wake_ms = out->next_ms = is_long ? bytes_get_u64(more + 16) : 0;
@@ -168,7 +176,10 @@ size_t queue_record(uint8_t out[QUEUE_RECORD_BYTES], const struct queue_view *qu
     const size_t order_at = QUEUE_HEAD_BYTES + (has_line ? sizeof(queue->line) : 0);
     const bool has_bounds = (queue->suspects | queue->max_length | queue->expire_ms) != 0;
     const size_t bounds_at = order_at + (has_order ? QUEUE_ORDER_BYTES : 0);
-    const size_t head_len = bounds_at + (has_bounds ? QUEUE_BOUNDS_BYTES : 0);
+    const size_t upkeep_at = bounds_at + (has_bounds ? QUEUE_BOUNDS_BYTES : 0);
+    const bool has_upkeep =
+        (queue->recheck_ms | queue->discarded | queue->expiries | queue->expiry_cursor) != 0;
+    const size_t head_len = upkeep_at + (has_upkeep ? QUEUE_UPKEEP_BYTES : 0);
     uint8_t *more = out + head_len;
 
     bytes_put_u64(out, queue->id);
@@ -180,6 +191,7 @@ size_t queue_record(uint8_t out[QUEUE_RECORD_BYTES], const struct queue_view *qu
             (queue->has_priorities ? QUEUE_HAS_PRIORITIES : 0) | (has_order ? QUEUE_HAS_ORDER : 0) |
             (queue->order_by_topic ? QUEUE_ORDER_BY_TOPIC : 0) |
             (has_bounds ? QUEUE_HAS_BOUNDS : 0) | (queue->has_key_index ? QUEUE_HAS_KEY_INDEX : 0) |
+            (has_upkeep ? QUEUE_HAS_UPKEEP : 0) |
             (uint64_t)(uint8_t)queue->delayed_priority << QUEUE_PRIORITY_SHIFT);
     bytes_put_u64(out + 32, queue->next_waiter);
     if (has_line)
@@ -194,6 +206,12 @@ size_t queue_record(uint8_t out[QUEUE_RECORD_BYTES], const struct queue_view *qu
         bytes_put_u64(out + bounds_at + 8, queue->passed);
         bytes_put_u64(out + bounds_at + 16, queue->max_length);
         bytes_put_u64(out + bounds_at + 24, queue->expire_ms);
+    }
+    if (has_upkeep) {
+        bytes_put_u64(out + upkeep_at, queue->recheck_ms);
+        bytes_put_u64(out + upkeep_at + 8, queue->discarded);
+        bytes_put_u64(out + upkeep_at + 16, queue->expiries);
+        bytes_put_u64(out + upkeep_at + 24, queue->expiry_cursor);
     }
     if ((queue->leased | queue->delayed | queue->next_ms | queue->lease_ms | queue->max_attempts |
          queue->dead_len) == 0)
@@ -217,6 +235,7 @@ int queue_get(MDB_txn *txn, MDB_dbi queues, const struct scope *scope, struct sl
         return error == E_NOT_FOUND ? E_QUEUE_NOT_FOUND : error;
     error = queue_view_of(&stored, out);
     out->key = key;
+    out->scope = *scope;
     return error;
 }
 

@@ -14,18 +14,25 @@
  *                                              follows next_waiter; has_priorities; blocked(8)
  *                                              successors(8) max_leased(8) precede leased;
  *                                              order_by_topic; suspects(8) passed(8) max_length(8)
- *                                              expire_ms(8) precede leased; has_key_index; and in
+ *                                              expire_ms(8) precede leased; has_key_index;
+ *                                              recheck_ms(8) discarded(8) expiries(8)
+ *                                              expiry_cursor(8) precede leased; and in
  *                                              its second highest byte, delayed_priority
  *   items      id(8) number(8)              -> item (queue_records.h)    those that are ready
  *              then hand(4) attempts(4) if it came back, and from level 3 on ready_ms(6)
  *   suspects   id(8) rank(1) suspect_ms(8) number(8)  -> nothing  ready suspects, in their order;
  *                                              rank is 9 less the priority
- *   holds      id(8) consumer               -> nothing           it holds a suspect
+ *   holds      0(8) scope(16) consumer      -> nothing           it holds a suspect
+ *              id(8) consumer               -> nothing           the same at level 7
+ *   expiries   id(8) since_ms(8) number(8)  -> nothing           see procs/cacheq/expiries.h
+ *   origins    id(8) origin(8)              -> count(8) name     the `from` of that many items
  *   held       id(8) number(8)              -> until_ms(8) hand(4) attempts(4) kind(1) item
  *                                              items with a lease, or nacked ones. Bits of kind:
  *                                              1 delayed; 2 leased by a pop with a key, whose
  *                                              hash(16) follows the item's flags; 4 from level 3
- *                                              on; 8 since_ms(6) follows kind; 16 then hold_ms(6)
+ *                                              on; 8 since_ms(6) follows kind; 16 then hold_ms(6);
+ *                                              32 then the hold's scope(16); 64 then lease_ms(6);
+ *                                              128 its delay is a backoff
  *   taken      hash(16) id(8) number(8)     -> index(8) body_hash(8)  the items of such a pop; the
  *                                              highest bit of index: a repeated one got them, too
  *              hash(16) line(8) ~0(8)       -> session(8) sequence(8) number(8) body_hash(8)
@@ -102,7 +109,8 @@ int cache_evictable_sum(MDB_txn *txn, MDB_dbi evictable, const struct scope *sco
                         uint64_t *bytes);
 
 struct queue_view {
-    struct slice key; /* borrowed from the caller of queue_get */
+    struct slice key;   /* borrowed from the caller of queue_get */
+    struct scope scope; /* not in the record either */
     uint64_t id;
     uint64_t head, tail; /* its length is tail - head */
     uint64_t waiters, next_waiter;
@@ -113,13 +121,16 @@ struct queue_view {
     bool order_by_topic;
     bool has_key_index; /* "order_keys" leads to all its items that have a key (queue_keyed.h) */
     uint64_t leased, delayed, blocked;
-    uint64_t successors;   /* blocked items that already hold their keys */
-    uint64_t max_leased;   /* 0: any number */
-    uint64_t suspects;     /* ready items that are suspects */
-    uint64_t passed;       /* each waiter with a lower number holds a suspect */
-    uint64_t max_length;   /* 0: any number */
-    uint64_t expire_ms;    /* how long an item may be ready, or blocked; 0: for ever */
-    uint64_t wake_ms;      /* 0: never */
+    uint64_t successors; /* blocked items that already hold their keys */
+    uint64_t max_leased; /* 0: any number */
+    uint64_t suspects;   /* ready items that are suspects */
+    uint64_t passed;     /* each waiter with a lower number holds a suspect */
+    uint64_t recheck_ms; /* when `passed` is forgotten, because holds end elsewhere; 0: never */
+    uint64_t max_length; /* 0: any number */
+    uint64_t expire_ms;  /* how long an item may be ready, or blocked; 0: for ever */
+    uint64_t discarded;  /* items that have expired without a `dead`, from level 8 on */
+    uint64_t expiries, expiry_cursor; /* its records in "expiries", and how far they are complete */
+    uint64_t wake_ms;                 /* 0: never */
     uint64_t next_ms;      /* for the writer: what wake_ms becomes when the record is written */
     uint64_t lease_ms;     /* default lease of pops; 0: no lease */
     uint64_t max_attempts; /* then an item moves to the queue `dead`; 0: any number */
@@ -178,7 +189,7 @@ int queue_scan(MDB_txn *txn, MDB_dbi queues, const struct scope *scope, struct s
 
 #define CACHE_HEAD_BYTES 8
 #define CACHE_EVICTABLE (1ull << 63) /* in the due of a record, and in the result of CACHE_GET */
-#define QUEUE_RECORD_BYTES (QUEUE_HEAD_BYTES + QUEUE_ORDER_BYTES + 80 + LIMIT_KEY_BYTES) /* most */
+#define QUEUE_RECORD_BYTES (QUEUE_HEAD_BYTES + QUEUE_ORDER_BYTES + 112 + LIMIT_KEY_BYTES)
 #define QUEUE_HEAD_BYTES 40  /* the shortest record */
 #define QUEUE_ORDER_BYTES 24 /* blocked, successors and max_leased */
 #define QUEUE_PART_BYTES 16  /* key of items and waiters */

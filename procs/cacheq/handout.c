@@ -5,8 +5,10 @@
 
 #include "base/check.h"
 #include "base/version.h"
+#include "procs/cacheq/holds.h"
 #include "procs/cacheq/leased.h"
 #include "procs/cacheq/order.h"
+#include "procs/cacheq/retrial.h"
 
 struct lease_id handout_id(const struct cacheq *cacheq, uint64_t queue_id, uint64_t number,
                            uint32_t hand)
@@ -49,7 +51,7 @@ int handout_passes_suspects(const struct cacheq *cacheq, MDB_txn *txn,
     *passes = false;
     if (params->consumer.len == 0 || handout_lease_ms(queue, params) == 0)
         return 0;
-    return leased_find_hold(cacheq, txn, queue, params->consumer, passes);
+    return holds_find(cacheq, txn, queue, params->consumer, passes);
 }
 
 struct popped handout_describe(const struct cacheq *cacheq, uint64_t queue_id,
@@ -91,8 +93,7 @@ int handout_complete(struct cacheq *cacheq, const struct apply_context *context,
     leased.item.unique = slice_of(NULL, 0);
     leased.item.expiry_from_ms = leased.item.expirations = 0;
     leased.item.consumer = params->consumer;
-    if (item->suspect_ms != 0 && params->consumer.len > 0)
-        leased.hold_ms = leased.until_ms;
+    retrial_begin_lease(context, queue, &leased);
     const struct popped popped = handout_describe(cacheq, queue->id, &leased.item, lease_ms,
                                                   lease_ms != 0 && context->level >= JOB_ID_LEVEL);
     if (lease_ms == 0) {

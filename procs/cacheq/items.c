@@ -202,8 +202,7 @@ int items_put(struct cacheq *cacheq, const struct apply_context *context, struct
     return items_enter(cacheq, context->txn, queue->id, item);
 }
 
-/* Reads the first item from this number on, but a suspect only if the number has QUEUE_SUSPECT. It
- * is borrowed from the map. */
+/* Reads the first item from this number on that is no suspect. It is borrowed from the map. */
 static int items_seek(MDB_cursor *cursor, const struct queue_view *queue, uint64_t number,
                       struct queue_item *out)
 {
@@ -215,22 +214,12 @@ static int items_seek(MDB_cursor *cursor, const struct queue_view *queue, uint64
         return E_NOT_FOUND;
     int error =
         found != 0 ? map_error_unless_done("cursor", found) : queue_item_read(&key, &stored, out);
-    return error == 0 && out->suspect_ms != 0 && number < QUEUE_SUSPECT ? E_NOT_FOUND : error;
+    return error == 0 && out->suspect_ms != 0 ? E_NOT_FOUND : error;
 }
 
-static int items_seek_returned(MDB_cursor *cursor, const struct queue_view *queue,
-                               const struct lease_id *lease, struct queue_item *out)
-{
-    int error = items_seek(cursor, queue, lease->number, out);
-    if (queue->suspects > 0 &&
-        (error == E_NOT_FOUND || (error == 0 && out->number != lease->number)))
-        error = items_seek(cursor, queue, lease->number | QUEUE_SUSPECT, out);
-    return error == 0 && (out->number != lease->number || out->hand != lease->hand) ? E_NOT_FOUND
-                                                                                    : error;
-}
-
-int items_take(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
-               const struct lease_id *lease, struct buf *to, struct queue_item *out)
+/* Like items_take_first, if no suspect may come first. It needs only one search. */
+static int items_take_unsuspected(struct cacheq *cacheq, const struct apply_context *context,
+                                  struct queue_view *queue, struct buf *to, struct queue_item *out)
 {
     MDB_cursor *cursor;
 
@@ -238,17 +227,15 @@ int items_take(struct cacheq *cacheq, const struct apply_context *context, struc
         map_error_unless_done("cursor", mdb_cursor_open(context->txn, cacheq->items, &cursor));
     if (error != 0)
         return error;
-    error = lease == NULL && queue->has_priorities ? items_seek(cursor, queue, QUEUE_URGENT, out)
-                                                   : E_NOT_FOUND;
+    error = queue->has_priorities ? items_seek(cursor, queue, QUEUE_URGENT, out) : E_NOT_FOUND;
     if (error == E_NOT_FOUND)
-        error = lease != NULL ? items_seek_returned(cursor, queue, lease, out)
-                              : items_seek(cursor, queue, 0, out);
-    if (error == 0 && to != NULL) {
+        error = items_seek(cursor, queue, 0, out);
+    if (error == 0) {
         items_copy(cacheq, context, to, out);
         error = map_delete_at(cursor);
     }
     mdb_cursor_close(cursor);
-    return error != 0 || to == NULL ? error : items_forget(cacheq, context->txn, queue, out);
+    return error != 0 ? error : items_forget(cacheq, context->txn, queue, out);
 }
 
 int items_take_first(struct cacheq *cacheq, const struct apply_context *context,
@@ -258,7 +245,7 @@ int items_take_first(struct cacheq *cacheq, const struct apply_context *context,
     struct queue_job first;
 
     if (queue->suspects == 0 || passes_suspects)
-        return items_take(cacheq, context, queue, NULL, to, out);
+        return items_take_unsuspected(cacheq, context, queue, to, out);
     int error = queue_find_first(cacheq->map, context->txn, queue, &first);
     if (error != 0)
         return error;

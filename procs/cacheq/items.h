@@ -1,6 +1,6 @@
 /* items.h - items that are ready, by priority and number, and the costs and numbers of items
- * in any state. An item that comes back keeps its number, and with it its place. A suspect has its
- * place in "suspects" instead.
+ * in any state. An item that comes back keeps its number, and with it its place. A suspect also
+ * has a record in "suspects".
  *
  * An item that is passed in to be stored borrows nothing from the map.
  */
@@ -36,11 +36,8 @@ int items_leave(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
 
 int items_put(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
               const struct queue_item *item);
-/* Removes the ready item that returned from this lease (NULL: the first one, except suspects), and
- * appends its data to `to`. If `to` is NULL, it only finds the item. E_NOT_FOUND: there is none. */
-int items_take(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
-               const struct lease_id *lease, struct buf *to, struct queue_item *out);
-/* Like items_take, for the item that a pop gets. The caller knows that there is one. */
+/* Removes the item that a pop gets, and appends its data to `to`. The caller knows that there is
+ * one. */
 int items_take_first(struct cacheq *cacheq, const struct apply_context *context,
                      struct queue_view *queue, bool passes_suspects, struct buf *to,
                      struct queue_item *out);

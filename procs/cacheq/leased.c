@@ -1,62 +1,17 @@
-/* leased.c - the records of the databases "held" and "holds". */
+/* leased.c - the records of the database "held". */
 #include "procs/cacheq/leased.h"
 
-#include <string.h>
+#include <sys/param.h>
 
-#include "base/bytes.h"
 #include "base/error.h"
 #include "base/version.h"
+#include "procs/cacheq/holds.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/repeats.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
 _Static_assert(QUEUE_HASH_BYTES == IDEMPOTENCY_HASH_BYTES, "the record has the command's hash");
-
-#define LEASED_HOLD_KEY_BYTES (sizeof(uint64_t) + LIMIT_CONSUMER_BYTES)
-
-/* ---- "holds" ---- */
-
-static MDB_val leased_hold_key(uint8_t bytes[LEASED_HOLD_KEY_BYTES], uint64_t queue_id,
-                               struct slice consumer)
-{
-    bytes_put_key_u64(bytes, queue_id);
-    memcpy(bytes + sizeof(queue_id), consumer.data, consumer.len);
-    return (MDB_val){sizeof(queue_id) + consumer.len, bytes};
-}
-
-int leased_find_hold(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
-                     struct slice consumer, bool *holds)
-{
-    uint8_t bytes[LEASED_HOLD_KEY_BYTES];
-    MDB_val key = leased_hold_key(bytes, queue->id, consumer), stored;
-
-    const int found = mdb_get(txn, cacheq->holds, &key, &stored);
-    *holds = found == 0;
-    return found == MDB_NOTFOUND ? 0 : map_error_unless_done("get", found);
-}
-
-static int leased_begin_hold(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
-                             struct slice consumer)
-{
-    uint8_t bytes[LEASED_HOLD_KEY_BYTES];
-    MDB_val key = leased_hold_key(bytes, queue_id, consumer);
-
-    cacheq->used_bytes += consumer.len + QUEUE_NAME_BYTES;
-    return map_put(txn, cacheq->holds, &key, &(MDB_val){0, bytes}, 0);
-}
-
-static int leased_end_hold(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
-                           struct slice consumer)
-{
-    uint8_t bytes[LEASED_HOLD_KEY_BYTES];
-    MDB_val key = leased_hold_key(bytes, queue_id, consumer);
-
-    int error = cacheq_give_back(cacheq, consumer.len + QUEUE_NAME_BYTES);
-    return error != 0 ? error : map_delete(txn, cacheq->holds, &key);
-}
-
-/* ---- "held" ---- */
 
 /* Returns the bytes that a record in "held" adds to used_bytes, besides the cost of its item. */
 static uint64_t leased_cost(const struct leased_item *leased)
@@ -78,7 +33,7 @@ static int leased_write(struct cacheq *cacheq, const struct apply_context *conte
 
     leased->has_own_line = context->level >= JOB_ID_LEVEL;
     if (leased->is_delayed)
-        leased->since_ms = 0;
+        leased->since_ms = leased->lease_ms = 0;
     else if (leased->since_ms == 0 && context->level >= LEASES_HELD_LEVEL)
         leased->since_ms = context->stamp_ms;
     MDB_val stored = {leased_item_len(leased), NULL};
@@ -99,7 +54,7 @@ int leased_put(struct cacheq *cacheq, const struct apply_context *context, struc
     cacheq->used_bytes += leased_cost(leased);
     int error = items_enter(cacheq, context->txn, queue->id, &leased->item);
     if (error == 0 && leased->hold_ms != 0)
-        error = leased_begin_hold(cacheq, context->txn, queue->id, leased->item.consumer);
+        error = holds_begin(cacheq, context->txn, queue->id, leased);
     return error != 0 ? error : leased_write(cacheq, context, queue, leased);
 }
 
@@ -123,7 +78,7 @@ int leased_forget(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
     if (error == 0)
         error = items_leave(cacheq, txn, queue_id, &leased->item);
     if (error == 0 && leased->hold_ms != 0)
-        error = leased_end_hold(cacheq, txn, queue_id, leased->item.consumer);
+        error = holds_end(cacheq, txn, queue_id, leased);
     if (error != 0 || !leased->is_idempotent)
         return error;
     return repeats_drop(cacheq, txn, queue_id, leased->item.number, leased->idempotency_hash);
@@ -167,8 +122,10 @@ int leased_extend(struct cacheq *cacheq, const struct apply_context *context,
                                   leased->until_ms, leased->item.number);
     if (error == 0 && leased->hold_ms != 0 && leased->hold_ms <= context->stamp_ms) {
         leased->hold_ms = queue->passed = 0;
-        error = leased_end_hold(cacheq, context->txn, queue->id, leased->item.consumer);
+        error = holds_end(cacheq, context->txn, queue->id, leased);
     }
+    if (context->level >= RETRIAL_LEVEL && leased->since_ms != 0)
+        leased->lease_ms = MAX(leased_item_lease_ms(leased), until_ms - context->stamp_ms);
     leased->until_ms = until_ms;
     return error != 0 ? error : leased_write(cacheq, context, queue, leased);
 }

@@ -1,9 +1,6 @@
-/* leased.h - items that cannot be popped for a while: leased ones, nacked ones that are delayed,
- * and delayed ones that were blocked, or that a push with their name has changed. Each has a timer,
- * which brings it back when its time is over.
- *
- * A suspect that is leased with a hold_ms gives its consumer a *hold*, which keeps it from the
- * queue's other suspects. The hold ends with the lease, or with an extend from hold_ms on. */
+/* leased.h - items that cannot be popped for a while: leased ones, those that are delayed by a nack
+ * or a backoff, and delayed ones that were blocked, or that a push with their name has changed. Each
+ * has a timer, which brings it back when its time is over. A lease's hold comes and goes with it. */
 #ifndef INSI_PROCS_CACHEQ_LEASED_H
 #define INSI_PROCS_CACHEQ_LEASED_H
 
@@ -23,8 +20,6 @@ int leased_take(struct cacheq *cacheq, const struct apply_context *context,
 /* Moves the end of a lease to until_ms. */
 int leased_extend(struct cacheq *cacheq, const struct apply_context *context,
                   struct queue_view *queue, struct leased_item *leased, uint64_t until_ms);
-int leased_find_hold(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
-                     struct slice consumer, bool *holds);
 /* Like leased_drop, but leaves the records in "held" and "later" to the caller. */
 int leased_forget(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
                   const struct leased_item *leased);

@@ -11,6 +11,7 @@
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/ready.h"
 #include "procs/cacheq/repeats.h"
+#include "procs/cacheq/retrial.h"
 #include "procs/cacheq/state.h"
 
 /* Applies the command to one resolved id. E_NOT_FOUND: the lease is lost. An ack that was applied
@@ -19,14 +20,48 @@ typedef int lease_fn(struct cacheq *cacheq, const struct apply_context *context,
                      const struct command *command, struct queue_view *queue,
                      const struct lease_id *lease, uint64_t *index);
 
-/* E_NOT_FOUND: "held" does not have the item under this lease. It may be ready again. */
+/* E_NOT_FOUND: "held" does not have the item under this lease. It may have returned. */
 static int leases_find_leased(const struct cacheq *cacheq, const struct apply_context *context,
                               const struct queue_view *queue, const struct lease_id *lease,
                               struct leased_item *leased)
 {
     int error = leased_get(cacheq, context->txn, queue, lease->number, leased);
 
+    return error == 0 && (leased->item.hand != lease->hand || leased->is_backoff) ? E_NOT_FOUND
+                                                                                  : error;
+}
+
+/* Finds an item that has come back from this lease. Its consumer knows nothing of a backoff, so
+ * such an item counts as ready here. */
+static int leases_find_returned(const struct cacheq *cacheq, const struct apply_context *context,
+                                const struct queue_view *queue, const struct lease_id *lease,
+                                struct leased_item *leased)
+{
+    struct queue_job ready = {0};
+
+    int error = leased_get(cacheq, context->txn, queue, lease->number, leased);
+    if (error == E_NOT_FOUND) {
+        error = queue_find_ready(cacheq->map, context->txn, queue, lease->number, &ready);
+        *leased = (struct leased_item){.item = ready.item};
+    }
     return error == 0 && leased->item.hand != lease->hand ? E_NOT_FOUND : error;
+}
+
+/* Like leases_find_returned, and takes the item out of its database. */
+static int leases_take_returned(struct cacheq *cacheq, const struct apply_context *context,
+                                struct queue_view *queue, const struct lease_id *lease,
+                                struct leased_item *leased)
+{
+    struct leased_item found;
+
+    *leased = (struct leased_item){0};
+    int error = leases_find_returned(cacheq, context, queue, lease, &found);
+    if (error != 0)
+        return error;
+    items_keep(cacheq, context, &found.item);
+    leased->item = found.item;
+    return found.is_backoff ? leased_drop(cacheq, context, queue, &found)
+                            : items_drop(cacheq, context, queue, &found.item);
 }
 
 static int lease_ack(struct cacheq *cacheq, const struct apply_context *context,
@@ -41,27 +76,18 @@ static int lease_ack(struct cacheq *cacheq, const struct apply_context *context,
 
     (void)command;
     int error = leases_find_leased(cacheq, context, queue, lease, &leased);
-    const bool is_held = error == 0;
+    const bool is_leased = error == 0;
     if (error == E_NOT_FOUND)
-        error = items_take(cacheq, context, queue, lease, cacheq_empty_item(cacheq), &leased.item);
+        error = leases_take_returned(cacheq, context, queue, lease, &leased);
     if (error == 0)
         error = order_release(cacheq, context, queue, &leased.item);
-    if (error == 0 && is_held)
+    if (error == 0 && is_leased)
         error = leased_drop(cacheq, context, queue, &leased);
     if (error == 0 && context->has_ack)
         admission_credit_item(cacheq, &leased.item);
     if (error == E_NOT_FOUND && !context->is_transaction)
         return acked_find(cacheq, context, &id, index);
     return error != 0 ? error : acked_add(cacheq, context, queue, &id);
-}
-
-/* Takes an item that has come back from this lease out of its queue, to hold it again. */
-static int leases_take_returned(struct cacheq *cacheq, const struct apply_context *context,
-                                struct queue_view *queue, const struct lease_id *lease,
-                                struct leased_item *leased)
-{
-    *leased = (struct leased_item){0};
-    return items_take(cacheq, context, queue, lease, cacheq_empty_item(cacheq), &leased->item);
 }
 
 /* Takes the item of this lease out of its database, whether it is leased, delayed or ready. */
@@ -106,6 +132,25 @@ static int leases_fail(struct cacheq *cacheq, const struct apply_context *contex
     return leased_put(cacheq, context, queue, leased);
 }
 
+/* A nack for an item that has returned. It also shows that the consumer has not died. */
+static int leases_nack_late(struct cacheq *cacheq, const struct apply_context *context,
+                            const struct command *command, struct queue_view *queue,
+                            const struct lease_id *lease, bool acts_late)
+{
+    struct leased_item leased;
+
+    int error = leases_find_returned(cacheq, context, queue, lease, &leased);
+    const bool clears = error == 0 && !command->uncounted && leased.item.streak > 0;
+    if (error != 0 || (!acts_late && !clears))
+        return error;
+    error = leases_take_returned(cacheq, context, queue, lease, &leased);
+    if (clears)
+        retrial_clear(&leased.item);
+    if (error == 0 && command->error.len > 0)
+        error = leases_note_error(cacheq, context, command, &leased.item);
+    return error != 0 ? error : leases_fail(cacheq, context, command, queue, &leased);
+}
+
 /* If the item is ready again, or delayed by an earlier nack, this only sets a new delay or error. A
  * gateway's nack for a client that has left does nothing if the client has repeated its pop. */
 static int lease_nack(struct cacheq *cacheq, const struct apply_context *context,
@@ -120,14 +165,8 @@ static int lease_nack(struct cacheq *cacheq, const struct apply_context *context
 
     (void)index;
     int error = leases_find_leased(cacheq, context, queue, lease, &leased);
-    if (error == E_NOT_FOUND && !acts_late)
-        return items_take(cacheq, context, queue, lease, NULL, &leased.item);
-    if (error == E_NOT_FOUND) {
-        error = leases_take_returned(cacheq, context, queue, lease, &leased);
-        if (error == 0 && has_error)
-            error = leases_note_error(cacheq, context, command, &leased.item);
-        return error != 0 ? error : leases_fail(cacheq, context, command, queue, &leased);
-    }
+    if (error == E_NOT_FOUND)
+        return leases_nack_late(cacheq, context, command, queue, lease, acts_late);
     if (error == 0 && command->uncounted && leased.is_idempotent)
         error = repeats_find(cacheq, context->txn, queue->id, leased.item.number,
                              leased.idempotency_hash, &is_repeated);
@@ -136,7 +175,7 @@ static int lease_nack(struct cacheq *cacheq, const struct apply_context *context
     error = leased_take(cacheq, context, queue, &leased);
     leased.item.consumer = slice_of(NULL, 0);
     if (!command->uncounted && !leased.is_delayed)
-        leased.item.suspect_ms = 0; /* it has failed without killing its consumer */
+        retrial_clear(&leased.item);
     if (error == 0 && !command->uncounted && (has_error || !leased.is_delayed))
         error = leases_note_error(cacheq, context, command, &leased.item);
     if (error != 0)

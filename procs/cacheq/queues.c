@@ -91,7 +91,8 @@ uint64_t queues_quota_cost(size_t key_len, const struct queue_view *queue)
 int queues_create(struct cacheq *cacheq, const struct apply_context *context,
                   const struct scope *scope, size_t key_len, struct queue_view *queue)
 {
-    *queue = (struct queue_view){.has_key_index = context->level >= QUEUE_INSIGHT_LEVEL};
+    *queue = (struct queue_view){.scope = *scope,
+                                 .has_key_index = context->level >= QUEUE_INSIGHT_LEVEL};
     cacheq->used_bytes += queues_cost(key_len, queue);
     int error = queues_new_id(cacheq, context, &queue->id);
     queue->line = queue->id;
@@ -139,6 +140,6 @@ int queues_empty(struct cacheq *cacheq, const struct apply_context *context,
         error = queues_new_id(cacheq, context, &queue->id);
     queue->head = queue->tail;
     queue->leased = queue->delayed = queue->blocked = queue->successors = 0;
-    queue->suspects = queue->passed = 0;
+    queue->suspects = queue->passed = queue->recheck_ms = queue->expiries = 0;
     return error != 0 ? error : usage_add_queue(context, queue->id, scope);
 }

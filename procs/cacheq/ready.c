@@ -13,12 +13,8 @@
 #include "procs/cacheq/order.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
+#include "procs/cacheq/retrial.h"
 #include "procs/cacheq/waiters.h"
-
-/* The first attempt that can be a suspect's. A job whose worker was merely restarted once or twice
- * should not be slowed down. */
-#define READY_SUSPECT_LAST_ATTEMPT 3 /* if it is the last one */
-#define READY_SUSPECT_ANY_ATTEMPT 4  /* without max_attempts */
 
 struct ready_step {
     unsigned parts; /* timers and waiters left to handle */
@@ -198,6 +194,7 @@ static int ready_hand_over(struct cacheq *cacheq, const struct apply_context *co
     bool is_due = queue->successors > 0;
 
     int error = is_due ? 0 : waiters_are_owed(cacheq, context->txn, queue, &is_due);
+    waiters_plan_recheck(context, queue);
     if (error != 0 || !is_due)
         return error != 0 ? error : E_NOT_FOUND;
     if (context->level < ORDER_KEYS_LEVEL)
@@ -238,15 +235,6 @@ static int ready_end_delay(struct cacheq *cacheq, const struct apply_context *co
     return error != 0 ? error : ready_offer(cacheq, context, queue, &item);
 }
 
-/* Whether an item whose lease has just ended may have killed its consumer, and will do so again. */
-static bool ready_is_suspect(const struct queue_view *queue, const struct queue_item *item)
-{
-    const uint64_t next = (uint64_t)item->attempts + 1;
-
-    return next >= (queue->max_attempts != 0 ? MAX(queue->max_attempts, READY_SUSPECT_LAST_ATTEMPT)
-                                             : READY_SUSPECT_ANY_ATTEMPT);
-}
-
 static int ready_end_lease(struct cacheq *cacheq, const struct apply_context *context,
                            const struct scope *scope, struct queue_view *queue, uint64_t number,
                            uint64_t *bytes)
@@ -257,7 +245,8 @@ static int ready_end_lease(struct cacheq *cacheq, const struct apply_context *co
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
     *bytes += leased.item.data.len;
-    error = leased_take(cacheq, context, queue, &leased);
+    items_keep(cacheq, context, &leased.item);
+    error = leased_drop(cacheq, context, queue, &leased);
     if (error != 0)
         return error;
     /* An item that was never handed out has no place to keep. */
@@ -267,9 +256,12 @@ static int ready_end_lease(struct cacheq *cacheq, const struct apply_context *co
         return ready_offer(cacheq, context, queue, &leased.item);
     leased.item.error = slice_of(NULL, 0);
     leased.item.has_lease_ended = context->level >= JOB_ID_LEVEL;
-    if (context->level >= SUSPECTS_LEVEL && !leased.item.is_refunded)
-        leased.item.suspect_ms = ready_is_suspect(queue, &leased.item) ? leased.until_ms : 0;
-    return ready_take_back(cacheq, context, scope, queue, &leased.item);
+    const uint64_t backoff_ms = retrial_end_lease(context, queue, &leased);
+    if (backoff_ms == 0 || ready_must_bury(queue, &leased.item))
+        return ready_take_back(cacheq, context, scope, queue, &leased.item);
+    struct leased_item delayed = {leased.item, context->stamp_ms + backoff_ms, .is_delayed = true,
+                                  .is_backoff = true};
+    return leased_put(cacheq, context, queue, &delayed);
 }
 
 int ready_has_due_delays(const struct cacheq *cacheq, const struct apply_context *context,
@@ -340,11 +332,13 @@ static int ready_do_first(struct cacheq *cacheq, const struct apply_context *con
     static const enum queue_line lines[] = {QUEUE_LINE_DELAYS, QUEUE_LINE_SHARED, QUEUE_LINE_LEASES,
                                             QUEUE_LINE_ACKS};
     struct queue_timer timer = {0};
-    uint64_t next_ms = UINT64_MAX;
 
+    if (queue->recheck_ms != 0 && queue->recheck_ms <= context->stamp_ms)
+        queue->recheck_ms = queue->passed = 0;
     int error = ready_hand_over(cacheq, context, queue, bytes);
     if (error != E_NOT_FOUND)
         return error;
+    uint64_t next_ms = queue->recheck_ms != 0 ? queue->recheck_ms : UINT64_MAX;
     for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]) && next_ms > context->stamp_ms; i++) {
         error = queue_timers_first(cacheq, context->txn, queue, lines[i], &timer);
         if (error != 0)

@@ -9,8 +9,8 @@
  * The files form layers, and each calls only those before it:
  *
  *   records    small_scopes.c, evictable.c, entries.c; items.c, order.c, queue_timers.c, queues.c,
- *              repeats.c, leased.c, acked.c
- *   movement   eviction.c, admission.c, handout.c, waiters.c, ready.c
+ *              repeats.c, holds.c, leased.c, acked.c
+ *   movement   eviction.c, admission.c, retrial.c, handout.c, waiters.c, ready.c
  *   commands   cache.c; jobs.c, queue_commands.c, pops.c, leases.c, groups.c, sweep.c; cacheq.c
  *
  * A function that takes a struct queue_view changes it in memory. The command stores it at its end.

@@ -8,12 +8,14 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "procs/cacheq/handout.h"
 #include "procs/cacheq/order.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/repeats.h"
 
+#define WAITERS_RECHECK_MS 1000
 #define WAITERS_TAKE_BYTES 8
 #define WAITERS_IDEMPOTENT_BYTES (WAITERS_TAKE_BYTES + IDEMPOTENCY_HASH_BYTES + 8)
 #define WAITERS_CONSUMER_AT (WAITERS_IDEMPOTENT_BYTES + 1)
@@ -161,6 +163,15 @@ int waiters_are_owed(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *que
     return error == E_NOT_FOUND ? 0 : error;
 }
 
+void waiters_plan_recheck(const struct apply_context *context, struct queue_view *queue)
+{
+    if (queue->passed == 0 || queue->recheck_ms != 0 || context->level < RETRIAL_LEVEL)
+        return;
+    queue->recheck_ms = context->stamp_ms + WAITERS_RECHECK_MS;
+    queue_wake_by(queue, queue->recheck_ms);
+}
+
+/* A waiter that was passed over gets no suspect before the recheck, even if its hold has ended. */
 int waiters_pass_suspects(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
                           bool *passes)
 {
@@ -169,7 +180,9 @@ int waiters_pass_suspects(const struct cacheq *cacheq, MDB_txn *txn, const struc
     *passes = false;
     if (queue->suspects == 0 || queue_has_only_suspects(queue))
         return 0;
-    return waiters_read_from(cacheq, txn, queue, 0, &waiter, passes);
+    int error = waiters_read_from(cacheq, txn, queue, 0, &waiter, passes);
+    *passes |= error == 0 && waiter.number < queue->passed;
+    return error;
 }
 
 int waiters_feed(struct cacheq *cacheq, const struct apply_context *context,

@@ -1,8 +1,9 @@
 /* waiters.h - pops that wait for an item, in the line of their queue
  * (procs/worker/apply/waiting.h).
  *
- * A suspect passes over the waiters whose consumers hold one (leased.h). queue_view.passed saves
- * later commands that walk, until a hold ends. */
+ * A suspect passes over the waiters whose consumers hold one (holds.h). queue_view.passed saves
+ * later commands that walk, until a hold of this queue ends. Nothing leads from a hold in another
+ * queue to its consumer's waiters, so from level 8 on the walk is also repeated each second. */
 #ifndef INSI_PROCS_CACHEQ_WAITERS_H
 #define INSI_PROCS_CACHEQ_WAITERS_H
 
@@ -14,6 +15,8 @@ int waiters_add(struct cacheq *cacheq, const struct apply_context *context,
 /* Sets *is_owed if the queue has a ready item that its first waiter may take. It also does so,
  * instead of another walk, once this log entry has passed over QUEUE_WAITERS. */
 int waiters_are_owed(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue, bool *is_owed);
+/* Call after a walk. It sets recheck_ms if the queue has passed over a waiter. */
+void waiters_plan_recheck(const struct apply_context *context, struct queue_view *queue);
 /* Sets *passes if the first waiter holds a suspect, and can get another ready item instead. */
 int waiters_pass_suspects(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
                           bool *passes);

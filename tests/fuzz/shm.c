@@ -44,8 +44,8 @@ static void give_items(void (*add)(struct slice seed))
         const struct slice record = write_leased(&leased);
         add(record);
         free((void *)record.data);
-        leased.since_ms = leased.hold_ms = leased.item.suspect_ms = 1500;
-        leased.is_idempotent = leased.item.is_moved = true;
+        leased.since_ms = leased.hold_ms = leased.lease_ms = leased.item.suspect_ms = 1500;
+        leased.is_idempotent = leased.has_hold_scope = leased.item.is_moved = true;
         leased.item.job = (struct job_id){1, 2, 3, 4};
 #define SAMPLE_TEXT slice_text("text")
 #define SAMPLE_NUMBER 300

@@ -1361,7 +1361,7 @@ paths:
                 count: {type: integer, minimum: 1, maximum: 1000, x-since: 0.2.0}
                 consumer: &consumer
                   {type: string, minLength: 1, maxLength: 128, x-since: 0.8.0,
-                   description: The name of a worker. It holds one suspect at a time.}
+                   description: The name of the process. It keeps poison jobs apart.}
       responses:
         <<: *write_results
         '200':

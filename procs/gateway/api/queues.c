@@ -249,7 +249,7 @@ static void queues_refuse_empty(struct request *request, enum queue_lack lack)
         [QUEUE_LACK_BLOCKED] = {REPLY_QUEUE_EMPTY_BLOCKED,
                                 "no job is ready: some are blocked behind their order keys"},
         [QUEUE_LACK_SUSPECTS] = {REPLY_QUEUE_EMPTY,
-                                 "only suspects are ready, and a consumer gets one at a time"}};
+                                 "only suspects are ready, and this consumer holds one already"}};
     CHECK(lack < sizeof(refusals) / sizeof(refusals[0]));
     request_refuse(request, refusals[lack].error, refusals[lack].message);
 }

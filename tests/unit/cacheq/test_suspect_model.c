@@ -1,4 +1,4 @@
-/* Random commands with consumers, max_length and expire_after. The test derives suspects, holds and
+/* Random commands at level 7 with consumers, max_length and expire_after. The test derives suspects, holds and
  * waiting times from what pops and lists show, and checks the rules after each command. Time may
  * pass without QUEUE_WAKE, so pushes and pops also do what is due. */
 #include <sys/param.h>
@@ -456,7 +456,7 @@ Test(suspect_model, the_rules_hold_and_nothing_is_left_behind)
     for (seed = 1; seed <= SEEDS; seed++) {
         caching_fini();
         caching_init();
-        raise_to(INSI_LEVEL);
+        raise_to(SUSPECTS_LEVEL);
         REQUIRE(queue_set("q", 0, seed % 4 < 2 ? 0 : seed % 4 + 1, seed % 4 > 0 ? "dead" : NULL) ==
                 0);
         rng_init(&rng, seed);
