@@ -215,15 +215,16 @@ const struct insic_command command_table[] = {
      "--max-attempts: an item that failed this often moves to the queue of --dead.\n"
      "--max-leased N: all consumers together hold at most N jobs. 0 removes the limit.\n"
      "--max-length N: refuse producers while the queue has N jobs, in any state. 0: no limit.\n"
-     "--expire-after D: a job that is ready or blocked for this long moves to the queue of\n"
-     "--dead, or is deleted if there is none. 0s: never.\n"
+     "--expire-after D: a job that has waited for this long moves to the queue of --dead, or is\n"
+     "deleted if there is none. 0s: never.\n"
+     "--no-dead: remove the settings of --dead and --max-attempts.\n"
      "--topic T: each later event of this topic also becomes a job, so the queue is a consumer\n"
      "group. 'orders.*' stands for all topics with that prefix. Repeat the flag for up to 16\n"
      "topics; they replace those that the queue has. --no-topics: remove them all.\n"
      "--order-by-topic: its topic is the order key of such a job, until "
      "--no-order-by-topic.\n" FOLLOW_UP_HELP,
      .run = command_queue_new,
-     .more_flags = "[--max-length N] [--expire-after D] [--topic T]... [--no-topics]\n"
+     .more_flags = "[--max-length N] [--expire-after D] [--no-dead] [--topic T]... [--no-topics]\n"
                    "      [--order-by-topic] [--no-order-by-topic] [--follow-up]"},
     {"queue push", "<key> <value> [--delay 10m] [--priority 5] [--unique NAME] [--print-job]",
      TOKEN,

@@ -18,6 +18,32 @@ struct slice queue_item_error(const struct queue_item *item)
     return item->has_lease_ended ? slice_text("lease ended") : item->error;
 }
 
+int queue_get_origin(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                     uint64_t origin, struct slice *name, uint64_t *count)
+{
+    uint8_t bytes[QUEUE_PART_BYTES];
+    MDB_val key = queue_part_key(bytes, queue->id, origin), stored;
+
+    int error = map_error_of(mdb_get(txn, map_database(map, MAP_ORIGINS), &key, &stored));
+    if (error != 0)
+        return error;
+    if (stored.mv_size <= sizeof(*count) || stored.mv_size > sizeof(*count) + LIMIT_KEY_BYTES)
+        return E_CORRUPT;
+    *name = slice_of(stored.mv_data, stored.mv_size);
+    *count = bytes_get_u64(slice_cut(name, sizeof(*count)).data);
+    return 0;
+}
+
+int queue_find_origin(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                      const struct queue_item *item, struct slice *name)
+{
+    *name = item->from;
+    if (item->origin == 0)
+        return 0;
+    int error = queue_get_origin(map, txn, queue, item->origin, name, &(uint64_t){0});
+    return error == E_NOT_FOUND ? E_CORRUPT : error;
+}
+
 static int queue_has_jobs(const struct map *map, MDB_txn *txn, bool *out)
 {
     uint64_t level;
@@ -117,6 +143,14 @@ int queue_find_blocked(const struct map *map, MDB_txn *txn, const struct queue_v
     return error != 0 ? error : queue_read_blocked(queue, &key, &stored, out);
 }
 
+int queue_find_unsuspected(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                           struct queue_job *out)
+{
+    int error = queue_seek_ready(map, txn, queue, QUEUE_URGENT, out);
+
+    return error == E_NOT_FOUND ? queue_seek_ready(map, txn, queue, 0, out) : error;
+}
+
 static bool queue_suspect_precedes(const struct queue_item *suspect, const struct queue_item *other)
 {
     const int lead = queue_number_priority(suspect->number) - queue_number_priority(other->number);
@@ -131,9 +165,7 @@ int queue_find_first(const struct map *map, MDB_txn *txn, const struct queue_vie
 {
     struct queue_job suspect;
 
-    int error = queue_seek_ready(map, txn, queue, QUEUE_URGENT, out);
-    if (error == E_NOT_FOUND)
-        error = queue_seek_ready(map, txn, queue, 0, out);
+    int error = queue_find_unsuspected(map, txn, queue, out);
     if (queue->suspects == 0 || (error != 0 && error != E_NOT_FOUND))
         return error;
     const bool has_other = error == 0;
@@ -496,12 +528,14 @@ int queue_scan_items(const struct map *map, MDB_txn *txn, const struct queue_vie
 }
 
 int queue_scan_by_arrival(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
-                          queue_job_fn *visit, void *arg)
+                          uint64_t first, queue_job_fn *visit, void *arg)
 {
     /* Where each lane continues, and then each lane of suspects. UINT64_MAX: it has ended. */
-    uint64_t next[2 * QUEUE_LANES] = {0};
+    uint64_t next[2 * QUEUE_LANES];
     struct queue_job job;
 
+    for (unsigned i = 0; i < 2 * QUEUE_LANES; i++)
+        next[i] = first;
     for (;;) {
         unsigned lane = 0;
         for (unsigned i = 1; i < 2 * QUEUE_LANES; i++)
@@ -513,13 +547,16 @@ int queue_scan_by_arrival(const struct map *map, MDB_txn *txn, const struct queu
                                      lane < QUEUE_LANES ? number : number | QUEUE_SUSPECT, &job);
         if (error != 0 && error != E_NOT_FOUND)
             return error;
-        if (error != 0 || job.item.number / QUEUE_LANE != lane % QUEUE_LANES)
-            next[lane] = UINT64_MAX;
-        else if (job.item.number != number) /* another lane may have an earlier item */
+        const uint64_t found_lane = error == 0 ? job.item.number / QUEUE_LANE : QUEUE_LANES;
+        if (found_lane != lane % QUEUE_LANES) {
+            for (uint64_t i = lane % QUEUE_LANES; i < found_lane; i++) /* the search passed these */
+                next[lane++] = UINT64_MAX;
+        } else if (job.item.number != number) { /* another lane may have an earlier item */
             next[lane] = job.item.number % QUEUE_LANE;
-        else if (visit(&job, arg))
+        } else if (visit(&job, arg)) {
             next[lane]++;
-        else
+        } else {
             return 0;
+        }
     }
 }

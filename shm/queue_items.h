@@ -27,9 +27,24 @@ struct queue_job {
 uint32_t queue_item_attempts(const struct queue_item *item);
 struct slice queue_item_error(const struct queue_item *item);
 
+static inline bool queue_item_is_dead_letter(const struct queue_item *item)
+{
+    return item->from.len > 0 || item->origin != 0;
+}
+
+/* Reads the name of the queue that an item of this one came from; empty: it is no dead letter. */
+int queue_find_origin(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                      const struct queue_item *item, struct slice *name);
+/* Reads a record of "origins": a name, and how many items share it. E_NOT_FOUND. */
+int queue_get_origin(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                     uint64_t origin, struct slice *name, uint64_t *count);
+
 /* Reads the first ready item. E_NOT_FOUND. */
 int queue_find_first(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                      struct queue_job *out);
+/* Like queue_find_first, among the items that are no suspects. */
+int queue_find_unsuspected(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                           struct queue_job *out);
 /* Reads the item that the next pop returns. E_QUEUE_EMPTY, also if the queue is paused. */
 int queue_peek(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                struct value_view *out);
@@ -76,8 +91,9 @@ typedef bool queue_job_fn(const struct queue_job *job, void *arg);
 int queue_scan_items(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                      enum queue_state state, struct queue_place *place, queue_job_fn *visit,
                      void *arg, bool *has_more);
-/* Visits the ready items in the order of their arrival, whatever their priorities. */
+/* Visits the ready items in the order of their arrival, whatever their priorities. It begins at
+ * the number `first`, which has no lane. */
 int queue_scan_by_arrival(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
-                          queue_job_fn *visit, void *arg);
+                          uint64_t first, queue_job_fn *visit, void *arg);
 
 #endif

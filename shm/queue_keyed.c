@@ -83,7 +83,7 @@ static bool keyed_filter(const struct queue_job *job, void *arg)
     const bool wants_dead = scan->keyed->stage >= KEYED_SEARCH_DEAD;
 
     if (!slice_equal(job->item.order_key, scan->keyed->order_key) ||
-        (job->item.from.len > 0) != wants_dead)
+        queue_item_is_dead_letter(&job->item) != wants_dead)
         return ++scan->skips <= QUEUE_KEYED_SKIPS;
     if (!scan->visit(job, scan->arg))
         return false;

@@ -127,7 +127,7 @@ struct queue_view {
     uint64_t passed;     /* each waiter with a lower number holds a suspect */
     uint64_t recheck_ms; /* when `passed` is forgotten, because holds end elsewhere; 0: never */
     uint64_t max_length; /* 0: any number */
-    uint64_t expire_ms;  /* how long an item may be ready, or blocked; 0: for ever */
+    uint64_t expire_ms;  /* how long an item may wait; 0: for ever */
     uint64_t discarded;  /* items that have expired without a `dead`, from level 8 on */
     uint64_t expiries, expiry_cursor; /* its records in "expiries", and how far they are complete */
     uint64_t wake_ms;                 /* 0: never */
@@ -169,7 +169,8 @@ enum queue_lack {                     /* why a pop gets no item; the numbers are
                   QUEUE_LACK_PAUSED,
                   QUEUE_LACK_MAX_LEASED,
                   QUEUE_LACK_BLOCKED,
-                  QUEUE_LACK_SUSPECTS
+                  QUEUE_LACK_SUSPECTS,
+                  QUEUE_LACK_EXPIRING /* the next item is overdue; queue_lack does not see that */
 };
 enum queue_lack queue_lack(const struct queue_view *queue);
 

@@ -23,6 +23,7 @@ type queueSettings struct {
 	lease        time.Duration
 	maxAttempts  int
 	dead         string
+	noDead       bool
 	topics       *[]string
 	maxLeased    *int
 	orderByTopic *bool
@@ -39,6 +40,9 @@ func WithMaxAttempts(n int) QueueOption { return func(q *Queue) { q.settings.max
 
 // WithDead names the queue for jobs that have failed too often.
 func WithDead(queue string) QueueOption { return func(q *Queue) { q.settings.dead = queue } }
+
+// WithNoDead removes the settings of [WithDead] and [WithMaxAttempts] that the queue has.
+func WithNoDead() QueueOption { return func(q *Queue) { q.settings.noDead = true } }
 
 // WithTopics makes the queue a consumer group: each event of these topics, or of a prefix with "*",
 // also becomes a job; see [Job.Event]. That begins with [Queue.Create], or the first push or pop.
@@ -59,7 +63,7 @@ func WithMaxLeased(n int) QueueOption { return func(q *Queue) { q.settings.maxLe
 // unless it is a consumer's. 0 removes the limit.
 func WithMaxLength(n int) QueueOption { return func(q *Queue) { q.settings.maxLength = &n } }
 
-// WithExpireAfter moves a job that has been ready or blocked for this long to the queue of
+// WithExpireAfter moves a job that has waited for this long to the queue of
 // [WithDead], or deletes it if there is none. 0 removes the limit.
 func WithExpireAfter(d time.Duration) QueueOption {
 	return func(q *Queue) { q.settings.expireAfter = &d }
@@ -195,7 +199,8 @@ func (q *Queue) pushFields(value []byte, o PushOptions) fields {
 
 // Pop takes a job, or returns [ErrQueueEmpty] if none comes within wait. Nothing renews its lease:
 // call [Job.Extend], or use [Queue.Work]. If a job comes just as ctx ends, the client gives it back.
-// If the queue is not really empty, [Error.Reason] is "paused", "max_leased" or "blocked".
+// If the queue is not really empty, [Error.Reason] is "paused", "max_leased", "blocked" or
+// "expiring".
 func (q *Queue) Pop(ctx context.Context, wait time.Duration) (*Job, error) {
 	q.client.allowTiny("wait", wait)
 	return obtain(ctx, q.client, wait, func(ctx context.Context, w waiter) (*Job, error) {
@@ -266,6 +271,12 @@ func (q *Queue) CreateWith(ctx context.Context, options CreateOptions) error {
 		if s.expireAfter != nil {
 			body["expire_after"] = *s.expireAfter
 		}
+	}
+	if s.noDead {
+		if err := q.client.needLevel(ctx, level8, "WithNoDead"); err != nil {
+			return err
+		}
+		body["no_dead"] = true
 	}
 	var stored listedQueue // only for a warning
 	if s.topics != nil {

@@ -150,6 +150,16 @@ static int queue_add_bounds(const struct arguments *arguments, struct call *call
                : command_add_duration(arguments, "--expire-after", call->body, "expire_after");
 }
 
+static int queue_add_no_dead(const struct arguments *arguments, struct call *call)
+{
+    if (!arguments_flag(arguments, "--no-dead"))
+        return 0;
+    json_object_set_new(call->body, "no_dead", json_true());
+    call->level = EXPIRY_LEVEL;
+    int error = queue_refuse_both(arguments, "--dead", "--no-dead");
+    return error != 0 ? error : queue_refuse_both(arguments, "--max-attempts", "--no-dead");
+}
+
 int command_queue_new(struct client *client, struct arguments *arguments)
 {
     json_t *body = json_pack("{s:s}", "key", arguments->list[0]);
@@ -167,6 +177,7 @@ int command_queue_new(struct client *client, struct arguments *arguments)
     }
     error = error != 0 ? error : queue_add_concurrency(arguments, &call);
     error = error != 0 ? error : queue_add_bounds(arguments, &call);
+    error = error != 0 ? error : queue_add_no_dead(arguments, &call);
     error = error != 0 ? error : command_add_follow_up(client, arguments, &call);
     if (error != 0) {
         json_decref(body);

@@ -172,6 +172,8 @@ int cacheq_load(void *arg, const struct map *map, MDB_txn *txn)
     cacheq->order_keys = map_database(map, MAP_ORDER_KEYS);
     cacheq->suspects = map_database(map, MAP_SUSPECTS);
     cacheq->holds = map_database(map, MAP_HOLDS);
+    cacheq->expiry_times = map_database(map, MAP_EXPIRIES);
+    cacheq->origins = map_database(map, MAP_ORIGINS);
     cacheq->evictable = map_database(map, MAP_EVICTABLE);
     cacheq->evictable_ranks = map_database(map, MAP_EVICTABLE_RANKS);
     cacheq->acked_order = map_database(map, MAP_ACKED_ORDER);
@@ -193,6 +195,7 @@ int cacheq_store(void *arg, const struct map *map, MDB_txn *txn)
     metric_add(&metrics->cache_evictions_total, cacheq->evictions);
     metric_add(&metrics->queue_acks_dropped_total, cacheq->dropped_acks);
     cacheq->dead_items = cacheq->expired_items = cacheq->evictions = cacheq->dropped_acks = 0;
+    cacheq->discarding.unlogged += cacheq->discarded_items;
     cacheq->discarded_items = 0;
     int error = map_meta_put(map, txn, cacheq_meta_used, cacheq->used_bytes);
     for (unsigned i = 0; i < CACHEQ_NUMBERS && error == 0; i++) {

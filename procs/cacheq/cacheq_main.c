@@ -3,7 +3,9 @@
 #include <sys/param.h>
 
 #include "base/clock.h"
+#include "base/hash.h"
 #include "base/log.h"
+#include "base/log_limit.h"
 #include "base/tmpfs_budget.h"
 #include "ipc/loop.h"
 #include "procs/cacheq/admission.h"
@@ -19,7 +21,8 @@
 #define CACHEQ_LATE_MS 1000 /* expiry waits this long, to remove many entries at once */
 #define CACHEQ_SWEEP_PAUSE_MS 5
 #define CACHEQ_WAKE_PAUSE_MS 2
-#define CACHEQ_MEASURE_NS (5 * NS_PER_S) /* not at each commit: it reads all quotas */
+#define CACHEQ_MEASURE_NS (5 * NS_PER_S)   /* not at each commit: it reads all quotas */
+#define CACHEQ_DISCARDS_NS (60 * NS_PER_S) /* between two log lines about them */
 
 static struct cacheq cacheq;
 static struct tmpfs_gauge gauge;
@@ -117,6 +120,22 @@ static void cacheq_on_measure_due(void *arg)
     unevictable.is_due = true;
 }
 
+/* ---- jobs that expire without a dead-letter queue ---- */
+
+static void cacheq_log_discards(void)
+{
+    static struct log_limit limit;
+    struct cacheq_discarding *last = &cacheq.discarding;
+    char scope[2 * SCOPE_BYTES + 1];
+
+    if (last->unlogged == 0 || !log_limit_allows(&limit, clock_boot_ns(), CACHEQ_DISCARDS_NS))
+        return;
+    hash_hex(&last->scope, SCOPE_BYTES, scope);
+    LOG_WARN("expired_jobs_discarded", LOG_U64("jobs", last->unlogged), LOG_STR("scope", scope),
+             LOG_STR("queue", last->key));
+    last->unlogged = 0;
+}
+
 /* ---- the process ---- */
 
 /* Publishes this node's limit of the cache. An operator may resize the tmpfs or the memory at any
@@ -126,6 +145,7 @@ static void cacheq_on_committed(void *arg, struct worker *worker)
     const struct tmpfs_budget *budget = tmpfs_gauge_read(&gauge);
 
     (void)arg;
+    cacheq_log_discards();
     if (unevictable.timer.due_ns == 0)
         loop_timer_set(worker_loop(worker), &unevictable.timer,
                        clock_boot_ns() + CACHEQ_MEASURE_NS);

@@ -4,6 +4,7 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/version.h"
+#include "procs/cacheq/expiries.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
@@ -63,6 +64,8 @@ void items_renumber(const struct apply_context *context, struct queue_view *queu
     item->hand = item->attempts = 0;
     item->streak = item->pardons = item->next_hold_ms = 0;
     item->is_refunded = false;
+    if (item->expiry_from_ms <= context->stamp_ms) /* a later one is a merged push's delay */
+        item->expiry_from_ms = 0;
 }
 
 /* It clears fields instead of copying the others, so a new field survives unless it is named. */
@@ -161,6 +164,8 @@ static int items_forget(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *
 
     queue->head++;
     int error = items_leave(cacheq, txn, queue->id, item);
+    if (error == 0 && queue->expiries > 0)
+        error = expiries_drop(cacheq, txn, queue, item);
     if (error != 0 || item->suspect_ms == 0)
         return error;
     MDB_val key = queue_suspect_key(bytes, queue->id, item->suspect_ms, item->number);
@@ -180,9 +185,9 @@ int items_put(struct cacheq *cacheq, const struct apply_context *context, struct
 
     if (ready.ready_ms == 0 && context->level >= JOB_ID_LEVEL)
         ready.ready_ms = context->stamp_ms;
-    if (queue->expire_ms != 0)
-        queue_wake_by(queue, ready.ready_ms + queue->expire_ms);
-    int error = item->suspect_ms != 0 ? items_add_suspect(cacheq, context->txn, queue, item) : 0;
+    int error = queue->expire_ms != 0 ? expiries_add(cacheq, context, queue, &ready) : 0;
+    if (error == 0 && item->suspect_ms != 0)
+        error = items_add_suspect(cacheq, context->txn, queue, item);
     if (error != 0)
         return error;
     queue->has_priorities =

@@ -5,6 +5,7 @@
 #include "base/error.h"
 #include "base/version.h"
 #include "procs/cacheq/admission.h"
+#include "procs/cacheq/expiries.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/leased.h"
 #include "procs/cacheq/order.h"
@@ -21,7 +22,7 @@ static int jobs_drop(struct cacheq *cacheq, const struct apply_context *context,
     if (job->state == QUEUE_READY)
         return items_drop(cacheq, context, queue, &job->item);
     if (job->state == QUEUE_BLOCKED)
-        return order_drop_item(cacheq, context->txn, queue, &job->item);
+        return order_drop_item(cacheq, context, queue, &job->item);
     int error = leased_get(cacheq, context->txn, queue, job->item.number, &leased);
     if (error == E_NOT_FOUND)
         return queue_timers_drop_item(cacheq, context->txn, queue, &job->item);
@@ -51,7 +52,7 @@ static int jobs_make_ready(struct cacheq *cacheq, const struct apply_context *co
 /* ---- a push that finds its name ---- */
 
 /* A job that stays delayed moves to "held". In "later" it could only be found at the time and
- * number that its id names. */
+ * number that its id names. The time is renewed even without expire_after, which may be set later. */
 int jobs_merge(struct cacheq *cacheq, const struct apply_context *context,
                const struct command *push, struct queue_view *queue, struct job_id *out)
 {
@@ -64,14 +65,17 @@ int jobs_merge(struct cacheq *cacheq, const struct apply_context *context,
     *out = job.item.job;
     const bool is_earlier = due_ms < job.until_ms;
     const bool is_higher = push->priority > queue_number_priority(job.item.number);
-    if (!is_earlier && !is_higher)
+    const bool renews = context->level >= EXPIRY_LEVEL && due_ms > expiries_since_ms(&job.item);
+    if (!is_earlier && !is_higher && !renews)
         return 0;
     error = jobs_take(cacheq, context, queue, &job);
     if (error != 0)
         return error;
     if (is_higher)
         job.item.number = queue_number_with(job.item.number, (int)push->priority);
-    job.item.is_moved = true;
+    if (renews)
+        job.item.expiry_from_ms = due_ms;
+    job.item.is_moved |= is_higher || job.state == QUEUE_DELAYED || is_earlier;
     if (job.state == QUEUE_READY)
         return items_put(cacheq, context, queue, &job.item);
     const uint64_t until_ms = is_earlier ? due_ms : job.until_ms;
@@ -126,6 +130,7 @@ struct jobs_plan {
     const struct cacheq *cacheq;
     const struct apply_context *context;
     const struct command *command;
+    const struct queue_view *queue;
     struct worker_result *result; /* an error here refuses the move */
     int error;                    /* an error from the map */
     bool stays;                   /* in its queue, where the items become ready */
@@ -193,22 +198,26 @@ static bool jobs_plan_is_full(const struct jobs_plan *plan)
 static bool jobs_plan_one(const struct queue_job *job, void *arg)
 {
     struct jobs_plan *plan = arg;
+    struct slice from;
 
     if (plan->stays && (job->state == QUEUE_READY || job->state == QUEUE_BLOCKED ||
                         jobs_is_planned(plan, &job->item.job)))
         return true;
-    if (plan->command->to.len == 0 && job->item.from.len == 0 &&
-        plan->context->level >= JOBS_SKIP_LEVEL) {
+    plan->error =
+        queue_find_origin(plan->cacheq->map, plan->context->txn, plan->queue, &job->item, &from);
+    if (plan->error != 0)
+        return false;
+    if (plan->command->to.len == 0 && from.len == 0 && plan->context->level >= JOBS_SKIP_LEVEL) {
         if (plan->skipped++ == 0)
             plan->first_skipped = job->item.job;
         return plan->skipped < JOBS_SKIPS_MAX;
     }
     plan->has_more = jobs_plan_is_full(plan);
-    if (plan->has_more || (plan->command->to.len == 0 && !jobs_check_target(plan, job->item.from)))
+    if (plan->has_more || (plan->command->to.len == 0 && !jobs_check_target(plan, from)))
         return false;
     plan->ids[plan->count++] = job->item.job;
     plan->bytes += job->item.data.len;
-    plan->has_keyed_dead_letter |= job->item.order_key.len > 0 && job->item.from.len > 0;
+    plan->has_keyed_dead_letter |= job->item.order_key.len > 0 && from.len > 0;
     return true;
 }
 
@@ -228,8 +237,9 @@ static int jobs_plan_ready(struct jobs_plan *plan, const struct queue_view *queu
         !plan->has_keyed_dead_letter || (!queue->has_priorities && queue->suspects == 0))
         return error;
     apply_keeps(plan->context, (size_t)plan->queues_read * QUEUE_MOVED_BYTES);
-    *plan = (struct jobs_plan){plan->cacheq, plan->context, plan->command, .result = plan->result};
-    return queue_scan_by_arrival(map, txn, queue, jobs_plan_one, plan);
+    *plan = (struct jobs_plan){plan->cacheq, plan->context, plan->command, queue,
+                               .result = plan->result};
+    return queue_scan_by_arrival(map, txn, queue, 0, jobs_plan_one, plan);
 }
 
 static int jobs_plan_all(struct jobs_plan *plan, const struct queue_view *queue)
@@ -259,6 +269,7 @@ static int jobs_move_one(struct cacheq *cacheq, const struct apply_context *cont
                          const struct command *command, struct queue_view *queue,
                          const struct job_id *id)
 {
+    uint8_t name[LIMIT_KEY_BYTES];
     struct queue_view target;
     struct queue_job job;
 
@@ -269,7 +280,12 @@ static int jobs_move_one(struct cacheq *cacheq, const struct apply_context *cont
         return error;
     if (slice_equal(command->to, command->key))
         return jobs_make_ready(cacheq, context, queue, &job.item);
-    const struct slice key = command->to.len > 0 ? command->to : job.item.from;
+    struct slice key = command->to;
+    if (key.len == 0)
+        error = queue_find_origin(cacheq->map, context->txn, queue, &job.item, &key);
+    if (error != 0)
+        return error;
+    key.data = memcpy(name, key.data, key.len); /* the job may be the last one of its origin */
     error = order_leave(cacheq, context, queue, &job);
     if (error == 0)
         error = queue_get(context->txn, cacheq->queues, &command->scope, key, &target);
@@ -325,8 +341,8 @@ static void jobs_add_skipped(const struct jobs_plan *plan)
 static int jobs_move(struct cacheq *cacheq, const struct apply_context *context,
                      struct command *command, struct worker_result *result)
 {
-    struct jobs_plan plan = {cacheq, context, command, .result = result};
     struct queue_view queue;
+    struct jobs_plan plan = {cacheq, context, command, &queue, .result = result};
     uint64_t moved = 0;
     bool found;
 

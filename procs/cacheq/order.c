@@ -6,6 +6,7 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/version.h"
+#include "procs/cacheq/origins.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
@@ -71,7 +72,7 @@ int order_name_holder(const struct cacheq *cacheq, const struct apply_context *c
     return map_put(context->txn, cacheq->order_keys, &key, &stored, 0);
 }
 
-int order_release(const struct cacheq *cacheq, const struct apply_context *context,
+int order_release(struct cacheq *cacheq, const struct apply_context *context,
                   struct queue_view *queue, const struct queue_item *item)
 {
     MDB_txn *txn = context->txn;
@@ -79,6 +80,8 @@ int order_release(const struct cacheq *cacheq, const struct apply_context *conte
     uint8_t bytes[QUEUE_ORDER_KEY_BYTES];
     uint64_t number;
 
+    if (item->origin != 0)
+        return origins_release(cacheq, txn, queue, item);
     if (item->order_key.len == 0 || item->from.len > 0)
         return 0;
     int error = order_first_place(cacheq, txn, queue, item->order_key, true, &number);
@@ -96,7 +99,7 @@ int order_release(const struct cacheq *cacheq, const struct apply_context *conte
     return order_add_place(cacheq, txn, queue, order_successors, number);
 }
 
-int order_leave(const struct cacheq *cacheq, const struct apply_context *context,
+int order_leave(struct cacheq *cacheq, const struct apply_context *context,
                 struct queue_view *queue, const struct queue_job *job)
 {
     MDB_txn *txn = context->txn;
@@ -117,6 +120,12 @@ int order_leave(const struct cacheq *cacheq, const struct apply_context *context
 
 /* ---- "blocked" ---- */
 
+static bool order_expires_blocked(const struct apply_context *context,
+                                  const struct queue_view *queue)
+{
+    return queue->expire_ms != 0 && context->level < EXPIRY_LEVEL;
+}
+
 int order_put_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
                    const struct queue_item *item, uint64_t due_ms)
 {
@@ -132,8 +141,8 @@ int order_put_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue
     return items_enter(cacheq, txn, queue->id, item);
 }
 
-int order_drop_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
-                    const struct queue_item *item)
+int order_drop_item(struct cacheq *cacheq, const struct apply_context *context,
+                    struct queue_view *queue, const struct queue_item *item)
 {
     uint8_t bytes[QUEUE_PART_BYTES];
     MDB_val key = queue_part_key(bytes, queue->id, queue_number_with(item->number, 0));
@@ -141,10 +150,11 @@ int order_drop_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queu
     if (queue->blocked == 0)
         return E_CORRUPT;
     queue->blocked--;
-    if (queue->expire_ms != 0 && queue->blocked > 0) /* its delay may have put off their expiry */
+    /* Its delay may have put off the expiry of the others. */
+    if (order_expires_blocked(context, queue) && queue->blocked > 0)
         queue_wake_by(queue, item->blocked_ms + queue->expire_ms);
-    int error = items_leave(cacheq, txn, queue->id, item);
-    return error != 0 ? error : map_delete(txn, cacheq->blocked, &key);
+    int error = items_leave(cacheq, context->txn, queue->id, item);
+    return error != 0 ? error : map_delete(context->txn, cacheq->blocked, &key);
 }
 
 int order_block(struct cacheq *cacheq, const struct apply_context *context,
@@ -154,7 +164,7 @@ int order_block(struct cacheq *cacheq, const struct apply_context *context,
 
     if (context->level >= QUEUE_INSIGHT_LEVEL)
         blocked.blocked_ms = context->stamp_ms;
-    if (queue->expire_ms != 0)
+    if (order_expires_blocked(context, queue))
         queue_wake_by(queue, context->stamp_ms + queue->expire_ms);
     int error = order_add_place(cacheq, context->txn, queue, item->order_key, item->number);
     return error != 0 ? error : order_put_item(cacheq, context->txn, queue, &blocked, due_ms);
@@ -187,5 +197,5 @@ int order_take_successor(struct cacheq *cacheq, const struct apply_context *cont
         return error;
     queue->successors--;
     items_keep(cacheq, context, &out->item);
-    return order_drop_item(cacheq, context->txn, queue, &out->item);
+    return order_drop_item(cacheq, context, queue, &out->item);
 }

@@ -19,18 +19,19 @@ int order_name_holder(const struct cacheq *cacheq, const struct apply_context *c
 int order_block(struct cacheq *cacheq, const struct apply_context *context,
                 struct queue_view *queue, const struct queue_item *item, uint64_t due_ms);
 
-/* Call when an item that is not blocked leaves its queue. It may be borrowed from the map. */
-int order_release(const struct cacheq *cacheq, const struct apply_context *context,
+/* Call when an item that is not blocked leaves its queue. It may be borrowed from the map. A dead
+ * letter holds no key, and releases its origin instead (origins.h). */
+int order_release(struct cacheq *cacheq, const struct apply_context *context,
                   struct queue_view *queue, const struct queue_item *item);
 /* Like order_release, for a job in any state. */
-int order_leave(const struct cacheq *cacheq, const struct apply_context *context,
+int order_leave(struct cacheq *cacheq, const struct apply_context *context,
                 struct queue_view *queue, const struct queue_job *job);
 
 /* These write and remove only the record in "blocked". The item keeps its place within its key. */
 int order_put_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
                    const struct queue_item *item, uint64_t due_ms);
-int order_drop_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
-                    const struct queue_item *item);
+int order_drop_item(struct cacheq *cacheq, const struct apply_context *context,
+                    struct queue_view *queue, const struct queue_item *item);
 
 /* Reads the oldest successor of a queue that has one. It is borrowed from the map. */
 int order_first_successor(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,

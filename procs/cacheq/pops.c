@@ -13,9 +13,32 @@
 #include "procs/cacheq/repeats.h"
 #include "procs/cacheq/waiters.h"
 
+/* Checks whether there is an item that this pop may have, after it has expired those that are due.
+ * E_QUEUE_EMPTY: there is none. E_TOO_LARGE: not yet, because too many are overdue. */
+static int pops_find(struct cacheq *cacheq, const struct apply_context *context,
+                     struct queue_view *queue, const struct take_params *params,
+                     bool *passes_suspects)
+{
+    int error = 0;
+
+    while (error == 0) {
+        *passes_suspects = false;
+        if (!queue_can_pop(queue) || !handout_is_allowed(queue, params))
+            return E_QUEUE_EMPTY;
+        if (queue->suspects > 0)
+            error = handout_passes_suspects(cacheq, context->txn, queue, params, passes_suspects);
+        if (error == 0 && *passes_suspects && queue_has_only_suspects(queue))
+            return E_QUEUE_EMPTY;
+        if (error != 0 || queue->expire_ms == 0)
+            return error;
+        error = ready_expire_for_pop(cacheq, context, queue, *passes_suspects);
+    }
+    return error == E_NOT_FOUND ? 0 : error;
+}
+
 /* Lets a pop that found no item wait, if it may. Stores the queue's record. */
 static int pops_wait(struct cacheq *cacheq, const struct apply_context *context,
-                     const struct command *command, struct queue_view *queue,
+                     const struct command *command, struct queue_view *queue, bool is_expiring,
                      struct worker_result *result)
 {
     bool is_fed;
@@ -23,7 +46,7 @@ static int pops_wait(struct cacheq *cacheq, const struct apply_context *context,
 
     /* A pop without a session cannot wait, because nobody would receive its result. */
     if (command->wait_ms == 0 || context->session == 0) {
-        const uint8_t lack = (uint8_t)queue_lack(queue);
+        const uint8_t lack = (uint8_t)(is_expiring ? QUEUE_LACK_EXPIRING : queue_lack(queue));
         result->error = E_QUEUE_EMPTY;
         if (context->level >= QUEUE_INSIGHT_LEVEL)
             worker_result_add(result, slice_of(&lack, sizeof(lack)));
@@ -42,7 +65,7 @@ static int pops_pop(struct cacheq *cacheq, const struct apply_context *context,
 {
     struct queue_view queue;
     struct queue_item item;
-    bool found;
+    bool found, passes_suspects;
 
     int error = queues_open(cacheq, context, command, &queue, result, &found);
     if (!found)
@@ -52,11 +75,12 @@ static int pops_pop(struct cacheq *cacheq, const struct apply_context *context,
         return 0;
     }
     error = ready_catch_up(cacheq, context, &command->scope, &queue);
-    if (error != 0)
-        return error;
-    if (!queue_can_pop(&queue))
-        return pops_wait(cacheq, context, command, &queue, result);
-    error = items_take_first(cacheq, context, &queue, false, &result->detail, &item);
+    if (error == 0)
+        error = pops_find(cacheq, context, &queue, &(struct take_params){0}, &passes_suspects);
+    if (error == E_QUEUE_EMPTY || error == E_TOO_LARGE)
+        return pops_wait(cacheq, context, command, &queue, error == E_TOO_LARGE, result);
+    if (error == 0)
+        error = items_take_first(cacheq, context, &queue, false, &result->detail, &item);
     if (error == 0)
         error = order_release(cacheq, context, &queue, &item);
     if (error != 0)
@@ -136,22 +160,18 @@ static int pops_repeat(struct cacheq *cacheq, const struct apply_context *contex
 _Static_assert(QUEUE_TAKE_BYTES + LIMIT_BODY_MAX + POPS_HEADS_BYTES <= LIMIT_RESULT_BYTES,
                "a pop can return all that it takes");
 
-/* Hands out the next item. E_QUEUE_EMPTY: there is none that this pop may have. */
+/* Hands out the next item. Errors as for pops_find. */
 static int pops_take_one(struct cacheq *cacheq, const struct apply_context *context,
                          struct queue_view *queue, const struct take_params *params,
                          struct worker_result *result)
 {
-    bool passes_suspects = false;
+    bool passes_suspects;
     struct queue_item item;
     size_t place;
 
-    if (!queue_can_pop(queue) || !handout_is_allowed(queue, params))
-        return E_QUEUE_EMPTY;
-    int error = queue->suspects > 0
-                    ? handout_passes_suspects(cacheq, context->txn, queue, params, &passes_suspects)
-                    : 0;
-    if (error != 0 || (passes_suspects && queue_has_only_suspects(queue)))
-        return error != 0 ? error : E_QUEUE_EMPTY;
+    int error = pops_find(cacheq, context, queue, params, &passes_suspects);
+    if (error != 0)
+        return error;
     CHECK(popped_begin(&result->detail, &place) == 0);
     error = items_take_first(cacheq, context, queue, passes_suspects, &result->detail, &item);
     return error != 0 ? error
@@ -179,10 +199,11 @@ static int pops_take(struct cacheq *cacheq, const struct apply_context *context,
          i < command->count && error == 0 && !is_waiting && result->detail.len < QUEUE_TAKE_BYTES;
          i++)
         error = pops_take_one(cacheq, context, &queue, &params, result);
-    if (error != 0 && error != E_QUEUE_EMPTY)
+    if (error != 0 && error != E_QUEUE_EMPTY && error != E_TOO_LARGE)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
-    return result->detail.len > 0 ? ready_save(cacheq, context, command, &queue)
-                                  : pops_wait(cacheq, context, command, &queue, result);
+    return result->detail.len > 0
+               ? ready_save(cacheq, context, command, &queue)
+               : pops_wait(cacheq, context, command, &queue, error == E_TOO_LARGE, result);
 }
 
 /* A gateway asks for a result again after a restart of this process, for example. Items that are no

@@ -70,6 +70,10 @@ static void queues_configure(const struct command *command, struct queue_view *q
         queue->max_length = command->max_length == QUEUE_LENGTH_ANY ? 0 : command->max_length;
     if (command->expire_ms != 0)
         queue->expire_ms = command->expire_ms == QUEUE_EXPIRE_NEVER ? 0 : command->expire_ms;
+    if (queue->expire_ms == 0) /* items that return from now on get no record in "expiries" */
+        queue->expiry_cursor = 0;
+    if (command->no_dead)
+        queue->dead_len = queue->max_attempts = 0;
     queue->passed = 0; /* a waiter without a lease takes suspects */
     if (command->order_by_topic != COMMAND_SWITCH_KEPT)
         queue->order_by_topic = command->order_by_topic == COMMAND_SWITCH_ON;
@@ -113,7 +117,8 @@ static int queues_set(struct cacheq *cacheq, const struct apply_context *context
     struct queue_view queue = {0};
 
     if (slice_equal(command->key, command->dead) ||
-        ((command->max_length | command->expire_ms) != 0 && context->level < QUEUE_BOUNDS_LEVEL)) {
+        ((command->max_length | command->expire_ms) != 0 && context->level < QUEUE_BOUNDS_LEVEL) ||
+        (command->no_dead && context->level < EXPIRY_LEVEL)) {
         result->error = E_BAD_COMMAND;
         return 0;
     }
@@ -164,6 +169,11 @@ static int queues_admit_push(struct cacheq *cacheq, const struct apply_context *
         return error;
     result->error = E_QUOTA_EXCEEDED;
     worker_result_add(result, slice_text(QUEUE_MAX_LENGTH_NAME));
+    /* A publisher may have no right to know the groups. */
+    if (context->level >= EXPIRY_LEVEL && command->operation != COMMAND_GROUP_PUSH) {
+        worker_result_add(result, slice_of("", 1));
+        worker_result_add_text(result, (int64_t)queue->max_length);
+    }
     return 0;
 }
 
@@ -324,8 +334,11 @@ static int queues_open_to_read(struct cacheq *cacheq, const struct apply_context
     if (error != 0 || !queue_timers_is_due(queue, context))
         return error;
     error = ready_catch_up(cacheq, context, &command->scope, queue);
-    return error != 0 ? error
-                      : queues_put(cacheq, context->txn, &command->scope, command->key, queue);
+    while (error == 0 && queue_can_pop(queue))
+        error = ready_expire_for_pop(cacheq, context, queue, false);
+    if (error != 0 && error != E_NOT_FOUND && error != E_TOO_LARGE)
+        return error;
+    return queues_put(cacheq, context->txn, &command->scope, command->key, queue);
 }
 
 /* Writes how long the oldest item has been in this state. */

@@ -9,12 +9,18 @@
 #include "base/version.h"
 #include "procs/cacheq/acked.h"
 #include "procs/cacheq/admission.h"
+#include "procs/cacheq/expiries.h"
 #include "procs/cacheq/leased.h"
 #include "procs/cacheq/order.h"
+#include "procs/cacheq/origins.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/retrial.h"
 #include "procs/cacheq/waiters.h"
+
+/* How late an item may be for a pop that has no budget left to expire it. Without that, a queue
+ * whose backlog keeps expiring would serve no pops. */
+#define READY_OVERDUE_MS 1000
 
 struct ready_step {
     unsigned parts; /* timers and waiters left to handle */
@@ -41,22 +47,21 @@ int ready_offer(struct cacheq *cacheq, const struct apply_context *context,
     return error != 0 || is_fed ? error : items_put(cacheq, context, queue, item);
 }
 
-/* Stores in a dead letter the queue that it came from; below level 5, only if that fits. A retry
- * needs the origin more than the error, so the error is dropped first. */
-static int ready_note_origin(struct cacheq *cacheq, const struct apply_context *context,
-                             const struct scope *scope, struct slice from, struct queue_item *item)
+/* Drops from a dead letter what does not fit: its consumer or its error. Below level 5, it drops
+ * `from` instead if that does not suffice. */
+static int ready_trim_dead(struct cacheq *cacheq, const struct apply_context *context,
+                           const struct scope *scope, struct queue_item *item)
 {
-    struct queue_item noted = *item;
+    struct queue_item trimmed = *item;
     bool fits;
 
-    noted.from = from;
-    int error = admission_fits_item(cacheq, context, scope, &noted, &fits);
+    int error = admission_fits_item(cacheq, context, scope, &trimmed, &fits);
     if (error == 0 && !fits) {
-        noted.error = slice_of(NULL, 0);
-        error = admission_fits_item(cacheq, context, scope, &noted, &fits);
+        trimmed.consumer = trimmed.error = slice_of(NULL, 0);
+        error = admission_fits_item(cacheq, context, scope, &trimmed, &fits);
     }
     if (fits || context->level >= ADMISSION_LEVEL)
-        *item = noted;
+        *item = trimmed;
     else
         item->from = slice_of(NULL, 0);
     return error;
@@ -78,9 +83,13 @@ static int ready_add_dead(struct cacheq *cacheq, const struct apply_context *con
         return error;
     dead.has_key_index = dead.has_key_index && item->order_key.len == 0;
     items_transfer(context, &dead, &moved);
+    if (context->level >= ORIGINS_LEVEL && item->has_lease_ended && forced_error == NULL)
+        moved.consumer = item->consumer;
     if (context->level >= JOB_ID_LEVEL) {
         moved.dead_attempts = item->attempts;
-        error = ready_note_origin(cacheq, context, scope, queue->key, &moved);
+        error = origins_note(cacheq, context, &dead, queue, &moved);
+        if (error == 0)
+            error = ready_trim_dead(cacheq, context, scope, &moved);
     }
     if (forced_error != NULL) {
         moved.error = slice_text(forced_error);
@@ -147,28 +156,23 @@ static void ready_charge(struct cacheq *cacheq, const struct apply_context *cont
     context->effects->exempt_deferred_bytes += after.deferred_bytes - before.deferred_bytes;
 }
 
-/* ---- handovers ---- */
+/* ---- successors and expiry ---- */
 
-/* Gives the first item to the first live waiter. Without one, the item stays ready. */
-static int ready_serve(struct cacheq *cacheq, const struct apply_context *context,
-                       struct queue_view *queue, uint64_t *bytes)
+/* From when expire_after counts for a successor that becomes ready; 0: from now. It keeps the time
+ * for which it was blocked if that is up, or if the job before it has expired. */
+static uint64_t ready_keep_time(const struct apply_context *context, const struct queue_view *queue,
+                                const struct queue_job *job, bool follows_expired)
 {
-    struct queue_item item;
-    bool is_fed, passes_suspects;
+    const struct queue_item *item = &job->item;
+    const uint64_t since_ms = MAX(MAX(item->blocked_ms, job->until_ms), item->expiry_from_ms);
 
-    int error = waiters_pass_suspects(cacheq, context->txn, queue, &passes_suspects);
-    if (error == 0)
-        error = items_take_first(cacheq, context, queue, passes_suspects, cacheq_empty_item(cacheq),
-                                 &item);
-    if (error != 0)
-        return error == E_NOT_FOUND ? E_CORRUPT : error;
-    *bytes += item.data.len;
-    error = waiters_feed(cacheq, context, queue, &item, &is_fed);
-    return error != 0 || is_fed ? error : items_put(cacheq, context, queue, &item);
+    if (context->level < EXPIRY_LEVEL || queue->expire_ms == 0 || item->blocked_ms == 0)
+        return 0;
+    return follows_expired || since_ms + queue->expire_ms <= context->stamp_ms ? since_ms : 0;
 }
 
-int ready_unblock(struct cacheq *cacheq, const struct apply_context *context,
-                  struct queue_view *queue, uint64_t *bytes)
+static int ready_take_successor(struct cacheq *cacheq, const struct apply_context *context,
+                                struct queue_view *queue, bool follows_expired, uint64_t *bytes)
 {
     struct queue_job job;
 
@@ -180,31 +184,155 @@ int ready_unblock(struct cacheq *cacheq, const struct apply_context *context,
         struct leased_item delayed = {job.item, job.until_ms, .is_delayed = true};
         return leased_put(cacheq, context, queue, &delayed);
     }
+    const uint64_t since_ms = ready_keep_time(context, queue, &job, follows_expired);
     items_renumber(context, queue, &job.item);
-    return ready_offer(cacheq, context, queue, &job.item);
+    if (since_ms == 0)
+        return ready_offer(cacheq, context, queue, &job.item);
+    job.item.expiry_from_ms = since_ms;
+    return items_put(cacheq, context, queue, &job.item); /* a handover checks whether it is due */
 }
 
-/* Does one handover. E_NOT_FOUND: none is due. E_TOO_LARGE: this entry has done enough of them.
- * Successors come first, because they may have a higher priority than the ready items. */
+int ready_unblock(struct cacheq *cacheq, const struct apply_context *context,
+                  struct queue_view *queue, uint64_t *bytes)
+{
+    return ready_take_successor(cacheq, context, queue, false, bytes);
+}
+
+static void ready_count_discarded(struct cacheq *cacheq, const struct apply_context *context,
+                                  struct queue_view *queue)
+{
+    struct cacheq_discarding *last = &cacheq->discarding;
+
+    queue->discarded += context->level >= EXPIRY_LEVEL;
+    cacheq->discarded_items++;
+    last->scope = queue->scope;
+    memcpy(last->key, queue->key.data, queue->key.len);
+    last->key[queue->key.len] = '\0';
+}
+
+/* The queue has no successor before, so one that it has afterwards follows this job. */
+static int ready_expire(struct cacheq *cacheq, const struct apply_context *context,
+                        struct queue_view *queue, struct queue_job *job, uint64_t *bytes)
+{
+    *bytes += job->item.data.len;
+    cacheq->expired_items++;
+    if (queue->dead_len > 0)
+        items_keep(cacheq, context, &job->item);
+    else
+        ready_count_discarded(cacheq, context, queue);
+    int error = order_leave(cacheq, context, queue, job);
+    if (error == 0)
+        error = job->state == QUEUE_READY ? items_drop(cacheq, context, queue, &job->item)
+                                          : order_drop_item(cacheq, context, queue, &job->item);
+    job->item.expirations += context->level >= EXPIRY_LEVEL;
+    if (error == 0 && queue->dead_len > 0)
+        error = ready_add_dead(cacheq, context, &queue->scope, queue, &job->item, "expired");
+    if (error != 0 || queue->successors == 0 || context->level < EXPIRY_LEVEL)
+        return error;
+    return ready_take_successor(cacheq, context, queue, true, bytes);
+}
+
+/* Like ready_do_first, for the item that has waited the longest in a queue without successors. */
+static int ready_expire_first(struct cacheq *cacheq, const struct apply_context *context,
+                              struct queue_view *queue, uint64_t *bytes)
+{
+    const struct ready_mark before = ready_mark(context, *bytes);
+    struct expiries_next next;
+
+    int error = expiries_find_next(cacheq, context, queue, &next);
+    if (error != 0 || next.due_ms == UINT64_MAX)
+        return error != 0 ? error : E_NOT_FOUND;
+    queue_wake_by(queue, context->level < EXPIRY_LEVEL ? next.due_ms
+                                                       : MAX(next.due_ms, context->stamp_ms));
+    if (next.due_ms > context->stamp_ms)
+        return E_NOT_FOUND;
+    if (!ready_has_budget(cacheq))
+        return E_TOO_LARGE;
+    error = next.is_at_cursor ? expiries_pass(cacheq, context, queue, &next.job.item)
+                              : ready_expire(cacheq, context, queue, &next.job, bytes);
+    ready_charge(cacheq, context, before, *bytes);
+    return error;
+}
+
+/* When the item expires that a pop would get now; UINT64_MAX: never, or that does not stop a pop. */
+static int ready_first_due_ms(const struct cacheq *cacheq, const struct apply_context *context,
+                              const struct queue_view *queue, bool passes_suspects,
+                              uint64_t *due_ms)
+{
+    struct queue_job first;
+
+    *due_ms = UINT64_MAX;
+    if (queue->expire_ms == 0 || context->level < EXPIRY_LEVEL)
+        return 0;
+    int error = passes_suspects ? queue_find_unsuspected(cacheq->map, context->txn, queue, &first)
+                                : queue_find_first(cacheq->map, context->txn, queue, &first);
+    if (error != 0)
+        return error == E_NOT_FOUND ? E_CORRUPT : error;
+    return expiries_due_ms(cacheq, context->txn, queue, &first.item, due_ms);
+}
+
+/* ---- handovers ---- */
+
+/* Gives the first item to the first live waiter. Without one, the item stays ready. */
+static int ready_serve(struct cacheq *cacheq, const struct apply_context *context,
+                       struct queue_view *queue, bool passes_suspects, uint64_t *bytes)
+{
+    struct queue_item item;
+    bool is_fed;
+
+    int error =
+        items_take_first(cacheq, context, queue, passes_suspects, cacheq_empty_item(cacheq), &item);
+    if (error != 0)
+        return error == E_NOT_FOUND ? E_CORRUPT : error;
+    *bytes += item.data.len;
+    error = waiters_feed(cacheq, context, queue, &item, &is_fed);
+    return error != 0 || is_fed ? error : items_put(cacheq, context, queue, &item);
+}
+
+/* Does one handover, or an expiry if a waiter would get an item that is due. E_NOT_FOUND: none is
+ * due. E_TOO_LARGE: this entry has done enough of them. Successors come first, because they may have
+ * a higher priority than the ready items. */
 static int ready_hand_over(struct cacheq *cacheq, const struct apply_context *context,
                            struct queue_view *queue, uint64_t *bytes)
 {
     const struct ready_mark before = ready_mark(context, *bytes);
-    const bool has_budget = ready_has_budget(cacheq);
-    bool is_due = queue->successors > 0;
+    const bool has_budget = ready_has_budget(cacheq), unblocks = queue->successors > 0;
+    bool is_due = unblocks, passes_suspects = false;
+    uint64_t expiry_ms = UINT64_MAX;
 
-    int error = is_due ? 0 : waiters_are_owed(cacheq, context->txn, queue, &is_due);
+    int error = unblocks ? 0 : waiters_are_owed(cacheq, context->txn, queue, &is_due);
     waiters_plan_recheck(context, queue);
     if (error != 0 || !is_due)
         return error != 0 ? error : E_NOT_FOUND;
     if (context->level < ORDER_KEYS_LEVEL)
-        return ready_serve(cacheq, context, queue, bytes);
+        return ready_serve(cacheq, context, queue, false, bytes);
     if (!has_budget)
         return E_TOO_LARGE;
-    error = queue->successors > 0 ? ready_unblock(cacheq, context, queue, bytes)
-                                  : ready_serve(cacheq, context, queue, bytes);
+    if (!unblocks)
+        error = waiters_pass_suspects(cacheq, context->txn, queue, &passes_suspects);
+    if (!unblocks && error == 0)
+        error = ready_first_due_ms(cacheq, context, queue, passes_suspects, &expiry_ms);
+    if (error != 0 || expiry_ms <= context->stamp_ms)
+        return error != 0 ? error : ready_expire_first(cacheq, context, queue, bytes);
+    error = unblocks ? ready_unblock(cacheq, context, queue, bytes)
+                     : ready_serve(cacheq, context, queue, passes_suspects, bytes);
     ready_charge(cacheq, context, before, *bytes);
     return error;
+}
+
+int ready_expire_for_pop(struct cacheq *cacheq, const struct apply_context *context,
+                         struct queue_view *queue, bool passes_suspects)
+{
+    uint64_t due_ms, bytes = 0;
+
+    int error = ready_first_due_ms(cacheq, context, queue, passes_suspects, &due_ms);
+    if (error != 0 || due_ms > context->stamp_ms)
+        return error != 0 ? error : E_NOT_FOUND;
+    queue_wake_by(queue, context->stamp_ms);
+    error = queue->successors > 0 ? ready_hand_over(cacheq, context, queue, &bytes)
+                                  : ready_expire_first(cacheq, context, queue, &bytes);
+    return error == E_TOO_LARGE && context->stamp_ms - due_ms < READY_OVERDUE_MS ? E_NOT_FOUND
+                                                                                 : error;
 }
 
 int ready_save(struct cacheq *cacheq, const struct apply_context *context,
@@ -277,53 +405,6 @@ int ready_has_due_delays(const struct cacheq *cacheq, const struct apply_context
     return error;
 }
 
-static int ready_expire(struct cacheq *cacheq, const struct apply_context *context,
-                        const struct scope *scope, struct queue_view *queue, struct queue_job *job)
-{
-    if (queue->dead_len > 0)
-        items_keep(cacheq, context, &job->item);
-    cacheq->expired_items++;
-    cacheq->discarded_items += queue->dead_len == 0;
-    int error = order_leave(cacheq, context, queue, job);
-    if (error == 0)
-        error = job->state == QUEUE_READY
-                    ? items_drop(cacheq, context, queue, &job->item)
-                    : order_drop_item(cacheq, context->txn, queue, &job->item);
-    return error != 0 || queue->dead_len == 0
-               ? error
-               : ready_add_dead(cacheq, context, scope, queue, &job->item, "expired");
-}
-
-/* Like ready_do_first, for the item that has waited the longest. Of two that are equally old, the
- * ready one expires first, because it may hold the key of the other. */
-static int ready_expire_first(struct cacheq *cacheq, const struct apply_context *context,
-                              const struct scope *scope, struct queue_view *queue, uint64_t *bytes)
-{
-    const struct ready_mark before = ready_mark(context, *bytes);
-    struct queue_job ready, blocked;
-    uint64_t ready_ms, blocked_ms;
-
-    int error = queue_find_oldest(cacheq->map, context->txn, queue, QUEUE_READY, &ready, &ready_ms);
-    if (error == 0)
-        error = queue_find_oldest(cacheq->map, context->txn, queue, QUEUE_BLOCKED, &blocked,
-                                  &blocked_ms);
-    if (error != 0 || (ready_ms | blocked_ms) == 0)
-        return error != 0 ? error : E_NOT_FOUND;
-    if (blocked_ms != 0) /* its own delay does not count as waiting */
-        blocked_ms = MAX(blocked_ms, blocked.until_ms);
-    const bool is_ready = ready_ms != 0 && (blocked_ms == 0 || ready_ms <= blocked_ms);
-    struct queue_job *oldest = is_ready ? &ready : &blocked;
-    queue_wake_by(queue, (is_ready ? ready_ms : blocked_ms) + queue->expire_ms);
-    if (!queue_timers_is_due(queue, context))
-        return E_NOT_FOUND;
-    if (!ready_has_budget(cacheq))
-        return E_TOO_LARGE;
-    *bytes += oldest->item.data.len;
-    error = ready_expire(cacheq, context, scope, queue, oldest);
-    ready_charge(cacheq, context, before, *bytes);
-    return error;
-}
-
 /* Does one handover, runs the first timer that is due, or expires an item. If nothing is due, it
  * updates queue->next_ms and returns E_NOT_FOUND. E_TOO_LARGE: see ready_hand_over. */
 static int ready_do_first(struct cacheq *cacheq, const struct apply_context *context,
@@ -347,7 +428,7 @@ static int ready_do_first(struct cacheq *cacheq, const struct apply_context *con
     }
     queue->next_ms = next_ms == UINT64_MAX ? 0 : next_ms;
     if (next_ms > context->stamp_ms)
-        return queue->expire_ms != 0 ? ready_expire_first(cacheq, context, scope, queue, bytes)
+        return queue->expire_ms != 0 ? ready_expire_first(cacheq, context, queue, bytes)
                                      : E_NOT_FOUND;
     *bytes += queue_timer_len(&timer);
     if (timer.kind == QUEUE_TIMER_ITEM)

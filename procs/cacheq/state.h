@@ -8,8 +8,8 @@
  *
  * The files form layers, and each calls only those before it:
  *
- *   records    small_scopes.c, evictable.c, entries.c; items.c, order.c, queue_timers.c, queues.c,
- *              repeats.c, holds.c, leased.c, acked.c
+ *   records    small_scopes.c, evictable.c, entries.c; expiries.c, origins.c, items.c, order.c,
+ *              queue_timers.c, queues.c, repeats.c, holds.c, leased.c, acked.c
  *   movement   eviction.c, admission.c, retrial.c, handout.c, waiters.c, ready.c
  *   commands   cache.c; jobs.c, queue_commands.c, pops.c, leases.c, groups.c, sweep.c; cacheq.c
  *
@@ -38,7 +38,7 @@
 #define SWEEP_STEP_PARTS 1024       /* items and waiters per QUEUE_SWEEP */
 #define SWEEP_STEP_BYTES (1u << 20) /* item bytes per QUEUE_SWEEP; the last item may exceed it */
 #define QUEUE_LEASED_BYTES 64       /* size of a leased item in addition to that of an item */
-#define QUEUE_JOB_BYTES 64          /* overhead of a record in "jobs" or "suspects" */
+#define QUEUE_JOB_BYTES 64          /* overhead of a record in "jobs" or a like index */
 #define QUEUE_NAME_BYTES 64         /* overhead of a record in "unique", "order_keys" or "holds" */
 #define QUEUE_TAKEN_BYTES 128       /* overhead of a lease by a pop with an idempotency key */
 #define QUEUE_ACKED_BYTES 128       /* size of a block of remembered acks in addition to them */
@@ -77,6 +77,12 @@ struct cacheq_applying { /* effects of the current log entry's commands so far *
     struct cacheq_handover handover;
 };
 
+struct cacheq_discarding { /* the last queue that has deleted an expired item, for the log */
+    struct scope scope;
+    char key[LIMIT_KEY_BYTES + 1];
+    uint64_t unlogged; /* such items of all queues, since the last line */
+};
+
 struct cacheq_small {    /* see small_scopes.h */
     uint64_t each_bytes; /* a scope is small up to this size; 0: no sum is kept */
     uint64_t sum;
@@ -86,6 +92,7 @@ struct cacheq {
     const struct map *map;
     MDB_dbi cache, deadlines, queues, items, deleted;
     MDB_dbi leased, timers, wakes, acked, taken, jobs, unique, blocked, order_keys, suspects, holds;
+    MDB_dbi expiry_times, origins;
     MDB_dbi evictable, evictable_ranks, acked_order;
     struct deleted_scopes deleted_scopes;
     struct eras eras;
@@ -109,6 +116,7 @@ struct cacheq {
     uint64_t discarded_items; /* the same, of expired items that had no `dead` to move to */
     uint64_t stored_numbers[CACHEQ_NUMBERS]; /* their values in "meta" (cacheq.c) */
 
+    struct cacheq_discarding discarding;
     struct cacheq_applying applying;
     struct cacheq_small small, committed_small;
     struct usage *usage; /* the applier's, once small_scopes.c has needed it */

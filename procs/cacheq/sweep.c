@@ -12,6 +12,7 @@
 #include "procs/cacheq/groups.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/leased.h"
+#include "procs/cacheq/origins.h"
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/state.h"
 #include "procs/cacheq/waiters.h"
@@ -124,6 +125,10 @@ static int sweep_forget(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, c
     }
     if (database == cacheq->order_keys || database == cacheq->suspects)
         return 0;
+    if (database == cacheq->expiry_times)
+        return cacheq_give_back(cacheq, QUEUE_JOB_BYTES);
+    if (database == cacheq->origins)
+        return cacheq_give_back(cacheq, origins_cost(stored));
     if (database == cacheq->acked)
         return acked_leave(cacheq, txn, key, stored);
     error = queue_timer_read(key, stored, &timer);
@@ -163,9 +168,9 @@ static int sweep_one(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, uint
 static int sweep_next(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
                       struct sweep_work *work)
 {
-    const MDB_dbi databases[] = {cacheq->items,   cacheq->leased,  cacheq->timers,
-                                 cacheq->acked,   cacheq->blocked, cacheq->order_keys,
-                                 cacheq->suspects};
+    const MDB_dbi databases[] = {cacheq->items,    cacheq->leased,       cacheq->timers,
+                                 cacheq->acked,    cacheq->blocked,      cacheq->order_keys,
+                                 cacheq->suspects, cacheq->expiry_times, cacheq->origins};
     int error = E_NOT_FOUND;
 
     for (size_t i = 0; i < sizeof(databases) / sizeof(databases[0]) && error == E_NOT_FOUND; i++)

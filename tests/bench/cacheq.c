@@ -326,6 +326,12 @@ static void run_ends(uint64_t items)
 /* The consumer holds one of them, so its pops pass over the others. */
 static void run_suspects(uint64_t suspects)
 {
+    apply(&(struct command){.operation = COMMAND_QUEUE_SET,
+                            .scope = scope,
+                            .key = slice_text("jobs"),
+                            .limit_bytes = UINT64_MAX,
+                            .max_attempts = 4,
+                            .dead = slice_text("dead")});
     for (uint64_t i = 0; i < suspects; i++)
         queue(COMMAND_QUEUE_PUSH, "jobs");
     for (unsigned attempt = 1; attempt <= 3; attempt++) {

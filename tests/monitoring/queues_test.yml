@@ -163,3 +163,26 @@ tests:
                 A job has been blocked for 1h 10m 0s. Its scope is s. See "An order key is stuck" in
                 docs/operations/runbook.md.
       - {eval_time: 77m, alertname: InsiOrderKeyStuck, exp_alerts: []}
+
+  # One queue deletes jobs until minute 20. Another did so long ago, and a third holds dead letters.
+  - interval: 1m
+    input_series:
+      - series: 'insi_queue_discarded_total{job="insi",instance="a",scope="s",queue="billing"}'
+        values: "0+5x20 100x20"
+      - series: 'insi_queue_discarded_total{job="insi",instance="a",scope="s",queue="calm"}'
+        values: "7x40"
+      - series: 'insi_queue_discarded_total{job="insi",instance="a",scope="s",queue="d"}'
+        values: "0+5x40"
+      - series: 'insi_queue_dead_letters{job="insi",instance="a",scope="s",queue="q",dead="d"}'
+        values: "0x40"
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: InsiJobsDiscarded
+        exp_alerts:
+          - exp_labels: {severity: warning, job: insi, scope: s, queue: billing}
+            exp_annotations:
+              summary: The queue billing of INSI deletes jobs that nobody took in time
+              description: >-
+                It has expire_after, and no dead-letter queue. Its scope is s. See
+                "Jobs expire and are deleted" in docs/operations/runbook.md.
+      - {eval_time: 35m, alertname: InsiJobsDiscarded, exp_alerts: []}

@@ -915,6 +915,17 @@ def test_an_order_key_leads_to_its_jobs_and_their_consumer(console, api, token):
     assert (queue["max_length"], queue["expire_after"]) == (3, 7 * 86400)
 
 
+def test_an_emptied_field_removes_the_dead_letter_queue(console, api, token):
+    expect(api.queue_new("mail", lease=600, max_attempts=3, dead="dead"), 200)
+    console.sign_in(token)
+    console.visit("queues", key="mail")
+    console.click("Settings")
+    console.fill("Dead-letter queue", "")
+    console.confirm("Save", "Saved.")
+    (queue,) = api.get_path("/queue/list", prefix="mail").data
+    assert not {"dead", "max_attempts"} & set(queue)
+
+
 def test_chosen_dead_letters_of_a_key_are_retried_in_order(console, api, token):
     expect(api.queue_new("mail", lease=600, dead="dead"), 200)
     for priority, value in enumerate(["created", "cancelled"]):

@@ -334,11 +334,16 @@ def test_the_jobs_of_a_key_and_the_bounds_are_shown(queue, api):
     assert "OLDEST-BLOCKED" in listed and "QUOTA_EXCEEDED" in queue("push", "q", "v").error
     queue("new", "q", "--max-length", "0", "--expire-after", "0s")
     assert not {"MAX-LENGTH", "EXPIRE-AFTER"} & set(queue("list", "q").text.split())
+    queue("new", "q", "--dead", "failed", "--max-attempts", "3")
+    assert "--no-dead" in queue("new", "q", "--no-dead", "--dead", "other").error
+    assert "failed" in queue("list", "q").text
+    assert queue("new", "q", "--no-dead").status == 0 and "failed" not in queue("list", "q").text
 
 
 @pytest.mark.parametrize(
     ("level", "words"),
     [
+        (7, "new q --no-dead"),
         (6, "new q --max-length 1"),
         (6, "new q --expire-after 1h"),
         (6, "items q --order-key k"),

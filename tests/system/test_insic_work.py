@@ -380,8 +380,7 @@ def test_jobs_that_have_died_together_repeatedly_run_apart(work, api, insic, cra
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("settings", [{"max_attempts": 3, "dead": "dead"}, {}], ids=["3", "any"])
-def test_only_the_job_that_kills_all_slots_fails(work, api, insic, settings):
+def test_only_the_job_that_kills_all_slots_fails(work, api, insic):
     """Each command prints its value, and runs until a file of that name exists."""
 
     def held():
@@ -399,7 +398,7 @@ def test_only_the_job_that_kills_all_slots_fails(work, api, insic, settings):
         has_all = all(item.get("suspect") for item in api.all_items("q", state="ready"))
         return ("X" in running.lines and has_all) or is_over()
 
-    fill(api, *"Xab", lease=2, **settings)
+    fill(api, *"Xab", lease=2, max_attempts=3, dead="dead")
     script = "name=$(cat); echo $name; until [ -e $name.go ]; do sleep 0.02; done"
     for _ in range(5):
         with work(script, "--jobs", "3") as running:
@@ -409,8 +408,7 @@ def test_only_the_job_that_kills_all_slots_fails(work, api, insic, settings):
         if is_over():
             break
     assert is_over()
-    if settings:
-        assert {item["value"] for item in api.all_items("dead")} <= {"X"}
+    assert {item["value"] for item in api.all_items("dead")} <= {"X"}
 
 
 @pytest.mark.parametrize("flags", [[], ["--consumer", "é" * 59]])

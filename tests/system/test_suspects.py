@@ -1,7 +1,10 @@
 """Suspects, the view into a queue, and its bounds, over HTTP.
 
-tests/unit/cacheq/test_suspect_model.c has all rules.
+tests/unit/cacheq/test_workloads.c tests their promises.
 """
+
+import re
+from contextlib import closing
 
 import pytest
 
@@ -69,11 +72,52 @@ def test_a_suspect_that_returns_goes_to_a_waiting_pop_which_can_be_repeated(jobs
     assert jobs.all_items("q", job=first["job"])[0]["consumer"] == "c"
 
 
+def test_a_crash_in_the_last_attempt_earns_a_retrial_and_the_dead_letter_names_it(jobs):
+    key = "long/" + "x" * 100
+    expect(jobs.queue_new(key, max_attempts=3, dead="dead"), 200)
+    expect(jobs.push(key, "poison"), 200)
+    pops = [expect(jobs.pop(key, wait=30, lease=0.05, consumer=name), 200).json for name in "abcd"]
+    assert [one["attempt"] for one in pops] == [1, 2, 3, 3]
+    until(lambda: length(jobs, "dead")["length"] == 1, "the retrial ends")
+    [letter] = jobs.all_items("dead")
+    assert (letter["attempts"], letter["consumer"], letter["from"]) == (3, "d", key)
+    expect(jobs.post("/queue/move", {"key": "dead"}), 200)
+    assert not {"consumer", "from"} & set(jobs.all_items(key)[0])
+
+
+@both_ways
+def test_no_dead_removes_the_dead_letter_queue_and_max_attempts(jobs, send):
+    def settings():
+        return {"dead", "max_attempts", "lease"} & set(
+            jobs.get_path("/queue/list", prefix="q").data[0]
+        )
+
+    call(send, jobs, "new", no_dead=False)
+    assert len(settings()) == 3
+    call(send, jobs, "new", no_dead=True)
+    assert settings() == {"lease"}
+
+
+def test_jobs_that_expire_without_a_dead_letter_queue_are_reported(cluster, node):
+    with closing(cluster.tenant("shop")) as client:
+        expect(client.queue_new("texts", expire_after=1), 200)
+        for _ in range(3):
+            expect(client.push("texts", "late"), 200)
+        assert node.log.wait_for("expired_jobs_discarded").fields["queue"] == "texts"
+        until(lambda: client.get_path("/queue/list").data[0].get("discarded") == 3, "all expire")
+    with closing(node.root()) as root:
+        text = root.call("GET", "/metrics").body.decode()
+    assert re.search(r'^insi_queue_discarded_total\{.*queue="texts"\} 3$', text, re.MULTILINE)
+    assert len(node.log.so_far("expired_jobs_discarded")) == 1
+
+
 @pytest.mark.parametrize(
     ("name", "fields"),
     [(name, {"order_key": wrong}) for name in ("pop", "new") for wrong in ("k", 7)]
     + [("new", {"max_length": wrong}) for wrong in (-1, 1.5, "9", True)]
-    + [("new", {"expire_after": wrong}) for wrong in (-1, 0.5, "9", 400 * 86400 + 1)],
+    + [("new", {"expire_after": wrong}) for wrong in (-1, 0.5, "9", 400 * 86400 + 1)]
+    + [("new", {"no_dead": True, "dead": "d"}), ("new", {"no_dead": True, "max_attempts": 3})]
+    + [("new", {"no_dead": "yes"}), ("new", {"dead": ""})],
 )
 @both_ways
 def test_bad_fields_are_named(jobs, send, name, fields):
@@ -149,7 +193,9 @@ def test_max_length_refuses_only_producers(jobs, send):
     lease = call(send, jobs, "pop")["id"]
     push = {"key": "q", "value": "c"}
     for path, body in (("/queue/push", push), ("/events", {"topic": "t", "data": 1})):
-        assert expect(send(jobs, path, body), 507, "QUOTA_EXCEEDED").json["reason"] == "max_length"
+        refusal = expect(send(jobs, path, body), 507, "QUOTA_EXCEEDED").json
+        assert refusal["reason"] == "max_length"
+        assert ("'q' has reached its max_length of 2" in refusal["message"]) == (body is push)
     assert call(send, jobs, "push", value="b", unique="u")["existed"]
     call(send, jobs, "push", value="c", follow_up=True)
     calls = [{"call": "/queue/push"} | push, {"call": "/queue/ack", "key": "q", "id": lease}]

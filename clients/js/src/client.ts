@@ -217,8 +217,8 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
       "async append(key, value, { signal })",
       "async update(key, change, { signal })",
       "counter(key)",
-      "queue(name, { lease, maxAttempts, dead, maxLeased, maxLength, expireAfter, topics, " +
-        "orderByTopic, results })",
+      "queue(name, { lease, maxAttempts, dead, noDead, maxLeased, maxLength, expireAfter, " +
+        "topics, orderByTopic, results })",
       "queues(prefix, { signal })",
       "async lock(key, { ttl, wait, owner, limit, signal })",
       "locks(prefix, { signal })",

@@ -19,11 +19,13 @@ export interface QueueOptions {
   /** A job that has failed this often moves to the queue `dead`. */
   maxAttempts?: number | undefined;
   dead?: string | undefined;
+  /** Removes the queue's `dead` and `maxAttempts`. */
+  noDead?: boolean | undefined;
   /** The most jobs that all consumers together hold at a time. 0 removes the limit. */
   maxLeased?: number | undefined;
   /** The most jobs in all states. A producer's push beyond it throws QuotaExceeded. 0: no limit. */
   maxLength?: number | undefined;
-  /** A job that is ready or blocked for this many seconds moves to `dead`, or is deleted. 0: never. */
+  /** A job that has waited for this many seconds moves to `dead`, or is deleted. 0: never. */
   expireAfter?: number | undefined;
   /** Makes a consumer group: each event of these topics, or prefixes with `*`, becomes a job. */
   topics?: readonly string[] | undefined;
@@ -48,7 +50,10 @@ export interface ResultOptions extends CallOptions {
 export interface PopOptions extends CallOptions {
   /** The seconds to wait while the queue is empty. Default: 0. */
   wait?: number | undefined;
-  /** Throws QueueEmpty if no job comes. Its `reason` may be `paused`, `max_leased` or `blocked`. */
+  /**
+   * Throws QueueEmpty if no job comes. Its `reason` may be `paused`, `max_leased`, `blocked` or
+   * `expiring`.
+   */
   required?: boolean | undefined;
 }
 
@@ -136,6 +141,7 @@ interface SettingsBody extends Pick<QueueOptions, "lease" | "dead" | "topics"> {
   max_length?: number | undefined;
   expire_after?: number | undefined;
   order_by_topic?: boolean | undefined;
+  no_dead?: boolean | undefined;
 }
 interface QueueBody extends SettingsBody, Pick<QueueLength, "leased" | "delayed" | "oldest"> {
   key: string;
@@ -200,6 +206,7 @@ export class Queue {
       lease,
       max_attempts: maxAttempts,
       dead,
+      no_dead: options.noDead === false ? undefined : options.noDead,
       max_leased: maxLeased,
       max_length: options.maxLength,
       expire_after: options.expireAfter,
@@ -389,6 +396,7 @@ export class Queue {
     if ((this.#settings.max_length ?? this.#settings.expire_after) !== undefined) {
       await transport.needLevel(7, "a queue with maxLength or expireAfter", options);
     }
+    if (this.#settings.no_dead) await transport.needLevel(8, "a queue with noDead", options);
     let stored: QueueBody | undefined;
     if (topics) {
       for (const topic of topics) checkPattern(topic);

@@ -27,6 +27,9 @@ static const char *const jobs_states[] = {[QUEUE_READY] = "ready",
 struct jobs_list {
     struct page page;
     struct request *request;
+    struct map *map;
+    MDB_txn *txn;
+    const struct queue_view *queue;
     enum queue_state state;
     struct queue_place place;
     struct queue_keyed keyed; /* .order_key is empty unless the query has one */
@@ -143,7 +146,11 @@ static bool jobs_list_one(const struct queue_job *job, void *arg)
     const struct queue_item *item = &job->item;
     const struct slice error = queue_item_error(item);
     const bool shows_value = list->page.with_values && item->data.len <= list->max_bytes;
-    if (!page_admit(&list->page, shows_value ? item->data.len : 0))
+    struct slice from;
+    const int failure = queue_find_origin(list->map, list->txn, list->queue, item, &from);
+    if (failure != 0)
+        list->page.error = failure;
+    if (failure != 0 || !page_admit(&list->page, shows_value ? item->data.len : 0))
         return false;
     json_open_object(out, NULL);
     queues_put_job(out, &item->job);
@@ -164,39 +171,37 @@ static bool jobs_list_one(const struct queue_job *job, void *arg)
         jobs_put_span(out, "due", list->now_ms, job->until_ms);
     if (job->since_ms != 0)
         jobs_put_span(out, "held", job->since_ms, list->now_ms);
-    if (job->state == QUEUE_LEASED && item->consumer.len > 0)
+    if (item->consumer.len > 0 && (job->state == QUEUE_LEASED || item->hand == 0)) /* or is dead */
         json_put_string(out, "consumer", item->consumer);
     if (item->suspect_ms != 0)
         json_put_bool(out, "suspect", true);
     if (error.len > 0)
         json_put_string(out, "error", error);
-    if (item->from.len > 0 && slice_begins_with(item->from, auth_prefix(&list->request->who)))
-        json_put_string(out, "from", item->from);
+    if (from.len > 0 && slice_begins_with(from, auth_prefix(&list->request->who)))
+        json_put_string(out, "from", from);
     json_close_object(out);
     return true;
 }
 
-static int jobs_list_only(struct jobs_list *list, struct map *map, MDB_txn *txn,
-                          const struct queue_view *queue)
+static int jobs_list_only(struct jobs_list *list)
 {
     struct queue_job job;
-    int error = queue_find_job(map, txn, queue, &list->only, &job);
+    int error = queue_find_job(list->map, list->txn, list->queue, &list->only, &job);
     if (error == 0)
         jobs_list_one(&job, list);
     return error == E_NOT_FOUND ? 0 : error;
 }
 
-static int jobs_list_state(struct jobs_list *list, struct map *map, MDB_txn *txn,
-                           const struct queue_view *queue)
+static int jobs_list_state(struct jobs_list *list)
 {
     const bool is_keyed = list->keyed.order_key.len > 0;
     const struct queue_place *place = is_keyed ? &list->keyed.place : &list->place;
     bool *has_more = &list->page.has_more;
     char next[JOBS_NEXT_TEXT_BYTES];
-    int error = is_keyed
-                    ? queue_keyed_scan(map, txn, queue, &list->keyed, jobs_list_one, list, has_more)
-                    : queue_scan_items(map, txn, queue, list->state, &list->place, jobs_list_one,
-                                       list, has_more);
+    int error = is_keyed ? queue_keyed_scan(list->map, list->txn, list->queue, &list->keyed,
+                                            jobs_list_one, list, has_more)
+                         : queue_scan_items(list->map, list->txn, list->queue, list->state,
+                                            &list->place, jobs_list_one, list, has_more);
     snprintf(next, sizeof(next), "%" PRIu64 "-%" PRIu64 "-%" PRIu64,
              is_keyed ? JOBS_NEXT_KEYED + list->keyed.stage : list->state, place->time_ms,
              place->number);
@@ -206,17 +211,19 @@ static int jobs_list_state(struct jobs_list *list, struct map *map, MDB_txn *txn
 
 int call_jobs_list(struct request *request, struct map *map, MDB_txn *txn)
 {
-    struct jobs_list list = {.request = request,
-                             .now_ms = board_cluster_time_ms(request->shared->board)};
     struct queue_view queue;
+    struct jobs_list list = {.request = request,
+                             .map = map,
+                             .txn = txn,
+                             .queue = &queue,
+                             .now_ms = board_cluster_time_ms(request->shared->board)};
     bool found;
     if (!page_begin_unkeyed(&list.page, request) || !jobs_take_query(&list, request))
         return 0;
     int error = queues_find(request, map, txn, &queue, &found);
     if (!found)
         return error;
-    error = list.only.queue != 0 ? jobs_list_only(&list, map, txn, &queue)
-                                 : jobs_list_state(&list, map, txn, &queue);
+    error = list.only.queue != 0 ? jobs_list_only(&list) : jobs_list_state(&list);
     if (request->verdict != REQUEST_ADMITTED)
         return error;
     if (!list.has_value && request->long_answer != NULL)

@@ -163,6 +163,7 @@ enum metrics_queue_family {
     METRICS_QUEUE_HELD,
     METRICS_QUEUE_PAUSED,
     METRICS_QUEUE_DEAD,
+    METRICS_QUEUE_DISCARDED, /* the only counter */
     METRICS_QUEUE_FAMILIES
 };
 
@@ -178,6 +179,9 @@ static const struct {
                             "The longest time for which a consumer has held a lease."},
     [METRICS_QUEUE_PAUSED] = {"queue_paused", "1 if the queue is paused."},
     [METRICS_QUEUE_DEAD] = {"queue_dead_letters", "Ready items in the dead queue of a queue."},
+    [METRICS_QUEUE_DISCARDED] =
+        {"queue_discarded_total",
+         "Expired items that a queue has deleted, because it had no dead queue."},
 };
 
 struct metrics_queue_count {
@@ -266,9 +270,10 @@ static bool metrics_print_queue(struct slice key, const struct queue_view *queue
     walk->read.of_scope++;
     struct metrics_queue_count *count =
         metrics_queues_fit(walk->usual) ? &walk->usual : &walk->urgent;
+    const bool discards = queue->expire_ms != 0 && queue->dead_len == 0;
     if (walk->error != 0 ||
-        (count == &walk->urgent && dead_letters == 0 && state.oldest_ms < METRICS_OLD_MS &&
-         state.oldest_blocked_ms < METRICS_OLD_MS))
+        (count == &walk->urgent && dead_letters == 0 && !(discards && queue->discarded > 0) &&
+         state.oldest_ms < METRICS_OLD_MS && state.oldest_blocked_ms < METRICS_OLD_MS))
         return metrics_queues_continue(walk);
     count->all++;
     count->of_scope++;
@@ -283,6 +288,8 @@ static bool metrics_print_queue(struct slice key, const struct queue_view *queue
     if (state.knows_oldest && board_level(walk->shared->board) >= LEASES_HELD_LEVEL)
         walk->error = metrics_print_held(walk, queue, labels);
     metrics_queue_line(walk, METRICS_QUEUE_PAUSED, labels, state.is_paused);
+    if (discards)
+        metrics_queue_line(walk, METRICS_QUEUE_DISCARDED, labels, queue->discarded);
     metrics_text_label(end, "state", slice_text("ready"));
     metrics_queue_line(walk, METRICS_QUEUE_ITEMS, labels, state.ready);
     metrics_text_label(end, "state", slice_text("leased"));
@@ -327,7 +334,8 @@ static void metrics_print_queues(struct buf *out, const struct request_shared *s
         buf_init(&walk.lines[i], out->max);
     (void)read_now(request_reads(shared, PROC_CACHEQ), READ_STALE, 0, metrics_scan_queues, &walk);
     for (unsigned i = 0; i < METRICS_QUEUE_FAMILIES; i++) {
-        metrics_text_family(out, metrics_queue_families[i].name, "gauge",
+        metrics_text_family(out, metrics_queue_families[i].name,
+                            i == METRICS_QUEUE_DISCARDED ? "counter" : "gauge",
                             metrics_queue_families[i].help);
         CHECK(buf_append(out, walk.lines[i].data, walk.lines[i].len) == 0);
         buf_fini(&walk.lines[i]);

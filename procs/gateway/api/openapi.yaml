@@ -439,7 +439,7 @@ components:
       description: The queue does not exist, or has no item for this call.
       content: {application/json: {schema: {title: NoItemError, allOf: [*Error], properties: {
         error_type: {enum: [QUEUE_NOT_FOUND, QUEUE_EMPTY]},
-        reason: {enum: [paused, max_leased, blocked]}}}}}
+        reason: {enum: [paused, max_leased, blocked, expiring]}}}}}
     Exists: &Exists
       description: The key exists. For API keys, the scope has other keys or the key 100 aliases.
       content: {application/json: {schema: {title: ExistsError, allOf: [*Error], properties: {
@@ -1281,6 +1281,8 @@ paths:
                     create: {type: boolean, default: true, x-since: 0.4.0,
                              description: Create a queue that is missing.}
                     follow_up: *FollowUp
+                    no_dead: {type: boolean, x-since: 0.9.0,
+                              description: Removes `dead` and `max_attempts`.}
               properties:
                 topics: &topics
                   type: array
@@ -1665,7 +1667,11 @@ paths:
                     items:
                       title: Queue
                       allOf: [*QueueLength, *QueueSettings]
-                      properties: {dead_length: {<<: *Count, x-since: 0.3.0}, topics: *topics}
+                      properties:
+                        dead_length: {<<: *Count, x-since: 0.3.0}
+                        topics: *topics
+                        discarded: {<<: *Count, x-since: 0.9.0,
+                                    description: Jobs that expired while it had no `dead`.}
 
   # ---- events and watching ---------------------------------------------------------------------
   /events:
@@ -1959,7 +1965,7 @@ paths:
           description: A call needs a cache entry, a queue or an item that does not exist.
           content: {application/json: {schema: {title: MissingError, allOf: [*Error], properties: {
             error_type: {enum: [NOT_FOUND, QUEUE_NOT_FOUND, QUEUE_EMPTY]},
-            reason: {enum: [key, paused, max_leased, blocked]}}}}}
+            reason: {enum: [key, paused, max_leased, blocked, expiring]}}}}}
         '409':
           description: A check or a call was refused.
           content: {application/json: {schema: {title: RefusedError, allOf: [*Error], properties: {

@@ -185,6 +185,8 @@ static void queues_put_members(struct buf *out, const void *item)
         json_put_uint(out, "max_length", queue->max_length);
     if (queue->expire_ms > 0)
         json_put_seconds(out, "expire_after", queue->expire_ms);
+    if (queue->discarded > 0)
+        json_put_uint(out, "discarded", queue->discarded);
     if (queue->order_by_topic)
         json_put_bool(out, "order_by_topic", true);
     consumer_groups_put_topics(out, listed->who, listed->topics);
@@ -249,7 +251,10 @@ static void queues_refuse_empty(struct request *request, enum queue_lack lack)
         [QUEUE_LACK_BLOCKED] = {REPLY_QUEUE_EMPTY_BLOCKED,
                                 "no job is ready: some are blocked behind their order keys"},
         [QUEUE_LACK_SUSPECTS] = {REPLY_QUEUE_EMPTY,
-                                 "only suspects are ready, and this consumer holds one already"}};
+                                 "only suspects are ready, and this consumer holds one already"},
+        [QUEUE_LACK_EXPIRING] = {
+            REPLY_QUEUE_EMPTY_EXPIRING,
+            "the next jobs are past their expire_after, and are being removed"}};
     CHECK(lack < sizeof(refusals) / sizeof(refusals[0]));
     request_refuse(request, refusals[lack].error, refusals[lack].message);
 }
@@ -344,6 +349,27 @@ static bool queues_take_expiry(struct request *request, uint64_t *out_ms)
     return *out_ms >= QUEUES_EXPIRE_LEAST_MS;
 }
 
+static bool queues_limits_attempts(const struct command *command)
+{
+    return command->max_attempts > 0 && command->max_attempts != QUEUE_ATTEMPTS_KEPT;
+}
+
+static bool queues_take_no_dead(struct request *request, struct command *command)
+{
+    if (params_find_added(request, request_object(request), "no_dead") == NULL)
+        return true;
+    if (!params_bool(request, request_object(request), "no_dead", &command->no_dead))
+        return false;
+    if (!command->no_dead)
+        return true;
+    request_need_level(request, EXPIRY_LEVEL);
+    if (command->dead.len == 0 && !queues_limits_attempts(command))
+        return true;
+    request_refuse(request, REPLY_BAD_REQUEST,
+                   "'no_dead' removes 'dead' and 'max_attempts'; send it without them");
+    return false;
+}
+
 /* The settings that only QUEUE_NEW_OPTIONS has. */
 static bool queues_take_settings(struct request *request, struct command *command)
 {
@@ -357,7 +383,8 @@ static bool queues_take_settings(struct request *request, struct command *comman
                              QUEUE_LEASED_ANY, &command->max_leased) &&
            queues_take_limit(request, "max_length", QUEUE_BOUNDS_LEVEL, INT64_MAX, QUEUE_LENGTH_ANY,
                              &command->max_length) &&
-           queues_take_expiry(request, &command->expire_ms);
+           queues_take_expiry(request, &command->expire_ms) &&
+           queues_take_no_dead(request, command);
 }
 
 /* These calls concern all keys, but their client may believe that it has selected one. */
@@ -381,8 +408,7 @@ void call_queues_new(struct request *request)
     if (!write_take(request, &command) || !queues_take_flags(request, &command) ||
         !queues_take_settings(request, &command) || !queues_check_no_order_key(request))
         return;
-    bool is_limited = command.max_attempts > 0 && command.max_attempts != QUEUE_ATTEMPTS_KEPT;
-    if (is_limited && command.dead.len == 0) {
+    if (queues_limits_attempts(&command) && command.dead.len == 0) {
         request_refuse(request, REPLY_BAD_REQUEST,
                        "'max_attempts' needs 'dead', the queue for items that failed too often");
         return;
@@ -391,7 +417,7 @@ void call_queues_new(struct request *request)
         request_refuse(request, REPLY_BAD_REQUEST, "'dead' must be another queue than 'key'");
         return;
     }
-    if ((command.max_leased | command.max_length | command.expire_ms) != 0 ||
+    if ((command.max_leased | command.max_length | command.expire_ms) != 0 || command.no_dead ||
         command.order_by_topic != COMMAND_SWITCH_KEPT)
         command.operation = COMMAND_QUEUE_NEW_OPTIONS;
     else if (command.follows_up && write_takes_hint(request, ADMISSION_LEVEL) &&
@@ -596,8 +622,12 @@ static int queues_read_lack(struct map *map, MDB_txn *txn, void *arg)
     const struct request *request = found->request;
     struct queue_view queue;
     if (queue_get(txn, map_database(map, MAP_QUEUES), &request->who.scope, request->write.key,
-                  &queue) == 0)
-        found->lack = queue_lack(&queue);
+                  &queue) != 0)
+        return 0;
+    found->lack = queue_lack(&queue);
+    if (found->lack == QUEUE_LACK_UNKNOWN && queue.expire_ms != 0 &&
+        queue.wake_ms <= board_cluster_time_ms(request->shared->board))
+        found->lack = QUEUE_LACK_EXPIRING;
     return 0;
 }
 

@@ -145,13 +145,15 @@ function orderKeyTabs({ key, dead }, state, order_key) {
 /** @param {Context} context @param {Queue} queue */
 function overview(context, queue) {
   const { paused, oldest, lease, max_attempts, max_leased, dead, topics = [] } = queue;
-  const { blocked = 0, oldest_blocked, max_length, expire_after } = queue;
+  const { blocked = 0, oldest_blocked, max_length, expire_after, discarded } = queue;
   const notes = [
     paused && "This queue is paused. It takes new jobs, but consumers get none.",
     max_leased && queue.length > 0 && queue.leased >= max_leased &&
       "Ready jobs wait, because consumers hold as many as “Max. leased” allows.",
     max_length && queue.length + queue.leased + queue.delayed + blocked >= max_length &&
       "This queue has reached its “Max. length”, and refuses the jobs of producers.",
+    expire_after && !dead && discarded &&
+      "Jobs that wait longer than “Expire after” are deleted, because there is no dead-letter queue.",
     patternWarning(topics),
     isUpgrading(context) && `The cluster is at level ${context.cluster.level}. Retry, move, ` +
       `remove, pause and purge need level ${FULL_LEVEL}: upgrade the other nodes.`,
@@ -168,6 +170,7 @@ function overview(context, queue) {
       ...(max_leased && { "Max. leased": format.count(max_leased) }),
       ...(max_length && { "Max. length": format.count(max_length) }),
       ...(expire_after && { "Expire after": format.seconds(expire_after) }),
+      ...(discarded && { "Expired and deleted": format.count(discarded) }),
       "Dead-letter queue": dead ? queueLink(dead) : format.NONE,
     }),
     ...(topics.length > 0 ? [paragraph(badge("consumer group", "info"),

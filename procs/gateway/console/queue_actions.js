@@ -11,7 +11,7 @@ import { findOne, newName } from "./list.js";
 import { address, go } from "./route.js";
 import { replacementWarning } from "./topics.js";
 import {
-  BOUNDS_LEVEL, hasLevel, isUpgrading, nullIfLimited, ORDER_LEVEL, PRIORITIES_LEVEL,
+  BOUNDS_LEVEL, hasLevel, isUpgrading, NO_DEAD_LEVEL, nullIfLimited, ORDER_LEVEL, PRIORITIES_LEVEL,
 } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
@@ -23,7 +23,7 @@ import {
  *   paused?: boolean, lease?: number, max_attempts?: number, dead?: string,
  *   dead_length?: number, topics?: string[], blocked?: number, max_leased?: number,
  *   order_by_topic?: boolean, oldest_blocked?: number, max_length?: number,
- *   expire_after?: number}} Queue
+ *   expire_after?: number, discarded?: number}} Queue
  */
 
 /**
@@ -51,6 +51,7 @@ export const mayChange = ({ mayWrite }, { max_attempts, dead }) =>
 function settingsFields(context, queue) {
   const { lease, max_attempts, max_leased, dead, topics = [], order_by_topic = false } = queue;
   const mayOrder = hasLevel(context, ORDER_LEVEL);
+  const mayRemoveDead = hasLevel(context, NO_DEAD_LEVEL);
   const maySubscribe =
     hasLevel(context, PRIORITIES_LEVEL) && context.who.rights.includes("subscribe");
   const fields = {
@@ -59,7 +60,7 @@ function settingsFields(context, queue) {
     leased: input(typed(max_leased), { inputmode: "numeric" }),
     length: input(typed(queue.max_length), { inputmode: "numeric" }),
     expiry: input(typed(queue.expire_after, format.TIME_UNITS)),
-    dead: input(dead, dead ? { required: "" } : {}), // No call removes this setting.
+    dead: input(dead, dead && !mayRemoveDead ? { required: "" } : {}),
     topics: html("textarea", { rows: "3", class: "short", ...VERBATIM }, topics.join("\n")),
     byTopic: checkbox(order_by_topic ? { checked: "" } : {}),
   };
@@ -75,7 +76,8 @@ function settingsFields(context, queue) {
         field("Expire after", fields.expiry, "Jobs that wait this long, such as 7d, become " +
           "dead letters. Without a queue for those, they are deleted."))] : []),
       field("Dead-letter queue", fields.dead, "Jobs move there after their last attempt, or " +
-        "when a consumer fails them for good."),
+        "when a consumer fails them for good." +
+        (dead && mayRemoveDead ? " Empty: none, and no limit of attempts." : "")),
       ...(maySubscribe ? [field("Topics", fields.topics, "One on each line, such as orders.new " +
         "or orders.*. Each later event of them becomes a job. Empty: none.")] : []),
       ...(maySubscribe && mayOrder ? [option(fields.byTopic, "Order by topic")] : []),
@@ -91,6 +93,7 @@ function settingsFields(context, queue) {
       // The server takes `max_attempts` only with `dead`.
       ...((isChanged(fields.attempts) || isChanged(fields.dead)) &&
         { dead: fields.dead.value || undefined }),
+      ...(dead && !fields.dead.value && { no_dead: true }),
       ...(isChanged(fields.topics) &&
         { topics: fields.topics.value.split("\n").map((line) => line.trim()).filter(Boolean) }),
     }),

@@ -61,6 +61,7 @@
     X(QUEUE_EMPTY, PAUSED, "paused")                                                               \
     X(QUEUE_EMPTY, MAX_LEASED, "max_leased")                                                       \
     X(QUEUE_EMPTY, BLOCKED, "blocked")                                                             \
+    X(QUEUE_EMPTY, EXPIRING, "expiring")                                                           \
     X(QUOTA_EXCEEDED, MAX_LENGTH, "max_length")                                                    \
     X(NOT_FOUND, KEY, "key")                                                                       \
     X(NOT_FOUND, PATH, "path")

@@ -360,11 +360,25 @@ void write_answer(struct request *request, const struct inflight_outcome *outcom
     response_ok(request);
 }
 
-static void write_refuse_quota(struct request *request, struct slice limit)
+/* `jobs` is the limit as text. It is empty for a consumer group, and below level 8. */
+static void write_refuse_max_length(struct request *request, struct slice jobs)
 {
-    if (slice_equal(limit, slice_text(QUEUE_MAX_LENGTH_NAME))) { /* it may be a consumer group */
+    char after[96];
+    snprintf(after, sizeof(after), "' has reached its max_length of %.*s; nothing was written",
+             (int)jobs.len, jobs.len > 0 ? (const char *)jobs.data : "");
+    if (jobs.len > 0)
+        request_refuse_about(request, REPLY_QUOTA_EXCEEDED_MAX_LENGTH, "queue '",
+                             request->write.key, after);
+    else
         request_refuse(request, REPLY_QUOTA_EXCEEDED_MAX_LENGTH,
                        "a queue has reached its max_length; nothing was written");
+}
+
+static void write_refuse_quota(struct request *request, struct slice limit)
+{
+    if (slice_begins_with(limit, slice_text(QUEUE_MAX_LENGTH_NAME))) {
+        slice_cut(&limit, sizeof(QUEUE_MAX_LENGTH_NAME));
+        write_refuse_max_length(request, limit);
         return;
     }
     metric_add(&metrics->quota_refused_writes_total, 1);

@@ -226,3 +226,16 @@ def test_bounds_and_the_list_of_a_key_wait_for_level_7(connect, proxy):
         calls.append(db.open("queue", name="jobs", **{bound: 60}).start("queue.push", value="x"))
     assert all("0.8.0" in call.error().message for call in calls)
     assert not proxy.seen(lambda request: request.call.startswith("/queue/"))
+
+
+def test_no_dead_removes_the_dead_letter_queue_from_level_8_on(db, connect, proxy):
+    def settings(**given):
+        db.open("queue", name="jobs", **given)("queue.create")
+        (listed,) = db("queues", prefix="jobs")
+        return listed.get("dead"), listed.get("max_attempts")
+
+    assert settings(dead="dead", max_attempts=3) == settings(no_dead=False) == ("dead", 3)
+    assert settings(no_dead=True) == (None, None)
+    proxy.change_answer = at_level(7)
+    early = connect(timeout=1).open("queue", name="jobs", no_dead=True)
+    assert "0.9.0" in early.start("queue.create").error().message

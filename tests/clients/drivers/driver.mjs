@@ -184,6 +184,7 @@ const OPERATIONS = {
       db.queue(a.name, {
         ...pick(a, "lease", "dead", "topics", "results"),
         maxAttempts: a.max_attempts,
+        noDead: a.no_dead,
         maxLeased: a.max_leased,
         maxLength: a.max_length,
         expireAfter: a.expire_after,

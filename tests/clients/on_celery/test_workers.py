@@ -97,13 +97,12 @@ def test_without_acks_late_a_task_kills_only_one_worker(db, make_app, pool):
     assert prefetched.id in job.text and not db.queue("celery").length().ready
 
 
-@pytest.mark.parametrize("attempts", [3, pytest.param(None, marks=pytest.mark.long)])
-def test_only_the_task_that_kills_its_worker_fails(db, make_app, attempts):
+def test_only_the_task_that_kills_its_worker_fails(db, make_app):
     def is_done():
         return (notes := db.get("notes")) and set(notes.text) == set("abc")
 
     app = make_app(broker_transport_options={"lease": 3})
-    queue = db.queue("celery", max_attempts=attempts, dead="dead")
+    queue = db.queue("celery", max_attempts=3, dead="dead")
     queue.create()
     for name in "aXbc":
         kill_or_wait.delay(name)

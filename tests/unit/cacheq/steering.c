@@ -163,6 +163,13 @@ void sweep_all(void)
         cr_assert_eq(purge_queues(), 0);
 }
 
+void elapse(uint64_t ms)
+{
+    now_ms += ms;
+    while (cacheq.wake_ms <= now_ms)
+        (void)wake();
+}
+
 void set_quota(uint64_t bytes)
 {
     uint8_t limits[COMMAND_LIMITS_BYTES];

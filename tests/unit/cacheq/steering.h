@@ -31,6 +31,7 @@ void set_paused(const char *key, bool pauses);
 void purge(const char *key);
 int fail(const char *key, struct lease_id lease, const char *error); /* a nack with an error */
 void sweep_all(void);
+void elapse(uint64_t ms); /* and does all that is due then */
 void set_quota(uint64_t bytes);
 uint64_t quota_used(void); /* queue_bytes */
 

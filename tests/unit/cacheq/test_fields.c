@@ -113,13 +113,6 @@ static void expect_popped(struct slice detail)
     cr_assert_eq(popped.priority, queue_number_priority(expected.number));
 }
 
-static void pass_time(uint64_t ms)
-{
-    now_ms += ms;
-    while (cacheq.wake_ms <= now_ms)
-        (void)wake();
-}
-
 Test(fields, each_kind_of_record_holds_all_fields)
 {
     static uint8_t record[2 * sizeof(struct queue_item_texts)];
@@ -180,13 +173,13 @@ Test(fields, attempts_keep_them)
     cr_assert_eq(extend("q", leases[0], LEASE_MS), 0);
     expect_job("q", QUEUE_LEASED, POP);
 
-    pass_time(LEASE_MS);
+    elapse(LEASE_MS);
     expect_job("q", QUEUE_READY, POP | FAILURE);
     cr_assert_eq(extend("q", leases[0], LEASE_MS), 0);
     cr_assert_eq(nack("q", leases[0], 100), 0);
     expect_job("q", QUEUE_DELAYED, POP | FAILURE);
     const uint64_t waiter = wait_to_take(SESSION_A, "q", 1000, LEASE_MS);
-    pass_time(100);
+    elapse(100);
     (void)given();
     (void)recalled(SESSION_A, waiter);
     expect_popped(last_items());
@@ -221,7 +214,7 @@ Test(fields, moves_and_dead_letters_keep_them)
     command = command_for(COMMAND_QUEUE_NEW_OPTIONS, "q");
     command.expire_ms = 1000;
     cr_assert_eq(apply(&command), 0);
-    pass_time(1000);
+    elapse(1000);
     expect_job("dead", QUEUE_READY, moved);
     cr_assert_eq(move_jobs("dead", "", NULL, 0), 1);
     expect_job("q", QUEUE_READY, moved);

@@ -1,4 +1,4 @@
-/* The edges and the costs of suspects, expiry and the lists of an order key.
+/* The edges and the costs of suspects and expiry at level 7, and the lists of an order key.
  * test_suspect_model.c has their rules. */
 #include "base/version.h"
 #include "shm/queue_keyed.h"
@@ -12,18 +12,11 @@ static void suspects_init(void)
 
 TestSuite(suspects, .init = suspects_init, .fini = caching_fini, .timeout = 60);
 
-static void pass_time(uint64_t ms)
-{
-    now_ms += ms;
-    while (cacheq.wake_ms <= now_ms)
-        (void)wake();
-}
-
 static void crash(const char *key, unsigned times)
 {
     for (unsigned i = 0; i < times; i++) {
         (void)take(key, 100, LIMIT_BATCH_ITEMS);
-        pass_time(100);
+        elapse(100);
     }
 }
 
@@ -124,10 +117,10 @@ static struct lease_id hold_and_wait(void)
 Test(suspects, the_extend_that_ends_a_hold_serves_the_waiting_pop)
 {
     const struct lease_id lease = hold_and_wait();
-    pass_time(99);
+    elapse(99);
     cr_assert_eq(extend("q", lease, 100), 0);
     cr_assert_str_eq(lengths("q"), "1 1 0");
-    pass_time(1);
+    elapse(1);
     cr_assert_eq(extend("q", lease, 100), 0);
     cr_assert_str_eq(given(), "b/4");
 }
@@ -168,7 +161,7 @@ Test(suspects, a_line_of_holders_is_walked_once_and_an_entry_bounds_its_walks)
     }
     cr_assert_eq(apply_together(acks, HOLDS), 0);
     cr_assert_eq(cacheq.applying.handover.passes, 2 * LINE);
-    pass_time(0);
+    elapse(0);
     cr_assert_eq(ack("q", own), 0);
     cr_assert_str_eq(given(), "s/4");
 }
@@ -198,17 +191,17 @@ Test(suspects, jobs_expire_at_their_time_and_older_blocked_ones_count_from_the_r
     push_keyed("k", "blocked");
     cr_assert_str_eq(take("q", LEASE_MS, 1), "holder/1");
     push_keyed("", "ready");
-    pass_time(400);
+    elapse(400);
     raise_to(QUEUE_BOUNDS_LEVEL);
     cr_assert_eq(set_expiry(1000), 0);
     set_paused("q", true);
-    pass_time(599);
+    elapse(599);
     cr_assert_eq(length("dead"), 0);
-    pass_time(1);
+    elapse(1);
     cr_assert_str_eq(items("dead", QUEUE_READY), "ready!expired<q");
-    pass_time(399);
+    elapse(399);
     cr_assert_eq(length("dead"), 1);
-    pass_time(1);
+    elapse(1);
     cr_assert_str_eq(items("dead", QUEUE_READY), "ready!expired<q,blocked!expired<q");
     cr_assert_str_eq(lengths("q"), "0 1 0");
 }
@@ -220,9 +213,9 @@ Test(suspects, a_blocked_job_counts_from_the_end_of_its_delay)
     cr_assert_eq(set_expiry(1000), 0);
     push_keyed_later("k", "holder", 9000);
     push_keyed_later("k", "later", 5000);
-    pass_time(5999);
+    elapse(5999);
     cr_assert_eq(length("dead"), 0);
-    pass_time(1);
+    elapse(1);
     cr_assert_str_eq(items("dead", QUEUE_READY), "later!expired<q");
 }
 
@@ -236,9 +229,9 @@ Test(suspects, a_delayed_job_holds_up_other_expiries_only_while_it_is_blocked)
     const struct lease_id lease = last_popped().id;
     push_keyed_later("k", "next month", LIMIT_QUEUE_DELAY_MS);
     push_keyed("k", "blocked");
-    pass_time(1000);
+    elapse(1000);
     cr_assert_eq(apply((struct command[]){settle_command(COMMAND_QUEUE_ACK, "q", &lease, 1)}), 0);
-    pass_time(0);
+    elapse(0);
     cr_assert_str_eq(items("dead", QUEUE_READY), "blocked!expired<q");
 }
 

@@ -29,6 +29,7 @@ static const struct {
     {6, API "/queue/new", "{\"key\":\"q\",\"order_by_topic\":true,\"topics\":[\"t\"]}"},
     {7, API "/queue/new", "{\"key\":\"q\",\"max_length\":9}"},
     {7, API "/queue/new", "{\"key\":\"q\",\"expire_after\":9}"},
+    {8, API "/queue/new", "{\"key\":\"q\",\"no_dead\":true}"},
 };
 
 static struct fake fake;

@@ -273,13 +273,13 @@ Test(command_bytes, options_are_omitted_if_unset_and_need_known_tags_that_ascend
     buf_fini(&bytes);
 }
 
-Test(command_bytes, the_bounds_of_a_queue_follow_the_options_of_level_6)
+Test(command_bytes, the_bounds_of_a_queue_and_no_dead_follow_the_options_of_level_6)
 {
     struct command command = {COMMAND_QUEUE_NEW_OPTIONS, .key = slice_text("k"), .max_length = 24,
-                              .expire_ms = 25};
+                              .expire_ms = 25, .no_dead = true};
     struct buf bytes;
     encode(&bytes, &command);
-    expect_hex(buf_slice(&bytes), "97cca5" SCOPE "c4016b0000009407180819", "bounds");
+    expect_hex(buf_slice(&bytes), "97cca5" SCOPE "c4016b000000960718081909c3", "bounds");
     buf_fini(&bytes);
 }
 

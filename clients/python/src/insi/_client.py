@@ -89,6 +89,7 @@ class Client(Values, Closing):
         order_by_topic: bool | None = None,
         max_length: int | None = None,
         expire_after: Duration | None = None,
+        no_dead: bool = False,
     ) -> Queue:
         """Names a queue, without any I/O. Its first use applies the settings that are given.
 
@@ -100,8 +101,9 @@ class Client(Values, Closing):
         All consumers together hold at most `max_leased` jobs; 0 is no limit. With `order_by_topic`,
         the job of an event has the topic as its order key.
 
-        A producer's push beyond `max_length` jobs raises QuotaExceeded. A job that has been ready or
-        blocked for `expire_after` seconds moves to `dead`, or is deleted. 0 turns each off.
+        A producer's push beyond `max_length` jobs raises QuotaExceeded. A job that has waited
+        for `expire_after` seconds moves to `dead`, or is deleted. 0 turns each off. `no_dead`
+        removes the queue's `dead` and `max_attempts`.
         """
         lease = None if lease is None else renewable("lease", lease)
         topics = None if topics is None else as_list(topics)
@@ -109,6 +111,7 @@ class Client(Values, Closing):
         settings |= present(max_leased=max_leased, order_by_topic=order_by_topic)
         expire_after = None if expire_after is None else seconds(expire_after)
         settings |= present(max_length=max_length, expire_after=expire_after)
+        settings |= present(no_dead=no_dead or None)
         return Queue(self._session, name, settings, positive("results", results))
 
     async def queues(self, prefix: str = "") -> AsyncIterator[QueueInfo]:

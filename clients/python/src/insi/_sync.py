@@ -435,6 +435,7 @@ class Client(_Closing[_client.Client]):
         order_by_topic: bool | None = None,
         max_length: int | None = None,
         expire_after: Duration | None = None,
+        no_dead: bool = False,
     ) -> Queue:
         inner = self._inner.queue(
             name,
@@ -447,6 +448,7 @@ class Client(_Closing[_client.Client]):
             order_by_topic=order_by_topic,
             max_length=max_length,
             expire_after=expire_after,
+            no_dead=no_dead,
         )
         return Queue(inner)
 

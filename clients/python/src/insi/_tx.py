@@ -60,6 +60,8 @@ class QueueSpec:
             await session.need_level(6, f"a queue with {' and '.join(newer)}")
         if newer := sorted(self.settings.keys() & {"max_length", "expire_after"}):
             await session.need_level(7, f"a queue with {' and '.join(newer)}")
+        if "no_dead" in self.settings:
+            await session.need_level(8, "a queue with no_dead")
         if "topics" in self.settings:
             await session.need_level(4, "a queue with topics")
             with contextlib.suppress(errors.Forbidden, errors.BadResponse):  # only for a warning

@@ -194,6 +194,21 @@ groups:
             A job has been blocked for {{ $value | humanizeDuration }}. Its scope is
             {{ $labels.scope }}. See "An order key is stuck" in docs/operations/runbook.md.
 
+      # Dead letters that are deleted after a time are no news: InsiDeadLetters has reported them.
+      - alert: InsiJobsDiscarded
+        expr: >-
+          max by (job, scope, queue) (increase(insi_queue_discarded_total[10m])) > 0
+          unless on (job, scope, queue) label_replace(
+            max by (job, scope, dead) (insi_queue_dead_letters), "queue", "$1", "dead", "(?s)(.*)"
+          )
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The queue {{ $labels.queue }} of INSI deletes jobs that nobody took in time"
+          description: >-
+            It has expire_after, and no dead-letter queue. Its scope is {{ $labels.scope }}. See
+            "Jobs expire and are deleted" in docs/operations/runbook.md.
+
       - alert: InsiSubscribersAtLimit
         expr: >-
           insi_subscribers + insi_watchers > 0.9 * insi_subscribers_limit

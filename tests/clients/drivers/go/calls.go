@@ -212,6 +212,9 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 			if r.ExpireAfter != nil {
 				options = append(options, insi.WithExpireAfter(r.ExpireAfter.duration()))
 			}
+			if r.NoDead {
+				options = append(options, insi.WithNoDead())
+			}
 			if r.OrderByTopic != nil {
 				options = append(options, insi.WithOrderByTopic(*r.OrderByTopic))
 			}

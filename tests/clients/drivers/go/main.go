@@ -69,6 +69,7 @@ type arguments struct {
 	MaxLeased                                      *int     `json:"max_leased"`
 	MaxLength                                      *int     `json:"max_length"`
 	ExpireAfter                                    *seconds `json:"expire_after"`
+	NoDead                                         bool     `json:"no_dead"`
 	Consumer                                       string
 	MaxAttempts                                    int    `json:"max_attempts"`
 	ContentType                                    string `json:"content_type"`

@@ -140,7 +140,7 @@ class Queue:
         """Leases the next job, or returns None if none comes within `wait` seconds.
 
         With `required` it raises QueueEmpty instead. If the queue is not really empty, the error's
-        `reason` is "paused", "max_leased" or "blocked".
+        `reason` is "paused", "max_leased", "blocked" or "expiring".
         """
         session, deadline = self._session, now() + seconds(wait)
         lease = await self._find_lease(session)

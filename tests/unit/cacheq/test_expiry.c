@@ -1,0 +1,159 @@
+/* The edges and the costs of expiry at level 8, and the origins of dead letters. test_workloads.c
+ * tests when jobs expire. */
+#include "base/version.h"
+#include "procs/cacheq/expiries.h"
+#include "steering.h"
+
+static void expiry_init(void)
+{
+    leasing_init();
+    raise_to(QUEUE_BOUNDS_LEVEL);
+}
+
+TestSuite(expiry, .init = expiry_init, .fini = caching_fini, .timeout = 60);
+
+static void set_expiry(const char *key, uint64_t expire_ms, const char *dead)
+{
+    struct command command = command_for(COMMAND_QUEUE_NEW_OPTIONS, key);
+    command.expire_ms = expire_ms;
+    command.dead = slice_text(dead);
+    cr_assert_eq(apply(&command), 0);
+}
+
+static void push_many(const char *key, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++) {
+        if (push(key, "old") != 0)
+            cr_assert_fail("a push was refused");
+    }
+}
+
+static void expect_all_freed(void)
+{
+    cr_assert_eq(purge_scope(&scope, 0), 0);
+    sweep_all();
+    cr_assert_eq(cacheq.used_bytes + quota_used(), 0);
+    cr_assert_eq(count(cacheq.expiry_times) + count(cacheq.origins), 0);
+}
+
+Test(expiry, a_pop_expires_a_bounded_number_and_gets_no_job_that_is_a_second_overdue)
+{
+    const struct command pop = command_for(COMMAND_QUEUE_TAKE, "q");
+    raise_to(EXPIRY_LEVEL);
+    set_expiry("q", 5000, "dead");
+    push_many("q", 5 * WAKE_STEP_PARTS);
+    now_ms += 4000;
+    cr_assert_eq(push("q", "young"), 0);
+    now_ms += 1999;
+    cr_assert_str_eq(take("q", 0, 1), "old/1");
+    cr_assert_eq(length("dead"), WAKE_STEP_PARTS);
+    now_ms++;
+    cr_assert(apply(&pop) == E_QUEUE_EMPTY && last_detail[0] == QUEUE_LACK_EXPIRING);
+    cr_assert_eq(length("dead"), 2 * WAKE_STEP_PARTS);
+    const uint64_t waiter = wait_to_take(SESSION_A, "q", 1000, LEASE_MS);
+    elapse(0);
+    cr_assert_str_eq(recalled(SESSION_A, waiter), "young/1");
+}
+
+/* They have returned before the raise, or while the queue had no expire_after. */
+Test(expiry, returned_jobs_without_a_record_delay_no_other_job_and_expire_too)
+{
+    enum { RETURNED = 2 * WAKE_STEP_PARTS };
+    for (unsigned round = 0; round < 2; round++) {
+        push_many("q", RETURNED + 1);
+        for (unsigned i = 0; i < RETURNED; i += 64)
+            (void)take("q", 400, 64);
+        elapse(400);
+        if (round == 0)
+            raise_to(EXPIRY_LEVEL);
+        set_expiry("q", 1000, "");
+        elapse(599);
+        cr_assert_eq(length("q"), RETURNED + 1);
+        elapse(1);
+        cr_assert_eq(length("q"), RETURNED);
+        elapse(399);
+        cr_assert_eq(length("q"), RETURNED);
+        elapse(1);
+        cr_assert(length("q") == 0 && count(cacheq.expiry_times) == 0);
+        set_expiry("q", QUEUE_EXPIRE_NEVER, "");
+    }
+    struct queue_view queue;
+    (void)begin_reading("q", &queue);
+    end_reading();
+    cr_assert_eq(queue.discarded, 2 * (RETURNED + 1));
+    expect_all_freed();
+}
+
+Test(expiry, a_merged_push_counts_for_an_expire_after_that_is_set_later)
+{
+    struct command named = command_for(COMMAND_QUEUE_PUSH_JOB, "q");
+    named.unique = named.value = slice_text("u");
+    raise_to(EXPIRY_LEVEL);
+    cr_assert_eq(apply(&named), 0);
+    const uint64_t pushed_ms = now_ms;
+    elapse(5000);
+    cr_assert_eq(apply(&named), 0);
+    set_expiry("q", 1000, "");
+    elapse(999);
+    cr_assert_eq(ready_since("q"), pushed_ms);
+    cr_assert_eq(count(cacheq.expiry_times), 1);
+    expect_all_freed();
+}
+
+Test(expiry, a_ring_comes_to_rest_until_the_job_is_handed_out)
+{
+    raise_to(EXPIRY_LEVEL);
+    set_expiry("q", 1000, "r");
+    set_expiry("r", 1000, "q");
+    push_many("q", 1);
+    for (unsigned round = 0; round < 2; round++) {
+        for (unsigned i = 0; i < EXPIRIES_MOVES; i++) {
+            cr_assert_eq(length(i % 2 == 0 ? "q" : "r"), 1);
+            elapse(1000);
+        }
+        elapse(LEASE_MS);
+        cr_assert(length("q") == 1 && cacheq.wake_ms == UINT64_MAX);
+        cr_assert_str_eq(take("q", LEASE_MS, 1), "old/1");
+        cr_assert_eq(nack("q", leases[0], 0), 0);
+    }
+}
+
+Test(expiry, no_dead_needs_its_level_and_removes_both_settings)
+{
+    struct command command = command_for(COMMAND_QUEUE_NEW_OPTIONS, "q");
+    struct queue_view queue;
+    command.no_dead = true;
+    cr_assert_eq(queue_set("q", 5, 3, "dead"), 0);
+    cr_assert_eq(apply(&command), E_BAD_COMMAND);
+    raise_to(EXPIRY_LEVEL);
+    cr_assert_eq(apply(&command), 0);
+    (void)begin_reading("q", &queue);
+    end_reading();
+    cr_assert(queue.dead_len == 0 && queue.max_attempts == 0 && queue.lease_ms == 5);
+    expect_all_freed();
+}
+
+Test(expiry, dead_letters_share_a_long_origin_until_the_last_one_leaves)
+{
+    char names[2][LIMIT_KEY_BYTES + 1] = {0};
+    raise_to(ORIGINS_LEVEL);
+    for (unsigned i = 0; i < 2; i++) {
+        memset(names[i], 'a' + (int)i, LIMIT_KEY_BYTES);
+        set_expiry(names[i], 1000, "dead");
+        push_many(names[i], 100);
+    }
+    const uint64_t pushed_bytes = quota_used();
+    elapse(1000);
+    cr_assert(length("dead") == 200 && quota_used() < 2 * pushed_bytes);
+    cr_assert_eq(count(cacheq.origins), 2);
+
+    cr_assert_eq(pop("dead"), 0);
+    (void)take("dead", LEASE_MS, 2);
+    cr_assert_eq(ack("dead", leases[0]), 0);
+    cr_assert_eq(nack("dead", leases[1], 0), 0);
+    cr_assert_eq(move_jobs("dead", "", NULL, 0), 198);
+    cr_assert(length(names[0]) + length(names[1]) == 198 && length(names[1]) >= 98);
+    cr_assert_eq(count(cacheq.origins), 0);
+    elapse(1000);
+    expect_all_freed();
+}
