@@ -390,7 +390,7 @@ const struct insic_command command_table[] = {
      .run = command_alias_add},
     {"alias list", "", TOKEN, "print the ids of your aliases", .run = command_alias_list},
     {"alias delete", "<alias>", TOKEN, "end an alias\n<alias> is the alias itself or its id.",
-     .path = "/alias/delete", BODY({"alias"})},
+     .path = "/alias/delete", BODY({"alias", COMMAND_TOKEN})},
     {"cluster", "[--watch]", ADMIN,
      "list the members of the cluster\n"
      "Without a leader it shows the view of one node. --watch: show how busy each node is, every\n"

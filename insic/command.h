@@ -17,6 +17,7 @@ enum command_needs {
 enum command_kind { /* the type of an argument in a body */
                     COMMAND_TEXT,
                     COMMAND_VALUE,   /* text, or stdin for "-" */
+                    COMMAND_TOKEN,   /* text without the white space around it */
                     COMMAND_INTEGER, /* -3 */
                     COMMAND_FLAG,    /* true, false */
                     COMMAND_SECONDS  /* 90, for "1m30s" */

@@ -135,6 +135,14 @@ void print_json_value(FILE *out, const json_t *value)
     free(text);
 }
 
+void print_json_name(FILE *out, const json_t *name)
+{
+    if (json_is_string(name))
+        terminal_print_name(out, slice_of(json_string_value(name), json_string_length(name)));
+    else
+        print_json_value(out, name);
+}
+
 void print_json_line(FILE *out, struct slice json)
 {
     const char *text = json.data;
@@ -153,7 +161,7 @@ void print_members(FILE *out, const json_t *object)
     json_object_foreach((json_t *)object, name, value)
     {
         fprintf(out, "  %s: ", name);
-        print_json_value(out, value);
+        print_json_name(out, value);
         putc('\n', out);
     }
 }

@@ -39,6 +39,9 @@ void print_printable(FILE *out, struct slice text);
 /* The bytes of a JSON string, including NUL, or any other JSON in compact form. No newline. */
 void print_json_value(FILE *out, const json_t *value);
 
+/* print_json_value for a name: a string is printed by terminal_print_name. */
+void print_json_name(FILE *out, const json_t *name);
+
 /* The JSON of a server on one line: line breaks between tokens become spaces. */
 void print_json_line(FILE *out, struct slice json);
 

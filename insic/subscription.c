@@ -27,15 +27,15 @@ static void subscription_printed(struct subscription *subscription, struct posit
     following_reach(&subscription->following, position);
 }
 
-/* Prints the bytes of a string, and any other JSON unchanged on one line. */
-static void subscription_print_value(struct slice value)
+/* Prints a string with `print`, and any other JSON unchanged on one line. */
+static void subscription_print_value(struct slice value, void (*print)(FILE *, const json_t *))
 {
     struct buf text;
     json_t *string = NULL;
     if (json_text_is_string(value))
         string = json_loadb(value.data, value.len, JSON_DECODE_ANY | JSON_ALLOW_NUL, NULL);
     if (string) {
-        print_json_value(stdout, string);
+        print(stdout, string);
         json_decref(string);
         return;
     }
@@ -49,7 +49,7 @@ static int subscription_print_data(struct slice frame, struct slice data)
 {
     struct slice encoding;
     if (!json_text_member(frame, "encoding", &encoding)) {
-        subscription_print_value(data);
+        subscription_print_value(data, print_json_value);
         return 0;
     }
     json_t *event = json_loadb(frame.data, frame.len, 0, NULL);
@@ -112,7 +112,7 @@ static int subscription_take_frame(struct subscription *subscription, struct sli
         print_json_line(stdout, frame);
     } else {
         fputs("Received event on topic '", stdout);
-        subscription_print_value(topic);
+        subscription_print_value(topic, print_json_name);
         fputs("': ", stdout);
         int error = subscription_print_data(frame, data);
         if (error != 0)

@@ -1,6 +1,7 @@
 /* target.c - servers and token, from the command line, the configuration and the environment. */
 #include "insic/target.h"
 
+#include <ctype.h>
 #include <curl/curl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -193,9 +194,21 @@ void targets_fini(struct targets *targets)
     *targets = (struct targets){0};
 }
 
-int target_token_check(const char *token, const char *origin)
+struct slice target_token_trim(const char *text)
 {
-    size_t len = strlen(token);
+    while (isspace((unsigned char)*text))
+        text++;
+    size_t len = strlen(text);
+    while (len > 0 && isspace((unsigned char)text[len - 1]))
+        len--;
+    return slice_of(text, len);
+}
+
+int target_token_parse(char out[TARGET_TOKEN_BYTES], const char *text, const char *origin)
+{
+    const struct slice trimmed = target_token_trim(text);
+    const char *token = trimmed.data;
+    size_t len = trimmed.len;
     if (len >= TARGET_TOKEN_BYTES) {
         print_error("Error", "%s is too long for a token", origin);
         return E_USAGE;
@@ -208,6 +221,8 @@ int target_token_check(const char *token, const char *origin)
                 origin);
             return E_USAGE;
         }
+    memcpy(out, token, len);
+    out[len] = '\0';
     return 0;
 }
 
@@ -222,12 +237,9 @@ int target_token(char out[TARGET_TOKEN_BYTES], const struct options *options,
         memcpy(out, root, sizeof(root));
         return 0;
     }
-    if (!token || !*token) {
+    if (!token || target_token_trim(token).len == 0) {
         print_error("Error", "no token: use --root, set INSI_API_KEY, or use --key TOKEN");
         return E_USAGE;
     }
-    int error = target_token_check(token, options->key ? "--key" : "INSI_API_KEY");
-    if (error == 0)
-        memcpy(out, token, strlen(token) + 1);
-    return error;
+    return target_token_parse(out, token, options->key ? "--key" : "INSI_API_KEY");
 }

@@ -40,8 +40,11 @@ void target_refuse_node(const struct config *config, const char *flag, const cha
 int target_token(char out[TARGET_TOKEN_BYTES], const struct options *options,
                  const struct config *config, const char *environment);
 
-/* Checks that a token is valid in a header: visible ASCII, and not too long. A message names the
- * origin of the token, never the token. */
-int target_token_check(const char *token, const char *origin);
+/* A token without the white space around it, such as the line break of the file that held it. */
+struct slice target_token_trim(const char *text);
+
+/* Copies the trimmed token if it is valid in a header: visible ASCII, and not too long. Returns
+ * E_USAGE after reporting the error, which names the origin of the token, never the token. */
+int target_token_parse(char out[TARGET_TOKEN_BYTES], const char *text, const char *origin);
 
 #endif

@@ -18,6 +18,8 @@ struct terminal {
     struct buf unread; /* between two writes: the beginning of a character, or of "\r\n" */
 };
 
+static bool terminal_has_stdout, terminal_has_stderr; /* set by terminal_guard */
+
 /* U+0080 to U+009F are control characters, too. */
 bool terminal_is_control(struct slice character)
 {
@@ -109,10 +111,26 @@ void terminal_guard(void)
 {
     static struct terminal out, err; /* they are never closed */
     static char line[BUFSIZ];
-    if (isatty(STDOUT_FILENO)) {
+    terminal_has_stdout = isatty(STDOUT_FILENO);
+    terminal_has_stderr = isatty(STDERR_FILENO);
+    if (terminal_has_stdout) {
         stdout = terminal_stream(&out, STDOUT_FILENO, NULL);
         CHECK(setvbuf(stdout, line, _IOLBF, sizeof(line)) == 0);
     }
-    if (isatty(STDERR_FILENO))
+    if (terminal_has_stderr)
         stderr = terminal_stream(&err, STDERR_FILENO, NULL);
+}
+
+void terminal_print_name(FILE *out, struct slice name)
+{
+    const uint8_t *at = name.data;
+    if (!(out == stdout && terminal_has_stdout) && !(out == stderr && terminal_has_stderr)) {
+        fwrite(at, 1, name.len, out);
+        return;
+    }
+    for (size_t i = 0; i < name.len; i++) /* the stream filters all other characters */
+        if (at[i] < ' ')
+            fprintf(out, "\\u%04x", at[i]);
+        else
+            putc(at[i], out);
 }

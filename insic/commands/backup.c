@@ -11,6 +11,7 @@
 #include "insic/download.h"
 #include "insic/output.h"
 #include "insic/print.h"
+#include "insic/terminal.h"
 
 /* The server responds when it has made a snapshot, which may take hours, or when that has stalled.
  * TCP keepalive detects a dead host, so this limit is only for a node that is frozen. */
@@ -40,8 +41,9 @@ static int backup_on_end(void *arg)
 
 static void backup_print(FILE *out, const char *file, const struct backup_check *check)
 {
-    fprintf(out, "%s: complete, %" PRIu64 " bytes, state after log index %" PRIu64 "\n", file,
-            check->bytes, check->head.index);
+    terminal_print_name(out, slice_text(file));
+    fprintf(out, ": complete, %" PRIu64 " bytes, state after log index %" PRIu64 "\n", check->bytes,
+            check->head.index);
 }
 
 static void backup_on_progress(void *arg, const struct backup_check *check)

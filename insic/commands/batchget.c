@@ -2,6 +2,7 @@
 #include "base/error.h"
 #include "insic/command.h"
 #include "insic/print.h"
+#include "insic/terminal.h"
 #include "insic/value.h"
 
 struct batchget_kind {
@@ -34,7 +35,8 @@ static int batchget_print(const struct batchget_kind *kind, const json_t *items,
             print_error("Error", "key '%s' not found", keys[i]);
             error = E_NOT_FOUND;
         } else if (prints_values) {
-            printf("%s\t", keys[i]);
+            terminal_print_name(stdout, slice_text(keys[i]));
+            putchar('\t');
             print_json_value(stdout, value);
             putchar('\n');
         }

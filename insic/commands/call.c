@@ -12,6 +12,7 @@
 #include "insic/command.h"
 #include "insic/condition.h"
 #include "insic/print.h"
+#include "insic/target.h"
 
 #define CALL_MS_PER_S 1000
 
@@ -89,6 +90,10 @@ static json_t *call_parse(enum command_kind kind, const char *text, const char *
     case COMMAND_SECONDS:
         *wanted = "a duration such as 250ms, 90s or 5m";
         return call_seconds(text);
+    case COMMAND_TOKEN: {
+        const struct slice token = target_token_trim(text);
+        return json_stringn(token.data, token.len);
+    }
     default:
         return json_string(text);
     }

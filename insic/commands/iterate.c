@@ -49,7 +49,7 @@ static void iterate_print_item(const struct iteration *iteration, const json_t *
         putchar('\n');
         return;
     }
-    print_json_value(stdout, json_is_string(item) ? item : json_object_get(item, "key"));
+    print_json_name(stdout, json_is_string(item) ? item : json_object_get(item, "key"));
     if (iteration->detail) {
         putchar('\t');
         print_json_value(stdout, json_object_get(item, iteration->detail));

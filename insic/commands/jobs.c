@@ -155,8 +155,11 @@ static void jobs_print_members(json_t *item)
             continue;
         int padding = JOBS_NAME_WIDTH - 2 - (int)strlen(*member);
         printf("%s: %*s", *member, padding > 0 ? padding : 0, "");
-        if (json_is_string(value))
+        bool has_lines = strcmp(*member, "value") == 0 || strcmp(*member, "error") == 0;
+        if (json_is_string(value) && has_lines)
             jobs_print_text(jobs_bytes(item, *member));
+        else if (json_is_string(value))
+            print_printable(stdout, jobs_bytes(item, *member));
         else
             print_json_value(stdout, value);
         putchar('\n');

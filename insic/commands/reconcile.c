@@ -129,8 +129,10 @@ static int reconcile_gather(struct reconcile *reconcile, const json_t *members)
 static void reconcile_print_ids(const char *title, const json_t *ids)
 {
     fputs(title, stdout);
-    for (size_t i = 0; i < json_array_size(ids); i++)
-        printf(" %s", json_string_value(json_array_get(ids, i)));
+    for (size_t i = 0; i < json_array_size(ids); i++) {
+        putchar(' ');
+        print_json_name(stdout, json_array_get(ids, i));
+    }
     puts(json_array_size(ids) > 0 ? "" : " none");
 }
 

@@ -9,6 +9,7 @@
 #include "insic/command.h"
 #include "insic/print.h"
 #include "insic/target.h"
+#include "insic/terminal.h"
 
 #define API_LIST_FIXED_COLUMNS 3
 
@@ -91,7 +92,9 @@ static int api_print_key(struct client *client, const json_t *answer, bool has_f
         putchar('\n');
         return 0;
     }
-    printf("API Key Name: %s\nAPI Key:      %s\n", name, key);
+    fputs("API Key Name: ", stdout);
+    terminal_print_name(stdout, slice_text(name));
+    printf("\nAPI Key:      %s\n", key);
     if (id)
         printf("ID:           %s\n", id);
     puts("OK");
@@ -134,18 +137,19 @@ int command_token(struct client *client, struct arguments *arguments)
 }
 
 /* Returns the field for the argument, whose form shows whether it is a key, an id or a scope. */
-static const char *api_field_of(const char *argument)
+static const char *api_field_of(struct slice argument)
 {
     struct token_id id;
     struct scope scope;
-    if (token_id_parse(slice_text(argument), &id))
+    if (token_id_parse(argument, &id))
         return "id";
-    return hash_parse_hex(slice_text(argument), &scope, SCOPE_BYTES) ? "scope" : "key";
+    return hash_parse_hex(argument, &scope, SCOPE_BYTES) ? "scope" : "key";
 }
 
 int command_api_revoke(struct client *client, struct arguments *arguments)
 {
-    json_t *body = json_pack("{s:s}", api_field_of(arguments->list[0]), arguments->list[0]);
+    const struct slice key = target_token_trim(arguments->list[0]);
+    json_t *body = json_pack("{s:s%}", api_field_of(key), key.data, key.len);
     return client_call_ok(client, &(struct call){.path = "/admin/api/revoke", .body = body});
 }
 
@@ -169,10 +173,11 @@ int command_api_delete(struct client *client, struct arguments *arguments)
 {
     if (!api_confirm_delete(arguments))
         return E_IO;
-    const char *field = api_field_of(arguments->list[0]);
+    const struct slice key = target_token_trim(arguments->list[0]);
+    const char *field = api_field_of(key);
     const struct call call = {
         .path = "/admin/api/delete",
-        .body = json_pack("{s:s}", field, arguments->list[0]),
+        .body = json_pack("{s:s%}", field, key.data, key.len),
         .missing = strcmp(field, "scope") == 0 ? "no such scope" : "no such API key",
         .conflict = "other API keys use this data: 'api revoke' keeps it, --data ends them all"};
     if (arguments_flag(arguments, "--data"))
@@ -263,8 +268,9 @@ int command_api_list(struct client *client, struct arguments *arguments)
 int command_api_verify(struct client *client, struct arguments *arguments)
 {
     json_t *answer = NULL;
-    const struct call call = {.path = "/ping", .token = arguments->list[0]};
-    int error = target_token_check(arguments->list[0], "<key>") == 0
+    char token[TARGET_TOKEN_BYTES];
+    const struct call call = {.path = "/ping", .token = token};
+    int error = target_token_parse(token, arguments->list[0], "<key>") == 0
                     ? client_call(client, &call, &answer)
                     : E_DENIED;
     if (error != 0) {

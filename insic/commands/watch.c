@@ -13,6 +13,7 @@
 #include "insic/following.h"
 #include "insic/json_text.h"
 #include "insic/print.h"
+#include "insic/terminal.h"
 #include "insic/url.h"
 #include "insic/value.h"
 
@@ -72,7 +73,8 @@ static int watch_report(struct watch *watch, const char *kind, const char *key, 
 {
     if (watch->words)
         return watch_run(watch, kind, key, value);
-    printf("%s\t%s", kind, key);
+    printf("%s\t", kind);
+    terminal_print_name(stdout, slice_text(key));
     if (strcmp(kind, "set") == 0) {
         putchar('\t');
         fwrite(value.data, 1, value.len, stdout);

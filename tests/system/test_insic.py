@@ -403,6 +403,28 @@ def test_api_verify(insic):
         assert (run.status, run.text) == (1, "Verification FAILED\n")
 
 
+@pytest.mark.parametrize("padded", ["{}\n", "{}\r\n", " \t{} "])
+def test_white_space_around_a_key_is_ignored(insic, shared, padded):
+    insic.environment.update(INSI_ENDPOINT=f"http://127.0.0.1:{shared.http_port}")
+    admin = shared.root()
+    keys = [admin.call("POST", "/admin/api/create", {"key_name": n}).json["key"] for n in "ab"]
+    first, second = map(padded.format, keys)
+    insic.environment.update(INSI_API_KEY=first)
+    alias = padded.format(insic("alias", "add").text.strip())
+    as_root = "--key", padded.format(admin.token)
+    admin.close()
+    for words in (
+        ["--key", second, "ping"],
+        ["api", "verify", alias],
+        ["alias", "delete", alias],
+        [*as_root, "api", "revoke", first],
+        [*as_root, "api", "delete", second],
+    ):
+        run = insic(*words)
+        assert run.status == 0, (words, run.error)
+    assert [insic("api", "verify", key).status for key in (alias, first, second)] == [1, 1, 1]
+
+
 @pytest.mark.parametrize("arguments", [("api", "add", "a"), ("api", "delete", KEY), ("api", "list")])
 def test_what_needs_root_is_refused_without_any_token(insic, arguments):
     with FakeServer() as server:

@@ -73,6 +73,25 @@ def test_results_show_control_characters_as_text(terminal, insic):
     assert insic("get", TEXT, "--raw").text == insic("blob", "get", "b").text == TEXT
 
 
+def test_a_name_cannot_pose_as_another_line_or_column(terminal, insic, api, root):
+    name, shown = "a\tb\r\nc", r"a\u0009b\u000d\u000ac"
+    insic("set", name, "v")
+    insic("publish", name, "v")
+    assert terminal("iterate", "prefix", "", "--values") == terminal("batchget", name)
+    assert terminal("batchget", name) == shown + "\tv\n"
+    assert insic("batchget", name).out == insic("iterate", "prefix", "", "--values").out
+    assert insic("batchget", name).out == name.encode() + b"\tv\n"
+    for words in (["watch", ""], ["subscribe", "a*", "--after", "0"]):
+        assert shown in terminal(*words, until="v\n"), words
+    added = terminal("--key", root.token, "api", "add", name)
+    key = re.search(r"API Key: +(\S+)", added)[1]
+    for screen in (added, terminal("--key", key, "ping"), terminal("api", "verify", key)):
+        assert shown in screen
+    expect(api.queue_new("q"), 200)
+    job = expect(api.call("POST", "/queue/push", {"key": "q", "value": "v", "unique": name}), 200)
+    assert "a?b??c\n" in terminal("queue", "items", "q", job.json["job"])
+
+
 def test_text_stays_text_and_other_bytes_do_not_pass(terminal, insic):
     text = "€\t😀\r\n" * 20000  # so that writes end inside characters
     insic("set", "k", "-", stdin=text.encode() + b"\x9b\xe2\x82")

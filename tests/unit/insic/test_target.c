@@ -156,10 +156,11 @@ struct token_case {
 Test(target, root_comes_before_key_and_key_before_environment)
 {
     static const struct token_case cases[] = {
-        {true, "k", "e", ROOT},          {true, NULL, NULL, ROOT},   {false, "k", "e", "k"},
-        {false, NULL, "e", "e"},         {false, NULL, "", NULL},    {false, NULL, NULL, NULL},
-        {false, "a b", NULL, NULL},      {false, NULL, "a\n", NULL}, {false, "\x7f", "e", NULL},
-        {false, "\xc3\xbc", NULL, NULL},
+        {true, "k", "e", ROOT},          {true, NULL, NULL, ROOT},    {false, "k", "e", "k"},
+        {false, NULL, "e", "e"},         {false, NULL, "", NULL},     {false, NULL, NULL, NULL},
+        {false, "a b", NULL, NULL},      {false, NULL, "a\nb", NULL}, {false, "\x7f", "e", NULL},
+        {false, "\xc3\xbc", NULL, NULL}, {false, NULL, "a\r\n", "a"}, {false, " \tk\n", "e", "k"},
+        {false, NULL, " \n", NULL},
     };
     struct config config;
     parse(&config, THREE);
