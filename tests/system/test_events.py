@@ -2,6 +2,7 @@
 of Server-Sent Events."""
 
 import asyncio
+import http.client
 import json
 import subprocess
 import urllib.parse
@@ -252,6 +253,20 @@ def test_close_codes(shared, token):
         assert websocket.close_code == 4321
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize("path", ["/events/stream?topic=t", "/watch?key=k"])
+def test_a_pool_can_make_its_next_call_after_the_end_of_a_stream(shared, root, token, path):
+    doomed = expect(root.call("POST", "/admin/api/create", {"key_name": "doomed"}), 200).json["key"]
+    with closing(http.client.HTTPConnection("127.0.0.1", shared.http_port, timeout=60)) as pool:
+        pool.request("GET", BASE + path, headers={"Authorization": doomed})
+        stream = pool.getresponse()
+        assert (stream.status, stream.getheader("Connection")) == (200, "close")
+        assert stream.chunked  # so that a client can tell its end from a broken connection
+        expect(root.call("POST", "/admin/api/delete", {"key": doomed}), 200)
+        stream.read()
+        pool.request("POST", BASE + "/set", '{"key":"k","value":"v"}', {"Authorization": token})
+        assert pool.getresponse().status == 200
 
 
 def test_a_deleted_key_and_a_planned_restart_say_why(cluster, node):

@@ -79,7 +79,6 @@ static void sse_close(struct subscriber *subscriber, unsigned code)
 {
     struct sse *stream = subscriber->carrier;
     (void)code;
-    stream->response.http->http1_is_persistent = 0;
     response_stream_send(&stream->response, slice_of(NULL, 0), true);
 }
 
@@ -127,6 +126,8 @@ static void sse_on_written(void *arg)
 static void sse_describe(http_request_t *http, struct slice origin)
 {
     http_set_status(http, 200, "OK", SIZE_MAX);
+    /* No request can follow, because the stream discards its input. The head must announce that. */
+    http->http1_is_persistent = 0;
     http_add_header(http, "content-type", REPLY_STREAM_TYPE);
     http_add_header(http, "cache-control", "no-store");
     /* Tells proxies that support it to pass events on at once. */
