@@ -11,13 +11,14 @@ import shutil
 import subprocess
 import threading
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from conformance.proxy import Proxy
 
 from fake_server import ClosedPort
-from harness import binaries
+from harness import binaries, seeds
 from harness.certificates import Authority
 from harness.client import expect
 from harness.shell import scripts
@@ -321,6 +322,19 @@ def compare_with_redis(program: Path, variables: dict[str, str], redis: str) -> 
 
 def test_the_adapters_behave_as_those_for_redis(variables, redis):
     compare_with_redis(LIBRARY / "test/beside-redis.js", variables, redis)
+
+
+@pytest.mark.parametrize("rounds", [5, pytest.param(40, marks=pytest.mark.long)])
+def test_socket_io_answers_as_with_redis_under_drawn_faults(variables, redis, rounds):
+    command = "node", "test/drawn-faults.js", str(seeds.draw()), str(rounds)
+    with ThreadPoolExecutor() as pool:
+        outputs = pool.map(lambda more: run(*command, **more), [variables, {"REDIS_SOCKET": redis}])
+        ours, theirs = (json.loads(output.splitlines()[-1]) for output in outputs)
+    assert len(ours) == rounds
+    for our, their in zip(ours, theirs, strict=True):
+        assert our["answers"] == [["ada", "bob", "cy"]] * 3, our
+        assert our["news"] == [our["sizes"]] * 3, our
+        assert our == their
 
 
 # docs/guide/node.md names these.

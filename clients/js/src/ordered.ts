@@ -8,6 +8,9 @@ import { isTransient } from "./failures.js";
 import { now, onAbort } from "./time.js";
 import type { CallOptions, Transport } from "./transport.js";
 
+/** What ordered writes need of a transport. */
+export type Writer = Pick<Transport, "timeout" | "writeJson">;
+
 /** The most writes of a transaction, and the characters after which no further one joins it. */
 const MOST_WRITES = 100;
 const LARGEST_BATCH = 2 ** 21;
@@ -55,11 +58,11 @@ function nextBatch(backlog: Backlog): Write[] {
 
 /** The writes of one path. Each has its own result, signal and timeout, which bounds a backlog. */
 export class OrderedWrites {
-  readonly #transport: Transport;
+  readonly #transport: Writer;
   readonly #path: string;
   readonly #backlogs = new Map<string, Backlog>();
 
-  constructor(transport: Transport, path: string) {
+  constructor(transport: Writer, path: string) {
     this.#transport = transport;
     this.#path = path;
   }

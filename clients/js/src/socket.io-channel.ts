@@ -2,15 +2,17 @@
 // heartbeat and one list of members.
 //
 // All servers see the topic in one order. So a request must be answered by those that were members
-// when it came back to its sender, and it fails if it does not come back.
+// when it came back to its sender, and it fails if it does not come back. Only a server that knows
+// of no other one answers by itself then.
 
 import { withoutStatus } from "./adapter.js";
 import { Closed, InsiError, Unavailable } from "./index.js";
 import type { Client, Gap, TopicEvent } from "./index.js";
 import { Members, type Timing } from "./socket.io-members.js";
-import { Assembler, decode, encode, Outbox, Type } from "./socket.io-messages.js";
+import { Assembler, decode, Type } from "./socket.io-messages.js";
 import type { Content, Data, Message } from "./socket.io-messages.js";
-import { backoff, now, sleep, unref } from "./time.js";
+import { Outbox } from "./socket.io-outbox.js";
+import { backoff, LONGEST_TIMER, now, sleep, unref } from "./time.js";
 
 /** Handles the messages for one namespace. */
 export type Receiver = (message: Message) => void;
@@ -23,7 +25,15 @@ interface Request {
   onResponse: (data: Data) => void;
   resolve: () => void;
   reject: (error: unknown) => void;
+  /** Called when the members' clock has advanced. */
+  onTick?: () => void;
 }
+
+/** The least milliseconds for a request without a timeout, however short `heartbeatTimeout` is. */
+const SHORTEST_WAIT = 7000;
+
+/** The heartbeats by which such a request outlasts the wait for a silent server. */
+const SPARE_BEATS = 5;
 
 const RESPONSES: number[] = [
   Type.FETCH_SOCKETS_RESPONSE,
@@ -55,6 +65,8 @@ export class Channel {
   #beat = 0;
   #countedBeat: number | undefined;
   #isFailing = false;
+  /** Whether it has reported a silence since its last heartbeat came back. */
+  #isSilenceReported = false;
   #legacyBeatAt = now();
   #pulsedAt = now();
 
@@ -88,7 +100,9 @@ export class Channel {
     // Handlers of `disconnect` may have asked who is left.
     await Promise.allSettled(this.#pending);
     this.#stop.abort();
-    for (const request of this.#requests.values()) this.#endClosed(request);
+    for (const request of this.#requests.values()) {
+      this.#endUnheard(request, new Closed("the server is closed"));
+    }
   }
 
   send(content: Content): void {
@@ -104,44 +118,64 @@ export class Channel {
   /**
    * Resolves when each other server has answered or is gone, and rejects after `timeout` ms.
    * Until that time, `onAck` gets the acknowledgements of the servers that have answered.
+   * Without a timeout, it outlasts the wait for a silent server.
    */
   request(
     content: Content & { nsp: string },
-    timeout: number,
+    timeout: number | undefined,
     onResponse: (data: Data) => void,
     onAck?: (packet: unknown) => void,
   ): Promise<void> {
     const [requestId, { nsp }, answered] = [randomId(), content, new Set<string>()];
+    const wait = timeout ?? this.#defaultWait;
     if (onAck) {
       this.#acks.set(requestId, ({ uid, data }) => answered.has(uid) && onAck(data?.packet));
-      unref(setTimeout(() => this.#acks.delete(requestId), timeout));
+      unref(setTimeout(() => this.#acks.delete(requestId), wait));
     }
-    let timer: ReturnType<typeof setTimeout>;
+    let timers: ReturnType<typeof setTimeout>[] = [];
     const outcome = new Promise<void>((resolve, reject) => {
-      const request = { nsp, answered, onResponse, resolve, reject };
+      const request: Request = { nsp, answered, onResponse, resolve, reject };
       if (this.#stop.signal.aborted) {
-        this.#endClosed(request);
+        this.#endUnheard(request, new Closed("the server is closed"));
         return;
       }
       this.#requests.set(requestId, request);
-      timer = setTimeout(() => reject(this.#timeoutOf(request)), timeout);
-      this.#publish({ ...content, data: { ...content.data, requestId } })
-        .catch((error: unknown) => {
+      const expire = () => reject(this.#timeoutOf(request));
+      const timer = setTimeout(expire, wait);
+      // Socket.IO has its own timer for acknowledgements, so the only server must answer sooner.
+      timers = [timer, setTimeout(() => this.#isAlone(nsp) && resolve(), wait / 2)];
+      if (timeout === undefined) {
+        // Silence is measured by the members' clock, which is slow on a busy server.
+        const began = this.#members.clock;
+        request.onTick = () =>
+          this.#members.clock - began >= this.#defaultWait ? expire() : timer.refresh();
+      }
+      this.#publish({ ...content, data: { ...content.data, requestId } }).catch(
+        (error: unknown) => {
           this.report(error);
-          throw withoutStatus(error);
-        })
-        .catch(reject);
+          this.#endUnheard(request, withoutStatus(error));
+        },
+      );
     }).finally(() => {
-      clearTimeout(timer);
+      timers.forEach(clearTimeout);
       this.#requests.delete(requestId);
     });
     return this.#track(outcome);
   }
 
   /** The number of other servers. A server that has just started waits up to `timeout` ms. */
-  async count(nsp: string, timeout: number): Promise<number> {
+  async count(nsp: string, timeout = this.#defaultWait): Promise<number> {
     if (this.isOpen) await sleep(timeout / 1000, this.#meeting.signal);
     return this.#members.of(nsp).length;
+  }
+
+  get #defaultWait(): number {
+    const wait = this.#members.longestTimeout + SPARE_BEATS * this.timing.interval;
+    return Math.min(Math.max(wait, SHORTEST_WAIT), LONGEST_TIMER * 1000);
+  }
+
+  #isAlone(nsp: string): boolean {
+    return this.#members.isComplete && this.#members.of(nsp).length === 0;
   }
 
   #publish(content: Content): Promise<number> {
@@ -161,10 +195,10 @@ export class Channel {
     return this.#members.of(nsp, position).filter((uid) => !answered.has(uid)).length;
   }
 
-  /** No response arrives after the stream has ended, but the only server needs none. */
-  #endClosed({ nsp, resolve, reject }: Request): void {
-    if (this.#members.isComplete && this.#members.of(nsp).length === 0) resolve();
-    else reject(new Closed("the server is closed"));
+  /** Ends a request that can get no response. The only server needs none. */
+  #endUnheard({ nsp, resolve, reject }: Request, error: unknown): void {
+    if (this.#isAlone(nsp)) resolve();
+    else reject(error);
   }
 
   #timeoutOf(request: Request): Error {
@@ -180,16 +214,15 @@ export class Channel {
   }
 
   #heartbeat(): Content {
-    return { type: Type.HEARTBEAT, data: { beat: ++this.#beat, timeout: this.timing.timeout } };
+    const [{ timeout }, process] = [this.timing, this.#members.ownProcess];
+    return { type: Type.HEARTBEAT, data: { beat: ++this.#beat, timeout, process } };
   }
 
-  /** These heartbeats wait neither for a backlog of messages, nor for each other. */
   readonly #pulse = (): void => {
     this.#reportBlock();
     if (!this.isOpen && this.#requests.size === 0) return;
-    const event = encode(this.#uid, this.#heartbeat());
-    this.client.publish(this.topic, event, { signal: this.#stop.signal }).then(
-      () => (this.#isFailing = false),
+    this.#outbox.sendHeartbeat(this.#heartbeat(), this.#stop.signal).then(
+      (isSent) => (this.#isFailing &&= !isSent),
       (error: unknown) => {
         if (!this.#isFailing && this.isOpen) this.report(error);
         this.#isFailing = true;
@@ -201,13 +234,19 @@ export class Channel {
     this.#legacyBeatAt = now();
   };
 
-  /** The others cannot tell a blocked server from a killed one, so only this one can warn. */
+  /** Servers with an earlier release count a blocked one as gone without notifying it. */
   #reportBlock(): void {
     const silence = Math.round((now() - this.#pulsedAt) * 1000);
     this.#pulsedAt = now();
     if (silence <= this.timing.timeout || this.#members.of("/").length === 0) return;
+    this.#reportSilence(`this server was blocked for ${silence} ms`);
+  }
+
+  /** The others cannot tell a silent server from a killed one, so only this one can warn. */
+  #reportSilence(finding: string): void {
     const effect = "so the others may have left it out of requests; raise heartbeatTimeout";
-    this.report(new InsiError(`this server was blocked for ${silence} ms, ${effect}`));
+    if (!this.#isSilenceReported) this.report(new InsiError(`${finding}, ${effect}`));
+    this.#isSilenceReported = true;
   }
 
   /** 0.7.0 expects heartbeats in each namespace. */
@@ -272,9 +311,11 @@ export class Channel {
     } else if (data?.beat && data.beat > (this.#countedBeat ?? 0)) {
       // The heartbeats that have piled up in an outage count as one.
       this.#countedBeat = this.#beat;
-      this.#members.tick();
+      this.#isSilenceReported = false;
+      for (const gone of this.#members.tick()) this.send({ type: Type.GONE, data: { gone } });
       this.#assembler.expire();
       this.#review();
+      for (const { onTick } of this.#requests.values()) onTick?.();
     }
   }
 
@@ -298,6 +339,8 @@ export class Channel {
       this.#acks.get(requestId)?.(message);
     } else if (type === Type.ADAPTER_CLOSE) {
       this.#review();
+    } else if (type === Type.GONE) {
+      if (data.gone === this.#uid) this.#reportSilence("this server has counted as gone");
     } else if (nsp !== undefined) {
       const receiver = this.#receivers.get(nsp);
       if (receiver) receiver(message);

@@ -2,16 +2,17 @@
 //
 // Its clock advances only when this server's own heartbeats come back through the log. So an outage
 // or a late stream makes no server count as gone: that takes silence while the cluster works.
+// A blocked server is silent too, so only the end of its process can shorten that wait.
 
 import type { Client, TopicEvent } from "./index.js";
 import { decode, Type, type Message } from "./socket.io-messages.js";
+import { ownProcess, stateOf, type ProcessId } from "./socket.io-process.js";
 
-/** All in milliseconds. The library of 0.7.0 sends and expects heartbeats by the `legacy` pair. */
+/** All in milliseconds. The library of 0.7.0 sends and expects heartbeats by `legacyInterval`. */
 export interface Timing {
   interval: number;
   timeout: number;
   legacyInterval: number;
-  legacyTimeout: number;
 }
 
 interface Member {
@@ -23,27 +24,27 @@ interface Member {
   deadline: number;
   /** It is kept until its deadline, so that a late heartbeat does not bring it back. */
   hasLeft: boolean;
+  /** Its process, if that was seen running here. The pids of a cloned VM only seem to be local. */
+  process: ProcessId | undefined;
 }
 
 /** The heartbeats within which servers return after an outage. */
 const RETURN = 2;
 
-/** The milliseconds by which a heartbeat may be late, as when its server leaves a frozen node. */
-const LATENESS = 4000;
+/** The milliseconds for which a live server may be silent, as when it computes or fails over. */
+const SILENCE = 15_000;
 
 export function timingOf(interval: number | undefined, timeout: number | undefined): Timing {
   const every = interval ?? Math.min(1000, (timeout ?? Infinity) / 3);
-  const legacyInterval = interval ?? 5000;
-  const timeoutAfter = (pause: number) => timeout ?? Math.max(pause + LATENESS, every * 3);
   return {
     interval: every,
-    timeout: timeoutAfter(every),
-    legacyInterval,
-    legacyTimeout: timeoutAfter(legacyInterval),
+    timeout: timeout ?? Math.max(SILENCE, every * 3),
+    legacyInterval: interval ?? 5000,
   };
 }
 
 export class Members {
+  readonly ownProcess = ownProcess();
   readonly #members = new Map<string, Member>();
   #clock = 0;
   /** From this time on, no server is unknown. */
@@ -54,6 +55,20 @@ export class Members {
     readonly timing: Timing,
   ) {
     this.#completeAt = this.#window;
+  }
+
+  /** The milliseconds that this server has counted. */
+  get clock(): number {
+    return this.#clock;
+  }
+
+  /** No server that falls silent now counts for more milliseconds. */
+  get longestTimeout(): number {
+    let longest = this.timing.timeout;
+    for (const { timeout, hasLeft } of this.#members.values()) {
+      if (!hasLeft) longest = Math.max(longest, timeout);
+    }
+    return longest;
   }
 
   get isComplete(): boolean {
@@ -85,9 +100,10 @@ export class Members {
     const member = known ?? {
       nsp: version ? undefined : nsp,
       since: position,
-      timeout: data?.timeout ?? this.timing.legacyTimeout,
+      timeout: Math.max(data?.timeout ?? 0, this.timing.timeout),
       deadline: -Infinity,
       hasLeft: false,
+      process: stateOf(data?.process, this.ownProcess) === "running" ? data?.process : undefined,
     };
     member.since = Math.min(member.since, position);
     member.deadline = Math.max(member.deadline, this.#clock - age + member.timeout);
@@ -96,12 +112,18 @@ export class Members {
     return !known;
   }
 
-  /** Advances the clock by one heartbeat. */
-  tick(): void {
-    this.#clock += this.timing.interval;
-    for (const [uid, { deadline }] of this.#members) {
-      if (this.#clock > deadline) this.#members.delete(uid);
+  /** Advances the clock by one heartbeat. Returns the uids of those that were silent too long. */
+  tick(): string[] {
+    const silent = [];
+    for (const [uid, member] of this.#members) {
+      const wasHeard = member.deadline - member.timeout >= this.#clock;
+      member.hasLeft ||= !wasHeard && stateOf(member.process, this.ownProcess) === "ended";
+      if (this.#clock + this.timing.interval <= member.deadline) continue;
+      this.#members.delete(uid);
+      if (!member.hasLeft && member.nsp === undefined) silent.push(uid);
     }
+    this.#clock += this.timing.interval;
+    return silent;
   }
 
   /** Messages were lost, so a server may be unknown until its next heartbeat. */
@@ -138,7 +160,9 @@ export class Members {
 
   #recallOne(event: TopicEvent, age: number): void {
     try {
-      this.hear(decode(event.data), 0, age);
+      const message = decode(event.data);
+      // A restarted server finds its predecessor here.
+      if (stateOf(message.data?.process, this.ownProcess) !== "ended") this.hear(message, 0, age);
     } catch {
       // The servers of that time have reported the foreign event.
     }

@@ -1,10 +1,10 @@
-// The messages between Socket.IO servers, and how they become events.
+// The messages between Socket.IO servers, and their form as events.
 //
 // They are those of socket.io-adapter's ClusterAdapter, which the library of 0.7.0 uses. That
 // library ignores fields that it does not know, and messages without `nsp`.
 
-import { InsiError, Unavailable, ValueTooLarge, type Client } from "./index.js";
 import { tagOf } from "./options.js";
+import type { ProcessId } from "./socket.io-process.js";
 import { now } from "./time.js";
 
 export const Type = {
@@ -21,9 +21,11 @@ export const Type = {
   BROADCAST_CLIENT_COUNT: 11,
   BROADCAST_ACK: 12,
   ADAPTER_CLOSE: 13,
-  /** The response of a server that lacks the namespace. 0.7.0 has neither this nor the next. */
+  /** The response of a server that lacks the namespace. 0.7.0 has none from here on. */
   NO_NAMESPACE: 100,
   PART: 101,
+  /** Its sender has counted a silent server as gone. 0.8.0 ignores it. */
+  GONE: 102,
 } as const;
 
 export interface Data {
@@ -37,6 +39,9 @@ export interface Data {
   /** Of a heartbeat: its number, and the milliseconds of silence after which its sender is gone. */
   beat?: number;
   timeout?: number;
+  process?: ProcessId | undefined;
+  /** The uid of the server that has counted as gone. */
+  gone?: string;
 }
 
 export interface Content {
@@ -54,12 +59,6 @@ export interface Message extends Content {
 }
 
 const VERSION = 2;
-
-/** The characters of a part, which common proxies and the cluster's default limits let pass. */
-const LARGEST_PART = 2 ** 18;
-
-/** The bytes of an event that need no trial, and the characters that are not split further. */
-const SMALL = 256;
 
 /** The seconds after which the next part cannot come any more: a client's longest timeout. */
 const PART_TIMEOUT = 300;
@@ -86,59 +85,6 @@ export const encode = (uid: string, content: Content): string =>
   JSON.stringify({ ...content, uid, version: VERSION }, replacer);
 
 export const decode = (event: unknown) => JSON.parse(event as string, reviver) as Message;
-
-const isTooLarge = (error: unknown) =>
-  error instanceof ValueTooLarge || (error instanceof InsiError && error.status === 413);
-
-/**
- * Publishes the messages of one server in their order, and splits those that are too large.
- * Only a refusal shows the limit, so later events wait for one that is larger than any before it.
- */
-export class Outbox {
-  #accepted = SMALL;
-  #count = 0;
-  #queue: Promise<unknown> = Promise.resolve();
-
-  constructor(
-    readonly client: Client,
-    readonly topic: string,
-    readonly uid: string,
-  ) {}
-
-  /** Encodes the message at once, and resolves to its index. 0.7.0 reads only whole messages. */
-  async send(content: Content, prefersWhole: boolean): Promise<number> {
-    const text = encode(this.uid, content);
-    const deadline = now() + this.client.context.transport.timeout;
-    const queued = this.#queue.then(() => this.#enqueue(text, prefersWhole, deadline));
-    this.#queue = queued.catch(() => undefined);
-    return (await Promise.all(await queued)).at(-1) as number;
-  }
-
-  async #enqueue(text: string, prefersWhole: boolean, deadline: number) {
-    if (now() > deadline) throw new Unavailable("earlier messages took too long");
-    const [id, total] = [this.#count++, text.length];
-    const writes: Promise<number>[] = [];
-    let size = prefersWhole ? total : Math.min(total, LARGEST_PART);
-    for (let offset = 0; offset < total;) {
-      const part = { id, offset, total, text: text.slice(offset, offset + size) };
-      const event = size === total ? text : encode(this.uid, { type: Type.PART, part });
-      const bytes = Buffer.byteLength(JSON.stringify(event));
-      const write = this.client.publish(this.topic, event, { ordered: true });
-      write.catch((error: unknown) => {
-        if (isTooLarge(error) && bytes <= this.#accepted) this.#accepted = SMALL; // A new limit.
-      });
-      try {
-        if (bytes > this.#accepted) this.#accepted = await write.then(() => bytes);
-        writes.push(write);
-        offset += size;
-      } catch (error) {
-        if (!isTooLarge(error) || size <= SMALL) throw error;
-        size = Math.min(size >> 1, LARGEST_PART);
-      }
-    }
-    return writes;
-  }
-}
 
 /** Joins the parts of messages. Those of one server arrive in order, but some may be lost. */
 export class Assembler {

@@ -15,14 +15,14 @@ export interface InsiAdapterOptions extends AdapterOptions {
   topic?: string | undefined;
   /** The milliseconds between two heartbeats of this server. Default: 1000. */
   heartbeatInterval?: number | undefined;
-  /** The milliseconds of silence after which it counts as gone. Default: 5000. */
+  /** The milliseconds of silence after which it counts as gone. Default: 15000. */
   heartbeatTimeout?: number | undefined;
-  /** The milliseconds that a request may take unless it has a `timeout`. Default: 7000. */
+  /**
+   * The milliseconds that a request may take unless it has a `timeout`. Default: 20000, or what it
+   * takes to outlast `heartbeatTimeout`.
+   */
   requestsTimeout?: number | undefined;
 }
-
-/** It outlasts the wait for a killed server: 5 s of silence, a heartbeat, and time to spare. */
-const REQUESTS_TIMEOUT = 7000;
 
 const encodeOptions = ({ rooms, except, flags }: BroadcastOptions) => ({
   rooms: [...rooms],
@@ -46,11 +46,11 @@ function describe({ id, handshake, rooms, data }: Socket): object {
 class InsiAdapter extends Adapter {
   readonly #namespace: Namespace;
   readonly #channel: Channel;
-  readonly #timeout: number;
+  readonly #timeout: number | undefined;
   /** The number of servers that have counted their sockets for the broadcast just made. */
   #counted: Promise<number> | undefined;
 
-  constructor(namespace: Namespace, channel: Channel, timeout: number) {
+  constructor(namespace: Namespace, channel: Channel, timeout: number | undefined) {
     super(namespace);
     this.#namespace = namespace;
     this.#channel = channel;
@@ -219,6 +219,6 @@ export function createAdapter(
     let channel = channels.get(namespace.server);
     if (!channel?.isOpen) channel = new Channel(client, topic ?? "socket.io", timing, report);
     channels.set(namespace.server, channel);
-    return new InsiAdapter(namespace, channel, requestsTimeout ?? REQUESTS_TIMEOUT);
+    return new InsiAdapter(namespace, channel, requestsTimeout ?? undefined);
   };
 }

@@ -1,7 +1,10 @@
 // What the adapter for Socket.IO does differently from that for Redis. beside-redis.js has the rest.
+import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
+import { setImmediate } from "node:timers/promises";
 
 import { Closed, Unavailable, type ConnectOptions } from "insi";
 import { createAdapter, type InsiAdapterOptions } from "insi/socket.io";
@@ -73,6 +76,20 @@ async function overhear(topic: string, count: number): Promise<string[]> {
   return events;
 }
 
+/** The only heartbeat of a server that answers nothing. */
+const haunt = (topic: string, data: object) =>
+  client().publish(
+    topic,
+    JSON.stringify({ type: 2, uid: crypto.randomUUID(), version: 2, data: { beat: 1, ...data } }),
+  );
+
+/** How the heartbeats of this process name it. */
+async function ownProcess(): Promise<object> {
+  await start({ topic: "own", ...FAST });
+  const [beat = ""] = await overhear("own", 1);
+  return (JSON.parse(beat) as { data: { process: object } }).data.process;
+}
+
 test("any data keeps its order and its form", async () => {
   const [a, b] = await Promise.all([start({}), start({})]);
   await Promise.all([a.meets(2), b.meets(2)]);
@@ -140,6 +157,110 @@ test("a server that was blocked for long enough to count as gone reports that", 
   await a.meets(2);
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, FAST.heartbeatTimeout + 100);
   await vi.waitUntil(() => String(onError.mock.calls).includes("heartbeatTimeout"), PATIENCE);
+});
+
+test("so does one that was cut off", async () => {
+  const [options, onError, { route, hold }] = [{ topic: "cut", ...FAST }, vi.fn(), gate()];
+  const [a] = await Promise.all([start(options), start({ ...options, onError, fetch: route })]);
+  await a.meets(2);
+  const open = hold("requests");
+  await a.meets(1);
+  await vi.waitUntil(() => String(onError.mock.calls).includes("heartbeatTimeout"), PATIENCE);
+  open();
+  await a.meets(2);
+});
+
+test("a silent server counts for 15 s, also one with 0.8.0, and requests outlast that", async () => {
+  const { chat, online, id } = await start({ topic: "silent" });
+  await online();
+  const began = performance.now();
+  await haunt("silent", { timeout: 5000 });
+  const [sockets, answers] = await Promise.all([
+    chat.fetchSockets(),
+    chat.serverSideEmitWithAck("who"),
+  ]);
+  expect([sockets.map(({ id }) => id), answers]).toEqual([[id], []]);
+  expect(performance.now() - began).toBeGreaterThan(14_000);
+});
+
+test("a request without a timeout fails if a live server does not answer", async () => {
+  const options = { topic: "mute", heartbeatInterval: 200, heartbeatTimeout: 5000 };
+  const [a] = await Promise.all([start(options), start(options)]);
+  await a.meets(2);
+  await expect(a.chat.serverSideEmitWithAck("unheard")).rejects.toThrow("missing 1 responses");
+});
+
+test("a server's heartbeats and responses do not wait for the calls of its client", async () => {
+  const [opened, open] = latch();
+  const db = client({
+    timeout: 300,
+    fetch: async (url, init) => {
+      if (String(init?.body as string).includes("bulk/")) await opened;
+      return fetch(url, init);
+    },
+  });
+  const writes = Array.from({ length: 200 }, (_, at) => db.set(`bulk/${at}`, ""));
+  const options = { topic: "bulk", heartbeatInterval: 50 };
+  const [a, b] = await Promise.all([start(options), start({ ...options, client: db })]);
+  await a.meets(2);
+  expect(await a.online()).toEqual([a.id, b.id]);
+  const senders = new Set<unknown>();
+  while (senders.size < 2) {
+    const [beat = ""] = await overhear("bulk", 1);
+    senders.add((JSON.parse(beat) as { uid: string }).uid);
+  }
+  open();
+  await Promise.all(writes);
+});
+
+test.each([
+  ["a pid that no process has", { pid: 2 ** 22 + 1 }, 1],
+  ["a pid that another process has now", { start: "1" }, 1],
+  ["a process that runs", {}, 2],
+  ["a process of another machine", { pid: 2 ** 22 + 1, space: "other" }, 2],
+])("a new server finds the heartbeat of %s", async (topic, change, servers) => {
+  await haunt(topic, { timeout: 1, process: { ...(await ownProcess()), ...change } });
+  const { chat } = await start({ topic, heartbeatTimeout: 10 * PATIENCE });
+  expect(await chat.adapter.serverCount()).toBe(servers);
+});
+
+test("a killed server on this machine is not waited for, but one on its clone is", async () => {
+  const [topic, own] = ["killed", await ownProcess()];
+  const a = await start({ topic, heartbeatInterval: 50, heartbeatTimeout: 10 * PATIENCE });
+  await a.online();
+  const child = spawn("cat");
+  onTestFinished(() => void child.kill());
+  const ticks = readFileSync(`/proc/${child.pid}/stat`, "latin1").split(" ")[21];
+  await haunt(topic, { timeout: 1, process: { ...own, pid: child.pid, start: ticks } });
+  await haunt(topic, { timeout: 1, process: { ...own, pid: 2 ** 22 + 1 } });
+  await a.meets(3);
+  child.kill();
+  await a.meets(2);
+  await overhear(topic, 10);
+  expect(await a.chat.adapter.serverCount()).toBe(2);
+});
+
+test("a single server answers in an outage", async () => {
+  const { route, hold } = gate();
+  const { chat, online, id } = await start({ topic: "single", fetch: route });
+  await online();
+  const open = hold("requests");
+  const answers = Promise.all([online(4000), chat.timeout(4000).emitWithAck("who")]);
+  expect(await answers.finally(open)).toEqual([[id], [id]]);
+});
+
+test("messages that grow share requests", async () => {
+  const { route, hold } = gate();
+  const [counted, options] = [vi.fn(route), { topic: "growing", heartbeatInterval: PATIENCE }];
+  const [a, b] = await Promise.all([start({ ...options, fetch: counted }), start(options)]);
+  await a.meets(2);
+  const open = hold("requests");
+  counted.mockClear();
+  const items = Array.from({ length: 200 }, (_, at) => "x".repeat(300 + 10 * at));
+  for (const item of items) await setImmediate(a.chat.emit("news", item));
+  open();
+  await vi.waitFor(() => expect(b.news).toEqual(items), PATIENCE);
+  expect(counted.mock.calls.length).toBeLessThan(10);
 });
 
 test("a new server knows one that is silent just then", async () => {
