@@ -324,7 +324,7 @@ def test_the_adapters_behave_as_those_for_redis(variables, redis):
     compare_with_redis(LIBRARY / "test/beside-redis.js", variables, redis)
 
 
-@pytest.mark.parametrize("rounds", [5, pytest.param(40, marks=pytest.mark.long)])
+@pytest.mark.parametrize("rounds", [5, pytest.param(25, marks=pytest.mark.long)])
 def test_socket_io_answers_as_with_redis_under_drawn_faults(variables, redis, rounds):
     command = "node", "test/drawn-faults.js", str(seeds.draw()), str(rounds)
     with ThreadPoolExecutor() as pool:

@@ -39,7 +39,9 @@ export class InsiStore implements Store {
   constructor({ prefix, ...others }: InsiStoreOptions = {}) {
     this.client = clientOf("a rate limit store", others);
     this.prefix = prefix ?? "rate/";
-    this.#order = new CallOrder(this.client);
+    this.#order = new CallOrder(this.client, {
+      remove: async (key) => this.client.cache.delete(await cacheKey(this.prefix, key)),
+    });
   }
 
   init({ windowMs }: Pick<Options, "windowMs">): void {
@@ -67,9 +69,7 @@ export class InsiStore implements Store {
   }
 
   resetKey(key: string): Promise<void> {
-    const reset = this.#order.set(key, undefined, async () => {
-      await this.client.cache.delete(await cacheKey(this.prefix, key));
-    });
+    const reset = this.#order.delete(key).then(() => undefined);
     return reporting(this.client, SOURCE, reset);
   }
 
@@ -80,7 +80,11 @@ export class InsiStore implements Store {
 
   /** The hits that pile up for a key share one write. */
   #count(name: string, own: Hit): Promise<Count> {
-    return this.#order.together(name, own, async (hits) => {
+    const zero = async () => {
+      const key = await cacheKey(this.prefix, name);
+      await this.#limit.apply(this.#window, (ttl) => this.client.cache.set(key, "0", { ttl }));
+    };
+    return this.#order.count(name, own, zero, async (hits) => {
       const key = await cacheKey(this.prefix, name);
       const sum = hits.reduce((sum, { amount }) => sum + amount, 0);
       const increments = hits.filter(({ amount }) => amount > 0);

@@ -49,7 +49,9 @@ export class InsiStore extends session.Store {
     this.#prefix = prefix ?? "session/";
     this.#ttl = ttl ?? DAY;
     this.#touches = !disableTouch;
-    this.#order = new CallOrder(this.client);
+    this.#order = new CallOrder(this.client, {
+      remove: async (id) => this.client.cache.delete(await cacheKey(this.#prefix, id)),
+    });
     checkDuration("ttl", this.#ttl);
   }
 
@@ -137,16 +139,16 @@ export class InsiStore extends session.Store {
     });
   }
 
-  #destroy(id: string): Promise<void> {
-    return this.#order.set(id, undefined, async () => {
-      await this.client.cache.delete(await cacheKey(this.#prefix, id));
-    });
+  async #destroy(id: string): Promise<void> {
+    await this.#order.delete(id);
   }
 
   #list<Item>(read: (entry: Entry) => Item): Promise<Item[]> {
     return this.#order.scan(async () => {
-      const items = [];
-      for await (const entry of this.client.cache.list(this.#prefix)) items.push(read(entry));
+      const [items, deleted] = [[] as Item[], new Set(this.#order.deleted)];
+      for await (const entry of this.client.cache.list(this.#prefix)) {
+        if (deleted.size === 0 || !deleted.has(this.#idOf(entry))) items.push(read(entry));
+      }
       return items;
     });
   }

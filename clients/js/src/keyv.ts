@@ -2,7 +2,6 @@
 
 import { cacheKey, clientOf, DAY, HASHED, TtlLimit, withoutStatus } from "./adapter.js";
 import { CallOrder } from "./call-order.js";
-import { isTransient } from "./failures.js";
 import { BatchTooLarge, Conflict, NoSuchCall, PayloadTooLarge } from "./index.js";
 import type { Client, ConnectOptions, Entry } from "./index.js";
 
@@ -37,7 +36,10 @@ export class KeyvInsi {
     this.#prefix = prefix ?? "keyv/";
     this.#maxTtl = maxTtl;
     this.#evict = evict ?? true;
-    this.#order = new CallOrder(this.client);
+    this.#order = new CallOrder(this.client, {
+      remove: async (key) => this.client.cache.delete(await this.#nameOf(key)),
+      dropsOutdated: true,
+    });
   }
 
   get(key: string): Promise<string | undefined> {
@@ -46,25 +48,25 @@ export class KeyvInsi {
 
   getMany(keys: string[]): Promise<(string | undefined)[]> {
     const asked = keys.slice();
-    return this.#order.scan(() => this.#getMany(asked), asked);
+    return this.#order.scan(async () => {
+      const isDeleted = asked.map((key) => this.#order.deleted.has(key));
+      return (await this.#getMany(asked)).map((value, at) => (isDeleted[at] ? undefined : value));
+    }, asked);
   }
 
   /** Keyv counts `ttl` in milliseconds. */
-  set(key: string, value: string, ttl?: number): Promise<void> {
+  async set(key: string, value: string, ttl?: number): Promise<void> {
     const wanted = ttl && ttl !== Infinity ? Math.ceil(ttl) / 1000 : (this.#maxTtl ?? DAY);
     const seconds = Math.min(wanted, this.#maxTtl ?? Infinity);
-    return this.#order.set(key, seconds > 0 ? value : undefined, async () => {
+    if (!(seconds > 0)) {
+      await this.#order.delete(key);
+      return;
+    }
+    await this.#order.set(key, value, async () => {
       const [{ cache }, name] = [this.client, await this.#nameOf(key)];
       const stored = name === this.#base + key ? value : JSON.stringify([key, value]);
       const set = (ttl: number) => cache.set(name, stored, { ttl, evict: this.#evict });
-      try {
-        if (seconds > 0) await this.#limit.apply(seconds, set);
-        else await cache.delete(name);
-      } catch (error) {
-        // The old value is outdated now. During an outage, deleting it would only fail as slowly.
-        if (!isTransient(error)) await cache.delete(name);
-        throw error;
-      }
+      await this.#limit.apply(seconds, set);
     });
   }
 
@@ -87,16 +89,20 @@ export class KeyvInsi {
   }
 
   async *iterator(): AsyncGenerator<[key: string, value: string], void> {
-    await this.#order.earlier();
+    await this.#order.written();
+    const deleted = new Set(this.#order.deleted);
     try {
-      for await (const entry of this.client.cache.list(this.#base)) yield this.#unpack(entry);
+      for await (const entry of this.client.cache.list(this.#base)) {
+        const [key, value] = this.#unpack(entry);
+        if (!deleted.has(key)) yield [key, value];
+      }
     } catch (error) {
       throw withoutStatus(error);
     }
   }
 
   async disconnect(): Promise<void> {
-    await this.#order.earlier();
+    await this.#order.ended();
     if (this.#ownsClient) await this.client.close();
   }
 

@@ -89,7 +89,7 @@ export class Outbox {
     }
   }
 
-  /** Sends a refused piece in smaller ones. Later messages wait, because only this shows a limit. */
+  /** Sends a refused piece in smaller ones. Later messages wait, so they keep their order. */
   async #split(whole: Whole, start: number, end: number, refusal: unknown) {
     let [size, written] = [end - start, { index: 0 }];
     const halve = (error: unknown) => {

@@ -4,12 +4,14 @@ import { setImmediate } from "node:timers/promises";
 import express, { type RequestHandler } from "express";
 import { rateLimit } from "express-rate-limit";
 import session from "express-session";
-import { AuthenticationFailed, OutcomeUnknown, Unavailable } from "insi";
+import { AuthenticationFailed, OutcomeUnknown, Unavailable, ValueTooLarge } from "insi";
+import type { ConnectOptions } from "insi";
 import { InsiStore as RateStore } from "insi/express-rate-limit";
 import { InsiStore as SessionStore } from "insi/express-session";
 import { KeyvInsi } from "insi/keyv";
 import { describe, expect, test, vi } from "vitest";
 
+import { draw } from "./draw.js";
 import { client, latch, serve } from "./helpers.js";
 
 declare module "express-session" {
@@ -155,9 +157,11 @@ describe("all stores", () => {
       await setImmediate();
     }
     open();
-    for (const [at, [seen, { totalHits }]] of (await Promise.all(rounds)).entries()) {
-      expect([seen?.visits, totalHits]).toEqual([at + 1, at + 1]);
-    }
+    const seen = await Promise.all(rounds);
+    const numbers = seen.map((_, at) => at + 1);
+    expect(seen.map(([session]) => session?.visits)).toEqual(numbers);
+    // Increments may pass one that is slow.
+    expect(seen.map(([, { totalHits }]) => totalHits).sort((a, b) => a - b)).toEqual(numbers);
     expect(route.mock.calls.length).toBeLessThan(10);
     expect((await sessions.get("id"))?.visits).toBe(100);
   });
@@ -171,6 +175,181 @@ describe("all stores", () => {
     void sessions.destroy("id");
     void sessions.set("id", large);
     expect(await sessions.get("id")).toBeNull();
+  });
+
+  test("a valid write does not fail with a refused one that follows it", async () => {
+    const options = { prefix: "valid/", onError: vi.fn() };
+    const [sessions, keyv, large] = [
+      new SessionStore(options),
+      new KeyvInsi(options),
+      "x".repeat(5e6),
+    ];
+    const outcomes = await Promise.allSettled([
+      ...[sessions.set("id", data(1)), sessions.set("id", Object.assign(data(2), { large }))],
+      ...[keyv.set("k", "1"), keyv.set("k", large)],
+    ]);
+    const pair = [{ status: "fulfilled" }, { reason: expect.any(ValueTooLarge) as unknown }];
+    expect(outcomes).toMatchObject([...pair, ...pair]);
+    expect([await sessions.get("id"), await keyv.get("k")]).toEqual([data(1), undefined]);
+  });
+
+  test("saves and touches that take turns share requests", async () => {
+    const route = vi.fn<typeof fetch>(fetch);
+    const sessions = new SessionStore({ client: client({ fetch: route }), prefix: "turns/" });
+    const lasting = (days: number) => ({
+      cookie: { originalMaxAge: null, expires: new Date(Date.now() + days * DAY * 1000) },
+    });
+    const calls = Array.from({ length: 30 }, (_, at) => [
+      sessions.set("id", data(at)),
+      sessions.touch("id", lasting(at + 1)),
+    ]);
+    await Promise.all(calls.flat());
+    expect(route.mock.calls.length).toBeLessThan(5);
+    const entry = await sessions.client.cache.get("turns/id");
+    expect([entry?.text, (entry?.ttl ?? 0) / DAY]).toEqual([
+      JSON.stringify(data(29)),
+      expect.closeTo(30),
+    ]);
+  });
+
+  /** A client whose next request hangs after `hang`, until the end of the test. */
+  function hanging() {
+    let onHang: (() => void) | undefined;
+    const db = client({
+      timeout: 300,
+      fetch(url, init) {
+        const hangs = onHang;
+        onHang = undefined;
+        hangs?.();
+        return hangs ? new Promise(() => undefined) : fetch(url, init);
+      },
+    });
+    return { db, hang: () => new Promise<void>((resolve) => (onHang = resolve)) };
+  }
+
+  test("a read that hangs holds up no later call, and gets the result of the next", async () => {
+    const { db, hang } = hanging();
+    const keyv = new KeyvInsi({ client: db, prefix: "hot/" });
+    await keyv.set("k", "1");
+    const hung = hang();
+    const first = keyv.get("k");
+    await hung;
+    expect(await keyv.getMany(["k"])).toEqual(["1"]);
+    const later = [keyv.get("k"), keyv.set("k", "2"), keyv.get("k")];
+    expect(await Promise.all([first, ...later])).toEqual(["1", "1", undefined, "2"]);
+  });
+
+  test("an increment that hangs holds up no later ones", async () => {
+    const { db, hang } = hanging();
+    const rates = new RateStore({ client: db, prefix: "hot-rate/" });
+    await rates.increment("k");
+    const hung = hang();
+    rates.increment("k").catch(() => undefined);
+    await hung;
+    expect((await rates.increment("k")).totalHits).toBe(2);
+  });
+
+  test("getMany's wait for earlier calls counts towards its timeout", async () => {
+    const endpoints = await serve(() => undefined);
+    const keyv = new KeyvInsi({ client: client({ endpoints, timeout: 0.3 }) });
+    await Promise.all([
+      expect(keyv.delete("k")).rejects.toThrow(OutcomeUnknown),
+      expect(keyv.getMany(["k"])).rejects.toThrow("earlier ones took too long"),
+    ]);
+  });
+
+  /** A client behind a proxy that refuses the requests which match `rule.pattern`. */
+  function firewalled() {
+    const rule: { pattern?: RegExp | undefined } = {};
+    const route: ConnectOptions["fetch"] = async (url, init) =>
+      rule.pattern?.test(`${url} ${init.body as string}`)
+        ? new Response("", { status: 403 })
+        : fetch(url, init);
+    return { rule, db: client({ fetch: route, onError: vi.fn() }) };
+  }
+
+  const keysOf = async (prefix: string) => {
+    const keys = [];
+    for await (const { key } of client().cache.list(prefix)) keys.push(key.slice(prefix.length));
+    return keys;
+  };
+
+  test("a failed deletion is repeated, and meanwhile only its key is missing", async () => {
+    const { rule, db } = firewalled();
+    const sessions = new SessionStore({ client: db, prefix: "undone/session/" });
+    const rates = new RateStore({ client: db, prefix: "undone/rate/" });
+    const keyv = new KeyvInsi({ client: db, prefix: "undone/keyv" });
+    for (const key of ["a", "b", "kept"]) {
+      await Promise.all([sessions.set(key, data(1)), rates.increment(key), keyv.set(key, "1")]);
+    }
+    rule.pattern = /\/(delete|set)\b/;
+    const calls = [
+      sessions.destroy("a"),
+      rates.resetKey("a"),
+      keyv.delete("a"),
+      keyv.set("b", "2"),
+    ];
+    await Promise.all(calls.map((call) => expect(call).rejects.toThrow("403")));
+    await sessions.touch("a", data(1));
+    expect([await sessions.get("a"), await sessions.ids()]).toEqual([null, ["b", "kept"]]);
+    expect([await rates.get("a"), (await rates.get("b"))?.totalHits]).toEqual([undefined, 1]);
+    expect(await keyv.getMany(["a", "b", "kept"])).toEqual([undefined, undefined, "1"]);
+    expect([await keyv.get("b"), (await keyv.iterator().next()).value]).toEqual([
+      undefined,
+      ["kept", "1"],
+    ]);
+    rule.pattern = undefined;
+    const left = ["keyv/kept", "rate/b", "rate/kept", "session/b", "session/kept"];
+    await vi.waitFor(async () => expect(await keysOf("undone/")).toEqual(left), 60_000);
+  });
+
+  test("a new value ends the repetition, and a refused key holds up no other", async () => {
+    const { rule, db } = firewalled();
+    const sessions = new SessionStore({ client: db, prefix: "again/" });
+    const rates = new RateStore({ client: db, prefix: "again-rate/" });
+    const ids = ["blocked", "new", "old"];
+    await Promise.all([...ids.map((id) => sessions.set(id, data(1))), rates.increment("k")]);
+    rule.pattern = /\/delete\b/;
+    await Promise.allSettled([...ids.map((id) => sessions.destroy(id)), rates.resetKey("k")]);
+    await sessions.set("new", data(2));
+    expect((await rates.increment("k")).totalHits).toBe(1);
+    rule.pattern = /again\/blocked/;
+    await vi.waitUntil(async () => !(await keysOf("again/")).includes("old"), 60_000);
+    expect(await sessions.all()).toEqual([{ ...data(2), id: "new" }]);
+    expect((await rates.get("k"))?.totalHits).toBe(1);
+  });
+
+  test("drawn calls read as if each had awaited the one before, while deletions fail", async () => {
+    const below = draw(Number(process.env.INSI_TEST_SEED ?? 0));
+    const { rule, db } = firewalled();
+    const sessions = new SessionStore({ client: db, prefix: "drawn/" });
+    const [model, calls] = [new Map<string, number>(), [] as Promise<unknown>[]];
+    const reads: Promise<[unknown, unknown]>[] = [];
+    for (let at = 0; at < 400; at++) {
+      const [id, choice] = [String(below(3)), below(20)];
+      const expected = model.get(id);
+      if (choice < 7) {
+        reads.push(sessions.get(id).then((session) => [session?.visits, expected]));
+      } else if (choice < 11) {
+        model.set(id, at);
+        calls.push(sessions.set(id, data(at)));
+      } else if (choice < 13) {
+        calls.push(sessions.touch(id, data(at)));
+      } else if (choice < 16) {
+        model.delete(id);
+        calls.push(sessions.destroy(id).catch(() => undefined));
+      } else if (choice < 17) {
+        rule.pattern = rule.pattern ? undefined : /\/delete\b/;
+      } else {
+        await (choice < 19 ? setImmediate() : calls.at(-1));
+      }
+    }
+    await Promise.all(calls);
+    const seen = await Promise.all(reads);
+    expect(seen.map(([read]) => read)).toEqual(seen.map(([, expected]) => expected));
+    rule.pattern = undefined;
+    const left = [...model.keys()].sort();
+    await vi.waitFor(async () => expect(await keysOf("drawn/")).toEqual(left), 60_000);
   });
 
   test("a decrement of an earlier window does not count in the next", async () => {

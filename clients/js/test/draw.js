@@ -1,8 +1,4 @@
-/**
- * A function that draws whole numbers below a limit. The same seed gives the same numbers.
- * @param {number} seed
- * @returns {(limit: number) => number}
- */
+/** A function that draws whole numbers below a limit. The same seed gives the same numbers. */
 export function draw(seed) {
   return (limit) => {
     seed = (Math.imul(seed, 1664525) + 1013904223) >>> 0;

@@ -1,4 +1,4 @@
-// What the adapter for Socket.IO does differently from that for Redis. beside-redis.js has the rest.
+// What the adapter for Socket.IO does differently from that for Redis. beside-redis.js has more.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
@@ -170,7 +170,7 @@ test("so does one that was cut off", async () => {
   await a.meets(2);
 });
 
-test("a silent server counts for 15 s, also one with 0.8.0, and requests outlast that", async () => {
+test("a silent server counts for 15 s, also with 0.8.0, and requests outlast that", async () => {
   const { chat, online, id } = await start({ topic: "silent" });
   await online();
   const began = performance.now();
@@ -195,7 +195,7 @@ test("a server's heartbeats and responses do not wait for the calls of its clien
   const db = client({
     timeout: 300,
     fetch: async (url, init) => {
-      if (String(init?.body as string).includes("bulk/")) await opened;
+      if (typeof init.body === "string" && init.body.includes("bulk/")) await opened;
       return fetch(url, init);
     },
   });
