@@ -75,7 +75,7 @@ static void process_parse(struct process *process, int argc, char **argv)
                                             {"landlock", required_argument, NULL, 'l'},
                                             {"seccomp", no_argument, NULL, 's'},
                                             {"diagnose", no_argument, NULL, 'd'},
-                                            {"resolve", required_argument, NULL, 'S'},
+                                            {"resolve", required_argument, NULL, 'C'},
                                             {NULL, 0, NULL, 0}};
     const char *config_name = NULL, *index = NULL;
     opterr = 0;
@@ -112,7 +112,7 @@ static void process_parse(struct process *process, int argc, char **argv)
             process->confinement.has_seccomp = true;
         else if (option == 'd')
             process->founding.diagnoses = true;
-        else if (option == 'S')
+        else if (option == 'C')
             process->founding.choice = optarg;
         else
             process_refuse(process->proc);
