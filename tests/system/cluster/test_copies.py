@@ -399,9 +399,9 @@ def test_the_operator_accepts_an_outdated_disk_in_a_cluster_of_two(
     node = two.nodes[0]
     revert_first(two, tmp_path)
     with two.excusing(node):
-        for _ in range(2):
-            assert node.start(wait=False).wait_exit(30) == 1
-            Path(node.data, "log/lost").unlink()  # which is not enough
+        assert node.start(wait=False).wait_exit(30) == 1
+        Path(node.data, "log/lost").unlink()  # which is not enough
+        assert node.start(wait=False).wait_exit(30) == 1
         assert len(node.log.find("node_is_copy")) == 2
     Manual(two, "A lost end of the log").run(0, 1, 2)
     node.wait_ready()
