@@ -250,7 +250,7 @@ $(1): $$(call obj,$(2)) $(3) $(filter $(LIB_H2O),$(4)) $(RECIPES) $(BUILD)/sourc
 	$$(Q)$$(CC) $$(CFLAGS_ALL) $$(LDFLAGS_ALL) -o $$@ $$(filter %.o,$$^) $(3) $(4)
 endef
 INSID_ALL := $(INSID_SRC) $(addprefix shm/,board.c load.c metrics.c rate.c recent.c shared_file.c \
-	standing.c subscriber_count.c traffic.c)
+	standing.c subscriber_count.c traffic.c visitors.c)
 $(eval $(call program,$(BUILD)/insid,$(INSID_ALL),$(OWN_INSID),$(SYS_INSID)))
 $(eval $(call program,$(BUILD)/insic,$(INSIC_SRC),$(OWN_INSIC),$(SYS_INSIC)))
 $(eval $(call program,$(LIBEXEC)/insi-raft,$(RAFT_SRC),$(OWN_RAFT),$(SYS_RAFT)))

@@ -26,6 +26,7 @@
 
 #define LIMIT_TOPICS 16 /* of a subscription, a token or a consumer group; 400 BAD_REQUEST */
 #define LIMIT_TOKEN_TOPICS_BYTES 2048 /* all topics of a token; 400 BAD_REQUEST */
+#define LIMIT_TOKEN_SUBJECT_BYTES 128 /* 400 BAD_REQUEST */
 #define LIMIT_TOKEN_LIFE_MS 86400000ull
 
 #define LIMIT_GROUPS 100                   /* consumer groups of a scope; 409 CONFLICT */

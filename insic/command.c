@@ -383,8 +383,10 @@ const struct insic_command command_table[] = {
     {"token", "<lifetime> [--rights read] [--prefix a/] [--topic T]...", TOKEN,
      "print a short-lived token, narrower than your API key\n"
      "<lifetime> is a duration from 1s to 24h. --rights and --prefix are as for 'api add'.\n"
-     "--topic: the token can only subscribe, and only to these topics or prefixes with '*'.",
-     .run = command_token},
+     "--topic: the token can only subscribe, and only to these topics or prefixes with '*'.\n"
+     "--subject ada: names the visitor in audit lines; all its tokens share their limits.\n"
+     "--limit subscribers=5, or requests_per_second=20, which hold on each node.",
+     .run = command_token, .more_flags = "[--subject S] [--limit NAME=N]..."},
     {"alias add", "", TOKEN,
      "create and print an alias of your API key\nIt can do the same as your key, and ends with it.",
      .run = command_alias_add},

@@ -89,6 +89,9 @@
     X(COUNTER, NODE, quota_refused_requests_total, "Requests beyond a scope's rate limit.")        \
     X(COUNTER, NODE, quota_refused_subscribers_total, "Subscribers beyond a scope's limit.")       \
     X(COUNTER, NODE, quota_dropped_events_total, "Events dropped for a scope's event_bytes.")      \
+    X(COUNTER, NODE, token_refused_requests_total, "Requests beyond a token's rate limit.")        \
+    X(COUNTER, NODE, token_refused_subscribers_total, "Subscribers beyond a token's limit.")       \
+    X(COUNTER, NODE, token_uncounted_total, "Calls that a token's limits could not count.")        \
     X(COUNTER, NODE, transactions_applied_total, "Proposed transactions that were applied.")       \
     X(COUNTER, NODE, transactions_refused_total, "Proposed transactions with a refused call.")     \
     X(GAUGE, NODE, queue_leased_items, "Items that clients have with a lease.")                    \

@@ -56,14 +56,18 @@ bool rate_allow(struct rate *rate, enum rate_class class, const struct rate_limi
     return rate_advance(&rate->cells[class].arrival_ns, limit, count, now_ns, wait_ns);
 }
 
+static uint64_t rate_step_ns(const struct rate_limit *limit)
+{
+    return limit->per_second < NS_PER_S ? NS_PER_S / limit->per_second : 1;
+}
+
 bool rate_advance(_Atomic uint64_t *cell, const struct rate_limit *limit, unsigned count,
                   uint64_t now_ns, uint64_t *wait_ns)
 {
     *wait_ns = 0;
     if (limit->per_second == 0)
         return true;
-    uint64_t step_ns = NS_PER_S / limit->per_second;
-    step_ns = step_ns > 0 ? step_ns : 1;
+    uint64_t step_ns = rate_step_ns(limit);
     uint64_t burst = limit->burst > 0 ? limit->burst : 1;
     uint64_t ahead_ns = burst > UINT64_MAX / 4 / step_ns ? UINT64_MAX / 4 : burst * step_ns;
 
@@ -83,6 +87,14 @@ bool rate_advance(_Atomic uint64_t *cell, const struct rate_limit *limit, unsign
                                                   memory_order_relaxed))
             return true;
     }
+}
+
+void rate_give_back(_Atomic uint64_t *cell, const struct rate_limit *limit, unsigned count)
+{
+    const uint64_t back_ns = limit->per_second > 0 ? count * rate_step_ns(limit) : 0;
+    uint64_t seen = atomic_load(cell);
+    while (seen >= back_ns && !atomic_compare_exchange_weak(cell, &seen, seen - back_ns))
+        continue;
 }
 
 uint64_t rate_count_bulk(struct rate *rate, uint64_t per_second, uint32_t bytes, uint64_t now_ns)

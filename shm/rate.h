@@ -43,6 +43,8 @@ bool rate_allow(struct rate *rate, enum rate_class class, const struct rate_limi
 /* Like rate_allow, with a word of the caller's, in shared memory. */
 bool rate_advance(_Atomic uint64_t *cell, const struct rate_limit *limit, unsigned count,
                   uint64_t now_ns, uint64_t *wait_ns);
+/* Undoes rate_advance for `count` requests that it has allowed. */
+void rate_give_back(_Atomic uint64_t *cell, const struct rate_limit *limit, unsigned count);
 
 /* Bulk work (limits.bulkRate) is delayed instead of refused. Counts these bytes after all that were
  * counted before, and returns the time from which the limit allows them. So callers that wait for

@@ -1,8 +1,9 @@
-/* traffic.c - the tables of requests and subscribers by scope. */
+/* traffic.c - the tables of requests and subscribers by scope and by visitor. */
 #include "shm/traffic.h"
 
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 
 #include "base/bytes.h"
@@ -10,6 +11,7 @@
 #include "base/limits.h"
 #include "shm/rate.h"
 #include "shm/shared_file.h"
+#include "shm/visitors.h"
 
 #define TRAFFIC_LIMITERS 8192
 #define TRAFFIC_COUNTS 16384
@@ -23,9 +25,15 @@ struct traffic_count {
     _Atomic uint64_t word; /* the high bits of a tag, and a count; free if that is 0 */
 };
 
+struct traffic_gateway { /* its subscribers */
+    struct traffic_count counts[TRAFFIC_COUNTS];
+    struct visitors visitors;
+};
+
 struct traffic_file { /* sparse: only the tables of existing gateways are allocated */
     struct traffic_limiter limiters[TRAFFIC_LIMITERS];
-    struct traffic_count counts[LIMIT_GATEWAYS][TRAFFIC_COUNTS];
+    struct visitors visitor_limiters;
+    struct traffic_gateway gateways[LIMIT_GATEWAYS];
 };
 
 struct traffic {
@@ -51,8 +59,8 @@ int traffic_open(struct traffic **out, const char *path, const struct subscriber
                  unsigned index)
 {
     CHECK(index < LIMIT_GATEWAYS);
-    const size_t used_bytes = offsetof(struct traffic_file, counts) +
-                              sizeof(struct traffic_count) * TRAFFIC_COUNTS * (index + 1);
+    const size_t used_bytes =
+        offsetof(struct traffic_file, gateways) + sizeof(struct traffic_gateway) * (index + 1);
     void *memory;
     *out = NULL;
     int error =
@@ -60,8 +68,7 @@ int traffic_open(struct traffic **out, const char *path, const struct subscriber
     if (error != 0)
         return error;
     struct traffic_file *file = memory;
-    for (unsigned i = 0; i < TRAFFIC_COUNTS; i++)
-        atomic_store(&file->counts[index][i].word, 0);
+    memset(&file->gateways[index], 0, sizeof(file->gateways[index])); /* not in use, so not read */
     *out = mem_alloc(sizeof(**out));
     **out = (struct traffic){file, counts, index};
     return 0;
@@ -108,6 +115,13 @@ bool traffic_allow(struct traffic *traffic, const struct scope *scope, uint64_t 
     return rate_advance(&limiter->arrival_ns, &limit, count, now_ns, wait_ns);
 }
 
+void traffic_give_back(struct traffic *traffic, const struct scope *scope, uint64_t per_second,
+                       unsigned count, uint64_t now_ns)
+{
+    struct traffic_limiter *limiter = traffic_find_limiter(traffic->file->limiters, scope, now_ns);
+    rate_give_back(&limiter->arrival_ns, &(struct rate_limit){per_second, per_second}, count);
+}
+
 /* ---- subscribers ---- */
 
 /* The scope's cell in a gateway's table, or NULL. */
@@ -143,7 +157,7 @@ uint64_t traffic_subscribers(const struct traffic *traffic, const struct scope *
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++) {
         if (!subscriber_count_is_in_use(traffic->counts, i))
             continue;
-        struct traffic_count *cell = traffic_find_count(traffic->file->counts[i], scope);
+        struct traffic_count *cell = traffic_find_count(traffic->file->gateways[i].counts, scope);
         sum += cell != NULL ? atomic_load(&cell->word) & TRAFFIC_COUNT_MASK : 0;
     }
     return sum;
@@ -152,7 +166,7 @@ uint64_t traffic_subscribers(const struct traffic *traffic, const struct scope *
 bool traffic_add_subscriber(struct traffic *traffic, const struct scope *scope, uint64_t most,
                             struct traffic_count **out)
 {
-    struct traffic_count *own = traffic->file->counts[traffic->index];
+    struct traffic_count *own = traffic->file->gateways[traffic->index].counts;
     const bool has_limit = most != UINT64_MAX;
 
     *out = traffic_find_count(own, scope);
@@ -172,4 +186,61 @@ void traffic_remove_subscriber(struct traffic_count *cell)
 {
     if (cell != NULL)
         CHECK((atomic_fetch_sub(&cell->word, 1) & TRAFFIC_COUNT_MASK) > 0);
+}
+
+/* ---- visitors ---- */
+
+enum traffic_verdict traffic_allow_visitor(struct traffic *traffic, const struct scope *scope,
+                                           uint64_t id, uint64_t per_second, unsigned count,
+                                           uint64_t now_ns, uint64_t *wait_ns)
+{
+    _Atomic uint64_t *arrival_ns =
+        visitors_claim(&traffic->file->visitor_limiters, scope, id, now_ns);
+    const struct rate_limit limit = {per_second, per_second};
+
+    if (arrival_ns == NULL)
+        return TRAFFIC_UNCOUNTED;
+    return rate_advance(arrival_ns, &limit, count, now_ns, wait_ns) ? TRAFFIC_COUNTED
+                                                                    : TRAFFIC_REFUSED;
+}
+
+static uint64_t traffic_visitor_subscribers(const struct traffic *traffic,
+                                            const struct scope *scope, uint64_t id)
+{
+    uint64_t sum = 0;
+
+    for (unsigned i = 0; i < LIMIT_GATEWAYS; i++) {
+        if (!subscriber_count_is_in_use(traffic->counts, i))
+            continue;
+        _Atomic uint64_t *count = visitors_find(&traffic->file->gateways[i].visitors, scope, id);
+        sum += count != NULL ? atomic_load(count) : 0;
+    }
+    return sum;
+}
+
+enum traffic_verdict traffic_add_visitor_subscriber(struct traffic *traffic,
+                                                    const struct scope *scope, uint64_t id,
+                                                    uint64_t most)
+{
+    struct visitors *own = &traffic->file->gateways[traffic->index].visitors;
+    _Atomic uint64_t *count = visitors_claim(own, scope, id, 0);
+
+    if (count == NULL)
+        return TRAFFIC_UNCOUNTED;
+    atomic_fetch_add(count, 1);
+    if (most == UINT64_MAX || traffic_visitor_subscribers(traffic, scope, id) <= most)
+        return TRAFFIC_COUNTED;
+    atomic_fetch_sub(count, 1);
+    return TRAFFIC_REFUSED;
+}
+
+/* A visitor that has lost its cell may have more subscribers than its count, but never fewer. */
+void traffic_remove_visitor_subscriber(struct traffic *traffic, const struct scope *scope,
+                                       uint64_t id)
+{
+    struct visitors *own = &traffic->file->gateways[traffic->index].visitors;
+    _Atomic uint64_t *count = visitors_find(own, scope, id);
+
+    if (count != NULL && atomic_load(count) > 0)
+        atomic_fetch_sub(count, 1);
 }

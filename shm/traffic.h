@@ -1,4 +1,5 @@
-/* traffic.h - counts the requests and subscribers of each scope over all gateways of a node.
+/* traffic.h - counts the requests and subscribers of each scope, and of its visitors, over all
+ * gateways of a node.
  *
  * A file in the node's folder on tmpfs has hash tables, in which a scope may take one of
  * TRAFFIC_PROBES cells. The limits are not in the file, because they come with each token.
@@ -9,6 +10,9 @@
  * Subscribers: each gateway writes a table of its own, which counts as long as its counter does
  * (subscriber_count.h). Scopes without a limit count, too, because they may get one. They take only
  * every second cell, so that they cannot keep the others out, and go uncounted if those are taken.
+ *
+ * Visitors, who have short-lived tokens with limits, are counted in the same way, but in tables of
+ * their own (visitors.h).
  */
 #ifndef INSI_SHM_TRAFFIC_H
 #define INSI_SHM_TRAFFIC_H
@@ -30,6 +34,9 @@ void traffic_close(struct traffic **traffic);
 /* As rate_allow, with a burst of one second. */
 bool traffic_allow(struct traffic *traffic, const struct scope *scope, uint64_t per_second,
                    unsigned count, uint64_t now_ns, uint64_t *wait_ns);
+/* Undoes traffic_allow for `count` requests that it has allowed. */
+void traffic_give_back(struct traffic *traffic, const struct scope *scope, uint64_t per_second,
+                       unsigned count, uint64_t now_ns);
 
 /* As subscriber_count_take, which must come first. most: UINT64_MAX for no limit; then *out may be
  * NULL. */
@@ -37,5 +44,22 @@ bool traffic_add_subscriber(struct traffic *traffic, const struct scope *scope, 
                             struct traffic_count **out);
 void traffic_remove_subscriber(struct traffic_count *cell); /* accepts NULL */
 uint64_t traffic_subscribers(const struct traffic *traffic, const struct scope *scope);
+
+enum traffic_verdict {
+    TRAFFIC_COUNTED,
+    TRAFFIC_REFUSED,
+    TRAFFIC_UNCOUNTED /* the scope's share of the table is full */
+};
+
+/* As traffic_allow and traffic_add_subscriber, for the visitor with this id. Remove only a
+ * subscriber that was counted. */
+enum traffic_verdict traffic_allow_visitor(struct traffic *traffic, const struct scope *scope,
+                                           uint64_t id, uint64_t per_second, unsigned count,
+                                           uint64_t now_ns, uint64_t *wait_ns);
+enum traffic_verdict traffic_add_visitor_subscriber(struct traffic *traffic,
+                                                    const struct scope *scope, uint64_t id,
+                                                    uint64_t most);
+void traffic_remove_visitor_subscriber(struct traffic *traffic, const struct scope *scope,
+                                       uint64_t id);
 
 #endif

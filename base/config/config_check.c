@@ -205,6 +205,16 @@ static void config_check_rate(struct config_reader *reader, const struct config_
                   "requires a limit greater than 0");
 }
 
+/* For the settings around these, 0 means no limit. */
+static void config_note_new_scope(struct config_reader *reader, const struct config *config)
+{
+    const unsigned first = config_index_of("limits.newScope.value_bytes");
+    for (unsigned i = 0; i < CONFIG_SCOPE_LIMITS; i++)
+        if (config->limits.new_scope[i] == 0 && reader->lines[first + i] > 0)
+            config_note(reader, reader->lines[first + i], config_settings[first + i].path,
+                        "0 allows a new tenant nothing; write none for no limit", "");
+}
+
 static void config_check_leader(struct config_reader *reader, const struct config *config)
 {
     if (config->default_leader && config->node_count > 0 &&
@@ -263,6 +273,7 @@ void config_check(struct config_reader *reader, const struct config *config)
         config_check_addresses(reader, config);
     config_check_reach(reader, config);
     config_check_leader(reader, config);
+    config_note_new_scope(reader, config);
     config_check_tls(reader, config);
     config_relate(reader, config->cache.default_ttl_ms <= config->cache.max_ttl_ms,
                   "cache.defaultTTL", "cache.maxTTL", "must not be longer than cache.maxTTL");

@@ -34,7 +34,7 @@ static const char config_template_settings[] =
     "  idleTimeout: 75s          # close a connection after this long without a request\n"
     "  maxIdempotencyKeys: 1000000 # remembered for ten minutes each; above it 429\n"
     "  # newScope:               # limits of each new tenant, so that none crowds out others\n"
-    "  #   value_bytes: 256MiB\n"
+    "  #   value_bytes: 256MiB   # here 0 allows nothing; write none for no limit\n"
     "  #   cache_bytes: 16MiB\n"
     "  #   queue_bytes: 16MiB\n"
     "  #   blob_bytes: 1GiB\n"

@@ -124,6 +124,8 @@ int command_token(struct client *client, struct arguments *arguments)
     json_t *body = json_object(), *lifetime = NULL;
     int error = command_take_seconds(arguments, 0, "<lifetime>", &lifetime);
     error = error != 0 ? error : api_add_flags(arguments, body);
+    error = error != 0 ? error : api_add_flag(arguments, "--subject", body, json_string);
+    error = error != 0 ? error : command_add_limits(arguments, body);
     if (error != 0) {
         json_decref(lifetime);
         json_decref(body);
@@ -132,7 +134,11 @@ int command_token(struct client *client, struct arguments *arguments)
     json_object_set_new(body, "expires_in", lifetime);
     if (arguments_flag(arguments, "--topic"))
         json_object_set_new(body, "topics", arguments_flag_texts(arguments, "--topic"));
-    const struct call call = {.path = "/token", .body = body, .is_read = true};
+    const bool has_visitor = json_object_get(body, "subject") || json_object_get(body, "limits");
+    const struct call call = {.path = "/token",
+                              .body = body,
+                              .is_read = true,
+                              .level = has_visitor ? TOKEN_LIMITS_LEVEL : 0};
     return client_call_member(client, &call, "token", JSON_STRING);
 }
 

@@ -108,9 +108,19 @@ static void try_token(struct slice input)
 static void give_tokens(void (*add)(struct slice seed))
 {
     static const char topics[] = "user/7/*\0user/7";
-    const struct signed_token tokens[] = {
-        {.deadline_ms = 1, .rights = TOKEN_ALL_RIGHTS},
-        {{"0123456789a"}, UINT64_MAX, TOKEN_SUBSCRIBE, {"user/", 5}, {topics, sizeof(topics)}}};
+    const struct signed_token tokens[] = {{.deadline_ms = 1, .rights = TOKEN_ALL_RIGHTS},
+                                          {.apikey = {"0123456789a"},
+                                           .deadline_ms = UINT64_MAX,
+                                           .rights = TOKEN_SUBSCRIBE,
+                                           .prefix = {"user/", 5},
+                                           .topics = {topics, sizeof(topics)}},
+                                          {.deadline_ms = 1, .visitor = 1, .subscribers = 5},
+                                          {.deadline_ms = 1,
+                                           .prefix = {"user/", 5},
+                                           .topics = {topics, sizeof(topics)},
+                                           .visitor = UINT64_MAX,
+                                           .requests_per_second = 20,
+                                           .subject = {"ada", 3}}};
     for (size_t i = 0; i < sizeof(tokens) / sizeof(tokens[0]); i++) {
         struct buf text;
         buf_init(&text, LIMIT_HEADER_BYTES);

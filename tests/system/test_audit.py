@@ -25,7 +25,7 @@ def audited(node, send):
     """The response to a request, and the lines that were logged before it."""
     since = node.log.size()
     answer = send()
-    names = ("call", "outcome", "by", "client", "scope", "target", "index")
+    names = ("call", "outcome", "by", "client", "scope", "target", "index", "via", "subject")
     return answer, [
         {name: line.fields[name] for name in names if name in line.fields}
         for line in node.log.so_far("audit", since)
@@ -79,7 +79,7 @@ def test_aliases_and_purged_subscribers(node, shop):
     answer, lines = audited(node, lambda: shop.owner.post("/alias/delete", made.json))
     assert lines == [line("/alias/delete", answer=answer, target=made.json["id"], **own)]
     _, lines = audited(node, lambda: shop.token().post("/events/purge", {}))
-    assert lines == [line("/events/purge", **own)]
+    assert lines == [line("/events/purge", via="token", **own)]
     assert made.json["alias"] not in node.log.text()
 
 
@@ -198,3 +198,39 @@ def test_a_flood_is_summarized_and_hides_nothing_else(node, shop):
     assert lines <= 200 and lines + omitted == 500
     node.log.wait_for("audit", since, call="/alias/set", scope=shop.scope)
     node.log.wait_for("audit", since, call="/delete/prefix", scope=other.scope)
+
+
+def test_a_line_names_the_subject_of_a_token_as_text(node, shop):
+    visitor = shop.token(subject="ada by=root")
+    calls = [{"call": "/delete/prefix", "prefix": "a"}]
+    answer, lines = audited(node, lambda: visitor.post("/transaction", {"do": calls}))
+    fields = {"scope": shop.scope, "via": "token", "subject": "ada by=root"}
+    assert lines == [line("/delete/prefix", shop.owner.id, answer, **fields)]
+
+
+def test_no_caller_hides_the_line_of_another(node, shop):
+    call = {"call": "/delete/prefix", "body": {"prefix": "a"}}
+    aliases = [shop.alias(shop.owner) for _ in range(14)]
+    for flooder in [shop.token(subject="ada"), shop.token(subject="bob"), *aliases]:
+        flooder.pipeline(*[call] * 110)
+    for client in (shop.owner, shop.key()):
+        [answer], lines = audited(node, lambda: client.pipeline(call))  # noqa: B023
+        assert lines == [line("/delete/prefix", client.id, answer, scope=shop.scope)]
+    node.stop()
+    of_tokens = {"by": shop.owner.id, "via": "token"}
+    omitted = sum(int(one.fields["count"]) for one in node.log.find("audit_omitted", **of_tokens))
+    assert omitted > 0 and len(node.log.find("audit", **of_tokens)) + omitted == 220
+    assert len(node.log.find("audit", call="/delete/prefix")) < 1500
+
+
+def test_the_lines_do_not_depend_on_the_level_of_the_log(cluster, node):
+    since = node.log.size()
+    cluster.rewrite(logging={"level": "warn"}, limits={"maxValue": "1KiB"})
+    node.process.send_signal(signal.SIGHUP)
+    with closing(node.root()) as root:
+        until(lambda: root.set("k", "x" * 2000).status != 200, "the gateway has reloaded")
+        expect(root.create_key("shop"), 200)
+    node.log.wait_for("audit", since, call="/admin/api/create")
+    cluster.rewrite(logging={"level": "info"})  # the harness reads the lines of a stop
+    node.process.send_signal(signal.SIGHUP)
+    node.log.wait_for("config_reloaded", since, process="gateway0")

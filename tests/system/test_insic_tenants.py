@@ -7,6 +7,7 @@ import subprocess
 import pytest
 
 from harness.client import expect
+from harness.subscriber import Refused, Stream
 from insic_tool import INSIC
 
 
@@ -26,6 +27,14 @@ def test_a_token_follows_several_topics(shared, api, insic):
     assert "value_bytes" in insic(*visitor, "limits").text
     assert insic(*visitor, "get", "a").status == 1
     assert insic(*visitor, "subscribe", "a", "--aftr").status == 2
+
+
+def test_a_token_has_a_subject_and_limits(shared, api, insic):
+    words = [*server(shared, api.token), "token", "10m", "--subject", "ada"]
+    first, second = (insic(*words, "--limit", "subscribers=1").text.strip() for _ in range(2))
+    with Stream(shared, first, "t"), pytest.raises(Refused, match="TOO_MANY"):
+        Stream(shared, second, "t")
+    assert insic(*words, "--limit", "value_bytes=1").status == 1
 
 
 def test_a_new_scope_takes_limits(shared, root, insic):

@@ -38,6 +38,9 @@ def test_limits_come_with_the_first_key(shared, root):
         {"limits": {"requests_per_second": 0}},
         {"limits": [1]},
         {"limit": {"value_bytes": 1}},
+        {"value_bytes": 1},
+        {"requestsPerSecond": 1},
+        {"subscribers": 1},
         {"limits": {}, "scope": "0" * 32},
     ],
     ids=str,
@@ -48,7 +51,16 @@ def test_wrong_limits_create_nothing(root, fields):
 
 
 @pytest.mark.parametrize(
-    "query", ["prefix=a", "x=%&rights=read", "expiresIn=5", "limits=%ff", "ttl=5", "topic=a"]
+    "query",
+    [
+        "prefix=a",
+        "x=%&rights=read",
+        "expiresIn=5",
+        "limits=%ff",
+        "ttl=5",
+        "topic=a",
+        "blob_bytes=1",
+    ],
 )
 def test_a_restriction_in_the_query_is_refused(api, root, query):
     expect(root.post(f"/admin/api/create?{query}", {"key_name": "never"}), 400)
@@ -66,6 +78,8 @@ def test_the_setting_fills_in_what_the_call_leaves_out(make_cluster):
     cluster = make_cluster(1, limits={"newScope": {"value_bytes": "1KiB", "subscribers": 0}})
     cluster.start()
     [node] = cluster.nodes
+    [note] = node.log.wait_all("config_note")
+    assert "limits.newScope.subscribers: 0 allows" in note.fields["reason"]
     with closing(node.root()) as root:
         first = root.create_key("first")
         assert limits_of(node, first) == {"value_bytes": 1024, "subscribers": 0}

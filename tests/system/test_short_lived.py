@@ -12,9 +12,11 @@ from contextlib import closing
 import pytest
 
 from harness import seeds
+from harness.blobs import Upload
 from harness.client import expect
 from harness.quotas import limit
 from harness.subscriber import Refused, Stream, Subscriber
+from harness.tenants import Tenant
 from harness.wait import until
 from harness.watcher import WatchSocket
 
@@ -54,6 +56,11 @@ def received(node, tenant, token, topics, published, kind=Subscriber):
         *({"topics": value} for value in (None, [], [""], [1], "a", ["a\0"], ["a"] * 17)),
         {"topics": ["x" * 410] * 5},
         {"topics": ["a"], "rights": ["subscribe", "read"]},
+        *({"subject": value} for value in (None, "", 7, "a\0", "é" * 65)),
+        *({"limits": value} for value in (None, {}, [], 5, {"value_bytes": 1})),
+        *({"limits": {"subscribers": value}} for value in (None, 0, -1, 1.5, "5")),
+        {"limits": {"subscribers": 1, "requests_per_second": 0}},
+        {"subscribers": 1},
         {"topic": "a"},
         {"note": 1},
     ],
@@ -73,7 +80,8 @@ def test_the_lifetime_is_required_and_the_query_restricts_nothing(api, root):
 def test_the_largest_token_works_in_a_query(shared, tenant):
     prefix = "p" * 120
     topics = [f"{prefix}{n:08}" for n in range(16)]
-    client = tenant.token(prefix=prefix, topics=topics)
+    limits = {"subscribers": 2**63 - 1, "requests_per_second": 2**63 - 1}
+    client = tenant.token(prefix=prefix, topics=topics, subject="s" * 128, limits=limits)
     with Stream(shared, client.token, topics, in_query=True) as stream:
         expect(tenant.owner.publish(topics[-1], 1), 200)
         assert stream.wait(1)[0]["topic"] == topics[-1]
@@ -198,6 +206,14 @@ def test_streams_and_waits_end_with_their_token_on_an_idle_node(cluster, node):
                 assert "expired" in expect(wait.result(), 401).json["message"]
             expect(owner.publish("t", 1), 200)
             other.wait(1)
+
+
+def test_an_upload_that_outlasts_its_token_is_told_why(node):
+    with Tenant(node) as tenant:
+        key = tenant.key()
+        upload = Upload(node, tenant.token(key).token, "k", bytes(4 << 20))
+        expect(tenant.root.post("/admin/api/revoke", {"id": key.id}), 200)
+        assert "expired" in expect(upload.finish(), 401).json["message"]
 
 
 def test_a_stream_ends_when_the_key_of_its_token_is_revoked(shared, tenant):

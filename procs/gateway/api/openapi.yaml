@@ -2299,6 +2299,22 @@ paths:
                   minItems: 1
                   maxItems: 16
                   items: {<<: *Key, maxLength: 481}
+                subject:
+                  type: string
+                  minLength: 1
+                  maxLength: 128
+                  x-since: 0.9.0
+                  description: Names the visitor in audit lines. Its tokens share their counts.
+                limits:
+                  title: TokenLimits
+                  x-since: 0.9.0
+                  description: What the visitor may use at each node, within the scope's limits.
+                  type: object
+                  minProperties: 1
+                  additionalProperties: false
+                  properties:
+                    subscribers: {type: integer, format: int64, minimum: 1}
+                    requests_per_second: {type: integer, format: int64, minimum: 1}
       responses:
         <<: *errors
         '200':

@@ -8,6 +8,7 @@
 #include "procs/gateway/http/await.h"
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http_request.h"
+#include "procs/gateway/request/admission.h"
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/hold.h"
 #include "procs/gateway/request/params.h"
@@ -120,8 +121,6 @@ static void subscribing_refuse_late(struct request *request)
 
 static void subscribing_refuse(struct request *request, int error)
 {
-    const char *message;
-    enum reply_error type;
     switch (error) {
     case E_BUSY:
         metrics_count_refusal(METRICS_BOUND_SUBSCRIBERS);
@@ -133,6 +132,12 @@ static void subscribing_refuse(struct request *request, int error)
         request_refuse(request, REPLY_TOO_MANY_SESSIONS,
                        "the scope has reached its limit of subscribers on this node");
         break;
+    case E_DENIED:
+        metric_add(&metrics->token_refused_subscribers_total, 1);
+        admission_give_back(request, 1);
+        request_refuse(request, REPLY_TOO_MANY_SESSIONS,
+                       "the token has reached its limit of subscribers on this node");
+        break;
     case E_CLOSED:
         request_refuse(request, REPLY_NO_LEADER, "this process is shutting down; subscribe again");
         break;
@@ -140,8 +145,7 @@ static void subscribing_refuse(struct request *request, int error)
         subscribing_refuse_late(request);
         break;
     default:
-        type = reply_of_outcome(error, &message);
-        request_refuse(request, type, message);
+        request_refuse_outcome(request, error);
         break;
     }
 }
@@ -198,6 +202,8 @@ void subscribing_enter(struct request *request, enum proc worker, struct subscri
     params->deadline_ns = request->deadline_ns;
     params->traffic = shared->traffic;
     params->most_in_scope = request->who.most_subscribers;
+    params->visitor = request->claims.visitor;
+    params->most_of_visitor = request->claims.subscribers;
     params->placed = subscribing_on_placed;
     params->arg = subscribing;
     int error =

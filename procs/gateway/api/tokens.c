@@ -54,6 +54,51 @@ static bool tokens_take_rights(struct request *request, const struct json_value 
     return false;
 }
 
+static bool tokens_take_subject(struct request *request, const struct json_value *value,
+                                struct slice *subject)
+{
+    if (value == NULL || (json_text(value, subject) && subject->len > 0 &&
+                          subject->len <= LIMIT_TOKEN_SUBJECT_BYTES &&
+                          memchr(subject->data, '\0', subject->len) == NULL))
+        return true;
+    request_refuse(request, REPLY_BAD_REQUEST,
+                   "'subject' must be a string of 1 to 128 bytes without NUL");
+    return false;
+}
+
+static bool tokens_take_limit(struct request *request, const struct json_value *limits,
+                              const char *name, uint64_t *out)
+{
+    const struct json_value *value = json_find(limits, name);
+    if (value == NULL)
+        return true;
+    if (json_is(value, JSON_KIND_INTEGER) && value->integer >= 1) {
+        *out = (uint64_t)value->integer;
+        return true;
+    }
+    request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
+                         "' in 'limits' must be a whole number from 1");
+    return false;
+}
+
+static bool tokens_take_limits(struct request *request, const struct json_value *limits,
+                               struct signed_token *token)
+{
+    const char *const names[] = {quota_name(QUOTA_SUBSCRIBERS), quota_name(QUOTA_REQUESTS), NULL};
+    if (limits == NULL)
+        return true;
+    if (!json_is(limits, JSON_KIND_OBJECT) || json_first(limits) == json_next(limits)) {
+        request_refuse(request, REPLY_BAD_REQUEST,
+                       "'limits' must be an object with 'subscribers' or 'requests_per_second'");
+        return false;
+    }
+    return unknown_fields_check_only(
+               request, limits, names,
+               "': a token's 'limits' are 'subscribers' and 'requests_per_second'") &&
+           tokens_take_limit(request, limits, names[0], &token->subscribers) &&
+           tokens_take_limit(request, limits, names[1], &token->requests_per_second);
+}
+
 /* A restriction that was ignored would give the token more than was meant. */
 void call_tokens_take(struct request *request)
 {
@@ -67,7 +112,8 @@ void call_tokens_take(struct request *request)
     }
     if (!params_body(request, REPLY_BAD_REQUEST, &body) ||
         !unknown_fields_check_only(request, body, request->route->other_names,
-                                   "': a token has 'expires_in', 'rights', 'prefix' and 'topics'"))
+                                   "': a token has 'expires_in', 'rights', 'prefix', 'topics', "
+                                   "'subject' and 'limits'"))
         return;
     struct tokens_call *call = http_alloc(request->http, sizeof(*call));
     *call = (struct tokens_call){.token = {.apikey = token_id_of(request->token_hash),
@@ -75,8 +121,13 @@ void call_tokens_take(struct request *request)
     if (!params_seconds(request, body, &life, &call->lifetime_ms) ||
         !api_keys_take_prefix(request, body, &call->token.prefix) ||
         (json_find(body, "topics") != NULL && !tokens_take_topics(request, body, &call->token)) ||
-        !tokens_take_rights(request, body, &call->token))
+        !tokens_take_rights(request, body, &call->token) ||
+        !tokens_take_subject(request, json_find(body, "subject"), &call->token.subject) ||
+        !tokens_take_limits(request, json_find(body, "limits"), &call->token))
         return;
+    if (call->token.subject.len > 0 || json_find(body, "limits") != NULL)
+        call->token.visitor = signed_token_visitor(request->shared->auth.signing_key,
+                                                   &request->who.scope, call->token.subject);
     request->own = call;
     request_read_next(request, PROC_STORAGE, true);
 }
@@ -88,7 +139,8 @@ int call_tokens_sign(struct request *request, struct map *map, MDB_txn *txn)
     struct tokens_call *call = request->own;
     (void)map;
     (void)txn;
-    if (!request_check_level(request, SIGNED_TOKENS_LEVEL))
+    if (!request_check_level(request,
+                             call->token.visitor != 0 ? TOKEN_LIMITS_LEVEL : SIGNED_TOKENS_LEVEL))
         return 0;
     call->token.deadline_ms = now_ms + call->lifetime_ms;
     if (request->who.deadline_ms != 0)

@@ -56,11 +56,43 @@ bool admission_knows_token(struct request *request)
 
 /* ---- rate limits ---- */
 
-bool admission_pass_scope_limiter(struct request *request, unsigned calls, unsigned counted)
+void admission_give_back(struct request *request, unsigned counted)
+{
+    const uint64_t limit = request->who.requests_per_second;
+    if (limit != QUOTA_NONE && counted > 0)
+        traffic_give_back(request->shared->traffic, &request->who.scope, limit, counted,
+                          clock_boot_ns());
+}
+
+static bool admission_pass_token_rate(struct request *request, unsigned calls, unsigned counted)
+{
+    const uint64_t limit = request->claims.requests_per_second;
+    uint64_t wait_ns;
+    if (limit == 0)
+        return true;
+    if (calls > limit) { /* waiting would not help */
+        request_refuse(request, REPLY_BATCH_TOO_LARGE,
+                       "the request has more calls or keys than the token's requests_per_second");
+    } else {
+        const enum traffic_verdict verdict = traffic_allow_visitor(
+            request->shared->traffic, &request->who.scope, request->claims.visitor, limit,
+            calls - counted, clock_boot_ns(), &wait_ns);
+        if (verdict == TRAFFIC_UNCOUNTED)
+            metric_add(&metrics->token_uncounted_total, 1);
+        if (verdict != TRAFFIC_REFUSED)
+            return true;
+        request_refuse_later(request, "the token has reached its requests_per_second", wait_ns);
+    }
+    metric_add(&metrics->token_refused_requests_total, 1);
+    admission_give_back(request, counted);
+    return false;
+}
+
+static bool admission_pass_scope_rate(struct request *request, unsigned calls, unsigned counted)
 {
     const uint64_t limit = request->who.requests_per_second;
     uint64_t wait_ns;
-    if (!admission_needs_token(request) || limit == QUOTA_NONE || calls == counted)
+    if (limit == QUOTA_NONE)
         return true;
     if (calls > limit) /* waiting would not help */
         request_refuse(request, REPLY_BATCH_TOO_LARGE,
@@ -72,6 +104,13 @@ bool admission_pass_scope_limiter(struct request *request, unsigned calls, unsig
         request_refuse_later(request, "the scope has reached its requests_per_second", wait_ns);
     metric_add(&metrics->quota_refused_requests_total, 1);
     return false;
+}
+
+bool admission_pass_scope_limiter(struct request *request, unsigned calls, unsigned counted)
+{
+    return !admission_needs_token(request) || calls == counted ||
+           (admission_pass_token_rate(request, calls, counted) &&
+            admission_pass_scope_rate(request, calls, counted));
 }
 
 bool admission_pass_limiter(struct request *request, enum rate_class class, unsigned count)

@@ -157,12 +157,15 @@ void request_refuse_unread(struct request *request)
                    "so the result of this write was dropped");
 }
 
+static const char *request_token_fault(const struct request *request)
+{
+    return request->claims.deadline_ms != 0 ? "the token has expired, or its API key was revoked"
+                                            : "the token is missing or unknown";
+}
+
 void request_refuse_token(struct request *request)
 {
-    request_refuse(request, REPLY_AUTHENTICATION_FAILED,
-                   request->claims.deadline_ms != 0
-                       ? "the token has expired, or its API key was revoked"
-                       : "the token is missing or unknown");
+    request_refuse(request, REPLY_AUTHENTICATION_FAILED, request_token_fault(request));
 }
 
 bool request_check_level(struct request *request, uint32_t level)
@@ -201,6 +204,8 @@ void request_refuse_outcome(struct request *request, int error)
         message = request->route->conflict.message;
         type = request->route->conflict.reason;
     }
+    if (error == E_SCOPE_GONE)
+        message = request_token_fault(request);
     if (error == E_NOT_FOUND && request->route->not_found != NULL)
         message = request->route->not_found;
     if (error == E_UPGRADE_PENDING && request->write.has_bytes)

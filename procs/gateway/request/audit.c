@@ -22,11 +22,17 @@ struct audit_log {
     bool is_stopping;   /* no summary would follow, so no line is omitted */
 };
 
-struct audit_count { /* the lines of one scope and call in this period, also the omitted ones */
-    struct table_entry entry;
+struct audit_caller { /* has no padding */
     struct scope scope;
+    char by[TOKEN_ID_TEXT_BYTES]; /* empty: all callers of the scope */
+    bool is_token;
+};
+
+struct audit_count { /* the lines of one caller and call in this period */
+    struct table_entry entry;
+    struct audit_caller caller;
     const char *call;
-    uint64_t lines;
+    uint64_t written, omitted;
 };
 
 static void audit_count_end(struct table_entry *entry, void *arg)
@@ -34,10 +40,12 @@ static void audit_count_end(struct table_entry *entry, void *arg)
     struct audit_count *count = (struct audit_count *)entry;
     char scope[AUDIT_SCOPE_BYTES];
     (void)arg;
-    hash_hex(&count->scope, SCOPE_BYTES, scope);
-    if (count->lines > AUDIT_LINES)
-        LOG_INFO("audit_omitted", LOG_STR("call", count->call), LOG_STR("scope", scope),
-                 LOG_U64("count", count->lines - AUDIT_LINES));
+    hash_hex(&count->caller.scope, SCOPE_BYTES, scope);
+    const struct log_field fields[] = {LOG_STR("call", count->call), LOG_STR("scope", scope),
+                                       LOG_U64("count", count->omitted),
+                                       LOG_STR("by", count->caller.by), LOG_STR("via", "token")};
+    if (count->omitted > 0)
+        log_write(LOG_LEVEL_INFO, "audit_omitted", fields, count->caller.is_token ? 5 : 4);
     free(count);
 }
 
@@ -61,23 +69,39 @@ struct audit_log *audit_log_new(struct timers *timers)
     return log;
 }
 
-static bool audit_log_allows(struct audit_log *log, const struct scope *scope, const char *call)
+static struct audit_count *audit_log_count(struct audit_log *log, const struct audit_caller *caller,
+                                           const char *call)
 {
-    if (log->is_stopping)
-        return true;
-    const uint64_t hash = bytes_get_u64(scope->id); /* the ids of scopes are random */
+    const uint64_t hash = hash_crc64(0, caller, sizeof(*caller));
     struct audit_count *count = (struct audit_count *)table_first(&log->counts, hash);
     while (count != NULL &&
-           (memcmp(&count->scope, scope, SCOPE_BYTES) != 0 || strcmp(count->call, call) != 0))
+           (memcmp(&count->caller, caller, sizeof(*caller)) != 0 || strcmp(count->call, call) != 0))
         count = (struct audit_count *)table_next(&count->entry);
     if (count == NULL) {
         count = mem_alloc(sizeof(*count));
-        *count = (struct audit_count){.scope = *scope, .call = call};
+        *count = (struct audit_count){.caller = *caller, .call = call};
         table_add(&log->counts, &count->entry, hash);
     }
+    return count;
+}
+
+static bool audit_log_allows(struct audit_log *log, const struct audit_caller *caller,
+                             const char *call)
+{
+    if (log->is_stopping)
+        return true;
+    struct audit_count *own = audit_log_count(log, caller, call);
+    struct audit_count *all =
+        audit_log_count(log, &(struct audit_caller){.scope = caller->scope}, call);
     if (!timer_is_set(&log->timer))
         timer_set_in(&log->timer, AUDIT_PERIOD_MS);
-    return ++count->lines <= AUDIT_LINES;
+    if (own->written >= (all->written < AUDIT_SCOPE_LINES ? AUDIT_LINES : 1)) {
+        own->omitted++;
+        return false;
+    }
+    own->written++;
+    all->written++;
+    return true;
 }
 
 /* ---- the record of a request ---- */
@@ -89,33 +113,39 @@ struct audit {
         unsigned times;
     } calls[AUDIT_CALLS]; /* those whose outcome it waits for */
     unsigned count;
-    struct scope scope;
+    struct audit_caller caller; /* for calls of root, with the scope that they concern */
     bool has_scope;
     uint64_t index; /* 0: the call has none, or it is not known */
-    char by[TOKEN_ID_TEXT_BYTES], target[LIMIT_NODE_ID_BYTES], client[TCP_ADDRESS_BYTES];
+    char target[LIMIT_NODE_ID_BYTES], client[TCP_ADDRESS_BYTES];
+    char subject[LIMIT_TOKEN_SUBJECT_BYTES + 1];
 };
 
 static void audit_write(struct audit *audit, const struct route *call, const char *outcome)
 {
     char scope[AUDIT_SCOPE_BYTES];
-    struct log_field fields[7] = {LOG_STR("call", call->path), LOG_STR("outcome", outcome),
-                                  LOG_STR("by", audit->by), LOG_STR("client", audit->client)};
+    struct log_field fields[9] = {LOG_STR("call", call->path), LOG_STR("outcome", outcome),
+                                  LOG_STR("by", audit->caller.by),
+                                  LOG_STR("client", audit->client)};
     unsigned count = 4;
-    if (call->right != ROUTE_ROOT && !audit_log_allows(audit->log, &audit->scope, call->path))
+    if (call->right != ROUTE_ROOT && !audit_log_allows(audit->log, &audit->caller, call->path))
         return;
-    hash_hex(&audit->scope, SCOPE_BYTES, scope);
+    hash_hex(&audit->caller.scope, SCOPE_BYTES, scope);
     if (audit->has_scope)
         fields[count++] = LOG_STR("scope", scope);
     if (audit->target[0] != '\0')
         fields[count++] = LOG_STR("target", audit->target);
     if (audit->index != 0)
         fields[count++] = LOG_U64("index", audit->index);
+    if (audit->caller.is_token)
+        fields[count++] = LOG_STR("via", "token");
+    if (audit->subject[0] != '\0')
+        fields[count++] = LOG_STR("subject", audit->subject);
     log_write(LOG_LEVEL_INFO, "audit", fields, count);
 }
 
 static void audit_write_all(struct audit *audit, const char *outcome)
 {
-    for (unsigned i = 0; i < audit->count && log_enabled(LOG_LEVEL_INFO); i++) {
+    for (unsigned i = 0; i < audit->count; i++) {
         for (unsigned time = 0; time < audit->calls[i].times; time++)
             audit_write(audit, audit->calls[i].route, outcome);
     }
@@ -133,11 +163,12 @@ static struct audit *audit_of(struct request *request)
         return request->audit;
     struct audit *audit = http_alloc_with_fini(request->http, sizeof(*audit), audit_on_freed);
     *audit = (struct audit){.log = request->shared->audit_log,
-                            .scope = request->who.scope,
-                            .has_scope = request->route->right != ROUTE_ROOT,
-                            .by = "root"};
+                            .caller = {request->who.scope, "root", request->who.is_short_lived},
+                            .has_scope = request->route->right != ROUTE_ROOT};
+    if (request->claims.subject.len > 0)
+        memcpy(audit->subject, request->claims.subject.data, request->claims.subject.len);
     if (!request->who.is_root)
-        token_id_format(token_id_of(request->token_hash), audit->by);
+        token_id_format(token_id_of(request->token_hash), audit->caller.by);
     tcp_peer_address(socket_fd(http_socket_of(request->http)), audit->client);
     return request->audit = audit;
 }
@@ -154,7 +185,7 @@ static int audit_find_scope(struct map *map, MDB_txn *txn, void *arg)
     int error = apikey_find_id(txn, map_database(map, MAP_APIKEYS), search->id, &key);
     search->audit->has_scope = error == 0;
     if (error == 0)
-        search->audit->scope = key.scope;
+        search->audit->caller.scope = key.scope;
     return error;
 }
 
@@ -175,7 +206,7 @@ void audit_about_command(struct request *request, const struct command *command)
                        audit_find_scope, &(struct audit_search){audit, command->target.data});
         return;
     }
-    memcpy(&audit->scope, command->target.len > 0 ? command->target.data : &command->scope,
+    memcpy(&audit->caller.scope, command->target.len > 0 ? command->target.data : &command->scope,
            SCOPE_BYTES);
     audit->has_scope = true;
 }

@@ -4,8 +4,14 @@
  * A call is recorded when it begins to wait for its outcome. The line follows with the answer,
  * unless that is a refusal. If the client leaves first, the line says that the outcome is unknown.
  *
- * A scope gets AUDIT_LINES lines for each call in AUDIT_PERIOD_MS, and one summary of the others.
- * So a flood hides no other scope, and no other call. Calls that need the root token have no limit.
+ * A caller gets AUDIT_LINES lines for each call in AUDIT_PERIOD_MS, and one summary of the others.
+ * So a flood hides no other caller, and no other call. An API key is one caller, and all its
+ * short-lived tokens are another. Calls that need the root token have no limit.
+ *
+ * A tenant can make ever more callers, as aliases. So after AUDIT_SCOPE_LINES lines for one call,
+ * each caller of that scope gets only its first line, and its summary.
+ *
+ * logging.level does not apply to these lines.
  */
 #ifndef INSI_GATEWAY_AUDIT_H
 #define INSI_GATEWAY_AUDIT_H
@@ -13,6 +19,7 @@
 #include "procs/gateway/request/request.h"
 
 #define AUDIT_LINES 100
+#define AUDIT_SCOPE_LINES 1000
 #define AUDIT_PERIOD_MS 10000
 
 struct audit_log *audit_log_new(struct timers *timers);

@@ -467,10 +467,10 @@ static const struct unknown_fields_restriction {
     const char *words[9]; /* words that other names for it contain; ends with NULL */
 } unknown_fields_restrictions[] = {
     {"scope", {"scope"}},
+    {"limits", {"quota", "bytes", "per_second", "persecond", "subscribers"}},
     {"rights", {"right", "perm", "read", "write", "publish", "subscribe", "access", "role"}},
     {"prefix", {"prefix", "topic"}},
     {"expires_in", {"expir", "ttl", "lifetime", "valid"}},
-    {"limits", {"quota"}},
 };
 #define UNKNOWN_FIELDS_RESTRICTIONS                                                                \
     (sizeof(unknown_fields_restrictions) / sizeof(unknown_fields_restrictions[0]))
@@ -530,8 +530,10 @@ bool unknown_fields_check_new_key(struct request *request, const struct json_val
 }
 
 static const char *const unknown_fields_key_bounds[] = {
-    "rights", "permissions", "prefix", "expiresin", "expires",
-    "ttl",    "limits",      "topics", "topic",     NULL};
+    "rights",      "permissions", "prefix",    "expiresin",  "expires",
+    "ttl",         "limits",      "topics",    "topic",      "valuebytes",
+    "cachebytes",  "queuebytes",  "blobbytes", "eventbytes", "requestspersecond",
+    "subscribers", NULL};
 
 bool unknown_fields_check_key_query(struct request *request, const char *advice)
 {

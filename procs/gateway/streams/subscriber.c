@@ -107,6 +107,9 @@ void subscriber_free(struct subscriber *subscriber)
     subscriber_forget_apikey(subscriber);
     subscribers_free_place(subscribers, subscriber);
     traffic_remove_subscriber(subscriber->scope_count);
+    if (subscriber->visitor_traffic != NULL)
+        traffic_remove_visitor_subscriber(subscriber->visitor_traffic, &subscriber->scope,
+                                          subscriber->visitor);
     subscriber_count_give_back(subscribers->node_count);
     subscribers_set_count(subscribers, subscribers->count - 1);
     free(subscriber->topic);
@@ -341,6 +344,20 @@ static bool subscriber_take_seat(const struct subscribers *subscribers,
            subscriber_count_take(subscribers->node_count, limit + share.spare);
 }
 
+/* A token without a limit counts, too, because another one of its subject may have one. */
+static enum traffic_verdict subscriber_count_visitor(const struct subscriber_params *params)
+{
+    const bool has_limit = params->most_of_visitor != 0;
+    if (params->visitor == 0)
+        return TRAFFIC_UNCOUNTED;
+    const enum traffic_verdict verdict =
+        traffic_add_visitor_subscriber(params->traffic, &params->scope, params->visitor,
+                                       has_limit ? params->most_of_visitor : UINT64_MAX);
+    if (verdict == TRAFFIC_UNCOUNTED && has_limit)
+        metric_add(&metrics->token_uncounted_total, 1);
+    return verdict;
+}
+
 int subscriber_begin(struct subscribers *subscribers, const struct subscriber_params *params,
                      struct subscriber **out)
 {
@@ -349,14 +366,23 @@ int subscriber_begin(struct subscribers *subscribers, const struct subscriber_pa
         return E_CLOSED;
     if (!subscriber_take_seat(subscribers, params))
         return E_BUSY;
+    const enum traffic_verdict of_visitor = subscriber_count_visitor(params);
+    if (of_visitor == TRAFFIC_REFUSED) {
+        subscriber_count_give_back(subscribers->node_count);
+        return E_DENIED;
+    }
     struct traffic_count *scope_count = NULL;
     if (params->traffic != NULL && !traffic_add_subscriber(params->traffic, &params->scope,
                                                            params->most_in_scope, &scope_count)) {
+        if (of_visitor == TRAFFIC_COUNTED)
+            traffic_remove_visitor_subscriber(params->traffic, &params->scope, params->visitor);
         subscriber_count_give_back(subscribers->node_count);
         return E_QUOTA_EXCEEDED;
     }
     struct subscriber *subscriber = subscriber_new(subscribers, params);
     subscriber->scope_count = scope_count;
+    subscriber->visitor_traffic = of_visitor == TRAFFIC_COUNTED ? params->traffic : NULL;
+    subscriber->visitor = params->visitor;
     subscribers_take_place(subscribers, subscriber);
     TAILQ_INSERT_TAIL(&subscribers->passing, subscriber, all);
     subscribers_set_count(subscribers, subscribers->count + 1);

@@ -110,6 +110,7 @@ struct subscriber_params {
     uint64_t deadline_ns;
     struct traffic *traffic; /* counts the subscribers of the scope; NULL: nothing does */
     uint64_t most_in_scope;
+    uint64_t visitor, most_of_visitor; /* as in struct signed_token; they need `traffic` */
     subscriber_placed_fn *placed;
     void *arg;
 };
@@ -140,7 +141,9 @@ struct subscriber {
     uint64_t number; /* its id on the link; 0: none */
     struct scope scope;
     struct traffic_count *scope_count; /* its scope's subscriber count */
-    struct apikey_ref *apikey;         /* NULL: root's, or CLOSING */
+    struct traffic *visitor_traffic;   /* counts it for `visitor`; NULL: nothing does */
+    uint64_t visitor;
+    struct apikey_ref *apikey; /* NULL: root's, or CLOSING */
     TAILQ_ENTRY(subscriber) same_apikey;
     uint8_t *topic;
     uint32_t topic_len;
@@ -209,7 +212,7 @@ struct subscribers {                     /* state shared by the subscribers of o
 /* ---- for the request ---- */
 
 /* E_BUSY: the node has sessions.maxConnections. E_QUOTA_EXCEEDED: the scope has most_in_scope.
- * E_CLOSED: the process is about to end. */
+ * E_DENIED: the visitor has most_of_visitor. E_CLOSED: the process is about to end. */
 int subscriber_begin(struct subscribers *subscribers, const struct subscriber_params *params,
                      struct subscriber **out);
 void subscriber_leave(struct subscriber *subscriber); /* PLACING: the client has left */

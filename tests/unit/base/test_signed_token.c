@@ -47,6 +47,29 @@ Test(signed_token, the_format_stays)
                                      "ci9hbGwA.oNetcgBsRRD8J9v16jK6eENxitLj-bc5TQX1t14_Btc")));
 }
 
+Test(signed_token, a_visitor_has_a_format_of_its_own_which_stays)
+{
+    struct signed_token limited = claims;
+    limited.subject = slice_text("ada");
+    limited.visitor = signed_token_visitor(key, &(struct scope){"shop"}, limited.subject);
+    limited.requests_per_second = 20;
+    limited.subscribers = 5;
+    text.len = 0;
+    signed_token_sign(key, &limited, &text);
+    cr_expect(slice_equal(buf_slice(&text),
+                          slice_text("insi_t2.MDEyMzQ1Njc4OWEAAFBcGKMBAAAIyTpf7J0SjKQUAAAAAA"
+                                     "AAAAUAAAAAAAAAYWRhAHVzZXIvAHVzZXIvNy8qAHVzZXIvYWxsAA.6"
+                                     "HUHlemJ_D5c_FHYIop1BJncvluuPOrtGXKsReVRZoc")));
+    cr_assert(signed_token_open(key, buf_slice(&text), space, &found));
+    cr_expect(found.visitor == limited.visitor && found.requests_per_second == 20 &&
+              found.subscribers == 5);
+    cr_expect(slice_equal(found.subject, limited.subject) &&
+              slice_equal(found.prefix, claims.prefix));
+    cr_expect(slice_equal(found.topics, claims.topics));
+    text.data[strlen("insi_t")] = '1';
+    cr_expect_not(signed_token_open(key, buf_slice(&text), space, &found));
+}
+
 Test(signed_token, no_changed_bit_and_no_shorter_text_is_accepted)
 {
     for (size_t bit = 0; bit < 8 * text.len; bit++) {
