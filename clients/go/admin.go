@@ -42,7 +42,8 @@ type APIKey struct {
 	LastUsedAt time.Time `json:"last_used_at"`
 }
 
-// CreateKey creates an API key.
+// CreateKey creates an API key. For an existing scope, prefer [Admin.AddKey]: here, an empty Prefix
+// or nil Rights mean no restriction.
 func (a Admin) CreateKey(ctx context.Context, name string, options KeyOptions) (key APIKey, err error) {
 	body := fields{"key_name": name}.with("scope", options.Scope).with("prefix", options.Prefix)
 	if options.Rights != nil { // an empty list is a mistake, and must not give all rights
@@ -75,6 +76,9 @@ type Token struct {
 
 // CreateToken signs a token that is narrower than the client's API key, and lasts from a second to
 // a day. The cluster stores nothing. An empty list that is not nil is refused.
+//
+// Deprecated: TokenOptions cannot tell an empty restriction from none, so a lookup that finds
+// nothing widens the token. Use [Client.SignToken].
 func (c *Client) CreateToken(ctx context.Context, expiresIn time.Duration, options TokenOptions) (token Token, err error) {
 	body := fields{"expires_in": expiresIn}.with("prefix", options.Prefix)
 	if options.Rights != nil {
@@ -86,14 +90,7 @@ func (c *Client) CreateToken(ctx context.Context, expiresIn time.Duration, optio
 	if len(body) == 1 {
 		return token, fmt.Errorf("%w: a token needs Rights, a Prefix or Topics", ErrBadRequest)
 	}
-	data, err := body.encode()
-	if err == nil {
-		err = c.needLevel(ctx, level7, "a short-lived token")
-	}
-	if err == nil {
-		_, err = c.do(ctx, &request{method: http.MethodPost, path: "/token", body: data, isStrict: true}, &token)
-	}
-	return token, err
+	return c.signToken(ctx, body)
 }
 
 // ListKeys yields the API keys, oldest first. An error is the last item.

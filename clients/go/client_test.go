@@ -178,6 +178,25 @@ func TestAdmin(t *testing.T) {
 	want(t, must(admin.Cluster(ctx)).Members[0].State, "leader")
 }
 
+func TestARestrictionIsNeverDropped(t *testing.T) {
+	t.Parallel()
+	db, only := connect(t), insi.OnlyPrefix("a/")
+	for _, wrong := range [][]insi.Restriction{
+		nil, {only, {}}, {only, insi.OnlyPrefix("b/")}, {only, insi.ExpiresIn(time.Minute)},
+	} {
+		_, err := db.SignToken(t.Context(), time.Hour, wrong...)
+		wantErr(t, err, insi.ErrBadRequest)
+	}
+	scope := newKey().ID
+	for _, wrong := range [][]insi.Restriction{nil, {only, insi.ExpiresIn(0)}, {only, insi.Subject("a")}} {
+		_, err := root.Admin().AddKey(t.Context(), "more", scope, wrong...)
+		wantErr(t, err, insi.ErrBadRequest)
+	}
+	_, err := root.Admin().AddKey(t.Context(), "more", "", only)
+	wantErr(t, err, insi.ErrBadRequest)
+	must(root.Admin().AddKey(t.Context(), "more", scope, only, insi.ExpiresIn(time.Hour)))
+}
+
 func TestTokensAndSeveralTopics(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()

@@ -26,6 +26,15 @@ export interface TokenOptions extends CallOptions {
   prefix?: string | undefined;
   /** It can only subscribe, and only to these topics, or prefixes followed by `*`. */
   topics?: readonly string[] | undefined;
+  /** Names the visitor in audit lines. All tokens of a subject share their limits. */
+  subject?: string;
+  limits?: TokenLimits;
+}
+
+/** What the visitor of a token may use at each node. */
+export interface TokenLimits {
+  subscribers?: number;
+  requestsPerSecond?: number;
 }
 
 export interface Token {
@@ -77,6 +86,29 @@ export interface Cluster extends Record<string, unknown> {
 /** A node answers a change of its cluster within nine seconds. */
 const CHANGE_PATIENCE = 12;
 
+const TOKEN_RESTRICTIONS = ["rights", "prefix", "topics"];
+const KEY_RESTRICTIONS = ["rights", "prefix", "expiresIn"];
+
+/** A plain copy of options, in which these may also be getters or inherited. */
+function copyOf<Options extends object>(options: Options, names: readonly string[]): Options {
+  const copy = { ...options };
+  for (const name of names.filter((name) => !(name in copy))) {
+    const value: unknown = Reflect.get(options, name);
+    if (value !== undefined || name in options) Object.assign(copy, { [name]: value });
+  }
+  return copy;
+}
+
+/** JSON would drop what a lookup has left undefined, and so allow more than was meant. */
+function refuseMissing(options: object, names: readonly string[]): void {
+  for (const [name, value] of Object.entries(options)) {
+    if (!names.includes(name) || (value !== undefined && value !== null)) continue;
+    throw new TypeError(
+      `${name} is ${value}, and would restrict nothing; leave it out to mean that`,
+    );
+  }
+}
+
 function camelCase(json: unknown): unknown {
   if (Array.isArray(json)) return json.map(camelCase);
   if (typeof json !== "object" || json === null) return json;
@@ -99,20 +131,33 @@ function checkNumbers<Fields extends object>(fields: Fields): Fields {
   return fields;
 }
 
+function tokenLimitFields(given: TokenLimits): Record<string, unknown> {
+  const limits = copyOf(given, ["subscribers", "requestsPerSecond"]);
+  refuseMissing(limits, Object.keys(limits));
+  return limitFields(limits);
+}
+
 export async function createToken(
   transport: Transport,
   expiresIn: number,
-  options: TokenOptions,
+  options: TokenOptions | undefined,
 ): Promise<Token> {
-  const { signal, ...others } = options;
   // Neither a missing `await` nor a lookup that has found nothing may sign away the whole key.
-  const values = Object.values<unknown>(others);
-  if (tagOf(options) !== "Object" || (values.length > 0 && values.every((v) => v === undefined))) {
+  if (!options || tagOf(options) !== "Object") {
     throw new TypeError("the options of createToken restrict nothing; leave them out to mean that");
   }
+  const names = [...TOKEN_RESTRICTIONS, "subject", "limits"];
+  const { signal, ...fields } = copyOf(options, [...names, "signal"]);
+  refuseMissing(fields, Object.keys(fields));
+  const hasVisitor = "subject" in fields || "limits" in fields;
+  if (hasVisitor && !TOKEN_RESTRICTIONS.some((name) => name in fields)) {
+    throw new TypeError("subject and limits restrict nothing; add rights, prefix or topics");
+  }
+  const limits = fields.limits && tokenLimitFields(fields.limits);
   // The server refuses an unknown option. To drop it could give the token more than was meant.
-  const request = post("/token", { ...others, expires_in: expiresIn }, { keyed: false });
-  await transport.needLevel(7, "a short-lived token", { signal });
+  const request = post("/token", { ...fields, limits, expires_in: expiresIn }, { keyed: false });
+  if (hasVisitor) await transport.needLevel(8, "a token with a subject or limits", { signal });
+  else await transport.needLevel(7, "a short-lived token", { signal });
   type Body = { token: string; expires_at: string };
   const { body } = await transport.send<Body>(request, { effect: "none", signal });
   return { token: body.token, expiresAt: new Date(body.expires_at) };
@@ -128,10 +173,15 @@ export class Admin {
     this.#transport = transport;
   }
 
-  /** Creates an API key. No other call ever shows `key`. */
+  /**
+   * Creates an API key. No other call ever shows `key`. Beside `scope`, a restriction that is
+   * undefined or null is an error.
+   */
   async createKey(name: string, options?: CreateKeyOptions): Promise<{ id: string; key: string }> {
+    const given = copyOf(options ?? {}, [...KEY_RESTRICTIONS, "scope", "limits", "signal"]);
+    if (given.scope !== undefined) refuseMissing(given, KEY_RESTRICTIONS);
     // The server refuses an unknown option. To drop it could give the key more than was meant.
-    const { signal, expiresIn, limits, ...others } = options ?? {};
+    const { signal, expiresIn, limits, ...others } = given;
     const fields = {
       ...others,
       key_name: name,

@@ -165,8 +165,11 @@ export class Blobs {
         await transport.needLevel(3, "a blob with a digest or stored headers", options);
       }
       await this.#checkAhead(key, options);
-      // A stream cannot be sent again after a 401, so a token that has expired must go first.
-      if (upload && transport.newRenewal()) await transport.read("/ping", {}, { signal });
+      // A stream cannot be sent again after a 401, so it needs a new token that a node accepts.
+      if (upload && transport.tokenSource) {
+        await transport.tokenSource.offerRenewal(transport.closed, signal);
+        await transport.read("/ping", {}, { signal });
+      }
       // A stream's source sets the pace, and may depend on another upload.
       const semaphore = upload ? "none" : "uploads";
       return await transport.retry(

@@ -166,9 +166,22 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
     return every(this.#context, this, name, interval, task, options?.signal);
   }
 
-  /** Signs a token that is narrower than this client's API key, for 1 to 86,400 seconds. */
+  /**
+   * Signs a token that is narrower than this client's API key, for 1 to 86,400 seconds. An option
+   * that is undefined or null is an error, so that a failed lookup cannot widen the token.
+   */
   createToken(expiresIn: number, options?: TokenOptions): Promise<Token> {
-    return createToken(this.#transport, expiresIn, options ?? {});
+    return createToken(this.#transport, expiresIn, arguments.length > 1 ? options : {});
+  }
+
+  /**
+   * Asks the token function for a new token, for example after the visitor has joined a room.
+   * Streams resume with it, and miss nothing. If the function fails, the old token stays in use.
+   */
+  async renewToken(options?: CallOptions): Promise<void> {
+    const source = this.#transport.tokenSource;
+    if (!source) throw new TypeError("renewToken needs a client whose token is a function");
+    await source.renew(this.#transport.closed, options?.signal);
   }
 
   /** Makes any call of the HTTP API: a POST of the body, or else a GET. Resolves to its JSON. */
@@ -231,6 +244,7 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
       "async register(key, value, { ttl, signal })",
       "async every(name, interval, task, { signal })",
       "async createToken(expiresIn, options)",
+      "async renewToken({ signal })",
       "async call(path, body, { signal })",
     ]);
   }

@@ -4,7 +4,7 @@ export { connect } from "./client.js";
 export * from "./errors.js";
 
 export type { Admin, ApiKey, Cluster, CreateKeyOptions, Limits, Member } from "./admin.js";
-export type { Right, Token, TokenOptions, Use } from "./admin.js";
+export type { Right, Token, TokenLimits, TokenOptions, Use } from "./admin.js";
 export type { BlobConditions, BlobInfo, Blobs, BlobSource, Download } from "./blobs.js";
 export type { GetOptions, PutOptions } from "./blobs.js";
 export type { Client, PublishOptions } from "./client.js";

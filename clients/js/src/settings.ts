@@ -8,7 +8,8 @@ export interface ConnectOptions {
   endpoints?: string | readonly string[] | undefined;
   /**
    * An API key, the root token, or a short-lived token. Default: `INSI_API_KEY`. A function is
-   * asked before the first call, and again when its token is refused.
+   * asked before the first call, and again when its token is refused. It throws
+   * AuthenticationFailed if the visitor has signed out, which also ends streams.
    */
   token?: string | TokenFunction | undefined;
   /** The seconds after which a call makes no further attempt: 30 by default, at most 300. */

@@ -1,11 +1,11 @@
 // Follows a stream of Server-Sent Events from node to node.
 
 import { Attempts } from "./attempts.js";
-import { BadResponse, InsiError, Unavailable } from "./errors.js";
+import { AuthenticationFailed, BadResponse, InsiError, Unavailable } from "./errors.js";
 import { Exchange } from "./exchange.js";
 import { isEndpointRefusal } from "./failures.js";
 import { backoff, now, Scope, sleep } from "./time.js";
-import { NoToken } from "./token.js";
+import { NoToken, SignedOut } from "./token.js";
 import { withQuery, type Feature, type Query, type Transport } from "./transport.js";
 
 export interface StreamOptions {
@@ -26,6 +26,9 @@ const PING = 2;
 
 /** Nodes before 0.4.0 ping by their own setting, every 30 s by default, and do not name it. */
 const SILENCE_OF_OLD_NODES = 65;
+
+/** The seconds for which a stream replaces refused tokens. They may be a proxy's error texts. */
+const TOKEN_PATIENCE = 60;
 
 /** JSON among these asks for a refusal as an error, not as the empty stream of an EventSource. */
 const ACCEPT = "text/event-stream, application/json";
@@ -79,8 +82,8 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
     return this.#cursor;
   }
 
-  /** @internal */
-  get isConnected(): boolean {
+  /** Whether a node is serving the stream now. It is false while the stream reconnects. */
+  get connected(): boolean {
     return this.#isConnected;
   }
 
@@ -126,9 +129,11 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
     let attempts = new Attempts(transport.nodes); // since the last connection
     let isReported = false;
     let renewal = transport.newRenewal(); // since the last connection, too
+    let refusedAt: number | undefined; // since when nodes refuse the function's new tokens
     try {
       for (let failures = 1; !isOver(); failures++) {
-        const exchange = new Exchange(attempts.choose(transport.home), scope.signal);
+        const renewed = transport.tokenSource?.renewed;
+        const exchange = new Exchange(attempts.choose(transport.home), scope.signal, renewed);
         exchange.mayMove = (node) => !attempts.movedFrom.has(node);
         try {
           await renewal?.ready(scope.signal);
@@ -152,17 +157,28 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
         } catch (error) {
           if (this.#isConnected) {
             [attempts, isReported] = [new Attempts(transport.nodes), false];
-            renewal = transport.newRenewal();
+            [renewal, refusedAt] = [transport.newRenewal(), undefined];
           }
           const wasConnected = this.#isConnected;
           this.#isConnected = false;
           if (isOver()) return;
-          if (renewal?.follows(error, wasOpen || now() < deadline)) continue;
-          if (error instanceof NoToken) {
-            if (!wasOpen && now() >= deadline) throw error;
+          if (error instanceof SignedOut) throw error;
+          if (renewed?.aborted && error === renewed.reason) continue;
+          if (renewal?.follows(error, false)) continue;
+          if (renewal && (error instanceof NoToken || error instanceof AuthenticationFailed)) {
+            refusedAt = error instanceof NoToken ? undefined : (refusedAt ?? now());
+            const end = Math.min(
+              (refusedAt ?? Infinity) + TOKEN_PATIENCE,
+              wasOpen ? Infinity : deadline,
+            );
+            if (now() >= end) throw error;
+            if (refusedAt !== undefined) {
+              renewal.refuse();
+              transport.leave(exchange.node, error); // only this node may refuse it
+            }
             if (!isReported) transport.report(error, `stream ${withQuery(path, query)}`);
             isReported = true;
-            await sleep(backoff(failures, 0.1, 5), scope.signal);
+            await sleep(Math.min(backoff(failures, 0.1, 5), end - now()), scope.signal);
             continue;
           }
           if (!wasConnected) attempts.add(exchange.node, error);

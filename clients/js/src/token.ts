@@ -1,7 +1,7 @@
 // The token of a client, which a function of the program may supply and renew.
 
-import { AuthenticationFailed, Unavailable } from "./errors.js";
-import { now, onAbort, unref } from "./time.js";
+import { AuthenticationFailed, Forbidden, Unavailable } from "./errors.js";
+import { now, onAbort, Scope, unref } from "./time.js";
 
 export type TokenFunction = () => string | Promise<string>;
 
@@ -19,6 +19,22 @@ export class NoToken extends Unavailable {
   override name = "Unavailable";
 }
 
+/** A token function has thrown AuthenticationFailed, so asking again would not help. */
+export class SignedOut extends AuthenticationFailed {
+  override name = "AuthenticationFailed";
+}
+
+type Signals = (AbortSignal | undefined)[];
+
+/** Waits for work that others share, so a signal ends only this wait. */
+async function unlessAborted(work: Promise<void>, signals: Signals): Promise<void> {
+  const scope = new Scope(...signals);
+  await new Promise<void>((resolve, reject) => {
+    onAbort(scope.signal, () => reject(scope.signal.reason as Error));
+    work.then(resolve, reject);
+  }).finally(() => scope.detach());
+}
+
 /** Asks a function for tokens, once for all calls that need a new one. */
 export class TokenSource {
   /** The last token, even if it was refused. */
@@ -27,28 +43,51 @@ export class TokenSource {
   readonly #timeout: number;
   #isUsable = false;
   #asking: Promise<void> | undefined;
+  #renewed = new AbortController();
 
   constructor(ask: TokenFunction, timeout: number) {
     this.#ask = ask;
     this.#timeout = timeout;
   }
 
+  /** Fires at the end of the next `renew`. */
+  get renewed(): AbortSignal {
+    return this.#renewed.signal;
+  }
+
   /** Resolves when there is a token that no node has refused. */
   async ready(signal: AbortSignal): Promise<void> {
-    if (this.#isUsable) return;
-    const asking = (this.#asking ??= this.#renew().finally(() => (this.#asking = undefined)));
-    let detach: (() => void) | undefined;
-    await new Promise<void>((resolve, reject) => {
-      detach = onAbort(signal, () => reject(signal.reason as Error));
-      asking.then(resolve, reject);
-    }).finally(() => detach?.());
+    if (!this.#isUsable) await unlessAborted(this.#share(), [signal]);
+  }
+
+  /** Gets a token that is signed after this call, which the one being fetched may not be. */
+  async renew(...signals: Signals): Promise<void> {
+    for (const signal of signals) signal?.throwIfAborted();
+    const share = () => this.#share();
+    await unlessAborted(this.#asking?.then(share, share) ?? share(), signals);
+    const renewed = this.#renewed;
+    this.#renewed = new AbortController();
+    renewed.abort();
+  }
+
+  /** Replaces a token that still works, but keeps it if the function fails. */
+  async offerRenewal(...signals: Signals): Promise<void> {
+    if (!this.#isUsable) return;
+    await unlessAborted(
+      this.#share().catch(() => undefined),
+      signals,
+    );
   }
 
   refuse(token: string): void {
     if (token === this.token) this.#isUsable = false;
   }
 
-  async #renew(): Promise<void> {
+  #share(): Promise<void> {
+    return (this.#asking ??= this.#fetch().finally(() => (this.#asking = undefined)));
+  }
+
+  async #fetch(): Promise<void> {
     let timer: ReturnType<typeof setTimeout> | undefined;
     try {
       const token: unknown = await new Promise((resolve, reject) => {
@@ -60,6 +99,7 @@ export class TokenSource {
       this.token = checkToken(token.trim());
       this.#isUsable = true;
     } catch (cause) {
+      if (cause instanceof AuthenticationFailed) throw new SignedOut(cause.message, { cause });
       throw new NoToken(`the token function has failed: ${String(cause)}`, { cause });
     } finally {
       clearTimeout(timer);
@@ -67,12 +107,17 @@ export class TokenSource {
   }
 }
 
-/** The attempts of one call or stream, which get a new token once for each token that expires. */
+/**
+ * The attempts of one call or stream, which get a new token once for each token that expires,
+ * and once after a 403.
+ */
 export class Renewal {
   readonly #source: TokenSource;
   #token = "";
   #isNew = false;
   #usedAt = 0;
+  #wasForbidden = false;
+  #wantsWider = false;
 
   constructor(source: TokenSource) {
     this.#source = source;
@@ -80,16 +125,29 @@ export class Renewal {
 
   /** Call it before each attempt. */
   async ready(signal: AbortSignal): Promise<void> {
+    const mayWiden = this.#wantsWider && this.#token === this.#source.token;
+    this.#wantsWider = false;
+    if (mayWiden) await this.#source.offerRenewal(signal);
     await this.#source.ready(signal);
     [this.#token, this.#usedAt] = [this.#source.token, now()];
   }
 
   /** Whether the next attempt gets a new token, because of this error. The first 401 always does. */
   follows(error: unknown, hasTime: boolean): boolean {
+    if (error instanceof SignedOut) return false;
+    // The backend may sign more by now, such as the topic of a room that the visitor has joined.
+    if (error instanceof Forbidden && !this.#wasForbidden) {
+      return (this.#wasForbidden = this.#wantsWider = true);
+    }
     // An outage may outlast the new token.
     if (!(error instanceof AuthenticationFailed)) return (this.#isNew = false);
     if (this.#isNew && (!hasTime || now() < this.#usedAt + SHORTEST_LIFE)) return false;
-    this.#source.refuse(this.#token);
+    this.refuse();
     return (this.#isNew = true);
+  }
+
+  /** Makes the next attempt ask for a token. */
+  refuse(): void {
+    this.#source.refuse(this.#token);
   }
 }

@@ -190,9 +190,14 @@ export class Transport {
     return error instanceof InsiError && !FATAL.some((Class) => error instanceof Class);
   }
 
+  /** Is undefined unless a function supplies the tokens. */
+  get tokenSource(): TokenSource | undefined {
+    return this.#tokens instanceof TokenSource ? this.#tokens : undefined;
+  }
+
   /** For a call or a stream, if a function supplies the tokens. */
   newRenewal(): Renewal | undefined {
-    return this.#tokens instanceof TokenSource ? new Renewal(this.#tokens) : undefined;
+    return this.tokenSource && new Renewal(this.tokenSource);
   }
 
   /** The node that calls go to. */

@@ -119,7 +119,7 @@ export class Mirror implements ReadonlyMap<string, Value>, AsyncDisposable {
 
   /** Whether the mirror follows the cluster now. If not, it shows its last state. */
   get connected(): boolean {
-    return this.#batches.isConnected && !this.#loading && !this.#failure;
+    return this.#batches.connected && !this.#loading && !this.#failure;
   }
 
   /** The index of the last change. It reaches that of a write when the mirror shows the write. */

@@ -7,9 +7,9 @@ import {
   Unavailable,
   type ConnectOptions,
 } from "insi";
-import { expect, test, vi } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 
-import { client } from "./helpers.js";
+import { client, latch } from "./helpers.js";
 
 const mint = async (seconds = 600) => (await client().createToken(seconds)).token;
 
@@ -27,9 +27,107 @@ test("a token is narrower than its key, and no option is dropped", async () => {
 });
 
 test("a restriction that is missing by mistake signs nothing", async () => {
-  for (const options of [{ topics: undefined }, Promise.resolve({ prefix: "a" }) as object]) {
-    await expect(client().createToken(600, options)).rejects.toThrow(/restrict nothing/);
+  const wrong: unknown[] = [undefined, null, Promise.resolve({ prefix: "a" })];
+  for (const name of ["topics", "prefix", "subject", "limits"]) {
+    wrong.push({ rights: ["subscribe"], [name]: undefined }, { rights: ["read"], [name]: null });
   }
+  for (const options of wrong) {
+    await expect(client().createToken(600, options as object)).rejects.toThrow(/restrict nothing/);
+  }
+});
+
+test("options may be getters", async () => {
+  class Grant {
+    constructor(readonly rights: ["read"] = ["read"]) {}
+    get prefix() {
+      return folder;
+    }
+  }
+  let folder: string | undefined = "token/mine/";
+  const { token } = await client().createToken(600, new Grant());
+  await expect(client({ token }).get("other")).rejects.toThrow(Forbidden);
+  folder = undefined;
+  await expect(client().createToken(600, new Grant())).rejects.toThrow(/prefix is undefined/);
+  const options = Object.assign(new Grant(), { scope: "key_1" });
+  await expect(client().admin.createKey("k", options)).rejects.toThrow(/prefix is undefined/);
+});
+
+test("a 403 asks for one new token, and the old one outlasts a failure of that", async () => {
+  let prefix = "token/a/";
+  const token = vi.fn(async () => (await client().createToken(600, { prefix })).token);
+  const db = client({ token });
+  await db.get("token/a/1");
+  prefix = "token/b/";
+  await Promise.all([db.set("token/b/1", "1"), db.get("token/b/2"), db.watch(prefix).ready()]);
+  expect(token).toHaveBeenCalledTimes(2);
+  await expect(db.get("other")).rejects.toThrow(Forbidden);
+  expect(token).toHaveBeenCalledTimes(3);
+  token.mockRejectedValue(new Error("the backend is down"));
+  await expect(db.get("other")).rejects.toThrow(Forbidden);
+  await expect(db.renewToken()).rejects.toThrow(Unavailable);
+  await db.blobs.put("token/b/blob", new Blob(["content"]).stream());
+});
+
+test("after renewToken, an open stream has the new topics", async () => {
+  const [backend, topics] = [client(), ["token/room1"]];
+  const db = client({ token: async () => (await backend.createToken(600, { topics })).token });
+  const events = await db.subscribe("*").ready();
+  await backend.publish("token/room1", 1);
+  topics.push("token/room2");
+  await db.renewToken();
+  await backend.publish("token/room2", 2);
+  expect((await events.next()).value).toMatchObject({ data: 1 });
+  expect((await events.next()).value).toMatchObject({ data: 2 });
+  expect(events.connected).toBe(true);
+  await expect(backend.renewToken()).rejects.toThrow(TypeError);
+});
+
+test("renewToken does not settle for a token that was asked for earlier", async () => {
+  const [isAnswered, answer] = latch();
+  const token = vi.fn(() => mint()).mockImplementationOnce(() => isAnswered.then(() => mint()));
+  const db = client({ token });
+  const renewals = Promise.all([db.renewToken(), db.renewToken(), db.renewToken()]);
+  answer();
+  await renewals;
+  expect(token).toHaveBeenCalledTimes(2);
+});
+
+/** An open stream whose token ends in a second. Later ones come from the mock. */
+async function expiring(topic: string, later: () => string | Promise<string>) {
+  const token = vi.fn(later).mockImplementationOnce(() => mint());
+  const db = client({ token, onError: vi.fn() });
+  const events = await db.subscribe(topic).ready();
+  token.mockImplementationOnce(() => mint(1));
+  await db.renewToken();
+  return { token, events };
+}
+
+test("a stream outlasts a function that returns a proxy's error text", async () => {
+  const { token, events } = await expiring("token/deploy", () => "Bad Gateway");
+  const next = events.next();
+  await vi.waitUntil(() => token.mock.calls.length >= 6, 30_000);
+  await client().publish("token/deploy", "meanwhile");
+  token.mockImplementation(() => mint());
+  expect((await next).value).toMatchObject({ data: "meanwhile" });
+}, 60_000);
+
+test("a stream ends when its tokens have been refused for a minute", async () => {
+  const [clock, began] = [performance.now.bind(performance), performance.now()];
+  let skipped = 0;
+  const spy = vi.spyOn(performance, "now").mockImplementation(() => clock() + skipped);
+  onTestFinished(() => spy.mockRestore());
+  const { events } = await expiring("token/refused", () => ((skipped += 20_000), "wrong"));
+  await expect(events.next()).rejects.toThrow(AuthenticationFailed);
+  expect(performance.now() - began).toBeGreaterThan(60_000);
+}, 60_000);
+
+test("a stream and a call end at once when the visitor has signed out", async () => {
+  const signedOut = () => Promise.reject(new AuthenticationFailed("signed out"));
+  const { token, events } = await expiring("token/logout", signedOut);
+  await expect(events.next()).rejects.toThrow(AuthenticationFailed);
+  expect(token).toHaveBeenCalledTimes(3);
+  await expect(client({ token }).set("k", "1")).rejects.toThrow(AuthenticationFailed);
+  expect(token).toHaveBeenCalledTimes(4);
 });
 
 test("concurrent calls share the first token, and the one after a 401", async () => {
@@ -115,7 +213,12 @@ test("a new token that expires during an outage is replaced, too", async () => {
 
 test("a stream does not ask for ever if a distant node refuses each token", async () => {
   const statuses = Array<number>(100).fill(401);
-  const db = refused("/events/stream", statuses, { token: () => "wrong", timeout: 2 }, 600);
+  const db = refused(
+    "/events/stream",
+    statuses,
+    { token: () => "wrong", timeout: 2, onError: vi.fn() },
+    600,
+  );
   await expect(db.subscribe("token/distant").ready()).rejects.toThrow();
   expect(statuses.length).toBeGreaterThan(90);
 });
@@ -124,6 +227,14 @@ test("an upload of a stream begins with a token that works", async () => {
   const db = client({ token: vi.fn(() => mint()).mockResolvedValueOnce("expired") });
   await db.blobs.put("token/streamed", new Blob(["content"]).stream());
   expect((await db.blobs.stat("token/streamed"))?.size).toBe(7);
+});
+
+test("an upload of a stream begins with a new token", async () => {
+  const token = vi.fn(() => mint());
+  const db = client({ token });
+  await db.get("k");
+  await db.blobs.put("token/streamed", new Blob(["content"]).stream());
+  expect(token).toHaveBeenCalledTimes(2);
 });
 
 test("a worker returns a failed job although the function fails meanwhile", async () => {

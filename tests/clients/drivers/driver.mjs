@@ -156,6 +156,7 @@ const OPERATIONS = {
   close: (db) => db.close(),
   stop: (_, __, ___, on) => stoppers.get(on).abort(),
   call: (db, a) => db.call(a.path, a.body),
+  sign_token: async (db, a) => (await db.createToken(3600, only(a))).token,
 
   ...keyOperations("", (db) => db),
   ...keyOperations("cache.", (db) => db.cache),
@@ -297,6 +298,7 @@ const OPERATIONS = {
   "blobs.url": (db, a) => db.blobs.url(a.key, a.token),
 
   "admin.create_key": (db, { name, ...options }) => db.admin.createKey(name, options),
+  "admin.add_key": (db, a) => db.admin.createKey(a.name, { scope: a.scope, ...only(a) }),
   "admin.list_keys": (db) => collect(db.admin.listKeys(), (key) => key.id),
   "admin.revoke_key": (db, a) => db.admin.revokeKey(a.id),
   "admin.delete_key": (db, a) => db.admin.deleteKey(a.id),
@@ -304,6 +306,14 @@ const OPERATIONS = {
   "admin.cluster": (db) => db.admin.cluster(),
   "admin.backup": async (db, a) => pipeline(await db.admin.backup(), createWriteStream(a.file)),
 };
+
+/** Takes null as undefined, which a lookup in an object returns. */
+function only(a) {
+  const camelCase = (name) => name.replace(/_(.)/g, (_, first) => first.toUpperCase());
+  const convert = (object) =>
+    Object.fromEntries(Object.entries(object).map(([k, v]) => [camelCase(k), v ?? undefined]));
+  return { ...convert(a.only), ...(a.only.limits && { limits: convert(a.only.limits) }) };
+}
 
 async function serve({ id, on, op, args }) {
   try {

@@ -323,6 +323,11 @@ async def perform(request, on, op, arguments):
             if download := await done(on.blobs.get(**arguments)):
                 await save(download, path)
             return download
+        case "sign_token":
+            return (await done(on.create_token(3600, **arguments["only"]))).token
+        case "admin.add_key":
+            only = arguments.pop("only")
+            return await done(on.admin.create_key(**arguments, **only))
         case "admin.backup":
             await save(await done(on.admin.backup()), arguments["file"])
         case "admin.list_keys":

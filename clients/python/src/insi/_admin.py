@@ -1,8 +1,10 @@
 """API keys, limits, the cluster and backups."""
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+import functools
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
+from typing import Any, ParamSpec
 
 from ._blobs import Download
 from ._net.request import Request, write_request
@@ -11,6 +13,8 @@ from ._values import Duration, Json, present
 
 _BACKUP_WAIT = 24 * 3600  # the node answers when it has made a snapshot
 _CLUSTER_WAIT = 10
+
+_P = ParamSpec("_P")
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +32,21 @@ class Token:
     expires_at: datetime
 
 
+def _keeping_restrictions(
+    create: Callable[_P, Coroutine[Any, Any, ApiKey]],
+) -> Callable[_P, Coroutine[Any, Any, ApiKey]]:
+    """Refuses a None that was passed. The method itself cannot tell that from its default."""
+
+    @functools.wraps(create)
+    async def checked(*args: _P.args, **options: _P.kwargs) -> ApiKey:
+        for name in ("rights", "prefix", "expires_in"):
+            if options.get("scope") is not None and options.get(name, ...) is None:
+                raise TypeError(f"{name} cannot be None beside scope; leave it out to mean that")
+        return await create(*args, **options)
+
+    return checked
+
+
 class Admin:
     """Calls for the root token. Changes are not repeated after an unknown outcome."""
 
@@ -39,6 +58,7 @@ class Admin:
         request.wait = wait
         return (await self._session.send(request)).json
 
+    @_keeping_restrictions
     async def create_key(
         self,
         name: str,
@@ -51,7 +71,8 @@ class Admin:
     ) -> ApiKey:
         """Creates an API key; by default with all rights, for a new, empty scope.
 
-        A new scope has its `limits`, such as `value_bytes`, from its first moment.
+        A new scope has its `limits`, such as `value_bytes`, from its first moment. Beside `scope`,
+        a restriction cannot be None, so that a failed lookup does not open all data of that scope.
         """
         options = present(scope=scope, rights=rights, prefix=prefix, expires_in=expires_in)
         if limits:

@@ -4,7 +4,7 @@ import contextlib
 import math
 import re
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterable, Mapping
 from datetime import datetime
 from types import EllipsisType
 from typing import Any, Self
@@ -288,11 +288,16 @@ class Client(Values, Closing):
         rights: Iterable[str] | EllipsisType = ...,
         prefix: str | EllipsisType = ...,
         topics: Iterable[str] | EllipsisType = ...,
+        subject: str | EllipsisType = ...,
+        limits: Mapping[str, int] | EllipsisType = ...,
     ) -> Token:
         """Signs a token that is narrower than this client's API key, and lasts up to a day.
 
         With `topics`, it can only subscribe to these. The cluster stores nothing. A restriction
         cannot be None, so that a lookup that has found nothing does not sign away the whole key.
+
+        `limits` has `subscribers` and `requests_per_second`, which hold at each node for all tokens
+        of one `subject` together. These two need `rights`, `prefix` or `topics` beside them.
         """
         body = present(expires_in=expires_in)
         if prefix is not ...:
@@ -300,8 +305,16 @@ class Client(Values, Closing):
         for name, names in (("rights", rights), ("topics", topics)):
             if not isinstance(names, EllipsisType):
                 body[name] = as_list(names)
-        await self._session.need_level(7, "a short-lived token")
-        request = write_request("/token", body, idempotent=False)
+        visitor: Json = {} if subject is ... else {"subject": subject}
+        if not isinstance(limits, EllipsisType):
+            visitor["limits"] = dict(limits)
+        if not visitor:
+            await self._session.need_level(7, "a short-lived token")
+        elif body.keys() & {"rights", "prefix", "topics"}:
+            await self._session.need_level(8, "a token with a subject or limits")
+        else:
+            raise TypeError("subject and limits restrict nothing; add rights, prefix or topics")
+        request = write_request("/token", body | visitor, idempotent=False)
         request.writes = False
         signed = (await self._session.send(request)).json
         return Token(signed["token"], datetime.fromisoformat(signed["expires_at"]))

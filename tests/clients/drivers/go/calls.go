@@ -149,6 +149,9 @@ func (r request) connect() error {
 func (r request) client(db *insi.Client, op string) (any, error) {
 	ctx := r.ctx
 	switch op {
+	case "sign_token":
+		token, err := db.SignToken(ctx, time.Hour, restrictions(r.Only)...)
+		return token.Token, err
 	case "call":
 		var body any
 		if r.Body != nil {
@@ -619,10 +622,44 @@ func (r request) blobs(blobs insi.Blobs, op string) (any, error) {
 	return unknown(op)
 }
 
+// restrictions takes null as the zero value, which a lookup in a map returns.
+func restrictions(only map[string]json.RawMessage) (all []insi.Restriction) {
+	for name, raw := range only {
+		switch name {
+		case "rights":
+			all = append(all, insi.OnlyRights(decoded[[]string](raw)...))
+		case "prefix":
+			all = append(all, insi.OnlyPrefix(decoded[string](raw)))
+		case "topics":
+			all = append(all, insi.OnlyTopics(decoded[[]string](raw)...))
+		case "subject":
+			all = append(all, insi.Subject(decoded[string](raw)))
+		case "limits":
+			makers := map[string]func(int) insi.Restriction{
+				"subscribers": insi.LimitSubscribers, "requests_per_second": insi.LimitRequestsPerSecond,
+			}
+			for limit, most := range decoded[map[string]int](raw) {
+				all = append(all, makers[limit](most))
+			}
+		}
+	}
+	return all
+}
+
+func decoded[T any](raw json.RawMessage) (result T) {
+	if err := json.Unmarshal(raw, &result); err != nil {
+		panic(err)
+	}
+	return result
+}
+
 func (r request) admin(admin insi.Admin, op string) (any, error) {
 	switch op {
 	case "create_key":
 		key, err := admin.CreateKey(r.ctx, r.Name, insi.KeyOptions{Rights: r.Rights, Prefix: r.Prefix})
+		return object{"id": key.ID, "key": key.Key}, err
+	case "add_key":
+		key, err := admin.AddKey(r.ctx, r.Name, r.Scope, restrictions(r.Only)...)
 		return object{"id": key.ID, "key": key.Key}, err
 	case "list_keys":
 		return collect(admin.ListKeys(r.ctx), func(key insi.APIKey) any { return key.ID })

@@ -56,6 +56,7 @@ type arguments struct {
 	Queue, Job, Lock, Entry                        int64
 	Limit, Concurrency                             int
 	Endpoints, Rights                              []string
+	Only                                           map[string]json.RawMessage
 	Data, Body                                     json.RawMessage
 	Base64                                         []byte
 	Calls                                          []arguments
