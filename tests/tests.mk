@@ -203,10 +203,13 @@ system:       MARKS := not long$(if $(SAN), or extra)
 system-quick: MARKS := quick$(if $(SAN), or sanitized)
 system-more:  MARKS := not quick and not long
 system-long:  MARKS := long
-system system-more: $(BUILD)/busybox
+system system-more: $(BUILD)/busybox $(BUILD)/nginx
 $(BUILD)/busybox: # for the tarball's test; installing it would replace the system's BusyBox
 	$(Q)! command -v apt-get >/dev/null || \
 	    packaging/deps.sh unpack $@ "$$(dpkg --print-architecture)" busybox-static
+$(BUILD)/nginx: # for docs/operations/browsers.md; installing it would start a server on port 80
+	$(Q)! command -v apt-get >/dev/null || \
+	    packaging/deps.sh unpack $@ "$$(dpkg --print-architecture)" nginx
 system system-quick system-more system-long: all $(PRELOADS)
 	$(Q)$(SUITE) pytest $@$(if $(SAN),-san) $(call PARALLEL,$(if $(filter %-quick,$@),3,6)) \
 	    -m '$(MARKS)' tests/check tests/system $(PYTEST_ARGS)

@@ -11,6 +11,7 @@ const ORGANIZATIONS = new Map([
   ["bob", "acme"],
   ["eve", "globex"],
 ]);
+const ROOM = /^\w{1,40}$/; // With a "*" at its end, a topic would cover other rooms.
 const db = connect();
 
 async function respond(request, response) {
@@ -27,26 +28,40 @@ async function respond(request, response) {
 
   const user = searchParams.get("user"); // Your application takes this from its session.
   const organization = ORGANIZATIONS.get(user);
-  if (!organization) return response.writeHead(403).end();
+  if (!organization) return response.writeHead(401).end();
   const online = `online/${organization}/`;
+  const roomTopic = (room) => `room/${organization}/${room}`;
   switch (`${request.method} ${pathname}`) {
     case "POST /token": {
       const topics = [`user/${user}`, `organization/${organization}`];
-      const { token } = await db.createToken(Number(TOKEN_SECONDS), { topics });
+      const joined = await db.get(`room-of/${user}`);
+      if (joined) topics.push(roomTopic(joined.text));
+      // All tokens of this user share the limits, so nobody can crowd out the other visitors.
+      const limits = { subscribers: 5, requestsPerSecond: 20 };
+      const seconds = Number(TOKEN_SECONDS);
+      const { token } = await db.createToken(seconds, { topics, subject: user, limits });
       return send("text/plain", token);
+    }
+    case "POST /join": {
+      const room = searchParams.get("room") ?? "";
+      if (!ROOM.test(room)) return response.writeHead(400).end();
+      await db.set(`room-of/${user}`, room);
+      return response.end();
     }
     case "POST /message": {
       const to = searchParams.get("to");
-      if (to && ORGANIZATIONS.get(to) !== organization) return response.writeHead(403).end();
-      const topic = to ? `user/${to}` : `organization/${organization}`;
+      let topic = `organization/${organization}`;
+      if (to?.startsWith("#") && ROOM.test(to.slice(1))) topic = roomTopic(to.slice(1));
+      else if (ORGANIZATIONS.get(to) === organization) topic = `user/${to}`;
+      else if (to) return response.writeHead(403).end();
       await db.publish(topic, { from: user, text: await text(request) });
       return response.end();
     }
-    case "GET /presence": {
+    case "POST /presence": {
       // The entry lasts as long as this request, or for seconds after a crash of this process.
       const left = new Promise((resolve) => response.on("close", resolve));
       const registration = await db.register(online + crypto.randomUUID(), user);
-      response.writeHead(200, { "content-type": "text/event-stream" }).flushHeaders();
+      response.writeHead(200, { "content-type": "text/plain" }).flushHeaders();
       await left;
       return registration.close();
     }

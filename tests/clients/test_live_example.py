@@ -1,17 +1,21 @@
-"""examples/live in Chromium, on three nodes: through expiring tokens and a killed leader."""
+"""examples/live in Chromium, on three nodes: through expiring tokens and a killed leader. And on one
+node: in ten tabs, through a deploy."""
 
 import contextlib
 import os
 import shutil
 import subprocess
 import urllib.request
+from contextlib import closing
 from pathlib import Path
 
 from harness import binaries
+from harness.client import expect
 from harness.wait import until
 
 SOURCE = Path(binaries.SOURCE)
 MESSAGES = "[...document.querySelectorAll('li')].map((item) => item.textContent)"
+STATUS = "document.querySelector('#status').textContent"
 TOKENS = (
     "performance.getEntriesByType('resource').filter((it) => it.name.includes('/token')).length"
 )
@@ -20,9 +24,11 @@ TOKENS = (
 @contextlib.contextmanager
 def backend(folder, **variables):
     """Yields its origin."""
-    shutil.copytree(SOURCE / "examples/live", folder, ignore=shutil.ignore_patterns("node_modules"))
-    (folder / "node_modules").mkdir()
-    (folder / "node_modules/insi").symlink_to(SOURCE / "clients/js")
+    if not folder.exists():
+        ignored = shutil.ignore_patterns("node_modules")
+        shutil.copytree(SOURCE / "examples/live", folder, ignore=ignored)
+        (folder / "node_modules").mkdir()
+        (folder / "node_modules/insi").symlink_to(SOURCE / "clients/js")
     environment = os.environ | variables
     with subprocess.Popen(
         ["node", "server.js"], cwd=folder, env=environment, stdout=subprocess.PIPE, text=True
@@ -47,7 +53,7 @@ def test_each_page_gets_exactly_its_own_events(make_cluster, chromium, tmp_path)
     with backend(tmp_path / "live", **variables) as origin:
         pages = {user: chromium.open(f"{origin}/?user={user}") for user in ("ada", "bob", "eve")}
         for page in pages.values():
-            page.wait("document.querySelector('#status').textContent === 'Connected'", "connected")
+            page.wait(f"{STATUS} === 'Connected'", "connected")
         expected = {user: [] for user in pages}
 
         def send_round():
@@ -83,6 +89,51 @@ def test_each_page_gets_exactly_its_own_events(make_cluster, chromium, tmp_path)
             with urllib.request.urlopen(f"{origin}/online?user=ada") as response:
                 return response.read().decode()
 
-        assert online() == "ada, bob"
+        until(lambda: online() == "ada, bob", "both are online")
         chromium.close_tabs()
         until(lambda: online() == "", "nobody is online")
+
+
+def test_ten_tabs_survive_a_deploy_a_closed_tab_and_a_join(make_cluster, chromium, tmp_path):
+    cluster = make_cluster(1, cors={"allowedOrigins": ["*"]}).start()
+    [node], key, port = cluster.nodes, cluster.create_key("shop"), cluster.ports.take()
+    endpoint = f"http://127.0.0.1:{node.http_port}"
+    variables = {"INSI_ENDPOINT": endpoint, "INSI_API_KEY": key, "PORT": str(port)}
+    sent = []
+
+    def send(text):
+        sent.append(f"ada: {text}")
+        with closing(node.client(key)) as client:
+            expect(client.publish("user/bob", {"from": "ada", "text": text}), 200)
+
+    def wait_for_all(status):
+        for tab in tabs:
+            tab.wait(f"{STATUS} === '{status}'", status)
+            tab.wait(f"{MESSAGES}.length >= {len(sent)}", "all messages")
+            assert tab.run(MESSAGES) == sent
+
+    with backend(tmp_path / "live", **variables, TOKEN_SECONDS="3") as origin:
+        tabs = [chromium.open(f"{origin}/?user=bob") for _ in range(10)]
+        wait_for_all("Connected")
+        send("before")
+        wait_for_all("Connected")
+        stranger = chromium.open(f"{origin}/?user=mallory")
+        stranger.wait(f"{STATUS} === 'Signed out'", "signed out")
+    wait_for_all("Connecting…")  # the token has expired
+    send("during the deploy")
+
+    with backend(tmp_path / "live", **variables, TOKEN_SECONDS="600"):
+        wait_for_all("Connected")
+        chromium.call("Target.closeTarget", {"targetId": chromium.tabs.pop(0)})
+        del tabs[0]
+        send("during the handover")
+        wait_for_all("Connected")
+
+        tabs[-1].run("join.room.value = 'chess', join.requestSubmit()")
+
+        def has_joined():
+            with closing(node.client(key)) as client:
+                expect(client.publish("room/acme/chess", {"from": "ada", "text": "e4"}), 200)
+            return "ada: e4" in tabs[-1].run(MESSAGES)
+
+        until(has_joined, "the token has the room, long before it expires")

@@ -130,4 +130,4 @@ def test_a_full_share_refuses_nobody_and_leaves_other_scopes_theirs(node):
         assert metrics.read(greedy.root).get("token_uncounted_total") == 2
         stack.enter_context(Subscriber(node, with_visitor(node, few, 1), "t"))
         with pytest.raises(Refused, match="TOO_MANY"):
-            Subscriber(node, with_visitor(node, few, 1), "t")
+            Stream(node, with_visitor(node, few, 1), "t")
