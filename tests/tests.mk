@@ -4,7 +4,7 @@
 	system system-quick system-more system-long system-san test-upgrade releases wakeups nemesis \
 	soak check lint docs-check format format-check tidy cppcheck ruff shellcheck san \
 	san-ahead san-quick failures-are-found bench bench-apply bench-cacheq \
-	bench-blobs bench-cluster bench-events bench-transactions bench-wakeups bench-watch
+	bench-blobs bench-cluster bench-events bench-history bench-transactions bench-wakeups bench-watch
 
 C_FILES := $(sort $(shell git ls-files '*.c' '*.h' 2>/dev/null || \
 	find . -name '*.[ch]' -not -path './build*'))
@@ -467,6 +467,11 @@ bench-transactions: deps-bench
 bench-jobs: deps-bench
 	$(Q)$(MAKE) --no-print-directory all
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/jobs.py $(BENCH_ARGS)
+
+## make bench-history  writes with and without a history, and the speed of a rescue (BENCH_ARGS=--help)
+bench-history: deps-bench
+	$(Q)$(MAKE) --no-print-directory all
+	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/history.py $(BENCH_ARGS)
 
 ## make bench-wakeups  how many threads a SET and a GET wake in each process (BENCH_ARGS=--help)
 bench-wakeups: all

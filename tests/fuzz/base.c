@@ -1,9 +1,12 @@
 /* base.c - the configuration file. */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/base64.h"
+#include "base/clock.h"
 #include "base/config/config.h"
 #include "base/error.h"
+#include "base/rescue.h"
 #include "base/signed_token.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -130,7 +133,30 @@ static void give_tokens(void (*add)(struct slice seed))
     }
 }
 
+/* ---- the point of a rescue ---- */
+
+static void try_point(struct slice input)
+{
+    char text[64], again[CLOCK_RFC3339_BYTES];
+    struct rescue_point point, second;
+    snprintf(text, sizeof(text), "%.*s", (int)input.len,
+             input.len > 0 ? (const char *)input.data : "");
+    if (rescue_point_parse(&point, text) != 0 || point.index != 0)
+        return;
+    clock_format_rfc3339(point.wall_ms, again);
+    CHECK(rescue_point_parse(&second, again) == 0);
+    CHECK(second.wall_ms == point.wall_ms || strncmp(again, "9999", 4) == 0);
+}
+
+static void give_points(void (*add)(struct slice seed))
+{
+    add(slice_text("4711"));
+    add(slice_text("2027-01-31T09:30:00Z"));
+    add(slice_text("2028-02-29 23:59:59.123456-09:30"));
+}
+
 const struct fuzz_target fuzz_targets[] = {{"config", try_config, give_configs},
                                            {"amount", try_amount, give_amounts},
                                            {"token", try_token, give_tokens},
+                                           {"rescue-point", try_point, give_points},
                                            {NULL, NULL, NULL}};

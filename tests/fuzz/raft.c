@@ -1,10 +1,18 @@
 /* raft.c - what comes from other nodes and from the disk. */
+#include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/file.h"
+#include "base/version.h"
 #include "ipc/entry.h"
 #include "procs/raft/peers/peer_append.h"
+#include "procs/raft/recovery/rescue_mark.h"
+#include "procs/raft/recovery/rescue_source.h"
+#include "procs/raft/wal/wal_segment.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/unit/raft/peer_samples.h"
 
@@ -290,7 +298,153 @@ static void give_manifests(void (*add)(struct slice seed))
     buf_fini(&bytes);
 }
 
-const struct fuzz_target fuzz_targets[] = {
-    {"peer-message", try_message, give_messages}, {"append", try_append, give_appends},
-    {"frame", try_frame, give_messages},          {"records", try_records, give_records},
-    {"manifest", try_manifest, give_manifests},   {NULL, NULL, NULL}};
+/* ---- a rescue: the input is the records of a segment, whose checksums are right ---- */
+
+#define SOURCE_BASE 999 /* the snapshot that give_history continues */
+
+static char source_folder[] = "/tmp/insi-fuzz-XXXXXX";
+static char source_history[sizeof(source_folder) + 16];
+
+static void source_remove(void)
+{
+    CHECK(path_remove_tree(source_folder) == 0);
+}
+
+static void source_store(const char *path, const struct buf *bytes)
+{
+    const int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    CHECK(fd >= 0 && file_write(fd, buf_slice(bytes)) == 0);
+    CHECK(ftruncate(fd, (off_t)bytes->len) == 0 && close(fd) == 0);
+}
+
+static void source_store_snapshot(uint64_t index, unsigned files)
+{
+    static struct snapshot snapshot = {.cluster = "0123456789abcdef", .term = 300};
+    char path[SNAPSHOT_PATH_BYTES];
+    struct buf bytes;
+    snapshot.index = index;
+    make_members(&snapshot.members);
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
+        snapshot.parts[i].bytes = 4096;
+    buf_init(&bytes, BUFFER_BYTES);
+    snapshot_encode(&bytes, &snapshot);
+    for (unsigned file = 0; file < files; file++) {
+        history_file_path(path, source_history, index, file);
+        source_store(path, &bytes);
+    }
+    buf_fini(&bytes);
+}
+
+static void source_ignore_line(enum log_level level, const char *line, void *arg)
+{
+    (void)level;
+    (void)line;
+    (void)arg;
+}
+
+static void source_ignore_progress(void *arg)
+{
+    (void)arg;
+}
+
+static void source_create(void)
+{
+    CHECK(mkdtemp(source_folder) && atexit(source_remove) == 0);
+    snprintf(source_history, sizeof(source_history), "%s/log/history", source_folder);
+    CHECK(path_make_folder(source_history) == 0);
+    source_store_snapshot(SOURCE_BASE, BACKUP_FILES);
+    source_store_snapshot(SOURCE_BASE + 3, 1);
+    log_set_hook(source_ignore_line, NULL);
+}
+
+/* The input follows its batch once more, without a header. */
+static void source_store_segment(struct slice records)
+{
+    char path[WAL_NAME_BYTES];
+    uint8_t head[WAL_HEADER_BYTES + WAL_BATCH_HEADER_BYTES];
+    struct buf bytes;
+    wal_encode_segment_header(
+        head, &(struct wal_segment_header){.sequence = 1, .salt = 7, .first_batch = 8});
+    wal_encode_batch_header(
+        head + WAL_HEADER_BYTES, 7,
+        &(struct wal_batch_header){.payload_bytes = (uint32_t)records.len,
+                                   .number = 8,
+                                   .payload_crc = hash_crc32c(0, records.data, records.len)});
+    buf_init(&bytes, BUFFER_BYTES);
+    buf_append(&bytes, head, sizeof(head));
+    buf_append(&bytes, records.data, records.len);
+    buf_append(&bytes, records.data, records.len);
+    wal_segment_name(path, source_history, 1);
+    source_store(path, &bytes);
+    buf_fini(&bytes);
+}
+
+/* What wal_add_entry and entry_level demand. */
+static int source_visit(const struct wal_entry *entry, uint64_t stamp_ms, void *arg)
+{
+    uint64_t *last_index = arg;
+    (void)stamp_ms;
+    CHECK(entry->index > SOURCE_BASE && entry->index <= *last_index + 1);
+    CHECK(entry->kind != WAL_COMMAND || entry_level(entry->payload) <= INSI_LEVEL);
+    *last_index = entry->index;
+    return 0;
+}
+
+static void try_history(struct slice input)
+{
+    static struct rescue_source source;
+    const struct rescue_point point = {.index = SOURCE_BASE + 3};
+    uint64_t last_index = SOURCE_BASE;
+    if (source_history[0] == '\0')
+        source_create();
+    source_store_segment(input);
+    source =
+        (struct rescue_source){.node_folder = source_folder, .progress = source_ignore_progress};
+    if (rescue_source_open(&source, &point) == 0)
+        CHECK(rescue_source_read(&source, source_visit, &last_index) == 0 &&
+              last_index == point.index - 1);
+    rescue_source_close(&source);
+}
+
+static void give_history(void (*add)(struct slice seed))
+{
+    struct buf bytes, command;
+    buf_init(&bytes, 4096);
+    buf_init(&command, 4096);
+    entry_encode_raise(&command, 1);
+    for (uint64_t term = 299; term <= 300; term++)
+        for (uint64_t index = SOURCE_BASE + 1; index <= SOURCE_BASE + 3; index++)
+            CHECK(wal_encode_entry(&bytes, &(struct wal_entry){index, term, WAL_COMMAND,
+                                                               buf_slice(&command)}) == 0);
+    add(buf_slice(&bytes));
+    buf_fini(&bytes);
+    buf_fini(&command);
+}
+
+/* ---- the mark of a rescue node: the input lacks its checksum ---- */
+
+static void try_rescue_mark(struct slice input)
+{
+    uint8_t bytes[64] = {0};
+    struct rescue_mark mark;
+    const size_t len = input.len < sizeof(bytes) - 4 ? input.len : sizeof(bytes) - 4;
+    if (len > 0)
+        memcpy(bytes, input.data, len);
+    bytes_put_u32(bytes + len, hash_crc32c(0, bytes, len));
+    CHECK(rescue_mark_decode(&mark, slice_of(bytes, len + 4)) != 0 || mark.level <= INSI_LEVEL);
+}
+
+static void give_rescue_marks(void (*add)(struct slice seed))
+{
+    static const char mark[44] = "INSIRS1\n";
+    add(slice_of(mark, sizeof(mark)));
+}
+
+const struct fuzz_target fuzz_targets[] = {{"peer-message", try_message, give_messages},
+                                           {"append", try_append, give_appends},
+                                           {"frame", try_frame, give_messages},
+                                           {"records", try_records, give_records},
+                                           {"manifest", try_manifest, give_manifests},
+                                           {"history", try_history, give_history},
+                                           {"rescue-mark", try_rescue_mark, give_rescue_marks},
+                                           {NULL, NULL, NULL}};

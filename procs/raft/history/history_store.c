@@ -65,7 +65,6 @@ int history_store_drop(struct history_store *store)
     /* On a full disk, even a rename may fail. */
     if (path_remove_tree(store->dropped) != 0 || rename(store->folder, store->dropped) != 0)
         return path_remove_tree(store->folder);
-    FAILPOINT("history_renamed");
     return path_sync_folder(store->paths->log);
 }
 
@@ -75,14 +74,16 @@ bool history_store_free(struct history_store *store, bool is_urgent)
     char path[PATH_BYTES + 256];
     int error = 0;
     DIR *stream = opendir(store->dropped);
-    if (!stream)
+    if (!stream && errno == ENOENT)
         return false;
-    for (const struct dirent *entry; !is_urgent && error == 0 && (entry = readdir(stream));) {
+    for (const struct dirent *entry;
+         stream && !is_urgent && error == 0 && (entry = readdir(stream));) {
         snprintf(path, sizeof(path), "%s/%s", store->dropped, entry->d_name);
         if (entry->d_name[0] != '.')
             error = history_store_remove(store, path, until_ns);
     }
-    closedir(stream);
+    if (stream)
+        closedir(stream);
     if (error == E_BUSY)
         return true;
     (void)path_remove_tree(store->dropped);    /* the next call tries again */
@@ -258,7 +259,9 @@ static int history_store_step(struct history_store *store, const struct history_
     history_file_path(path, store->folder, history_whole_after(list, 0), HISTORY_MANIFEST);
     store->has_garbage = true;
     /* Durable before the snapshot's other files shrink. */
-    return path_remove_tree(path) != 0 ? E_IO : path_sync_folder(store->folder);
+    const int error = path_remove_tree(path) != 0 ? E_IO : path_sync_folder(store->folder);
+    FAILPOINT("history_trim_begun");
+    return error;
 }
 
 int history_store_update(struct history_store *store, const struct history_live *live,

@@ -1,7 +1,23 @@
 /* rescue_scan.c - see rescue_scan.h, whose rules are cited by number. */
 #include "procs/raft/recovery/rescue_scan.h"
 
+#include <stdlib.h>
 #include <sys/param.h>
+
+int rescue_scan_compare(const void *a, const void *b)
+{
+    const struct wal_entry_id *left = a, *right = b;
+    return left->index < right->index ? -1 : left->index > right->index;
+}
+
+/* Rule 3. */
+static bool rescue_scan_contradicts(const struct rescue_scan *scan, const struct wal_entry *entry)
+{
+    const struct wal_entry_id id = {.index = entry->index};
+    const struct wal_entry_id *proof =
+        bsearch(&id, scan->proofs, scan->proof_count, sizeof(id), rescue_scan_compare);
+    return proof && proof->term != entry->term;
+}
 
 /* Rule 2. */
 static bool rescue_scan_proves(const struct rescue_scan *scan, const struct wal_entry *entry)
@@ -17,12 +33,13 @@ bool rescue_scan_take(struct rescue_scan *scan, const struct wal_entry *entry, u
     if (entry->index - 1 > MAX(scan->last_index, scan->base_index) ||
         entry->index > scan->limit_index)
         return false;
-    scan->last_index = entry->index;
+    scan->last_index = entry->index - 1;
     scan->proven_index = MIN(scan->proven_index, entry->index - 1);
     if (scan->time_ms != 0 && entry->index <= scan->before)
         scan->before = 0;
-    if (entry->index <= scan->base_index)
+    if (entry->index <= scan->base_index || rescue_scan_contradicts(scan, entry))
         return false;
+    scan->last_index = entry->index;
     if (scan->time_ms != 0 && scan->before == 0 && stamp_ms >= scan->time_ms)
         scan->before = entry->index;
     const bool matters = entry->index == scan->limit_index ||

@@ -5,7 +5,8 @@
  *   2. A manifest or log-end names a committed entry. An entry of the same term and no higher index
  *      is committed too, and so is everything before it in the same log.
  *   3. Entries after the next whole snapshot prove nothing. It may have been installed, and then
- *      the entries before it are of another log, without a visible gap.
+ *      the entries before it are of another log, without a visible gap. An incomplete copy
+ *      of a history may hide that snapshot, so no entry may contradict a manifest either.
  *   4. The point of a time is the first entry that is stamped at or after it. That entry must be
  *      committed too, or an earlier stamp could take its place.
  */
@@ -21,12 +22,15 @@ struct rescue_scan {
     uint64_t limit_index; /* of the next whole one, or UINT64_MAX */
     uint64_t before;      /* the point, above base_index; 0 until the scan finds that of time_ms */
     uint64_t time_ms;     /* cluster time; 0: the point is an index */
-    const struct wal_entry_id *proofs;
+    const struct wal_entry_id *proofs; /* in the order of rescue_scan_compare */
     size_t proof_count;
 
     uint64_t last_index;   /* of the log so far, if it has an entry after the snapshot */
     uint64_t proven_index; /* the entries up to here are committed */
 };
+
+/* For qsort: orders entry ids by their index. */
+int rescue_scan_compare(const void *a, const void *b);
 
 /* Takes the next entry, with its stamp, or 0 if it has none. Returns whether it continues the log,
  * in place of any entries from its index on. */

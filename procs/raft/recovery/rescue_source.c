@@ -48,6 +48,7 @@ struct source_reading {
     uint64_t next_batch; /* 0: this is the first segment */
     uint64_t raft_id;
     bool has_bad_end; /* the last segment ends with a batch that is damaged or being written */
+    bool is_sealed;   /* or the log has continued after it */
 };
 
 static bool source_is_over(const struct rescue_scan *scan)
@@ -99,6 +100,7 @@ static int source_read_segment(const struct rescue_source *source, struct source
     else if (end != 0 && !is_last && !cursor.is_sealed)
         error = E_CORRUPT;
     reading->has_bad_end = end == E_CORRUPT;
+    reading->is_sealed = cursor.is_sealed;
     reading->next_batch = cursor.next_batch;
     wal_cursor_close(&cursor);
     return error;
@@ -133,7 +135,7 @@ static int source_refuse_unproven(const struct rescue_source *source,
                              "this node lacks the committed entries just before index %" PRIu64
                              ", where it has received a snapshot",
                              scan->limit_index);
-    if (last_index < committed && scan->before <= committed + 1)
+    if (reading->is_sealed || (last_index < committed && scan->before <= committed + 1))
         return rescue_refuse(reading->has_bad_end ? RESCUE_DAMAGED : RESCUE_GAP,
                              source->node_folder, "the history ends at index %" PRIu64, last_index);
     if (scan->before == 0)
@@ -165,6 +167,7 @@ static void source_collect_proofs(struct rescue_source *source)
             memcmp(snapshot->cluster, source->base.cluster, WAL_CLUSTER_BYTES) == 0)
             source->proofs[scan->proof_count++] = (struct wal_entry_id){index, snapshot->term};
     }
+    qsort(source->proofs, scan->proof_count, sizeof(*source->proofs), rescue_scan_compare);
     free(snapshot);
 }
 

@@ -19,6 +19,7 @@ from harness.client import Dropped, expect
 from harness.damage import remove_checksums
 from harness.leading import lead
 from harness.settings import PATIENT, SHORT
+from harness.rescue import HISTORY
 from harness.snapshots import SMALL, VALUE, outrun, write
 from harness.steered_jobs import SteeredJobs
 from harness.wait import until
@@ -604,7 +605,7 @@ def value_if_served(client, key):
 @pytest.mark.parametrize("role", ["follower", "leader"])
 @pytest.mark.parametrize("cut", [False, True], ids=["with-all-its-log", "with-its-log-cut"])
 def test_a_node_whose_state_differs_is_made_anew(make_three, role, cut):
-    three = make_three(**(SMALL if cut else {}))
+    three = make_three(**(SMALL if cut else {}), **HISTORY)
     three.allow("state_differs", "state_of_member_differs", "rebuild_ordered", "snapshot_damaged")
     three.allow("snapshot_missing", "event=child_failed", "child_ended")
     token = three.create_key("tenant")
@@ -632,6 +633,7 @@ def test_a_node_whose_state_differs_is_made_anew(make_three, role, cut):
     reader = odd.client(token)
     right = until(lambda: value_if_served(reader, "counter"), "it serves again", 30)
     assert right == "6", "what is wrong is not served"
+    odd.log.wait_for("history_dropped", positions[odd.id], reason="state")
     reader.close()
     for node in three.nodes:
         if node is not odd:

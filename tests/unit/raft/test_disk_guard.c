@@ -54,6 +54,23 @@ Test(disk_guard, measures_a_real_file_system)
     cr_assert(guard.measured);
 }
 
+static bool guard_free_space(void *arg)
+{
+    unsigned *calls = arg;
+    return ++*calls == 1;
+}
+
+Test(disk_guard, nothing_is_refused_while_space_is_being_freed)
+{
+    unsigned calls = 0;
+    guard.free_space = guard_free_space;
+    guard.arg = &calls;
+    cr_assert_eq(guard_find(500 * MIB), DISK_HAS_SPACE);
+    cr_assert_eq(calls, 0);
+    cr_assert_eq(guard_find(0), DISK_HAS_SPACE);
+    cr_assert_eq(guard_find(0), DISK_FULL, "it has not helped");
+}
+
 Test(disk_guard, two_floors_lead_down_and_back)
 {
     cr_assert_eq(guard_find(500 * MIB), DISK_HAS_SPACE);
