@@ -1,4 +1,4 @@
-/* rescue.h - what insid and insi-raft both know of a rescue: its point, its mark and its refusals. */
+/* rescue.h - what insid and insi-raft both know of a rescue: its point, mark and refusals. */
 #ifndef INSI_BASE_RESCUE_H
 #define INSI_BASE_RESCUE_H
 

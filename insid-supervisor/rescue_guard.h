@@ -1,4 +1,4 @@
-/* rescue_guard.h - keeps a rescue node apart from its source, from other nodes and from the network.
+/* rescue_guard.h - keeps a rescue node apart from its source, other nodes and the network.
  * API keys that were revoked since its point work there. */
 #ifndef INSI_SUPERVISOR_RESCUE_GUARD_H
 #define INSI_SUPERVISOR_RESCUE_GUARD_H

@@ -4,15 +4,14 @@
     make bench-history BENCH_ARGS='[--only writes|rescue] [--seconds N]'
 
 writes: two nodes are loaded in turn. The history of one is so small that it is trimmed meanwhile.
-rescue: opens a tenth of a node's writes, and then all of them."""
+rescue: opens a tenth of a node's writes, and then all of them. The rates include its start."""
 
 import argparse
-import os
 import re
 import subprocess
 import sys
 import time
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
 
@@ -22,6 +21,7 @@ from bench import Load, Table, add_load, fill, finish, load, median_runs
 from harness import processes, rescue, restoring
 from harness.client import Client, expect
 from harness.cluster import Cluster
+from harness.wait import until
 
 
 def start(stack: ExitStack, max_bytes: str | None) -> tuple[Cluster, Client]:
@@ -52,7 +52,13 @@ def measure_writes(seconds: int) -> None:
 
 
 def peak_mib(pid: int) -> float:
-    return int(re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[0]) / 1024
+    """The sum of the peaks of a process and its children."""
+    kib = 0
+    for one in processes.tree(pid):
+        with suppress(OSError):  # it has ended
+            status = Path(f"/proc/{one}/status").read_text()
+            kib += sum(map(int, re.findall(r"VmHWM:\s+(\d+)", status)))
+    return kib / 1024
 
 
 def open_point(table: Table, source: Cluster, before: int) -> None:
@@ -60,16 +66,17 @@ def open_point(table: Table, source: Cluster, before: int) -> None:
         node, begun = target.nodes[0], time.monotonic()
         options = ["--rescue", source.nodes[0].data, "--before", str(before), "--exit"]
         with subprocess.Popen(restoring.command(node, *options), stderr=subprocess.PIPE) as run:
+            peaks = []
+            until(lambda: peaks.append(peak_mib(run.pid)) or run.poll() is not None, "ends", 3600)
             logged = run.stderr.read().decode()
-            usage = os.wait4(run.pid, 0)[2]
         entries = int(re.findall(r"rescue_prepared.* entries=(\d+)", logged)[0])
         node.start(wait=False).wait_ready(3600)
         seconds = time.monotonic() - begun
         workers = target.status(node)["node"]["workers"].values()
         assert all(worker["applied_index"] >= before - 1 for worker in workers)
         table.add(f"{entries:,} writes, until ready", entries / seconds, "/s", target=">= 30,000")
-        table.add("  peak memory of --rescue", usage.ru_maxrss / 1024, "MiB")
-        table.add("  of the node", sum(map(peak_mib, processes.tree(node.process.pid))), "MiB")
+        table.add("  peak memory of --rescue", max(peaks), "MiB")
+        table.add("  of the node", peak_mib(node.process.pid), "MiB")
 
 
 def measure_rescue(seconds: int) -> None:

@@ -115,8 +115,13 @@ def damaged_manifest(node):
     manifest.write_text("damage")
 
 
+def snapshot_of_lost_entries(node):
+    shutil.copy(next(folder(node).glob("*.manifest")), folder(node) / "4711.manifest")
+
+
 @pytest.mark.parametrize(
-    "harm, reason", [(file_in_its_place, "link"), (damaged_manifest, "damaged")]
+    "harm, reason",
+    [(file_in_its_place, "link"), (damaged_manifest, "damaged"), (snapshot_of_lost_entries, "gap")],
 )
 def test_a_broken_history_is_dropped_and_the_node_starts(make_cluster, harm, reason):
     cluster = make_cluster(**rescue.HISTORY).start()

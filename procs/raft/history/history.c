@@ -2,6 +2,7 @@
 #include "procs/raft/history/history.h"
 
 #include <errno.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "base/error.h"
@@ -215,6 +216,20 @@ bool history_free_space(struct history *history)
 
 /* ---- lifecycle ---- */
 
+/* After a loss, or if older files were put back, the log continues with other entries than those
+ * that the history's snapshots contain. */
+static bool history_is_ahead(const struct history *history)
+{
+    const struct snapshot *newest = snapshots_newest(history->options.snapshots);
+    const uint64_t last = MAX(wal_last_index(history->options.wal), newest ? newest->index : 0);
+    struct history_list list = {0};
+    (void)history_list_read(&list, history->store.folder); /* the first job meets an error too */
+    const bool is_ahead =
+        list.snapshot_count > 0 && list.snapshots[list.snapshot_count - 1].index > last;
+    history_list_fini(&list);
+    return is_ahead;
+}
+
 void history_open(struct history *history, const struct history_options *options)
 {
     const struct snapshot_list *list = &options->snapshots->list;
@@ -231,6 +246,8 @@ void history_open(struct history *history, const struct history_options *options
         history_drop(history, HISTORY_DROP_OFF);
     else if (list->count == 0 && list->damaged > 0) /* a kill may have prevented that drop */
         history_drop(history, HISTORY_DROP_STATE);
+    else if (history_is_ahead(history))
+        history_drop(history, HISTORY_DROP_GAP);
     if (options->max_age_ms > 0)
         wal_link_segments(options->wal, store->folder);
 }

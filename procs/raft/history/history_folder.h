@@ -1,8 +1,8 @@
 /* history_folder.h - names, lists and reads the files of a history (docs/internals/log.md).
  *
  *     log/history/0000000000000001.log, …   segments, as in the log
- *     log/history/<index>.manifest          of a snapshot. It proves that the entry is committed
- *     log/history/<index>.storage.mdb, …    with the manifest and all three, a snapshot is *whole*
+ *     log/history/<index>.manifest          of a snapshot; proves its entry committed
+ *     log/history/<index>.storage.mdb, …    with all four files, a snapshot is *whole*
  *
  * The functions block, log nothing, and change nothing. The folder may change meanwhile.
  */

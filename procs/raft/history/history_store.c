@@ -91,7 +91,7 @@ bool history_store_free(struct history_store *store, bool is_urgent)
     return false;
 }
 
-/* Deletes what precedes the oldest whole snapshot. Segments of the log itself would free nothing. */
+/* Deletes what precedes the oldest whole snapshot. The log's own segments would free nothing. */
 static int history_store_collect(struct history_store *store, uint64_t until_ns)
 {
     const struct history_list *list = &store->list;

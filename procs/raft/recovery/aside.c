@@ -10,12 +10,14 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/amount.h"
 #include "base/ballast.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/failpoint.h"
 #include "base/log.h"
+#include "procs/raft/history/history_folder.h"
 #include "procs/raft/recovery/damage.h"
 #include "procs/raft/recovery/survivors.h"
 #include "procs/raft/wal/wal_end_record.h"
@@ -136,6 +138,20 @@ static int aside_take_all(const struct aside *aside, const char *folder, const c
     return error;
 }
 
+/* The node neither trims that history nor frees its space any more. */
+static void aside_report_history(const struct aside *aside, const char *parent)
+{
+    char path[PATH_MAX + ASIDE_NAME_BYTES + 16], size[AMOUNT_BYTES];
+    snprintf(path, sizeof(path), "%s/%s/log/" HISTORY_FOLDER, parent, aside->place);
+    const uint64_t bytes = path_taken(path);
+    amount_print_size(size, bytes);
+    if (bytes > 0)
+        buf_printf(aside->report,
+                   "They include a history of %s, which --rescue can read. It takes that space "
+                   "until you delete it.\n",
+                   size);
+}
+
 /* Rule 3, if this folder has received anything. */
 static int aside_finish(const struct aside *aside, const char *folder)
 {
@@ -147,6 +163,7 @@ static int aside_finish(const struct aside *aside, const char *folder)
     if (aside_rename(folder, aside->pending, path, aside->place) != 0)
         return aside_failed(path);
     buf_printf(aside->report, "The old files are in %s/%s\n", path, aside->place);
+    aside_report_history(aside, path);
     return 0;
 }
 

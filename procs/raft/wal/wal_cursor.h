@@ -1,5 +1,5 @@
-/* wal_cursor.h - reads the batches of one segment in order, without opening its log. Another process
- * may be appending to the segment. The functions block, and log nothing. */
+/* wal_cursor.h - reads the batches of one segment in order, without opening its log. Another
+ * process may be appending to the segment. The functions block, and log nothing. */
 #ifndef INSI_RAFT_WAL_CURSOR_H
 #define INSI_RAFT_WAL_CURSOR_H
 

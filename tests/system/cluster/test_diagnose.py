@@ -43,10 +43,10 @@ def diagnose(node):
     )
 
 
-def resolve(node, choice):
+def resolve(node, choice, words=""):
     """The place of the old files."""
     run = run_insid(node, "--resolve", choice)
-    assert run.returncode == 0, run.stderr
+    assert run.returncode == 0 and words in run.stdout.decode(), run
     return Path(re.search(r"The old files are in (.*)", run.stdout.decode())[1])
 
 
@@ -235,7 +235,7 @@ def test_a_history_that_was_moved_aside_becomes_a_rescue_node(make_cluster):
         until(lambda: b"  history  " in run_insid(node, "--diagnose").stdout, "it has a history")
         index = expect(client.set("newest", "x"), 200).index
     assert node.stop() == 0
-    place = resolve(node, "start-empty")
+    place = resolve(node, "start-empty", "They include a history of")
     rescuer = make_cluster(1).nodes[0]
     run = run_insid(rescuer, "--rescue", place, "--before", str(index), "--exit")
     assert run.returncode == 0, run.stderr

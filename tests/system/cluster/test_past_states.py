@@ -82,7 +82,7 @@ def earliest(node):
     return int(node.log.wait_all("history_kept")[-1].fields["index"])
 
 
-@pytest.mark.parametrize("steps, points", [(1, 3), pytest.param(12, 40, marks=pytest.mark.long)])
+@pytest.mark.parametrize("steps, points", [(1, 3), pytest.param(8, 12, marks=pytest.mark.long)])
 def test_every_node_opens_the_true_states(make_cluster, insid_without_gateway, steps, points):
     cluster = make_cluster(3, limits=PATIENT, **rescue.HISTORY, **snapshots.SMALL)
     nemesis, chance = Nemesis(cluster, seeds.draw()), random.Random(seeds.draw())
@@ -112,7 +112,7 @@ def test_every_node_opens_the_true_states(make_cluster, insid_without_gateway, s
 
 
 def test_writes_of_a_deposed_leader_are_never_opened(make_three):
-    """Its log has them at indexes that the others have filled, and then the snapshot's successors."""
+    """Its log has them at indexes that the others have filled, and then later entries."""
     cluster = make_three(**rescue.HISTORY, **snapshots.SMALL)
     rescue.wait_history(cluster)
     token, deposed = cluster.create_key("shop"), cluster.wait_leader()

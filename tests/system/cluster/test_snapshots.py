@@ -18,8 +18,8 @@ from harness import maps
 from harness.client import Dropped, expect
 from harness.damage import remove_checksums
 from harness.leading import lead
-from harness.settings import PATIENT, SHORT
 from harness.rescue import HISTORY
+from harness.settings import PATIENT, SHORT
 from harness.snapshots import SMALL, VALUE, outrun, write
 from harness.steered_jobs import SteeredJobs
 from harness.wait import until

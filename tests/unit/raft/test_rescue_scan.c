@@ -1,5 +1,5 @@
-/* A rescue gets exactly the committed entries, whatever deposed leaders and installed snapshots have
- * left in a drawn history. */
+/* A rescue gets exactly the committed entries, whatever deposed leaders and installed snapshots
+ * have left in a drawn history. */
 #include <criterion/criterion.h>
 #include <sys/param.h>
 
