@@ -24,6 +24,13 @@
 #define LIMIT_QUEUE_PRIORITY 9                            /* from -9 to 9; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_ERROR_BYTES 1024 /* error text of a nack; 400 BAD_REQUEST */
 
+/* The headers of a job; 400 BAD_REQUEST. They travel and are stored as a JSON object, in which a
+ * byte takes up to six, and each header six more. */
+#define LIMIT_JOB_HEADERS 32
+#define LIMIT_JOB_HEADER_NAME_BYTES 128
+#define LIMIT_JOB_HEADERS_BYTES 8192 /* all names and values */
+#define LIMIT_JOB_HEADERS_JSON_BYTES (6 * (LIMIT_JOB_HEADERS_BYTES + LIMIT_JOB_HEADERS) + 1)
+
 #define LIMIT_TOPICS 16 /* of a subscription, a token or a consumer group; 400 BAD_REQUEST */
 #define LIMIT_TOKEN_TOPICS_BYTES 2048 /* all topics of a token; 400 BAD_REQUEST */
 #define LIMIT_TOKEN_SUBJECT_BYTES 128 /* 400 BAD_REQUEST */

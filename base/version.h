@@ -66,6 +66,7 @@
 
 /* Release 0.9.0 */
 #define EXPIRY_LEVEL 8  /* jobs of an order key expire in their order; a merge renews; "no_dead" */
+#define HEADERS_LEVEL 8 /* a job keeps the "headers" of its push or its event */
 #define ORIGINS_LEVEL 8 /* dead letters share a long `from`, and keep their consumer */
 #define RETRIAL_LEVEL 8 /* streaks, backoff and pardons; a hold covers all queues of a scope */
 #define FLOORS_LEVEL 8  /* members have a run and a floor; a peer knows LOG and RIVAL */

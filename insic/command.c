@@ -232,17 +232,19 @@ const struct insic_command command_table[] = {
      "--priority: from -9 to 9, by default 0. Items with a higher one come first.\n"
      "--unique: add nothing if a job of this name waits for its first attempt.\n"
      "--order-key K: the job is blocked until earlier ones with this key have left the queue.\n"
+     "--header NAME=VALUE: a text that stays with the job. Repeat the flag for up to 32.\n"
      "--print-job: print only the job, which names the item for its whole life.\n" FOLLOW_UP_HELP,
-     .run = command_queue_push, .more_flags = "[--order-key K] [--follow-up]",
-     .conditions = IF_LOCK},
+     .run = command_queue_push,
+     .more_flags = "[--order-key K] [--header NAME=VALUE]... [--follow-up]", .conditions = IF_LOCK},
     {"queue pop", "<key> [--wait 5s] [--lease 30s] [--count 10] [--raw] [--print-job]", TOKEN,
      "take and print the first item\n"
      "--wait: if the queue is empty, wait up to this long for an item (at most 60s).\n"
      "--lease: the item returns after this time unless 'queue ack' acknowledges it. insic prints\n"
      "its id, a tab and the item.\n"
      "--count: take up to this many items.\n" RAW "\n"
-     "--print-job: begin each line with the job and a tab.",
-     .run = command_queue_pop},
+     "--print-job: begin each line with the job and a tab.\n"
+     "--print-headers: print the headers as JSON and a tab, before the id and the item.",
+     .run = command_queue_pop, .more_flags = "[--print-headers]"},
     {"queue ack", "<key> <id>...", TOKEN, "acknowledge items: they are done",
      .run = command_queue_ack},
     {"queue nack", "<key> <id>... [--delay 10s] [--error TEXT] [--uncounted] [--dead]", TOKEN,
@@ -300,8 +302,9 @@ const struct insic_command command_table[] = {
      "print the first item of a queue without removing it\n" RAW, .run = command_queue_peek},
     {"work", "<queue> [--jobs 1] [--job-timeout 5m] [--burst] [--newline] -- <command>...", TOKEN,
      "run a command for each job of a queue\n"
-     "The command finds the value on its stdin, and the rest in $INSI_QUEUE, $INSI_JOB and\n"
-     "$INSI_ATTEMPT. insic extends the lease, and acknowledges the job if the exit status is 0.\n"
+     "The command finds the value on its stdin, and the rest in $INSI_QUEUE, $INSI_JOB,\n"
+     "$INSI_ATTEMPT and $INSI_HEADERS, which is JSON.\n"
+     "insic extends the lease, and acknowledges the job if the exit status is 0.\n"
      "Otherwise the job returns after a growing delay, with the end of stderr as its error.\n"
      "insic runs until Ctrl-C or SIGTERM, and then lets running commands finish. A second signal\n"
      "ends them, and gives their attempts back.\n"
@@ -315,8 +318,11 @@ const struct insic_command command_table[] = {
      .run = command_work, .more_flags = "[--consumer NAME]"},
     {"publish", "<topic> <data> [--json]", TOKEN,
      "send an event to the subscribers of a topic\n"
-     "The data is a string, or any JSON value with --json.\n" FOLLOW_UP_HELP,
-     .run = command_publish, .more_flags = "[--follow-up]", .conditions = IF_LOCK},
+     "The data is a string, or any JSON value with --json.\n"
+     "--header NAME=VALUE: a header for the jobs of consumer groups, but not for "
+     "subscribers.\n" FOLLOW_UP_HELP,
+     .run = command_publish, .more_flags = "[--header NAME=VALUE]... [--follow-up]",
+     .conditions = IF_LOCK},
     {"subscribe", "<topic>... [--after N]", TOKEN,
      "print the events of up to 16 topics as they arrive\n"
      "'news/*' stands for all topics with that prefix. --after N: begin with the retained events\n"

@@ -110,10 +110,15 @@ int command_add_limits(const struct arguments *arguments, json_t *body);
 /* The body of the call that lets this node join. */
 json_t *command_join_body(const struct config_node *node);
 
-/* Prints the items in the response to a pop, each after its id and a tab if it has a lease. raw:
- * without newlines. with_jobs: each line begins with the job and a tab. Returns E_IO after
- * reporting an incomplete response. */
-int command_print_popped(json_t *answer, bool raw, bool with_jobs);
+enum command_print {
+    COMMAND_PRINT_RAW = 1,    /* without newlines */
+    COMMAND_PRINT_JOB = 2,    /* each line begins with the job and a tab */
+    COMMAND_PRINT_HEADERS = 4 /* then come the headers and a tab */
+};
+
+/* Prints the items in the response to a pop, each after its id and a tab if it has a lease. `how`
+ * has bits of enum command_print. Returns E_IO after reporting an incomplete response. */
+int command_print_popped(json_t *answer, unsigned how);
 
 /* Returns 0 with the row that /queue/list has for a queue, which the caller decrefs, or with NULL
  * if the queue does not exist. It reports no errors (struct call has the same refusal). */

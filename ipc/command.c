@@ -41,6 +41,7 @@
     X(EXPIRE_MS,            U64,   expire_ms,            0, QUEUE_EXPIRE_NEVER)                    \
     X(FENCE,                U64,   fence,                0, UINT64_MAX)                            \
     X(FOLLOWS_UP,           BOOL,  follows_up,           0, 0)                                     \
+    X(HEADERS,              BYTES, headers,              0, LIMIT_JOB_HEADERS_JSON_BYTES)          \
     X(IDEMPOTENCY_HASH,     BYTES, idempotency_hash,                                               \
         IDEMPOTENCY_HASH_BYTES, IDEMPOTENCY_HASH_BYTES)                                            \
     X(IF_MATCH,             BYTES, if_match,             0, LIMIT_BLOB_TAGS * sizeof(uint64_t))    \
@@ -206,6 +207,12 @@ bool command_is_wrapper(int operation)
 {
     return operation == COMMAND_IDEMPOTENT || operation == COMMAND_IDEMPOTENT_KEY ||
            operation == COMMAND_IDEMPOTENT_SLOT;
+}
+
+bool command_is_group_push(int operation)
+{
+    return operation == COMMAND_GROUP_PUSH || operation == COMMAND_GROUP_PUSH_FOLLOW_UP ||
+           operation == COMMAND_GROUP_PUSH_OPTIONS;
 }
 
 /* The number of operands before OPTIONS, or of all. */

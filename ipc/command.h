@@ -15,6 +15,7 @@
  *                              level 3 on, a NUL and the job follow (pushed_split in popped.h)
  *   QUEUE_PUSH_JOB             the same, and one more byte if a job had its name (pushed_existed)
  *   QUEUE_POP                  the item
+ *   QUEUE_PEEK                 the item's index, value and headers (peeked_split in popped.h)
  *   QUEUE_TAKE                 the items, with their leases (popped.h)
  *   QUEUE_ACK, QUEUE_NACK...,  the index at which the first lease was settled (8; an ack may be a
  *   QUEUE_EXTEND               repeated one), and the ids whose items another pop has got
@@ -84,7 +85,7 @@
  *     value stands for one that is too large: E_JOB_TOO_LARGE. Also E_TOO_MANY_JOBS.
  *
  * A ..._FOLLOW_UP command has the results of its plain form. Only its limits are higher. The
- * ..._OPTIONS commands have those of QUEUE_PUSH_JOB, QUEUE_CONFIGURE and QUEUE_TAKE.
+ * ..._OPTIONS commands have those of QUEUE_PUSH_JOB, QUEUE_CONFIGURE, QUEUE_TAKE and GROUP_PUSH.
  *
  * From level 7 on, a pop that results in E_QUEUE_EMPTY without a wait has one byte of detail: enum
  * queue_lack (shm/volatile.h). From level 8 on, a refusal at max_length has a NUL and that limit as
@@ -188,6 +189,7 @@ struct command {
     uint64_t delay_ms;
     int64_t priority;
     struct slice order_key;  /* empty: none */
+    struct slice headers;    /* of a job: a JSON object, which no worker parses; empty: none */
     uint64_t order_by_topic; /* enum command_switch */
     uint64_t max_leased;     /* 0: as it is; or QUEUE_LEASED_ANY */
     uint64_t max_length;     /* 0: as it is; or QUEUE_LENGTH_ANY */
@@ -266,6 +268,7 @@ uint32_t command_level(int operation);                /* 0 for an unknown one */
 enum command_growth command_growth(int operation);    /* an unknown one grows */
 bool command_is_batch(int operation);
 bool command_is_wrapper(int operation);
+bool command_is_group_push(int operation); /* in any of its forms */
 
 /* ---- encoded commands ---- */
 

@@ -176,7 +176,8 @@
         KEY, LEASE_MS, MAX_ATTEMPTS, DEAD, LIMIT_BYTES, PAUSE)                                     \
     /* The general forms of a push and of QUEUE_CONFIGURE. New fields become their options. */     \
     X(QUEUE_PUSH_OPTIONS,      164, 6, LIVE, CALL,  GROWS, FREE, YES,  NAMED,                      \
-        KEY, VALUE, LIMIT_BYTES, OPTIONS, DELAY_MS, PRIORITY, UNIQUE, FOLLOWS_UP, ORDER_KEY)       \
+        KEY, VALUE, LIMIT_BYTES, OPTIONS, DELAY_MS, PRIORITY, UNIQUE, FOLLOWS_UP, ORDER_KEY,       \
+        HEADERS)                                                                                   \
     X(QUEUE_NEW_OPTIONS,       165, 6, LIVE, CALL,  KEEPS, ASKS, YES,  STEP,                       \
         KEY, LEASE_MS, MAX_ATTEMPTS, LIMIT_BYTES, OPTIONS, DEAD, PAUSE, MUST_EXIST, FOLLOWS_UP,    \
         MAX_LEASED, ORDER_BY_TOPIC, MAX_LENGTH, EXPIRE_MS, NO_DEAD)                                \
@@ -197,6 +198,9 @@
         KEY, VALUE, LIMIT_BYTES)                                                                   \
     X(GROUP_PUSH_FOLLOW_UP,    174, 5, LIVE, CALL,  GROWS, ASKS, YES,  STEP,                       \
         KEY, VALUE, LIMIT_BYTES)                                                                   \
+    /* The general form of GROUP_PUSH. */                                                          \
+    X(GROUP_PUSH_OPTIONS,      175, 8, LIVE, CALL,  GROWS, ASKS, YES,  STEP,                       \
+        KEY, VALUE, LIMIT_BYTES, OPTIONS, FOLLOWS_UP, HEADERS)                                     \
     /* Locks                           scope runs   growth quota watch copies operands */          \
     X(LOCK_ACQUIRE,             90, 1, LIVE, CALL,  GROWS, ASKS, NO,   NO,                         \
         KEY, TTL_MS, WAIT_MS, COUNT, OWNER)                                                        \

@@ -2,6 +2,7 @@
 #include "ipc/popped.h"
 
 #include "base/bytes.h"
+#include "base/check.h"
 #include "base/limits.h"
 
 #define POPPED_HEAD_BYTES (LEASE_ID_BYTES + 16)
@@ -9,8 +10,10 @@
 #define POPPED_HAS_JOB (1u << 31) /* in the length */
 #define POPPED_HAS_ORDER_KEY (1u << 30)
 #define POPPED_SUSPECT (1u << 29)
+#define POPPED_HAS_HEADERS (1u << 28)
+#define PEEKED_HAS_HEADERS (1ull << 63) /* in the index */
 
-_Static_assert(LIMIT_BODY_MAX < POPPED_SUSPECT, "a length leaves the flags free");
+_Static_assert(LIMIT_BODY_MAX < POPPED_HAS_HEADERS, "a length leaves the flags free");
 
 void lease_id_put(uint8_t out[LEASE_ID_BYTES], const struct lease_id *id)
 {
@@ -33,29 +36,45 @@ int popped_begin(struct buf *out, size_t *place)
     return buf_append(out, head, sizeof(head));
 }
 
+static int popped_add_length(struct buf *out, struct slice text)
+{
+    uint8_t len[sizeof(uint32_t)];
+
+    bytes_put_u32(len, (uint32_t)text.len);
+    return buf_append(out, len, sizeof(len));
+}
+
+/* An empty text takes no bytes. */
+static int popped_add_text(struct buf *out, struct slice text)
+{
+    if (text.len == 0)
+        return 0;
+    int error = popped_add_length(out, text);
+    return error != 0 ? error : buf_append(out, text.data, text.len);
+}
+
 int popped_end(struct buf *out, size_t place, const struct popped *popped)
 {
     const uint32_t len = (uint32_t)(out->len - place - POPPED_HEAD_BYTES);
     const bool has_job = popped->job.queue != 0;
     const struct slice key = popped->order_key;
-    uint8_t *head = out->data + place, job[JOB_ID_BYTES], key_len[sizeof(uint32_t)];
+    uint8_t *head = out->data + place, job[JOB_ID_BYTES];
 
     lease_id_put(head, &popped->id);
     bytes_put_u32(head + LEASE_ID_BYTES, popped->attempt);
     bytes_put_u64(head + LEASE_ID_BYTES + 4,
                   (uint64_t)(uint8_t)popped->priority << POPPED_PRIORITY_SHIFT | popped->lease_ms);
-    bytes_put_u32(head + LEASE_ID_BYTES + 12, len | (has_job ? POPPED_HAS_JOB : 0) |
-                                                  (key.len > 0 ? POPPED_HAS_ORDER_KEY : 0) |
-                                                  (popped->is_suspect ? POPPED_SUSPECT : 0));
+    bytes_put_u32(head + LEASE_ID_BYTES + 12,
+                  len | (has_job ? POPPED_HAS_JOB : 0) | (key.len > 0 ? POPPED_HAS_ORDER_KEY : 0) |
+                      (popped->is_suspect ? POPPED_SUSPECT : 0) |
+                      (popped->headers.len > 0 ? POPPED_HAS_HEADERS : 0));
     int error = has_job ? buf_append(out, job, job_id_put(job, &popped->job)) : 0;
-    if (error != 0 || key.len == 0)
-        return error;
-    bytes_put_u32(key_len, (uint32_t)key.len);
-    error = buf_append(out, key_len, sizeof(key_len));
-    return error != 0 ? error : buf_append(out, key.data, key.len);
+    if (error == 0)
+        error = popped_add_text(out, key);
+    return error != 0 ? error : popped_add_text(out, popped->headers);
 }
 
-static bool popped_next_order_key(struct slice *rest, struct slice *out)
+static bool popped_next_text(struct slice *rest, struct slice *out)
 {
     if (rest->len < sizeof(uint32_t))
         return false;
@@ -72,7 +91,7 @@ bool popped_next(struct slice *rest, struct popped *out)
         return false;
     const uint32_t stored_len = bytes_get_u32(head + LEASE_ID_BYTES + 12);
     const uint64_t lease = bytes_get_u64(head + LEASE_ID_BYTES + 4);
-    const size_t len = stored_len & (POPPED_SUSPECT - 1);
+    const size_t len = stored_len & (POPPED_HAS_HEADERS - 1);
     if (len > rest->len - POPPED_HEAD_BYTES)
         return false;
     *out = (struct popped){.id = lease_id_get(head),
@@ -83,8 +102,34 @@ bool popped_next(struct slice *rest, struct popped *out)
                            .value = slice_of(head + POPPED_HEAD_BYTES, len)};
     *rest = slice_of(head + POPPED_HEAD_BYTES + len, rest->len - POPPED_HEAD_BYTES - len);
     return ((stored_len & POPPED_HAS_JOB) == 0 || job_id_next(rest, &out->job)) &&
-           ((stored_len & POPPED_HAS_ORDER_KEY) == 0 ||
-            popped_next_order_key(rest, &out->order_key));
+           ((stored_len & POPPED_HAS_ORDER_KEY) == 0 || popped_next_text(rest, &out->order_key)) &&
+           ((stored_len & POPPED_HAS_HEADERS) == 0 || popped_next_text(rest, &out->headers));
+}
+
+int peeked_add_headers(struct buf *detail, struct slice headers)
+{
+    if (headers.len == 0)
+        return 0;
+    bytes_put_u64(detail->data, bytes_get_u64(detail->data) | PEEKED_HAS_HEADERS);
+    int error = buf_append(detail, headers.data, headers.len);
+    return error != 0 ? error : popped_add_length(detail, headers);
+}
+
+uint64_t peeked_split(struct slice detail, struct slice *value, struct slice *headers)
+{
+    size_t len = 0;
+
+    CHECK(detail.len >= sizeof(uint64_t));
+    const uint64_t index = bytes_get_u64(slice_cut(&detail, sizeof(index)).data);
+    if (index & PEEKED_HAS_HEADERS) {
+        CHECK(detail.len >= sizeof(uint32_t));
+        detail.len -= sizeof(uint32_t);
+        len = bytes_get_u32((const uint8_t *)detail.data + detail.len);
+        CHECK(len <= detail.len);
+    }
+    *value = slice_cut(&detail, detail.len - len);
+    *headers = detail;
+    return index & ~PEEKED_HAS_HEADERS;
 }
 
 struct slice pushed_split(struct slice detail, struct job_id *job)

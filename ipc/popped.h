@@ -1,11 +1,12 @@
-/* popped.h - the results of QUEUE_TAKE (items, and the ids of their leases) and of pushes.
+/* popped.h - the results of QUEUE_TAKE (items, and the ids of their leases), peeks and pushes.
  *
  * The detail of a pop's result is one record for each item:
  *
- *     queue(8) number(8) hand(4) attempt(4) lease_ms(7) priority(1) length(4) bytes job order_key
+ *     queue(8) number(8) hand(4) attempt(4) lease_ms(7) priority(1) length(4) bytes job texts
  *
  * Only a leased item from level 3 on has its job, and the highest bit of length says so. The next
- * bit says that it has an order key: length(4) bytes. The third says that it is a suspect.
+ * bit says that it has an order key: length(4) bytes. The third says that it is a suspect, and the
+ * fourth that its headers come last, in the form of the order key.
  *
  * The first 20 bytes are the id, as QUEUE_ACK, QUEUE_NACK and QUEUE_EXTEND take it. They are a part
  * of the log's format. Numbers are little-endian.
@@ -39,6 +40,7 @@ struct popped {
     int8_t priority;
     bool is_suspect;
     struct slice order_key; /* empty: none */
+    struct slice headers;   /* empty: none */
     struct slice value;     /* ignored by popped_end */
 };
 
@@ -48,6 +50,12 @@ int popped_end(struct buf *out, size_t place, const struct popped *popped);
 
 /* Takes the next record from the front of *rest. False: there are no more. */
 bool popped_next(struct slice *rest, struct popped *out);
+
+/* The detail of QUEUE_PEEK is index(8) and the value. An item with headers has the highest bit of
+ * the index set, and ends with the headers and their length(4). peeked_add_headers turns the first
+ * form into the second; E_TOO_LARGE. peeked_split returns the index. */
+int peeked_add_headers(struct buf *detail, struct slice headers);
+uint64_t peeked_split(struct slice detail, struct slice *value, struct slice *headers);
 
 /* Splits the detail of a push: returns the new length as text. job->queue is 0 if it has no job. */
 struct slice pushed_split(struct slice detail, struct job_id *job);

@@ -176,7 +176,7 @@ int queue_find_first(const struct map *map, MDB_txn *txn, const struct queue_vie
 }
 
 int queue_peek(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
-               struct value_view *out)
+               struct queue_item *out)
 {
     struct queue_job first;
 
@@ -184,7 +184,7 @@ int queue_peek(const struct map *map, MDB_txn *txn, const struct queue_view *que
         return E_QUEUE_EMPTY;
     int error = queue_find_first(map, txn, queue, &first);
     if (error == 0)
-        *out = (struct value_view){first.item.data, first.item.index};
+        *out = first.item;
     return error == E_NOT_FOUND ? E_CORRUPT : error;
 }
 

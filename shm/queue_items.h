@@ -47,7 +47,7 @@ int queue_find_unsuspected(const struct map *map, MDB_txn *txn, const struct que
                            struct queue_job *out);
 /* Reads the item that the next pop returns. E_QUEUE_EMPTY, also if the queue is paused. */
 int queue_peek(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
-               struct value_view *out);
+               struct queue_item *out);
 
 /* Finds the QUEUE_READY or QUEUE_BLOCKED item that has been in that state the longest, among the
  * first ones of each line: the blocked items, and each priority's suspects and other ready items.

@@ -93,7 +93,14 @@ struct queue_item {
     uint64_t expiry_from_ms; /* expire_after counts from then; 0: from ready_ms */
     uint64_t expirations;    /* how often it has expired since it was last handed out or moved */
     uint64_t origin;         /* in place of `from`: the id under which "origins" has it; 0: none */
+    struct slice headers;    /* a JSON object, as the gateway wrote it; empty: none */
 };
+
+/* The bytes that a producer gave the item. They bound the work of one command. */
+static inline size_t queue_item_payload_len(const struct queue_item *item)
+{
+    return item->data.len + item->headers.len;
+}
 
 /* The members that take space only if they are set: X(tag in the tail, kind, member, most). `most`
  * bounds a NUMBER, which is a uint64_t, and the length of a TEXT, which is a slice. A tag is never
@@ -110,7 +117,8 @@ struct queue_item {
     X(3, NUMBER, next_hold_ms,   QUEUE_TIMER_MAX_MS)                                               \
     X(4, NUMBER, expiry_from_ms, QUEUE_TIMER_MAX_MS)                                               \
     X(5, NUMBER, expirations,    UINT64_MAX)                                                       \
-    X(6, NUMBER, origin,         UINT64_MAX)
+    X(6, NUMBER, origin,         UINT64_MAX)                                                       \
+    X(7, TEXT,   headers,        LIMIT_JOB_HEADERS_JSON_BYTES)
 
 struct queue_item_texts { /* space for each TEXT of one item */
 #define QUEUE_ITEM_SPACE_TEXT(member, most) uint8_t member[most];

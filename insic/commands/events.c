@@ -1,5 +1,6 @@
 /* events.c - publish and subscribe. */
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/check.h"
 #include "base/error.h"
@@ -8,12 +9,11 @@
 #include "insic/command.h"
 #include "insic/condition.h"
 #include "insic/input.h"
+#include "insic/job_headers.h"
 #include "insic/json_text.h"
 #include "insic/print.h"
 #include "insic/subscription.h"
 #include "insic/topics.h"
-
-#define EVENTS_BODY_BYTES_MAX (LIMIT_BODY_MAX + (1u << 20)) /* with the topic */
 
 #define SUBSCRIBE_AFTER "--after"
 
@@ -32,36 +32,38 @@ static int publish_check_json(struct slice *text)
 }
 
 /* Copies the data unchanged, so that no number is converted to a double. */
-static void publish_encode(struct buf *out, const char *topic, struct slice data, bool is_follow_up)
+static void publish_encode(struct buf *out, const json_t *fields, struct slice data)
 {
-    json_t *name = json_string(topic);
-    char *text = json_dumps(name, JSON_ENCODE_ANY);
+    char *text = json_dumps(fields, JSON_COMPACT);
     CHECK(text);
-    CHECK(buf_printf(out, "{\"topic\":%s,\"data\":", text) == 0);
+    CHECK(buf_printf(out, "%.*s,\"data\":", (int)strlen(text) - 1, text) == 0);
     CHECK(json_text_compact(out, data) == 0);
-    CHECK(buf_append_text(out, is_follow_up ? ",\"follow_up\":true}" : "}") == 0);
+    CHECK(buf_append_text(out, "}") == 0);
     free(text);
-    json_decref(name);
 }
 
 int command_publish(struct client *client, struct arguments *arguments)
 {
-    const char *topic = arguments->list[0];
-    struct call call = {.path = "/events"};
+    struct call call = {.path = "/events", .body = json_pack("{s:s}", "topic", arguments->list[0])};
     bool is_json = arguments_flag(arguments, "--json");
     struct buf body;
-    json_t *data = NULL;
+    json_t *data = NULL, *headers = NULL;
     int error = arguments_value(arguments, 1, &data);
     struct slice text = slice_of(json_string_value(data), json_string_length(data));
     if (error == 0 && is_json)
         error = publish_check_json(&text);
     error = error != 0 ? error : condition_take(arguments, call.path, &call.conditions);
     if (error == 0 && !is_json)
-        call.body = json_pack("{s:s, s:O}", "topic", topic, "data", data);
+        json_object_set(call.body, "data", data);
+    error = error != 0 ? error : job_headers_take(arguments, &call, &headers);
+    if (headers)
+        json_object_set_new(call.body, "headers", headers);
     error = error != 0 ? error : command_add_follow_up(client, arguments, &call);
-    buf_init(&body, EVENTS_BODY_BYTES_MAX);
+    buf_init(&body, CLIENT_BODY_BYTES_MAX);
     if (error == 0 && is_json) {
-        publish_encode(&body, topic, text, call.level == ADMISSION_LEVEL);
+        publish_encode(&body, call.body, text);
+        json_decref(call.body);
+        call.body = NULL;
         call.text = &body;
     }
     if (error == 0) {

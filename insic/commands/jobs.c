@@ -11,6 +11,7 @@
 #include "base/utf8.h"
 #include "base/version.h"
 #include "insic/command.h"
+#include "insic/job_headers.h"
 #include "insic/print.h"
 #include "insic/url.h"
 #include "insic/value.h"
@@ -112,6 +113,7 @@ static int jobs_print_table(struct client *client, const char *key, const char *
             json_t *item = json_array_get(rows, done);
             jobs_describe(item);
             jobs_shorten(item, "value", JOBS_VALUE_WIDTH, false);
+            json_object_del(item, "headers"); /* the table does not show them */
             jobs_shorten(item, "unique", JOBS_VALUE_WIDTH, false);
             jobs_shorten(item, "order_key", JOBS_VALUE_WIDTH, false);
             jobs_shorten_error(item);
@@ -145,10 +147,15 @@ static void jobs_print_text(struct slice text)
 
 static void jobs_print_members(json_t *item)
 {
-    static const char *const members[] = {"job",  "state", "attempts", "priority", "age",
-                                          "due",  "held",  "consumer", "unique",   "order_key",
-                                          "from", "value", "error",    NULL};
+    static const char *const members[] = {"job",  "state",   "attempts", "priority", "age",
+                                          "due",  "held",    "consumer", "unique",   "order_key",
+                                          "from", "headers", "value",    "error",    NULL};
     jobs_describe(item);
+    if (json_object_get(item, "headers")) {
+        char *headers = job_headers_text(item);
+        json_object_set_new(item, "headers", json_string(headers));
+        free(headers);
+    }
     for (const char *const *member = members; *member; member++) {
         const json_t *value = json_object_get(item, *member);
         if (!value)

@@ -10,6 +10,7 @@
 #include "base/version.h"
 #include "insic/command.h"
 #include "insic/condition.h"
+#include "insic/job_headers.h"
 #include "insic/print.h"
 #include "insic/relay.h"
 #include "insic/topics.h"
@@ -227,7 +228,7 @@ static void queue_print_job(const json_t *item)
 
 int command_queue_push(struct client *client, struct arguments *arguments)
 {
-    json_t *answer = NULL, *value = NULL;
+    json_t *answer = NULL, *value = NULL, *headers = NULL;
     json_t *body = json_pack("{s:s}", "key", arguments->list[0]);
     int error = command_add_duration(arguments, "--delay", body, "delay");
     const char *unique = arguments_flag(arguments, "--unique");
@@ -246,6 +247,9 @@ int command_queue_push(struct client *client, struct arguments *arguments)
         json_object_set_new(body, "order_key", json_string(order_key));
         call.level = ORDER_KEYS_LEVEL;
     }
+    error = error != 0 ? error : job_headers_take(arguments, &call, &headers);
+    if (headers)
+        json_object_set_new(body, "headers", headers);
     error = error != 0 ? error : command_add_follow_up(client, arguments, &call);
     if (error != 0) {
         json_decref(call.conditions);
@@ -352,33 +356,38 @@ int command_queue_extend(struct client *client, struct arguments *arguments)
 /* ---- pop, peek ---- */
 
 /* The value; after the id and a tab if there is a lease. */
-static int queue_print_item(json_t *item, bool raw, bool with_job)
+static int queue_print_item(json_t *item, unsigned how)
 {
     const json_t *value = json_object_get(item, "value"), *id = json_object_get(item, "id");
     if (!json_is_string(value) || !value_decode(item))
         return client_refuse_answer();
-    if (with_job) {
+    if (how & COMMAND_PRINT_JOB) {
         queue_print_job(item);
         putchar('\t');
+    }
+    if (how & COMMAND_PRINT_HEADERS) {
+        char *headers = job_headers_text(item);
+        printf("%s\t", headers);
+        free(headers);
     }
     if (json_is_string(id)) {
         print_json_value(stdout, id);
         putchar('\t');
     }
     print_json_value(stdout, value);
-    if (!raw)
+    if ((how & COMMAND_PRINT_RAW) == 0)
         putchar('\n');
     return 0;
 }
 
-int command_print_popped(json_t *answer, bool raw, bool with_jobs)
+int command_print_popped(json_t *answer, unsigned how)
 {
     const json_t *items = json_object_get(answer, "items");
     int error = 0;
     if (!json_is_array(items))
-        return queue_print_item(answer, raw, with_jobs);
+        return queue_print_item(answer, how);
     for (size_t i = 0; error == 0 && i < json_array_size(items); i++)
-        error = queue_print_item(json_array_get(items, i), raw, with_jobs);
+        error = queue_print_item(json_array_get(items, i), how);
     return error;
 }
 
@@ -415,8 +424,10 @@ int command_queue_pop(struct client *client, struct arguments *arguments)
     if (error != 0)
         return error;
     if (!client->options->json)
-        error = command_print_popped(answer, arguments_flag(arguments, "--raw"),
-                                     arguments_flag(arguments, "--print-job"));
+        error = command_print_popped(
+            answer, (arguments_flag(arguments, "--raw") ? COMMAND_PRINT_RAW : 0) |
+                        (arguments_flag(arguments, "--print-job") ? COMMAND_PRINT_JOB : 0) |
+                        (arguments_flag(arguments, "--print-headers") ? COMMAND_PRINT_HEADERS : 0));
     json_decref(answer);
     return error;
 }

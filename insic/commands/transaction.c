@@ -71,7 +71,7 @@ static bool transaction_calls_path(struct slice call, const char *path)
 static bool transaction_is_default(struct slice value)
 {
     return slice_equal(value, slice_text("null")) || slice_equal(value, slice_text("false")) ||
-           slice_equal(value, slice_text("0"));
+           slice_equal(value, slice_text("0")) || slice_equal(value, slice_text("{}"));
 }
 
 /* Returns the level of the fields of jobs that an older server would ignore, or 0. */
@@ -86,7 +86,9 @@ static json_int_t transaction_level(struct slice body)
                  {"/queue/new", "topics", JOBS_FIELDS_LEVEL},
                  {"/queue/push", "order_key", ORDER_KEYS_LEVEL},
                  {"/queue/new", "max_leased", ORDER_KEYS_LEVEL},
-                 {"/queue/new", "order_by_topic", ORDER_KEYS_LEVEL}};
+                 {"/queue/new", "order_by_topic", ORDER_KEYS_LEVEL},
+                 {"/queue/push", "headers", HEADERS_LEVEL},
+                 {"/events", "headers", HEADERS_LEVEL}};
     struct slice calls, call = {0}, value;
     json_int_t level = 0;
     CHECK(json_text_member(body, "do", &calls));
@@ -114,7 +116,7 @@ static const json_t *transaction_value_of(const json_t *result)
 static int transaction_print_result(json_t *result)
 {
     if (json_object_get(result, "id") || json_object_get(result, "items"))
-        return command_print_popped(result, false, false);
+        return command_print_popped(result, 0);
     if (!value_decode(result))
         return client_refuse_answer();
     const json_t *value = transaction_value_of(result);
@@ -129,10 +131,13 @@ static int transaction_print_result(json_t *result)
 static int transaction_send(struct client *client, const struct buf *body)
 {
     json_t *answer = NULL;
+    const json_int_t level = transaction_level(buf_slice(body));
+    const bool has_headers = level == HEADERS_LEVEL; /* a lenient attempt might leave them out */
     const struct call call = {.path = "/transaction",
                               .text = body,
-                              .level = transaction_level(buf_slice(body)),
-                              .is_by_user = true};
+                              .level = level,
+                              .needs_strict = has_headers,
+                              .is_by_user = !has_headers};
     int error = client_call(client, &call, &answer);
     if (error != 0)
         return error;

@@ -20,6 +20,7 @@
 #include "base/utf8.h"
 #include "insic/child.h"
 #include "insic/command.h"
+#include "insic/job_headers.h"
 #include "insic/lease.h"
 #include "insic/print.h"
 #include "insic/relay.h"
@@ -415,6 +416,9 @@ static void work_set_variables(const struct work *work)
              json_integer_value(json_object_get(work->job, "attempt")));
     CHECK(setenv("INSI_QUEUE", work->queue, 1) == 0 && setenv("INSI_ATTEMPT", attempt, 1) == 0);
     CHECK(setenv("INSI_JOB", job ? job : "", 1) == 0);
+    char *headers = job_headers_text(work->job);
+    CHECK(setenv("INSI_HEADERS", headers, 1) == 0);
+    free(headers);
 }
 
 /* A service manager may send its SIGTERM to every process. That is no fault of the job. */

@@ -91,12 +91,14 @@ static int groups_on_match(unsigned number, struct slice queue, void *arg)
 }
 
 /* Counts a job for the bounds of its entry, and returns the refusal, or 0. */
-static int groups_count_job(struct apply_effects *effects, struct slice value)
+static int groups_count_job(struct apply_effects *effects, const struct command *push)
 {
-    if (value.len == 0)
+    const size_t len = push->value.len + push->headers.len;
+
+    if (push->value.len == 0)
         return E_JOB_TOO_LARGE;
-    effects->job_bytes += value.len;
-    effects->largest_job_bytes = MAX(effects->largest_job_bytes, value.len);
+    effects->job_bytes += len;
+    effects->largest_job_bytes = MAX(effects->largest_job_bytes, len);
     return ++effects->jobs > LIMIT_GROUP_JOBS ||
                    effects->job_bytes - effects->largest_job_bytes > LIMIT_GROUP_JOBS_BYTES
                ? E_TOO_MANY_JOBS
@@ -115,10 +117,10 @@ static int groups_push(struct cacheq *cacheq, const struct apply_context *contex
         push.key = slice_of(cacheq->matched[i], cacheq->matched_lens[i]);
         if (push.key.len == 0)
             continue;
-        result->error = groups_count_job(context->effects, push.value);
+        result->error = groups_count_job(context->effects, &push);
         if (result->error != 0)
             break;
-        apply_copies(context, push.value.len);
+        apply_copies(context, push.value.len + push.headers.len);
         error = queues_push_event(cacheq, context, &push, command->key, result);
     }
     return error;
@@ -128,5 +130,6 @@ const struct cacheq_command groups_commands[] = {
     {COMMAND_GROUP_SET, groups_set},
     {COMMAND_GROUP_PUSH, groups_push},
     {COMMAND_GROUP_PUSH_FOLLOW_UP, groups_push},
+    {COMMAND_GROUP_PUSH_OPTIONS, groups_push},
     {0, NULL},
 };

@@ -63,7 +63,8 @@ struct popped handout_describe(const struct cacheq *cacheq, uint64_t queue_id,
                            .job = shows_job ? item->job : (struct job_id){0},
                            .priority = queue_number_priority(item->number),
                            .is_suspect = item->suspect_ms != 0,
-                           .order_key = item->order_key};
+                           .order_key = item->order_key,
+                           .headers = item->headers};
 }
 
 /* Sessions remember no data and no texts, because "held" has them (pops_recall). */

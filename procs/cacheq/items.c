@@ -134,6 +134,8 @@ int items_leave(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
 void items_copy(struct cacheq *cacheq, const struct apply_context *context, struct buf *to,
                 struct queue_item *item)
 {
+    if (item->headers.len > 0)
+        apply_copies(context, item->headers.len);
     apply_move(context, to, &item->data);
     apply_keeps(context, QUEUE_MOVED_BYTES + queue_item_texts_len(item));
     queue_item_copy_texts(item, &cacheq->item_texts);

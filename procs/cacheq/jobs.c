@@ -216,7 +216,7 @@ static bool jobs_plan_one(const struct queue_job *job, void *arg)
     if (plan->has_more || (plan->command->to.len == 0 && !jobs_check_target(plan, from)))
         return false;
     plan->ids[plan->count++] = job->item.job;
-    plan->bytes += job->item.data.len;
+    plan->bytes += queue_item_payload_len(&job->item);
     plan->has_keyed_dead_letter |= job->item.order_key.len > 0 && from.len > 0;
     return true;
 }
@@ -319,7 +319,7 @@ static int jobs_move_successors(struct cacheq *cacheq, struct jobs_plan *plan,
         if (error == 0 && job.until_ms > context->stamp_ms) {
             error = ready_unblock(cacheq, context, queue, &plan->bytes);
         } else if (error == 0) {
-            plan->bytes += job.item.data.len;
+            plan->bytes += queue_item_payload_len(&job.item);
             ++*moved;
             error = jobs_move_one(cacheq, context, plan->command, queue, &job.item.job);
         }

@@ -270,8 +270,9 @@ static int leases_check_size(const struct cacheq *cacheq, const struct apply_con
             return error;
         if (error != 0 || lease.queue != queue->id)
             continue;
-        bytes += job.item.data.len;
-        largest = job.item.data.len > largest ? job.item.data.len : largest;
+        const size_t len = queue_item_payload_len(&job.item);
+        bytes += len;
+        largest = len > largest ? len : largest;
     }
     if (bytes - largest > QUEUE_SETTLE_BYTES)
         result->error = E_TRANSACTION_TOO_LARGE;

@@ -6,8 +6,10 @@
 #include <sys/param.h>
 
 #include "base/bytes.h"
+#include "base/check.h"
 #include "base/error.h"
 #include "base/version.h"
+#include "ipc/popped.h"
 #include "procs/cacheq/admission.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/jobs.h"
@@ -170,7 +172,7 @@ static int queues_admit_push(struct cacheq *cacheq, const struct apply_context *
     result->error = E_QUOTA_EXCEEDED;
     worker_result_add(result, slice_text(QUEUE_MAX_LENGTH_NAME));
     /* A publisher may have no right to know the groups. */
-    if (context->level >= EXPIRY_LEVEL && command->operation != COMMAND_GROUP_PUSH) {
+    if (context->level >= EXPIRY_LEVEL && !command_is_group_push((int)command->operation)) {
         worker_result_add(result, slice_of("", 1));
         worker_result_add_text(result, (int64_t)queue->max_length);
     }
@@ -204,6 +206,7 @@ static struct queue_timer queues_make_item(const struct apply_context *context,
                                     .ready_ms = is_delayed ? 0 : now_ms,
                                     .unique = command->unique,
                                     .order_key = command->order_key,
+                                    .headers = command->headers,
                                     .data = command->value};
 
     return (struct queue_timer){QUEUE_TIMER_ITEM, QUEUE_LINE_DELAYS, due_ms, item.number, item};
@@ -288,6 +291,10 @@ static int queues_push(struct cacheq *cacheq, const struct apply_context *contex
     struct job_id job;
     bool found;
 
+    if (command->headers.len > 0 && context->level < HEADERS_LEVEL) {
+        result->error = E_BAD_COMMAND;
+        return 0;
+    }
     int error = queues_open(cacheq, context, command, &queue, result, &found);
     if (!found)
         return error;
@@ -383,14 +390,17 @@ static int queues_peek(struct cacheq *cacheq, const struct apply_context *contex
                        struct command *command, struct worker_result *result)
 {
     struct queue_view queue;
-    struct value_view item;
+    struct queue_item item;
 
     int error = queues_open_to_read(cacheq, context, command, &queue);
     if (error == 0)
         error = queue_peek(cacheq->map, context->txn, &queue, &item);
-    if (error == 0)
-        part_answer(context, command, &(struct part_found){item.index, item.data}, result);
-    return error == E_QUEUE_NOT_FOUND || error == E_QUEUE_EMPTY ? 0 : error;
+    if (error != 0)
+        return error == E_QUEUE_NOT_FOUND || error == E_QUEUE_EMPTY ? 0 : error;
+    part_answer(context, command, &(struct part_found){item.index, item.data}, result);
+    if (result->error == 0)
+        CHECK(peeked_add_headers(&result->detail, item.headers) == 0);
+    return 0;
 }
 
 const struct cacheq_command queues_commands[] = {

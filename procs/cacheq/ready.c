@@ -179,7 +179,7 @@ static int ready_take_successor(struct cacheq *cacheq, const struct apply_contex
     int error = order_take_successor(cacheq, context, queue, &job);
     if (error != 0)
         return error;
-    *bytes += job.item.data.len;
+    *bytes += queue_item_payload_len(&job.item);
     if (job.until_ms > context->stamp_ms) {
         struct leased_item delayed = {job.item, job.until_ms, .is_delayed = true};
         return leased_put(cacheq, context, queue, &delayed);
@@ -214,7 +214,7 @@ static void ready_count_discarded(struct cacheq *cacheq, const struct apply_cont
 static int ready_expire(struct cacheq *cacheq, const struct apply_context *context,
                         struct queue_view *queue, struct queue_job *job, uint64_t *bytes)
 {
-    *bytes += job->item.data.len;
+    *bytes += queue_item_payload_len(&job->item);
     cacheq->expired_items++;
     if (queue->dead_len > 0)
         items_keep(cacheq, context, &job->item);
@@ -284,7 +284,7 @@ static int ready_serve(struct cacheq *cacheq, const struct apply_context *contex
         items_take_first(cacheq, context, queue, passes_suspects, cacheq_empty_item(cacheq), &item);
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
-    *bytes += item.data.len;
+    *bytes += queue_item_payload_len(&item);
     error = waiters_feed(cacheq, context, queue, &item, &is_fed);
     return error != 0 || is_fed ? error : items_put(cacheq, context, queue, &item);
 }
@@ -372,7 +372,7 @@ static int ready_end_lease(struct cacheq *cacheq, const struct apply_context *co
     int error = leased_get(cacheq, context->txn, queue, number, &leased);
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
-    *bytes += leased.item.data.len;
+    *bytes += queue_item_payload_len(&leased.item);
     items_keep(cacheq, context, &leased.item);
     error = leased_drop(cacheq, context, queue, &leased);
     if (error != 0)

@@ -7,6 +7,7 @@
 #include "procs/gateway/http/framing.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/query.h"
+#include "procs/gateway/json/job_headers.h"
 #include "procs/gateway/json/parse.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/streams/websocket.h"
@@ -128,6 +129,39 @@ static void give_bodies(void (*add)(struct slice seed))
         "}",
         "{\"topic\":\"orders/7\",\"data\":[ \"\\ud83d\\ude00\" , 18446744073709551616 ]}",
         "{\"items\":[{\"key\":\"a\",\"value\":\"1\"},{\"key\":\"b\",\"value\":\"\xc3\xa9\"}]}"};
+    give_texts(texts, COUNT(texts), add);
+}
+
+/* ---- the headers of a job ---- */
+
+/* Answers copy the stored form unchecked, so it must be the client's object, and no longer. */
+static void try_headers(struct slice input)
+{
+    struct json_parser body;
+    struct buf stored, wanted;
+    h2o_mem_pool_t pool;
+    char *copy = mem_copy(input.data, input.len);
+    h2o_mem_init_pool(&pool);
+    buf_init(&stored, LIMIT_JOB_HEADERS_JSON_BYTES);
+    buf_init(&wanted, BUFFER_BYTES);
+    json_parse_begin(&body, &pool, copy, input.len);
+    if (parse(&body, SIZE_MAX) == JSON_OK && job_headers_check(json_root(&body)) == NULL) {
+        job_headers_write(&stored, json_root(&body));
+        write_value(&wanted, json_root(&body));
+        CHECK(slice_equal(stored.len > 0 ? buf_slice(&stored) : slice_text("{}"),
+                          buf_slice(&wanted)));
+        CHECK(stored.len <= input.len);
+    }
+    buf_fini(&stored);
+    buf_fini(&wanted);
+    h2o_mem_clear_pool(&pool);
+    free(copy);
+}
+
+static void give_headers(void (*add)(struct slice seed))
+{
+    static const char *const texts[] = {"{ }", "{\"a\":\"\",\"[\\\"{\":\"\\u0000\\n\xc3\xa9:\"}",
+                                        "{\"a\":{\"b\":\"c\"},\"\":1}"};
     give_texts(texts, COUNT(texts), add);
 }
 
@@ -338,6 +372,7 @@ static void give_forms(void (*add)(struct slice seed))
 }
 
 const struct fuzz_target fuzz_targets[] = {{"body", try_body, give_bodies},
+                                           {"headers", try_headers, give_headers},
                                            {"members", try_members, give_bodies},
                                            {"chunks", try_chunks, give_chunks},
                                            {"form", try_form, give_forms},

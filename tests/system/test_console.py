@@ -889,6 +889,22 @@ def test_order_keys_and_the_limit_on_leases(console, api, token):
     console.confirm("Move", "Moved 2 jobs. 1 blocked, 0 delayed and 1 leased ones stay")
 
 
+def test_a_job_is_added_with_headers_and_shows_them_as_text(console, api, token):
+    expect(api.queue_new("mail"), 200)
+    console.sign_in(token)
+    console.visit("queues", key="mail")
+    console.click("New job")
+    console.fill("Headers", "tenant")
+    console.click("Add")
+    console.wait_text("Write the header “tenant” as NAME=VALUE.")
+    console.fill("Headers", "<b>&é=<img src=x>=1\n\n__proto__=")
+    console.confirm("Add", "Added.")
+    [job] = api.all_items("mail")
+    assert job["headers"] == {"<b>&é": "<img src=x>=1", "__proto__": ""}
+    console.visit("queues", key="mail", job=job["job"])
+    console.wait_row(Name="<b>&é", Text="<img src=x>=1")
+
+
 def test_an_order_key_leads_to_its_jobs_and_their_consumer(console, api, token):
     expect(api.queue_new("mail", lease=600, max_leased=1, dead="dead"), 200)
     for key, value in ("<b>&é", "first"), ("bob", "other"), ("<b>&é", "second"):

@@ -368,7 +368,8 @@ def names_in(value, release):
         return set().union(*(names_in(item, release) for item in value))
     if not isinstance(value, dict) or not is_old(value):
         return set()
-    members = value.get("properties", {}) | value.get("headers", {})
+    headers = value.get("headers", {})  # those of a response, or the schema of a field of that name
+    members = value.get("properties", {}) | ({} if "type" in headers else headers)
     names = {name for name, member in members.items() if is_old(member)}
     names |= {value["name"]} if "in" in value else set()
     return names | names_in(list(value.values()), release)

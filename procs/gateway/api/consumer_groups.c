@@ -75,7 +75,8 @@ static int consumer_groups_count_job(unsigned number, struct slice queue, void *
     struct request_write *write = arg;
     (void)number;
     (void)queue;
-    write->copied_bytes += write->companion->value.len + CONSUMER_GROUPS_JOB_BYTES;
+    write->copied_bytes +=
+        write->companion->value.len + write->companion->headers.len + CONSUMER_GROUPS_JOB_BYTES;
     return 0;
 }
 
@@ -90,10 +91,14 @@ static int consumer_groups_count_jobs(struct map *map, MDB_txn *txn, void *arg)
 void consumer_groups_publish(struct request *request, struct command *publish)
 {
     const bool follows_up = publish->follows_up && write_takes_hint(request, ADMISSION_LEVEL);
-    struct command *push = consumer_groups_propose_or_expand(
-        request, publish, follows_up ? COMMAND_GROUP_PUSH_FOLLOW_UP : COMMAND_GROUP_PUSH);
+    const enum command_operation operation = publish->headers.len > 0 ? COMMAND_GROUP_PUSH_OPTIONS
+                                             : follows_up             ? COMMAND_GROUP_PUSH_FOLLOW_UP
+                                                                      : COMMAND_GROUP_PUSH;
+    struct command *push = consumer_groups_propose_or_expand(request, publish, operation);
     if (push == NULL)
         return;
+    push->follows_up = follows_up;
+    push->headers = publish->headers;
     push->value = consumer_groups_make_job(request, publish);
     publish->operation = COMMAND_GROUP_PUBLISH;
     write_propose(request, publish); /* only packs it, because it is a call of a transaction */

@@ -7,6 +7,7 @@
 #include "ipc/command.h"
 #include "procs/gateway/api/consumer_groups.h"
 #include "procs/gateway/api/handlers.h"
+#include "procs/gateway/api/queues.h"
 #include "procs/gateway/api/subscribing.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
@@ -87,6 +88,8 @@ void call_events_publish(struct request *request)
     const struct json_value *body = request_object(request);
     if (params_find_added(request, body, "follow_up") != NULL &&
         !params_bool(request, body, "follow_up", &command.follows_up))
+        return;
+    if (!queues_take_headers(request, &command.headers))
         return;
     events_date(request, &command);
     consumer_groups_publish(request, &command);

@@ -150,7 +150,7 @@ static bool jobs_list_one(const struct queue_job *job, void *arg)
     const int failure = queue_find_origin(list->map, list->txn, list->queue, item, &from);
     if (failure != 0)
         list->page.error = failure;
-    if (failure != 0 || !page_admit(&list->page, shows_value ? item->data.len : 0))
+    if (failure != 0 || !page_admit(&list->page, shows_value ? queue_item_payload_len(item) : 0))
         return false;
     json_open_object(out, NULL);
     queues_put_job(out, &item->job);
@@ -158,6 +158,8 @@ static bool jobs_list_one(const struct queue_job *job, void *arg)
         json_put_text(out, "state", jobs_states[job->state]);
     if (shows_value && !jobs_put_value(list, item))
         return false;
+    if (shows_value)
+        queues_put_headers(out, item->headers);
     json_put_uint(out, "bytes", item->data.len);
     json_put_uint(out, "attempts", queue_item_attempts(item));
     queues_put_priority(out, queue_number_priority(item->number));

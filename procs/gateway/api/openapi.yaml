@@ -138,6 +138,16 @@ components:
       maxLength: 480
     Jobs: &Jobs {type: array, minItems: 1, maxItems: 1000, items: *Job}
     JobState: &JobState {type: string, enum: [ready, leased, delayed, blocked]}
+    JobHeaders: &JobHeaders
+      type: object
+      maxProperties: 32
+      propertyNames: {minLength: 1, maxLength: 128, pattern: '^[^\x00]*$'}
+      additionalProperties: {type: string}
+      description: >-
+        Texts that stay with a job, such as the context of a trace. Names and values have up to
+        8 KiB together. Unless the request is strict, the server leaves out headers that it cannot
+        keep.
+      x-since: 0.9.0
     OrderKey: &OrderKey
       type: string
       minLength: 1
@@ -1317,7 +1327,7 @@ paths:
               title: PushRequest
               allOf: [*Item, *LockCondition]
               properties: {delay: *Delay, priority: {<<: *Priority, default: 0}, unique: *Unique,
-                           follow_up: *FollowUp, order_key: *OrderKey}
+                           follow_up: *FollowUp, order_key: *OrderKey, headers: *JobHeaders}
       responses:
         <<: *write_results
         '200':
@@ -1384,7 +1394,7 @@ paths:
                                 {value: *Value, encoding: *Encoding, index: *Index, id: *LeaseId,
                                  job: *Job, attempt: {<<: *Count, x-since: 0.2.0},
                                  lease: {<<: *Seconds, x-since: 0.2.0}, priority: *Priority,
-                                 order_key: *OrderKey,
+                                 order_key: *OrderKey, headers: *JobHeaders,
                                  suspect: &suspect {type: boolean, x-since: 0.8.0,
                                                     description: It may have killed a consumer.}}
                 properties: &popped
@@ -1599,6 +1609,7 @@ paths:
                         priority: *Priority
                         unique: *Unique
                         order_key: *OrderKey
+                        headers: *JobHeaders
                         age: {<<: *Seconds, description: Since the push.}
                         due: {<<: *Seconds, description: Until the lease or delay ends.}
                         held: {<<: *Seconds, description: Since the lease began., x-since: 0.5.0}
@@ -1643,7 +1654,11 @@ paths:
       summary: Show the item that the next pop gets
       responses:
         <<: *errors
-        '200': {<<: *found, content: {application/json: {schema: *Item}}}
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema: {title: PeekedItem, allOf: [*Item], properties: {headers: *JobHeaders}}
         '404': *NoItem
   /queue/list:
     get:
@@ -1699,6 +1714,7 @@ paths:
                 data: &data {description: Any JSON value of up to `limits.maxValue` bytes.}
                 encoding: *Encoding
                 follow_up: *FollowUp
+                headers: *JobHeaders
       responses: {<<: *write_results, '409': *LockLost}
   /events/stream:
     get:

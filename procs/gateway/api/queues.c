@@ -5,6 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
 #include "base/version.h"
@@ -14,6 +15,7 @@
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/leases.h"
 #include "procs/gateway/api/page.h"
+#include "procs/gateway/json/job_headers.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/params.h"
@@ -23,6 +25,7 @@
 #include "shm/volatile.h"
 
 #define QUEUES_EXPIRE_LEAST_MS 1000
+#define QUEUES_IGNORED_LOG_NS (60 * NS_PER_S)
 #define QUEUES_COUNTS_BYTES 24      /* counts in QUEUE_LENGTH's detail: all of it below level 3 */
 #define QUEUES_BLOCKED_AT 33        /* in that detail, from level 6 on */
 #define QUEUES_OLDEST_BLOCKED_AT 41 /* and from level 7 on */
@@ -224,14 +227,21 @@ int call_queues_list(struct request *request, struct map *map, MDB_txn *txn)
     return page_end(&list.page, request, error);
 }
 
+void queues_put_headers(struct buf *out, struct slice headers)
+{
+    if (headers.len > 0)
+        json_put_raw(out, "headers", headers);
+}
+
 static void queues_answer_item(struct request *request, struct slice key, struct slice value,
-                               uint64_t version)
+                               struct slice headers, uint64_t version)
 {
     struct buf *out = response_begin(request);
     json_begin(out);
     json_put_string(out, "key", key);
     if (!request_put_read(request, out, "value", value, version))
         return;
+    queues_put_headers(out, headers);
     json_end(out);
     response_ok(request);
 }
@@ -273,15 +283,16 @@ int call_queues_peek(struct request *request, struct map *map, MDB_txn *txn)
     }
     error = queue_find_first(map, txn, &queue, &first);
     if (error == 0)
-        queues_answer_item(request, queue.key, first.item.data, queues_item_version(&first.item));
+        queues_answer_item(request, queue.key, first.item.data, first.item.headers,
+                           queues_item_version(&first.item));
     return error == E_NOT_FOUND ? E_CORRUPT : error;
 }
 
 void call_queues_peeked(struct request *request, const struct inflight_outcome *outcome)
 {
-    struct slice value;
-    const uint64_t index = values_split_result(outcome->detail, &value);
-    queues_answer_item(request, request->write.key, value, index);
+    struct slice value, headers;
+    const uint64_t index = peeked_split(outcome->detail, &value, &headers);
+    queues_answer_item(request, request->write.key, value, headers, index);
 }
 
 /* ---- writes ---- */
@@ -447,7 +458,42 @@ static bool queues_take_name(struct request *request, const char *field, size_t 
     return false;
 }
 
-/* "priority", "unique" and "order_key" */
+static void queues_warn_of_headers(struct request *request, const char *reason)
+{
+    char scope[2 * SCOPE_BYTES + 1];
+    if (!log_limit_allows(&request->shared->headers_ignored, clock_boot_ns(),
+                          QUEUES_IGNORED_LOG_NS))
+        return;
+    hash_hex(&request->who.scope, SCOPE_BYTES, scope);
+    LOG_WARN("headers_ignored", LOG_STR("scope", scope), LOG_STR("reason", reason));
+}
+
+/* Earlier releases ignored the field, so only a strict request is refused because of it. */
+bool queues_take_headers(struct request *request, struct slice *out)
+{
+    const struct json_value *headers =
+        params_find_added(request, request_object(request), "headers");
+    if (headers == NULL)
+        return true;
+    const char *wrong = job_headers_check(headers);
+    if (wrong != NULL && request->is_strict) {
+        request_refuse(request, REPLY_BAD_REQUEST, wrong);
+        return false;
+    }
+    if (wrong != NULL) {
+        queues_warn_of_headers(request, wrong);
+        return true;
+    }
+    struct buf *json = write_new_buf(request, LIMIT_JOB_HEADERS_JSON_BYTES);
+    job_headers_write(json, headers);
+    if (json->len == 0 || write_takes_hint(request, HEADERS_LEVEL))
+        *out = buf_slice(json);
+    else
+        queues_warn_of_headers(request, "some nodes are older than 0.9.0");
+    return true;
+}
+
+/* "priority", "unique", "order_key" and "headers" */
 static bool queues_take_options(struct request *request, struct command *command)
 {
     const struct json_value *priority =
@@ -461,7 +507,8 @@ static bool queues_take_options(struct request *request, struct command *command
         return false;
     }
     return queues_take_name(request, "unique", LIMIT_KEY_BYTES, &command->unique) &&
-           queues_take_name(request, "order_key", LIMIT_KEY_BYTES, &command->order_key);
+           queues_take_name(request, "order_key", LIMIT_KEY_BYTES, &command->order_key) &&
+           queues_take_headers(request, &command->headers);
 }
 
 void call_queues_push(struct request *request)
@@ -469,7 +516,7 @@ void call_queues_push(struct request *request)
     struct command command;
     if (!write_take(request, &command) || !queues_take_options(request, &command))
         return;
-    if (command.order_key.len > 0)
+    if (command.order_key.len > 0 || command.headers.len > 0)
         command.operation = COMMAND_QUEUE_PUSH_OPTIONS;
     else if (command.follows_up && write_takes_hint(request, ADMISSION_LEVEL))
         command.operation = COMMAND_QUEUE_PUSH_FOLLOW_UP;
@@ -557,6 +604,7 @@ static void queues_put_item(const struct request *request, struct buf *out,
                             const struct popped *item, uint64_t index)
 {
     long_answer_put_value(request->long_answer, out, "value", item->value);
+    queues_put_headers(out, item->headers);
     write_put_index(request, out, index);
     queues_put_priority(out, item->priority);
     if (item->order_key.len > 0)

@@ -1,5 +1,5 @@
-/* queues.h - what the calls of queues share with those of jobs, and with the metrics. Functions
- * that read the map return 0, E_IO or E_CORRUPT. */
+/* queues.h - what the calls of queues share with those of jobs and events, and with the metrics.
+ * Functions that read the map return 0, E_IO or E_CORRUPT. */
 #ifndef INSI_GATEWAY_API_QUEUES_H
 #define INSI_GATEWAY_API_QUEUES_H
 
@@ -27,6 +27,11 @@ int queues_count_dead(struct map *map, MDB_txn *txn, const struct scope *scope,
 
 /* The `version` for request_put_read. The items of one transaction or move share their index. */
 uint64_t queues_item_version(const struct queue_item *item);
+
+/* Takes the "headers" of a push or a publish, in the request's memory. False after a refusal. */
+bool queues_take_headers(struct request *request, struct slice *out);
+/* Adds "headers" to an open object, unless there are none. */
+void queues_put_headers(struct buf *out, struct slice headers);
 
 /* Adds "job" to an open object, unless the item has none. */
 void queues_put_job(struct buf *out, const struct job_id *job);

@@ -218,7 +218,7 @@ static const struct route routes_table[] = {
 
     {"/queue/push", WRITES, QUEUES, COMMAND(QUEUE_PUSH, KEY, VALUE, DELAY, FOLLOW_UP), KEEPS,
      .handle = call_queues_push, .applied = call_queues_pushed, IF_LOCK,
-     ALSO("priority", "unique", "order_key")},
+     ALSO("priority", "unique", "order_key", "headers")},
     {"/queue/pop", POPS, QUEUES, COMMAND(QUEUE_TAKE, KEY, WAIT, LEASE, COUNT),
      ANSWER(ITS_KEY, TEXT("value"), ITS_INDEX), .handle = call_queues_pop,
      .applied = call_queues_popped, .refused = call_queues_not_popped, ALSO("consumer"), REPLACED},
@@ -253,7 +253,7 @@ static const struct route routes_table[] = {
     {"/queue/purge", WRITES, QUEUES, COMMAND(QUEUE_PURGE, KEY), AUDITED},
 
     {"/events", PUBLISHES, EVENTS, .command = COMMAND_EVENT_PUBLISH, .handle = call_events_publish,
-     ALSO("topic", "data", "encoding", "follow_up"), .raw_field = "data", IF_LOCK},
+     ALSO("topic", "data", "encoding", "follow_up", "headers"), .raw_field = "data", IF_LOCK},
     {"/events/subscribe", SUBSCRIBES, EVENTS, .handle = call_events_subscribe,
      TAKES("after", "positions"), .flags = ROUTE_TOPIC_LIST, ALSO("topic", "ping", "rewind")},
     {"/events/stream", SUBSCRIBES, EVENTS, .handle = call_events_stream, TAKES("after"),

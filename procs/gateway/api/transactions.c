@@ -463,7 +463,9 @@ static bool transactions_add(struct transaction *transaction, struct request *ca
      * value of their jobs travels too. */
     const struct command *companion = call->write.companion;
     const size_t len = gather_buf_len(&call->shared->command);
-    transaction->bytes += len + (companion != NULL ? companion->key.len + companion->value.len : 0);
+    transaction->bytes += len;
+    if (companion != NULL)
+        transaction->bytes += companion->key.len + companion->value.len + companion->headers.len;
     transaction->has_companions |= companion != NULL;
     if (gather_buf_len(&transaction->lists[slot]) + len >
             call->shared->process->config.limits.max_body_bytes + TRANSACTIONS_PACKING_BYTES ||

@@ -4,8 +4,8 @@ import { hasStatus } from "./client.js";
 import { contentOf, preview, viewer } from "./content.js";
 import { show } from "./dialog.js";
 import {
-  badge, button, buttons, card, code, empty, hint, html, link, muted, paragraph, tabLink, tiles,
-  update,
+  badge, button, buttons, card, code, empty, hint, html, link, muted, paragraph, table, tabLink,
+  tiles, update,
 } from "./dom.js";
 import { input, searchForm } from "./fields.js";
 import * as format from "./format.js";
@@ -28,7 +28,7 @@ import {
  * @typedef {Partial<import("./content.js").Encoded> & {job?: string, bytes: number,
  *   attempts: number, age?: number, due?: number, error?: string, from?: string,
  *   priority?: number, unique?: string, order_key?: string, held?: number, state?: string,
- *   consumer?: string}} Job
+ *   consumer?: string, headers?: Record<string, string>}} Job
  */
 
 const PREVIEWED_BYTES = 4096;
@@ -357,6 +357,10 @@ export function queueView(context, key) {
   return [heading.element, ...(search ? [search.element] : []), ...list.elements];
 }
 
+/** @param {Record<string, string>} headers */
+const headersCard = (headers) => card("Headers", table(Object.entries(headers),
+  [["Name", ([name]) => code(name), "wide"], ["Text", ([, text]) => code(text), "wide"]]));
+
 /** @param {Context} context @param {string} key @param {string} id */
 export function jobView(context, key, id) {
   const heading = new Heading(code(id), [link(address("queues"), "Queues"), queueLink(key)]);
@@ -364,6 +368,8 @@ export function jobView(context, key, id) {
   const leave = () => context.signal.aborted || go(address("queues", { key }));
   /** @type {Node | undefined} The value of a job never changes, so it is loaded once. */
   let valueCard;
+  /** @type {Node[]} Its headers come with the value. */
+  let headerCards = [];
   /** @type {string | undefined} */
   let name;
 
@@ -378,6 +384,7 @@ export function jobView(context, key, id) {
       });
     if (job?.value !== undefined) {
       valueCard = viewer("Value", id, contentOf({ ...job, value: job.value }), context.signal);
+      headerCards = job.headers ? [headersCard(job.headers)] : [];
       name = nameOf(membersOf(job));
     }
     return { queue, job };
@@ -417,6 +424,7 @@ export function jobView(context, key, id) {
       }),
       ...(job.error ? [card("Error", wholeError(job.error))] : []),
       valueCard,
+      ...headerCards,
     ];
   }
 

@@ -11,7 +11,8 @@ import { findOne, newName } from "./list.js";
 import { address, go } from "./route.js";
 import { replacementWarning } from "./topics.js";
 import {
-  BOUNDS_LEVEL, hasLevel, isUpgrading, NO_DEAD_LEVEL, nullIfLimited, ORDER_LEVEL, PRIORITIES_LEVEL,
+  BOUNDS_LEVEL, hasLevel, HEADERS_LEVEL, isUpgrading, NO_DEAD_LEVEL, nullIfLimited, ORDER_LEVEL,
+  PRIORITIES_LEVEL,
 } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
@@ -172,10 +173,23 @@ export function deleteQueue(context, key) {
   }, () => go(address("queues")));
 }
 
+/** @param {string} text a line "NAME=VALUE" for each header */
+function parseHeaders(text) {
+  const headers = new Map();
+  for (const line of text.split("\n").filter((one) => one.trim())) {
+    const name = line.slice(0, Math.max(line.indexOf("="), 0));
+    if (!name) throw new Error(`Write the header “${line}” as NAME=VALUE.`);
+    if (headers.has(name)) throw new Error(`The header “${name}” is given twice.`);
+    headers.set(name, line.slice(name.length + 1));
+  }
+  return headers.size > 0 ? Object.fromEntries(headers) : undefined;
+}
+
 /** @param {Context} context @param {string} key */
 export function addJob(context, key) {
   const [editor, delay, unique, orderKey] = [new Editor(), input(), input(), input()];
   const priority = input("", { type: "number", min: "-9", max: "9" });
+  const headers = html("textarea", { rows: "2", ...VERBATIM });
   ask(context, {
     title: "New job",
     body: [paragraph(code(key)), ...editor.elements,
@@ -186,7 +200,9 @@ export function addJob(context, key) {
           field("Unique name", unique, "Adds nothing if a job of this name has not begun yet."),
         ] : [])),
       ...(hasLevel(context, ORDER_LEVEL) ? [field("Order key", orderKey,
-        "Jobs with the same key run one at a time, oldest first.")] : [])],
+        "Jobs with the same key run one at a time, oldest first.")] : []),
+      ...(hasLevel(context, HEADERS_LEVEL)
+        ? [field("Headers", headers, "One on each line, as NAME=VALUE.")] : [])],
     verb: "Add",
     async run({ write }) {
       const { existed } = await write("/queue/push", {
@@ -196,6 +212,7 @@ export function addJob(context, key) {
         priority: Number(priority.value) || undefined,
         unique: unique.value || undefined,
         order_key: orderKey.value || undefined,
+        headers: parseHeaders(headers.value),
       });
       return existed ? "Not added: the queue already has a job of this name." : "Added.";
     },

@@ -64,6 +64,9 @@ export const BOUNDS_LEVEL = 7;
 /** The level from which a queue's dead-letter queue can be removed. */
 export const NO_DEAD_LEVEL = 8;
 
+/** From this level on, jobs can have headers. */
+export const HEADERS_LEVEL = 8;
+
 /** From this level on, a new tenant can get its limits with its first key. */
 export const NEW_LIMITS_LEVEL = 7;
 

@@ -161,6 +161,14 @@ void json_put_string(struct buf *out, const char *name, struct slice text)
     json_put_joined(out, name, &text, 1);
 }
 
+void json_put_pair(struct buf *out, struct slice name, struct slice text)
+{
+    json_put_string(out, NULL, name);
+    buf_append_text(out, ":\"");
+    json_append_escaped(out, text);
+    buf_append_byte(out, '"');
+}
+
 void json_put_text(struct buf *out, const char *name, const char *text)
 {
     if (text != NULL)

@@ -31,6 +31,8 @@ void json_close_array(struct buf *out);
 
 void json_put_string(struct buf *out, const char *name, struct slice text);
 void json_put_text(struct buf *out, const char *name, const char *text); /* NULL: null */
+/* A member whose name may need escapes. */
+void json_put_pair(struct buf *out, struct slice name, struct slice text);
 /* One string of all the parts. */
 void json_put_joined(struct buf *out, const char *name, const struct slice *parts, unsigned count);
 void json_put_hex(struct buf *out, const char *name, const void *bytes, size_t len); /* a string */

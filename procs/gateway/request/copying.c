@@ -57,10 +57,10 @@ static int copying_measure_first(struct map *map, MDB_txn *txn, void *arg)
 {
     struct copying_measure *measure = arg;
     struct queue_view queue;
-    struct value_view item;
+    struct queue_item item;
     if (copying_find_queue(map, txn, measure->command, &queue) &&
         queue_peek(map, txn, &queue, &item) == 0)
-        measure->bytes = item.data.len;
+        measure->bytes = queue_item_payload_len(&item);
     return 0;
 }
 
@@ -77,13 +77,13 @@ static int copying_measure_named(struct map *map, MDB_txn *txn, void *arg)
     if (!copying_find_queue(map, txn, measure->command, &queue))
         return 0;
     if (queue_find_unique(map, txn, &queue, measure->command->unique, &job) == 0)
-        measure->bytes = job.item.data.len;
+        measure->bytes = queue_item_payload_len(&job.item);
     if (leases.len == 0 || eras_load(&eras, map, txn) != 0)
         return 0;
     while (leases.len > 0 && measure->bytes < QUEUE_SETTLE_BYTES) {
         const struct lease_id id = lease_id_get(slice_cut(&leases, LEASE_ID_BYTES).data);
         if (queue_find_number(map, txn, &queue, id.number - eras_offset(&eras, id.hand), &job) == 0)
-            measure->bytes += job.item.data.len;
+            measure->bytes += queue_item_payload_len(&job.item);
     }
     return 0;
 }
@@ -103,7 +103,7 @@ static int copying_measure_moved(struct map *map, MDB_txn *txn, void *arg)
     const bool has_queue = copying_find_queue(map, txn, measure->command, &queue);
     while (measure->bytes < QUEUE_MOVE_BYTES && job_id_next(&ids, &id)) {
         const bool is_there = has_queue && queue_find_job(map, txn, &queue, &id, &job) == 0;
-        measure->bytes += is_there ? job.item.data.len : measure->missing_bytes;
+        measure->bytes += is_there ? queue_item_payload_len(&job.item) : measure->missing_bytes;
     }
     return 0;
 }

@@ -5,6 +5,7 @@
 #ifndef INSI_GATEWAY_SHARED_H
 #define INSI_GATEWAY_SHARED_H
 
+#include "base/log_limit.h"
 #include "ipc/gather_buf.h"
 #include "procs/gateway/cluster/admin_rpc.h"
 #include "procs/gateway/cluster/blocking.h"
@@ -32,6 +33,7 @@ struct request_shared {
     struct long_waits *long_waits; /* hold.h */
     struct audit_log *audit_log;   /* audit.h */
     bool has_ignored_consumer;     /* so that is logged only once */
+    struct log_limit headers_ignored;
 
     /* The arrays are by PROC_WORKER_SLOT. */
     struct reads *reads[PROC_WORKER_COUNT];

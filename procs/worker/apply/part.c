@@ -74,13 +74,6 @@ static bool part_has_ack(struct slice calls)
     return false;
 }
 
-static bool part_is_group_push(struct slice call)
-{
-    const int operation = command_operation(call);
-
-    return operation == COMMAND_GROUP_PUSH || operation == COMMAND_GROUP_PUSH_FOLLOW_UP;
-}
-
 /* Refuses the part if part->call, the result of the call at this place, is an error. */
 static bool part_refuse_if_failed(struct part *part, unsigned place)
 {
@@ -114,7 +107,7 @@ int part_apply(struct part *part, const struct worker_kind *kind,
         int error = part_run_call(kind, &each, &command->scope, call, result);
         if (error != 0)
             return error;
-        if (result->error == 0 && part_is_group_push(call))
+        if (result->error == 0 && command_is_group_push(command_operation(call)))
             continue; /* it has bounds of its own, and must add nothing to the result */
         size_t returned_bytes = part->detail.len + result->detail.len +
                                 effects->deferred_details.len - effects->exempt_deferred_bytes;

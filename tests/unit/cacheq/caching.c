@@ -375,7 +375,7 @@ int64_t length(const char *key)
 const char *peek(const char *key)
 {
     struct queue_view queue;
-    struct value_view item;
+    struct queue_item item;
     MDB_txn *txn;
     caching_commit();
     cr_assert_eq(map_write_begin(map, &txn), 0);

@@ -28,6 +28,7 @@ enum {
     CHANGES_expiry_from_ms = POP | NEW_PLACE | MERGE,
     CHANGES_expirations = POP | NEW_QUEUE,
     CHANGES_origin = NEW_QUEUE,
+    CHANGES_headers = 0,
 };
 
 static struct queue_item expected;
@@ -110,6 +111,7 @@ static void expect_popped(struct slice detail)
     cr_assert(popped_next(&detail, &popped) && job_id_equal(&popped.job, &job));
     cr_assert(slice_equal(popped.value, expected.data));
     cr_assert(slice_equal(popped.order_key, expected.order_key));
+    cr_assert(slice_equal(popped.headers, expected.headers));
     cr_assert_eq(popped.priority, queue_number_priority(expected.number));
 }
 
@@ -228,4 +230,17 @@ Test(fields, moves_and_dead_letters_keep_them)
     cr_assert_eq(purge_scope(&scope, 0), 0);
     sweep_all();
     cr_assert_eq(cacheq.used_bytes + quota_used(), 0);
+}
+
+TestSuite(fields_below, .init = leasing_init, .fini = caching_fini, .timeout = 60);
+
+Test(fields_below, a_push_with_headers_is_a_bad_command_below_their_level)
+{
+    struct command push = command_for(COMMAND_QUEUE_PUSH_OPTIONS, "q");
+    push.headers = slice_text("{\"a\":\"b\"}");
+    raise_to(HEADERS_LEVEL - 1);
+    cr_assert_eq(queue_set("q", 0, 0, "dead"), 0);
+    cr_assert_eq(apply(&push), E_BAD_COMMAND);
+    raise_to(HEADERS_LEVEL);
+    cr_assert_eq(apply(&push), 0);
 }

@@ -1,5 +1,7 @@
 /* test_levels.c - a write that older nodes would not understand waits for exactly its level.
  * tests/system/upgrade/ tries these beside real releases, most of them only in `make test-long`. */
+#include <stdio.h>
+
 #include "base/error.h"
 #include "base/version.h"
 #include "fake_node.h"
@@ -30,6 +32,9 @@ static const struct {
     {7, API "/queue/new", "{\"key\":\"q\",\"max_length\":9}"},
     {7, API "/queue/new", "{\"key\":\"q\",\"expire_after\":9}"},
     {8, API "/queue/new", "{\"key\":\"q\",\"no_dead\":true}"},
+    {8, API "/queue/push", "{\"key\":\"q\",\"value\":\"v\",\"headers\":{\"a\":\"b\"}}"},
+    {8, API "/events", "{\"topic\":\"t\",\"data\":1,\"headers\":{\"a\":\"b\"}}"},
+    {0, API "/queue/push", "{\"key\":\"q\",\"value\":\"v\",\"headers\":{}}"},
 };
 
 static struct fake fake;
@@ -46,13 +51,15 @@ static void stop(void)
 
 Test(levels, a_write_is_proposed_from_its_level_on, .init = start, .fini = stop, .timeout = 60)
 {
+    char token[256]; /* it ends the line of its header, so another one can follow */
+    snprintf(token, sizeof(token), "%s\r\nPrefer: handling=strict", fake_root());
     fake.mode = FAKE_REFUSE; /* so 507 shows that the gateway has proposed it */
     fake.refusal = E_STORAGE_FULL;
     for (uint32_t level = 0; level <= INSI_LEVEL; level++) {
         board_raise_level(fake.board, level);
         for (size_t i = 0; i < sizeof(writes) / sizeof(writes[0]); i++) {
             struct answer answer =
-                client_call(&fake, "POST", writes[i].path, fake_root(), writes[i].body);
+                client_call(&fake, "POST", writes[i].path, token, writes[i].body);
             const char *wanted = level < writes[i].level ? "UPGRADE_PENDING" : "STORAGE_FULL";
             cr_expect_not_null(strstr(answer.body, wanted), "at level %u, %s %s: %s", level,
                                writes[i].path, writes[i].body, answer.body);

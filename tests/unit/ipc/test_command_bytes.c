@@ -116,6 +116,7 @@ static const struct {
     {COMMAND_QUEUE_PUSH_FOLLOW_UP, 5, "98cca2" SCOPE "c4016bc4017608fdc4017504"},
     {COMMAND_QUEUE_NEW_FOLLOW_UP, 5, "98cca3" SCOPE "c4016b0609c404646561640402"},
     {COMMAND_GROUP_PUSH_FOLLOW_UP, 5, "95ccae" SCOPE "c4016bc4017604"},
+    {COMMAND_GROUP_PUSH_OPTIONS, 8, "96ccaf" SCOPE "c4016bc40176049201c3"},
     {COMMAND_QUEUE_PUSH_OPTIONS, 6, "96cca4" SCOPE "c4016bc40176049a010802fd03c4017504c305c4016f"},
     {COMMAND_QUEUE_NEW_OPTIONS, 6,
      "97cca5" SCOPE "c4016b0609049c01c40464656164020203c304c305170601"},
@@ -257,7 +258,7 @@ Test(command_bytes, every_command_has_its_level_and_bytes_and_is_decoded_from_th
 Test(command_bytes, options_are_omitted_if_unset_and_need_known_tags_that_ascend)
 {
     static const char *const wrong[] = {
-        "\x92\x06\x01", "\x91\x01", "\x94\x01\x01\x01\x01", "\x94\x02\x01\x01\x01", "\x92\x02\x0a",
+        "\x92\x07\x01", "\x91\x01", "\x94\x01\x01\x01\x01", "\x94\x02\x01\x01\x01", "\x92\x02\x0a",
         "\x92\x05\x01", ""};
     struct command command = {COMMAND_QUEUE_PUSH_OPTIONS, .key = slice_text("k")};
     struct buf bytes;
@@ -280,6 +281,20 @@ Test(command_bytes, the_bounds_of_a_queue_and_no_dead_follow_the_options_of_leve
     struct buf bytes;
     encode(&bytes, &command);
     expect_hex(buf_slice(&bytes), "97cca5" SCOPE "c4016b000000960718081909c3", "bounds");
+    buf_fini(&bytes);
+}
+
+Test(command_bytes, headers_follow_the_other_options_of_a_push)
+{
+    struct command command = {COMMAND_QUEUE_PUSH_OPTIONS, .key = slice_text("k"),
+                              .headers = slice_text("{}")};
+    struct buf bytes;
+    encode(&bytes, &command);
+    expect_hex(buf_slice(&bytes), "96cca4" SCOPE "c4016bc400009206c4027b7d", "to a queue");
+    buf_fini(&bytes);
+    command.operation = COMMAND_GROUP_PUSH_OPTIONS;
+    encode(&bytes, &command);
+    expect_hex(buf_slice(&bytes), "96ccaf" SCOPE "c4016bc400009202c4027b7d", "to groups");
     buf_fini(&bytes);
 }
 

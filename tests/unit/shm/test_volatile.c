@@ -130,7 +130,7 @@ Test(volatile_map, the_first_item_of_a_queue_is_at_its_head)
 {
     uint8_t key_bytes[QUEUE_PART_BYTES];
     struct queue_view queue;
-    struct value_view item;
+    struct queue_item item;
     put_queue("q", 3, 5);
     cr_assert_eq(find_queue("q", &queue), 0);
     cr_assert_eq(queue.tail - queue.head, 2);
