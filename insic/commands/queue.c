@@ -489,6 +489,7 @@ static void queue_describe(json_t *row)
     queue_describe_optional(row, "max_attempts");
     queue_describe_optional(row, "max_leased");
     queue_describe_optional(row, "max_length");
+    queue_describe_optional(row, "discarded");
     queue_describe_optional(row, "paused");
     queue_describe_optional(row, "order_by_topic");
     queue_describe_topics(row);
@@ -496,27 +497,16 @@ static void queue_describe(json_t *row)
 
 int command_queue_list(struct client *client, struct arguments *arguments)
 {
-    static const char *const members[] = {"key",
-                                          "length",
-                                          "leased",
-                                          "delayed",
-                                          "blocked",
-                                          "oldest",
-                                          "oldest_blocked",
-                                          "lease",
-                                          "max_attempts",
-                                          "dead",
-                                          "max_leased",
-                                          "max_length",
-                                          "expire_after",
-                                          "paused",
-                                          "order_by_topic",
-                                          "topics",
-                                          NULL};
+    static const char *const members[] = {
+        "key",          "length",    "leased",         "delayed",
+        "blocked",      "oldest",    "oldest_blocked", "lease",
+        "max_attempts", "dead",      "max_leased",     "max_length",
+        "expire_after", "discarded", "paused",         "order_by_topic",
+        "topics",       NULL};
     static const char *const titles[] = {
-        "QUEUE",          "LENGTH", "LEASED",         "DELAYED", "BLOCKED",    "OLDEST",
-        "OLDEST-BLOCKED", "LEASE",  "MAX-ATTEMPTS",   "DEAD",    "MAX-LEASED", "MAX-LENGTH",
-        "EXPIRE-AFTER",   "PAUSED", "ORDER-BY-TOPIC", "TOPICS",  NULL};
+        "QUEUE",          "LENGTH",    "LEASED",       "DELAYED",        "BLOCKED",    "OLDEST",
+        "OLDEST-BLOCKED", "LEASE",     "MAX-ATTEMPTS", "DEAD",           "MAX-LEASED", "MAX-LENGTH",
+        "EXPIRE-AFTER",   "DISCARDED", "PAUSED",       "ORDER-BY-TOPIC", "TOPICS",     NULL};
     json_t *rows = json_array();
     int error = command_fetch_list(client, "/queue/list", arguments, rows);
     for (size_t i = 0; i < json_array_size(rows); i++)

@@ -7,6 +7,7 @@ import pytest
 from fake_server import FakeServer, answer, refusal
 from harness import binaries
 from harness.client import expect
+from harness.wait import until
 
 
 @pytest.fixture
@@ -338,6 +339,8 @@ def test_the_jobs_of_a_key_and_the_bounds_are_shown(queue, api):
     assert "--no-dead" in queue("new", "q", "--no-dead", "--dead", "other").error
     assert "failed" in queue("list", "q").text
     assert queue("new", "q", "--no-dead").status == 0 and "failed" not in queue("list", "q").text
+    queue("new", "q", "--expire-after", "1s")
+    until(lambda: "DISCARDED" in queue("list", "q").text, "the jobs expire")
 
 
 @pytest.mark.parametrize(

@@ -63,6 +63,7 @@ def test_dashboard_and_alerts_find_their_metrics(make_cluster, tmp_path):
     root = cluster.nodes[0].root()
     expect(root.get_path("/admin/backup"), 200)
     expect(root.queue_new("jobs", dead="jobs.dead"), 200)
+    expect(root.queue_new("texts", expire_after=600), 200)
     root.close()
     targets = [f"127.0.0.1:{port}" for port in ports]
     with prometheus.Prometheus(tmp_path, cluster.ports.take(), targets, ALERTS) as server:

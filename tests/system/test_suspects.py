@@ -218,3 +218,15 @@ def test_a_job_that_waits_too_long_becomes_a_dead_letter_or_is_deleted(jobs):
     until(lambda: length(jobs, "plain")["length"] == 0, "the job is deleted")
     assert length(jobs, "plain")["delayed"] == 1
     assert "existed" not in expect(jobs.push("q", "a", unique="u"), 200).json
+
+
+def test_a_pop_gets_no_job_of_a_backlog_that_is_expiring(jobs):
+    pushes = [{"call": "/queue/push", "key": "q", "value": "old"}] * 600
+    expect(jobs.post("/transaction", {"do": pushes}), 200)
+    until(lambda: length(jobs)["oldest"] > 2, "they are old", pause=0.1)
+    calls = [
+        {"call": "/queue/new", "key": "q", "expire_after": 1},
+        {"call": "/queue/pop", "key": "q"},
+    ]
+    refusal = expect(jobs.post("/transaction", {"do": calls}), 404, "QUEUE_EMPTY")
+    assert refusal.json["reason"] == "expiring"

@@ -49,7 +49,7 @@ Test(expiry, a_pop_expires_a_bounded_number_and_gets_no_job_that_is_a_second_ove
     cr_assert_eq(length("dead"), WAKE_STEP_PARTS);
     now_ms++;
     cr_assert(apply(&pop) == E_QUEUE_EMPTY && last_detail[0] == QUEUE_LACK_EXPIRING);
-    cr_assert_eq(length("dead"), 2 * WAKE_STEP_PARTS);
+    cr_assert_eq(length("dead"), 2L * WAKE_STEP_PARTS);
     const uint64_t waiter = wait_to_take(SESSION_A, "q", 1000, LEASE_MS);
     elapse(0);
     cr_assert_str_eq(recalled(SESSION_A, waiter), "young/1");
@@ -80,7 +80,7 @@ Test(expiry, returned_jobs_without_a_record_delay_no_other_job_and_expire_too)
     struct queue_view queue;
     (void)begin_reading("q", &queue);
     end_reading();
-    cr_assert_eq(queue.discarded, 2 * (RETURNED + 1));
+    cr_assert_eq(queue.discarded, 2UL * (RETURNED + 1));
     expect_all_freed();
 }
 

@@ -74,7 +74,7 @@ static void push_full_item(void)
     expected.origin = 0;
     struct command push = command_for(COMMAND_QUEUE_PUSH_OPTIONS, "q");
     push.order_key = expected.order_key;
-    push.priority = queue_number_priority(expected.number);
+    push.priority = (int)queue_number_priority(expected.number);
     cr_assert_eq(apply(&push), 0);
     (void)pushed_split(buf_slice(&applier.result.detail), &job);
 

@@ -4,7 +4,7 @@
 #include "base/version.h"
 #include "steering.h"
 
-#define LEASE 1000
+#define LEASE 1000L
 
 static void retrial_init(void)
 {
@@ -25,13 +25,13 @@ static struct command pop_by(const char *consumer, const char *key)
 
 /* The value is '-' if there is no item. */
 static struct popped popped;
-static char take_by(const char *consumer, const char *key)
+static int take_by(const char *consumer, const char *key)
 {
     const struct command pop = pop_by(consumer, key);
     const int error = apply(&pop);
     struct slice rest = last_items();
     cr_assert(error == E_QUEUE_EMPTY || (error == 0 && popped_next(&rest, &popped)));
-    return error == 0 ? *(const char *)popped.value.data : '-';
+    return error == 0 ? *(const uint8_t *)popped.value.data : '-';
 }
 
 static void crash_unnamed(const char *key, unsigned times)
@@ -179,7 +179,8 @@ Test(retrial, suspects_and_holds_of_level_7_last_until_their_leases_end)
 
     raise_to(RETRIAL_LEVEL);
     cr_assert_str_eq(items("q", QUEUE_READY), "c/2!lease ended,a/1");
-    cr_assert(take_by("c", "q") == 'a' && take_by("c", "q") == '-');
+    cr_assert_eq(take_by("c", "q"), 'a');
+    cr_assert_eq(take_by("c", "q"), '-');
     elapse(LEASE);
     cr_assert_str_eq(items("q", QUEUE_READY), "c/2!lease ended,a/2!lease ended,b/2!lease ended");
     cr_assert(length("dead") == 0 && count(cacheq.holds) == 0);

@@ -18,7 +18,8 @@
 #define NEVER UINT64_MAX
 
 #define REQUIRE(condition) require(condition, __LINE__)
-#define EACH(each, array, count) for (__auto_type each = array; each < array + (count); each++)
+#define EACH(each, array, count)                                                                   \
+    for (__auto_type(each) = (array); (each) < (array) + (count); (each)++)
 
 static struct queue {
     char key[2];
@@ -80,8 +81,8 @@ static uint64_t draw_time(uint64_t most_leases)
 static void draw_job(struct job *job, uint64_t push_ms, bool has_keys, bool has_names)
 {
     *job = (struct job){&queues[below(queue_count)], .push_ms = push_ms, .run_ms = draw_time(16)};
-    job->key[0] = has_keys && below(3) > 0 ? (char)('a' + below(2)) : '\0';
-    job->name[0] = has_names && below(2) > 0 ? (char)('a' + below(2)) : '\0';
+    job->key[0] = (char)(has_keys && below(3) > 0 ? 'a' + below(2) : 0);
+    job->name[0] = (char)(has_names && below(2) > 0 ? 'a' + below(2) : 0);
     job->priority = job->name[0] == '\0' && below(8) == 0 ? (int)below(3) - 1 : 0;
     job->delay_ms = below(5) == 0 ? draw_time(8) : 0;
     job->nacks = below(5) == 0 ? 1 + below(2) : 0;

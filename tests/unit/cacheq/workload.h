@@ -24,6 +24,6 @@ struct workload_tally {
 };
 
 /* Needs caching_init at level 7 or higher, and leaves no queue. It adds to the tally. */
-void workload_run(uint64_t seed, unsigned features, struct workload_tally *tally);
+void workload_run(uint64_t workload_seed, unsigned features, struct workload_tally *out);
 
 #endif
