@@ -65,6 +65,7 @@
 #define SUSPECTS_LEVEL 7      /* a lease keeps its consumer, which holds one suspect at a time */
 
 /* Release 0.9.0 */
+#define APIKEY_IDS_LEVEL 8 /* a new API key is refused if its id is in use */
 #define EXPIRY_LEVEL 8  /* jobs of an order key expire in their order; a merge renews; "no_dead" */
 #define HEADERS_LEVEL 8 /* a job keeps the "headers" of its push or its event */
 #define ORIGINS_LEVEL 8 /* dead letters share a long `from`, and keep their consumer */

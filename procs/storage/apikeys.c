@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/error.h"
+#include "base/version.h"
 #include "shm/map/map_write.h"
 
 #define APIKEYS_STEP_KEYS 256 /* keys that one command indexes, or removes after their deadline */
@@ -92,12 +93,29 @@ static int apikeys_find_scope(struct storage *storage, const struct apply_contex
 
 /* ---- new keys ---- */
 
+/* A client may have chosen the hash, so its id can be that of another key. E_EXISTS. */
+static int apikeys_check_id(struct storage *storage, const struct apply_context *context,
+                            const struct token_id *id)
+{
+    struct apikey_view other;
+
+    if (context->level < APIKEY_IDS_LEVEL)
+        return 0;
+    int error = apikey_find_id(context->txn, storage->keyring.apikeys, id, &other);
+    if (error == E_NOT_FOUND)
+        return 0;
+    return error != 0 ? error : E_EXISTS;
+}
+
 static int apikeys_store(struct storage *storage, const struct apply_context *context,
                          const struct command *command, struct apikey_view *key)
 {
     key->created_ms = command->created_ms;
     key->index = context->index;
     memcpy(key->hash, command->apikey_hash.data, SHA256_BYTES);
+    int error = apikeys_check_id(storage, context, &key->id);
+    if (error != 0)
+        return error;
     if (apikeys_have_indexes(context))
         return keyring_add(&storage->keyring, context->txn, key);
     return apikey_put(context->txn, storage->keyring.apikeys, key->hash, key);

@@ -1,8 +1,11 @@
 """The life of API keys and aliases: create, list, revoke, expire, delete."""
 
+import hashlib
 import json
+import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from datetime import datetime, timedelta
 
 import pytest
@@ -231,3 +234,37 @@ def test_the_guide_replaces_a_leaked_key(shared, root, tmp_path):
     new = shell.run(f"ID={old['id']}\n{replace}").split("API Key:")[1].split()[0]
     assert shell.run(f"insic --key {new} get greeting") == "hello\n"
     assert "AUTHENTICATION_FAILED" in shell.run(f"! insic --key {old['key']} get greeting 2>&1")
+
+
+def test_a_key_is_created_again_by_its_hash(root, shared):
+    def hashes(**parameters):
+        rows = expect(root.get_path("/admin/api/list", **parameters), 200).json["data"]
+        return {row["id"]: row.get("hash") for row in rows}
+
+    old = expect(root.create_key("old"), 200).json
+    digest = hashes(hashes="true")[old["id"]]
+    assert digest == hashlib.sha256(old["key"].encode()).hexdigest()
+    assert set(hashes().values()) == set(hashes(hashes="false").values()) == {None}
+    expect(root.get_path("/admin/api/list", hashes="1"), 400)
+    for fields in {}, {"limits": {"value_bytes": 1}}, {"scope": old["id"]}:
+        for taken in digest, digest[:24] + "0" * 40, "0" * 24 + digest[24:]:
+            assert expect(root.create_key("new", hash=taken, **fields), 409).json["reason"] == "exists"
+    for wrong in None, "", digest[1:], old["key"], 7:
+        expect(root.create_key("new", hash=wrong), 400)
+
+    expect(root.revoke_key(old["key"]), 200)
+    new = expect(root.create_key("new", hash=digest, rights=["read"]), 200).json
+    assert (new["id"], new["key"]) == (old["id"], "")
+    with closing(shared.client(old["key"])) as client:
+        assert (client.ping().json["entity"], client.ping().json["rights"]) == ("new", "read")
+
+
+def test_one_of_several_hashes_with_the_same_id_wins(shared):
+    def create(digest):
+        with closing(shared.root()) as root:
+            return root.create_key("rival", hash=digest).status
+
+    head = os.urandom(12).hex()
+    with ThreadPoolExecutor(8) as pool:
+        statuses = pool.map(create, [f"{head}{number:040}" for number in range(8)])
+    assert sorted(statuses) == [200] + [409] * 7

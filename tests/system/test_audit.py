@@ -72,6 +72,12 @@ def test_the_life_of_a_tenant(node):
         assert lines == [line("/admin/cluster/transfer", "root", target=node.id)]
 
 
+def test_a_list_of_keys_is_audited_only_with_their_hashes(node):
+    with closing(node.root()) as root:
+        for hashes, lines in ("true", [line("/admin/api/list", "root")]), ("false", []):
+            assert audited(node, lambda: root.get_path("/admin/api/list", hashes=hashes))[1] == lines
+
+
 def test_aliases_and_purged_subscribers(node, shop):
     own = {"by": shop.owner.id, "scope": shop.scope}
     made, lines = audited(node, lambda: shop.owner.get_path("/alias/set"))

@@ -15,6 +15,7 @@
 #include "procs/gateway/api/limits.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/answer.h"
+#include "procs/gateway/request/audit.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
 #include "shm/apikeys.h"
@@ -170,17 +171,61 @@ static bool api_keys_take_new(struct request *request, const struct json_value *
 
 /* ---- new keys ---- */
 
-struct api_keys_new_key { /* kept until the result arrives */
-    struct slice name;    /* in the body */
-    char key[TOKEN_APIKEY_BYTES];
+struct api_keys_new_key {         /* kept until the result arrives */
+    struct slice name;            /* in the body */
+    char key[TOKEN_APIKEY_BYTES]; /* "": the client has sent the hash */
     uint8_t hash[SHA256_BYTES];
 };
 
-static void api_keys_make_key(struct request *request, struct command *command)
+struct api_keys_id_check {
+    const uint8_t *hash;
+    bool is_taken; /* its id, by another hash */
+};
+
+static int api_keys_check_id(struct map *map, MDB_txn *txn, void *arg)
+{
+    struct api_keys_id_check *check = arg;
+    const struct token_id id = token_id_of(check->hash);
+    struct apikey_view other;
+    int error = apikey_find_id(txn, map_database(map, MAP_APIKEYS), &id, &other);
+    check->is_taken = error == 0 && memcmp(other.hash, check->hash, SHA256_BYTES) != 0;
+    return error == E_NOT_FOUND ? 0 : error;
+}
+
+/* Takes "hash"; *out stays NULL without it. An id must name one key, and zero names none. Below
+ * APIKEY_IDS_LEVEL storage compares only whole hashes, so this checks the id as far as it can. */
+static bool api_keys_take_hash(struct request *request, const struct json_value *body,
+                               uint8_t **out)
+{
+    const struct json_value *value = json_find(body, "hash");
+    struct slice text;
+    if (value == NULL)
+        return true;
+    *out = http_alloc(request->http, SHA256_BYTES);
+    if (!json_text(value, &text) || !hash_parse_hex(text, *out, SHA256_BYTES))
+        return api_keys_refuse(request,
+                               "'hash' must be 64 hex digits, as in /admin/api/list?hashes=true");
+    const struct token_id id = token_id_of(*out);
+    struct api_keys_id_check check = {.hash = *out};
+    (void)read_now(request_reads(request->shared, PROC_STORAGE), READ_STALE, 0, api_keys_check_id,
+                   &check);
+    if (token_id_is_set(&id) && !check.is_taken)
+        return true;
+    request_refuse_outcome(request, E_CONFLICT);
+    return false;
+}
+
+/* hash: that of a key which exists elsewhere; NULL: a random key. */
+static void api_keys_make_key(struct request *request, const uint8_t *hash, struct command *command)
 {
     struct api_keys_new_key *fresh = http_alloc(request->http, sizeof(*fresh));
-    token_apikey_new(fresh->key);
-    token_apikey_hash(slice_text(fresh->key), fresh->hash);
+    if (hash != NULL) {
+        fresh->key[0] = '\0';
+        memcpy(fresh->hash, hash, SHA256_BYTES);
+    } else {
+        token_apikey_new(fresh->key);
+        token_apikey_hash(slice_text(fresh->key), fresh->hash);
+    }
     command->apikey_hash = slice_of(fresh->hash, SHA256_BYTES);
     command->created_ms = board_date_ms(request->shared->board);
     fresh->name = command->name;
@@ -207,10 +252,10 @@ void call_api_keys_create(struct request *request)
 {
     struct command command = {0};
     const struct json_value *body;
-    uint8_t *limits = NULL;
+    uint8_t *limits = NULL, *hash = NULL;
     if (!unknown_fields_check_key_query(request, "' belongs in the body, not in the query") ||
         !params_body(request, REPLY_BAD_REQUEST, &body) ||
-        !api_keys_take_new(request, body, &command))
+        !api_keys_take_new(request, body, &command) || !api_keys_take_hash(request, body, &hash))
         return;
     const struct json_value *asked = json_find_nonnull(body, "limits");
     if (command.target.len > 0 && asked != NULL) {
@@ -223,7 +268,7 @@ void call_api_keys_create(struct request *request)
                     command.lifetime_ms == 0;
     command.operation = is_plain ? COMMAND_APIKEY_CREATE : COMMAND_APIKEY_ADD;
     token_random(&command.scope, sizeof(command.scope));
-    api_keys_make_key(request, &command);
+    api_keys_make_key(request, hash, &command);
     if (limits == NULL) {
         write_propose(request, &command);
         return;
@@ -281,7 +326,7 @@ void call_alias_create(struct request *request)
     if (!unknown_fields_check_key_query(request, advice) ||
         !unknown_fields_check_unread_body(request, advice))
         return;
-    api_keys_make_key(request, &command);
+    api_keys_make_key(request, NULL, &command);
     write_propose(request, &command);
 }
 
@@ -431,7 +476,7 @@ enum api_keys_stage {
 struct api_keys_list {
     unsigned steps; /* the value of request->steps for which this state is valid */
     enum api_keys_stage stage;
-    bool is_indexed, has_more;
+    bool is_indexed, has_more, shows_hashes;
     struct apikey_place place; /* the last one that was passed */
     unsigned limit, written;
     struct buf out;
@@ -495,15 +540,20 @@ static struct api_keys_list *api_keys_list_of(struct request *request)
     struct api_keys_list *list = request->own;
     struct apikey_place after = {0};
     uint64_t limit;
+    bool shows_hashes;
     if (list != NULL && list->steps == request->steps)
         return list;
-    if (!api_keys_take_query(request, &after, &limit))
+    if (!api_keys_take_query(request, &after, &limit) ||
+        !params_flag(request, "hashes", &shows_hashes))
         return NULL;
     if (list != NULL)
         api_keys_list_fini(list);
     else
         list = http_alloc_with_fini(request->http, sizeof(*list), api_keys_list_fini);
     api_keys_list_begin(list, request, &after, (unsigned)limit);
+    list->shows_hashes = shows_hashes;
+    if (shows_hashes)
+        audit_begin_read(request);
     request->own = list;
     return list;
 }
@@ -532,7 +582,7 @@ static void api_keys_put_rights(struct buf *out, unsigned rights)
     json_close_array(out);
 }
 
-static void api_keys_put_row(struct buf *out, const struct apikey_view *key)
+static void api_keys_put_row(struct buf *out, const struct apikey_view *key, bool shows_hash)
 {
     const bool has_key = token_id_is_set(&key->id);
     json_open_object(out, NULL);
@@ -548,6 +598,8 @@ static void api_keys_put_row(struct buf *out, const struct apikey_view *key)
     api_keys_put_date(out, "last_used_at", key->used_ms);
     if (token_id_is_set(&key->parent))
         api_keys_put_id(out, "alias_of", key->parent);
+    if (shows_hash && has_key)
+        json_put_hex(out, "hash", key->hash, SHA256_BYTES);
     json_close_object(out);
 }
 
@@ -617,7 +669,7 @@ static int api_keys_write_next(struct api_keys_list *list, const struct map *map
     if (error != 0)
         return error == E_NOT_FOUND ? 0 : error;
     list->written++;
-    api_keys_put_row(&list->out, &key);
+    api_keys_put_row(&list->out, &key, list->shows_hashes);
     return 0;
 }
 

@@ -2158,7 +2158,7 @@ paths:
       operationId: createApiKey
       tags: [keys]
       summary: Create an API key
-      description: Without `scope`, the key gets a new, empty one.
+      description: Without `scope`, the key gets a new, empty one. With `hash`, `key` is empty.
       requestBody:
         required: true
         content:
@@ -2191,6 +2191,11 @@ paths:
                     event_bytes: *limit
                     requests_per_second: {<<: *limit, minimum: 1}
                     subscribers: *limit
+                hash: &ApiKeyHash
+                  x-since: 0.9.0
+                  type: string
+                  pattern: '^[0-9a-f]{64}$'
+                  description: The SHA-256 of an API key, with which it can be created again.
       responses:
         <<: *unkeyed_results
         '200':
@@ -2206,6 +2211,7 @@ paths:
                   key: &secret {type: string, description: The token. No other response shows it.}
                   id: *ApiKeyId
         '404': *NotFound
+        '409': *Exists
   /admin/api/revoke:
     post:
       <<: *admin
@@ -2254,6 +2260,8 @@ paths:
            x-since: 0.2.0}
         - *Consistency
         - *Prefer
+        - {name: hashes, in: query, description: Each key has its `hash`., schema: {type: boolean},
+           x-since: 0.9.0}
       responses:
         <<: *errors
         '200':
@@ -2279,6 +2287,7 @@ paths:
                         last_key_name: {type: string, description: Only for a scope without keys.,
                                         x-since: 0.3.0}
                         alias_of: *ApiKeyId
+                        hash: *ApiKeyHash
                         rights: {type: array, items: *Right, x-since: 0.3.0}
                         prefix: {<<: *Prefix, x-since: 0.3.0}
                         created_at: &date {type: [string, 'null'], format: date-time}

@@ -278,7 +278,9 @@ static const struct route routes_table[] = {
      ALSO("alias")},
     {"/admin/api/create", ROOT_WRITES, SYSTEM, .handle = call_api_keys_create, AUDITED,
      .applied = call_api_keys_created, .not_found = "'scope' names no API key and no scope",
-     ALSO("key_name", "scope", "rights", "prefix", "expires_in", "limits")},
+     CONFLICT(EXISTS, "the id of this 'hash' is zero or in use, perhaps by a key of a deleted "
+                      "scope that is still being removed"),
+     ALSO("key_name", "scope", "rights", "prefix", "expires_in", "limits", "hash")},
     {"/admin/api/revoke", ROOT_WRITES, SYSTEM, .handle = call_api_keys_revoke,
      .flags = ROUTE_REVOKES | ROUTE_AUDITED, .not_found = "no such API key", ALSO("id", "key")},
     {"/admin/api/delete", ROOT_WRITES, SYSTEM, .handle = call_api_keys_delete, AUDITED,
@@ -286,7 +288,8 @@ static const struct route routes_table[] = {
      CONFLICT(EXISTS, "other API keys use this scope: revoke a key to keep the data, or send "
                       "'data':true to delete the data and all its keys"),
      ALSO("id", "key", "scope", "data")},
-    {"/admin/api/list", ROOT_READS, SYSTEM, .read = call_api_keys_list, TAKES("limit", "after")},
+    {"/admin/api/list", ROOT_READS, SYSTEM, .read = call_api_keys_list, TAKES("limit", "after"),
+     ALSO("hashes")},
     {"/admin/limits", ROOT_WRITES, SYSTEM, .read = call_limits_find_scope,
      .handle = call_limits_set, .not_found = "no such API key or scope",
      .flags = ROUTE_OWN_FIELDS | ROUTE_AUDITED},

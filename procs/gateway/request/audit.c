@@ -217,10 +217,8 @@ void audit_about_node(struct request *request, struct slice name)
     snprintf(audit->target, sizeof(audit->target), "%.*s", (int)name.len, (const char *)name.data);
 }
 
-void audit_add_call(struct request *request, const struct route *route)
+static void audit_record(struct request *request, const struct route *route)
 {
-    if (!route_has(route, ROUTE_AUDITED))
-        return;
     struct audit *audit = audit_of(request);
     unsigned i = 0;
     while (i < audit->count && strcmp(audit->calls[i].route->path, route->path) != 0)
@@ -230,6 +228,18 @@ void audit_add_call(struct request *request, const struct route *route)
         audit->calls[audit->count++] = (struct audit_call){.route = route};
     }
     audit->calls[i].times++;
+}
+
+void audit_add_call(struct request *request, const struct route *route)
+{
+    if (route_has(route, ROUTE_AUDITED))
+        audit_record(request, route);
+}
+
+void audit_begin_read(struct request *request)
+{
+    if (request->audit == NULL)
+        audit_record(request, request->route);
 }
 
 void audit_begin(struct request *request)

@@ -34,6 +34,8 @@ void audit_about_node(struct request *request, struct slice name);
  * its transaction. These do nothing unless the call's row is audited. */
 void audit_begin(struct request *request);
 void audit_add_call(struct request *request, const struct route *route);
+/* For a read that is audited only with some parameters. Its steps may repeat this. */
+void audit_begin_read(struct request *request);
 
 void audit_set_index(const struct request *request, uint64_t index);
 void audit_end(const struct request *request, unsigned status); /* its response begins */

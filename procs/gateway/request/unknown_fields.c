@@ -509,7 +509,7 @@ static bool unknown_fields_check_restriction(struct request *request, struct sli
             return slice_equal(name, slice_text(field)) ||
                    unknown_fields_refuse(request, UNKNOWN_FIELDS_FIELD, name, field);
     }
-    if (!is_strict || slice_equal(name, slice_text("key_name")))
+    if (!is_strict || unknown_fields_is_among(name, UNKNOWN_FIELDS_LIST("key_name", "hash")))
         return true;
     return unknown_fields_refuse(request, UNKNOWN_FIELDS_FIELD, name, NULL);
 }

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/version.h"
 #include "procs/storage/apikeys.h"
 #include "storing.h"
 #include "tests/unit/worker/changed.h"
@@ -61,6 +62,16 @@ Test(apikeys, a_hash_belongs_to_one_key)
     cr_assert_eq(create(hash_one, &other_scope, "thief"), E_CONFLICT);
     cr_assert_eq(find(hash_one, &view), 0);
     cr_assert(slice_equal(view.name, slice_text("shop")));
+}
+
+Test(apikeys, an_id_belongs_to_one_key_from_its_level_on)
+{
+    const uint8_t rival[SHA256_BYTES] = {1, [TOKEN_ID_BYTES] = 9};
+    cr_assert_eq(create(hash_one, &scope, "shop"), 0);
+    applier.level = APIKEY_IDS_LEVEL;
+    cr_assert_eq(create(rival, &other_scope, "rival"), E_CONFLICT);
+    applier.level = APIKEY_IDS_LEVEL - 1;
+    cr_assert_eq(create(rival, &other_scope, "rival"), 0);
 }
 
 Test(apikeys, a_deleted_key_is_gone_at_once_and_for_good)
