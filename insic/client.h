@@ -13,6 +13,7 @@
 #define CLIENT_API "/db/api/v1" /* every path begins with it */
 #define CLIENT_PATH_BYTES 128
 #define CLIENT_BODY_BYTES_MAX (512u << 20)
+#define CLIENT_BATCH_BYTES (256u << 10) /* far below limits.maxBody, unless one item is longer */
 #define CLIENT_PROBLEM_BYTES 1024
 
 struct client_level { /* the cluster's level, as one server reported it */

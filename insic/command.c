@@ -35,6 +35,14 @@
     "--prefix: delete all keys that begin with <key>, in as many writes as that takes. The\n"      \
     "prefix '' also needs --all."
 
+#define COPY_FLAGS "[--from FILE] [--scope ID] [--dry-run]"
+#define COPY_HELP                                                                                  \
+    "--from (required): the configuration of a node that 'insid --rescue' has made.\n"             \
+    "--dry-run: copy nothing, and print what would be copied.\n"                                   \
+    "After an error or Ctrl-C, the same command continues the copy."
+#define COPY_SCOPE_HELP                                                                            \
+    "\n--scope: the tenant, as in an audit line or 'insic api list'. Default: root's data."
+
 /* The conditions of a write, and what they are about. */
 #define IF_LOCK "[--lock KEY] [--fence N]"
 #define IF_ENTRY "[--if-value V] [--if-absent] " IF_LOCK
@@ -414,6 +422,23 @@ const struct insic_command command_table[] = {
      "whether\n"
      "a file is a complete backup; this needs no server.",
      .run = command_backup, .alone = "--verify"},
+    {"copy keys", "<prefix> " COPY_FLAGS, ADMIN,
+     "copy values, counters and blobs from a rescue node\n"
+     "insic copies the keys that begin with the prefix, and that the cluster does not have.\n"
+     "--overwrite-before: also those that the cluster has last written below this "
+     "index.\n" COPY_HELP COPY_SCOPE_HELP,
+     .run = command_copy_keys, .more_flags = "[--overwrite-before INDEX]"},
+    {"copy queue", "<key> " COPY_FLAGS, ADMIN,
+     "copy the jobs of a queue from a rescue node\n"
+     "A missing queue also gets its settings. The value <key>/copied counts the jobs, so none\n"
+     "comes twice.\n" COPY_HELP COPY_SCOPE_HELP,
+     .run = command_copy_queue},
+    {"copy tenant", "<scope> [--from FILE] [--dry-run] [--api-keys] [--except ID]...", ADMIN,
+     "copy a deleted or foreign tenant from a rescue node\n"
+     "Its queues, keys and limits go to a new scope.\n"
+     "--api-keys: its API keys work again, also those that were revoked since.\n"
+     "--except: leave out this API key.\n" COPY_HELP,
+     .run = command_copy_tenant},
     {"join", "<leader-id> <follower-id>", ROOT,
      "add a node that was removed to the cluster again\n"
      "The first node asks the second one to join, at its raftBinding in the configuration.\n"

@@ -198,6 +198,9 @@ int command_limits(struct client *client, struct arguments *arguments);
 int command_cluster(struct client *client, struct arguments *arguments);
 int command_metrics(struct client *client, struct arguments *arguments);
 int command_backup(struct client *client, struct arguments *arguments);
+int command_copy_keys(struct client *client, struct arguments *arguments);
+int command_copy_queue(struct client *client, struct arguments *arguments);
+int command_copy_tenant(struct client *client, struct arguments *arguments);
 int command_join(struct client *client, struct arguments *arguments);
 int command_reconcile(struct client *client, struct arguments *arguments);
 

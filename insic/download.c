@@ -26,10 +26,10 @@ static int download_on_bytes(void *arg, struct slice bytes)
     struct download *download = arg;
     const struct download_params *params = download->params;
     struct output *output = &download->output;
-    if (!download->has_begun)
+    if (!download->has_begun && params->file)
         download->error = output_open(output, params->file, params->mode);
     download->has_begun = true;
-    if (download->error == 0)
+    if (download->error == 0 && params->file)
         download->error = output_write(output, bytes);
     if (download->error == 0 && params->check_bytes)
         download->error = params->check_bytes(params->arg, download->attempt->target, bytes);
@@ -127,9 +127,10 @@ int download_save(struct client *client, const struct download_params *params, u
 {
     struct download download = {.client = client, .params = params};
     int error = download_run(&download);
-    error = error != 0 ? error : output_keep(&download.output);
-    if (download.has_begun)
+    if (download.has_begun && params->file) {
+        error = error != 0 ? error : output_keep(&download.output);
         output_close(&download.output);
+    }
     *bytes = download.bytes;
     return error;
 }

@@ -10,7 +10,7 @@
 struct download_params {
     const char *path, *query; /* "/blob/get", and "?key=a" or "" */
     const char *type;         /* the Content-Type of a good response; "": any */
-    const char *file;         /* "-": stdout */
+    const char *file;         /* "-": stdout; NULL: only check_bytes gets the content */
     mode_t mode;
     uint64_t begin_ms, silence_ms; /* time limits: until the response begins, between bytes */
     /* Checks of the content, which may be NULL: for each piece, and after the last one. They return

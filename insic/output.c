@@ -59,18 +59,22 @@ static bool output_resolve(struct output *output, const char *file)
     return true;
 }
 
+int output_create_temporary(char name[PATH_MAX], int *out_fd)
+{
+    const char *folder = getenv("TMPDIR");
+    snprintf(name, PATH_MAX, "%s/insic-XXXXXX", folder && *folder ? folder : "/tmp");
+    *out_fd = mkostemp(name, O_CLOEXEC);
+    if (*out_fd < 0)
+        return print_file_error("create", name);
+    (void)unlink(name);
+    return 0;
+}
+
 /* For a file beside which insic cannot create another one. */
 static int output_open_temporary(struct output *output)
 {
-    const char *folder = getenv("TMPDIR");
     output->keeps_old_inode = true;
-    snprintf(output->name, sizeof(output->name), "%s/insic-XXXXXX",
-             folder && *folder ? folder : "/tmp");
-    output->fd = mkostemp(output->name, O_CLOEXEC);
-    if (output->fd < 0)
-        return print_file_error("create", output->name);
-    (void)unlink(output->name);
-    return 0;
+    return output_create_temporary(output->name, &output->fd);
 }
 
 /* The lock keeps two downloads from mixing their bytes. A part that an earlier one has left is

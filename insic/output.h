@@ -38,4 +38,8 @@ int output_write(struct output *output, struct slice bytes);
 int output_keep(struct output *output);
 void output_close(struct output *output);
 
+/* Creates a file in $TMPDIR or /tmp that vanishes when it is closed. name is for messages. Returns
+ * E_IO after reporting the error. */
+int output_create_temporary(char name[PATH_MAX], int *out_fd);
+
 #endif

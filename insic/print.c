@@ -61,6 +61,7 @@ __attribute__((format(printf, 2, 0))) static void print_line(const char *word, c
     print_printable(out, slice_text(text));
     putc('\n', out);
     CHECK(fclose(out) == 0);
+    print_progress_end();
     fflush(stdout); /* keeps the order; print_finish reports failures */
     (void)terminal_write_raw(STDERR_FILENO, slice_of(line, line_len));
     free(line);
@@ -89,11 +90,11 @@ void print_note(const char *format, ...)
     va_end(args);
 }
 
-void print_progress(uint64_t keys)
+void print_progress(uint64_t count, const char *things)
 {
     print_shows_progress = isatty(STDERR_FILENO);
     if (print_shows_progress)
-        dprintf(STDERR_FILENO, "\r%" PRIu64 " keys", keys);
+        dprintf(STDERR_FILENO, "\r%" PRIu64 " %s", count, things);
 }
 
 void print_progress_bytes(uint64_t done, uint64_t all)

@@ -27,9 +27,9 @@ int print_file_error(const char *what, const char *path);
 /* The same as print_error, without a word. */
 void print_note(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
-/* Shows on a terminal how many keys are done, each time in the same place. print_progress_end
- * removes it. Without a terminal on stderr both do nothing. */
-void print_progress(uint64_t keys);
+/* Shows on a terminal how many things ("keys") are done, each time in the same place. An error, a
+ * note or print_progress_end removes it. Without a terminal on stderr these do nothing. */
+void print_progress(uint64_t count, const char *things);
 void print_progress_bytes(uint64_t done, uint64_t all); /* all: 0 if it is not known */
 void print_progress_end(void);
 

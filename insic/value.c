@@ -8,6 +8,7 @@
 #include "base/utf8.h"
 
 static const char *const value_names[] = {"value", "old_value", "new_value", "data", NULL};
+static const char value_encoding[] = "\"encoding\":\"base64\"";
 
 /* Anything but a string has no bytes. */
 static struct slice value_bytes(const json_t *value)
@@ -24,19 +25,37 @@ static void value_encode_string(json_t *string)
     buf_fini(&text);
 }
 
-void value_encode(json_t *object)
+static void value_encode_all(json_t *object)
 {
-    bool is_text = true;
-    for (const char *const *name = value_names; *name && is_text; name++)
-        is_text = utf8_is_valid(value_bytes(json_object_get(object, *name)));
-    if (is_text)
-        return;
     for (const char *const *name = value_names; *name; name++) {
         json_t *value = json_object_get(object, *name);
         if (json_is_string(value))
             value_encode_string(value);
     }
     CHECK(json_object_set_new(object, "encoding", json_string("base64")) == 0);
+}
+
+void value_encode(json_t *object)
+{
+    bool is_text = true;
+    for (const char *const *name = value_names; *name && is_text; name++)
+        is_text = utf8_is_valid(value_bytes(json_object_get(object, *name)));
+    if (!is_text)
+        value_encode_all(object);
+}
+
+void value_shorten(json_t *object)
+{
+    const struct slice text = value_bytes(json_object_get(object, "value"));
+    size_t added = 0; /* by escapes, at most */
+    if (json_object_get(object, "encoding"))
+        return;
+    for (size_t i = 0; i < text.len; i++) {
+        const uint8_t byte = ((const uint8_t *)text.data)[i];
+        added += byte < ' ' ? 5 : byte == '"' || byte == '\\';
+    }
+    if (added > text.len / 3 + sizeof(value_encoding))
+        value_encode_all(object);
 }
 
 void value_append_json(struct buf *out, json_t *object)
@@ -75,6 +94,5 @@ bool value_decode(json_t *object)
 /* No JSON string can contain this text, because its quotes would be escaped. */
 bool value_is_encoded_in(struct slice json)
 {
-    static const char member[] = "\"encoding\":\"base64\"";
-    return memmem(json.data, json.len, member, sizeof(member) - 1) != NULL;
+    return memmem(json.data, json.len, value_encoding, sizeof(value_encoding) - 1) != NULL;
 }

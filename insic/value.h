@@ -15,6 +15,10 @@
 /* If a value of the object is not UTF-8, encodes all its values, and adds "encoding". */
 void value_encode(json_t *object);
 
+/* Encodes a "value" from a response if its escapes take more space than base64, so that the request
+ * fits where the first one did. */
+void value_shorten(json_t *object);
+
 /* Calls value_encode, and appends the object as compact JSON. */
 void value_append_json(struct buf *out, json_t *object);
 

@@ -2,22 +2,17 @@
  * items of a file, and delete --prefix. insic checks the items, so that a message can name the
  * place. The server checks how many items a batch has. */
 #include <inttypes.h>
-#include <limits.h>
-#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
-#include "base/clock.h"
 #include "base/error.h"
 #include "base/limits.h"
 #include "insic/command.h"
 #include "insic/condition.h"
 #include "insic/items.h"
+#include "insic/pipeline.h"
 #include "insic/print.h"
-
-#define IMPORT_BATCH_BYTES (256u << 10) /* far below limits.maxBody, unless one item is longer */
-#define IMPORT_PAUSE_MS 200             /* after a refusal that names no time */
 
 /* Reads items into a new array, until it has this many, or more than this many bytes of the file.
  * *is_over: the file has ended. The caller decrefs the array in every case. */
@@ -96,85 +91,16 @@ static int import_batch(struct client *client, json_t *batch, struct import *imp
     return error;
 }
 
-static json_int_t import_number(const json_t *result, const char *member)
-{
-    return json_integer_value(json_object_get(result, member));
-}
-
-static bool import_may_pass(const json_t *result)
-{
-    return import_number(result, "status") == 429 || import_number(result, "status") == 503;
-}
-
-/* Sends calls of /setnx, and leaves those in the array that were refused. *refused gets the result
- * of the first one that cannot pass later, or else of the first one, with its "key". */
-static int import_pipeline(struct client *client, json_t *calls, struct import *import,
-                           json_t **refused)
-{
-    json_t *body = json_pack("{s:O}", "do", calls), *answer = NULL;
-    const struct call call = {.path = "/pipeline", .body = body, .is_read = true};
-    int error = client_call(client, &call, &answer);
-    const json_t *results = json_object_get(answer, "results");
-    if (error == 0 && json_array_size(results) != json_array_size(calls))
-        error = client_refuse_answer();
-    for (size_t i = json_array_size(calls); error == 0 && i-- > 0;) {
-        json_t *result = json_array_get(results, i);
-        bool is_set = import_number(result, "status") == 200;
-        bool is_kept = client_refusal_is(json_object_get(result, "body"), "CONFLICT");
-        import->set += is_set;
-        import->kept += is_kept;
-        if (is_set || is_kept) {
-            CHECK(json_array_remove(calls, i) == 0);
-        } else if (!json_is_object(result)) {
-            error = client_refuse_answer();
-        } else if (!*refused || import_may_pass(*refused) || !import_may_pass(result)) {
-            const json_t *item = json_object_get(json_array_get(calls, i), "body");
-            CHECK(json_object_set(result, "key", json_object_get(item, "key")) == 0);
-            json_decref(*refused);
-            *refused = json_incref(result);
-        }
-    }
-    json_decref(answer);
-    return error;
-}
-
-/* Waits until refused calls may be sent again. Otherwise reports the refusal, and returns E_IO. */
-static int import_await_retry(const json_t *refused, uint64_t deadline_ms)
-{
-    json_int_t retry_s = import_number(refused, "retry_after");
-    int pause_ms = retry_s > 0 && retry_s < INT_MAX / 1000 ? (int)retry_s * 1000 : IMPORT_PAUSE_MS;
-    if (import_may_pass(refused) && clock_boot_ms() + (uint64_t)pause_ms < deadline_ms) {
-        (void)poll(NULL, 0, pause_ms);
-        return 0;
-    }
-    const char *key = json_string_value(json_object_get(refused, "key"));
-    const char *why =
-        json_string_value(json_object_get(json_object_get(refused, "body"), "message"));
-    print_progress_end();
-    print_error("Error", "key '%s': %s", key, why ? why : "refused");
-    return E_IO;
-}
-
 /* The server decides for each key whether it exists, so no concurrent write is lost. A transaction
- * would fail as a whole at the first key that does. --timeout limits the time without progress. */
+ * would fail as a whole at the first key that does. */
 static int import_batch_if_absent(struct client *client, json_t *batch, struct import *import)
 {
     json_t *calls = json_array();
-    uint64_t progress_ms = clock_boot_ms();
-    int error = 0;
     for (size_t i = 0; i < json_array_size(batch); i++) {
         json_t *call = json_pack("{s:s, s:O}", "call", "/setnx", "body", json_array_get(batch, i));
         CHECK(json_array_append_new(calls, call) == 0);
     }
-    for (size_t left; error == 0 && (left = json_array_size(calls)) > 0;) {
-        json_t *refused = NULL;
-        error = import_pipeline(client, calls, import, &refused);
-        if (json_array_size(calls) < left)
-            progress_ms = clock_boot_ms();
-        if (error == 0 && refused)
-            error = import_await_retry(refused, progress_ms + client->options->timeout_ms);
-        json_decref(refused);
-    }
+    int error = pipeline_write(client, calls, &import->set, &import->kept);
     json_decref(calls);
     return error;
 }
@@ -185,11 +111,11 @@ static int import_run(struct client *client, struct items *items, bool if_absent
     int error = 0;
     for (bool is_over = false; error == 0 && !is_over;) {
         json_t *batch;
-        error = batch_read(items, LIMIT_BATCH_ITEMS, IMPORT_BATCH_BYTES, &batch, &is_over);
+        error = batch_read(items, LIMIT_BATCH_ITEMS, CLIENT_BATCH_BYTES, &batch, &is_over);
         if (error == 0 && json_array_size(batch) > 0) {
             error = (if_absent ? import_batch_if_absent : import_batch)(client, batch, import);
             if (error == 0)
-                print_progress(import->set + import->kept);
+                print_progress(import->set + import->kept, "keys");
         }
         json_decref(batch);
     }
@@ -256,7 +182,7 @@ int command_delete_prefix(struct client *client, const char *path, struct argume
         done += (uint64_t)json_integer_value(deleted);
         has_more = json_is_true(more);
         json_decref(answer);
-        print_progress(done);
+        print_progress(done, "keys");
     }
     print_progress_end();
     if (error != 0 && done > 0)

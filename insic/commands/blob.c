@@ -6,34 +6,17 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/base64.h"
 #include "base/check.h"
 #include "base/error.h"
 #include "base/file.h"
-#include "base/hash.h"
 #include "base/version.h"
+#include "insic/blob.h"
 #include "insic/command.h"
 #include "insic/condition.h"
 #include "insic/download.h"
 #include "insic/output.h"
 #include "insic/print.h"
 #include "insic/url.h"
-
-#define BLOB_PATH "/blobs/"
-#define BLOB_URL_BYTES_MAX (1u << 20)
-#define BLOB_IF_ABSENT "If-None-Match: *"
-#define BLOB_HEADER_BYTES 64
-#define BLOB_AHEAD_BYTES (4u << 20)  /* sent at once, so that a node allows its longest pause */
-#define BLOB_DIGEST_BYTES (64 << 20) /* a larger file is not read twice */
-
-/* Returns the key as the end of a path, in `out`; the caller calls buf_fini. */
-static const char *blob_encode_key(struct buf *out, const char *key)
-{
-    buf_init(out, BLOB_URL_BYTES_MAX);
-    url_encode(out, key);
-    CHECK(buf_append_byte(out, '\0') == 0);
-    return (const char *)out->data;
-}
 
 /* A node gives up an upload that starts slowly, and the writer of a pipe may take its time. */
 static int blob_read_ahead(struct http_upload *upload)
@@ -66,28 +49,6 @@ static int blob_measure(struct http_upload *upload)
     return 0;
 }
 
-/* A digest has to precede the content. So only what is in memory, or quickly read, gets one. It is
- * written to `text`. */
-static int blob_add_digest(struct http_upload *upload, struct buf *text)
-{
-    char piece[1 << 16];
-    uint8_t digest[SHA256_BYTES];
-    int64_t offset = 0;
-    ssize_t got;
-    if (upload->length < 0 || upload->length > BLOB_DIGEST_BYTES)
-        return 0;
-    struct hash_sum *sum = hash_sum_begin();
-    for (; (got = http_upload_read(upload, offset, piece, sizeof(piece))) > 0; offset += got)
-        hash_sum_add(sum, piece, (size_t)got);
-    int error = got < 0 ? print_file_error("read", upload->name) : 0;
-    hash_sum_end(&sum, digest);
-    buf_append_text(text, "sha-256=:");
-    base64_append(text, slice_of(digest, sizeof(digest)));
-    CHECK(buf_append(text, ":", sizeof(":")) == 0);
-    upload->digest = (const char *)text->data;
-    return error;
-}
-
 /* Takes the flag of a header that the blob keeps. False: it has reported an error. */
 static bool blob_take_header(const struct arguments *arguments, const char *flag, const char **out)
 {
@@ -106,8 +67,7 @@ static int blob_take_condition(struct arguments *arguments, char out[BLOB_HEADER
     int error = condition_take(arguments, BLOB_PATH, &conditions);
     const json_t *index = json_object_get(conditions, "index");
     if (index)
-        snprintf(out, BLOB_HEADER_BYTES, "If-Match: \"%" JSON_INTEGER_FORMAT "\"",
-                 json_integer_value(index));
+        snprintf(out, BLOB_HEADER_BYTES, BLOB_IF_INDEX, json_integer_value(index));
     else
         snprintf(out, BLOB_HEADER_BYTES, "%s", conditions ? BLOB_IF_ABSENT : "");
     json_decref(conditions);

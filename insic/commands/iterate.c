@@ -151,7 +151,7 @@ static int iterate_pages(struct client *client, struct iteration *iteration)
     do {
         error = iterate_page(client, iteration);
         if (shows_progress)
-            print_progress(iteration->printed);
+            print_progress(iteration->printed, "keys");
     } while (error == 0 && iteration->after && iteration->printed < iteration->limit &&
              !print_failed());
     if (shows_progress)

@@ -11,7 +11,7 @@ from harness.tenants import Tenant
 from insic_tool import Tool
 
 FAILED = pytest.StashKey()
-MODULE_FIXTURES = {"shared_chromium", "turns", "arena", "machine", "archive"}
+MODULE_FIXTURES = {"copy_sides", "shared_chromium", "turns", "arena", "machine", "archive"}
 
 
 # ---- order and outcome of tests

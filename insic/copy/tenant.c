@@ -1,0 +1,226 @@
+/* tenant.c - limits come after the data, which they might refuse. API keys come last, so the
+ * tenant's programs never see a part of their data. */
+#include "insic/copy/tenant.h"
+
+#include <string.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/error.h"
+#include "base/hash.h"
+#include "insic/command.h"
+#include "insic/copy/keys.h"
+#include "insic/copy/queue.h"
+#include "insic/print.h"
+#include "insic/url.h"
+
+/* ---- the new scope ---- */
+
+/* The new scope is created with a key "copy of SCOPE", whose hash is the old scope and zeros. No
+ * token has that hash. Its id finds the scope again, and lets only one copy create it. */
+static int copy_tenant_create(struct copy *copy, json_t *limits)
+{
+    const char *old = copy->source.scope, *name;
+    char hash[2 * SHA256_BYTES + 1];
+    json_t *none = json_object(), *limit, *refusal = NULL;
+    snprintf(hash, sizeof(hash), "%s%0*d", old, 2 * (SHA256_BYTES - SCOPE_BYTES), 0);
+    json_object_foreach(limits, name, limit) /* instead of limits.newScope */
+        CHECK(json_object_set_new(none, name, json_null()) == 0);
+    const struct call call = {.path = "/admin/api/create",
+                              .body =
+                                  json_pack("{s:s+, s:s, s:[s], s:o}", "key_name", "copy of ", old,
+                                            "hash", hash, "rights", "read", "limits", none),
+                              .refusal = &refusal};
+    int error = copy_call_as_root(&copy->target, call, NULL);
+    json_decref(refusal);
+    return error;
+}
+
+static int copy_tenant_find(struct copy *copy, json_t *limits)
+{
+    struct copy_side *target = &copy->target;
+    const char *old = copy->source.scope;
+    char id[TOKEN_ID_TEXT_BYTES];
+    snprintf(id, sizeof(id), "key_%.*s", 2 * TOKEN_ID_BYTES, old);
+    int error = copy_find_scope(target, id, target->scope, NULL);
+    if (error != 0 || target->scope[0] || copy->is_dry)
+        return error;
+    const int refused = copy_tenant_create(copy, limits);
+    if (refused != 0 && refused != E_CONFLICT)
+        return copy_report(target, refused, "the copy of scope", old);
+    error = copy_find_scope(target, id, target->scope, NULL);
+    if (error != 0 || target->scope[0])
+        return error;
+    print_error("Conflict", "an earlier copy of scope '%s' is still being deleted; try again", old);
+    return E_CONFLICT;
+}
+
+static int copy_tenant_queues(struct copy *copy)
+{
+    struct copy_list list;
+    json_t *row;
+    int error;
+    copy_list_open(&list, &copy->source, "/queue/list", URL_QUERY("prefix", ""));
+    while ((error = copy_list_next(&list, &row)) == 0 && row) {
+        error = copy_queue(copy, copy_text(row, "key"));
+        if (error != 0)
+            break;
+    }
+    copy_list_close(&list);
+    return error;
+}
+
+static bool copy_tenant_has_limit(json_t *limits)
+{
+    const char *name;
+    json_t *limit;
+    json_object_foreach(limits, name, limit)
+    {
+        if (!json_is_null(limit))
+            return true;
+    }
+    return false;
+}
+
+/* A repeated copy keeps the limits that somebody has set meanwhile. */
+static int copy_tenant_limits(struct copy *copy, json_t *limits)
+{
+    char scope[COPY_SCOPE_BYTES];
+    json_t *present;
+    int error = copy_find_scope(&copy->target, copy->target.scope, scope, &present);
+    if (error == 0 && copy_tenant_has_limit(limits) && !copy_tenant_has_limit(present)) {
+        json_t *body = json_copy(limits);
+        CHECK(json_object_set_new(body, "scope", json_string(copy->target.scope)) == 0);
+        error = copy_call_as_root(&copy->target,
+                                  (struct call){.path = "/admin/limits", .body = body}, NULL);
+    } else if (error == 0 && !json_equal(limits, present)) {
+        print_error("Warning", "the scope keeps its present limits, which differ from the rescue "
+                               "node's");
+    }
+    json_decref(present);
+    return error;
+}
+
+/* ---- API keys ---- */
+
+/* The rows of the scope's keys, without those that copies have made for themselves. */
+static int copy_api_keys_list(struct copy *copy, json_t *keys)
+{
+    struct copy_list list;
+    json_t *row;
+    int error;
+    copy_list_open(&list, &copy->source, "/admin/api/list", URL_QUERY("hashes", "true"));
+    while ((error = copy_list_next(&list, &row)) == 0 && row) {
+        const bool is_own = strcmp(copy_text(row, "key_name"), COPY_KEY_NAME) == 0 &&
+                            copy_date_ms(row, "expires_at") > 0;
+        if (strcmp(copy_text(row, "scope"), copy->source.scope) == 0 && !is_own &&
+            copy_text(row, "id")[0])
+            CHECK(json_object_set(keys, copy_text(row, "id"), row) == 0);
+    }
+    copy_list_close(&list);
+    return error;
+}
+
+/* A mistyped id would let a leaked key work again. */
+static int copy_api_keys_except(json_t *keys, const json_t *except)
+{
+    for (size_t i = 0; i < json_array_size(except); i++) {
+        const char *id = json_string_value(json_array_get(except, i));
+        json_t *row = json_object_get(keys, id);
+        if (!row) {
+            print_error("Error", "--except takes the id of one of the scope's API keys; "
+                                 "--dry-run lists them");
+            return E_NOT_FOUND;
+        }
+        CHECK(json_object_set_new(row, "is_excepted", json_true()) == 0);
+    }
+    return 0;
+}
+
+/* lifetime_ms: 0 for a key that never expires. The request is strict, as all with a body are. */
+static int copy_api_key_create(struct copy *copy, const json_t *row, uint64_t lifetime_ms)
+{
+    static const char *const members[] = {"key_name", "hash", "rights", NULL};
+    const char *prefix = copy_text(row, "prefix");
+    json_t *body = copy_members(row, members), *refusal = NULL;
+    json_t *more = json_pack("{s:s, s:s*, s:o*}", "scope", copy->target.scope, "prefix",
+                             prefix[0] ? prefix : NULL, "expires_in",
+                             lifetime_ms > 0 ? command_seconds(lifetime_ms) : NULL);
+    CHECK(json_object_update_new(body, more) == 0);
+    const struct call call = {.path = "/admin/api/create", .body = body, .refusal = &refusal};
+    int error = copy_call_as_root(&copy->target, call, NULL);
+    json_decref(refusal);
+    return error != 0 ? copy_report(&copy->target, error, "API key", copy_text(row, "id")) : 0;
+}
+
+static int copy_api_key(struct copy *copy, const json_t *row, const char **out_outcome)
+{
+    const uint64_t expires_ms = copy_date_ms(row, "expires_at"), now_ms = clock_wall_ms();
+    struct copy_count *count = &copy->counts[COPY_API_KEYS];
+    char scope[COPY_SCOPE_BYTES];
+    *out_outcome = json_object_get(row, "is_excepted")      ? "left out (--except)"
+                   : json_object_get(row, "alias_of")       ? "left out (an alias)"
+                   : expires_ms > 0 && expires_ms <= now_ms ? "left out (expired)"
+                                                            : NULL;
+    if (*out_outcome)
+        return 0;
+    if (!copy_text(row, "hash")[0])
+        return client_refuse_answer();
+    int error = copy_find_scope(&copy->target, copy_text(row, "id"), scope, NULL);
+    const bool is_kept = scope[0] && strcmp(scope, copy->target.scope) == 0;
+    if (error == 0 && !is_kept && !copy->is_dry)
+        error = copy_api_key_create(copy, row, expires_ms > 0 ? expires_ms - now_ms : 0);
+    if (error != 0)
+        return error;
+    ++*(is_kept ? &count->kept : &count->copied);
+    *out_outcome = is_kept ? "kept" : copy->is_dry ? "would work again" : "works again";
+    return 0;
+}
+
+static int copy_api_keys(struct copy *copy, json_t *keys)
+{
+    const char *id, *outcome;
+    json_t *row;
+    json_object_foreach(keys, id, row)
+    {
+        int error = copy_api_key(copy, row, &outcome);
+        if (error != 0)
+            return error;
+        print_note("API key %s '%s': %s", id, copy_text(row, "key_name"), outcome);
+    }
+    return 0;
+}
+
+/* ---- the tenant ---- */
+
+static int copy_tenant_data(struct copy *copy, json_t *limits)
+{
+    int error = copy_side_enter(&copy->source, false);
+    error = error != 0 ? error : copy_tenant_find(copy, limits);
+    if (error == 0 && copy->target.scope[0])
+        error = copy_side_enter(&copy->target, !copy->is_dry);
+    error = error != 0 ? error : copy_tenant_queues(copy);
+    error = error != 0 ? error : copy_keys(copy, "");
+    return error != 0 || copy->is_dry ? error : copy_tenant_limits(copy, limits);
+}
+
+int copy_tenant(struct copy *copy, const json_t *except)
+{
+    char scope[COPY_SCOPE_BYTES];
+    json_t *keys = json_object(), *limits = NULL;
+    copy->is_tenant = true;
+    int error = copy_find_scope(&copy->target, copy->source.scope, scope, NULL);
+    if (error == 0 && scope[0]) {
+        print_error("Conflict", "the target still has scope '%s'; use 'copy keys' and 'copy queue'",
+                    scope);
+        error = E_CONFLICT;
+    }
+    error = error != 0 ? error : copy_find_scope(&copy->source, copy->source.scope, scope, &limits);
+    error = error != 0 || !except ? error : copy_api_keys_list(copy, keys);
+    error = error != 0 ? error : copy_api_keys_except(keys, except);
+    error = error != 0 ? error : copy_tenant_data(copy, limits);
+    error = error != 0 ? error : copy_api_keys(copy, keys);
+    json_decref(limits);
+    json_decref(keys);
+    return error;
+}
