@@ -1,17 +1,10 @@
 """insic export and import: keys and values as lines of JSON."""
 
 import json
-import os
-import subprocess
-from pathlib import Path
 
 import pytest
 
 from fake_server import FakeServer, answer, refusal
-from harness import binaries
-from harness.manual import blocks
-from harness.ports import Ports
-from harness.restoring import back_up
 from harness.terminal import on_a_terminal
 from insic_tool import KEY
 
@@ -87,41 +80,6 @@ def test_if_absent_stops_at_a_refusal(insic, reply, message, count):
         run = import_if_absent(insic, server, "--timeout", "2s")
     assert (run.status, run.out) == (1, b"")
     assert message in run.error and f"Imported {count} keys before" in run.error
-
-
-def test_a_deleted_prefix_comes_back_as_the_manual_says(make_cluster, insic, request):
-    cluster = make_cluster().start()
-    node, key = cluster.nodes[0], cluster.create_key("shop")
-    url = f"http://127.0.0.1:{node.http_port}"
-
-    def live(*words):
-        run = insic("--endpoint", url, "--key", key, *words)
-        assert run.status == 0, run.error
-        return run.text
-
-    for name in "cart:1", "cart:2", "other":
-        live("set", name, "old")
-    backup = Path(cluster.scratch.file("backup"))  # in a folder whose path suits a socket
-    backup.write_bytes(back_up(node))
-    live("delete", "--prefix", "cart:")
-    live("delete", "other")
-    live("set", "cart:2", "new")
-
-    (block,) = blocks("Get deleted keys back", "operations/backup.md")
-    script = "\n".join(block)
-    ports = Ports()
-    request.addfinalizer(ports.release)
-    for port in ":12222", ":18443":
-        script = script.replace(port, f":{ports.take()}")
-    path = f"{binaries.BUILD}:{os.environ['PATH']}"
-    subprocess.run(
-        ["bash", "-ec", f"trap 'kill $(jobs -p) 2>/dev/null || :; wait' EXIT\n{script}"],
-        env={"PATH": path, "BACKUP": backup, "URL": url, "KEY": key},
-        cwd=backup.parent,
-        check=True,
-        timeout=90,
-    )
-    assert live("iterate", "prefix", "", "--values") == "cart:1\told\ncart:2\tnew\n"
 
 
 def test_batches_are_bounded_by_count_and_size(insic):

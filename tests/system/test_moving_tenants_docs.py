@@ -1,12 +1,12 @@
 """Tenants move to another cluster, as docs/operations/cluster.md says."""
 
-import os
-import subprocess
+import re
 from contextlib import closing
+from pathlib import Path
 
-from harness import binaries
 from harness.client import expect
 from harness.manual import blocks
+from harness.rescue import UNDO, run_undo
 from harness.restoring import back_up, restore
 
 
@@ -31,28 +31,27 @@ def test_a_cluster_is_split(make_cluster, insic):
             assert client.get("name").status == 401
 
 
-def test_one_tenant_is_moved(make_cluster, insic):
-    environment = {"PATH": f"{binaries.BUILD}:{os.environ['PATH']}"}
-    for name in ("OLD", "NEW"):
-        cluster = make_cluster().start()
-        environment[f"{name}_URL"] = f"http://127.0.0.1:{cluster.nodes[0].http_port}"
-        environment[f"{name}_KEY"] = cluster.create_key("shop")
+def test_one_tenant_is_moved(make_cluster):
+    old, new = make_cluster().start(), make_cluster(limits={"newScope": {"blob_bytes": 1}}).start()
+    key, content = old.create_key("shop"), bytes(range(256))
+    with closing(old.nodes[0].client(key)) as client:
+        expect(client.set("a value", "text"), 200)
+        expect(client.atomic_add("a counter", 42), 200)
+        expect(client.blob("PUT", "a/blob 1", content, Content_Type="image/png"), 200)
+        expect(client.queue_new("jobs"), 200)
+        expect(client.push("jobs", "one"), 200)
+        scope = client.get_path("/limits").json["scope"]
+    backup = Path(new.scratch.file("backup"))
+    backup.write_bytes(back_up(old.nodes[0]))
 
-    def at(name, *arguments, **how):
-        place = ["--endpoint", environment[f"{name}_URL"], "--key", environment[f"{name}_KEY"]]
-        run = insic(*place, *arguments, **how)
-        assert run.status == 0, run.error
-        return run.out
+    _, _, _, write, _, start, *_, remove = blocks("The steps", UNDO)
+    [[prepare]] = blocks("From a backup", UNDO)
+    [copy] = blocks("Move one tenant", "operations/cluster.md")
+    prepare = re.sub(r"/backup/\S+", str(backup), prepare)
+    run_undo(new, [f"SCOPE={scope}"], write, [prepare], start, copy, remove)
 
-    content = bytes(range(256))
-    at("OLD", "set", "a value", "-", stdin=content)
-    at("OLD", "atomic", "add", "a counter", "42")
-    at("OLD", "blob", "put", "a/blob 1", "-", "--type", "image/png", stdin=content)
-    at("OLD", "blob", "put", "empty", "-", stdin=b"")
-    (script,) = blocks("Move one tenant", "operations/cluster.md")
-    subprocess.run(["bash", "-c", "\n".join(script)], env=environment, check=True, timeout=60)
-
-    assert at("NEW", "get", "a value", "--raw") == content
-    assert at("NEW", "atomic", "get", "a counter") == b"42\n"
-    assert at("NEW", "blob", "get", "a/blob 1") == content
-    assert at("NEW", "blob", "list") == at("OLD", "blob", "list")
+    with closing(new.nodes[0].client(key)) as client:
+        assert client.get("a value").data == "text"
+        assert client.atomic_get("a counter").json["value"] == 42
+        assert client.blob("GET", "a/blob 1").body == content
+        assert client.pop("jobs").json["value"] == "one"

@@ -1,13 +1,25 @@
 """Opens a past state, or a backup, on a rescue node."""
 
 import contextlib
+import os
 import re
+import subprocess
 
+from . import binaries
 from .cluster import Cluster
 from .restoring import run_insid
 from .wait import until
 
 HISTORY = {"history": {"maxAge": "1h", "maxBytes": "1GiB"}}
+UNDO = "operations/undo.md"
+
+# The machine of the page: insic finds the cluster's configuration unless it gets another one.
+UNDO_MACHINE = """
+sudo() { "$@"; }
+journalctl() { cat "$LOG"; }
+insic() { command insic --config "$CONFIG" "$@"; }
+trap '[ -z "$!" ] || kill $! 2>/dev/null || :; wait' EXIT
+"""
 
 
 def wait_history(cluster, nodes=None):
@@ -54,3 +66,32 @@ def rescue_node(production, source, before=None):
     with empty_node(production) as rescue:
         assert prepare_committed(rescue.nodes[0], source, before) is None
         yield rescue.start()
+
+
+def run_undo(cluster, *blocks):
+    """Runs blocks of commands of UNDO in one shell, on the machine of the cluster's first node.
+    Returns what they print."""
+    script = "\n".join(line.strip() for block in blocks for line in block)
+    for shown, real in {
+        "/etc/insi/cluster.yaml": cluster.config_path,
+        "/var/lib/insi": cluster.settings.values["dataDir"],
+        ":12222": f":{cluster.ports.take()}",
+        ":18443": f":{cluster.ports.take()}",
+    }.items():
+        script = script.replace(shown, real)
+    environment = {
+        "PATH": f"{binaries.BUILD}:{os.environ['PATH']}",
+        "CONFIG": cluster.config_path,
+        "LOG": cluster.nodes[0].log.path,
+    }
+    run = subprocess.run(
+        ["sh", "-ec", UNDO_MACHINE + script],
+        cwd=cluster.scratch.path,
+        env=environment,
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
+    assert run.returncode == 0, run.stdout + run.stderr
+    return run.stdout
