@@ -88,6 +88,7 @@ const CHANGE_PATIENCE = 12;
 
 const TOKEN_RESTRICTIONS = ["rights", "prefix", "topics"];
 const KEY_RESTRICTIONS = ["rights", "prefix", "expiresIn"];
+const NOT_RESTRICTING = ["undefined", "null", "function", "symbol"];
 
 /** A plain copy of options, in which these may also be getters or inherited. */
 function copyOf<Options extends object>(options: Options, names: readonly string[]): Options {
@@ -99,12 +100,16 @@ function copyOf<Options extends object>(options: Options, names: readonly string
   return copy;
 }
 
-/** JSON would drop what a lookup has left undefined, and so allow more than was meant. */
+/**
+ * JSON would drop what a failed lookup returns, and so allow more than was meant. That can be a
+ * function, too: `folders[user]` finds one if the user's name is "constructor".
+ */
 function refuseMissing(options: object, names: readonly string[]): void {
   for (const [name, value] of Object.entries(options)) {
-    if (!names.includes(name) || (value !== undefined && value !== null)) continue;
+    const found = value === null ? "null" : typeof value;
+    if (!names.includes(name) || !NOT_RESTRICTING.includes(found)) continue;
     throw new TypeError(
-      `${name} is ${value}, and would restrict nothing; leave it out to mean that`,
+      `${name} is ${found}, and would restrict nothing; leave it out to mean that`,
     );
   }
 }
@@ -143,7 +148,8 @@ export async function createToken(
   options: TokenOptions | undefined,
 ): Promise<Token> {
   // Neither a missing `await` nor a lookup that has found nothing may sign away the whole key.
-  if (!options || tagOf(options) !== "Object") {
+  // `grants["__proto__"]` finds Object.prototype.
+  if (!options || tagOf(options) !== "Object" || options === Object.prototype) {
     throw new TypeError("the options of createToken restrict nothing; leave them out to mean that");
   }
   const names = [...TOKEN_RESTRICTIONS, "subject", "limits"];

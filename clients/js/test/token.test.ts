@@ -36,6 +36,19 @@ test("a restriction that is missing by mistake signs nothing", async () => {
   }
 });
 
+test("what a lookup finds in Object.prototype signs nothing", async () => {
+  const [db, table] = [client(), {} as Record<string, never>];
+  for (const user of ["constructor", "toString", "__proto__"]) {
+    await expect(db.createToken(600, table[user])).rejects.toThrow(/restrict nothing/);
+    for (const name of ["prefix", "topics", "subject", "limits"]) {
+      const options = { rights: ["read" as const], [name]: table[user] };
+      await expect(db.createToken(600, options)).rejects.toThrow();
+    }
+  }
+  const options = { scope: "key_1", prefix: table.constructor as never };
+  await expect(db.admin.createKey("k", options)).rejects.toThrow(/restrict nothing/);
+});
+
 test("options may be getters", async () => {
   class Grant {
     constructor(readonly rights: ["read"] = ["read"]) {}
