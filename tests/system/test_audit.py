@@ -220,13 +220,22 @@ def test_no_caller_hides_the_line_of_another(node, shop):
     for flooder in [shop.token(subject="ada"), shop.token(subject="bob"), *aliases]:
         flooder.pipeline(*[call] * 110)
     for client in (shop.owner, shop.key()):
-        [answer], lines = audited(node, lambda: client.pipeline(call))  # noqa: B023
-        assert lines == [line("/delete/prefix", client.id, answer, scope=shop.scope)]
+        answers, lines = audited(node, lambda: client.pipeline(call, call))  # noqa: B023
+        assert lines == [line("/delete/prefix", client.id, x, scope=shop.scope) for x in answers]
     node.stop()
     of_tokens = {"by": shop.owner.id, "via": "token"}
     omitted = sum(int(one.fields["count"]) for one in node.log.find("audit_omitted", **of_tokens))
     assert omitted > 0 and len(node.log.find("audit", **of_tokens)) + omitted == 220
     assert len(node.log.find("audit", call="/delete/prefix")) < 1500
+
+
+def test_a_summary_has_the_lowest_index_of_the_missing_lines(node, shop):
+    call = {"call": "/delete/prefix", "body": {"prefix": "a"}}
+    indexes = {answer.index for _ in range(3) for answer in shop.owner.pipeline(*[call] * 100)}
+    node.stop()
+    shown = {int(one.fields["index"]) for one in node.log.find("audit", by=shop.owner.id)}
+    summary = node.log.find("audit_omitted", by=shop.owner.id)[0]
+    assert int(summary.fields["index"]) == min(indexes - shown)
 
 
 def test_the_lines_do_not_depend_on_the_level_of_the_log(cluster, node):

@@ -25,8 +25,8 @@ bool admission_check_rights(struct request *request, unsigned rights);
 
 /* Counts this many requests for a rate limit. */
 bool admission_pass_limiter(struct request *request, enum rate_class class, unsigned count);
-/* Like admission_pass_limiter, for the limits of its token and its scope, which have already counted
- * some of the request's calls. */
+/* Like admission_pass_limiter, for the limits of its token and its scope, which have already
+ * counted some of the request's calls. */
 bool admission_pass_scope_limiter(struct request *request, unsigned calls, unsigned counted);
 /* A limit of the token has refused the request, so its scope gets back what it has counted. */
 void admission_give_back(struct request *request, unsigned counted);

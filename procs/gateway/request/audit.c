@@ -24,8 +24,8 @@ struct audit_log {
 
 struct audit_caller { /* has no padding */
     struct scope scope;
-    char by[TOKEN_ID_TEXT_BYTES]; /* empty: all callers of the scope */
-    bool is_token;
+    char by[TOKEN_ID_TEXT_BYTES]; /* empty: all aliases of the scope, and their tokens */
+    bool is_token, is_alias;
 };
 
 struct audit_count { /* the lines of one caller and call in this period */
@@ -33,6 +33,7 @@ struct audit_count { /* the lines of one caller and call in this period */
     struct audit_caller caller;
     const char *call;
     uint64_t written, omitted;
+    uint64_t lowest_index; /* of the omitted lines; 0: none has an index */
 };
 
 static void audit_count_end(struct table_entry *entry, void *arg)
@@ -41,11 +42,16 @@ static void audit_count_end(struct table_entry *entry, void *arg)
     char scope[AUDIT_SCOPE_BYTES];
     (void)arg;
     hash_hex(&count->caller.scope, SCOPE_BYTES, scope);
-    const struct log_field fields[] = {LOG_STR("call", count->call), LOG_STR("scope", scope),
-                                       LOG_U64("count", count->omitted),
-                                       LOG_STR("by", count->caller.by), LOG_STR("via", "token")};
+    struct log_field fields[6] = {LOG_STR("call", count->call), LOG_STR("scope", scope),
+                                  LOG_U64("count", count->omitted),
+                                  LOG_STR("by", count->caller.by)};
+    unsigned used = 4;
+    if (count->lowest_index != 0)
+        fields[used++] = LOG_U64("index", count->lowest_index);
+    if (count->caller.is_token)
+        fields[used++] = LOG_STR("via", "token");
     if (count->omitted > 0)
-        log_write(LOG_LEVEL_INFO, "audit_omitted", fields, count->caller.is_token ? 5 : 4);
+        log_write(LOG_LEVEL_INFO, "audit_omitted", fields, used);
     free(count);
 }
 
@@ -86,21 +92,24 @@ static struct audit_count *audit_log_count(struct audit_log *log, const struct a
 }
 
 static bool audit_log_allows(struct audit_log *log, const struct audit_caller *caller,
-                             const char *call)
+                             const char *call, uint64_t index)
 {
     if (log->is_stopping)
         return true;
     struct audit_count *own = audit_log_count(log, caller, call);
-    struct audit_count *all =
+    struct audit_count *aliases =
         audit_log_count(log, &(struct audit_caller){.scope = caller->scope}, call);
     if (!timer_is_set(&log->timer))
         timer_set_in(&log->timer, AUDIT_PERIOD_MS);
-    if (own->written >= (all->written < AUDIT_SCOPE_LINES ? AUDIT_LINES : 1)) {
+    const bool is_crowded = caller->is_alias && aliases->written >= AUDIT_ALIAS_LINES;
+    if (own->written >= (is_crowded ? 1 : AUDIT_LINES)) {
         own->omitted++;
+        if (index != 0 && (own->lowest_index == 0 || index < own->lowest_index))
+            own->lowest_index = index;
         return false;
     }
     own->written++;
-    all->written++;
+    aliases->written += caller->is_alias;
     return true;
 }
 
@@ -127,7 +136,8 @@ static void audit_write(struct audit *audit, const struct route *call, const cha
                                   LOG_STR("by", audit->caller.by),
                                   LOG_STR("client", audit->client)};
     unsigned count = 4;
-    if (call->right != ROUTE_ROOT && !audit_log_allows(audit->log, &audit->caller, call->path))
+    if (call->right != ROUTE_ROOT &&
+        !audit_log_allows(audit->log, &audit->caller, call->path, audit->index))
         return;
     hash_hex(&audit->caller.scope, SCOPE_BYTES, scope);
     if (audit->has_scope)
@@ -163,7 +173,10 @@ static struct audit *audit_of(struct request *request)
         return request->audit;
     struct audit *audit = http_alloc_with_fini(request->http, sizeof(*audit), audit_on_freed);
     *audit = (struct audit){.log = request->shared->audit_log,
-                            .caller = {request->who.scope, "root", request->who.is_short_lived},
+                            .caller = {.scope = request->who.scope,
+                                       .by = "root",
+                                       .is_token = request->who.is_short_lived,
+                                       .is_alias = request->who.is_alias},
                             .has_scope = request->route->right != ROUTE_ROOT};
     if (request->claims.subject.len > 0)
         memcpy(audit->subject, request->claims.subject.data, request->claims.subject.len);

@@ -8,8 +8,8 @@
  * So a flood hides no other caller, and no other call. An API key is one caller, and all its
  * short-lived tokens are another. Calls that need the root token have no limit.
  *
- * A tenant can make ever more callers, as aliases. So after AUDIT_SCOPE_LINES lines for one call,
- * each caller of that scope gets only its first line, and its summary.
+ * A tenant can make ever more callers, as aliases. So after AUDIT_ALIAS_LINES lines of its aliases
+ * for one call, each of them gets only its first line, and its summary.
  *
  * logging.level does not apply to these lines.
  */
@@ -19,7 +19,7 @@
 #include "procs/gateway/request/request.h"
 
 #define AUDIT_LINES 100
-#define AUDIT_SCOPE_LINES 1000
+#define AUDIT_ALIAS_LINES 1000
 #define AUDIT_PERIOD_MS 10000
 
 struct audit_log *audit_log_new(struct timers *timers);
