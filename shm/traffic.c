@@ -1,13 +1,17 @@
 /* traffic.c - the tables of requests and subscribers by scope and by visitor. */
 #include "shm/traffic.h"
 
+#include <errno.h>
+#include <fcntl.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <unistd.h>
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "base/error.h"
 #include "base/limits.h"
 #include "shm/rate.h"
 #include "shm/shared_file.h"
@@ -25,21 +29,21 @@ struct traffic_count {
     _Atomic uint64_t word; /* the high bits of a tag, and a count; free if that is 0 */
 };
 
-struct traffic_gateway { /* its subscribers */
-    struct traffic_count counts[TRAFFIC_COUNTS];
-    struct visitors visitors;
-};
-
 struct traffic_file { /* sparse: only the tables of existing gateways are allocated */
     struct traffic_limiter limiters[TRAFFIC_LIMITERS];
-    struct visitors visitor_limiters;
-    struct traffic_gateway gateways[LIMIT_GATEWAYS];
+    struct traffic_count counts[LIMIT_GATEWAYS][TRAFFIC_COUNTS];
+    struct visitors visitor_counts[LIMIT_GATEWAYS]; /* allocated for a gateway's first visitor */
+    struct traffic_shared {
+        struct visitors visitor_limiters;
+        atomic_bool has_visitor_counts[LIMIT_GATEWAYS];
+    } shared;
 };
 
 struct traffic {
     struct traffic_file *file;
     const struct subscriber_count *counts;
     unsigned index;
+    int fd;
 };
 
 /* Scopes are random, so one half chooses the cells, and the other half is the tag. */
@@ -55,22 +59,38 @@ static uint64_t traffic_tag(const struct scope *scope)
 
 /* ---- the file ---- */
 
+/* To touch a page that is not allocated, even to read it, is a SIGBUS on a full tmpfs. */
+static int traffic_allocate(const struct traffic *traffic, const void *part, size_t bytes)
+{
+    const off_t offset = (const char *)part - (const char *)traffic->file;
+    errno = posix_fallocate(traffic->fd, offset, (off_t)bytes);
+    return errno == 0 ? 0 : E_IO;
+}
+
 int traffic_open(struct traffic **out, const char *path, const struct subscriber_count *counts,
                  unsigned index)
 {
     CHECK(index < LIMIT_GATEWAYS);
-    const size_t used_bytes =
-        offsetof(struct traffic_file, gateways) + sizeof(struct traffic_gateway) * (index + 1);
+    const size_t used_bytes = offsetof(struct traffic_file, counts) +
+                              sizeof(struct traffic_count) * TRAFFIC_COUNTS * (index + 1);
     void *memory;
+    int fd;
     *out = NULL;
     int error =
-        shared_file_open_counters(&memory, NULL, path, sizeof(struct traffic_file), used_bytes);
+        shared_file_open_counters(&memory, &fd, path, sizeof(struct traffic_file), used_bytes);
     if (error != 0)
         return error;
     struct traffic_file *file = memory;
-    memset(&file->gateways[index], 0, sizeof(file->gateways[index])); /* not in use, so not read */
     *out = mem_alloc(sizeof(**out));
-    **out = (struct traffic){file, counts, index};
+    **out = (struct traffic){file, counts, index, fd};
+    if (traffic_allocate(*out, &file->shared, sizeof(file->shared)) != 0) {
+        const int saved = errno;
+        traffic_close(out);
+        errno = saved;
+        return E_IO;
+    }
+    memset(file->counts[index], 0, sizeof(file->counts[index])); /* not in use, so not read */
+    atomic_store(&file->shared.has_visitor_counts[index], false);
     return 0;
 }
 
@@ -79,6 +99,7 @@ void traffic_close(struct traffic **traffic)
     if (*traffic == NULL)
         return;
     munmap((*traffic)->file, sizeof(struct traffic_file));
+    close((*traffic)->fd);
     free(*traffic);
     *traffic = NULL;
 }
@@ -157,7 +178,7 @@ uint64_t traffic_subscribers(const struct traffic *traffic, const struct scope *
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++) {
         if (!subscriber_count_is_in_use(traffic->counts, i))
             continue;
-        struct traffic_count *cell = traffic_find_count(traffic->file->gateways[i].counts, scope);
+        struct traffic_count *cell = traffic_find_count(traffic->file->counts[i], scope);
         sum += cell != NULL ? atomic_load(&cell->word) & TRAFFIC_COUNT_MASK : 0;
     }
     return sum;
@@ -166,7 +187,7 @@ uint64_t traffic_subscribers(const struct traffic *traffic, const struct scope *
 bool traffic_add_subscriber(struct traffic *traffic, const struct scope *scope, uint64_t most,
                             struct traffic_count **out)
 {
-    struct traffic_count *own = traffic->file->gateways[traffic->index].counts;
+    struct traffic_count *own = traffic->file->counts[traffic->index];
     const bool has_limit = most != UINT64_MAX;
 
     *out = traffic_find_count(own, scope);
@@ -195,7 +216,7 @@ enum traffic_verdict traffic_allow_visitor(struct traffic *traffic, const struct
                                            uint64_t now_ns, uint64_t *wait_ns)
 {
     _Atomic uint64_t *arrival_ns =
-        visitors_claim(&traffic->file->visitor_limiters, scope, id, now_ns);
+        visitors_claim(&traffic->file->shared.visitor_limiters, scope, id, now_ns);
     const struct rate_limit limit = {per_second, per_second};
 
     if (arrival_ns == NULL)
@@ -210,20 +231,37 @@ static uint64_t traffic_visitor_subscribers(const struct traffic *traffic,
     uint64_t sum = 0;
 
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++) {
-        if (!subscriber_count_is_in_use(traffic->counts, i))
+        if (!subscriber_count_is_in_use(traffic->counts, i) ||
+            !atomic_load(&traffic->file->shared.has_visitor_counts[i]))
             continue;
-        _Atomic uint64_t *count = visitors_find(&traffic->file->gateways[i].visitors, scope, id);
+        _Atomic uint64_t *count = visitors_find(&traffic->file->visitor_counts[i], scope, id);
         sum += count != NULL ? atomic_load(count) : 0;
     }
     return sum;
+}
+
+/* Returns this gateway's table, or NULL if there is no space for it. The tables of many gateways
+ * would take much of a small tmpfs, so a node without visitors has none. */
+static struct visitors *traffic_need_visitor_counts(struct traffic *traffic)
+{
+    struct visitors *own = &traffic->file->visitor_counts[traffic->index];
+    atomic_bool *exists = &traffic->file->shared.has_visitor_counts[traffic->index];
+
+    if (!atomic_load(exists)) {
+        if (traffic_allocate(traffic, own, sizeof(*own)) != 0)
+            return NULL;
+        memset(own, 0, sizeof(*own)); /* an earlier process may have used it */
+        atomic_store(exists, true);
+    }
+    return own;
 }
 
 enum traffic_verdict traffic_add_visitor_subscriber(struct traffic *traffic,
                                                     const struct scope *scope, uint64_t id,
                                                     uint64_t most)
 {
-    struct visitors *own = &traffic->file->gateways[traffic->index].visitors;
-    _Atomic uint64_t *count = visitors_claim(own, scope, id, 0);
+    struct visitors *own = traffic_need_visitor_counts(traffic);
+    _Atomic uint64_t *count = own != NULL ? visitors_claim(own, scope, id, 0) : NULL;
 
     if (count == NULL)
         return TRAFFIC_UNCOUNTED;
@@ -238,7 +276,7 @@ enum traffic_verdict traffic_add_visitor_subscriber(struct traffic *traffic,
 void traffic_remove_visitor_subscriber(struct traffic *traffic, const struct scope *scope,
                                        uint64_t id)
 {
-    struct visitors *own = &traffic->file->gateways[traffic->index].visitors;
+    struct visitors *own = &traffic->file->visitor_counts[traffic->index];
     _Atomic uint64_t *count = visitors_find(own, scope, id);
 
     if (count != NULL && atomic_load(count) > 0)

@@ -48,7 +48,7 @@ uint64_t traffic_subscribers(const struct traffic *traffic, const struct scope *
 enum traffic_verdict {
     TRAFFIC_COUNTED,
     TRAFFIC_REFUSED,
-    TRAFFIC_UNCOUNTED /* the scope's share of the table is full */
+    TRAFFIC_UNCOUNTED /* the scope's share of the table is full, or the tmpfs is */
 };
 
 /* As traffic_allow and traffic_add_subscriber, for the visitor with this id. Remove only a

@@ -5,6 +5,7 @@ import hmac
 import signal
 import time
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
@@ -109,6 +110,17 @@ def test_the_subscribers_of_a_killed_gateway_do_not_count(node):
         with Stream(node, visitor.token, "t"):
             node.restart_worker("gateway", signal.SIGKILL)
             assert can_subscribe(node, visitor)
+
+
+def test_only_a_gateway_that_has_visitors_takes_tmpfs_for_them(make_cluster):
+    (node,) = make_cluster(1, gateway={"processes": 4}).start().nodes
+    (traffic,) = Path(node.settings.values["shmDir"]).glob("*/traffic")
+    with Tenant(node) as tenant:
+        with Stream(node, tenant.token().token, "t"):
+            before = traffic.stat().st_blocks
+            assert before * 512 < 1 << 20
+        with Stream(node, tenant.token(limits={"subscribers": 1}).token, "t"):
+            assert traffic.stat().st_blocks > before
 
 
 def with_visitor(node, token, number):
