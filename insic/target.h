@@ -5,7 +5,7 @@
 #include "base/config/config.h"
 #include "insic/options.h"
 
-#define TARGET_TOKEN_BYTES 1024 /* size of the longest token, with its NUL */
+#define TARGET_TOKEN_BYTES 4096 /* above the longest short-lived token, with its NUL */
 
 struct target {
     const char *id;   /* node id from the configuration; NULL: --endpoint */

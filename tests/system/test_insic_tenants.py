@@ -37,6 +37,17 @@ def test_a_token_has_a_subject_and_limits(shared, api, insic):
     assert insic(*words, "--limit", "value_bytes=1").status == 1
 
 
+def test_the_longest_token_can_be_used(shared, api, insic):
+    prefix = "p" * 480
+    topics = [word for end in ("", "*") for word in ("--topic", prefix + end)] * 2
+    for restriction in (["--prefix", prefix, *topics], [f"--topic={n:0128}" for n in range(16)]):
+        signed = insic(
+            *server(shared, api.token), "token", "1m", "--subject", "s" * 128, *restriction
+        )
+        assert len(signed.text) > 2000
+        assert insic(*server(shared, signed.text.strip()), "ping").status == 0
+
+
 def test_a_new_scope_takes_limits(shared, root, insic):
     add = [*server(shared, root.token), "api", "add", "trial", "--limit", "cache_bytes=1KiB"]
     key_id = insic(*add, "--limit", "subscribers=3").text.split()[-2]
