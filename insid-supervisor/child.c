@@ -36,17 +36,14 @@ void child_init(struct child *child, enum proc proc, unsigned index)
 /* Any other variable may hold a secret, of the node or of another program. */
 static bool child_needs_variable(const char *variable)
 {
-    static const char *const needed[] = {(CORES_ENV "=*"),
-                                         (MEMORY_NODES_ENV "=*"),
-                                         "INSI_TEST_*",
-                                         "LD_*",
-                                         "GLIBC_TUNABLES=*",
-                                         "MALLOC_*",
-                                         "OPENSSL_*",
-                                         "TZ=*",
-                                         "ASAN_OPTIONS=*",
-                                         "UBSAN_OPTIONS=*",
-                                         "QEMU_*"};
+    static const char *const needed[] = {(CORES_ENV "=*"),   (MEMORY_NODES_ENV "=*"),
+                                         "INSI_TEST_*",      "LD_*",
+                                         "GLIBC_TUNABLES=*", "MALLOC_*",
+                                         "MIMALLOC_*",       "TCMALLOC_*",
+                                         "OPENSSL_*",        "SSL_CERT_DIR=*",
+                                         "SSL_CERT_FILE=*",  "TZ=*",
+                                         "TZDIR=*",          "ASAN_OPTIONS=*",
+                                         "UBSAN_OPTIONS=*",  "QEMU_*"};
     for (unsigned i = 0; i < sizeof(needed) / sizeof(needed[0]); i++)
         if (fnmatch(needed[i], variable, 0) == 0)
             return true;

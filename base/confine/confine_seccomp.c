@@ -103,6 +103,12 @@ static void filter_deny(struct filter *filter, uint32_t call, uint32_t error_num
     filter_fail(filter, error_number);
 }
 
+static void filter_allow(struct filter *filter, uint32_t call)
+{
+    filter_add(filter, BPF_JMP | BPF_JEQ | BPF_K, call, 0, 1);
+    filter_add(filter, BPF_RET | BPF_K, SECCOMP_RET_ALLOW, 0, 0);
+}
+
 /* Denies the call depending on how the masked word of its arguments compares with the value. */
 static void filter_deny_when(struct filter *filter, uint32_t call, size_t word, uint32_t mask,
                              enum filter_when when, uint32_t value)
@@ -147,14 +153,18 @@ static void filter_guard_processes(struct filter *filter)
     filter_deny_when(filter, SYS_ioctl, LOW(1), ALL_BITS, IF_EQUAL, TIOCLINUX);
 }
 
+/* The kernel skips the filter for a call that is allowed whatever its arguments are. Of the others,
+ * only sendmsg and sendto are frequent, so these rules come first, and end the filter for them. */
 static void filter_guard_network(struct filter *filter)
 {
+    /* TCP Fast Open connects a socket, and Landlock misses that before Linux 7.2. */
+    filter_deny_when(filter, SYS_sendmsg, LOW(2), MSG_FASTOPEN, UNLESS_EQUAL, 0);
+    filter_allow(filter, SYS_sendmsg);
+    filter_deny_when(filter, SYS_sendto, LOW(3), MSG_FASTOPEN, UNLESS_EQUAL, 0);
+    filter_allow(filter, SYS_sendto);
+    filter_deny_when(filter, SYS_sendmmsg, LOW(3), MSG_FASTOPEN, UNLESS_EQUAL, 0);
     filter_deny_when(filter, SYS_socket, LOW(0), ALL_BITS, UNLESS_EQUAL, AF_UNIX);
     filter_deny_when(filter, SYS_socketpair, LOW(0), ALL_BITS, UNLESS_EQUAL, AF_UNIX);
-    /* TCP Fast Open connects a socket, and Landlock misses that before Linux 7.2. */
-    filter_deny_when(filter, SYS_sendto, LOW(3), MSG_FASTOPEN, UNLESS_EQUAL, 0);
-    filter_deny_when(filter, SYS_sendmsg, LOW(2), MSG_FASTOPEN, UNLESS_EQUAL, 0);
-    filter_deny_when(filter, SYS_sendmmsg, LOW(3), MSG_FASTOPEN, UNLESS_EQUAL, 0);
 }
 
 static void filter_guard_files(struct filter *filter)
@@ -173,13 +183,13 @@ int confine_seccomp_apply(enum proc proc)
 {
     struct filter filter = {0};
     filter_hide_unchecked_calls(&filter);
+    filter_guard_network(&filter);
     for (size_t i = 0; i < sizeof(filter_denied) / sizeof(uint32_t); i++)
         filter_deny(&filter, filter_denied[i], EPERM);
     if (proc == PROC_GATEWAY)
         for (size_t i = 0; i < sizeof(filter_denied_to_gateway) / sizeof(uint32_t); i++)
             filter_deny(&filter, filter_denied_to_gateway[i], EPERM);
     filter_guard_processes(&filter);
-    filter_guard_network(&filter);
     filter_guard_files(&filter);
     filter_add(&filter, BPF_RET | BPF_K, SECCOMP_RET_ALLOW, 0, 0);
     /* Not seccomp(2), which systemd 252 leaves out of @system-service. */

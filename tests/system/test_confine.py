@@ -216,6 +216,16 @@ def test_the_gateway_obeys_the_configuration_of_openssl(make_cluster, tmp_path):
         assert secure.cipher()[0] == "TLS_CHACHA20_POLY1305_SHA256"
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can read the environment of a worker")
+def test_workers_inherit_only_the_variables_of_libraries(make_cluster):
+    kept = dict.fromkeys(["TZ", "TZDIR", "SSL_CERT_DIR", "MALLOC_CONF", "MIMALLOC_VERBOSE"], "0")
+    hidden = {"SSL_KEY_PASSWORD": "0", "PASSWORD": "MALLOC_"}
+    (node,) = make_cluster(1).start(environment=kept | hidden).nodes
+    text = Path(f"/proc/{node.worker('gateway').pid}/environ").read_text()
+    names = {variable.partition("=")[0] for variable in text.split("\0")}
+    assert names >= set(kept) and not names & set(hidden)
+
+
 def calls_of(names):
     """The system calls that systemd means by these names and groups."""
     for name in names:
