@@ -103,6 +103,7 @@ def test_the_further_lines_pass_reads_and_blobs_also_without_a_node(three, front
         assert visitor.pipeline({"call": "/get?key=a/1"})[0].data == "x"
         expect(visitor.blob("PUT", "a/blob", bytes(2 << 20)), 200)
         assert len(visitor.blob("GET", "a/blob").body) == 2 << 20
+        expect(visitor.get_path("/blobs", prefix="a/"), 200)  # as the library's stat does
         assert is_hidden(visitor.set("a/1", "y"))
         three.nodes[2].stop()
         for _ in range(6):
