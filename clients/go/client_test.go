@@ -71,6 +71,19 @@ func TestStringsThatAreNotUTF8AreRefused(t *testing.T) {
 	}
 }
 
+func TestTextsKeepEveryCharacter(t *testing.T) {
+	t.Parallel()
+	ctx, db := t.Context(), connect(t)
+	key := "é\u2028😀"
+	for b := range byte(127) {
+		key += string(b + 1)
+	}
+	value := "\"{\\u0041\\\r\n\t<é\u2028😀\x7f\\" // it has no other control character, so it is sent as text
+	must(db.Set(ctx, key, []byte(value)))
+	want(t, must(db.Get(ctx, key)).Text(), value)
+	want(t, must(db.GetMany(ctx, "missing", key))[1].Text(), value)
+}
+
 func TestAnyBytes(t *testing.T) {
 	t.Parallel()
 	ctx, db := t.Context(), connect(t)

@@ -85,7 +85,7 @@ const (
 )
 
 func isAny(err error, codes ...Code) bool {
-	return slices.ContainsFunc(codes, func(code Code) bool { return errors.Is(err, code) })
+	return err != nil && slices.ContainsFunc(codes, func(code Code) bool { return errors.Is(err, code) })
 }
 
 // An Error is a refusal by a node.

@@ -22,10 +22,11 @@ type lease struct {
 	cancel   context.CancelCauseFunc
 	deadline atomic.Pointer[time.Time]
 	expiry   *time.Timer // ends the lease, whatever a renewal is doing
-	due      *time.Timer // for the next renewal
+	renewal  *time.Timer // nil unless the lease is kept
 
 	mu  sync.Mutex // held during a renewal
 	ttl time.Duration
+	due time.Time // for the next renewal
 }
 
 // begin starts the lease that a request has obtained, with left of its ttl. If the request has
@@ -41,7 +42,6 @@ func (l *lease) begin(ctx context.Context, sent time.Time, left time.Duration) e
 			return cmp.Or(ctx.Err(), fmt.Errorf("%w: cannot renew it: %v", l.lost, err))
 		}
 	}
-	l.due = time.NewTimer(l.ttl)
 	l.expiry = time.AfterFunc(l.ttl, l.expire)
 	l.count(since)
 	return nil
@@ -51,7 +51,9 @@ func (l *lease) count(since time.Time) {
 	deadline := since.Add(l.ttl - l.ttl/100) // the cluster's clock may run a little faster
 	l.deadline.Store(&deadline)
 	l.expiry.Reset(time.Until(deadline))
-	l.due.Reset(time.Until(since.Add(l.ttl / 3)))
+	if l.due = since.Add(l.ttl / 3); l.renewal != nil {
+		l.renewal.Reset(time.Until(l.due))
+	}
 }
 
 func (l *lease) expire() { l.cancel(fmt.Errorf("%w: it was not renewed in time", l.lost)) }
@@ -69,6 +71,9 @@ func (l *lease) err() error {
 func (l *lease) end() {
 	l.cancel(nil)
 	l.expiry.Stop()
+	if l.renewal != nil {
+		l.renewal.Stop()
+	}
 }
 
 // renew lets the lease last for ttl from now on; 0 stands for the last one. l.mu must be held.
@@ -88,23 +93,30 @@ func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
 	return err
 }
 
-// keep renews the lease until it ends, or until ctx does.
+// keep has the lease renewed until ctx ends, which it must do with the lease at the latest. That
+// takes only a timer, because most jobs are done before their first renewal.
 func (l *lease) keep(ctx context.Context) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.renewal = time.AfterFunc(time.Until(l.due), func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if ctx.Err() == nil && l.err() == nil && l.renew(ctx, 0) != nil {
+			l.renewal.Reset(min(l.ttl/10, time.Second))
+		}
+	})
+}
+
+// hold keeps the lease until it ends, or until ctx does. No renewal is under way when it returns.
+func (l *lease) hold(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(l.ctx, cancel)()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-l.due.C:
-		}
-		l.mu.Lock()
-		if l.err() == nil && l.renew(ctx, 0) != nil {
-			l.due.Reset(min(l.ttl/10, time.Second))
-		}
-		l.mu.Unlock()
-	}
+	l.keep(ctx)
+	<-ctx.Done()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.renewal.Stop()
 }
 
 // renew posts a renewal. Each attempt gets a quarter of the ttl, so that a frozen node leaves time

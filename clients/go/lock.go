@@ -92,7 +92,7 @@ func (c *Client) hold(ctx context.Context, w waiter, key string, options LockOpt
 		return nil, err
 	}
 	l.stop, err = c.background.start(func(held context.Context) error {
-		l.lease.keep(held)
+		l.lease.hold(held)
 		if err := l.lease.err(); err != nil {
 			return err
 		}

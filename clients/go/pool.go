@@ -27,6 +27,7 @@ func newPool(settings *tls.Config, connections *group) *pool {
 			TLSHandshakeTimeout:   attemptTimeout,
 			ExpectContinueTimeout: time.Second,
 			DisableCompression:    true,
+			WriteBufferSize:       16 << 10, // a usual pipeline leaves in one write
 			MaxIdleConnsPerHost:   256,
 			IdleConnTimeout:       time.Minute, // a node closes it after 75 s
 			ForceAttemptHTTP2:     http2,

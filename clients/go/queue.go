@@ -329,11 +329,14 @@ func (q *Queue) leaseTime(ctx context.Context) (time.Duration, error) {
 // pop returns 1 to count jobs, whose leases have yet to begin. consumer may be empty.
 func (q *Queue) pop(ctx context.Context, w waiter, count int, consumer string) ([]*Job, error) {
 	type leased struct {
-		item
-		ID, Job           string
-		Attempt, Priority int
-		Lease             seconds
-		OrderKey          string `json:"order_key"`
+		Value    string  `json:"value"`
+		Encoding string  `json:"encoding"`
+		ID       string  `json:"id"`
+		Job      string  `json:"job"`
+		Attempt  int     `json:"attempt"`
+		Priority int     `json:"priority"`
+		Lease    seconds `json:"lease"`
+		OrderKey string  `json:"order_key"`
 	}
 	type popped struct {
 		leased
@@ -368,13 +371,13 @@ func (q *Queue) pop(ctx context.Context, w waiter, count int, consumer string) (
 	if len(result.Items) == 0 { // nodes before 0.4.0 have no list for a count of 1
 		result.Items = []leased{result.leased}
 	}
-	var jobs []*Job
+	jobs := make([]*Job, 0, len(result.Items))
 	for _, one := range result.Items {
-		entry, err := one.entry(OfValues)
+		value, err := decodeValue(one.Value, one.Encoding)
 		if err != nil {
 			return nil, err
 		}
-		job := &Job{ID: one.Job, Value: entry.Value, Attempt: one.Attempt, Priority: one.Priority, OrderKey: one.OrderKey,
+		job := &Job{ID: one.Job, Value: value, Attempt: one.Attempt, Priority: one.Priority, OrderKey: one.OrderKey,
 			queue: q, attemptID: one.ID, isOfWorker: consumer != "", stopping: q.client.workers.ctx.Done(),
 			sent: sent, left: time.Duration(one.Lease), lease: lease{lost: ErrLeaseLost, ttl: ttl}}
 		job.Tx = &Tx{client: q.client, job: job}

@@ -89,7 +89,7 @@ func (c *Client) outlastRefusals(ctx context.Context, lease time.Duration, call,
 	var deadline time.Time
 	for failures := 1; ; failures++ {
 		err := call()
-		if !c.isPassingRefusal(err) || !mayWait(failures, err) {
+		if err == nil || !c.isPassingRefusal(err) || !mayWait(failures, err) {
 			return err
 		}
 		if deadline.IsZero() {

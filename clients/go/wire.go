@@ -20,6 +20,8 @@ import (
 	"unicode/utf8"
 )
 
+const fieldBytes = 32 // about what a field takes, apart from a []byte
+
 // fields is the body of a call. A []byte in it is a value, and a time.Duration is in seconds.
 type fields map[string]any
 
@@ -33,40 +35,84 @@ func (f fields) with(name string, value any) fields {
 	return f
 }
 
-// encode returns the JSON of the fields, which it uses up.
-func (f fields) encode() ([]byte, error) {
-	isBinary := false
-	for _, value := range f {
-		if data, ok := value.([]byte); ok && !isText(data) {
-			isBinary = true // one encoding holds for all values of a call
-		}
-	}
+// encode returns the JSON of the fields, which it uses up. It writes the common types itself,
+// because encoding/json needs reflection for a map, and a copy of each value.
+func (f fields) encode() (out []byte, err error) {
+	names, size, isBinary := make([]string, 0, 16), 0, false
 	for name, value := range f {
-		switch value := value.(type) {
-		case string:
-			if !utf8.ValidString(value) { // encoding/json would silently change it
-				return nil, fmt.Errorf("%w: the %s %.100q is not UTF-8", ErrBadRequest, name, value)
-			}
-		case []string:
-			if slices.ContainsFunc(value, func(one string) bool { return !utf8.ValidString(one) }) {
-				return nil, fmt.Errorf("%w: one of the %s is not UTF-8", ErrBadRequest, name)
-			}
-			f[name] = append([]string{}, value...) // null would count as no list at all
-		case time.Duration:
-			if err := checkUnit(name, value); err != nil {
-				return nil, err
-			}
-			f[name] = seconds(value)
-		case []byte:
-			if !isBinary || value == nil { // encoding/json writes base64 itself, but null for nil
-				f[name] = string(value)
-			}
+		names, size = append(names, name), size+fieldBytes
+		if data, ok := value.([]byte); ok {
+			size += base64.StdEncoding.EncodedLen(len(data)) // text needs some room for escapes, too
+			isBinary = isBinary || !isText(data)             // one encoding holds for all values of a call
 		}
 	}
 	if isBinary {
-		f["encoding"] = "base64"
+		f["encoding"], names, size = "base64", append(names, "encoding"), size+fieldBytes
 	}
-	return marshal(f)
+	slices.Sort(names)
+	out = append(make([]byte, 0, size), '{')
+	for i, name := range names {
+		if i > 0 {
+			out = append(out, ',')
+		}
+		if out, err = appendValue(append(appendText(out, name), ':'), name, f[name], isBinary); err != nil {
+			return nil, err
+		}
+	}
+	return append(out, '}'), nil
+}
+
+// appendValue appends the JSON of a field's value. The name is for errors.
+func appendValue(out []byte, name string, value any, isBinary bool) ([]byte, error) {
+	switch value := value.(type) {
+	case string:
+		if !utf8.ValidString(value) {
+			return nil, fmt.Errorf("%w: the %s %.100q is not UTF-8", ErrBadRequest, name, value)
+		}
+		return appendText(out, value), nil
+	case []string:
+		out = append(out, '[')
+		for i, one := range value {
+			if !utf8.ValidString(one) {
+				return nil, fmt.Errorf("%w: one of the %s is not UTF-8", ErrBadRequest, name)
+			} else if i > 0 {
+				out = append(out, ',')
+			}
+			out = appendText(out, one)
+		}
+		return append(out, ']'), nil
+	case []byte:
+		if isBinary {
+			return append(base64.StdEncoding.AppendEncode(append(out, '"'), value), '"'), nil
+		}
+		return appendText(out, value), nil
+	case time.Duration:
+		return seconds(value).appendTo(out), checkUnit(name, value)
+	case seconds:
+		return value.appendTo(out), nil
+	case int:
+		return strconv.AppendInt(out, int64(value), 10), nil
+	}
+	data, err := marshal(value)
+	return append(out, data...), err
+}
+
+// appendText appends valid UTF-8 as a string of JSON.
+func appendText[T string | []byte](out []byte, text T) []byte {
+	const plain, escaped = "\"\\\b\f\n\r\t", `"\bfnrt`
+	out = append(out, '"')
+	from := 0
+	for i := range len(text) {
+		if b := text[i]; b < ' ' || b == '"' || b == '\\' {
+			out, from = append(out, text[from:i]...), i+1
+			if at := strings.IndexByte(plain, b); at >= 0 {
+				out = append(out, '\\', escaped[at])
+			} else {
+				out = fmt.Appendf(out, `\u%04x`, b)
+			}
+		}
+	}
+	return append(append(out, text[from:]...), '"')
 }
 
 // checkUnit refuses what is probably a number of seconds: the constant 30 compiles as 30ns.
@@ -114,17 +160,21 @@ func unmarshal(data []byte, result any) error {
 // seconds is a duration in JSON. It is rounded up to milliseconds.
 type seconds time.Duration
 
-func (s seconds) MarshalJSON() ([]byte, error) {
+func (s seconds) MarshalJSON() ([]byte, error) { return s.appendTo(nil), nil }
+
+func (s seconds) appendTo(out []byte) []byte {
 	ms := time.Duration(s).Milliseconds()
 	if time.Duration(s)%time.Millisecond > 0 {
 		ms++
 	}
-	return strconv.AppendFloat(nil, float64(ms)/1000, 'f', -1, 64), nil
+	return strconv.AppendFloat(out, float64(ms)/1000, 'f', -1, 64)
 }
 
 func (s *seconds) UnmarshalJSON(data []byte) error {
-	var number float64
-	err := json.Unmarshal(data, &number)
+	number, err := strconv.ParseFloat(string(data), 64)
+	if string(data) == "null" {
+		err = nil
+	}
 	*s = seconds(math.Round(number*1000)) * seconds(time.Millisecond)
 	return err
 }
@@ -151,12 +201,17 @@ func (it *item) text() (text string, exists bool) {
 func (it *item) entry(of Kind) (Entry, error) {
 	e := Entry{Key: it.Key, Index: it.Index, TTL: time.Duration(it.TTL), of: of}
 	var err error
-	if text, exists := it.text(); it.Encoding == "base64" {
-		e.Value, err = base64.StdEncoding.DecodeString(text)
-	} else if exists {
-		e.Value = []byte(text)
+	if text, exists := it.text(); exists || it.Encoding == "base64" {
+		e.Value, err = decodeValue(text, it.Encoding)
 	}
 	return e, err
+}
+
+func decodeValue(text, encoding string) ([]byte, error) {
+	if encoding == "base64" {
+		return base64.StdEncoding.DecodeString(text)
+	}
+	return []byte(text), nil
 }
 
 func (it *item) number() (int64, error) {

@@ -127,7 +127,7 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs, 
 		return nil
 	}
 	defer j.lease.end()
-	go j.lease.keep(ctx)
+	j.lease.keep(j.lease.ctx)
 
 	// Repeating is safe even after an unknown outcome, because only one ack can succeed.
 	outlastOutage := func(call func() error) error {

@@ -200,6 +200,22 @@ func TestEveryTakesAnyNameThatItsKeyMayWrite(t *testing.T) {
 	}
 }
 
+func TestWorkerRenewsALeaseThatItsHandlerHasShortened(t *testing.T) {
+	t.Parallel()
+	const short = 3 * time.Second
+	_, logged := workOnce(t, func(ctx context.Context, job *insi.Job) error {
+		if err := job.Extend(ctx, short); err != nil {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(short + time.Second):
+		}
+		return context.Cause(ctx)
+	}, insi.WithLease(time.Hour))
+	want(t, logged, "")
+}
+
 func TestConsumerFollowsTheLeaseOfItsQueue(t *testing.T) {
 	t.Parallel()
 	ctx, db := t.Context(), connect(t)
