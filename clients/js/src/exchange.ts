@@ -132,7 +132,7 @@ export class Exchange implements Sender {
     }
     this.#isReading = this.#response.text === undefined;
     if (this.#response.status >= 200 && this.#response.status < 300) return this.#response;
-    throw refusalOf(this.#url, this.#response, await this.#text(patience));
+    throw refusalOf(this.#url, this.#response, this.#buffered ?? (await this.#text(patience)));
   }
 
   /** The next piece of the body, or undefined at its end. */
@@ -153,7 +153,7 @@ export class Exchange implements Sender {
   }
 
   async json<Body>(patience: number): Promise<Body> {
-    const text = await this.#text(patience);
+    const text = this.#buffered ?? (await this.#text(patience));
     try {
       return JSON.parse(text) as Body;
     } catch {
@@ -179,8 +179,11 @@ export class Exchange implements Sender {
     for (const unlink of this.#links.splice(0)) unlink();
   }
 
+  get #buffered(): string | undefined {
+    return this.#failure ? undefined : this.#response?.text;
+  }
+
   async #text(patience: number): Promise<string> {
-    if (this.#response?.text !== undefined && !this.#failure) return this.#response.text;
     const pieces: Uint8Array[] = [];
     for (let piece; (piece = await this.read(patience));) pieces.push(piece);
     utf8 ??= new TextDecoder();

@@ -66,9 +66,13 @@ export function send(
     body = body.stream();
   }
   headers = { "user-agent": "node", ...headers }; // Some firewalls refuse a request without one.
-  const request = IRREGULAR.test(path)
-    ? protocol.request(node + path, { method, headers, agent, ca })
-    : protocol.request({ hostname, port, path: base + path, method, headers, agent, ca });
+  // Node.js copies each option several times, even one that is undefined.
+  const isRegular = !IRREGULAR.test(path);
+  const options: https.RequestOptions = isRegular
+    ? { hostname, port, path: base + path, method, headers, agent }
+    : { method, headers, agent };
+  if (ca !== undefined) options.ca = ca;
+  const request = isRegular ? protocol.request(options) : protocol.request(node + path, options);
 
   return new Promise((resolve, reject) => {
     request.on("error", reject).on("response", (response) => {
@@ -82,7 +86,10 @@ export function send(
         pieces.push(piece);
         if (!response.complete) sender.progress();
       });
-      response.on("end", () => resolve(buffered(response, Buffer.concat(pieces), takesRaw)));
+      response.on("end", () => {
+        const whole = pieces.length === 1 ? (pieces[0] as Buffer) : Buffer.concat(pieces);
+        resolve(buffered(response, whole, takesRaw));
+      });
     });
     sender.onAbort(() => request.destroy());
     // A stream can be read only once, so it stays untouched until a node has accepted.

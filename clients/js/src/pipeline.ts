@@ -55,7 +55,7 @@ function itemOf({ request: { path, headers = {}, body } }: Call): string {
 export class Pipeline {
   readonly #ask: Ask;
   readonly #closed: AbortSignal;
-  readonly #waiting = new Set<Call>();
+  #waiting: Call[] = [];
   /** Until when each node counts as one without the path. */
   readonly #lacking = new Map<string, number>();
   readonly #inFlight = new Set<Call[]>();
@@ -78,8 +78,7 @@ export class Pipeline {
       return this.#ask(node, request, signal);
     }
     return new Promise((resolve, reject) => {
-      this.#waiting.add({ node, request, signal, resolve, reject });
-      if (this.#waiting.size > 1) return;
+      if (this.#waiting.push({ node, request, signal, resolve, reject }) > 1) return;
       // A microtask costs a single call no time, and lets those of one `Promise.all` join it.
       if (this.#inFlight.size < MAX_IN_FLIGHT) void Promise.resolve().then(this.#flush);
       else this.#timer = setTimeout(this.#flushStalled, STALL_MS);
@@ -100,7 +99,7 @@ export class Pipeline {
       if (stop?.aborted) call.reject(new Unsent("", { cause: stop.reason }));
       else if (!byNode.get(call.node)?.push(call)) byNode.set(call.node, [call]);
     }
-    this.#waiting.clear();
+    this.#waiting = [];
     for (const [node, calls] of byNode) void this.#carry(node, calls);
   };
 
@@ -114,7 +113,7 @@ export class Pipeline {
       for (const call of calls) call.reject(error);
     }
     this.#inFlight.delete(calls);
-    if (this.#inFlight.size < MAX_IN_FLIGHT && this.#waiting.size > 0) this.#flush();
+    if (this.#inFlight.size < MAX_IN_FLIGHT && this.#waiting.length > 0) this.#flush();
   }
 
   async #share(node: string, calls: Call[]): Promise<void> {

@@ -84,16 +84,19 @@ function stackOf({ ca, fetch }: ConnectOptions): Stack {
   }
   // A bundle for browsers has an empty module here, even if it runs under Node.js.
   let loaded: Partial<typeof import("./node.js")> | undefined;
-  return {
-    async send(...request) {
-      if (pem === undefined && !isPlainNodeFetch()) return viaFetch.send(...request);
-      loaded ??= await import("./node.js");
-      if (loaded.send) return loaded.send(...request, pem);
-      if (pem !== undefined) throw new TypeError("ca does not work in a bundle for browsers");
-      return viaFetch.send(...request);
-    },
-    disconnect: (node) => loaded?.disconnect?.(node),
+  const send: Stack["send"] = (node, request, sender) => {
+    if (pem === undefined && !isPlainNodeFetch()) return viaFetch.send(node, request, sender);
+    if (!loaded) {
+      return import("./node.js").then((module) => {
+        loaded = module;
+        return send(node, request, sender);
+      });
+    }
+    if (loaded.send) return loaded.send(node, request, sender, pem);
+    if (pem !== undefined) throw new TypeError("ca does not work in a bundle for browsers");
+    return viaFetch.send(node, request, sender);
   };
+  return { send, disconnect: (node) => loaded?.disconnect?.(node) };
 }
 
 /** Checks the options, and fills in the defaults. */

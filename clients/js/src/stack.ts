@@ -84,15 +84,24 @@ export function fetchStack(fetch: Fetch, isInPage: boolean): Stack {
   };
 }
 
+const DISPATCHER = Symbol.for("undici.globalDispatcher.2");
+const LEGACY_DISPATCHER = Symbol.for("undici.globalDispatcher.1");
+
+/** The fetch of Node.js, once it is recognized. Reading its source for each request is costly. */
+let nodeFetch: unknown;
+
 /**
  * Whether the global fetch is that of Node.js, and as it came. Otherwise it may stand for a mock, a
  * proxy or a client certificate. Node.js has no call that shows this, so any doubt means no.
  */
 export function isPlainNodeFetch(): boolean {
-  if (!/lazyUndici|internal\/deps\/undici/.test(String(globalThis.fetch))) return false;
+  if (!nodeFetch || globalThis.fetch !== nodeFetch) {
+    if (!/lazyUndici|internal\/deps\/undici/.test(String(globalThis.fetch))) return false;
+    nodeFetch = globalThis.fetch;
+  }
   const globals = globalThis as Record<symbol, Dispatcher | undefined>;
-  const current = globals[Symbol.for("undici.globalDispatcher.2")];
-  const legacy = globals[Symbol.for("undici.globalDispatcher.1")];
+  const current = globals[DISPATCHER];
+  const legacy = globals[LEGACY_DISPATCHER];
   const isAlias = legacy === current || legacy?.constructor.name.endsWith("Dispatcher1Wrapper");
   return isDefaultAgent(current) && (isAlias === true || isDefaultAgent(legacy));
 }

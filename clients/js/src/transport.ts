@@ -91,7 +91,8 @@ export function randomName(): string {
 
 export function withQuery(path: string, query: Query): string {
   let separator = "?";
-  for (const [name, value] of Object.entries(query)) {
+  for (const name of Object.keys(query)) {
+    const value = query[name];
     if (value === undefined) continue;
     for (const one of Array.isArray(value) ? (value as string[]) : [value as string]) {
       // URLSearchParams would turn an unpaired surrogate into another key. This refuses it.
