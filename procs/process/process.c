@@ -59,71 +59,51 @@ static bool process_has_control(void)
 
 static void process_parse(struct process *process, int argc, char **argv)
 {
-    static const struct option options[] = {{"node", required_argument, NULL, 'n'},
-                                            {"index", required_argument, NULL, 'i'},
-                                            {"config-name", required_argument, NULL, 'c'},
-                                            {"found", no_argument, NULL, 'f'},
-                                            {"found-anew", no_argument, NULL, 'a'},
-                                            {"prepare", no_argument, NULL, 'p'},
-                                            {"restore", required_argument, NULL, 'r'},
-                                            {"rescue", required_argument, NULL, 'S'},
-                                            {"before", required_argument, NULL, 'B'},
-                                            {"replace-cluster", no_argument, NULL, 'R'},
-                                            {"if-new", no_argument, NULL, 'N'},
-                                            {"exit", no_argument, NULL, 'x'},
-                                            {"read-only", no_argument, NULL, 'o'},
-                                            {"landlock", required_argument, NULL, 'l'},
-                                            {"seccomp", no_argument, NULL, 's'},
-                                            {"diagnose", no_argument, NULL, 'd'},
-                                            {"resolve", required_argument, NULL, 'C'},
-                                            {NULL, 0, NULL, 0}};
-    const char *config_name = NULL, *index = NULL;
+    struct process_founding *founding = &process->founding;
+    const char *config_name = NULL, *index = NULL, *landlock = "0";
+    const struct {
+        const char *name;
+        const char **value; /* NULL: it is a flag */
+        bool *flag;
+    } known[] = {{"node", .value = &process->node},
+                 {"index", .value = &index},
+                 {"config-name", .value = &config_name},
+                 {"found", .flag = &process->found},
+                 {"found-anew", .flag = &process->found_anew},
+                 {"prepare", .flag = &founding->prepares},
+                 {"restore", .value = &founding->backup},
+                 {"rescue", .value = &founding->rescue},
+                 {"before", .value = &founding->before},
+                 {"replace-cluster", .flag = &founding->replaces_cluster},
+                 {"if-new", .flag = &founding->only_if_new},
+                 {"exit", .flag = &founding->exits},
+                 {"read-only", .flag = &founding->is_read_only},
+                 {"diagnose", .flag = &founding->diagnoses},
+                 {"resolve", .value = &founding->choice},
+                 {"landlock", .value = &landlock},
+                 {"seccomp", .flag = &process->confinement.has_seccomp}};
+    enum { COUNT = sizeof(known) / sizeof(known[0]) };
+    struct option options[COUNT + 1] = {0};
+    for (unsigned i = 0; i < COUNT; i++)
+        options[i] = (struct option){.name = known[i].name,
+                                     .has_arg = known[i].value ? required_argument : no_argument};
     opterr = 0;
-    for (int option; (option = getopt_long(argc, argv, "", options, NULL)) != -1;) {
-        if (option == 'n')
-            process->node = optarg;
-        else if (option == 'i')
-            index = optarg;
-        else if (option == 'c')
-            config_name = optarg;
-        else if (option == 'f')
-            process->found = true;
-        else if (option == 'a')
-            process->found_anew = true;
-        else if (option == 'p')
-            process->founding.prepares = true;
-        else if (option == 'r')
-            process->founding.backup = optarg;
-        else if (option == 'S')
-            process->founding.rescue = optarg;
-        else if (option == 'B')
-            process->founding.before = optarg;
-        else if (option == 'R')
-            process->founding.replaces_cluster = true;
-        else if (option == 'N')
-            process->founding.only_if_new = true;
-        else if (option == 'x')
-            process->founding.exits = true;
-        else if (option == 'o')
-            process->founding.is_read_only = true;
-        else if (option == 'l')
-            process->confinement.landlock_abi = (unsigned)strtoul(optarg, NULL, 10);
-        else if (option == 's')
-            process->confinement.has_seccomp = true;
-        else if (option == 'd')
-            process->founding.diagnoses = true;
-        else if (option == 'C')
-            process->founding.choice = optarg;
-        else
+    for (int result, row; (result = getopt_long(argc, argv, "", options, &row)) != -1;) {
+        if (result != 0)
             process_refuse(process->proc);
+        if (known[row].value)
+            *known[row].value = optarg;
+        else
+            *known[row].flag = true;
     }
+    process->confinement.landlock_abi = (unsigned)strtoul(landlock, NULL, 10);
     char *end = NULL;
     unsigned long number = index ? strtoul(index, &end, 10) : LIMIT_GATEWAYS;
     if (!process->node || !config_name || number >= LIMIT_GATEWAYS || *end ||
         !process_has_control())
         process_refuse(process->proc);
-    if (process->founding.rescue && !process->founding.before)
-        process->founding.backup = process->founding.rescue;
+    if (founding->rescue && !founding->before)
+        founding->backup = founding->rescue;
     process->index = (unsigned)number;
     process->config_name = config_name;
 }
