@@ -324,7 +324,7 @@ static bool replica_load_visit(const struct wal_entry *from, void *arg)
                                         ? "written by a newer release; install it again"
                                         : "unknown entry"),
                   LOG_U64("index", from->index), LOG_U64("term", from->term),
-                  LOG_STR("error", error_text(loader->error)));
+                  LOG_STR("error", error_text(loader->error)), LOG_STR("help", PROC_DIAGNOSE_HELP));
     return loader->error == 0;
 }
 

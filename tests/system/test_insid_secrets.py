@@ -8,7 +8,7 @@ import pytest
 
 from harness import binaries
 from harness.client import expect
-from harness.restoring import back_up, restore
+from harness.restoring import back_up, restore, run_insid
 
 CHANGED = "root_prefix_changed"
 
@@ -49,6 +49,10 @@ def test_another_prefix_is_reported_until_it_is_undone_or_accepted(start):
     expect(node.root().get("k"), 200)
     os.remove(os.path.join(node.data, "root-scope"))
     assert not start("new")[1]
+    assert start("newer")[1] == [CHANGED]
+    assert node.stop() == 0
+    assert run_insid(node, "--resolve", "accept-root-prefix").returncode == 0
+    assert not start("newer")[1]
 
 
 def test_a_backup_that_is_restored_with_another_prefix_is_reported(start):

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sys/xattr.h>
 
+#include "base/error.h"
 #include "base/log.h"
 #include "base/path.h"
 
@@ -35,7 +36,8 @@ static bool found_once_is_marked(const char *path, const char *name)
     LOG_WARN("found_ignored", LOG_STR("cluster", cluster), LOG_STR("marked", path),
              LOG_STR("mark", name),
              LOG_STR("reason", "this node has founded a cluster by --found before; start the other "
-                               "nodes, or remove the mark to found another cluster"));
+                               "nodes. To found another cluster, first run insid --resolve "
+                               "allow-found"));
     return true;
 }
 
@@ -56,4 +58,21 @@ void found_once_mark(const struct process *process, const char *cluster)
         LOG_WARN("found_not_marked", LOG_STR("file", process->config_name), LOG_ERRNO(errno),
                  LOG_STR("reason", "start this node without --found from now on: if it lost its "
                                    "data, it could found a second cluster"));
+}
+
+/* A read-only file refuses the removal even if it has no mark. */
+static int found_once_remove(const char *path, const char *name)
+{
+    if (getxattr(path, name, NULL, 0) < 0 || removexattr(path, name) == 0)
+        return 0;
+    LOG_ERROR("resolve_failed", LOG_STR("path", path), LOG_ERRNO(errno));
+    return E_IO;
+}
+
+int found_once_unmark(const struct process *process)
+{
+    char name[FOUND_ONCE_NAME_BYTES], copy[PATH_BYTES];
+    found_once_name(name, process);
+    const int error = found_once_remove(process->config_name, name);
+    return error != 0 ? error : found_once_remove(found_once_data_dir(copy, process), name);
 }

@@ -18,5 +18,7 @@ bool found_once_is_over(const struct process *process);
 /* This node founds a cluster by --found. cluster: the id as text. Logs if the mark cannot be left
  * at the configuration file, because then it may be lost with the data. */
 void found_once_mark(const struct process *process, const char *cluster);
+/* Removes both marks. E_IO, logged. */
+int found_once_unmark(const struct process *process);
 
 #endif

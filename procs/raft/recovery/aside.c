@@ -200,6 +200,9 @@ static int aside_carry_out(const struct aside *aside, enum choice choice, uint64
         return aside_take_all(aside, paths->log, stops);
     if (choice == CHOICE_ALLOW_FOUND_ANEW)
         return aside_take(aside, paths->data, SURVIVORS_USED);
+    if (choice == CHOICE_ACCEPT_ROOT_PREFIX)
+        return aside_take(aside, paths->data, PATH_ROOT_SCOPE);
+    CHECK(choice == CHOICE_START_EMPTY);
     const int error = aside_take_all(aside, paths->data, first);
     return error != 0 ? error : aside_visit(aside, paths->data, aside_take);
 }

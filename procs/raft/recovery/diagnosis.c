@@ -72,6 +72,15 @@ static const struct diagnosis_text {
                                  "The node keeps its data, and serves nobody. Its log names both "
                                  "clusters.",
                                  "A node stays out"},
+    [SITUATION_ONLY_MAPS] = {"maps without a log",
+                             "The log and the snapshots are missing. Check that their volume is "
+                             "mounted. A start begins as a new node, and discards the maps, which "
+                             "may be the last copy of the data. start-empty keeps them.",
+                             "Damaged data"},
+    [SITUATION_UNWRITABLE] = {"files cannot be written",
+                              "The data is in order. Correct the owner of the files, or check why "
+                              "the volume is read-only.",
+                              "Damaged data"},
     [SITUATION_RESTORING] = {"--restore or --rescue was interrupted",
                              "Repeat it. A start without it begins with no data.",
                              "All lost, with a backup"},
@@ -84,28 +93,51 @@ static const struct diagnosis_text {
     [SITUATION_RESCUE] = {"a rescue node",
                           "It holds a past state, and its time stands still. It starts only with a "
                           "configuration of its own, and listens only on the loopback."},
-    [SITUATION_READY] = {"in order",
-                         "Nothing in this folder stands in the way of a start. Only a running node "
-                         "learns whether it is outdated, removed or in the wrong cluster."},
+    [SITUATION_READY] =
+        {"in order", "The log and its marks allow a start. Only a start learns whether the maps or "
+                     "a peer know of writes that the log lacks, and whether the node was removed."},
 };
 
+/* The first row that fits counts. */
 static const struct diagnosis_choice {
+    enum choice choice;
+    unsigned node_count; /* in the configuration; 0: any */
     const char *effect, *loss;
-} diagnosis_choices[CHOICES] = {
-    [CHOICE_ACCEPT_LOSS] = {"Continue with this log, and vote again. Choose this only if the other "
-                            "nodes cannot elect a leader without this one.",
-                            "the writes that this log lacks, unless a node that has them becomes "
-                            "the leader. The maps, which may have them, move aside."},
-    [CHOICE_KEEP_DATA] = {"Let the node start with its data again. After a conflict, start it with "
-                          "--found-anew --replace-cluster to make that data the cluster's.",
-                          "nothing by itself. Replacing the cluster loses the writes that only the "
-                          "other nodes have."},
-    [CHOICE_ALLOW_FOUND_ANEW] = {"Let --found-anew work once more, if most nodes are lost again.",
-                                 "nothing, unless the flag is still in the node's usual command."},
-    [CHOICE_START_EMPTY] = {"Move all data aside. The node then joins as a new member and gets the "
-                            "data of the others, or you can restore a backup.",
-                            "every write that no other node has. Nothing, if the others have a "
-                            "leader and you want their data."},
+} diagnosis_choices[] = {
+    {CHOICE_ACCEPT_LOSS, 1, "Continue with this log.",
+     "the writes that this log lacks. The maps, which may have them, move aside."},
+    {CHOICE_ACCEPT_LOSS, 2,
+     "Continue with this log, and vote again. In a cluster of two, this is the way back: start the "
+     "node afterwards, and it gets what it lacks from the other one.",
+     "nothing, if the other node is intact. Otherwise the writes that both logs lack. The maps, "
+     "which may have them, move aside."},
+    {CHOICE_ACCEPT_LOSS, 0,
+     "Continue with this log, and vote again. Choose this only if the other nodes cannot elect a "
+     "leader without this one.",
+     "the writes that this log lacks, unless a node that has them becomes the leader. The maps, "
+     "which may have them, move aside."},
+    {CHOICE_KEEP_DATA, 0,
+     "Let the node start with its data again. After a conflict, start it with --found-anew "
+     "--replace-cluster to make that data the cluster's.",
+     "nothing by itself. Replacing the cluster loses the writes that only the other nodes have."},
+    {CHOICE_ALLOW_FOUND, 0, "Let --found work once more, if all nodes have lost their data.",
+     "nothing by itself. If a node with data is only down, --found then makes a second cluster."},
+    {CHOICE_ALLOW_FOUND_ANEW, 0, "Let --found-anew work once more, if most nodes are lost again.",
+     "nothing, unless the flag is still in the node's usual command."},
+    {CHOICE_ACCEPT_ROOT_PREFIX, 0, "End the warning that rootPrefix has changed.",
+     "nothing, but the root token sees its earlier data only with the earlier rootPrefix."},
+    {CHOICE_START_EMPTY, 1,
+     "Move all data aside. The node then starts empty, or you can restore a backup.",
+     "all data, because there is no other node."},
+    {CHOICE_START_EMPTY, 2,
+     "Move all data aside. The node can then join as a new member, but only if the other one leads "
+     "alone. That may need --found-anew: see 'A majority lost' in the runbook.",
+     "every write that the other node lacks."},
+    {CHOICE_START_EMPTY, 0,
+     "Move all data aside. The node then joins as a new member and gets the data of the others, or "
+     "you can restore a backup.",
+     "every write that no other node has. Nothing, if the others have a leader and you want their "
+     "data."},
 };
 
 /* Wraps at spaces. A mark's text comes from a file, so control bytes are replaced. */
@@ -196,15 +228,13 @@ static void diagnosis_write_snapshots(struct buf *out, const struct inspection *
     buf_printf(out, "\n");
 }
 
-static void diagnosis_write_files(struct buf *out, const struct node_paths *paths)
+static void diagnosis_write_files(struct buf *out, const struct node_paths *paths,
+                                  uint64_t map_bytes)
 {
     static const char *const old[] = {"damaged", PATH_ASIDE};
     char size[AMOUNT_BYTES], path[PATH_BYTES + 16];
-    uint64_t bytes = 0;
-    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
-        bytes += path_taken(path_of_map(paths, worker, true));
-    amount_print_size(size, bytes);
-    buf_printf(out, "  maps       %s\n", bytes > 0 ? size : "none on the disk");
+    amount_print_size(size, map_bytes);
+    buf_printf(out, "  maps       %s\n", map_bytes > 0 ? size : "none on the disk");
     for (unsigned i = 0; i < sizeof(old) / sizeof(old[0]); i++) {
         snprintf(path, sizeof(path), "%s/%s", paths->data, old[i]);
         if (access(path, F_OK) == 0)
@@ -236,12 +266,16 @@ static void diagnosis_write_word(struct buf *out, const char *word)
 static void diagnosis_write_choice(struct buf *out, const struct process *process,
                                    enum choice choice)
 {
+    const struct diagnosis_choice *text = diagnosis_choices;
+    while (text->choice != choice ||
+           (text->node_count != 0 && text->node_count != process->config.node_count))
+        text++;
     buf_printf(out, "\n  insid --as %s --resolve %s --config ", process->node,
                situation_choice_name(choice));
     diagnosis_write_word(out, process->config_name);
     buf_printf(out, "\n");
-    diagnosis_wrap(out, 4, "", diagnosis_choices[choice].effect);
-    diagnosis_wrap(out, 4, "Loses:", diagnosis_choices[choice].loss);
+    diagnosis_wrap(out, 4, "", text->effect);
+    diagnosis_wrap(out, 4, "Loses:", text->loss);
 }
 
 static void diagnosis_write_choices(struct buf *out, const struct process *process,
@@ -280,7 +314,7 @@ void diagnosis_write(struct buf *out, const struct process *process,
         diagnosis_write_log(out, inspection);
         diagnosis_write_snapshots(out, inspection);
         diagnosis_write_past(out, inspection);
-        diagnosis_write_files(out, &process->paths);
+        diagnosis_write_files(out, &process->paths, inspection->map_bytes);
     }
     diagnosis_write_choices(out, process, inspection, situation);
 }

@@ -4,13 +4,18 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <unistd.h>
 
 #include "base/error.h"
+#include "base/root_scope_file.h"
+#include "ipc/entry.h"
 #include "procs/raft/history/history_folder.h"
 #include "procs/raft/members/discard.h"
+#include "procs/raft/members/found_once.h"
+#include "procs/raft/members/group.h"
 #include "procs/raft/recovery/aside.h"
 #include "procs/raft/recovery/damage.h"
 #include "procs/raft/recovery/recovery.h"
@@ -20,8 +25,10 @@
 #include "procs/raft/recovery/seal.h"
 #include "procs/raft/recovery/survivors.h"
 #include "procs/raft/snapshots/snapshot_store.h"
+#include "procs/raft/wal/wal_cursor.h"
 #include "procs/raft/wal/wal_meta.h"
 #include "procs/raft/wal/wal_salvage.h"
+#include "procs/raft/wal/wal_segment.h"
 #include "shm/board.h"
 
 static void inspection_drop_line(enum log_level level, const char *line, void *arg)
@@ -99,6 +106,37 @@ static bool inspection_is_covered(const struct wal_options *options,
     return false;
 }
 
+/* *newer: the first entry so far that needs a later release, or 0. */
+static void inspection_note_levels(const struct wal_span *span, uint64_t *newer)
+{
+    for (size_t i = 0; i < span->count; i++) {
+        const struct wal_entry *entry = &span->entries[i];
+        uint64_t stamp_ms;
+        if (entry->index <= *newer) /* it was overridden */
+            *newer = 0;
+        if (*newer == 0 && entry->kind == WAL_COMMAND &&
+            entry_stamp(entry->payload, &stamp_ms) == E_VERSION)
+            *newer = entry->index;
+    }
+}
+
+/* wal_inspect does not decode commands. It has succeeded, so an error here is a torn tail. */
+static bool inspection_has_newer_entry(const char *folder)
+{
+    uint64_t *sequences, newer = 0;
+    size_t count;
+    (void)wal_list_segments(folder, &sequences, &count);
+    for (size_t i = 0; i < count; i++) {
+        struct wal_cursor cursor;
+        if (wal_cursor_open(&cursor, folder, sequences[i]) == 0)
+            while (wal_cursor_next(&cursor) == 0)
+                inspection_note_levels(&cursor.span, &newer);
+        wal_cursor_close(&cursor);
+    }
+    free(sequences);
+    return newer != 0;
+}
+
 static enum situation_log inspection_log_of_error(int error)
 {
     switch (error) {
@@ -155,6 +193,8 @@ static void inspection_read_data(struct inspection *out, const struct process *p
         snprintf(out->finding, sizeof(out->finding), "%s", log_first_error());
     if (error == 0 && wal_has_lost_end(log, out->snapshot_index))
         out->facts.log = SITUATION_LOG_SHORT;
+    if (error == 0 && out->node == INSPECTION_STOPPED && inspection_has_newer_entry(paths->log))
+        out->facts.log = SITUATION_LOG_NEWER;
     out->facts.lacks_snapshot = process->config.node_count == 1 && out->node != INSPECTION_RUNS &&
                                 log->base_index > out->snapshot_index;
     out->facts.accepts_loss = log->is_end_deleted;
@@ -191,6 +231,15 @@ static void inspection_read_rescue_mark(struct inspection *out, const struct nod
     out->rescue_before = mark.last.index + 1;
 }
 
+static bool inspection_has_other_root_scope(const struct process *process)
+{
+    char path[ROOT_SCOPE_FILE_PATH_BYTES];
+    struct scope scope;
+    token_root_scope(slice_text(process->config.root_prefix), &scope);
+    root_scope_file_path(path, process->paths.data);
+    return root_scope_file_compare(path, &scope) == E_CONFLICT;
+}
+
 static void inspection_read_marks(struct inspection *out, const struct process *process)
 {
     const struct node_paths *paths = &process->paths;
@@ -206,6 +255,8 @@ static void inspection_read_marks(struct inspection *out, const struct process *
     facts->is_replaced = replaced_is(paths, cluster);
     facts->is_restoring = access(paths->restoring, F_OK) == 0;
     facts->has_founded_anew = survivors_is_used(process, cluster);
+    facts->has_found_mark = !group_is_cluster(cluster) && found_once_is_over(process);
+    facts->has_other_root_scope = inspection_has_other_root_scope(process);
     if (damage_read_finding(paths, finding)) {
         facts->is_conflict = damage_is_of_kind(finding, DAMAGE_CONFLICT);
         facts->is_outdated = damage_is_of_kind(finding, DAMAGE_OUTDATED);
@@ -213,6 +264,27 @@ static void inspection_read_marks(struct inspection *out, const struct process *
         snprintf(out->finding + len, sizeof(out->finding) - len, "%s%s", len > 0 ? "; " : "",
                  finding);
     }
+}
+
+/* ---- the folders ---- */
+
+static void inspection_check_writable(struct inspection *out, const char *folder)
+{
+    if (access(folder, W_OK) == 0 || errno == ENOENT)
+        return;
+    out->facts.is_unwritable = true;
+    if (!out->finding[0])
+        snprintf(out->finding, sizeof(out->finding), "%s: %s", folder, log_errno_text(errno));
+}
+
+static void inspection_read_folders(struct inspection *out, const struct node_paths *paths)
+{
+    inspection_check_writable(out, paths->data);
+    inspection_check_writable(out, paths->log);
+    inspection_check_writable(out, paths->snapshots);
+    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
+        out->map_bytes += path_taken(path_of_map(paths, worker, true));
+    out->facts.has_maps = out->map_bytes > 0;
 }
 
 /* Without this check, a mark that cannot be reached would count as missing. */
@@ -241,6 +313,7 @@ void inspection_run(struct inspection *out, const struct process *process)
         inspection_read_history(out, paths);
         inspection_read_rescue_mark(out, paths);
         inspection_read_marks(out, process);
+        inspection_read_folders(out, paths);
         out->rejoin = rejoin_predict(process, out->log.identity.raft_id != 0);
     }
     log_set_hook(NULL, NULL);

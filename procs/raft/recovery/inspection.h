@@ -29,6 +29,7 @@ struct inspection {
     bool is_covered;              /* a start cuts off damage that a snapshot covers */
     size_t snapshot_count, damaged_snapshot_count;
     uint64_t snapshot_index, snapshot_ms; /* of the newest one; its wall time */
+    uint64_t map_bytes;                   /* on the disk */
     uint64_t rescue_before;               /* the point of a rescue node */
     uint64_t history_index;               /* of the history's oldest whole snapshot; 0: none */
 };

@@ -16,6 +16,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/rescue.h"
+#include "base/root_scope_file.h"
 #include "procs/raft/members/recovery_id.h"
 #include "procs/raft/recovery/inquiry.h"
 #include "procs/raft/recovery/recovery.h"
@@ -201,10 +202,9 @@ static int backup_write_origin(const struct backup_restore *restore)
 /* insid compares the file with rootPrefix at each start. */
 static void backup_write_root_scope(const struct backup_restore *restore)
 {
-    char path[BACKUP_PATH_BYTES], text[2 * SCOPE_BYTES + 1];
-    snprintf(path, sizeof(path), "%s/" PATH_ROOT_SCOPE, restore->process->paths.data);
-    hash_hex(restore->root_scope.id, SCOPE_BYTES, text);
-    if (file_replace(path, slice_text(text)) != 0)
+    char path[ROOT_SCOPE_FILE_PATH_BYTES];
+    root_scope_file_path(path, restore->process->paths.data);
+    if (root_scope_file_store(path, &restore->root_scope) != 0)
         LOG_WARN("root_prefix_unchecked", LOG_STR("file", path), LOG_ERRNO(errno));
 }
 

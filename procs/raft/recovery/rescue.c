@@ -2,7 +2,6 @@
 #include "procs/raft/recovery/rescue.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
 
@@ -11,6 +10,7 @@
 #include "base/error.h"
 #include "base/file.h"
 #include "base/log.h"
+#include "base/root_scope_file.h"
 #include "base/spool.h"
 #include "base/token.h"
 #include "ipc/entry.h"
@@ -111,12 +111,11 @@ static int rescue_append(const struct wal_entry *from, uint64_t stamp_ms, void *
 /* So that insid warns if rootPrefix is not that of the source. */
 static void rescue_copy_root_scope(const struct rescue *rescue)
 {
-    char path[PATH_BYTES + sizeof(PATH_ROOT_SCOPE)];
+    char path[ROOT_SCOPE_FILE_PATH_BYTES];
     struct buf text;
     buf_init(&text, 2 * SCOPE_BYTES + 1);
-    snprintf(path, sizeof(path), "%s/" PATH_ROOT_SCOPE, rescue->source.node_folder);
-    if (file_read(&text, path) == 0) {
-        snprintf(path, sizeof(path), "%s/" PATH_ROOT_SCOPE, rescue->recovery.process->paths.data);
+    if (file_read(&text, root_scope_file_path(path, rescue->source.node_folder)) == 0) {
+        root_scope_file_path(path, rescue->recovery.process->paths.data);
         (void)file_replace(path, buf_slice(&text)); /* the start reports a missing file */
     }
     buf_fini(&text);

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/file.h"
+#include "procs/raft/members/found_once.h"
 #include "procs/raft/recovery/aside.h"
 #include "procs/raft/recovery/diagnosis.h"
 #include "procs/raft/recovery/inquiry.h"
@@ -51,7 +52,8 @@ static const char *resolve_objection(const struct process *process,
                                      const struct situation_facts *facts, enum choice choice)
 {
     /* A folder that was missing is not locked, and a node may have started since. */
-    if (process->founding.is_read_only || !situation_allows(facts, choice))
+    if ((process->founding.is_read_only && choice != CHOICE_ALLOW_FOUND) ||
+        !situation_allows(facts, choice))
         return "does not fit this node's situation";
     /* A sealed log never votes in its old cluster again. */
     if (choice == CHOICE_ACCEPT_LOSS && facts->unfinished == CHOICE_NONE && !facts->is_sealed &&
@@ -90,7 +92,10 @@ int resolve_run(const struct process *process, int fd)
                 objection);
         return 1;
     }
-    const int error = aside_move(&process->paths, choice, inspection.log.identity.raft_id, &report);
+    const uint64_t raft_id = inspection.log.identity.raft_id;
+    const int error = choice == CHOICE_ALLOW_FOUND
+                          ? found_once_unmark(process)
+                          : aside_move(&process->paths, choice, raft_id, &report);
     if (error == 0)
         buf_printf(&report, "%s: %s is done.\n", process->node, name);
     else

@@ -9,7 +9,9 @@ static enum situation situation_of_log(const struct situation_facts *facts)
 {
     switch (facts->log) {
     case SITUATION_LOG_NONE:
-        return facts->is_restoring ? SITUATION_RESTORING : SITUATION_EMPTY;
+        if (facts->is_restoring)
+            return SITUATION_RESTORING;
+        return facts->has_maps ? SITUATION_ONLY_MAPS : SITUATION_EMPTY;
     case SITUATION_LOG_SHORT:
         return SITUATION_LOST_END;
     case SITUATION_LOG_DAMAGED:
@@ -34,7 +36,7 @@ static enum situation situation_of_log(const struct situation_facts *facts)
     return facts->is_rescue ? SITUATION_RESCUE : SITUATION_READY;
 }
 
-enum situation situation_of(const struct situation_facts *facts)
+static enum situation situation_of_marks(const struct situation_facts *facts)
 {
     if (facts->log == SITUATION_LOG_UNREADABLE)
         return SITUATION_UNREADABLE;
@@ -49,6 +51,12 @@ enum situation situation_of(const struct situation_facts *facts)
     if (facts->is_lost)
         return facts->is_outdated ? SITUATION_OUTDATED : SITUATION_LOST_END;
     return facts->has_next ? SITUATION_REJOINING : situation_of_log(facts);
+}
+
+enum situation situation_of(const struct situation_facts *facts)
+{
+    const enum situation situation = situation_of_marks(facts);
+    return facts->is_unwritable && situation_is_clear(situation) ? SITUATION_UNWRITABLE : situation;
 }
 
 bool situation_is_clear(enum situation situation)
@@ -68,6 +76,8 @@ bool situation_allows(const struct situation_facts *facts, enum choice choice)
     const bool opens = facts->log == SITUATION_LOG_USABLE || facts->log == SITUATION_LOG_SHORT;
     if (choice == CHOICE_START_EMPTY)
         return facts->has_files || facts->is_restoring || facts->unfinished != CHOICE_NONE;
+    if (choice == CHOICE_ALLOW_FOUND && facts->unfinished == CHOICE_NONE)
+        return facts->has_found_mark && situation_is_clear(situation_of(facts));
     if (choice == CHOICE_NONE || !opens)
         return false;
     if (facts->unfinished != CHOICE_NONE)
@@ -78,7 +88,8 @@ bool situation_allows(const struct situation_facts *facts, enum choice choice)
         return situation_has_loss(facts);
     if (choice == CHOICE_KEEP_DATA)
         return (facts->is_halted || facts->has_next) && !situation_has_loss(facts);
-    return facts->has_founded_anew;
+    return choice == CHOICE_ALLOW_FOUND_ANEW ? facts->has_founded_anew
+                                             : facts->has_other_root_scope;
 }
 
 bool situation_is_result_of(const struct situation_facts *facts, enum choice choice)
@@ -93,7 +104,9 @@ const char *situation_choice_name(enum choice choice)
 {
     static const char *const names[CHOICES] = {[CHOICE_ACCEPT_LOSS] = "accept-loss",
                                                [CHOICE_KEEP_DATA] = "keep-data",
+                                               [CHOICE_ALLOW_FOUND] = "allow-found",
                                                [CHOICE_ALLOW_FOUND_ANEW] = "allow-found-anew",
+                                               [CHOICE_ACCEPT_ROOT_PREFIX] = "accept-root-prefix",
                                                [CHOICE_START_EMPTY] = "start-empty"};
     CHECK(choice != CHOICE_NONE);
     return names[choice];

@@ -11,12 +11,14 @@
 
 enum choice {
     CHOICE_NONE,
-    CHOICE_ACCEPT_LOSS,      /* continue with a log that lacks acknowledged entries */
-    CHOICE_KEEP_DATA,        /* end a halt or a rejoin, and continue with an intact log */
-    CHOICE_ALLOW_FOUND_ANEW, /* let --found-anew work once more */
+    CHOICE_ACCEPT_LOSS,        /* continue with a log that lacks acknowledged entries */
+    CHOICE_KEEP_DATA,          /* end a halt or a rejoin, and continue with an intact log */
+    CHOICE_ALLOW_FOUND,        /* let --found work once more */
+    CHOICE_ALLOW_FOUND_ANEW,   /* the same for --found-anew */
+    CHOICE_ACCEPT_ROOT_PREFIX, /* end the warning about another rootPrefix */
     CHOICE_START_EMPTY
 };
-#define CHOICES 5
+#define CHOICES (CHOICE_START_EMPTY + 1)
 
 /* The first that applies counts. */
 enum situation {
@@ -36,42 +38,49 @@ enum situation {
     SITUATION_REPLACED,
     SITUATION_REMOVED,
     SITUATION_OTHER_CLUSTER,
-    SITUATION_RESTORING, /* --restore or --rescue was interrupted */
+    SITUATION_ONLY_MAPS,  /* a start succeeds, but discards what may be the last copy */
+    SITUATION_UNWRITABLE, /* in place of any later one, and of SITUATION_NEW_LOG */
+    SITUATION_RESTORING,  /* --restore or --rescue was interrupted */
     SITUATION_EMPTY,
     SITUATION_LOSS_ACCEPTED,
     SITUATION_RESCUE,
     SITUATION_READY
 };
-#define SITUATIONS 21
+#define SITUATIONS (SITUATION_READY + 1)
 
-enum situation_log { /* the log together with its snapshots */
-                     SITUATION_LOG_NONE,
-                     SITUATION_LOG_USABLE, /* intact, or a snapshot covers the damage */
-                     SITUATION_LOG_SHORT,  /* it opens, but ends before its record says */
-                     SITUATION_LOG_DAMAGED,
-                     SITUATION_LOG_FOREIGN, /* a file belongs to another node or cluster */
-                     SITUATION_LOG_NEWER,   /* a later release has written it */
-                     SITUATION_LOG_UNREADABLE
+/* The log together with its snapshots. */
+enum situation_log {
+    SITUATION_LOG_NONE,
+    SITUATION_LOG_USABLE, /* intact, or a snapshot covers the damage */
+    SITUATION_LOG_SHORT,  /* it opens, but ends before its record says */
+    SITUATION_LOG_DAMAGED,
+    SITUATION_LOG_FOREIGN, /* a file belongs to another node or cluster */
+    SITUATION_LOG_NEWER,   /* a later release has written it */
+    SITUATION_LOG_UNREADABLE
 };
-#define SITUATION_LOGS 7
+#define SITUATION_LOGS (SITUATION_LOG_UNREADABLE + 1)
 
 struct situation_facts {
     enum choice unfinished; /* of an interrupted --resolve */
     enum situation_log log;
-    bool has_files;        /* that start-empty would move */
-    bool has_new_log;      /* a discard, a rejoin or a recovery has one step left */
-    bool is_sealed;        /* log/sealed */
-    bool is_halted;        /* log/halted */
-    bool is_conflict;      /* its text names one */
-    bool is_lost;          /* log/lost or log/copy */
-    bool is_outdated;      /* the text of the first says so, or it is the second */
-    bool has_next;         /* log/next/ */
-    bool lacks_snapshot;   /* none reaches the start of the log, and no peer can send one */
-    bool is_replaced;      /* replaced-by */
-    bool is_restoring;     /* restoring */
-    bool accepts_loss;     /* end-of-log without log-end */
-    bool has_founded_anew; /* found-anew-used */
-    bool is_rescue;        /* log/rescue */
+    bool has_files;            /* that start-empty would move */
+    bool has_maps;             /* on the disk */
+    bool is_unwritable;        /* one of the node's folders */
+    bool has_new_log;          /* a discard, a rejoin or a recovery has one step left */
+    bool is_sealed;            /* log/sealed */
+    bool is_halted;            /* log/halted */
+    bool is_conflict;          /* its text names one */
+    bool is_lost;              /* log/lost or log/copy */
+    bool is_outdated;          /* the text of the first says so, or it is the second */
+    bool has_next;             /* log/next/ */
+    bool lacks_snapshot;       /* none reaches the start of the log, and no peer can send one */
+    bool is_replaced;          /* replaced-by */
+    bool is_restoring;         /* restoring */
+    bool accepts_loss;         /* end-of-log without log-end */
+    bool has_founded_anew;     /* found-anew-used */
+    bool has_found_mark;       /* found_once.h, on a node without a cluster */
+    bool has_other_root_scope; /* root-scope differs from rootPrefix */
+    bool is_rescue;            /* log/rescue */
     /* Only a running node knows these, from its peers. */
     bool is_removed, is_in_other_cluster;
 };

@@ -382,7 +382,8 @@ def test_only_the_operator_accepts_a_loss_and_that_lasts_until_the_node_has_caug
         assert node.log.find("node_is_copy") and node.log.lacks("loss_accepted")
     assert partner.stop() == 0
     position = node.log.size()
-    assert "an outdated disk" in Manual(two, "A lost end of the log").run(0, 1, 2)
+    report = " ".join(Manual(two, "A lost end of the log").run(0, 1, 2).split())
+    assert "an outdated disk" in report and "nothing, if the other node is intact" in report
     node.log.wait_for("peers_listening", position)
     assert node.stop() == 0
     partner.start(wait=False)

@@ -15,7 +15,14 @@ from harness.client import expect
 from harness.restoring import back_up, command, restore, run_insid
 from harness.wait import until
 
-CHOICES = {"accept-loss", "keep-data", "allow-found-anew", "start-empty"}
+CHOICES = {
+    "accept-loss",
+    "keep-data",
+    "allow-found",
+    "allow-found-anew",
+    "accept-root-prefix",
+    "start-empty",
+}
 NOBODY = 65534
 
 
@@ -120,6 +127,13 @@ def lose_snapshots(node):
         os.truncate(path, 1)
 
 
+def raise_level(node):
+    segment, offset = find(node, b"newest")
+    # A command begins with the header of an array, its level and the header of its stamp.
+    *_, head = re.finditer(rb"[\x90-\x9f].\xcf", Path(segment.path).read_bytes()[:offset])
+    segment.forge(head.start() + 1, b"\x20")
+
+
 FOLDERS = {
     "intact": (lambda node: None, "in order", None),
     "torn": (tear, "in order", None),
@@ -133,6 +147,7 @@ FOLDERS = {
     "next": (mark("log/next/identity"), "an unfinished rejoin", "keep-data"),
     "sealed": (mark("log/sealed"), "--found-anew was interrupted", "start-empty"),
     "rescue": (mark("log/rescue", "garbled"), "a damaged log", "start-empty"),
+    "newer": (raise_level, "data of a newer release", "start-empty"),
     "no-snapshot": (lose_snapshots, "a missing snapshot", "start-empty"),
     "no-log": (
         lambda node: shutil.rmtree(Path(node.data, "log")),
@@ -202,6 +217,28 @@ def test_the_step_by_hand_of_release_0_8_0_accepts_a_loss(stopped):
     assert kept(stopped.start()) == ["older"]
 
 
+def test_maps_without_a_log_are_named_before_a_start_discards_them(stopped):
+    for name in "log", "snapshots":
+        shutil.rmtree(Path(stopped.data, name))
+    assert diagnose(stopped) == (1, "maps without a log", {"start-empty"})
+    assert b"Loses: all data" in run_insid(stopped, "--diagnose").stdout
+    assert Path(resolve(stopped, "start-empty"), "values/values.mdb").exists()
+    assert diagnose(stopped) == (0, "no log", set())
+
+
+@pytest.mark.root
+def test_a_volume_that_became_read_only_is_named(make_cluster, disk_of):
+    cluster = make_cluster(1)
+    disk = disk_of(cluster, lambda made: made.tmpfs(400))
+    node = cluster.start().nodes[0]
+    assert node.stop() == 0
+    words = [*disk.enter, *command(node, "--diagnose")]
+    for mode, status, situation in ("ro", 1, b"files cannot be written"), ("rw", 0, b"in order"):
+        disk.run("mount", "-o", f"remount,{mode}", disk.folder)
+        run = subprocess.run(words, capture_output=True, timeout=60, check=False)
+        assert run.returncode == status and b"Situation: " + situation in run.stdout
+
+
 def test_a_running_node_is_diagnosed_but_not_changed(node):
     assert diagnose(node)[:2] == (0, "in order")
     run = run_insid(node, "--resolve", "start-empty")
@@ -239,7 +276,8 @@ def test_a_history_that_was_moved_aside_becomes_a_rescue_node(make_cluster):
     rescuer = make_cluster(1).nodes[0]
     run = run_insid(rescuer, "--rescue", place, "--before", str(index), "--exit")
     assert run.returncode == 0, run.stderr
-    assert diagnose(rescuer) == (0, "a rescue node", {"start-empty"})
+    # Each cluster of a test has another rootPrefix.
+    assert diagnose(rescuer) == (0, "a rescue node", {"accept-root-prefix", "start-empty"})
     assert f"before entry {index}".encode() in run_insid(rescuer, "--diagnose").stdout
 
 

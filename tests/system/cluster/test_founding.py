@@ -9,6 +9,7 @@ import pytest
 
 from harness.client import expect
 from harness.nemesis import wipe
+from harness.restoring import run_insid
 from harness.settings import PATIENT
 from harness.wait import until
 
@@ -128,6 +129,16 @@ def test_found_begins_with_fewer_and_the_others_join_later(make_cluster, founder
     for node in (second, third):
         node.start(wait=False)
     check_one(cluster, [first.id])
+
+
+def test_the_operator_allows_found_again_after_all_data_is_lost(make_cluster):
+    node = make_cluster(2).nodes[0]
+    assert node.start(found=True).stop() == 0
+    assert run_insid(node, "--resolve", "allow-found").returncode == 1, "it has its cluster"
+    wipe(node)
+    assert b"--resolve allow-found " in run_insid(node, "--diagnose").stdout
+    assert run_insid(node, "--resolve", "allow-found").returncode == 0
+    node.start(found=True).log.wait_all("cluster_founded", at_least=2)
 
 
 def waits_for(node):

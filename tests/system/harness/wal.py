@@ -9,7 +9,17 @@ HEADER_BYTES = 4096
 BATCH_HEADER_BYTES = 40
 BATCH_MARK = 0x42574C49
 AT_SALT = 72
+BATCH_AT_CRC = 32
 END_AT_COMMITTED = 56
+
+
+def crc32c(data):
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    return struct.pack("<I", crc ^ 0xFFFFFFFF)
 
 
 class Batch:
@@ -51,6 +61,15 @@ class Segment:
             file.write(data)
             file.flush()
             os.fsync(file.fileno())
+
+    def forge(self, offset, data):
+        """Writes into a batch, and corrects its checksums."""
+        [batch] = [one for one in self.batches() if one.payload <= offset < one.end]
+        self.write(offset, data)
+        with open(self.path, "rb") as file:
+            whole = file.read(batch.end)[batch.offset :]
+        header = whole[:BATCH_AT_CRC] + crc32c(whole[BATCH_HEADER_BYTES:])
+        self.write(batch.offset, header + crc32c(header))
 
     def flip_bit(self, offset, bit=3):
         with open(self.path, "rb") as file:

@@ -3,7 +3,7 @@
 
 #include "procs/raft/recovery/situation.h"
 
-#define FLAGS 16
+#define FLAGS 17
 #define COMBINATIONS ((unsigned)(CHOICES * SITUATION_LOGS) << FLAGS)
 
 /* cr_assert is too slow for millions of cases. */
@@ -17,11 +17,14 @@ static struct situation_facts facts_of(unsigned number)
 {
     struct situation_facts facts = {.unfinished = (number >> FLAGS) % CHOICES,
                                     .log = (number >> FLAGS) / CHOICES};
-    bool *flags[FLAGS] = {&facts.has_files,        &facts.has_new_log,  &facts.is_sealed,
-                          &facts.is_halted,        &facts.is_conflict,  &facts.is_lost,
-                          &facts.is_outdated,      &facts.has_next,     &facts.lacks_snapshot,
-                          &facts.is_replaced,      &facts.is_restoring, &facts.accepts_loss,
-                          &facts.has_founded_anew, &facts.is_removed,   &facts.is_in_other_cluster,
+    bool *flags[FLAGS] = {&facts.has_files,      &facts.has_new_log,
+                          &facts.is_sealed,      &facts.is_halted,
+                          &facts.is_conflict,    &facts.is_lost,
+                          &facts.is_outdated,    &facts.has_next,
+                          &facts.lacks_snapshot, &facts.is_replaced,
+                          &facts.is_restoring,   &facts.accepts_loss,
+                          &facts.has_maps,       &facts.is_unwritable,
+                          &facts.is_removed,     &facts.is_in_other_cluster,
                           &facts.is_rescue};
     for (unsigned i = 0; i < FLAGS; i++)
         *flags[i] = (number >> i) & 1;
@@ -30,15 +33,17 @@ static struct situation_facts facts_of(unsigned number)
 
 static bool has_obstacle(const struct situation_facts *facts)
 {
-    if (facts->unfinished != CHOICE_NONE || facts->log == SITUATION_LOG_UNREADABLE)
+    if (facts->unfinished != CHOICE_NONE || facts->log == SITUATION_LOG_UNREADABLE ||
+        facts->is_unwritable)
         return true;
     if (facts->has_new_log)
         return false;
     if (facts->is_sealed || facts->is_halted || facts->is_lost || facts->has_next)
         return true;
-    return facts->log != SITUATION_LOG_NONE &&
-           (facts->log != SITUATION_LOG_USABLE || facts->lacks_snapshot || facts->is_replaced ||
-            facts->is_removed || facts->is_in_other_cluster);
+    if (facts->log == SITUATION_LOG_NONE)
+        return facts->has_maps && !facts->is_restoring;
+    return facts->log != SITUATION_LOG_USABLE || facts->lacks_snapshot || facts->is_replaced ||
+           facts->is_removed || facts->is_in_other_cluster;
 }
 
 Test(situation, it_is_clear_exactly_if_nothing_stands_in_the_way)
@@ -56,7 +61,8 @@ Test(situation, it_is_clear_exactly_if_nothing_stands_in_the_way)
 Test(situation, a_choice_is_allowed_only_where_it_helps)
 {
     for (unsigned number = 0; number < COMBINATIONS; number++) {
-        const struct situation_facts facts = facts_of(number);
+        struct situation_facts facts = facts_of(number);
+        facts.has_founded_anew = facts.has_found_mark = facts.has_other_root_scope = true;
         const bool accepts = situation_allows(&facts, CHOICE_ACCEPT_LOSS);
         const bool keeps = situation_allows(&facts, CHOICE_KEEP_DATA);
         const bool opens = facts.log == SITUATION_LOG_USABLE || facts.log == SITUATION_LOG_SHORT;
