@@ -322,6 +322,11 @@ int copy_jobs_check(struct copy *copy, const json_t *row)
     copy_cursor_name(jobs.key, jobs.queue);
     int error = copy_cursor_read(&jobs.cursor, &copy->source, jobs.key, "rescue node");
     error = error != 0 ? error : copy_cursor_load(&jobs);
+    if (error == 0 && jobs.cursor.text)
+        print_note("Queue '%s': %" JSON_INTEGER_FORMAT
+                   " jobs count as kept, because an earlier copy has done them. If they were lost "
+                   "again, delete the value '%s', and repeat this.",
+                   jobs.queue, copy_number(jobs.cursor.json, "jobs"), jobs.key);
     copy_cursor_set(&jobs.cursor, NULL);
     return error;
 }

@@ -212,6 +212,7 @@ def test_jobs_return_in_their_order_with_their_options(pair):
 
     ok(now.queue_purge("q"))
     assert pair.copy("queue", "q") == {"queues": (0, 0, 1), "jobs": (0, 0, 8)}
+    assert "8 jobs count as kept" in pair.run("queue", "q").error
     ok(now.delete("q/copied"))
     assert pair.copy("queue", "q")["jobs"] == (8, 0, 0)
 
