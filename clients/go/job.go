@@ -164,11 +164,9 @@ func (j *Job) persist(ctx context.Context, call func() error) error {
 	if !j.isOfWorker {
 		return call()
 	}
-	read := func() error {
-		_, err := j.queue.listed(ctx)
-		return err
-	}
-	return j.queue.client.outlastRefusals(ctx, j.left, call, read, func(failures int, refusal error) bool {
+	// Every worker may pop, and without a key a pop takes no job.
+	probe := func() error { return j.queue.client.post(ctx, "/queue/pop", fields{}, nil) }
+	return j.queue.client.outlastRefusals(ctx, j.left, call, probe, func(failures int, refusal error) bool {
 		if failures == 1 {
 			j.report("retrying a call of a job", refusal)
 		}

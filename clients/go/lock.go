@@ -28,9 +28,9 @@ type Lock struct {
 }
 
 // Lock waits in line for a lock, also through outages, and through a minute of a proxy's refusals.
-// It returns [ErrConflict] if options.Wait
-// passes first. ctx bounds only the wait: the lock is held until [Lock.Release] or [Client.Close].
-// If the lock is granted just as ctx ends, the client releases it.
+// It returns [ErrConflict] if options.Wait passes first. ctx bounds only the wait: the lock is held
+// until [Lock.Release] or [Client.Close]. If the lock is granted just as ctx ends, the client
+// releases it.
 func (c *Client) Lock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
 	c.allowTiny("wait", options.Wait)
 	until := time.Now().Add(cmp.Or(options.Wait, math.MaxInt64/2))
@@ -39,7 +39,7 @@ func (c *Client) Lock(ctx context.Context, key string, options LockOptions) (*Lo
 		lock, err = c.acquire(ctx, key, options, time.Until(until))
 		return err
 	}
-	read := func() error { return c.getSmall(ctx, "/lock/get", url.Values{"key": {key}}, &struct{}{}) }
+	probe := func() error { return c.getSmall(ctx, "/lock/get", url.Values{"key": {key}}, &struct{}{}) }
 	mayWait := func(failures int, refusal error) bool {
 		if failures == 1 {
 			c.report("cannot acquire a lock yet", refusal, "key", key)
@@ -47,7 +47,7 @@ func (c *Client) Lock(ctx context.Context, key string, options LockOptions) (*Lo
 		return time.Now().Before(until)
 	}
 	for failures := 1; ; failures++ {
-		err := c.outlastRefusals(ctx, 0, acquire, read, mayWait)
+		err := c.outlastRefusals(ctx, 0, acquire, probe, mayWait)
 		mayPass := (isAny(err, ErrLockLost) || isOutage(err)) && !isMisconfigured(err)
 		if !mayPass || ctx.Err() != nil || time.Now().After(until) {
 			return lock, err

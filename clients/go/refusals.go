@@ -83,8 +83,8 @@ func (c *Client) isPassingRefusal(err error) bool {
 
 // outlastRefusals repeats a call while a proxy refuses it, and mayWait agrees. No quick check can
 // tell a firewall, which refuses one request for ever, from a fault that passes. So the call fails
-// only if the cluster serves a read, after refusalPatience and the lease have passed.
-func (c *Client) outlastRefusals(ctx context.Context, lease time.Duration, call, read func() error,
+// only if probe reaches a node, after refusalPatience and the lease have passed.
+func (c *Client) outlastRefusals(ctx context.Context, lease time.Duration, call, probe func() error,
 	mayWait func(failures int, refusal error) bool) error {
 	var deadline time.Time
 	for failures := 1; ; failures++ {
@@ -96,8 +96,8 @@ func (c *Client) outlastRefusals(ctx context.Context, lease time.Duration, call,
 			deadline = time.Now().Add(max(refusalPatience, lease))
 		}
 		if time.Now().After(deadline) {
-			if failure := read(); !isOutage(failure) && !c.isPassingRefusal(failure) {
-				return call() // the route may have returned just before the read
+			if failure := probe(); !isOutage(failure) && !c.isPassingRefusal(failure) {
+				return call() // the route may have returned just before the probe
 			}
 			deadline = time.Time{}
 		}

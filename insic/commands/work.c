@@ -271,12 +271,25 @@ static int work_confirm_lease(struct work *work)
 
 struct work_refusals {    /* of one ack or nack, by a proxy; zeroed at first */
     uint64_t deadline_ms; /* boot time; 0: the last attempt was not refused */
-    bool is_last;         /* a read was served after the deadline */
+    bool is_last;         /* a probe has reached a node after the deadline */
 };
 
+/* Whether a pop reaches a node. Every worker may pop, and without a key it takes no job. */
+static bool work_probe(const struct work *work)
+{
+    json_t *answer = NULL, *refusal = NULL;
+    const struct call call = {
+        .path = "/queue/pop", .body = json_object(), .is_read = true, .refusal = &refusal};
+    bool is_reached =
+        client_call(work->client, &call, &answer) == 0 || client_refusal_is(refusal, "BAD_REQUEST");
+    json_decref(answer);
+    json_decref(refusal);
+    return is_reached;
+}
+
 /* No quick check can tell a firewall, which refuses one request for ever, from a fault that passes.
- * So a refusal is final only if the cluster serves a read, after the whole time has passed. One
- * more attempt follows that read, because the route may have returned just before it. */
+ * So a refusal is final only if a probe reaches a node, after the whole time has passed. One
+ * more attempt follows the probe, because the route may have returned just before it. */
 static bool work_is_blocked(const struct work *work, struct work_refusals *refusals, int error)
 {
     if (error != E_BUSY) {
@@ -287,12 +300,7 @@ static bool work_is_blocked(const struct work *work, struct work_refusals *refus
         return true;
     if (refusals->deadline_ms != 0 && clock_boot_ms() < refusals->deadline_ms)
         return false;
-    if (refusals->deadline_ms != 0) {
-        json_t *queue = NULL, *refusal = NULL;
-        refusals->is_last = command_find_queue(work->client, work->queue, &refusal, &queue) == 0;
-        json_decref(queue);
-        json_decref(refusal);
-    }
+    refusals->is_last = refusals->deadline_ms != 0 && work_probe(work);
     uint64_t ttl_ms = work->lease.ttl_ms;
     refusals->deadline_ms =
         clock_boot_ms() + (ttl_ms > work->refusal_ms ? ttl_ms : work->refusal_ms);

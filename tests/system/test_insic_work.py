@@ -79,14 +79,19 @@ class Script(FakeServer):
         self.left = {"list": [answer(data=[{"key": "q", **dict(settings)}])] * 100} | answers
         insic.environment.update(INSI_ENDPOINT=self.url, INSI_API_KEY=KEY)
 
-    def _respond(self, asked):
+    @staticmethod
+    def _name(asked):
         name = asked.path.rpartition("/")[2]
+        return "probe" if name == "pop" and not asked.json else name
+
+    def _respond(self, asked):
+        name = self._name(asked)
         left = self.left.get(name)
         response = left.pop(0) if left else HANG if name == "pop" else OK
         return response() if callable(response) else response
 
     def calls(self, name):
-        return [asked for asked in self.asked if asked.path.endswith(f"/queue/{name}")]
+        return [asked for asked in self.asked if self._name(asked) == name]
 
     def await_calls(self, name, count):
         until(lambda: len(self.calls(name)) >= count, f"{count} calls of {name}", 30)
@@ -333,7 +338,8 @@ def test_an_ack_that_a_firewall_refuses_keeps_its_lease_and_then_fails_alone(ins
 
     times = []
     insic.environment["INSI_TEST_REFUSAL_PATIENCE"] = "2"
-    with Script(insic, {"lease": 1}, pop=[popped(), REVOKED], ack=[refuse] * 1000) as server:
+    answers = {"ack": [refuse] * 1000, "probe": [refusal(400, "BAD_REQUEST")]}
+    with Script(insic, {"lease": 1}, pop=[popped(), REVOKED], **answers) as server:
         run = insic("work", "q", "--", "cat")
     assert "a proxy refuses /queue/ack" in run.error and len(server.calls("pop")) == 2
     paths = [asked.path.rpartition("/")[2] for asked in server.asked]
@@ -344,11 +350,11 @@ def test_an_ack_outlasts_a_route_that_is_lost_for_any_time(insic):
     no_route = Answer(404, b"-")
 
     def ack():
-        return no_route if server.left["list"] else OK
+        return no_route if server.left["probe"] else OK
 
     insic.environment["INSI_TEST_REFUSAL_PATIENCE"] = "1"
-    lists = [answer(data=[{"key": "q", "lease": 1}]), no_route, no_route]
-    with Script(insic, pop=[popped(), REVOKED], ack=[ack] * 1000, list=lists) as server:
+    answers = {"ack": [ack] * 1000, "probe": [no_route] * 2}
+    with Script(insic, {"lease": 1}, pop=[popped(), REVOKED], **answers) as server:
         run = insic("work", "q", "--", "cat")
     assert "a proxy refuses" not in run.error and len(server.calls("pop")) == 2
 

@@ -307,7 +307,7 @@ export class Job extends Payload {
   persist<Result>(call: () => Promise<Result>, isBrief = false): Promise<Result> {
     const { isWorker, stopping, report } = this.#consumer;
     if (!isWorker) return call();
-    this.#refusals ??= new Refusals(this.#transport, this.queue, this.#lease.ttl, (error) =>
+    this.#refusals ??= new Refusals(this.#transport, this.#lease.ttl, (error) =>
       report(error, this),
     );
     return this.#refusals.outlast(call, () => isBrief || stopping.aborted);

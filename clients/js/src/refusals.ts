@@ -16,16 +16,15 @@ export class Refusals {
 
   constructor(
     readonly transport: Transport,
-    readonly queue: string,
     readonly lease: number,
     readonly report: (error: InsiError) => void,
   ) {}
 
-  /** Throws a refusal only if the cluster has served a read, after the whole time has passed. */
+  /** Throws a refusal only if a probe has reached a node, after the whole time has passed. */
   async outlast<Result>(call: () => Promise<Result>, isStopping: () => boolean): Promise<Result> {
     const patience = Math.max(REFUSAL.patience, this.lease);
     let deadline: number | undefined;
-    // The call gets a last attempt after the read, because the route may have returned in between.
+    // The call gets a last attempt after the probe, because the route may have just returned.
     for (let failures = 1, isLast = false; ; failures++) {
       try {
         return await call();
@@ -38,7 +37,7 @@ export class Refusals {
       if (now() < (deadline ??= now() + patience)) {
         await sleep(backoff(failures, 0.025, REFUSAL.patience / 30), this.transport.closed);
       } else {
-        isLast = await this.#isReadServed();
+        isLast = await this.#probe();
         deadline = undefined;
       }
     }
@@ -48,8 +47,9 @@ export class Refusals {
     return error instanceof NoToken || (isEndpointRefusal(error) && this.transport.mayPass(error));
   }
 
-  #isReadServed(): Promise<boolean> {
-    return this.transport.read("/queue/list", { prefix: this.queue, limit: 1 }).then(
+  /** Whether a pop reaches a node. Every worker may pop, and without a key it takes no job. */
+  #probe(): Promise<boolean> {
+    return this.transport.write("/queue/pop", {}).then(
       () => true,
       (error: unknown) => !isTransient(error) && !this.#mayPass(error),
     );

@@ -73,15 +73,26 @@ def test_an_ack_that_a_firewall_always_refuses_fails_its_attempt(hasty, proxy):
 
 
 @pytest.mark.slow
-def test_a_refusal_of_all_calls_may_last_for_any_time(hasty, proxy, api):
+def test_a_result_is_given_up_behind_a_proxy_that_passes_only_what_workers_call(hasty, proxy, api):
+    work = fill(hasty, ["x"], lease=LEASE, results=600).start("queue.work", concurrency=1)
+    job = work.next()
+    allowed = "/queue/pop", "/queue/extend", "/transaction"
+    proxy.always(lambda one: has_script(one) or one.call not in allowed, reply(page(403)))
+    job.answer(calls=EFFECT, value=SCRIPT)
+    wait_empty(api)
+    assert reading.counter(api, "effects") == 1
+
+
+@pytest.mark.slow
+def test_a_refusal_of_all_writes_may_last_for_any_time(hasty, proxy, api):
     jobs = hasty.open("queue", name="jobs", lease=LEASE, results=600)
     pushed = jobs("queue.push", value="x")
     job = jobs.start("queue.work", concurrency=1).next()
     proxy.always(
-        lambda request: is_any(request) and not request.has("/queue/extend"), reply(page(404))
+        lambda request: is_write(request) and not request.has("/queue/extend"), reply(page(404))
     )
     job.answer(value="done")
-    until(lambda: span(proxy.seen(has("/queue/ack"))) > LEASE + 1, "the time passes", PATIENCE, 0.1)
+    until(lambda: span(proxy.seen(has("/queue/ack"))) > LEASE + 2, "the time passes", PATIENCE, 0.1)
     assert all(ack.has("/cache/set") for ack in proxy.seen(has("/queue/ack")))
     proxy.heal()
     wait_empty(api)
@@ -162,7 +173,7 @@ DRAWN_JOBS = 24
 
 
 def wait_until_drained(api) -> None:
-    """The proxy may refuse the deciding read, too. The time then begins again."""
+    """The proxy may refuse the deciding pop, too. The time then begins again."""
     until(lambda: reading.items(api, "jobs") == (0, 0, 0), "all jobs are done", 150, 0.1)
 
 

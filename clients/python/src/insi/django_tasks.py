@@ -77,7 +77,7 @@ def _persist(job: Job, call: Callable[[], T]) -> T:
     """Repeats a call while a proxy refuses it, as the worker does with the job's ack."""
     inner = job._inner
     what = f"reach the record of {inner._label}"
-    refusals = Refusals(inner._session, what, job.queue, inner._lease.ttl, inner._stop.is_set)
+    refusals = Refusals(inner._session, what, inner._lease.ttl, inner._stop.is_set)
     return refusals.outlast_blocking(call)
 
 

@@ -206,7 +206,7 @@ class Worker:
             self._session.write, "/queue/nack", key=name, ids=ids, counts=False
         )
         try:  # as briefly as at a stop, because the next pop waits for it
-            await Refusals(self._session, "give jobs back", name, 0, lambda: True).outlast(nack)
+            await Refusals(self._session, "give jobs back", 0, lambda: True).outlast(nack)
         except errors.Error as error:
             log.warning("cannot give %d jobs back to queue %r: %r", len(jobs), name, error)
 
@@ -267,7 +267,7 @@ class Worker:
     async def _run(self, attempt: _Attempt) -> None:
         runtime, job = self._session.runtime, attempt.job
         job._refusals = Refusals(
-            self._session, f"reach {job._label}", job.queue, job._lease.ttl, self._stop.is_set
+            self._session, f"reach {job._label}", job._lease.ttl, self._stop.is_set
         )
         await job._persist(job._lease.confirm)
         if self._stop.is_set():

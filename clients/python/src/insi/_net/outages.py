@@ -39,20 +39,19 @@ def refusal_pause(refusals: int) -> float:
 class Refusals:
     """Decides for how long a worker repeats a request that the endpoints refuse.
 
-    That is a minute, or `lease` if that is longer. Then a read of `queue` decides. If it is served,
-    the request is blocked; otherwise the time begins again. Once `is_stopping`, all requests share
-    one timeout of the session. `what` is for the log.
+    That is a minute, or `lease` if that is longer. Then a probe decides. If it reaches a node, the
+    request is blocked; otherwise the time begins again. Once `is_stopping`, all requests share one
+    timeout of the session. `what` is for the log.
     """
 
     def __init__(
         self,
         session: Session,
         what: str,
-        queue: str,
         lease: float = 0,
         is_stopping: Callable[[], bool] = bool,
     ) -> None:
-        self._session, self._what, self._queue = session, what, queue
+        self._session, self._what = session, what
         self._lease, self._is_stopping = lease, is_stopping
         self._stops_at = math.inf
         self.reset()
@@ -76,8 +75,8 @@ class Refusals:
         if self.count == 1:
             log.warning("cannot %s, and will try again: %r", self._what, error)
         if now() >= self._deadline:
-            # One more attempt follows, because the route may have returned just before the read.
-            self._deadline, self._is_last = math.inf, await self._is_read_served()
+            # One more attempt follows, because the route may have returned just before the probe.
+            self._deadline, self._is_last = math.inf, await self._probe()
         self._deadline = min(self._deadline, now() + max(REFUSAL_PATIENCE, self._lease))
         return True
 
@@ -104,9 +103,10 @@ class Refusals:
 
         return run(self.outlast(attempt))
 
-    async def _is_read_served(self) -> bool:
+    async def _probe(self) -> bool:
+        """Whether a pop reaches a node. Every worker may pop, and without a key it takes no job."""
         try:
-            await self._session.read("/queue/list", prefix=self._queue, limit="1")
+            await self._session.write("/queue/pop")
         except errors.Error as error:
             return not (is_outage(error) or is_refusal(error))
         return True

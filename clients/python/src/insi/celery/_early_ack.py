@@ -79,7 +79,7 @@ class _Trace:
         request.may_share = True
         try:
             session = self.session or _session_of_child()
-            request.on_refusal = Refusals(session, "acknowledge a task", self.queue).wait
+            request.on_refusal = Refusals(session, "acknowledge a task").wait
             if run(session.send_until(request, now() + _LONGEST_OUTAGE)).json["removed"]:
                 return self.trace
             reason = "another worker has begun it, or it was removed from its queue"

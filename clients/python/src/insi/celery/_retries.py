@@ -56,7 +56,7 @@ def refusals_as_outages() -> Iterator[None]:
 def retry_while_refused(db: Client, what: str, write: Callable[[], T]) -> T:
     if not in_worker():
         return write()
-    return Refusals(db._inner._session, what, queue="").outlast_blocking(write)
+    return Refusals(db._inner._session, what).outlast_blocking(write)
 
 
 def retry_during_outage(db: Client, write: Callable[[], T]) -> T:

@@ -80,7 +80,7 @@ class Leases:
         self._removed: dict[str, float] = {}  # done without a lease, and skipped until this time
         self._has_acks, self._closed = threading.Event(), threading.Event()
         what = f"acknowledge jobs of {name!r}"
-        self._refusals = Refusals(self.session, what, name, seconds, self._closed.is_set)
+        self._refusals = Refusals(self.session, what, seconds, self._closed.is_set)
         self._refused: set[str] = set()  # the jobs that were done when those refusals began
         self._most_acks = 1  # in one request, while there are such jobs
         self._changing = threading.Lock()  # a renewal that overtook a nack would undo it
@@ -156,7 +156,7 @@ class Leases:
         with self._changing:
             ids = [id for job in jobs if (id := self._held.pop(job, ""))]
         try:  # as briefly as at a stop, because the consumer waits for it
-            refusals = Refusals(self.session, "return messages", self.queue.name, 0, lambda: True)
+            refusals = Refusals(self.session, "return messages", 0, lambda: True)
             run(refusals.outlast(send))
         except errors.Error as error:
             log.warning("%d messages return only when their leases end: %r", len(ids), error)
