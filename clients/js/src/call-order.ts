@@ -5,7 +5,7 @@
 import { withoutStatus } from "./adapter.js";
 import { PendingDeletions } from "./deletions.js";
 import { isTransient } from "./failures.js";
-import { OutcomeUnknown, Unavailable, type Client } from "./index.js";
+import { Forbidden, OutcomeUnknown, Unavailable, type Client } from "./index.js";
 import { now } from "./time.js";
 
 type Task<Result> = () => Promise<Result>;
@@ -245,7 +245,12 @@ export class CallOrder<Value> {
   }
 
   async #removeIfPending(key: string): Promise<void> {
-    if (this.deleted.has(key)) await this.#options.remove(key);
+    try {
+      if (this.deleted.has(key)) await this.#options.remove(key);
+    } catch (error) {
+      // Otherwise a token that may only read would miss this key for ever.
+      if (!(error instanceof Forbidden)) throw error;
+    }
     this.#deletions.forget(key);
   }
 

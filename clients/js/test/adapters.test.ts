@@ -4,7 +4,7 @@ import { setImmediate } from "node:timers/promises";
 import express, { type RequestHandler } from "express";
 import { rateLimit } from "express-rate-limit";
 import session from "express-session";
-import { AuthenticationFailed, OutcomeUnknown, Unavailable, ValueTooLarge } from "insi";
+import { AuthenticationFailed, Forbidden, OutcomeUnknown, Unavailable, ValueTooLarge } from "insi";
 import type { ConnectOptions } from "insi";
 import { InsiStore as RateStore } from "insi/express-rate-limit";
 import { InsiStore as SessionStore } from "insi/express-session";
@@ -317,6 +317,16 @@ describe("all stores", () => {
     await vi.waitUntil(async () => !(await keysOf("again/")).includes("old"), 60_000);
     expect(await sessions.all()).toEqual([{ ...data(2), id: "new" }]);
     expect((await rates.get("k"))?.totalHits).toBe(1);
+  });
+
+  test("a deletion that the token has no right to does not hide its key for ever", async () => {
+    const { token } = await client().createToken(600, { rights: ["read"] });
+    const writer = new KeyvInsi({ prefix: "read-only/" });
+    const reader = new KeyvInsi({ client: client({ token }), prefix: "read-only/" });
+    // Keyv does that when it reads an entry just after its time.
+    await expect(reader.delete("k")).rejects.toThrow(Forbidden);
+    await writer.set("k", "new");
+    await vi.waitFor(async () => expect(await reader.get("k")).toBe("new"), 20_000);
   });
 
   test("drawn calls read as if each had awaited the one before, while deletions fail", async () => {

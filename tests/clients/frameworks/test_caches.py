@@ -85,6 +85,27 @@ def test_a_refused_deletion_hides_only_its_key_until_it_succeeds(db, firewall):
     until(lambda: len(list(db.cache.list())) == 1, "the key is deleted", PATIENCE, 0.05)
 
 
+def test_a_key_cannot_be_added_while_its_deletion_is_pending(db, firewall):
+    """The deletion would free a lock that its next holder has taken with `add`."""
+    cache = insi.django.Cache("", {"OPTIONS": {"ignore_exceptions": True}})
+    assert cache.get("lock") is None  # as after its timeout
+    rule = firewall.always(faults.has("/cache/delete"), faults.reply(Answer(403, b"not now")))
+    cache.delete("lock")
+    assert not cache.add("lock", "mine")
+    rule.times = 0
+    until(lambda: cache.add("lock", "mine"), "the key is free", PATIENCE, 0.05)
+
+
+def test_a_deletion_that_the_token_has_no_right_to_is_given_up(db, firewall):
+    options = {"ignore_exceptions": True, "token": db.create_token(600, rights=["read"]).token}
+    reader = insi.django.Cache("", {"OPTIONS": options})
+    insi.django.Cache("", {}).set("k", 1)
+    assert reader.get("k") == 1
+    firewall.on(faults.is_write, faults.reply(Answer(403, b"not now")))
+    reader.set("k", 2)
+    until(lambda: reader.get("k") == 1, "the key is readable again", PATIENCE, 0.05)
+
+
 @pytest.mark.parametrize("draw", range(3))
 def test_no_deleted_key_returns_whatever_a_proxy_refuses(db, firewall, draw):
     def refuses(request):

@@ -24,7 +24,7 @@ def delete_all(db: Client, keys: Sequence[str]) -> None:
 
 
 class PendingDeletions:
-    """Tries each key until it is deleted. Meanwhile the key must read as missing.
+    """Tries each key until it is deleted, or a node forbids that. Meanwhile it must read as missing.
 
     A thread deletes them. In a process that may have none, or has inherited the keys, a call does.
     """
@@ -111,7 +111,8 @@ class PendingDeletions:
             failure = error
         with self._lock:
             self.is_down = bool(failure and is_outage(failure) and not is_refusal(failure))
-            left = [key for key in keys if key not in self._waiting] if failure else []
+            is_over = not failure or (isinstance(failure, errors.Forbidden) and len(keys) == 1)
+            left = [] if is_over else [key for key in keys if key not in self._waiting]
             self._waiting.update(left)
             self._in_flight.difference_update(keys)
             if self.is_down:

@@ -185,6 +185,8 @@ class ObjectCache:
         name, data = key.name, self.dump(key, value)
 
         def create() -> bool:
+            if name in self._pending:  # the deletion would remove the new entry, perhaps a lock
+                return not ttl
             if not ttl:
                 return self.db.cache.get(name) is None
             try:
