@@ -121,10 +121,15 @@ void terminal_guard(void)
         stderr = terminal_stream(&err, STDERR_FILENO, NULL);
 }
 
+bool terminal_is_guarded(const FILE *out)
+{
+    return (out == stdout && terminal_has_stdout) || (out == stderr && terminal_has_stderr);
+}
+
 void terminal_print_name(FILE *out, struct slice name)
 {
     const uint8_t *at = name.data;
-    if (!(out == stdout && terminal_has_stdout) && !(out == stderr && terminal_has_stderr)) {
+    if (!terminal_is_guarded(out)) {
         fwrite(at, 1, name.len, out);
         return;
     }

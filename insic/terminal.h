@@ -21,6 +21,9 @@ FILE *terminal_open(int fd);
 /* Replaces stdout and stderr by such streams, if they are terminals. Call it before any output. */
 void terminal_guard(void);
 
+/* Whether terminal_guard has found that this stream leads to a terminal. */
+bool terminal_is_guarded(const FILE *out);
+
 /* Prints a name, such as a key or a topic, to stdout or stderr. A terminal gets no tab or line
  * break of it either, so that it cannot pose as another column or line. */
 void terminal_print_name(FILE *out, struct slice name);

@@ -13,6 +13,7 @@
 #include "insic/command.h"
 #include "insic/job_headers.h"
 #include "insic/print.h"
+#include "insic/terminal.h"
 #include "insic/url.h"
 #include "insic/value.h"
 
@@ -162,13 +163,13 @@ static void jobs_print_members(json_t *item)
             continue;
         int padding = JOBS_NAME_WIDTH - 2 - (int)strlen(*member);
         printf("%s: %*s", *member, padding > 0 ? padding : 0, "");
-        bool has_lines = strcmp(*member, "value") == 0 || strcmp(*member, "error") == 0;
-        if (json_is_string(value) && has_lines)
-            jobs_print_text(jobs_bytes(item, *member));
-        else if (json_is_string(value))
+        bool is_name = strcmp(*member, "value") != 0 && strcmp(*member, "error") != 0;
+        if (!json_is_string(value))
+            print_json_value(stdout, value);
+        else if (is_name && terminal_is_guarded(stdout))
             print_printable(stdout, jobs_bytes(item, *member));
         else
-            print_json_value(stdout, value);
+            jobs_print_text(jobs_bytes(item, *member));
         putchar('\n');
     }
 }

@@ -90,6 +90,7 @@ def test_a_name_cannot_pose_as_another_line_or_column(terminal, insic, api, root
     expect(api.queue_new("q"), 200)
     job = expect(api.call("POST", "/queue/push", {"key": "q", "value": "v", "unique": name}), 200)
     assert "a?b??c\n" in terminal("queue", "items", "q", job.json["job"])
+    assert b"a\tb?\n          c\n" in insic("queue", "items", "q", job.json["job"]).out
 
 
 def test_text_stays_text_and_other_bytes_do_not_pass(terminal, insic):
