@@ -179,8 +179,9 @@ def wait_until_drained(api) -> None:
 
 @pytest.mark.slow
 @also_green
-@pytest.mark.varied
-@pytest.mark.parametrize("draw", range(4))
+@pytest.mark.parametrize(
+    "draw", [0, *(pytest.param(n, marks=pytest.mark.extra) for n in (1, 2, 3))]
+)
 def test_no_finished_job_runs_again_or_fails(hasty, proxy, api, draw):
     def run(job):
         runs.append(job.value)
