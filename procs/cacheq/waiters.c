@@ -167,7 +167,8 @@ void waiters_plan_recheck(const struct apply_context *context, struct queue_view
 {
     if (queue->passed == 0 || queue->recheck_ms != 0 || context->level < RETRIAL_LEVEL)
         return;
-    queue->recheck_ms = context->stamp_ms + WAITERS_RECHECK_MS;
+    /* At a whole second, so that the rechecks of all queues share their log entries. */
+    queue->recheck_ms = (context->stamp_ms / WAITERS_RECHECK_MS + 1) * WAITERS_RECHECK_MS;
     queue_wake_by(queue, queue->recheck_ms);
 }
 

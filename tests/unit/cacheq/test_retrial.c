@@ -118,10 +118,31 @@ Test(retrial, a_hold_covers_the_scope_and_a_waiter_elsewhere_notices_its_end)
     caching_restart();
     cr_assert_eq(renew(SESSION_A), 0);
     cr_assert_eq(ack("q", popped.id), 0);
-    elapse(999);
-    cr_assert_str_eq(lengths("r"), "1 0 0");
-    elapse(1);
+    elapse(1000);
     cr_assert_str_eq(lengths("r"), "0 1 0");
+}
+
+Test(retrial, the_queues_with_waiters_that_hold_a_suspect_share_one_entry_each_second)
+{
+    const char *const keys[] = {"q", "r"};
+    unsigned entries = 0;
+    raise_to(RETRIAL_LEVEL);
+    for (unsigned i = 0; i < 2; i++) {
+        push_each(keys[i], "ab");
+        crash_unnamed(keys[i], 2);
+    }
+    struct command pop = pop_by("c", "q");
+    pop.lease_ms = LEASE_MS;
+    cr_assert_eq(apply(&pop), 0);
+    for (unsigned i = 0; i < 2; i++) {
+        pop = pop_by("c", keys[i]);
+        pop.wait_ms = LIMIT_QUEUE_WAIT_MS;
+        cr_assert_eq(apply_as(SESSION_A, &pop), E_WAITING);
+        elapse(300);
+    }
+    for (const uint64_t end_ms = now_ms + 3000; cacheq.wake_ms <= end_ms; entries++)
+        elapse(cacheq.wake_ms - now_ms);
+    cr_assert_eq(entries, 3);
 }
 
 /* Nodes must agree on them, whatever their release. */
