@@ -1,4 +1,4 @@
-/* A random log at level 3 to 7, with what test_job_model.c avoids: late and repeated ids, rings of
+/* A random log at level 3 to 8, with what test_job_model.c avoids: late and repeated ids, rings of
  * dead queues, deleted queues, dead waiters, and a cache and a quota that are mostly full. No
  * command may fail the worker, replicas must agree, and nothing may be left at the end. */
 #include "base/hash.h"
@@ -7,28 +7,30 @@
 #include "steering.h"
 #include "tests/unit/lib/rounds.h"
 
-#define SEEDS 10 /* two for each level */
+#define SEEDS 12 /* two for each level */
 #define SEEDS_PER_LEVEL rounds(1, 2)
 #define STEPS 2500
-#define CALLS 3 /* of a transaction */
-#define IDS 3   /* of a command */
+#define RAISE_STEP (STEPS / 5) /* a log at level 8 is at level 7 until then */
+#define CALLS 3                /* of a transaction */
+#define IDS 3                  /* of a command */
 #define QUEUES 3
 #define FULL_BYTES 4000
 
 TestSuite(job_replicas, .init = caching_init, .fini = caching_fini, .timeout = 120);
 
-static const char *const names[QUEUES] = {"a", "b", "c"};
+static const char *const names[QUEUES] = {"a", "b",
+                                          "c, whose name is too long for its dead letters"};
 
 static struct step { /* an entry of the log */
     struct command calls[CALLS];
     uint8_t leases[CALLS][IDS * LEASE_ID_BYTES], jobs[CALLS][IDS * JOB_ID_BYTES];
-    unsigned count; /* 1: it is no transaction */
+    unsigned count; /* 1: it is no transaction; 0: it raises the level */
     uint64_t stamp_ms, sequence;
 } steps[STEPS];
 
 static struct rng rng;
 static uint64_t level;
-static unsigned steps_with_holds;
+static unsigned steps_with_holds, steps_with_expiries, steps_with_origins;
 static unsigned outcomes[UINT8_MAX + 1]; /* by error */
 
 static bool chance(unsigned one_in)
@@ -153,12 +155,22 @@ static void make_call(struct step *step, unsigned place)
         if (command->operation == COMMAND_QUEUE_TAKE_OPTIONS && (is_call || !chance(4)))
             command->idempotency_hash.len = 0;
     }
+    if (level >= EXPIRY_LEVEL) {
+        command->headers = slice_text(chance(2) ? "{\"a\":\"b\"}" : "");
+        command->no_dead = chance(10);
+        if (command->no_dead)
+            command->dead.len = command->max_attempts = 0;
+    }
     choose_ids(command, step->leases[place], step->jobs[place]);
 }
 
 static int apply_step(const struct step *step)
 {
     now_ms = step->stamp_ms;
+    if (step->count == 0) {
+        raise_to(EXPIRY_LEVEL);
+        return 0;
+    }
     return step->count > 1 ? apply_together(step->calls, step->count)
                            : apply_again(SESSION_A, step->sequence, step->calls);
 }
@@ -169,7 +181,7 @@ static void begin(void)
 {
     caching_fini();
     caching_init();
-    raise_to(level);
+    raise_to(level < EXPIRY_LEVEL ? level : SUSPECTS_LEVEL);
     set_quota(FULL_BYTES / 2);
     caching_commit();
 }
@@ -178,7 +190,7 @@ static void begin(void)
 static bool check_holder(const struct queue_job *job, void *arg)
 {
     bool *is_held = (bool *)arg + job->item.order_key.len;
-    if (job->item.order_key.len == 0 || job->item.from.len > 0)
+    if (job->item.order_key.len == 0 || queue_item_is_dead_letter(&job->item))
         return true;
     if (*is_held != (job->state == QUEUE_BLOCKED))
         cr_assert_fail("a key has no holder, or two, at index %u", (unsigned)last_index);
@@ -201,16 +213,24 @@ static void check_holders(const char *name)
 /* Makes each step when it knows the items that the earlier ones have left. */
 static void lead(void)
 {
+    const bool raises = level == EXPIRY_LEVEL;
+    level -= raises;
     for (struct step *step = steps; step < steps + STEPS; step++) {
         step->stamp_ms = now_ms + rng_below(&rng, chance(100) ? 3000 : 20);
         step->sequence = last_sequence(SESSION_A) + 1 + (uint64_t)(step - steps);
         step->count = chance(6) ? (unsigned)rng_between(&rng, 2, CALLS) : 1;
+        if (raises && step == steps + RAISE_STEP) {
+            level++;
+            step->count = 0;
+        }
         for (unsigned place = 0; place < step->count; place++)
             make_call(step, place);
         outcomes[apply_step(step)]++;
         for (unsigned i = 0; i < QUEUES && level >= ORDER_KEYS_LEVEL; i++)
             check_holders(names[i]);
         steps_with_holds += level >= SUSPECTS_LEVEL && count(cacheq.holds) > 0;
+        steps_with_expiries += level >= EXPIRY_LEVEL && count(cacheq.expiry_times) > 0;
+        steps_with_origins += level >= EXPIRY_LEVEL && count(cacheq.origins) > 0;
     }
     caching_commit();
 }
@@ -232,10 +252,12 @@ static void follow(void)
 /* Covers the results so far, and the records of queues. */
 static uint64_t checksum(void)
 {
-    const MDB_dbi databases[] = {
-        cacheq.queues, cacheq.items,   cacheq.leased,     cacheq.timers,      cacheq.wakes,
-        cacheq.acked,  cacheq.taken,   cacheq.jobs,       cacheq.acked_order, cacheq.evictable,
-        cacheq.unique, cacheq.blocked, cacheq.order_keys, cacheq.suspects,    cacheq.holds};
+    const MDB_dbi databases[] = {cacheq.queues,       cacheq.items,    cacheq.leased,
+                                 cacheq.timers,       cacheq.wakes,    cacheq.acked,
+                                 cacheq.taken,        cacheq.jobs,     cacheq.acked_order,
+                                 cacheq.evictable,    cacheq.unique,   cacheq.blocked,
+                                 cacheq.order_keys,   cacheq.suspects, cacheq.holds,
+                                 cacheq.expiry_times, cacheq.origins};
     uint64_t sum = applier.state_hash + cacheq.used_bytes + quota_used();
     MDB_txn *txn = begin_reading(NULL, NULL);
     for (size_t i = 0; i < sizeof(databases) / sizeof(databases[0]); i++) {
@@ -262,6 +284,7 @@ static void expect_that_deletes_free_all(void)
     cr_assert_eq(count(cacheq.acked) + count(cacheq.taken) + count(cacheq.jobs), 0);
     cr_assert_eq(count(cacheq.blocked) + count(cacheq.order_keys), 0);
     cr_assert_eq(count(cacheq.suspects) + count(cacheq.holds), 0);
+    cr_assert_eq(count(cacheq.expiry_times) + count(cacheq.origins), 0);
     cr_assert_eq(cacheq_spare_bytes(&cacheq) + count(cacheq.acked_order) + count(cacheq.unique), 0);
 }
 
@@ -269,10 +292,11 @@ Test(job_replicas, they_agree_on_any_log_and_count_every_byte)
 {
     static const int expected[] = {E_STORAGE_FULL, E_QUOTA_EXCEEDED, E_WAITING,
                                    E_REPLAYED,     E_NO_ORIGIN,      E_LEASE_LOST};
-    unsigned runs_at[SUSPECTS_LEVEL + 1] = {0};
+    unsigned runs_at[EXPIRY_LEVEL + 1] = {0};
     for (unsigned seed = 1; seed <= SEEDS; seed++) {
         rng_init(&rng, seed);
-        level = seed > 8   ? SUSPECTS_LEVEL
+        level = seed > 10  ? EXPIRY_LEVEL
+                : seed > 8 ? SUSPECTS_LEVEL
                 : seed > 6 ? ORDER_KEYS_LEVEL
                 : seed > 4 ? ADMISSION_LEVEL
                            : EVICTION_LEVEL - seed % 2;
@@ -288,5 +312,5 @@ Test(job_replicas, they_agree_on_any_log_and_count_every_byte)
     }
     for (size_t i = 0; i < sizeof(expected) / sizeof(expected[0]); i++)
         cr_assert_gt(outcomes[expected[i]], 0, "%s", error_name(expected[i]));
-    cr_assert_gt(steps_with_holds, 0);
+    cr_assert(steps_with_holds > 0 && steps_with_expiries > 0 && steps_with_origins > 0);
 }
