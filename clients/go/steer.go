@@ -34,6 +34,7 @@ type QueueInfo struct {
 	OrderByTopic bool
 	MaxLength    int
 	ExpireAfter  time.Duration
+	Discarded    int    // jobs that have expired, and were deleted because the queue had no Dead
 	topics       string // in JSON, so that programs can compare a QueueInfo
 }
 
@@ -46,6 +47,7 @@ func (q QueueInfo) Topics() (topics []string) {
 type listedQueue struct {
 	Key, Dead                        string
 	Length, Leased, Delayed, Blocked int
+	Discarded                        int
 	Oldest, Lease                    seconds
 	Paused                           bool
 	MaxAttempts                      int     `json:"max_attempts"`
@@ -64,7 +66,8 @@ func (q listedQueue) length() QueueLength {
 
 func (q listedQueue) info() QueueInfo {
 	return QueueInfo{q.Key, q.length(), time.Duration(q.Lease), q.MaxAttempts, q.Dead,
-		q.MaxLeased, q.OrderByTopic, q.MaxLength, time.Duration(q.ExpireAfter), string(q.Topics)}
+		q.MaxLeased, q.OrderByTopic, q.MaxLength, time.Duration(q.ExpireAfter), q.Discarded,
+		string(q.Topics)}
 }
 
 // Queues yields the queues whose names begin with prefix. An error is the last item.

@@ -120,8 +120,10 @@ export interface QueueLength {
 }
 
 /** A queue with the settings that it has. */
-export interface QueueInfo extends QueueLength, Omit<QueueOptions, "results"> {
+export interface QueueInfo extends QueueLength, Omit<QueueOptions, "results" | "noDead"> {
   name: string;
+  /** Expired jobs that it has deleted for lack of `dead`. Only a program's own mock may lack it. */
+  discarded?: number;
 }
 
 type ItemBody = Pick<Item, "attempts" | "age" | "due" | "error" | "consumer"> & {
@@ -149,6 +151,7 @@ interface QueueBody extends SettingsBody, Pick<QueueLength, "leased" | "delayed"
   blocked?: number;
   oldest_blocked?: number;
   paused?: boolean;
+  discarded?: number;
 }
 
 const DEFAULT_LEASE = 30;
@@ -177,7 +180,8 @@ export async function* listQueues(transport: Transport, prefix: string, options?
     const { key: name, lease, max_attempts: maxAttempts, dead, topics } = body;
     const { max_leased: maxLeased, order_by_topic: orderByTopic } = body;
     const limits = { maxLeased, maxLength: body.max_length, expireAfter: body.expire_after };
-    yield { name, ...lengthOf(body), lease, maxAttempts, dead, ...limits, topics, orderByTopic };
+    const counts = { ...lengthOf(body), discarded: body.discarded ?? 0 };
+    yield { name, ...counts, lease, maxAttempts, dead, ...limits, topics, orderByTopic };
   }
 }
 

@@ -228,6 +228,17 @@ def test_bounds_and_the_list_of_a_key_wait_for_level_7(connect, proxy):
     assert not proxy.seen(lambda request: request.call.startswith("/queue/"))
 
 
+def test_a_queue_counts_the_jobs_that_it_has_discarded(db):
+    def discarded():
+        return db("queues", prefix="jobs")[0]["discarded"]
+
+    jobs = db.open("queue", name="jobs", expire_after=1)
+    jobs("queue.create")
+    assert discarded() == 0
+    jobs("queue.push", value="late")
+    until(lambda: discarded() == 1, "the job expires", PATIENCE)
+
+
 def test_no_dead_removes_the_dead_letter_queue_from_level_8_on(db, connect, proxy):
     def settings(**given):
         db.open("queue", name="jobs", **given)("queue.create")

@@ -183,7 +183,7 @@ SHOWN = {
     "BlobInfo": ("key", *BLOB),
     "Download": BLOB,
     "QueueLength": LENGTH,
-    "QueueInfo": ("name", *SETTINGS, *BOUNDS, *LENGTH),
+    "QueueInfo": ("name", *SETTINGS, *BOUNDS, *LENGTH, "discarded"),
     "Item": (*ITEM, "priority", "order_key", "consumer"),
     "LockInfo": ("key", "holders", "waiting"),
     "Holder": ("owner", "fence", "ttl"),

@@ -122,6 +122,7 @@ class Client(Values, Closing):
             for limit in ("max_leased", "max_length", "expire_after"):
                 settings[limit] = queue.get(limit) or None
             settings["order_by_topic"] = queue.get("order_by_topic", False)
+            settings["discarded"] = queue.get("discarded", 0)
             yield QueueInfo(*length_fields(queue), name=queue["key"], **settings)
 
     def lock(

@@ -220,7 +220,13 @@ def length_fields(queue: Json) -> tuple[int, int, int, float | None, bool, int, 
 
 
 @_added_later(
-    "blocked", "max_leased", "order_by_topic", "oldest_blocked", "max_length", "expire_after"
+    "blocked",
+    "max_leased",
+    "order_by_topic",
+    "oldest_blocked",
+    "max_length",
+    "expire_after",
+    "discarded",
 )
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QueueInfo(QueueLength):
@@ -236,6 +242,8 @@ class QueueInfo(QueueLength):
     order_by_topic: bool = False
     max_length: int | None = None
     expire_after: float | None = None
+    discarded: int = 0
+    """Jobs that have expired, and were deleted because the queue had no `dead`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -185,6 +185,7 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 			shown["max_attempts"], shown["dead"] = known(queue.MaxAttempts), known(queue.Dead)
 			shown["max_leased"], shown["order_by_topic"] = known(queue.MaxLeased), queue.OrderByTopic
 			shown["max_length"], shown["expire_after"] = known(queue.MaxLength), known(queue.ExpireAfter.Seconds())
+			shown["discarded"] = queue.Discarded
 			shown["topics"] = append([]string{}, queue.Topics()...)
 			return shown
 		})
