@@ -153,7 +153,7 @@ function overview(context, queue) {
     max_length && queue.length + queue.leased + queue.delayed + blocked >= max_length &&
       "This queue has reached its “Max. length”, and refuses the jobs of producers.",
     expire_after && !dead && discarded &&
-      "Jobs that wait longer than “Expire after” are deleted, because there is no dead-letter queue.",
+      "This queue has no dead-letter queue, so it deletes jobs that exceed “Expire after”.",
     patternWarning(topics),
     isUpgrading(context) && `The cluster is at level ${context.cluster.level}. Retry, move, ` +
       `remove, pause and purge need level ${FULL_LEVEL}: upgrade the other nodes.`,
