@@ -311,20 +311,32 @@ int queue_find_job(const struct map *map, MDB_txn *txn, const struct queue_view 
     return error == 0 && !job_id_equal(&out->item.job, id) ? E_NOT_FOUND : error;
 }
 
+int queue_get_unique(const struct map *map, MDB_txn *txn, uint64_t queue_id, struct slice name,
+                     struct job_id *job, uint64_t *renewed_ms)
+{
+    uint8_t bytes[QUEUE_UNIQUE_KEY_BYTES];
+    MDB_val key = queue_unique_key(bytes, queue_id, name), stored;
+
+    int error = map_error_of(mdb_get(txn, map_database(map, MAP_UNIQUE), &key, &stored));
+    if (error != 0)
+        return error;
+    struct slice rest = slice_of(stored.mv_data, stored.mv_size);
+    if (!job_id_next(&rest, job) || (rest.len != 0 && rest.len != sizeof(*renewed_ms)))
+        return E_CORRUPT;
+    *renewed_ms = rest.len != 0 ? bytes_get_u64(rest.data) : 0;
+    return 0;
+}
+
 int queue_find_unique(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                       struct slice name, struct queue_job *out)
 {
-    uint8_t bytes[QUEUE_UNIQUE_KEY_BYTES];
     struct job_id id;
 
     if (name.len == 0)
         return E_NOT_FOUND;
-    MDB_val key = queue_unique_key(bytes, queue->id, name), stored;
-    int error = map_error_of(mdb_get(txn, map_database(map, MAP_UNIQUE), &key, &stored));
+    int error = queue_get_unique(map, txn, queue->id, name, &id, &(uint64_t){0});
     if (error != 0)
         return error;
-    if (!job_id_next(&(struct slice){stored.mv_data, stored.mv_size}, &id))
-        return E_CORRUPT;
     error = queue_find_job(map, txn, queue, &id, out);
     return error == E_NOT_FOUND ? E_CORRUPT : error;
 }

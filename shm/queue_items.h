@@ -60,6 +60,10 @@ int queue_find_oldest(const struct map *map, MDB_txn *txn, const struct queue_vi
 /* E_NOT_FOUND: this queue does not have the job, or the map is below level 3. */
 int queue_find_job(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                    const struct job_id *id, struct queue_job *out);
+/* Reads the record of a name. *renewed_ms: from when expire_after counts for its job, whatever the
+ * job's own record says; 0: no push has renewed it. E_NOT_FOUND: the name is free. */
+int queue_get_unique(const struct map *map, MDB_txn *txn, uint64_t queue_id, struct slice name,
+                     struct job_id *job, uint64_t *renewed_ms);
 /* E_NOT_FOUND: the name is free, or empty. */
 int queue_find_unique(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
                       struct slice name, struct queue_job *out);

@@ -38,7 +38,8 @@
  *              hash(16) line(8) ~0(8)       -> session(8) sequence(8) number(8) body_hash(8)
  *                                              such a pop that waits
  *   jobs       id(8) job                    -> number(8)         items that have moved
- *   unique     id(8) name                   -> job               items that have a name
+ *   unique     id(8) name                   -> job               items that have a name. From level
+ *                                              8 on, renewed_ms(8) may follow
  *   blocked    id(8) number(8)              -> due_ms(6) priority(1) item    This number, and
  *                                              those in order_keys, are without their lane. Highest
  *                                              bit of due_ms: blocked_ms(6) follows priority

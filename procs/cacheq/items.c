@@ -1,6 +1,8 @@
 /* items.c - the records of the databases "items", "suspects", "jobs" and "unique". */
 #include "procs/cacheq/items.h"
 
+#include <sys/param.h>
+
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/version.h"
@@ -78,28 +80,58 @@ void items_transfer(const struct apply_context *context, struct queue_view *targ
     items_renumber(context, target, item);
 }
 
-static int items_add_name(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
-                          const struct queue_item *item)
-{
-    uint8_t bytes[QUEUE_UNIQUE_KEY_BYTES], job[JOB_ID_BYTES];
+/* ---- names ---- */
 
-    if (item->unique.len == 0)
-        return 0;
-    MDB_val key = queue_unique_key(bytes, queue_id, item->unique);
-    MDB_val stored = {job_id_put(job, &item->job), job};
+static int items_put_name(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
+                          const struct queue_item *item, uint64_t renewed_ms)
+{
+    uint8_t key_bytes[QUEUE_UNIQUE_KEY_BYTES], bytes[JOB_ID_BYTES + sizeof(renewed_ms)];
+    MDB_val key = queue_unique_key(key_bytes, queue_id, item->unique);
+    const size_t job_len = job_id_put(bytes, &item->job);
+    MDB_val stored = {job_len + (renewed_ms != 0 ? sizeof(renewed_ms) : 0), bytes};
+
+    bytes_put_u64(bytes + job_len, renewed_ms);
     return map_put(txn, cacheq->unique, &key, &stored, 0);
 }
 
+int items_get_renewal(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
+                      const struct queue_item *item, uint64_t *renewed_ms)
+{
+    struct job_id job;
+
+    *renewed_ms = 0;
+    if (item->unique.len == 0)
+        return 0;
+    int error = queue_get_unique(cacheq->map, txn, queue_id, item->unique, &job, renewed_ms);
+    return error == E_NOT_FOUND ? E_CORRUPT : error;
+}
+
+int items_renew(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
+                const struct queue_item *item, uint64_t from_ms)
+{
+    uint64_t renewed_ms;
+
+    int error = items_get_renewal(cacheq, txn, queue_id, item, &renewed_ms);
+    if (error != 0 || from_ms <= MAX(renewed_ms, expiries_since_ms(item)))
+        return error;
+    return items_put_name(cacheq, txn, queue_id, item, from_ms);
+}
+
 static int items_drop_name(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
-                           const struct queue_item *item)
+                           struct queue_item *item)
 {
     uint8_t bytes[QUEUE_UNIQUE_KEY_BYTES];
+    uint64_t renewed_ms;
 
     if (item->unique.len == 0)
         return 0;
     MDB_val key = queue_unique_key(bytes, queue_id, item->unique);
-    return map_delete(txn, cacheq->unique, &key);
+    int error = items_get_renewal(cacheq, txn, queue_id, item, &renewed_ms);
+    item->expiry_from_ms = MAX(item->expiry_from_ms, renewed_ms);
+    return error != 0 ? error : map_delete(txn, cacheq->unique, &key);
 }
+
+/* ---- items in any database ---- */
 
 int items_enter(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
                 const struct queue_item *item)
@@ -107,7 +139,7 @@ int items_enter(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
     uint8_t bytes[QUEUE_JOB_KEY_BYTES], number[sizeof(item->number)];
 
     cacheq->used_bytes += items_cost(item);
-    int error = items_add_name(cacheq, txn, queue_id, item);
+    int error = item->unique.len > 0 ? items_put_name(cacheq, txn, queue_id, item, 0) : 0;
     if (error != 0 || !item->is_moved)
         return error;
     MDB_val key = queue_job_key(bytes, queue_id, &item->job), stored = {sizeof(number), number};
@@ -115,8 +147,7 @@ int items_enter(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
     return map_put(txn, cacheq->jobs, &key, &stored, 0);
 }
 
-int items_leave(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
-                const struct queue_item *item)
+int items_leave(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id, struct queue_item *item)
 {
     uint8_t bytes[QUEUE_JOB_KEY_BYTES];
 
@@ -160,14 +191,14 @@ static int items_add_suspect(const struct cacheq *cacheq, MDB_txn *txn, struct q
 
 /* Does all that the removal of a ready item needs, except for its record in "items". */
 static int items_forget(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
-                        const struct queue_item *item)
+                        struct queue_item *item)
 {
     uint8_t bytes[QUEUE_SUSPECT_KEY_BYTES];
 
     queue->head++;
-    int error = items_leave(cacheq, txn, queue->id, item);
-    if (error == 0 && queue->expiries > 0)
-        error = expiries_drop(cacheq, txn, queue, item);
+    int error = queue->expiries > 0 ? expiries_drop(cacheq, txn, queue, item) : 0;
+    if (error == 0) /* afterwards, because it may change the time of that record */
+        error = items_leave(cacheq, txn, queue->id, item);
     if (error != 0 || item->suspect_ms == 0)
         return error;
     MDB_val key = queue_suspect_key(bytes, queue->id, item->suspect_ms, item->number);
@@ -262,7 +293,7 @@ int items_take_first(struct cacheq *cacheq, const struct apply_context *context,
 }
 
 int items_drop(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
-               const struct queue_item *item)
+               struct queue_item *item)
 {
     uint8_t bytes[QUEUE_ITEM_KEY_BYTES];
     MDB_val key = queue_item_key(bytes, queue->id, item);

@@ -27,12 +27,18 @@ void items_renumber(const struct apply_context *context, struct queue_view *queu
 void items_transfer(const struct apply_context *context, struct queue_view *target,
                     struct queue_item *item);
 
+/* Lets expire_after count from this time at the earliest, for a stored item that has a name. The
+ * item may be large, so only the record of its name notes this *renewal*. */
+int items_renew(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
+                const struct queue_item *item, uint64_t from_ms);
+int items_get_renewal(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
+                      const struct queue_item *item, uint64_t *renewed_ms); /* 0: none */
+
 /* Call when an item enters a database, and before it leaves one. They update used_bytes, "jobs" and
- * "unique". */
+ * "unique". An item that leaves takes its renewal along, as its expiry_from_ms. */
 int items_enter(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
                 const struct queue_item *item);
-int items_leave(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
-                const struct queue_item *item);
+int items_leave(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id, struct queue_item *item);
 
 int items_put(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
               const struct queue_item *item);
@@ -43,7 +49,7 @@ int items_take_first(struct cacheq *cacheq, const struct apply_context *context,
                      struct queue_item *out);
 /* Removes a ready item that was read before. */
 int items_drop(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
-               const struct queue_item *item);
+               struct queue_item *item);
 
 /* Replaces what an item borrows from the map by copies: its data at the end of the buffer, and the
  * rest in cacheq, until the next call. */

@@ -15,7 +15,7 @@
 
 /* Removes an item that was found. If no other database has it, its push has delayed it. */
 static int jobs_drop(struct cacheq *cacheq, const struct apply_context *context,
-                     struct queue_view *queue, const struct queue_job *job)
+                     struct queue_view *queue, struct queue_job *job)
 {
     struct leased_item leased;
 
@@ -26,7 +26,11 @@ static int jobs_drop(struct cacheq *cacheq, const struct apply_context *context,
     int error = leased_get(cacheq, context->txn, queue, job->item.number, &leased);
     if (error == E_NOT_FOUND)
         return queue_timers_drop_item(cacheq, context->txn, queue, &job->item);
-    return error != 0 ? error : leased_drop(cacheq, context, queue, &leased);
+    if (error != 0)
+        return error;
+    error = leased_drop(cacheq, context, queue, &leased);
+    job->item.expiry_from_ms = leased.item.expiry_from_ms; /* see items_leave */
+    return error;
 }
 
 /* Like jobs_drop, but first copies the item (items_keep). */
@@ -65,15 +69,15 @@ int jobs_merge(struct cacheq *cacheq, const struct apply_context *context,
     *out = job.item.job;
     const bool is_earlier = due_ms < job.until_ms;
     const bool is_higher = push->priority > queue_number_priority(job.item.number);
-    const bool renews = context->level >= EXPIRY_LEVEL && due_ms > expiries_since_ms(&job.item);
-    if (!is_earlier && !is_higher && !renews)
-        return 0;
+    const bool renews = context->level >= EXPIRY_LEVEL;
+    if (!is_earlier && !is_higher)
+        return renews ? items_renew(cacheq, context->txn, queue->id, &job.item, due_ms) : 0;
     error = jobs_take(cacheq, context, queue, &job);
     if (error != 0)
         return error;
     if (is_higher)
         job.item.number = queue_number_with(job.item.number, (int)push->priority);
-    if (renews)
+    if (renews && due_ms > expiries_since_ms(&job.item))
         job.item.expiry_from_ms = due_ms;
     job.item.is_moved |= is_higher || job.state == QUEUE_DELAYED || is_earlier;
     if (job.state == QUEUE_READY)

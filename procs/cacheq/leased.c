@@ -71,7 +71,7 @@ int leased_get(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_vie
 }
 
 int leased_forget(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
-                  const struct leased_item *leased)
+                  struct leased_item *leased)
 {
     cacheq->leased_count -= !leased->is_delayed;
     int error = cacheq_give_back(cacheq, leased_cost(leased));
@@ -85,7 +85,7 @@ int leased_forget(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
 }
 
 int leased_drop(struct cacheq *cacheq, const struct apply_context *context,
-                struct queue_view *queue, const struct leased_item *leased)
+                struct queue_view *queue, struct leased_item *leased)
 {
     uint8_t bytes[QUEUE_PART_BYTES];
     MDB_val key = queue_part_key(bytes, queue->id, leased->item.number);

@@ -13,7 +13,7 @@ int leased_put(struct cacheq *cacheq, const struct apply_context *context, struc
 int leased_get(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
                uint64_t number, struct leased_item *out); /* E_NOT_FOUND */
 int leased_drop(struct cacheq *cacheq, const struct apply_context *context,
-                struct queue_view *queue, const struct leased_item *leased);
+                struct queue_view *queue, struct leased_item *leased);
 /* Like leased_drop, but first copies the item (items_keep). */
 int leased_take(struct cacheq *cacheq, const struct apply_context *context,
                 struct queue_view *queue, struct leased_item *leased);
@@ -22,6 +22,6 @@ int leased_extend(struct cacheq *cacheq, const struct apply_context *context,
                   struct queue_view *queue, struct leased_item *leased, uint64_t until_ms);
 /* Like leased_drop, but leaves the records in "held" and "later" to the caller. */
 int leased_forget(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
-                  const struct leased_item *leased);
+                  struct leased_item *leased);
 
 #endif

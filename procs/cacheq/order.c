@@ -142,7 +142,7 @@ int order_put_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue
 }
 
 int order_drop_item(struct cacheq *cacheq, const struct apply_context *context,
-                    struct queue_view *queue, const struct queue_item *item)
+                    struct queue_view *queue, struct queue_item *item)
 {
     uint8_t bytes[QUEUE_PART_BYTES];
     MDB_val key = queue_part_key(bytes, queue->id, queue_number_with(item->number, 0));

@@ -31,7 +31,7 @@ int order_leave(struct cacheq *cacheq, const struct apply_context *context,
 int order_put_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
                    const struct queue_item *item, uint64_t due_ms);
 int order_drop_item(struct cacheq *cacheq, const struct apply_context *context,
-                    struct queue_view *queue, const struct queue_item *item);
+                    struct queue_view *queue, struct queue_item *item);
 
 /* Reads the oldest successor of a queue that has one. It is borrowed from the map. */
 int order_first_successor(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,

@@ -105,7 +105,7 @@ int queue_timers_drop(const struct cacheq *cacheq, MDB_txn *txn, const struct qu
 }
 
 int queue_timers_drop_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
-                           const struct queue_item *item)
+                           struct queue_item *item)
 {
     uint8_t bytes[QUEUE_TIMER_KEY_BYTES];
     const uint64_t time_ms = item->job.due_ms;

@@ -29,7 +29,7 @@ int queue_timers_drop(const struct cacheq *cacheq, MDB_txn *txn, const struct qu
                       enum queue_line line, uint64_t time_ms, uint64_t number);
 /* Removes the QUEUE_TIMER_ITEM that this item was read from. */
 int queue_timers_drop_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
-                           const struct queue_item *item);
+                           struct queue_item *item);
 
 uint64_t queue_timers_quota_cost(const struct queue_timer *timer); /* its share of queue_bytes */
 

@@ -210,17 +210,32 @@ static void ready_count_discarded(struct cacheq *cacheq, const struct apply_cont
     last->key[queue->key.len] = '\0';
 }
 
-/* The queue has no successor before, so one that it has afterwards follows this job. */
+/* Stores a ready item again, with the time of its renewal (items_leave). */
+static int ready_renew(struct cacheq *cacheq, const struct apply_context *context,
+                       struct queue_view *queue, struct queue_item *item)
+{
+    items_keep(cacheq, context, item);
+    int error = items_drop(cacheq, context, queue, item);
+    return error != 0 ? error : items_put(cacheq, context, queue, item);
+}
+
+/* Expires a job whose time is up, unless it was renewed. The queue has no successor before, so one
+ * that it has afterwards follows this job. */
 static int ready_expire(struct cacheq *cacheq, const struct apply_context *context,
                         struct queue_view *queue, struct queue_job *job, uint64_t *bytes)
 {
+    uint64_t renewed_ms;
+
     *bytes += queue_item_payload_len(&job->item);
+    int error = items_get_renewal(cacheq, context->txn, queue->id, &job->item, &renewed_ms);
+    if (error != 0 || renewed_ms != 0)
+        return error != 0 ? error : ready_renew(cacheq, context, queue, &job->item);
     cacheq->expired_items++;
     if (queue->dead_len > 0)
         items_keep(cacheq, context, &job->item);
     else
         ready_count_discarded(cacheq, context, queue);
-    int error = order_leave(cacheq, context, queue, job);
+    error = order_leave(cacheq, context, queue, job);
     if (error == 0)
         error = job->state == QUEUE_READY ? items_drop(cacheq, context, queue, &job->item)
                                           : order_drop_item(cacheq, context, queue, &job->item);

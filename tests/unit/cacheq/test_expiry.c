@@ -1,6 +1,7 @@
 /* The edges and the costs of expiry at level 8, and the origins of dead letters. test_workloads.c
  * tests when jobs expire. */
 #include "base/version.h"
+#include "ipc/transaction.h"
 #include "procs/cacheq/expiries.h"
 #include "steering.h"
 
@@ -98,6 +99,63 @@ Test(expiry, a_merged_push_counts_for_an_expire_after_that_is_set_later)
     cr_assert_eq(ready_since("q"), pushed_ms);
     cr_assert_eq(count(cacheq.expiry_times), 1);
     expect_all_freed();
+}
+
+/* The jobs are ready, delayed or blocked, and larger together than a transaction may rewrite. */
+Test(expiry, a_merged_push_renews_a_job_without_copying_it)
+{
+    enum { JOBS = 5, DELAY_MS = 600 };
+    static const char value[TRANSACTION_TOUCHED_BYTES / (JOBS - 1)], names[JOBS] = "abcde";
+    struct command pushes[JOBS];
+    raise_to(EXPIRY_LEVEL);
+    set_expiry("q", 1000, "");
+    for (unsigned round = 0; round < 3; round++) {
+        const uint64_t delay_ms = round == 1 ? DELAY_MS : 0;
+        for (unsigned i = 0; i < JOBS; i++) {
+            pushes[i] = command_for(COMMAND_QUEUE_PUSH_OPTIONS, "q");
+            pushes[i].limit_bytes = 2 * TRANSACTION_TOUCHED_BYTES;
+            pushes[i].unique = slice_of(&names[i], 1);
+            pushes[i].order_key = slice_text(round == 2 ? "k" : "");
+            pushes[i].delay_ms = delay_ms;
+            pushes[i].value = slice_of(value, sizeof(value));
+            cr_assert_eq(apply(&pushes[i]), 0);
+            pushes[i].value = slice_text("small");
+        }
+        elapse(500);
+        const uint64_t used_bytes = cacheq.used_bytes, quota_bytes = quota_used();
+        cr_assert_eq(apply_together(pushes, JOBS), 0);
+        cr_assert(cacheq.used_bytes == used_bytes && quota_used() == quota_bytes);
+        elapse(100);
+        elapse(delay_ms + 899);
+        cr_assert_eq(count(cacheq.unique), JOBS);
+        elapse(1);
+        cr_assert_eq(count(cacheq.unique), 0);
+    }
+    expect_all_freed();
+}
+
+Test(expiry, a_renewal_outlasts_other_changes_of_its_job)
+{
+    static const struct {
+        uint64_t delay_ms;
+        int priority;
+    } pushes[] = {{300, 0}, {200, 0}, {5000, 0}, {100, 1}, {6000, 0}, {0, 0}, {7000, 0}, {0, 2}};
+    struct command named = command_for(COMMAND_QUEUE_PUSH_JOB, "q");
+    named.unique = named.value = slice_text("u");
+    raise_to(EXPIRY_LEVEL);
+    set_expiry("q", 1000, "");
+    for (unsigned end = 4; end <= 8; end += 2) {
+        for (unsigned i = 0; i < end; i++) {
+            named.delay_ms = pushes[i].delay_ms;
+            named.priority = pushes[i].priority;
+            cr_assert_eq(apply(&named), 0);
+        }
+        elapse(100);
+        elapse(pushes[end - 2].delay_ms + 899);
+        cr_assert_eq(length("q"), 1);
+        elapse(1);
+        cr_assert_eq(length("q"), 0);
+    }
 }
 
 Test(expiry, a_ring_comes_to_rest_until_the_job_is_handed_out)
