@@ -210,9 +210,10 @@ JS_TOOLS    := clients/js/node_modules/.bin
 JS_DEPS     := clients/js/node_modules/.package-lock.json
 JS_DIST     := clients/js/dist/index.js
 JS_DRIVER   := tests/clients/drivers/driver.mjs
+JS_TRACING  := tests/clients/drivers/tracing.mjs
 JS_BENCH    := tests/bench/clients/bench.mjs
 JS_SHOP     := examples/shop/js/shop.js
-JS_LINTED   := clients/js $(JS_DRIVER) $(JS_BENCH) $(JS_SHOP) examples/live \
+JS_LINTED   := clients/js $(JS_DRIVER) $(JS_TRACING) $(JS_BENCH) $(JS_SHOP) examples/live \
 	tests/compatibility/typescript.mjs
 
 # Keyv's test suite depends on SQLite without using it. Its install script would compile that.
@@ -232,7 +233,8 @@ $(JS_DIST): $(JS_DEPS) $(wildcard clients/js/src/*.ts) clients/js/tsconfig.build
 programs-clients-js: $(JS_DIST)
 	$(Q)mkdir -p $(CLIENTS)/js/node_modules
 	$(Q)ln -sfn $(CURDIR)/clients/js $(CLIENTS)/js/node_modules/insi
-	$(Q)cp $(JS_DRIVER) $(JS_BENCH) $(CLIENTS)/js && cp $(JS_SHOP) $(CLIENTS)/js/shop.mjs
+	$(Q)ln -sfn $(CURDIR)/clients/js/node_modules/@opentelemetry $(CLIENTS)/js/node_modules/
+	$(Q)cp $(JS_DRIVER) $(JS_TRACING) $(JS_BENCH) $(CLIENTS)/js && cp $(JS_SHOP) $(CLIENTS)/js/shop.mjs
 	$(call launcher,driver-js,node $(CLIENTS)/js/driver.mjs)
 	$(call launcher,bench-js,node $(CLIENTS)/js/bench.mjs)
 	$(call launcher,shop-js,node $(CLIENTS)/js/shop.mjs)
@@ -270,7 +272,8 @@ STATICCHECK_VERSION := v0.8.2
 GO_ROOT     := $(CLIENTS)/go/$(GO_VERSION)
 STATICCHECK := $(CLIENTS)/go/staticcheck-$(STATICCHECK_VERSION)/staticcheck
 GO_ENV       = PATH=$(GO_ROOT)/bin:"$$PATH" GOROOT= GOTOOLCHAIN=local GOWORK=off
-GO_MODULES  := clients/go examples/shop/go tests/clients/drivers/go tests/bench/clients/go
+GO_MODULES  := clients/go clients/go/otelinsi examples/shop/go tests/clients/drivers/go \
+	tests/bench/clients/go
 go_build     = $(Q)$(GO_ENV) go build -C $(1) -buildvcs=false -o $(CLIENTS_BIN)/$(2)
 
 $(GO_ROOT)/bin/go:

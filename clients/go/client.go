@@ -55,6 +55,7 @@ type config struct {
 	pipelined     int
 	followLeader  bool
 	log           *slog.Logger
+	tracer        Tracer
 }
 
 // FromEnv takes the endpoints from INSI_ENDPOINT, separated by commas, and the token from
@@ -124,6 +125,7 @@ type Client struct {
 	authorization *[]string  // a pointer, so that printing a client does not show the token
 	timeout       time.Duration
 	log           *slog.Logger
+	tracer        Tracer
 	tls           *tls.Config
 	pool          atomic.Pointer[pool]
 	limitedAt     atomic.Pointer[time.Time] // when a call has last got 429
@@ -173,11 +175,15 @@ func Connect(options ...Option) (*Client, error) {
 		authorization:  &[]string{"Bearer " + cfg.token},
 		timeout:        cfg.timeout,
 		log:            cfg.log,
+		tracer:         cfg.tracer,
 		turns:          make(chan struct{}, cfg.connections),
 		renewalTurns:   make(chan struct{}, cfg.connections),
 		pipelinedTurns: make(chan struct{}, cfg.pipelined),
 		resultWaits:    make(chan struct{}, maxResultWaits),
 		workers:        newGroup(), waits: newGroup(), background: newGroup(), connections: newGroup(),
+	}
+	if c.tracer == nil {
+		c.tracer = noTracer{}
 	}
 	c.router.follows = cfg.followLeader && len(c.endpoints) > 1
 	c.router.nextCheck = time.Now().Add(checkInterval)

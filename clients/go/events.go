@@ -51,13 +51,24 @@ func (c *Client) Publish(ctx context.Context, topic string, data any) (index uin
 
 // PublishOptions are the options of a publish.
 type PublishOptions struct {
-	FollowUp bool // applies to the jobs of consumer groups; see [PushOptions]
+	FollowUp bool          // applies to the jobs of consumer groups; see [PushOptions]
+	Headers  HeadersOption // for these jobs, too; subscribers do not get them
 }
 
 // PublishWith is Publish with options.
 func (c *Client) PublishWith(ctx context.Context, topic string, data any, options PublishOptions) (index uint64, err error) {
+	publish := Operation{Type: "publish", Name: topic, Headers: headersOf(options.Headers)}
+	if err = publish.Headers.check(); err != nil {
+		return 0, err
+	}
 	var result struct{ Index uint64 }
-	err = c.postWork(ctx, "/events", fields{"topic": topic, "data": eventData(data)}, options.FollowUp, &result)
+	_, err = c.produce(ctx, publish, func(ctx context.Context, traced Headers) (string, error) {
+		if err := publish.Headers.needs().await(ctx, c); err != nil {
+			return "", err
+		}
+		body := func() fields { return fields{"topic": topic, "data": eventData(data)} }
+		return "", c.postMessage(ctx, "/events", body, publish.Headers, traced, options.FollowUp, &result)
+	})
 	return result.Index, err
 }
 

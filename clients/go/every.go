@@ -42,7 +42,7 @@ func (c *Client) Every(ctx context.Context, name string, interval time.Duration,
 // repeat calls claim, after the pause that it returns, and through outages. It ends with ctx or the
 // client, or at a fatal error. name is the key that has the claims.
 func (c *Client) repeat(ctx context.Context, what, name string, claim func(context.Context) (time.Duration, error)) error {
-	ctx, leave, err := c.workers.enter(ctx)
+	ctx, leave, err := c.workers.enter(c.tracer.Detach(ctx))
 	if err != nil {
 		return err
 	}
@@ -126,8 +126,13 @@ func (c *Client) runIfDue(ctx context.Context, name string, step int64, task fun
 	if _, err := claim.Commit(context.WithoutCancel(ctx)); err != nil {
 		return 0, err
 	}
-	if err := protect(func() error { return task(lock.Context()) }); err != nil {
-		c.report("a task has failed", err, "name", name)
+	running, span := c.tracer.Start(lock.Context(), Operation{Type: "run", Name: name})
+	failure := protect(func() error { return task(running) })
+	if failure != nil {
+		c.report("a task has failed", failure, "name", name)
+	}
+	if span != nil {
+		span.End("", failure)
 	}
 	return start, nil
 }

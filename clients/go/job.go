@@ -2,6 +2,7 @@ package insi
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,8 @@ import (
 
 const maxErrorBytes = 1024
 
+var errReturned = errors.New("the job was returned") // for the span of a nack without a cause
+
 // A Job is an item of a queue that this consumer has leased.
 type Job struct {
 	ID       string // what Push has returned; it stays the same through all attempts and moves
@@ -19,6 +22,7 @@ type Job struct {
 	Attempt  int // from 1
 	Priority int
 	OrderKey string
+	Headers  Headers // of its push or its event; nil if it has none
 	// Tx commits together with the ack, so its calls happen exactly once, however often the job runs.
 	// A call that it gets after the ack, or after the handler has returned, is logged as an error.
 	Tx *Tx
@@ -38,6 +42,9 @@ type Job struct {
 
 	returnedFor atomic.Pointer[error] // the cause of a nack that has succeeded; that may be nil
 
+	span    atomic.Pointer[Span]  // of the attempt, until it has ended
+	failure atomic.Pointer[error] // the first one, which the span shows
+
 	isOfWorker bool                      // only a worker keeps the lease while a call is repeated
 	stopsAt    atomic.Pointer[time.Time] // after a stop, all its calls share one timeout of the client
 	spaceWaits int
@@ -48,7 +55,8 @@ type Job struct {
 func (j *Job) Text() string { return string(j.Value) }
 
 // Context returns a context that ends when the job is acknowledged or returned, or when its lease
-// is lost or its time limit is over; then its [context.Cause] matches [ErrLeaseLost].
+// is lost or its time limit is over; then its [context.Cause] matches [ErrLeaseLost]. With
+// [WithTracer], it has the span of the attempt.
 func (j *Job) Context() context.Context { return j.ctx }
 
 // Stopping returns a channel that is closed when the job's worker stops, or its client is closed.
@@ -82,7 +90,14 @@ func (j *Job) SetResult(value []byte) {
 
 // Ack commits the job's Tx, and completes the job. It returns [ErrLeaseLost], and commits nothing,
 // if another consumer has got the job.
-func (j *Job) Ack(ctx context.Context) error { return j.ack(ctx, nil) }
+func (j *Job) Ack(ctx context.Context) error {
+	err := j.ack(ctx, nil)
+	if errors.Is(err, ErrLeaseLost) && !j.isOfWorker {
+		j.noteFailure(err)
+		j.endSpan()
+	}
+	return err
+}
 
 // ack lets a plain ack share a call, unless acks is nil.
 func (j *Job) ack(ctx context.Context, acks *acker) error {
@@ -114,6 +129,7 @@ func (j *Job) Nack(ctx context.Context, delay time.Duration, cause error) error 
 	if j.isOverdue.Load() {
 		return j.checkNotDropped()
 	}
+	j.noteFailure(cmp.Or(cause, errReturned))
 	return j.nack(ctx, j.fields().with("delay", j.queue.client.allowTiny("delay", delay)), cause)
 }
 
@@ -129,6 +145,7 @@ func (j *Job) Postpone(ctx context.Context, delay time.Duration) error {
 // if the queue has no [WithDead]. Even then the job's Tx never commits, and in [Queue.Work] the
 // attempt fails as usual.
 func (j *Job) Fail(ctx context.Context, cause error) error {
+	j.noteFailure(cmp.Or(cause, errReturned))
 	return j.drop(ctx, level4, "Fail", j.fields().with("dead", true), cause)
 }
 
@@ -235,7 +252,14 @@ func (j *Job) Extend(ctx context.Context, d time.Duration) error {
 
 func (j *Job) fields() fields { return fields{"key": j.queue.name, "id": j.attemptID} }
 
-func (j *Job) begin(ctx context.Context) error {
+// begin starts the lease and the span, and returns ctx with that span.
+func (j *Job) begin(ctx context.Context) (context.Context, error) {
+	ctx, span := j.queue.client.tracer.Start(ctx,
+		Operation{Type: "process", Name: j.queue.name, Headers: j.Headers, JobID: j.ID, Attempt: j.Attempt})
+	if span != nil {
+		started := span // only this copy needs the heap
+		j.span.Store(&started)
+	}
 	extend := func(ctx context.Context, ttl time.Duration) error {
 		return j.queue.client.renew(ctx, "/queue/extend", j.fields().with("lease", ttl), ttl)
 	}
@@ -245,13 +269,28 @@ func (j *Job) begin(ctx context.Context) error {
 	err := j.lease.begin(ctx, j.sent, j.left)
 	j.lease.extend = extend
 	j.ctx = j.lease.ctx
-	return err
+	if err != nil {
+		j.noteFailure(err)
+		j.endSpan()
+	}
+	return ctx, err
+}
+
+func (j *Job) noteFailure(err error) { j.failure.CompareAndSwap(nil, &err) }
+
+func (j *Job) endSpan() {
+	if span := j.span.Swap(nil); span != nil {
+		(*span).End("", *cmp.Or(j.failure.Load(), new(error)))
+	}
 }
 
 func (j *Job) finish() {
 	j.isSealed.Store(true)
 	j.isDone.Store(true)
 	j.lease.end()
+	if !j.isOfWorker { // a worker's handler may continue after an ack
+		j.endSpan()
+	}
 }
 
 // report logs an error, unless it is nil.

@@ -145,6 +145,8 @@ type PushOptions struct {
 	FollowUp bool
 	// OrderKey keeps the job [Blocked] until all earlier jobs with this key have left the queue.
 	OrderKey string
+	// Headers stay with the job, such as insi.Headers{"tenant": "acme"}.
+	Headers HeadersOption
 }
 
 func (o PushOptions) check() error {
@@ -154,11 +156,13 @@ func (o PushOptions) check() error {
 	if max(len(o.Unique), len(o.OrderKey)) > maxKeyBytes {
 		return fmt.Errorf("%w: the unique name or the order key has more than %d bytes", ErrKeyTooLong, maxKeyBytes)
 	}
-	return nil
+	return headersOf(o.Headers).check()
 }
 
 func (o PushOptions) needs() requirement {
-	switch {
+	switch headers := headersOf(o.Headers); {
+	case len(headers) > 0:
+		return headers.needs()
 	case o.OrderKey != "":
 		return requirement{level6, "a push with an order key"}
 	case o.Priority != 0 || o.Unique != "":
@@ -169,17 +173,21 @@ func (o PushOptions) needs() requirement {
 
 // PushWith is Push with options.
 func (q *Queue) PushWith(ctx context.Context, value []byte, options PushOptions) (id string, err error) {
-	if err = options.check(); err == nil {
-		err = options.needs().await(ctx, q.client)
-	}
-	if err != nil {
+	if err = options.check(); err != nil {
 		return "", err
 	}
-	var result struct{ Job string }
-	err = q.use(ctx, options.FollowUp, func() error {
-		return q.client.postWork(ctx, "/queue/push", q.pushFields(value, options), options.FollowUp, &result)
+	push := Operation{Type: "push", Name: q.name, Headers: headersOf(options.Headers)}
+	return q.client.produce(ctx, push, func(ctx context.Context, traced Headers) (string, error) {
+		if err := options.needs().await(ctx, q.client); err != nil {
+			return "", err
+		}
+		var result struct{ Job string }
+		body := func() fields { return q.pushFields(value, options) }
+		err := q.use(ctx, options.FollowUp, func() error {
+			return q.client.postMessage(ctx, "/queue/push", body, push.Headers, traced, options.FollowUp, &result)
+		})
+		return result.Job, err
 	})
-	return result.Job, err
 }
 
 // postWork posts a write that may be a follow-up. Below level 5, it counts as that of a producer.
@@ -208,7 +216,8 @@ func (q *Queue) Pop(ctx context.Context, wait time.Duration) (*Job, error) {
 		if err != nil {
 			return nil, err
 		}
-		return jobs[0], jobs[0].begin(ctx)
+		_, err = jobs[0].begin(ctx)
+		return jobs[0], err
 	}, func(late *Job) {
 		late.finish()
 		late.giveBack()
@@ -337,6 +346,7 @@ func (q *Queue) pop(ctx context.Context, w waiter, count int, consumer string) (
 		Priority int     `json:"priority"`
 		Lease    seconds `json:"lease"`
 		OrderKey string  `json:"order_key"`
+		Headers  Headers `json:"headers"`
 	}
 	type popped struct {
 		leased
@@ -378,8 +388,8 @@ func (q *Queue) pop(ctx context.Context, w waiter, count int, consumer string) (
 			return nil, err
 		}
 		job := &Job{ID: one.Job, Value: value, Attempt: one.Attempt, Priority: one.Priority, OrderKey: one.OrderKey,
-			queue: q, attemptID: one.ID, isOfWorker: consumer != "", stopping: q.client.workers.ctx.Done(),
-			sent: sent, left: time.Duration(one.Lease), lease: lease{lost: ErrLeaseLost, ttl: ttl}}
+			Headers: one.Headers, queue: q, attemptID: one.ID, isOfWorker: consumer != "",
+			stopping: q.client.workers.ctx.Done(), sent: sent, left: time.Duration(one.Lease), lease: lease{lost: ErrLeaseLost, ttl: ttl}}
 		job.Tx = &Tx{client: q.client, job: job}
 		jobs = append(jobs, job)
 	}

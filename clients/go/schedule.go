@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -132,6 +133,7 @@ func (q *Queue) Schedule(ctx context.Context, name string, times Times, value []
 	if err := options.check(); err != nil { // the first push may be months away
 		return err
 	}
+	options.Headers = maps.Clone(headersOf(options.Headers))
 	c, key, started := q.client, q.name+"/schedule/"+name, wallClock().UnixMilli()
 	s := schedule{queue: q, key: key, times: times, value: value, options: options, checkFuture: c.futureCheck(key)}
 	cron, needsRecord := times.(zonedTimes)
@@ -212,7 +214,7 @@ func (s *schedule) pushIfDue(ctx context.Context) (next time.Time, err error) {
 	due := latest(s.times, claimed, now)
 	if !due.IsZero() {
 		claimed = due.Add(time.Millisecond - 1).Truncate(time.Millisecond) // or due would come again
-		tx.PushWith(s.queue, s.value, s.options)
+		tx.PushWith(s.queue, s.value, s.options).isTentative = true
 	}
 	if !last.Exists() || !due.IsZero() {
 		if _, err := tx.Set(s.key, strconv.AppendInt(nil, claimed.UnixMilli(), 10)).Commit(ctx); err != nil {

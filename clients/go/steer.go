@@ -129,7 +129,8 @@ type Item struct {
 	Error    string        // why the last attempt has failed
 	Origin   string        // the queue that a dead letter came from
 	OrderKey string
-	Consumer string // the worker that holds a leased job; see [WithConsumer]
+	Consumer string  // the worker that holds a leased job; see [WithConsumer]
+	Headers  Headers // nil with [ItemsOptions.NoValues]
 }
 
 // Text returns the value as a string.
@@ -142,13 +143,14 @@ type listedItem struct {
 	Bytes, Attempts, Priority  int
 	OrderKey                   string `json:"order_key"`
 	Age, Due                   seconds
+	Headers                    Headers
 }
 
 func (it listedItem) in(state State) (Item, error) {
 	entry, err := it.entry(OfValues)
 	return Item{ID: it.Job, State: state, Value: entry.Value, Size: it.Bytes, Attempts: it.Attempts,
 		Age: time.Duration(it.Age), Due: time.Duration(it.Due), Error: it.Error, Origin: it.From,
-		Priority: it.Priority, OrderKey: it.OrderKey, Consumer: it.Consumer}, err
+		Priority: it.Priority, OrderKey: it.OrderKey, Consumer: it.Consumer, Headers: it.Headers}, err
 }
 
 // Items yields the jobs of a state, in the order in which they will come. A job that changes its

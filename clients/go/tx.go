@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 )
 
@@ -19,6 +21,8 @@ type Tx struct {
 	calls  []txCall
 	job    *Job // the job whose Tx this is
 	err    error
+	// Programs compete for its push, so one that gets ErrConflict has had nothing to do.
+	isTentative bool
 }
 
 type txCall struct {
@@ -30,10 +34,20 @@ type txCall struct {
 	needs     requirement
 	pushed    *Queue
 	acked     *Job
+	message   *Operation // of a push or a publish, whose body lacks the headers
+	traced    Headers    // its headers, with the context of its span
 }
 
-// encode returns the body, with the options that the cluster's level allows.
-func (call txCall) encode(ctx context.Context, c *Client) ([]byte, error) {
+// encode returns the body, with its headers, and the options that the cluster's level allows.
+func (call txCall) encode(ctx context.Context, c *Client, hasContext bool) ([]byte, error) {
+	headers := call.traced
+	if call.message != nil && (!hasContext || headers == nil) {
+		headers = call.message.Headers
+	}
+	if len(headers) > 0 {
+		text, _ := marshal(headers) // strings cannot fail
+		call.body = fmt.Appendf(nil, `{"headers":%s,%s`, text, call.body[1:])
+	}
 	start, level := `{"evict":true,`, int32(level4)
 	if call.followUp {
 		start, level = `{"follow_up":true,`, level5
@@ -114,6 +128,7 @@ func (tx *Tx) PushWith(queue *Queue, value []byte, options PushOptions) *Tx {
 	tx.fail(options.check())
 	call := tx.add("/queue/push", queue.pushFields(value, options)).last()
 	call.pushed, call.needs, call.followUp = queue, options.needs(), options.FollowUp
+	call.message = &Operation{Type: "push", Name: queue.name, Headers: maps.Clone(headersOf(options.Headers))}
 	return tx
 }
 
@@ -143,12 +158,16 @@ func (tx *Tx) Purge(queue string) *Tx { return tx.add("/queue/purge", fields{"ke
 
 // Publish publishes an event, as [Client.Publish] does.
 func (tx *Tx) Publish(topic string, data any) *Tx {
-	return tx.add("/events", fields{"topic": topic, "data": eventData(data)})
+	return tx.PublishWith(topic, data, PublishOptions{})
 }
 
 // PublishWith is Publish with options.
 func (tx *Tx) PublishWith(topic string, data any, options PublishOptions) *Tx {
-	tx.Publish(topic, data).last().followUp = options.FollowUp
+	headers := maps.Clone(headersOf(options.Headers))
+	tx.fail(headers.check())
+	call := tx.add("/events", fields{"topic": topic, "data": eventData(data)}).last()
+	call.needs, call.followUp = headers.needs(), options.FollowUp
+	call.message = &Operation{Type: "publish", Name: topic, Headers: headers}
 	return tx
 }
 
@@ -232,6 +251,31 @@ func (tx *Tx) Commit(ctx context.Context) (Commit, error) {
 	if tx.err != nil {
 		return Commit{}, tx.err
 	}
+	if _, isOff := tx.client.tracer.(noTracer); isOff {
+		return tx.commitWhenAble(ctx)
+	}
+	traced, spans := &Tx{client: tx.client, calls: slices.Clone(tx.calls)}, map[int]Span{}
+	for at, call := range tx.calls {
+		if call.message != nil {
+			_, spans[at] = tx.client.tracer.Start(ctx, *call.message)
+			traced.calls[at].traced = call.message.Headers.withContext(spans[at])
+		}
+	}
+	commit, err := traced.commitWhenAble(ctx)
+	if tx.isTentative && errors.Is(err, ErrConflict) {
+		return commit, err // only a span that ends is exported
+	}
+	for at, span := range spans {
+		var id string
+		if err == nil && at < len(commit.Results) {
+			id, _ = commit.JobID(at) // a publish has none
+		}
+		span.End(id, err)
+	}
+	return commit, err
+}
+
+func (tx *Tx) commitWhenAble(ctx context.Context) (Commit, error) {
 	for {
 		commit, err := tx.commitOnce(ctx)
 		job := tx.firstAcked()
@@ -274,9 +318,9 @@ func (tx *Tx) commitOnce(ctx context.Context) (Commit, error) {
 
 func (tx *Tx) commit(ctx context.Context) (Commit, error) {
 	acks := tx.firstAcked() != nil
-	body, takes := []byte(`{"do":[`), false
+	isTraced := false
 	for _, call := range tx.calls {
-		takes = takes || call.path == "/queue/pop" || call.path == "/lock/acquire"
+		isTraced = isTraced || call.traced != nil
 		if err := call.needs.await(ctx, tx.client); err != nil {
 			return Commit{}, err
 		}
@@ -285,19 +329,10 @@ func (tx *Tx) commit(ctx context.Context) (Commit, error) {
 				return Commit{}, err
 			}
 		}
-		encoded, err := call.encode(ctx, tx.client)
-		if err != nil {
-			return Commit{}, err
-		}
-		body = append(append(body, encoded...), ',')
 	}
-	body = append(bytes.TrimSuffix(body, []byte(",")), "]}"...)
-
 	for created := 0; ; created++ {
-		r := newPost("/transaction", body) // with a new key: the old one has its refusal
-		r.isStrict, r.skipsBatch = true, takes
 		result := Commit{calls: tx.calls}
-		_, err := tx.client.do(ctx, r, &result)
+		err := tx.client.writeTraced(ctx, isTraced, func(hasContext bool) error { return tx.post(ctx, hasContext, &result) })
 		if err == nil {
 			for _, call := range tx.calls {
 				if call.acked != nil {
@@ -322,6 +357,23 @@ func (tx *Tx) commit(ctx context.Context) (Commit, error) {
 			return Commit{}, err
 		}
 	}
+}
+
+// post sends the calls with a new idempotency key, because an earlier one has its refusal.
+func (tx *Tx) post(ctx context.Context, hasContext bool, result *Commit) error {
+	body, takes := []byte(`{"do":[`), false
+	for _, call := range tx.calls {
+		takes = takes || call.path == "/queue/pop" || call.path == "/lock/acquire"
+		encoded, err := call.encode(ctx, tx.client, hasContext)
+		if err != nil {
+			return err
+		}
+		body = append(append(body, encoded...), ',')
+	}
+	r := newPost("/transaction", append(bytes.TrimSuffix(body, []byte(",")), "]}"...))
+	r.isStrict, r.skipsBatch = true, takes
+	_, err := tx.client.do(ctx, r, result)
+	return err
 }
 
 func (tx *Tx) add(path string, body fields) *Tx {

@@ -48,7 +48,7 @@ func (q *Queue) Work(ctx context.Context, concurrency int, handle func(context.C
 	if err != nil {
 		return err
 	}
-	ctx, leave, err := q.client.workers.enter(ctx)
+	ctx, leave, err := q.client.workers.enter(q.client.tracer.Detach(ctx))
 	if err != nil {
 		return err
 	}
@@ -122,10 +122,12 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs, 
 		return nil
 	}
 	j.stopping = worker.Done()
-	if err := j.begin(ctx); err != nil {
+	ctx, err := j.begin(ctx)
+	if err != nil {
 		j.report("cannot begin a job", err)
 		return nil
 	}
+	defer j.endSpan()
 	defer j.lease.end()
 	j.lease.keep(j.lease.ctx)
 
@@ -159,11 +161,13 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs, 
 		}
 		if isAny(err, ErrLeaseLost, ErrUnavailable, ErrOutcomeUnknown) {
 			// If it is still open, its lease returns it.
+			j.noteFailure(err)
 			j.report("cannot complete a job", errors.Join(err, j.lease.err()))
 			return ended
 		}
 	}
-	if !j.explains(err) {
+	if err != nil && !j.explains(err) {
+		j.noteFailure(err)
 		j.report("a job has failed", err)
 	}
 	if !j.isDone.Load() {

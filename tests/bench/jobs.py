@@ -3,6 +3,7 @@
     pages     a page of items, a removal by job and a purge, with few jobs and with many
     others    how long other clients wait beside these calls, and while memory is freed
     speed     push, pop and ack; with --against, in turn with another build
+    headers   jobs with a traceparent, and without; with --against, beside the other build's
     priority  pops of urgent jobs, above few and many jobs of a lower priority
     order     jobs with order keys; pops beside many blocked jobs, and their purge
     batchget  /batchget of 100 keys, next to 100 GETs
@@ -227,6 +228,25 @@ def measure_speed(table: Table, options: argparse.Namespace) -> None:
             compare(f"{what} in turn", call, queues)
 
 
+def measure_headers(table: Table, options: argparse.Namespace) -> None:
+    """The other build gets no headers, because it may be too old for them."""
+    with contextlib.ExitStack() as stack:
+        cases = [(options.against, "job")] if options.against else []
+        cases += [(binaries.INSID, "job"), (binaries.INSID, "traced-job")]
+        loads = []
+        for insid, call in cases:
+            queue = Queue(stack.enter_context(serving(insid)), lease=DAY)
+            queue.fill(10 * FEW)
+            arguments = ["insi", call, queue.token]
+            loads.append(partial(load, queue.node.http_port, arguments, CONNECTIONS, 1))
+        *others, plain, traced = take_turns(options, "rate", *loads)
+    base, what = (others or [plain])[0], f"push, pop and ack in turn, {CONNECTIONS} connections"
+    table.add(f"{what}, the other build" if others else what, statistics.median(base), "/s")
+    if others:
+        add_comparison(table, "without headers", plain, base, "/s", target_ratio=">= 0.97")
+    add_comparison(table, "with a traceparent", traced, base, "/s", target_ratio=">= 0.9")
+
+
 def measure_priority(table: Table, options: argparse.Namespace) -> None:
     """A pop takes a whole batch, or the round trip would hide what an item costs."""
 
@@ -311,6 +331,7 @@ PARTS = {
     "pages": measure_pages,
     "others": measure_others,
     "speed": measure_speed,
+    "headers": measure_headers,
     "priority": measure_priority,
     "order": measure_order,
     "batchget": measure_batchget,

@@ -5,6 +5,7 @@
 -- call: get, set, cache/get, cache/set, atomic/add, or queue: a push and a pop in turn, of one queue.
 -- job: a push, a pop and an ack in turn, of that queue, which must have a lease.
 -- keyed-job: the same, with ORDER_KEYS order keys in turn.
+-- traced-job: as job, with a traceparent.
 -- Also batchget of 100 keys, batchset, the transactions and publishes below, or mixed: two-workers
 -- and a set in turn.
 -- Keys are chosen at random from KEYS; values are 64 bytes unless told. etcd takes the same keys and values in
@@ -106,7 +107,10 @@ local function insi(call, key, value, headers, i)
         local body = '{"key":"queue","value":"%s","order_key":"%d"}'
         return wrk.format("POST", "/db/api/v1/queue/push", headers,
                           body:format(value, (i - 1) / 2 % ORDER_KEYS))
-    elseif call == "queue" or call == "job" or call == "keyed-job" then
+    elseif call == "traced-job" and i % 2 == 1 then
+        local body = '{"key":"queue","value":"%s","headers":{"traceparent":"00-%032x-%016x-01"}}'
+        return wrk.format("POST", "/db/api/v1/queue/push", headers, body:format(value, i, i))
+    elseif call == "queue" or call:match("job$") then
         call = i % 2 == 1 and "queue/push" or "queue/pop"
     elseif call == "mixed" then
         call = i % 2 == 1 and "two-workers" or "set"
@@ -140,7 +144,7 @@ function init(args)
         local value = string.format("%064d", i) .. filler
         prepared[i] = server == "etcd" and etcd(call, key, value) or insi(call, key, value, headers, i)
     end
-    if call == "job" or call == "keyed-job" then acknowledge_pops(headers) end
+    if call:match("job$") then acknowledge_pops(headers) end
 end
 
 function request()

@@ -5,8 +5,10 @@ import { CONDITIONS } from "./conditions.js";
 import { Context } from "./context.js";
 import { Conflict } from "./errors.js";
 import { subscribe, type Gap, type TopicEvent } from "./events.js";
+import { checkHeaders, HEADERS_LEVEL, orWithoutContext, withContext } from "./headers.js";
 import { Cache, Counter, Keys, Space } from "./keys.js";
 import { acquire, type Lock, type LockInfo, type LockOptions } from "./lock.js";
+import type { Send } from "./ordered.js";
 import { listQueues, Queue, type QueueInfo, type QueueOptions } from "./queue.js";
 import { rateLimit, register } from "./recipes.js";
 import type { RateLimit, RateLimitOptions, RegisterOptions, Registration } from "./recipes.js";
@@ -14,7 +16,8 @@ import { every } from "./schedule.js";
 import { settingsOf, type ConnectOptions } from "./settings.js";
 import type { Stream, StreamOptions } from "./stream.js";
 import { backoff, sleep } from "./time.js";
-import { followUpField, Tx, type FollowUpOptions } from "./transaction.js";
+import { inBackground, spanning } from "./tracer.js";
+import { followUpField, Tx, type MessageOptions } from "./transaction.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
 import { encode, Entry, eventFields, type Value } from "./value.js";
 import { Mirror, watch, type Batch, type MirrorOptions, type WatchOptions } from "./watch.js";
@@ -24,7 +27,7 @@ const LONGEST_WAIT = 60;
 
 const STRAY_PERCENT = /%(?![\da-f]{2})/gi;
 
-export interface PublishOptions extends FollowUpOptions, CallOptions {
+export interface PublishOptions extends MessageOptions, CallOptions {
   /** Such events of a topic keep the order of the calls. Concurrent ones may share an index. */
   ordered?: boolean | undefined;
 }
@@ -114,15 +117,29 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
 
   /** Publishes a Uint8Array, or anything that JSON can hold. Resolves to the event's index. */
   async publish(topic: string, data: unknown, options?: PublishOptions): Promise<number> {
-    let fields: object | Promise<object> = eventFields(topic, data);
-    if (options?.followUp) {
-      const copy = JSON.parse(JSON.stringify(fields)) as object; // `data` may change during the wait
-      fields = followUpField(this.#transport, options).then((mark) => ({ ...copy, ...mark }));
-    }
-    const written = options?.ordered
-      ? this.#context.publishes.write(topic, fields, options)
-      : this.#transport.write("/events", "then" in fields ? await fields : fields, options);
-    return (await written).index;
+    const [transport, headers] = [this.#transport, checkHeaders(options?.headers)];
+    const waits = options?.followUp || headers || transport.tracer;
+    const event = eventFields(topic, data);
+    // `data` may change during the wait.
+    const plain = { ...(waits ? (JSON.parse(JSON.stringify(event)) as object) : event), headers };
+    const span = transport.tracer?.start({ type: "publish", name: topic, headers });
+    let traced: object | undefined;
+    const prepare = async () => {
+      if (headers) await transport.needLevel(HEADERS_LEVEL, "a publish with headers", options);
+      Object.assign(plain, await followUpField(transport, options));
+      if (span) traced = await withContext(transport, plain, span, options);
+      return traced ?? plain;
+    };
+    const wrap = (send: Send) => (traced ? orWithoutContext(send(), () => send(plain)) : send());
+    const publish = async () => {
+      if (options?.ordered) {
+        const fields = waits ? prepare() : plain;
+        return this.#context.publishes.write(topic, fields, { signal: options.signal, wrap });
+      }
+      const fields = waits ? await prepare() : plain;
+      return wrap((other) => transport.write("/events", other ?? fields, options));
+    };
+    return (await spanning(span, publish)).index;
   }
 
   /**
@@ -154,7 +171,7 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
 
   /** Keeps a cache entry alive while this program lives, so that others can discover it. */
   register(key: string, value: Value, options: RegisterOptions = {}): Promise<Registration> {
-    return register(this.#context, key, value, options);
+    return inBackground(this.#transport.tracer, () => register(this.#context, key, value, options));
   }
 
   /**
@@ -236,7 +253,7 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
       "async lock(key, { ttl, wait, owner, limit, signal })",
       "locks(prefix, { signal })",
       "tx()",
-      "async publish(topic, data, { ordered, followUp, signal })",
+      "async publish(topic, data, { ordered, followUp, headers, signal })",
       "subscribe(topics, { after, signal })",
       "watch(prefix, { of, exact, after, signal })",
       "async mirror(prefix, { of, onChange, signal })",

@@ -2,6 +2,7 @@ import { Closed } from "./errors.js";
 import { OrderedWrites } from "./ordered.js";
 import type { Settings } from "./settings.js";
 import { Scope, sleep } from "./time.js";
+import { inBackground } from "./tracer.js";
 import { Transport } from "./transport.js";
 
 /** The seconds for which an ending client or worker waits for a grant that may be on its way. */
@@ -82,7 +83,7 @@ export class Context {
   async run(signal: AbortSignal | undefined, task: (stop: AbortSignal) => Promise<void>) {
     this.#closed.signal.throwIfAborted();
     const scope = new Scope(signal, this.#closing.signal);
-    const running = task(scope.signal);
+    const running = inBackground(this.transport.tracer, () => task(scope.signal));
     this.#tasks.add(running);
     try {
       await running;

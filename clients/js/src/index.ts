@@ -20,6 +20,7 @@ export type { RateLimit, RateLimitOptions, RegisterOptions, Registration } from 
 export type { ConnectOptions } from "./settings.js";
 export type { Stream, StreamOptions } from "./stream.js";
 export type { TokenFunction } from "./token.js";
+export type { JobHeaders, Tracer } from "./tracer.js";
 export type { Commit, FollowUpOptions, JobOptions, Tx } from "./transaction.js";
 export type { CallOptions } from "./transport.js";
 export type { Amount, Entry, Kind, Value } from "./value.js";

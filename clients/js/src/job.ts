@@ -4,6 +4,7 @@ import { Lease } from "./lease.js";
 import { Refusals } from "./refusals.js";
 import { resultKey } from "./result.js";
 import { backoff, now, Scope, sleep } from "./time.js";
+import type { JobHeaders, Span } from "./tracer.js";
 import { Tx } from "./transaction.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
 import { decode, encode, Payload, type Value } from "./value.js";
@@ -18,6 +19,7 @@ export interface JobBody {
   lease: number;
   priority?: number;
   order_key?: string;
+  headers?: JobHeaders;
 }
 
 /** What the jobs of one consumer share. */
@@ -89,6 +91,8 @@ export class Job extends Payload {
   readonly attempt: number;
   readonly priority: number;
   readonly orderKey: string | undefined;
+  /** Those of its push or its event. */
+  readonly headers: JobHeaders;
   /** A transaction that begins with the ack of this job. What you add happens exactly once. */
   readonly tx: Tx;
   /**
@@ -118,6 +122,8 @@ export class Job extends Payload {
   #stopping: Scope | undefined;
   #spaceWaits: { since: number; count: number } | undefined;
   #refusals: Refusals | undefined;
+  #span: Span | undefined;
+  #failure: { error: unknown } | undefined;
 
   /** @internal */
   constructor(
@@ -132,6 +138,7 @@ export class Job extends Payload {
     this.id = body.job;
     this.priority = body.priority ?? 0;
     this.orderKey = body.order_key;
+    this.headers = body.headers ?? {};
     this.#consumer = consumer;
     this.attemptId = body.id;
     this.attempt = body.attempt;
@@ -205,7 +212,7 @@ export class Job extends Payload {
       return share?.(this.attemptId) ?? this.#transport.write("/queue/ack", fields, options);
     };
     if (isPlain) await this.#call(ack);
-    else if (!this.tx.isCommitted) await this.tx.send(options);
+    else if (!this.tx.isCommitted) await this.inSpan(() => this.tx.send(options));
     this.settle();
   }
 
@@ -220,6 +227,7 @@ export class Job extends Payload {
    * @internal
    */
   async failAttempt(options?: NackOptions): Promise<void> {
+    this.noteFailure(options?.error ?? "the job was returned");
     this.settle();
     this.#wasReturned = true; // the cluster would still take an ack
     const { delay, error } = options ?? {};
@@ -235,6 +243,7 @@ export class Job extends Payload {
 
   /** Makes the job a dead letter at once, without `tx`. Throws Conflict if `dead` is not set. */
   async fail(error: unknown, options?: CallOptions): Promise<void> {
+    this.noteFailure(error);
     const fields = { dead: true, error: error === undefined ? undefined : describe(error) };
     this.returning = this.#return(4, "failing a job", fields, options).catch((cause: unknown) => {
       if (!(cause instanceof Conflict)) throw cause;
@@ -271,6 +280,32 @@ export class Job extends Payload {
     this.tx.seal();
     this.#lease.stop();
     this.#stopping?.detach();
+    if (!this.#consumer.isWorker) this.endSpan(); // A worker's handler may continue after an ack.
+  }
+
+  /** @internal */
+  startSpan(): void {
+    const { queue: name, headers, id: job, attempt } = this;
+    this.#span = this.#transport.tracer?.start({ type: "process", name, headers, job, attempt });
+  }
+
+  /** @internal */
+  inSpan<Result>(task: () => Result): Result {
+    return this.#span ? this.#span.run(task) : task();
+  }
+
+  /**
+   * The span shows the first error that ends the attempt.
+   * @internal
+   */
+  noteFailure(error: unknown): void {
+    this.#failure ??= { error };
+  }
+
+  /** @internal */
+  endSpan(): void {
+    this.#span?.end(this.#failure ?? {});
+    this.#span = undefined;
   }
 
   /**
@@ -383,6 +418,8 @@ export class Job extends Payload {
   #showFailure(call: Promise<void>): Promise<void> {
     return call.catch((error: unknown) => {
       this.heedsLoss = true;
+      if (error instanceof LeaseLost && !this.#isSettled) this.noteFailure(error);
+      if (error instanceof LeaseLost && !this.#consumer.isWorker) this.endSpan();
       throw error;
     });
   }

@@ -96,7 +96,10 @@ export function pickOptions(call: string, given: unknown, names: readonly string
   const picked: Record<string, unknown> = {};
   for (const name of names) {
     const value = options[name];
-    if (value === null && name === "ifAbsent") {
+    if (name === "headers" && value && !Object.hasOwn(options, name)) {
+      // A request passes for { signal }, but its cookies must not end up in a job.
+      warnOnce(`${call} ignores inherited headers,`, "such as those of a request");
+    } else if (value === null && name === "ifAbsent") {
       warnOnce(`${call} takes ifAbsent: null as false,`, "and replaces a blob that exists");
     } else if (value === null) {
       // A condition that is null is rather the result of a failed lookup.

@@ -20,9 +20,12 @@ interface Written {
   job?: string;
 }
 
+/** Sends a write, perhaps with other fields than it was given. */
+export type Send = (fields?: object) => Promise<Written>;
+
 interface WriteOptions extends CallOptions {
   /** Wraps the write if it is sent alone. Later writes wait for whatever this adds. */
-  wrap?: ((send: () => Promise<Written>) => Promise<Written>) | undefined;
+  wrap?: ((send: Send) => Promise<Written>) | undefined;
 }
 
 interface Write extends WriteOptions {
@@ -134,8 +137,11 @@ export class OrderedWrites {
   }
 
   async #sendAlone({ body, signal, deadline, wrap, resolve }: Write): Promise<void> {
-    const send = () =>
-      this.#transport.writeJson<Written>(this.#path, body, { signal, timeout: deadline - now() });
+    const send: Send = (fields) =>
+      this.#transport.writeJson<Written>(this.#path, fields ? JSON.stringify(fields) : body, {
+        signal,
+        timeout: deadline - now(),
+      });
     resolve(await (wrap ? wrap(send) : send()));
   }
 

@@ -1,12 +1,15 @@
 import { guard } from "./arguments.js";
 import type { Context } from "./context.js";
 import { BadResponse, Forbidden, LeaseLost, QueueEmpty, QueueNotFound } from "./errors.js";
+import { checkHeaders, orWithoutContext, withContext } from "./headers.js";
 import { Job, sourceOf, type Consumer, type JobBody } from "./job.js";
 import { idleWait, waitInLine, type Wait } from "./line.js";
+import type { Send } from "./ordered.js";
 import { waitForResult } from "./result.js";
 import { schedule } from "./schedule.js";
 import { checkDuration, now } from "./time.js";
 import { checkPattern, checkReplacement } from "./topics.js";
+import { spanning, type JobHeaders } from "./tracer.js";
 import { createQueue, followUpField, newFeatureOfMove, pushFields } from "./transaction.js";
 import type { FollowUpOptions, JobOptions, Tx } from "./transaction.js";
 import type { CallOptions, Reply, Transport } from "./transport.js";
@@ -75,6 +78,8 @@ export class Item extends Payload<Value | undefined> {
   readonly attempts: number;
   readonly priority: number;
   readonly orderKey?: string | undefined;
+  /** Empty with `values: false`. Only a program's own mock may lack it. */
+  readonly headers?: JobHeaders;
   /** The worker that holds a leased job. */
   readonly consumer?: string | undefined;
   /** The seconds since the push. A job of a release before 0.4.0 has none. */
@@ -97,6 +102,7 @@ export class Item extends Payload<Value | undefined> {
     this.attempts = body.attempts;
     this.priority = body.priority ?? 0;
     this.orderKey = body.order_key;
+    this.headers = body.headers ?? {};
     this.consumer = body.consumer;
     this.age = body.age;
     this.due = body.due;
@@ -126,7 +132,7 @@ export interface QueueInfo extends QueueLength, Omit<QueueOptions, "results" | "
   discarded?: number;
 }
 
-type ItemBody = Pick<Item, "attempts" | "age" | "due" | "error" | "consumer"> & {
+type ItemBody = Pick<Item, "attempts" | "age" | "due" | "error" | "consumer" | "headers"> & {
   job?: string;
   value?: string;
   encoding?: string;
@@ -226,20 +232,30 @@ export class Queue {
   async push(value: Value, options?: PushOptions): Promise<string | undefined> {
     const { transport, pushes } = this.#context;
     const { fields, newFeature } = pushFields(this.name, value, options);
+    const span = transport.tracer?.start({
+      type: "push",
+      name: this.name,
+      headers: fields.headers,
+    });
+    let traced: object | undefined;
     const prepare = async () => {
       if (newFeature) await transport.needLevel(...newFeature, options);
       Object.assign(fields, await followUpField(transport, options));
       await this.prepare(options);
-      return fields;
+      if (span) traced = await withContext(transport, fields, span, options);
+      return traced ?? fields;
     };
-    const wrap = <Result>(send: () => Promise<Result>) => this.#use(options, send);
-    if (options?.orderKey !== undefined) {
-      const name = `${this.name}\0${options.orderKey}`;
-      return (await pushes.write(name, prepare(), { signal: options.signal, wrap })).job;
-    }
-    await prepare();
-    return (await wrap(() => transport.write<{ job?: string }>("/queue/push", fields, options)))
-      .job;
+    const wrap = (send: Send) =>
+      this.#use(options, () => (traced ? orWithoutContext(send(), () => send(fields)) : send()));
+    const push = async () => {
+      if (options?.orderKey !== undefined) {
+        const name = `${this.name}\0${options.orderKey}`;
+        return pushes.write(name, prepare(), { signal: options.signal, wrap });
+      }
+      const prepared = await prepare();
+      return wrap((other) => transport.write("/queue/push", other ?? prepared, options));
+    };
+    return (await spanning(span, push, ({ job }) => job)).job;
   }
 
   /**
@@ -272,7 +288,8 @@ export class Queue {
         throw new RangeError(`${option} must have 1 to 480 bytes`);
       }
     }
-    const push = (tx: Tx) => tx.push(this, value, { priority, unique, orderKey });
+    const headers = checkHeaders(options.headers);
+    const push = (tx: Tx) => tx.push(this, value, { priority, unique, orderKey, headers });
     return schedule(this.#context, this.name, name, cron, push, options);
   }
 
@@ -286,6 +303,7 @@ export class Queue {
       try {
         if (job?.lease.isStale) await job.lease.refresh(signal);
         job?.lease.watch({ renew: false });
+        job?.startSpan();
         return job;
       } catch (error) {
         if (job && signal?.aborted) {
@@ -512,9 +530,9 @@ export class Queue {
   static {
     guard(this, [
       "async create({ followUp, signal })",
-      "async push(value, { delay, priority, unique, orderKey, followUp, signal })",
+      "async push(value, { delay, priority, unique, orderKey, followUp, headers, signal })",
       "async result(id, { wait, signal })",
-      "async schedule(name, cron, value, { tz, priority, unique, orderKey, signal })",
+      "async schedule(name, cron, value, { tz, priority, unique, orderKey, headers, signal })",
       "async now(ids, { signal })",
       "async pop({ wait, required, signal })",
       "async length({ signal })",

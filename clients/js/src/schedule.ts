@@ -10,6 +10,7 @@ import { isolator } from "./isolation.js";
 import type { Keys } from "./keys.js";
 import { acquire } from "./lock.js";
 import { backoff, checkDuration, sleep } from "./time.js";
+import { spanning } from "./tracer.js";
 import { Tx } from "./transaction.js";
 import type { CallOptions } from "./transport.js";
 import { entryOf, fitsKey, type Entry, type EntryBody } from "./value.js";
@@ -84,7 +85,9 @@ export function every(
       const tx = new Tx(context.transport).holds(lock).check(name, entry);
       // Without the signal: a claim that is cut short may lose its slot for everybody.
       await tx.set(name, String(slot)).commit();
-      await finished(Promise.resolve(task).then(isolate)).catch(report);
+      const span = context.transport.tracer?.start({ type: "run", name });
+      const traced = span ? () => span.run(task) : task;
+      await spanning(span, () => finished(Promise.resolve(traced).then(isolate))).catch(report);
       if (lock.lost.aborted) report(lock.lost.reason);
     } finally {
       await lock.release().catch(report);
@@ -193,6 +196,7 @@ export function schedule(
     const due = times.latest(Math.min(after, time), time);
     if (due !== undefined || !entry) {
       const tx = new Tx(transport).check(key, entry).set(key, String(due ?? time));
+      tx.isTentative = true;
       await (due === undefined ? tx : push(tx)).commit({ signal });
     }
     checked = time;

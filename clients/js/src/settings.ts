@@ -1,6 +1,7 @@
 import { pickOptions, warnOnce } from "./options.js";
 import { fetchStack, isPlainNodeFetch, type Fetch, type Stack } from "./stack.js";
 import { checkToken, type TokenFunction } from "./token.js";
+import { tracedStack, type Tracer } from "./tracer.js";
 import { locate } from "./url.js";
 
 export interface ConnectOptions {
@@ -22,6 +23,8 @@ export interface ConnectOptions {
   fetch?: Fetch | undefined;
   /** Receives the errors of work in the background, and its name. Default: `console.error`. */
   onError?: ((error: unknown, source: string) => void) | undefined;
+  /** `tracing()` of `insi/otel` makes spans for jobs and events. Default: no spans. */
+  tracing?: Tracer | undefined;
 }
 
 export interface Settings {
@@ -36,9 +39,19 @@ export interface Settings {
   /** The client is in a page of another origin, so each GET needs a CORS preflight. */
   preflights: boolean;
   onError: (error: unknown, source: string) => void;
+  tracer: Tracer | undefined;
 }
 
-const OPTIONS = ["endpoints", "token", "timeout", "ca", "fetch", "onError", "followLeader"];
+const OPTIONS = [
+  "endpoints",
+  "token",
+  "timeout",
+  "ca",
+  "fetch",
+  "onError",
+  "followLeader",
+  "tracing",
+];
 
 /** Leaves the last attempt time to end within the ten minutes that an idempotency key lasts. */
 const LONGEST_TIMEOUT = 300;
@@ -119,12 +132,18 @@ export function settingsOf(given: ConnectOptions): Settings {
   if (!(timeout > 0 && timeout <= LONGEST_TIMEOUT)) {
     throw new RangeError(`timeout must be above 0 and at most ${LONGEST_TIMEOUT} seconds`);
   }
+  const { tracing: tracer } = options;
+  if (tracer !== undefined && typeof tracer.start !== "function") {
+    throw new TypeError('tracing must be what tracing() of "insi/otel" returns');
+  }
+  const stack = stackOf({ ca, fetch: options.fetch });
   return {
     nodes,
     token,
     timeout,
     followLeader,
-    stack: stackOf({ ca, fetch: options.fetch }),
+    stack: tracer ? tracedStack(stack, tracer) : stack,
+    tracer,
     resends: !IS_NODE,
     preflights:
       !!PAGE_ORIGIN && !options.fetch && nodes.some((node) => !node.startsWith(`${PAGE_ORIGIN}/`)),

@@ -10,10 +10,12 @@ import {
   StorageFull,
 } from "./errors.js";
 import { isTransient } from "./failures.js";
+import { checkHeaders, HEADERS_LEVEL, orWithoutContext, withContext } from "./headers.js";
 import type { Job } from "./job.js";
 import type { EvictOptions } from "./keys.js";
 import type { Lock } from "./lock.js";
 import type { Queue } from "./queue.js";
+import type { JobHeaders, Operation, Span } from "./tracer.js";
 import type { CallOptions, Feature, Transport } from "./transport.js";
 import { digits, encode, entryOf, eventFields, kindName } from "./value.js";
 import type { Amount, Entry, EntryBody, Value } from "./value.js";
@@ -36,7 +38,12 @@ export interface FollowUpOptions {
   followUp?: boolean | undefined;
 }
 
-export interface JobOptions extends FollowUpOptions {
+export interface MessageOptions extends FollowUpOptions {
+  /** Texts that stay with the job. Those of an event go to the jobs of consumer groups. */
+  headers?: JobHeaders | undefined;
+}
+
+export interface JobOptions extends MessageOptions {
   /** The seconds until the job can be popped. */
   delay?: number | undefined;
   /** From -9 to 9. A job with a higher one is popped first. Default: 0. */
@@ -52,7 +59,9 @@ type CacheSetOptions = { ttl?: number | undefined } & EvictOptions & CacheCondit
 interface Step extends FollowUpOptions {
   /** The method and its subject, for messages. */
   label: string;
-  body: { call: string; key?: unknown };
+  body: { call: string; key?: unknown; headers?: JobHeaders };
+  /** A push or a publish has it. */
+  operation?: Operation;
   result?: (body: never) => unknown;
   queue?: Queue | string;
   job?: Job;
@@ -76,9 +85,19 @@ export function pushFields(key: string, value: Value, options: JobOptions | unde
   const { delay, priority: rank, unique, orderKey } = options ?? {};
   const priority = rank === 0 ? undefined : rank;
   let newFeature: Feature | undefined;
-  if (orderKey !== undefined) newFeature = [6, "a push with orderKey"];
+  const headers = checkHeaders(options?.headers);
+  if (headers) newFeature = [HEADERS_LEVEL, "a push with headers"];
+  else if (orderKey !== undefined) newFeature = [6, "a push with orderKey"];
   else if ((priority ?? unique) !== undefined) newFeature = [4, "a push with priority or unique"];
-  const fields = { key, ...encode({ value }), delay, priority, unique, order_key: orderKey };
+  const fields = {
+    key,
+    ...encode({ value }),
+    delay,
+    priority,
+    unique,
+    order_key: orderKey,
+    headers,
+  };
   return { fields, newFeature };
 }
 
@@ -106,6 +125,11 @@ export class Tx {
   readonly #steps: Step[] = [];
   #isSealed = false;
   #isCommitted = false;
+  /**
+   * Programs compete for its push, so one that gets Conflict has had nothing to do.
+   * @internal
+   */
+  isTentative = false;
 
   /** @internal */
   constructor(transport: Transport) {
@@ -202,7 +226,9 @@ export class Tx {
     const { fields, newFeature } = pushFields(key, value, options);
     const result = (body: { job?: string }) => body.job;
     const followUp = options?.followUp;
-    return this.#add("push", key, "/queue/push", fields, { queue, result, newFeature, followUp });
+    const operation: Operation = { type: "push", name: key, headers: fields.headers };
+    const more = { queue, result, newFeature, followUp, operation };
+    return this.#add("push", key, "/queue/push", fields, more);
   }
 
   /** Makes these jobs ready, if they are delayed or leased. */
@@ -228,10 +254,21 @@ export class Tx {
     return this.#steer("purge", "/queue/purge", queue, {});
   }
 
-  publish(topic: string, data: unknown, options?: FollowUpOptions): this {
+  publish(topic: string, data: unknown, options?: MessageOptions): this {
     // The caller may change the object before the commit.
     const fields = JSON.parse(JSON.stringify(eventFields(topic, data))) as object;
-    return this.#add("publish", topic, "/events", fields, { followUp: options?.followUp });
+    const headers = checkHeaders(options?.headers);
+    return this.#add(
+      "publish",
+      topic,
+      "/events",
+      { ...fields, headers },
+      {
+        followUp: options?.followUp,
+        newFeature: headers && [HEADERS_LEVEL, "a publish with headers"],
+        operation: { type: "publish", name: topic, headers },
+      },
+    );
   }
 
   cacheSet(key: string, value: Value, options?: CacheSetOptions): this {
@@ -297,9 +334,31 @@ export class Tx {
    * @internal
    */
   async send(options: CallOptions | undefined): Promise<Commit> {
+    const { tracer } = this.#transport;
+    if (!tracer) return this.#sendWhenAble(options, []);
+    const spans = this.#steps.map(({ operation }) => operation && tracer.start(operation));
+    try {
+      const commit = await this.#sendWhenAble(options, spans);
+      for (const [at, span] of spans.entries()) {
+        span?.end(this.#steps[at]?.queue ? { job: commit.results[at] as string | undefined } : {});
+      }
+      return commit;
+    } catch (error) {
+      // Only a span that ends is exported.
+      if (!(this.isTentative && error instanceof Conflict))
+        for (const span of spans) span?.end({ error });
+      throw error;
+    }
+  }
+
+  /** `spans` are by the places of the calls. */
+  async #sendWhenAble(
+    options: CallOptions | undefined,
+    spans: (Span | undefined)[],
+  ): Promise<Commit> {
     for (;;) {
       try {
-        return await this.#sendOnce(options);
+        return await this.#sendOnce(options, spans);
       } catch (error) {
         const job = this.#steps.find((step) => step.job)?.job;
         const isFull = error instanceof StorageFull || error instanceof QuotaExceeded;
@@ -308,7 +367,7 @@ export class Tx {
     }
   }
 
-  async #sendOnce(options: CallOptions | undefined): Promise<Commit> {
+  async #sendOnce(options: CallOptions | undefined, spans: (Span | undefined)[]): Promise<Commit> {
     const [steps, transport] = [this.#steps, this.#transport];
     if (steps.some((step) => step.isConditional)) {
       await transport.needLevel(3, "a write with conditions", options);
@@ -330,10 +389,15 @@ export class Tx {
       else calls.push(body);
       if (typeof queue === "object") await queue.prepare(optionsOf(step));
     }
+    let traced: object[] | undefined;
+    for (const [at, span] of spans.entries()) {
+      const call = span && (await withContext(transport, calls[at] ?? {}, span, options));
+      if (call) (traced ??= calls.slice())[at] = call;
+    }
     const created = new Set<Step>();
     for (;;) {
       try {
-        const { index, results } = await this.#sendWithResults(calls, options);
+        const { index, results } = await this.#sendWithResults(calls, traced, options);
         this.#isCommitted = true;
         for (const step of steps) step.job?.settle();
         return {
@@ -354,24 +418,30 @@ export class Tx {
   }
 
   /** Adds the results of the jobs that the calls acknowledge, but commits also without them. */
-  async #sendWithResults(calls: object[], options: CallOptions | undefined) {
+  async #sendWithResults(
+    calls: object[],
+    traced: object[] | undefined,
+    options: CallOptions | undefined,
+  ) {
     type Body = { index: number; results: unknown[] };
     const jobs = this.#steps.flatMap(({ job }) => job ?? []);
-    const send = (all: object[]) => {
-      const commit = () => {
+    const send = (more: object[]) => {
+      const write = (own: object[]) => {
         for (const job of jobs) job.checkWanted();
-        return this.#transport.write<Body>("/transaction", { do: all }, options);
+        return this.#transport.write<Body>("/transaction", { do: [...own, ...more] }, options);
       };
+      const commit = () =>
+        traced ? orWithoutContext(write(traced), () => write(calls)) : write(calls);
       return jobs[0]?.persist(commit) ?? commit();
     };
     const stores = jobs.flatMap((job) => job.resultCall() ?? []);
     try {
-      return await send([...calls, ...stores]);
+      return await send(stores);
     } catch (error) {
       // A refusal that names no call, such as that of the whole size, may be due to a result, too.
       const isRefusal = !isTransient(error) && error instanceof InsiError && error.status;
       if (!isRefusal || stores.length === 0 || (error.call ?? Infinity) < calls.length) throw error;
-      const body = await send(calls);
+      const body = await send([]);
       for (const job of jobs) job.reportLostResult(error);
       return body;
     }
@@ -428,13 +498,13 @@ export class Tx {
       "add(key, amount)",
       "take(key, amount)",
       "counterGet(key)",
-      "push(queue, value, { delay, priority, unique, orderKey, followUp })",
+      "push(queue, value, { delay, priority, unique, orderKey, followUp, headers })",
       "now(queue, ids)",
       "retry(queue, ids)",
       "move(queue, name, ids)",
       "remove(queue, ids)",
       "purge(queue)",
-      "publish(topic, data, { followUp })",
+      "publish(topic, data, { followUp, headers })",
       `cacheSet(key, value, { ttl, evict, ${CACHE_CONDITIONS} })`,
       "cacheTouch(key, ttl)",
       `cacheDelete(key, { ${CACHE_CONDITIONS} })`,

@@ -15,6 +15,7 @@ import type { Settings } from "./settings.js";
 import type { HttpRequest, HttpResponse } from "./stack.js";
 import { backoff, now, onAbort, Scope, sleep } from "./time.js";
 import { Renewal, TokenSource } from "./token.js";
+import type { Tracer } from "./tracer.js";
 import { rawEntryBody } from "./value.js";
 
 export interface CallOptions {
@@ -166,6 +167,10 @@ export class Transport {
     };
     this.#router = new Router(settings.nodes, settings.followLeader, check("/ping", false));
     this.#prober = new Prober(settings.nodes, this.#router, check("/readyz", true));
+  }
+
+  get tracer(): Tracer | undefined {
+    return this.#settings.tracer;
   }
 
   get nodes(): readonly string[] {

@@ -94,7 +94,7 @@ export function work(
   /** Resolves to what the handler returns, or rejects once its time is over. */
   async function runHandler(job: Job): Promise<unknown> {
     const end = now() + timeout;
-    const running = finished(isolate(() => handler(job)));
+    const running = finished(isolate(() => job.inSpan(() => handler(job))));
     if (timeout > LONGEST_TIMER) return running;
     let timer: ReturnType<typeof setTimeout> | undefined;
     const expiry = new Promise((resolve) => {
@@ -122,7 +122,9 @@ export function work(
       } catch (error) {
         if (!isTransient(error)) throw error;
         report(error, job);
-        if (job.lease.lost.aborted || !(await sleep(backoff(failures, 1), stop))) return;
+        if (!job.lease.lost.aborted && (await sleep(backoff(failures, 1), stop))) continue;
+        job.noteFailure(error);
+        return;
       }
     }
   }
@@ -163,6 +165,7 @@ export function work(
       if (error instanceof LeaseLost) return await earlier?.undone;
     } finally {
       job.settle();
+      job.endSpan();
     }
     return undefined;
   }
@@ -171,6 +174,7 @@ export function work(
     // One job that always hangs must not use up all of the concurrency.
     const places = job.id ? [...overdue].filter(({ id }) => id === job.id).length : 0;
     const hangs = !hasWorked && places >= Math.ceil(concurrency / 2);
+    job.startSpan();
     try {
       if (hangs) throw new InsiError("an earlier attempt still runs after its timeout");
       if (!hasWorked) job.result = (await runHandler(job)) ?? job.result;
@@ -178,6 +182,7 @@ export function work(
       hasWorked = true;
       await overlap(job, complete(job, stop));
     } catch (error) {
+      job.noteFailure(error);
       // The calls after the first may have the ack of another job.
       const isLate = hasWorked && error instanceof LeaseLost && !error.call;
       report(isLate ? (job.lease.lost.reason ?? error) : error, job);

@@ -18,7 +18,7 @@ import (
 )
 
 var (
-	db       = must(insi.Connect())
+	db       = must(insi.Connect(tracing()...))
 	invoices = db.Queue("invoices", insi.WithTopics("orders.new"), // each such event becomes a job
 		insi.WithLease(30*time.Second), insi.WithMaxAttempts(5), insi.WithDead("invoices.dead"))
 	reports = db.Queue("reports", insi.WithLease(30*time.Second))

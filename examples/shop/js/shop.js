@@ -1,7 +1,15 @@
 // A shop on INSI: node shop.js restock AMOUNT | order ID QUANTITY | serve
 import { Conflict, connect, Insufficient } from "insi";
 
-const db = connect();
+/** With SHOP_TRACING, the shop prints its spans. */
+async function startTracing() {
+  const sdk = await import("@opentelemetry/sdk-trace-node");
+  const spanProcessors = [new sdk.SimpleSpanProcessor(new sdk.ConsoleSpanExporter())];
+  new sdk.NodeTracerProvider({ spanProcessors }).register();
+  return (await import("insi/otel")).tracing({ asChild: true });
+}
+
+const db = connect({ tracing: process.env.SHOP_TRACING ? await startTracing() : undefined });
 const invoices = db.queue("invoices", {
   topics: ["orders.new"], // each of these events becomes a job
   lease: 30,

@@ -1,10 +1,27 @@
 """A small shop: `shop.py restock 5`, `shop.py order 9 2`, `shop.py serve`."""
 
+import os
 import sys
 
 import insi
 
-db = insi.connect()  # INSI_ENDPOINT, INSI_API_KEY
+
+def connect() -> insi.Client:
+    """Uses INSI_ENDPOINT and INSI_API_KEY. With SHOP_TRACING, the shop prints its spans."""
+    if not os.environ.get("SHOP_TRACING"):
+        return insi.connect()
+    from insi.otel import Tracing
+    from opentelemetry import trace
+    from opentelemetry.sdk.trace import TracerProvider
+    from opentelemetry.sdk.trace.export import ConsoleSpanExporter, SimpleSpanProcessor
+
+    provider = TracerProvider()
+    provider.add_span_processor(SimpleSpanProcessor(ConsoleSpanExporter()))
+    trace.set_tracer_provider(provider)
+    return insi.connect(tracing=Tracing(as_child=True))
+
+
+db = connect()
 invoices = db.queue(
     "invoices", lease=30, max_attempts=5, dead="invoices.dead", topics=["orders.new"]
 )

@@ -76,7 +76,8 @@ class Ask:
     def __init__(self, driver, number, arguments):
         self.driver, self.number = driver, number
         self.value, self.attempt = arguments.get("value"), arguments.get("attempt")
-        self.event = arguments.get("event")
+        self.event, self.headers = arguments.get("event"), arguments.get("headers") or {}
+        self.span, self.tenant = arguments.get("span"), arguments.get("tenant")
         self.lost, self.stopping = threading.Event(), threading.Event()
 
     def answer(self, **members):

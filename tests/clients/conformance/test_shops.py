@@ -19,10 +19,10 @@ SHOPS = sorted({"python" if name == "asyncio" else name for name in NAMES})
 
 @pytest.fixture
 def start(proxy, token, servers):
-    def run(shop, *arguments):
+    def run(shop, *arguments, **variables):
         process = subprocess.Popen(
             command("shop", shop, *arguments),
-            env=environment(INSI_ENDPOINT=",".join(proxy.urls), INSI_API_KEY=token),
+            env=environment(INSI_ENDPOINT=",".join(proxy.urls), INSI_API_KEY=token, **variables),
             stdout=subprocess.PIPE,
             text=True,
         )
@@ -124,3 +124,17 @@ def test_all_shops_sell_one_stock(start, api, proxy):
         stop(serving, signal.SIGINT)
     assert [serving.wait(PATIENCE) for serving in servers] == [0] * len(servers)
     assert list(reading.values(api, "invoice:").values()) == ["10"] * stock
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("shop", SHOPS)
+def test_a_shop_with_tracing_prints_an_order_and_its_invoice_in_one_trace(start, api, shop):
+    expect(api.atomic_add("stock", 1), 200)
+    status, printed = outcome(start(shop, "order", 9, 1, SHOP_TRACING="1"))
+    [job] = api.all_items("invoices")
+    _, trace, span, _ = job["headers"]["traceparent"].split("-")
+    assert status == 0 and all(text in printed for text in ("publish orders.new", trace, span))
+    serving, printed = start(SHOPS[SHOPS.index(shop) - 1], "serve", SHOP_TRACING="1"), ""
+    while "process invoices" not in printed or trace not in printed:
+        assert (line := serving.stdout.readline()), printed
+        printed += line

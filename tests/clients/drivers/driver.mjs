@@ -16,6 +16,8 @@ if (process.env.INSI_TEST_REFUSAL_PATIENCE) {
   REFUSAL.patience = Number(process.env.INSI_TEST_REFUSAL_PATIENCE);
 }
 
+const traces = process.env.INSI_TEST_TRACING && (await import("./tracing.mjs"));
+
 const write = (message) => process.stdout.write(`${JSON.stringify(message)}\n`);
 const valueIn = (value) =>
   typeof value === "string" ? value : Buffer.from(value.base64, "base64");
@@ -39,7 +41,7 @@ const deadline = (a) => ({
   signal: a.deadline && AbortSignal.timeout(Math.ceil(a.deadline * 1000)),
 });
 const pushOptions = (a) => ({
-  ...pick(a, "delay", "priority", "unique"),
+  ...pick(a, "delay", "priority", "unique", "headers"),
   orderKey: a.order_key,
   ...followUp(a),
 });
@@ -75,7 +77,7 @@ async function ask(id, question, job) {
   const number = ++questions;
   const listening = new AbortController();
   const answered = new Promise((resolve) => answerers.set(number, resolve));
-  write({ id, ask: number, with: question });
+  write({ id, ask: number, with: { ...question, headers: job?.headers, ...traces?.current() } });
   for (const name of job ? ["lost", "stopping"] : []) {
     job[name].addEventListener("abort", () => write({ id, [name]: number }), listening);
   }
@@ -98,7 +100,7 @@ const TX_CALLS = {
   cas: (tx, a) => tx.cas(a.key, valueIn(a.old), valueIn(a.value)),
   delete: (tx, a) => tx.delete(a.key, writeOptions(a)),
   append: (tx, a) => tx.append(a.key, valueIn(a.value)),
-  publish: (tx, a) => tx.publish(a.topic, eventIn(a), followUp(a)),
+  publish: (tx, a) => tx.publish(a.topic, eventIn(a), { headers: a.headers, ...followUp(a) }),
   add: (tx, a) => tx.add(a.key, BigInt(a.amount)),
   take: (tx, a) => tx.take(a.key, BigInt(a.amount)),
   cache_set: (tx, a) => tx.cacheSet(a.key, valueIn(a.value), writeOptions(a)),
@@ -147,8 +149,11 @@ function keyOperations(prefix, keysOf) {
 }
 
 const OPERATIONS = {
-  connect: (_, { follow_leader: followLeader, ...a }, id) =>
-    keep(id, connect({ ...a, followLeader, ca: a.ca && readFileSync(a.ca) })),
+  connect(_, { follow_leader: followLeader, ...a }, id) {
+    const tracing = a.tracing && traces.option(a.tracing);
+    return keep(id, connect({ ...a, followLeader, tracing, ca: a.ca && readFileSync(a.ca) }));
+  },
+  spans: () => traces.spans(),
   clock(_, a) {
     const shift = a.now - realNow();
     Date.now = () => realNow() + shift;
@@ -229,6 +234,7 @@ const OPERATIONS = {
       },
     ),
   "job.id": (job) => job.id,
+  "job.headers": (job) => job.headers,
   async "job.ack"(job, a) {
     if (a.result !== undefined) job.setResult(valueIn(a.result));
     await job.ack();
@@ -246,7 +252,7 @@ const OPERATIONS = {
   "lock.lost": (lock) => lock.lost.aborted,
   "lock.release": (lock) => lock.release(),
 
-  publish: (db, a) => db.publish(a.topic, eventIn(a), followUp(a)),
+  publish: (db, a) => db.publish(a.topic, eventIn(a), { headers: a.headers, ...followUp(a) }),
   async subscribe(db, a, id) {
     for await (const event of db.subscribe(a.topic, { after: a.after, signal: signalOf(id) })) {
       const item = event.type === "gap" ? { gap: true } : eventOut(event);
@@ -315,9 +321,10 @@ function only(a) {
   return { ...convert(a.only), ...(a.only.limits && { limits: convert(a.only.limits) }) };
 }
 
-async function serve({ id, on, op, args }) {
+async function serve({ id, on, op, args: { within, ...args } }) {
   try {
-    const result = (await OPERATIONS[op](objects.get(on), args, id, on)) ?? null;
+    const perform = async () => OPERATIONS[op](objects.get(on), args, id, on);
+    const result = (await (within ? traces.within(within, perform) : perform())) ?? null;
     write({ id, result: typeof result === "bigint" ? String(result) : result });
   } catch (error) {
     const { name: type, message, reason, call } = error;

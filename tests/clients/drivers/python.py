@@ -18,6 +18,9 @@ import time
 
 import insi
 
+if IS_TRACED := "INSI_TEST_TRACING" in os.environ:
+    import tracing
+
 IS_ASYNC = sys.argv[1] == "asyncio"
 objects, stops, answers, mirror_changes = {}, {}, {}, {}
 ask_numbers = itertools.count(1)
@@ -116,7 +119,7 @@ async def ask(request, job=None, **arguments):
         if not answer.done():
             write(id=request, lost=number)
 
-    write(id=request, ask=number, **{"with": arguments})
+    write(id=request, ask=number, **{"with": arguments | (tracing.current() if IS_TRACED else {})})
     if job:
         spawn(report_signals())
     reply = await result_of(answer)
@@ -184,7 +187,7 @@ SHOWN = {
     "Download": BLOB,
     "QueueLength": LENGTH,
     "QueueInfo": ("name", *SETTINGS, *BOUNDS, *LENGTH, "discarded"),
-    "Item": (*ITEM, "priority", "order_key", "consumer"),
+    "Item": (*ITEM, "priority", "order_key", "consumer", "headers"),
     "LockInfo": ("key", "holders", "waiting"),
     "Holder": ("owner", "fence", "ttl"),
     "ApiKey": ("id", "key"),
@@ -235,8 +238,15 @@ async def last(request, background):
 
 async def perform(request, on, op, arguments):
     group, _, name = op.rpartition(".")
+    if within := arguments.pop("within", None):
+        with tracing.within(**within):
+            return await perform(request, on, op, arguments)
     match op:
+        case "spans":
+            return tracing.spans()
         case "connect":
+            if "tracing" in arguments:
+                arguments["tracing"] = tracing.option(arguments["tracing"])
             return (insi.aio if IS_ASYNC else insi).connect(**arguments)
         case "clock":
             shift = arguments["now"] / 1000 - real_time()
@@ -278,7 +288,8 @@ async def perform(request, on, op, arguments):
             @callback
             async def handler(job):
                 event = {"event": show_event(job.event)} if has_events else {}
-                return await ask(request, job, value=job.value, attempt=job.attempt, **event)
+                shown = {"value": job.value, "attempt": job.attempt, "headers": job.headers}
+                return await ask(request, job, **shown, **event)
 
             if (delay := arguments.get("retry_delay")) is not None:
                 arguments["retry_delay"] = lambda job: delay * job.attempt
@@ -309,6 +320,8 @@ async def perform(request, on, op, arguments):
             return mirror
         case "mirror.state":
             return {"connected": on.connected, "changes": len(mirror_changes[id(on)])}
+        case "job.headers":
+            return on.headers
         case "job.id":
             return on.id
         case "lock.lost":

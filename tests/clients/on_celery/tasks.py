@@ -29,6 +29,24 @@ def make_second_app(**rest):
         Celery("second", broker=app.conf.second_broker).set_default()
 
 
+@signals.worker_process_init.connect
+def trace_tasks(**rest):
+    if "spans" in app.conf:
+        start_tracing(open(app.conf.spans, "a"))  # noqa: SIM115 - for the life of the process
+
+
+def start_tracing(out):
+    """Writes each span as a line of JSON. Returns the instrumentor, and a tracer."""
+    from opentelemetry.instrumentation.celery import CeleryInstrumentor
+    from opentelemetry.sdk.trace import TracerProvider, export
+
+    exporter = export.ConsoleSpanExporter(out=out, formatter=lambda span: span.to_json(None) + "\n")
+    provider, instrumentor = TracerProvider(), CeleryInstrumentor()
+    provider.add_span_processor(export.SimpleSpanProcessor(exporter))
+    instrumentor.instrument(tracer_provider=provider)
+    return instrumentor, provider.get_tracer("tests")
+
+
 @control_command()
 def flush_pool(state):
     """The consumer does this when it has lost its connection."""

@@ -13,6 +13,7 @@ from ._callbacks import EXITS
 from ._net.outages import is_outage
 from ._net.runtime import Coro, Flag, T, log
 from ._net.session import Resource, Session
+from ._net.tracer import UNTRACED
 
 OUTAGE = (errors.Unavailable, errors.OutcomeUnknown)
 _FATAL = (
@@ -122,8 +123,10 @@ class Background(Closing):
 
     async def _run(self, run: Callable[[Flag], Coro[None]]) -> None:
         _enclosing.set((*_enclosing.get(), self))
+        tracer = self._session.tracer
         try:
-            await run(self._stop)
+            with tracer.background() if tracer else UNTRACED:
+                await run(self._stop)
         except BaseException as error:  # wait raises it
             if self._session.runtime.is_cancellation(error):
                 raise

@@ -19,9 +19,11 @@ from ._data import Cache, Counter, Counters, Values
 from ._jobs.claims import FutureCheck, start_schedule
 from ._jobs.queue import Queue
 from ._lock import Lock
+from ._messages import Message, Write, check_headers
 from ._net.request import Request, write_request
 from ._net.runtime import Flag, log, now
 from ._net.session import ATTEMPT_TIMEOUT, Session, backoff
+from ._net.tracer import UNTRACED
 from ._streams import Batch, Event, Gap, Mirror, OnChange, Stream
 from ._topics import check_pattern
 from ._tx import event_body, follow_up_field
@@ -148,14 +150,25 @@ class Client(Values, Closing):
             holders = [Holder(one["owner"], one["fence"], one["ttl"]) for one in lock["holders"]]
             yield LockInfo(lock["key"], holders, lock["waiting"])
 
-    async def publish(self, topic: str, data: Any, *, follow_up: bool = False) -> int:
+    async def publish(
+        self,
+        topic: str,
+        data: Any,
+        *,
+        follow_up: bool = False,
+        headers: Mapping[str, str] | None = None,
+    ) -> int:
         """Publishes bytes, or anything that JSON can hold. Returns the event's index.
 
-        `follow_up` applies to the jobs of consumer groups; see `Queue.push`.
+        `follow_up` and `headers` apply to the jobs of consumer groups; see `Queue.push`.
         """
-        body = event_body(topic, data) | await follow_up_field(self._session, follow_up)
-        reply = await self._session.send(write_request("/events", body))
-        return int(reply.json["index"])
+        session, body = self._session, event_body(topic, data)
+        message = Message("publish", topic, check_headers(headers))
+
+        async def send(write: Write) -> Json:
+            return await write(session, "/events", body | await follow_up_field(session, follow_up))
+
+        return int((await message.send(session, send))["index"])
 
     def subscribe(
         self, topic: str | Iterable[str], *, after: str | int | None = None
@@ -275,12 +288,19 @@ class Client(Values, Closing):
             key = name
         async with self.lock(key, ttl=_RUN_TTL, wait=0) as lock:
             await self._unchanged(name, last).holds(lock).set(name, str(start)).commit()
+            tracer, failure = self._session.tracer, None
+            span = tracer.start("run", name, {}) if tracer else None
             try:
-                await run_callback(runtime, task)
+                with span.current() if span else UNTRACED:
+                    await run_callback(runtime, task)
             except BaseException as error:  # a failed run must not end the schedule
+                failure = error
                 if isinstance(error, EXITS) or runtime.is_cancellation(error):
                     raise
                 log.exception("a run of %r failed", name)
+            finally:
+                if span:
+                    span.end(failure)
 
     async def create_token(
         self,

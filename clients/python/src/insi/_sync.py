@@ -3,7 +3,7 @@
 import functools
 import inspect
 import os
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 from types import GenericAlias
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeAlias, TypeVar, get_args
 
@@ -15,6 +15,7 @@ from ._net.fork import inherited
 from ._net.runtime import Coro, T
 from ._net.session import Authority, Resource, Session
 from ._net.threads import NEEDS_ASYNCIO, ThreadRuntime, iterate, run
+from ._net.tracer import Tracer
 from ._net.url import Endpoints, hide
 from ._streams import Batch, Event, Gap, MirrorView, OnChange, Replica
 from ._tx import Call, Commit, TxBuilder
@@ -142,6 +143,7 @@ class Job(_Wrapper[_job.Job], HasValue):
         super().__init__(inner)
         self.queue, self.id, self.attempt = inner.queue, inner.id, inner.attempt
         self.value, self.priority, self.order_key = inner.value, inner.priority, inner.order_key
+        self.headers = inner.headers
         self.tx = Tx(inner._calls, inner._commit)
 
     def _ack_call(self) -> Call:
@@ -211,9 +213,17 @@ class Queue(_Wrapper[_queue.Queue]):
         priority: int = 0,
         unique: str | None = None,
         order_key: str | None = None,
+        headers: Mapping[str, str] | None = None,
     ) -> Background:
         inner = self._inner.schedule(
-            name, cron, value, tz=tz, priority=priority, unique=unique, order_key=order_key
+            name,
+            cron,
+            value,
+            tz=tz,
+            priority=priority,
+            unique=unique,
+            order_key=order_key,
+            headers=headers,
         )
         return Background(inner)
 
@@ -510,15 +520,17 @@ def connect(
     ca: Authority = None,
     timeout: Duration = 30,
     follow_leader: bool = True,
+    tracing: Tracer | None = None,
 ) -> Client:
     """Makes a client, without any I/O. Threads may share it, and it survives `fork()`.
 
     `endpoints` are the URLs of nodes, as a list or separated by commas. They and `token` default to
     INSI_ENDPOINT and INSI_API_KEY. `ca` is the file of a private CA, or an SSLContext. A call gives
     up after `timeout` seconds. With `follow_leader`, calls move to the leader's endpoint.
+    `tracing=insi.otel.Tracing()` makes spans for jobs and events.
 
     URLs may also carry token and CA: `insis://:TOKEN@db1;insis://db2?ca=ca.pem`.
     """
     endpoints, token = hide(endpoints), hide(token)
-    session = Session(ThreadRuntime, endpoints, token, ca, timeout, follow_leader)
+    session = Session(ThreadRuntime, endpoints, token, ca, timeout, follow_leader, tracing)
     return Client(_client.Client(session))

@@ -4,15 +4,17 @@ import contextlib
 import functools
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Generic, Protocol, Self, TypedDict, TypeVar, Unpack
 
 from . import errors
 from ._lock import Lock
+from ._messages import Message, check_headers, post_with_context
 from ._net.outages import is_outage
 from ._net.request import dumps, write_request
 from ._net.runtime import Coro, Mailbox, T, log, now
-from ._net.session import Session
+from ._net.session import Reply, Session
+from ._net.tracer import Span
 from ._topics import check_pattern, check_replacement
 from ._values import (
     Duration,
@@ -108,14 +110,23 @@ class Call:
     """Only an ack has it. It pauses after 507, and returns whether to retry the commit."""
     persist: "Callable[[Callable[[], Coro[Commit]]], Coro[Commit]] | None" = None
     """Only an ack has it. It sends the commit, and may repeat that while a proxy refuses it."""
+    message: Message | None = None
+    """A push or a publish has it. `data` lacks its headers."""
+    traced_headers: dict[str, str] | None = None
+    """Its headers, with the context of its span."""
 
-    async def encode(self, session: Session) -> bytes:
-        """`data`, with the options that the cluster's level allows."""
+    async def encode(self, session: Session, has_context: bool) -> bytes:
+        """`data`, with its headers, and the options that the cluster's level allows."""
+        data = self.data
+        if self.message and (
+            headers := (has_context and self.traced_headers) or self.message.headers
+        ):
+            data = b'{"headers":%b,%b' % (dumps(headers), data[1:])
         if self.evict and await session.supports(4):
-            return b'{"evict":true,' + self.data[1:]
+            return b'{"evict":true,' + data[1:]
         if self.follow_up and await session.supports(5):
-            return b'{"follow_up":true,' + self.data[1:]
-        return self.data
+            return b'{"follow_up":true,' + data[1:]
+        return data
 
 
 def _needs_conditions(conditions: Mapping[str, Any]) -> tuple[int, str] | None:
@@ -192,7 +203,28 @@ async def commit(session: Session, calls: Sequence[Call], first: Call | None = N
     keys = {(call.queue.name, call.order_key) for call in calls if call.queue and call.order_key}
     if first or any(call.wait_for_space for call in calls):
         keys.clear()  # an ack may wait for space for minutes, and must not wait behind producers
-    return await in_order(session, keys, lambda limited: _commit_when_able(limited, calls, first))
+    spans = _start_spans(session, calls) if session.tracer else {}
+    try:
+        done = await in_order(session, keys, lambda view: _commit_when_able(view, calls, first))
+    except BaseException as error:
+        for place, span in spans.items():
+            message = calls[place].message
+            if not (message and message.is_tentative and isinstance(error, errors.Conflict)):
+                span.end(error)  # only a span that ends is exported
+        raise
+    for place, span in spans.items():
+        span.end(job=done.results[place] if calls[place].queue else None)
+    return done
+
+
+def _start_spans(session: Session, calls: list[Call]) -> dict[int, Span]:
+    """Gives each push and publish the context of its span. Returns the spans by their places."""
+    spans = {}
+    for place, call in enumerate(calls):
+        if call.message and (span := call.message.start_span(session)):
+            calls[place] = replace(call, traced_headers=call.message.with_context(span))
+            spans[place] = span
+    return spans
 
 
 async def _commit_when_able(session: Session, calls: list[Call], first: Call | None) -> Commit:
@@ -200,6 +232,8 @@ async def _commit_when_able(session: Session, calls: list[Call], first: Call | N
     for call in calls:
         if call.needs:
             await session.need_level(*call.needs)
+        if call.message:
+            await call.message.wait_for_level(session)
     while True:
         try:
             return await _commit_with_sequels(session, calls, first)
@@ -235,7 +269,14 @@ async def _commit_with_sequels(session: Session, calls: list[Call], first: Call 
 async def _commit(session: Session, calls: list[Call], first: Call | None) -> Commit:
     everything = [first, *calls] if first else calls
     hidden = len(everything) - len(calls)
-    body = b'{"do":[%b]}' % b",".join([await call.encode(session) for call in everything])
+    is_traced = any(call.traced_headers for call in calls)
+
+    async def post(has_context: bool) -> Reply:
+        encoded = [await call.encode(session, has_context) for call in everything]
+        return await session.send(
+            write_request("/transaction", b'{"do":[%b]}' % b",".join(encoded))
+        )
+
     acks = any(call.wait_for_space for call in everything)
     for call in calls:
         if call.queue:
@@ -243,7 +284,7 @@ async def _commit(session: Session, calls: list[Call], first: Call | None) -> Co
     created: set[int] = set()  # the places of the pushes whose queues were missing
     while True:
         try:
-            reply = await session.send(write_request("/transaction", body))
+            reply = await (post_with_context(session, post) if is_traced else post(False))
             break
         except errors.Error as error:
             if (place := error.call) is None:
@@ -388,11 +429,13 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
         unique: str | None = None,
         order_key: str | None = None,
         follow_up: bool = False,
+        headers: Mapping[str, str] | None = None,
     ) -> Self:
         """Adds a job, as `Queue.push` does. The queue is created if it is missing."""
         spec = QueueSpec(queue, {}) if isinstance(queue, str) else queue._spec
         body, needs = push_body(value, delay, priority, unique, order_key)
-        self._calls.append(push_call(spec, body, needs, follow_up=follow_up))
+        message = Message("push", spec.name, check_headers(headers))
+        self._calls.append(push_call(spec, body, needs, follow_up=follow_up, message=message))
         return self
 
     def _steer(self, name: str, path: str, queue: QueueT | str, **body: Any) -> Self:
@@ -417,10 +460,21 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
     def purge(self, queue: QueueT | str) -> Self:
         return self._steer("purge", "/queue/purge", queue)
 
-    def publish(self, topic: str, data: Any, *, follow_up: bool = False) -> Self:
+    def publish(
+        self,
+        topic: str,
+        data: Any,
+        *,
+        follow_up: bool = False,
+        headers: Mapping[str, str] | None = None,
+    ) -> Self:
         """Publishes an event. `data` is bytes, or anything that JSON can hold."""
         body = event_body(topic, data)
-        self._calls.append(make_call(f"publish({topic!r})", "/events", body, follow_up=follow_up))
+        traits = {
+            "follow_up": follow_up,
+            "message": Message("publish", topic, check_headers(headers)),
+        }
+        self._calls.append(make_call(f"publish({topic!r})", "/events", body, **traits))
         return self
 
     def cache_set(

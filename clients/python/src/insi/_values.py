@@ -4,7 +4,7 @@ import base64
 import builtins
 import dataclasses
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any, Literal, TypeAlias
@@ -152,7 +152,8 @@ def _added_later(*names: str) -> Callable[[T], T]:
     def load(record: Any, state: list[Any]) -> None:
         values = iter(state)
         for one in fields(record):
-            object.__setattr__(record, one.name, next(values, one.default))
+            default = one.default_factory() if callable(one.default_factory) else one.default
+            object.__setattr__(record, one.name, next(values, default))
 
     def decorate(cls: Any) -> Any:
         cls.__getstate__, cls.__setstate__ = dump, load
@@ -161,7 +162,7 @@ def _added_later(*names: str) -> Callable[[T], T]:
     return decorate
 
 
-@_added_later("order_key", "consumer")
+@_added_later("order_key", "consumer", "headers")
 @dataclass(frozen=True, slots=True)
 class Item(HasValue):
     """A job as a list shows it."""
@@ -186,12 +187,15 @@ class Item(HasValue):
     order_key: str | None = None
     consumer: str | None = None
     """The worker that holds a leased job."""
+    headers: Mapping[str, str] = dataclasses.field(default_factory=dict, hash=False)
+    """Empty with `values=False`."""
 
 
 def read_item(item: Json, state: State) -> Item:
     value = decode(item) if "value" in item else None
     optional: list[Any] = [item.get(name) for name in ("age", "due", "error", "from")]
     optional += item.get("priority", 0), item.get("order_key"), item.get("consumer")
+    optional.append(item.get("headers", {}))
     return Item(item.get("job", ""), state, value, item["bytes"], item["attempts"], *optional)
 
 

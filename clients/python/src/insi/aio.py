@@ -1,5 +1,7 @@
 """The interface for asyncio: the same calls as in `insi`, to be awaited."""
 
+import functools
+
 from ._admin import Admin
 from ._background import Background, Opening, OpeningStream
 from ._blobs import Blobs, Download
@@ -11,6 +13,7 @@ from ._lease import Lost, Signal
 from ._lock import Lock
 from ._net.asyncio import AsyncioRuntime
 from ._net.session import Authority, Session
+from ._net.tracer import Tracer
 from ._net.url import Endpoints, hide
 from ._streams import Mirror, Stream
 from ._tx import Tx
@@ -46,7 +49,9 @@ def connect(
     ca: Authority = None,
     timeout: Duration = 30,
     follow_leader: bool = True,
+    tracing: Tracer | None = None,
 ) -> Client:
     """Makes a client, as `insi.connect` does. It belongs to the event loop that first uses it."""
     endpoints, token = hide(endpoints), hide(token)
-    return Client(Session(AsyncioRuntime, endpoints, token, ca, timeout, follow_leader))
+    runtime = functools.partial(AsyncioRuntime, tracer=tracing)
+    return Client(Session(runtime, endpoints, token, ca, timeout, follow_leader, tracing))

@@ -25,7 +25,16 @@ func (r request) run(on int64, op string) (any, error) {
 		r.ctx, cancel = context.WithTimeout(r.ctx, r.Deadline.duration())
 		defer cancel()
 	}
+	if r.Within != nil {
+		ctx, span := r.Within.start(r.ctx)
+		defer span.End()
+		r.ctx = ctx
+	}
 	switch kind, call, _ := strings.Cut(op, "."); {
+	case op == "spans":
+		return spans(), nil
+	case op == "job.headers":
+		return kept[*insi.Job](on).Headers, nil
 	case op == "connect":
 		return nil, r.connect()
 	case op == "clock":
@@ -141,6 +150,9 @@ func (r request) connect() error {
 	if r.FollowLeader != nil {
 		options = append(options, insi.WithFollowLeader(*r.FollowLeader))
 	}
+	if r.Tracing != "" {
+		options = append(options, tracingOption(r.Tracing))
+	}
 	db, err := insi.Connect(options...)
 	r.keep(db)
 	return err
@@ -232,7 +244,7 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 	case "tx":
 		return r.commit(db)
 	case "publish":
-		return db.PublishWith(ctx, r.Topic, r.eventData(), insi.PublishOptions{FollowUp: r.FollowUp})
+		return db.PublishWith(ctx, r.Topic, r.eventData(), insi.PublishOptions{FollowUp: r.FollowUp, Headers: r.Headers})
 	case "subscribe":
 		return nil, r.subscribe(db)
 	case "watch":
@@ -414,7 +426,7 @@ func (r request) queue(queue queue, op string) (any, error) {
 }
 
 func (r request) handle(ctx context.Context, job *insi.Job) error {
-	with := object{"value": value(job.Value), "attempt": job.Attempt}
+	with := withCurrent(ctx, object{"value": value(job.Value), "attempt": job.Attempt, "headers": job.Headers})
 	if r.Events {
 		event, err := job.Event()
 		if err != nil {
@@ -439,7 +451,7 @@ func (r request) handle(ctx context.Context, job *insi.Job) error {
 
 func (a arguments) pushOptions() insi.PushOptions {
 	return insi.PushOptions{Delay: a.Delay.duration(), Priority: a.Priority, Unique: a.Unique,
-		FollowUp: a.FollowUp, OrderKey: a.OrderKey}
+		FollowUp: a.FollowUp, OrderKey: a.OrderKey, Headers: a.Headers}
 }
 
 func (r request) lock(db *insi.Client) (any, error) {
@@ -495,7 +507,7 @@ func addCalls(tx *insi.Tx, calls []arguments) *insi.Tx {
 		case "append":
 			tx.Append(c.Key, c.Value)
 		case "publish":
-			tx.PublishWith(c.Topic, c.eventData(), insi.PublishOptions{FollowUp: c.FollowUp})
+			tx.PublishWith(c.Topic, c.eventData(), insi.PublishOptions{FollowUp: c.FollowUp, Headers: c.Headers})
 		case "add":
 			tx.Add(c.Key, c.Amount)
 		case "take":
@@ -716,7 +728,7 @@ func showItem(item insi.Item) any {
 	return object{"id": item.ID, "state": item.State, "value": value(item.Value), "size": item.Size,
 		"attempts": item.Attempts, "age": item.Age.Seconds(), "due": known(item.Due.Seconds()),
 		"error": known(item.Error), "origin": known(item.Origin), "priority": item.Priority,
-		"order_key": known(item.OrderKey), "consumer": known(item.Consumer)}
+		"order_key": known(item.OrderKey), "consumer": known(item.Consumer), "headers": item.Headers}
 }
 
 func showLength(length insi.QueueLength) object {

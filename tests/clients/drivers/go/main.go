@@ -71,7 +71,9 @@ type arguments struct {
 	MaxLength                                      *int     `json:"max_length"`
 	ExpireAfter                                    *seconds `json:"expire_after"`
 	NoDead                                         bool     `json:"no_dead"`
-	Consumer                                       string
+	Consumer, Tracing                              string
+	Headers                                        insi.Headers
+	Within                                         *within
 	MaxAttempts                                    int    `json:"max_attempts"`
 	ContentType                                    string `json:"content_type"`
 	ContentDisposition                             string `json:"content_disposition"`

@@ -3,7 +3,8 @@
 import functools
 import json
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
 from .. import errors
@@ -13,6 +14,7 @@ from .._net.outages import Refusals
 from .._net.request import write_request
 from .._net.runtime import Coro, T, log, now
 from .._net.session import Session, backoff
+from .._net.tracer import UNTRACED, Span
 from .._tx import Call, Commit, Tx, commit, make_call
 from .._values import Duration, HasValue, JobEvent, Json, Value, decode, encode, seconds
 from .acks import Acks
@@ -47,6 +49,8 @@ class Job(HasValue):
         """1 for the first attempt."""
         self.priority: int = item.get("priority", 0)
         self.order_key: str | None = item.get("order_key")
+        self.headers: Mapping[str, str] = item.get("headers", {})
+        """Those of its push or its event."""
         self._session = session
         self._name = {"key": self.queue, "id": item["id"]}
         expiry = sent + min(item["lease"], lease)
@@ -66,6 +70,8 @@ class Job(HasValue):
         self._result_ttl = queue._results
         self._result: object = None
         self._failure: str | BaseException | None = None  # why it must not be acknowledged
+        self._span: Span | None = None
+        self._span_error: str | BaseException | None = None
 
     @functools.cached_property
     def lost(self) -> Lost:
@@ -103,6 +109,23 @@ class Job(HasValue):
     async def ack(self) -> None:
         """Commits `tx`, and deletes the job. Raises LeaseLost if somebody else has it."""
         await self._commit(self._calls)
+
+    def _start_span(self) -> None:
+        if tracer := self._session.tracer:
+            self._span = tracer.start("process", self.queue, self.headers, self.id, self.attempt)
+
+    def _in_span(self) -> AbstractContextManager[object]:
+        return self._span.current() if self._span else UNTRACED
+
+    def _end_span(self) -> None:
+        span, self._span = self._span, None
+        if span:
+            span.end(self._span_error)
+
+    def _end_span_of_pop(self) -> None:
+        """A worker ends the span itself, because its handler may continue after an ack."""
+        if self._span and not self._refusals:
+            self._end_span()
 
     def _ack_call(self) -> Call:
         self._heeds_loss = True
@@ -154,6 +177,8 @@ class Job(HasValue):
 
     def _acknowledged(self, body: Json) -> Json:
         self._result_ttl = None  # if a handler has used tx.ack, its worker only repeats the ack
+        self._span_error = None
+        self._end_span_of_pop()
         return body
 
     def _check_time(self) -> None:
@@ -172,12 +197,18 @@ class Job(HasValue):
         self._heeds_loss, self._calls.is_open = True, False
         try:
             if calls or self._result_ttl:
-                result = await commit(self._session, calls, first=self._ack_call())
+                with UNTRACED if self._refusals else self._in_span():
+                    result = await commit(self._session, calls, first=self._ack_call())
             else:
                 result = Commit((await self._persist_ack(self._send_plain_ack))["index"], [])
+        except errors.Error as error:
+            self._span_error = error
+            if isinstance(error, errors.LeaseLost):
+                self._end_span_of_pop()
+            raise
         finally:
             self._calls.is_open = not self._is_settled
-        self._result_ttl = None
+        self._result_ttl = self._span_error = None
         self._settle()
         return result
 
@@ -193,6 +224,7 @@ class Job(HasValue):
         self._is_settled, self._calls.is_open = True, False
         self._calls.clear()
         self._lease.end()
+        self._end_span_of_pop()
 
     async def nack(
         self, delay: Duration | None = None, *, error: str | BaseException | None = None
@@ -205,6 +237,7 @@ class Job(HasValue):
         await self._nack(delay, error)
 
     async def _nack(self, delay: Duration | None, error: str | BaseException | None) -> None:
+        self._span_error = "the job was returned" if error is None else error
         error = None if error is None else describe_error(error)
         self._settle()
         await self._lease.join()  # a renewal that came later would take the job back
@@ -222,6 +255,7 @@ class Job(HasValue):
         Raises Conflict if the queue has no `dead`. For a worker, the attempt then fails as usual.
         """
         self._drop(error)
+        self._span_error = error
         await self._session.need_level(4, "failing a job for good")
         await self._return(error=describe_error(error), dead=True)
 

@@ -3,13 +3,14 @@
 import contextlib
 import functools
 import math
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Mapping
 
 from .. import errors
 from .._background import Background, run_until_signal
 from .._callbacks import check_callback
+from .._messages import Message, Write, check_headers
 from .._net.request import read_request, write_request
-from .._net.runtime import Flag, log, now
+from .._net.runtime import Coro, Flag, log, now
 from .._net.session import ATTEMPT_TIMEOUT, Reply, Session
 from .._tx import (
     NEEDS_NOW,
@@ -76,6 +77,7 @@ class Queue:
         unique: str | None = None,
         order_key: str | None = None,
         follow_up: bool = False,
+        headers: Mapping[str, str] | None = None,
     ) -> str | None:
         """Adds a job, which can be popped after `delay` seconds.
 
@@ -87,19 +89,25 @@ class Queue:
         `follow_up` is for handlers: the push continues accepted work, so a full cache still
         takes it. A push in `job.tx` does not need the option.
 
+        `headers` are up to 32 texts of 8 KiB together, which stay with the job.
+
         Returns its id, or None while the cluster has a node before 0.4.0.
         """
         body, needs = push_body(value, delay, priority, unique, order_key)
+        message = Message("push", self.name, check_headers(headers))
 
-        async def send(session: Session) -> Json:
+        async def send(write: Write, session: Session) -> Json:
             if needs:
                 await session.need_level(*needs)
-            fields = body | await follow_up_field(session, follow_up)
-            push = functools.partial(session.write, "/queue/push", key=self.name, **fields)
+            fields = {"key": self.name} | body | await follow_up_field(session, follow_up)
+            push = functools.partial(write, session, "/queue/push", fields)
             return await self._spec.use(session, push, follow_up=follow_up)
 
-        keys = [(self.name, order_key)] if order_key else []
-        return (await in_order(self._session, keys, send)).get("job")
+        def send_in_order(write: Write) -> Coro[Json]:
+            keys = [(self.name, order_key)] if order_key else []
+            return in_order(self._session, keys, functools.partial(send, write))
+
+        return (await message.send(self._session, send_in_order)).get("job")
 
     async def result(self, id: str | None, wait: Duration = 0) -> Value | None:
         """What the job's handler has returned, or None if the job is still open after `wait`.
@@ -118,6 +126,7 @@ class Queue:
         priority: int = 0,
         unique: str | None = None,
         order_key: str | None = None,
+        headers: Mapping[str, str] | None = None,
     ) -> Background:
         """Pushes `value` once for each time of `cron`, among all programs that use this name.
 
@@ -132,7 +141,10 @@ class Queue:
         for option, text in (("unique", unique), ("order_key", order_key)):
             if text is not None and not 0 < len(text.encode()) <= MAX_KEY_BYTES:
                 raise ValueError(f"{option} must have 1 to {MAX_KEY_BYTES} bytes")
-        push = push_call(self._spec, *push_body(value, None, priority, unique, order_key))
+        message = Message("push", self.name, check_headers(headers), is_tentative=True)
+        push = push_call(
+            self._spec, *push_body(value, None, priority, unique, order_key), message=message
+        )
         schedule = Schedule(self._session, self.name, name, Cron(cron, tz), push)
         return start_schedule(self._session, schedule.key, schedule.run)
 
@@ -161,7 +173,9 @@ class Queue:
         while True:
             try:
                 with contextlib.suppress(errors.LeaseLost):
-                    return await self._spec.use(session, take, follow_up=True)
+                    job = await self._spec.use(session, take, follow_up=True)
+                    job._start_span()
+                    return job
             except errors.QueueEmpty:
                 if required:
                     raise

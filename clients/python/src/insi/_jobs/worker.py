@@ -245,6 +245,7 @@ class Worker:
         try:
             await self._nack(job, error)
         finally:
+            job._end_span()  # the handler may never return
             attempt.ended.set()
 
     async def _run_jobs(self) -> None:
@@ -257,6 +258,7 @@ class Worker:
                     log.warning("cannot settle %s: %r", attempt.job._label, error)
                 finally:
                     attempt.job._settle()
+                    attempt.job._end_span()
                     self._attempts.remove(attempt)
                     attempt.ended.set()
                 self._freed.put(1)
@@ -265,7 +267,7 @@ class Worker:
             self._freed.put(0)
 
     async def _run(self, attempt: _Attempt) -> None:
-        runtime, job = self._session.runtime, attempt.job
+        job = attempt.job
         job._refusals = Refusals(
             self._session, f"reach {job._label}", job._lease.ttl, self._stop.is_set
         )
@@ -274,6 +276,12 @@ class Worker:
             await job._give_back()
             return
         job._stop, job._space_wait = self._stop, SPACE_WAIT
+        job._start_span()
+        with job._in_span():
+            await self._perform(attempt)
+
+    async def _perform(self, attempt: _Attempt) -> None:
+        runtime, job = self._session.runtime, attempt.job
         attempt.state = _State.PREPARING
         try:
             if not await self._take_over(job):
@@ -284,6 +292,7 @@ class Worker:
             else:
                 await self._nack(job, job._failure)
         except BaseException as error:  # a failed job must not end the worker
+            job._span_error = job._span_error or error
             if runtime.is_cancellation(error):
                 raise
             log.exception("attempt %d of %s failed", job.attempt, job._label)

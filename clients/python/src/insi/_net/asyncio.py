@@ -15,6 +15,7 @@ from yarl import URL
 
 from .._callbacks import EXITS
 from .runtime import CONNECT_TIMEOUT, Coro, Exchange, NetworkError, T
+from .tracer import ROUTINE_PATHS, UNTRACED, Tracer
 
 _FAILURES = (aiohttp.ClientError, OSError)
 _LARGE_BODY_BYTES = 1 << 20  # aiohttp warns of larger bytes
@@ -191,8 +192,10 @@ class _Task:
 class AsyncioRuntime:
     can_cancel = True
 
-    def __init__(self, endpoints: list[str], tls: ssl.SSLContext | None) -> None:
-        self._tls = tls
+    def __init__(
+        self, endpoints: list[str], tls: ssl.SSLContext | None, tracer: Tracer | None = None
+    ) -> None:
+        self._tls, self._tracer = tls, tracer
         self._loop: asyncio.AbstractEventLoop | None = None
         self._http: aiohttp.ClientSession | None = None
         self._tasks: set[asyncio.Task[None]] = set()  # the loop holds tasks only weakly
@@ -238,8 +241,9 @@ class AsyncioRuntime:
         data: object = body if body is None or isinstance(body, bytes) else paced(body)
         if isinstance(body, bytes) and len(body) > _LARGE_BODY_BYTES:
             data = io.BytesIO(body)
+        tracer = self._tracer
         try:
-            with wait:
+            with wait, tracer.request(path.startswith(ROUTINE_PATHS)) if tracer else UNTRACED:
                 response = await self._http.request(
                     method,
                     url,

@@ -40,6 +40,7 @@ from .runtime import (
     now,
     read_json,
 )
+from .tracer import Tracer
 from .url import Endpoints, Secret, parse
 
 Authority: TypeAlias = str | os.PathLike[str] | ssl.SSLContext | None
@@ -94,7 +95,15 @@ class Session:
         ca: Authority,
         timeout: Duration,
         follow_leader: bool,
+        tracer: Tracer | None = None,
     ) -> None:
+        if (
+            tracer is not None
+            and not callable(getattr(tracer, "start", None))
+            or isinstance(tracer, type)
+        ):
+            raise TypeError(f"tracing must be None or insi.otel.Tracing(), not {tracer!r}")
+        self.tracer = tracer
         self.timeout = seconds(timeout)
         if not 0 < self.timeout <= MAX_TIMEOUT:
             raise ValueError(f"timeout must be above 0 and at most {MAX_TIMEOUT:g} seconds")

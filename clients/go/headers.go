@@ -1,0 +1,102 @@
+package insi
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"unicode/utf8"
+)
+
+const (
+	maxHeaders         = 32
+	maxHeaderNameBytes = 128
+	maxHeadersBytes    = 8192
+)
+
+// Headers are up to 32 texts that stay with a job. A name has 1 to 128 bytes, and names and values
+// have up to 8 KiB together. All are UTF-8.
+type Headers map[string]string
+
+// HeadersOption is nil or [Headers]. A field of that type itself would keep programs from comparing
+// their options.
+type HeadersOption interface{ headers() Headers }
+
+func (h Headers) headers() Headers { return h }
+
+func headersOf(option HeadersOption) Headers {
+	if option == nil {
+		return nil
+	}
+	return option.headers()
+}
+
+func (h Headers) fit() bool {
+	total := 0
+	for name, value := range h {
+		if name == "" || len(name) > maxHeaderNameBytes || !utf8.ValidString(name) || !utf8.ValidString(value) {
+			return false
+		}
+		total += len(name) + len(value)
+	}
+	return len(h) <= maxHeaders && total <= maxHeadersBytes
+}
+
+func (h Headers) check() error {
+	if h.fit() {
+		return nil
+	}
+	return fmt.Errorf("%w: the headers must be UTF-8, with at most %d names of 1 to %d bytes, and at most %d bytes with their values",
+		ErrBadRequest, maxHeaders, maxHeaderNameBytes, maxHeadersBytes)
+}
+
+func (h Headers) needs() requirement {
+	if len(h) == 0 {
+		return requirement{}
+	}
+	return requirement{level8, "a push or a publish with headers"}
+}
+
+// withContext returns a copy with as much of the span's context as fits, or nil if that adds nothing.
+func (h Headers) withContext(span Span) Headers {
+	merged := make(Headers, len(h)+1)
+	maps.Copy(merged, h)
+	span.Context(func(name, value string) {
+		if _, isOwn := h[name]; !isOwn {
+			if merged[name] = value; !merged.fit() {
+				delete(merged, name)
+			}
+		}
+	})
+	if len(merged) == len(h) {
+		return nil
+	}
+	return merged
+}
+
+// withHeaders adds headers, unless there are none.
+func (f fields) withHeaders(h Headers) fields {
+	if len(h) > 0 {
+		f["headers"] = h
+	}
+	return f
+}
+
+// writeTraced calls write(true) if the write has the context of a trace, and the cluster takes that.
+// Otherwise it calls write(false).
+func (c *Client) writeTraced(ctx context.Context, isTraced bool, write func(hasContext bool) error) error {
+	if !isTraced {
+		return write(false)
+	}
+	isSupported, err := c.supports(ctx, level8)
+	if err != nil {
+		return err
+	}
+	if isSupported {
+		// After these, nothing was written, and the write may succeed without the context.
+		err = write(true)
+		if !isAny(err, ErrBadRequest, ErrPayloadTooLarge, ErrQuotaExceeded, ErrStorageFull, ErrUpgradePending) {
+			return err
+		}
+	}
+	return write(false)
+}

@@ -1,0 +1,106 @@
+// Traces with OpenTelemetry: `connect({ tracing: tracing() })`.
+
+import { context, createContextKey, propagation, ROOT_CONTEXT } from "@opentelemetry/api";
+import { SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
+import type { Attributes, Context, Link, TracerProvider } from "@opentelemetry/api";
+import type { Span as OtelSpan } from "@opentelemetry/api";
+
+import { pickOptions } from "./options.js";
+import type { Operation, Span, Tracer } from "./tracer.js";
+
+export interface TracingOptions {
+  /** Makes the span of an attempt a child of its push, so both are in one trace. It is linked anyway. */
+  asChild?: boolean | undefined;
+  /** Default: the global one. */
+  tracerProvider?: TracerProvider | undefined;
+}
+
+const KINDS = {
+  push: SpanKind.PRODUCER,
+  publish: SpanKind.PRODUCER,
+  process: SpanKind.CONSUMER,
+  run: SpanKind.INTERNAL,
+};
+
+/** What `suppressTracing` of the SDK sets. The API has no function for it. */
+const SUPPRESS = createContextKey("OpenTelemetry SDK Context Key SUPPRESS_TRACING");
+
+function linksTo(values: Context): Link[] {
+  const context = trace.getSpanContext(values);
+  return context && trace.isSpanContextValid(context) ? [{ context }] : [];
+}
+
+function attributesOf({ type, name, job, attempt }: Operation): Attributes {
+  if (type === "run") return {};
+  return {
+    "messaging.system": "insi",
+    "messaging.operation.name": type,
+    "messaging.operation.type": type === "process" ? "process" : "send",
+    "messaging.destination.name": name,
+    ...(job && { "messaging.message.id": job }),
+    ...(attempt && { "messaging.insi.attempt": attempt }),
+  };
+}
+
+/** Anything can be thrown. */
+function recordError(span: OtelSpan, error: unknown): void {
+  const isError = error instanceof Error;
+  const message = isError ? error.message : typeof error === "string" ? error : "";
+  span.setAttribute("error.type", isError ? error.name : "_OTHER");
+  span.setStatus({ code: SpanStatusCode.ERROR, message });
+  if (isError) span.recordException(error);
+}
+
+function spanOf(span: OtelSpan, parent: Context, hasOwnContext: boolean): Span {
+  const values = trace.setSpan(parent, span);
+  return {
+    context() {
+      const headers: Record<string, string> = {};
+      propagation.inject(values, headers);
+      if (hasOwnContext) delete headers.tracestate; // It belongs to the caller's traceparent.
+      return headers;
+    },
+    run: (task) => context.with(values, task),
+    end(outcome) {
+      if ("error" in outcome) recordError(span, outcome.error);
+      else if (outcome.job) span.setAttribute("messaging.message.id", outcome.job);
+      span.end();
+    },
+  };
+}
+
+/** Makes spans for pushes, publishes and attempts, with the program's global propagator. */
+export function tracing(options: TracingOptions = {}): Tracer {
+  const names = ["asChild", "tracerProvider"];
+  const {
+    asChild,
+    tracerProvider = trace,
+  }: { asChild?: boolean; tracerProvider?: TracerProvider } = pickOptions(
+    `tracing({ ${names.join(", ")} })`,
+    options,
+    names,
+  );
+  const tracer = tracerProvider.getTracer("insi");
+  return {
+    start(operation) {
+      const { type, name, headers } = operation;
+      const around = context.active();
+      const links = headers ? linksTo(propagation.extract(ROOT_CONTEXT, headers)) : [];
+      let parent = around;
+      if (headers && type === "process") {
+        parent = propagation.extract(around, headers); // It also has the producer's baggage.
+        const outer = trace.getSpan(around);
+        if (!asChild) parent = outer ? trace.setSpan(parent, outer) : trace.deleteSpan(parent);
+        else if (links.length > 0) links.push(...linksTo(around));
+      }
+      const details = { kind: KINDS[type], attributes: attributesOf(operation), links };
+      return spanOf(tracer.startSpan(`${type} ${name}`, details, parent), parent, links.length > 0);
+    },
+    background: (task) => context.with(ROOT_CONTEXT, task),
+    request(isRoutine, send) {
+      const active = context.active();
+      const isHidden = isRoutine || linksTo(active).length === 0;
+      return isHidden ? context.with(active.setValue(SUPPRESS, true), send) : send();
+    },
+  };
+}

@@ -1,0 +1,114 @@
+"""What pushes and publishes share: the caller's headers, and a trace's context beside them."""
+
+import contextlib
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Literal, TypeAlias
+
+from . import errors
+from ._net.request import write_request
+from ._net.runtime import Coro, T
+from ._net.session import Session
+from ._net.tracer import Span
+from ._values import Json
+
+Write: TypeAlias = Callable[[Session, str, Json], Coro[Json]]
+"""Posts the other fields of a message to a path."""
+
+_LEVEL = 8
+_MAX_HEADERS = 32
+_MAX_NAME_BYTES = 128
+_MAX_BYTES = 8192
+
+# Nothing was written, and the write may succeed without a trace's context.
+_MAY_BE_DUE_TO_CONTEXT = (
+    errors.BadRequest,
+    errors.PayloadTooLarge,
+    errors.QuotaExceeded,
+    errors.StorageFull,
+    errors.UpgradePending,
+)
+
+
+def _fits(headers: Mapping[str, str]) -> bool:
+    names = [len(name.encode(errors="replace")) for name in headers]
+    size = sum(names) + sum(len(value.encode(errors="replace")) for value in headers.values())
+    has_names = all(0 < name <= _MAX_NAME_BYTES for name in names)
+    return has_names and len(names) <= _MAX_HEADERS and size <= _MAX_BYTES
+
+
+def check_headers(given: Mapping[str, str] | None) -> dict[str, str]:
+    """Returns a copy. A schedule must not learn of a mistake only when its first time has come."""
+    if given is None:
+        return {}
+    if not isinstance(given, Mapping) or not all(
+        isinstance(name, str) and isinstance(value, str) for name, value in given.items()
+    ):
+        raise TypeError("headers must be a mapping of str to str")
+    if not _fits(given):
+        raise ValueError(
+            f"headers must have at most {_MAX_HEADERS} names of 1 to {_MAX_NAME_BYTES} bytes, "
+            f"and at most {_MAX_BYTES} bytes with their values"
+        )
+    return dict(given)
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """A push or a publish, without its other fields."""
+
+    operation: Literal["push", "publish"]
+    destination: str
+    headers: dict[str, str]
+    """The caller's own."""
+    is_tentative: bool = False
+    """Programs compete for this push, so one that gets Conflict has had nothing to do."""
+
+    async def wait_for_level(self, session: Session) -> None:
+        if self.headers:
+            await session.need_level(_LEVEL, f"a {self.operation} with headers")
+
+    def start_span(self, session: Session) -> Span | None:
+        tracer = session.tracer
+        return tracer.start(self.operation, self.destination, self.headers) if tracer else None
+
+    def with_context(self, span: Span) -> dict[str, str] | None:
+        """The headers with those of the span's context that fit. None if that adds nothing."""
+        merged = self.headers
+        for name, value in span.context().items():
+            if name not in merged and _fits(more := merged | {name: value}):
+                merged = more
+        return None if merged is self.headers else merged
+
+    async def send(self, session: Session, send: Callable[[Write], Coro[Json]]) -> Json:
+        """Runs `send`, in a span if the client has a tracer. It gets the function that writes."""
+        span = self.start_span(session)
+        merged = self.with_context(span) if span else None
+
+        async def write(session: Session, path: str, body: Json) -> Json:
+            async def post(has_context: bool) -> Json:
+                headers = merged if has_context else self.headers
+                request = write_request(path, body | {"headers": headers} if headers else body)
+                return (await session.send(request)).json
+
+            await self.wait_for_level(session)
+            return await (post_with_context(session, post) if merged else post(False))
+
+        if not span:
+            return await send(write)
+        try:
+            with span.current():
+                result = await send(write)
+        except BaseException as error:
+            span.end(error)
+            raise
+        span.end(job=result.get("job"))
+        return result
+
+
+async def post_with_context(session: Session, post: Callable[[bool], Coro[T]]) -> T:
+    """Calls `post(True)` if the cluster takes a trace's context, and else `post(False)`."""
+    with contextlib.suppress(errors.NoSuchCall, *_MAY_BE_DUE_TO_CONTEXT):
+        if await session.supports(_LEVEL):
+            return await post(True)
+    return await post(False)
