@@ -1658,7 +1658,11 @@ paths:
           <<: *found
           content:
             application/json:
-              schema: {title: PeekedItem, allOf: [*Item], properties: {headers: *JobHeaders}}
+              schema:
+                title: PeekedItem
+                type: object
+                required: [key, value]
+                properties: {key: *Key, value: *Value, encoding: *Encoding, headers: *JobHeaders}
         '404': *NoItem
   /queue/list:
     get:
