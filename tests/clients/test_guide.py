@@ -178,7 +178,8 @@ print([refusal(lambda: visitor.subscribe(topic)) for topic in ("user/8", "user/7
 
 
 def job_example(text):
-    (example,) = (example for example in examples("jobs") if text in example)
+    pages = "jobs retries job-order schedules job-results queue-limits consumer-groups".split()
+    (example,) = (example for page in pages for example in examples(page) if text in example)
     return example
 
 

@@ -54,7 +54,7 @@ def test_a_night_with_dead_letters(shell, api, tmp_path):
     for address in ("bob", "eve@example.org"):
         api.push("mails", address)
     until(lambda: api.queue_length("mails.dead").json["length"] == 3, "three jobs die", 60, 0.05)
-    night = examples("guide/jobs.md")
+    night = examples("guide/retries.md")
     dead = {item["value"]: item["job"] for item in api.all_items("mails.dead")}
     jobs = {row.split()[0]: dead[row.split()[4]] for row in night[0][1].splitlines()[1:]}
     for shown in night:
