@@ -337,7 +337,7 @@ def test_socket_io_answers_as_with_redis_under_drawn_faults(variables, redis, ro
         assert our == their
 
 
-# docs/guide/node.md names these.
+# docs/reference/adapters.md names these.
 OLDEST = {
     "express": "4.17.1",
     "express-rate-limit": "6.0.0",

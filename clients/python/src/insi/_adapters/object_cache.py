@@ -46,7 +46,7 @@ class Key(NamedTuple):
 
 
 class ObjectCache:
-    """The options are described in docs/guide/django.md. Each `ttl` comes from `to_ttl`."""
+    """The options are described in docs/reference/adapters.md. Each `ttl` comes from `to_ttl`."""
 
     serializer: Any = None
     """An object with `dumps` and `loads`, instead of pickle."""

@@ -41,7 +41,7 @@ _limited = contextvars.ContextVar[tuple["Backend", Client] | None]("limited", de
 
 
 class Backend(KeyValueStoreBackend):
-    """Celery's result backend for `insi://`. docs/guide/celery.md lists its options."""
+    """Celery's result backend for `insi://`. docs/reference/adapters.md lists its options."""
 
     key_t = bytes_to_str
     supports_autoexpire = supports_native_join = supports_result_compression = True

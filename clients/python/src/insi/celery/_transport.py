@@ -324,7 +324,7 @@ class _Bell:
 
 
 class Transport(virtual.Transport):
-    """kombu's transport for `insi://`. docs/guide/celery.md lists its options."""
+    """kombu's transport for `insi://`. docs/reference/adapters.md lists its options."""
 
     Channel = Channel
     can_parse_url = True
