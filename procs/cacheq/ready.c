@@ -315,7 +315,7 @@ static int ready_hand_over(struct cacheq *cacheq, const struct apply_context *co
     bool is_due = unblocks, passes_suspects = false;
     uint64_t expiry_ms = UINT64_MAX;
 
-    int error = unblocks ? 0 : waiters_are_owed(cacheq, context->txn, queue, &is_due);
+    int error = unblocks ? 0 : waiters_are_owed(cacheq, context, queue, &is_due);
     waiters_plan_recheck(context, queue);
     if (error != 0 || !is_due)
         return error != 0 ? error : E_NOT_FOUND;
@@ -488,11 +488,8 @@ int ready_resume(struct cacheq *cacheq, const struct apply_context *context,
     bool is_owed;
 
     queue->is_paused = false;
-    int error = waiters_are_owed(cacheq, context->txn, queue, &is_owed);
-    if (error != 0 || !is_owed)
-        return error;
-    queue_wake_by(queue, context->stamp_ms);
-    return ready_run(cacheq, context, scope, queue, &step);
+    int error = waiters_wake_if_owed(cacheq, context, queue, &is_owed);
+    return error != 0 || !is_owed ? error : ready_run(cacheq, context, scope, queue, &step);
 }
 
 /* ---- QUEUE_WAKE ---- */
@@ -541,6 +538,7 @@ static int ready_wake(struct cacheq *cacheq, const struct apply_context *context
 
     (void)command;
     cacheq->wakings++;
+    cacheq->applying.handover.is_wake = true;
     while (error == 0 && step.parts > 0 && step.bytes < WAKE_STEP_BYTES &&
            visits++ < WAKE_STEP_PARTS)
         error = ready_wake_first(cacheq, context, &step);

@@ -47,6 +47,7 @@
 #define QUEUE_MOVE_CHECKS 1024      /* queues that a move checks; the last chain may exceed it */
 #define QUEUE_MOVED_BYTES 1024      /* work that is counted for moving an item, besides its bytes */
 #define QUEUE_DUE_PARTS 16          /* due timers that a push or pop runs first */
+#define QUEUE_CALL_PASSES 64        /* waiters with a hold that a client's entry passes over */
 #define WAKE_STEP_PARTS 256         /* due timers that a QUEUE_WAKE runs */
 #define WAKE_STEP_BYTES (1u << 20)  /* item bytes per QUEUE_WAKE */
 #define WAKE_TURN_PARTS 64          /* timers of one queue before the next one's turn */
@@ -64,6 +65,7 @@ struct cacheq_handover { /* the work of handovers and expiries (ready.h) */
     unsigned parts;
     uint64_t bytes;
     unsigned passes; /* waiters that were passed over, because they hold a suspect */
+    bool is_wake;    /* the entry is a QUEUE_WAKE */
 };
 
 struct cacheq_applying { /* effects of the current log entry's commands so far */

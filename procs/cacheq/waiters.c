@@ -133,23 +133,28 @@ static int waiters_read_from(const struct cacheq *cacheq, MDB_txn *txn,
 }
 
 /* Reads the first waiter of a queue that has one. For a suspect, it is the first that holds none:
- * E_NOT_FOUND if all do. */
-static int waiters_first(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
-                         bool is_for_suspect, struct waiter *out)
+ * E_NOT_FOUND if all do. E_TOO_LARGE: the rest of the walk is left to QUEUE_WAKE. */
+static int waiters_first(struct cacheq *cacheq, const struct apply_context *context,
+                         struct queue_view *queue, bool is_for_suspect, struct waiter *out)
 {
+    struct cacheq_handover *done = &cacheq->applying.handover;
+
     while (is_for_suspect) {
         bool holds;
-        int error = waiters_read_from(cacheq, txn, queue, queue->passed, out, &holds);
+        int error = waiters_read_from(cacheq, context->txn, queue, queue->passed, out, &holds);
         if (error != 0 || !holds)
             return error;
+        if (done->passes >= QUEUE_CALL_PASSES && !done->is_wake && context->level >= RETRIAL_LEVEL)
+            return E_TOO_LARGE;
         queue->passed = out->number + 1;
-        cacheq->applying.handover.passes++;
+        done->passes++;
     }
-    int error = waiting_first(&cacheq->waiting, txn, queue->line, out);
+    int error = waiting_first(&cacheq->waiting, context->txn, queue->line, out);
     return error == E_NOT_FOUND ? E_CORRUPT : error;
 }
 
-int waiters_are_owed(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue, bool *is_owed)
+int waiters_are_owed(struct cacheq *cacheq, const struct apply_context *context,
+                     struct queue_view *queue, bool *is_owed)
 {
     const bool is_for_suspect = queue_has_only_suspects(queue);
     struct waiter waiter;
@@ -158,9 +163,18 @@ int waiters_are_owed(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *que
     if (!*is_owed || (is_for_suspect ? cacheq->applying.handover.passes >= QUEUE_WAITERS
                                      : queue_can_lease(queue)))
         return 0;
-    int error = waiters_first(cacheq, txn, queue, is_for_suspect, &waiter);
+    int error = waiters_first(cacheq, context, queue, is_for_suspect, &waiter);
     *is_owed = error == 0 && waiters_may_take(queue, &waiter);
     return error == E_NOT_FOUND ? 0 : error;
+}
+
+int waiters_wake_if_owed(struct cacheq *cacheq, const struct apply_context *context,
+                         struct queue_view *queue, bool *is_owed)
+{
+    int error = waiters_are_owed(cacheq, context, queue, is_owed);
+    if (*is_owed || error == E_TOO_LARGE)
+        queue_wake_by(queue, context->stamp_ms);
+    return error == E_TOO_LARGE ? 0 : error;
 }
 
 void waiters_plan_recheck(const struct apply_context *context, struct queue_view *queue)
@@ -192,10 +206,10 @@ int waiters_feed(struct cacheq *cacheq, const struct apply_context *context,
     *is_fed = false;
     while (queue->waiters > 0 && !*is_fed) {
         struct waiter waiter = {0};
-        int error = waiters_first(cacheq, context->txn, queue,
-                                  item != NULL && item->suspect_ms != 0, &waiter);
+        int error =
+            waiters_first(cacheq, context, queue, item != NULL && item->suspect_ms != 0, &waiter);
         if (error != 0)
-            return error == E_NOT_FOUND ? 0 : error;
+            return error == E_NOT_FOUND || error == E_TOO_LARGE ? 0 : error;
         bool is_live = waiting_is_live(&cacheq->waiting, context, &waiter);
         if (is_live && (item == NULL || !waiters_may_take(queue, &waiter)))
             return 0;
@@ -251,11 +265,8 @@ static int waiters_end(struct cacheq *cacheq, const struct apply_context *contex
     if (queue.waiters == 0)
         return E_CORRUPT;
     queue.waiters--;
-    bool is_owed = false;
     if (!queue_can_lease(&queue)) /* the next waiter may need no lease */
-        error = waiters_are_owed(cacheq, context->txn, &queue, &is_owed);
-    if (is_owed)
-        queue_wake_by(&queue, context->stamp_ms);
+        error = waiters_wake_if_owed(cacheq, context, &queue, &(bool){false});
     return error != 0 ? error : queues_put(cacheq, context->txn, &place->scope, key, &queue);
 }
 

@@ -13,8 +13,13 @@
 int waiters_add(struct cacheq *cacheq, const struct apply_context *context,
                 const struct command *command, struct queue_view *queue);
 /* Sets *is_owed if the queue has a ready item that its first waiter may take. It also does so,
- * instead of another walk, once this log entry has passed over QUEUE_WAITERS. */
-int waiters_are_owed(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue, bool *is_owed);
+ * instead of another walk, once this log entry has passed over QUEUE_WAITERS. E_TOO_LARGE: from
+ * level 8 on, only QUEUE_WAKE passes over more than QUEUE_CALL_PASSES. */
+int waiters_are_owed(struct cacheq *cacheq, const struct apply_context *context,
+                     struct queue_view *queue, bool *is_owed);
+/* Like waiters_are_owed, and makes the queue due if a handover or the rest of a walk is left. */
+int waiters_wake_if_owed(struct cacheq *cacheq, const struct apply_context *context,
+                         struct queue_view *queue, bool *is_owed);
 /* Call after a walk. It sets recheck_ms if the queue has passed over a waiter. */
 void waiters_plan_recheck(const struct apply_context *context, struct queue_view *queue);
 /* Sets *passes if the first waiter holds a suspect, and can get another ready item instead. */

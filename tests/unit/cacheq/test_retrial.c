@@ -145,6 +145,34 @@ Test(retrial, the_queues_with_waiters_that_hold_a_suspect_share_one_entry_each_s
     cr_assert_eq(entries, 3);
 }
 
+Test(retrial, a_call_leaves_a_long_line_of_holders_to_the_next_wake)
+{
+    enum { CONSUMERS = 4 * QUEUE_CALL_PASSES };
+    raise_to(RETRIAL_LEVEL);
+    for (unsigned i = 0; i < CONSUMERS; i++)
+        push_each("q", "a");
+    push_each("q", "bc");
+    crash_unnamed("q", 2);
+    for (unsigned i = 0; i < CONSUMERS; i++) {
+        char name[16];
+        snprintf(name, sizeof(name), "%u", i);
+        cr_assert_eq(take_by(name, "q"), 'a');
+        struct command pop = pop_by(name, "q");
+        pop.wait_ms = LIMIT_QUEUE_WAIT_MS;
+        cr_assert_eq(apply_as(SESSION_A, &pop), E_WAITING);
+    }
+    cr_assert_eq(ack("q", popped.id), 0);
+    cr_assert_eq(cacheq.applying.handover.passes, QUEUE_CALL_PASSES);
+    cr_assert_leq(cacheq.wake_ms, now_ms);
+    push_each("q", "d");
+    cr_assert_str_eq(given(), "d/1");
+    cr_assert_eq(cacheq.applying.handover.passes, QUEUE_CALL_PASSES);
+
+    cr_assert_eq(apply(&(struct command){.operation = COMMAND_QUEUE_WAKE}), 0);
+    cr_assert_str_eq(given(), "b/3");
+    cr_assert_gt(cacheq.wake_ms, now_ms);
+}
+
 /* Nodes must agree on them, whatever their release. */
 Test(retrial, the_delays_never_change_and_a_nack_starts_them_again)
 {
