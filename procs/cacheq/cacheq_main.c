@@ -5,7 +5,6 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/log.h"
-#include "base/log_limit.h"
 #include "base/tmpfs_budget.h"
 #include "ipc/loop.h"
 #include "procs/cacheq/admission.h"
@@ -122,18 +121,21 @@ static void cacheq_on_measure_due(void *arg)
 
 /* ---- jobs that expire without a dead-letter queue ---- */
 
-static void cacheq_log_discards(void)
+/* Its own timer calls it again, because an idle node has no further commit that would. */
+static void cacheq_log_discards(void *worker)
 {
-    static struct log_limit limit;
+    static struct loop_timer timer = {.fire = cacheq_log_discards};
     struct cacheq_discarding *last = &cacheq.discarding;
     char scope[2 * SCOPE_BYTES + 1];
 
-    if (last->unlogged == 0 || !log_limit_allows(&limit, clock_boot_ns(), CACHEQ_DISCARDS_NS))
+    if (last->unlogged == 0 || timer.due_ns != 0)
         return;
     hash_hex(&last->scope, SCOPE_BYTES, scope);
     LOG_WARN("expired_jobs_discarded", LOG_U64("jobs", last->unlogged), LOG_STR("scope", scope),
              LOG_STR("queue", last->key));
     last->unlogged = 0;
+    timer.arg = worker;
+    loop_timer_set(worker_loop(worker), &timer, clock_boot_ns() + CACHEQ_DISCARDS_NS);
 }
 
 /* ---- the process ---- */
@@ -145,7 +147,7 @@ static void cacheq_on_committed(void *arg, struct worker *worker)
     const struct tmpfs_budget *budget = tmpfs_gauge_read(&gauge);
 
     (void)arg;
-    cacheq_log_discards();
+    cacheq_log_discards(worker);
     if (unevictable.timer.due_ns == 0)
         loop_timer_set(worker_loop(worker), &unevictable.timer,
                        clock_boot_ns() + CACHEQ_MEASURE_NS);

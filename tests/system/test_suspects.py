@@ -105,10 +105,21 @@ def test_jobs_that_expire_without_a_dead_letter_queue_are_reported(cluster, node
             expect(client.push("texts", "late"), 200)
         assert node.log.wait_for("expired_jobs_discarded").fields["queue"] == "texts"
         until(lambda: client.get_path("/queue/list").data[0].get("discarded") == 3, "all expire")
+        expect(client.queue_new("texts", expire_after=0), 200)  # before any scrape
     with closing(node.root()) as root:
         text = root.call("GET", "/metrics").body.decode()
     assert re.search(r'^insi_queue_discarded_total\{.*queue="texts"\} 3$', text, re.MULTILINE)
     assert len(node.log.so_far("expired_jobs_discarded")) == 1
+
+
+@pytest.mark.extra
+def test_an_idle_node_logs_the_rest_of_the_deleted_jobs_after_a_minute(cluster, node):
+    with closing(cluster.tenant("shop")) as client:
+        for queue in ("texts", "bills"):
+            expect(client.queue_new(queue, expire_after=1), 200)
+            expect(client.push(queue, "late"), 200)
+            line = node.log.wait_for("expired_jobs_discarded", queue=queue, timeout=90)
+            assert line.fields["jobs"] == "1"
 
 
 @pytest.mark.parametrize(

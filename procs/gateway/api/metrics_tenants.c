@@ -288,7 +288,7 @@ static bool metrics_print_queue(struct slice key, const struct queue_view *queue
     if (state.knows_oldest && board_level(walk->shared->board) >= LEASES_HELD_LEVEL)
         walk->error = metrics_print_held(walk, queue, labels);
     metrics_queue_line(walk, METRICS_QUEUE_PAUSED, labels, state.is_paused);
-    if (discards)
+    if (discards || queue->discarded > 0)
         metrics_queue_line(walk, METRICS_QUEUE_DISCARDED, labels, queue->discarded);
     metrics_text_label(end, "state", slice_text("ready"));
     metrics_queue_line(walk, METRICS_QUEUE_ITEMS, labels, state.ready);
