@@ -23,9 +23,11 @@ journalctl() { cat "$LOG"; }
 
 
 def blocks(heading, document="operations/runbook.md"):
-    """The commands of each step below this heading."""
+    """The commands of each step below this heading, which may end with a remark in parentheses.
+    Headings of the fourth level belong to the section."""
     with open(os.path.join(binaries.SOURCE, "docs", document), encoding="utf-8") as file:
-        section = re.split(r"^#+ ", file.read().split(f"# {heading}\n")[1], flags=re.M)[0]
+        rest = re.split(rf"# {re.escape(heading)}(?: \(.*\))?\n", file.read())[1]
+    section = re.split(r"^#{1,3} ", rest, flags=re.M)[0]
     found = re.findall(r"^ *```sh\n(.*?)^ *```$", section, re.M | re.S)
     return [re.sub(r"\\\n *", "", block).splitlines() for block in found]
 
