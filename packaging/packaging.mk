@@ -27,6 +27,7 @@ install: all
 	    -type f -exec install -D -m 0644 {} $(DOC)/{} ';'
 	$(if $(H2O),install -m 0644 $(H2O)/source/copyright $(DOC)/h2o-copyright)
 	install -m 0644 monitoring/* $(DOC)/monitoring
+	sed -i 's|file:///usr/|file://$(PREFIX)/|' $(DOC)/monitoring/alerts.yml
 	sed 's|@BIN@|$(PREFIX)/bin|' packaging/insi.service >$(IN)/lib/systemd/system/insi.service
 	packaging/man.sh $(BUILD)/insid 8 $(PREFIX)/share/doc/insi/docs/ >$(IN)/share/man/man8/insid.8
 	packaging/man.sh $(BUILD)/insic 1 $(PREFIX)/share/doc/insi/docs/ >$(IN)/share/man/man1/insic.1

@@ -116,6 +116,13 @@ def test_the_alerts_are_those_of_monitoring():
     assert Manifests(**EVERYTHING).one("PrometheusRule")["spec"] == alerts
 
 
+def test_the_alerts_link_to_the_operators_copy_of_the_runbook():
+    url = "https://docs.example.org/insi/operations/runbook.html"
+    manifests = Manifests(metrics={"prometheusRule": {"enabled": True, "runbookUrl": url}})
+    (group,) = manifests.one("PrometheusRule")["spec"]["groups"]
+    assert all(rule["annotations"]["runbook_url"].startswith(f"{url}#") for rule in group["rules"])
+
+
 def test_selectors_take_the_pods_of_nodes_and_not_of_jobs():
     manifests = Manifests(**EVERYTHING)
     jobs = [*manifests.all("Job"), manifests.one("CronJob")["spec"]["jobTemplate"]]

@@ -15,6 +15,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: insi}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#the-last-backup-is-too-old
               summary: "The last backup of INSI is 2d 2h 0m 0s old"
               description: "Run `insic backup`, and find out why nobody else did."
 
@@ -30,6 +31,7 @@ tests:
         exp_alerts: &none
           - exp_labels: {severity: warning, job: insi}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#the-last-backup-is-too-old
               summary: "No node of INSI reports a backup"
               description: "Run `insic backup`, and find out why nobody else did."
       - {alertname: InsiBackupOld, eval_time: 71h}

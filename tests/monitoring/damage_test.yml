@@ -15,8 +15,9 @@ tests:
         exp_alerts: &repaired
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-node-has-repaired-damage
               summary: "INSI node a has repaired damaged data"
-              description: "See \"Damaged data\" in docs/operations/runbook.md."
+              description: "See \"A node has repaired damage\" in docs/operations/runbook.md."
       - {alertname: InsiDamageRepaired, eval_time: 130m, exp_alerts: *repaired}
       - {alertname: InsiDamageRepaired, eval_time: 250m, exp_alerts: *repaired}
       - {alertname: InsiDamageRepaired, eval_time: 5m}
@@ -35,8 +36,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-repair-fails
               summary: "INSI node a could not check or repair its data"
-              description: "See \"Damaged data\" in docs/operations/runbook.md."
+              description: "See \"A repair fails\" in docs/operations/runbook.md."
       - {alertname: InsiRepairFails, eval_time: 3h}
       - {alertname: InsiStatesDiffer, eval_time: 10m}
       - alertname: InsiStatesDiffer
@@ -44,8 +46,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#the-data-of-nodes-differs
               summary: "INSI node a has found that the states of nodes differ"
-              description: "See \"Damaged data\" in docs/operations/runbook.md."
+              description: "See \"The data of nodes differs\" in docs/operations/runbook.md."
       - {alertname: InsiStatesDiffer, eval_time: 3h}
       - {alertname: InsiLeaderWasSlow, eval_time: 10m}
       - alertname: InsiLeaderWasSlow
@@ -53,6 +56,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-slow-disk
               summary: "INSI node a was slow, and has handed over leadership"
               description: "Check the disk and the processor of that machine."
       - {alertname: InsiLeaderWasSlow, eval_time: 3h}
@@ -69,6 +73,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-conflict
               summary: "INSI node a has led without writes that a member has"
               description: "See \"A conflict\" in docs/operations/runbook.md."
       - {alertname: InsiLogsConflict, eval_time: 3h}
@@ -86,5 +91,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#snapshots-fail
               summary: "INSI node a cannot make snapshots"
-              description: "See \"Damaged data\" in docs/operations/runbook.md."
+              description: "See \"Snapshots fail\" in docs/operations/runbook.md."

@@ -65,6 +65,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: insi, scope: s, queue: stalled}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#nobody-works-on-a-queue
               summary: Nobody works on the queue stalled of INSI
               description: >-
                 Its first item has waited for 20m 0s. Its scope is s. See "Nobody works on a queue"
@@ -74,6 +75,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: insi, scope: s, dead: failed}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#dead-letters
               summary: The queue failed of INSI holds 3 dead letters
               description: Its scope is s. See "Dead letters" in docs/operations/runbook.md.
 
@@ -129,6 +131,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: insi, scope: s, queue: hung}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-job-does-not-end
               summary: A job of the queue hung of INSI does not end
               description: >-
                 A consumer has held it for 1h 10m 0s. Its scope is s. See "A job does not end" in
@@ -158,6 +161,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: insi, scope: s, queue: stuck}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#an-order-key-is-stuck
               summary: An order key of the queue stuck of INSI is stuck
               description: >-
                 A job has been blocked for 1h 10m 0s. Its scope is s. See "An order key is stuck" in
@@ -181,6 +185,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: insi, scope: s, queue: billing}
             exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#jobs-expire-and-are-deleted
               summary: The queue billing of INSI deletes jobs that nobody took in time
               description: >-
                 It has expire_after, and no dead-letter queue. Its scope is s. See

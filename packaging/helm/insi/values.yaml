@@ -101,6 +101,9 @@ metrics:
     labels: {}
   prometheusRule:
     enabled: false
+    # The address of your copy of docs/operations/runbook.md. Each alert links to its section there.
+    # Empty: the file that the Debian package installs.
+    runbookUrl: ""
     labels: {}
 
 podDisruptionBudget:

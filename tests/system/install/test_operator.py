@@ -1,6 +1,7 @@
 """The commands of docs/operations/ with the users that they name: an operator who is not root, root
 through sudo, and the user insi. Tests of the same steps with three nodes run as one user."""
 
+import re
 import shutil
 
 import pytest
@@ -78,8 +79,7 @@ def test_insi_is_told_how_to_read_a_backup_of_root(machine):
 
 def test_a_node_is_founded_anew_by_insi(machine):
     """A single node always has a leader, so it takes the command that replaces its cluster."""
-    copy, (found,) = page("runbook", "A cluster was replaced")[2:]
-    start = page("runbook", "A majority lost")[2]
+    copy, (found,), start, _ = page("runbook", "Going back to the old data")
     paste(machine, copy)
     interrupt = (
         "for _ in {1..600}; do grep -q event=cluster_founded_anew /found && break; sleep 0.1; done",
@@ -88,6 +88,12 @@ def test_a_node_is_founded_anew_by_insi(machine):
     paste(machine, [f"{found} >/found 2>&1 &", *interrupt, "wait $!", *start])
     assert "event=cluster_founded_anew" in machine.read("/found")
     assert machine.run("insic --root get greeting") == "hello\n"
+
+
+def test_the_installed_alerts_link_to_the_installed_runbook(machine):
+    alerts = machine.read("/usr/local/share/doc/insi/monitoring/alerts.yml")
+    (runbook,) = set(re.findall(r"runbook_url: file://(.*)#", alerts))
+    assert machine.read(runbook).startswith("# Runbook")
 
 
 def test_the_daily_commands_work(machine):

@@ -1,4 +1,5 @@
-# Alerts for Prometheus. docs/operations/monitoring.md says how to use them.
+# Alerts for Prometheus. docs/operations/monitoring.md says how to use them, and how to point each
+# runbook_url to a copy of the manual that your on-call staff can open.
 groups:
   - name: insi
     rules:
@@ -7,6 +8,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-node-is-down
           summary: "INSI node {{ $labels.instance }} does not answer"
           description: "The others serve clients as long as a majority of the nodes runs."
 
@@ -15,6 +17,7 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#no-leader
           summary: "INSI node {{ $labels.instance }} knows no leader"
           description: "It accepts no writes. `insid ctl status` on that machine says why."
 
@@ -22,6 +25,7 @@ groups:
         expr: increase(insi_raft_leader_changes_total[15m]) > 3
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#frequent-elections
           summary: "INSI node {{ $labels.instance }} sees one election after the other"
           description: "The disk, the network or the processor of the leader is often overloaded."
 
@@ -30,6 +34,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-follower-lags
           summary: "INSI node {{ $labels.peer }} lacks {{ $value }} log entries of the leader"
           description: "Check its network and disk, or whether it runs at all."
 
@@ -38,6 +43,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-node-applies-writes-too-slowly
           summary: "INSI node {{ $labels.instance }}: {{ $labels.worker }} lags behind the log"
           description: "Reads on this node wait. Check its disk and processor."
 
@@ -45,6 +51,7 @@ groups:
         expr: increase(insi_process_restarts_total[15m]) > 2
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-process-keeps-restarting
           summary: "INSI node {{ $labels.instance }}: {{ $labels.process }} keeps restarting"
           description: "The log of the node says why: event=child_exited, and the lines before it."
 
@@ -54,6 +61,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-slow-disk
           summary: "INSI node {{ $labels.instance }} has a slow disk"
           description: "One fsync in a hundred takes more than 100 ms. Every write waits for one."
 
@@ -65,6 +73,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#requests-fail
           summary: "INSI node {{ $labels.instance }} fails more than 1% of the requests"
           description: "The dashboard shows with which status, and docs/reference/http.md explains it."
 
@@ -73,6 +82,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-full-disk
           summary: "The disk of INSI node {{ $labels.instance }} fills up"
           description: "{{ $value | humanize1024 }}B are free. See \"A full disk\" in docs/operations/runbook.md."
 
@@ -81,6 +91,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-full-tmpfs
           summary: "INSI node {{ $labels.instance }} keeps the data of {{ $labels.worker }} on its disk"
           description: "Its tmpfs or memory is too small. See \"A full tmpfs\" in docs/operations/runbook.md."
 
@@ -93,6 +104,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-backlog-fills-the-cache
           summary: "Cache and queues of INSI node {{ $labels.instance }} are nearly full"
           description: "Producers get 507 at the limit. See \"A backlog fills the cache\" in docs/operations/runbook.md."
 
@@ -101,6 +113,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#sessions-fill-the-cache
           summary: "Unevictable entries take over half of the cache of INSI node {{ $labels.instance }}"
           description: "At the limit, sessions and jobs get 507. See \"Sessions fill the cache\" in docs/operations/runbook.md."
 
@@ -108,6 +121,7 @@ groups:
         expr: max by (job) (increase(insi_queue_dead_items_total[15m])) > 0
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#dead-letters
           summary: "Queue items of INSI failed too often"
           description: "They wait in a queue for dead letters. See \"Dead letters\" in docs/operations/runbook.md."
 
@@ -126,6 +140,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#dead-letters
           summary: "The queue {{ $labels.dead }} of INSI holds {{ $value }} dead letters"
           description: "Its scope is {{ $labels.scope }}. See \"Dead letters\" in docs/operations/runbook.md."
 
@@ -151,6 +166,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#nobody-works-on-a-queue
           summary: "Nobody works on the queue {{ $labels.queue }} of INSI"
           description: >-
             Its first item has waited for {{ $value | humanizeDuration }}. Its scope is
@@ -170,6 +186,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-job-does-not-end
           summary: "A job of the queue {{ $labels.queue }} of INSI does not end"
           description: >-
             A consumer has held it for {{ $value | humanizeDuration }}. Its scope is
@@ -189,6 +206,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#an-order-key-is-stuck
           summary: "An order key of the queue {{ $labels.queue }} of INSI is stuck"
           description: >-
             A job has been blocked for {{ $value | humanizeDuration }}. Its scope is
@@ -204,6 +222,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#jobs-expire-and-are-deleted
           summary: "The queue {{ $labels.queue }} of INSI deletes jobs that nobody took in time"
           description: >-
             It has expire_after, and no dead-letter queue. Its scope is {{ $labels.scope }}. See
@@ -216,6 +235,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#too-many-subscribers
           summary: "INSI node {{ $labels.instance }} has room for few more subscribers"
           description: "Add nodes, or raise sessions.maxConnections."
 
@@ -224,6 +244,7 @@ groups:
         expr: increase(insi_shared_refusals_total{bound!~"cache|subscribers|rate_limiters"}[10m]) > 0
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-shared-bound-refuses-requests
           summary: "INSI node {{ $labels.instance }} refuses requests at its bound of {{ $labels.bound }}"
           description: "See \"A shared bound refuses requests\" in docs/operations/runbook.md."
 
@@ -237,8 +258,9 @@ groups:
           )
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-node-has-repaired-damage
           summary: "INSI node {{ $labels.instance }} has repaired damaged data"
-          description: "See \"Damaged data\" in docs/operations/runbook.md."
+          description: "See \"A node has repaired damage\" in docs/operations/runbook.md."
 
       - alert: InsiRepairFails
         expr: >-
@@ -246,8 +268,9 @@ groups:
           unless insi_repair_failures_total == insi_repair_failures_total offset 2h
         labels: {severity: critical}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-repair-fails
           summary: "INSI node {{ $labels.instance }} could not check or repair its data"
-          description: "See \"Damaged data\" in docs/operations/runbook.md."
+          description: "See \"A repair fails\" in docs/operations/runbook.md."
 
       - alert: InsiLogsConflict
         expr: >-
@@ -255,6 +278,7 @@ groups:
           unless insi_log_conflicts_total == insi_log_conflicts_total offset 2h
         labels: {severity: critical}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-conflict
           summary: "INSI node {{ $labels.instance }} has led without writes that a member has"
           description: "See \"A conflict\" in docs/operations/runbook.md."
 
@@ -262,8 +286,9 @@ groups:
         expr: increase(insi_state_differences_total[1h]) > 0
         labels: {severity: critical}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#the-data-of-nodes-differs
           summary: "INSI node {{ $labels.instance }} has found that the states of nodes differ"
-          description: "See \"Damaged data\" in docs/operations/runbook.md."
+          description: "See \"The data of nodes differs\" in docs/operations/runbook.md."
 
       - alert: InsiSnapshotsFail
         expr: >-
@@ -271,13 +296,15 @@ groups:
           unless time() - insi_snapshot_timestamp_seconds < 900
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#snapshots-fail
           summary: "INSI node {{ $labels.instance }} cannot make snapshots"
-          description: "See \"Damaged data\" in docs/operations/runbook.md."
+          description: "See \"Snapshots fail\" in docs/operations/runbook.md."
 
       - alert: InsiLeaderWasSlow
         expr: increase(insi_raft_slow_handovers_total[1h]) > 0
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#a-slow-disk
           summary: "INSI node {{ $labels.instance }} was slow, and has handed over leadership"
           description: "Check the disk and the processor of that machine."
 
@@ -289,6 +316,7 @@ groups:
           unless max by (job) (max_over_time(insi_backup_timestamp_seconds[2d])))
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#the-last-backup-is-too-old
           summary: >-
             {{ if $value }}The last backup of INSI is {{ $value | humanizeDuration }} old{{ else
             }}No node of INSI reports a backup{{ end }}
@@ -300,5 +328,6 @@ groups:
           min by (instance) (insi_peer_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
+          runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#new-certificates
           summary: "A certificate of INSI node {{ $labels.instance }} expires soon"
           description: "In {{ $value | humanizeDuration }}. See \"New certificates\" in docs/operations/runbook.md."

@@ -8,5 +8,7 @@ metadata:
     {{- include "insi.labels" . | nindent 4 }}
     {{- with .Values.metrics.prometheusRule.labels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
-  {{- .Files.Get "files/alerts.yml" | nindent 2 }}
+  {{- $installed := "file:///usr/share/doc/insi/docs/operations/runbook.md" }}
+  {{- $runbook := .Values.metrics.prometheusRule.runbookUrl | default $installed }}
+  {{- .Files.Get "files/alerts.yml" | replace $installed $runbook | nindent 2 }}
 {{- end }}

@@ -1,0 +1,89 @@
+"""Each alert leads to its section of docs/operations/runbook.md, and the commands there work."""
+
+import re
+import subprocess
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+import yaml
+
+from harness import binaries
+from harness.client import expect
+from harness.cluster import Cluster
+from harness.leading import lead
+from harness.manual import Manual, blocks
+
+ALERTS = Path(binaries.SOURCE, "monitoring/alerts.yml")
+RUNBOOK = "docs/operations/runbook.md"
+
+# A section, its blocks of commands, and something that they print on a healthy cluster.
+STEPS = [
+    ("A node is down", [0, 1], "event="),
+    ("No leader", [0, 1], "RESTARTS"),
+    ("Requests fail", [0], 'route="/set",status="507"'),
+    ("A process keeps restarting", [0, 1], "RESTARTS"),
+    ("Frequent elections", [0], "role_changed"),
+    ("A follower lags", [0, 1], "LAG"),
+    ("A node applies writes too slowly", [0], 'insi_map_on_disk{worker="cacheq"}'),
+    ("A backlog fills the cache", [0], 'limit="queue_bytes"'),
+    ("Sessions fill the cache", [0], "insi_cache_unevictable_bytes"),
+    ("Too many subscribers", [0, 1], "insi_subscribers_limit"),
+    ("A shared bound refuses requests", [0, 1, 2], "shop"),
+    ("A node has repaired damage", [0], "no damage found"),
+    ("A repair fails", [0, 1], "complete"),
+    ("The data of nodes differs", [0, 1], "complete"),
+    ("Snapshots fail", [0], "event=snapshot_made"),
+    ("Getting access to a tenant's queues", [0, 1], "invoices"),
+    ("The last backup is too old", [0], "complete"),
+]
+
+
+def links(rules: str) -> dict[str, str]:
+    (group,) = yaml.safe_load(rules)["groups"]
+    return {rule["alert"]: rule["annotations"]["runbook_url"] for rule in group["rules"]}
+
+
+def test_each_alert_links_to_a_section_with_its_name_and_steps() -> None:
+    text = Path(binaries.SOURCE, RUNBOOK).read_text()
+    pattern = r'(?ms)^(?:<a id="([\w-]+)"></a>\n\n)?### ([^\n]+)(.*?)(?=^#|^<a id|\Z)'
+    sections = {
+        anchor or heading.lower().replace(" ", "-"): body
+        for anchor, heading, body in re.findall(pattern, text)
+    }
+    overview = Path(binaries.SOURCE, "docs/operations/monitoring.md").read_text()
+    for alert, url in links(ALERTS.read_text()).items():
+        page, anchor = url.split("#")
+        assert page == f"file:///usr/share/doc/insi/{RUNBOOK}"
+        for part in (f"`{alert}`", "\n1. ", "```sh", "The problem is resolved when"):
+            assert part in sections[anchor], alert
+        assert f"[`{alert}`](runbook.md#{anchor})" in overview
+
+
+def test_an_operator_points_the_links_to_another_copy(tmp_path: Path) -> None:
+    [lines] = blocks("Linking alerts to the runbook", "operations/monitoring.md")
+    script = "\n".join(lines).replace("/usr/share/doc/insi", binaries.SOURCE)
+    subprocess.run(["sh", "-ec", script], cwd=tmp_path, check=True)
+    for url in links((tmp_path / "insi-alerts.yml").read_text()).values():
+        assert re.fullmatch(r"https://docs\.example\.org/\S+/runbook\.html#[a-z-]+", url)
+
+
+def test_the_commands_show_what_their_steps_look_for(
+    three: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = three.nodes[0]
+    with closing(node.client(three.create_key("shop"))) as shop, closing(node.root()) as root:
+        scope = shop.get_path("/limits").json["scope"]
+        expect(shop.queue_new("invoices"), 200)
+        expect(root.post("/admin/limits", {"scope": scope, "value_bytes": 1}), 200)
+        expect(shop.set("key", "value"), 507)
+    monkeypatch.setenv("SCOPE", scope)
+    for heading, numbers, shown in STEPS:
+        manual = Manual(three, heading, paths={"/backup": str(tmp_path)})
+        assert shown in manual.run(*numbers, on=node), heading
+
+    lead(node)
+    writes = "sleep() { insic --root set key value >/dev/null; }"
+    printed = Manual(three, "Writes are slow", shell=writes).run(0, 1, 2, on=node)
+    parts = set(re.findall(r"\d\.\d ms  (.*)", printed))
+    assert parts >= {"insi_log_fsync", "insi_raft_commit", 'insi_apply{worker="storage"}'}
