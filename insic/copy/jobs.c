@@ -205,8 +205,15 @@ static size_t copy_jobs_count_added(const json_t *answer)
     return added;
 }
 
-/* Pushes the first rows of the batch, or else finds that they were too many. A rate limit bounds
- * the calls of a transaction. The request is strict, so no node drops a job's headers. */
+/* A rate limit bounds the calls of a transaction. A busy queue may never have space for a batch. */
+static bool copy_jobs_were_too_many(const json_t *refusal)
+{
+    return client_refusal_is(refusal, "BATCH_TOO_LARGE") ||
+           client_refusal_is(refusal, "PAYLOAD_TOO_LARGE") ||
+           client_refusal_is(refusal, "QUOTA_EXCEEDED");
+}
+
+/* Pushes the first rows of the batch, or else finds that they were too many. The request is strict, so no node drops a job's headers. */
 static int copy_jobs_send(struct copy_jobs *jobs)
 {
     const size_t left = json_array_size(jobs->batch);
@@ -226,8 +233,7 @@ static int copy_jobs_send(struct copy_jobs *jobs)
     if (error == 0) {
         copy_cursor_set(&jobs->cursor, mem_copy_string(cursor));
         copy_jobs_finish(jobs, count, copy_jobs_count_added(answer));
-    } else if (count > 1 && (client_refusal_is(refusal, "BATCH_TOO_LARGE") ||
-                             client_refusal_is(refusal, "PAYLOAD_TOO_LARGE"))) {
+    } else if (count > 1 && copy_jobs_were_too_many(refusal)) {
         jobs->batch_max = count / 2;
         error = 0;
     } else if (!jobs->is_overtaken) {
@@ -301,7 +307,14 @@ static int copy_jobs_walk_state(struct copy_jobs *jobs, const char *state)
 static int copy_jobs_walk(struct copy_jobs *jobs)
 {
     static const char *const states[] = {"leased", "ready", "delayed", "blocked", NULL};
+    const json_int_t done = copy_number(jobs->cursor.json, "jobs");
     int error = copy_cursor_load(jobs);
+    /* Another walk would push jobs twice, or meet the same conflict for ever. */
+    if (error == 0 && jobs->is_overtaken && copy_number(jobs->cursor.json, "jobs") <= done) {
+        print_error("Conflict", "somebody has changed the value '%s', which counts the copied jobs",
+                    jobs->key);
+        error = E_CONFLICT;
+    }
     CHECK(json_array_clear(jobs->batch) == 0);
     jobs->seen = 0;
     jobs->bytes = 0;

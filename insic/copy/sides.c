@@ -175,13 +175,34 @@ int copy_find_scope(const struct copy_side *side, const char *name, char out[COP
     return error;
 }
 
+int copy_find_api_key(const struct copy_side *side, const char *member, const char *text,
+                      json_t **out)
+{
+    struct copy_list list;
+    json_t *row;
+    int error;
+    copy_list_open(&list, side, "/admin/api/list", URL_QUERY("hashes", NULL));
+    do
+        error = copy_list_next(&list, &row);
+    while (error == 0 && row && strcmp(copy_text(row, member), text) != 0);
+    *out = error == 0 ? json_incref(row) : NULL;
+    copy_list_close(&list);
+    return error;
+}
+
+/* A scope without keys is listed under the name of its last one, which this key will be. */
 int copy_side_enter(struct copy_side *side, bool writes)
 {
-    json_t *answer = NULL;
-    json_t *body = json_pack("{s:s, s:s, s:i, s:o*}", "key_name", COPY_KEY_NAME, "scope",
-                             side->scope, "expires_in", COPY_KEY_SECONDS, "rights",
+    json_t *answer = NULL, *row;
+    int error = copy_find_api_key(side, "scope", side->scope, &row);
+    if (error != 0)
+        return error;
+    const char *name = copy_text(row, "last_key_name");
+    json_t *body = json_pack("{s:s, s:s, s:i, s:o*}", "key_name", name[0] ? name : COPY_KEY_NAME,
+                             "scope", side->scope, "expires_in", COPY_KEY_SECONDS, "rights",
                              writes ? NULL : json_pack("[s]", "read"));
-    int error =
+    json_decref(row);
+    error =
         copy_call_as_root(side, (struct call){.path = "/admin/api/create", .body = body}, &answer);
     snprintf(side->key_id, sizeof(side->key_id), "%s", copy_text(answer, "id"));
     if (error == 0 && !copy_text(answer, "key")[0])

@@ -56,6 +56,11 @@ void copy_close(struct copy *copy); /* revokes the API keys of the sides */
 int copy_find_scope(const struct copy_side *side, const char *name, char out[COPY_SCOPE_BYTES],
                     json_t **out_limits);
 
+/* *out is the first row of the side's API keys whose member has this text, or NULL. The caller
+ * decrefs it. */
+int copy_find_api_key(const struct copy_side *side, const char *member, const char *text,
+                      json_t **out);
+
 /* Gives the client an API key for side->scope. */
 int copy_side_enter(struct copy_side *side, bool writes);
 

@@ -17,8 +17,9 @@
 /* ---- the new scope ---- */
 
 /* The new scope is created with a key "copy of SCOPE", whose hash is the old scope and zeros. No
- * token has that hash. Its id finds the scope again, and lets only one copy create it. */
-static int copy_tenant_create(struct copy *copy, json_t *limits)
+ * token has that hash. Its id finds the scope again, and lets only one copy create it. Its
+ * prefix records the point. */
+static int copy_tenant_create(struct copy *copy, const char *point, json_t *limits)
 {
     const char *old = copy->source.scope, *name;
     char hash[2 * SHA256_BYTES + 1];
@@ -27,12 +28,29 @@ static int copy_tenant_create(struct copy *copy, json_t *limits)
     json_object_foreach(limits, name, limit) /* instead of limits.newScope */
         CHECK(json_object_set_new(none, name, json_null()) == 0);
     const struct call call = {.path = "/admin/api/create",
-                              .body =
-                                  json_pack("{s:s+, s:s, s:[s], s:o}", "key_name", "copy of ", old,
-                                            "hash", hash, "rights", "read", "limits", none),
+                              .body = json_pack("{s:s+, s:s, s:s, s:[s], s:o}", "key_name",
+                                                "copy of ", old, "hash", hash, "prefix", point,
+                                                "rights", "read", "limits", none),
                               .refusal = &refusal};
     int error = copy_call_as_root(&copy->target, call, NULL);
     json_decref(refusal);
+    return error;
+}
+
+/* The values of another point, as of a rehearsal, would stay as if they were newer. */
+static int copy_tenant_check_point(const struct copy_side *target, const char *id,
+                                   const char *point)
+{
+    json_t *row;
+    int error = copy_find_api_key(target, "id", id, &row);
+    if (error == 0 && strcmp(copy_text(row, "prefix"), point) != 0) {
+        print_error("Conflict",
+                    "scope '%s' is a copy of this tenant from %s; delete that scope, or revoke its "
+                    "key %s to get a second copy",
+                    target->scope, copy_text(row, "prefix"), id);
+        error = E_CONFLICT;
+    }
+    json_decref(row);
     return error;
 }
 
@@ -40,16 +58,19 @@ static int copy_tenant_find(struct copy *copy, json_t *limits)
 {
     struct copy_side *target = &copy->target;
     const char *old = copy->source.scope;
-    char id[TOKEN_ID_TEXT_BYTES];
+    char id[TOKEN_ID_TEXT_BYTES], point[LIMIT_KEY_BYTES];
     snprintf(id, sizeof(id), "key_%.*s", 2 * TOKEN_ID_BYTES, old);
+    snprintf(point, sizeof(point), "before index %" JSON_INTEGER_FORMAT, copy->before);
     int error = copy_find_scope(target, id, target->scope, NULL);
-    if (error != 0 || target->scope[0] || copy->is_dry)
-        return error;
-    const int refused = copy_tenant_create(copy, limits);
-    if (refused != 0 && refused != E_CONFLICT)
-        return copy_report(target, refused, "the copy of scope", old);
-    error = copy_find_scope(target, id, target->scope, NULL);
-    if (error != 0 || target->scope[0])
+    if (error == 0 && !target->scope[0] && !copy->is_dry) {
+        const int refused = copy_tenant_create(copy, point, limits);
+        if (refused != 0 && refused != E_CONFLICT)
+            return copy_report(target, refused, "the copy of scope", old);
+        error = copy_find_scope(target, id, target->scope, NULL);
+    }
+    if (error == 0 && target->scope[0])
+        return copy_tenant_check_point(target, id, point);
+    if (error != 0 || copy->is_dry)
         return error;
     print_error("Conflict", "an earlier copy of scope '%s' is still being deleted; try again", old);
     return E_CONFLICT;

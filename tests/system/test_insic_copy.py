@@ -233,6 +233,47 @@ def test_a_queue_keeps_its_settings_and_a_refusal_can_be_continued(pair):
     assert not queues(pair.now)[0]["paused"]
 
 
+def test_a_bounded_queue_gets_the_jobs_that_fit(pair):
+    for client in pair.past, pair.now:
+        ok(client.queue_new("q", max_length=5))
+    push_all(pair.past, "q", [{"value": value} for value in "abcde"])
+    ok(pair.now.push("q", "new"))
+    run = pair.run("queue", "q")
+    assert run.status == 1 and "max_length" in run.error and "jobs: 4 copied" in run.text, run
+    ok(pair.now.pop("q"))
+    pair.copy("queue", "q")
+    assert values_of(pair.now, "q") == list("abcde")
+
+
+def test_a_scope_whose_key_was_revoked_keeps_its_name(pair):
+    def names(field):
+        return [row[field] for row in api_keys(pair.root) if row["scope"] == pair.scope]
+
+    before = names("key_name")
+    ok(pair.past.set("k", "v"))
+    ok(pair.root.post("/admin/api/revoke", {"key": pair.token}))
+    assert pair.copy("keys", "k") == {"values": (1, 0, 0)}
+    assert names("last_key_name") == before
+
+
+def test_a_rehearsed_move_does_not_hide_the_data_of_a_later_backup(pair):
+    ok(pair.past.set("k", "at the rehearsal"))
+    pair.delete()
+    rehearsed = json.loads(pair.run("tenant", pair.scope, "-o", "json").out)["scope"]
+    ok(pair.past.set("k", "at the move"))
+    with (
+        rescue_from_backup(pair.rescue) as rescue,
+        closing(Pair(pair.cluster, rescue, pair.token, pair.insic)) as later,
+    ):
+        words = "tenant", pair.scope, "--api-keys"
+        for flags in ["--dry-run"], []:
+            run = later.run(*words, *flags)
+            assert run.status == 1 and f"scope '{rehearsed}' is a copy" in run.error, run
+        ok(pair.root.post("/admin/api/delete", {"scope": rehearsed, "data": True}))
+        until(lambda: later.run(*words).status == 0, "the rehearsal is deleted")
+    assert pair.now.get("k").data == "at the move"
+
+
 def test_a_quota_stops_keys(pair):
     ok(pair.past.batchset([(f"{number}", "v" * 1000) for number in range(20)]))
     ok(pair.past.blob("PUT", "blob", b"b" * 100_000))
@@ -260,9 +301,11 @@ def test_a_cursor_that_does_not_fit_stops_the_copy(pair):
     refused("from before index 1;")
     ok(now.set("q/copied", "the tenant's"))
     refused("other data in the target")
+    ok(past.push("q", "c"))
+    ok(now.set("q/copied", cursor + "\0"))  # so each transaction meets a conflict
+    refused("somebody has changed the value")
     ok(now.set("q/copied", cursor))
     ok(past.pop("q"))
-    ok(past.push("q", "c"))
     refused("has changed since the last copy")
     ok(past.set("q/copied", "the tenant's"))
     refused("other data in the rescue node")
