@@ -59,8 +59,9 @@ def test_it_is_trimmed_to_its_size_although_raft_is_killed_meanwhile(make_cluste
 
     until(is_trimmed, "only whole snapshots within the size are left", 30, 0.1)
     assert not (folder(node) / "0000000000000001.log").exists()
-    for before in wholes(node)[0] + 1, wholes(node)[0] + 3, last:
-        check_opens(cluster, node, before)
+    assert node.stop() == 0  # a snapshot that is under way may let it trim again
+    for index in wholes(node)[0], min(wholes(node)[0] + 2, last), last:
+        check_opens(cluster, node, index + 1)
     assert node.log.lacks("history_dropped")
 
 
