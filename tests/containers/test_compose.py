@@ -10,6 +10,7 @@ from name_server import NameServer
 
 from harness.client import Client, expect
 from harness.network import address
+from harness.rescue import HISTORY, undo_keys_script
 from harness.wait import until
 
 TOP = Path(__file__).parents[2]
@@ -29,6 +30,7 @@ class Project:
         (folder / "resolv.conf").write_text(NameServer.RESOLV_CONF)
         (folder / "resolv.conf").chmod(0o644)
         self.containers = {}
+        self.configs = {name: TOP / config["file"] for name, config in COMPOSE["configs"].items()}
 
     def start(self, name, place):
         """A new container of the service, at that address of the network."""
@@ -43,7 +45,7 @@ class Project:
                 self.image.new_volume(self.folder / source, target)
             (read_only if mode == ["ro"] else mounts)[target] = self.folder / source
         for config in service.get("configs", []):
-            read_only[config["target"]] = TOP / COMPOSE["configs"][config["source"]]["file"]
+            read_only[config["target"]] = self.configs[config["source"]]
         options = {"args": service["command"], "mounts": mounts, "read_only": read_only}
         if "shm_size" in service:
             options["shm_bytes"] = int(service["shm_size"].removesuffix("gb")) << 30
@@ -116,3 +118,22 @@ def test_the_health_of_a_node_is_its_own(project):
     until(lambda: not last.is_healthy(), "a node without a majority is unhealthy", 30, 0.3)
     project.start("node0", 0)
     assert last.wait_healthy().exec("insic", "--root", "get", "key").stdout.strip() == "value"
+
+
+def test_a_mistake_is_undone_in_the_container_of_a_node(project, tmp_path):
+    config = tmp_path / "cluster.yaml"
+    config.write_text(project.configs["cluster"].read_text() + yaml.safe_dump(HISTORY))
+    config.chmod(0o644)
+    project.configs["cluster"] = config
+    project.up([0, 1, 2])
+    node = project.containers["node0"]
+    node.log.wait_for("history_kept")
+    added = node.exec("insic", "--root", "api", "add", "shop")
+    shop = project.client("node0", re.search(r"insi_\S+", added.stdout)[0])
+    expect(shop.set("cart:1", "old"), 200)
+    expect(shop.post("/delete/prefix", {"prefix": "cart:"}), 200)
+    node.log.wait_for("audit", call="/delete/prefix")
+    memory = node.exec("ls", "/dev/shm").stdout
+    node.exec("sh", "-ec", undo_keys_script(node.log.text()))
+    assert shop.get("cart:1").data == "old"
+    assert node.wait_healthy().exec("ls", "/dev/shm").stdout == memory

@@ -7,6 +7,7 @@ import subprocess
 
 from . import binaries
 from .cluster import Cluster
+from .manual import blocks as manual_blocks
 from .restoring import run_insid
 from .wait import until
 
@@ -95,3 +96,15 @@ def run_undo(cluster, *blocks):
     )
     assert run.returncode == 0, run.stdout + run.stderr
     return run.stdout
+
+
+def undo_keys_script(log: str) -> str:
+    """The commands of UNDO that bring back the prefix which this log shows as deleted, for the
+    shell of an installed node. Only the scope and the index differ from the page."""
+    _, _, settings, write, opening, start, keys, *_, remove = manual_blocks("The steps", UNDO)
+    [(scope, index)] = re.findall(r"call=/delete/prefix .* scope=(\w+) index=(\d+)", log)
+    found = [f"SCOPE={scope}", f"BEFORE={index}"]
+    # A person is slower than the node's proof.
+    patiently = ["for try in $(seq 50); do if", *opening, "then break; fi; sleep 0.2; done"]
+    steps = settings, found, write, patiently, start, keys, remove
+    return "\n".join(line.strip() for step in steps for line in step)

@@ -9,6 +9,7 @@ import pytest
 from harness import binaries
 from harness.machine import Machine, make
 from harness.namespace import Unavailable
+from harness.rescue import undo_keys_script
 
 CONFIG = "/etc/insi/cluster.yaml"
 SERVES = "insic --target node0 ready --wait 20s >/dev/null"
@@ -92,6 +93,25 @@ def test_a_package_is_installed_upgraded_removed_and_purged(machine, tmp_path):
     machine.run(f"{SERVES} && rm -r /etc/insi && dpkg -P insi")
     assert machine.try_run("pgrep insi").stdout == ""
     assert machine.run(f"{OURS}; ls -A /var/lib/insi") == "/var/lib/insi\n"
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_a_mistake_is_undone_beside_the_node_of_a_package(machine, tmp_path):
+    def log_with(text):
+        machine.run(f"until grep -q {text} /var/log/insi.log; do sleep 0.05; done")
+        return machine.read("/var/log/insi.log")
+
+    make("deb", f"DEB={tmp_path}")
+    shutil.copy(*tmp_path.glob("insi_*.deb"), f"{machine.root}/insi.deb")
+    machine.run("dpkg -i insi.deb")
+    machine.run(f"sed -i 's/maxAge: 0/maxAge: 1h/; s/maxBytes: 0/maxBytes: 1GiB/' {CONFIG}")
+    machine.run(f"service insi restart && {SERVES}")
+    log_with("history_kept")
+    machine.run("insic --root set cart:1 old && insic --root delete --prefix cart:")
+    machine.write("/undo.sh", undo_keys_script(log_with("call=/delete/prefix")))
+    machine.run("cd /root && runuser -u insi -- sh -e </undo.sh")
+    assert machine.run("insic --root get cart:1 && service insi stop >/dev/null") == "old\n"
 
 
 def test_a_service_is_made_from_the_sources_and_uninstalled(machine):
