@@ -35,7 +35,7 @@ programs-clients: $(CHOSEN_LANGUAGES:%=programs-clients-%)
 ## make test-clients  the client libraries: linters, their own tests, and the conformance suite
 ##                    (needs Node.js 20 and micromamba, and installs the rest)
 CLIENT_SUITES := lint-clients $(CHOSEN_LANGUAGES:%=test-clients-%) conformance test-openapi \
-	$(if $(filter python,$(CHOSEN_LANGUAGES)),test-frameworks test-celery) test-faults
+	$(if $(filter python,$(CHOSEN_LANGUAGES)),test-frameworks test-celery) test-guide test-faults
 test-clients:
 	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST) $(DEPS_CLIENTS),$(NEEDS_TEST))
 	+$(Q)$(submake) all programs-clients
@@ -50,6 +50,13 @@ conformance: all programs-clients $(if $(SHORT),,$(if $(wildcard $(RELEASE_BUILD
 	$(Q)$(CHOSEN_PROGRAMS) $(if $(JOBS),INSI_TEST_JOBS=$(JOBS)) \
 	    $(RELEASE_FOLDERS) $(SUITE) pytest $@ \
 	    $(call PARALLEL,8) $(if $(SHORT),-m 'not long') tests/clients/conformance $(PYTEST_ARGS)
+
+## make test-guide    the examples that the guide shows in three languages (DRIVERS=, PYTEST_ARGS=)
+# In one process, so that each language is compiled once.
+.PHONY: test-guide
+test-guide: all programs-clients
+	$(Q)INSI_TEST_VENV=$(PYTHON_VENV) INSI_TEST_DRIVERS='$(CHOSEN_LANGUAGES)' $(GO_ENV) \
+	    $(SUITE) pytest $@ tests/clients/test_guide_tabs.py $(PYTEST_ARGS)
 
 # Nodes of 0.3.0 have no consumer groups, so they get the shops of 0.4.0, with today's libraries.
 OLD_SHOPS := $(CLIENTS)/old/examples/shop

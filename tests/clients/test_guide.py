@@ -1,6 +1,7 @@
 """The Python examples of the README and of docs/guide/ run as they are printed.
 
 Tests only shorten their leases and intervals. tests/system/test_*_docs.py run the shell scripts.
+test_guide_tabs.py runs the examples that come in three languages; some get faults and races here.
 """
 
 import contextlib
@@ -19,7 +20,8 @@ from harness.client import expect
 from harness.shell import Shell, scripts
 from harness.wait import until
 
-CONNECT, FIXTURES, USER_TEST = scripts("guide/clients.md", "python")
+(CONNECT,) = scripts("guide/clients.md", "python", "Before you begin")
+FIXTURES, USER_TEST = scripts("guide/clients.md", "python", "Testing your program")
 FILES = 12
 # The first call suspends its whole process, renewals included. kill(2) would signal the main
 # thread, and the handler's thread could commit before that one runs.
@@ -41,8 +43,8 @@ def refusal(call):
 """
 
 
-def examples(page):
-    return scripts(f"guide/{page}.md", "python")
+def examples(page, section=None):
+    return scripts(f"guide/{page}.md", "python", section)
 
 
 def python(*parts, first=CONNECT):
@@ -130,22 +132,9 @@ def test_the_tour(shell, shared, token):
     ]
 
 
-def test_values_cache_and_counters(shell, api):
-    assert shell.run(python(*examples("values"))).splitlines() == [
-        "Ada",
-        "['user/7/name', 'user/7/plan']",
-        "somebody else was first",
-        "order/000030 order/000011",
-        "['order/000007', 'order/000008']",
-        "paid None",
-        "30",
-        "ada",
-        "1 0",
-        "sold out",
-        "1",
-    ]
-    assert api.iterate("user/").data == ["user/7/plan"]
-    assert [api.get(key).data for key in ("user/7/plan", "login/ada")] == ["paid, yearly", "7"]
+def test_many_keys_are_read_and_deleted(shell):
+    program = python(*examples("values", "Prefix scans, ranges and pagination"))
+    assert shell.run(program).splitlines()[-2:] == ["paid None", "30"]
 
 
 def test_blobs(shell, tmp_path):
@@ -154,33 +143,13 @@ def test_blobs(shell, tmp_path):
     (tmp_path / "dog.png").write_bytes(dog)
     late = "print(refusal(lambda: db.blobs.put('img/cat.png', b'', if_index=known.index)))"
     printed = shell.run(python(*examples("blobs"), REFUSAL, late))
-    assert printed == "[('img/cat.png', 'image/png')]\nPreconditionFailed\n"
+    assert printed == "img/cat.png image/png\nPreconditionFailed\n"
     assert (tmp_path / "copy.png").read_bytes() == cat
     shell.run("insic blob get img/cat.png copy.png")
     assert (tmp_path / "copy.png").read_bytes() == dog
 
 
-def test_tenants(shared, root, tmp_path):
-    tenant, page, leak, limits = examples("tenants")
-    visit = """
-visitor = insi.connect(token=page.token)
-print(refusal(lambda: visitor.get("greeting")))
-print([refusal(lambda: visitor.subscribe(topic)) for topic in ("user/8", "user/7")])
-"""
-    steal = "print(refusal(lambda: insi.connect(token=shop.key).get('greeting')))"
-    program = python(REFUSAL, tenant, page, visit, leak, steal, limits)
-    *printed, full = Shell(tmp_path, shared, root.token).run(program).splitlines()
-    assert printed == ["Forbidden", "['Forbidden', None]", "hello", "AuthenticationFailed"]
-    assert full.startswith("the scope is full:") and "value_bytes" in full
-
-
 # ---- jobs
-
-
-def job_example(text):
-    pages = "jobs retries job-order schedules job-results queue-limits consumer-groups".split()
-    (example,) = (example for page in pages for example in examples(page) if text in example)
-    return example
 
 
 def writer_of(pipe):
@@ -192,7 +161,7 @@ def writer_of(pipe):
 
 @pytest.mark.slow
 def test_a_pool_that_is_killed_loses_no_job(shell, api, tmp_path):
-    work, push, *_ = examples("jobs")
+    work, push = examples("jobs", "Worker pools") + examples("jobs", "Pushing a job")
     work = python(replaced(work, "lease=10", "lease=3"))
     report = tmp_path / "report.txt"
     os.mkfifo(report)
@@ -217,80 +186,11 @@ def test_a_pool_that_is_killed_loses_no_job(shell, api, tmp_path):
     assert api.pop("sums.dead").json["value"] == "missing.txt"
 
 
-def test_priorities_names_and_delays(shell, api):
-    shell.run(python(*map(job_example, ("priority=", "unique=", "reminders.now"))))
-    assert [item["value"] for item in api.all_items("sums")] == ["contract.pdf", "archive.tar"]
-    assert (sum(lengths(api, "index")), lengths(api, "reminders")) == (1, (1, 0, 0))
-
-
-def test_a_result(shell):
-    shell.start(python(job_example("results=")))
-    assert shell.run(python(job_example(".result("))) == "6\n"
-
-
-def test_a_job_is_postponed_or_fails_for_good(shell, api):
-    pushes = "for status in (429, 404, 200): db.queue('sync').push(str(status))"
-    shell.run(python(pushes))
-    shell.start(python("call_api = int", job_example("postpone(30")))
-    until(lambda: lengths(api, "sync") == (0, 0, 1), "one job is left", 30, 0.05)
-    (letter,) = api.all_items("sync.dead")
-    assert (letter["value"], letter["error"]) == ("404", "no such user")
-
-
-def test_ordered_jobs_and_a_concurrency_limit(shell, api, tmp_path):
-    shell.start(python(job_example("order_key=")) + " >steps")
-    shell.start(python(job_example("max_leased=")))
-    until(lambda: lines(tmp_path / "steps") == ["created", "paid", "shipped"], "all ran", 30, 0.05)
-    [queue] = until(lambda: api.get_path("/queue/list", prefix="exports").data, "it exists", 30)
-    assert queue["max_leased"] == 3
-
-
-def test_a_queue_with_a_rate_limit(shell, api, tmp_path):
-    shell.run(python("for number in range(12): db.queue('texts').push(str(number))"))
-    shell.start(python(job_example("rate_limit(")) + " >sent")
-    until(lambda: lengths(api, "texts") == (0, 0, 2), "two jobs are postponed", 30, 0.05)
-    assert len(lines(tmp_path / "sent")) == 10
-
-
-def test_a_consumer_group(shell, api):
-    shell.start(python(job_example("topics=")))
-    until(lambda: api.queue_length("statistics").status == 200, "the group exists", 30, 0.05)
-    shell.run(python(job_example("orders.new")))
-    until(lambda: counter(api, "sold") == 2, "the order is counted", 30, 0.05)
-
-
-def test_jobs_at_regular_times(shell, api, tmp_path):
-    expect(api.set("reports/schedule/nightly", "0"), 200)
-    shell.start(python(job_example(".schedule(")) + " >reported")
-    shell.start(python(job_example(".every(")) + " >checked")
-    until(lambda: lines(tmp_path / "reported") == ["a report on all"], "a report", 30, 0.05)
-    until(lambda: lines(tmp_path / "checked"), "the task has run", 30, 0.05)
-    assert int(api.get("last-check").data) % 10_000 == 0
-
-
-def test_a_handler_makes_follow_ups(shell, api):
-    expect(api.queue_new("audit", topics=["imports.*"]), 200)
-    shell.start(python('db.queue("imports").push("a")', job_example("follow_up=")))
-    until(lambda: api.queue_peek("thumbnails").status == 200, "the job is passed on")
-    assert lengths(api, "audit") == (1, 0, 0)
-
-
-def test_several_queues_stop_together(shell, api, tmp_path):
-    for queue in ("bulk", "urgent"):
-        api.queue_new(queue)
-        api.push(queue, "x")
-    program = shell.start(python(job_example(".worker(")) + " >done")
-    until(lambda: lengths(api, "bulk") == lengths(api, "urgent") == (0, 0, 0), "done", 30, 0.05)
-    program.terminate()
-    assert program.wait(30) == 0
-    assert all(word in (tmp_path / "done").read_text() for word in ("bulk:", "urgent:"))
-
-
 # ---- locks
 
 
 def test_an_earlier_holder_cannot_write(shell, api, tmp_path):
-    inside, outside, _, _ = examples("locks")
+    inside, outside = examples("locks", "Taking a lock") + examples("locks", "Fencing tokens")
     late = "print(refusal(db.tx().holds(lock).set('report', 'too late').commit))"
     with contextlib.closing(sqlite3.connect(tmp_path / "reports.db", isolation_level=None)) as sql:
         sql.execute("CREATE TABLE report AS SELECT 'nothing yet' AS text, 0 AS fence")
@@ -305,7 +205,7 @@ def test_an_earlier_holder_cannot_write(shell, api, tmp_path):
 
 @pytest.mark.slow
 def test_another_one_leads_when_the_leader_dies(shell, api, tmp_path):
-    lead = python(examples("locks")[2]) + " >>served"
+    lead = python(*examples("locks", "Leader election")) + " >>served"
 
     def fences():
         return [int(fence) for fence in re.findall(r"\d+", "\n".join(lines(tmp_path / "served")))]
@@ -320,24 +220,7 @@ def test_another_one_leads_when_the_leader_dies(shell, api, tmp_path):
     assert len(set(fences())) == 2
 
 
-def test_a_limit_of_requests(shell):
-    printed = shell.run(python(examples("locks")[3]))
-    assert re.fullmatch(r"1 served\n2 served\n3 served\n4 must wait \d+ s\n", printed)
-
-
 # ---- coming from Redis
-
-
-def test_collections_as_keys_below_a_prefix(shell):
-    assert shell.run(python(*examples("redis")[:4])).splitlines() == [
-        "True False True True",
-        "True 1",
-        "['red']",
-        "{'logins': '1', 'name': 'Ada', 'plan': 'free'}",
-        "['three', 'two']",
-        "['one', 'two', 'three']",
-        "[True, True, True, False]",
-    ]
 
 
 def test_the_recipes_for_redis_hold_under_concurrency(shell, api):
@@ -388,7 +271,8 @@ def test_an_elected_leader_that_lost_its_lock_stands_again(shell, api):
 
 def test_a_refused_order_leaves_nothing(shell, api):
     before = api.publish("orders", "before").index
-    assert shell.run(python(examples("transactions")[0])) == "1 sold\n2 sold\n3 failed\n"
+    (order,) = examples("transactions", "An order without an outbox")
+    assert shell.run(python(order)) == "1 sold\n2 sold\n3 failed\n"
     assert api.iterate("order:").data == ["order:1", "order:2"]
     assert counter(api, "seats") == 0
     assert [item["value"] for item in api.pop("invoices", count=3).json["items"]] == ["1", "2"]
@@ -400,7 +284,7 @@ def test_a_refused_order_leaves_nothing(shell, api):
 
 
 def test_transfers_keep_the_sum(shell):
-    _, transfer, read, _ = examples("transactions")
+    transfer, read = examples("transactions", "An atomic transfer")
     shell.run("insic atomic add ada 100; insic atomic add bob 0")
     transfers = [shell.start(python(transfer, read) + f" >{n}.seen") for n in range(5)]
     assert sorted(process.wait(60) for process in transfers) == [0, 0, 0, 1, 1]
@@ -412,7 +296,8 @@ def test_transfers_keep_the_sum(shell):
 
 @pytest.mark.slow
 def test_a_job_that_runs_twice_counts_once(shell, api, tmp_path):
-    order, _, _, work = examples("transactions")
+    (order,) = examples("transactions", "An order without an outbox")
+    (work,) = examples("transactions", "Exactly-once job processing")
     work = python(PRICE_OF, replaced(work, "lease=10", "lease=2"))
     (tmp_path / "hold").touch()
     shell.run(python(order))
@@ -424,53 +309,3 @@ def test_a_job_that_runs_twice_counts_once(shell, api, tmp_path):
     until(lambda: "LeaseLost" in (tmp_path / "errors").read_text(), "the slow one is refused", 30)
     assert counter(api, "revenue") == 30
     assert [api.get(f"invoice:{number}").data for number in (1, 2)] == ["10", "20"]
-
-
-# ---- streams
-
-
-def test_a_mirror_follows_the_configuration(shell):
-    change = """
-import time
-print(workers())
-db.set("cfg/workers", "8")
-while workers() != 8:
-    time.sleep(0.01)
-"""
-    assert shell.run(python(examples("watch")[0], change)) == "4\n"
-
-
-def test_a_mirror_serves_a_hot_key(shell):
-    program = python(
-        'db.cache.set("hot/banner", "sale", 60)', examples("watch")[1], "print(banner)"
-    )
-    assert shell.run(program) == "sale\n"
-
-
-def test_a_folder_follows_a_prefix(shell, api, tmp_path):
-    folder = tmp_path / "site-copy"
-    folder.mkdir()
-    (folder / "left-over").touch()
-
-    def files():
-        with contextlib.suppress(FileNotFoundError):  # the program deletes files meanwhile
-            return {file.name.replace("%2F", "/"): file.read_text() for file in folder.iterdir()}
-        return None
-
-    expect(api.batchset([("site/index", "old"), ("site/css/main", "body {}")]), 200)
-    shell.start(python(examples("watch")[2]))
-    until(lambda: files() == {"site/index": "old", "site/css/main": "body {}"}, "a copy", 30)
-    expect(api.batchset([("site/index", "new"), ("site/about", "us")]), 200)
-    expect(api.delete("site/css/main"), 200)
-    until(lambda: files() == {"site/index": "new", "site/about": "us"}, "an equal copy", 30)
-
-
-def test_each_event_counts_once_across_a_restart(shell, api):
-    first, count = examples("events")
-    assert shell.run(python(first)) == "{'id': 7}\n"
-    for topic in ("orders/paid", "orders/sent"):
-        api.publish(topic, {"id": 7})
-        subscriber = shell.start(python(count))
-        until(lambda topic=topic: counter(api, f"seen:{topic}"), f"{topic} is counted", 30, 0.05)
-        shell.kill(subscriber)
-    assert [counter(api, f"seen:orders/{name}") for name in ("new", "paid", "sent")] == [1, 1, 1]

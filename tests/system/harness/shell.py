@@ -8,10 +8,21 @@ import subprocess
 from harness import binaries
 
 
-def scripts(page, language="sh"):
-    """Those of docs/<page>, in order."""
+def read(page: str) -> str:
     with open(os.path.join(binaries.SOURCE, "docs", page), encoding="utf-8") as file:
-        return re.findall(rf"^```{language}\n(.*?)^```$", file.read(), re.M | re.S)
+        return file.read()
+
+
+def sections(page: str) -> dict[str, str]:
+    """The text from each heading of docs/<page> to the next one, by heading."""
+    _, *parts = re.split(r"^##+ (.*)\n", read(page), flags=re.M)
+    return dict(zip(parts[::2], parts[1::2]))
+
+
+def scripts(page, language="sh", section=None):
+    """Those of docs/<page>, or of the section with this heading, in order."""
+    text = sections(page)[section] if section else read(page)
+    return re.findall(rf"^```{language}\n(.*?)^```$", text, re.M | re.S)
 
 
 def examples(page):

@@ -1,0 +1,138 @@
+"""Makes programs of the guide's tabs: blocks of Python, TypeScript and Go that follow each other.
+
+Each is put into the frame that "Before you begin" shows. A language is compiled once for all.
+"""
+
+import json
+import re
+import shlex
+import shutil
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+from test_python import PYTHON
+
+from harness import binaries
+from harness.shell import sections
+
+SOURCE = Path(binaries.SOURCE)
+PAGES = [
+    *("clients", "values", "transactions", "locks", "watch", "events", "blobs", "tenants"),
+    *("jobs", "retries", "poison-jobs", "job-order", "schedules", "job-results"),
+    *("queue-limits", "consumer-groups", "tracing", "redis"),
+]
+CODE = r"(?:(?!```).*\n)*"
+TABS = rf"```python\n(?P<python>{CODE})```\n\n```ts\n(?P<js>{CODE})```\n\n```go\n(?P<go>{CODE})```"
+
+
+@dataclass
+class Section:
+    tabs: list[dict[str, str]]  # the code of each example, by language
+    output: list[str]  # the lines of its text block
+
+
+def find_sections() -> dict[str, Section]:
+    found = {}
+    for page in PAGES:
+        for heading, text in sections(f"guide/{page}.md").items():
+            tabs = [match.groupdict() for match in re.finditer(TABS, text)]
+            assert len(tabs) == text.count("```ts\n") == text.count("```go\n"), heading
+            if tabs:
+                assert heading not in found
+                output = "".join(re.findall(f"```text\n({CODE})", text))
+                found[heading] = Section(tabs, output.splitlines())
+    return found
+
+
+SECTIONS = find_sections()
+(FRAMES,) = SECTIONS.pop("Before you begin").tabs
+
+# What the examples leave to the reader. An example gets the code whose key it contains.
+OWN_CODE = {
+    "python": {
+        "deliver": "def deliver(job): raise ConnectionError",
+        "crawl": "def crawl(job): job.lost.wait()",
+        "call_api": "call_api = int",
+        "price_of": "def price_of(order): return int(order) * 10",
+        "otel": "from opentelemetry import trace; from opentelemetry.sdk.trace import TracerProvider"
+        "\ntrace.set_tracer_provider(TracerProvider())",
+    },
+    "js": {
+        "deliver": "const deliver = () => Promise.reject(new Error());",
+        "crawl": "const crawl = (job: insi.Job) => new Promise((end) => (job.lost.onabort = end));",
+        "callApi": "const callApi = Number;",
+        "priceOf": "const priceOf = (order: string) => Number(order) * 10;",
+        "otel": 'import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";'
+        "new NodeTracerProvider().register();",
+    },
+    "go": {
+        "deliver": "deliver := func(context.Context, *insi.Job) error { return io.EOF }",
+        "crawl": "crawl := func(c context.Context, _ *insi.Job) error { <-c.Done(); return nil }",
+        "callAPI": "callAPI := func(status string) int { return must(strconv.Atoi(status)) }",
+        "priceOf": "priceOf := func(o string) int64 { return int64(must(strconv.Atoi(o))) * 10 }",
+        "otel": "otel.SetTracerProvider(trace.NewTracerProvider())",
+    },
+}
+GO_IMPORTS = """
+    "cmp"; "context"; "crypto/sha256"; "errors"; "fmt"; "io"; "math"; "net/url"; "os"; "os/signal"
+    "strconv"; "strings"; "syscall"; "time"; "github.com/netresearch/go-cron"
+    "go.opentelemetry.io/otel"; "go.opentelemetry.io/otel/propagation"
+    "go.opentelemetry.io/otel/sdk/trace"; "insi.internal/insi/otelinsi"; "math/rand/v2"
+"""
+
+
+def name_of(heading: str, number: int) -> str:
+    return re.sub(r"\W+", "-", f"{heading} {number}").lower()
+
+
+def examples_in(language: str) -> dict[str, str]:
+    found = {}
+    for heading, section in SECTIONS.items():
+        for number, tabs in enumerate(section.tabs):
+            code = re.sub(r"(timeout=|jobTimeout: |JobTimeout\()60", r"\g<1>1", tabs[language])
+            own = [text for word, text in OWN_CODE[language].items() if word in code]
+            found[name_of(heading, number)] = "\n".join([*own, code])
+    return found
+
+
+def framed(language: str, code: str) -> str:
+    before, after = re.split(r"\S+ The example goes here\.", FRAMES[language])
+    return before + code + after
+
+
+def build_python(folder: Path) -> str:
+    for name, code in examples_in("python").items():
+        (folder / name).write_text(framed("python", code))
+    return shlex.join([PYTHON, "-u", f"{folder}/"])
+
+
+def build_js(folder: Path) -> str:
+    library, modules = SOURCE / "clients/js", folder / "node_modules"
+    modules.mkdir()
+    (modules / "insi").symlink_to(library)
+    for name in ("@types", "@opentelemetry"):
+        (modules / name).symlink_to(library / "node_modules" / name)
+    for name, code in examples_in("js").items():
+        (folder / f"{name}.ts").write_text(framed("js", code))
+    options = {"strict": True, "module": "nodenext", "target": "es2022", "lib": ["es2022"]}
+    options |= {"types": ["node"], "skipLibCheck": True}
+    (folder / "tsconfig.json").write_text(json.dumps({"compilerOptions": options}))
+    (folder / "package.json").write_text('{"type":"module"}')
+    subprocess.run([library / "node_modules/.bin/tsc"], cwd=folder, check=True)
+    return shlex.join(["node", f"{folder}/"])
+
+
+def build_go(folder: Path) -> str:
+    cases = "".join(f'case "{name}":\n{code}' for name, code in examples_in("go").items())
+    program = framed("go", f"switch os.Args[1] {{\n{cases}}}")
+    (folder / "main.go").write_text(program.replace('"context"', GO_IMPORTS, 1))
+    shop = SOURCE / "examples/shop/go"  # it pins the cron parser and OpenTelemetry
+    (folder / "go.mod").write_text((shop / "go.mod").read_text().replace("../../..", str(SOURCE)))
+    shutil.copy(shop / "go.sum", folder)
+    subprocess.run(["go", "build", "-buildvcs=false", "-o", "guide"], cwd=folder, check=True)
+    return shlex.quote(f"{folder}/guide") + " "
+
+
+# Each returns a shell command, which runs the example whose name is appended to it.
+BUILDERS = {"python": build_python, "js": build_js, "go": build_go}
