@@ -13,6 +13,7 @@
 #define RESCUE_DAMAGED "damaged"
 #define RESCUE_NO_CLOCK "no_clock"
 #define RESCUE_NOT_COMMITTED "not_committed"
+#define RESCUE_NO_SPACE "no_space"
 #define RESCUE_NOT_ALONE "not_alone"
 
 struct rescue_point {

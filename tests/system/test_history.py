@@ -210,3 +210,19 @@ def test_a_history_that_outgrows_the_disk_is_trimmed_and_not_dropped(crowded):
     disk.fill(leave_mib=130)  # less than twice the reserve
     until(lambda: wholes(node)[0] > first and disk.free() > 150 * MIB, "it is trimmed", 30)
     assert node.log.lacks("history_dropped")
+
+
+@pytest.mark.root
+@pytest.mark.extra
+def test_a_rescue_on_the_same_disk_does_not_crowd_out_the_history_that_it_reads(crowded):
+    cluster, node, disk = crowded
+    [first] = wholes(node)
+    last = cluster.status(node)["node"]["commit_index"]
+    disk.fill(leave_mib=200)
+    with rescue.empty_node(cluster) as target:
+        target.rewrite(dataDir=disk.path("rescue"))
+        assert rescue.prepare_committed(target.nodes[0], node.data, last) == "no_space"
+        assert os.listdir(disk.path("rescue")) == []
+        assert rescue.prepare(target.nodes[0], node.data, first + 2) is None
+    assert wholes(node) == [first]
+    check_opens(cluster, node, last)

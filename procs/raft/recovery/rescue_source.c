@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -14,7 +15,10 @@
 #include "base/log.h"
 #include "ipc/entry.h"
 #include "procs/raft/clock/clock_memory.h"
+#include "procs/raft/history/history_policy.h"
 #include "procs/raft/members/group.h"
+#include "procs/raft/space/disk_guard.h"
+#include "procs/raft/wal/wal.h"
 #include "procs/raft/wal/wal_cursor.h"
 #include "procs/raft/wal/wal_end_record.h"
 #include "procs/raft/wal/wal_segment.h"
@@ -47,8 +51,9 @@ struct source_reading {
     int visit_error;
     uint64_t next_batch; /* 0: this is the first segment */
     uint64_t raft_id;
-    bool has_bad_end; /* the last segment ends with a batch that is damaged or being written */
-    bool is_sealed;   /* or the log has continued after it */
+    uint64_t log_bytes; /* of the entries before the point */
+    bool has_bad_end;   /* the last segment ends with a batch that is damaged or being written */
+    bool is_sealed;     /* or the log has continued after it */
 };
 
 static bool source_is_over(const struct rescue_scan *scan)
@@ -65,8 +70,11 @@ static int source_take_span(struct source_reading *reading, const struct wal_spa
         const int error = entry->kind == WAL_COMMAND ? entry_stamp(entry->payload, &stamp_ms) : 0;
         if (error != 0)
             return error;
-        if (rescue_scan_take(scan, entry, stamp_ms) && reading->visit &&
-            entry->index < scan->before)
+        if (!rescue_scan_take(scan, entry, stamp_ms) ||
+            (scan->before != 0 && entry->index >= scan->before))
+            continue;
+        reading->log_bytes += WAL_ENTRY_HEAD_BYTES + entry->payload.len;
+        if (reading->visit)
             reading->visit_error = reading->visit(entry, stamp_ms, reading->arg);
         if (reading->visit_error != 0)
             return reading->visit_error;
@@ -211,6 +219,7 @@ static int source_find_point(struct rescue_source *source)
         if (error != 0)
             return error;
         source->before = reading.scan.before;
+        source->log_bytes = reading.log_bytes;
         if (rescue_scan_is_done(&reading.scan))
             return 0;
         if (reading.scan.proven_index != reading.scan.limit_index)
@@ -292,6 +301,45 @@ int rescue_source_open(struct rescue_source *source, const struct rescue_point *
         error = source->fds[i] < 0 ? source_refuse_file(source, path, E_IO) : 0;
     }
     return error;
+}
+
+/* A folder with only the history has no snapshots, and no node that could trim it. */
+static bool source_has_node_beside(const struct rescue_source *source, const char *folder)
+{
+    char path[SOURCE_PATH_BYTES];
+    struct stat theirs, ours;
+    snprintf(path, sizeof(path), "%s/snapshots", source->node_folder);
+    return stat(path, &theirs) == 0 && stat(folder, &ours) == 0 && theirs.st_dev == ours.st_dev;
+}
+
+/* The size of the node's data, as far as the history shows it. */
+static uint64_t source_data_bytes(const struct rescue_source *source)
+{
+    const uint64_t index = source->list.snapshots[source->list.snapshot_count - 1].index;
+    struct snapshot *newest = mem_alloc(sizeof(*newest));
+    const bool is_read = history_read_manifest(newest, source->folder, index) == 0;
+    const uint64_t bytes = snapshot_bytes(is_read ? newest : &source->base);
+    free(newest);
+    return bytes;
+}
+
+int rescue_source_check_space(const struct rescue_source *source, const char *folder)
+{
+    struct history_facts facts = {.reserve_bytes = disk_guard_reserve(folder),
+                                  .snapshot_bytes = source_data_bytes(source)};
+    /* A log has a partial segment, and a prepared one. */
+    const uint64_t bytes =
+        snapshot_bytes(&source->base) + source->log_bytes + 2 * (uint64_t)WAL_SEGMENT_BYTES;
+    facts.needed_bytes = bytes + 2 * facts.snapshot_bytes; /* its next snapshot, and its map */
+    if (!source_has_node_beside(source, folder) ||
+        path_space(folder, &facts.free_bytes, NULL) != 0 || history_policy_has_space(&facts))
+        return 0;
+    return rescue_refuse(
+        RESCUE_NO_SPACE, source->node_folder,
+        "the rescue would take %" PRIu64
+        " MiB of that node's disk, and the node would trim its history to free them; "
+        "set a dataDir on another disk, or use another machine",
+        bytes >> 20);
 }
 
 int rescue_source_read(struct rescue_source *source, rescue_visit_fn *visit, void *arg)
