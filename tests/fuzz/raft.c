@@ -62,6 +62,53 @@ static void give_messages(void (*add)(struct slice seed))
     buf_fini(&bytes);
 }
 
+/* ---- the handshake: a greeting, or the messages of a first frame ---- */
+
+static void try_handshake(struct slice input)
+{
+    struct peer_hello hello;
+    uint8_t nonce[PEER_NONCE_BYTES];
+    uint32_t version, level;
+    if (input.len >= PEER_GREETING_BYTES)
+        (void)peer_decode_greeting(input.data, nonce, &version, &level);
+    for (unsigned i = 0; i < 4; i++) {
+        const bool has_log = i % 2 == 1;
+        if (peer_hello_open(&hello, input, i < 2 ? PEER_HELLO : PEER_WELCOME, has_log) != 0)
+            continue;
+        CHECK(has_log == (hello.log.intent != PEER_INTENT_UNKNOWN));
+        CHECK(hello.name.len < LIMIT_NODE_ID_BYTES &&
+              hello.raft_address.len < MEMBER_ADDRESS_BYTES &&
+              hello.http_address.len < MEMBER_ADDRESS_BYTES);
+    }
+}
+
+static void append_sample(struct buf *frame, enum peer_message number)
+{
+    const struct peer_sample *sample = peer_sample_of(number);
+    const size_t begin = frame->len;
+    struct pack pack;
+    peer_message_begin(frame, &pack, number);
+    sample->pack(&pack, &sample->message);
+    peer_message_end(frame, begin);
+}
+
+static void give_handshakes(void (*add)(struct slice seed))
+{
+    uint8_t greeting[PEER_GREETING_BYTES];
+    struct buf frame;
+    peer_encode_greeting(greeting, (uint8_t[PEER_NONCE_BYTES]){0}, INSI_LEVEL);
+    add(slice_of(greeting, sizeof(greeting)));
+    buf_init(&frame, 4096);
+    for (unsigned i = 0; i < 2; i++) {
+        buf_clear(&frame);
+        append_sample(&frame, i == 0 ? PEER_HELLO : PEER_WELCOME);
+        add(buf_slice(&frame));
+        append_sample(&frame, PEER_LOG);
+        add(buf_slice(&frame));
+    }
+    buf_fini(&frame);
+}
+
 /* ---- APPEND: the linker replaces wal_read by a log with the decoded entries ---- */
 
 static const struct peer_append *log_of;
@@ -441,6 +488,7 @@ static void give_rescue_marks(void (*add)(struct slice seed))
 }
 
 const struct fuzz_target fuzz_targets[] = {{"peer-message", try_message, give_messages},
+                                           {"handshake", try_handshake, give_handshakes},
                                            {"append", try_append, give_appends},
                                            {"frame", try_frame, give_messages},
                                            {"records", try_records, give_records},
