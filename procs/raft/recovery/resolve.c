@@ -35,16 +35,33 @@ int resolve_diagnose(const struct process *process, int fd)
 }
 
 /* A leader that needs this node steps down within two election timeouts, so it is asked again. */
-static bool resolve_others_have_leader(const struct process *process)
+static enum inquiry_finding resolve_ask_others(const struct process *process)
 {
     struct inquiry inquiry;
     log_set_level(LOG_LEVEL_ERROR); /* the inquiry's warnings are about replacing a cluster */
     inquiry_run(&inquiry, process);
-    if (inquiry.finding != INQUIRY_LEADER)
-        return false;
-    (void)poll(NULL, 0, (int)(2 * process->config.raft.election_timeout_ms));
-    inquiry_run(&inquiry, process);
-    return inquiry.finding == INQUIRY_LEADER;
+    if (inquiry.finding == INQUIRY_LEADER) {
+        (void)poll(NULL, 0, (int)(2 * process->config.raft.election_timeout_ms));
+        inquiry_run(&inquiry, process);
+    }
+    return inquiry.finding;
+}
+
+static const char *resolve_objection_to_loss(const struct process *process)
+{
+    static const char *const objections[] = {
+        [INQUIRY_NO_ANSWER] = "cannot learn whether the other nodes have a leader: one of them "
+                              "runs, but its answer did not arrive. Check that they can reach this "
+                              "node's raft address",
+        [INQUIRY_NOT_ASKED] = "cannot ask the other nodes whether they have a leader. Check that "
+                              "this node can listen at its raftBinding, and read its certificates",
+        [INQUIRY_LEADER] = "would endanger writes that the other nodes have: they have a leader, "
+                           "so this node can get all data from them"};
+    const enum inquiry_finding finding = resolve_ask_others(process);
+    if (finding == INQUIRY_NO_CLUSTER && process->config.node_count > 1)
+        fprintf(stderr, "insid: no other node with data answers. If one has newer data, start it "
+                        "before this one\n");
+    return objections[finding];
 }
 
 /* NULL: the choice may be carried out. */
@@ -56,10 +73,8 @@ static const char *resolve_objection(const struct process *process,
         !situation_allows(facts, choice))
         return "does not fit this node's situation";
     /* A sealed log never votes in its old cluster again. */
-    if (choice == CHOICE_ACCEPT_LOSS && facts->unfinished == CHOICE_NONE && !facts->is_sealed &&
-        resolve_others_have_leader(process))
-        return "would endanger writes that the other nodes have: they have a leader, so this node "
-               "can get all data from them";
+    if (choice == CHOICE_ACCEPT_LOSS && facts->unfinished == CHOICE_NONE && !facts->is_sealed)
+        return resolve_objection_to_loss(process);
     return NULL;
 }
 

@@ -4,6 +4,7 @@ import hashlib
 import os
 import re
 import shutil
+import socket
 import subprocess
 from contextlib import closing
 from pathlib import Path
@@ -305,4 +306,9 @@ def test_a_loss_is_not_accepted_while_the_others_have_a_leader(three):
     assert b"It rejoins by itself" in run_insid(node, "--diagnose").stdout
     run = run_insid(node, "--resolve", "accept-loss")
     assert run.returncode == 1 and b"they have a leader" in run.stderr
+    # As in a container that lacks the node's address.
+    port = int(node.settings.values["nodes"][node.id]["raftBinding"].rpartition(":")[2])
+    with socket.create_server(("127.0.0.1", port)):
+        run = run_insid(node, "--resolve", "accept-loss")
+    assert run.returncode == 1 and b"cannot ask the other nodes" in run.stderr
     assert Path(node.data, "log/lost").exists()
