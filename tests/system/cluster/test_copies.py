@@ -349,7 +349,7 @@ def test_a_reverted_leader_elects_the_node_with_the_newest_log(three: Cluster, t
         assert has(node)
 
 
-def revert_first(two: Cluster, tmp_path: Path) -> None:
+def revert_first(two: Cluster, tmp_path: Path, moves: bool) -> None:
     """Leaves the first node stopped with an outdated disk, and its partner running."""
     node, partner = two.nodes
     image(node, str(tmp_path / "old"))
@@ -365,7 +365,17 @@ def revert_first(two: Cluster, tmp_path: Path) -> None:
     write(node)
     assert partner.stop() == 0  # as a leader, it would remember what the node has acknowledged
     put_back(node, tmp_path / "old")
+    if moves:
+        two.move_node(node)
     partner.start(wait=False)
+
+
+def test_a_reverted_node_of_two_catches_up(
+    make_cluster: Callable[..., Cluster], tmp_path: Path
+) -> None:
+    two = make_cluster(2, limits=PATIENT).start()
+    revert_first(two, tmp_path, moves=False)
+    assert has(two.nodes[0].start())
 
 
 def test_only_the_operator_accepts_a_loss_and_that_lasts_until_the_node_has_caught_up(
@@ -374,7 +384,7 @@ def test_only_the_operator_accepts_a_loss_and_that_lasts_until_the_node_has_caug
     """A copy of only the log and the snapshots has no log-end, but nobody has deleted that."""
     two = make_cluster(2, limits=PATIENT).start()
     node, partner = two.nodes
-    revert_first(two, tmp_path)
+    revert_first(two, tmp_path, moves=True)
     for name in ("log-end", "end-of-log"):
         Path(node.data, name).unlink()
     with two.excusing(node):
@@ -398,7 +408,7 @@ def test_the_operator_accepts_an_outdated_disk_in_a_cluster_of_two(
 ) -> None:
     two = make_cluster(2, limits=PATIENT).start()
     node = two.nodes[0]
-    revert_first(two, tmp_path)
+    revert_first(two, tmp_path, moves=True)
     with two.excusing(node):
         assert node.start(wait=False).wait_exit(30) == 1
         Path(node.data, "log/lost").unlink()  # which is not enough
