@@ -18,7 +18,7 @@
 
 All parts but the first two have one node. Settings are the defaults, and values have 64 bytes. The
 programs of a comparison run in turn, and figures are medians. With --against, the other build's
-libraries and server join each turn of the first seven parts. tests/clients/README.md describes the
+libraries and server join each turn of the first eight parts. tests/clients/README.md describes the
 programs.
 """
 
@@ -106,13 +106,13 @@ def sized(run, seconds):
     return functools.partial(run, max(TRIAL, int(rate * seconds)))
 
 
-def median_ratio(values, others):
-    return statistics.median(value / other for value, other in zip(values, others, strict=True))
-
-
 def length(options, callers):
     """The rate of one caller is steady soon."""
     return options.seconds if callers > 1 else options.seconds / 2
+
+
+def is_chosen(options: argparse.Namespace, mode: str, callers: int) -> bool:
+    return not options.rows or f"{mode}:{callers}" in options.rows
 
 
 def programs_of(cluster):
@@ -188,6 +188,8 @@ def measure_peers(rows, options):
         run("nats", "jobs", 0.1, 1, nats.urls[0])  # creates both streams
         columns = [*ours, "etcd", "nats"]
         for mode, callers, goal in rows:
+            if not is_chosen(options, mode, callers):
+                continue
             systems = [name for name in columns if (name, mode) != ("etcd", "jobs")]
             loads = [functools.partial(load, name, mode, callers) for name in systems]
             turns = dict(zip(systems, take_turns(options, "figures", *loads), strict=True))
@@ -199,7 +201,9 @@ def measure_peers(rows, options):
 
 def medians_of(turns, systems, figure):
     return [
-        statistics.median(turn[figure] for turn in turns[name]) if name in turns else None
+        statistics.median(turn[figure] for turn in turns[name])
+        if name in turns and figure in turns[name][0]
+        else None
         for name in systems
     ]
 
@@ -227,22 +231,23 @@ def measure_redis(pairs, options, ours, modes=("set", "get")):
 
 @on_one_node
 def measure_calls(options, ours):
-    table, run = Table(), ours[0].run
-    for name in NAMES:
-        for mode in ("get", "set"):
-            for concurrency in (1, CONCURRENCY):
+    table = Table("bare loop")
+    for name, mode, callers in itertools.product(NAMES, ("get", "set"), (1, CONCURRENCY)):
+        if not is_chosen(options, mode, callers):
+            continue
 
-                def load(mode, count, name=name, concurrency=concurrency):
-                    return run(name, mode, count, concurrency)
+        def load(build, mode, count, name=name, callers=callers):
+            return build.run(name, mode, count, callers)
 
-                ours = sized(functools.partial(load, mode), options.seconds)
-                bare = functools.partial(load, f"bare-{mode}", *ours.args[-1:])
-                rates, base = take_turns(options, "rate", ours, bare)
-                table.add(
-                    f"{name}: {mode}, {concurrency} at a time", statistics.median(rates), "/s"
-                )
-                table.add("  bare loop", statistics.median(base), "/s")
-                table.add("  share of that", 100 * median_ratio(rates, base), "%", target=">= 85 %")
+        count = sized(functools.partial(load, ours[0], mode), options.seconds).args[-1]
+        sides = [*((build, mode) for build in ours), (ours[0], f"bare-{mode}")]
+        loads = [functools.partial(load, *side, count) for side in sides]
+        turns = dict(zip(loads, take_turns(options, "figures", *loads), strict=True))
+        *rates, base = (count / seconds for seconds in medians_of(turns, loads, "seconds"))
+        table.add(f"{name}: {mode}, {callers} at a time", rates, "/s", base, "0.85 x bare")
+        *cpus, base = medians_of(turns, loads, "cpu")
+        if base:
+            table.add("  processor time of the program", cpus, "µs", base, "", False)
     table.print()
 
 
@@ -334,6 +339,7 @@ def main():
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--only", nargs="+", choices=PARTS, default=USUAL, help="these parts")
+    parser.add_argument("--rows", nargs="+", help="only these of peers and calls, such as jobs:64")
     parser.add_argument("--seconds", type=float, default=2, help="of each run in each turn (2)")
     parser.add_argument("--turns", type=int, default=3, help="of each comparison (3)")
     parser.add_argument("--calls", type=int, default=1_000_000, help="for memory (1000000)")

@@ -1,21 +1,23 @@
 // The bench program of the TypeScript library. tests/clients/README.md describes its arguments.
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { request } from "node:http";
-import { json } from "node:stream/consumers";
 
 import { connect } from "insi";
 
 const db = connect();
-const api = `${process.env.INSI_ENDPOINT}/db/api/v1`;
+const { hostname, port } = new URL(process.env.INSI_ENDPOINT.split(",")[0]);
 const authorization = `Bearer ${process.env.INSI_API_KEY}`;
 const value = "x".repeat(64);
 const WARM_UP = 5000; // calls, until V8 has optimized the code
 
-async function bare(path, { body, ...options }) {
-  const [response] = await once(request(api + path, options).end(body), "response");
-  if (response.statusCode !== 200) throw new Error(`${path}: status ${response.statusCode}`);
-  return json(response);
+function bare(path, { method, headers, body }) {
+  return new Promise((resolve) => {
+    request({ hostname, port, path: `/db/api/v1${path}`, method, headers }, (response) => {
+      assert.equal(response.statusCode, 200);
+      let text = "";
+      response.on("data", (piece) => (text += piece)).on("end", () => resolve(JSON.parse(text)));
+    }).end(body);
+  });
 }
 
 const CALLS = {
@@ -76,9 +78,10 @@ async function soak(seconds, tasks) {
 
 async function measure(mode, count, tasks) {
   if (mode in CALLS) await repeat(CALLS[mode], Math.max(count / 10, WARM_UP), tasks);
-  const begun = performance.now();
+  const [begun, used] = [performance.now(), process.cpuUsage()];
   await (mode in CALLS ? repeat(CALLS[mode], count, tasks) : { work, blob }[mode](count, tasks));
-  return { seconds: (performance.now() - begun) / 1000 };
+  const { user, system } = process.cpuUsage(used);
+  return { seconds: (performance.now() - begun) / 1000, cpu: (user + system) / count };
 }
 
 const mode = process.argv[2];
