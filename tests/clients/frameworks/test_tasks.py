@@ -6,6 +6,7 @@ import subprocess
 import sys
 from datetime import timedelta
 from pathlib import Path
+from unittest.mock import MagicMock
 
 import insi
 import pytest
@@ -118,6 +119,14 @@ def test_a_finished_task_does_not_run_again_if_its_ack_is_lost(db):
     job.nack()
     run_next(db)
     assert db.counter("runs").get() == 1
+
+
+def test_the_span_of_a_failed_task_has_its_error_although_the_job_is_done(db):
+    result, tracer = jobs.repeat.enqueue("x", times="no number"), MagicMock()
+    with insi.connect(tracing=tracer) as traced:
+        run_next(traced)
+    reaches(result, "FAILED")
+    assert isinstance(tracer.start.return_value.end.call_args.args[0], TypeError)
 
 
 def test_a_result_that_is_too_large_fails_its_task(db):

@@ -241,6 +241,7 @@ class Backend(BaseTaskBackend):
         try:
             value = normalize_json(result.task.call(*context, *result.args, **result.kwargs))
         except BaseException as error:  # noqa: BLE001 (sys.exit in a task must not end the worker)
+            job._inner._task_error = error
             finish(_failure(error))  # Django's log needs the current exception
         else:
             finish({"status": TaskResultStatus.SUCCESSFUL, "return_value": value})

@@ -72,6 +72,7 @@ class Job(HasValue):
         self._failure: str | BaseException | None = None  # why it must not be acknowledged
         self._span: Span | None = None
         self._span_error: str | BaseException | None = None
+        self._task_error: BaseException | None = None  # an adapter has caught it, and acks the job
 
     @functools.cached_property
     def lost(self) -> Lost:
@@ -120,7 +121,7 @@ class Job(HasValue):
     def _end_span(self) -> None:
         span, self._span = self._span, None
         if span:
-            span.end(self._span_error)
+            span.end(self._task_error or self._span_error)
 
     def _end_span_of_pop(self) -> None:
         """A worker ends the span itself, because its handler may continue after an ack."""
