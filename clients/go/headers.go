@@ -2,8 +2,10 @@ package insi
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -33,7 +35,8 @@ func headersOf(option HeadersOption) Headers {
 func (h Headers) fit() bool {
 	total := 0
 	for name, value := range h {
-		if name == "" || len(name) > maxHeaderNameBytes || !utf8.ValidString(name) || !utf8.ValidString(value) {
+		if name == "" || len(name) > maxHeaderNameBytes || strings.Contains(name, "\x00") ||
+			!utf8.ValidString(name) || !utf8.ValidString(value) {
 			return false
 		}
 		total += len(name) + len(value)
@@ -45,7 +48,7 @@ func (h Headers) check() error {
 	if h.fit() {
 		return nil
 	}
-	return fmt.Errorf("%w: the headers must be UTF-8, with at most %d names of 1 to %d bytes, and at most %d bytes with their values",
+	return fmt.Errorf("%w: the headers must be UTF-8, with at most %d names of 1 to %d bytes without NUL, and at most %d bytes with their values",
 		ErrBadRequest, maxHeaders, maxHeaderNameBytes, maxHeadersBytes)
 }
 
@@ -92,11 +95,19 @@ func (c *Client) writeTraced(ctx context.Context, isTraced bool, write func(hasC
 		return err
 	}
 	if isSupported {
-		// After these, nothing was written, and the write may succeed without the context.
-		err = write(true)
-		if !isAny(err, ErrBadRequest, ErrPayloadTooLarge, ErrQuotaExceeded, ErrStorageFull, ErrUpgradePending) {
+		if err = write(true); err == nil || !mayBeDueToContext(err) {
 			return err
 		}
 	}
 	return write(false)
+}
+
+// mayBeDueToContext reports whether nothing was written, and the write may succeed without the
+// context of a trace. A proxy has a limit of its own, and may dislike a visitor's baggage.
+func mayBeDueToContext(err error) bool {
+	var refusal *Error
+	if errors.As(err, &refusal) && refusal.Code == ErrBadResponse {
+		return refusal.Status/100 == 4 && !isOutage(err)
+	}
+	return isAny(err, ErrBadRequest, ErrPayloadTooLarge, ErrQuotaExceeded, ErrStorageFull, ErrUpgradePending)
 }

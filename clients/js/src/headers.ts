@@ -1,8 +1,8 @@
 // The headers of a push or a publish: the caller's own, and the context of a trace beside them.
 
-import { BadRequest, NoSuchCall, PayloadTooLarge, QuotaExceeded } from "./errors.js";
+import { BadRequest, BadResponse, NoSuchCall, PayloadTooLarge, QuotaExceeded } from "./errors.js";
 import { StorageFull, UpgradePending } from "./errors.js";
-import { tagOf } from "./options.js";
+import { tagOf, warnOnce } from "./options.js";
 import type { JobHeaders, Span } from "./tracer.js";
 import type { CallOptions, Transport } from "./transport.js";
 
@@ -11,6 +11,10 @@ export const HEADERS_LEVEL = 8;
 const MOST_HEADERS = 32;
 const LONGEST_NAME = 128;
 const MOST_BYTES = 8192;
+const LONE_SURROGATE = /\p{Surrogate}/u;
+const LIMITS =
+  `headers must be UTF-8, with at most ${MOST_HEADERS} names of 1 to ${LONGEST_NAME} bytes ` +
+  `without NUL, and at most ${MOST_BYTES} bytes with their values;`;
 
 /** Nothing was written, and the write may succeed without the context of a trace. */
 const MAY_BE_DUE_TO_CONTEXT = [
@@ -30,25 +34,29 @@ const bytesOf = (text: string) =>
 function fit(headers: Header[]): boolean {
   let total = 0;
   for (const [name, value] of headers) {
-    if (!name || bytesOf(name) > LONGEST_NAME) return false;
+    if (!name || bytesOf(name) > LONGEST_NAME || name.includes("\0")) return false;
+    if (LONE_SURROGATE.test(name) || LONE_SURROGATE.test(value)) return false;
     total += bytesOf(name) + bytesOf(value);
   }
   return headers.length <= MOST_HEADERS && total <= MOST_BYTES;
 }
 
-/** A copy, or undefined if there are none. JSON would drop a Map or an undefined value unseen. */
-export function checkHeaders(given: JobHeaders | undefined): JobHeaders | undefined {
+/**
+ * A copy of the valid headers, or undefined if there are none. The others only get a warning,
+ * because 0.8.0 let a program pass anything under this name.
+ */
+export function checkHeaders(given: JobHeaders | Headers | undefined): JobHeaders | undefined {
   if (given === undefined) return undefined;
-  const headers = Object.entries(given);
-  if (tagOf(given) !== "Object" || headers.some(([, value]) => typeof value !== "string")) {
-    throw new TypeError("headers must be a plain object whose values are strings");
-  }
-  if (!fit(headers)) {
-    throw new RangeError(
-      `headers must have at most ${MOST_HEADERS} names of 1 to ${LONGEST_NAME} bytes, ` +
-        `and at most ${MOST_BYTES} bytes with their values`,
-    );
-  }
+  const kind = tagOf(given);
+  const headers: Header[] = [];
+  const add = (value: unknown, name: string) => {
+    if (typeof value !== "string") warnOnce("headers must be strings;", `'${name}' is left out`);
+    else if (fit([...headers, [name, value]])) headers.push([name, value]);
+    else warnOnce(LIMITS, `'${name}' is left out`);
+  };
+  if (kind === "Object") for (const [name, value] of Object.entries(given)) add(value, name);
+  else if (kind === "Headers") (given as Headers).forEach(add);
+  else warnOnce("headers must be a plain object or Headers,", `but got: ${kind} (ignored)`);
   return headers.length > 0 ? Object.fromEntries(headers) : undefined;
 }
 
@@ -81,6 +89,8 @@ export function orWithoutContext<Result>(
   plain: () => Promise<Result>,
 ): Promise<Result> {
   return traced.catch((error: unknown) => {
+    // A proxy has a limit of its own, and may dislike a visitor's baggage.
+    if (error instanceof BadResponse && Math.floor((error.status ?? 0) / 100) === 4) return plain();
     if (MAY_BE_DUE_TO_CONTEXT.some((Class) => error instanceof Class)) return plain();
     throw error;
   });

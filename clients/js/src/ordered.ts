@@ -6,10 +6,11 @@
 import { InsiError, OutcomeUnknown, Unavailable } from "./errors.js";
 import { isTransient } from "./failures.js";
 import { now, onAbort } from "./time.js";
+import { inBackground, type Tracer } from "./tracer.js";
 import type { CallOptions, Transport } from "./transport.js";
 
 /** What ordered writes need of a transport. */
-export type Writer = Pick<Transport, "timeout" | "writeJson">;
+export type Writer = Pick<Transport, "timeout" | "writeJson"> & { tracer?: Tracer | undefined };
 
 /** The most writes of a transaction, and the characters after which no further one joins it. */
 const MOST_WRITES = 100;
@@ -98,7 +99,9 @@ export class OrderedWrites {
       }
       backlog.add(write);
       if (signal) unlink = onAbort(signal, () => write.isSent || write.reject(signal.reason));
-      if (!this.#backlogs.has(name)) void this.#drain(name, backlog);
+      if (this.#backlogs.has(name)) return;
+      // It also sends the writes of later callers, which do not belong to this one's trace.
+      void inBackground(this.#transport.tracer, () => this.#drain(name, backlog));
     });
   }
 

@@ -5,8 +5,8 @@ import { SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
 import type { Attributes, Context, Link, TracerProvider } from "@opentelemetry/api";
 import type { Span as OtelSpan } from "@opentelemetry/api";
 
-import { pickOptions } from "./options.js";
-import type { Operation, Span, Tracer } from "./tracer.js";
+import { pickOptions, warnOnce } from "./options.js";
+import type { JobHeaders, Operation, Span, Tracer } from "./tracer.js";
 
 export interface TracingOptions {
   /** Makes the span of an attempt a child of its push, so both are in one trace. It is linked anyway. */
@@ -24,6 +24,19 @@ const KINDS = {
 
 /** What `suppressTracing` of the SDK sets. The API has no function for it. */
 const SUPPRESS = createContextKey("OpenTelemetry SDK Context Key SUPPRESS_TRACING");
+
+/** Headers and baggage may have any text, and some make a propagator throw. */
+function despitePropagator<Result>(call: () => Result): Result | undefined {
+  try {
+    return call();
+  } catch (error) {
+    warnOnce("cannot pass on the context of a trace:", String(error));
+    return undefined;
+  }
+}
+
+const extract = (values: Context, headers: JobHeaders) =>
+  despitePropagator(() => propagation.extract(values, headers)) ?? values;
 
 function linksTo(values: Context): Link[] {
   const context = trace.getSpanContext(values);
@@ -56,7 +69,7 @@ function spanOf(span: OtelSpan, parent: Context, hasOwnContext: boolean): Span {
   return {
     context() {
       const headers: Record<string, string> = {};
-      propagation.inject(values, headers);
+      despitePropagator(() => propagation.inject(values, headers));
       if (hasOwnContext) delete headers.tracestate; // It belongs to the caller's traceparent.
       return headers;
     },
@@ -85,10 +98,10 @@ export function tracing(options: TracingOptions = {}): Tracer {
     start(operation) {
       const { type, name, headers } = operation;
       const around = context.active();
-      const links = headers ? linksTo(propagation.extract(ROOT_CONTEXT, headers)) : [];
+      const links = headers ? linksTo(extract(ROOT_CONTEXT, headers)) : [];
       let parent = around;
       if (headers && type === "process") {
-        parent = propagation.extract(around, headers); // It also has the producer's baggage.
+        parent = extract(around, headers); // It also has the producer's baggage.
         const outer = trace.getSpan(around);
         if (!asChild) parent = outer ? trace.setSpan(parent, outer) : trace.deleteSpan(parent);
         else if (links.length > 0) links.push(...linksTo(around));

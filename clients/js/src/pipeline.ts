@@ -60,6 +60,7 @@ export class Pipeline {
   readonly #lacking = new Map<string, number>();
   readonly #inFlight = new Set<Call[]>();
   #timer: ReturnType<typeof setTimeout> | undefined;
+  #release: (() => void) | undefined;
   /** From when on a single call goes to /pipeline, too. */
   #singlesFrom: number;
 
@@ -81,14 +82,20 @@ export class Pipeline {
       if (this.#waiting.push({ node, request, signal, resolve, reject }) > 1) return;
       // A microtask costs a single call no time, and lets those of one `Promise.all` join it.
       if (this.#inFlight.size < MAX_IN_FLIGHT) void Promise.resolve().then(this.#flush);
-      else this.#timer = setTimeout(this.#flushStalled, STALL_MS);
+      else this.#flushLater();
     });
+  }
+
+  /** The promise lets a call leave in its own trace, and not in that of the request that ends. */
+  #flushLater(): void {
+    void new Promise<void>((resolve) => (this.#release = resolve)).then(this.#flush);
+    this.#timer = setTimeout(this.#flushStalled, STALL_MS);
   }
 
   /** The requests in flight may hang, and must not use up the time of other calls. */
   readonly #flushStalled = (): void => {
     this.#inFlight.clear();
-    this.#flush();
+    this.#release?.();
   };
 
   readonly #flush = (): void => {
@@ -113,7 +120,7 @@ export class Pipeline {
       for (const call of calls) call.reject(error);
     }
     this.#inFlight.delete(calls);
-    if (this.#inFlight.size < MAX_IN_FLIGHT && this.#waiting.length > 0) this.#flush();
+    if (this.#inFlight.size < MAX_IN_FLIGHT && this.#waiting.length > 0) this.#release?.();
   }
 
   async #share(node: string, calls: Call[]): Promise<void> {

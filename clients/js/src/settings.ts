@@ -132,9 +132,9 @@ export function settingsOf(given: ConnectOptions): Settings {
   if (!(timeout > 0 && timeout <= LONGEST_TIMEOUT)) {
     throw new RangeError(`timeout must be above 0 and at most ${LONGEST_TIMEOUT} seconds`);
   }
-  const { tracing: tracer } = options;
-  if (tracer !== undefined && typeof tracer.start !== "function") {
-    throw new TypeError('tracing must be what tracing() of "insi/otel" returns');
+  const tracer = typeof options.tracing?.background === "function" ? options.tracing : undefined;
+  if (options.tracing && !tracer) {
+    warnOnce("connect ignores tracing,", 'which must be what tracing() of "insi/otel" returns');
   }
   const stack = stackOf({ ca, fetch: options.fetch });
   return {

@@ -40,7 +40,7 @@ export interface FollowUpOptions {
 
 export interface MessageOptions extends FollowUpOptions {
   /** Texts that stay with the job. Those of an event go to the jobs of consumer groups. */
-  headers?: JobHeaders | undefined;
+  headers?: JobHeaders | Headers | undefined;
 }
 
 export interface JobOptions extends MessageOptions {

@@ -1,22 +1,85 @@
-import { expect, test, vi } from "vitest";
+import { propagation, trace } from "@opentelemetry/api";
+import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
+import { tracing } from "insi/otel";
+import { expect, onTestFinished, test, vi } from "vitest";
 
 import { client } from "./helpers.js";
 
-test("headers that JSON would drop are an error", async () => {
-  const db = client();
-  const wrong = [new Map([["a", "b"]]), new Headers({ a: "b" }), { a: undefined }, { a: 1 }, "a=b"];
-  for (const headers of wrong as never[]) {
-    await expect(db.queue("wrong headers").push("v", { headers })).rejects.toThrow(TypeError);
-    expect(() => db.tx().publish("t", 1, { headers })).toThrow(TypeError);
+new NodeTracerProvider().register({ propagator: null });
+
+function watchWarnings(): () => string {
+  const warn = vi.spyOn(console, "warn").mockImplementation(() => undefined);
+  onTestFinished(() => warn.mockRestore());
+  return () => String(warn.mock.calls);
+}
+
+test("headers that are not valid get a warning, as any did in 0.8.0", async () => {
+  const [db, warnings] = [client(), watchWarnings()];
+  const queue = db.queue("wrong headers", { topics: ["wrong headers"] });
+  const full = Object.fromEntries(Array.from({ length: 32 }, (_, at) => [at, ""]));
+  const cases = [
+    [new Headers({ a: "b" }), { a: "b" }, ""],
+    [new Map([["a", "b"]]), {}, "must be a plain object"],
+    ["a=b", {}, "must be a plain object"],
+    [{ number: 1, none: undefined, a: "b" }, { a: "b" }, "must be strings; 'number' is left out"],
+    [{ n: "é".repeat(4096), a: "b" }, { a: "b" }, "8192 bytes"],
+    [{ "": "v", "\0": "v", half: "\ud800" }, {}, ""],
+    [{ ...full, x: "" }, full, ""],
+  ] as [never, object, string][];
+  for (const [headers, kept, warning] of cases) {
+    await queue.push("v", { headers });
+    await db.tx().publish("wrong headers", 1, { headers }).commit();
+    expect([(await queue.pop())?.headers, (await queue.pop())?.headers]).toEqual([kept, kept]);
+    expect(warnings()).toContain(warning);
   }
 });
 
 test("a request that stands for its signal gives a job none of its headers", async () => {
-  const warn = vi.spyOn(console, "warn").mockImplementation(() => undefined);
-  const queue = client().queue("request headers");
-  const request = new Request("http://127.0.0.1/", { headers: { cookie: "secret" } });
-  await queue.push("v", request as never);
+  const [queue, warnings] = [client().queue("request headers"), watchWarnings()];
+  await queue.push("v", new Request("http://127.0.0.1/", { headers: { cookie: "secret" } }));
   expect((await queue.pop())?.headers).toEqual({});
-  expect(String(warn.mock.calls)).toContain("ignores inherited headers");
-  warn.mockRestore();
+  expect(warnings()).toContain("ignores inherited headers");
+});
+
+test("a program's own setting named tracing gets a warning, as it did in 0.8.0", async () => {
+  const warnings = watchWarnings();
+  for (const tracing of [true, false, { url: "" }] as never[]) await client({ tracing }).get("k");
+  expect(warnings()).toContain("insi/otel");
+});
+
+test("a propagator that throws fails no push and no pop", async () => {
+  const [queue, warnings] = [client({ tracing: tracing() }).queue("odd headers"), watchWarnings()];
+  const fail = () => {
+    throw new URIError("malformed");
+  };
+  propagation.setGlobalPropagator({ inject: fail, extract: fail, fields: () => [] });
+  onTestFinished(() => propagation.disable());
+  await queue.push("v", { headers: { baggage: "a=%" } });
+  expect((await queue.pop())?.headers).toEqual({ baggage: "a=%" });
+  expect(warnings()).toContain("malformed");
+});
+
+test.each([{}, { orderKey: "k" }])("no request joins another call's trace: %j", async (options) => {
+  const traceId = () => trace.getActiveSpan()?.spanContext().traceId;
+  const strays: string[] = [];
+  const queue = client({
+    tracing: tracing(),
+    fetch(url, init) {
+      const body = init.body as string;
+      if (url.endsWith("/queue/push") && !body.includes(traceId() ?? "")) strays.push(body);
+      return fetch(url, init);
+    },
+  }).queue("busy");
+  await queue.create();
+  vi.useFakeTimers({ toFake: ["setTimeout"] }); // Only a response lets the last push leave.
+  onTestFinished(() => void vi.useRealTimers());
+  const push = () => queue.push(traceId() ?? "", options);
+  const pushes = [];
+  // The last one has to wait for the requests in flight.
+  for (let left = options.orderKey ? 2 : 9; left > 0; left--) {
+    pushes.push(trace.getTracer("test").startActiveSpan("request", push));
+    await new Promise((resolve) => process.nextTick(resolve));
+  }
+  await Promise.all(pushes);
+  expect(strays).toEqual([]);
 });

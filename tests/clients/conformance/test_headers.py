@@ -4,12 +4,13 @@ import pytest
 
 from harness.wait import until
 
-from .driver import PATIENCE
+from .driver import NAMES, PATIENCE
 from .proxy import at_level, is_write
 from .test_job_features import pairs, queue_of
 
 ODD = {"tenant": "é😀", "Tenant": '"\\\0\n', "__proto__": "", "value": "1"}
 FULL = {f"{one:02}": "é" * 127 for one in range(32)}
+WRONG = [FULL | {"x": ""}, {"": "v"}, {"\0": "v"}, {"n": "é" * 4096}]
 
 
 def test_each_library_reads_the_headers_of_the_next(everyone):
@@ -53,8 +54,10 @@ def writes(db, jobs, **options):
     ]
 
 
-@pytest.mark.parametrize("headers", [FULL | {"x": ""}, {"": "v"}, {"n": "é" * 4096}], ids=range(3))
+@pytest.mark.parametrize("name", [name for name in NAMES if name != "js"])
+@pytest.mark.parametrize("headers", WRONG, ids=range(len(WRONG)))
 def test_headers_beyond_their_limits_are_an_error_at_once(db, proxy, headers):
+    """TypeScript only warns, because 0.8.0 took any option. Its headers.test.ts checks that."""
     jobs = queue_of(db)
     never = jobs.start("queue.schedule", name="s", cron="0 0 1 1 *", value="v", headers=headers)
     for call in *writes(db, jobs, headers=headers), never:

@@ -13,9 +13,10 @@ from harness.quotas import limit, use
 from harness.wait import until
 
 from .driver import NAMES, PATIENCE
-from .proxy import at_level, has, is_probe, reply
+from .proxy import Request, at_level, drop_answer, has, is_probe, reply
 from .test_headers import FULL, writes
 from .test_job_features import queue_of
+from .test_refusals import page
 
 SECRET = "the value of a job"
 REQUEST = {"name": "POST /orders", "tenant": "acme"}
@@ -172,6 +173,24 @@ def test_libraries_that_are_upgraded_first_stop_no_producer(db, driver, proxy, a
     assert all(call.result() for call in writes(db, jobs))
     assert all(call.error("BadRequest") for call in writes(db, jobs, headers={"own": "1"}))
     assert headers_of(api)[8:] == [{}] * 4
+
+
+def test_a_write_is_repeated_without_its_context_only_if_it_has_not_happened(db, proxy, api):
+    def is_traced(request: Request) -> bool:
+        return b"traceparent" in request.body
+
+    jobs = queue_of(db, topics=["t"])
+    jobs("queue.create")
+    proxy.on(is_traced, drop_answer)
+    proxy.on(is_traced, reply(refusal(507, "STORAGE_FULL")))
+    jobs.fails("queue.push", "OutcomeUnknown", value="v")
+    assert len(headers_of(api)) == 1
+
+    for status in 403, 413:  # baggage can come from visitors, and a firewall may dislike it
+        proxy.heal()
+        proxy.always(is_traced, reply(page(status)))
+        assert all(call.result() for call in writes(db, jobs))
+    assert headers_of(api)[1:] == [{}] * 8
 
 
 def test_each_run_of_a_schedule_begins_a_trace(db, driver, api, proxy):

@@ -1,6 +1,5 @@
 """What pushes and publishes share: the caller's headers, and a trace's context beside them."""
 
-import contextlib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
@@ -31,9 +30,12 @@ _MAY_BE_DUE_TO_CONTEXT = (
 
 
 def _fits(headers: Mapping[str, str]) -> bool:
-    names = [len(name.encode(errors="replace")) for name in headers]
-    size = sum(names) + sum(len(value.encode(errors="replace")) for value in headers.values())
-    has_names = all(0 < name <= _MAX_NAME_BYTES for name in names)
+    try:
+        names = [name.encode() for name in headers]
+        size = sum(map(len, names)) + sum(len(value.encode()) for value in headers.values())
+    except UnicodeEncodeError:
+        return False
+    has_names = all(0 < len(name) <= _MAX_NAME_BYTES and b"\0" not in name for name in names)
     return has_names and len(names) <= _MAX_HEADERS and size <= _MAX_BYTES
 
 
@@ -47,8 +49,8 @@ def check_headers(given: Mapping[str, str] | None) -> dict[str, str]:
         raise TypeError("headers must be a mapping of str to str")
     if not _fits(given):
         raise ValueError(
-            f"headers must have at most {_MAX_HEADERS} names of 1 to {_MAX_NAME_BYTES} bytes, "
-            f"and at most {_MAX_BYTES} bytes with their values"
+            f"headers must be UTF-8, with at most {_MAX_HEADERS} names of 1 to {_MAX_NAME_BYTES} "
+            f"bytes without NUL, and at most {_MAX_BYTES} bytes with their values"
         )
     return dict(given)
 
@@ -108,7 +110,12 @@ class Message:
 
 async def post_with_context(session: Session, post: Callable[[bool], Coro[T]]) -> T:
     """Calls `post(True)` if the cluster takes a trace's context, and else `post(False)`."""
-    with contextlib.suppress(errors.NoSuchCall, *_MAY_BE_DUE_TO_CONTEXT):
+    try:
         if await session.supports(_LEVEL):
             return await post(True)
+    except (errors.NoSuchCall, *_MAY_BE_DUE_TO_CONTEXT):
+        pass
+    except errors.BadResponse as error:
+        if error._status // 100 != 4:  # a proxy has its own limit, and may dislike baggage
+            raise
     return await post(False)

@@ -56,6 +56,8 @@ class Closed(Error):
 class BadResponse(Error):
     """The response did not come from an INSI server."""
 
+    _status = 0
+
 
 class NoSuchCall(Error):
     """No endpoint has the path: they are wrong, or their nodes are too old for the call."""

@@ -10,6 +10,7 @@ from opentelemetry import context, propagate, trace
 from opentelemetry.context import _SUPPRESS_INSTRUMENTATION_KEY, Context
 
 from ._callbacks import describe_error
+from ._net.runtime import log
 from ._net.tracer import UNTRACED, Operation, Span
 
 __all__ = ["Tracing"]
@@ -31,6 +32,21 @@ def _within(values: Context) -> Iterator[None]:
         context.detach(token)
 
 
+@contextlib.contextmanager
+def _despite_propagator() -> Iterator[None]:
+    """Headers and baggage may have any text, and some make a propagator raise."""
+    try:
+        yield
+    except Exception as error:  # noqa: BLE001 (it must fail no push, and end no worker)
+        log.warning("cannot pass on the context of a trace: %r", error)
+
+
+def _extract(headers: Mapping[str, str], values: Context) -> Context:
+    with _despite_propagator():
+        values = propagate.extract(headers, values)
+    return values
+
+
 class _Span:
     def __init__(self, span: trace.Span, parent: Context, has_own_context: bool) -> None:
         self._span, self._values = span, trace.set_span_in_context(span, parent)
@@ -38,7 +54,8 @@ class _Span:
 
     def context(self) -> Mapping[str, str]:
         headers: dict[str, str] = {}
-        propagate.inject(headers, self._values)
+        with _despite_propagator():
+            propagate.inject(headers, self._values)
         if self._has_own_context:  # it belongs to the caller's traceparent
             headers.pop("tracestate", None)
         return headers
@@ -97,12 +114,12 @@ class Tracing:
             attributes["messaging.insi.attempt"] = attempt
         parent, links = context.get_current(), []
         if headers:
-            origin = trace.get_current_span(propagate.extract(headers, Context()))
+            origin = trace.get_current_span(_extract(headers, Context()))
             if origin.get_span_context().is_valid:
                 links.append(trace.Link(origin.get_span_context()))
         if headers and operation == "process":  # the handler also gets the producer's baggage
             around = trace.get_current_span(parent)
-            parent = propagate.extract(headers, parent)
+            parent = _extract(headers, parent)
             if not self.as_child:
                 parent = trace.set_span_in_context(around, parent)
             elif links and around.get_span_context().is_valid:

@@ -155,7 +155,9 @@ def find_error(request: Request, answer: Answer, endpoint: str) -> errors.Error 
         return error
     if answer.status in (429, *UNAVAILABLE):
         return errors.Unavailable(f"a proxy at {endpoint} answered {answer.status}")
-    return errors.BadResponse(f"{endpoint} is not an INSI server ({answer.status})")
+    foreign = errors.BadResponse(f"{endpoint} is not an INSI server ({answer.status})")
+    foreign._status = answer.status
+    return foreign
 
 
 def _leaves_outcome_open(error: errors.Error, answer: Answer) -> bool:
