@@ -136,5 +136,6 @@ def test_a_shop_with_tracing_prints_an_order_and_its_invoice_in_one_trace(start,
     assert status == 0 and all(text in printed for text in ("publish orders.new", trace, span))
     serving, printed = start(SHOPS[SHOPS.index(shop) - 1], "serve", SHOP_TRACING="1"), ""
     while "process invoices" not in printed or trace not in printed:
-        assert (line := serving.stdout.readline()), printed
+        line = serving.stdout.readline()
+        assert line, printed
         printed += line
