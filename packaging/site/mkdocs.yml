@@ -1,4 +1,8 @@
 # `make site` runs MkDocs with this file. pages.py adds the navigation and the generated pages.
+#
+# Material for MkDocs gets fixes until May 2027. Its successor, Zensical 0.1.6, builds these pages
+# if a script writes them to a folder first, because it runs no hooks. But it ignores a page's
+# `search.boost`, so its search cannot rank the guide above the generated references.
 site_name: INSI
 docs_dir: ../../docs
 site_dir: ../../build/site
@@ -16,7 +20,7 @@ not_in_nav: |
 theme:
   name: material
   font: false # it would come from another host
-  features: [content.code.copy, navigation.footer, search.highlight]
+  features: [content.code.copy, content.tabs.link, navigation.footer, search.highlight]
   palette:
     - {media: "(prefers-color-scheme: light)", scheme: default}
     - {media: "(prefers-color-scheme: dark)", scheme: slate}
@@ -24,6 +28,7 @@ theme:
 markdown_extensions:
   - pymdownx.highlight
   - pymdownx.superfences
+  - pymdownx.tabbed: {alternate_style: true}
   - sane_lists
   - toc: # with GitHub's anchors, which the pages use
       permalink: true
@@ -31,7 +36,12 @@ markdown_extensions:
       slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}
 
 plugins:
-  - search
+  - search:
+      # Punctuation ends a word, so that "maxBytes" finds cache.maxBytes. 0.9.0 stays one word.
+      # The small words of a question are dropped, or "a" would match all words that begin with it.
+      separator: '[\s\-,:;!?=()\[\]"/]+|\.(?!\d)|\b(?:an?|the|to|in|is|of|on|do|[Ii]|[Hh]ow|[Ww]hat)\b'
+      fields:
+        title: {boost: 20.0} # with the default, one word in a heading beats all words in a text
   - mkdocstrings:
       handlers:
         python:

@@ -7,6 +7,7 @@ pages below repository/, and the generated references are below api/.
 import json
 import os
 import re
+import textwrap
 from pathlib import Path
 
 import griffe
@@ -18,6 +19,19 @@ ROOT = Path(__file__).resolve().parents[2]
 SOURCES = (".md", ".py", ".js", ".ts", ".go")  # what the page of a folder lists
 FENCE = r"^ *```.*?^ *```"
 LINK = r"(?<=\]\()(?![a-z]+:)([^)\s#]+)"  # the path of a relative link
+LANGUAGES = {"python": "Python", "ts": "TypeScript", "go": "Go"}
+# The weight of a page in the search, by the first prefix that its address has.
+WEIGHTS = {
+    "guide/": 2,
+    "operations/": 2,
+    "reference/configuration": 2,  # many pages name a setting, and this one defines it
+    "reference/limits": 2,
+    "api/": 0.2,
+    "internals/": 0.2,
+    "repository/clients/": 1,
+    "repository/": 0.05,
+    "": 1,
+}
 
 
 def address(path: Path, docs: Path) -> str:
@@ -29,7 +43,8 @@ def address(path: Path, docs: Path) -> str:
 
 def as_markdown(path: Path) -> str:
     if path.suffix == ".md":
-        return path.read_text()
+        # MkDocs finds a title only at the very top, so the anchor of a former title goes below it.
+        return re.sub(r"\A((?:<a id=.*\n+)+)(# .*\n\n)", r"\2\1", path.read_text())
     title = f"# {path.relative_to(ROOT)}\n\n"
     if path.is_dir():
         files = (file for file in path.rglob("*") if file.suffix in SOURCES)
@@ -52,6 +67,24 @@ def indent_lists(text: str) -> str:
     )
 
 
+def language_tabs(text: str) -> str:
+    """Examples in different languages that directly follow each other become tabs."""
+    example = re.compile(
+        rf"^( *)```({'|'.join(LANGUAGES)})\n(?:(?! *```).*\n)* *```\n\n?", re.MULTILINE
+    )
+
+    def tabs(run: re.Match[str]) -> str:
+        blocks = list(example.finditer(run[0]))
+        if len({block[2] for block in blocks}) < len(blocks):
+            return run[0]
+        return "".join(
+            f'{block[1]}=== "{LANGUAGES[block[2]]}"\n\n{textwrap.indent(block[0], "    ")}'
+            for block in blocks
+        )
+
+    return re.sub(f"(?:{example.pattern}){{2,}}", tabs, text, flags=re.MULTILINE)
+
+
 def linked_pages(docs: Path) -> dict[str, str]:
     """The text of each page of docs/ and of all that these link to, by address."""
     pages: dict[str, str] = {}
@@ -71,7 +104,7 @@ def linked_pages(docs: Path) -> dict[str, str]:
             text = re.sub(
                 f"{FENCE}|{LINK}", relink, as_markdown(path), flags=re.MULTILINE | re.DOTALL
             )
-            pages[name] = indent_lists(text)
+            pages[name] = language_tabs(indent_lists(text))
     return pages
 
 
@@ -89,7 +122,7 @@ def python_page() -> str:
 
 
 def navigation(docs: Path) -> list[object]:
-    sections: list[object] = [{"Contents": "README.md"}]
+    sections: list[object] = ["README.md"]
     for section in (docs / "README.md").read_text().split("\n## ")[1:]:
         links = re.findall(LINK, "".join(re.findall(r"^\|[^|]*", section, re.MULTILINE)))
         pages = [address((docs / link).resolve(), docs) for link in links]
@@ -108,7 +141,9 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
     for name, text in pages.items():
         if original := files.get_file_from_path(name):
             files.remove(original)
-        files.append(File.generated(config, name, content=text))
+        weight = next(weight for prefix, weight in WEIGHTS.items() if name.startswith(prefix))
+        content = f"---\nsearch: {{boost: {weight}}}\n---\n{text}"
+        files.append(File.generated(config, name, content=content))
 
     libraries = [
         {"Python": "repository/clients/python/README.md"},

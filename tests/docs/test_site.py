@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.browser import START_SECONDS, Browser
+from harness.browser import START_SECONDS, Browser, Page
 from harness.console import PHONE
 
 ROOT = Path(__file__).parents[2]
@@ -34,21 +34,51 @@ def browser(tmp_path_factory):
     browser.close()
 
 
+def search(page: Page, words: str) -> list[str]:
+    """Types into the search box. Returns the pages that it lists, the best first."""
+    results = "[...document.querySelectorAll('.md-search-result__item > a:first-child')]"
+    page.run("var input = document.querySelector('[name=query]'); input.focus(); input.select()")
+    for text, expected in [("", "=== 0"), (words, "> 0")]:
+        page.call("Input.insertText", {"text": text})
+        page.call("Input.dispatchKeyEvent", {"type": "keyUp"})
+        page.wait(f"{results}.length {expected}", f"the results for {text!r}", START_SECONDS)
+    return [path[1:].removesuffix(".html") for path in page.run(f"{results}.map(a => a.pathname)")]
+
+
+def test_most_queries_find_their_page_among_three_results(browser: Browser, url: str) -> None:
+    page = browser.open(url)
+    queries = re.findall(
+        r"^([^#\n]+): (.+)", (ROOT / "tests/docs/queries.txt").read_text(), re.MULTILINE
+    )
+    misses = {}
+    for words, answers in queries:
+        found = search(page, words)[:3]
+        assert not found[0].startswith(("api/", "internals/", "repository/")), (words, found)
+        if not set(found) & set(answers.split()):
+            misses[words] = found
+    print("misses:", misses)
+    assert len(queries) == 25 and len(misses) <= 3
+
+
+def test_the_chosen_language_holds_for_other_pages(browser: Browser, url: str) -> None:
+    shown = """[...new Set([...document.querySelectorAll('.tabbed-set > :checked')]
+        .map(tab => tab.labels[0].textContent))].join()"""
+    page = browser.open(f"{url}guide/jobs.html")
+    assert page.run(shown) == "Python"
+    page.run("document.querySelector('.tabbed-labels > :nth-child(3)').click()")
+    page.wait(f"{shown} === 'Go'", "all examples are in Go")
+    browser.open(f"{url}guide/retries.html").wait(f"{shown} === 'Go'", "the next page shows Go")
+
+
 def test_the_search_finds_the_manual_and_each_reference(browser, url):
     page = browser.open(url)
     for words, found in [
-        ("fencing tokens", "guide/locks.html"),
-        ("PopRequest", "api/http/schemas.html"),
-        ("delete_prefix", "api/python.html"),
-        ("deletePrefix", "api/typescript/index/interfaces/Client.html"),
+        ("fencing tokens", "guide/locks"),
+        ("PopRequest", "api/http/schemas"),
+        ("delete_prefix", "api/python"),
+        ("deletePrefix", "api/typescript/index/interfaces/Client"),
     ]:
-        page.run(
-            "var input = document.querySelector('[name=query]'); input.focus(); input.select()"
-        )
-        page.call("Input.insertText", {"text": words})
-        page.call("Input.dispatchKeyEvent", {"type": "keyUp"})
-        result = f"!!document.querySelector('.md-search-result a[href*=\"{found}\"]')"
-        page.wait(result, f"{words} leads to {found}", START_SECONDS)
+        assert found in search(page, words)
     loaded = page.run("performance.getEntriesByType('resource').map(entry => entry.name)")
     assert loaded and all(name.startswith(url) for name in loaded)
     assert browser.faults == []
