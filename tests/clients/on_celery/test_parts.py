@@ -272,6 +272,14 @@ def test_a_job_returns_if_a_firewall_refuses_its_ack_for_ever(db, proxy, monkeyp
         until(lambda: channel.basic_get("jobs"), "it is delivered again", 30, 0.1)
 
 
+def test_a_command_of_a_task_fails_if_a_firewall_refuses_it_for_ever(proxy, make_app, monkeypatch):
+    monkeypatch.setattr("insi._net.outages.REFUSAL_PATIENCE", 0.2)
+    monkeypatch.setattr("insi.celery._retries._has_worker", True)
+    proxy.always(faults.has("/events"), faults.reply(Answer(403)))
+    with pytest.raises(insi.BadResponse):
+        make_app().control.revoke("id")
+
+
 def test_a_job_that_an_operator_brings_back_is_delivered_again(db):
     options = {"transport_options": {"lease": 1}}
     with kombu.Connection("insi://", **options) as connection, connection.channel() as channel:

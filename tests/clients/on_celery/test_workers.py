@@ -220,6 +220,20 @@ def test_a_result_that_a_firewall_refuses_fails_only_its_task(db, proxy, make_ap
     assert refused.state == "FAILURE"
 
 
+def test_a_reply_that_a_firewall_refuses_does_not_stop_its_worker(db, proxy, make_app):
+    """The reply to `inspect active` quotes the arguments of tasks, which a firewall may dislike."""
+
+    def is_reply(request):
+        return b"pong" in request.body
+
+    proxy.always(is_reply, faults.reply(Answer(403, b"blocked")))
+    app = make_app()
+    app.start_worker().wait_for("ready.")
+    app.control.ping(timeout=0.01)
+    proxy.wait_for(is_reply, timeout=PATIENCE)
+    assert add.delay(1, 2).get(PATIENCE) == 3
+
+
 def test_a_task_fails_visibly_if_a_firewall_refuses_its_retry(db, proxy, make_app):
     proxy.always(lambda request: b"x" * 20 in request.body, faults.reply(Answer(403, b"blocked")))
     make_app(refusal_patience=1).start_worker()

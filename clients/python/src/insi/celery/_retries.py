@@ -15,10 +15,12 @@ from kombu.exceptions import OperationalError
 from .. import errors
 from .._adapters.common import FULL
 from .._jobs.worker import SPACE_WAIT
-from .._net.outages import Refusals, is_blocked, is_outage, wait_out
+from .._net.outages import Refusals, is_blocked, is_outage, is_refusal, wait_out
 from .._net.runtime import T, log, now
 from .._net.session import backoff
 from .._sync import Client
+
+_REPLY_PATIENCE = 3.0  # seconds; by default, whoever has asked waits for one
 
 _has_worker = False
 
@@ -57,6 +59,17 @@ def retry_while_refused(db: Client, what: str, write: Callable[[], T]) -> T:
     if not in_worker():
         return write()
     return Refusals(db._inner._session, what).outlast_blocking(write)
+
+
+def send_reply(publish: Callable[[], object]) -> None:
+    """Gives a refused reply up soon. kombu would repeat it for ever, in the worker's main loop."""
+    deadline = now() + _REPLY_PATIENCE
+    try:
+        wait_out(publish, counts=lambda error: is_refusal(error) and now() < deadline)
+    except errors.Error as error:
+        if not is_refusal(error):
+            raise
+        log.warning("cannot reply to a control command: %r", error)
 
 
 def retry_during_outage(db: Client, write: Callable[[], T]) -> T:

@@ -30,7 +30,13 @@ from ._clients import cluster_of, outbox, take_over_urls
 from ._fragments import publish_any_size
 from ._lists import Lists
 from ._order import order_key_for
-from ._retries import in_worker, refusals_as_outages, retry_while_full, retry_while_refused
+from ._retries import (
+    in_worker,
+    refusals_as_outages,
+    retry_while_full,
+    retry_while_refused,
+    send_reply,
+)
 from ._settings import Settings
 from ._sources import LONGEST_DELAY, LONGEST_LEASE, Broadcasts, Jobs, Leases, Source, seconds_to_eta
 
@@ -231,10 +237,15 @@ class Channel(virtual.Channel):
             warnings.warn("order_key has no effect on a broadcast", stacklevel=1)
         topic = self._key("fanout", exchange, routing_key or "")
         publish = functools.partial(self._db.publish, follow_up=in_worker())
+        send = functools.partial(publish_any_size, publish, topic, dumps(message))
         if "task" in message["headers"]:
-            self._send_task(lambda: publish_any_size(publish, topic, dumps(message)))
-        else:  # events and replies come from the main loop, which must continue to consume
-            publish_any_size(publish, topic, dumps(message))
+            self._send_task(send)
+        elif _REPLIES.fullmatch(exchange):
+            send_reply(send)
+        elif "hostname" in message["headers"]:  # an event must not hold up the worker's main loop
+            send()
+        else:
+            retry_while_refused(self._db, "send a broadcast", send)
 
     # ---- receiving ----
 
