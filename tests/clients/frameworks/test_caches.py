@@ -1,5 +1,6 @@
 """The caches. test_python.py runs the same suite with the oldest Django."""
 
+import itertools
 import os
 import random
 import signal
@@ -83,6 +84,44 @@ def test_a_refused_deletion_hides_only_its_key_until_it_succeeds(db, firewall):
     assert cache.get_many(["kept", "session"]) == {"kept": 1}
     rule.times = 0
     until(lambda: len(list(db.cache.list())) == 1, "the key is deleted", PATIENCE, 0.05)
+
+
+def test_the_keys_of_a_pattern_are_deleted_after_a_refusal(db, firewall):
+    cache = insi.django.Cache("", {"OPTIONS": {"ignore_exceptions": True}})
+    cache.set_many({"kept": 1, "price/1": 1, "price/2": 1})
+    rule = firewall.always(faults.has("/cache/delete"), faults.reply(Answer(403, b"not now")))
+    cache.delete_pattern("price/*")
+    assert cache.get("price/1") is None and cache.keys("*") == ["kept"]
+    rule.times = 0
+    until(lambda: len(list(db.cache.list())) == 1, "the keys are deleted", PATIENCE, 0.05)
+
+
+def test_ever_new_keys_that_a_firewall_refuses_hold_up_no_deletion(db, firewall):
+    """A site caches the results of searches, and a bot searches for scripts."""
+
+    def is_deleted():
+        cache.set(f"<script>{next(searches)}", 1)
+        return not list(db.cache.list())
+
+    cache = insi.django.Cache("", {"OPTIONS": {"ignore_exceptions": True}})
+    searches = itertools.count()
+    cache.set("session", 1)
+    rule = firewall.always(faults.has("/cache/delete"), faults.reply(Answer(403, b"not now")))
+    cache.delete("session")
+    firewall.wait_for(faults.has("/cache/delete"), 7)
+    rule.times = 0
+    until(is_deleted, "the session is deleted", PATIENCE, 0.05)
+
+
+def test_a_process_that_ends_reports_the_deletions_that_it_leaves(firewall):
+    program = """if True:
+        from insi._adapters.object_cache import ObjectCache
+        cache = ObjectCache(None, prefix="", ignore_exceptions=True)
+        cache.delete(cache.key("plain"))
+        cache.delete(cache.key("<script>"))
+    """
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True)
+    assert b"may keep old values" in ended.stderr
 
 
 def test_a_key_cannot_be_added_while_its_deletion_is_pending(db, firewall):

@@ -1,5 +1,6 @@
 """Deletes the cache keys that a process could not change, so that their old values do not return."""
 
+import atexit
 import functools
 import heapq
 import os
@@ -17,6 +18,8 @@ from .common import BATCH, in_parts
 
 _MAX_KEYS = 100_000
 _RETRY_IN_CALL = 5.0  # seconds between attempts that make a caller wait
+_SHORTEST_PAUSE = 0.1  # seconds; each refusal also costs the client its idle connections
+_LONGEST_REST = 60.0  # seconds after which a refused batch is due again
 
 
 def delete_all(db: Client, keys: Sequence[str]) -> None:
@@ -35,11 +38,17 @@ class PendingDeletions:
         self._db = db
         self._waiting: set[str] = set()  # the keys of `_new` and `_refused`
         self._new: set[str] = set()
-        self._refused: list[tuple[int, list[str]]] = []  # a heap of batches, by their refusals
+        self._refused: list[tuple[float, float, list[str]]] = []  # a heap: due, first try, keys
+        self._took_new = False
         self._in_flight: set[str] = set()
         self._has_lost_keys = False
         self._retry_at = 0.0  # without a thread
         self._pid = 0
+        atexit.register(self._report_rest)
+
+    def _report_rest(self) -> None:
+        if self._waiting or self._in_flight:
+            log.error("the process ends; cache keys that it could not change may keep old values")
 
     def __contains__(self, key: str) -> bool:
         if not (self._waiting or self._in_flight):
@@ -90,18 +99,27 @@ class PendingDeletions:
                     self._has_thread = False
                     return
             failures = 0 if self._delete_some() else failures + 1
-            if failures:  # each refusal also costs the client its idle connections
-                time.sleep(backoff(failures, longest=1 if self.is_down else 5))
+            if failures:
+                time.sleep(self._pause(failures))
+
+    def _pause(self, failures: int) -> float:
+        with self._lock:
+            if self.is_down or not self._refused:
+                return backoff(failures)
+            until_due = self._refused[0][0] - now()
+        return min(backoff(failures, longest=5), max(until_due, _SHORTEST_PAUSE))
 
     def _delete_some(self) -> bool:
-        """A batch that is refused is split, and waits for those that were refused less often.
+        """A batch that is refused is split, and is due again when its age has doubled.
 
-        So a key that a firewall refuses for ever holds up no other.
+        New keys take turns with those. So keys that a firewall refuses for ever stop no others.
         """
         with self._lock:
-            refusals, keys = 0, [self._new.pop() for _ in range(min(len(self._new), BATCH))]
-            if not keys and self._refused:
-                refusals, keys = heapq.heappop(self._refused)
+            is_new = self._took_new = not self._refused or bool(self._new and not self._took_new)
+            if is_new:
+                since, keys = now(), [self._new.pop() for _ in range(min(len(self._new), BATCH))]
+            else:
+                _, since, keys = heapq.heappop(self._refused)
             self._in_flight.update(keys)
             self._waiting.difference_update(keys)
         failure = None
@@ -118,11 +136,12 @@ class PendingDeletions:
             if self.is_down:
                 self._new.update(left)
             else:
+                due = now() + min(now() - since, _LONGEST_REST)
                 for half in filter(None, (left[::2], left[1::2])):
-                    heapq.heappush(self._refused, (refusals + 1, half))
+                    heapq.heappush(self._refused, (due, since, half))
         if failure:
             self._retry_at = now() + _RETRY_IN_CALL
-            if not (refusals or isinstance(failure, errors.BadResponse) or is_outage(failure)):
+            if is_new and not (isinstance(failure, errors.BadResponse) or is_outage(failure)):
                 log.error("cannot delete cache keys that have changed: %r", failure)
         return not failure
 

@@ -300,14 +300,15 @@ class ObjectCache:
                     yield name.removeprefix(self.prefix)
 
     def keys(self, pattern: str) -> list[str]:
-        return self._unless_down(lambda: list(self._scan(pattern)), [])
+        texts: list[str] = self._unless_down(lambda: list(self._scan(pattern)), [])
+        return [text for text in texts if self.key(text).name not in self._pending]
 
     def delete_pattern(self, pattern: str) -> int:
         def delete() -> int | None:
             count, texts = 0, self._scan(pattern)
-            while names := [self.key(text).name for text in itertools.islice(texts, BATCH)]:
-                delete_all(self.db, names)
-                count += len(names)
+            while keys := [self.key(text) for text in itertools.islice(texts, BATCH)]:
+                self.delete_many(keys)
+                count += len(keys)
             return count
 
         if (count := self._unless_down(delete, None, changes=[f"{self.prefix}#"])) is None:
