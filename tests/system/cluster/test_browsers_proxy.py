@@ -78,6 +78,8 @@ def test_only_streams_pass_and_only_with_a_short_lived_token(three, front, tmp_p
         expect(
             anonymous.call("GET", f"/watch?key=k&token=insi_t1.&token={tenant.owner.token}"), 400
         )
+        # nginx ignores the case of a parameter's name, and a node does not.
+        expect(anonymous.get_path("/watch", TOKEN="insi_t1.", token=tenant.owner.token), 401)
 
         token = tenant.token(topics=["t"], subject="ada", limits={"subscribers": 5}).token
         origin = ["--header", f"Origin: https://localhost:{front.http_port}"]
