@@ -1,7 +1,7 @@
 import { guard } from "./arguments.js";
 import { download } from "./blobs.js";
 import { OutcomeUnknown } from "./errors.js";
-import { tagOf } from "./options.js";
+import { tagOf, warnOnce } from "./options.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
 
 export type Right = "read" | "write" | "publish" | "subscribe";
@@ -87,7 +87,7 @@ export interface Cluster extends Record<string, unknown> {
 const CHANGE_PATIENCE = 12;
 
 const TOKEN_RESTRICTIONS = ["rights", "prefix", "topics"];
-const KEY_RESTRICTIONS = ["rights", "prefix", "expiresIn"];
+const KEY_RESTRICTIONS = ["rights", "prefix"];
 const NOT_RESTRICTING = ["undefined", "null", "function", "symbol"];
 
 /** A plain copy of options, in which these may also be getters or inherited. */
@@ -180,12 +180,16 @@ export class Admin {
   }
 
   /**
-   * Creates an API key. No other call ever shows `key`. Beside `scope`, a restriction that is
-   * undefined or null is an error.
+   * Creates an API key. No other call ever shows `key`. Beside `scope`, `rights` and `prefix`
+   * cannot be undefined or null.
    */
   async createKey(name: string, options?: CreateKeyOptions): Promise<{ id: string; key: string }> {
-    const given = copyOf(options ?? {}, [...KEY_RESTRICTIONS, "scope", "limits", "signal"]);
-    if (given.scope !== undefined) refuseMissing(given, KEY_RESTRICTIONS);
+    const names = [...KEY_RESTRICTIONS, "expiresIn", "scope", "limits", "signal"];
+    const given = copyOf(options ?? {}, names);
+    if (given.scope) refuseMissing(given, KEY_RESTRICTIONS);
+    if (given.scope && "expiresIn" in given && typeof given.expiresIn !== "number") {
+      warnOnce("createKey's expiresIn is not a number;", "without one, a key never expires");
+    }
     // The server refuses an unknown option. To drop it could give the key more than was meant.
     const { signal, expiresIn, limits, ...others } = given;
     const fields = {

@@ -65,3 +65,11 @@ def test_a_key_of_an_existing_scope_keeps_its_restrictions(connect, three):
     reader = connect(token=added["key"])
     reader("set", key="a/1", value="x")
     reader.fails("get", "Forbidden", key="b")
+
+
+def test_a_key_may_be_given_no_lifetime(connect, three, name):
+    if name == "go":
+        pytest.skip("its CreateKey takes a lifetime of 0 for none")
+    root = connect(token=three.settings.root_token())
+    scope = root("admin.create_key", name="first")["id"]
+    assert root("admin.add_key", name="k", scope=scope, only={"expires_in": None})["key"]

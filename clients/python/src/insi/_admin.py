@@ -8,6 +8,7 @@ from typing import Any, ParamSpec
 
 from ._blobs import Download
 from ._net.request import Request, write_request
+from ._net.runtime import log
 from ._net.session import Session
 from ._values import Duration, Json, present
 
@@ -32,6 +33,11 @@ class Token:
     expires_at: datetime
 
 
+@functools.cache
+def _warn_of_no_expiry() -> None:
+    log.warning("expires_in is None, so the key never expires; leave it out to mean that")
+
+
 def _keeping_restrictions(
     create: Callable[_P, Coroutine[Any, Any, ApiKey]],
 ) -> Callable[_P, Coroutine[Any, Any, ApiKey]]:
@@ -39,9 +45,11 @@ def _keeping_restrictions(
 
     @functools.wraps(create)
     async def checked(*args: _P.args, **options: _P.kwargs) -> ApiKey:
-        for name in ("rights", "prefix", "expires_in"):
+        for name in ("rights", "prefix"):
             if options.get("scope") is not None and options.get(name, ...) is None:
                 raise TypeError(f"{name} cannot be None beside scope; leave it out to mean that")
+        if options.get("scope") is not None and options.get("expires_in", ...) is None:
+            _warn_of_no_expiry()
         return await create(*args, **options)
 
     return checked
@@ -72,7 +80,7 @@ class Admin:
         """Creates an API key; by default with all rights, for a new, empty scope.
 
         A new scope has its `limits`, such as `value_bytes`, from its first moment. Beside `scope`,
-        a restriction cannot be None, so that a failed lookup does not open all data of that scope.
+        `rights` and `prefix` cannot be None, so that a failed lookup does not open all its data.
         """
         options = present(scope=scope, rights=rights, prefix=prefix, expires_in=expires_in)
         if limits:
