@@ -215,6 +215,13 @@ static void config_note_new_scope(struct config_reader *reader, const struct con
                         "0 allows a new tenant nothing; write none for no limit", "");
 }
 
+static void config_note_log_level(struct config_reader *reader, const struct config *config)
+{
+    if (config->logging.level == LOG_LEVEL_WARN || config->logging.level == LOG_LEVEL_ERROR)
+        config_note(reader, reader->lines[config_index_of("logging.level")], "logging.level",
+                    "this level leaves out the audit lines; info has them", "");
+}
+
 static void config_check_leader(struct config_reader *reader, const struct config *config)
 {
     if (config->default_leader && config->node_count > 0 &&
@@ -273,7 +280,10 @@ void config_check(struct config_reader *reader, const struct config *config)
         config_check_addresses(reader, config);
     config_check_reach(reader, config);
     config_check_leader(reader, config);
-    config_note_new_scope(reader, config);
+    if (reader->reading->role == CONFIG_FOR_NODE) { /* insic would print them at each call */
+        config_note_new_scope(reader, config);
+        config_note_log_level(reader, config);
+    }
     config_check_tls(reader, config);
     config_relate(reader, config->cache.default_ttl_ms <= config->cache.max_ttl_ms,
                   "cache.defaultTTL", "cache.maxTTL", "must not be longer than cache.maxTTL");

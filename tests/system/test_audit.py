@@ -238,14 +238,15 @@ def test_a_summary_has_the_lowest_index_of_the_missing_lines(node, shop):
     assert int(summary.fields["index"]) == min(indexes - shown)
 
 
-def test_the_lines_do_not_depend_on_the_level_of_the_log(cluster, node):
+def test_a_level_that_leaves_the_lines_out_gets_a_warning(cluster, node):
     since = node.log.size()
     cluster.rewrite(logging={"level": "warn"}, limits={"maxValue": "1KiB"})
     node.process.send_signal(signal.SIGHUP)
     with closing(node.root()) as root:
         until(lambda: root.set("k", "x" * 2000).status != 200, "the gateway has reloaded")
         expect(root.create_key("shop"), 200)
-    node.log.wait_for("audit", since, call="/admin/api/create")
+    assert "audit lines" in node.log.wait_for("config_note", since).fields["reason"]
+    assert not node.log.so_far("audit", since)
     cluster.rewrite(logging={"level": "info"})  # the harness reads the lines of a stop
     node.process.send_signal(signal.SIGHUP)
     node.log.wait_for("config_reloaded", since, process="gateway0")

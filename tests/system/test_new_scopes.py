@@ -2,6 +2,7 @@
 
 import base64
 import re
+import subprocess
 from contextlib import ExitStack, closing
 
 import pytest
@@ -80,6 +81,8 @@ def test_the_setting_fills_in_what_the_call_leaves_out(make_cluster):
     [node] = cluster.nodes
     [note] = node.log.wait_all("config_note")
     assert "limits.newScope.subscribers: 0 allows" in note.fields["reason"]
+    command = [f"{binaries.BUILD}/insic", "--config", cluster.config_path, "--root", "ping"]
+    assert not subprocess.run(command, capture_output=True, check=True).stderr
     with closing(node.root()) as root:
         first = root.create_key("first")
         assert limits_of(node, first) == {"value_bytes": 1024, "subscribers": 0}

@@ -50,7 +50,7 @@ static void audit_count_end(struct table_entry *entry, void *arg)
         fields[used++] = LOG_U64("index", count->lowest_index);
     if (count->caller.is_token)
         fields[used++] = LOG_STR("via", "token");
-    if (count->omitted > 0)
+    if (count->omitted > 0 && log_enabled(LOG_LEVEL_INFO))
         log_write(LOG_LEVEL_INFO, "audit_omitted", fields, used);
     free(count);
 }
@@ -155,7 +155,7 @@ static void audit_write(struct audit *audit, const struct route *call, const cha
 
 static void audit_write_all(struct audit *audit, const char *outcome)
 {
-    for (unsigned i = 0; i < audit->count; i++) {
+    for (unsigned i = 0; i < audit->count && log_enabled(LOG_LEVEL_INFO); i++) {
         for (unsigned time = 0; time < audit->calls[i].times; time++)
             audit_write(audit, audit->calls[i].route, outcome);
     }

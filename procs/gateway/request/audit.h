@@ -10,8 +10,6 @@
  *
  * A tenant can make ever more callers, as aliases. So after AUDIT_ALIAS_LINES lines of its aliases
  * for one call, each of them gets only its first line, and its summary.
- *
- * logging.level does not apply to these lines.
  */
 #ifndef INSI_GATEWAY_AUDIT_H
 #define INSI_GATEWAY_AUDIT_H
