@@ -1,6 +1,8 @@
 /* base.c - the configuration file. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
 
 #include "base/base64.h"
 #include "base/clock.h"
@@ -133,6 +135,44 @@ static void give_tokens(void (*add)(struct slice seed))
     }
 }
 
+/* Most damage to a token's text only breaks its base64. So this takes the claims as bytes. */
+static void try_claims(struct slice input)
+{
+    char *text = mem_alloc(sizeof("insi_t1.") + BASE64_LEN(input.len));
+    for (unsigned version = 1; version <= 2; version++) {
+        const int head = snprintf(text, sizeof("insi_t1."), "insi_t%u.", version);
+        try_token(slice_of(text, (size_t)head + base64_url_encode(input, text + head)));
+    }
+    free(text);
+}
+
+/* Subject, prefix and topics are empty, short, or at their bounds. */
+static void give_claims(void (*add)(struct slice seed))
+{
+    enum { HEAD = TOKEN_ID_BYTES + 9, COUNTS = 24 };
+    static const size_t lengths[] = {0, 5, LIMIT_TOKEN_SUBJECT_BYTES, LIMIT_KEY_BYTES};
+    uint8_t
+        claims[HEAD + COUNTS + 2 * (LIMIT_KEY_BYTES + 1) + LIMIT_TOKEN_TOPICS_BYTES + LIMIT_TOPICS];
+    for (size_t i = 0; i < sizeof(lengths) / sizeof(lengths[0]); i++) {
+        for (unsigned version = 1; version <= 2; version++) {
+            size_t len = HEAD;
+            memset(claims, 'a', sizeof(claims));
+            if (version == 2) {
+                len += COUNTS + MIN(lengths[i], LIMIT_TOKEN_SUBJECT_BYTES);
+                claims[len++] = '\0';
+            }
+            len += lengths[i];
+            claims[len++] = '\0';
+            add(slice_of(claims, len));
+            for (unsigned topic = 0; topic < LIMIT_TOPICS; topic++) {
+                len += MIN(lengths[i], LIMIT_TOKEN_TOPICS_BYTES / LIMIT_TOPICS);
+                claims[len++] = '\0';
+            }
+            add(slice_of(claims, len));
+        }
+    }
+}
+
 /* ---- the point of a rescue ---- */
 
 static void try_point(struct slice input)
@@ -155,8 +195,7 @@ static void give_points(void (*add)(struct slice seed))
     add(slice_text("2028-02-29 23:59:59.123456-09:30"));
 }
 
-const struct fuzz_target fuzz_targets[] = {{"config", try_config, give_configs},
-                                           {"amount", try_amount, give_amounts},
-                                           {"token", try_token, give_tokens},
-                                           {"rescue-point", try_point, give_points},
-                                           {NULL, NULL, NULL}};
+const struct fuzz_target fuzz_targets[] = {
+    {"config", try_config, give_configs},     {"amount", try_amount, give_amounts},
+    {"token", try_token, give_tokens},        {"claims", try_claims, give_claims},
+    {"rescue-point", try_point, give_points}, {NULL, NULL, NULL}};
