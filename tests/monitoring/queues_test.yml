@@ -191,3 +191,30 @@ tests:
                 It has expire_after, and no dead-letter queue. Its scope is s. See
                 "Jobs expire and are deleted" in docs/operations/runbook.md.
       - {eval_time: 35m, alertname: InsiJobsDiscarded, exp_alerts: []}
+
+  # A queue gets expire_after in minute 20, and deletes its backlog before its first sample. Another
+  # cluster, which deleted jobs long ago, is scraped from that minute on.
+  - interval: 1m
+    input_series:
+      - series: 'insi_queue_discarded_total{job="insi",instance="a",scope="s",queue="billing"}'
+        values: "_x20 900x20"
+      - series: 'insi_queue_discarded_total{job="insi",instance="a",scope="s",queue="calm"}'
+        values: "7x40"
+      - series: 'insi_queue_discarded_items_total{job="insi",instance="a"}'
+        values: "7x19 907x20"
+      - series: 'insi_queue_discarded_total{job="other",instance="b",scope="s",queue="calm"}'
+        values: "_x20 7x20"
+      - series: 'insi_queue_discarded_items_total{job="other",instance="b"}'
+        values: "_x20 7x20"
+    alert_rule_test:
+      - eval_time: 23m
+        alertname: InsiJobsDiscarded
+        exp_alerts:
+          - exp_labels: {severity: warning, job: insi, scope: s, queue: billing}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#jobs-expire-and-are-deleted
+              summary: The queue billing of INSI deletes jobs that nobody took in time
+              description: >-
+                It has expire_after, and no dead-letter queue. Its scope is s. See
+                "Jobs expire and are deleted" in docs/operations/runbook.md.
+      - {eval_time: 35m, alertname: InsiJobsDiscarded, exp_alerts: []}

@@ -213,9 +213,17 @@ groups:
             {{ $labels.scope }}. See "An order key is stuck" in docs/operations/runbook.md.
 
       # Dead letters that are deleted after a time are no news: InsiDeadLetters has reported them.
+      # A new expire_after deletes a backlog before the queue's first sample, which increase() misses.
       - alert: InsiJobsDiscarded
         expr: >-
-          max by (job, scope, queue) (increase(insi_queue_discarded_total[10m])) > 0
+          (
+            max by (job, scope, queue) (increase(insi_queue_discarded_total[10m])) > 0
+            or (
+              max by (job, scope, queue) (insi_queue_discarded_total) > 0
+              unless on (job, scope, queue) insi_queue_discarded_total offset 10m
+              and on (job) increase(insi_queue_discarded_items_total[10m]) > 0
+            )
+          )
           unless on (job, scope, queue) label_replace(
             max by (job, scope, dead) (insi_queue_dead_letters), "queue", "$1", "dead", "(?s)(.*)"
           )
