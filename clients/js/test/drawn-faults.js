@@ -171,6 +171,8 @@ async function run(seed, rounds) {
     const news = servers.map(({ news }) => news.splice(0));
     report.push({ drawn, asker, sizes, answers, news, outcomes: await Promise.all(outcomes) });
   }
+  // A server that outlived its link would print errors after the report.
+  for (const { child } of servers) child.kill("SIGKILL");
   return report;
 }
 
