@@ -3,6 +3,7 @@
 import signal
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import partial
 
 import pytest
 
@@ -75,7 +76,8 @@ def test_the_life_of_a_tenant(node):
 def test_a_list_of_keys_is_audited_only_with_their_hashes(node):
     with closing(node.root()) as root:
         for hashes, lines in ("true", [line("/admin/api/list", "root")]), ("false", []):
-            assert audited(node, lambda: root.get_path("/admin/api/list", hashes=hashes))[1] == lines
+            send = partial(root.get_path, "/admin/api/list", hashes=hashes)
+            assert audited(node, send)[1] == lines
 
 
 def test_aliases_and_purged_subscribers(node, shop):
