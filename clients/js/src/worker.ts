@@ -43,6 +43,9 @@ interface Source {
 /** The server's limit for `count`. */
 const LARGEST_POP = 1000;
 
+/** The server's limit for `delay`, in seconds. */
+const LONGEST_DELAY = 30 * 86400;
+
 /** The seconds for a handler that heeds `job.lost`, before the worker counts as stalled. */
 const STALL_GRACE = 1;
 const STALL_REMINDER = 60;
@@ -51,6 +54,8 @@ const STALL_REMINDER = 60;
 const LONGEST_ACK_WAIT = 1;
 
 const EXPIRED = Symbol();
+
+const defaultDelay = (job: Job) => backoff(job.attempt, 1, 300);
 
 /** A job that the worker has begun. */
 interface Run {
@@ -66,7 +71,7 @@ export function work(
   options: WorkOptions,
 ): Promise<void> {
   const { concurrency = 1, jobTimeout: timeout = Infinity, onError } = options;
-  const retryDelay = options.retryDelay ?? ((job: Job) => backoff(job.attempt, 1, 300));
+  const retryDelay = options.retryDelay ?? defaultDelay;
   const isolate = isolator();
   const recent = new Map<string, Run>(); // by the job's id and attempt
   /** Handlers that continue after their timeout. Each keeps its place, but no stop waits for it. */
@@ -85,6 +90,20 @@ export function work(
 
   const giveBack = (jobs: Job[]) =>
     Promise.all(jobs.map((job) => job.giveBack().catch((error: unknown) => report(error, job))));
+
+  /** Takes the default if the user's function fails, so that the job keeps its error. */
+  function delayAfter(job: Job): number {
+    try {
+      const delay = retryDelay(job);
+      if (delay < 0 || delay > LONGEST_DELAY) {
+        throw new RangeError(`retryDelay must return 0 seconds to 30 days: ${delay}`);
+      }
+      return delay;
+    } catch (error) {
+      report(error, job);
+      return defaultDelay(job);
+    }
+  }
 
   function reportStall(): void {
     report(new InsiError("all handlers are overdue: they still run after their timeout"));
@@ -189,7 +208,7 @@ export function work(
       if (isLate) return job.heedsLoss ? undefined : job.tx;
       await job.returning?.catch(() => undefined); // A nack must not overtake it.
       if (job.isSettled) return undefined;
-      const delay = hangs ? Math.max(retryDelay(job), backoff(job.attempt)) : retryDelay(job);
+      const delay = hangs ? Math.max(delayAfter(job), backoff(job.attempt)) : delayAfter(job);
       const failure = { delay, error: error ?? String(error) };
       await job.failAttempt(failure).catch(unlessGone);
     }

@@ -113,12 +113,13 @@ def test_a_failed_job_returns_after_its_retry_delay(db, delay, least):
     assert jobs.item(job_id).due > least
 
 
-def test_a_wrong_retry_delay_loses_no_error(db, caplog):
+@pytest.mark.parametrize("delay", [None, timedelta(days=31)])
+def test_a_wrong_retry_delay_loses_no_error(db, caplog, delay):
     jobs = db.queue("q", lease=600)
     with pytest.raises(ValueError, match="retry_delay"):
         jobs.worker(print, retry_delay=-1)
     job_id = jobs.push("x")
-    with jobs.worker(lambda job: 1 / 0, retry_delay=lambda job: None):
+    with jobs.worker(lambda job: 1 / 0, retry_delay=lambda job: delay):
         until(lambda: jobs.item(job_id).error)
     assert "retry_delay failed" in caplog.text
 

@@ -32,13 +32,13 @@ from . import Item, Job, Queue, errors
 from ._adapters.common import hide_secrets, to_ttl
 from ._adapters.object_cache import ObjectCache
 from ._background import Background, run_until_signal
+from ._jobs.job import LONGEST_DELAY
 from ._net.outages import Refusals, is_blocked, wait_out
 from ._net.runtime import T, log
 from ._net.threads import run
 from ._values import Json
 
 _DEAD = ".dead"  # the dead-letter queue
-_LONGEST_DELAY = 30 * 86400
 # Where INSI's priorities 1 to 9 begin among Django's 1 to 100. Common choices stay distinct.
 _PRIORITY_STEPS = (1, 2, 3, 5, 10, 20, 50, 75, 100)
 
@@ -61,7 +61,7 @@ def _time(record: Json, name: str) -> datetime | None:
 
 def _delay(record: Json) -> float:
     due = _time(record, "run_after")
-    return min(max(due.timestamp() - time.time(), 0), _LONGEST_DELAY) if due else 0
+    return min(max(due.timestamp() - time.time(), 0), LONGEST_DELAY) if due else 0
 
 
 def _failure(error: BaseException) -> Json:

@@ -23,6 +23,8 @@ from .results import result_key
 if TYPE_CHECKING:
     from .queue import Queue
 
+LONGEST_DELAY = 30 * 86400  # the server's limit, in seconds
+
 
 class _JobCalls(list[Call]):
     """The calls of `job.tx`. One that comes too late for the ack must not vanish in silence."""

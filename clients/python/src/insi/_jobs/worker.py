@@ -20,7 +20,7 @@ from .._values import Duration, seconds
 from .._waiting import aligned_wait
 from .acks import Acks
 from .consumer import consumer_name
-from .job import Job
+from .job import LONGEST_DELAY, Job
 
 if TYPE_CHECKING:
     from .queue import Queue
@@ -358,7 +358,10 @@ class Worker:
     def _delay_after(self, job: Job) -> float:
         if (delay := self._retry_delay) is not None:
             try:
-                return delay_in_seconds(delay(job) if callable(delay) else delay)
+                chosen = delay_in_seconds(delay(job) if callable(delay) else delay)
+                if chosen <= LONGEST_DELAY:
+                    return chosen
+                log.error("retry_delay failed for %s: %s s is over 30 days", job._label, chosen)
             except Exception:  # noqa: BLE001 (the job must still get its error)
                 log.exception("retry_delay failed for %s", job._label)
         return round(backoff(job.attempt, first=1, longest=300), 3)

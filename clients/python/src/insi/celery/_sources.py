@@ -20,6 +20,7 @@ from .. import errors
 from .._adapters.common import in_parts
 from .._background import is_fatal
 from .._jobs.consumer import consumer_name
+from .._jobs.job import LONGEST_DELAY
 from .._lease import send_renewal
 from .._net.outages import Refusals, is_blocked, refusal_pause
 from .._net.request import write_request
@@ -34,7 +35,6 @@ from ._fragments import Reassembler
 from ._settings import Settings
 
 LONGEST_LEASE = 24 * 3600
-LONGEST_DELAY = 30 * 24 * 3600
 _WAIT = 10  # of a pop
 _BUSY = 0.5  # a younger pop probably has jobs on their way, so it is not broken off
 _MAX_WAIT = 1.0  # jobs that the consumer cannot take for this long go back, for other workers

@@ -20,6 +20,7 @@ from .. import errors
 from .._adapters.common import FULL
 from .._background import OUTAGE
 from .._jobs.consumer import check_label
+from .._jobs.job import LONGEST_DELAY
 from .._jobs.queue import DEFAULT_LEASE
 from .._net.request import read_request
 from .._net.runtime import now
@@ -38,7 +39,7 @@ from ._retries import (
     send_reply,
 )
 from ._settings import Settings
-from ._sources import LONGEST_DELAY, LONGEST_LEASE, Broadcasts, Jobs, Leases, Source, seconds_to_eta
+from ._sources import LONGEST_LEASE, Broadcasts, Jobs, Leases, Source, seconds_to_eta
 
 _MAX_PER_POP = 100
 _OPTIONS = {"lease", "eta_horizon", "consumer", *virtual.Channel.from_transport_options}
