@@ -100,7 +100,9 @@ uint64_t retrial_end_lease(const struct apply_context *context, const struct que
     return retrial_draw_backoff(queue, item, lease_ms);
 }
 
+/* A pardoned attempt does not count, so its late nack must not cost the retrial its hold. */
 void retrial_clear(struct queue_item *item)
 {
-    item->streak = item->suspect_ms = 0;
+    if (item->pardons == 0 || !item->is_refunded)
+        item->streak = item->suspect_ms = 0;
 }

@@ -215,6 +215,19 @@ Test(retrial, an_id_works_during_the_backoff)
     cr_assert(take_by("c", "q") == 'd' && popped.is_suspect && popped.attempt == 6);
 }
 
+Test(retrial, a_job_that_always_fails_after_its_lease_gets_one_retrial)
+{
+    unsigned runs = 0;
+    raise_to(RETRIAL_LEVEL);
+    push_each("q", "x");
+    for (; take_by("c", "q") != '-'; runs++) {
+        cr_assert_eq(popped.is_suspect, runs == 3);
+        elapse(LEASE);
+        (void)nack("q", popped.id, 0);
+    }
+    cr_assert(runs == 4 && length("dead") == 1);
+}
+
 Test(retrial, suspects_and_holds_of_level_7_last_until_their_leases_end)
 {
     push_each("q", "abc");
