@@ -229,7 +229,9 @@ export function work(
     onAbort(stop, () => wake?.());
     function begin(job: Job): void {
       const name = nameOf(job, job.attempt);
-      const earlier = recent.get(nameOf(job, job.attempt - 1));
+      // A retrial repeats the number. So does a postponed job, but that has no run to keep.
+      const same = recent.get(name);
+      const earlier = same && !same.job.returning ? same : recent.get(nameOf(job, job.attempt - 1));
       const undone = perform(job, earlier?.job.heedsLoss ? undefined : earlier, stop);
       recent.set(name, { job, undone });
       runs.add(undone);
@@ -237,7 +239,7 @@ export function work(
         runs.delete(undone);
         wake?.();
         if (calls) await sleep(HOLD, popping.signal); // The next pop may bring the job back.
-        recent.delete(name);
+        if (recent.get(name)?.job === job) recent.delete(name);
       });
     }
     const isStopped = () => stop.aborted;

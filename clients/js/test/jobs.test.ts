@@ -125,6 +125,30 @@ test("a handler that blocks the event loop beyond its timeout fails, too", async
   expect((await queue.item(id))?.error).toContain("timeout of 60 s");
 });
 
+test("a retrial keeps the finished run of the same attempt", async () => {
+  const db = client();
+  const queue = db.queue("retrial", { lease: 600, maxAttempts: 3, dead: "retrial.dead" });
+  const id = (await queue.push("x")) ?? "";
+  const [stop, patience] = [new AbortController(), { timeout: 60_000 }];
+  const attempts: number[] = [];
+  async function handler(job: Job): Promise<void> {
+    if (attempts.push(job.attempt) < 3) throw new Error("not yet");
+    if (attempts.length === 3) {
+      await db.call("/queue/extend", { key: queue.name, id: job.attemptId, lease: 0.001 });
+      await vi.waitUntil(
+        async () => attempts.length > 3 || (await queue.item(id))?.error === "lease ended",
+        patience,
+      );
+    }
+    job.tx.set("retrial", "done");
+  }
+  const options = { concurrency: 2, retryDelay: () => 0, signal: stop.signal, onError: vi.fn() };
+  const working = queue.work(handler, options);
+  await vi.waitUntil(() => db.get("retrial"), patience).finally(() => stop.abort());
+  await working;
+  expect(attempts).toEqual([1, 2, 3]);
+});
+
 test("an attempt fails once its commit has been refused for five minutes", async () => {
   const realNow = performance.now.bind(performance);
   let refusals = 0;

@@ -152,6 +152,28 @@ def test_a_worker_that_gets_its_own_job_again_keeps_the_finished_run(db, notice)
     assert (db.get("runs").value == "1") == (notice is None)
 
 
+def test_a_retrial_keeps_the_finished_run_of_the_same_attempt(db: insi.Client) -> None:
+    attempts: list[int] = []
+
+    def is_in_retrial() -> bool:
+        return any(item.error == "lease ended" for item in jobs.items(state="leased"))
+
+    def handle(job: insi.Job) -> None:
+        attempts.append(job.attempt)
+        if len(attempts) < 3:
+            raise ValueError
+        if len(attempts) == 3:
+            db.call("/queue/extend", job._inner._name | {"lease": 0.001})
+            until(lambda: len(attempts) > 3 or is_in_retrial())
+        job.tx.set("done", "yes")
+
+    jobs = db.queue("q", lease=600, max_attempts=3, dead="dead")
+    jobs.push("x")
+    with jobs.worker(handle, concurrency=2, retry_delay=0):
+        until(lambda: db.get("done"))
+    assert attempts == [1, 2, 3]
+
+
 def test_a_signal_lets_the_jobs_of_all_workers_finish(db):
     def slow(job):
         until(lambda: db.get("urgent"))

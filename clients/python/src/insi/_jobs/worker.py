@@ -93,7 +93,7 @@ class Worker:
         self._freed: Mailbox[int] = self._session.runtime.mailbox()
         self._idle = 0  # only that task uses it
         self._has_ack_failed = False  # since the last pop began
-        self._attempts: set[_Attempt] = set()
+        self._attempts: dict[_Attempt, None] = {}  # in the order of their pops
         self._lock = threading.Lock()  # for `_change`
         self._acks = Acks(self._session, queue.name, self._attempts.__len__)
         # Runs whose ack came too late, by job: until when they count, their calls and result.
@@ -196,7 +196,8 @@ class Worker:
             if self._concurrency == 1 and self._has_ack_failed:  # an instant retry must stay first
                 return jobs
             self._idle -= 1
-            self._attempts.add(attempt := _Attempt(job, self._session.runtime.flag()))
+            attempt = _Attempt(job, self._session.runtime.flag())
+            self._attempts[attempt] = None
             self._starts.put(attempt)
         return []
 
@@ -259,7 +260,7 @@ class Worker:
                 finally:
                     attempt.job._settle()
                     attempt.job._end_span()
-                    self._attempts.remove(attempt)
+                    del self._attempts[attempt]
                     attempt.ended.set()
                 self._freed.put(1)
         finally:  # also after a handler has called sys.exit()
@@ -333,7 +334,11 @@ class Worker:
         if job.attempt == 1 or not job.id:
             return False
         for other in self._attempts.copy():
-            if other.job.id == job.id and other.job.attempt < job.attempt:
+            if other.job is job:
+                break
+            # A retrial repeats the number. So does a postponed job, but that has no run to keep.
+            is_retrial = other.job.attempt == job.attempt and other.job._failure is None
+            if other.job.id == job.id and (other.job.attempt < job.attempt or is_retrial):
                 await other.ended.wait()
         until, calls, result = self._refused.pop(job.id, (0, [], None))
         if is_done := now() < until:
