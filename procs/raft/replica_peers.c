@@ -273,7 +273,6 @@ void replica_update_peers(struct replica *replica)
     }
     peers_set_settled(replica->peers,
                       replica->group.leader != RAFT_NONE && replica->group.config_committed);
-    peers_set_pair(replica->peers, floors_is_pair(replica->raft, replica->group.raft_id));
     peers_set_leading(replica->peers, group_leads(&replica->group));
     peers_seek(replica->peers,
                replica->joining.seeks && !replica->group.is_sealed && !replica->group.is_rescue);

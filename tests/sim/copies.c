@@ -460,27 +460,6 @@ static void copies_displace(struct copies_world *world, uint32_t name)
     copies_stop(world, displaced, false);
 }
 
-/* An outdated image of one of two members boots, amid any faults. At home it catches up, once no
- * leader remembers what it has acknowledged. */
-static void copies_boot_in_pair(struct copies_world *world, uint32_t name)
-{
-    struct copies_machine *home = copies_home(world, name);
-    copies_restart_only(world, name);
-    copies_heal(world);
-    copies_stop(world, home, true);
-    copies_run(world, 3 * COPIES_TIMEOUT_NS / SIM_MS);
-    const struct copies_image *image = copies_outdated_image(world, name, true);
-    if (!image || image->disk.is_old)
-        return;
-    if (copies_below(world, 4) == 0) {
-        copies_put(world, copies_spare(world, 0), image->disk, COPIES_OUTDATED);
-    } else {
-        copies_put(world, home, image->disk, COPIES_RECENT);
-        SIM_MARK(world->sim, partner_reverted);
-    }
-    copies_run_with_faults(world, 8000);
-}
-
 /* ---- a seed ---- */
 
 static void copies_found(struct copies_world *world, bool is_mixed)
@@ -531,8 +510,6 @@ void sim_copies_run(struct sim_world *sim)
     rng_init(&world.rng, ~sim->seed + 1);
     world.now_ns = NS_PER_S;
     world.names = copies_below(&world, 4) == 0 ? 5 : 3;
-    if (sim->seed % 16 == 0)
-        world.names = 2;
     world.age_ns = copies_below(&world, 3) == 0 ? COPIES_SHORT_AGE_NS : FLOORS_AGE_NS;
     world.has_writes = true;
     copies_found(&world, copies_below(&world, 4) == 0);
@@ -543,10 +520,7 @@ void sim_copies_run(struct sim_world *sim)
         COPIES_TRACE(&world, "episode %u with name %u", episode, name);
         world.has_writes = copies_below(&world, 4) != 0;
         copies_stop_copies(&world, false);
-        if (world.names == 2)
-            copies_boot_in_pair(&world, name);
-        else
-            episodes[episode](&world, name);
+        episodes[episode](&world, name);
         copies_heal(&world);
     }
     if (copies_below(&world, 8) == 0)

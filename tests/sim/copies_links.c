@@ -77,8 +77,6 @@ static enum peer_ruling copies_claim(struct copies_world *world, struct copies_m
     struct copies_link *link = &judge->process.links[name];
     uint32_t places[3];
     copies_seat(world, judge);
-    link->seat.is_pair =
-        judge->process.core && floors_is_pair(judge->process.core, judge->process.raft_id);
     struct peer_claim claim = {
         .claimant = {process->start_id, process->raft_id, process->reported},
         .holder = link->holder,

@@ -52,7 +52,6 @@
     X(copy_rejoined, "... and that rejoined at the member's address")                              \
     X(copy_too_old, "messages kept from a process of an earlier release")                          \
     X(run_displaced, "recorded runs that a peer called stale")                                     \
-    X(partner_reverted, "outdated disks put back in a cluster of two")                             \
     X(run_reverted, "runs that were put back with their memory")                                   \
     X(vote_abstained, "votes and requests that a process kept from its core")                      \
     X(floor_recorded, "entries that only renewed records or addresses")                            \

@@ -23,23 +23,6 @@ bool floors_has_caught_up(const struct raft *core, uint64_t leader, uint64_t ter
             raft_term_at(core, index) == term);
 }
 
-static bool floors_config_is_pair(const struct raft_config *config, uint64_t self)
-{
-    const struct raft_member *members = config->members;
-    return config->count == 2 && members[0].voter && members[1].voter &&
-           (members[0].id == self || members[1].id == self);
-}
-
-/* A change begins only when the one before it is committed. */
-bool floors_is_pair(const struct raft *core, uint64_t self)
-{
-    uint64_t index;
-    if (!floors_config_is_pair(raft_config_at(core, raft_last_index(core), &index), self))
-        return false;
-    return index <= MAX(raft_committed_index(core), raft_base_index(core)) ||
-           floors_config_is_pair(raft_config_at(core, index - 1, &index), self);
-}
-
 void floors_note_entry(struct floors *floors, uint64_t index, bool is_command)
 {
     const bool overrides = index <= floors->command_index;

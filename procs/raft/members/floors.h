@@ -46,10 +46,6 @@ bool floors_renew(const struct floors *floors, const struct raft *core,
  * process that starts from it needs no accepted loss. */
 bool floors_has_caught_up(const struct raft *core, uint64_t leader, uint64_t term);
 
-/* Whether this node and one other voter are the only members, even if the last change is undone.
- * Every majority then includes this node, so its log has every committed entry. */
-bool floors_is_pair(const struct raft *core, uint64_t self);
-
 struct wal_entry_id floors_log_end(const struct raft *core);
 
 #endif

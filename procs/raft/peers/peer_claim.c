@@ -14,10 +14,6 @@ bool peer_claim_is_stale(const struct peer_seat *seat, const struct peer_process
     const bool is_bound =
         intent == PEER_INTENT_TAKE_PART ||
         (intent == PEER_INTENT_ACCEPT_LOSS && RAFT_MUTANT(FLOOR_OVER_ACCEPTED_LOSS));
-    const bool is_refuted =
-        seat->rival.is_refuted && seat->rival.process.start_id == process->start_id;
-    if (seat->is_pair && process->start_id == seat->home_start_id && !is_refuted)
-        return false; /* rule 10 */
     return is_bound && process->raft_id == seat->member_id &&
            (process->start_id != seat->record.run || RAFT_MUTANT(RUN_IGNORED)) &&
            wal_entry_id_is_before(process->log.start, seat->record.floor) &&

@@ -26,9 +26,6 @@
  *   9. A machine that is reverted with its memory is still the run, but its log may now end before
  *      the floor. Until it has caught up, only a leader hears it. An intact run passes at its next
  *      handshake, because its log has the floor before any node records that.
- *  10. In a cluster of two, nobody can rejoin. But nobody is elected without this node either,
- *      which has every committed entry. So a process at home catches up instead of being stale,
- *      unless it is refuted.
  */
 #ifndef INSI_RAFT_PEER_CLAIM_H
 #define INSI_RAFT_PEER_CLAIM_H
@@ -71,7 +68,6 @@ struct peer_seat { /* what a node knows about a name; zeros at first */
     /* The caller copies these from the newest config. */
     uint64_t member_id; /* 0: it lacks this name */
     struct member_record record;
-    bool is_pair; /* floors_is_pair */
 
     struct peer_rival rival;
     uint64_t home_start_id; /* the last process that was met at home */

@@ -98,12 +98,6 @@ void peers_set_settled(struct peers *peers, bool is_settled)
     peers->is_settled = is_settled;
 }
 
-void peers_set_pair(struct peers *peers, bool is_pair)
-{
-    for (struct peer *peer = peers->list; peer; peer = peer->next)
-        peer->seat.is_pair = is_pair;
-}
-
 void peers_set_leading(struct peers *peers, bool leads)
 {
     peers->leads = leads;

@@ -123,8 +123,6 @@ void peers_set_members(struct peers *peers, const struct members *members);
 /* Whether there is a leader, and the members are committed. Only then can this node refuse a
  * process for having a running member's name but not its raft id: it may be the successor. */
 void peers_set_settled(struct peers *peers, bool is_settled);
-/* In a cluster of two, an outdated disk may catch up (peer_claim.h). */
-void peers_set_pair(struct peers *peers, bool is_pair);
 /* Only a leader hears a member that was reverted while it ran (peer_claim.h). */
 void peers_set_leading(struct peers *peers, bool leads);
 /* Whether to dial all configured nodes, or only the members. */

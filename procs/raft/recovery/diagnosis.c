@@ -108,7 +108,9 @@ static const struct diagnosis_choice {
      "the writes that this log lacks. The maps, which may have them, move aside."},
     {CHOICE_ACCEPT_LOSS, 2,
      "Continue with this log, and vote again. In a cluster of two, this is the way back: start the "
-     "node afterwards, and it gets what it lacks from the other one.",
+     "node afterwards, and it gets what it lacks from the other one. But if this disk dates "
+     "from a time when the cluster had other members, or only this one, follow 'A majority lost' "
+     "in the runbook with the other node instead.",
      "nothing, if the other node is intact. Otherwise the writes that both logs lack. The maps, "
      "which may have them, move aside."},
     {CHOICE_ACCEPT_LOSS, 0,

@@ -349,7 +349,26 @@ def test_a_reverted_leader_elects_the_node_with_the_newest_log(three: Cluster, t
         assert has(node)
 
 
-def revert_first(two: Cluster, tmp_path: Path, moves: bool) -> None:
+def test_a_node_of_two_stops_if_it_is_reverted_to_when_it_was_alone(
+    make_cluster: Callable[..., Cluster], tmp_path: Path
+) -> None:
+    """It needs no vote to lead, so only the floor in its partner's log can stop it."""
+    two = make_cluster(1, limits=PATIENT).start()
+    node = two.nodes[0]
+    image(node, str(tmp_path / "old"))
+    assert node.stop() == 0
+    partner = two.add_node()
+    with recording(two, node, node, partner):
+        two.start().wait_voters()
+    partner.kill()
+    put_back(node, tmp_path / "old")
+    partner.start(wait=False)
+    with two.excusing(node):
+        assert node.start(wait=False).wait_exit(30) == 1
+    assert "an outdated disk" in node.log.wait_for("rejoin_refused").text
+
+
+def revert_first(two: Cluster, tmp_path: Path) -> None:
     """Leaves the first node stopped with an outdated disk, and its partner running."""
     node, partner = two.nodes
     image(node, str(tmp_path / "old"))
@@ -365,17 +384,7 @@ def revert_first(two: Cluster, tmp_path: Path, moves: bool) -> None:
     write(node)
     assert partner.stop() == 0  # as a leader, it would remember what the node has acknowledged
     put_back(node, tmp_path / "old")
-    if moves:
-        two.move_node(node)
     partner.start(wait=False)
-
-
-def test_a_reverted_node_of_two_catches_up(
-    make_cluster: Callable[..., Cluster], tmp_path: Path
-) -> None:
-    two = make_cluster(2, limits=PATIENT).start()
-    revert_first(two, tmp_path, moves=False)
-    assert has(two.nodes[0].start())
 
 
 def test_only_the_operator_accepts_a_loss_and_that_lasts_until_the_node_has_caught_up(
@@ -384,7 +393,7 @@ def test_only_the_operator_accepts_a_loss_and_that_lasts_until_the_node_has_caug
     """A copy of only the log and the snapshots has no log-end, but nobody has deleted that."""
     two = make_cluster(2, limits=PATIENT).start()
     node, partner = two.nodes
-    revert_first(two, tmp_path, moves=True)
+    revert_first(two, tmp_path)
     for name in ("log-end", "end-of-log"):
         Path(node.data, name).unlink()
     with two.excusing(node):
@@ -408,7 +417,7 @@ def test_the_operator_accepts_an_outdated_disk_in_a_cluster_of_two(
 ) -> None:
     two = make_cluster(2, limits=PATIENT).start()
     node = two.nodes[0]
-    revert_first(two, tmp_path, moves=True)
+    revert_first(two, tmp_path)
     with two.excusing(node):
         assert node.start(wait=False).wait_exit(30) == 1
         Path(node.data, "log/lost").unlink()  # which is not enough

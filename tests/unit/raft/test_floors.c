@@ -68,26 +68,6 @@ Test(floors, the_floor_is_the_first_entry_after_the_start)
     }
 }
 
-static void load_voters(uint32_t count)
-{
-    const struct raft_config config = {.count = count,
-                                       .members = {{1, true}, {2, true}, {3, true}}};
-    raft_load(core, raft_last_index(core) + 1, &(struct raft_entry){.term = 4, .config = &config});
-}
-
-Test(floors, two_voters_are_a_pair_once_the_third_cannot_return)
-{
-    load_voters(3);
-    cr_assert_not(floors_is_pair(core, 1));
-    load_voters(2);
-    cr_assert_not(floors_is_pair(core, 1));
-    cr_assert(raft_load_applied(core, 22));
-    cr_assert(floors_is_pair(core, 1));
-    cr_assert_not(floors_is_pair(core, 3));
-    load_voters(2); /* a record that is not committed */
-    cr_assert(floors_is_pair(core, 1));
-}
-
 Test(floors, a_process_that_has_not_answered_in_this_term_is_not_recorded)
 {
     cr_assert_not(renew(12, 2, 0));

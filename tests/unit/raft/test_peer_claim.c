@@ -132,19 +132,6 @@ Test(peer_claim, a_start_below_the_floor_is_stale_at_any_address)
     EXPECT(ACCEPT, .claimant = process, .was_dialed = true);
 }
 
-Test(peer_claim, in_a_pair_an_old_disk_catches_up_at_home_unless_the_member_runs)
-{
-    seat.record = (struct member_record){original.start_id, {45, 3}};
-    seat.is_pair = true;
-    EXPECT(STALE, .claimant = elsewhere, .holder = original, .is_unreachable = true);
-    EXPECT(ACCEPT, .claimant = elsewhere, .holder = original, .is_unreachable = true,
-           .is_at_home = true);
-    EXPECT(CHECK, .claimant = elsewhere, .holder = original, .is_connected = true,
-           .is_at_home = true);
-    EXPECT(ACCEPT, .claimant = original, .holder = original, .was_dialed = true);
-    EXPECT(STALE, .claimant = elsewhere, .holder = original, .is_at_home = true);
-}
-
 Test(peer_claim, the_recorded_run_displaces_a_holder)
 {
     const struct peer_process holder = {5, MEMBER, AT(60, 3)};
