@@ -315,12 +315,21 @@ def test_the_only_good_copy_survives_a_conflict(three: Cluster, tmp_path: Path) 
     stop(good, restored)
     shutil.rmtree(restored.data)
     shutil.copytree(tmp_path / "old", restored.data)
+    positions = three.log_positions()
     restored.start(wait=False)
     behind.start()
+    until(  # before that, it gives up if the good node calls it outdated
+        lambda: any(
+            node.log.find("member_recorded", positions[node.id], member=restored.id)
+            for node in (restored, behind)
+        ),
+        "the majority has recorded the restored node",
+    )
     for node in (behind, restored, behind):  # to a term that the good node has not seen
         lead(node)
     write(behind, "other")
     check_stops(three, good, "a conflict")
+    write(restored, "other")
     maps.remove_saved(good)
     check_stops(three, good, "a conflict")
     three.allow("event=cluster_(replaced|differs)")
