@@ -51,6 +51,10 @@ enum board_standing {
     BOARD_STANDING_MINORITY, /* most members of its cluster do not answer */
     BOARD_STANDING_DAMAGED,  /* its log is damaged; it waits to rejoin as a new member */
     BOARD_STANDING_OUTDATED, /* its disk lacks what the member has acknowledged; it waits, too */
+    /* The cluster does not let it in, and it keeps asking: */
+    BOARD_STANDING_NAME_TAKEN,
+    BOARD_STANDING_CLUSTER_FULL,
+    BOARD_STANDING_OLD_RELEASE,
 };
 
 struct board_lease { /* raft writes it as one record */

@@ -498,9 +498,18 @@ const char *reads_obstacle(const struct reads *reads)
         return "this node's raft process is starting";
     if (reads->leader_is_known)
         return "the leader could not confirm that it leads";
-    if (board_read_lease(reads->board, &lease) == 0 && lease.standing == BOARD_STANDING_WAITING)
+    switch (board_read_lease(reads->board, &lease) == 0 ? lease.standing : BOARD_STANDING_MEMBER) {
+    case BOARD_STANDING_WAITING:
         return "this node has not joined a cluster yet";
-    return "no leader is known";
+    case BOARD_STANDING_NAME_TAKEN:
+        return "this node was not let in, because a member with its name was still running";
+    case BOARD_STANDING_CLUSTER_FULL:
+        return "this node was not let in, because the cluster has its maximum number of members";
+    case BOARD_STANDING_OLD_RELEASE:
+        return "this node was not let in, because its release is too old for the cluster";
+    default:
+        return "no leader is known";
+    }
 }
 
 const char *read_wait_obstacle(const struct reads *reads, const struct read_wait *read)

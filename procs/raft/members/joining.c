@@ -65,6 +65,22 @@ static void joining_log_minority(struct joining *joining, const char *absent)
     LOG_WARN("majority_lost", LOG_STR("reason", text));
 }
 
+static enum board_standing joining_why_waiting(const struct joining *joining)
+{
+    if (joining_missing(joining) != 0)
+        return BOARD_STANDING_WAITING; /* any cluster that has refused this node is gone */
+    switch (joining->refusal) {
+    case PEER_VERDICT_NAME_TAKEN:
+        return BOARD_STANDING_NAME_TAKEN;
+    case PEER_VERDICT_FULL:
+        return BOARD_STANDING_CLUSTER_FULL;
+    case PEER_VERDICT_OLD:
+        return BOARD_STANDING_OLD_RELEASE;
+    default:
+        return BOARD_STANDING_WAITING;
+    }
+}
+
 static void joining_stand(struct joining *joining)
 {
     enum board_standing standing = BOARD_STANDING_MEMBER;
@@ -81,7 +97,7 @@ static void joining_stand(struct joining *joining)
     else if (joining->refusal == PEER_VERDICT_FOREIGN)
         standing = BOARD_STANDING_FOREIGN;
     else if (!group_is_member(joining->options.group))
-        standing = BOARD_STANDING_WAITING;
+        standing = joining_why_waiting(joining);
     else if (!joining_list_absent(joining, absent))
         standing = BOARD_STANDING_MINORITY;
     if (standing == BOARD_STANDING_WAITING)

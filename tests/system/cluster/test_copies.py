@@ -452,6 +452,9 @@ def test_a_node_with_the_name_of_a_running_member_waits(three: Cluster, is_empty
         if is_empty:
             shutil.rmtree(second.data)
             second.start(wait=False).log.wait_for("node_not_let_in", timeout=30)
+            with closing(second.root()) as client:
+                refusal = expect(client.call("GET", "/readyz"), 503)
+            assert "a member with its name" in refusal.json["message"]
         else:
             segment = wal.segments(second)[0]
             segment.flip_bit(segment.batches()[0].payload)
