@@ -268,7 +268,7 @@ def test_no_token_at_all(insic, environment):
     assert run.error == "Error: no token: use --root, set INSI_API_KEY, or use --key TOKEN\n"
 
 
-@pytest.mark.parametrize("token", ["a b", "a\nX-Evil: 1", "\u00fc", "a\r\n"])
+@pytest.mark.parametrize("token", ["a b", "a\nX-Evil: 1", "\u00fc", "a\r\nb"])
 def test_a_token_that_cannot_be_one_is_not_sent_and_not_shown(insic, token):
     with FakeServer(VALUE) as server:
         run = insic("--endpoint", server.url, *READ, env={"INSI_API_KEY": token})
