@@ -213,7 +213,8 @@ static bool copy_jobs_were_too_many(const json_t *refusal)
            client_refusal_is(refusal, "QUOTA_EXCEEDED");
 }
 
-/* Pushes the first rows of the batch, or else finds that they were too many. The request is strict, so no node drops a job's headers. */
+/* Pushes the first rows of the batch, or else finds that they were too many. The request is strict,
+ * so no node drops a job's headers. */
 static int copy_jobs_send(struct copy_jobs *jobs)
 {
     const size_t left = json_array_size(jobs->batch);

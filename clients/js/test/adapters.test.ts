@@ -197,6 +197,7 @@ describe("all stores", () => {
     const route = vi.fn<typeof fetch>(fetch);
     const sessions = new SessionStore({ client: client({ fetch: route }), prefix: "turns/" });
     const lasting = (days: number) => ({
+      ...data(-1),
       cookie: { originalMaxAge: null, expires: new Date(Date.now() + days * DAY * 1000) },
     });
     const calls = Array.from({ length: 30 }, (_, at) => [
