@@ -55,7 +55,10 @@ def test_it_is_trimmed_to_its_size_although_raft_is_killed_meanwhile(make_cluste
         names = os.listdir(folder(node))
         oldest = min(int(name.split(".")[0]) for name in names if not name.endswith(".log"))
         size = damage.counted(node, "history_bytes")
-        return oldest == wholes(node)[0] > first and 0 < size <= 32 * MIB
+        # If snapshots have lagged, the node's own files exceed the size. Those always stay.
+        own = {*os.listdir(folder(node).parent), *os.listdir(Path(node.data, "snapshots"))}
+        is_least = len(wholes(node)) == 1 and all({n, n.split(".")[0]} & own for n in names)
+        return oldest == wholes(node)[0] > first and (0 < size <= 32 * MIB or is_least)
 
     until(is_trimmed, "only whole snapshots within the size are left", 30, 0.1)
     assert not (folder(node) / "0000000000000001.log").exists()
