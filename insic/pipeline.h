@@ -7,8 +7,9 @@
 
 #include "insic/client.h"
 
-/* calls: up to LIMIT_BATCH_ITEMS of {"call","body"}. *out has an item for each, also after an error:
- * {"status","body"} if it has succeeded or got CONFLICT, otherwise null. The caller decrefs it. */
+/* calls: up to LIMIT_BATCH_ITEMS of {"call","body"}. *out has an item for each, also after an
+ * error: {"status","body"} if it has succeeded or got CONFLICT, otherwise null. The caller decrefs
+ * it. */
 int pipeline_send(struct client *client, const json_t *calls, json_t **out);
 
 /* Adds to the counts, also after an error. */

@@ -5,9 +5,9 @@
  * with their name, or count from when they were blocked. Those get a record in "expiries", which is
  * in the order of time. An index of all items would cost each push and pop a write.
  *
- * An item has no such record if it became ready before its queue got expire_after, or below level 8.
- * So a cursor passes over the items that are out of sequence, and adds their records. Until then,
- * such an item is behind one in sequence, which expires no later.
+ * An item has no such record if it became ready before its queue got expire_after, or below level
+ * 8. So a cursor passes over the items that are out of sequence, and adds their records. Until
+ * then, such an item is behind one in sequence, which expires no later.
  */
 #ifndef INSI_PROCS_CACHEQ_EXPIRIES_H
 #define INSI_PROCS_CACHEQ_EXPIRIES_H

@@ -1,8 +1,8 @@
 /* holds.h - which consumers are kept from suspects (retrial.h).
  *
  * A lease with a hold_ms gives its consumer a *hold*. The hold ends with the lease, or with an
- * extend from hold_ms on. It covers all queues of the scope, or only its own queue if it began below
- * level 8. */
+ * extend from hold_ms on. It covers all queues of the scope, or only its own queue if it began
+ * below level 8. */
 #ifndef INSI_PROCS_CACHEQ_HOLDS_H
 #define INSI_PROCS_CACHEQ_HOLDS_H
 

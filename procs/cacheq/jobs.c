@@ -56,7 +56,8 @@ static int jobs_make_ready(struct cacheq *cacheq, const struct apply_context *co
 /* ---- a push that finds its name ---- */
 
 /* A job that stays delayed moves to "held". In "later" it could only be found at the time and
- * number that its id names. The time is renewed even without expire_after, which may be set later. */
+ * number that its id names. The time is renewed even without expire_after, which may be set
+ * later. */
 int jobs_merge(struct cacheq *cacheq, const struct apply_context *context,
                const struct command *push, struct queue_view *queue, struct job_id *out)
 {

@@ -1,6 +1,7 @@
 /* leased.h - items that cannot be popped for a while: leased ones, those that are delayed by a nack
- * or a backoff, and delayed ones that were blocked, or that a push with their name has changed. Each
- * has a timer, which brings it back when its time is over. A lease's hold comes and goes with it. */
+ * or a backoff, and delayed ones that were blocked, or that a push with their name has changed.
+ * Each has a timer, which brings it back when its time is over. A lease's hold comes and goes with
+ * it. */
 #ifndef INSI_PROCS_CACHEQ_LEASED_H
 #define INSI_PROCS_CACHEQ_LEASED_H
 

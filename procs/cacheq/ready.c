@@ -269,7 +269,8 @@ static int ready_expire_first(struct cacheq *cacheq, const struct apply_context 
     return error;
 }
 
-/* When the item expires that a pop would get now; UINT64_MAX: never, or that does not stop a pop. */
+/* When the item expires that a pop would get now; UINT64_MAX: never, or that does not stop a
+ * pop. */
 static int ready_first_due_ms(const struct cacheq *cacheq, const struct apply_context *context,
                               const struct queue_view *queue, bool passes_suspects,
                               uint64_t *due_ms)
@@ -305,8 +306,8 @@ static int ready_serve(struct cacheq *cacheq, const struct apply_context *contex
 }
 
 /* Does one handover, or an expiry if a waiter would get an item that is due. E_NOT_FOUND: none is
- * due. E_TOO_LARGE: this entry has done enough of them. Successors come first, because they may have
- * a higher priority than the ready items. */
+ * due. E_TOO_LARGE: this entry has done enough of them. Successors come first, because they may
+ * have a higher priority than the ready items. */
 static int ready_hand_over(struct cacheq *cacheq, const struct apply_context *context,
                            struct queue_view *queue, uint64_t *bytes)
 {

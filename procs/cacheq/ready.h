@@ -13,8 +13,8 @@
  * items that arrive get in line. From level 6 on, a log entry does at most as many as a QUEUE_WAKE,
  * and they count toward no limit of a transaction: a large successor must not make an ack fail.
  *
- * Expiries come after all else, unless a pop would get an item that is due. They share the budget of
- * handovers, and are exempt in the same way.
+ * Expiries come after all else, unless a pop would get an item that is due. They share the budget
+ * of handovers, and are exempt in the same way.
  */
 #ifndef INSI_PROCS_CACHEQ_READY_H
 #define INSI_PROCS_CACHEQ_READY_H
@@ -42,8 +42,8 @@ int ready_take_back(struct cacheq *cacheq, const struct apply_context *context,
 int ready_unblock(struct cacheq *cacheq, const struct apply_context *context,
                   struct queue_view *queue, uint64_t *bytes);
 /* Call before a pop takes a ready item. If that item is due, this does one step of expiry, and the
- * pop must check the queue again. E_NOT_FOUND: the pop may have the item. E_TOO_LARGE: it is overdue,
- * and this entry has done enough. */
+ * pop must check the queue again. E_NOT_FOUND: the pop may have the item. E_TOO_LARGE: it is
+ * overdue, and this entry has done enough. */
 int ready_expire_for_pop(struct cacheq *cacheq, const struct apply_context *context,
                          struct queue_view *queue, bool passes_suspects);
 /* Like queues_save, for a command that may have freed a key or a place. It first does the

@@ -113,7 +113,7 @@ Test(expiry, a_merged_push_renews_a_job_without_copying_it)
         const uint64_t delay_ms = round == 1 ? DELAY_MS : 0;
         for (unsigned i = 0; i < JOBS; i++) {
             pushes[i] = command_for(COMMAND_QUEUE_PUSH_OPTIONS, "q");
-            pushes[i].limit_bytes = 2 * TRANSACTION_TOUCHED_BYTES;
+            pushes[i].limit_bytes = 2ull * TRANSACTION_TOUCHED_BYTES;
             pushes[i].unique = slice_of(&names[i], 1);
             pushes[i].order_key = slice_text(round == 2 ? "k" : "");
             pushes[i].delay_ms = delay_ms;

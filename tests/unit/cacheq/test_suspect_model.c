@@ -1,6 +1,6 @@
-/* Random commands at level 7 with consumers, max_length and expire_after. The test derives suspects, holds and
- * waiting times from what pops and lists show, and checks the rules after each command. Time may
- * pass without QUEUE_WAKE, so pushes and pops also do what is due. */
+/* Random commands at level 7 with consumers, max_length and expire_after. The test derives
+ * suspects, holds and waiting times from what pops and lists show, and checks the rules after each
+ * command. Time may pass without QUEUE_WAKE, so pushes and pops also do what is due. */
 #include <sys/param.h>
 
 #include "base/rng.h"
