@@ -94,8 +94,9 @@ export function work(
   /** Takes the default if the user's function fails, so that the job keeps its error. */
   function delayAfter(job: Job): number {
     try {
-      const delay = retryDelay(job);
-      if (delay < 0 || delay > LONGEST_DELAY) {
+      const delay = (retryDelay(job) as unknown) ?? 0;
+      if (typeof delay !== "number") throw new TypeError("retryDelay must return a number");
+      if (!(delay >= 0 && delay <= LONGEST_DELAY)) {
         throw new RangeError(`retryDelay must return 0 seconds to 30 days: ${delay}`);
       }
       return delay;

@@ -172,21 +172,25 @@ test("an attempt fails once its commit has been refused for five minutes", async
   expect(refusals).toBe(3);
 });
 
-test.each([() => -1, () => 31 * 86400, () => JSON.parse("") as number])(
-  "a wrong retryDelay loses no error (%#)",
-  async (retryDelay) => {
-    const queue = client().queue(`delay-${crypto.randomUUID()}`, { lease: 600 });
-    const [stop, onError] = [new AbortController(), vi.fn()];
-    const id = (await queue.push("x")) ?? "";
-    const handler = () => {
-      stop.abort();
-      throw new Error("no paper");
-    };
-    await queue.work(handler, { signal: stop.signal, onError, retryDelay });
-    expect((await queue.item(id))?.error).toContain("no paper");
-    expect(onError).toHaveBeenCalledTimes(2);
-  },
-);
+test.each([
+  () => -1,
+  () => NaN,
+  () => 31 * 86400,
+  () => JSON.parse("") as number,
+  () => "5" as never,
+  () => Promise.resolve(5) as never,
+])("a wrong retryDelay loses no error (%#)", async (retryDelay) => {
+  const queue = client().queue(`delay-${crypto.randomUUID()}`, { lease: 600 });
+  const [stop, onError] = [new AbortController(), vi.fn()];
+  const id = (await queue.push("x")) ?? "";
+  const handler = () => {
+    stop.abort();
+    throw new Error("no paper");
+  };
+  await queue.work(handler, { signal: stop.signal, onError, retryDelay });
+  expect((await queue.item(id))?.error).toContain("no paper");
+  expect(onError).toHaveBeenCalledTimes(2);
+});
 
 test("what would fail only at the first time of a schedule fails at once", async () => {
   const queue = client().queue("wrong");
