@@ -288,7 +288,7 @@ def test_a_worker_keeps_its_task_through_an_outage(make_cluster, connect, make_a
     worker, held = app.start_worker(), hold.delay()
     wait(lambda: held.state == "HOLDING", "the task runs")
     node.kill()
-    worker.wait_for("cannot receive messages").wait_for("cannot acknowledge or renew")
+    worker.wait_for("cannot receive messages").wait_for("cannot renew jobs")
     node.start()
     assert add.delay(1, 2).get(PATIENCE) == 3
     db.set("release", "")
