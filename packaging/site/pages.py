@@ -28,6 +28,7 @@ WEIGHTS = {
     "reference/limits": 2,
     "api/": 0.2,
     "internals/": 0.2,
+    "repository/clients/clients.mk": 0.05,
     "repository/clients/": 1,
     "repository/": 0.05,
     "": 1,
