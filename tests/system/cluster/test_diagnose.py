@@ -130,9 +130,9 @@ def lose_snapshots(node):
 
 def raise_level(node):
     segment, offset = find(node, b"newest")
-    # A command begins with the header of an array, its level and the header of its stamp.
-    *_, head = re.finditer(rb"[\x90-\x9f].\xcf", Path(segment.path).read_bytes()[:offset])
-    segment.forge(head.start() + 1, b"\x20")
+    # A command begins with the header of an array, its version and the start of its stamp.
+    head = Path(segment.path).read_bytes().rindex(b"\x96\x01\xcf\x00\x00", 0, offset)
+    segment.forge(head + 1, b"\x20")
 
 
 FOLDERS = {
