@@ -100,26 +100,38 @@ int expiries_pass(struct cacheq *cacheq, const struct apply_context *context,
 
 /* ---- the next one ---- */
 
-/* Of two that are equally old, the ready one expires first, because it may hold the other's key. */
+bool expiries_cover_blocked(const struct apply_context *context, const struct queue_view *queue)
+{
+    return queue->expire_ms != 0 && (context->level < EXPIRY_LEVEL || queue->dead_len == 0);
+}
+
+/* Replaces *next by the first blocked item, if that expires earlier. Of two that are equally old,
+ * the ready one expires first, because it may hold the other's key. */
+static int expiries_compare_blocked(const struct cacheq *cacheq, MDB_txn *txn,
+                                    const struct queue_view *queue, struct expiries_next *next)
+{
+    struct queue_job job;
+    uint64_t since_ms;
+
+    int error = queue_find_oldest(cacheq->map, txn, queue, QUEUE_BLOCKED, &job, &since_ms);
+    if (error != 0 || since_ms == 0)
+        return error;
+    /* Its own delay does not count as waiting. */
+    since_ms = MAX(MAX(since_ms, job.until_ms), job.item.expiry_from_ms);
+    if (since_ms + queue->expire_ms < next->due_ms)
+        *next = (struct expiries_next){job, .due_ms = since_ms + queue->expire_ms};
+    return 0;
+}
+
 static int expiries_find_at_level_7(const struct cacheq *cacheq, MDB_txn *txn,
                                     const struct queue_view *queue, struct expiries_next *out)
 {
-    struct queue_job blocked;
-    uint64_t since_ms, blocked_ms;
+    uint64_t since_ms;
 
     int error = queue_find_oldest(cacheq->map, txn, queue, QUEUE_READY, &out->job, &since_ms);
-    if (error == 0)
-        error = queue_find_oldest(cacheq->map, txn, queue, QUEUE_BLOCKED, &blocked, &blocked_ms);
-    if (error != 0 || (since_ms | blocked_ms) == 0)
-        return error;
-    if (blocked_ms != 0) /* its own delay does not count as waiting */
-        blocked_ms = MAX(blocked_ms, blocked.until_ms);
-    if (since_ms == 0 || (blocked_ms != 0 && blocked_ms < since_ms)) {
-        out->job = blocked;
-        since_ms = blocked_ms;
-    }
-    out->due_ms = since_ms + queue->expire_ms;
-    return 0;
+    if (since_ms != 0)
+        out->due_ms = since_ms + queue->expire_ms;
+    return error != 0 ? error : expiries_compare_blocked(cacheq, txn, queue, out);
 }
 
 /* Implements queue_job_fn, for the first job only. */
@@ -169,5 +181,7 @@ int expiries_find_next(const struct cacheq *cacheq, const struct apply_context *
         error = expiries_find_recorded(cacheq, txn, queue, &recorded);
     if (recorded.due_ms < out->due_ms)
         *out = recorded;
+    if (error == 0 && expiries_cover_blocked(context, queue))
+        error = expiries_compare_blocked(cacheq, txn, queue, out);
     return error;
 }

@@ -1,9 +1,9 @@
 /* expiries.h - finds the item of a queue that expires next. ready.h expires it.
  *
- * From level 8 on, only ready items expire. Most of them are *in sequence*: their times ascend with
- * their numbers, so only the first one matters. The others have returned, were renewed by a push
- * with their name, or count from when they were blocked. Those get a record in "expiries", which is
- * in the order of time. An index of all items would cost each push and pop a write.
+ * From level 8 on, most ready items are *in sequence*: their times ascend with their numbers, so
+ * only the first one matters. The others have returned, were renewed by a push with their name, or
+ * count from when they were blocked. Those get a record in "expiries", which is in the order of
+ * time. An index of all items would cost each push and pop a write.
  *
  * An item has no such record if it became ready before its queue got expire_after, or below level
  * 8. So a cursor passes over the items that are out of sequence, and adds their records. Until
@@ -29,6 +29,10 @@ int expiries_add(struct cacheq *cacheq, const struct apply_context *context,
                  struct queue_view *queue, const struct queue_item *item);
 int expiries_drop(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
                   const struct queue_item *item);
+
+/* Whether blocked items expire. From level 8 on, they wait for their turn if they would become dead
+ * letters, so that a retry keeps their order. */
+bool expiries_cover_blocked(const struct apply_context *context, const struct queue_view *queue);
 
 struct expiries_next {
     struct queue_job job; /* borrowed from the map */

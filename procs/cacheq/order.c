@@ -2,10 +2,12 @@
 #include "procs/cacheq/order.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/version.h"
+#include "procs/cacheq/expiries.h"
 #include "procs/cacheq/origins.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
@@ -120,12 +122,6 @@ int order_leave(struct cacheq *cacheq, const struct apply_context *context,
 
 /* ---- "blocked" ---- */
 
-static bool order_expires_blocked(const struct apply_context *context,
-                                  const struct queue_view *queue)
-{
-    return queue->expire_ms != 0 && context->level < EXPIRY_LEVEL;
-}
-
 int order_put_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
                    const struct queue_item *item, uint64_t due_ms)
 {
@@ -151,8 +147,9 @@ int order_drop_item(struct cacheq *cacheq, const struct apply_context *context,
         return E_CORRUPT;
     queue->blocked--;
     /* Its delay may have put off the expiry of the others. */
-    if (order_expires_blocked(context, queue) && queue->blocked > 0)
-        queue_wake_by(queue, item->blocked_ms + queue->expire_ms);
+    if (expiries_cover_blocked(context, queue) && queue->blocked > 0)
+        queue_wake_by(queue, MAX(item->blocked_ms + queue->expire_ms,
+                                 context->level < EXPIRY_LEVEL ? 0 : context->stamp_ms));
     int error = items_leave(cacheq, context->txn, queue->id, item);
     return error != 0 ? error : map_delete(context->txn, cacheq->blocked, &key);
 }
@@ -164,7 +161,7 @@ int order_block(struct cacheq *cacheq, const struct apply_context *context,
 
     if (context->level >= QUEUE_INSIGHT_LEVEL)
         blocked.blocked_ms = context->stamp_ms;
-    if (order_expires_blocked(context, queue))
+    if (expiries_cover_blocked(context, queue))
         queue_wake_by(queue, context->stamp_ms + queue->expire_ms);
     int error = order_add_place(cacheq, context->txn, queue, item->order_key, item->number);
     return error != 0 ? error : order_put_item(cacheq, context->txn, queue, &blocked, due_ms);

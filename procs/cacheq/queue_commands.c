@@ -144,7 +144,7 @@ static int queues_set(struct cacheq *cacheq, const struct apply_context *context
     error = cacheq_give_back(cacheq, queue.dead_len);
     queues_configure(command, &queue);
     cacheq->used_bytes += queue.dead_len;
-    if (command->expire_ms != 0 && queue_job_count(&queue) > 0)
+    if ((command->expire_ms != 0 || command->no_dead) && queue_job_count(&queue) > 0)
         queue_wake_by(&queue, context->stamp_ms);
     queue.is_paused |= command->pause == COMMAND_PAUSE;
     if (error == 0 && command->pause == COMMAND_RESUME)

@@ -210,13 +210,25 @@ static void ready_count_discarded(struct cacheq *cacheq, const struct apply_cont
     last->key[queue->key.len] = '\0';
 }
 
-/* Stores a ready item again, with the time of its renewal (items_leave). */
-static int ready_renew(struct cacheq *cacheq, const struct apply_context *context,
-                       struct queue_view *queue, struct queue_item *item)
+/* Removes the record of a ready or blocked job. */
+static int ready_drop(struct cacheq *cacheq, const struct apply_context *context,
+                      struct queue_view *queue, struct queue_job *job)
 {
-    items_keep(cacheq, context, item);
-    int error = items_drop(cacheq, context, queue, item);
-    return error != 0 ? error : items_put(cacheq, context, queue, item);
+    return job->state == QUEUE_READY ? items_drop(cacheq, context, queue, &job->item)
+                                     : order_drop_item(cacheq, context, queue, &job->item);
+}
+
+/* Stores a ready or blocked job again, with the time of its renewal (items_leave). */
+static int ready_renew(struct cacheq *cacheq, const struct apply_context *context,
+                       struct queue_view *queue, struct queue_job *job)
+{
+    items_keep(cacheq, context, &job->item);
+    int error = ready_drop(cacheq, context, queue, job);
+    if (error != 0)
+        return error;
+    if (job->state == QUEUE_READY)
+        return items_put(cacheq, context, queue, &job->item);
+    return order_put_item(cacheq, context->txn, queue, &job->item, job->until_ms);
 }
 
 /* Expires a job whose time is up, unless it was renewed. The queue has no successor before, so one
@@ -229,7 +241,7 @@ static int ready_expire(struct cacheq *cacheq, const struct apply_context *conte
     *bytes += queue_item_payload_len(&job->item);
     int error = items_get_renewal(cacheq, context->txn, queue->id, &job->item, &renewed_ms);
     if (error != 0 || renewed_ms != 0)
-        return error != 0 ? error : ready_renew(cacheq, context, queue, &job->item);
+        return error != 0 ? error : ready_renew(cacheq, context, queue, job);
     cacheq->expired_items++;
     if (queue->dead_len > 0)
         items_keep(cacheq, context, &job->item);
@@ -237,8 +249,7 @@ static int ready_expire(struct cacheq *cacheq, const struct apply_context *conte
         ready_count_discarded(cacheq, context, queue);
     error = order_leave(cacheq, context, queue, job);
     if (error == 0)
-        error = job->state == QUEUE_READY ? items_drop(cacheq, context, queue, &job->item)
-                                          : order_drop_item(cacheq, context, queue, &job->item);
+        error = ready_drop(cacheq, context, queue, job);
     job->item.expirations += context->level >= EXPIRY_LEVEL;
     if (error == 0 && queue->dead_len > 0)
         error = ready_add_dead(cacheq, context, &queue->scope, queue, &job->item, "expired");

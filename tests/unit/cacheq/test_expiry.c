@@ -158,6 +158,45 @@ Test(expiry, a_renewal_outlasts_other_changes_of_its_job)
     }
 }
 
+static void push_keyed(const char *name, uint64_t delay_ms)
+{
+    struct command command = command_for(COMMAND_QUEUE_PUSH_OPTIONS, "q");
+    command.unique = command.value = slice_text(name);
+    command.order_key = slice_text("k");
+    command.delay_ms = delay_ms;
+    cr_assert_eq(apply(&command), 0);
+}
+
+Test(expiry, the_backlog_of_a_stuck_key_stays_only_for_a_dead_letter_queue)
+{
+    static const char *const left[] = {"plain,renewed,delayed", "renewed,delayed", "delayed", ""};
+    struct command no_dead = command_for(COMMAND_QUEUE_NEW_OPTIONS, "q");
+    no_dead.no_dead = true;
+    raise_to(EXPIRY_LEVEL);
+    set_expiry("q", 1000, "dead");
+    push_keyed("stuck", LIMIT_QUEUE_DELAY_MS);
+    push_keyed("old", 0);
+    elapse(5000);
+    cr_assert_str_eq(items("q", QUEUE_BLOCKED), "old");
+    cr_assert_eq(apply(&no_dead), 0);
+    elapse(0);
+    cr_assert_str_eq(items("q", QUEUE_BLOCKED), "");
+
+    push_keyed("plain", 0);
+    push_keyed("renewed", 0);
+    push_keyed("delayed", 1000);
+    elapse(500);
+    push_keyed("renewed", 0);
+    for (unsigned i = 0; i < 3; i++) {
+        elapse(499);
+        cr_assert_str_eq(items("q", QUEUE_BLOCKED), left[i]);
+        elapse(1);
+        cr_assert_str_eq(items("q", QUEUE_BLOCKED), left[i + 1]);
+    }
+    cr_assert_str_eq(items("q", QUEUE_DELAYED), "stuck");
+    expect_all_freed();
+}
+
 Test(expiry, a_ring_comes_to_rest_until_the_job_is_handed_out)
 {
     raise_to(EXPIRY_LEVEL);
