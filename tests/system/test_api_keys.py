@@ -245,12 +245,14 @@ def test_a_key_is_created_again_by_its_hash(root, shared):
     digest = hashes(hashes="true")[old["id"]]
     assert digest == hashlib.sha256(old["key"].encode()).hexdigest()
     assert set(hashes().values()) == set(hashes(hashes="false").values()) == {None}
-    expect(root.get_path("/admin/api/list", hashes="1"), 400)
+    strict = {"Prefer": "handling=strict"}
+    expect(root.call("GET", "/admin/api/list?hashes=1", None, strict), 400)
     for fields in {}, {"limits": {"value_bytes": 1}}, {"scope": old["id"]}:
         for taken in digest, digest[:24] + "0" * 40, "0" * 24 + digest[24:]:
             assert expect(root.create_key("new", hash=taken, **fields), 409).json["reason"] == "exists"
     for wrong in None, "", digest[1:], old["key"], 7:
-        expect(root.create_key("new", hash=wrong), 400)
+        body = {"key_name": "new", "hash": wrong}
+        expect(root.call("POST", "/admin/api/create", body, strict), 400)
 
     expect(root.revoke_key(old["key"]), 200)
     new = expect(root.create_key("new", hash=digest, rights=["read"]), 200).json

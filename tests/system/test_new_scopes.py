@@ -39,8 +39,7 @@ def test_limits_come_with_the_first_key(shared, root):
         {"limits": {"requests_per_second": 0}},
         {"limits": [1]},
         {"limit": {"value_bytes": 1}},
-        {"value_bytes": 1},
-        {"requestsPerSecond": 1},
+        {"value_bytes": 1, "limits": {}},
         {"subscribers": 1},
         {"limits": {}, "scope": "0" * 32},
     ],
@@ -52,16 +51,7 @@ def test_wrong_limits_create_nothing(root, fields):
 
 
 @pytest.mark.parametrize(
-    "query",
-    [
-        "prefix=a",
-        "x=%&rights=read",
-        "expiresIn=5",
-        "limits=%ff",
-        "ttl=5",
-        "topic=a",
-        "blob_bytes=1",
-    ],
+    "query", ["prefix=a", "x=%&rights=read", "expiresIn=5", "limits=%ff", "ttl=5", "topic=a"]
 )
 def test_a_restriction_in_the_query_is_refused(api, root, query):
     expect(root.post(f"/admin/api/create?{query}", {"key_name": "never"}), 400)
@@ -73,6 +63,24 @@ def test_a_restriction_in_the_body_of_an_alias_is_refused(api):
     for body in (b'{"prefix":"a"}', b'{"expires_in":5}', b"rights=read"):
         assert "/token" in expect(api.call("GET", "/alias/set", body), 400).json["message"]
     expect(api.call("GET", "/alias/set", b"{}"), 200)
+
+
+def test_what_0_8_0_ignored_gets_a_warning_unless_the_request_is_strict(cluster, node):
+    create, name = "/admin/api/create", {"key_name": "old"}
+    with closing(node.root()) as root, closing(cluster.tenant("shop")) as tenant:
+        for client, method, path, body in (
+            (root, "POST", create, name | {"value_bytes": 1}),
+            (root, "POST", create, name | {"requestsPerSecond": 1}),
+            (root, "POST", create, name | {"hash": "3f2a9c1"}),
+            (root, "POST", f"{create}?blob_bytes=1", name),
+            (root, "GET", "/admin/api/list?hashes=1", None),
+            (tenant, "GET", "/alias/set?subscribers=1", None),
+        ):
+            expect(client.call(method, path, body, {"Prefer": "handling=strict"}), 400)
+            position = node.log.size()
+            answer = expect(client.call(method, path, body), 200)
+            node.log.wait_for("field_ignored", position, call=path.partition("?")[0])
+            assert body is None or limits_of(node, answer) == {}
 
 
 def test_the_setting_fills_in_what_the_call_leaves_out(make_cluster):

@@ -202,9 +202,11 @@ static bool api_keys_take_hash(struct request *request, const struct json_value 
     if (value == NULL)
         return true;
     *out = http_alloc(request->http, SHA256_BYTES);
-    if (!json_text(value, &text) || !hash_parse_hex(text, *out, SHA256_BYTES))
-        return api_keys_refuse(request,
-                               "'hash' must be 64 hex digits, as in /admin/api/list?hashes=true");
+    if (!json_text(value, &text) || !hash_parse_hex(text, *out, SHA256_BYTES)) {
+        *out = NULL;
+        return unknown_fields_tolerate(
+            request, "'hash' must be 64 hex digits, as in /admin/api/list?hashes=true");
+    }
     const struct token_id id = token_id_of(*out);
     struct api_keys_id_check check = {.hash = *out};
     (void)read_now(request_reads(request->shared, PROC_STORAGE), READ_STALE, 0, api_keys_check_id,
@@ -533,6 +535,15 @@ static void api_keys_list_begin(struct api_keys_list *list, const struct request
     json_open_array(&list->out, "data");
 }
 
+static bool api_keys_take_hashes(struct request *request, bool *out)
+{
+    struct slice text;
+    const bool is_given = query_find(&request->query, "hashes", &text);
+    *out = is_given && slice_equal(text, slice_text("true"));
+    return !is_given || *out || slice_equal(text, slice_text("false")) ||
+           unknown_fields_tolerate(request, "'hashes' must be 'true' or 'false'");
+}
+
 /* NULL after a refusal. If the last step was not valid, which is rare, the list starts again from
  * scratch. */
 static struct api_keys_list *api_keys_list_of(struct request *request)
@@ -544,7 +555,7 @@ static struct api_keys_list *api_keys_list_of(struct request *request)
     if (list != NULL && list->steps == request->steps)
         return list;
     if (!api_keys_take_query(request, &after, &limit) ||
-        !params_flag(request, "hashes", &shows_hashes))
+        !api_keys_take_hashes(request, &shows_hashes))
         return NULL;
     if (list != NULL)
         api_keys_list_fini(list);

@@ -8,12 +8,15 @@
 #include <strings.h>
 
 #include "base/check.h"
+#include "base/clock.h"
+#include "base/log.h"
 #include "base/utf8.h"
 #include "ipc/transaction.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/answer.h"
 
 #define UNKNOWN_FIELDS_TEXT_BYTES 64
+#define UNKNOWN_FIELDS_LOG_NS (60 * NS_PER_S)
 #define UNKNOWN_FIELDS_NAMES_MAX (WRITE_FIELDS_MAX + 2 * ROUTE_NAMES_MAX)
 #define UNKNOWN_FIELDS_LIST(...) ((const char *const[]){__VA_ARGS__, NULL})
 #define UNKNOWN_FIELDS_FIELD "unknown field '"
@@ -460,6 +463,19 @@ bool unknown_fields_check_query(struct request *request)
     return true;
 }
 
+bool unknown_fields_tolerate(struct request *request, const char *mistake)
+{
+    if (request->is_strict) {
+        request_refuse(request, REPLY_BAD_REQUEST, mistake);
+        return false;
+    }
+    if (request->who.is_root ||
+        log_limit_allows(&request->shared->field_ignored, clock_boot_ns(), UNKNOWN_FIELDS_LOG_NS))
+        LOG_WARN("field_ignored", LOG_STR("call", request->route->path),
+                 LOG_STR("reason", mistake));
+    return true;
+}
+
 /* ---- new API keys ---- */
 
 static const struct unknown_fields_restriction {
@@ -467,10 +483,10 @@ static const struct unknown_fields_restriction {
     const char *words[9]; /* words that other names for it contain; ends with NULL */
 } unknown_fields_restrictions[] = {
     {"scope", {"scope"}},
-    {"limits", {"quota", "bytes", "per_second", "persecond", "subscribers"}},
     {"rights", {"right", "perm", "read", "write", "publish", "subscribe", "access", "role"}},
     {"prefix", {"prefix", "topic"}},
     {"expires_in", {"expir", "ttl", "lifetime", "valid"}},
+    {"limits", {"quota"}},
 };
 #define UNKNOWN_FIELDS_RESTRICTIONS                                                                \
     (sizeof(unknown_fields_restrictions) / sizeof(unknown_fields_restrictions[0]))
@@ -500,6 +516,14 @@ static bool unknown_fields_resembles(struct slice name,
            (unknown_fields_is_ttl(name) && unknown_fields_is_ttl(slice_text(restriction->field)));
 }
 
+static bool unknown_fields_check_stray_limit(struct request *request, struct slice name)
+{
+    static const struct unknown_fields_restriction limit = {"subscribers",
+                                                            {"bytes", "per_second", "persecond"}};
+    return !unknown_fields_resembles(name, &limit) ||
+           unknown_fields_tolerate(request, "a limit has no effect outside the object 'limits'");
+}
+
 static bool unknown_fields_check_restriction(struct request *request, struct slice name,
                                              bool is_strict)
 {
@@ -523,23 +547,24 @@ bool unknown_fields_check_new_key(struct request *request, const struct json_val
             is_strict || json_find_nonnull(object, unknown_fields_restrictions[i].field) != NULL;
     for (const struct json_value *name = json_first(object); name < end;
          name = json_next(json_next(name))) {
-        if (!unknown_fields_check_restriction(request, name->text, is_strict))
+        if (!unknown_fields_check_restriction(request, name->text, is_strict) ||
+            !unknown_fields_check_stray_limit(request, name->text))
             return false;
     }
     return true;
 }
 
 static const char *const unknown_fields_key_bounds[] = {
-    "rights",      "permissions", "prefix",    "expiresin",  "expires",
-    "ttl",         "limits",      "topics",    "topic",      "valuebytes",
-    "cachebytes",  "queuebytes",  "blobbytes", "eventbytes", "requestspersecond",
-    "subscribers", NULL};
+    "rights", "permissions", "prefix", "expiresin", "expires",
+    "ttl",    "limits",      "topics", "topic",     NULL};
 
 bool unknown_fields_check_key_query(struct request *request, const char *advice)
 {
     struct unknown_fields_query query;
     unknown_fields_query_begin(&query, request->http);
     while (unknown_fields_query_next(&query)) {
+        if (!unknown_fields_check_stray_limit(request, query.name))
+            return false;
         if (!unknown_fields_is_spelt_as(query.name, unknown_fields_key_bounds))
             continue;
         request_refuse_about(request, REPLY_BAD_REQUEST, "'", query.name, advice);

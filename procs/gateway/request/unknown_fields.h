@@ -41,6 +41,10 @@ bool unknown_fields_check_transaction(struct request *call, const struct request
 bool unknown_fields_check_only(struct request *request, const struct json_value *object,
                                const char *const *names, const char *advice);
 
+/* For a mistake in a field that an earlier release ignored. Refuses a strict request. Any other one
+ * continues without the field, and the log gets a warning. */
+bool unknown_fields_tolerate(struct request *request, const char *mistake);
+
 /* A new API key with an ignored field could do more than it should. So this also refuses other
  * words for its restrictions, and any unknown field beside one of them. */
 bool unknown_fields_check_new_key(struct request *request, const struct json_value *object);
