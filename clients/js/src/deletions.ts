@@ -2,6 +2,7 @@
 
 import { InsiError, type Client } from "./index.js";
 import { backoff, unref } from "./time.js";
+import { inBackground } from "./tracer.js";
 
 const MOST_KEYS = 100_000;
 
@@ -32,7 +33,8 @@ export class PendingDeletions {
       const message = `more than ${MOST_KEYS} deletions have failed; further keys keep old values`;
       this.client.context.report(new InsiError(message), "store");
     }
-    if (!this.#isRunning) void this.#run();
+    if (!this.#isRunning)
+      void inBackground(this.client.context.transport.tracer, () => this.#run());
   }
 
   /** The old value of the key was deleted or replaced. */

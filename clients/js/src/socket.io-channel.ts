@@ -13,6 +13,7 @@ import { Assembler, decode, Type } from "./socket.io-messages.js";
 import type { Content, Data, Message } from "./socket.io-messages.js";
 import { Outbox } from "./socket.io-outbox.js";
 import { backoff, LONGEST_TIMER, now, sleep, unref } from "./time.js";
+import { inBackground } from "./tracer.js";
 
 /** Handles the messages for one namespace. */
 export type Receiver = (message: Message) => void;
@@ -78,7 +79,7 @@ export class Channel {
   ) {
     this.#members = new Members(this.#uid, timing);
     this.#outbox = new Outbox(client, topic, this.#uid);
-    void this.#listen(this.#stop.signal);
+    void inBackground(client.context.transport.tracer, () => this.#listen(this.#stop.signal));
   }
 
   /** Whether a namespace still uses it. After the last one, it is closed for good. */

@@ -34,6 +34,7 @@ const isTooLarge = (error: unknown) =>
 function directWriter(transport: Transport): Writer {
   return {
     timeout: transport.timeout,
+    tracer: transport.tracer,
     async writeJson<Body>(...[path, body, options]: Parameters<Writer["writeJson"]>) {
       const request = { ...post(path, null), body };
       const policy = { ...options, effect: "keyed", semaphore: "none" } as const;

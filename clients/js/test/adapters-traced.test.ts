@@ -1,0 +1,48 @@
+// What an adapter does in the background belongs to no trace, whichever call has begun it.
+import { createServer } from "node:http";
+
+import { trace } from "@opentelemetry/api";
+import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
+import { KeyvInsi } from "insi/keyv";
+import { tracing } from "insi/otel";
+import { createAdapter } from "insi/socket.io";
+import { Server } from "socket.io";
+import { expect, onTestFinished, test, vi } from "vitest";
+
+import { client } from "./helpers.js";
+
+new NodeTracerProvider().register();
+
+const inRequest = <Result>(task: () => Result) =>
+  trace.getTracer("test").startActiveSpan("request", task);
+
+/** A client, and for each of its requests to this path, whether it was part of a trace. */
+function watch(path: string, send: typeof fetch = fetch) {
+  const traced: boolean[] = [];
+  const db = client({
+    tracing: tracing(),
+    fetch(url, init) {
+      if (url.endsWith(path)) traced.push(!!trace.getActiveSpan());
+      return send(url, init);
+    },
+  });
+  return { db, traced };
+}
+
+test("the heartbeats and messages of a Socket.IO server that a request has started", async () => {
+  const { db, traced } = watch("/events");
+  const adapter = createAdapter({ client: db, topic: "traced", heartbeatInterval: 20 });
+  const io = inRequest(() => new Server(createServer(), { adapter }));
+  onTestFinished(() => io.close());
+  await vi.waitUntil(() => traced.length >= 3, 60_000);
+  await inRequest(() => io.fetchSockets());
+  expect(traced).not.toContain(true);
+});
+
+test("the repetitions of a failed deletion", async () => {
+  const refuse = () => Promise.resolve(new Response("", { status: 403 }));
+  const { db, traced } = watch("/cache/delete", refuse);
+  await expect(inRequest(() => new KeyvInsi({ client: db }).delete("k"))).rejects.toThrow("403");
+  await vi.waitUntil(() => traced.length > 0, 60_000);
+  expect(traced).not.toContain(true);
+});
