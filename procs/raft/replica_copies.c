@@ -45,6 +45,15 @@ void replica_report_log(struct replica *replica)
     peers_set_log(replica->peers, &replica->copies.log);
 }
 
+static bool replica_is_only_voter(const struct replica *replica)
+{
+    const struct members *members = &replica->group.members;
+    for (uint32_t i = 0; i < members->count; i++)
+        if (members->list[i].voter && members->list[i].id != replica->group.raft_id)
+            return false;
+    return members->count > 0;
+}
+
 void replica_on_called_stale(struct replica *replica, const struct peer *peer)
 {
     const struct member *self = members_find(&replica->group.members, replica->group.raft_id);
@@ -56,9 +65,9 @@ void replica_on_called_stale(struct replica *replica, const struct peer *peer)
                   LOG_STR("reason", "this member has acknowledged entries that this disk lacks"),
                   LOG_STR("help", PROC_DIAGNOSE_HELP "; see 'A copy of a node' in the runbook"));
         rejoin_mark_and_exit(replica->process, DAMAGE_LOST,
-                             DAMAGE_OUTDATED
-                             ": the log ends at entry %" PRIu64
+                             "%s: the log ends at entry %" PRIu64
                              ", but %s knows that this member has acknowledged more",
+                             replica_is_only_voter(replica) ? DAMAGE_ALONE : DAMAGE_OUTDATED,
                              replica->copies.log.start.index, name);
     }
     if (!log_limit_allows(&replica->copies.log_limit, now_ns, COPIES_LOG_NS))

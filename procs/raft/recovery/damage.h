@@ -24,6 +24,7 @@
 #define DAMAGE_NEXT DAMAGE_NEXT_LOG "/identity"
 #define DAMAGE_OUTDATED "an outdated disk" /* begins the text of log/lost for a stale process */
 #define DAMAGE_CONFLICT "a conflict"       /* begins that of log/halted */
+#define DAMAGE_ALONE DAMAGE_OUTDATED " from when this node was the only voter"
 #define DAMAGE_TEXT_BYTES 256
 
 int damage_mark(const struct node_paths *paths, const char *mark, const char *text);
@@ -34,7 +35,7 @@ void damage_read_mark(const struct node_paths *paths, const char *mark,
                       char out[DAMAGE_TEXT_BYTES]);
 /* Why the marks forbid opening the log. False: they do not. */
 bool damage_read_finding(const struct node_paths *paths, char out[DAMAGE_TEXT_BYTES]);
-/* kind: DAMAGE_OUTDATED or DAMAGE_CONFLICT. */
+/* kind: DAMAGE_OUTDATED, DAMAGE_ALONE or DAMAGE_CONFLICT. */
 bool damage_is_of_kind(const char *finding, const char *kind);
 int damage_unmark(const struct node_paths *paths, const char *mark);
 

@@ -260,6 +260,7 @@ static void inspection_read_marks(struct inspection *out, const struct process *
     if (damage_read_finding(paths, finding)) {
         facts->is_conflict = damage_is_of_kind(finding, DAMAGE_CONFLICT);
         facts->is_outdated = damage_is_of_kind(finding, DAMAGE_OUTDATED);
+        facts->was_alone = damage_is_of_kind(finding, DAMAGE_ALONE);
         const size_t len = strlen(out->finding);
         snprintf(out->finding + len, sizeof(out->finding) - len, "%s%s", len > 0 ? "; " : "",
                  finding);

@@ -47,7 +47,7 @@ static enum inquiry_finding resolve_ask_others(const struct process *process)
     return inquiry.finding;
 }
 
-static const char *resolve_objection_to_loss(const struct process *process)
+static const char *resolve_objection_to_loss(const struct process *process, bool was_alone)
 {
     static const char *const objections[] = {
         [INQUIRY_NO_ANSWER] = "cannot learn whether the other nodes have a leader: one of them "
@@ -58,6 +58,10 @@ static const char *resolve_objection_to_loss(const struct process *process)
         [INQUIRY_LEADER] = "would endanger writes that the other nodes have: they have a leader, "
                            "so this node can get all data from them"};
     const enum inquiry_finding finding = resolve_ask_others(process);
+    if (finding == INQUIRY_NO_LEADER && was_alone)
+        return "would let this node lead alone with old data, because its disk dates from when it "
+               "was the only voter. Continue with another node: see 'A majority lost' in the "
+               "runbook";
     if (finding == INQUIRY_NO_CLUSTER && process->config.node_count > 1)
         fprintf(stderr, "insid: no other node with data answers. If one has newer data, start it "
                         "before this one\n");
@@ -74,7 +78,7 @@ static const char *resolve_objection(const struct process *process,
         return "does not fit this node's situation";
     /* A sealed log never votes in its old cluster again. */
     if (choice == CHOICE_ACCEPT_LOSS && facts->unfinished == CHOICE_NONE && !facts->is_sealed)
-        return resolve_objection_to_loss(process);
+        return resolve_objection_to_loss(process, facts->was_alone);
     return NULL;
 }
 

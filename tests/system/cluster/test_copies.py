@@ -18,6 +18,7 @@ from harness.leading import lead
 from harness.log import wait_for_any
 from harness.manual import Manual
 from harness.node import Node
+from harness.restoring import run_insid
 from harness.settings import PATIENT
 from harness.wait import until
 
@@ -366,6 +367,10 @@ def test_a_node_of_two_stops_if_it_is_reverted_to_when_it_was_alone(
     with two.excusing(node):
         assert node.start(wait=False).wait_exit(30) == 1
     assert "an outdated disk" in node.log.wait_for("rejoin_refused").text
+    refusal = run_insid(node, "--resolve", "accept-loss")
+    assert refusal.returncode == 1 and b"A majority lost" in refusal.stderr
+    assert partner.stop() == 0  # now the old disk may be all that is left
+    assert run_insid(node, "--resolve", "accept-loss").returncode == 0
 
 
 def revert_first(two: Cluster, tmp_path: Path) -> None:
