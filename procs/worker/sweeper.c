@@ -58,11 +58,12 @@ static void sweeper_drive(struct sweeper *sweeper)
         loop_timer_set(loop, &sweeper->timer, now_ns + SWEEPER_TIME_MS * NS_PER_MS);
         return;
     }
-    uint64_t now_ms = due_ms > 0 ? board_cluster_time_ms(worker->board) : 0;
-    if (due_ms > now_ms && board_rescue_before(worker->board) != 0) { /* its time stands still */
+    /* A rescue node leaves even overdue work undone, so that its data stands still for a copy. */
+    if (due_ms > 0 && board_rescue_before(worker->board) != 0) {
         loop_timer_clear(loop, &sweeper->timer);
         return;
     }
+    uint64_t now_ms = due_ms > 0 ? board_cluster_time_ms(worker->board) : 0;
     uint64_t due_ns = due_ms > now_ms ? now_ns + (due_ms - now_ms) * NS_PER_MS : now_ns;
     at_ns = due_ns > sweeper->pause_until_ns ? due_ns : sweeper->pause_until_ns;
     if (!sweeper->is_in_flight && at_ns <= now_ns)

@@ -5,6 +5,7 @@ import os
 import shutil
 import signal
 import socket
+from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
@@ -119,6 +120,23 @@ def test_time_stands_still_also_after_restarts(past):
                 expect(shop.cache_get("brief"), 200)
             assert opened.status(node)["rescue"] == shown
         opened.allow("child_")
+
+
+def test_jobs_that_were_overdue_at_the_point_stay(make_cluster: Callable[..., Cluster]) -> None:
+    cluster = make_cluster(**rescue.HISTORY).start()
+    rescue.wait_history(cluster)
+    with closing(cluster.nodes[0].root()) as root:
+        expect(root.queue_new("mail"), 200)
+        pushes = [{"call": "/queue/push", "key": "mail", "value": "job"}] * 600
+        expect(root.post("/transaction", {"do": pushes}), 200)
+        until(lambda: root.get_path("/queue/list").json["data"][0]["oldest"] > 1, "they are old")
+        overdue = expect(root.queue_new("mail", expire_after=1), 200).index
+    with (
+        rescue.rescue_node(cluster, cluster.nodes[0].data, overdue + 1) as opened,
+        closing(opened.nodes[0].root()) as root,
+    ):
+        expect(root.queue_new("later"), 200)  # a sweep would come before this write
+        assert len(root.all_items("mail")) == len(pushes)
 
 
 def test_a_time_opens_the_state_before_it_from_a_copy(past, target, copy):
