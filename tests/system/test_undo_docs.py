@@ -25,7 +25,8 @@ def test_each_mistake_is_undone(make_cluster):
         expect(blog.set("post", "old"), 200)
         blog_scope = blog.get_path("/limits").json["scope"]
 
-        expect(shop.post("/delete/prefix", {"prefix": "cart:"}), 200)
+        for _ in range(25):  # a large delete takes many calls
+            expect(shop.post("/delete/prefix", {"prefix": "cart:"}), 200)
         expect(shop.queue_purge("mail"), 200)
         expect(shop.set("price:1", "wrong"), 200)
         with closing(node.root()) as root:
