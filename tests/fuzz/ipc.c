@@ -1,9 +1,10 @@
-/* ipc.c - messages within a node, log entries and commands. */
+/* ipc.c - messages within a node, log entries, commands and their results. */
 #include <stdlib.h>
 
 #include "ipc/command.h"
 #include "ipc/entry.h"
 #include "ipc/hello.h"
+#include "ipc/popped.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/unit/ipc/message_samples.h"
 
@@ -151,6 +152,8 @@ static void give_commands(void (*add)(struct slice seed))
                               .delay_ms = 5000,
                               .max_attempts = 5,
                               .dead = slice_text("dead"),
+                              .no_dead = true,
+                              .headers = slice_text("{\"a\":\"b\"}"),
                               .sequence = 1ull << 50,
                               .level = 1,
                               .pieces = 0xfedcba9876543210,
@@ -216,8 +219,61 @@ static void give_entries(void (*add)(struct slice seed))
     buf_fini(&bytes);
 }
 
-const struct fuzz_target fuzz_targets[] = {{"message", try_message, give_messages},
-                                           {"hello", try_hello, give_hello},
-                                           {"command", try_command, give_commands},
-                                           {"entry", try_entry, give_entries},
-                                           {NULL, NULL, NULL}};
+/* ---- the results of pops and peeks ---- */
+
+static void encode_popped(struct buf *out, const struct popped *popped)
+{
+    size_t place;
+    buf_init(out, LIMIT_ENTRY_BYTES);
+    CHECK(popped_begin(out, &place) == 0 &&
+          buf_append(out, popped->value.data, popped->value.len) == 0 &&
+          popped_end(out, place, popped) == 0);
+}
+
+/* peeked_split aborts on damage, so it gets only what the encoder makes of an item. */
+static void check_peeked(const struct popped *item)
+{
+    static const uint8_t index[sizeof(uint64_t)] = {7};
+    struct slice value, headers;
+    struct buf detail;
+    buf_init(&detail, LIMIT_ENTRY_BYTES);
+    CHECK(buf_append(&detail, index, sizeof(index)) == 0 &&
+          buf_append(&detail, item->value.data, item->value.len) == 0 &&
+          peeked_add_headers(&detail, item->headers) == 0);
+    CHECK(peeked_split(buf_slice(&detail), &value, &headers) == index[0]);
+    CHECK(slice_equal(value, item->value) && slice_equal(headers, item->headers));
+    buf_fini(&detail);
+}
+
+static void try_popped(struct slice input)
+{
+    struct popped popped;
+    struct buf first, second;
+    if (!popped_next(&input, &popped))
+        return;
+    check_peeked(&popped);
+    encode_popped(&first, &popped);
+    struct slice rest = buf_slice(&first);
+    CHECK(popped_next(&rest, &popped) && rest.len == 0);
+    encode_popped(&second, &popped);
+    CHECK(slice_equal(buf_slice(&first), buf_slice(&second)));
+    buf_fini(&first);
+    buf_fini(&second);
+}
+
+static void give_popped(void (*add)(struct slice seed))
+{
+    const struct popped popped = {.job = {1, 2, 3, 4},
+                                  .order_key = slice_text("a key"),
+                                  .headers = slice_text("{\"a\":\"b\"}"),
+                                  .value = slice_text("a value")};
+    struct buf bytes;
+    encode_popped(&bytes, &popped);
+    add(buf_slice(&bytes));
+    buf_fini(&bytes);
+}
+
+const struct fuzz_target fuzz_targets[] = {
+    {"message", try_message, give_messages}, {"hello", try_hello, give_hello},
+    {"command", try_command, give_commands}, {"entry", try_entry, give_entries},
+    {"popped", try_popped, give_popped},     {NULL, NULL, NULL}};

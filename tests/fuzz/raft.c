@@ -9,6 +9,7 @@
 #include "base/file.h"
 #include "base/version.h"
 #include "ipc/entry.h"
+#include "procs/raft/clock/clock_memory.h"
 #include "procs/raft/peers/peer_append.h"
 #include "procs/raft/recovery/rescue_mark.h"
 #include "procs/raft/recovery/rescue_source.h"
@@ -396,9 +397,12 @@ static void source_ignore_progress(void *arg)
 
 static void source_create(void)
 {
+    char clock[sizeof(source_history)];
     CHECK(mkdtemp(source_folder) && atexit(source_remove) == 0);
     snprintf(source_history, sizeof(source_history), "%s/log/history", source_folder);
     CHECK(path_make_folder(source_history) == 0);
+    snprintf(clock, sizeof(clock), "%s/log/clock", source_folder);
+    CHECK(clock_record_store(&(struct clock_record){.boot_offset_ms = 1}, clock) == 0);
     source_store_snapshot(SOURCE_BASE, BACKUP_FILES);
     source_store_snapshot(SOURCE_BASE + 3, 1);
     log_set_hook(source_ignore_line, NULL);
@@ -440,7 +444,10 @@ static int source_visit(const struct wal_entry *entry, uint64_t stamp_ms, void *
 static void try_history(struct slice input)
 {
     static struct rescue_source source;
-    const struct rescue_point point = {.index = SOURCE_BASE + 3};
+    /* Half of the inputs are opened at a time, which their stamps turn into an index. */
+    const struct rescue_point point = hash_crc32c(0, input.data, input.len) % 2 == 0
+                                          ? (struct rescue_point){.index = SOURCE_BASE + 3}
+                                          : (struct rescue_point){.wall_ms = 1};
     uint64_t last_index = SOURCE_BASE;
     if (source_history[0] == '\0')
         source_create();
@@ -449,7 +456,7 @@ static void try_history(struct slice input)
         (struct rescue_source){.node_folder = source_folder, .progress = source_ignore_progress};
     if (rescue_source_open(&source, &point) == 0)
         CHECK(rescue_source_read(&source, source_visit, &last_index) == 0 &&
-              last_index == point.index - 1);
+              last_index == (point.index != 0 ? point.index : source.before) - 1);
     rescue_source_close(&source);
 }
 
@@ -459,6 +466,7 @@ static void give_history(void (*add)(struct slice seed))
     buf_init(&bytes, 4096);
     buf_init(&command, 4096);
     entry_encode_raise(&command, 1);
+    CHECK(entry_patch_stamp(command.data, command.len, 1) == 0);
     for (uint64_t term = 299; term <= 300; term++)
         for (uint64_t index = SOURCE_BASE + 1; index <= SOURCE_BASE + 3; index++)
             CHECK(wal_encode_entry(&bytes, &(struct wal_entry){index, term, WAL_COMMAND,

@@ -1,4 +1,4 @@
-/* shm.c - the records of items. */
+/* shm.c - the records of items and queues. */
 #include <stdlib.h>
 
 #include "shm/queue_records.h"
@@ -55,4 +55,30 @@ static void give_items(void (*add)(struct slice seed))
     }
 }
 
-const struct fuzz_target fuzz_targets[] = {{"item", try_item, give_items}, {NULL, NULL, NULL}};
+static void try_queue(struct slice input)
+{
+    uint8_t first[QUEUE_RECORD_BYTES], second[QUEUE_RECORD_BYTES];
+    struct queue_view queue;
+    if (queue_view_of(&(MDB_val){input.len, (void *)input.data}, &queue) != 0)
+        return;
+    const size_t len = queue_record(first, &queue);
+    CHECK(len <= sizeof(first) && queue_view_of(&(MDB_val){len, first}, &queue) == 0);
+    CHECK(slice_equal(slice_of(first, len), slice_of(second, queue_record(second, &queue))));
+}
+
+/* Each combination of the five optional parts. */
+static void give_queues(void (*add)(struct slice seed))
+{
+    uint8_t record[QUEUE_RECORD_BYTES];
+    for (unsigned parts = 0; parts < 32; parts++) {
+        const struct queue_view queue = {.line = parts & 1,
+                                         .blocked = parts & 2,
+                                         .max_length = parts & 4,
+                                         .discarded = parts & 8,
+                                         .dead_len = parts & 16 ? LIMIT_KEY_BYTES : 0};
+        add(slice_of(record, queue_record(record, &queue)));
+    }
+}
+
+const struct fuzz_target fuzz_targets[] = {
+    {"item", try_item, give_items}, {"queue", try_queue, give_queues}, {NULL, NULL, NULL}};
