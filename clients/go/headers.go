@@ -84,26 +84,47 @@ func (f fields) withHeaders(h Headers) fields {
 	return f
 }
 
-// writeTraced calls write(true) if the write has the context of a trace, and the cluster takes that.
-// Otherwise it calls write(false).
-func (c *Client) writeTraced(ctx context.Context, isTraced bool, write func(hasContext bool) error) error {
-	if !isTraced {
-		return write(false)
-	}
-	isSupported, err := c.supports(ctx, level8)
-	if err != nil {
-		return err
-	}
-	if isSupported {
-		if err = write(true); err == nil || !mayBeDueToContext(err) {
+// A tracedWrite is what the request with the context of a trace leaves to the one without it.
+type tracedWrite struct {
+	slot      *slot
+	isInDoubt bool // a response was lost, or a proxy may have refused only the response
+}
+
+// writeTraced sends build(true) if the write has the context of a trace, and the cluster takes that.
+// Otherwise it sends build(false).
+func (c *Client) writeTraced(ctx context.Context, isTraced bool, build func(hasContext bool) (*request, error), result any) (err error) {
+	if isTraced {
+		if isTraced, err = c.supports(ctx, level8); err != nil {
 			return err
 		}
 	}
-	return write(false)
+	first, err := build(isTraced)
+	if err != nil {
+		return err
+	}
+	if isTraced {
+		first.traced = new(tracedWrite)
+		defer func() { c.slots.put(first.traced.slot) }()
+	}
+	_, refusal := c.do(ctx, first, result)
+	if !isTraced || refusal == nil || !mayBeDueToContext(refusal) {
+		return refusal
+	}
+	plain, err := build(false)
+	if err != nil {
+		return err
+	}
+	if first.traced.isInDoubt { // with the same key and slot, the cluster applies only one of the two
+		plain.key, plain.traced = first.key, first.traced
+	}
+	if _, err = c.do(ctx, plain, result); first.traced.isInDoubt && errors.Is(err, ErrKeyReused) {
+		return giveUp(true, nil, refusal)
+	}
+	return err
 }
 
-// mayBeDueToContext reports whether nothing was written, and the write may succeed without the
-// context of a trace. A proxy has a limit of its own, and may dislike a visitor's baggage.
+// mayBeDueToContext reports whether a refused write may succeed without the context of its trace.
+// A proxy has a limit of its own, and may dislike a visitor's baggage.
 func mayBeDueToContext(err error) bool {
 	var refusal *Error
 	if errors.As(err, &refusal) && refusal.Code == ErrBadResponse {

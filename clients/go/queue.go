@@ -190,14 +190,14 @@ func (q *Queue) PushWith(ctx context.Context, value []byte, options PushOptions)
 	})
 }
 
-// postWork posts a write that may be a follow-up. Below level 5, it counts as that of a producer.
-func (c *Client) postWork(ctx context.Context, path string, body fields, followUp bool, result any) (err error) {
+// workRequest makes a write that may be a follow-up. Below level 5, it counts as that of a producer.
+func (c *Client) workRequest(ctx context.Context, path string, body fields, followUp bool) (_ *request, err error) {
 	if followUp {
 		if followUp, err = c.supports(ctx, level5); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return c.post(ctx, path, body.with("follow_up", followUp), result)
+	return body.with("follow_up", followUp).request(path)
 }
 
 func (q *Queue) pushFields(value []byte, o PushOptions) fields {
@@ -301,7 +301,10 @@ func (q *Queue) CreateWith(ctx context.Context, options CreateOptions) error {
 		}
 		body["topics"] = *s.topics
 	}
-	err := q.client.postWork(ctx, "/queue/new", body, options.FollowUp, nil)
+	r, err := q.client.workRequest(ctx, "/queue/new", body, options.FollowUp)
+	if err == nil {
+		_, err = q.client.do(ctx, r, nil)
+	}
 	q.isCreated.Store(err == nil)
 	if err == nil {
 		q.checkReplacement(stored.info().Topics())

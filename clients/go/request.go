@@ -60,6 +60,7 @@ type request struct {
 	patience     time.Duration // replaces attemptTimeout
 	final        Code          // a temporary refusal that the caller handles
 	movedFrom    []int         // the endpoints that a probe has taken it from; each only once
+	traced       *tracedWrite  // it keeps the slot after the last attempt
 
 	lineEnded <-chan struct{} // of a wait: closed when no copy of it is needed any more
 }
@@ -109,14 +110,20 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 	tried := tally{}
 	var slot *slot
 	turn := new(turn)
-	defer func() { c.slots.put(slot) }()
+	inheritsSlot := r.traced != nil && r.traced.isInDoubt
+	if r.traced != nil {
+		slot = r.traced.slot
+		defer func() { r.traced.slot = slot }()
+	} else {
+		defer func() { c.slots.put(slot) }()
+	}
 	for failures := 1; c.interrupted(ctx) == nil; failures++ {
 		if !c.takeTurn(ctx, r, turn, deadline) {
 			last = cmp.Or(last, errNoTurn)
 			break
 		}
 		// A call chooses once: a retry in a slot would not find what was written under the key.
-		if failures == 1 && r.fitsSlot() && c.level.Load() >= level4 {
+		if failures == 1 && !inheritsSlot && r.fitsSlot() && c.level.Load() >= level4 {
 			slot = c.slots.take()
 		}
 		node, began := c.nodeFor(r), time.Now()
@@ -134,12 +141,15 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 		}
 		unknown = unknown || delivered && r.effect != reads
 		refusal, isRefusal := err.(*Error)
+		if r.traced != nil && (unknown || isRefusal && refusal.Code == ErrBadResponse) {
+			r.traced.isInDoubt = true
+		}
 		if isRefusal && slot != nil && refusal.Code == ErrUpgradePending {
 			c.level.Store(0) // the cluster may have been restored from an older backup
 		}
 		if isRefusal && slot != nil && refusal.Code == ErrKeyReused {
 			c.slots.drop() // a clone of this machine has the same ones
-			if !unknown && slot.number > 1 {
+			if !unknown && !inheritsSlot && slot.number > 1 {
 				slot = newSlot()
 				continue
 			}

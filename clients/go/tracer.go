@@ -50,11 +50,11 @@ func (c *Client) produce(ctx context.Context, operation Operation, send func(ctx
 
 // postMessage posts a push or a publish. body returns its fields, except for the headers.
 func (c *Client) postMessage(ctx context.Context, path string, body func() fields, own, traced Headers, followUp bool, result any) error {
-	return c.writeTraced(ctx, traced != nil, func(hasContext bool) error {
+	return c.writeTraced(ctx, traced != nil, func(hasContext bool) (*request, error) {
 		headers := own
 		if hasContext {
 			headers = traced
 		}
-		return c.postWork(ctx, path, body().withHeaders(headers), followUp, result)
-	})
+		return c.workRequest(ctx, path, body().withHeaders(headers), followUp)
+	}, result)
 }

@@ -332,7 +332,7 @@ func (tx *Tx) commit(ctx context.Context) (Commit, error) {
 	}
 	for created := 0; ; created++ {
 		result := Commit{calls: tx.calls}
-		err := tx.client.writeTraced(ctx, isTraced, func(hasContext bool) error { return tx.post(ctx, hasContext, &result) })
+		err := tx.client.writeTraced(ctx, isTraced, func(hasContext bool) (*request, error) { return tx.request(ctx, hasContext) }, &result)
 		if err == nil {
 			for _, call := range tx.calls {
 				if call.acked != nil {
@@ -359,21 +359,20 @@ func (tx *Tx) commit(ctx context.Context) (Commit, error) {
 	}
 }
 
-// post sends the calls with a new idempotency key, because an earlier one has its refusal.
-func (tx *Tx) post(ctx context.Context, hasContext bool, result *Commit) error {
+// request gives the calls a new idempotency key, because an earlier one has its refusal.
+func (tx *Tx) request(ctx context.Context, hasContext bool) (*request, error) {
 	body, takes := []byte(`{"do":[`), false
 	for _, call := range tx.calls {
 		takes = takes || call.path == "/queue/pop" || call.path == "/lock/acquire"
 		encoded, err := call.encode(ctx, tx.client, hasContext)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		body = append(append(body, encoded...), ',')
 	}
 	r := newPost("/transaction", append(bytes.TrimSuffix(body, []byte(",")), "]}"...))
 	r.isStrict, r.skipsBatch = true, takes
-	_, err := tx.client.do(ctx, r, result)
-	return err
+	return r, nil
 }
 
 func (tx *Tx) add(path string, body fields) *Tx {

@@ -5,7 +5,7 @@ import { CONDITIONS } from "./conditions.js";
 import { Context } from "./context.js";
 import { Conflict } from "./errors.js";
 import { subscribe, type Gap, type TopicEvent } from "./events.js";
-import { checkHeaders, HEADERS_LEVEL, orWithoutContext, withContext } from "./headers.js";
+import { checkHeaders, HEADERS_LEVEL, withContext } from "./headers.js";
 import { Cache, Counter, Keys, Space } from "./keys.js";
 import { acquire, type Lock, type LockInfo, type LockOptions } from "./lock.js";
 import type { Send } from "./ordered.js";
@@ -130,14 +130,14 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
       if (span) traced = await withContext(transport, plain, span, options);
       return traced ?? plain;
     };
-    const wrap = (send: Send) => (traced ? orWithoutContext(send(), () => send(plain)) : send());
+    const wrap = (send: Send) => send(traced && (() => plain));
     const publish = async () => {
       if (options?.ordered) {
         const fields = waits ? prepare() : plain;
         return this.#context.publishes.write(topic, fields, { signal: options.signal, wrap });
       }
       const fields = waits ? await prepare() : plain;
-      return wrap((other) => transport.write("/events", other ?? fields, options));
+      return wrap((other) => transport.write("/events", fields, options, other));
     };
     return (await spanning(span, publish)).index;
   }

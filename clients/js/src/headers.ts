@@ -16,7 +16,6 @@ const LIMITS =
   `headers must be UTF-8, with at most ${MOST_HEADERS} names of 1 to ${LONGEST_NAME} bytes ` +
   `without NUL, and at most ${MOST_BYTES} bytes with their values;`;
 
-/** Nothing was written, and the write may succeed without the context of a trace. */
 const MAY_BE_DUE_TO_CONTEXT = [
   BadRequest,
   PayloadTooLarge,
@@ -83,15 +82,9 @@ export async function withContext(
     : undefined;
 }
 
-/** The result of a write with the context of a trace, or else that of the same write without it. */
-export function orWithoutContext<Result>(
-  traced: Promise<Result>,
-  plain: () => Promise<Result>,
-): Promise<Result> {
-  return traced.catch((error: unknown) => {
-    // A proxy has a limit of its own, and may dislike a visitor's baggage.
-    if (error instanceof BadResponse && Math.floor((error.status ?? 0) / 100) === 4) return plain();
-    if (MAY_BE_DUE_TO_CONTEXT.some((Class) => error instanceof Class)) return plain();
-    throw error;
-  });
+/** Whether a refused write may succeed without the context of its trace. */
+export function mayBeDueToContext(error: unknown): boolean {
+  // A proxy has a limit of its own, and may dislike a visitor's baggage.
+  if (error instanceof BadResponse) return Math.floor((error.status ?? 0) / 100) === 4;
+  return MAY_BE_DUE_TO_CONTEXT.some((Class) => error instanceof Class);
 }

@@ -21,8 +21,8 @@ interface Written {
   job?: string;
 }
 
-/** Sends a write, perhaps with other fields than it was given. */
-export type Send = (fields?: object) => Promise<Written>;
+/** Sends a write. `plain` returns its fields without the context of a trace. */
+export type Send = (plain?: () => object) => Promise<Written>;
 
 interface WriteOptions extends CallOptions {
   /** Wraps the write if it is sent alone. Later writes wait for whatever this adds. */
@@ -140,8 +140,9 @@ export class OrderedWrites {
   }
 
   async #sendAlone({ body, signal, deadline, wrap, resolve }: Write): Promise<void> {
-    const send: Send = (fields) =>
-      this.#transport.writeJson<Written>(this.#path, fields ? JSON.stringify(fields) : body, {
+    const send: Send = (plain) =>
+      this.#transport.writeJson<Written>(this.#path, body, {
+        plain,
         signal,
         timeout: deadline - now(),
       });

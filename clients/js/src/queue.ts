@@ -1,7 +1,7 @@
 import { guard } from "./arguments.js";
 import type { Context } from "./context.js";
 import { BadResponse, Forbidden, LeaseLost, QueueEmpty, QueueNotFound } from "./errors.js";
-import { checkHeaders, orWithoutContext, withContext } from "./headers.js";
+import { checkHeaders, withContext } from "./headers.js";
 import { Job, sourceOf, type Consumer, type JobBody } from "./job.js";
 import { idleWait, waitInLine, type Wait } from "./line.js";
 import type { Send } from "./ordered.js";
@@ -245,15 +245,14 @@ export class Queue {
       if (span) traced = await withContext(transport, fields, span, options);
       return traced ?? fields;
     };
-    const wrap = (send: Send) =>
-      this.#use(options, () => (traced ? orWithoutContext(send(), () => send(fields)) : send()));
+    const wrap = (send: Send) => this.#use(options, () => send(traced && (() => fields)));
     const push = async () => {
       if (options?.orderKey !== undefined) {
         const name = `${this.name}\0${options.orderKey}`;
         return pushes.write(name, prepare(), { signal: options.signal, wrap });
       }
       const prepared = await prepare();
-      return wrap((other) => transport.write("/queue/push", other ?? prepared, options));
+      return wrap((other) => transport.write("/queue/push", prepared, options, other));
     };
     return (await spanning(span, push, ({ job }) => job)).job;
   }

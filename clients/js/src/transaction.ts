@@ -10,7 +10,7 @@ import {
   StorageFull,
 } from "./errors.js";
 import { isTransient } from "./failures.js";
-import { checkHeaders, HEADERS_LEVEL, orWithoutContext, withContext } from "./headers.js";
+import { checkHeaders, HEADERS_LEVEL, withContext } from "./headers.js";
 import type { Job } from "./job.js";
 import type { EvictOptions } from "./keys.js";
 import type { Lock } from "./lock.js";
@@ -426,12 +426,13 @@ export class Tx {
     type Body = { index: number; results: unknown[] };
     const jobs = this.#steps.flatMap(({ job }) => job ?? []);
     const send = (more: object[]) => {
-      const write = (own: object[]) => {
+      const fieldsOf = (own: object[]) => {
         for (const job of jobs) job.checkWanted();
-        return this.#transport.write<Body>("/transaction", { do: [...own, ...more] }, options);
+        return { do: [...own, ...more] };
       };
+      const plain = traced && (() => fieldsOf(calls));
       const commit = () =>
-        traced ? orWithoutContext(write(traced), () => write(calls)) : write(calls);
+        this.#transport.write<Body>("/transaction", fieldsOf(traced ?? calls), options, plain);
       return jobs[0]?.persist(commit) ?? commit();
     };
     const stores = jobs.flatMap((job) => job.resultCall() ?? []);

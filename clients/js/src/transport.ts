@@ -7,6 +7,7 @@ import { InsiError, KeyReused, NoSuchCall, NotANumber } from "./errors.js";
 import { OutcomeUnknown, RateLimited, Unavailable, UpgradePending } from "./errors.js";
 import { Exchange, type MayMove } from "./exchange.js";
 import { isEndpointRefusal, isTransient, isVerdict, Moved } from "./failures.js";
+import { mayBeDueToContext } from "./headers.js";
 import { Semaphore } from "./semaphore.js";
 import { LARGEST_CALL, Pipeline, Unsent } from "./pipeline.js";
 import { Prober } from "./probe.js";
@@ -39,6 +40,8 @@ export interface Policy extends CallOptions {
   pipeline?: Pipeline | undefined;
   /** The path takes any token, so a success does not show that the cluster serves this client. */
   isPublic?: boolean;
+  /** The fields without the context of a trace. They are sent if that may cure a refusal. */
+  plain?: (() => object) | undefined;
   /** Can forbid another attempt. `isInDoubt`: an attempt may have written. */
   mayRepeat?: ((error: InsiError, isInDoubt: boolean) => boolean) | undefined;
 }
@@ -231,8 +234,10 @@ export class Transport {
     path: string,
     fields: object,
     options?: CallOptions,
+    plain?: Policy["plain"],
   ): Promise<Body> {
-    const policy: Policy = { signal: options?.signal, effect: "keyed", pipeline: this.#writes };
+    const signal = options?.signal;
+    const policy: Policy = { signal, plain, effect: "keyed", pipeline: this.#writes };
     return (await this.send<Body>(post(path, fields), policy)).body;
   }
 
@@ -240,9 +245,9 @@ export class Transport {
   async writeJson<Body>(
     path: string,
     body: string,
-    { signal, timeout, mayRepeat }: Pick<Policy, "signal" | "timeout" | "mayRepeat">,
+    options: Pick<Policy, "signal" | "timeout" | "mayRepeat" | "plain">,
   ): Promise<Body> {
-    const policy: Policy = { signal, timeout, mayRepeat, effect: "keyed", pipeline: this.#writes };
+    const policy: Policy = { ...options, effect: "keyed", pipeline: this.#writes };
     return (await this.send<Body>(Object.assign(post(path, null), { body }), policy)).body;
   }
 
@@ -385,34 +390,46 @@ export class Transport {
     // A large call moves only once in all: in a narrow tunnel, it holds up the probes itself.
     const isLarge = typeof request.body === "string" && request.body.length > LARGEST_CALL;
     let stays = false;
+    let isInDoubt = false as boolean;
+    const attempt = async (node: string, mayMove: MayMove) => {
+      // Only the first attempt chooses: the cluster would not find a key's write in a slot.
+      if (!chosen && (this.#level ?? 0) >= LEVEL_4) {
+        slot = this.#slots.pop() ?? { name: randomName(), number: 0 };
+        const place = `${slot.name}:${++slot.number}`;
+        chosen = { ...request, headers: { "idempotency-slot": place, ...request.headers } };
+      }
+      try {
+        chosen ??= request;
+        if (pipeline) return (await pipeline.send(node, chosen, policy.signal)) as Reply<Body>;
+        return await this.ask<Body>(node, chosen, policy, stays ? undefined : mayMove);
+      } catch (error) {
+        // A proxy may have refused only the response.
+        isInDoubt ||= error instanceof OutcomeUnknown || error instanceof BadResponse;
+        stays ||= isLarge && error instanceof Moved;
+        pipeline = undefined; // What has failed may be the pipeline, for example at a proxy.
+        // A restore has lowered the level.
+        if (slot && error instanceof UpgradePending) this.#level = undefined;
+        // A clone of this machine has the slot, and so all others that exist now.
+        if (slot && error instanceof KeyReused) this.#slots = [];
+        throw error;
+      }
+    };
     try {
-      return await this.retry(policy, async (node, mayMove) => {
-        // Only the first attempt chooses: the cluster would not find a key's write in a slot.
-        if (!chosen && (this.#level ?? 0) >= LEVEL_4) {
-          slot = this.#slots.pop() ?? { name: randomName(), number: 0 };
-          const place = `${slot.name}:${++slot.number}`;
-          chosen = { ...request, headers: { "idempotency-slot": place, ...request.headers } };
-        }
-        try {
-          chosen ??= request;
-          if (pipeline) return (await pipeline.send(node, chosen, policy.signal)) as Reply<Body>;
-          return await this.ask<Body>(node, chosen, policy, stays ? undefined : mayMove);
-        } catch (error) {
-          stays ||= isLarge && error instanceof Moved;
-          pipeline = undefined; // What has failed may be the pipeline, for example at a proxy.
-          // A restore has lowered the level.
-          if (slot && error instanceof UpgradePending) this.#level = undefined;
-          // A clone of this machine has the slot, and so all others that exist now.
-          if (slot && error instanceof KeyReused) this.#slots = [];
-          throw error;
-        }
-      });
+      return await this.retry(policy, attempt);
     } catch (error) {
       // After an attempt that may have written, the error is OutcomeUnknown instead.
       if (slot && error instanceof KeyReused && !isRepeat) {
         return await this.send(request, policy, true);
       }
-      throw error;
+      if (!chosen || !policy.plain || !mayBeDueToContext(error)) throw error;
+      const plain = post(request.path, policy.plain());
+      if (!isInDoubt) return await this.send(plain, { ...policy, plain: undefined });
+      // With the same key and slot, the cluster applies only one of the two.
+      chosen = { ...chosen, body: plain.body };
+      return await this.retry(policy, attempt).catch((cause: unknown) => {
+        if (!(cause instanceof KeyReused)) throw cause;
+        throw new OutcomeUnknown(`the write may have happened: ${String(error)}`, { cause });
+      });
     } finally {
       if (slot) slots.push(slot);
     }

@@ -13,7 +13,7 @@ from harness.quotas import limit, use
 from harness.wait import until
 
 from .driver import NAMES, PATIENCE
-from .proxy import Request, at_level, drop_answer, has, is_probe, reply
+from .proxy import Connection, Request, at_level, drop_answer, has, is_probe, reply
 from .test_headers import FULL, writes
 from .test_job_features import queue_of
 from .test_refusals import page
@@ -46,6 +46,10 @@ def wait_spans(driver, name, count=1):
 
 def parent_in(headers):
     return headers["traceparent"].split("-")[2]
+
+
+def is_traced(request: Request) -> bool:
+    return b"traceparent" in request.body
 
 
 def headers_of(api, queue="jobs"):
@@ -176,9 +180,6 @@ def test_libraries_that_are_upgraded_first_stop_no_producer(db, driver, proxy, a
 
 
 def test_a_write_is_repeated_without_its_context_only_if_it_has_not_happened(db, proxy, api):
-    def is_traced(request: Request) -> bool:
-        return b"traceparent" in request.body
-
     jobs = queue_of(db, topics=["t"])
     jobs("queue.create")
     proxy.on(is_traced, drop_answer)
@@ -191,6 +192,31 @@ def test_a_write_is_repeated_without_its_context_only_if_it_has_not_happened(db,
         proxy.always(is_traced, reply(page(status)))
         assert all(call.result() for call in writes(db, jobs))
     assert headers_of(api)[1:] == [{}] * 8
+
+
+@pytest.mark.parametrize("refuser", ["proxy", "node"])
+def test_a_refusal_that_hides_a_success_does_not_double_a_write(db, proxy, api, refuser):
+    async def refuse_answer(connection: Connection, request: Request) -> None:
+        await connection.forward(request)
+        await connection.respond(request, page(403))
+
+    jobs = queue_of(db, topics=["t"])
+    jobs("queue.create")
+    calls = [
+        (jobs, "queue.push", {"value": "v"}),
+        (jobs, "queue.push", {"value": "v", "order_key": "k"}),
+        (db, "publish", {"topic": "t", "data": 1}),
+        (db, "tx", {"calls": [{"op": "push", "queue": jobs, "value": "v"}]}),
+    ]
+    for count, (target, op, arguments) in enumerate(calls, 1):
+        if refuser == "proxy":
+            proxy.always(is_traced, refuse_answer)
+        else:  # the second node has a lower maxBody
+            proxy.on(is_traced, drop_answer)
+            proxy.on(is_traced, reply(refusal(413, "PAYLOAD_TOO_LARGE")))
+        call = target.start(op, **arguments)
+        assert call.ended.wait(PATIENCE) and len(headers_of(api)) == count
+        call.error("OutcomeUnknown")
 
 
 def test_each_run_of_a_schedule_begins_a_trace(db, driver, api, proxy):

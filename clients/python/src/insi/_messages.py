@@ -5,9 +5,9 @@ from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
 from . import errors
-from ._net.request import write_request
-from ._net.runtime import Coro, T
-from ._net.session import Session
+from ._net.request import dumps, write_request
+from ._net.runtime import Coro
+from ._net.session import Reply, Session
 from ._net.tracer import Span
 from ._values import Json
 
@@ -88,13 +88,12 @@ class Message:
         merged = self.with_context(span) if span else None
 
         async def write(session: Session, path: str, body: Json) -> Json:
-            async def post(has_context: bool) -> Json:
+            async def encode(has_context: bool) -> bytes:
                 headers = merged if has_context else self.headers
-                request = write_request(path, body | {"headers": headers} if headers else body)
-                return (await session.send(request)).json
+                return dumps(body | {"headers": headers} if headers else body)
 
             await self.wait_for_level(session)
-            return await (post_with_context(session, post) if merged else post(False))
+            return (await post_with_context(session, path, encode, bool(merged))).json
 
         if not span:
             return await send(write)
@@ -108,14 +107,17 @@ class Message:
         return result
 
 
-async def post_with_context(session: Session, post: Callable[[bool], Coro[T]]) -> T:
-    """Calls `post(True)` if the cluster takes a trace's context, and else `post(False)`."""
+async def post_with_context(
+    session: Session, path: str, encode: Callable[[bool], Coro[bytes]], is_traced: bool
+) -> Reply:
+    """Posts `encode(True)` if the cluster takes a trace's context, and else `encode(False)`."""
+    request = None
     try:
-        if await session.supports(_LEVEL):
-            return await post(True)
+        if is_traced and await session.supports(_LEVEL):
+            request = write_request(path, await encode(True))
+            request.plain_body = lambda: encode(False)
+            return await session.send(request)
     except (errors.NoSuchCall, *_MAY_BE_DUE_TO_CONTEXT):
-        pass
-    except errors.BadResponse as error:
-        if error._status // 100 != 4:  # a proxy has its own limit, and may dislike baggage
+        if request and not request.plain_body:
             raise
-    return await post(False)
+    return await session.send(write_request(path, await encode(False)))

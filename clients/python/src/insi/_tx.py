@@ -11,9 +11,9 @@ from . import errors
 from ._lock import Lock
 from ._messages import Message, check_headers, post_with_context
 from ._net.outages import is_outage
-from ._net.request import dumps, write_request
+from ._net.request import dumps
 from ._net.runtime import Coro, Mailbox, T, log, now
-from ._net.session import Reply, Session
+from ._net.session import Session
 from ._net.tracer import Span
 from ._topics import check_pattern, check_replacement
 from ._values import (
@@ -271,11 +271,9 @@ async def _commit(session: Session, calls: list[Call], first: Call | None) -> Co
     hidden = len(everything) - len(calls)
     is_traced = any(call.traced_headers for call in calls)
 
-    async def post(has_context: bool) -> Reply:
+    async def encode_all(has_context: bool) -> bytes:
         encoded = [await call.encode(session, has_context) for call in everything]
-        return await session.send(
-            write_request("/transaction", b'{"do":[%b]}' % b",".join(encoded))
-        )
+        return b'{"do":[%b]}' % b",".join(encoded)
 
     acks = any(call.wait_for_space for call in everything)
     for call in calls:
@@ -284,7 +282,7 @@ async def _commit(session: Session, calls: list[Call], first: Call | None) -> Co
     created: set[int] = set()  # the places of the pushes whose queues were missing
     while True:
         try:
-            reply = await (post_with_context(session, post) if is_traced else post(False))
+            reply = await post_with_context(session, "/transaction", encode_all, is_traced)
             break
         except errors.Error as error:
             if (place := error.call) is None:

@@ -65,6 +65,8 @@ class Request:
     """Its attempts may be batched."""
     on_refusal: Callable[[errors.Error], Coro[bool]] | None = None
     """Gets the error before the call fails, and may let it continue with the same key and slot."""
+    plain_body: Callable[[], Coro[bytes]] | None = None
+    """Makes the body without a trace's context. It is None once that has replaced `body`."""
     on_move: Callable[[str], None] | None = None
     """Gets the silent endpoint that the client has left. The attempt there then stays open."""
 

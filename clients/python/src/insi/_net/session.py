@@ -429,6 +429,13 @@ class Session:
             error = failures.error(cluster.has_served)
         if request.may_be_written:
             raise unknown_outcome(error) from error
+        if request.plain_body and isinstance(error, errors.BadResponse) and error._status >= 400:
+            # A proxy may dislike baggage. Key and slot stay, in case it refused only the response.
+            request.body, request.plain_body = await request.plain_body(), None
+            try:
+                return await self._repeat(request, deadline, attempt_timeout, stop, final)
+            except errors.KeyReused as reused:
+                raise errors.OutcomeUnknown(f"the write may have happened: {error}") from reused
         raise errors.Closed("the client is closed") if self.closed.is_set() else error
 
     def _heed_limit(self, request: Request, answer: Answer, endpoint: str) -> float:
