@@ -61,6 +61,14 @@ func (c *Client) finalRefusal(tried tally) *Error {
 	return refusal
 }
 
+// mayBeStray reports whether to try again at once, because only one replica of a proxy may refuse
+// the call.
+func (c *Client) mayBeStray(tried tally, failures int) bool {
+	const attemptsAtProxies = 3
+	refusal, count := tried.refusal()
+	return count == len(c.endpoints) && refusal.Code == ErrBadResponse && failures < attemptsAtProxies && c.wasServed.Load()
+}
+
 // isFatal reports whether an error ends background work. After any other, a task tries again.
 func (c *Client) isFatal(err error) bool {
 	switch {

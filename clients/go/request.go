@@ -180,6 +180,9 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 			}
 			break
 		}
+		if c.mayBeStray(tried, failures) && r.effect != writesOnce && time.Now().Before(deadline) && r.mayRepeat(unknown) {
+			continue
+		}
 		if final := c.finalRefusal(tried); final != nil {
 			if unknown {
 				return giveUp(true, nil, final)

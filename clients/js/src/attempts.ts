@@ -1,6 +1,8 @@
-import { AuthenticationFailed, InsiError, NoSuchCall } from "./errors.js";
+import { AuthenticationFailed, BadResponse, InsiError, NoSuchCall } from "./errors.js";
 import { isEndpointRefusal, isTransient, Moved, Untrusted } from "./failures.js";
 import { now } from "./time.js";
+
+const ATTEMPTS_AT_PROXIES = 3;
 
 /** What the failed attempts of one call, or of one stream, have shown about the endpoints. */
 export class Attempts {
@@ -13,6 +15,7 @@ export class Attempts {
   readonly #nodeCount: number;
   readonly #refusals = new Map<string, InsiError>();
   #hasMetBusyNode = false;
+  #refusedAttempts = 0;
   #untrusted = 0; // failures in a row
 
   constructor(nodes: readonly string[]) {
@@ -27,6 +30,7 @@ export class Attempts {
     if (error instanceof Moved) this.movedFrom.add(node);
     if (isEndpointRefusal(error)) {
       this.#refusals.set(node, error);
+      this.#refusedAttempts++;
     } else if (error instanceof InsiError) {
       this.#refusals.delete(node);
       // A node holds its calls during an election, so they may move before they get its 503.
@@ -39,6 +43,12 @@ export class Attempts {
   /** Whether TLS has failed at each endpoint in a way that waiting does not fix. */
   get areMisconfigured(): boolean {
     return this.#untrusted >= this.#nodeCount;
+  }
+
+  /** Whether to try again at once, because only one replica of a proxy may refuse the call. */
+  get mayBeStray(): boolean {
+    const ofProxies = [...this.#refusals.values()].filter((error) => error instanceof BadResponse);
+    return ofProxies.length === this.#nodeCount && this.#refusedAttempts < ATTEMPTS_AT_PROXIES;
   }
 
   /** Whether another attempt may end differently. Another node may have a later release. */

@@ -561,6 +561,8 @@ export class Transport {
       if (!node || !attempts.mayCure(error)) throw this.#giveUp(error, doubts);
 
       const pause = this.#moveOn(node, error, failures, policy.patience);
+      const isStray = this.#wasServed && attempts.mayBeStray;
+      if (isStray && effect !== "once" && now() < deadline && mayRepeat()) continue;
       const refusal = attempts.finalRefusal(this.#wasServed);
       if (refusal) throw this.#giveUp(refusal, doubts);
       const isHopeless = now() + pause >= deadline || attempts.areMisconfigured;

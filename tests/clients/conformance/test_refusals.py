@@ -199,13 +199,13 @@ def test_background_work_ends(connect, proxy, error):
 def test_a_brief_refusal_costs_no_lease_no_attempt_and_no_result(connect, proxy, api):
     db = connect(endpoints=proxy.urls[:1])
     for call in ("/lock/renew", "/queue/extend", "/queue/ack"):
-        proxy.on(has(call), reply(page(404)))
+        proxy.on(has(call), reply(page(404)), times=3)
     lock = db.open("lock", key="l", ttl=6)
     jobs = db.open("queue", name="jobs", lease=6, results=600)
     pushed = jobs("queue.push", value="x")
     job = jobs.start("queue.work", concurrency=1).next()
     for call in ("/lock/renew", "/queue/extend"):
-        proxy.wait_for(has(call), 2)
+        proxy.wait_for(has(call), 4)
     assert not lock("lock.lost") and not job.lost.is_set()
     job.answer(calls=EFFECT, value="done")
     wait_empty(api)
@@ -250,3 +250,13 @@ def test_a_lost_route_is_an_outage_and_costs_no_result(connect, proxy, api, refu
     proxy.heal()
     wait_empty(api)
     assert jobs("queue.result", id=pushed) == {"value": "done"}
+
+
+@pytest.mark.parametrize("times", [1, 2])
+def test_a_stray_refusal_behind_one_address_fails_no_call(connect, proxy, times):
+    db = connect(endpoints=proxy.urls[:1])
+    db("set", key="k", value="1")
+    proxy.on(has("/set"), reply(page(404)), times)
+    db("set", key="k", value="2")
+    rule = proxy.on(has("/get"), reply(page(404)), times)
+    assert db("get", key="k") and rule.used == times

@@ -77,7 +77,7 @@ def test_a_refused_deletion_hides_only_its_key_until_it_succeeds(db, firewall):
     cache.set_many({"kept": 1, "session": 1})
     rule = firewall.always(faults.has("/cache/delete"), faults.reply(Answer(403, b"not now")))
     cache.delete("session")
-    firewall.wait_for(faults.has("/cache/delete"), 6)
+    firewall.wait_for(faults.has("/cache/delete"), 18)
     assert cache.get("session") is None and not cache.touch("session")
     with pytest.raises(ValueError, match="session"):
         cache.incr("session")
@@ -108,7 +108,7 @@ def test_ever_new_keys_that_a_firewall_refuses_hold_up_no_deletion(db, firewall)
     cache.set("session", 1)
     rule = firewall.always(faults.has("/cache/delete"), faults.reply(Answer(403, b"not now")))
     cache.delete("session")
-    firewall.wait_for(faults.has("/cache/delete"), 7)
+    firewall.wait_for(faults.has("/cache/delete"), 21)
     rule.times = 0
     until(is_deleted, "the session is deleted", PATIENCE, 0.05)
 
@@ -140,7 +140,7 @@ def test_a_deletion_that_the_token_has_no_right_to_is_given_up(db, firewall):
     reader = insi.django.Cache("", {"OPTIONS": options})
     insi.django.Cache("", {}).set("k", 1)
     assert reader.get("k") == 1
-    firewall.on(faults.is_write, faults.reply(Answer(403, b"not now")))
+    firewall.on(faults.is_write, faults.reply(Answer(403, b"not now")), times=3)
     reader.set("k", 2)
     until(lambda: reader.get("k") == 1, "the key is readable again", PATIENCE, 0.05)
 

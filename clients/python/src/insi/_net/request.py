@@ -15,6 +15,7 @@ from .url import BASE_PATH
 
 UNAVAILABLE = (502, 503, 504)
 _SUCCESS = (200, 206)
+_ATTEMPTS_AT_PROXIES = 3
 _ABOUT_THE_REQUEST = (400, 413, 414, 431)  # other endpoints would refuse it, too
 _OPTIONAL = ("/healthz", "/ping", "/readyz")  # a proxy may hide these, and pass all other paths
 # The server refuses these in a pipeline.
@@ -186,6 +187,7 @@ class Failures:
         """By endpoint, if its last answer was a 401, or did not come from INSI."""
         self._request, self._endpoints = request, endpoints
         self._untrusted: set[str] = set()
+        self._refused_attempts = 0
         self._last: errors.Error | None = None  # except for refusals
         self._has_met_node = False  # one is busy or electing, so the address may be right
         self._has_foreign_success = False  # a proxy may have replaced a node's response
@@ -215,6 +217,7 @@ class Failures:
         ):
             self.tried.add(endpoint)
             self._refusals[endpoint] = error
+            self._refused_attempts += 1
             self._has_foreign_success |= request.writes and status < 300
         else:
             self._add(endpoint, error)
@@ -252,6 +255,12 @@ class Failures:
             return True
         is_refused = self._is_refused(was_served) and not self._may_blame_batch
         return is_refused or len(self._untrusted) == len(self._endpoints)
+
+    def may_be_stray(self) -> bool:
+        """Whether to try again at once, because only one replica of a proxy may refuse the call."""
+        are_of_proxies = len(self._refusals) == len(self._endpoints) and not self._token_refusals()
+        is_early = self._refused_attempts < _ATTEMPTS_AT_PROXIES
+        return are_of_proxies and is_early and self._request.is_idempotent and self._can_repeat()
 
     def _can_repeat(self) -> bool:
         request = self._request

@@ -409,6 +409,9 @@ class Session:
                 if request.writes and not request.may_be_written:
                     # Breaking off the next attempt would make a known outcome unknown.
                     reserve = now() - began + margin
+            if cluster.has_served and failures.may_be_stray() and not (stop and stop.is_set()):
+                endpoint = self._endpoint_for(request)
+                continue
             is_final = failures.are_final(cluster.has_served)
             if is_final and request.on_refusal:
                 if not await request.on_refusal(failures.error(cluster.has_served)):
