@@ -124,6 +124,18 @@ def test_a_process_that_ends_reports_the_deletions_that_it_leaves(firewall):
     assert b"may keep old values" in ended.stderr
 
 
+@pytest.mark.parametrize("call", ["get", "delete"])
+def test_a_process_that_ends_in_an_outage_reports_only_changes(firewall, call):
+    program = f"""if True:
+        from insi._adapters.object_cache import ObjectCache
+        cache = ObjectCache(None, prefix="", ignore_exceptions=True, timeout=0.1)
+        cache.{call}(cache.key("k"))
+    """
+    firewall.cut()
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True)
+    assert (b"may keep old values" in ended.stderr) == (call == "delete")
+
+
 def test_a_key_cannot_be_added_while_its_deletion_is_pending(db, firewall):
     """The deletion would free a lock that its next holder has taken with `add`."""
     cache = insi.django.Cache("", {"OPTIONS": {"ignore_exceptions": True}})

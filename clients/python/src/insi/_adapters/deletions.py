@@ -35,6 +35,8 @@ class PendingDeletions:
     def __init__(self, db: Client) -> None:
         self.is_down = False
         """A circuit breaker: the last attempt has met an outage that was no proxy's refusal."""
+        self.probes: set[str] = set()
+        """Keys that never have a value. Deleting one only shows whether an outage is over."""
         self._db = db
         self._waiting: set[str] = set()  # the keys of `_new` and `_refused`
         self._new: set[str] = set()
@@ -47,7 +49,7 @@ class PendingDeletions:
         atexit.register(self._report_rest)
 
     def _report_rest(self) -> None:
-        if self._waiting or self._in_flight:
+        if (self._waiting | self._in_flight) - self.probes:
             log.error("the process ends; cache keys that it could not change may keep old values")
 
     def __contains__(self, key: str) -> bool:

@@ -118,7 +118,8 @@ class ObjectCache:
             if is_refusal(error) and (may_skip or has_copy):
                 self._delete_after_refusal(changes)
             elif is_outage(error) and (may_skip or has_copy):
-                self._pending.add([*changes, f"{self.prefix}#"], is_down=True)  # something to try
+                self._pending.probes.add(probe := f"{self.prefix}#")
+                self._pending.add([*changes, probe], is_down=True)
             if not (may_skip and is_outage(error)):
                 raise
             if not is_refusal(error):
