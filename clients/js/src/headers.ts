@@ -6,12 +6,13 @@ import { tagOf, warnOnce } from "./options.js";
 import type { JobHeaders, Span } from "./tracer.js";
 import type { CallOptions, Transport } from "./transport.js";
 
-export const HEADERS_LEVEL = 8;
+const HEADERS_LEVEL = 8;
 
 const MOST_HEADERS = 32;
 const LONGEST_NAME = 128;
 const MOST_BYTES = 8192;
 const LONE_SURROGATE = /\p{Surrogate}/u;
+const CREDENTIALS = /^(authorization|cookie)$/i;
 const LIMITS =
   `headers must be UTF-8, with at most ${MOST_HEADERS} names of 1 to ${LONGEST_NAME} bytes ` +
   `without NUL, and at most ${MOST_BYTES} bytes with their values;`;
@@ -56,7 +57,25 @@ export function checkHeaders(given: JobHeaders | Headers | undefined): JobHeader
   if (kind === "Object") for (const [name, value] of Object.entries(given)) add(value, name);
   else if (kind === "Headers") (given as Headers).forEach(add);
   else warnOnce("headers must be a plain object or Headers,", `but got: ${kind} (ignored)`);
+  // A program may pass on the options that it has made for `fetch`.
+  if (headers.some(([name]) => CREDENTIALS.test(name))) {
+    warnOnce("headers has credentials;", "everybody who may read the job can see them");
+  }
   return headers.length > 0 ? Object.fromEntries(headers) : undefined;
+}
+
+/** False, with a warning, if the cluster is known to be too old. 0.8.0 ignored the option, too. */
+export async function takesHeaders(
+  transport: Transport,
+  options: CallOptions | undefined,
+): Promise<boolean> {
+  await transport.supports(HEADERS_LEVEL, options, true);
+  if (transport.lacksLevel(HEADERS_LEVEL)) {
+    warnOnce("headers need release 0.9.0 on all nodes;", "until then, they are left out");
+    return false;
+  }
+  await transport.needLevel(HEADERS_LEVEL, "a push or a publish with headers", options);
+  return true;
 }
 
 /** The fields with as much of the span's context as fits. Undefined if that adds nothing. */

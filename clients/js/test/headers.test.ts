@@ -20,6 +20,7 @@ test("headers that are not valid get a warning, as any did in 0.8.0", async () =
   const cases = [
     [new Headers({ a: "b" }), { a: "b" }, ""],
     [new Map([["a", "b"]]), {}, "must be a plain object"],
+    [{ Cookie: "c" }, { Cookie: "c" }, "has credentials"],
     ["a=b", {}, "must be a plain object"],
     [{ number: 1, none: undefined, a: "b" }, { a: "b" }, "must be strings; 'number' is left out"],
     [{ n: "é".repeat(4096), a: "b" }, { a: "b" }, "8192 bytes"],
