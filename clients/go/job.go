@@ -183,7 +183,7 @@ func (j *Job) persist(ctx context.Context, call func() error) error {
 	}
 	// Every worker may pop, and without a key a pop takes no job.
 	probe := func() error { return j.queue.client.post(ctx, "/queue/pop", fields{}, nil) }
-	return j.queue.client.outlastRefusals(ctx, j.left, call, probe, func(failures int, refusal error) bool {
+	return j.queue.client.retryRefusals(ctx, j.left, call, probe, func(failures int, refusal error) bool {
 		if failures == 1 {
 			j.report("retrying a call of a job", refusal)
 		}

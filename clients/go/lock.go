@@ -47,7 +47,7 @@ func (c *Client) Lock(ctx context.Context, key string, options LockOptions) (*Lo
 		return time.Now().Before(until)
 	}
 	for failures := 1; ; failures++ {
-		err := c.outlastRefusals(ctx, 0, acquire, probe, mayWait)
+		err := c.retryRefusals(ctx, 0, acquire, probe, mayWait)
 		mayPass := (isAny(err, ErrLockLost) || isOutage(err)) && !isMisconfigured(err)
 		if !mayPass || ctx.Err() != nil || time.Now().After(until) {
 			return lock, err

@@ -89,10 +89,10 @@ func (c *Client) isPassingRefusal(err error) bool {
 	return isEndpointRefusal(err) && !isOutage(err) && !c.isFatal(err)
 }
 
-// outlastRefusals repeats a call while a proxy refuses it, and mayWait agrees. No quick check can
+// retryRefusals repeats a call while a proxy refuses it, and mayWait agrees. No quick check can
 // tell a firewall, which refuses one request for ever, from a fault that passes. So the call fails
 // only if probe reaches a node, after refusalPatience and the lease have passed.
-func (c *Client) outlastRefusals(ctx context.Context, lease time.Duration, call, probe func() error,
+func (c *Client) retryRefusals(ctx context.Context, lease time.Duration, call, probe func() error,
 	mayWait func(failures int, refusal error) bool) error {
 	var deadline time.Time
 	for failures := 1; ; failures++ {

@@ -132,7 +132,7 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs, 
 	j.lease.keep(j.lease.ctx)
 
 	// Repeating is safe even after an unknown outcome, because only one ack can succeed.
-	outlastOutage := func(call func() error) error {
+	retryInOutage := func(call func() error) error {
 		for {
 			if err := call(); !isOutage(err) || j.lease.err() != nil || !c.sleep(worker, time.Second) {
 				return err
@@ -153,7 +153,7 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs, 
 		err = *reason
 	}
 	if err == nil && !j.isDone.Load() {
-		ack := func() error { return outlastOutage(func() error { return j.ack(ctx, acks) }) }
+		ack := func() error { return retryInOutage(func() error { return j.ack(ctx, acks) }) }
 		if j.canOverlap() {
 			err = d.overlap(j, ack)
 		} else {
@@ -173,7 +173,7 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs, 
 	if !j.isDone.Load() {
 		delay := c.allowTiny("delay", max(j.retryDelay(), minDelay))
 		nack := func() error { return j.nack(ctx, j.fields().with("delay", delay), err) }
-		if err := outlastOutage(nack); !errors.Is(err, ErrLeaseLost) {
+		if err := retryInOutage(nack); !errors.Is(err, ErrLeaseLost) {
 			j.report("cannot return a job", err)
 		}
 	}

@@ -345,7 +345,7 @@ export class Job extends Payload {
     this.#refusals ??= new Refusals(this.#transport, this.#lease.ttl, (error) =>
       report(error, this),
     );
-    return this.#refusals.outlast(call, () => isBrief || stopping.aborted);
+    return this.#refusals.retry(call, () => isBrief || stopping.aborted);
   }
 
   /** @internal */

@@ -21,7 +21,7 @@ export class Refusals {
   ) {}
 
   /** Throws a refusal only if a probe has reached a node, after the whole time has passed. */
-  async outlast<Result>(call: () => Promise<Result>, isStopping: () => boolean): Promise<Result> {
+  async retry<Result>(call: () => Promise<Result>, isStopping: () => boolean): Promise<Result> {
     const patience = Math.max(REFUSAL.patience, this.lease);
     let deadline: number | undefined;
     // The call gets a last attempt after the probe, because the route may have just returned.
