@@ -5,7 +5,7 @@ import { CONDITIONS } from "./conditions.js";
 import { Context } from "./context.js";
 import { Conflict } from "./errors.js";
 import { subscribe, type Gap, type TopicEvent } from "./events.js";
-import { checkHeaders, takesHeaders, withContext } from "./headers.js";
+import { checkHeaders, HEADERS_LEVEL, withContext } from "./headers.js";
 import { Cache, Counter, Keys, Space } from "./keys.js";
 import { acquire, type Lock, type LockInfo, type LockOptions } from "./lock.js";
 import type { Send } from "./ordered.js";
@@ -125,7 +125,7 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
     const span = transport.tracer?.start({ type: "publish", name: topic, headers });
     let traced: object | undefined;
     const prepare = async () => {
-      if (headers && !(await takesHeaders(transport, options))) plain.headers = undefined;
+      if (headers) await transport.needLevel(HEADERS_LEVEL, "a publish with headers", options);
       Object.assign(plain, await followUpField(transport, options));
       if (span) traced = await withContext(transport, plain, span, options);
       return traced ?? plain;

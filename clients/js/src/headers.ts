@@ -6,7 +6,7 @@ import { tagOf, warnOnce } from "./options.js";
 import type { JobHeaders, Span } from "./tracer.js";
 import type { CallOptions, Transport } from "./transport.js";
 
-const HEADERS_LEVEL = 8;
+export const HEADERS_LEVEL = 8;
 
 const MOST_HEADERS = 32;
 const LONGEST_NAME = 128;
@@ -62,20 +62,6 @@ export function checkHeaders(given: JobHeaders | Headers | undefined): JobHeader
     warnOnce("headers has credentials;", "everybody who may read the job can see them");
   }
   return headers.length > 0 ? Object.fromEntries(headers) : undefined;
-}
-
-/** False, with a warning, if the cluster is known to be too old. 0.8.0 ignored the option, too. */
-export async function takesHeaders(
-  transport: Transport,
-  options: CallOptions | undefined,
-): Promise<boolean> {
-  await transport.supports(HEADERS_LEVEL, options, true);
-  if (transport.lacksLevel(HEADERS_LEVEL)) {
-    warnOnce("headers need release 0.9.0 on all nodes;", "until then, they are left out");
-    return false;
-  }
-  await transport.needLevel(HEADERS_LEVEL, "a push or a publish with headers", options);
-  return true;
 }
 
 /** The fields with as much of the span's context as fits. Undefined if that adds nothing. */

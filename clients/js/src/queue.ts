@@ -1,7 +1,7 @@
 import { guard } from "./arguments.js";
 import type { Context } from "./context.js";
 import { BadResponse, Forbidden, LeaseLost, QueueEmpty, QueueNotFound } from "./errors.js";
-import { checkHeaders, takesHeaders, withContext } from "./headers.js";
+import { checkHeaders, withContext } from "./headers.js";
 import { Job, sourceOf, type Consumer, type JobBody } from "./job.js";
 import { idleWait, waitInLine, type Wait } from "./line.js";
 import type { Send } from "./ordered.js";
@@ -240,7 +240,6 @@ export class Queue {
     let traced: object | undefined;
     const prepare = async () => {
       if (newFeature) await transport.needLevel(...newFeature, options);
-      if (fields.headers && !(await takesHeaders(transport, options))) fields.headers = undefined;
       Object.assign(fields, await followUpField(transport, options));
       await this.prepare(options);
       if (span) traced = await withContext(transport, fields, span, options);

@@ -10,7 +10,7 @@ import {
   StorageFull,
 } from "./errors.js";
 import { isTransient } from "./failures.js";
-import { checkHeaders, takesHeaders, withContext } from "./headers.js";
+import { checkHeaders, HEADERS_LEVEL, withContext } from "./headers.js";
 import type { Job } from "./job.js";
 import type { EvictOptions } from "./keys.js";
 import type { Lock } from "./lock.js";
@@ -86,7 +86,8 @@ export function pushFields(key: string, value: Value, options: JobOptions | unde
   const priority = rank === 0 ? undefined : rank;
   let newFeature: Feature | undefined;
   const headers = checkHeaders(options?.headers);
-  if (orderKey !== undefined) newFeature = [6, "a push with orderKey"];
+  if (headers) newFeature = [HEADERS_LEVEL, "a push with headers"];
+  else if (orderKey !== undefined) newFeature = [6, "a push with orderKey"];
   else if ((priority ?? unique) !== undefined) newFeature = [4, "a push with priority or unique"];
   const fields = {
     key,
@@ -264,6 +265,7 @@ export class Tx {
       { ...fields, headers },
       {
         followUp: options?.followUp,
+        newFeature: headers && [HEADERS_LEVEL, "a publish with headers"],
         operation: { type: "publish", name: topic, headers },
       },
     );
@@ -378,13 +380,9 @@ export class Tx {
       signal: options?.signal,
       followUp: acks || step.followUp,
     });
-    const hasHeaders = (step: Step) => step.operation?.headers;
-    const dropsHeaders = steps.some(hasHeaders) && !(await takesHeaders(transport, options));
     const calls: object[] = [];
     for (const step of steps) {
-      const { evict, followUp, queue } = step;
-      const body =
-        dropsHeaders && hasHeaders(step) ? { ...step.body, headers: undefined } : step.body;
+      const { body, evict, followUp, queue } = step;
       if (evict && (await transport.supports(4, options))) calls.push({ ...body, evict });
       else if (followUp)
         calls.push({ ...body, ...(await followUpField(transport, optionsOf(step))) });

@@ -333,20 +333,12 @@ export class Transport {
     return !!this.#level && this.#level < level;
   }
 
-  /**
-   * Whether the cluster has a level. This asks once; responses to writes show a later raise. With
-   * `rechecks`, it asks for as long as the level is too low.
-   */
-  async supports(
-    level: keyof typeof RELEASES,
-    { signal }: CallOptions = {},
-    rechecks = false,
-  ): Promise<boolean> {
-    const mustAsk = () => (rechecks ? !this.hasLevel(level) : this.#level === undefined);
-    if (mustAsk()) {
+  /** Whether the cluster has a level. This asks once; responses to writes show a later raise. */
+  async supports(level: keyof typeof RELEASES, { signal }: CallOptions = {}): Promise<boolean> {
+    if (this.#level === undefined) {
       try {
         await this.retry({ effect: "none", signal, isPublic: true }, async (node, mayMove) => {
-          if (mustAsk()) await this.#askLevel(node, signal, mayMove);
+          if (this.#level === undefined) await this.#askLevel(node, signal, mayMove);
         });
       } catch (error) {
         if (!(error instanceof BadResponse)) throw error;

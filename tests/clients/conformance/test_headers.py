@@ -65,20 +65,6 @@ def test_headers_beyond_their_limits_are_an_error_at_once(db, proxy, headers):
     assert not proxy.seen(is_write)
 
 
-@pytest.mark.parametrize("name", [name for name in NAMES if name == "js"])
-def test_below_level_8_typescript_ignores_headers_with_a_warning(db, driver, proxy, api):
-    """0.8.0 did so, and a program may pass on the options that it has made for `fetch`."""
-    proxy.change_answer = at_level(7)
-    jobs = queue_of(db, topics=["t"])
-    jobs("queue.create")
-    assert all(call.result() for call in writes(db, jobs, headers=ODD))
-    assert "headers need release 0.9.0" in driver.log()
-    proxy.change_answer = lambda request, answer: answer  # the upgrade is done
-    assert all(call.result() for call in writes(db, jobs, headers=ODD))
-    assert [item.get("headers") for item in api.all_items("jobs")] == [None] * 4 + [ODD] * 4
-
-
-@pytest.mark.parametrize("name", [name for name in NAMES if name != "js"])
 def test_below_level_8_headers_reach_no_node(connect, proxy):
     proxy.change_answer = at_level(7)
     db = connect(timeout=1)
