@@ -78,7 +78,7 @@ def _persist(job: Job, call: Callable[[], T]) -> T:
     inner = job._inner
     what = f"reach the record of {inner._label}"
     refusals = Refusals(inner._session, what, inner._lease.ttl, inner._stop.is_set)
-    return refusals.outlast_blocking(call)
+    return refusals.retry_blocking(call)
 
 
 class Backend(BaseTaskBackend):

@@ -144,7 +144,7 @@ class Job(HasValue):
 
     async def _persist(self, call: Callable[[], Coro[T]]) -> T:
         """Makes a call for the job, which a worker repeats while a proxy refuses it."""
-        return await (self._refusals.outlast(call) if self._refusals else call())
+        return await (self._refusals.retry(call) if self._refusals else call())
 
     async def _persist_ack(self, ack: Callable[[], Coro[T]]) -> T:
         def send() -> Coro[T]:

@@ -207,7 +207,7 @@ class Worker:
             self._session.write, "/queue/nack", key=name, ids=ids, counts=False
         )
         try:  # as briefly as at a stop, because the next pop waits for it
-            await Refusals(self._session, "give jobs back", 0, lambda: True).outlast(nack)
+            await Refusals(self._session, "give jobs back", 0, lambda: True).retry(nack)
         except errors.Error as error:
             log.warning("cannot give %d jobs back to queue %r: %r", len(jobs), name, error)
 

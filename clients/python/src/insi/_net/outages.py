@@ -86,7 +86,7 @@ class Refusals:
             await self._session.closed.wait(refusal_pause(self.count))
         return may_retry
 
-    async def outlast(self, call: Callable[[], Coro[T]]) -> T:
+    async def retry(self, call: Callable[[], Coro[T]]) -> T:
         self.reset()
         while True:
             try:
@@ -95,13 +95,13 @@ class Refusals:
                 if not await self.wait(error):
                     raise
 
-    def outlast_blocking(self, call: Callable[[], T]) -> T:
-        """`outlast` for a session with threads."""
+    def retry_blocking(self, call: Callable[[], T]) -> T:
+        """`retry` for a session with threads."""
 
         async def attempt() -> T:
             return call()
 
-        return run(self.outlast(attempt))
+        return run(self.retry(attempt))
 
     async def _probe(self) -> bool:
         """Whether a pop reaches a node. Every worker may pop, and without a key it takes no job."""

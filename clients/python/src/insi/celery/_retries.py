@@ -58,7 +58,7 @@ def refusals_as_outages() -> Iterator[None]:
 def retry_while_refused(db: Client, what: str, write: Callable[[], T]) -> T:
     if not in_worker():
         return write()
-    return Refusals(db._inner._session, what).outlast_blocking(write)
+    return Refusals(db._inner._session, what).retry_blocking(write)
 
 
 def send_reply(publish: Callable[[], object]) -> None:

@@ -157,7 +157,7 @@ class Leases:
             ids = [id for job in jobs if (id := self._held.pop(job, ""))]
         try:  # as briefly as at a stop, because the consumer waits for it
             refusals = Refusals(self.session, "return messages", 0, lambda: True)
-            run(refusals.outlast(send))
+            run(refusals.retry(send))
         except errors.Error as error:
             log.warning("%d messages return only when their leases end: %r", len(ids), error)
 
