@@ -194,7 +194,7 @@ def test_a_write_is_repeated_without_its_context_only_if_it_has_not_happened(db,
     assert headers_of(api)[1:] == [{}] * 8
 
 
-@pytest.mark.parametrize("refuser", ["proxy", "node"])
+@pytest.mark.parametrize("refuser", ["proxy", "node", "both"])
 def test_a_refusal_that_hides_a_success_does_not_double_a_write(db, proxy, api, refuser):
     async def refuse_answer(connection: Connection, request: Request) -> None:
         await connection.forward(request)
@@ -212,7 +212,7 @@ def test_a_refusal_that_hides_a_success_does_not_double_a_write(db, proxy, api, 
         if refuser == "proxy":
             proxy.always(is_traced, refuse_answer)
         else:  # the second node has a lower maxBody
-            proxy.on(is_traced, drop_answer)
+            proxy.on(is_traced, drop_answer if refuser == "node" else refuse_answer)
             proxy.on(is_traced, reply(refusal(413, "PAYLOAD_TOO_LARGE")))
         call = target.start(op, **arguments)
         assert call.ended.wait(PATIENCE) and len(headers_of(api)) == count

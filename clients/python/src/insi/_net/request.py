@@ -262,6 +262,12 @@ class Failures:
         is_early = self._refused_attempts < _ATTEMPTS_AT_PROXIES
         return are_of_proxies and is_early and self._request.is_idempotent and self._can_repeat()
 
+    def may_hide_success(self, error: errors.Error) -> bool:
+        """Whether a proxy may have refused only a response, and `error` does not rule that out."""
+        if isinstance(error, errors.PayloadTooLarge | errors.StorageFull):  # nodes may differ
+            return self._refused_attempts > 0
+        return isinstance(error, errors.BadResponse) and error._status >= 400
+
     def _can_repeat(self) -> bool:
         request = self._request
         if request.source and not request.source.can_repeat():

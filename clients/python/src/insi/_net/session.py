@@ -432,7 +432,7 @@ class Session:
             error = failures.error(cluster.has_served)
         if request.may_be_written:
             raise unknown_outcome(error) from error
-        if request.plain_body and isinstance(error, errors.BadResponse) and error._status >= 400:
+        if request.plain_body and failures and failures.may_hide_success(error):
             # A proxy may dislike baggage. Key and slot stay, in case it refused only the response.
             request.body, request.plain_body = await request.plain_body(), None
             try:
