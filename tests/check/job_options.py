@@ -4,13 +4,16 @@ A push may have the arguments `priority` and `unique`. One that has answered `ex
 `merge`, and its result is the job that had the name. Items show their `priority` unless it is 0.
 
 A job keeps its priority, and a pop gets the higher ones first. A unique name has one job, and is
-free only when that job was handed out or has left its queue."""
+free only when that job was handed out or has left its queue. A pop whose node learns the result
+only after the lease has ended reports an empty queue, although it was handed a job."""
 
 import collections
 from collections.abc import Iterator
 
 from .history import FAIL, OK, UNKNOWN, History, Operation
+from .models import EMPTY
 
+LEASE = 0.3  # seconds, of the queues of the workload
 PUSHES = ("jobs/push", "jobs/merge")
 TAKERS = ("jobs/pop", "jobs/move", "jobs/remove", "jobs/purge")  # may free a name
 
@@ -49,14 +52,15 @@ def _may_take(taker: Operation, queue: str, job: str) -> bool:
     arguments = taker.arguments
     if queue not in arguments.get("queues", [arguments.get("queue")]):
         return False
-    if taker.call == "jobs/pop" and taker.outcome == OK:
+    if taker.call == "jobs/pop" and taker.outcome == OK and taker.result != EMPTY:
         return any(item["job"] == job for items in _lists(taker) for item in items)
     return job in arguments.get("jobs", [job])
 
 
-def _judge_names(operations: list[Operation]) -> Iterator[str]:
+def _judge_names(operations: list[Operation], lease: float) -> Iterator[str]:
     takers = [one for one in operations if one.call in TAKERS]
     unknown = [one for one in takers if one.outcome == UNKNOWN]
+    late = [one for one in takers if one.result == EMPTY and one.returned - one.invoked >= lease]
     done = [one for one in takers if one.index is not None]
     pushes = [one for one in operations if one.call in PUSHES and one.outcome == OK]
     names = {one.result: _name(one) for one in pushes if one.call == "jobs/push"}
@@ -73,11 +77,14 @@ def _judge_names(operations: list[Operation]) -> Iterator[str]:
             continue
         since = [one for one in done if before.index <= one.index <= push.index]
         since += [one for one in unknown if one.invoked < push.returned]
+        since += [
+            one for one in late if one.invoked < push.returned and before.invoked < one.returned
+        ]
         if not any(_may_take(one, name[0], before.result) for one in since):
             yield f"job {before.result} still has the name of {push.text()}"
 
 
-def problems(history: History) -> list[str]:
-    """The contradictions, as text."""
+def problems(history: History, lease: float = LEASE) -> list[str]:
+    """The contradictions, as text. `lease` is that of all pops, in seconds."""
     operations = [one for one in history.snapshot() if one.call.startswith("jobs/")]
-    return [*_judge_priorities(operations), *_judge_names(operations)]
+    return [*_judge_priorities(operations), *_judge_names(operations, lease)]

@@ -4,6 +4,7 @@ import pytest
 
 from check import job_options
 from check.history import OK, UNKNOWN, History, Operation
+from check.models import EMPTY
 
 NAMED = {"queue": "q", "unique": "name"}
 PUSH = ("push", NAMED | {"value": "v"}, OK, "j", 1)
@@ -18,12 +19,12 @@ def pop(index, *items):
     return ("pop", {"queue": "q"}, OK, list(items), index)
 
 
-def judge(rows):
+def judge(rows, **options):
     history = History(
         Operation("c", f"jobs/{call}", "jobs", arguments, 2 * at, 2 * at + 1, *end)
         for at, (call, arguments, *end) in enumerate(rows)
     )
-    return job_options.problems(history)
+    return job_options.problems(history, **options)
 
 
 @pytest.mark.parametrize(
@@ -56,3 +57,10 @@ def test_what_may_have_happened_passes(rows):
 def test_a_contradiction_is_named(rows, text):
     (problem,) = judge(rows)
     assert text in problem
+
+
+def test_an_empty_pop_frees_a_name_only_if_it_took_a_whole_lease_between_the_pushes():
+    empty = ("pop", {"queue": "q"}, OK, EMPTY)  # it takes a second
+    assert not judge([PUSH, empty, AGAIN], lease=0.5)
+    assert judge([PUSH, empty, AGAIN], lease=2)
+    assert judge([empty, PUSH, AGAIN, empty], lease=0.5)

@@ -14,6 +14,7 @@ from contextlib import closing
 from check import job_accounts, job_options
 from check.history import FAIL, OK, UNKNOWN, History
 from check.job_accounts import DEAD, QUEUES, SPARE, WORK
+from check.job_options import LEASE
 from check.models import EMPTY, LOST, MISSING
 from check.random_jobs import JobCalls
 
@@ -21,7 +22,6 @@ from .client import expect
 from .wait import until
 from .workload import Caller, Workload
 
-LEASE = 0.3  # seconds
 WAIT = 0.05  # seconds
 PRIORITIES = [{}, {}, {"priority": -9}, {"priority": 4}]
 NAMES = [{}, {}, {"unique": "a"}, {"unique": "b"}]
