@@ -243,6 +243,7 @@ def test_the_filter_of_the_unit_allows_it_and_a_narrower_one_kills_no_worker(
 ):
     unit = Path(binaries.SOURCE, "packaging/insi.service").read_text()
     names = " ".join(re.findall(r"(?m)^SystemCallFilter=(.*)", unit)).split()
+    names += ["ptrace"] if binaries.sanitized() else []  # for the leak check at an exit
     cluster = make_cluster(1)
     (node,) = cluster.nodes
     node.prefix = [sys.executable, "-c", ALLOWING, " ".join(set(calls_of(names)) - {*forbidden})]

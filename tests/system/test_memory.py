@@ -31,6 +31,8 @@ def in_memory(make_cluster, request):
         request.addfinalizer(memory.close)
         request.addfinalizer(node.clean_up)
         node.prefix = memory.enter
+        # By default, a sanitized process keeps up to 256 MiB that it has freed.
+        node.environment["ASAN_OPTIONS"] = "quarantine_size_mb=1"
         return cluster.start(), memory
 
     return make
