@@ -191,7 +191,7 @@ def test_a_client_closes_during_a_ping(with_each):
         caller.read_until(caller.pings, "a ping")
         caller.db("close")
         until(lambda: not caller.proxy.under_way, "the ping has ended")
-        assert caller.pings() == [0]
+        assert caller.pings() == [0], caller.db
 
     with_each(scenario)
 
