@@ -506,6 +506,8 @@ def test_metrics_show_a_bounded_number_of_queues(cluster, node, insic):
     server = ["--endpoint", f"http://127.0.0.1:{node.http_port}", "--key", root.token]
     assert r'queue="a\"\\n\n?' in insic(*server, "metrics", "insi_queue_paused").text
 
+    # With a dead letter, "q" would get lines even if its scope sorts after the first 1000 queues.
+    expect(root.queue_purge(odd), 200)
     for number in range(21):
         client = cluster.tenant(f"tenant{number}")
         transact(client, [{"call": "/queue/new", "key": f"{it:02}"} for it in range(51)])
