@@ -88,7 +88,7 @@ struct copies_link { /* what a process knows about a name, as struct peer */
     uint64_t in, out; /* the start ids at the other ends of the connections; 0: none */
     uint32_t dialed;  /* where out leads */
     uint32_t tries;
-    uint64_t dial_ns, heard_ns, reached_ns;
+    uint64_t dial_ns, heard_ns, reached_ns, opened_ns;
 };
 
 struct copies_process {

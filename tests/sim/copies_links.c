@@ -192,7 +192,7 @@ static void copies_dial(struct copies_world *world, struct copies_machine *machi
     }
     link->out = other->process.start_id;
     link->dialed = copies_address(world, other);
-    link->reached_ns = world->now_ns;
+    link->reached_ns = link->opened_ns = world->now_ns;
     copies_report_link(world, machine, link);
 }
 
@@ -202,6 +202,14 @@ static bool copies_is_open(const struct copies_world *world, const struct copies
     const struct copies_process *other = &world->machines[link->dialed].process;
     return link->out != 0 && other->start_id == link->out &&
            other->links[machine->disk.name].in == machine->process.start_id;
+}
+
+/* As peer_is_sought_at_home. */
+static bool copies_is_sought_at_home(const struct copies_process *process,
+                                     const struct copies_link *link)
+{
+    return link->seat.member_id != 0 && (process->leads || process->leader == RAFT_NONE) &&
+           !peer_claim_may_be_member(&link->seat, &link->holder) && link->announced != link->logged;
 }
 
 void copies_links_tick(struct copies_world *world, struct copies_machine *machine)
@@ -214,6 +222,10 @@ void copies_links_tick(struct copies_world *world, struct copies_machine *machin
         if (link->out == 0) {
             if (link->dial_ns <= world->now_ns)
                 copies_dial(world, machine, name);
+        } else if (copies_is_sought_at_home(&machine->process, link) &&
+                   world->now_ns - link->opened_ns >= PEER_CLAIM_SILENCE_NS) {
+            copies_redial(world, machine, link);
+            link->tries = 1;
         } else if (!copies_reaches(world, machine, &world->machines[link->dialed])) {
             if (world->now_ns - link->reached_ns >= PEER_CLAIM_SILENCE_NS)
                 copies_redial(world, machine, link);

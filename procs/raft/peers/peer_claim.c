@@ -21,8 +21,7 @@ bool peer_claim_is_stale(const struct peer_seat *seat, const struct peer_process
 }
 
 /* A release that reports no log is too old for a cluster with records (members/level.h). */
-static bool peer_claim_may_be_member(const struct peer_seat *seat,
-                                     const struct peer_process *process)
+bool peer_claim_may_be_member(const struct peer_seat *seat, const struct peer_process *process)
 {
     return process->raft_id == seat->member_id && process->log.intent != PEER_INTENT_REJOIN &&
            (process->log.intent != PEER_INTENT_UNKNOWN || seat->record.run == 0) &&

@@ -14,7 +14,8 @@
  *   4. If the member answers a dial that began after the claim, both run at once. That refutes the
  *      claimant. It stays refused as long as it runs, unless its log is the newer one.
  *   5. A holder that cannot be the member only waits to be let in, maybe for ever. It keeps nobody
- *      out.
+ *      out. If it is not at home, a node that leads or seeks a leader also keeps dialing there: the
+ *      member may hold a copy of this node, and then does not dial either.
  *   6. A process with another raft id may be the member's successor. So only a node that is sure of
  *      the members refuses it.
  *   7. A node that joins knows no members yet. It accepts any process, but keeps one that takes
@@ -106,6 +107,8 @@ enum peer_ruling peer_claim_judge(struct peer_seat *seat, const struct peer_clai
                                   uint64_t now_ns);
 /* Rule 1. After each change of the record, the caller disconnects a holder that is stale. */
 bool peer_claim_is_stale(const struct peer_seat *seat, const struct peer_process *process);
+/* Rule 5. */
+bool peer_claim_may_be_member(const struct peer_seat *seat, const struct peer_process *process);
 /* Rule 8: the end of that process's log. Zeros: no such process has claimed the name lately. */
 struct wal_entry_id peer_claim_newer_rival(const struct peer_seat *seat,
                                            const struct peer_process *holder, uint64_t now_ns);

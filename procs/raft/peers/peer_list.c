@@ -238,6 +238,15 @@ bool peer_is_stale(const struct peer *peer)
     return peer->is_member && peer_claim_is_stale(&peer->seat, &holder);
 }
 
+/* Not on a follower: if it lags, the holder may be the member's successor, and its leader. */
+bool peer_is_sought_at_home(const struct peer *peer)
+{
+    const struct peer_process holder = peer_holder(peer);
+    return peer->is_member && (peer->peers->leads || peer->peers->seeks) &&
+           !peer_claim_may_be_member(&peer->seat, &holder) && peer_home(peer)[0] &&
+           !peer_is_at_home(peer);
+}
+
 struct wal_entry_id peer_newer_rival(const struct peer *peer)
 {
     const struct peer_process holder = peer_holder(peer);

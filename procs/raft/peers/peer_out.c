@@ -66,6 +66,8 @@ static void peer_out_set_timer(struct peer *peer)
         due_ns = out->blocked_ns + PEER_SILENCE_MS * NS_PER_MS;
     else if (out->phase == PEER_PHASE_OPEN && !peer->is_member && peer->wanted_until_ns != 0)
         due_ns = peer->wanted_until_ns;
+    else if (out->phase == PEER_PHASE_OPEN && peer_is_sought_at_home(peer))
+        due_ns = out->since_ns + PEER_CLAIM_SILENCE_NS;
     if (due_ns)
         loop_timer_set(peer->peers->loop, &out->timer, due_ns);
     else
@@ -258,6 +260,13 @@ void peer_out_redial(struct peer *peer)
     peer_out_retry_later(peer);
     if (was_up && peer->peers->hooks.down)
         peer->peers->hooks.down(peer->peers->hooks.arg, peer);
+}
+
+/* The holder's address is the first one, so its turn comes again if no other one answers. */
+static void peer_out_seek_at_home(struct peer *peer)
+{
+    peer_out_redial(peer);
+    peer->out.tries = 1;
 }
 
 void peer_out_on_heard(struct peer *peer, uint64_t trip_ns)
@@ -584,6 +593,8 @@ static void peer_out_on_timer(void *arg)
     case PEER_PHASE_OPEN:
         if (out->blocked_ns != 0)
             peer_out_hang_up(peer, "it has stopped reading");
+        else if (peer_is_sought_at_home(peer))
+            peer_out_seek_at_home(peer);
         else
             peer_reconsider(peer);
         break;

@@ -37,13 +37,18 @@ static void peers_sweep(struct peers *peers)
     }
 }
 
+static void peers_reconsider(struct peers *peers)
+{
+    for (struct peer *peer = peers->list; peer; peer = peer->next)
+        peer_reconsider(peer);
+}
+
 void peers_seek(struct peers *peers, bool all)
 {
     if (peers->seeks == all)
         return;
     peers->seeks = all;
-    for (struct peer *peer = peers->list; peer; peer = peer->next)
-        peer_reconsider(peer);
+    peers_reconsider(peers);
 }
 
 static void peers_seat(struct peer *peer, const struct member *member)
@@ -100,7 +105,10 @@ void peers_set_settled(struct peers *peers, bool is_settled)
 
 void peers_set_leading(struct peers *peers, bool leads)
 {
+    if (peers->leads == leads)
+        return;
     peers->leads = leads;
+    peers_reconsider(peers);
 }
 
 void peers_set_level(struct peers *peers, uint32_t level)

@@ -137,6 +137,39 @@ Test(peers, a_peer_at_another_address_is_believed)
     cr_assert_str_eq(peer_info(node_peer(0, 1))->raft_address, address);
 }
 
+/* node0 holds a replaced machine of node1, and the member never dials node0. */
+static void peers_find_member_behind_copy(void (*set_role)(struct peers *, bool))
+{
+    nodes_init(2, NULL);
+    node_open(0, "c");
+    const unsigned home = nodes.list[1].port;
+    nodes.list[1].port = port_find(true);
+    node_open_as(1, "c", 201, SECRET);
+    peers_connect();
+    const unsigned ups = nodes.list[0].ups;
+    set_role(nodes.list[0].peers, true);
+    NODES_WAIT(nodes.list[0].ups > ups);
+    cr_assert_eq(peer_info(node_peer(0, 1))->id, 201, "it may be a successor that waits");
+
+    struct peers *copy = nodes.list[1].peers;
+    config_fini(&nodes.list[1].config);
+    nodes.list[1].port = home;
+    nodes.list[0].proxy_port = port_find(true);
+    node_open(1, "c");
+    NODES_WAIT(node_is_up(0, 1) && peer_info(node_peer(0, 1))->id == 101);
+    peers_free(&copy);
+}
+
+Test(peers, a_leader_finds_a_member_behind_its_copy)
+{
+    peers_find_member_behind_copy(peers_set_leading);
+}
+
+Test(peers, a_node_without_a_leader_finds_a_member_behind_its_copy)
+{
+    peers_find_member_behind_copy(peers_seek);
+}
+
 Test(peers, a_logged_binding_to_all_addresses_is_not_dialed)
 {
     const char *places[PEER_PLACES];
