@@ -113,12 +113,22 @@ func (g *group) dial(ctx context.Context, network, address string) (net.Conn, er
 	if err != nil {
 		return nil, err
 	}
-	return &connection{conn, context.AfterFunc(g.ctx, func() { conn.Close() })}, nil
+	return &connection{conn, g, context.AfterFunc(g.ctx, func() { conn.Close() })}, nil
 }
 
 type connection struct {
 	net.Conn
+	group  *group
 	forget func() bool
+}
+
+// Write fails as soon as the group has ended. Its connections close one by one, and net/http would
+// repeat the request of a closed one on another.
+func (c *connection) Write(p []byte) (int, error) {
+	if c.group.ctx.Err() != nil {
+		return 0, net.ErrClosed
+	}
+	return c.Conn.Write(p)
 }
 
 func (c *connection) Close() error {

@@ -234,6 +234,46 @@ func balancer(t *testing.T) (url string, freeze func() (connections int32)) {
 	}
 }
 
+// net/http repeats a request whose connection breaks, and Close breaks them one by one.
+func TestCloseRepeatsNoRequest(t *testing.T) {
+	const calls = 16
+	for range 20 {
+		var requests atomic.Int32
+		var warm, held, callers sync.WaitGroup
+		warm.Add(2 * calls)
+		held.Add(calls)
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if !strings.HasSuffix(r.URL.Path, "/ping") {
+				return // a probe
+			}
+			switch number := requests.Add(1); {
+			case number <= 2*calls:
+				warm.Done()
+				warm.Wait() // so each has a connection of its own
+				io.WriteString(w, "{}")
+			case number <= 3*calls:
+				held.Done()
+				<-r.Context().Done()
+			}
+		}))
+		db := connect(t, insi.WithEndpoints(server.URL), insi.WithConnections(2*calls))
+		start := func(count int) {
+			callers.Add(count)
+			for range count {
+				go func() { db.Call(t.Context(), "/ping", nil, nil); callers.Done() }()
+			}
+		}
+		start(2 * calls)
+		callers.Wait()
+		start(calls)
+		held.Wait()
+		db.Close()
+		callers.Wait()
+		server.Close()
+		want(t, requests.Load(), 3*calls)
+	}
+}
+
 // With one endpoint, each new attempt would be another stream on the same dead connection.
 func TestFrozenHTTP2ConnectionIsLeft(t *testing.T) {
 	t.Parallel()
