@@ -63,10 +63,10 @@ func (c *Client) finalRefusal(tried tally) *Error {
 
 // mayBeStray reports whether to try again at once, because only one replica of a proxy may refuse
 // the call.
-func (c *Client) mayBeStray(tried tally, failures int) bool {
+func (c *Client) mayBeStray(tried tally, refusals int) bool {
 	const attemptsAtProxies = 3
 	refusal, count := tried.refusal()
-	return count == len(c.endpoints) && refusal.Code == ErrBadResponse && failures < attemptsAtProxies && c.wasServed.Load()
+	return count == len(c.endpoints) && refusal.Code == ErrBadResponse && refusals < attemptsAtProxies && c.wasServed.Load()
 }
 
 // isFatal reports whether an error ends background work. After any other, a task tries again.

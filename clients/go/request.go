@@ -107,7 +107,7 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 	deadline, patience := cmp.Or(r.deadline, time.Now().Add(c.timeout)), c.patienceFor(ctx, r)
 	var last error
 	unknown := false // an attempt may have written
-	tried := tally{}
+	tried, refusals := tally{}, 0
 	var slot *slot
 	turn := new(turn)
 	inheritsSlot := r.traced != nil && r.traced.isInDoubt
@@ -163,6 +163,7 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 		// Another node may have a later release.
 		asksNext := isRefusal && refusal.Code == ErrNoSuchCall && len(tried) < len(c.endpoints)
 		if isEndpointRefusal(err) && !r.isOptional {
+			refusals++
 			c.leave(node)
 			asksNext = r.effect != writesOnce || refusal.Status >= 300 && r.upload.rewind()
 		}
@@ -180,7 +181,7 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 			}
 			break
 		}
-		if c.mayBeStray(tried, failures) && r.effect != writesOnce && time.Now().Before(deadline) && r.mayRepeat(unknown) {
+		if c.mayBeStray(tried, refusals) && r.effect != writesOnce && time.Now().Before(deadline) && r.mayRepeat(unknown) {
 			continue
 		}
 		if final := c.finalRefusal(tried); final != nil {

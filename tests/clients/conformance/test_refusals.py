@@ -10,7 +10,7 @@ from harness.wait import until
 
 from . import reading
 from .driver import PATIENCE
-from .proxy import drop_answer, has, is_any, is_probe, is_write, reply, swallow
+from .proxy import drop_answer, has, is_any, is_probe, is_write, reply, reset, swallow
 from .test_jobs import EFFECT, LEASE, fill, wait_empty
 from .test_streams import wait_equal
 
@@ -260,3 +260,11 @@ def test_a_stray_refusal_behind_one_address_fails_no_call(connect, proxy, times)
     db("set", key="k", value="2")
     rule = proxy.on(has("/get"), reply(page(404)), times)
     assert db("get", key="k") and rule.used == times
+
+
+def test_broken_connections_do_not_count_as_stray_refusals(connect, proxy):
+    db = connect(endpoints=proxy.urls[:1])
+    db("set", key="k", value="1")
+    proxy.on(has("/get"), reset, 3)
+    rule = proxy.on(has("/get"), reply(page(404)), 2)
+    assert db("get", key="k") and rule.used == 2
