@@ -13,6 +13,7 @@
 #include "procs/raft/peers/peer_append.h"
 #include "procs/raft/recovery/rescue_mark.h"
 #include "procs/raft/recovery/rescue_source.h"
+#include "procs/raft/wal/wal_end_record.h"
 #include "procs/raft/wal/wal_segment.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/unit/raft/peer_samples.h"
@@ -346,9 +347,23 @@ static void give_manifests(void (*add)(struct slice seed))
     buf_fini(&bytes);
 }
 
-/* ---- a rescue: the input is the records of a segment, whose checksums are right ---- */
+/* ---- a rescue: the input is a layout and the records of two segments; checksums are right ---- */
 
 #define SOURCE_BASE 999 /* the snapshot that give_history continues */
+
+struct source_layout {
+    uint16_t first_bytes; /* the records that follow these bytes are in the second segment */
+    uint16_t faults;
+};
+
+enum {
+    SOURCE_UNSEALED = 1,
+    SOURCE_SEQUENCE = 2,
+    SOURCE_BATCH = 4,
+    SOURCE_RAFT_ID = 8,
+    SOURCE_CLUSTER = 16,
+    SOURCE_FAULTS = 31
+};
 
 static char source_folder[] = "/tmp/insi-fuzz-XXXXXX";
 static char source_history[sizeof(source_folder) + 16];
@@ -358,11 +373,12 @@ static void source_remove(void)
     CHECK(path_remove_tree(source_folder) == 0);
 }
 
-static void source_store(const char *path, const struct buf *bytes)
+static void source_store(const char *path, struct slice bytes)
 {
     const int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
-    CHECK(fd >= 0 && file_write(fd, buf_slice(bytes)) == 0);
-    CHECK(ftruncate(fd, (off_t)bytes->len) == 0 && close(fd) == 0);
+    CHECK(fd >= 0 && file_write(fd, bytes) == 0);
+    CHECK(lseek(fd, 0, SEEK_END) == (off_t)bytes.len || ftruncate(fd, (off_t)bytes.len) == 0);
+    CHECK(close(fd) == 0);
 }
 
 static void source_store_snapshot(uint64_t index, unsigned files)
@@ -378,7 +394,7 @@ static void source_store_snapshot(uint64_t index, unsigned files)
     snapshot_encode(&bytes, &snapshot);
     for (unsigned file = 0; file < files; file++) {
         history_file_path(path, source_history, index, file);
-        source_store(path, &bytes);
+        source_store(path, buf_slice(&bytes));
     }
     buf_fini(&bytes);
 }
@@ -390,9 +406,9 @@ static void source_ignore_line(enum log_level level, const char *line, void *arg
     (void)arg;
 }
 
-static void source_ignore_progress(void *arg)
+static void source_count_segment(void *arg)
 {
-    (void)arg;
+    ++*(unsigned *)arg;
 }
 
 static void source_create(void)
@@ -408,25 +424,36 @@ static void source_create(void)
     log_set_hook(source_ignore_line, NULL);
 }
 
-/* The input follows its batch once more, without a header. */
-static void source_store_segment(struct slice records)
+/* The records follow the last batch once more, without a header. */
+static void source_store_segment(uint64_t sequence, struct slice records, unsigned faults)
 {
     char path[WAL_NAME_BYTES];
     uint8_t head[WAL_HEADER_BYTES + WAL_BATCH_HEADER_BYTES];
     struct buf bytes;
-    wal_encode_segment_header(
-        head, &(struct wal_segment_header){.sequence = 1, .salt = 7, .first_batch = 8});
+    const struct wal_segment_header header = {
+        .identity = {.raft_id = faults & SOURCE_RAFT_ID ? 8 : 7,
+                     .cluster = {faults & SOURCE_CLUSTER}},
+        .sequence = sequence + (faults & SOURCE_SEQUENCE),
+        .salt = 7,
+        .first_batch = 2 * sequence + (faults & SOURCE_BATCH)};
+    wal_encode_segment_header(head, &header);
     wal_encode_batch_header(
         head + WAL_HEADER_BYTES, 7,
         &(struct wal_batch_header){.payload_bytes = (uint32_t)records.len,
-                                   .number = 8,
+                                   .number = header.first_batch,
                                    .payload_crc = hash_crc32c(0, records.data, records.len)});
     buf_init(&bytes, BUFFER_BYTES);
     buf_append(&bytes, head, sizeof(head));
     buf_append(&bytes, records.data, records.len);
+    wal_encode_batch_header(head, 7,
+                            &(struct wal_batch_header){.kind = faults & SOURCE_UNSEALED
+                                                                   ? WAL_BATCH_RECORDS
+                                                                   : WAL_BATCH_SEAL,
+                                                       .number = header.first_batch + 1});
+    buf_append(&bytes, head, WAL_BATCH_HEADER_BYTES);
     buf_append(&bytes, records.data, records.len);
-    wal_segment_name(path, source_history, 1);
-    source_store(path, &bytes);
+    wal_segment_name(path, source_history, sequence);
+    source_store(path, buf_slice(&bytes));
     buf_fini(&bytes);
 }
 
@@ -449,12 +476,21 @@ static void try_history(struct slice input)
                                           ? (struct rescue_point){.index = SOURCE_BASE + 3}
                                           : (struct rescue_point){.wall_ms = 1};
     uint64_t last_index = SOURCE_BASE;
+    unsigned segments = 0;
+    const struct source_layout *layout = input.data;
+    if (input.len < sizeof(*layout) || input.len < sizeof(*layout) + layout->first_bytes)
+        return;
     if (source_history[0] == '\0')
         source_create();
-    source_store_segment(input);
-    source =
-        (struct rescue_source){.node_folder = source_folder, .progress = source_ignore_progress};
-    if (rescue_source_open(&source, &point) == 0)
+    slice_cut(&input, sizeof(*layout));
+    source_store_segment(1, slice_cut(&input, layout->first_bytes),
+                         layout->faults & SOURCE_UNSEALED);
+    source_store_segment(2, input, layout->faults ^ SOURCE_UNSEALED); /* normally unsealed */
+    source = (struct rescue_source){
+        .node_folder = source_folder, .progress = source_count_segment, .arg = &segments};
+    const int error = rescue_source_open(&source, &point);
+    CHECK(segments < 2 || (layout->faults & SOURCE_FAULTS) == 0);
+    if (error == 0)
         CHECK(rescue_source_read(&source, source_visit, &last_index) == 0 &&
               last_index == (point.index != 0 ? point.index : source.before) - 1);
     rescue_source_close(&source);
@@ -467,13 +503,52 @@ static void give_history(void (*add)(struct slice seed))
     buf_init(&command, 4096);
     entry_encode_raise(&command, 1);
     CHECK(entry_patch_stamp(command.data, command.len, 1) == 0);
+    buf_append(&bytes, &(struct source_layout){0}, sizeof(struct source_layout));
     for (uint64_t term = 299; term <= 300; term++)
         for (uint64_t index = SOURCE_BASE + 1; index <= SOURCE_BASE + 3; index++)
             CHECK(wal_encode_entry(&bytes, &(struct wal_entry){index, term, WAL_COMMAND,
                                                                buf_slice(&command)}) == 0);
-    add(buf_slice(&bytes));
+    for (size_t at = 0; at < bytes.len; at += WAL_ENTRY_HEAD_BYTES + command.len) {
+        ((struct source_layout *)bytes.data)->first_bytes = (uint16_t)at;
+        add(buf_slice(&bytes));
+    }
     buf_fini(&bytes);
     buf_fini(&command);
+}
+
+/* ---- log-end: the input is the twin of an intact record, without its checksum ---- */
+
+static void try_log_end(struct slice input)
+{
+    static const struct wal_end_record intact = {.raft_id = 7, .next_batch = 300};
+    static char path[PATH_BYTES], twin[PATH_BYTES];
+    uint8_t bytes[80];
+    struct wal_end_record record;
+    if (source_history[0] == '\0')
+        source_create();
+    if (path[0] == '\0') { /* in a folder where try_history does not look for it */
+        snprintf(path, sizeof(path), "%s/log/log-end", source_folder);
+        snprintf(twin, sizeof(twin), "%s/log/" WAL_END_RECORD_TWIN, source_folder);
+        CHECK(wal_end_record_store(path, &intact, WAL_END_RECORD_UPDATE) == 0);
+    }
+    if (input.len > sizeof(bytes) - 4)
+        return;
+    memcpy(bytes, input.data, input.len);
+    bytes_put_u32(bytes + input.len, hash_crc32c(0, bytes, input.len));
+    source_store(twin, slice_of(bytes, input.len + 4));
+    const bool is_older = input.len == 72 && memcmp(bytes, "INSIEN1\n", 8) == 0 &&
+                          bytes_get_u64(bytes + 8) == intact.raft_id &&
+                          bytes_get_u64(bytes + 16) < intact.next_batch;
+    CHECK(wal_end_record_load(path, intact.raft_id, &record));
+    CHECK(is_older ? record.next_batch == bytes_get_u64(bytes + 16) &&
+                         record.committed.term == bytes_get_u64(bytes + 64)
+                   : memcmp(&record, &intact, sizeof(record)) == 0);
+}
+
+static void give_log_ends(void (*add)(struct slice seed))
+{
+    static const char record[72] = "INSIEN1\n\7";
+    add(slice_of(record, sizeof(record)));
 }
 
 /* ---- the mark of a rescue node: the input lacks its checksum ---- */
@@ -502,5 +577,6 @@ const struct fuzz_target fuzz_targets[] = {{"peer-message", try_message, give_me
                                            {"records", try_records, give_records},
                                            {"manifest", try_manifest, give_manifests},
                                            {"history", try_history, give_history},
+                                           {"log-end", try_log_end, give_log_ends},
                                            {"rescue-mark", try_rescue_mark, give_rescue_marks},
                                            {NULL, NULL, NULL}};
