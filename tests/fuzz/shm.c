@@ -1,6 +1,9 @@
 /* shm.c - the records of items and queues. */
 #include <stdlib.h>
 
+#include "base/bytes.h"
+#include "shm/map/map_private.h"
+#include "shm/queue_items.h"
 #include "shm/queue_records.h"
 #include "shm/volatile.h"
 #include "tests/fuzz/fuzz.h"
@@ -80,5 +83,49 @@ static void give_queues(void (*add)(struct slice seed))
     }
 }
 
+static struct slice found;
+
+/* Replaces LMDB's function, because the decoders of "origins" and "unique" fetch their records. */
+int mdb_get(MDB_txn *txn, MDB_dbi dbi, MDB_val *key, MDB_val *data)
+{
+    (void)txn;
+    (void)dbi;
+    (void)key;
+    *data = (MDB_val){found.len, (void *)found.data};
+    return 0;
+}
+
+static void try_origin_and_unique(struct slice input)
+{
+    static const struct map map = {.kind = MAP_VOLATILE};
+    uint8_t record[JOB_ID_BYTES + 8];
+    struct slice name;
+    struct job_id job;
+    uint64_t count, renewed_ms;
+    found = input;
+    if (queue_get_origin(&map, NULL, &(struct queue_view){0}, 1, &name, &count) == 0)
+        CHECK(name.len > 0 && name.len <= LIMIT_KEY_BYTES && count == bytes_get_u64(input.data) &&
+              slice_equal(name, slice_of((const uint8_t *)input.data + 8, input.len - 8)));
+    if (queue_get_unique(&map, NULL, 1, slice_text("name"), &job, &renewed_ms) != 0)
+        return;
+    const size_t len = job_id_put(record, &job);
+    bytes_put_u64(record + len, renewed_ms);
+    CHECK(
+        slice_equal(input, slice_of(record, input.len == len && renewed_ms == 0 ? len : len + 8)));
+}
+
+/* A job without and with renewed_ms, and the longest origin. */
+static void give_origins_and_uniques(void (*add)(struct slice seed))
+{
+    uint8_t record[8 + LIMIT_KEY_BYTES] = {0};
+    const size_t len = job_id_put(record, &(struct job_id){1, 300, 70000, 4});
+    add(slice_of(record, len));
+    add(slice_of(record, len + 8));
+    add(slice_of(record, sizeof(record)));
+}
+
 const struct fuzz_target fuzz_targets[] = {
-    {"item", try_item, give_items}, {"queue", try_queue, give_queues}, {NULL, NULL, NULL}};
+    {"item", try_item, give_items},
+    {"queue", try_queue, give_queues},
+    {"origin-unique", try_origin_and_unique, give_origins_and_uniques},
+    {NULL, NULL, NULL}};
