@@ -163,6 +163,14 @@ static void copies_hear_ruling(struct copies_world *world, struct copies_machine
         SIM_MARK(world->sim, copy_stale);
 }
 
+/* As peer_is_sought_at_home. */
+static bool copies_is_sought_at_home(const struct copies_process *process,
+                                     const struct copies_link *link)
+{
+    return link->seat.member_id != 0 && (process->leads || process->leader == RAFT_NONE) &&
+           !peer_claim_may_be_member(&link->seat, &link->holder) && link->announced != link->logged;
+}
+
 static void copies_dial(struct copies_world *world, struct copies_machine *machine, uint32_t name)
 {
     struct copies_link *link = &machine->process.links[name];
@@ -186,6 +194,7 @@ static void copies_dial(struct copies_world *world, struct copies_machine *machi
     }
     link->tries = 0;
     if (ruling != PEER_RULING_ACCEPT) {
+        link->tries = copies_is_sought_at_home(&machine->process, link);
         link->dial_ns = world->now_ns + copies_below(world, 12) * COPIES_TICK_NS;
         copies_hear_ruling(world, machine, ruling, back->seat.member_id);
         return;
@@ -204,14 +213,6 @@ static bool copies_is_open(const struct copies_world *world, const struct copies
            other->links[machine->disk.name].in == machine->process.start_id;
 }
 
-/* As peer_is_sought_at_home. */
-static bool copies_is_sought_at_home(const struct copies_process *process,
-                                     const struct copies_link *link)
-{
-    return link->seat.member_id != 0 && (process->leads || process->leader == RAFT_NONE) &&
-           !peer_claim_may_be_member(&link->seat, &link->holder) && link->announced != link->logged;
-}
-
 void copies_links_tick(struct copies_world *world, struct copies_machine *machine)
 {
     copies_seat(world, machine);
@@ -222,17 +223,17 @@ void copies_links_tick(struct copies_world *world, struct copies_machine *machin
         if (link->out == 0) {
             if (link->dial_ns <= world->now_ns)
                 copies_dial(world, machine, name);
-        } else if (copies_is_sought_at_home(&machine->process, link) &&
-                   world->now_ns - link->opened_ns >= PEER_CLAIM_SILENCE_NS) {
-            copies_redial(world, machine, link);
-            link->tries = 1;
-        } else if (!copies_reaches(world, machine, &world->machines[link->dialed])) {
-            if (world->now_ns - link->reached_ns >= PEER_CLAIM_SILENCE_NS)
-                copies_redial(world, machine, link);
-        } else if (copies_is_open(world, machine, link)) {
+            continue;
+        }
+        const bool is_sought = copies_is_sought_at_home(&machine->process, link);
+        const bool reaches = copies_reaches(world, machine, &world->machines[link->dialed]);
+        if (reaches)
             link->reached_ns = world->now_ns;
-        } else {
+        const uint64_t since_ns = is_sought ? link->opened_ns : link->reached_ns;
+        if ((reaches && !copies_is_open(world, machine, link)) ||
+            world->now_ns - since_ns >= PEER_CLAIM_SILENCE_NS) {
             copies_redial(world, machine, link);
+            link->tries = is_sought;
         }
     }
 }

@@ -133,7 +133,8 @@ static void peer_out_hang_up(struct peer *peer, const char *reason)
     peer->info.is_up = false;
     if (was_steady)
         out->delay_ms = OUT_DELAY_MIN_MS;
-    out->tries += !was_up;
+    out->tries += !was_up || peer_is_sought_at_home(peer); /* the holder's place is the first */
+    out->failures[out->place] += !was_up;
     if (peer_is_wanted(peer))
         peer_out_retry_later(peer);
     else
@@ -163,18 +164,26 @@ static void peer_out_fault(struct peer *peer, enum peer_fault fault, const char 
 /* ---- dialing ---- */
 
 /* Chooses the next address to dial: the peer's places in turn. NULL: no place is known. */
-static const char *peer_out_place(const struct peer *peer)
+static const char *peer_out_choose_place(struct peer *peer)
 {
+    struct peer_out *out = &peer->out;
     const char *places[PEER_PLACES] = {NULL};
     const unsigned count = peer_list_places(peer, places);
-    return count > 0 ? places[peer->out.tries % count] : NULL;
+    if (out->tries == 0)
+        out->failures[0] = 0; /* an outage begins with the address that the resolver prefers */
+    out->place = count > 0 ? out->tries % count : 0;
+    return places[out->place];
+}
+
+static const struct peer_sockaddr *peer_out_target(const struct peer_out *out)
+{
+    return &out->found.list[out->failures[out->place] % out->found.count];
 }
 
 static void peer_out_connect(struct peer *peer)
 {
     struct peer_out *out = &peer->out;
-    const struct peer_sockaddr *to = &out->found.list[out->tries % out->found.count];
-    if (peer_socket_dial(&out->socket, to) != 0) {
+    if (peer_socket_dial(&out->socket, peer_out_target(out)) != 0) {
         peer_out_hang_up(peer, log_errno_text(errno));
         return;
     }
@@ -233,8 +242,8 @@ static void peer_out_resolve(struct peer *peer)
 void peer_out_dial(struct peer *peer)
 {
     struct peer_out *out = &peer->out;
-    const char *place = peer_out_place(peer);
-    if (out->phase != PEER_PHASE_IDLE || !place)
+    const char *place = out->phase == PEER_PHASE_IDLE ? peer_out_choose_place(peer) : NULL;
+    if (!place)
         return;
     loop_timer_clear(peer->peers->loop, &out->timer);
     snprintf(out->address, sizeof(out->address), "%s", place);
@@ -260,13 +269,6 @@ void peer_out_redial(struct peer *peer)
     peer_out_retry_later(peer);
     if (was_up && peer->peers->hooks.down)
         peer->peers->hooks.down(peer->peers->hooks.arg, peer);
-}
-
-/* The holder's address is the first one, so its turn comes again if no other one answers. */
-static void peer_out_seek_at_home(struct peer *peer)
-{
-    peer_out_redial(peer);
-    peer->out.tries = 1;
 }
 
 void peer_out_on_heard(struct peer *peer, uint64_t trip_ns)
@@ -411,7 +413,7 @@ static void peer_out_open(struct peer *peer, const struct peer_head *head,
 {
     struct peers *peers = peer->peers;
     struct peer_out *out = &peer->out;
-    const struct sockaddr_storage *to = &out->found.list[out->tries % out->found.count].storage;
+    const struct sockaddr_storage *to = &peer_out_target(out)->storage;
     if (!peer_out_is_right(peer, head, hello))
         return;
     if (peer_judge(peer, head, hello, to) != PEER_RULING_ACCEPT ||
@@ -594,7 +596,7 @@ static void peer_out_on_timer(void *arg)
         if (out->blocked_ns != 0)
             peer_out_hang_up(peer, "it has stopped reading");
         else if (peer_is_sought_at_home(peer))
-            peer_out_seek_at_home(peer);
+            peer_out_hang_up(peer, "it is not the member, whose own address is tried next");
         else
             peer_reconsider(peer);
         break;

@@ -50,7 +50,9 @@ struct peer_out {
     struct loop_timer timer;
     char address[MEMBER_ADDRESS_BYTES]; /* the address that is dialed */
     struct peer_sockaddrs found;
-    unsigned tries; /* in this outage; chooses the place and its address */
+    unsigned tries;                 /* in this outage; chooses the place */
+    unsigned place;                 /* its position in peer_list_places */
+    unsigned failures[PEER_PLACES]; /* at each position; chooses among a host name's addresses */
     unsigned delay_ms;
     uint64_t since_ns; /* when this phase began */
     bool is_logged;    /* this outage was logged */

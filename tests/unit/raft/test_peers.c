@@ -1,5 +1,7 @@
 /* Connections between nodes: who is who, messages, peers that are slow, gone, or come back. */
 #include <arpa/inet.h>
+#include <dlfcn.h>
+#include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
@@ -138,7 +140,7 @@ Test(peers, a_peer_at_another_address_is_believed)
 }
 
 /* node0 holds a replaced machine of node1, and the member never dials node0. */
-static void peers_find_member_behind_copy(void (*set_role)(struct peers *, bool))
+static void peers_find_member_behind_copy(void (*set_role)(struct peers *, bool), bool hangs_up)
 {
     nodes_init(2, NULL);
     node_open(0, "c");
@@ -156,18 +158,60 @@ static void peers_find_member_behind_copy(void (*set_role)(struct peers *, bool)
     nodes.list[1].port = home;
     nodes.list[0].proxy_port = port_find(true);
     node_open(1, "c");
-    NODES_WAIT(node_is_up(0, 1) && peer_info(node_peer(0, 1))->id == 101);
+    const unsigned downs = nodes.list[0].downs;
+    if (hangs_up) {
+        nodes.list[1].refuses = PEER_STATUS_ASK;
+        node_send(0, 1, 1);
+    }
+    NODES_WAIT(nodes.list[0].downs > downs && node_is_up(0, 1));
+    cr_assert_eq(peer_info(node_peer(0, 1))->id, 101);
     peers_free(&copy);
 }
 
 Test(peers, a_leader_finds_a_member_behind_its_copy)
 {
-    peers_find_member_behind_copy(peers_set_leading);
+    peers_find_member_behind_copy(peers_set_leading, false);
 }
 
 Test(peers, a_node_without_a_leader_finds_a_member_behind_its_copy)
 {
-    peers_find_member_behind_copy(peers_seek);
+    peers_find_member_behind_copy(peers_seek, false);
+}
+
+Test(peers, a_copy_that_hangs_up_is_not_dialed_before_the_member)
+{
+    peers_find_member_behind_copy(peers_set_leading, true);
+}
+
+static char peers_dead_port[PEER_PORT_BYTES];
+
+/* Takes the place of the C library's: "two.test" has two addresses, and the first one is dead. */
+// NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name): its names are reserved
+int getaddrinfo(const char *node, const char *service, const struct addrinfo *hints,
+                struct addrinfo **result)
+{
+    __typeof__(&getaddrinfo) resolve = (__typeof__(resolve))dlsym(RTLD_NEXT, "getaddrinfo");
+    if (!node || strcmp(node, "two.test") != 0)
+        return resolve(node, service, hints, result);
+    CHECK(resolve("127.0.0.1", peers_dead_port, hints, result) == 0);
+    return resolve("127.0.0.1", service, hints, &(*result)->ai_next);
+}
+
+Test(peers, each_address_of_a_host_name_is_dialed_beside_another_place)
+{
+    struct members *members = mem_alloc(sizeof(*members));
+    nodes_init(2, NULL);
+    nodes.list[0].proxy_port = port_find(true);
+    nodes.list[1].proxy_port = port_find(true);
+    snprintf(peers_dead_port, sizeof(peers_dead_port), "%u", nodes.list[1].proxy_port);
+    node_open(0, "c");
+    node_open(1, "c");
+    members->list[members->count++] = (struct member){.id = 101, .name = "node1"};
+    snprintf(members->list[0].raft_address, MEMBER_ADDRESS_BYTES, "two.test:%u",
+             nodes.list[1].port);
+    peers_set_members(nodes.list[0].peers, members);
+    free(members);
+    NODES_WAIT(node_is_up(0, 1));
 }
 
 Test(peers, a_logged_binding_to_all_addresses_is_not_dialed)
