@@ -189,7 +189,7 @@ def test_what_a_node_of_0_3_0_would_ignore_is_not_sent(connect, api, proxy, tmp_
     ]
     for call in calls:
         call.error("UpgradePending", "Unavailable")  # the second wraps the first in Go
-    assert not proxy.seen()
+    assert proxy.seen() == proxy.seen(has("/limits"))  # asks for the level after a slow /healthz
 
     asked = len(proxy.seen(has("/healthz")))
     waiting = connect().open("queue", name="jobs").start("queue.pause")
