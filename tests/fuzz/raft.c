@@ -526,7 +526,7 @@ static void try_log_end(struct slice input)
     struct wal_end_record record;
     if (source_history[0] == '\0')
         source_create();
-    if (path[0] == '\0') { /* in a folder where try_history does not look for it */
+    if (path[0] == '\0') { /* in a folder from which try_history does not read it */
         snprintf(path, sizeof(path), "%s/log/log-end", source_folder);
         snprintf(twin, sizeof(twin), "%s/log/" WAL_END_RECORD_TWIN, source_folder);
         CHECK(wal_end_record_store(path, &intact, WAL_END_RECORD_UPDATE) == 0);
