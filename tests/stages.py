@@ -10,6 +10,7 @@ results in FOLDER. `run` ends with a table of the stages, and fails if one has f
 FOLDER also keeps the commit and the sources with which each stage last ran. --resume leaves out the
 stages that have passed with the same variables, and --only runs just the named ones. The table
 names the folders that have changed since, so that a person can decide which stages to run again.
+Runs of different stages may share FOLDER at the same time.
 
 A stage that begins with `&` runs ahead of its turn, with only the processor time that the others
 leave while they wait. Such stages also run in their order. At its turn, the run waits for it, and
@@ -22,6 +23,7 @@ import argparse
 import collections
 import contextlib
 import dataclasses
+import fcntl
 import hashlib
 import json
 import os
@@ -90,10 +92,15 @@ def read_stages(folder: Path) -> list[Stage]:
     return [Stage(**one) for one in json.loads(record.read_text())] if record.exists() else []
 
 
-def write_stages(folder: Path, stages: list[Stage]) -> None:
-    written = folder / f"{RECORD}.new"
-    written.write_text(json.dumps([dataclasses.asdict(stage) for stage in stages]))
-    written.replace(folder / RECORD)
+def record_stages(folder: Path, names: list[str], *ended: Stage) -> None:
+    """Keeps what other runs have recorded meanwhile."""
+    with open(folder / f"{RECORD}.lock", "wb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        known = {stage.name: stage for stage in [*read_stages(folder), *ended]}
+        stages = [dataclasses.asdict(known.get(name, Stage(name))) for name in names]
+        written = folder / f"{RECORD}.new"
+        written.write_text(json.dumps(stages))
+        written.replace(folder / RECORD)
 
 
 def print_stages(stages: list[Stage]) -> None:
@@ -164,7 +171,7 @@ def run(folder: Path, names: list[str], make: list[str], resumes: bool, only: li
     if len(commands) == len(stages):
         shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True, exist_ok=True)
-    write_stages(folder, list(stages.values()))
+    record_stages(folder, names)
 
     at_first = digest_sources()
     with run_ahead([commands[name] for name in commands if name.startswith("&")]) as statuses:
@@ -179,9 +186,9 @@ def run(folder: Path, names: list[str], make: list[str], resumes: bool, only: li
             # A stage proves nothing about sources that have changed under it.
             proven = sources | dict.fromkeys(changed_places(sources, digest_sources()), "unknown")
             stages[name] = Stage(name, status == 0, seconds, commit, proven, variables)
-            write_stages(folder, list(stages.values()))
+            record_stages(folder, names, stages[name])
 
-    print_stages(list(stages.values()))
+    print_stages(read_stages(folder))
     suite.print_total([folder])
     return 0 if all(stages[name].has_passed for name in commands) else 1
 
