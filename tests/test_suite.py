@@ -169,6 +169,12 @@ def test_a_resumed_run_repeats_only_the_stages_that_have_not_passed(stages, tmp_
     assert stages() == (0, ["one", "two2", "three"], ["ok"] * 3)
 
 
+def test_a_run_keeps_what_another_one_records_meanwhile(stages, tmp_path):
+    inner = f"MAKEFLAGS= {TESTS}/stages.py run results --only one one outer >/dev/null"
+    (tmp_path / "Makefile").write_text(f"{MAKEFILE}outer:\n\t@{inner}\n")
+    assert stages("--only", "outer", names=["one", "outer"]) == (0, ["one"], ["ok", "ok"])
+
+
 def changes(folder):
     """For each stage that has run with other sources, the places that differ."""
     return dict(re.findall(r":\d\d  (\w+).*\n +at \w+; changed since: (.*)", report(folder)))
