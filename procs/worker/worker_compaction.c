@@ -95,13 +95,14 @@ static const char *compaction_folder(const struct worker *worker)
 
 /* The last process that closes a deleted file has to free its pages. In a gateway, that would stall
  * all requests for a third of a second per GiB. */
-static void compaction_close_last(struct map **map)
+static void compaction_close_last(struct worker_compaction *compaction)
 {
     const uint64_t end_ns = clock_boot_ns() + COMPACTION_READERS_NS;
 
-    while (map_has_readers(*map) && clock_boot_ns() < end_ns)
+    while (map_has_readers(compaction->closes) && !atomic_load(&compaction->is_awaited) &&
+           clock_boot_ns() < end_ns)
         duty_cycle_sleep(COMPACTION_WAIT_NS);
-    map_close(map);
+    map_close(&compaction->closes);
 }
 
 static void compaction_run(struct helper_job *job)
@@ -110,7 +111,7 @@ static void compaction_run(struct helper_job *job)
 
     if (compaction->closes != NULL) {
         spool_close(&compaction->spool);
-        compaction_close_last(&compaction->closes);
+        compaction_close_last(compaction);
     } else if (spool_follow(&compaction->spool, compaction->end) != 0) {
         LOG_WARN("compaction_write_failed", LOG_ERRNO(errno)); /* the kernel will try again */
     }
@@ -123,6 +124,7 @@ static void compaction_help(struct worker *worker, struct map *closes)
     compaction->closes = closes;
     compaction->spool.is_background = !place_is_frozen(worker);
     compaction->is_helped = true;
+    atomic_store(&compaction->is_awaited, false);
     if (compaction->helper == NULL)
         compaction->helper = helper_new(worker->loop);
     helper_give(compaction->helper, &compaction->job);
@@ -350,13 +352,19 @@ static bool compaction_may_begin(const struct worker *worker)
 }
 
 /* A copy for a snapshot may take minutes, so it is cancelled. Raft asks for another one. */
+static void compaction_make_way_for_move(struct worker *worker)
+{
+    if (worker->making.is_running)
+        snapshot_copy_cancel(&worker->making.copy);
+    atomic_store(&worker->compaction.is_awaited, true);
+}
+
 static void compaction_begin_move(struct worker *worker)
 {
     struct worker_compaction *compaction = &worker->compaction;
 
     compaction_abandon(worker);
-    if (worker->making.is_running)
-        snapshot_copy_cancel(&worker->making.copy);
+    compaction_make_way_for_move(worker);
     if (!compaction_is_idle(worker)) {
         loop_timer_set(worker->loop, &compaction->timer, clock_boot_ns() + COMPACTION_WAIT_NS);
         return;
@@ -386,8 +394,8 @@ void worker_compaction_consider(struct worker *worker)
     const bool is_outgrown = move == PLACE_LEAVE && compaction->walk == NULL &&
                              now_ns >= compaction->retry_ns &&
                              compaction_fits(worker, &usage, true);
-    if (is_outgrown && worker->making.is_running)
-        snapshot_copy_cancel(&worker->making.copy); /* the map grows fastest while it is copied */
+    if (is_outgrown)
+        compaction_make_way_for_move(worker); /* the map grows fastest while it is copied */
     if (!compaction_may_begin(worker))
         return;
     compaction->before = usage;

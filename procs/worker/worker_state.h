@@ -7,6 +7,8 @@
 #ifndef INSI_PROCS_WORKER_WORKER_STATE_H
 #define INSI_PROCS_WORKER_WORKER_STATE_H
 
+#include <stdatomic.h>
+
 #include "base/buf.h"
 #include "base/limits.h"
 #include "base/log_limit.h"
@@ -116,7 +118,8 @@ struct worker_compaction { /* replaces the map by one without free pages */
     struct map_usage before;       /* usage of the old map */
     uint64_t begun_ns, worked_ns;  /* worked_ns: in steps, since the last pause */
     struct free_pages free_pages;
-    bool is_for_speed; /* the space of the free pages alone would not justify this one */
+    bool is_for_speed;      /* the space of the free pages alone would not justify this one */
+    atomic_bool is_awaited; /* a move to the disk waits for the helper, which reads this */
 
     bool is_helped;     /* the helper's thread owns the fields below */
     struct map *closes; /* NULL: the helper only writes to the disk what the steps have added */

@@ -1,7 +1,12 @@
 """Maps that are replaced by compact ones."""
 
+import fcntl
+import time
+from contextlib import closing
+
 import pytest
 
+from harness import maps, timing
 from harness.client import expect
 from harness.wait import until
 
@@ -33,3 +38,24 @@ def test_an_idle_gateway_does_not_keep_the_old_map(make_cluster):
     until(lambda: not deleted_maps(node, "cacheq"), "its worker has closed it, too")
     expect(client.cache_get("k0"), 404)
     client.close()
+
+
+@pytest.mark.timing
+def test_the_worker_waits_for_readers_of_the_old_map_but_a_move_does_not(on_tmpfs):
+    cluster, (tmpfs,) = on_tmpfs([128])
+    node = cluster.nodes[0]
+    path = f"/proc/{node.process.pid}/root{maps.folder(node, 'cacheq')}/volatile.mdb"
+    with closing(node.root()) as root, open(path, "rb") as reader:
+        fcntl.lockf(reader, fcntl.LOCK_SH)  # as a frozen gateway would
+        for n in range(25):
+            expect(root.cache_set(f"k{n}", LARGE, 3000), 200)
+        kept_until = time.monotonic() + 2  # at least
+        for n in range(25):
+            expect(root.cache_delete(f"k{n}"), 200)
+        node.log.wait_for("map_compacted")
+        tmpfs.fill(0)
+        assert deleted_maps(node, "cacheq") or time.monotonic() > kept_until
+        begun = time.monotonic()
+        expect(root.cache_set("k", LARGE, 3000), 200)
+        timing.expect_below(time.monotonic() - begun, 1, "the write that waits for the move")
+        node.log.wait_for("map_moved_to_disk", process="cacheq")
