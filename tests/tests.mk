@@ -163,7 +163,7 @@ link-kills: $(BUILD)/tests/unit-ipc
 # ---- decoders against damaged input: one program per layer, with the samples of its unit tests --
 # With FUZZ=1, by clang, they are run by libFuzzer.
 .PHONY: fuzz fuzz-short fuzzers
-FUZZERS := $(addprefix $(BUILD)/tests/fuzz-,base ipc shm raft gateway)
+FUZZERS := $(addprefix $(BUILD)/tests/fuzz-,base ipc shm raft gateway insic)
 FUZZ_RUNNER := tests/fuzz/$(if $(FUZZ),libfuzzer,mutate).c
 fuzz = $(call program,$(BUILD)/tests/fuzz-$(1),tests/fuzz/$(1).c $(FUZZ_RUNNER) $(2),$(3),$(4) \
 	$(if $(FUZZ),-fsanitize=fuzzer))
@@ -173,6 +173,7 @@ $(eval $(call fuzz,shm,,$(LIB_SHM) $(LIB_BASE),$(SYS_STATE)))
 $(eval $(call fuzz,raft,tests/unit/raft/peer_samples.c $(call without_main,$(RAFT_SRC)),$(OWN_RAFT),\
 	$(SYS_RAFT) -Wl$(comma)--wrap=wal_read))
 $(eval $(call fuzz,gateway,$(call without_main,$(GATEWAY_SRC)),$(OWN_GATEWAY),$(SYS_GATEWAY)))
+$(eval $(call fuzz,insic,$(call without_main,$(INSIC_SRC)),$(OWN_INSIC),$(SYS_INSIC)))
 
 ## make fuzz-short    decoders against some damaged input, always the same (FUZZ_INPUTS=, FUZZ_SEED=)
 FUZZ_INPUTS ?= 200000
