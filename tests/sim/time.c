@@ -266,6 +266,18 @@ uint64_t sim_time_stamp(struct sim_world *world, struct sim_node *node)
 
 /* ---- wrong wall clocks ---- */
 
+/* Whether the node's poll still counts a wall clock that was ahead, and whose correction it has not
+ * heard of. */
+static bool sim_time_polls_wrong_clock(const struct sim_world *world, const struct sim_node *node)
+{
+    const struct node_clock *clock = &node->time.clock;
+    const int64_t right_ms = sim_time_real_ms(world) - sim_time_boot_ms(world, node);
+    for (uint32_t i = 0; node->raft && !clock->is_known && i < clock->poll.count; i++)
+        if (clock->poll.reports[i].offset_ns / (int64_t)SIM_MS > right_ms + TIME_SLACK_MS)
+            return true;
+    return false;
+}
+
 /* Sets one clock at a time, and only if the others can outvote it. INSI promises nothing else. */
 void sim_time_set_wall(struct sim_world *world, struct sim_node *node)
 {
@@ -273,7 +285,8 @@ void sim_time_set_wall(struct sim_world *world, struct sim_node *node)
     for (uint32_t i = 0; i < node->config->count; i++)
         voters += node->config->members[i].voter;
     for (uint32_t i = 0; i < world->node_count; i++)
-        if (&world->nodes[i] != node && !sim_time_is_right(&world->nodes[i]))
+        if ((&world->nodes[i] != node && !sim_time_is_right(&world->nodes[i])) ||
+            (sim_time_is_right(node) && sim_time_polls_wrong_clock(world, &world->nodes[i])))
             return;
     if (voters < 3)
         return;
