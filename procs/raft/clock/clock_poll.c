@@ -2,6 +2,7 @@
 #include "procs/raft/clock/clock_poll.h"
 
 #include <stdlib.h>
+#include <sys/param.h>
 
 #include "procs/raft/core/mutation.h"
 
@@ -19,13 +20,24 @@ static bool clock_report_is_better(const struct clock_report *a, const struct cl
     return a->source != b->source ? a->source > b->source : a->trip_ns < b->trip_ns;
 }
 
+/* Whether the node's wall clock was set between two guesses, as NTP does after a boot. */
+static bool clock_report_is_corrected(const struct clock_report *old,
+                                      const struct clock_report *report)
+{
+    const uint64_t apart_ns = (uint64_t)MAX(old->offset_ns, report->offset_ns) -
+                              (uint64_t)MIN(old->offset_ns, report->offset_ns);
+    return old->source == CLOCK_GUESSED && apart_ns > old->trip_ns + report->trip_ns;
+}
+
 void clock_poll_note(struct clock_poll *poll, const struct clock_report *report)
 {
     uint32_t place = clock_poll_place(poll, report->id);
     bool is_new = place == poll->count;
-    if (is_new ? place == LIMIT_NODES : clock_report_is_better(&poll->reports[place], report))
+    if (place == LIMIT_NODES)
         return;
-    poll->reports[place] = *report;
+    struct clock_report *kept = &poll->reports[place];
+    if (is_new || !clock_report_is_better(kept, report) || clock_report_is_corrected(kept, report))
+        *kept = *report;
     poll->count += is_new;
 }
 

@@ -41,7 +41,7 @@ struct clock_voter { /* another voter */
     bool is_mute;    /* connected, but of level 0: it answers only while it leads */
 };
 
-/* Keeps the best report of each node. */
+/* Keeps the best report of each node, but no guess that a later one contradicts. */
 void clock_poll_note(struct clock_poll *poll, const struct clock_report *report);
 
 /* own: this node's report. is_late: the wait of rule 4 is over. False: wait for more reports. */

@@ -77,6 +77,24 @@ Test(clock_poll, one_wall_clock_alone_decides_nothing)
     cr_assert_eq(decided_ns, 101 * S);
 }
 
+Test(clock_poll, a_corrected_wall_clock_replaces_its_faster_guess)
+{
+    own.offset_ns = 7300 * S;
+    voters(3, 1);
+    report(1, CLOCK_GUESSED, 1, 7300 * S);
+    report(1, CLOCK_GUESSED, 2, 100 * S);
+    report(1, CLOCK_GUESSED, 3 * S, 98 * S); /* its delay explains the difference */
+    cr_assert(decide(false));
+    cr_assert_eq(decided_ns, 100 * S);
+    report(1, CLOCK_GUESSED, 4, 200 * S);
+    cr_assert(decide(false));
+    cr_assert_eq(decided_ns, 200 * S);
+    report(1, CLOCK_REMEMBERED, 5, 50 * S);
+    report(1, CLOCK_GUESSED, 1, 7300 * S);
+    cr_assert(decide(false));
+    cr_assert_eq(decided_ns, 50 * S, "no guess replaces a memory");
+}
+
 Test(clock_poll, nobody_waits_for_nodes_that_are_gone)
 {
     voters(5, 2);
