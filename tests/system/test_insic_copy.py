@@ -547,7 +547,7 @@ def test_memory_does_not_grow_with_the_data(pair, differ):
             if differ:
                 ok(pair.now.set(f"{prefix}{number}", "w" * (1 << 20)))
         ok(pair.past.blob("PUT", prefix, bytes(count << 20)))
-        for client in pair.past, pair.now:  # a slow copy outlasts limits.idleTimeout
+        for client in pair.past, pair.now:  # the node may close them during a slow copy
             client.close()
         words = pair.words("keys", prefix, "-o", "json")
         process = subprocess.Popen([INSIC, *words], stdout=subprocess.DEVNULL)
