@@ -1,5 +1,6 @@
 """The caches. test_python.py runs the same suite with the oldest Django."""
 
+import asyncio
 import itertools
 import os
 import random
@@ -15,6 +16,7 @@ import insi.django
 import pytest
 import redis
 import test_backend_cache as upstream
+from asgiref.sync import async_to_sync
 from cachelib.serializers import JSONSerializer
 from conformance import proxy as faults
 from insi.channels import ChannelLayer
@@ -99,6 +101,30 @@ def test_a_counter_survives_a_refusal_of_other_calls(firewall, lenient):
     limit.times = 0
     count = lenient.inc if isinstance(lenient, InsiCache) else lenient.incr
     assert count("visits") == 8
+
+
+def test_a_free_lock_does_not_seem_taken_after_a_refusal_of_other_calls(firewall, lenient):
+    lenient.set("page", 1)
+    limit = firewall.always(faults.is_any, faults.reply(Answer(403, b"")))
+    assert lenient.get("page") is None
+    limit.times = 0
+    assert lenient.add("lock", 1) and not lenient.add("lock", 2)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_get_or_set_does_not_feed_a_rate_limit(firewall, is_async):
+    cache = insi.django.Cache("", {"OPTIONS": {"ignore_exceptions": True}})
+    get_or_set = async_to_sync(cache.aget_or_set) if is_async else cache.get_or_set
+    assert get_or_set("page", "old") == get_or_set("page", "new") == "old"
+    limit, began = firewall.always(faults.is_any, faults.reply(Answer(403, b""))), time.monotonic()
+    for _ in range(100):
+        assert get_or_set("page", "new") == get_or_set("page", lambda: "new") == "new"
+    assert limit.used <= 9 + 4 * (time.monotonic() - began)
+
+
+def test_aget_or_set_computes_its_value_in_the_event_loop(firewall):
+    get_or_set = async_to_sync(insi.django.Cache("", {}).aget_or_set)
+    assert get_or_set("page", lambda: asyncio.get_running_loop().is_running()) is True
 
 
 def test_refused_writes_of_one_key_share_its_deletion(firewall, lenient):

@@ -98,6 +98,13 @@ class ObjectCache:
     def with_ttl(self, ttl: float, write: Callable[[float], T], evictable: bool = False) -> T:
         return self._cluster.with_ttl(ttl, write, evictable=evictable, max_ttl=self._max_ttl)
 
+    def _may_skip(self, key: Key | None) -> bool:
+        return self._ignores_outages and (not key or key.has_copy or not key.is_session)
+
+    def is_shut_out(self, key: Key) -> bool:
+        """Whether the key reads as missing for now, because a proxy seems to refuse everything."""
+        return self._may_skip(key) and self._pending.is_shut_out
+
     def _unless_down(
         self,
         call: Callable[[], T],
@@ -109,10 +116,10 @@ class ObjectCache:
         """Makes a call that changes these keys. With `ignore_exceptions`, it may skip it.
 
         A session without a copy is neither skipped nor deleted. A call that `insists` is tried
-        despite earlier refusals: skipping it would delay a logout, or delete a counter.
+        despite earlier refusals: skipping it would delay a logout, delete a counter, or make a
+        free lock seem taken.
         """
-        is_session, has_copy = key and key.is_session, key and key.has_copy
-        may_skip = self._ignores_outages and (has_copy or not is_session)
+        may_skip, has_copy = self._may_skip(key), key and key.has_copy
         self._pending.catch_up()
         if may_skip and (self._pending.is_down or (self._pending.is_shut_out and not insists)):
             self._pending.add(changes)
@@ -210,7 +217,7 @@ class ObjectCache:
                 log.warning("cannot add a cache entry: %r", error)
                 return False
 
-        return self._unless_down(create, False, key)
+        return self._unless_down(create, False, key, insists=True)
 
     def touch(self, key: Key, ttl: float) -> bool:
         if not ttl:
