@@ -77,6 +77,18 @@ Test(clock_poll, one_wall_clock_alone_decides_nothing)
     cr_assert_eq(decided_ns, 101 * S);
 }
 
+Test(clock_poll, a_better_report_replaces_a_memory)
+{
+    voters(3, 1);
+    report(1, CLOCK_REMEMBERED, S, 50 * S);
+    report(1, CLOCK_REMEMBERED, 1, 51 * S);
+    cr_assert(decide(false));
+    cr_assert_eq(decided_ns, 51 * S);
+    report(1, CLOCK_FOLLOWED, S, 52 * S);
+    cr_assert(decide(false));
+    cr_assert_eq(decided_ns, 52 * S);
+}
+
 Test(clock_poll, a_corrected_wall_clock_replaces_its_faster_guess)
 {
     own.offset_ns = 7300 * S;

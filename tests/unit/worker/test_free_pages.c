@@ -61,7 +61,7 @@ Test(free_pages, dirty_pages_accumulate_only_a_little_and_only_for_a_gain)
         const uint64_t added_bytes =
             write_for_a_minute(free_bytes, reused_bytes, data_bytes).burst_bytes - second_bytes;
         cr_assert_leq(added_bytes, MIN(4 * second_bytes, 32 * MIB), "seed %u", seed);
-        if (free_bytes > 4 * second_bytes || data_bytes > 2 * free_bytes + MIB / 2)
+        if (free_bytes > 4 * second_bytes || second_bytes > free_bytes * 5 / 4 + MIB / 2)
             cr_assert_eq(added_bytes, 0, "seed %u", seed);
     }
     cr_assert_not(free_pages_delay_writeback(&(struct free_pages_dirt){0}, 0, 0),
@@ -128,6 +128,14 @@ Test(free_pages, one_of_the_remedies_applies_at_any_rate)
             write_for_a_minute(free_bytes, map.load.disk_commits * (32 << 10), 0);
         cr_assert(traffic.written_bytes == free_bytes || run(&map, free_bytes, HOUR) != 0,
                   "seed %u", seed);
+    }
+}
+
+Test(free_pages, those_of_a_new_map_stay_at_any_rate)
+{
+    for (unsigned commits = 1; commits < 100; commits++) {
+        struct aged_map map = {.used_bytes = MIB, .load.disk_commits = commits};
+        cr_assert_eq(run(&map, MIB, HOUR), 0, "%u commits a second", commits);
     }
 }
 
