@@ -150,7 +150,9 @@ static void compaction_done(struct helper_job *job)
     compaction->is_helped = false;
     if (compaction->left != NULL)
         compaction_leave(worker, compaction->left);
-    else if (compaction->walk != NULL && !compaction->is_over)
+    else if (compaction->walk == NULL)
+        worker_compaction_consider(worker); /* none could begin while the helper was busy */
+    else if (!compaction->is_over)
         loop_timer_set(worker->loop, &compaction->timer, loop_now_ns(worker->loop));
 }
 

@@ -59,3 +59,17 @@ def test_the_worker_waits_for_readers_of_the_old_map_but_a_move_does_not(on_tmpf
         expect(root.cache_set("k", LARGE, 3000), 200)
         timing.expect_below(time.monotonic() - begun, 1, "the write that waits for the move")
         node.log.wait_for("map_moved_to_disk", process="cacheq")
+
+
+def test_what_is_deleted_during_the_wait_for_readers_is_compacted_too(make_cluster):
+    node = make_cluster(1).start().nodes[0]
+    path = f"{maps.folder(node, 'cacheq')}/volatile.mdb"
+    with closing(node.root()) as root, open(path, "rb") as reader:
+        fcntl.lockf(reader, fcntl.LOCK_SH)  # as a frozen gateway would
+        for n in range(60):
+            expect(root.cache_set(f"k{n}", LARGE, 3000), 200)
+        for half in range(30), range(30, 60):
+            position = node.log.size()
+            for n in half:
+                expect(root.cache_delete(f"k{n}"), 200)
+            node.log.wait_for("map_compacted", position, 30)
