@@ -50,8 +50,8 @@ def remove_leftovers():
             if name.startswith(PREFIX):
                 try:
                     _remove_if_left(os.path.join(place, name))
-                except FileNotFoundError:
-                    pass  # another run removed it
+                except (FileNotFoundError, PermissionError):
+                    pass  # another run removed it, or it belongs to another user
 
 
 class Scratch:
