@@ -109,6 +109,7 @@ def test_a_free_lock_does_not_seem_taken_after_a_refusal_of_other_calls(firewall
     assert lenient.get("page") is None
     limit.times = 0
     assert lenient.add("lock", 1) and not lenient.add("lock", 2)
+    assert lenient.get("lock") == 1, "its holder checks this before the release"
 
 
 @pytest.mark.parametrize("is_async", [False, True])

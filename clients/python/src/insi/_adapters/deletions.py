@@ -106,6 +106,10 @@ class PendingDeletions:
                 return
         self._refused_probe = None
 
+    def note_success(self) -> None:
+        """A call has passed, so the proxy does not refuse everything."""
+        self._refused_probe, self._shut_out_until = None, 0.0
+
     def catch_up(self) -> None:
         """Call it before each use of the cache."""
         self._notice_fork()

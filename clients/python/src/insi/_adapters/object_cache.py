@@ -208,6 +208,7 @@ class ObjectCache:
                 return self.db.cache.get(name) is None
             try:
                 self.with_ttl(ttl, lambda ttl: self.db.cache.create(name, data, ttl))
+                self._pending.note_success()  # the holder of a lock must be able to read it
                 return True
             except errors.Conflict:
                 return False
