@@ -1,6 +1,5 @@
 """The caches. test_python.py runs the same suite with the oldest Django."""
 
-import asyncio
 import itertools
 import os
 import random
@@ -16,7 +15,6 @@ import insi.django
 import pytest
 import redis
 import test_backend_cache as upstream
-from asgiref.sync import async_to_sync
 from cachelib.serializers import JSONSerializer
 from conformance import proxy as faults
 from insi.channels import ChannelLayer
@@ -112,20 +110,14 @@ def test_a_free_lock_does_not_seem_taken_after_a_refusal_of_other_calls(firewall
     assert lenient.get("lock") == 1, "its holder checks this before the release"
 
 
-@pytest.mark.parametrize("is_async", [False, True])
-def test_get_or_set_does_not_feed_a_rate_limit(firewall, is_async):
+@pytest.mark.parametrize("key, expected", [("known", "old"), ("missing", "new")])
+def test_get_or_set_returns_the_stored_value_after_a_refusal(firewall, key, expected):
     cache = insi.django.Cache("", {"OPTIONS": {"ignore_exceptions": True}})
-    get_or_set = async_to_sync(cache.aget_or_set) if is_async else cache.get_or_set
-    assert get_or_set("page", "old") == get_or_set("page", "new") == "old"
-    limit, began = firewall.always(faults.is_any, faults.reply(Answer(403, b""))), time.monotonic()
-    for _ in range(100):
-        assert get_or_set("page", "new") == get_or_set("page", lambda: "new") == "new"
-    assert limit.used <= 9 + 4 * (time.monotonic() - began)
-
-
-def test_aget_or_set_computes_its_value_in_the_event_loop(firewall):
-    get_or_set = async_to_sync(insi.django.Cache("", {}).aget_or_set)
-    assert get_or_set("page", lambda: asyncio.get_running_loop().is_running()) is True
+    cache.set("known", "old")
+    limit = firewall.always(faults.is_any, faults.reply(Answer(403, b"")))
+    assert cache.get("page") is None
+    limit.times = 0
+    assert cache.get_or_set(key, "new") == cache.get(key) == expected
 
 
 def test_refused_writes_of_one_key_share_its_deletion(firewall, lenient):

@@ -70,13 +70,6 @@ class Cache(BaseCache):
     ) -> bool:
         return self._cache.add(self._key(key, version), value, self._seconds(timeout))
 
-    def get_or_set(
-        self, key: Any, default: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
-    ) -> Any:
-        if self._cache.is_shut_out(self._key(key, version)):  # `add` would prolong a rate limit
-            return default() if callable(default) else default
-        return super().get_or_set(key, default, timeout, version)
-
     def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         return self._cache.touch(self._key(key, version), self._seconds(timeout))
 
@@ -104,18 +97,6 @@ class Cache(BaseCache):
 
     def clear(self) -> None:
         self._cache.clear()
-
-    async def aget_or_set(
-        self, key: Any, default: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
-    ) -> Any:
-        # Django 6.1 would run our `get_or_set` in a thread, and so call `default` outside the loop.
-        missing = object()
-        if (value := await self.aget(key, missing, version=version)) is not missing:
-            return value
-        value = default() if callable(default) else default
-        if not self._cache.is_shut_out(self._key(key, version)):
-            await self.aadd(key, value, timeout=timeout, version=version)
-        return await self.aget(key, value, version=version)
 
     async def aincr(self, key: Any, delta: int = 1, version: int | None = None) -> Any:
         # Django's own reads and then sets, which loses concurrent increments and the timeout.

@@ -98,13 +98,6 @@ class ObjectCache:
     def with_ttl(self, ttl: float, write: Callable[[float], T], evictable: bool = False) -> T:
         return self._cluster.with_ttl(ttl, write, evictable=evictable, max_ttl=self._max_ttl)
 
-    def _may_skip(self, key: Key | None) -> bool:
-        return self._ignores_outages and (not key or key.has_copy or not key.is_session)
-
-    def is_shut_out(self, key: Key) -> bool:
-        """Whether the key reads as missing for now, because a proxy seems to refuse everything."""
-        return self._may_skip(key) and self._pending.is_shut_out
-
     def _unless_down(
         self,
         call: Callable[[], T],
@@ -119,7 +112,8 @@ class ObjectCache:
         despite earlier refusals: skipping it would delay a logout, delete a counter, or make a
         free lock seem taken.
         """
-        may_skip, has_copy = self._may_skip(key), key and key.has_copy
+        is_session, has_copy = key and key.is_session, key and key.has_copy
+        may_skip = self._ignores_outages and (has_copy or not is_session)
         self._pending.catch_up()
         if may_skip and (self._pending.is_down or (self._pending.is_shut_out and not insists)):
             self._pending.add(changes)
@@ -208,15 +202,16 @@ class ObjectCache:
                 return self.db.cache.get(name) is None
             try:
                 self.with_ttl(ttl, lambda ttl: self.db.cache.create(name, data, ttl))
-                self._pending.note_success()  # the holder of a lock must be able to read it
-                return True
+                is_new = True
             except errors.Conflict:
-                return False
+                is_new = False
             except _CANNOT_STORE as error:
                 if key.is_session:  # Django would try 10,000 other keys
                     raise
                 log.warning("cannot add a cache entry: %r", error)
                 return False
+            self._pending.note_success()  # the entry exists, so it must not read as missing
+            return is_new
 
         return self._unless_down(create, False, key, insists=True)
 
