@@ -5,7 +5,7 @@ go 1.26.0
 require (
 	github.com/nats-io/nats.go v1.56.0
 	go.etcd.io/etcd/client/v3 v3.7.5
-	insi.internal/insi v0.10.0
+	insi.internal/insi v1.0.0
 )
 
 require (
