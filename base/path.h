@@ -11,7 +11,7 @@
  *                                for them when insid started
  *   <dataDir>/<node>/snapshots/  a folder per snapshot          (raft, state workers)
  *   <dataDir>/<node>/aside/      what insid --resolve has moved   (procs/raft/diagnose/resolve.h)
- *   <dataDir>/+undo/             the temporary node             (base/temporary/folder.h)
+ *   <dataDir>/+undo/             the temporary node             (base/backup/temporary/folder.h)
  *   <runDir>/<node>/             NNG sockets, control.sock, insid.pid;
  *                                without runDir: <dataDir>/<node>/run/, or run/ in the next folder
  *                                if that path is too long for a socket

@@ -7,7 +7,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "insic/print.h"
+#include "insic/text/print.h"
 
 #define TOKEN COMMAND_NEEDS_TOKEN
 #define ROOT COMMAND_NEEDS_ROOT

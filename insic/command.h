@@ -4,8 +4,8 @@
 
 #include <stdio.h>
 
-#include "insic/arguments.h"
-#include "insic/client.h"
+#include "insic/net/client.h"
+#include "insic/text/arguments.h"
 
 enum command_needs {
     COMMAND_NEEDS_TOKEN, /* any token */

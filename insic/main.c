@@ -8,8 +8,8 @@
 #include "base/error.h"
 #include "base/version.h"
 #include "insic/command.h"
-#include "insic/print.h"
-#include "insic/terminal.h"
+#include "insic/text/print.h"
+#include "insic/text/terminal.h"
 
 /* With stdin, stdout or stderr closed a socket or file would take its number, and results would be
  * written into it. A read-only stand-in makes writing to it fail instead. */

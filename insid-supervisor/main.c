@@ -10,6 +10,7 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "base/backup/temporary/folder.h"
 #include "base/check.h"
 #include "base/cores.h"
 #include "base/error.h"
@@ -17,7 +18,6 @@
 #include "base/memory.h"
 #include "base/path.h"
 #include "base/spawn.h"
-#include "base/temporary/folder.h"
 #include "base/version.h"
 #include "insid-supervisor/config_file.h"
 #include "insid-supervisor/ctl.h"

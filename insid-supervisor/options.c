@@ -5,9 +5,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/backup/rescue.h"
 #include "base/config/config.h"
 #include "base/error.h"
-#include "base/rescue.h"
 
 enum {
     OPTION_HOST = 1,

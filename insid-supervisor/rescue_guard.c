@@ -12,9 +12,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/archive/archive.h"
+#include "base/backup/archive/archive.h"
+#include "base/backup/rescue.h"
 #include "base/error.h"
-#include "base/rescue.h"
 #include "insid-supervisor/node.h"
 
 static bool rescue_guard_is_marked(const struct node_paths *paths)

@@ -8,7 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/archive/archive.h"
+#include "base/backup/archive/archive.h"
 #include "base/error.h"
 #include "base/file.h"
 #include "base/log.h"

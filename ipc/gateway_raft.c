@@ -1,7 +1,7 @@
 /* gateway_raft.c - the fields of the messages between gateways and raft. */
 #include "ipc/gateway_raft.h"
 
-#include "base/archive/archive_format.h"
+#include "base/backup/archive/archive_format.h"
 #include "base/limits.h"
 #include "ipc/link_fields.h"
 

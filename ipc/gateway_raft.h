@@ -125,7 +125,7 @@ struct msg_cluster_release { /* the release that a member runs, as reported to t
     X(cacheq_on_disk)                                                                              \
     X(events_on_disk)                                                                              \
     X(history_seconds)     /* how far back its history reaches; unknown if it has none */          \
-    X(archive_age_seconds) /* of the date in base/archive/archive_mark.h */
+    X(archive_age_seconds) /* of the date in base/backup/archive/archive_mark.h */
 
 struct msg_figures {
 #define X(name) uint64_t name;
@@ -219,7 +219,7 @@ struct msg_log_answer {
     uint64_t id;
     /* 0. E_NO_LEADER: raft is not up to date yet. E_BUSY: another request waits. E_IO. */
     uint64_t error;
-    struct slice excerpt; /* base/archive/archive_format.h */
+    struct slice excerpt; /* base/backup/archive/archive_format.h */
 };
 int msg_log_answer_send(struct link *link, const struct msg_log_answer *msg);
 int msg_log_answer_decode(struct msg_log_answer *msg, struct unpack *body);

@@ -11,8 +11,8 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "insic/archive/prune.h"
-#include "insic/backup_download.h"
-#include "insic/print.h"
+#include "insic/net/backup_download.h"
+#include "insic/text/print.h"
 
 #define CHORES_DAY_MS (24ull * 3600 * 1000)
 #define CHORES_LOG_BYTES (1ull << 30)

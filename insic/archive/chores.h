@@ -8,7 +8,7 @@
 #define INSI_INSIC_ARCHIVE_CHORES_H
 
 #include "insic/archive/store.h"
-#include "insic/client.h"
+#include "insic/net/client.h"
 
 struct archive_chores {
     /* Set by the caller, with everything else zeroed. */

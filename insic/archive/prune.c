@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "base/error.h"
-#include "insic/print.h"
+#include "insic/text/print.h"
 
 struct prune {
     const struct archive *archive;

@@ -7,7 +7,7 @@
 
 #include "base/clock.h"
 #include "base/error.h"
-#include "insic/print.h"
+#include "insic/text/print.h"
 
 #define PULL_SILENCE_MS 2000
 #define PULL_TIMEOUT_MS 60000 /* for a response that trickles */

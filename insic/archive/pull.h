@@ -7,7 +7,7 @@
 #define INSI_INSIC_ARCHIVE_PULL_H
 
 #include "insic/archive/store.h"
-#include "insic/client.h"
+#include "insic/net/client.h"
 
 struct archive_pull {
     /* Set by the caller, with everything else zeroed. */

@@ -14,7 +14,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/file.h"
-#include "insic/print.h"
+#include "insic/text/print.h"
 
 #define STORE_FILE_BYTES (16u << 20)
 /* A week has many files, so the pause between two listings is a multiple of what one takes. */

@@ -1,4 +1,4 @@
-/* store.h - adds files to an archive (base/archive/archive.h).
+/* store.h - adds files to an archive (base/backup/archive/archive.h).
  *
  * Each is written under a name that begins with a dot, synced and renamed. After a failed write,
  * `written` falls back to `synced`, so that the archiver asks for those entries again.
@@ -6,7 +6,7 @@
 #ifndef INSI_INSIC_ARCHIVE_STORE_H
 #define INSI_INSIC_ARCHIVE_STORE_H
 
-#include "base/archive/archive.h"
+#include "base/backup/archive/archive.h"
 #include "base/hash.h"
 
 struct archive_end {

@@ -5,10 +5,10 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
-#include "base/archive/archive.h"
+#include "base/backup/archive/archive.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "insic/print.h"
+#include "insic/text/print.h"
 
 struct verify_point {
     uint64_t before, date_ms;

@@ -12,8 +12,8 @@
 #include "insic/archive/pull.h"
 #include "insic/archive/verify.h"
 #include "insic/command.h"
-#include "insic/print.h"
-#include "insic/terminal.h"
+#include "insic/text/print.h"
+#include "insic/text/terminal.h"
 
 #define ARCHIVER_KEEP_MS (168ull * 3600 * 1000)
 #define ARCHIVER_POLL_S 1

@@ -4,14 +4,14 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "base/backup.h"
+#include "base/backup/backup.h"
 #include "base/error.h"
 #include "base/file.h"
-#include "insic/backup_download.h"
 #include "insic/command.h"
-#include "insic/output.h"
-#include "insic/print.h"
-#include "insic/terminal.h"
+#include "insic/net/backup_download.h"
+#include "insic/text/output.h"
+#include "insic/text/print.h"
+#include "insic/text/terminal.h"
 
 static void backup_print(FILE *out, const char *file, const struct backup_check *check)
 {

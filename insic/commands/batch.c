@@ -9,10 +9,10 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "insic/command.h"
-#include "insic/condition.h"
-#include "insic/items.h"
-#include "insic/pipeline.h"
-#include "insic/print.h"
+#include "insic/net/pipeline.h"
+#include "insic/text/condition.h"
+#include "insic/text/items.h"
+#include "insic/text/print.h"
 
 /* Reads items into a new array, until it has this many, or more than this many bytes of the file.
  * *is_over: the file has ended. The caller decrefs the array in every case. */

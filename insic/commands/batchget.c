@@ -1,9 +1,9 @@
 /* batchget.c - reads several values, cache entries or counters at one moment. */
 #include "base/error.h"
 #include "insic/command.h"
-#include "insic/print.h"
-#include "insic/terminal.h"
-#include "insic/value.h"
+#include "insic/text/print.h"
+#include "insic/text/terminal.h"
+#include "insic/text/value.h"
 
 struct batchget_kind {
     const char *command, *of;

@@ -10,13 +10,13 @@
 #include "base/error.h"
 #include "base/file.h"
 #include "base/version.h"
-#include "insic/blob.h"
 #include "insic/command.h"
-#include "insic/condition.h"
-#include "insic/download.h"
-#include "insic/output.h"
-#include "insic/print.h"
-#include "insic/url.h"
+#include "insic/net/blob.h"
+#include "insic/net/download.h"
+#include "insic/net/url.h"
+#include "insic/text/condition.h"
+#include "insic/text/output.h"
+#include "insic/text/print.h"
 
 /* A node gives up an upload that starts slowly, and the writer of a pipe may take its time. */
 static int blob_read_ahead(struct http_upload *upload)

@@ -10,9 +10,9 @@
 #include "base/error.h"
 #include "base/version.h"
 #include "insic/command.h"
-#include "insic/condition.h"
-#include "insic/print.h"
-#include "insic/target.h"
+#include "insic/net/target.h"
+#include "insic/text/condition.h"
+#include "insic/text/print.h"
 
 #define CALL_MS_PER_S 1000
 

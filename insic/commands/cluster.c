@@ -9,8 +9,8 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "insic/command.h"
-#include "insic/print.h"
-#include "insic/terminal.h"
+#include "insic/text/print.h"
+#include "insic/text/terminal.h"
 
 /* Peers reach the node at its binding, or at clientDomain if it listens on all addresses. */
 json_t *command_join_body(const struct config_node *node)

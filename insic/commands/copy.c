@@ -3,7 +3,7 @@
 #include "base/error.h"
 #include "insic/command.h"
 #include "insic/copy/run.h"
-#include "insic/print.h"
+#include "insic/text/print.h"
 
 static int copy_command(struct client *client, struct arguments *arguments,
                         enum copy_subject subject)

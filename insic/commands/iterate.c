@@ -10,9 +10,9 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "insic/command.h"
-#include "insic/print.h"
-#include "insic/url.h"
-#include "insic/value.h"
+#include "insic/net/url.h"
+#include "insic/text/print.h"
+#include "insic/text/value.h"
 
 #define ITERATE_QUERY_BYTES_MAX (1u << 20)
 #define ITERATE_LIMIT_DEFAULT 100 /* the API's default */

@@ -11,11 +11,11 @@
 #include "base/utf8.h"
 #include "base/version.h"
 #include "insic/command.h"
-#include "insic/job_headers.h"
-#include "insic/print.h"
-#include "insic/terminal.h"
-#include "insic/url.h"
-#include "insic/value.h"
+#include "insic/net/job_headers.h"
+#include "insic/net/url.h"
+#include "insic/text/print.h"
+#include "insic/text/terminal.h"
+#include "insic/text/value.h"
 
 #define JOBS_LIMIT_DEFAULT 100
 #define JOBS_VALUE_BYTES_MAX "16384" /* the table shows only the size of a larger value */

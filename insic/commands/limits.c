@@ -7,8 +7,8 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "insic/command.h"
-#include "insic/print.h"
-#include "insic/url.h"
+#include "insic/net/url.h"
+#include "insic/text/print.h"
 
 static const struct limits_kind {
     const char *name;

@@ -11,11 +11,11 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/token.h"
-#include "insic/child.h"
+#include "insic/child/child.h"
+#include "insic/child/lease.h"
 #include "insic/command.h"
-#include "insic/lease.h"
-#include "insic/print.h"
-#include "insic/url.h"
+#include "insic/net/url.h"
+#include "insic/text/print.h"
 
 #define LOCK_TTL_MAX_MS (24ull * 3600 * 1000)
 #define LOCK_WAIT_MAX_MS 60000 /* longest wait of one request */

@@ -4,7 +4,7 @@
 
 #include "base/check.h"
 #include "insic/command.h"
-#include "insic/print.h"
+#include "insic/text/print.h"
 
 /* Adds a line such as `insi_subscribers 3` to an object: {"insi_subscribers":3}. */
 static void metrics_add(json_t *object, const char *line, size_t len)

@@ -8,14 +8,14 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "base/version.h"
+#include "insic/child/relay.h"
 #include "insic/command.h"
-#include "insic/condition.h"
-#include "insic/job_headers.h"
-#include "insic/print.h"
-#include "insic/relay.h"
-#include "insic/topics.h"
-#include "insic/url.h"
-#include "insic/value.h"
+#include "insic/net/job_headers.h"
+#include "insic/net/url.h"
+#include "insic/text/condition.h"
+#include "insic/text/print.h"
+#include "insic/text/topics.h"
+#include "insic/text/value.h"
 
 #define QUEUE_FIXED_COLUMNS 4
 

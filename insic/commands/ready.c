@@ -8,7 +8,7 @@
 #include "base/config/config.h"
 #include "base/error.h"
 #include "insic/command.h"
-#include "insic/print.h"
+#include "insic/text/print.h"
 
 #define READY_WAIT_FLAG "--wait"
 #define READY_WAIT_MAX_MS (24ull * 3600 * 1000)

@@ -14,7 +14,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "insic/command.h"
-#include "insic/print.h"
+#include "insic/text/print.h"
 
 #define RECONCILE_PAUSE_MS 500 /* interval between two rounds */
 #define RECONCILE_TEXT_BYTES 768

@@ -7,8 +7,8 @@
 #include "base/clock.h"
 #include "base/limits.h"
 #include "insic/command.h"
-#include "insic/print.h"
-#include "insic/url.h"
+#include "insic/net/url.h"
+#include "insic/text/print.h"
 
 /* These two return the members that a value gives to its schedule; NULL: it is other data. */
 static json_t *schedules_read_claim(json_t *value)

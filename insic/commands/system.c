@@ -7,9 +7,9 @@
 #include "base/token.h"
 #include "base/version.h"
 #include "insic/command.h"
-#include "insic/print.h"
-#include "insic/target.h"
-#include "insic/terminal.h"
+#include "insic/net/target.h"
+#include "insic/text/print.h"
+#include "insic/text/terminal.h"
 
 #define API_LIST_FIXED_COLUMNS 3
 

@@ -7,10 +7,10 @@
 #include "base/limits.h"
 #include "base/version.h"
 #include "insic/command.h"
-#include "insic/input.h"
-#include "insic/json_text.h"
-#include "insic/print.h"
-#include "insic/value.h"
+#include "insic/text/input.h"
+#include "insic/text/json_text.h"
+#include "insic/text/print.h"
+#include "insic/text/value.h"
 
 #define TRANSACTION_BODY_BYTES_MAX (LIMIT_BODY_MAX + sizeof("{\"do\":}"))
 

@@ -8,15 +8,15 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/backup/rescue.h"
+#include "base/backup/temporary/node.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "base/rescue.h"
-#include "base/temporary/node.h"
 #include "base/user.h"
 #include "insic/command.h"
 #include "insic/copy/report.h"
 #include "insic/copy/run.h"
-#include "insic/print.h"
+#include "insic/text/print.h"
 
 #define UNDO_NOW "now"
 

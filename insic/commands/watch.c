@@ -8,14 +8,14 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/hash.h"
-#include "insic/child.h"
+#include "insic/child/child.h"
 #include "insic/command.h"
-#include "insic/following.h"
-#include "insic/json_text.h"
-#include "insic/print.h"
-#include "insic/terminal.h"
-#include "insic/url.h"
-#include "insic/value.h"
+#include "insic/net/following.h"
+#include "insic/net/url.h"
+#include "insic/text/json_text.h"
+#include "insic/text/print.h"
+#include "insic/text/terminal.h"
+#include "insic/text/value.h"
 
 #define WATCH_QUERY_BYTES_MAX (1u << 20)
 #define WATCH_VARIABLE_BYTES_MAX (100u << 10) /* the system allows 128 KiB */

@@ -18,13 +18,13 @@
 #include "base/hash.h"
 #include "base/token.h"
 #include "base/utf8.h"
-#include "insic/child.h"
+#include "insic/child/child.h"
+#include "insic/child/lease.h"
+#include "insic/child/relay.h"
 #include "insic/command.h"
-#include "insic/job_headers.h"
-#include "insic/lease.h"
-#include "insic/print.h"
-#include "insic/relay.h"
-#include "insic/value.h"
+#include "insic/net/job_headers.h"
+#include "insic/text/print.h"
+#include "insic/text/value.h"
 
 #define WORK_SLOTS_MAX 1000
 #define WORK_WAIT_MS 5000 /* short, because without probes a frozen node shows only after it */

@@ -8,10 +8,10 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/file.h"
-#include "insic/blob.h"
-#include "insic/download.h"
-#include "insic/output.h"
-#include "insic/print.h"
+#include "insic/net/blob.h"
+#include "insic/net/download.h"
+#include "insic/text/output.h"
+#include "insic/text/print.h"
 
 struct copy_content {
     struct http_upload upload;

@@ -9,10 +9,10 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "insic/command.h"
-#include "insic/pipeline.h"
-#include "insic/print.h"
-#include "insic/url.h"
-#include "insic/value.h"
+#include "insic/net/pipeline.h"
+#include "insic/net/url.h"
+#include "insic/text/print.h"
+#include "insic/text/value.h"
 
 #define COPY_CACHE_PERCENT 75
 #define COPY_CACHE_ENTRY_BYTES 128 /* what the server counts besides key and value */

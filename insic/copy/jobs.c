@@ -12,11 +12,11 @@
 #include "base/hash.h"
 #include "base/version.h"
 #include "insic/command.h"
-#include "insic/job_headers.h"
-#include "insic/pipeline.h"
-#include "insic/print.h"
-#include "insic/url.h"
-#include "insic/value.h"
+#include "insic/net/job_headers.h"
+#include "insic/net/pipeline.h"
+#include "insic/net/url.h"
+#include "insic/text/print.h"
+#include "insic/text/value.h"
 
 #define COPY_CURSOR_END "/copied"
 #define COPY_COMPARED_BYTES "4096" /* larger jobs are compared by their size */

@@ -11,9 +11,9 @@
 #include "insic/copy/blobs.h"
 #include "insic/copy/jobs.h"
 #include "insic/copy/report.h"
-#include "insic/pipeline.h"
-#include "insic/url.h"
-#include "insic/value.h"
+#include "insic/net/pipeline.h"
+#include "insic/net/url.h"
+#include "insic/text/value.h"
 
 struct copy_keys {
     struct copy *copy;

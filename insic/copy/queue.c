@@ -10,7 +10,7 @@
 #include "base/error.h"
 #include "insic/command.h"
 #include "insic/copy/jobs.h"
-#include "insic/print.h"
+#include "insic/text/print.h"
 
 static json_t *copy_queue_settings(const json_t *row)
 {

@@ -5,8 +5,8 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "insic/print.h"
-#include "insic/terminal.h"
+#include "insic/text/print.h"
+#include "insic/text/terminal.h"
 
 #define REPORT_KEYS 20        /* of each outcome, in text */
 #define REPORT_VALUE_BYTES 60 /* in text */

@@ -11,7 +11,7 @@
 #include "insic/copy/queue.h"
 #include "insic/copy/report.h"
 #include "insic/copy/tenant.h"
-#include "insic/print.h"
+#include "insic/text/print.h"
 
 /* ---- scopes ---- */
 

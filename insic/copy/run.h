@@ -3,8 +3,8 @@
 #ifndef INSI_INSIC_COPY_RUN_H
 #define INSI_INSIC_COPY_RUN_H
 
-#include "insic/arguments.h"
 #include "insic/copy/sides.h"
+#include "insic/text/arguments.h"
 
 /* Checks what needs no server. */
 int copy_check_arguments(const struct copy *copy, const struct arguments *arguments);

@@ -4,12 +4,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/backup/rescue.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "base/rescue.h"
 #include "insic/command.h"
-#include "insic/print.h"
-#include "insic/url.h"
+#include "insic/net/url.h"
+#include "insic/text/print.h"
 
 #define COPY_KEY_SECONDS 86400 /* an interrupted copy leaves its keys behind for this long */
 

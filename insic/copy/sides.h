@@ -6,7 +6,7 @@
 #define INSI_INSIC_COPY_SIDES_H
 
 #include "base/token.h"
-#include "insic/client.h"
+#include "insic/net/client.h"
 
 #define COPY_SCOPE_BYTES (2 * SCOPE_BYTES + 1)
 #define COPY_KEY_NAME "insic copy" /* of the API key with which a side reaches its scope */

@@ -12,8 +12,8 @@
 #include "insic/copy/cache.h"
 #include "insic/copy/keys.h"
 #include "insic/copy/queue.h"
-#include "insic/print.h"
-#include "insic/url.h"
+#include "insic/net/url.h"
+#include "insic/text/print.h"
 
 /* ---- the new scope ---- */
 

@@ -1,5 +1,5 @@
 /* replica_metrics.c - the replica's own metrics (shm/metrics.h) and figures for operators. */
-#include "base/archive/archive_mark.h"
+#include "base/backup/archive/archive_mark.h"
 #include "procs/raft/replica_state.h"
 
 #include <stdio.h>

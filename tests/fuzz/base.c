@@ -7,8 +7,10 @@
 #include <sys/param.h>
 #include <unistd.h>
 
-#include "base/archive/archive.h"
-#include "base/backup.h"
+#include "base/backup/archive/archive.h"
+#include "base/backup/backup.h"
+#include "base/backup/rescue.h"
+#include "base/backup/temporary/node.h"
 #include "base/base64.h"
 #include "base/clock.h"
 #include "base/config/config.h"
@@ -16,9 +18,7 @@
 #include "base/file.h"
 #include "base/hash.h"
 #include "base/log.h"
-#include "base/rescue.h"
 #include "base/signed_token.h"
-#include "base/temporary/node.h"
 #include "tests/fuzz/fuzz.h"
 
 static void count_error(const char *message, void *arg)

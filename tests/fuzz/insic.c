@@ -2,7 +2,7 @@
 #include <regex.h>
 #include <string.h>
 
-#include "insic/job_headers.h"
+#include "insic/net/job_headers.h"
 #include "tests/fuzz/fuzz.h"
 
 static bool is_marker(const char *key, size_t len)

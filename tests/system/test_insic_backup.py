@@ -17,7 +17,7 @@ def sealed(content):
 
 
 def make_backup(size=300_000):
-    """As base/backup.h describes it."""
+    """As base/backup/backup.h describes it."""
     parts = [bytes([number]) * size for number in range(1, len(NAMES))]
     sums = b"".join(hashlib.sha256(part).digest() for part in parts)
     head = struct.pack("<8sIIQ", b"INSIBAK\n", 1, len(NAMES), 77)

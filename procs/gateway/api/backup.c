@@ -1,9 +1,9 @@
 /* backup.c - a backup: asks raft for a snapshot, and sends its files.
  *
- * A thread of its own reads the files, adds the head and the checksum (base/backup.h), and writes
- * everything into a socket. It stops while the socket is full, and ends when the other end is
- * closed. It uses processor and disk only when others leave them, and pauses between its steps, so
- * that writes keep their speed.
+ * A thread of its own reads the files, adds the head and the checksum (base/backup/backup.h), and
+ * writes everything into a socket. It stops while the socket is full, and ends when the other end
+ * is closed. It uses processor and disk only when others leave them, and pauses between its steps,
+ * so that writes keep their speed.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -14,7 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/backup.h"
+#include "base/backup/backup.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/duty_cycle.h"

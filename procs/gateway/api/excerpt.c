@@ -1,7 +1,7 @@
 /* excerpt.c - GET /admin/log: passes an excerpt of the log from raft to an archiver. */
 #include <errno.h>
 
-#include "base/archive/archive_mark.h"
+#include "base/backup/archive/archive_mark.h"
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"

@@ -6,7 +6,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "base/archive/archive_mark.h"
+#include "base/backup/archive/archive_mark.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"

@@ -4,7 +4,7 @@
 #include <string.h>
 #include <sys/param.h>
 
-#include "base/archive/archive_format.h"
+#include "base/backup/archive/archive_format.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"

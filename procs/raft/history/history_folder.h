@@ -9,7 +9,7 @@
 #ifndef INSI_RAFT_HISTORY_FOLDER_H
 #define INSI_RAFT_HISTORY_FOLDER_H
 
-#include "base/backup.h"
+#include "base/backup/backup.h"
 #include "procs/raft/snapshots/snapshot_manifest.h"
 
 #define HISTORY_FOLDER "history" /* in the log's folder */

@@ -1,9 +1,9 @@
-/* rescue_archive.h - finds a point in an archive (base/archive/archive.h), and reads the entries up
- * to it. An archiver may be writing there. The functions block. */
+/* rescue_archive.h - finds a point in an archive (base/backup/archive/archive.h), and reads the
+ * entries up to it. An archiver may be writing there. The functions block. */
 #ifndef INSI_RAFT_RESCUE_ARCHIVE_H
 #define INSI_RAFT_RESCUE_ARCHIVE_H
 
-#include "base/archive/archive.h"
+#include "base/backup/archive/archive.h"
 #include "procs/raft/history/rescue_source.h"
 
 struct rescue_archive { /* zeroed before first use */
@@ -17,7 +17,7 @@ struct rescue_archive { /* zeroed before first use */
     int64_t date_shift_ms; /* date - cluster time, at the point */
 
     /* For the caller's report of E_DENIED. */
-    const char *reason; /* base/rescue.h */
+    const char *reason; /* base/backup/rescue.h */
     char detail[2 * ARCHIVE_FAULT_BYTES];
 
     char fault[ARCHIVE_FAULT_BYTES]; /* of the last bad file; "": none */

@@ -9,10 +9,10 @@
 #include <sys/param.h>
 #include <unistd.h>
 
+#include "base/backup/rescue_space.h"
 #include "base/check.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "base/rescue_space.h"
 #include "ipc/entry.h"
 #include "procs/raft/clock/clock_memory.h"
 #include "procs/raft/members/group.h"

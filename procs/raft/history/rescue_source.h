@@ -4,7 +4,7 @@
 #ifndef INSI_RAFT_RESCUE_SOURCE_H
 #define INSI_RAFT_RESCUE_SOURCE_H
 
-#include "base/rescue.h"
+#include "base/backup/rescue.h"
 #include "procs/raft/history/history_folder.h"
 #include "procs/raft/history/rescue_scan.h"
 
@@ -34,7 +34,7 @@ typedef int rescue_visit_fn(const struct wal_entry *entry, uint64_t stamp_ms, vo
 
 /* Finds the point, and proves it. rescue_source_close has to follow in any case. */
 int rescue_source_open(struct rescue_source *source, const struct rescue_point *point);
-/* Refuses a rescue in this folder if its disk lacks the space (base/rescue_space.h). */
+/* Refuses a rescue in this folder if its disk lacks the space (base/backup/rescue_space.h). */
 int rescue_source_check_space(const struct rescue_source *source, const char *folder);
 /* Visits the entries between the snapshot and the point. One that does not follow the last one
  * overrides the entries from its index on. An error of visit is returned, and not logged. */

@@ -8,15 +8,15 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/backup.h"
+#include "base/backup/backup.h"
+#include "base/backup/rescue.h"
+#include "base/backup/rescue_space.h"
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/file.h"
 #include "base/log.h"
-#include "base/rescue.h"
-#include "base/rescue_space.h"
 #include "procs/raft/members/recovery_id.h"
 #include "procs/raft/recovery/inquiry.h"
 #include "procs/raft/recovery/recovery.h"

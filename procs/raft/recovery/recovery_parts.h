@@ -13,7 +13,7 @@
 #ifndef INSI_RAFT_RECOVERY_PARTS_H
 #define INSI_RAFT_RECOVERY_PARTS_H
 
-#include "base/backup.h"
+#include "base/backup/backup.h"
 #include "base/token.h"
 #include "procs/raft/snapshots/snapshot_store.h"
 

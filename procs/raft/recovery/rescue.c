@@ -5,12 +5,12 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
+#include "base/backup/rescue_space.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/file.h"
 #include "base/log.h"
-#include "base/rescue_space.h"
 #include "base/root_scope_file.h"
 #include "base/spool.h"
 #include "base/token.h"

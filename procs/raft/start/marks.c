@@ -5,10 +5,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/backup/rescue.h"
 #include "base/error.h"
 #include "base/file.h"
 #include "base/log.h"
-#include "base/rescue.h"
 #include "procs/raft/members/recovery_id.h"
 
 static const struct marks_file {

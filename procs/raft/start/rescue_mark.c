@@ -1,12 +1,12 @@
 /* rescue_mark.c - reads and writes log/rescue (docs/internals/log.md). */
 #include "procs/raft/start/rescue_mark.h"
 
+#include "base/backup/rescue.h"
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/file.h"
 #include "base/hash.h"
 #include "base/path.h"
-#include "base/rescue.h"
 #include "base/version.h"
 
 #define MARK_MAGIC 0x0a31535249534e49ull /* "INSIRS1\n" */

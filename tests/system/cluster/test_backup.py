@@ -28,7 +28,7 @@ def restored(node):
 
 
 def manifest_of(backup):
-    """It is the first file after the head (base/backup.h)."""
+    """It is the first file after the head (base/backup/backup.h)."""
     data = backup.read_bytes()
     size = int.from_bytes(data[40:48], "little")
     return data[HEAD : HEAD + size]

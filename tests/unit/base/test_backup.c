@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 #include <string.h>
 
-#include "base/backup.h"
+#include "base/backup/backup.h"
 #include "base/error.h"
 
 #define FILE_BYTES 1000

@@ -1,8 +1,8 @@
 /* The argument of insid --before. */
 #include <criterion/criterion.h>
 
+#include "base/backup/rescue.h"
 #include "base/error.h"
-#include "base/rescue.h"
 
 Test(rescue_point, it_is_an_index_or_a_time_with_its_zone)
 {

@@ -7,7 +7,7 @@
 
 #include "base/clock.h"
 #include "base/error.h"
-#include "insic/http.h"
+#include "insic/net/http.h"
 
 #define SILENT_HOST "silent.test"
 

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
-#include "insic/json_text.h"
+#include "insic/text/json_text.h"
 
 /* expected: the member's text, or "-" for none. The object is copied for the sanitizer's sake. */
 static void expect_member(const char *object, size_t len, const char *name, const char *expected)

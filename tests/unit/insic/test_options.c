@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/error.h"
-#include "insic/options.h"
+#include "insic/text/options.h"
 #include "tests/unit/insic/capture.h"
 
 #define WORDS_MAX 16

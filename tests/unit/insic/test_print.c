@@ -3,8 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "insic/print.h"
-#include "insic/url.h"
+#include "insic/net/url.h"
+#include "insic/text/print.h"
 #include "tests/unit/insic/capture.h"
 
 struct text {

@@ -5,7 +5,7 @@
 
 #include "base/file.h"
 #include "base/limits.h"
-#include "insic/relay.h"
+#include "insic/child/relay.h"
 #include "tests/unit/insic/capture.h"
 
 static void expect_text(json_t *error, const char *expected)

@@ -5,7 +5,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "insic/sse.h"
+#include "insic/net/sse.h"
 
 #define BYTES_MAX 64
 

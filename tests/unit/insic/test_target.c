@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/error.h"
-#include "insic/target.h"
+#include "insic/net/target.h"
 #include "tests/unit/insic/capture.h"
 
 static void refuse(const char *message, void *arg)

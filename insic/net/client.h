@@ -1,0 +1,143 @@
+/* client.h - calls of the API: responses as JSON, errors as text. failover.h chooses the server. */
+#ifndef INSI_INSIC_NET_CLIENT_H
+#define INSI_INSIC_NET_CLIENT_H
+
+#include <jansson.h>
+
+#include "base/config/config.h"
+#include "insic/net/http.h"
+#include "insic/net/probe.h"
+#include "insic/net/target.h"
+#include "insic/text/options.h"
+
+#define CLIENT_API "/db/api/v1" /* every path begins with it */
+#define CLIENT_PATH_BYTES 128
+#define CLIENT_BODY_BYTES_MAX (512u << 20)
+#define CLIENT_BATCH_BYTES (256u << 10) /* far below limits.maxBody, unless one item is longer */
+#define CLIENT_PROBLEM_BYTES 1024
+
+struct client_level { /* the cluster's level, as one server reported it */
+    bool is_known;
+    bool is_checked_there; /* unknown, but the server refuses what its level forbids */
+    json_int_t number;
+};
+
+#define CLIENT_NAME_BYTES 16 /* random, of an idempotency key or a slot */
+
+struct client_slot { /* one is enough, because a client makes one call at a time */
+    pid_t owner;     /* a process that was forked needs its own; 0: there is none yet */
+    char name[2 * CLIENT_NAME_BYTES + 1];
+    uint64_t number; /* sequence number of the last write */
+};
+
+struct client {
+    const struct options *options;
+    struct config config; /* all zero if there is none */
+    bool configured;
+    struct targets targets;
+    unsigned first; /* the server to ask first: it responded last */
+    char token[TARGET_TOKEN_BYTES];
+    struct insic_http *http;
+    struct probe *probe;
+    struct client_level levels[LIMIT_NODES]; /* indexed by target */
+    bool has_called; /* so the next call may get a connection that has died since */
+    bool was_served; /* by the cluster, so the token and an endpoint were right */
+    bool has_keys;   /* the cluster knows idempotency keys */
+    bool has_slots;  /* the cluster knows slots */
+    struct client_slot slot;
+    /* The error text of the last failed call that had `refusal`, for the caller's report. */
+    char problem[CLIENT_PROBLEM_BYTES];
+};
+
+/* Reads the configuration and the token, as far as the flags need them. Returns E_USAGE, E_INVALID,
+ * E_IO or E_PEER_DOWN after reporting the error. Call client_close in every case. */
+int client_open(struct client *client, const struct options *options, bool needs_token);
+void client_close(struct client *client);
+
+/* Closes all connections. Call it before a fork. */
+void client_disconnect(struct client *client);
+
+/* Makes a node the first one to ask, if it is one of the targets. */
+void client_prefer(struct client *client, const char *id);
+
+struct call {
+    const char *path;       /* "/get" */
+    const char *query;      /* "?key=a", or the key of a blob; NULL: none */
+    json_t *body;           /* POST body; the call frees it. NULL: see text */
+    const struct buf *text; /* POST body as JSON text; if NULL too: a GET */
+    json_t *conditions;     /* apply to body or text (condition.h); the call frees it. NULL: none */
+    json_int_t level;       /* cluster level that the write's fields need; 0: any */
+    const char *method;     /* "DELETE", with an empty text; NULL: GET, POST or PUT */
+    const char *header;     /* one more, such as "If-Match: *"; NULL: none */
+    struct http_upload *upload; /* PUT body; --timeout then limits each pause */
+    const char *token;          /* NULL: the client's */
+    const char *missing;        /* message for 404 NOT_FOUND; NULL: use the server's */
+    const char *conflict;       /* message for 409 CONFLICT or 412; NULL: use the server's */
+    const char *subject; /* "key 'a'", for a CONFLICT that names its reason; NULL: see conflict */
+    uint64_t timeout_ms; /* instead of --timeout; 0: --timeout */
+    json_t **refusal;    /* takes a refusal, and errors are not reported; NULL: they are */
+    /* Time for which the server may hold the request, beyond --timeout. A GET needs a query, to
+     * which each attempt adds the remaining time as "wait". */
+    uint64_t hold_ms;
+    /* Time for which the request keeps its place in a line, also at another server; 0: it has no
+     * idempotency key. Unless the server ends the wait, insic does, and the outcome is unknown. */
+    uint64_t line_ms;
+    const struct buf *without_wait; /* a pop's body for when its wait is over; NULL: none */
+
+    bool may_abandon; /* it leaves a failed server even without a key; the caller recovers */
+    bool is_urgent;   /* the caller soon tries again, so the call waits for nothing but responses */
+    bool is_read;     /* it has a body, but any server may get it again without harm */
+    bool needs_strict; /* skip older servers, which would ignore a part of it */
+    bool is_lenient;   /* a server may ignore the fields of `body` that it does not know */
+    bool is_by_user;   /* the user wrote the text, so report a field that the server ignores */
+    bool is_leased;    /* a pop with a lease, which takes an idempotency key */
+    bool raw;          /* print the member without a newline */
+    bool is_text;      /* the response is text: a JSON string in *out, never printed */
+    bool keep_quiet;   /* do not print the response with -o json, unless it is a refusal */
+};
+
+/* Returns 0 with the response in *out; the caller decrefs it. Otherwise it has reported the error:
+ * E_NOT_FOUND, E_CONFLICT, E_DENIED (401, 403), E_TIMEOUT, E_PEER_DOWN, E_OUTCOME_UNKNOWN, or E_IO
+ * for any other refusal. With -o json it has printed the response, also that of a refusal.
+ * A call with `refusal` gets E_BUSY for a proxy's refusal, and for an E_DENIED that may pass. */
+int client_call(struct client *client, const struct call *call, json_t **out);
+
+/* For a field that is safe to leave out: finds whether the cluster has the level that it needs. If
+ * the user has asked for it with `flag`, a lower level gets a warning, and a node that does not
+ * know the level yet decides itself. flag may be NULL. Returns an error like client_call. */
+int client_check_flag(struct client *client, const char *flag, json_int_t needed,
+                      bool *out_applies);
+
+/* Whether a refusal, which may be NULL, has this error_type. */
+bool client_refusal_is(const json_t *refusal, const char *type);
+
+/* Calls, and prints "OK". */
+int client_call_ok(struct client *client, const struct call *call);
+
+/* Calls, and prints a member of the response: the bytes of a JSON_STRING, or a JSON_INTEGER. */
+int client_call_member(struct client *client, const struct call *call, const char *member,
+                       json_type type);
+
+/* Like client_call_member, for a GET with "?key=...". */
+int client_get_member(struct client *client, const struct call *call, const char *key,
+                      const char *member, json_type type);
+
+/* An attempt at one server, for callers that choose the servers themselves. */
+struct client_attempt {
+    const struct target *target;
+    struct http_answer answer;
+    int error;
+};
+
+/* Reports that no server responded, or the reason if a node knows it. Returns an error. */
+int client_report_unreachable(struct client *client, const struct client_attempt *attempts,
+                              unsigned count);
+
+/* Reports a refusal. Returns an error like client_call. The path is for messages: "/get". */
+int client_report_answer(struct client *client, const struct client_attempt *attempt,
+                         const char *path);
+
+/* Reports a response without a member that the API promises. Returns E_IO. */
+int client_refuse_answer(void);
+
+#endif

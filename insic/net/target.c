@@ -1,0 +1,245 @@
+/* target.c - servers and token, from the command line, the configuration and the environment. */
+#include "insic/net/target.h"
+
+#include <ctype.h>
+#include <curl/curl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/error.h"
+#include "base/token.h"
+#include "insic/text/print.h"
+
+#define TARGET_API "/db/api/v1"
+
+static char *target_format(const char *format, ...) __attribute__((format(printf, 1, 2)));
+
+static char *target_format(const char *format, ...)
+{
+    char *text = NULL;
+    va_list args;
+    va_start(args, format);
+    CHECK(vasprintf(&text, format, args) >= 0);
+    va_end(args);
+    return text;
+}
+
+static bool target_has_part(CURLU *url, CURLUPart part)
+{
+    char *text = NULL;
+    bool found = curl_url_get(url, part, &text, 0) == CURLUE_OK;
+    curl_free(text);
+    return found;
+}
+
+static bool target_is_http(CURLU *url)
+{
+    char *scheme = NULL;
+    bool good = curl_url_get(url, CURLUPART_SCHEME, &scheme, 0) == CURLUE_OK &&
+                (strcmp(scheme, "http") == 0 || strcmp(scheme, "https") == 0);
+    curl_free(scheme);
+    return good;
+}
+
+/* The endpoint without a final '/' and without the path of the API. NULL if it is not the URL of a
+ * server. */
+static char *target_endpoint_url(const char *endpoint)
+{
+    CURLU *url = curl_url();
+    CHECK(url);
+    bool good = curl_url_set(url, CURLUPART_URL, endpoint, 0) == CURLUE_OK && target_is_http(url) &&
+                !target_has_part(url, CURLUPART_USER) && !target_has_part(url, CURLUPART_QUERY) &&
+                !target_has_part(url, CURLUPART_FRAGMENT);
+    curl_url_cleanup(url);
+    if (!good)
+        return NULL;
+    char *text = mem_copy_string(endpoint);
+    size_t len = strlen(text), api = strlen(TARGET_API);
+    while (len > 0 && text[len - 1] == '/')
+        len--;
+    if (len > api && memcmp(text + len - api, TARGET_API, api) == 0)
+        len -= api;
+    while (len > 0 && text[len - 1] == '/')
+        len--;
+    text[len] = '\0';
+    return text;
+}
+
+static int target_from_endpoint(struct targets *targets, const char *origin, const char *endpoint)
+{
+    char *url = target_endpoint_url(endpoint);
+    if (url && targets->count < LIMIT_NODES) {
+        targets->list[targets->count++] = (struct target){.name = mem_copy_string(url), .url = url};
+        return 0;
+    }
+    if (url)
+        print_error("Error", "%s has more than %d URLs", origin, LIMIT_NODES);
+    else
+        print_error("Error",
+                    "%s must be the URL of a server such as http://127.0.0.1:8443, not '%s'",
+                    origin, endpoint);
+    free(url);
+    return E_USAGE;
+}
+
+/* One URL, or several with commas between them. */
+static int target_from_endpoints(struct targets *targets, const char *endpoints)
+{
+    const char *origin = endpoints == getenv("INSI_ENDPOINT") ? "INSI_ENDPOINT" : "--endpoint";
+    char *list = mem_copy_string(endpoints), *save = NULL, *one = strtok_r(list, ", ", &save);
+    int error = one ? 0 : target_from_endpoint(targets, origin, "");
+    for (; one && error == 0; one = strtok_r(NULL, ", ", &save))
+        error = target_from_endpoint(targets, origin, one);
+    free(list);
+    return error;
+}
+
+/* The host as URLs write it: "h" or "[h]" */
+static char *target_bracketed(const char *host)
+{
+    bool v6 = strchr(host, ':') != NULL;
+    return target_format("%s%s%s", v6 ? "[" : "", host, v6 ? "]" : "");
+}
+
+/* A node that listens on all addresses is at the host where its peers reach it, if the file names
+ * one that the binding covers. */
+static const char *target_host_of(const struct config_node *node, const char *loopback)
+{
+    const char *host = node->http_address.host, *raft = node->raft_address.host;
+    if (!config_is_any_host(host))
+        return host;
+    bool is_other_family = strchr(host, ':') ? strcmp(raft, "127.0.0.1") == 0 : !!strchr(raft, ':');
+    return config_is_any_host(raft) || is_other_family ? loopback : raft;
+}
+
+/* With a clientDomain the URL has that name, so that libcurl checks the certificate against it, and
+ * the connection goes to the binding. For a node that listens on all addresses, DNS decides. A name
+ * that DNS does not know may be that of this machine. */
+static void target_from_node(struct targets *targets, const struct config *config,
+                             const struct config_node *node)
+{
+    struct target *target = &targets->list[targets->count++];
+    const char *scheme = config->tls.enabled ? "https" : "http", *domain = node->client_domain;
+    bool is_v6 = strchr(node->http_address.host, ':') != NULL;
+    char *host = target_bracketed(target_host_of(node, is_v6 ? "::1" : "127.0.0.1"));
+    const char *name = domain[0] ? domain : host, *loopback = is_v6 ? "[::1]" : "127.0.0.1";
+    unsigned port = node->http_address.port;
+    target->is_guessed = config_is_any_host(node->http_address.host);
+    target->url = target_format("%s://%s:%u", scheme, name, port);
+    if (target->is_guessed && strcmp(name, loopback) != 0)
+        target->fallback =
+            target_format("%s:%u:%s:%u", name, port, domain[0] ? host : loopback, port);
+    else if (domain[0])
+        target->connect_to = target_format("%s:%u:%s:%u", domain, port, host, port);
+    target->id = node->id;
+    target->name = target_format("%s (%s)", node->id, target->url);
+    free(host);
+}
+
+bool target_is_another(const struct target *target, const char *node)
+{
+    return target->id && node[0] && strcmp(target->id, node) != 0;
+}
+
+void target_refuse_node(const struct config *config, const char *flag, const char *id)
+{
+    char names[512] = "";
+    for (unsigned i = 0; i < config->node_count && strlen(names) < sizeof(names) - 1; i++) {
+        size_t len = strlen(names);
+        snprintf(names + len, sizeof(names) - len, " %s", config->nodes[i].id);
+    }
+    print_error("Error", "%sno node '%s' in the configuration; it has:%s", flag, id, names);
+}
+
+static int target_from_named(struct targets *targets, const struct config *config, const char *id)
+{
+    const struct config_node *node = config_find_node(config, id);
+    if (!node) {
+        target_refuse_node(config, "--target: ", id);
+        return E_USAGE;
+    }
+    target_from_node(targets, config, node);
+    return 0;
+}
+
+int targets_choose(struct targets *targets, const struct options *options,
+                   const struct config *config)
+{
+    *targets = (struct targets){.list = mem_alloc(LIMIT_NODES * sizeof(struct target))};
+    if (options->endpoint)
+        return target_from_endpoints(targets, options->endpoint);
+    CHECK(config);
+    if (options->target)
+        return target_from_named(targets, config, options->target);
+    const struct config_node *leader = config_find_node(config, config->default_leader);
+    CHECK(leader); /* config_read checked it */
+    target_from_node(targets, config, leader);
+    for (unsigned i = 0; i < config->node_count; i++)
+        if (&config->nodes[i] != leader)
+            target_from_node(targets, config, &config->nodes[i]);
+    return 0;
+}
+
+void targets_fini(struct targets *targets)
+{
+    for (unsigned i = 0; i < targets->count; i++) {
+        free(targets->list[i].name);
+        free(targets->list[i].url);
+        free(targets->list[i].connect_to);
+        free(targets->list[i].fallback);
+    }
+    free(targets->list);
+    *targets = (struct targets){0};
+}
+
+struct slice target_token_trim(const char *text)
+{
+    while (isspace((unsigned char)*text))
+        text++;
+    size_t len = strlen(text);
+    while (len > 0 && isspace((unsigned char)text[len - 1]))
+        len--;
+    return slice_of(text, len);
+}
+
+int target_token_parse(char out[TARGET_TOKEN_BYTES], const char *text, const char *origin)
+{
+    const struct slice trimmed = target_token_trim(text);
+    const char *token = trimmed.data;
+    size_t len = trimmed.len;
+    if (len >= TARGET_TOKEN_BYTES) {
+        print_error("Error", "%s is too long for a token", origin);
+        return E_USAGE;
+    }
+    for (size_t i = 0; i < len; i++)
+        if (token[i] <= ' ' || token[i] > '~') {
+            print_error(
+                "Error",
+                "%s has a space, a line break or another character that is invalid in a token",
+                origin);
+            return E_USAGE;
+        }
+    memcpy(out, token, len);
+    out[len] = '\0';
+    return 0;
+}
+
+int target_token(char out[TARGET_TOKEN_BYTES], const struct options *options,
+                 const struct config *config, const char *environment)
+{
+    const char *token = options->key ? options->key : environment;
+    if (options->root) {
+        char root[TOKEN_ROOT_BYTES];
+        CHECK(config);
+        token_root(slice_text(config->instance_secret), root);
+        memcpy(out, root, sizeof(root));
+        return 0;
+    }
+    if (!token || target_token_trim(token).len == 0) {
+        print_error("Error", "no token: use --root, set INSI_API_KEY, or use --key TOKEN");
+        return E_USAGE;
+    }
+    return target_token_parse(out, token, options->key ? "--key" : "INSI_API_KEY");
+}

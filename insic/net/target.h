@@ -1,0 +1,50 @@
+/* target.h - the servers that insic asks, in order, and the token that it sends. */
+#ifndef INSI_INSIC_NET_TARGET_H
+#define INSI_INSIC_NET_TARGET_H
+
+#include "base/config/config.h"
+#include "insic/text/options.h"
+
+#define TARGET_TOKEN_BYTES 4096 /* above the longest short-lived token, with its NUL */
+
+struct target {
+    const char *id;   /* node id from the configuration; NULL: --endpoint */
+    char *name;       /* for messages: the node's id and URL, or the URL of --endpoint */
+    char *url;        /* scheme, host, port and path up to the API's own, without a last '/' */
+    char *connect_to; /* for CURLOPT_CONNECT_TO: the address of the host; NULL: ask DNS */
+    char *fallback;   /* the same, if DNS does not know the host; NULL: none */
+    bool is_guessed;  /* the node listens on all addresses, and the file has no httpAddress */
+};
+
+struct targets {
+    struct target *list;
+    unsigned count;
+};
+
+/* Chooses the servers: those of --endpoint, or that of --target, or defaultLeader and then the
+ * other nodes of the file. config may be NULL with an endpoint. Returns E_USAGE after reporting the
+ * error. Call targets_fini in both cases. */
+int targets_choose(struct targets *targets, const struct options *options,
+                   const struct config *config);
+void targets_fini(struct targets *targets);
+
+/* Whether the node that has responded is not the one that was meant. node: "" if it is not
+ * known. */
+bool target_is_another(const struct target *target, const char *node);
+
+/* Reports that the configuration has no such node. */
+void target_refuse_node(const struct config *config, const char *flag, const char *id);
+
+/* The root token with --root, else --key, else environment (of INSI_API_KEY; may be NULL). config
+ * is needed for --root alone. Returns E_USAGE after reporting the error. */
+int target_token(char out[TARGET_TOKEN_BYTES], const struct options *options,
+                 const struct config *config, const char *environment);
+
+/* A token without the white space around it, such as the line break of the file that held it. */
+struct slice target_token_trim(const char *text);
+
+/* Copies the trimmed token if it is valid in a header: visible ASCII, and not too long. Returns
+ * E_USAGE after reporting the error, which names the origin of the token, never the token. */
+int target_token_parse(char out[TARGET_TOKEN_BYTES], const char *text, const char *origin);
+
+#endif

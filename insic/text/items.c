@@ -1,0 +1,233 @@
+/* items.c - see items.h. jansson parses each item; this file parses the text between items. */
+#include "insic/text/items.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/error.h"
+#include "base/file.h"
+#include "base/limits.h"
+#include "insic/text/input.h"
+#include "insic/text/print.h"
+#include "insic/text/value.h"
+
+/* The largest value with every byte escaped, and the JSON around it. */
+#define ITEMS_ITEM_BYTES_MAX (6ull * LIMIT_BODY_MAX + (1u << 20))
+#define ITEMS_JSON_FLAGS                                                                           \
+    (JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL | JSON_DECODE_ANY | JSON_DISABLE_EOF_CHECK)
+
+/* ---- characters ---- */
+
+static int items_take(struct items *items)
+{
+    int byte = getc_unlocked(items->file);
+    if (byte == EOF)
+        return EOF;
+    items->bytes++;
+    items->line += byte == '\n';
+    items->column = byte == '\n' ? 0 : items->column + ((byte & 0xc0) != 0x80);
+    return byte;
+}
+
+static int items_peek(struct items *items)
+{
+    return ungetc(getc_unlocked(items->file), items->file);
+}
+
+/* Returns the next character that is not white space, without taking it. */
+static int items_skip_space(struct items *items)
+{
+    int byte;
+    while ((byte = items_peek(items)) == ' ' || byte == '\t' || byte == '\r' || byte == '\n')
+        items_take(items);
+    return byte;
+}
+
+/* One byte at a time, so that jansson takes nothing of the next item. */
+static size_t items_feed(void *out, size_t len, void *arg)
+{
+    struct items *items = arg;
+    (void)len;
+    int byte = items->bytes - items->item_begin < ITEMS_ITEM_BYTES_MAX ? items_take(items) : EOF;
+    *(unsigned char *)out = (unsigned char)byte;
+    return byte != EOF;
+}
+
+/* ---- errors ---- */
+
+static const char *items_forms(const struct items *items)
+{
+    return items->kind == ITEMS_KEYS
+               ? "an array: [\"a\", \"b\", ...], or one such string on each line"
+               : "an array: [{\"key\":\"a\",\"value\":\"1\"}, ...], or one such object on each "
+                 "line";
+}
+
+static int items_refuse_at(const struct items *items, uint64_t line, uint64_t column,
+                           const char *problem)
+{
+    if (ferror(items->file))
+        return print_file_error("read", items->name);
+    print_error("Error", "%s:%" PRIu64 ":%" PRIu64 ": not valid JSON: %s", items->name, line,
+                column, problem);
+    return E_INVALID;
+}
+
+/* Refuses the next character. */
+static int items_refuse(struct items *items, const char *problem)
+{
+    items_take(items);
+    return items_refuse_at(items, items->line, items->column, problem);
+}
+
+int items_check_not_empty(const struct items *items)
+{
+    if (items->count > 0 || items->is_array)
+        return 0;
+    return items_refuse_at(items, items->line, items->column,
+                           "'[' or '{' expected near end of file");
+}
+
+/* "encoding" stays only if the value needs it. */
+static int items_check_value(const char *place, json_t *item)
+{
+    static const char *const members[] = {"key", "value"};
+    const char *name;
+    json_t *value;
+    if (!json_is_object(item)) {
+        print_error("Error", "%s must be {\"key\":\"...\",\"value\":\"...\"}", place);
+        return E_INVALID;
+    }
+    for (size_t i = 0; i < 2; i++)
+        if (!json_is_string(json_object_get(item, members[i]))) {
+            print_error("Error", "%s: \"%s\" is missing or not a string", place, members[i]);
+            return E_INVALID;
+        }
+    if (!value_decode(item)) {
+        print_error("Error", "%s: the value of key '%s' is not valid base64", place,
+                    json_string_value(json_object_get(item, "key")));
+        return E_INVALID;
+    }
+    if (json_object_size(item) == 2) {
+        value_encode(item);
+        return 0;
+    }
+    json_object_foreach(item, name, value)
+    {
+        if (strcmp(name, "encoding") == 0)
+            print_error("Error", "%s: \"encoding\" must be \"base64\"", place);
+        else if (strcmp(name, "key") != 0 && strcmp(name, "value") != 0)
+            print_error("Error", "%s: unknown member \"%s\"", place, name);
+    }
+    return E_INVALID;
+}
+
+/* line: where the item begins. If the first item does not resemble one, the error names the forms
+ * that a file may have. */
+static int items_check(const struct items *items, json_t *item, uint64_t line)
+{
+    char *place = NULL;
+    int error = 0;
+    bool is_similar = items->kind == ITEMS_KEYS
+                          ? json_is_string(item)
+                          : json_object_get(item, "key") || json_object_get(item, "value");
+    if (!is_similar && !items->is_array && items->count == 1) {
+        print_error("Error", "%s must hold %s", items->name, items_forms(items));
+        return E_INVALID;
+    }
+    CHECK((items->is_array ? asprintf(&place, "%s: item %" PRIu64, items->name, items->count)
+                           : asprintf(&place, "%s:%" PRIu64, items->name, line)) >= 0);
+    if (items->kind == ITEMS_VALUES) {
+        error = items_check_value(place, item);
+    } else if (!is_similar) {
+        print_error("Error", "%s must be a string", place);
+        error = E_INVALID;
+    }
+    free(place);
+    return error;
+}
+
+/* ---- items ---- */
+
+int items_open(struct items *items, enum items_kind kind, const char *path, const char *name)
+{
+    unsigned char begin[3];
+    *items = (struct items){.kind = kind, .name = name, .line = 1};
+    int fd = file_open_input(path);
+    if (fd < 0)
+        return print_file_error("read", name);
+    items->file = fdopen(fd, "r");
+    CHECK(items->file);
+    struct slice text = slice_of(begin, fread(begin, 1, sizeof(begin), items->file));
+    if (ferror(items->file))
+        return print_file_error("read", name);
+    if (input_skip_mark(&text, name) != 0)
+        return E_INVALID;
+    while (text.len > 0) /* glibc and musl take more than one byte back */
+        CHECK(ungetc(begin[--text.len], items->file) != EOF);
+    items->is_array = items_skip_space(items) == '[';
+    if (items->is_array)
+        items_take(items);
+    return 0;
+}
+
+void items_close(struct items *items)
+{
+    if (items->file)
+        fclose(items->file);
+    items->file = NULL;
+}
+
+/* Moves to the next item. *is_over: there is none. */
+static int items_advance(struct items *items, bool *is_over)
+{
+    int byte = items_skip_space(items);
+    *is_over = byte == (items->is_array ? ']' : EOF);
+    if (items->is_array && *is_over) {
+        items_take(items);
+        if (items_skip_space(items) != EOF)
+            return items_refuse(items, "end of file expected after the array; 'jq -s add' joins "
+                                       "several arrays");
+    } else if (items->is_array && items->count > 0) {
+        if (byte != ',')
+            return items_refuse(items, byte == EOF ? "']' expected near end of file"
+                                                   : "',' or ']' expected");
+        items_take(items);
+        items_skip_space(items);
+    }
+    return ferror(items->file) ? print_file_error("read", items->name) : 0;
+}
+
+int items_next(struct items *items, json_t **out)
+{
+    json_error_t problem;
+    bool is_over;
+    *out = NULL;
+    int error = items_advance(items, &is_over);
+    if (error != 0 || is_over)
+        return error;
+    uint64_t line = items->line, column = items->column;
+    items->item_begin = items->bytes;
+    json_t *item = json_load_callback(items_feed, items, ITEMS_JSON_FLAGS, &problem);
+    if (!item && items->bytes - items->item_begin >= ITEMS_ITEM_BYTES_MAX) {
+        print_error("Error", "%s:%" PRIu64 ": the item is too large", items->name, line);
+        return E_INVALID;
+    }
+    if (!item) {
+        error = items_refuse_at(items, line + (uint64_t)problem.line - 1,
+                                (problem.line == 1 ? column : 0) + (uint64_t)problem.column,
+                                problem.text);
+        if (items->count == 0 && !items->is_array && error == E_INVALID)
+            print_note("The file must hold %s.", items_forms(items));
+        return error;
+    }
+    items->count++;
+    error = items_check(items, item, line);
+    if (error != 0)
+        json_decref(item);
+    else
+        *out = item;
+    return error;
+}

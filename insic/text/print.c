@@ -1,0 +1,312 @@
+/* print.c - results and diagnostics. */
+#include "insic/text/print.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/error.h"
+#include "base/utf8.h"
+#include "insic/text/terminal.h"
+
+static char *print_subject;       /* NULL: none */
+static bool print_shows_progress; /* on the last line of the terminal */
+
+static bool print_is_coloured(int fd)
+{
+    const char *no_color = getenv("NO_COLOR"), *term = getenv("TERM");
+    return isatty(fd) && !(no_color && *no_color) && !(term && strcmp(term, "dumb") == 0);
+}
+
+void print_printable(FILE *out, struct slice text)
+{
+    while (text.len > 0) {
+        const uint8_t *at = text.data;
+        size_t len = utf8_sequence(at, text.len);
+        if (len == 0 || terminal_is_control(slice_of(at, len)))
+            putc('?', out);
+        else
+            fwrite(at, 1, len, out);
+        slice_cut(&text, len > 0 ? len : 1);
+    }
+}
+
+void print_set_subject(const char *format, ...)
+{
+    va_list args;
+    free(print_subject);
+    va_start(args, format);
+    CHECK(vasprintf(&print_subject, format, args) >= 0);
+    va_end(args);
+}
+
+/* One write, so that the lines of several processes do not mix. word: NULL for a note. */
+__attribute__((format(printf, 2, 0))) static void print_line(const char *word, const char *format,
+                                                             va_list args)
+{
+    char *text = NULL, *line = NULL;
+    size_t line_len = 0;
+    FILE *out = open_memstream(&line, &line_len);
+    CHECK(out && vasprintf(&text, format, args) >= 0);
+    if (word)
+        fprintf(out, print_is_coloured(STDERR_FILENO) ? "\033[31m%s:\033[0m " : "%s: ", word);
+    print_printable(out, slice_text(print_subject ? print_subject : ""));
+    print_printable(out, slice_text(text));
+    putc('\n', out);
+    CHECK(fclose(out) == 0);
+    print_progress_end();
+    fflush(stdout); /* keeps the order; print_finish reports failures */
+    (void)terminal_write_raw(STDERR_FILENO, slice_of(line, line_len));
+    free(line);
+    free(text);
+}
+
+void print_error(const char *word, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    print_line(word, format, args);
+    va_end(args);
+}
+
+int print_file_error(const char *what, const char *path)
+{
+    print_error("Error", "cannot %s %s: %s", what, path, strerror(errno));
+    return E_IO;
+}
+
+void print_note(const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    print_line(NULL, format, args);
+    va_end(args);
+}
+
+void print_progress(uint64_t count, const char *things)
+{
+    print_shows_progress = isatty(STDERR_FILENO);
+    if (print_shows_progress)
+        dprintf(STDERR_FILENO, "\r%" PRIu64 " %s", count, things);
+}
+
+void print_progress_bytes(uint64_t done, uint64_t all)
+{
+    static uint64_t shown = UINT64_MAX;
+    uint64_t mib = done >> 20;
+    if (mib == shown || done == 0 || !isatty(STDERR_FILENO))
+        return;
+    shown = mib;
+    print_shows_progress = true;
+    if (all == 0)
+        dprintf(STDERR_FILENO, "\r%" PRIu64 " MiB", mib);
+    else
+        dprintf(STDERR_FILENO, "\r%" PRIu64 " of %" PRIu64 " MiB", mib, all >> 20);
+}
+
+void print_progress_end(void)
+{
+    if (print_shows_progress)
+        dprintf(STDERR_FILENO, "\r\033[K"); /* clears the line */
+    print_shows_progress = false;
+}
+
+static char *print_dump(const json_t *value)
+{
+    char *text = json_dumps(value, JSON_COMPACT | JSON_ENCODE_ANY | JSON_REAL_PRECISION(15));
+    CHECK(text);
+    return text;
+}
+
+void print_json_value(FILE *out, const json_t *value)
+{
+    if (json_is_string(value)) {
+        fwrite(json_string_value(value), 1, json_string_length(value), out);
+        return;
+    }
+    char *text = print_dump(value);
+    fputs(text, out);
+    free(text);
+}
+
+void print_json_name(FILE *out, const json_t *name)
+{
+    if (json_is_string(name))
+        terminal_print_name(out, slice_of(json_string_value(name), json_string_length(name)));
+    else
+        print_json_value(out, name);
+}
+
+void print_json_line(FILE *out, struct slice json)
+{
+    const char *text = json.data;
+    size_t len = json.len;
+    while (len > 0 && isspace((unsigned char)text[len - 1]))
+        len--;
+    for (size_t i = 0; i < len; i++) /* inside strings JSON has no raw line breaks */
+        putc(text[i] == '\n' || text[i] == '\r' ? ' ' : text[i], out);
+    putc('\n', out);
+}
+
+void print_members(FILE *out, const json_t *object)
+{
+    const char *name;
+    json_t *value;
+    json_object_foreach((json_t *)object, name, value)
+    {
+        fprintf(out, "  %s: ", name);
+        print_json_name(out, value);
+        putc('\n', out);
+    }
+}
+
+/* A cell as text without control characters. The caller frees it. */
+static char *print_cell(const json_t *value)
+{
+    char *text = NULL;
+    size_t len = 0;
+    FILE *out = open_memstream(&text, &len);
+    CHECK(out);
+    char *other = !value || json_is_null(value) || json_is_string(value) ? NULL : print_dump(value);
+    print_printable(out, other ? slice_text(other)
+                               : slice_of(json_string_value(value), json_string_length(value)));
+    CHECK(fclose(out) == 0);
+    free(other);
+    return text;
+}
+
+/* Counts characters, not bytes, so that columns stay aligned for names in any script. */
+static size_t print_width(const char *text)
+{
+    size_t width = 0;
+    for (; *text; text++)
+        width += ((unsigned char)*text & 0xc0) != 0x80;
+    return width;
+}
+
+static void print_padded(FILE *out, const char *text, size_t width, bool last)
+{
+    fputs(text, out);
+    for (size_t at = print_width(text); !last && at < width + 2; at++)
+        putc(' ', out);
+}
+
+#define PRINT_COLUMNS_MAX 24
+
+/* How wide each column is. Returns how many there are. */
+static size_t print_measure(const json_t *rows, const char *const *members,
+                            const char *const *titles, size_t widths[PRINT_COLUMNS_MAX])
+{
+    size_t columns = 0, index;
+    json_t *row;
+    for (; members[columns]; columns++) {
+        CHECK(columns < PRINT_COLUMNS_MAX);
+        widths[columns] = print_width(titles[columns]);
+        json_array_foreach(rows, index, row)
+        {
+            char *cell = print_cell(json_object_get(row, members[columns]));
+            size_t width = print_width(cell);
+            widths[columns] = width > widths[columns] ? width : widths[columns];
+            free(cell);
+        }
+    }
+    return columns;
+}
+
+void print_rows(FILE *out, const json_t *rows, const char *const *members,
+                const char *const *titles)
+{
+    size_t widths[PRINT_COLUMNS_MAX], index;
+    size_t columns = print_measure(rows, members, titles, widths);
+    json_t *row;
+    json_array_foreach(rows, index, row)
+    {
+        for (size_t i = 0; i < columns; i++) {
+            char *cell = print_cell(json_object_get(row, members[i]));
+            print_padded(out, cell, widths[i], i + 1 == columns);
+            free(cell);
+        }
+        putc('\n', out);
+    }
+}
+
+void print_table(FILE *out, const json_t *rows, const char *const *members,
+                 const char *const *titles)
+{
+    size_t widths[PRINT_COLUMNS_MAX];
+    size_t columns = print_measure(rows, members, titles, widths);
+    for (size_t i = 0; i < columns; i++)
+        print_padded(out, titles[i], widths[i], i + 1 == columns);
+    putc('\n', out);
+    print_rows(out, rows, members, titles);
+}
+
+static bool print_has_column(const json_t *rows, const char *member)
+{
+    for (size_t i = 0; i < json_array_size(rows); i++)
+        if (json_string_length(json_object_get(json_array_get(rows, i), member)) > 0)
+            return true;
+    return false;
+}
+
+void print_table_sparse(FILE *out, json_t *rows, const char *const *members,
+                        const char *const *titles, size_t fixed, const char *missing)
+{
+    const char *shown[PRINT_COLUMNS_MAX + 1] = {0}, *shown_titles[PRINT_COLUMNS_MAX + 1] = {0};
+    for (size_t i = 0, count = 0; members[i]; i++) {
+        CHECK(i < PRINT_COLUMNS_MAX);
+        if (i >= fixed && !print_has_column(rows, members[i]))
+            continue;
+        shown[count] = members[i];
+        shown_titles[count++] = titles[i];
+        for (size_t row = 0; missing && row < json_array_size(rows); row++)
+            if (!json_object_get(json_array_get(rows, row), members[i]))
+                json_object_set_new(json_array_get(rows, row), members[i], json_string(missing));
+    }
+    print_table(out, rows, shown, shown_titles);
+}
+
+bool print_failed(void)
+{
+    return ferror(stdout);
+}
+
+bool print_reader_is_gone(void)
+{
+    struct pollfd poll_fd = {.fd = STDOUT_FILENO};
+    return poll(&poll_fd, 1, 0) == 1 && (poll_fd.revents & POLLERR);
+}
+
+int print_finish(void)
+{
+    bool failed = ferror(stdout);
+    errno = 0;
+    if (fflush(stdout) == 0 && !failed)
+        return 0;
+    if (!print_reader_is_gone()) /* a reader may stop early: not an error */
+        print_error("Error", "cannot write to stdout%s%s", errno ? ": " : "",
+                    errno ? strerror(errno) : "");
+    clearerr(stdout);
+    return E_IO;
+}
+
+/* Nothing is left to do: every line is written, and the servers notice the closed connection. A
+ * flag would not work, because nothing checks it while a write to stdout blocks. */
+static void print_end(int number)
+{
+    (void)number;
+    _exit(0);
+}
+
+void print_end_on_signals(void)
+{
+    CHECK(signal(SIGINT, print_end) != SIG_ERR);
+    CHECK(signal(SIGTERM, print_end) != SIG_ERR);
+}

@@ -1,0 +1,98 @@
+/* value.c - converts values between bytes and JSON. */
+#include "insic/text/value.h"
+
+#include <stdlib.h>
+
+#include "base/base64.h"
+#include "base/check.h"
+#include "base/utf8.h"
+
+static const char *const value_names[] = {"value", "old_value", "new_value", "data", NULL};
+static const char value_encoding[] = "\"encoding\":\"base64\"";
+
+/* Anything but a string has no bytes. */
+static struct slice value_bytes(const json_t *value)
+{
+    return slice_of(json_string_value(value), json_string_length(value));
+}
+
+static void value_encode_string(json_t *string)
+{
+    struct buf text;
+    buf_init(&text, SIZE_MAX);
+    CHECK(base64_append(&text, value_bytes(string)) == 0);
+    CHECK(json_string_setn_nocheck(string, (const char *)text.data, text.len) == 0);
+    buf_fini(&text);
+}
+
+static void value_encode_all(json_t *object)
+{
+    for (const char *const *name = value_names; *name; name++) {
+        json_t *value = json_object_get(object, *name);
+        if (json_is_string(value))
+            value_encode_string(value);
+    }
+    CHECK(json_object_set_new(object, "encoding", json_string("base64")) == 0);
+}
+
+void value_encode(json_t *object)
+{
+    bool is_text = true;
+    for (const char *const *name = value_names; *name && is_text; name++)
+        is_text = utf8_is_valid(value_bytes(json_object_get(object, *name)));
+    if (!is_text)
+        value_encode_all(object);
+}
+
+void value_shorten(json_t *object)
+{
+    const struct slice text = value_bytes(json_object_get(object, "value"));
+    size_t added = 0; /* by escapes, at most */
+    if (json_object_get(object, "encoding"))
+        return;
+    for (size_t i = 0; i < text.len; i++) {
+        const uint8_t byte = ((const uint8_t *)text.data)[i];
+        added += byte < ' ' ? 5 : byte == '"' || byte == '\\';
+    }
+    if (added > text.len / 3 + sizeof(value_encoding))
+        value_encode_all(object);
+}
+
+void value_append_json(struct buf *out, json_t *object)
+{
+    value_encode(object);
+    char *text = json_dumps(object, JSON_COMPACT | JSON_REAL_PRECISION(15));
+    CHECK(text);
+    CHECK(buf_append_text(out, text) == 0);
+    free(text);
+}
+
+static bool value_decode_string(json_t *string)
+{
+    size_t len;
+    uint8_t *bytes = mem_alloc(json_string_length(string) + 1);
+    bool is_valid = base64_decode(value_bytes(string), bytes, &len);
+    if (is_valid)
+        CHECK(json_string_setn_nocheck(string, (const char *)bytes, len) == 0);
+    free(bytes);
+    return is_valid;
+}
+
+bool value_decode(json_t *object)
+{
+    if (!slice_equal(value_bytes(json_object_get(object, "encoding")), slice_text("base64")))
+        return true;
+    CHECK(json_object_del(object, "encoding") == 0);
+    for (const char *const *name = value_names; *name; name++) {
+        json_t *value = json_object_get(object, *name);
+        if (json_is_string(value) && !value_decode_string(value))
+            return false;
+    }
+    return true;
+}
+
+/* No JSON string can contain this text, because its quotes would be escaped. */
+bool value_is_encoded_in(struct slice json)
+{
+    return memmem(json.data, json.len, value_encoding, sizeof(value_encoding) - 1) != NULL;
+}
