@@ -3,8 +3,8 @@
 .PHONY: test test-more test-long test-programs test-ahead unit units fakes sim sim-short core-pure \
 	system system-quick system-more system-long system-san test-upgrade releases wakeups nemesis \
 	soak check lint docs-check format format-check tidy cppcheck ruff shellcheck san \
-	san-ahead san-quick failures-are-found bench bench-apply bench-cacheq \
-	bench-blobs bench-cluster bench-events bench-history bench-transactions bench-wakeups bench-watch
+	san-ahead san-quick failures-are-found bench bench-cacheq \
+	bench-events bench-history bench-transactions bench-wakeups
 
 C_FILES := $(sort $(shell git ls-files '*.c' '*.h' 2>/dev/null || \
 	find . -name '*.[ch]' -not -path './build*'))
@@ -449,17 +449,8 @@ failures-are-found: $(PLANTED)
 	$(Q)$(SUITE) pytest $@ tests/test_suite.py
 
 # ---- measuring --------------------------------------------------------------------------------
-## make bench-apply   how fast storage applies the log, without links (FOLDER=, KEYS=, SETS=)
-BENCH_APPLY := $(BUILD)/tests/bench-apply
-BENCH_SRC   := tests/bench/apply.c $(call without_main,$(STORAGE_SRC))
-$(eval $(call program,$(BENCH_APPLY),$(BENCH_SRC),$(OWN_STATE),$(SYS_STATE)))
-bench-apply: FOLDER ?= $(BUILD)/bench-apply
-bench-apply: KEYS ?= 100000
-bench-apply: SETS ?= 1000000
-bench-apply: $(BENCH_APPLY)
-	$(Q)$(BENCH_APPLY) $(FOLDER) $(KEYS) $(SETS)
-
-## make bench-cacheq  the same of cacheq, and its memory (FOLDER=, on tmpfs; ENTRIES=, ITEMS=)
+## make bench-cacheq  how fast cacheq applies the log, without links, and its memory (FOLDER=, on
+##                    tmpfs; ENTRIES=, ITEMS=)
 BENCH_CACHEQ := $(BUILD)/tests/bench-cacheq
 CACHEQ_BENCH := tests/bench/cacheq.c $(call without_main,$(CACHEQ_SRC))
 $(eval $(call program,$(BENCH_CACHEQ),$(CACHEQ_BENCH),$(OWN_STATE),$(SYS_STATE)))
@@ -474,11 +465,6 @@ bench: deps-bench
 	$(Q)$(MAKE) --no-print-directory all
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/bench.py $(BENCH_ARGS)
 
-## make bench-cluster  failover, planned stops and throughput of three nodes (BENCH_ARGS=--help)
-bench-cluster: deps-bench
-	$(Q)$(MAKE) --no-print-directory all
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/cluster.py $(BENCH_ARGS)
-
 ## make bench-events  deliveries a second beside Redis and NATS, latency, memory (BENCH_ARGS=--help)
 BENCH_CLIENTS := $(addprefix $(BUILD)/tests/bench-,subscribers publishers)
 BENCH_CLIENT  := tests/bench/client.c tests/bench/wire.c
@@ -488,11 +474,6 @@ $(eval $(call bench_client,publishers))
 bench-events: deps-bench
 	$(Q)$(MAKE) --no-print-directory all $(BENCH_CLIENTS)
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/events.py $(BENCH_ARGS)
-
-## make bench-watch   frames a second beside etcd, latency, memory of watchers (BENCH_ARGS=--help)
-bench-watch: deps-bench
-	$(Q)$(MAKE) --no-print-directory all $(BENCH_CLIENTS)
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/watch.py $(BENCH_ARGS)
 
 ## make bench-steady  latency at a fixed rate with millions of keys, beside etcd (BENCH_ARGS=--help)
 .PHONY: bench-steady
@@ -509,10 +490,6 @@ bench-aged: all
 .PHONY: bench-crash
 bench-crash: all
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/crash.py $(BENCH_ARGS)
-
-## make bench-blobs   1 GiB up and down on three nodes, beside other clients (BENCH_ARGS=--help)
-bench-blobs: all $(PRELOADS)
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/blobs.py $(BENCH_ARGS)
 
 ## make bench-transactions  what transactions cost next to plain writes (BENCH_ARGS=--help)
 bench-transactions: deps-bench

@@ -92,10 +92,10 @@ class Deliveries:
     """One server under full load: events that arrived in a second, how long they took, and the
     CPU time of the server's processes for one of them."""
 
-    def __init__(self, wire, port, pid, seconds, token="", size=EVENT_BYTES):
+    def __init__(self, wire, port, pid, seconds, token=""):
         self.wire = wire
         subscribers = Subscribers(wire, [port], SUBSCRIBERS, TOPIC, token)
-        publishers = Publishers(wire, [port], IN_FLIGHT, 0, token, size)
+        publishers = Publishers(wire, [port], IN_FLIGHT, 0, token)
         publishers.tell("start")
         time.sleep(WARM_UP_SECONDS)
         pids = processes.tree(pid)
@@ -115,8 +115,6 @@ class Deliveries:
     def check(self, subscribers, published):
         """Every subscriber was given every event, and none twice: or the numbers say nothing."""
         report = {}
-        if self.wire == "etcd":  # which puts events into one frame that come at the same time
-            return
 
         def complete():
             report.update(subscribers.ask("report"))
@@ -127,16 +125,16 @@ class Deliveries:
             print(f"{self.wire} lost subscribers or events: {report}", file=sys.stderr)
 
 
-def deliveries_in_turn(options, wire, others, size=EVENT_BYTES):
+def deliveries_in_turn(options, others):
     """Returns the median runs of the builds, and of others, which are (wire, port, pid) each."""
 
     def run_ours(cluster):
         node = cluster.nodes[0]
-        token = cluster.create_key(next(tenants))  # an earlier turn's value would add a frame
-        return Deliveries(wire, node.http_port, node.process.pid, options.seconds, token, size)
+        token = cluster.create_key(next(tenants))
+        return Deliveries("insi", node.http_port, node.process.pid, options.seconds, token)
 
     def run_other(server, _ours):
-        return Deliveries(*server, options.seconds, size=size)
+        return Deliveries(*server, options.seconds)
 
     tenants = (f"bench{number}" for number in itertools.count())
     with clusters_of(options, 1, sessions={"maxConnections": 2 * SUBSCRIBERS}) as clusters:
@@ -149,7 +147,7 @@ def measure_speed(table, options, others):
     for server in others:
         server.start()
     servers = [(server.name, server.port, server.process.pid) for server in others]
-    ours, theirs = deliveries_in_turn(options, "insi", servers)
+    ours, theirs = deliveries_in_turn(options, servers)
     for server in others:
         server.stop()
 

@@ -62,14 +62,14 @@ static size_t content_length(struct slice head)
     return 0;
 }
 
-static void insi_ask(struct buf *out, const char *call, const struct wire_words *words)
+static void insi_subscribe(struct buf *out, const struct wire_words *words)
 {
     CHECK(buf_printf(out,
-                     "GET /db/api/v1/%s=%s HTTP/1.1\r\nHost: localhost\r\n"
+                     "GET /db/api/v1/events/subscribe?topic=%s HTTP/1.1\r\nHost: localhost\r\n"
                      "Authorization: Bearer %s\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
                      "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ=="
                      "\r\n\r\n",
-                     call, words->topic, words->token) == 0);
+                     words->topic, words->token) == 0);
 }
 
 /* data: the rest of the body, except its last brace. */
@@ -84,11 +84,6 @@ static void insi_post(struct buf *out, const char *path, const char *token, cons
                      path, token, body_len + data.len + 1) == 0);
     CHECK(buf_append(out, body, body_len) == 0 && buf_append(out, data.data, data.len) == 0);
     CHECK(buf_append_byte(out, '}') == 0);
-}
-
-static void insi_subscribe(struct buf *out, const struct wire_words *words)
-{
-    insi_ask(out, "events/subscribe?topic", words);
 }
 
 static void insi_publish(struct buf *out, const struct wire_words *words, struct slice data)
@@ -164,12 +159,7 @@ static enum wire_unit insi_answer(struct slice bytes, bool *greeted, size_t *use
     return begins(bytes, "HTTP/1.1 200") ? WIRE_DONE : WIRE_REFUSED;
 }
 
-/* ---- watchers of INSI: the same frames ---- */
-
-static void watch_subscribe(struct buf *out, const struct wire_words *words)
-{
-    insi_ask(out, "watch?prefix", words);
-}
+/* ---- writes of values to INSI ---- */
 
 static void watch_publish(struct buf *out, const struct wire_words *words, struct slice data)
 {
@@ -180,21 +170,7 @@ static void watch_publish(struct buf *out, const struct wire_words *words, struc
     insi_post(out, "/db/api/v1/set", words->token, body, data);
 }
 
-/* The state comes first. It is empty, and its last frame has an index: now the watcher is live. */
-static enum wire_unit watch_next(struct slice bytes, bool *greeted, size_t *used,
-                                 struct slice *event)
-{
-    static const char nothing[] = "\"changes\":[]";
-    enum wire_unit unit = insi_next(bytes, greeted, used, event);
-
-    if (unit == WIRE_READY)
-        return WIRE_OTHER;
-    if (unit != WIRE_EVENT || !memmem(event->data, event->len, nothing, sizeof(nothing) - 1))
-        return unit;
-    return begins(*event, "{\"index\"") ? WIRE_READY : WIRE_OTHER;
-}
-
-/* ---- watchers of etcd, over its HTTP/JSON gateway ---- */
+/* ---- writes to etcd, over its HTTP/JSON gateway ---- */
 
 /* The body has the topic in base64 between `before` and `after`. */
 static void etcd_post(struct buf *out, const char *path, const char *before,
@@ -208,11 +184,6 @@ static void etcd_post(struct buf *out, const char *path, const char *before,
     CHECK(buf_printf(out, "%s", after) == 0);
 }
 
-static void etcd_subscribe(struct buf *out, const struct wire_words *words)
-{
-    etcd_post(out, "/v3/watch", "{\"create_request\":{\"key\":\"", words, "\"}}");
-}
-
 /* The value is as long as `data`, which is no base64. */
 static void etcd_publish(struct buf *out, const struct wire_words *words, struct slice data)
 {
@@ -224,22 +195,6 @@ static void etcd_publish(struct buf *out, const struct wire_words *words, struct
     value[len] = '\0';
     snprintf(body, sizeof(body), "\",\"value\":\"%s\"}", value);
     etcd_post(out, "/v3/kv/put", "{\"key\":\"", words, body);
-}
-
-/* Chunks with a line of JSON each; other lines belong to HTTP. */
-static enum wire_unit etcd_next(struct slice bytes, bool *greeted, size_t *used,
-                                struct slice *event)
-{
-    (void)greeted;
-    *used = line_len(bytes);
-    if (*used == 0)
-        return WIRE_PART;
-    *event = slice_of(bytes.data, *used);
-    if (!begins(bytes, "{"))
-        return WIRE_OTHER;
-    if (memmem(bytes.data, *used, "\"created\":true", 14))
-        return WIRE_READY;
-    return memmem(bytes.data, *used, "\"events\":", 9) ? WIRE_EVENT : WIRE_REFUSED;
 }
 
 /* ---- Redis: arrays of bulk strings ---- */
@@ -387,14 +342,8 @@ static const struct wire wires[] = {
      insi_publish,
      insi_next,
      insi_answer},
-    {"watch",
-     {"\x8a\x80\0\0\0\0", 6},
-     watch_subscribe,
-     NULL,
-     watch_publish,
-     watch_next,
-     insi_answer},
-    {"etcd", {"", 0}, etcd_subscribe, NULL, etcd_publish, etcd_next, insi_answer},
+    {"watch", .publish = watch_publish, .answer = insi_answer},
+    {"etcd", .publish = etcd_publish, .answer = insi_answer},
     {"redis", {"", 0}, redis_subscribe, NULL, redis_publish, redis_next, redis_answer},
     {"nats", {"PONG\r\n", 6}, nats_subscribe, nats_greet, nats_publish, nats_next, nats_answer},
 };

@@ -1,5 +1,5 @@
 /* wire.h - what a subscriber and a publisher send to INSI, Redis, NATS and etcd, for the benches of
- * events and of watchers.
+ * events and of writes.
  *
  * Each protocol is four small functions over bytes; sockets and counting belong to the programs.
  * Slices that `next` and `answer` give out lie in the bytes they were given.
@@ -38,8 +38,8 @@ struct wire {
     enum wire_unit (*answer)(struct slice bytes, bool *greeted, size_t *used);
 };
 
-/* "insi", "redis" and "nats" are about events. "watch" (INSI) and "etcd" are about values: whoever
- * subscribes watches the topic, which is a key. NULL: none of them. */
+/* "insi", "redis" and "nats" are about events. "watch" (INSI) and "etcd" only publish: they set the
+ * topic, which is a key. NULL: none of them. */
 const struct wire *wire_find(const char *name);
 
 #endif
