@@ -174,6 +174,27 @@ static int backup_skip(struct backup_restore *restore, const char *reason)
     return fstat(restore->fd, &info) == 0 && S_ISREG(info.st_mode) ? 0 : backup_read_rest(restore);
 }
 
+static int backup_keep_folder(struct backup_restore *restore)
+{
+    if (!restore->process->founding.never_skips)
+        return backup_skip(restore, "the node's folder holds the restored cluster already");
+    return backup_refuse(restore, E_EXISTS,
+                         "the node's folder holds a restored cluster already, so nothing was "
+                         "changed. To keep it, start the node. To restore again, stop all nodes, "
+                         "run insid --resolve start-empty, and repeat this command");
+}
+
+static int backup_keep_others(struct backup_restore *restore)
+{
+    if (!restore->process->founding.never_skips)
+        return backup_skip(restore, "a restored cluster runs on the other nodes, and this node "
+                                    "joins it; to restore again, stop them first");
+    return backup_refuse(restore, E_EXISTS,
+                         "a restored cluster runs on the other nodes, so nothing was changed. To "
+                         "restore again, stop all nodes, and repeat this command. To keep their "
+                         "data, start this node without --restore");
+}
+
 static bool backup_is_restored_elsewhere(const struct backup_restore *restore)
 {
     return recovery_id_replaces(restore->inquiry.cluster, backup_cluster(restore));
@@ -294,15 +315,14 @@ static int backup_restore(struct backup_restore *restore)
     if (founding->rescue)
         return backup_rescue(restore);
     if (founding->is_read_only && backup_is_restored_here(restore))
-        return backup_skip(restore, "the node's folder holds the restored cluster already");
+        return backup_keep_folder(restore);
     inquiry_run(&restore->inquiry, restore->process);
     if (founding->only_if_new && restore->inquiry.node[0])
         return backup_skip(restore, "another node belongs to a cluster, and this node joins it; to "
                                     "restore, start all nodes without data");
     if (founding->exits && restore->inquiry.finding == INQUIRY_LEADER &&
         backup_is_restored_elsewhere(restore))
-        return backup_skip(restore, "a restored cluster runs on the other nodes, and this node "
-                                    "joins it; to restore again, stop them first");
+        return backup_keep_others(restore);
     error = backup_respect_others(restore);
     if (error == 0 && founding->is_read_only)
         error = backup_refuse(restore, E_EXISTS, "the node's folder " PROC_NOT_EMPTY);

@@ -134,6 +134,43 @@ def test_an_init_container_may_run_at_every_start(make_three):
     assert read(first) == "new"
 
 
+def test_a_second_restore_with_no_skip_fails_until_the_first_is_stopped(make_three):
+    three = make_three(raft=FAST)
+    three.allow(*REPLACEMENT)
+    first, *rest = three.nodes
+    write(first, "early")
+    early = back_up(first)
+    write(first, "late")
+    late = back_up(first)
+    for node in three.nodes:
+        node.kill()
+        wipe(node)
+    for node in rest:
+        node.start(wait=False)
+    restore(first, late, "--no-skip")
+
+    def refusal(backup, *options):
+        before = files(first)
+        run = run_insid(first, "--restore", "-", "--exit", "--no-skip", *options, stdin=backup)
+        assert run.returncode == 1 and b"restore_skipped" not in run.stderr, run.stderr
+        assert files(first) == before
+        return run.stderr
+
+    assert b"--resolve start-empty, and repeat" in refusal(late)
+    first.start()
+    three.wait_voters()
+    assert first.stop() == 0
+    wipe(first)
+    three.wait_leader(rest)
+    for options in [], ["--replace-cluster"]:
+        assert b"stop all nodes, and repeat" in refusal(early, *options)
+    assert b"event=restore_skipped" in restore(first, early)
+    for node in rest:
+        node.kill()
+    restore(first, early, "--no-skip")
+    assert read(first.start()) == "early"
+
+
 @pytest.mark.slow
 def test_nodes_that_come_back_during_a_restore_are_noticed(three):
     lost, *rest = three.nodes
