@@ -95,3 +95,11 @@ int rescue_refuse(const char *reason, const char *source, const char *format, ..
               LOG_STR("detail", detail));
     return E_DENIED;
 }
+
+int rescue_refuse_late(const char *source, uint64_t last_index, const char *detail)
+{
+    LOG_ERROR("rescue_refused", LOG_STR("reason", RESCUE_NOT_COMMITTED),
+              LOG_U64("last_index", last_index), LOG_STR("source", source),
+              LOG_STR("detail", detail));
+    return E_DENIED;
+}

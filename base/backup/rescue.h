@@ -15,8 +15,6 @@
 #define RESCUE_NOT_COMMITTED "not_committed"
 #define RESCUE_NO_SPACE "no_space"
 #define RESCUE_NOT_ALONE "not_alone"
-/* In the detail of a refusal of a time after the source's last write. A number follows. */
-#define RESCUE_LAST_INDEX "its last index is "
 
 struct rescue_point {
     uint64_t index;   /* 0: the point is a time */
@@ -29,5 +27,7 @@ int rescue_point_parse(struct rescue_point *out, const char *text);
 /* Logs rescue_refused, and returns E_DENIED. */
 __attribute__((format(printf, 3, 4))) int rescue_refuse(const char *reason, const char *source,
                                                         const char *format, ...);
+/* The same for a point after the source's last write: not_committed, with the field last_index. */
+int rescue_refuse_late(const char *source, uint64_t last_index, const char *detail);
 
 #endif

@@ -148,6 +148,8 @@ def test_other_sources_and_points_are_refused(past, copy, target, cluster, node)
         assert f"earliest point is index {numbers(backup)[0] + 1}" in refusal("--before", point)
     for point in copy.end() + 2, "2200-01-01T00:00:00Z":
         assert f"last index is {copy.end()}" in refusal("--before", point)
+        logged = run(target, "--rescue", copy.folder, "--before", point, status=1)
+        assert f"reason=not_committed last_index={copy.end()} " in logged
     assert "requires an archive" in refusal("--before", 5, source=backup)
     assert "not an archive" in refusal(source=past.cluster.nodes[0].data)
     backup.write_bytes(restoring.back_up(node))

@@ -178,16 +178,22 @@ void temporary_read_field(const char *line, const char *name, char *out, size_t 
     out[len] = '\0';
 }
 
+/* Returns 0 if the line lacks that name. */
+static uint64_t temporary_read_number(const char *line, const char *name)
+{
+    char digits[TEMPORARY_WORD_BYTES];
+    temporary_read_field(line, name, digits, sizeof(digits));
+    return strtoull(digits, NULL, 10);
+}
+
 /* Returns whether the log has this event, and then takes the point from it. */
 static bool temporary_read_point(struct temporary_node *node, const char *event)
 {
     const char *line = strstr(temporary_read_log(node), event);
-    char before[TEMPORARY_WORD_BYTES];
     if (!line)
         return false;
-    temporary_read_field(line, " before=", before, sizeof(before));
     temporary_read_field(line, " date=", node->date, sizeof(node->date));
-    node->before = strtoull(before, NULL, 10);
+    node->before = temporary_read_number(line, " before=");
     return true;
 }
 
@@ -198,8 +204,7 @@ static int temporary_explain(struct temporary_node *node)
     if (line) {
         temporary_read_field(line, " reason=", node->reason, sizeof(node->reason));
         temporary_read_field(line, " detail=", node->problem, sizeof(node->problem));
-        const char *last = strstr(node->problem, RESCUE_LAST_INDEX);
-        node->last_index = last ? strtoull(last + strlen(RESCUE_LAST_INDEX), NULL, 10) : 0;
+        node->last_index = temporary_read_number(line, " last_index=");
         return E_DENIED;
     }
     if (temporary_folder_lacked_space(&node->folder))

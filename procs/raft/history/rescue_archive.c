@@ -164,12 +164,14 @@ static int source_refuse_point(struct rescue_archive *source, const struct sourc
                                uint64_t last_index)
 {
     const uint64_t next = cursor->next_index;
-    if (next > last_index)
+    if (next > last_index) {
+        source->last_index = last_index;
         return source_refuse(source, RESCUE_NOT_COMMITTED,
-                             "the archive %s; " RESCUE_LAST_INDEX "%" PRIu64,
+                             "the archive %s; its last index is %" PRIu64,
                              cursor->point.index == 0 ? "has no write at or after that time"
                                                       : "ends before that point",
                              last_index);
+    }
     if (source->fault[0] != '\0')
         return source_refuse(source, RESCUE_DAMAGED, "%s; the last good point is --before %" PRIu64,
                              source->fault, next);

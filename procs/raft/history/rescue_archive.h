@@ -19,6 +19,7 @@ struct rescue_archive { /* zeroed before first use */
     /* For the caller's report of E_DENIED. */
     const char *reason; /* base/backup/rescue.h */
     char detail[2 * ARCHIVE_FAULT_BYTES];
+    uint64_t last_index; /* of an archive that ends before the point; else 0 */
 
     char fault[ARCHIVE_FAULT_BYTES]; /* of the last bad file; "": none */
     struct archive_list backups, logs;

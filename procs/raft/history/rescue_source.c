@@ -149,11 +149,13 @@ static int source_refuse_unproven(const struct rescue_source *source,
     if (reading->is_sealed || (last_index < committed && scan->before <= committed + 1))
         return rescue_refuse(reading->has_bad_end ? RESCUE_DAMAGED : RESCUE_GAP,
                              source->node_folder, "the history ends at index %" PRIu64, last_index);
-    if (scan->before == 0)
-        return rescue_refuse(RESCUE_NOT_COMMITTED, source->node_folder,
-                             "the history has no write at or after that time; " RESCUE_LAST_INDEX
-                             "%" PRIu64,
-                             last_index);
+    if (scan->before == 0) {
+        char detail[128];
+        snprintf(detail, sizeof(detail),
+                 "the history has no write at or after that time; its last index is %" PRIu64,
+                 last_index);
+        return rescue_refuse_late(source->node_folder, last_index, detail);
+    }
     return rescue_refuse(RESCUE_NOT_COMMITTED, source->node_folder,
                          "the folder proves only the entries up to index %" PRIu64
                          " committed; log-end may lag by a second",

@@ -205,7 +205,9 @@ int rescue_from_archive(struct process *process)
     int error = rescue_archive_open(source, process->founding.rescue);
     error = error != 0 ? error : rescue_archive_find(source, process->founding.before);
     error = error != 0 ? error : rescue_make_of_archive(rescue, process);
-    if (source->reason)
+    if (source->last_index != 0)
+        error = rescue_refuse_late(process->founding.rescue, source->last_index, source->detail);
+    else if (source->reason)
         error = rescue_refuse(source->reason, process->founding.rescue, "%s", source->detail);
     rescue_archive_close(source);
     free(rescue);
