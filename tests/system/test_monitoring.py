@@ -6,6 +6,7 @@ import re
 import subprocess
 
 import pytest
+import yaml
 
 from harness import binaries, prometheus
 from harness.archives import Archive
@@ -15,6 +16,7 @@ from harness.client import expect
 FOLDER = os.path.join(binaries.SOURCE, "monitoring")
 ALERTS, DASHBOARD = (os.path.join(FOLDER, name) for name in ("alerts.yml", "dashboard.json"))
 INTERVAL = "10s"  # what Grafana puts in place of $__rate_interval
+CLUSTER_LABELS = "cluster", "namespace", "service"
 
 pytestmark = pytest.mark.skipif(not prometheus.is_installed(), reason="needs prometheus, promtool")
 
@@ -34,26 +36,61 @@ def queries():
     ]
 
 
-@pytest.mark.parametrize(
-    "command",
-    [
-        ("check", "rules", ALERTS),
-        ("test", "rules", "tests/monitoring/alerts_test.yml"),
-        ("test", "rules", "tests/monitoring/backups_test.yml"),
-        ("test", "rules", "tests/monitoring/damage_test.yml"),
-        ("test", "rules", "tests/monitoring/queues_test.yml"),
-    ],
-    ids=["syntax", "alerts", "backups", "damage", "queues"],
-)
-def test_rules(command):
+def promtool(*command):
     run = subprocess.run(
         ["promtool", *command], cwd=binaries.SOURCE, capture_output=True, text=True, check=False
     )
     assert run.returncode == 0, run.stdout + run.stderr
 
 
+@pytest.mark.parametrize(
+    "command",
+    [
+        ("check", "rules", ALERTS),
+        ("test", "rules", "tests/monitoring/alerts_test.yml"),
+        ("test", "rules", "tests/monitoring/backups_test.yml"),
+        ("test", "rules", "tests/monitoring/clusters_test.yml"),
+        ("test", "rules", "tests/monitoring/damage_test.yml"),
+        ("test", "rules", "tests/monitoring/queues_test.yml"),
+    ],
+    ids=["syntax", "alerts", "backups", "clusters", "damage", "queues"],
+)
+def test_rules(command):
+    promtool(*command)
+
+
+@pytest.mark.parametrize("name", ["alerts", "backups", "damage", "queues"])
+def test_each_case_fires_once_for_each_cluster(name, tmp_path):
+    """The clusters are twins, down to the names of their nodes, and differ in one label each."""
+    cases = yaml.safe_load(read(f"{binaries.SOURCE}/tests/monitoring/{name}_test.yml"))
+    for case in cases["tests"]:
+        case.pop("promql_expr_test", None)
+        case["input_series"] = [
+            row | {"series": row["series"].replace("{", f'{{{label}="x",', 1)}
+            for row in case["input_series"]
+            for label in CLUSTER_LABELS
+        ]
+        for check in case.get("alert_rule_test", []):
+            check["exp_alerts"] = [
+                alert | {"exp_labels": alert["exp_labels"] | {label: "x"}}
+                for alert in check.get("exp_alerts", [])
+                for label in CLUSTER_LABELS
+            ]
+    (tmp_path / "twins.yml").write_text(json.dumps(cases | {"rule_files": [ALERTS]}))
+    promtool("test", "rules", tmp_path / "twins.yml")
+
+
+def test_no_expression_combines_the_series_of_two_clusters():
+    [group] = yaml.safe_load(read(ALERTS))["groups"]
+    for query in [rule["expr"] for rule in group["rules"]] + queries():
+        assert not re.search(r"\b(sum|min|max|avg|count|topk|bottomk)\s*\(", query), query
+        for labels in re.findall(r"\b(?:by|on)\s*\(([^)]*)\)", query):
+            assert {"job", *CLUSTER_LABELS} <= set(labels.split(", ")), query
+
+
 def test_dashboard_and_alerts_find_their_metrics(make_cluster, tmp_path):
-    """Every query of the dashboard has a result, and every metric of an alert exists."""
+    """Every query of the dashboard has a result for each cluster, and every metric of an alert
+    exists. Prometheus scrapes the same nodes as two clusters."""
     cluster = make_cluster(2, tls=Authority(str(tmp_path / "ca")).sign(days=30))
     ports = [cluster.ports.take() for _ in cluster.nodes]
     for node_id, port in zip(cluster.settings.node_ids(), ports):
@@ -68,8 +105,8 @@ def test_dashboard_and_alerts_find_their_metrics(make_cluster, tmp_path):
     expect(root.queue_new("texts", expire_after=600), 200)
     root.close()
     targets = [f"127.0.0.1:{port}" for port in ports]
-    with prometheus.Prometheus(tmp_path, cluster.ports.take(), targets, ALERTS) as server:
-        server.wait('sum(up{job="insi"}) == 2')
+    with prometheus.Prometheus(tmp_path, cluster.ports.take(), targets, ALERTS, "ab") as server:
+        server.wait('sum(up{job="insi"}) == 4')
         for query in queries():
             for client in clients:
                 expect(client.set("key", "value"), 200)
@@ -77,7 +114,7 @@ def test_dashboard_and_alerts_find_their_metrics(make_cluster, tmp_path):
                 expect(client.queue_new("q", lease=600), 200)
                 expect(client.push("q", "job"), 200)
                 expect(client.ack("q", client.pop("q").json["id"]), 200)
-            server.wait(query)
+            server.wait(f"count(count by (cluster) ({query})) == 2")
         for name in sorted(set(re.findall(r"insi_[a-z_]+", read(ALERTS)))):
             server.wait(name)
         assert server.query('ALERTS{alertstate="firing"}') == []

@@ -14,14 +14,16 @@ def is_installed():
 
 
 class Prometheus:
-    """A context manager. targets: the "host:port" of nodes' adminBinding."""
+    """A context manager. targets: the "host:port" of nodes' adminBinding. They are scraped once for
+    each of `clusters`, with that value of the label "cluster"."""
 
-    def __init__(self, folder, port, targets, rules):
+    def __init__(self, folder, port, targets, rules, clusters=("",)):
+        groups = [{"targets": targets, "labels": {"cluster": name}} for name in clusters]
         self.url = f"http://127.0.0.1:{port}"
         config = {
             "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
             "rule_files": [rules],
-            "scrape_configs": [{"job_name": "insi", "static_configs": [{"targets": targets}]}],
+            "scrape_configs": [{"job_name": "insi", "static_configs": groups}],
         }
         path = folder / "prometheus.yml"
         path.write_text(json.dumps(config))  # JSON is YAML

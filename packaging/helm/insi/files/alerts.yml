@@ -1,5 +1,8 @@
 # Alerts for Prometheus. docs/operations/monitoring.md says how to use them, and how to point each
 # runbook_url to a copy of the manual that your on-call staff can open.
+#
+# The labels job, cluster, namespace and service identify a cluster. Each `by` and `on` lists all
+# four, so that a healthy cluster cannot hide another one.
 groups:
   - name: insi
     rules:
@@ -76,9 +79,11 @@ groups:
 
       - alert: InsiRequestsFail
         expr: >-
-          sum by (instance) (rate(insi_http_requests_total{status=~"5..",route!="/readyz"}[5m]))
-          > 0.01 *
-          sum by (instance) (rate(insi_http_requests_total{route!="/readyz"}[5m]))
+          sum by (job, cluster, namespace, service, instance) (
+            rate(insi_http_requests_total{status=~"5..",route!="/readyz"}[5m])
+          ) > 0.01 * sum by (job, cluster, namespace, service, instance) (
+            rate(insi_http_requests_total{route!="/readyz"}[5m])
+          )
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -127,7 +132,8 @@ groups:
           description: "At the limit, sessions and jobs get 507. See \"Sessions fill the cache\" in docs/operations/runbook.md."
 
       - alert: InsiItemsDie
-        expr: max by (job) (increase(insi_queue_dead_items_total[15m])) > 0
+        expr: >-
+          max by (job, cluster, namespace, service) (increase(insi_queue_dead_items_total[15m])) > 0
         labels: {severity: warning}
         annotations:
           runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#dead-letters
@@ -139,11 +145,12 @@ groups:
       # nodes that know one, so that the alerts do not end and fire again.
       - alert: InsiDeadLetters
         expr: >-
-          max by (job, scope, dead) (
+          max by (job, cluster, namespace, service, scope, dead) (
             insi_queue_dead_letters > 0
-            and on (job, instance) (
+            and on (job, cluster, namespace, service, instance) (
               insi_raft_is_leader == 1
-              or (insi_raft_has_leader == 1 unless on (job) insi_raft_is_leader == 1)
+              or insi_raft_has_leader == 1
+                unless on (job, cluster, namespace, service) insi_raft_is_leader == 1
             )
           )
         for: 1m
@@ -158,19 +165,21 @@ groups:
       # paused queue, or at one for dead letters.
       - alert: InsiQueueStalled
         expr: >-
-          max by (job, scope, queue) (
+          max by (job, cluster, namespace, service, scope, queue) (
             insi_queue_oldest_seconds > 600
-            and on (job, instance) (
+            and on (job, cluster, namespace, service, instance) (
               insi_raft_is_leader == 1
-              or (insi_raft_has_leader == 1 unless on (job) insi_raft_is_leader == 1)
+              or insi_raft_has_leader == 1
+                unless on (job, cluster, namespace, service) insi_raft_is_leader == 1
             )
             unless ignoring (state) max_over_time(insi_queue_items{state="leased"}[10m]) > 0
             unless ignoring (state) resets(insi_queue_items{state="ready"}[10m]) > 0
             unless delta(insi_queue_oldest_seconds[10m]) < 540
             unless max_over_time(insi_queue_paused[10m]) == 1
           )
-          unless on (job, scope, queue) label_replace(
-            max by (job, scope, dead) (insi_queue_dead_letters), "queue", "$1", "dead", "(?s)(.*)"
+          unless on (job, cluster, namespace, service, scope, queue) label_replace(
+            max by (job, cluster, namespace, service, scope, dead) (insi_queue_dead_letters),
+            "queue", "$1", "dead", "(?s)(.*)"
           )
         for: 1m
         labels: {severity: warning}
@@ -185,11 +194,12 @@ groups:
       # With very many leases, not every scrape sees the longest one.
       - alert: InsiJobHangs
         expr: >-
-          max by (job, scope, queue) (
+          max by (job, cluster, namespace, service, scope, queue) (
             max_over_time(insi_queue_held_seconds[5m]) > 3600
-            and on (job, instance) (
+            and on (job, cluster, namespace, service, instance) (
               insi_raft_is_leader == 1
-              or (insi_raft_has_leader == 1 unless on (job) insi_raft_is_leader == 1)
+              or insi_raft_has_leader == 1
+                unless on (job, cluster, namespace, service) insi_raft_is_leader == 1
             )
           )
         for: 1m
@@ -204,11 +214,12 @@ groups:
       # Blocked jobs are not ready, so InsiQueueStalled misses a key whose first job keeps failing.
       - alert: InsiOrderKeyStuck
         expr: >-
-          max by (job, scope, queue) (
+          max by (job, cluster, namespace, service, scope, queue) (
             insi_queue_oldest_blocked_seconds > 3600
-            and on (job, instance) (
+            and on (job, cluster, namespace, service, instance) (
               insi_raft_is_leader == 1
-              or (insi_raft_has_leader == 1 unless on (job) insi_raft_is_leader == 1)
+              or insi_raft_has_leader == 1
+                unless on (job, cluster, namespace, service) insi_raft_is_leader == 1
             )
             unless max_over_time(insi_queue_paused[10m]) == 1
           )
@@ -226,15 +237,20 @@ groups:
       - alert: InsiJobsDiscarded
         expr: >-
           (
-            max by (job, scope, queue) (increase(insi_queue_discarded_total[10m])) > 0
+            max by (job, cluster, namespace, service, scope, queue) (
+              increase(insi_queue_discarded_total[10m])
+            ) > 0
             or (
-              max by (job, scope, queue) (insi_queue_discarded_total) > 0
-              unless on (job, scope, queue) insi_queue_discarded_total offset 10m
-              and on (job) increase(insi_queue_discarded_items_total[10m]) > 0
+              max by (job, cluster, namespace, service, scope, queue) (insi_queue_discarded_total) > 0
+              unless on (job, cluster, namespace, service, scope, queue)
+                insi_queue_discarded_total offset 10m
+              and on (job, cluster, namespace, service)
+                increase(insi_queue_discarded_items_total[10m]) > 0
             )
           )
-          unless on (job, scope, queue) label_replace(
-            max by (job, scope, dead) (insi_queue_dead_letters), "queue", "$1", "dead", "(?s)(.*)"
+          unless on (job, cluster, namespace, service, scope, queue) label_replace(
+            max by (job, cluster, namespace, service, scope, dead) (insi_queue_dead_letters),
+            "queue", "$1", "dead", "(?s)(.*)"
           )
         for: 1m
         labels: {severity: warning}
@@ -330,9 +346,15 @@ groups:
       # A cluster that never made a backup has no time of one. It gets two days for its first.
       - alert: InsiBackupOld
         expr: >-
-          time() - max by (job) (insi_backup_timestamp_seconds) > 2 * 86400 or
-          (0 * max by (job) (up{job="insi"}) and max by (job) (up{job="insi"} offset 2d)
-          unless max by (job) (max_over_time(insi_backup_timestamp_seconds[2d])))
+          time() - max by (job, cluster, namespace, service) (insi_backup_timestamp_seconds)
+          > 2 * 86400
+          or (
+            0 * max by (job, cluster, namespace, service) (up{job="insi"})
+            and max by (job, cluster, namespace, service) (up{job="insi"} offset 2d)
+            unless max by (job, cluster, namespace, service) (
+              max_over_time(insi_backup_timestamp_seconds[2d])
+            )
+          )
         labels: {severity: warning}
         annotations:
           runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#the-last-backup-is-too-old
@@ -355,8 +377,9 @@ groups:
       # from a wrong clock, and must not hide the others.
       - alert: InsiArchiveBehind
         expr: >-
-          time() - max by (job) (last_over_time(insi_archive_timestamp_seconds[2d]) < time() + 300)
-          > 300
+          time() - max by (job, cluster, namespace, service) (
+            last_over_time(insi_archive_timestamp_seconds[2d]) < time() + 300
+          ) > 300
         labels: {severity: warning}
         annotations:
           runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#the-archive-is-behind
@@ -365,8 +388,12 @@ groups:
 
       - alert: InsiCertificateExpires
         expr: >-
-          min by (instance) (insi_certificate_expiry_timestamp_seconds) - time() < 14 * 86400 or
-          min by (instance) (insi_peer_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
+          min by (job, cluster, namespace, service, instance) (
+            insi_certificate_expiry_timestamp_seconds
+          ) - time() < 14 * 86400
+          or min by (job, cluster, namespace, service, instance) (
+            insi_peer_certificate_expiry_timestamp_seconds
+          ) - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
           runbook_url: file:///usr/share/doc/insi/docs/operations/runbook.md#new-certificates
