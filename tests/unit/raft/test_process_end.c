@@ -36,8 +36,7 @@ Test(ending, what_was_applied_survives_kill_9_in_mid_stream)
         for (unsigned i = 0; i < 1200 / kills; i++) /* entries, however slow the disk is */
             sequence = rig_propose(PROC_STORAGE, 40);
         RIG_WAIT(rig_has(PROC_STORAGE, sequence));
-        uint64_t end_ms = clock_boot_ms() + 20 + (uint64_t)nrand48(seed) % 60;
-        while (clock_boot_ms() < end_ms) {
+        for (long turns = 20 + nrand48(seed) % 60; turns > 0; turns--) {
             for (unsigned i = 0; i < 50; i++)
                 rig_propose(i % 5 == 0 ? PROC_CACHEQ : PROC_STORAGE,
                             40 + (size_t)nrand48(seed) % 400);

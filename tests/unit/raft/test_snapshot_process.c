@@ -152,7 +152,7 @@ Test(snapshot_process, deleted_data_make_one_due_and_the_older_ones_go)
     uint64_t newest = kept[1];
     delete_everything();
     unsigned made = snapshots_made();
-    write_bytes(3000); /* hardly anything */
+    rig_propose(PROC_STORAGE, 8); /* one entry, or a second snapshot might follow at once */
     RIG_WAIT(snapshots_made() > made);
     RIG_WAIT(list_snapshots(kept) == 1 && kept[0] > newest);
     write_bytes(3000);
@@ -200,8 +200,19 @@ Test(snapshot_process, applying_continues_while_a_part_is_being_made)
 
 /* ---- without space ---- */
 
+/* Makes a snapshot due, for which storage has no space. The log stays short, because after a long
+ * one the node would keep a single snapshot for another reason. */
+static void run_out_of_space(void)
+{
+    rig_worker_of(PROC_STORAGE)->part_error = E_STORAGE_FULL;
+    for (unsigned i = 0; i < 100; i++)
+        rig_propose(PROC_STORAGE, 1000);
+}
+
+/* Writes are refused after the second failure. */
 static void write_until_refused(void)
 {
+    RIG_WAIT(rig_logged("event=snapshot_not_made") >= 2);
     while (rig.gateway.refused == 0) {
         rig_propose(PROC_STORAGE, 1000);
         rig_turn(1);
@@ -226,7 +237,7 @@ Test(snapshot_process, the_newest_counts_alone_where_there_is_no_space_for_anoth
     start_all();
     make_snapshots(2);
     RIG_WAIT(list_snapshots(kept) == 2);
-    rig_worker_of(PROC_STORAGE)->part_error = E_STORAGE_FULL;
+    run_out_of_space();
     write_until_refused();
     cr_assert_eq(rig_logged("event=snapshot_relied_on"), 1);
     RIG_WAIT(list_snapshots(left) == 1);
@@ -251,11 +262,8 @@ Test(snapshot_process, a_damaged_newest_one_does_not_count_alone)
     int fd = open(path, O_WRONLY);
     cr_assert_eq(pwrite(fd, "damage", 6, 3), 6);
     close(fd);
-    rig_worker_of(PROC_STORAGE)->part_error = E_STORAGE_FULL;
-    while (rig_logged("event=snapshot_damaged") == 0) {
-        rig_propose(PROC_STORAGE, 1000);
-        rig_turn(1);
-    }
+    run_out_of_space();
+    RIG_WAIT(rig_logged("event=snapshot_damaged") > 0);
     RIG_WAIT(list_snapshots(left) == 1);
     cr_assert_eq(left[0], kept[0]);
 }

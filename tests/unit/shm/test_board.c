@@ -201,7 +201,6 @@ static void expect_one_record(const struct board_lease *lease)
 Test(board, no_reader_sees_half_a_record_and_a_killed_writer_s_lock_is_mended)
 {
     struct board *board = open_board(true);
-    unsigned read_count = 0;
     for (unsigned round = 0; round < 30; round++) {
         struct board_lease lease;
         cr_assert_eq(board_create(path), 0);
@@ -212,14 +211,13 @@ Test(board, no_reader_sees_half_a_record_and_a_killed_writer_s_lock_is_mended)
             write_for_ever();
         unsigned seen = 0; /* a while after the child has begun, then it is killed anywhere */
         uint64_t end_ns = UINT64_MAX;
-        while (clock_boot_ns() < end_ns) {
+        while (seen < 50 || clock_boot_ns() < end_ns) {
             if (board_read_lease(board, &lease) != 0 || lease.epoch == 0)
                 continue;
             expect_one_record(&lease);
             if (seen++ == 0)
                 end_ns = clock_boot_ns() + NS_PER_MS + round * 37000ull;
         }
-        read_count += seen;
         kill(pid, SIGKILL);
         waitpid(pid, NULL, 0);
         int error = board_read_lease(board, &lease);
@@ -228,7 +226,6 @@ Test(board, no_reader_sees_half_a_record_and_a_killed_writer_s_lock_is_mended)
         cr_assert_eq(board_read_lease(board, &lease), 0);
         cr_assert_eq(lease.lease_end_ns, 0);
     }
-    cr_assert_gt(read_count, 1000);
     board_close(&board);
 }
 
