@@ -22,7 +22,9 @@
 #define LIMIT_QUEUE_EXPIRE_MS (400ull * 24 * 3600 * 1000) /* expire_after; 400 BAD_REQUEST */
 #define LIMIT_CONSUMER_BYTES 128                          /* a pop's consumer; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_PRIORITY 9                            /* from -9 to 9; 400 BAD_REQUEST */
-#define LIMIT_QUEUE_ERROR_BYTES 1024 /* error text of a nack; 400 BAD_REQUEST */
+#define LIMIT_QUEUE_ERROR_BYTES 1024                   /* error text of a nack; 400 BAD_REQUEST */
+#define LIMIT_QUEUE_RATE 1000000000                    /* largest rate_limit; 400 BAD_REQUEST */
+#define LIMIT_QUEUE_RATE_MS (31ull * 24 * 3600 * 1000) /* rate_per, pause_for; 400 BAD_REQUEST */
 
 /* The headers of a job; 400 BAD_REQUEST. They travel and are stored as a JSON object, in which a
  * byte takes up to six, and each header six more. */

@@ -30,6 +30,7 @@
  *     ATOMIC_GET    index(8) decimal text  QUEUE_PEEK    index(8) bytes
  *     QUEUE_LENGTH  length(8) leased(8) delayed(8), and from level 3 on: oldest_ms(8) is_paused(1)
  *                   and from level 6 on: blocked(8), and from level 7 on: oldest_blocked_ms(8)
+ *                   and while a rate limit or pause_for holds jobs back: resumes_ms(8) pause_ms(8)
  *
  * The highest bit of ttl_ms says that the entry is evictable.
  *

@@ -78,7 +78,8 @@ static int queues_new_id(struct cacheq *cacheq, const struct apply_context *cont
 
 uint64_t queues_cost(size_t key_len, const struct queue_view *queue)
 {
-    return key_len + queue->dead_len + QUEUE_BYTES;
+    return key_len + queue->dead_len + QUEUE_BYTES +
+           (queue->rate.limit != 0 ? QUEUE_RATE_BYTES : 0);
 }
 
 uint64_t queues_quota_cost(size_t key_len, const struct queue_view *queue)

@@ -8,7 +8,7 @@
  * keep their numbers, so a push need not wait for them, however many of them turn out to be dead.
  * Acks can wait.
  *
- * A *handover* gives a waiter a suspect, or a ready item after a pause or at max_leased, or
+ * A *handover* gives a waiter a suspect, or a ready item that a pause or a limit has held back, or
  * unblocks a successor (order.h). Handovers are due at once, and come before all else. Meanwhile,
  * items that arrive get in line. From level 6 on, a log entry does at most as many as a QUEUE_WAKE,
  * and they count toward no limit of a transaction: a large successor must not make an ack fail.
@@ -21,8 +21,8 @@
 
 #include "procs/cacheq/items.h"
 
-/* Gives an item that is in no database to a waiter, unless the queue is paused or has items other
- * than suspects. A suspect is left to a handover. */
+/* Gives an item that is in no database to a waiter, unless the queue is paused, is at a limit,
+ * or has items other than suspects. A suspect is left to a handover. */
 int ready_feed(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
                const struct queue_item *item, bool *is_fed);
 /* Like ready_feed, but stores the item as ready if no waiter takes it. */

@@ -20,13 +20,16 @@ int waiters_are_owed(struct cacheq *cacheq, const struct apply_context *context,
 /* Like waiters_are_owed, and makes the queue due if a handover or the rest of a walk is left. */
 int waiters_wake_if_owed(struct cacheq *cacheq, const struct apply_context *context,
                          struct queue_view *queue, bool *is_owed);
+/* For a queue with a ready item. Returns whether its rate limit or its pause_for keeps waiters from
+ * that item, and makes it due when that ends. */
+bool waiters_plan_resume(const struct apply_context *context, struct queue_view *queue);
 /* Call after a walk. It sets recheck_ms if the queue has passed over a waiter. */
 void waiters_plan_recheck(const struct apply_context *context, struct queue_view *queue);
 /* Sets *passes if the first waiter holds a suspect, and can get another ready item instead. */
 int waiters_pass_suspects(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
                           bool *passes);
 /* Gives the item to the first live waiter of the queue, with a lease if it wants one, and drops the
- * waiters before it. It only drops those if item is NULL, or max_leased forbids that lease. */
+ * waiters before it. It only drops those if item is NULL, or handout_is_allowed refuses. */
 int waiters_feed(struct cacheq *cacheq, const struct apply_context *context,
                  struct queue_view *queue, const struct queue_item *item, bool *is_fed);
 /* Ends waiters of a deleted queue with E_QUEUE_NOT_FOUND, until *removed reaches limit. */

@@ -64,21 +64,28 @@ static void try_queue(struct slice input)
     struct queue_view queue;
     if (queue_view_of(&(MDB_val){input.len, (void *)input.data}, &queue) != 0)
         return;
+    if (queue.rate.limit != 0) {
+        queue_rate_count(&queue.rate, queue.id);
+        queue_rate_set(&queue.rate, queue.rate.limit, (uint32_t)queue.next_waiter | 1);
+        CHECK(queue.rate.group_count <= QUEUE_RATE_GROUPS);
+    }
     const size_t len = queue_record(first, &queue);
     CHECK(len <= sizeof(first) && queue_view_of(&(MDB_val){len, first}, &queue) == 0);
     CHECK(slice_equal(slice_of(first, len), slice_of(second, queue_record(second, &queue))));
 }
 
-/* Each combination of the six optional parts. */
+/* Each combination of the eight optional parts. */
 static void give_queues(void (*add)(struct slice seed))
 {
     uint8_t record[QUEUE_RECORD_BYTES];
-    for (unsigned parts = 0; parts < 64; parts++) {
+    for (unsigned parts = 0; parts < 256; parts++) {
         const struct queue_view queue = {.line = parts & 1,
                                          .blocked = parts & 2,
                                          .max_length = parts & 4,
                                          .discarded = parts & 8,
                                          .counters.pushed = parts & 32,
+                                         .pause_end_ms = parts & 64,
+                                         .rate = {parts & 128, 150, 2, {{10, 1}, {100, 127}}},
                                          .dead_len = parts & 16 ? LIMIT_KEY_BYTES : 0};
         add(slice_of(record, queue_record(record, &queue)));
     }

@@ -162,6 +162,9 @@ enum metrics_queue_family {
     METRICS_QUEUE_OLDEST_BLOCKED,
     METRICS_QUEUE_HELD,
     METRICS_QUEUE_PAUSED,
+    METRICS_QUEUE_RESUMES_IN,
+    METRICS_QUEUE_RATE_LIMIT,
+    METRICS_QUEUE_RATE_PER,
     METRICS_QUEUE_DEAD,
     METRICS_QUEUE_WAITING,
     METRICS_QUEUE_DISCARDED, /* this and the following ones are counters */
@@ -184,6 +187,10 @@ static const struct {
     [METRICS_QUEUE_HELD] = {"queue_held_seconds",
                             "The longest time for which a consumer has held a lease."},
     [METRICS_QUEUE_PAUSED] = {"queue_paused", "1 if the queue is paused."},
+    [METRICS_QUEUE_RESUMES_IN] = {"queue_resumes_in_seconds",
+                                  "How long a rate limit or pause_for still holds jobs back."},
+    [METRICS_QUEUE_RATE_LIMIT] = {"queue_rate_limit", "The jobs that a queue delivers per window."},
+    [METRICS_QUEUE_RATE_PER] = {"queue_rate_per_seconds", "The window of that rate limit."},
     [METRICS_QUEUE_DEAD] = {"queue_dead_letters", "Ready items in the dead queue of a queue."},
     [METRICS_QUEUE_WAITING] = {"queue_waiting_pops", "Pops that wait for an item, at all nodes."},
     [METRICS_QUEUE_DISCARDED] =
@@ -237,6 +244,17 @@ static void metrics_queue_counters(struct metrics_queues *walk, const struct que
     metrics_queue_line(walk, METRICS_QUEUE_FAILED, labels, state->counters->failed);
     metrics_queue_seconds(walk, METRICS_QUEUE_RUN_SECONDS, labels, state->counters->run_ms);
     metrics_queue_line(walk, METRICS_QUEUE_TIMED_RUNS, labels, state->counters->timed_runs);
+}
+
+static void metrics_queue_rate(struct metrics_queues *walk, const struct queue_view *queue,
+                               const struct queues_state *state, const char *labels)
+{
+    if (state->knows_oldest && (queue->rate.limit != 0 || queue->pause_end_ms != 0))
+        metrics_queue_seconds(walk, METRICS_QUEUE_RESUMES_IN, labels, state->resumes_in_ms);
+    if (queue->rate.limit == 0)
+        return;
+    metrics_queue_line(walk, METRICS_QUEUE_RATE_LIMIT, labels, queue->rate.limit);
+    metrics_queue_seconds(walk, METRICS_QUEUE_RATE_PER, labels, queue->rate.per_ms);
 }
 
 static bool metrics_note_lease(const struct queue_job *job, void *arg)
@@ -312,6 +330,7 @@ static bool metrics_print_queue(struct slice key, const struct queue_view *queue
     if (state.knows_oldest && board_level(walk->shared->board) >= LEASES_HELD_LEVEL)
         walk->error = metrics_print_held(walk, queue, labels);
     metrics_queue_line(walk, METRICS_QUEUE_PAUSED, labels, state.is_paused);
+    metrics_queue_rate(walk, queue, &state, labels);
     if (state.counters != NULL)
         metrics_queue_counters(walk, &state, labels);
     if (discards || queue->discarded > 0)

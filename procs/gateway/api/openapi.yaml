@@ -449,7 +449,7 @@ components:
       description: The queue does not exist, or has no item for this call.
       content: {application/json: {schema: {title: NoItemError, allOf: [*Error], properties: {
         error_type: {enum: [QUEUE_NOT_FOUND, QUEUE_EMPTY]},
-        reason: {enum: [paused, max_leased, blocked, expiring]}}}}}
+        reason: {enum: [paused, max_leased, blocked, expiring, rate_limit]}}}}}
     Exists: &Exists
       description: The key exists. For API keys, the scope has other keys or the key 100 aliases.
       content: {application/json: {schema: {title: ExistsError, allOf: [*Error], properties: {
@@ -1285,6 +1285,10 @@ paths:
                                      description: A push beyond this many jobs gets 507.}
                         expire_after: {<<: *Seconds, maximum: 34560000, x-since: 0.8.0,
                                        description: How long a job may wait. 0 or at least 1.}
+                        rate_limit: {<<: *Count, maximum: 1000000000, x-since: 1.0.0,
+                                     description: How many jobs pops get in any `rate_per`.}
+                        rate_per: {<<: *Seconds, minimum: 0.001, maximum: 2678400, x-since: 1.0.0,
+                                   description: The window of `rate_limit`. A limit needs it.}
                   properties:
                     paused: &paused {type: boolean, description: Pops find a paused queue empty.,
                                      x-since: 0.4.0}
@@ -1293,6 +1297,8 @@ paths:
                     follow_up: *FollowUp
                     no_dead: {type: boolean, x-since: 0.9.0,
                               description: Removes `dead` and `max_attempts`.}
+                    pause_for: {<<: *Seconds, maximum: 2678400, x-since: 1.0.0,
+                                description: Pauses the queue for at least this long.}
               properties:
                 topics: &topics
                   type: array
@@ -1655,6 +1661,9 @@ paths:
                   oldest_blocked: {<<: *Seconds, description: The wait of the first blocked item.,
                                    x-since: 0.8.0}
                   paused: *paused
+                  pause_for: {<<: *Seconds, description: What is left of it., x-since: 1.0.0}
+                  resumes_in: {<<: *Seconds, x-since: 1.0.0,
+                               description: Until `rate_limit` and `pause_for` allow the next job.}
                   pushed: &queue_counter
                     {<<: *Count, description: Not in a transaction., x-since: 0.10.0}
                   completed: *queue_counter
@@ -2005,7 +2014,7 @@ paths:
           description: A call needs a cache entry, a queue or an item that does not exist.
           content: {application/json: {schema: {title: MissingError, allOf: [*Error], properties: {
             error_type: {enum: [NOT_FOUND, QUEUE_NOT_FOUND, QUEUE_EMPTY]},
-            reason: {enum: [key, paused, max_leased, blocked, expiring]}}}}}
+            reason: {enum: [key, paused, max_leased, blocked, expiring, rate_limit]}}}}}
         '409':
           description: A check or a call was refused.
           content: {application/json: {schema: {title: RefusedError, allOf: [*Error], properties: {

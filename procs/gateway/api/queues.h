@@ -17,6 +17,7 @@ struct queues_state {
     bool knows_oldest;         /* not below level 3, and not before the node knows cluster time */
     bool knows_oldest_blocked; /* the same with level 7, if any item is blocked */
     bool is_paused;
+    uint64_t resumes_in_ms, pause_ms; /* queue_resumes_in_ms; what is left of pause_for */
 
     const struct queue_counters *counters; /* borrowed from the queue; NULL below level 9 */
     uint64_t waiting;

@@ -476,6 +476,24 @@ bool unknown_fields_tolerate(struct request *request, const char *mistake)
     return true;
 }
 
+bool unknown_fields_need_level(struct request *request, uint32_t level)
+{
+    const struct board *board = request->shared->board;
+    if (board_knows_level(board) && board_level(board) < level)
+        return false;
+    request_need_level(request, level);
+    return true;
+}
+
+bool unknown_fields_tolerate_upgrade(struct request *request, const char *need)
+{
+    if (!request->is_strict)
+        return unknown_fields_tolerate(request, need);
+    request_refuse_about(request, REPLY_UPGRADE_PENDING, "", slice_text(need),
+                         ": upgrade them; nothing was written");
+    return false;
+}
+
 /* ---- new API keys ---- */
 
 static const struct unknown_fields_restriction {

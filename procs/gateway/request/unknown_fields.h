@@ -19,6 +19,7 @@
 #define INSI_GATEWAY_UNKNOWN_FIELDS_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 #include "base/slice.h"
 
@@ -44,6 +45,11 @@ bool unknown_fields_check_only(struct request *request, const struct json_value 
 /* For a mistake in a field that an earlier release ignored. Refuses a strict request. Any other one
  * continues without the field, and the log gets a warning. */
 bool unknown_fields_tolerate(struct request *request, const char *mistake);
+/* For such a field that needs this level. False: the cluster is known to be below it. Otherwise the
+ * write waits until the node knows the level, so that a restart does not drop the field. */
+bool unknown_fields_need_level(struct request *request, uint32_t level);
+/* Like unknown_fields_tolerate, after that has failed. The refusal is UPGRADE_PENDING. */
+bool unknown_fields_tolerate_upgrade(struct request *request, const char *need);
 
 /* A new API key with an ignored field could do more than it should. So this also refuses other
  * words for its restrictions, and any unknown field beside one of them. */

@@ -64,7 +64,7 @@ static uint64_t usage_cost_in(const struct usage_source *source, size_t key_len,
 
 static size_t usage_counted_len(enum map_database database, const MDB_val *stored)
 {
-    return database == MAP_QUEUES ? queue_len_without_counters(stored) : stored->mv_size;
+    return database == MAP_QUEUES ? queue_counted_len(stored) : stored->mv_size;
 }
 
 uint64_t usage_cost(enum map_database database, size_t key_len, size_t stored_len)

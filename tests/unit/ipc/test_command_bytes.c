@@ -285,6 +285,16 @@ Test(command_bytes, the_bounds_of_a_queue_and_no_dead_follow_the_options_of_leve
     buf_fini(&bytes);
 }
 
+Test(command_bytes, a_rate_limit_and_a_pause_follow_no_dead)
+{
+    struct command command = {COMMAND_QUEUE_NEW_OPTIONS, .key = slice_text("k"), .rate_limit = 27,
+                              .rate_ms = 28, .pause_ms = 29};
+    struct buf bytes;
+    encode(&bytes, &command);
+    expect_hex(buf_slice(&bytes), "97cca5" SCOPE "c4016b000000960a1b0b1c0c1d", "rate");
+    buf_fini(&bytes);
+}
+
 Test(command_bytes, headers_follow_the_other_options_of_a_push)
 {
     struct command command = {COMMAND_QUEUE_PUSH_OPTIONS, .key = slice_text("k"),
