@@ -1,4 +1,4 @@
-# INSI: everything is built, run and tested from here. `make help` lists the targets.
+# INSI: everything is built, run and tested from here. `make help` lists the daily targets.
 #
 # Users and what they use: procs/{raft,storage,cacheq,events,gateway} -> procs/process -> ipc,
 # shm -> base; the three state workers also procs/worker, raft also procs/raft/core (-> base alone);
@@ -137,13 +137,27 @@ SYS_GATEWAY := $(or $(LIB_H2O),$(call libs,libh2o-evloop)) $(call libs,libnghttp
 PARTS := packaging/packaging.mk packaging/containers.mk tests/tests.mk clients/clients.mk \
 	tests/compatibility/compatibility.mk packaging/site/site.mk
 
-.PHONY: all help deps deps-build deps-more deps-check deps-fuzz deps-bench run clean FORCE
+.PHONY: all help help-all deps deps-build deps-more deps-check deps-fuzz deps-bench run clean FORCE
 .DELETE_ON_ERROR:
 .SUFFIXES:
 
 all: $(BIN) $(WORKERS)
 
+#> make               build build/insid, build/insic and the workers
+#> make run           build, and run three local nodes until Ctrl-C
+#> make test          build, and run the quick tests
+#> make unit          run unit tests (LAYER=shm FILTER='map/*')
+#> make system        run system tests on real nodes (PYTEST_ARGS='-k restart')
+#> make test-clients  lint and test the client libraries
+#> make lint          check formats, C, Python, shell and the documents
+#> make format        format the C files
+#> make install       install programs, manual pages and units (PREFIX=/usr/local)
+#> make clean         remove what was built
+#>
+#> make help-all lists all targets, with their variables.
 help:
+	@sed -n 's/^#> \{0,1\}//p' Makefile
+help-all:
 	@sed -n 's/^## \{0,1\}//p' Makefile $(PARTS)
 
 ## make               build/insid, build/insic and the workers in build/libexec
