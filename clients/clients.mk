@@ -128,11 +128,16 @@ programs-clients-python: deps-clients-python
 	$(call launcher,bench-python,$(VENV_PYTHON) $(CURDIR)/tests/bench/clients/python_threads.py)
 	$(call launcher,bench-asyncio,$(VENV_PYTHON) $(CURDIR)/tests/bench/clients/python_asyncio.py)
 
+# mypy(environment, sources): the environment has the packages that the sources import.
+mypy = $(Q)$(VENV_PYTHON) -m mypy --config-file clients/python/pyproject.toml \
+	--cache-dir $(1)/mypy --python-executable $(1)/bin/python $(2)
 lint-clients-python: deps-clients-python $(RUFF)
 	$(Q)$(RUFF) check -q --no-cache clients/python examples/shop/python examples/import
 	$(Q)$(RUFF) format -q --no-cache --diff clients/python examples/shop/python examples/import
-	$(Q)cd clients/python && $(VENV_PYTHON) -m mypy --cache-dir $(PYTHON_VENV)/mypy \
-	    src tests/signatures.py ../../examples/shop/python
+	$(call mypy,$(PYTHON_VENV),clients/python/src clients/python/tests/signatures.py \
+	    examples/shop/python examples/django/mysite)
+	$(call mypy,$(IMPORT_VENV),examples/import)
+	$(call mypy,$(SITE_TOOLS)/python,packaging/site)
 
 test-clients-python: all deps-clients-python
 	$(Q)INSI_TEST_VENV=$(PYTHON_VENV) $(SUITE) pytest $@ $(call PARALLEL,3) \
@@ -218,6 +223,7 @@ $(IMPORT_VENV)/installed: tests/clients/import_example/requirements.txt \
 		examples/import/requirements.txt clients/python/pyproject.toml
 	$(Q)rm -rf $(@D) && /usr/bin/python3 -m venv $(@D)
 	$(Q)$(@D)/bin/pip install -q --no-compile -r $< -r $(word 2,$^) -e clients/python && touch $@
+lint-clients-python: $(IMPORT_VENV)/installed
 
 ## make test-import   examples/import in Chromium, and its outbox on PostgreSQL (needs micromamba)
 test-import: SUITE_PYTHON := $(IMPORT_VENV)/bin/python
@@ -263,7 +269,8 @@ programs-clients-js: $(JS_DIST)
 lint-clients-js: $(JS_DIST)
 	$(Q)$(JS_TOOLS)/prettier --check --log-level warn --config clients/js/package.json \
 	    --ignore-path clients/js/.gitignore $(JS_LINTED) '!**/*.md'
-	$(Q)$(JS_TOOLS)/eslint --max-warnings 0 --config clients/js/eslint.config.js $(JS_LINTED)
+	$(Q)$(JS_TOOLS)/eslint --max-warnings 0 --config clients/js/eslint.config.js $(JS_LINTED) \
+	    procs/gateway/console tests/bench/rivals
 
 test-clients-js: all $(JS_DIST)
 	$(call install_missing,redis-server,redis-server)

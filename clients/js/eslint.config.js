@@ -1,5 +1,5 @@
-// Run from the top of the repository, as `make lint-clients-js` does: the example, the driver and
-// the bench program are outside this folder.
+// Run from the top of the repository, as `make lint-clients-js` does: the examples, the driver, the
+// bench programs and the console are outside this folder.
 import js from "@eslint/js";
 import { defineConfig } from "eslint/config";
 import ts from "typescript-eslint";
@@ -10,6 +10,11 @@ export default defineConfig(
   { ignores: ["**/dist/"] },
   js.configs.recommended,
   { files: ["**/*.{js,mjs}"], languageOptions: { globals: Object.fromEntries(GLOBALS_OF_NODE) } },
+  // tsc checks the console's names against the browser's API. Its patterns match binary content.
+  {
+    files: ["procs/gateway/console/*.js"],
+    rules: { "no-undef": "off", "no-control-regex": "off" },
+  },
   {
     files: ["**/*.ts"],
     extends: [ts.configs.strictTypeChecked],

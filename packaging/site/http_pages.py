@@ -51,7 +51,7 @@ class Document:
         node = self.resolve(node)
         shown = {key: json.dumps(node[key]).strip('"') for key in BOUNDS if key in node}
         bounds = ", ".join(BOUNDS[key].format(value) for key, value in shown.items())
-        return node.get("description", "") + (f" ({bounds})" if bounds else "")
+        return str(node.get("description", "")) + (f" ({bounds})" if bounds else "")
 
     def parts(self, schema: Node) -> list[Node]:
         schema = self.resolve(schema)

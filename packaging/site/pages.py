@@ -114,7 +114,7 @@ def python_page() -> str:
     package = griffe.load("insi", search_paths=[ROOT / "clients/python/src"])
     shared = set(package["aio"].exports) - {"connect"}
     names = [f"aio.{name}" for name in package["aio"].exports]
-    names += sorted(set(package.exports) - shared - {"aio", "connect"})
+    names += sorted({str(name) for name in package.exports or ()} - shared - {"aio", "connect"})
     options = "    options: {show_root_heading: true}\n\n"
     return (
         "# Python API\n\nEach class of `insi.aio` has a namesake in `insi`, with the same methods "

@@ -8,6 +8,7 @@ SITE_ENV   := SITE_OPENAPI=$(abspath $(OPENAPI_JSON)) SITE_TYPESCRIPT=$(SITE_TOO
 $(SITE_TOOLS)/python/installed: packaging/site/requirements.txt
 	$(Q)rm -rf $(@D) && /usr/bin/python3 -m venv $(@D)
 	$(Q)$(@D)/bin/pip install -q --no-compile -r $< && touch $@
+lint-clients-python: $(SITE_TOOLS)/python/installed
 
 $(SITE_TOOLS)/node_modules/.package-lock.json: $(wildcard packaging/site/package*.json)
 	$(Q)mkdir -p $(SITE_TOOLS) && cp $^ $(SITE_TOOLS)

@@ -54,7 +54,8 @@ async function put({ client }, key, chooser, old, { signal, progress }) {
     if (!hasStatus(error, 412)) throw error;
     throw new Error(old
       ? "Not replaced: this blob was changed or deleted meanwhile. Cancel, and look at it again."
-      : "This blob already exists. Choose another key, or replace that blob.");
+      : "This blob already exists. Choose another key, or replace that blob.",
+    { cause: error });
   }
   return "Uploaded.";
 }
