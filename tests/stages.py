@@ -12,9 +12,10 @@ stages that have passed with the same variables, and --only runs just the named 
 names the folders that have changed since, so that a person can decide which stages to run again.
 Runs of different stages may share FOLDER at the same time.
 
-A stage that begins with `&` runs ahead of its turn, with only the processor time that the others
-leave while they wait. Such stages also run in their order. At its turn, the run waits for it, and
-the table shows only that wait.
+A stage that begins with `+` or `&` runs ahead of its turn, in a lane of its own: those with the
+same sign run in their order, from the start. The lane `+` competes with the other stages. The lane
+`&` gets only the processor time that they leave while they wait. At its turn, the run waits for
+such a stage. The table shows that wait, and then the stage's own time.
 
 `report` prints the table for earlier runs, and their slowest tests.
 """
@@ -41,6 +42,7 @@ import suite
 
 RECORD = "record"  # a file in FOLDER
 SLOWEST_TESTS = 20
+LANES = {"+": False, "&": True}  # the sign of each lane, and whether it is idle
 NARROWING = ("SHORT", "DRIVERS", "PYTEST_ARGS", "LAYER", "FILTER")  # also from the environment
 CHOOSING = ("RESUME", "ONLY", "CI_PARTS", "AHEAD")  # these change no stage
 VERDICTS = {True: "ok", False: "FAILED", None: "to do"}
@@ -54,6 +56,7 @@ class Stage:
     commit: str = ""
     sources: dict[str, str] = dataclasses.field(default_factory=dict)  # of digest_sources
     variables: list[str] = dataclasses.field(default_factory=list)  # of narrowing_variables
+    lane_seconds: float | None = None  # its own time, if it ran ahead
 
 
 def git(*arguments: str) -> str:
@@ -104,14 +107,18 @@ def record_stages(folder: Path, names: list[str], *ended: Stage) -> None:
 
 
 def print_stages(stages: list[Stage]) -> None:
+    def minutes(seconds: float) -> str:
+        return "{}:{:02}".format(*divmod(round(seconds), 60))
+
     def row(verdict: str, seconds: float, name: str) -> None:
-        minutes, rest = divmod(round(seconds), 60)
-        print(f"{verdict:<7}{minutes:4}:{rest:02}  {name}")
+        print(f"{verdict:<7}{minutes(seconds):>7}  {name}")
 
     sources = digest_sources()
     print("\nstages, in minutes:")
     for stage in stages:
-        row(VERDICTS[stage.has_passed], stage.seconds, " ".join([stage.name, *stage.variables]))
+        own = [] if stage.lane_seconds is None else [f"({minutes(stage.lane_seconds)} in its lane)"]
+        name = " ".join([stage.name, *stage.variables, *own])
+        row(VERDICTS[stage.has_passed], stage.seconds, name)
         if stage.commit and (changed := changed_places(stage.sources, sources)):
             print(f"{'':18}at {stage.commit}; changed since: {' '.join(changed)}")
     row("", sum(stage.seconds for stage in stages), "all")
@@ -129,31 +136,36 @@ def print_slowest(folders: list[Path]) -> None:
 
 
 @contextlib.contextmanager
-def run_ahead(commands: list[list[str]]) -> Iterator[Iterator[int]]:
-    """Runs the commands in order, at idle priority. Yields their statuses, each when it has one."""
+def run_lane(commands: list[list[str]], is_idle: bool) -> Iterator[Iterator[list[int]]]:
+    """Runs the commands in order. Yields the status and the seconds of each, when it has ended."""
     reader, writer = os.pipe()
-    # Linux shares time among sessions first, so their session must yield, too.
-    script = ["echo 19 2>/dev/null >/proc/self/autogroup"]
-    script += [f"{shlex.join(one)} {writer}>&-; echo $? >&{writer}" for one in commands]
-    # With a job server of its own, an idle make holds no token that the others need.
+    # Linux shares time among sessions first, so an idle lane's session must yield, too.
+    script = ["echo 19 2>/dev/null >/proc/self/autogroup"] if is_idle else []
+    for one in commands:
+        script.append(f"SECONDS=0; {shlex.join(one)} {writer}>&-; echo $? $SECONDS >&{writer}")
+    # With a job server of its own, the lane's make holds no token that the others need.
     flags = re.sub(r"--jobserver-auth=\S+", "", os.environ.get("MAKEFLAGS", ""))
     lane = subprocess.Popen(
-        ["chrt", "--idle", "0", "bash", "-c", "\n".join(script)],
+        [*(["chrt", "--idle", "0"] if is_idle else []), "bash", "-c", "\n".join(script)],
         env=os.environ | {"MAKEFLAGS": flags},
         pass_fds=[writer],
         start_new_session=True,
     )
     os.close(writer)
     try:
-        with open(reader, encoding="ascii") as statuses:
-            yield map(int, statuses)
+        with open(reader, encoding="ascii") as lines:
+            yield ([*map(int, line.split())] for line in lines)
     finally:
         os.killpg(lane.pid, signal.SIGTERM)  # the group exists until the wait
         lane.wait()
 
 
+def arguments_of(name: str) -> list[str]:
+    return shlex.split(name.lstrip("".join(LANES)))
+
+
 def target_of(name: str) -> str:
-    return name.removeprefix("&").split()[0]
+    return arguments_of(name)[0]
 
 
 def run(folder: Path, names: list[str], make: list[str], resumes: bool, only: list[str]) -> int:
@@ -161,7 +173,7 @@ def run(folder: Path, names: list[str], make: list[str], resumes: bool, only: li
     stages = {name: earlier.get(name, Stage(name)) for name in names}
     variables = narrowing_variables()
     commands = {
-        name: [*make, f"RESULTS={folder}", *shlex.split(name.removeprefix("&"))]
+        name: [*make, f"RESULTS={folder}", *arguments_of(name)]
         for name, stage in stages.items()
         if (not only or target_of(name) in only)
         and not (resumes and stage.has_passed and stage.variables == variables)
@@ -174,18 +186,24 @@ def run(folder: Path, names: list[str], make: list[str], resumes: bool, only: li
     record_stages(folder, names)
 
     at_first = digest_sources()
-    with run_ahead([commands[name] for name in commands if name.startswith("&")]) as statuses:
+    with contextlib.ExitStack() as running:
+        lanes = {
+            sign: running.enter_context(
+                run_lane([commands[name] for name in commands if name[0] == sign], is_idle)
+            )
+            for sign, is_idle in LANES.items()
+        }
         for name, command in commands.items():
             begun, commit = time.monotonic(), git("rev-parse", "--short", "HEAD").strip()
-            if name.startswith("&"):
-                sources, status = at_first, next(statuses, 1)
+            if name[0] in lanes:
+                sources, (status, own) = at_first, next(lanes[name[0]], (1, None))
             else:
-                sources = digest_sources()
+                sources, own = digest_sources(), None
                 status = subprocess.call(command, close_fds=False)  # make's job server is a pipe
             seconds = time.monotonic() - begun
             # A stage proves nothing about sources that have changed under it.
             proven = sources | dict.fromkeys(changed_places(sources, digest_sources()), "unknown")
-            stages[name] = Stage(name, status == 0, seconds, commit, proven, variables)
+            stages[name] = Stage(name, status == 0, seconds, commit, proven, variables, own)
             record_stages(folder, names, stages[name])
 
     print_stages(read_stages(folder))

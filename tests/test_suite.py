@@ -152,7 +152,7 @@ def stages(tmp_path, git, monkeypatch):
     def run(*options, names=STAGES):
         (tmp_path / "ran").write_text("")
         ended = script(tmp_path, "stages.py", "run", "results", *options, *names)
-        table = re.findall(r"^(\w+|to do) +\d+:\d\d  (.*)", ended.stdout, re.MULTILINE)
+        table = re.findall(r"^(\w+|to do) +\d+:\d\d  (.*?)(?: \(.*)?$", ended.stdout, re.MULTILINE)
         assert [name for _, name in table] == names, ended.stdout + ended.stderr
         verdicts = [verdict for verdict, _ in table]
         return ended.returncode, (tmp_path / "ran").read_text().split(), verdicts
@@ -210,10 +210,16 @@ def test_a_stage_does_not_count_for_sources_that_have_changed_under_it(stages, g
     assert changes(tmp_path) == {"two": "Makefile", "three": "Makefile"}
 
 
-def test_a_stage_that_runs_ahead_is_waited_for_and_can_fail(stages, tmp_path):
+@pytest.mark.parametrize("lane", "+&")
+def test_a_stage_that_runs_ahead_is_waited_for_and_can_fail(stages, tmp_path, lane):
     (tmp_path / "fails-two").touch()
-    ended = stages(names=["after-two", "&two", "&three", "one"])
+    ended = stages(names=["after-two", f"{lane}two", f"{lane}three", "one"])
     assert ended == (1, ["two", "three", "one"], ["ok", "FAILED", "ok", "ok"])
+    assert len(re.findall(r"\(\d+:\d\d in its lane\)", report(tmp_path))) == 2
+
+
+def test_the_lanes_do_not_wait_for_each_other(stages):
+    assert stages(names=["+after-two", "&two"]) == (0, ["two"], ["ok", "ok"])
 
 
 @pytest.mark.parametrize("flags", ["n", " -- MINUTES=1"])

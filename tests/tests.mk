@@ -37,33 +37,36 @@ test: deps
 
 ## make test-more     the other tests that must pass before a change lands (.ci/run calls the
 ##                    linters, make test and this; as root). CI_PARTS= chooses parts of .ci/run
-# With SHORT, suites leave their costly cases to `make test-long`. Stages with & use the time in
-# which the others wait (stages.py), so none of them may depend on a timeout.
+# With SHORT, suites leave their costly cases to `make test-long`. The system tests are busy, and
+# the libraries' tests mostly wait, so they share the cores in two lanes (stages.py). The suites
+# after +system-more need the cores for themselves. Stages with & use the time that is left, so none
+# of them may depend on a timeout.
 CI_PARTS ?= server clients upgrade san
 # in_part(parts, targets): the targets, if one of these parts is chosen
 in_part = $(if $(filter $(1),$(CI_PARTS)),$(2))
 test-more: export SHORT := 1
 test-more: deps-more
-	+$(Q)$(submake) all $(PRELOADS)
-	$(call suites,$(call in_part,server,system-more) '&test-ahead' \
-	    $(call in_part,upgrade,test-upgrade released-conformance) \
-	    $(call in_part,clients,$(MORE_CLIENT_SUITES)) \
+	+$(Q)$(submake) all $(PRELOADS) test-ahead
+	$(call suites,$(call in_part,upgrade,released-conformance) \
+	    $(call in_part,clients,$(filter-out lint-clients conformance test-faults,$(CLIENT_SUITES))) \
+	    $(call in_part,upgrade,test-upgrade) $(call in_part,server,+system-more) \
+	    $(call in_part,clients,'changed-conformance JOBS=2500' test-faults) \
 	    $(call in_part,san,'&san-ahead' san san-quick) \
 	    $(call in_part,server,wakeups '&sim SEEDS=2000') \
 	    $(call in_part,upgrade,'&deps-compatibility' interfaces))
-MORE_CLIENT_SUITES = $(patsubst conformance,'changed-conformance JOBS=2500',\
-	$(filter-out lint-clients,$(CLIENT_SUITES)))
 
 ## make test-long     before a release: long faults, power cuts, real time limits, system tests under
 ##                    sanitizers, long simulation and fuzzing, the soaks, containers (hours).
 ##                    RESUME=1 leaves out the parts that have passed; ONLY='lint nemesis' runs those
 ## make test-long-report  where each of its parts has passed, and which folders have changed since
-LONG_PARTS = lint unit-long system-long nemesis 'test-upgrade MINUTES=5' system-san \
-	sim-long fuzz-long link-kills soak-files \
-	soak-programs test-debian13 conformance test-faults 'test-openapi SEED=$(SEED)' \
+# The stages with & end before soak-programs, which measures processor time.
+LONG_PARTS = unit-long system-long nemesis 'test-upgrade MINUTES=5' system-san link-kills \
+	soak-files test-debian13 conformance test-faults 'test-openapi SEED=$(SEED)' \
 	test-newest-node test-generated test-arm64 test-celery-long test-js-long test-apps \
-	test-import test-oldest-openssl test-offsite test-containers test-site
+	test-import test-oldest-openssl test-offsite test-containers test-site \
+	'&lint' '&sim-long' '&fuzz-long' soak-programs
 test-long: deps-more
+	+$(Q)$(submake) test-programs
 	$(call suites,$(LONG_PARTS))
 .PHONY: test-long-report sim-long fuzz-long
 test-long-report:
@@ -73,8 +76,12 @@ test-long-report:
 FRESH_SEED = $(or $(SEED),$(shell printf %d 0x$$(git rev-parse --short=8 HEAD 2>/dev/null || date +%s)))
 sim-long:
 	+$(Q)$(submake) sim SEEDS=100000 SEED=$(FRESH_SEED)
+# An input of these two takes far longer, because they write and read files.
+SLOW_FUZZERS = $(filter %-base %-raft,$(FUZZERS))
+fuzz_with = $(submake) fuzz-short FUZZERS='$(1)' FUZZ_INPUTS=$(2) FUZZ_SEED=$(FRESH_SEED)
 fuzz-long:
-	+$(Q)$(submake) fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=$(FRESH_SEED)
+	+$(Q)$(call fuzz_with,$(filter-out $(SLOW_FUZZERS),$(FUZZERS)),5000000); status=$$?; \
+	    $(call fuzz_with,$(SLOW_FUZZERS),1000000) && exit $$status
 
 ## make coverage      which lines of C the tests run, as pages (COVERED='unit system-quick')
 .PHONY: coverage
@@ -361,9 +368,9 @@ lint: deps-check
 
 # What `make test-more` builds and installs. AHEAD: a process that has already begun with that.
 test-ahead:
-	$(if $(AHEAD),$(Q)tail --pid=$(AHEAD) -f /dev/null)
 	+$(call in_part,upgrade clients,$(Q)$(submake) releases deps-clients programs-clients)
 san-ahead:
+	$(if $(AHEAD),$(Q)tail --pid=$(AHEAD) -f /dev/null)
 	+$(Q)$(sanitized) all units fuzzers $(SAN_BUILD)/tests/planted
 
 ## make format        rewrite every C file in the project's style

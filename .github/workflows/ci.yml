@@ -19,10 +19,10 @@ jobs:
     timeout-minutes: 90
     container:
       image: node:20-bookworm # Debian 12, as root
-      # Tests create namespaces and mounts, leave orphans to be reaped, and keep maps in /dev/shm.
-      options: --privileged --init --shm-size=4g
+      # Tests create namespaces and mounts, leave orphans to be reaped, and keep nodes in /dev/shm.
+      options: --privileged --init --tmpfs /dev/shm:exec,size=10g
       volumes:
-        - /tmp # a real file system for the nodes' data, instead of overlayfs
+        - /tmp # a real file system for the tests of the disk, instead of overlayfs
     steps:
       - uses: actions/checkout@v5
         with:

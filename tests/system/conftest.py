@@ -1,7 +1,6 @@
 """Fixtures: nodes of a test's own, and one node that all contract tests of a process share."""
 
 import os
-import subprocess
 
 import pytest
 
@@ -13,6 +12,14 @@ from insic_tool import Tool
 
 FAILED = pytest.StashKey()
 MODULE_FIXTURES = {"copy_sides", "shared_chromium", "turns", "arena", "machine", "archive"}
+# These tests keep their nodes on a disk, even if INSI_TEST_TMP is a tmpfs. Their subject is syncs,
+# the page cache or damaged files; or memory, which files on a tmpfs would use up.
+DISK_FIXTURES = {"real_disk", "disk_of", "on_tmpfs"}
+DISK_FILES = {
+    *("bad_days", "compaction", "crash", "damage", "damaged_maps", "disk", "disk_traffic"),
+    *("full_disk", "map_moves", "memory", "nemesis", "power", "scrub", "storage_memory"),
+    "unreadable",
+}
 
 
 # ---- order and outcome of tests
@@ -62,6 +69,9 @@ def pytest_runtest_setup(item):
         pytest.skip("only root can look into a worker")
     # insid replaces a worker that is silent for 5 s, also one that the test has frozen.
     os.environ["INSI_TEST_HANG_MS"] = "" if item.get_closest_marker("watchdog") else "600000"
+    scratch.needs_disk = item.path.stem.removeprefix("test_") in DISK_FILES or bool(
+        DISK_FIXTURES & set(item.fixturenames)
+    )
     seeds.begin(f"{item.path.name}::{item.name}")
 
 
@@ -170,10 +180,9 @@ def disk_of(request):
 
 @pytest.fixture
 def real_disk():
-    """Skips a test that counts what reaches the disk, if nodes have their data on a tmpfs."""
-    folder = scratch.temporary_folder()
-    if subprocess.check_output(["stat", "-fc", "%T", folder], text=True) == "tmpfs\n":
-        pytest.skip("the data is on tmpfs")
+    """Skips a test that counts what reaches the disk, if no temporary folder is on one."""
+    if scratch.is_tmpfs(scratch.temporary_folder()):
+        pytest.skip("needs a disk: set INSI_TEST_TMP to a folder on one")
 
 
 @pytest.fixture

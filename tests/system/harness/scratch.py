@@ -3,9 +3,11 @@ bytes) and one on tmpfs. Both are locked as long as the test process lives, so t
 run left behind is recognised and removed by a later one."""
 
 import fcntl
+import functools
 import os
 import re
 import shutil
+import subprocess
 import tempfile
 import time
 
@@ -13,9 +15,24 @@ TMPFS = "/dev/shm"
 PREFIX = "insi-t-"
 NEW_SECONDS = 60  # so young a folder may not have its lock yet
 
+needs_disk = False  # the disk is the subject of the running test
+
+
+@functools.cache
+def is_tmpfs(folder):
+    return subprocess.check_output(["stat", "-fc", "%T", folder], text=True) == "tmpfs\n"
+
+
+def _places():
+    """The chosen temporary folder, and those that may replace it if it is a tmpfs."""
+    usual = [tempfile.gettempdir(), "/var/tmp"]
+    chosen = os.environ.get("INSI_TEST_TMP") or usual[0]
+    return [chosen, *(place for place in usual if os.access(place, os.W_OK))]
+
 
 def temporary_folder():
-    return os.environ.get("INSI_TEST_TMP") or tempfile.gettempdir()
+    places = _places()
+    return next((place for place in places if not (needs_disk and is_tmpfs(place))), places[0])
 
 
 def failed_folder():
@@ -45,7 +62,7 @@ def _remove_if_left(folder):
 
 def remove_leftovers():
     """Removes folders of test processes that are gone."""
-    for place in {temporary_folder(), TMPFS}:
+    for place in {*_places(), TMPFS}:
         for name in os.listdir(place):
             if name.startswith(PREFIX):
                 try:
