@@ -17,6 +17,7 @@ import redis
 import test_backend_cache as upstream
 from cachelib.serializers import JSONSerializer
 from conformance import proxy as faults
+from insi._adapters.object_cache import ObjectCache
 from insi.channels import ChannelLayer
 from insi.django_tasks import Backend
 from insi.flask import InsiCache
@@ -254,6 +255,60 @@ def test_no_deleted_key_returns_whatever_a_proxy_refuses(db, firewall, draw):
         return all(b"old" not in entry.bytes for entry in db.cache.list())
 
     until(is_deleted, "no process can read an old value", PATIENCE, 0.1)
+
+
+def test_a_new_value_takes_the_place_of_a_pending_deletion(db, firewall, lenient):
+    lenient.set("code", "old")
+    rule = firewall.always(faults.has("/cache/delete"), faults.reply(Answer(403, b"not now")))
+    lenient.delete("code")
+    lenient.delete("other")
+
+    def is_stored():  # not while the deletion is in flight
+        return lenient.set("code", "new") is not False and lenient.get("code") == "new"
+
+    until(is_stored, "the new value counts", PATIENCE, 0.05)
+    rule.times = 0
+    until(lambda: lenient.add("other", 1), "the deletions have ended", PATIENCE, 0.05)
+    assert lenient.get("code") == "new"
+
+
+@pytest.mark.parametrize("kind", ["everything", "writes", "rate limit"])
+def test_a_cache_loses_nothing_from_a_second_after_a_refusal(db, firewall, lenient, kind):
+    def refuses(request):
+        nonlocal next_pass
+        if kind == "rate limit" and time.monotonic() >= next_pass:
+            next_pass = time.monotonic() + dice.uniform(0.1, 1)
+            return False
+        return kind != "writes" or faults.is_write(request)
+
+    def use(key, value):
+        if dice.random() < 0.5:
+            assert lenient.get(key) in (None, written[key]), "an outdated value"
+        else:
+            lenient.set(key, value)
+            written[key] = value
+
+    dice, next_pass = random.Random(seeds.draw()), 0
+    written = {f"key-{number}": 0 for number in range(20)}
+    lenient.set_many(written | {"unchanged": 1})
+    refusal = firewall.always(refuses, faults.reply(Answer(403, b"no")))
+    end, values = time.monotonic() + dice.uniform(0.1, 4), itertools.count(1)
+    while time.monotonic() < end:
+        use(dice.choice(list(written)), next(values))
+        time.sleep(dice.uniform(0, 0.1))
+    refusal.times = 0
+    time.sleep(1.5)  # the promise is about time
+
+    assert lenient.get("unchanged") == 1
+    fresh, began = dict.fromkeys(dice.sample(list(written), 10), "fresh"), time.monotonic()
+    for key in fresh:
+        lenient.set(key, "fresh")
+    ended, pending = time.monotonic(), ObjectCache(None, prefix="")._pending
+    until(lambda: not pending._has_thread, "the deletions have ended", PATIENCE, 0.05)
+    assert all(lenient.get(key) in (None, value) for key, value in (written | fresh).items())
+    deletions = firewall.seen(faults.has("/cache/delete"))
+    in_flight = b"".join(sent.body for sent in deletions if began - 0.5 < sent.at < ended + 0.5)
+    assert all(lenient.get(key) or f'{key}"'.encode() in in_flight for key in fresh)
 
 
 def test_database_numbers_keep_sites_apart(db):

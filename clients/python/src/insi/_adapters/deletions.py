@@ -20,7 +20,7 @@ _MAX_KEYS = 100_000
 _RETRY_IN_CALL = 5.0  # seconds between attempts that make a caller wait
 _SHORTEST_PAUSE = 0.1  # seconds; each refusal also costs the client its idle connections
 _LONGEST_REST = 60.0  # seconds after which a refused batch is due again
-_SHUT_OUT = 5.0  # seconds for which a refused probe counts
+_SHUT_OUT = 1.0  # seconds for which a refused probe counts; a cache loses its writes meanwhile
 
 
 def delete_all(db: Client, keys: Sequence[str]) -> None:
@@ -39,9 +39,10 @@ class PendingDeletions:
         self.probes: set[str] = set()
         """Keys that never have a value. Deleting one only shows whether an outage is over."""
         self._db = db
-        self._refused_probe: str | None = None
-        self._shut_out_until = 0.0
-        self._waiting: set[str] = set()  # the keys of `_new` and `_refused`
+        self._shut_out_until = 0.0  # 0 again once a call has passed
+        self.additions = 0
+        """How often keys were added."""
+        self._waiting: set[str] = set()  # the keys of `_new` and `_refused` that still count
         self._new: set[str] = set()
         self._refused: list[tuple[float, float, list[str]]] = []  # a heap: due, first try, keys
         self._took_new = False
@@ -75,9 +76,10 @@ class PendingDeletions:
         self._notice_fork()
         with self._lock:
             if not self._waiting:
-                self._has_lost_keys = False
+                self._new, self._refused, self._has_lost_keys = set(), [], False
                 self._retry_at = now() + _RETRY_IN_CALL
-            keys = set(keys) - self._waiting
+            self.additions += bool(keys := set(keys))
+            keys -= self._waiting
             if len(self._waiting) < _MAX_KEYS:
                 self._waiting |= keys
                 self._new |= keys
@@ -88,6 +90,17 @@ class PendingDeletions:
             if self._waiting and not self._has_thread and may_start_threads():
                 threading.Thread(target=self._run, name="insi", daemon=True).start()
                 self._has_thread = True
+
+    def forget(self, keys: Iterable[str], additions: int) -> None:
+        """These keys got new values, by a call that began at this count of `additions`.
+
+        If the count has grown, another thread may have failed to change one of them afterwards.
+        """
+        if self._waiting:
+            with self._lock:
+                if additions == self.additions:
+                    self._waiting.difference_update(keys)
+                    self.is_down = False  # no deletion may be left to show that
 
     @property
     def is_shut_out(self) -> bool:
@@ -102,13 +115,13 @@ class PendingDeletions:
             self._db.cache.get(probe)
         except errors.Error as error:
             if is_refusal(error):
-                self._refused_probe, self._shut_out_until = probe, now() + _SHUT_OUT
+                self._shut_out_until = now() + _SHUT_OUT
                 return
-        self._refused_probe = None
+        self.note_success()
 
     def note_success(self) -> None:
         """A call has passed, so the proxy does not refuse everything."""
-        self._refused_probe, self._shut_out_until = None, 0.0
+        self._shut_out_until = 0.0
 
     def catch_up(self) -> None:
         """Call it before each use of the cache."""
@@ -126,13 +139,11 @@ class PendingDeletions:
                     return
             failures = 0 if self._delete_some() else failures + 1
             if failures:
-                if probe := self._refused_probe:  # the program may make no further call
-                    self.note_refusal(probe)
                 time.sleep(self._pause(failures))
 
     def _pause(self, failures: int) -> float:
-        if self.is_shut_out:
-            return backoff(failures, first=1, longest=_SHUT_OUT)
+        if self._shut_out_until:
+            return _SHUT_OUT
         with self._lock:
             if self.is_down or not self._refused:
                 return backoff(failures)
@@ -150,8 +161,11 @@ class PendingDeletions:
                 since, keys = now(), [self._new.pop() for _ in range(min(len(self._new), BATCH))]
             else:
                 _, since, keys = heapq.heappop(self._refused)
+            keys = [key for key in keys if key in self._waiting]
             self._in_flight.update(keys)
             self._waiting.difference_update(keys)
+        if not keys:
+            return True
         failure = None
         try:
             delete_all(self._db, keys)
@@ -173,6 +187,8 @@ class PendingDeletions:
             self._retry_at = now() + _RETRY_IN_CALL
             if is_new and not (isinstance(failure, errors.BadResponse) or is_outage(failure)):
                 log.error("cannot delete cache keys that have changed: %r", failure)
+        else:
+            self.note_success()
         return not failure
 
 

@@ -148,8 +148,10 @@ class ObjectCache:
 
     def _store(self, keys: Sequence[Key], ttl: float, write: Callable[[float], object]) -> bool:
         """Sets keys, or else deletes them, so that nobody reads their old values."""
+        additions = self._pending.additions
         try:
             self.with_ttl(ttl, write, all(map(self._marks, keys)))
+            self._pending.forget((key.name for key in keys), additions)
             return True
         except (*_CANNOT_STORE, errors.TtlTooLong) as error:
             if isinstance(error, TOO_LARGE) and len(keys) > 1:
