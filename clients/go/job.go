@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -39,8 +38,8 @@ type Job struct {
 	isWatched atomic.Bool           // see handlerContext
 	isDone    atomic.Bool
 
-	holds       sync.WaitGroup // the commits in flight that hold the job
-	isReturning bool           // a nack has begun; lease.mu guards it
+	lastHold    atomic.Pointer[holdTurn] // of the last commit that holds the job
+	isReturning bool                     // a nack has begun; lease.mu guards it
 
 	returnedFor atomic.Pointer[error] // the cause of a nack that has succeeded; that may be nil
 
@@ -106,6 +105,7 @@ func (j *Job) ack(ctx context.Context, acks *acker) error {
 	if err := j.checkNotDropped(); err != nil {
 		return err
 	}
+	j.awaitHolds()
 	if len(j.Tx.calls) > 0 || j.keepsResult() || j.hasMarker() {
 		_, err := j.Tx.Commit(ctx)
 		return err

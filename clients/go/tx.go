@@ -257,28 +257,34 @@ func (tx *Tx) Commit(ctx context.Context) (Commit, error) {
 	if tx.err != nil {
 		return Commit{}, tx.err
 	}
-	if slices.ContainsFunc(tx.calls, func(call txCall) bool { return call.companions != nil || call.held != nil }) {
+	isSpecial := func(call txCall) bool {
+		return call.companions != nil || call.held != nil || call.acked != nil && call.acked.lastHold.Load() != nil
+	}
+	if slices.ContainsFunc(tx.calls, isSpecial) {
 		return tx.commitExpanded(ctx)
 	}
 	return tx.commitTraced(ctx)
 }
 
-// commitExpanded commits calls that have companions, or hold jobs.
+// commitExpanded commits calls that have companions, hold jobs, or must follow commits that do.
 func (tx *Tx) commitExpanded(ctx context.Context) (_ Commit, err error) {
-	whole := tx.client.Tx()
+	whole, turn := tx.client.Tx(), takeTurn(tx.calls)
+	defer turn.end()
 	var ends []int // for each of our calls, its place in whole
 	for _, call := range tx.calls {
 		if job := call.held; job != nil {
 			if call, err = job.beginHold(ctx); err != nil {
 				return Commit{}, err
 			}
-			defer job.holds.Done()
 			var release func()
 			ctx, release = outlastLease(ctx)
 			defer release()
 		}
 		whole.calls = append(append(whole.calls, call.companions...), call)
 		ends = append(ends, len(whole.calls)-1)
+	}
+	if err := turn.wait(ctx, tx.client.timeout); err != nil {
+		return Commit{}, err
 	}
 	done, err := whole.commitTraced(ctx)
 	if refusal, ok := err.(*Error); ok && refusal.Call >= 0 && refusal.Call < len(whole.calls) {
@@ -290,6 +296,7 @@ func (tx *Tx) commitExpanded(ctx context.Context) (_ Commit, err error) {
 	if err != nil {
 		return Commit{}, err
 	}
+	turn.since = time.Now()
 	commit := Commit{Index: done.Index, calls: tx.calls}
 	for _, end := range ends {
 		if end < len(done.Results) {

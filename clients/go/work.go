@@ -156,6 +156,7 @@ func (j *Job) work(worker context.Context, d *dispatcher, overdue *overdueJobs, 
 		err = *reason
 	}
 	if err == nil && !j.isDone.Load() {
+		j.awaitHolds() // one of them may find the job lost
 		err = j.checkLossUnseen()
 	}
 	if err == nil && !j.isDone.Load() {

@@ -49,8 +49,13 @@ export function guard({ prototype }: { prototype: object }, signatures: string[]
       }
       return method.apply(this, args);
     }
-    async function rejecting(this: unknown, ...args: unknown[]): Promise<unknown> {
-      return await checked.apply(this, args);
+    /** Returns the method's own promise, whose rejection the method may mark as handled. */
+    function rejecting(this: unknown, ...args: unknown[]): Promise<unknown> {
+      try {
+        return Promise.resolve(checked.apply(this, args));
+      } catch (error) {
+        return Promise.reject(error as Error);
+      }
     }
     const value = call === signature ? checked : rejecting;
     Object.defineProperty(prototype, name, { value, writable: true, configurable: true });

@@ -208,6 +208,7 @@ export class Job extends Payload {
   async complete(options?: CallOptions): Promise<void> {
     if (this.#wasReturned) throw new LeaseLost(`the job was returned to '${this.queue}'`);
     this.tx.seal();
+    if (this.#lease.extensions) await this.#lease.extensions;
     const hasMarker = !this.#isSettled && markerOf(this);
     const isPlain = this.tx.size === 1 && this.#consumer.results === undefined && !hasMarker;
     const share = options?.signal ? undefined : this.#consumer.ack; // a signal would end them all

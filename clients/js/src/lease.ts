@@ -28,6 +28,8 @@ export class Lease {
   #renewal: AbortController | undefined;
   #lastMove: Promise<void> | undefined;
   #extensions: Promise<unknown> | undefined;
+  /** When a commit that holds the job has last succeeded. */
+  heldAt = -Infinity;
 
   constructor(transport: Transport, terms: Terms, end: number) {
     this.#transport = transport;
@@ -83,9 +85,17 @@ export class Lease {
     this.#schedule();
   }
 
-  /** Lets `endRenewals` also wait for this call, which must not reject. */
+  /** Resolves when the commits that hold the job so far have ended. Undefined if there are none. */
+  get extensions(): Promise<unknown> | undefined {
+    return this.#extensions;
+  }
+
+  /** Adds a commit to `extensions`. It must not reject. */
   noteExtension(call: Promise<unknown>): void {
-    this.#extensions = this.#extensions?.then(() => call) ?? call;
+    const all = (this.#extensions = this.#extensions?.then(() => call) ?? call);
+    void all.then(() => {
+      if (this.#extensions === all) this.#extensions = undefined;
+    });
   }
 
   /** Waits for the last renewal. One that arrived after a nack would lease the job again. */

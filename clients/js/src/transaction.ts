@@ -11,7 +11,7 @@ import {
 } from "./errors.js";
 import { isTransient } from "./failures.js";
 import { checkHeaders, HEADERS_LEVEL, takesContext, withContext } from "./headers.js";
-import { holdFields, watchHold } from "./holds.js";
+import { excuseLoss, holdFields, turnAfterHolds, watchHold } from "./holds.js";
 import type { Job } from "./job.js";
 import type { EvictOptions } from "./keys.js";
 import type { Lock } from "./lock.js";
@@ -353,7 +353,13 @@ export class Tx {
   }
 
   /** Applies the calls. The error of a refusal names the call that caused it. */
-  async commit(options?: CallOptions): Promise<Commit> {
+  commit(options?: CallOptions): Promise<Commit> {
+    const commit = this.#commit(options);
+    const hasHolds = this.#steps.some((step) => step.held);
+    return hasHolds ? excuseLoss(commit, (place) => !!this.#steps[place]?.held) : commit;
+  }
+
+  async #commit(options: CallOptions | undefined): Promise<Commit> {
     this.#checkOpen();
     this.seal();
     try {
@@ -369,7 +375,12 @@ export class Tx {
    * @internal
    */
   async send(options: CallOptions | undefined): Promise<Commit> {
-    if (this.#steps.some((step) => step.companions ?? step.held)) return this.#expand(options);
+    const isSpecial = (step: Step) =>
+      !!(step.companions ?? step.held ?? step.job?.lease.extensions);
+    return this.#steps.some(isSpecial) ? this.#expand(options) : this.#sendTraced(options);
+  }
+
+  async #sendTraced(options: CallOptions | undefined): Promise<Commit> {
     const { tracer } = this.#transport;
     if (!tracer) return this.#sendWhenAble(options, []);
     const spans = this.#steps.map(({ operation }) => operation && tracer.start(operation));
@@ -387,7 +398,7 @@ export class Tx {
     }
   }
 
-  /** Commits calls that have companions, or hold jobs. */
+  /** Commits calls that have companions, hold jobs, or must follow commits that do. */
   async #expand(options: CallOptions | undefined): Promise<Commit> {
     const whole = new Tx(this.#transport);
     const owners: number[] = []; // for each of its calls, the place of one of ours
@@ -396,7 +407,10 @@ export class Tx {
       whole.#steps.push(...companions, own);
       while (owners.length < whole.size) owners.push(place);
     }
-    const commit = whole.send(options).catch((error: unknown) => {
+    const jobs = this.#steps.flatMap(({ held, job }) => held ?? job ?? []);
+    const turn = turnAfterHolds(jobs, this.#transport.timeout, options?.signal);
+    const send = () => whole.#sendTraced(options);
+    const commit = (turn?.then(send) ?? send()).catch((error: unknown) => {
       if (!(error instanceof InsiError) || error === options?.signal?.reason) throw error;
       throw Object.assign(error, { call: owners[error.call ?? -1] });
     });

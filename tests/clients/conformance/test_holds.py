@@ -9,9 +9,15 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .driver import PATIENCE, also_green
-from .proxy import has, hold, reply
+from .driver import GREEN, NAMES, PATIENCE, also_green
+from .proxy import delay, has, hold, reply
 from .test_jobs import EFFECT, LEASE, fill, wait_empty
+
+WORDS = [{"op": "append", "key": "page", "value": f"{number} "} for number in range(20)]
+END = {"op": "append", "key": "page", "value": "end"}
+
+# Threads and goroutines begin in any order.
+in_order = pytest.mark.parametrize("name", [*sorted({"js", "asyncio"} & {*NAMES}), *GREEN[:1]])
 
 
 def holding(job):
@@ -87,6 +93,56 @@ def test_a_nack_waits_for_a_commit_in_flight(db, api, proxy):
     commit.result()
     nack.result()
     assert not has_overtaken and reading.items(api, "jobs") == (1, 0, 0)
+
+
+@also_green
+@pytest.mark.parametrize("ack", ["job.ack", "tx"])
+def test_neither_a_later_commit_nor_the_ack_overtakes_a_commit(db, api, proxy, ack):
+    job = fill(db, ["x"], lease=600).open("queue.pop")
+    held = {"op": "holds_job", "job": job}
+    proxy.on(is_hold, hold(released := threading.Event()))
+    calls = [db.start("tx", calls=[held, WORDS[0]])]
+    proxy.wait_for(is_hold)
+    calls.append(db.start("tx", calls=[held, held, WORDS[1]]))
+    has_overtaken = calls[1].ended.wait(0.3)
+    calls.append(
+        db.start(ack, calls=[{"op": "ack", "job": job}]) if ack == "tx" else job.start(ack)
+    )
+    has_overtaken |= calls[2].ended.wait(0.3)
+    released.set()
+    for call in calls:
+        call.result()
+    assert not has_overtaken and db("get", key="page")["value"] == "0 1 "
+    assert reading.items(api, "jobs") == (0, 0, 0)
+
+
+def test_commits_that_wait_in_an_outage_do_not_each_take_a_timeout(connect, proxy):
+    db = connect(timeout=1)
+    job = fill(db, ["x"], lease=600).open("queue.pop")
+    proxy.always(is_hold, reply(answer(503, error_type="NO_LEADER", message="no leader")))
+    commits = [db.start("tx", calls=[{"op": "holds_job", "job": job}, word]) for word in WORDS]
+    assert all("unavailable" in commit.error().kinds for commit in commits)
+    assert len({request.key or request.slot for request in proxy.seen(is_hold)}) < len(WORDS) / 2
+
+
+@in_order
+@pytest.mark.parametrize("end", [{"calls": [END]}, {"postpone": 600}, {"fail": "no"}], ids=str)
+def test_commits_that_a_handler_does_not_await_apply_in_order(db, api, proxy, end):
+    proxy.on(is_hold, delay(request_by=0.2))
+    work = fill(db, ["x"], lease=600).start("queue.work", concurrency=1, retry_delay=600)
+    work.next().answer(client=db, unawaited=WORDS, **end)
+    until(lambda: reading.items(api, "jobs")[:2] == (0, 0), "the attempt ends", PATIENCE, 0.02)
+    expected = "".join(call["value"] for call in WORDS + end.get("calls", []))
+    assert db("get", key="page")["value"] == expected
+
+
+@in_order
+def test_a_refused_commit_that_nobody_awaits_only_fails_the_attempt(db, proxy):
+    lost = answer(409, error_type="LEASE_LOST", message="the lease has ended", call=0)
+    proxy.on(is_hold, reply(lost))
+    work = fill(db, ["x"], lease=600).start("queue.work", concurrency=1, retry_delay=0, blind=True)
+    work.next().answer(client=db, unawaited=WORDS[:1], calls=[END])
+    assert work.next().attempt == 2 and db("get", key="page") is None
 
 
 @pytest.mark.parametrize("noticed_by", ["commit", "renewal"])

@@ -91,6 +91,9 @@ async function ask(id, question, job, isBlind) {
     const commit = addCalls(tx.holds(job), answer.held).commit();
     await (answer.ignore ? commit.catch(() => undefined) : commit);
   }
+  for (const call of answer.unawaited ?? []) {
+    void addCalls(objects.get(answer.client).tx().holds(job), [call]).commit();
+  }
   const failed = answer.fan_in && (await job.fanIn());
   if (failed) job.tx.append(answer.fan_in, `${failed.map((part) => part.text).join()};`);
   if (answer.ack) await job.ack();

@@ -106,6 +106,11 @@ def crash(text):
     raise RuntimeError(text)
 
 
+async def commit_quietly(tx):
+    with contextlib.suppress(insi.LeaseLost):
+        await done(tx.commit())
+
+
 async def ask(request, job=None, is_blind=False, **arguments):
     number = next(ask_numbers)
     answer = answers[number] = concurrent.futures.Future()
@@ -129,6 +134,8 @@ async def ask(request, job=None, is_blind=False, **arguments):
         tx = objects[reply["client"]].tx() if "client" in reply else job.tx
         with contextlib.suppress(*[insi.LeaseLost] if "ignore" in reply else []):
             await done(add_calls(tx.holds(job), reply["held"]).commit())
+    for call in reply.get("unawaited", []):
+        spawn(commit_quietly(add_calls(objects[reply["client"]].tx().holds(job), [call])))
     if "fan_in" in reply and (failed := await done(job.fan_in())) is not None:
         job.tx.append(reply["fan_in"], ",".join(part.text for part in failed) + ";")
     if "ack" in reply:

@@ -2,7 +2,7 @@
 
 import contextlib
 import math
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from . import errors
 from ._net.outages import is_outage
@@ -87,6 +87,30 @@ class WatchedLost(Lost):
         return await self._original.wait(timeout) and self.is_set()
 
 
+class Turn:
+    """The place of a transaction after those that hold its jobs, and have begun before it."""
+
+    def __init__(self, session: Session, ahead: list["Turn"]) -> None:
+        self.ended = session.runtime.flag()
+        self.since = now()
+        """When it began, or when it or one ahead has last succeeded."""
+        self._ahead = ahead
+        self._timeout = session.timeout
+
+    async def wait(self) -> None:
+        """Raises Unavailable after a timeout without any success, so that an outage ends a line."""
+        while self._ahead:
+            await (other := self._ahead[-1]).ended.wait()
+            self._ahead[-1:] = other._ahead  # it has some left if it was cancelled
+            self.since = max(self.since, other.since)
+            if now() >= self.since + self._timeout:
+                raise errors.Unavailable("earlier commits that hold the job have timed out")
+
+
+def last_turns(leases: Iterable["Lease | None"]) -> list[Turn]:
+    return [turn for lease in leases if lease for turn in lease.extensions[-1:]]
+
+
 class Lease:
     """Counts its time from when a request was sent, so it ends here before it does in the cluster.
 
@@ -114,7 +138,8 @@ class Lease:
         self._path, self._body, self._field = path, body, field
         self._keeper: Task | None = None
         self._is_returned = False
-        self._extensions: list[Flag] = []  # each is set when its transaction has ended
+        self.extensions: list[Turn] = []
+        """The transactions that hold the job, and have not ended."""
 
     @property
     def left(self) -> float:
@@ -167,14 +192,17 @@ class Lease:
             log.warning("the renewal of %s came too late: %s", self.name, cause)
 
     @contextlib.contextmanager
-    def extending(self) -> Iterator[None]:
+    def extending(self, turn: Turn) -> Iterator[None]:
         """Surrounds a transaction that extends the lease, so that `join` waits for it."""
-        self._extensions.append(ended := self._session.runtime.flag())
+        self.extensions.append(turn)
         try:
             yield
         finally:
-            self._extensions.remove(ended)
-            ended.set()
+            self.extensions.remove(turn)
+
+    async def join_extensions(self) -> None:
+        for turn in self.extensions.copy():
+            await turn.ended.wait()
 
     def revoke(self) -> None:
         self.is_revoked = True
@@ -199,5 +227,4 @@ class Lease:
         """Waits until no renewal is under way. Call it after `end`."""
         if self._keeper:
             await self._keeper.join()
-        for ended in self._extensions.copy():
-            await ended.wait()
+        await self.join_extensions()

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from .. import errors
+from .._lease import Turn
 from .._tx import Call, make_call
 
 if TYPE_CHECKING:
@@ -16,10 +17,11 @@ def hold_call(job: "Job", calls: list[Call]) -> Call:
     if calls is job._calls:
         raise ValueError("job.tx commits only with the ack; use db.tx().holds(job)")
     label, lease = f"holds({job._label})", job._lease
+    job._is_held = True
 
     @contextlib.contextmanager
-    def guard(place: int) -> Iterator[Call]:
-        with lease.extending():  # first, so that a nack either waits for it or is noticed
+    def guard(place: int, turn: Turn) -> Iterator[Call]:
+        with lease.extending(turn):  # first, so that a nack either waits for it or is noticed
             job._check_wanted()
             if job._is_settled or job._is_acked_in_tx:
                 raise errors.LeaseLost(f"{job._label} was acknowledged or returned")
@@ -31,4 +33,4 @@ def hold_call(job: "Job", calls: list[Call]) -> Call:
                     job.lost.is_set()  # the handler has now seen the loss
                 raise
 
-    return Call(label, b"", guard=guard)
+    return Call(label, b"", guard=guard, lease=lease)

@@ -66,6 +66,7 @@ class Job(HasValue):
         self._calls = _JobCalls()
         self._is_settled = False
         self._is_acked_in_tx = False  # such an ack does not settle the job
+        self._is_held = False  # a transaction has got `holds` for it
         self._returns: list[Callable[[], Coro[None]]] = []  # noted calls that have not ended
         self._lost = WatchedLost(self._lease.lost)
         self._heeds_loss = False  # the handler can learn of a lost lease, and may then stop early
@@ -157,11 +158,17 @@ class Job(HasValue):
             result=self._acknowledged,
             wait_for_space=self._wait_for_space,
             persist=self._persist_ack,
+            lease=self._lease,
             companions=Tx([], self._commit).delete(self._marker)._calls if self._marker else (),
         )
 
     def _hold_call(self, calls: list[Call]) -> Call:
         return hold_call(self, calls)
+
+    async def _let_holds_begin(self) -> None:
+        """A callback may have started a task or greenlet for a commit, which has not run yet."""
+        if self._is_held:
+            await self._session.runtime.pass_turn()
 
     def _persist(self, call: Callable[[], Coro[T]]) -> Coro[T]:
         """Makes a call for the job, which a worker repeats while a proxy refuses it."""
@@ -224,9 +231,11 @@ class Job(HasValue):
             raise errors.LeaseLost("the handler returned after the loss of its lease")
 
     async def _commit(self, calls: list[Call]) -> Commit:
+        await self._let_holds_begin()
         self._check_wanted()
         self._heeds_loss, self._calls.is_open = True, False
         try:
+            await self._lease.join_extensions()
             if calls or self._result_ttl or self._marker:
                 with self._span.current() if self._span and not self._refusals else UNTRACED:
                     result = await commit(self._session, calls, first=self._ack_call())
@@ -265,6 +274,7 @@ class Job(HasValue):
 
         The job keeps a KiB of `error` and its stack, for all who may read the queue.
         """
+        await self._let_holds_begin()
         self._check_time()
         await self._nack(delay, error)
 
@@ -278,6 +288,7 @@ class Job(HasValue):
     @noted
     async def postpone(self, delay: Duration) -> None:
         """Returns the job for `delay` seconds, and the attempt does not count. `tx` is dropped."""
+        await self._let_holds_begin()
         self._drop("the job could not be postponed")
         await self._session.need_level(3, "postponing a job")
         await self._return(delay=delay, counts=False)
@@ -288,13 +299,17 @@ class Job(HasValue):
 
         Raises Conflict if the queue has no `dead`. For a worker, the attempt then fails as usual.
         """
+        await self._let_holds_begin()
         self._drop(error)
         self._span_error = error
         await self._session.need_level(4, "failing a job for good")
         await self._return(error=describe_error(error), dead=True)
 
-    async def _finish_returns(self) -> None:
-        """Makes a call of `nack`, `postpone` or `fail` that the handler has not awaited."""
+    async def _finish_calls(self) -> None:
+        """Ends what the handler has not awaited: commits with `holds`, and a return of the job."""
+        if self._is_held or self._session.runtime.can_cancel:  # a task may not have called `holds`
+            await self._session.runtime.pass_turn()
+        await self._lease.join_extensions()
         for call in self._returns.copy():
             if not self._is_settled:
                 await call()

@@ -293,9 +293,9 @@ class Worker:
                 try:
                     await self._handle(attempt)
                 except Exception:  # not `finally`, because a cancellation must not wait
-                    await job._finish_returns()
+                    await job._finish_calls()
                     raise
-                await job._finish_returns()
+                await job._finish_calls()
             if job._failure is None:
                 job._check_loss_unseen()
                 if self._may_overlap(job):
