@@ -299,7 +299,7 @@ static int replica_load_entry(struct replica_loader *loader, const struct wal_en
     raft_load(replica->raft, from->index, &entry);
     records_note_entry(&replica->copies.records, from->index, from->kind == WAL_COMMAND);
     if (from->index > loader->snapshot_index)
-        snapshots_note_log(&replica->snapshots, entry.bytes + WAL_ENTRY_HEAD_BYTES);
+        snapshots_note_log(&replica->snapshots, from);
     loader->term = from->term;
     loader->next_index = from->index + 1;
     return 0;

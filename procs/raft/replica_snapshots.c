@@ -69,6 +69,9 @@ static uint64_t replica_floor(struct replica *replica)
 {
     struct raft_peer_status peers[RAFT_MEMBERS_MAX];
     uint64_t floor = snapshots_floor(&replica->snapshots);
+    const uint64_t keep_bytes = snapshots_log_to_keep(&replica->snapshots);
+    if (keep_bytes > 0 && replica->space.guard.state == DISK_HAS_SPACE)
+        floor = MIN(floor, wal_index_before_last(replica->wal, keep_bytes));
     if (!group_leads(&replica->group) || floor == 0 || !replica_may_keep_more(replica))
         return floor;
     uint32_t count = raft_peers(replica->raft, clock_boot_ns(), peers);

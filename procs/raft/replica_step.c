@@ -114,7 +114,7 @@ static void replica_write(struct replica *replica, const struct raft_update *upd
             level_note(&replica->level, i, entry_level(entry.payload));
         records_note_entry(&replica->copies.records, i, entry.kind == WAL_COMMAND);
         replica->entry_bytes += entry.payload.len;
-        snapshots_note_log(&replica->snapshots, entry.payload.len + WAL_ENTRY_HEAD_BYTES);
+        snapshots_note_log(&replica->snapshots, &entry);
     }
     wal_end_write(replica->wal);
     replica->write = update->write;

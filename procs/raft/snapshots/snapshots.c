@@ -16,6 +16,8 @@
 #define SNAPSHOTS_LOG_PART 4
 #define SNAPSHOTS_WORTH_BYTES                                                                      \
     (2ull * WAL_SEGMENT_BYTES) /* verifying is not worth it for less log */
+/* Replaying a record takes about as long as loading twice this much of a snapshot. */
+#define SNAPSHOTS_RECORD_BYTES 512
 #define SNAPSHOTS_FULL_TRIES 4
 #define SNAPSHOTS_VERIFY_SPEED (64u << 20) /* bytes a second, at least */
 /* The pause between two snapshots on a nearly full disk. It doubles while they do not shrink. */
@@ -411,7 +413,8 @@ static void snapshots_on_finished(struct helper_job *job)
     snapshots->making = NULL;
     snapshots->state = SNAPSHOTS_IDLE;
     snapshots_note_success(snapshots);
-    snapshots->grown_bytes -= snapshots->kept_bytes;
+    snapshots->grown.bytes -= snapshots->saved.bytes;
+    snapshots->grown.records -= snapshots->saved.records;
     snapshots->is_wanted = false;
     snapshots_note_made(snapshots, made);
     (void)snapshots_add(snapshots, made);
@@ -493,19 +496,22 @@ static void snapshots_on_prepared(struct helper_job *job)
     }
     if (!snapshots->check.only_reads && !snapshots_lack_space(snapshots)) /* or only a retry */
         LOG_INFO("snapshot_begun", LOG_U64("index", making->index), LOG_U64("term", making->term));
-    snapshots->kept_bytes = snapshots->grown_bytes;
+    snapshots->saved = snapshots->grown;
     snapshots->missing = PROC_WORKER_COUNT;
     snapshots->state = SNAPSHOTS_COPYING;
 }
 
-static void snapshots_begin(struct snapshots *snapshots, bool is_optional)
+enum snapshots_cause { SNAPSHOTS_DUE, SNAPSHOTS_EARLY, SNAPSHOTS_FOR_CHECK };
+
+static void snapshots_begin(struct snapshots *snapshots, enum snapshots_cause cause)
 {
     const struct snapshot *newest = snapshots_newest(snapshots);
     struct snapshots_job *step = &snapshots->step;
     snapshots->is_dropped = false;
     snapshots->state = SNAPSHOTS_PREPARING;
     snapshots->check.is_running = snapshots->check.is_wanted;
-    snapshots->check.is_optional = is_optional;
+    snapshots->check.is_optional = cause == SNAPSHOTS_FOR_CHECK;
+    snapshots->is_early = cause == SNAPSHOTS_EARLY;
     /* Deletes may have made the data smaller. So if space is short, only the workers check whether
      * their part fits. */
     step->bytes = newest && snapshots->full_tries == 0 ? snapshot_bytes(newest) : 0;
@@ -536,9 +542,11 @@ void snapshots_check_maps(struct snapshots *snapshots)
     loop_run_again(snapshots->loop);
 }
 
-void snapshots_note_log(struct snapshots *snapshots, uint64_t bytes)
+void snapshots_note_log(struct snapshots *snapshots, const struct wal_entry *entry)
 {
-    snapshots->grown_bytes += bytes;
+    const struct replay_cost cost = replay_cost_of(entry);
+    snapshots->grown.bytes += cost.bytes;
+    snapshots->grown.records += cost.records;
 }
 
 /* ---- verifying ---- */
@@ -661,6 +669,11 @@ uint64_t snapshots_period_bytes(const struct snapshots *snapshots)
     return half > snapshots->options.log_bytes ? half : snapshots->options.log_bytes;
 }
 
+uint64_t snapshots_log_to_keep(const struct snapshots *snapshots)
+{
+    return snapshots->is_early && !snapshots->relies ? snapshots_period_bytes(snapshots) : 0;
+}
+
 /* Whether much of the snapshot's data has been deleted since it was made. */
 static bool snapshots_is_outdated(const struct snapshots *snapshots,
                                   const struct snapshot *snapshot,
@@ -687,7 +700,7 @@ static bool snapshots_must_rely(const struct snapshots *snapshots,
 {
     bool is_needed = snapshots->full_tries > 0 || space->is_full;
     bool frees_log = space->free_bytes != UINT64_MAX &&
-                     space->log_bytes >= snapshots->grown_bytes + SNAPSHOTS_WORTH_BYTES;
+                     space->log_bytes >= snapshots->grown.bytes + SNAPSHOTS_WORTH_BYTES;
     return snapshots->list.count > 0 && !snapshots->relies &&
            (is_needed || frees_log || snapshots_only_oldest_is_outdated(snapshots, space));
 }
@@ -711,8 +724,17 @@ static bool snapshots_is_due(const struct snapshots *snapshots, const struct sna
         period = space->free_bytes / SNAPSHOTS_LOG_PART;
     return snapshots_are_behind(snapshots) &&
            (snapshots->is_wanted || is_alone || space->is_full || snapshots->shrink.is_due ||
-            snapshots->grown_bytes >= period ||
+            snapshots->grown.bytes >= period ||
             (newest && snapshots_is_outdated(snapshots, newest, space)));
+}
+
+static bool snapshots_early_is_due(const struct snapshots *snapshots,
+                                   const struct snapshots_space *space)
+{
+    return snapshots_are_behind(snapshots) &&
+           snapshots->grown.bytes >= snapshots->options.log_bytes &&
+           snapshots->grown.records * SNAPSHOTS_RECORD_BYTES >=
+               snapshots_current_period_bytes(snapshots, space);
 }
 
 void snapshots_consider(struct snapshots *snapshots, const struct snapshots_space *space)
@@ -724,10 +746,12 @@ void snapshots_consider(struct snapshots *snapshots, const struct snapshots_spac
     if (snapshots_must_rely(snapshots, space))
         snapshots_verify_newest(snapshots);
     else if (snapshots_is_due(snapshots, space))
-        snapshots_begin(snapshots, false);
+        snapshots_begin(snapshots, SNAPSHOTS_DUE);
+    else if (snapshots_early_is_due(snapshots, space))
+        snapshots_begin(snapshots, SNAPSHOTS_EARLY);
     else if (snapshots->check.is_wanted && snapshots->streams->is_ok &&
              snapshots->streams->commit_index > 0)
-        snapshots_begin(snapshots, true);
+        snapshots_begin(snapshots, SNAPSHOTS_FOR_CHECK);
     else if (space->is_full)
         snapshots->aside_bytes = 0; /* a new snapshot cannot help, but deletes can */
 }

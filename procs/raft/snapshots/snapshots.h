@@ -6,6 +6,11 @@
  * the writes. The node keeps the newest two snapshots, and the log from the older one on. If one of
  * them proves damaged, it can do without it.
  *
+ * A replay takes its time for records, however small they are. So after snapshotLogSize, an *early*
+ * snapshot is due once the log has a record of storage for each KiB of the data. A replay then
+ * takes about as long as loading the snapshot. An early snapshot only shortens starts: the node
+ * keeps as much log as it would have written for the next one (snapshots_log_to_keep).
+ *
  * When a good part of the data was deleted since the newest snapshot, the next one is due at once.
  * The node then relies on that one alone and removes the older one. Otherwise deletes would free no
  * space until as much was written again.
@@ -23,6 +28,7 @@
 
 #include "base/duty_cycle.h"
 #include "ipc/helper.h"
+#include "procs/raft/snapshots/replay_cost.h"
 #include "procs/raft/snapshots/snapshot_store.h"
 #include "procs/raft/space/disk_guard.h"
 #include "procs/raft/workers/worker_streams.h"
@@ -79,8 +85,9 @@ struct snapshots {
     struct helper *reader; /* see snapshots_read; created when it is first needed */
     struct snapshot_list list;
     uint64_t set_aside_count; /* since the start */
-    uint64_t grown_bytes;     /* bytes of log since the newest one was begun */
-    uint64_t kept_bytes;      /* the part of grown_bytes since the current one was begun */
+    struct replay_cost grown; /* the log since the newest one was begun */
+    struct replay_cost saved; /* the part of it that the current one covers */
+    bool is_early;            /* the last one that was begun: only its records made it due */
     bool is_wanted;           /* make one even if the log has hardly grown: one was damaged */
     unsigned full_tries;      /* attempts in a row that found no space */
     bool relies;              /* the node relies on the newest one alone */
@@ -130,8 +137,8 @@ uint64_t snapshots_floor(const struct snapshots *snapshots);
 const struct snapshot *snapshots_leading_to(const struct snapshots *snapshots,
                                             uint64_t first_index);
 
-/* The log has grown by this much. */
-void snapshots_note_log(struct snapshots *snapshots, uint64_t bytes);
+/* The log has grown by this entry. */
+void snapshots_note_log(struct snapshots *snapshots, const struct wal_entry *entry);
 /* A snapshot is needed, even if the log has hardly grown. */
 void snapshots_want(struct snapshots *snapshots);
 /* Has the workers verify their maps, and clears check.is_wanted when all have. That results in a
@@ -176,5 +183,8 @@ void snapshots_distrust(struct snapshots *snapshots);
 
 /* How much the log may grow between two snapshots. */
 uint64_t snapshots_period_bytes(const struct snapshots *snapshots);
+/* The bytes of log that should stay if the disk has space, even before snapshots_floor. An absent
+ * member or archiver needs them to catch up. */
+uint64_t snapshots_log_to_keep(const struct snapshots *snapshots);
 
 #endif

@@ -358,6 +358,23 @@ uint64_t wal_kept_bytes(struct wal *wal)
     return last < first ? 0 : (last - first + 1) * wal->segment_bytes;
 }
 
+static uint64_t wal_position(const struct wal *wal, const struct wal_place *place)
+{
+    return (uint64_t)place->sequence * wal->segment_bytes + place->offset;
+}
+
+uint64_t wal_index_before_last(struct wal *wal, uint64_t bytes)
+{
+    const struct wal_index *index = &wal->index;
+    uint64_t found = 0;
+    pthread_mutex_lock(&wal->mutex);
+    const uint64_t end = wal_position(wal, &index->noted);
+    for (size_t i = 0; i < index->count && wal_position(wal, &index->places[i]) + bytes <= end; i++)
+        found = index->places[i].first_index - 1;
+    pthread_mutex_unlock(&wal->mutex);
+    return found;
+}
+
 void wal_want(struct wal *wal, uint64_t first)
 {
     if (wal->cache.wanted_index == first)

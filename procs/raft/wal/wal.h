@@ -119,6 +119,8 @@ uint64_t wal_first_index(const struct wal *wal);
 uint64_t wal_last_index(const struct wal *wal);
 /* Approximate size of the segments that are still needed. */
 uint64_t wal_kept_bytes(struct wal *wal);
+/* The last index after which the segments hold at least this many bytes; 0: they hold less. */
+uint64_t wal_index_before_last(struct wal *wal, uint64_t bytes);
 
 /* ---- removing entries ---- */
 

@@ -1,0 +1,86 @@
+"""Many small writes make a snapshot due early, so that a start replays little. The log stays."""
+
+from contextlib import closing
+
+from harness.client import expect
+from harness.restoring import back_up
+from harness.settings import PATIENT
+from harness.wait import until
+
+SETTINGS = {"raft": {"snapshotLogSize": "16KiB"}, "limits": PATIENT}
+BATCH = 500
+
+
+def fill(cluster):
+    """Gives each node a snapshot of 4 MiB and no log after it. Returns the records that make the
+    next one due: one for each KiB."""
+    with closing(cluster.wait_leader().root()) as root:
+        for number in range(8):
+            expect(root.set(f"large{number}", "x" * (1 << 19)), 200)
+    cluster.wait_equal()
+    for node in cluster.nodes:
+        back_up(node)
+    return int(cluster.nodes[0].log.wait_all("snapshot_made")[-1].fields["bytes"]) >> 10
+
+
+def update(node, records, value=""):
+    """Writes in batches, in transactions and with idempotency keys. Returns the last index."""
+    items = [{"key": f"k{number}", "value": value} for number in range(BATCH)]
+    forms = [
+        ("/batchset", {"items": items}),
+        ("/transaction", {"do": [{"call": "/set"} | item for item in items]}),
+        ("/transaction", {"do": [{"call": "/batchset", "items": items}]}),
+    ]
+    with closing(node.root()) as root:
+        index = expect(root.set("k0", ""), 200).index
+        for number in range(records // BATCH):
+            key = f"after {index}" if number % 2 else None
+            index = expect(root.post(*forms[number % len(forms)], key), 200).index
+    return index
+
+
+def wait_for_snapshot_after(node, index):
+    def find():
+        made = [int(line.fields["index"]) for line in node.log.so_far("snapshot_made")]
+        return next((one for one in made if one > index), None)
+
+    return until(find, f"{node.id} has made a snapshot after {index}", 60)
+
+
+def test_records_count_across_restarts_and_on_followers(make_three):
+    three = make_three(**SETTINGS)
+    due = fill(three)
+    first = update(three.wait_leader(), 0)
+    before_due = update(three.wait_leader(), due * 3 // 4)
+    stopped, killed = three.followers(three.wait_leader())
+    three.wait_equal()
+    assert stopped.stop() == 0
+    stopped.start()
+    killed.kill()
+    killed.start()
+    update(three.wait_leader(), due // 2)
+    for node in three.nodes:
+        assert wait_for_snapshot_after(node, first) > before_due
+
+
+def test_an_absent_member_has_as_much_log_as_without_them(make_three):
+    three = make_three(**SETTINGS)
+    due = fill(three)
+    leader = three.wait_leader()
+    absent = three.followers(leader)[0]
+    assert absent.stop() == 0
+
+    def make_early_snapshot(value):
+        index = update(leader, 0)
+        update(leader, due + 2 * BATCH, value)
+        return wait_for_snapshot_after(leader, index)
+
+    for _ in range(3):
+        last = make_early_snapshot("")
+    absent.start()
+    three.wait_equal()
+    assert absent.log.lacks("snapshot_received")
+
+    for _ in range(3):  # more than half of the data in all
+        make_early_snapshot("x" * 200)
+    until(lambda: int(leader.log.so_far("log_cut")[-1].fields["index"]) > last, "the log is cut")
