@@ -137,6 +137,13 @@ static uint64_t tmpfs_beside_bodies(uint64_t bytes, uint64_t memory_bytes,
     return tmpfs_least(bytes, tmpfs_less(memory_bytes, body_bytes));
 }
 
+uint64_t tmpfs_storage_auto_bytes(const struct tmpfs_budget *budget, unsigned nodes)
+{
+    const uint64_t bytes = budget->memory_bytes / TMPFS_AUTO_PART / nodes;
+
+    return budget->memory_bytes == UINT64_MAX || bytes < TMPFS_AUTO_MIN ? TMPFS_AUTO_MIN : bytes;
+}
+
 uint64_t tmpfs_storage_max_bytes(const struct tmpfs_budget *budget, const struct config *config)
 {
     return tmpfs_less(tmpfs_beside_bodies(budget->total_bytes, budget->memory_total_bytes, config),

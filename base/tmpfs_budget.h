@@ -35,6 +35,8 @@
 #define TMPFS_CHANGES_PART 8   /* 1/8 of watch.retention ... */
 #define TMPFS_CHANGES_LEAST 32 /* ... but at most 1/32 of the total */
 #define TMPFS_FILL_PERCENT 60
+#define TMPFS_AUTO_PART 3           /* storage.maxMemory: auto is 1/3 of the memory ... */
+#define TMPFS_AUTO_MIN (1ull << 30) /* ... but at least this */
 #define TMPFS_GAUGE_MS 100
 
 struct tmpfs_place {
@@ -89,6 +91,8 @@ struct tmpfs_retention {
 uint64_t tmpfs_cache_bytes(const struct tmpfs_budget *budget,
                            const struct tmpfs_retention *retention);
 
+/* The size that storage.maxMemory: auto stands for, if this many nodes share the memory. */
+uint64_t tmpfs_storage_auto_bytes(const struct tmpfs_budget *budget, unsigned nodes);
 /* How large storage's map may be, so that the other maps and the gateways' large bodies can still
  * grow to their limits. A burst of those is faster than the map can give its memory back. */
 uint64_t tmpfs_storage_max_bytes(const struct tmpfs_budget *budget, const struct config *config);

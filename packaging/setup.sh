@@ -18,13 +18,15 @@ fi
 install -d -m 0700 -o insi -g insi /var/lib/insi
 [ ! -e $config ] || exit 0
 
-# One node, because a node of three would wait for the others.
+# One node, because a node of three would wait for the others. It may start before anybody has read
+# the file, so it gets the default of maxMemory.
 install -d -m 0755 /etc/insi
 rm -f $config.new
 "$insid" --new-cfg $config.new >/dev/null
 more='To add nodes, see "From one node to three" in docs/operations/cluster.md.'
 sed -i -e "s|^\(# INSI configuration\) of .*|\1. $more|" \
     -e 's|^dataDir: \./insi-data|dataDir: /var/lib/insi|' \
+    -e 's|^  maxMemory: auto|  maxMemory: 1GiB|' \
     -e '/^  node1:/,/^$/{/^$/!d}' $config.new
 chown insi:insi $config.new
 mv $config.new $config

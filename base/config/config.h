@@ -18,7 +18,8 @@
 #include "base/log.h"
 #include "base/slice.h"
 
-#define CONFIG_NONE UINT64_MAX /* the value of a limit that is not set */
+#define CONFIG_NONE UINT64_MAX       /* the value of a limit that is not set */
+#define CONFIG_AUTO (UINT64_MAX - 1) /* the value of a size that the node chooses */
 #define CONFIG_SCOPE_LIMITS 7
 
 struct config_address {
@@ -78,7 +79,7 @@ struct config {
         } peers;
     } tls;
     struct {
-        uint64_t max_memory_bytes; /* 0: its map is always on the disk */
+        uint64_t max_memory_bytes; /* 0: its map is always on the disk; may be CONFIG_AUTO */
     } storage;
     struct {
         uint64_t default_ttl_ms, max_ttl_ms, max_bytes;

@@ -87,6 +87,8 @@ static void print_scalar(char *out, size_t size, const struct setting *setting, 
     default:
         if (*(const uint64_t *)at == CONFIG_NONE)
             snprintf(out, size, "%s", CONFIG_NONE_TEXT);
+        else if (*(const uint64_t *)at == CONFIG_AUTO)
+            snprintf(out, size, "%s", CONFIG_AUTO_TEXT);
         else
             snprintf(out, size, "%llu%s", (unsigned long long)*(const uint64_t *)at,
                      setting->kind == SETTING_DURATION ? "ms" : "");

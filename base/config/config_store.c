@@ -213,6 +213,10 @@ static bool config_store_amount(struct config_reader *reader, const struct setti
         *(uint64_t *)out = CONFIG_NONE;
         return true;
     }
+    if (setting->choices && strcmp(text, setting->choices) == 0) {
+        *(uint64_t *)out = CONFIG_AUTO;
+        return true;
+    }
     const bool is_off = setting->low == 0 && strcmp(text, "0") == 0; /* needs no unit */
     if (setting->kind == SETTING_DURATION)
         good = config_parse_duration(is_off ? slice_text("0s") : slice, &value) == 0;
@@ -221,7 +225,8 @@ static bool config_store_amount(struct config_reader *reader, const struct setti
     else
         good = config_digits(&at, text + slice.len, &value) && *at == '\0';
     if (!good) {
-        config_report(reader, line, path, "must be %s, not '%.64s'", shapes[setting->kind], text);
+        config_report(reader, line, path, "must be %s%s, not '%.64s'",
+                      setting->choices ? CONFIG_AUTO_TEXT " or " : "", shapes[setting->kind], text);
         return false;
     }
     if (value < setting->low || value > setting->high) {

@@ -55,7 +55,7 @@ const struct setting config_settings[] = {
     PEM("tls.peers.ca", peers.ca),
     {"tls.autoReload", SETTING_BOOL, AT(tls.auto_reload), false, 0, 0, "true", NULL},
     {"storage.maxMemory", SETTING_SIZE, AT(storage.max_memory_bytes), false, 0, 512 * GIB, "1GiB",
-     NULL},
+     CONFIG_AUTO_TEXT},
     {"cache.defaultTTL", SETTING_DURATION, AT(cache.default_ttl_ms), false, 1, 3650 * MS_DAY, "5m",
      NULL},
     {"cache.maxTTL", SETTING_DURATION, AT(cache.max_ttl_ms), false, 1, 3650 * MS_DAY, "9600h",

@@ -6,6 +6,7 @@
 #include "base/config/config.h"
 
 #define CONFIG_NONE_TEXT "none" /* CONFIG_NONE, for the amounts that have it as their default */
+#define CONFIG_AUTO_TEXT "auto" /* CONFIG_AUTO, for the sizes that have it as their choices */
 #define CONFIG_SETTINGS_MAX 80
 #define CONFIG_NODE_SETTINGS_MAX 12
 #define CONFIG_NAME_BYTES 254          /* a host name with its NUL */

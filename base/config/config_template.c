@@ -11,9 +11,9 @@
 #include "base/config/config_reader.h"
 #include "base/token.h"
 
-static const char config_template_settings[] =
+static const char config_template_limits[] =
     "\n"
-    "# All settings below are optional. The values shown are the defaults.\n"
+    "# All settings below are optional. The values shown are the defaults, unless noted.\n"
     "# Durations: 250ms, 30s, 5m, 1h30m. Sizes: bytes, or with a unit: 64KiB, 2MiB, 1GiB.\n"
     "\n"
     "runDir: \"\"                  # folder of sockets and pid files; empty: <dataDir>/<node>/run\n"
@@ -43,7 +43,9 @@ static const char config_template_settings[] =
     "  #   subscribers: 100\n"
     "\n"
     "storage:\n"
-    "  maxMemory: 1GiB           # durable data is kept in memory up to this; 0: never\n"
+    "  # auto is a third of the memory. On a machine that other programs share, give a size.\n";
+
+static const char config_template_settings[] =
     "\n"
     "cache:\n"
     "  defaultTTL: 5m            # for entries that are set without a TTL\n"
@@ -90,14 +92,17 @@ static const char config_template_settings[] =
     "  processes: 0              # HTTP processes; 0: half the cores, at least 1\n"
     "  http2: true               # used only with TLS\n";
 
-/* A development node runs on a terminal, where its log would scroll the first steps away. */
+/* A development node runs on a terminal, where its log would scroll the first steps away.
+ * A large map can get another program killed, so only a file that a person reads first says auto. */
 static const struct {
-    const char *title, *data_dir, *http_host, *log_level;
+    const char *title, *data_dir, *http_host, *log_level, *max_memory;
     unsigned node_count;
 } config_templates[] = {
-    [CONFIG_TEMPLATE_CLUSTER] = {"a cluster of three nodes", "./insi-data", "127.0.0.1", "info", 3},
-    [CONFIG_TEMPLATE_DEVELOPMENT] = {"a development node", "./insi-data", "127.0.0.1", "warn", 1},
-    [CONFIG_TEMPLATE_SINGLE] = {"a single node", ".", "0.0.0.0", "info", 1},
+    [CONFIG_TEMPLATE_CLUSTER] = {"a cluster of three nodes", "./insi-data", "127.0.0.1", "info",
+                                 "auto", 3},
+    [CONFIG_TEMPLATE_DEVELOPMENT] = {"a development node", "./insi-data", "127.0.0.1", "warn",
+                                     "1GiB", 1},
+    [CONFIG_TEMPLATE_SINGLE] = {"a single node", ".", "0.0.0.0", "info", "1GiB", 1},
 };
 
 bool config_template_is_development(const struct config *config)
@@ -152,6 +157,11 @@ char *config_template(enum config_template kind)
                    config_templates[kind].data_dir) == 0);
     for (unsigned i = 0; i < config_templates[kind].node_count; i++)
         config_template_node(&out, i, config_templates[kind].http_host);
+    CHECK(buf_append_text(&out, config_template_limits) == 0);
+    CHECK(buf_printf(&out,
+                     "  maxMemory: %-14s # durable data is kept in memory up to this; 0: never; "
+                     "default: 1GiB\n",
+                     config_templates[kind].max_memory) == 0);
     CHECK(buf_append_text(&out, config_template_settings) == 0);
     CHECK(buf_printf(&out,
                      "\n"

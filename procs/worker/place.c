@@ -3,11 +3,13 @@
 
 #include <linux/magic.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
+#include "base/amount.h"
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/failpoint.h"
@@ -77,6 +79,7 @@ static void place_refresh(struct worker *worker)
         tmpfs_budget_measure(&place->source, &budget) != 0)
         return;
     place->measured_ns = now_ns;
+    place->space.setting_bytes = tmpfs_storage_auto_bytes(&budget, place->source.nodes);
     place->space.memory_free_bytes =
         budget.lacks_memory ? budget.free_bytes * place->source.nodes : UINT64_MAX;
     place->unclaimed_bytes =
@@ -96,10 +99,10 @@ static struct place_space place_measure(struct worker *worker)
         space.tmpfs_free_bytes = 0;
     if (worker->map != NULL && !place_is_on_disk(worker))
         space.map_bytes = map_end(worker->map);
-    if (place_has_bound(worker))
-        space.setting_bytes = worker->process.config.storage.max_memory_bytes;
-    else
+    if (!place_has_bound(worker))
         space.setting_bytes = space.spare_bytes = space.max_spare_bytes = UINT64_MAX;
+    else if (worker->process.config.storage.max_memory_bytes != CONFIG_AUTO)
+        space.setting_bytes = worker->process.config.storage.max_memory_bytes;
     return space;
 }
 
@@ -210,6 +213,30 @@ void place_open(struct worker *worker)
         place_notify(worker, PLACE_SHORTAGE);
 }
 
+/* If storage.maxMemory keeps the map on the disk, names the value that would not, and the most that
+ * memory and tmpfs allow. */
+static void place_log_move(struct worker *worker)
+{
+    const struct place_space space = place_measure(worker);
+    const char *reason = worker->place.reason;
+    char needed[AMOUNT_BYTES], available[AMOUNT_BYTES];
+    uint64_t needed_bytes = 0;
+    struct map_usage usage;
+
+    if (space.setting_bytes > 0 && map_usage(worker->map, &usage) == 0)
+        needed_bytes = place_needed_setting(map_used_bytes(&usage), &worker->place.history);
+    if (needed_bytes <= space.setting_bytes) {
+        LOG_AT(worker->kind->is_volatile ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "map_moved_to_disk",
+               LOG_STR("folder", worker->folder), LOG_STR("reason", reason));
+        return;
+    }
+    snprintf(needed, sizeof(needed), "%lluMiB", (unsigned long long)(needed_bytes >> 20) + 1);
+    snprintf(available, sizeof(available), "%lluMiB",
+             (unsigned long long)(space.max_spare_bytes >> 20));
+    LOG_INFO("map_moved_to_disk", LOG_STR("folder", worker->folder), LOG_STR("reason", reason),
+             LOG_STR("max_memory_needed", needed), LOG_STR("available", available));
+}
+
 void place_settle(struct worker *worker)
 {
     struct worker_place *place = &worker->place;
@@ -227,8 +254,7 @@ void place_settle(struct worker *worker)
         return;
     }
     metric_add(&metrics->map_moves_total, 1);
-    LOG_AT(worker->kind->is_volatile ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "map_moved_to_disk",
-           LOG_STR("folder", worker->folder), LOG_STR("reason", place->reason));
+    place_log_move(worker);
 }
 
 /* ---- between two runs ---- */

@@ -74,6 +74,11 @@ const char *place_saved_shortage(const struct place_space *space, uint64_t map_b
     return shortage != NULL ? shortage : place_bound_shortage(space, place_copy_bytes(map_bytes));
 }
 
+uint64_t place_needed_setting(uint64_t used_bytes, const struct place_history *history)
+{
+    return place_copy_bytes(used_bytes + place_headroom(used_bytes) + history->free_page_bytes);
+}
+
 struct place_decision place_decide(enum place_state state, const struct place_space *space,
                                    uint64_t used_bytes, const struct place_history *history,
                                    uint64_t now_ns)

@@ -65,6 +65,10 @@ struct place_history {
     uint64_t free_page_bytes;
 };
 
+/* The storage.maxMemory with which a map that has left memory would have stayed, and returns.
+ * used_bytes: without free pages. */
+uint64_t place_needed_setting(uint64_t used_bytes, const struct place_history *history);
+
 enum place_move { PLACE_STAY, PLACE_LEAVE, PLACE_RETURN };
 
 struct place_decision {

@@ -64,7 +64,7 @@ struct worker_place {       /* the map's location (place.h) */
 
     struct tmpfs_place source;
     bool is_tmpfs;            /* shmDir is one */
-    struct place_space space; /* at measured_ns */
+    struct place_space space; /* at measured_ns, with the setting that auto stands for */
     uint64_t unclaimed_bytes; /* the same, for place_unclaimed_bytes */
     uint64_t measured_ns;
 };

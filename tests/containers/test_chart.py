@@ -122,6 +122,15 @@ def test_the_memory_volume_follows_the_settings(size):
     assert tmpfs(config=config | {"storage": {"maxMemory": 0}}, resources=limits) == "1877Mi"
 
 
+@pytest.mark.parametrize(("limit", "size"), [("12Gi", "4GiB"), ("2Gi", "1GiB")])
+def test_the_memory_volume_has_space_for_an_automatic_max_memory(limit, size):
+    def volume(max_memory):
+        config = {"storage": {"maxMemory": max_memory}}
+        return tmpfs(config=config, resources={"limits": {"memory": limit}})
+
+    assert volume("auto") == volume(size)
+
+
 def test_the_alerts_are_those_of_monitoring():
     alerts = yaml.safe_load(Path(binaries.SOURCE, "monitoring/alerts.yml").read_text())
     assert Manifests(**EVERYTHING).one("PrometheusRule")["spec"] == alerts

@@ -119,6 +119,19 @@ def test_the_map_follows_its_size_and_the_setting(make_cluster):
     assert node.log.lacks("map_discarded")
 
 
+@pytest.mark.parametrize("setting", ["the logged one", "auto"])
+def test_a_larger_setting_brings_the_map_back(make_cluster, setting):
+    cluster = make_cluster(storage={"maxMemory": "16MiB"}, limits=PATIENT, **SMALL)
+    node = cluster.start(environment=SOON).nodes[0]
+    write(node, range(8))
+    set_bound(cluster, "8MiB")
+    needed = node.log.wait_for("map_moved_to_disk").fields["max_memory_needed"]
+    assert 16 < int(needed.removesuffix("MiB")) < 32
+    set_bound(cluster, needed if setting != "auto" else setting)
+    wait_in(node, "memory")
+    check(node, range(8))
+
+
 def test_fast_writers_do_not_take_the_map_beyond_its_bound(make_cluster):
     """A snapshot is made meanwhile, and a node that loads it keeps the bound, too."""
     options = {"limits": PATIENT, "raft": {"snapshotLogSize": "8MiB"}}

@@ -98,7 +98,7 @@ static bool setting_is_same(const struct setting *setting, const void *a, const 
 Test(config_template, it_shows_every_setting_at_its_default)
 {
     struct config given, minimal;
-    char *text = config_template(CONFIG_TEMPLATE_CLUSTER);
+    char *text = config_template(CONFIG_TEMPLATE_SINGLE);
     const char *optional = strstr(text, "# All settings below are optional");
     cr_assert_not_null(optional);
     parse(&given, text);
@@ -121,6 +121,20 @@ Test(config_template, it_shows_every_setting_at_its_default)
     config_fini(&minimal);
     free(required);
     free(text);
+}
+
+Test(config_template, only_the_file_that_a_person_reads_first_has_an_automatic_max_memory)
+{
+    for (enum config_template kind = 0; kind <= CONFIG_TEMPLATE_SINGLE; kind++) {
+        struct config config;
+        char *text = config_template(kind);
+        parse(&config, text);
+        cr_expect_eq(config.storage.max_memory_bytes,
+                     kind == CONFIG_TEMPLATE_CLUSTER ? CONFIG_AUTO : 1ull << 30);
+        cr_expect_not_null(strstr(text, "# auto is a third of the memory"));
+        config_fini(&config);
+        free(text);
+    }
 }
 
 static void replace(char **text, const char *old, const char *new)

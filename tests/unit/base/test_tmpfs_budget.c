@@ -126,3 +126,18 @@ Test(budget, leaves_storage_what_the_others_cannot_claim)
     cr_assert_eq(for_storage_mib(judge(8000, 8000, 64000, 1400, 1), 0, 0), 1400 - 512 - 128 - 669);
     cr_assert_eq(for_storage_mib(judge(3000, 3000, 64000, 60000, 3), 0, 0), 331);
 }
+
+static uint64_t auto_mib(uint64_t memory_bytes, unsigned nodes)
+{
+    return tmpfs_storage_auto_bytes(&(struct tmpfs_budget){.memory_bytes = memory_bytes}, nodes) /
+           MIB;
+}
+
+Test(budget, auto_is_a_third_of_the_memory_for_all_nodes_and_at_least_the_default)
+{
+    cr_assert_eq(auto_mib(18000ull * MIB, 1), 6000);
+    cr_assert_eq(auto_mib(18000ull * MIB, 3), 2000);
+    cr_assert_eq(auto_mib(2000ull * MIB, 1), 1024);
+    cr_assert_eq(auto_mib(6000ull * MIB, 3), 1024);
+    cr_assert_eq(auto_mib(UINT64_MAX, 1), 1024, "the memory is unknown");
+}

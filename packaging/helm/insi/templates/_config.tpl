@@ -71,7 +71,15 @@ memory limit cannot hold cache, queues and events. Storage takes only the memory
 {{- $cache := include "insi.mebibytes" (dict "name" "config.cache.maxBytes" "base" 1024 "size" ($config.cache).maxBytes "default" "256MiB") }}
 {{- $events := include "insi.mebibytes" (dict "name" "config.events.retention" "base" 1024 "size" ($config.events).retention "default" "64MiB") }}
 {{- $watch := include "insi.mebibytes" (dict "name" "config.watch.retention" "base" 1024 "size" ($config.watch).retention "default" "64MiB") }}
-{{- $storage := include "insi.mebibytes" (dict "name" "config.storage.maxMemory" "base" 1024 "size" ($config.storage).maxMemory "default" "1GiB") }}
+{{- $storage := 1024 }}
+{{- if ne (toString ($config.storage).maxMemory) "auto" }}
+{{- $storage = include "insi.mebibytes" (dict "name" "config.storage.maxMemory" "base" 1024 "size" ($config.storage).maxMemory "default" "1GiB") }}
+{{- else if ((.Values.resources).limits).memory }}
+{{- $limit := include "insi.mebibytes" (dict "name" "resources.limits.memory" "base" 1000 "size" .Values.resources.limits.memory) }}
+{{- $storage = maxf $storage (divf $limit 3) }}
+{{- else }}
+{{- fail "config.storage.maxMemory: auto needs resources.limits.memory, because it is a third of that limit. Set the limit, or give a size" }}
+{{- end }}
 {{- $sum := addf (divf $cache 0.6) (mulf $events 2) (divf $watch 8) 34 }}
 {{- /* Events get at most a quarter of the volume. */}}
 {{- $tmpfs := maxf $sum (mulf $events 8) | ceil | int }}
