@@ -399,14 +399,18 @@ def test_resuming_again_and_again_has_neither_hole_nor_double(shared, token, api
         target=lambda: indexes.extend(publish_all(shared, token, "t", [0] * 600, 4)), daemon=True
     )
     last, got = expect(api.publish("t", "first"), 200).index, []
+
+    def has_all():
+        return not thread.is_alive() and last == max(indexes)
+
     thread.start()
     for kind in itertools.cycle([Subscriber] * 5 + [Stream]):
         subscriber = listen("t", kind, after=last)
-        until(lambda: subscriber.texts or not thread.is_alive(), "an event")
+        until(lambda: subscriber.texts or has_all(), "an event")
         subscriber.drop() if kind is Subscriber else subscriber.close()
         got += subscriber.indexes
         last = max([last, *subscriber.indexes])
-        if not thread.is_alive() and last == max(indexes):
+        if has_all():
             break
     assert got == sorted(indexes)
 

@@ -27,11 +27,12 @@ def scatter_free_pages(client, count):
         pass
 
 
-def write_for(client, seconds, at_least):
-    end, count = time.monotonic() + seconds, 0
-    while time.monotonic() < end or count < at_least:
-        expect(client.set("status", str(count)), 200)
-        count += 1
+def write_evenly(client, count, seconds):
+    """Storage judges its pages once a second, so the writes take at least that many seconds."""
+    begun = time.monotonic()
+    for number in range(1, count + 1):
+        expect(client.set("status", str(number)), 200)
+        time.sleep(max(0, begun + seconds * number / count - time.monotonic()))
 
 
 @pytest.mark.root
@@ -44,7 +45,7 @@ def test_a_few_free_pages_are_not_written_each_second(make_cluster):
 
         def written_in_two_seconds():
             before = written_bytes(pid)
-            write_for(root, 2, at_least=100)
+            write_evenly(root, 400, seconds=2)
             return written_bytes(pid) - before
 
         until(lambda: written_in_two_seconds() < 1 << 20, "they stay dirty")
@@ -59,7 +60,7 @@ def test_many_are_compacted_but_not_with_space_that_writes_need(make_cluster, di
         for number in range(50):
             expect(root.set(f"old/{number}", "v" * 900_000), 200)
         scatter_free_pages(root, 100)
-        write_for(root, 3, at_least=1000)
+        write_evenly(root, 1000, seconds=3)
         assert node.log.lacks("map_compacted")
         disk.run("mount", "-o", "remount,size=2g", disk.folder)
         expect(root.set("status", "one more write"), 200)

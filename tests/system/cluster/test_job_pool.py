@@ -257,10 +257,12 @@ def test_what_clients_of_leases_see_is_linearizable(three):
         victim = leader if turn % 2 else three.followers(leader)[0]
         victim.restart_worker(("cacheq", "raft")[turn // 2], signal.SIGKILL)
     time.sleep(0.5)
-    done.set()
+    try:
+        until(lambda: history.count(OK) > 100, "the history is long enough", pause=0.05)
+    finally:
+        done.set()
     for actor in actors:
         actor.join(60)
         assert not actor.is_alive() and actor.error is None, actor.error
-    assert history.count(OK) > 100
     assert linear.check(history) == {}
     until(lambda: three.wait_equal() is None, "the same state everywhere", timeout=60)
