@@ -9,6 +9,7 @@
 #include "procs/worker/worker_compaction.h"
 
 #include <errno.h>
+#include <stdlib.h>
 
 #include "base/check.h"
 #include "base/clock.h"
@@ -27,7 +28,7 @@
 #define COMPACTION_POLL_NS NS_PER_S        /* interval between two checks while it waits */
 #define COMPACTION_WAIT_NS (5 * NS_PER_MS) /* before a move, for helpers that are about to end */
 #define COMPACTION_RETRY_NS (10 * NS_PER_S)
-#define COMPACTION_READERS_NS (2 * NS_PER_S) /* an idle gateway wakes up once a second */
+#define COMPACTION_READERS_MS 2000 /* an idle gateway wakes up once a second */
 /* The most that raft keeps free of a disk. */
 #define COMPACTION_RESERVE_BYTES LIMIT_DISK_RECOVERED(LIMIT_DISK_FLOOR_MAX)
 
@@ -97,7 +98,9 @@ static const char *compaction_folder(const struct worker *worker)
  * all requests for a third of a second per GiB. */
 static void compaction_close_last(struct worker_compaction *compaction)
 {
-    const uint64_t end_ns = clock_boot_ns() + COMPACTION_READERS_NS;
+    const char *test_ms = getenv("INSI_TEST_READERS_MS");
+    const uint64_t wait_ms = test_ms != NULL ? strtoull(test_ms, NULL, 10) : COMPACTION_READERS_MS;
+    const uint64_t end_ns = clock_boot_ns() + wait_ms * NS_PER_MS;
 
     while (map_has_readers(compaction->closes) && !atomic_load(&compaction->is_awaited) &&
            clock_boot_ns() < end_ns)

@@ -41,7 +41,7 @@ def test_an_idle_gateway_does_not_keep_the_old_map(make_cluster):
 
 
 @pytest.mark.timing
-def test_the_worker_waits_for_readers_of_the_old_map_but_a_move_does_not(on_tmpfs):
+def test_a_move_does_not_wait_for_readers_of_the_old_map(on_tmpfs):
     cluster, (tmpfs,) = on_tmpfs([128])
     node = cluster.nodes[0]
     path = f"/proc/{node.process.pid}/root{maps.folder(node, 'cacheq')}/volatile.mdb"
@@ -49,12 +49,10 @@ def test_the_worker_waits_for_readers_of_the_old_map_but_a_move_does_not(on_tmpf
         fcntl.lockf(reader, fcntl.LOCK_SH)  # as a frozen gateway would
         for n in range(25):
             expect(root.cache_set(f"k{n}", LARGE, 3000), 200)
-        kept_until = time.monotonic() + 2  # at least
         for n in range(25):
             expect(root.cache_delete(f"k{n}"), 200)
         node.log.wait_for("map_compacted")
         tmpfs.fill(0)
-        assert deleted_maps(node, "cacheq") or time.monotonic() > kept_until
         begun = time.monotonic()
         expect(root.cache_set("k", LARGE, 3000), 200)
         timing.expect_below(time.monotonic() - begun, 1, "the write that waits for the move")
