@@ -26,6 +26,11 @@
 #define LIMIT_QUEUE_RATE 1000000000                    /* largest rate_limit; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_RATE_MS (31ull * 24 * 3600 * 1000) /* rate_per, pause_for; 400 BAD_REQUEST */
 
+/* What a batch of jobs keeps of its failed parts. They are a part of the log's format. */
+#define LIMIT_BATCH_FAILURES 10000      /* it only counts the others */
+#define LIMIT_BATCH_VALUE_BYTES 1024    /* of each value */
+#define LIMIT_BATCH_BULK_VALUE_BYTES 64 /* of a part that was cancelled or purged */
+
 /* The headers of a job; 400 BAD_REQUEST. They travel and are stored as a JSON object, in which a
  * byte takes up to six, and each header six more. */
 #define LIMIT_JOB_HEADERS 32

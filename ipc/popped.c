@@ -11,9 +11,10 @@
 #define POPPED_HAS_ORDER_KEY (1u << 30)
 #define POPPED_SUSPECT (1u << 29)
 #define POPPED_HAS_HEADERS (1u << 28)
+#define POPPED_HAS_BATCH (1u << 27)
 #define PEEKED_HAS_HEADERS (1ull << 63) /* in the index */
 
-_Static_assert(LIMIT_BODY_MAX < POPPED_HAS_HEADERS, "a length leaves the flags free");
+_Static_assert(LIMIT_BODY_MAX < POPPED_HAS_BATCH, "a length leaves the flags free");
 
 void lease_id_put(uint8_t out[LEASE_ID_BYTES], const struct lease_id *id)
 {
@@ -67,11 +68,14 @@ int popped_end(struct buf *out, size_t place, const struct popped *popped)
     bytes_put_u32(head + LEASE_ID_BYTES + 12,
                   len | (has_job ? POPPED_HAS_JOB : 0) | (key.len > 0 ? POPPED_HAS_ORDER_KEY : 0) |
                       (popped->is_suspect ? POPPED_SUSPECT : 0) |
-                      (popped->headers.len > 0 ? POPPED_HAS_HEADERS : 0));
+                      (popped->headers.len > 0 ? POPPED_HAS_HEADERS : 0) |
+                      (popped->batch.len > 0 ? POPPED_HAS_BATCH : 0));
     int error = has_job ? buf_append(out, job, job_id_put(job, &popped->job)) : 0;
     if (error == 0)
         error = popped_add_text(out, key);
-    return error != 0 ? error : popped_add_text(out, popped->headers);
+    if (error == 0)
+        error = popped_add_text(out, popped->headers);
+    return error != 0 ? error : popped_add_text(out, popped->batch);
 }
 
 static bool popped_next_text(struct slice *rest, struct slice *out)
@@ -91,7 +95,7 @@ bool popped_next(struct slice *rest, struct popped *out)
         return false;
     const uint32_t stored_len = bytes_get_u32(head + LEASE_ID_BYTES + 12);
     const uint64_t lease = bytes_get_u64(head + LEASE_ID_BYTES + 4);
-    const size_t len = stored_len & (POPPED_HAS_HEADERS - 1);
+    const size_t len = stored_len & (POPPED_HAS_BATCH - 1);
     if (len > rest->len - POPPED_HEAD_BYTES)
         return false;
     *out = (struct popped){.id = lease_id_get(head),
@@ -103,7 +107,8 @@ bool popped_next(struct slice *rest, struct popped *out)
     *rest = slice_of(head + POPPED_HEAD_BYTES + len, rest->len - POPPED_HEAD_BYTES - len);
     return ((stored_len & POPPED_HAS_JOB) == 0 || job_id_next(rest, &out->job)) &&
            ((stored_len & POPPED_HAS_ORDER_KEY) == 0 || popped_next_text(rest, &out->order_key)) &&
-           ((stored_len & POPPED_HAS_HEADERS) == 0 || popped_next_text(rest, &out->headers));
+           ((stored_len & POPPED_HAS_HEADERS) == 0 || popped_next_text(rest, &out->headers)) &&
+           ((stored_len & POPPED_HAS_BATCH) == 0 || popped_next_text(rest, &out->batch));
 }
 
 int peeked_add_headers(struct buf *detail, struct slice headers)

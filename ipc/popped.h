@@ -6,7 +6,7 @@
  *
  * Only a leased item from level 3 on has its job, and the highest bit of length says so. The next
  * bit says that it has an order key: length(4) bytes. The third says that it is a suspect, and the
- * fourth that its headers come last, in the form of the order key.
+ * next two that its headers and the name of its batch follow, in the form of the order key.
  *
  * The first 20 bytes are the id, as QUEUE_ACK, QUEUE_NACK and QUEUE_EXTEND take it. They are a part
  * of the log's format. Numbers are little-endian.
@@ -41,6 +41,7 @@ struct popped {
     bool is_suspect;
     struct slice order_key; /* empty: none */
     struct slice headers;   /* empty: none */
+    struct slice batch;     /* empty: none */
     struct slice value;     /* ignored by popped_end */
 };
 

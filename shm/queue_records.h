@@ -94,6 +94,7 @@ struct queue_item {
     uint64_t expirations;    /* how often it has expired since it was last handed out or moved */
     uint64_t origin;         /* in place of `from`: the id under which "origins" has it; 0: none */
     struct slice headers;    /* a JSON object, as the gateway wrote it; empty: none */
+    uint64_t batch;          /* the id of the batch that it is a part of; 0: none */
 };
 
 /* The bytes that a producer gave the item. They bound the work of one command. */
@@ -118,7 +119,8 @@ static inline size_t queue_item_payload_len(const struct queue_item *item)
     X(4, NUMBER, expiry_from_ms, QUEUE_TIMER_MAX_MS)                                               \
     X(5, NUMBER, expirations,    UINT64_MAX)                                                       \
     X(6, NUMBER, origin,         UINT64_MAX)                                                       \
-    X(7, TEXT,   headers,        LIMIT_JOB_HEADERS_JSON_BYTES)
+    X(7, TEXT,   headers,        LIMIT_JOB_HEADERS_JSON_BYTES)                                     \
+    X(8, NUMBER, batch,          UINT64_MAX)
 
 struct queue_item_texts { /* space for each TEXT of one item */
 #define QUEUE_ITEM_SPACE_TEXT(member, most) uint8_t member[most];

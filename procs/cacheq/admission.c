@@ -80,6 +80,12 @@ void admission_credit(struct cacheq *cacheq, uint64_t bytes)
     cacheq->applying.over_limit.bytes -= (int64_t)bytes;
 }
 
+void admission_credit_write(struct cacheq *cacheq, struct admission_write write)
+{
+    cacheq->applying.over_quota.bytes -= (int64_t)write.quota_bytes;
+    admission_credit(cacheq, write.bytes);
+}
+
 void admission_credit_item(struct cacheq *cacheq, const struct queue_item *item)
 {
     struct queue_item pushed = *item;
@@ -95,8 +101,8 @@ void admission_credit_item(struct cacheq *cacheq, const struct queue_item *item)
     const uint64_t quota_bytes = item->job.due_ms != 0 && item->order_key.len == 0
                                      ? queue_timers_quota_cost(&delayed)
                                      : items_quota_cost(&pushed);
-    cacheq->applying.over_quota.bytes -= (int64_t)quota_bytes;
-    admission_credit(cacheq, items_cost(&pushed));
+    admission_credit_write(
+        cacheq, (struct admission_write){QUOTA_QUEUES, quota_bytes, .bytes = items_cost(&pushed)});
 }
 
 unsigned admission_judge_part(void *arg, struct worker_result *result)

@@ -43,8 +43,10 @@ int admission_admit(struct cacheq *cacheq, const struct apply_context *context,
 int admission_fits_item(struct cacheq *cacheq, const struct apply_context *context,
                         const struct scope *scope, const struct queue_item *item, bool *fits);
 
-/* These count what a call has freed: an item, or unevictable bytes of cache entries. */
+/* These count what a call has freed: an item, what a write of queues has added, or unevictable
+ * bytes of cache entries. */
 void admission_credit_item(struct cacheq *cacheq, const struct queue_item *item);
+void admission_credit_write(struct cacheq *cacheq, struct admission_write write);
 void admission_credit(struct cacheq *cacheq, uint64_t bytes);
 /* The hook judge_part (procs/worker/apply/worker_kind.h): refuses a transaction that stays
  * overdrawn. */

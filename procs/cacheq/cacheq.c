@@ -7,6 +7,7 @@
 
 #include "base/error.h"
 #include "base/version.h"
+#include "procs/cacheq/batches.h"
 #include "procs/cacheq/entries.h"
 #include "procs/cacheq/eviction.h"
 #include "procs/cacheq/groups.h"
@@ -32,12 +33,27 @@ static const struct {
 
 /* ---- deleted scopes ---- */
 
+static int cacheq_remove_key(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database,
+                             const struct scope *scope, const MDB_val *key)
+{
+    struct slice name = slice_of(key->mv_data, key->mv_size);
+    struct batch_view batch;
+    uint64_t due;
+
+    if (database == cacheq->cache)
+        return entries_remove(cacheq, txn, key, &due);
+    if (database == cacheq->queues)
+        return queues_mark_deleted(cacheq, txn, key);
+    slice_cut(&name, SCOPE_BYTES);
+    int error = batch_get(cacheq->map, txn, scope, name, &batch);
+    return error != 0 ? error : batches_mark_deleted(cacheq, txn, &batch);
+}
+
 /* Removes keys of the scope until the step is over. It seeks the first key each time;
  * procs/worker/apply/deleted_scopes.c explains why. */
 static int cacheq_remove_keys(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database,
                               const struct scope *scope, struct scope_purge *step, bool *is_empty)
 {
-    bool is_cache = database == cacheq->cache;
     int error = 0;
 
     *is_empty = false;
@@ -54,24 +70,23 @@ static int cacheq_remove_keys(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi datab
         memcpy(bytes, key.mv_data, key.mv_size);
         step->removed++;
         step->bytes += key.mv_size + stored.mv_size;
-        const MDB_val copy = {key.mv_size, bytes};
-        uint64_t due;
-        error = is_cache ? entries_remove(cacheq, txn, &copy, &due)
-                         : queues_mark_deleted(cacheq, txn, &copy);
+        error = cacheq_remove_key(cacheq, txn, database, scope, &(MDB_val){key.mv_size, bytes});
     }
     return error;
 }
 
-/* Implements deleted_scopes_remove_fn. */
+/* Implements deleted_scopes_remove_fn. Queues come last, because a batch that ends may create one. */
 static int cacheq_remove_some(void *arg, MDB_txn *txn, const struct scope *scope,
                               struct scope_purge *step, bool *is_empty)
 {
     struct cacheq *cacheq = arg;
+    const MDB_dbi databases[] = {cacheq->cache, cacheq->batches, cacheq->queues};
+    int error = 0;
 
-    int error = cacheq_remove_keys(cacheq, txn, cacheq->cache, scope, step, is_empty);
-    if (error != 0 || !*is_empty)
-        return error;
-    return cacheq_remove_keys(cacheq, txn, cacheq->queues, scope, step, is_empty);
+    *is_empty = true;
+    for (size_t i = 0; i < sizeof(databases) / sizeof(databases[0]) && error == 0 && *is_empty; i++)
+        error = cacheq_remove_keys(cacheq, txn, databases[i], scope, step, is_empty);
+    return error;
 }
 
 /* The first step marks the scope as deleted here, whoever proposed it (deleted_scopes.h). */
@@ -174,6 +189,9 @@ int cacheq_load(void *arg, const struct map *map, MDB_txn *txn)
     cacheq->holds = map_database(map, MAP_HOLDS);
     cacheq->expiry_times = map_database(map, MAP_EXPIRIES);
     cacheq->origins = map_database(map, MAP_ORIGINS);
+    cacheq->batches = map_database(map, MAP_BATCHES);
+    cacheq->parts = map_database(map, MAP_PARTS);
+    cacheq->failures = map_database(map, MAP_FAILURES);
     cacheq->evictable = map_database(map, MAP_EVICTABLE);
     cacheq->evictable_ranks = map_database(map, MAP_EVICTABLE_RANKS);
     cacheq->acked_order = map_database(map, MAP_ACKED_ORDER);
@@ -249,8 +267,9 @@ static const struct cacheq_command cacheq_commands[] = {
 static cacheq_apply_fn *cacheq_function(enum command_operation operation)
 {
     static const struct cacheq_command *const lists[] = {
-        cache_commands, queues_commands,  pops_commands,  leases_commands, jobs_commands,
-        sweep_commands, waiters_commands, ready_commands, groups_commands, cacheq_commands};
+        cache_commands,  queues_commands,  pops_commands,    leases_commands,
+        jobs_commands,   sweep_commands,   waiters_commands, wake_commands,
+        groups_commands, batches_commands, cacheq_commands};
 
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (const struct cacheq_command *command = lists[i]; command->apply != NULL; command++) {

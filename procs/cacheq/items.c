@@ -92,7 +92,7 @@ void items_transfer(const struct apply_context *context, struct queue_view *targ
 {
     item->index = context->index;
     item->unique = item->from = slice_of(NULL, 0);
-    item->origin = item->expiry_from_ms = item->dead_attempts = 0;
+    item->origin = item->batch = item->expiry_from_ms = item->dead_attempts = 0;
     items_renumber(context, target, item);
 }
 

@@ -27,7 +27,7 @@ void items_renumber(const struct apply_context *context, struct queue_view *queu
  * without a name keeps the place of its push, or it could expire behind a later backlog. */
 void items_end_delay(const struct apply_context *context, struct queue_view *queue,
                      struct queue_item *item);
-/* Like items_renumber, for an item from another queue. It also loses its name and its origin. */
+/* Like items_renumber, for an item from another queue. It loses its name, origin and batch. */
 void items_transfer(const struct apply_context *context, struct queue_view *target,
                     struct queue_item *item);
 

@@ -11,7 +11,6 @@
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/leased.h"
 #include "procs/cacheq/order.h"
-#include "procs/cacheq/queue_counters.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/ready.h"
@@ -102,9 +101,19 @@ int jobs_merge(struct cacheq *cacheq, const struct apply_context *context,
 
 /* ---- QUEUE_REMOVE and QUEUE_COMPLETE ---- */
 
+int jobs_discard(struct cacheq *cacheq, const struct apply_context *context,
+                 struct queue_view *queue, struct queue_job *job, enum departure departure)
+{
+    job->since_ms = 0; /* only an ack has a run time */
+    int error = departures_report(cacheq, context, queue, job, departure);
+    return error != 0 ? error : jobs_drop(cacheq, context, queue, job);
+}
+
 static int jobs_remove(struct cacheq *cacheq, const struct apply_context *context,
                        struct command *command, struct worker_result *result)
 {
+    const enum departure departure =
+        command->operation == COMMAND_QUEUE_COMPLETE ? DEPARTURE_COMPLETED : DEPARTURE_REMOVED;
     struct slice ids = command->jobs;
     struct queue_view queue;
     struct job_id id;
@@ -121,14 +130,10 @@ static int jobs_remove(struct cacheq *cacheq, const struct apply_context *contex
         if (error == E_NOT_FOUND)
             continue;
         if (error == 0)
-            error = order_leave(cacheq, context, &queue, &job);
-        if (error == 0)
-            error = jobs_drop(cacheq, context, &queue, &job);
+            error = jobs_discard(cacheq, context, &queue, &job, departure);
         if (error != 0)
             return error;
         admission_credit_item(cacheq, &job.item);
-        if (command->operation == COMMAND_QUEUE_COMPLETE)
-            queue_counters_add_completion(context, &queue, 0);
         removed++;
     }
     worker_result_add_u64(result, removed);
@@ -301,7 +306,7 @@ static int jobs_move_one(struct cacheq *cacheq, const struct apply_context *cont
     if (error != 0)
         return error;
     key.data = memcpy(name, key.data, key.len); /* the job may be the last one of its origin */
-    error = order_leave(cacheq, context, queue, &job);
+    error = departures_report(cacheq, context, queue, &job, DEPARTURE_MOVED);
     if (error == 0)
         error = queue_get(context->txn, cacheq->queues, &command->scope, key, &target);
     if (error != 0)

@@ -4,10 +4,10 @@
 #include "base/version.h"
 #include "procs/cacheq/acked.h"
 #include "procs/cacheq/admission.h"
+#include "procs/cacheq/departures.h"
 #include "procs/cacheq/handout.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/leased.h"
-#include "procs/cacheq/order.h"
 #include "procs/cacheq/queue_counters.h"
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/ready.h"
@@ -81,11 +81,12 @@ static int lease_ack(struct cacheq *cacheq, const struct apply_context *context,
     if (error == E_NOT_FOUND)
         error = leases_take_returned(cacheq, context, queue, lease, &leased);
     if (error == 0)
-        error = order_release(cacheq, context, queue, &leased.item);
+        error = departures_report(
+            cacheq, context, queue,
+            &(struct queue_job){leased.item, QUEUE_LEASED, .since_ms = leased.since_ms},
+            DEPARTURE_COMPLETED);
     if (error == 0 && is_leased)
         error = leased_drop(cacheq, context, queue, &leased);
-    if (error == 0)
-        queue_counters_add_completion(context, queue, leased.since_ms);
     if (error == 0 && context->has_ack)
         admission_credit_item(cacheq, &leased.item);
     if (error == E_NOT_FOUND && !context->is_transaction)

@@ -19,11 +19,11 @@ int order_name_holder(const struct cacheq *cacheq, const struct apply_context *c
 int order_block(struct cacheq *cacheq, const struct apply_context *context,
                 struct queue_view *queue, const struct queue_item *item, uint64_t due_ms);
 
-/* Call when an item that is not blocked leaves its queue. It may be borrowed from the map. A dead
- * letter holds no key, and releases its origin instead (origins.h). */
+/* Gives up the key of an item that is not blocked. It may be borrowed from the map. A dead letter
+ * holds no key, and releases its origin instead (origins.h). */
 int order_release(struct cacheq *cacheq, const struct apply_context *context,
                   struct queue_view *queue, const struct queue_item *item);
-/* Like order_release, for a job in any state. */
+/* Like order_release, for a job in any state. Others call departures_report, which does this. */
 int order_leave(struct cacheq *cacheq, const struct apply_context *context,
                 struct queue_view *queue, const struct queue_job *job);
 

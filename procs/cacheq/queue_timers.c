@@ -28,33 +28,21 @@ static MDB_val queue_timers_wake_key(uint8_t bytes[WAKE_KEY_BYTES], uint64_t wak
     return (MDB_val){WAKE_KEY_BYTES, bytes};
 }
 
-int queue_timers_wake(struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
-                      const MDB_val *key)
+int queue_timers_move_wake(struct cacheq *cacheq, MDB_txn *txn, uint64_t id, uint64_t from_ms,
+                           uint64_t to_ms, const MDB_val *stored)
 {
     uint8_t bytes[WAKE_KEY_BYTES];
-    MDB_val old = queue_timers_wake_key(bytes, queue->wake_ms, queue->id), stored = *key;
-    int error = 0;
 
-    if (queue->next_ms == queue->wake_ms)
+    if (to_ms == from_ms)
         return 0;
-    if (queue->wake_ms != 0)
-        error = map_delete(txn, cacheq->wakes, &old);
-    if (error != 0 || queue->next_ms == 0)
+    MDB_val key = queue_timers_wake_key(bytes, from_ms, id);
+    int error = from_ms != 0 ? map_delete(txn, cacheq->wakes, &key) : 0;
+    if (error != 0 || to_ms == 0)
         return error;
-    if (queue->next_ms < cacheq->wake_ms)
-        cacheq->wake_ms = queue->next_ms;
-    MDB_val fresh = queue_timers_wake_key(bytes, queue->next_ms, queue->id);
-    return map_put(txn, cacheq->wakes, &fresh, &stored, 0);
-}
-
-int queue_timers_stop(const struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue)
-{
-    uint8_t bytes[WAKE_KEY_BYTES];
-    MDB_val key = queue_timers_wake_key(bytes, queue->wake_ms, queue->id);
-
-    int error = queue->wake_ms != 0 ? map_delete(txn, cacheq->wakes, &key) : 0;
-    queue->wake_ms = queue->next_ms = 0;
-    return error;
+    if (to_ms < cacheq->wake_ms)
+        cacheq->wake_ms = to_ms;
+    key = queue_timers_wake_key(bytes, to_ms, id);
+    return map_put(txn, cacheq->wakes, &key, &(MDB_val){stored->mv_size, stored->mv_data}, 0);
 }
 
 /* ---- the lines of a queue ---- */

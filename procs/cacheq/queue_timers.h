@@ -12,11 +12,10 @@
 #include "procs/cacheq/items.h"
 
 int queue_timers_load(struct cacheq *cacheq, MDB_txn *txn);
-/* Updates the queue's record in "wakes". Call when the queue's own record is written. */
-int queue_timers_wake(struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
-                      const MDB_val *key);
-/* Removes the queue from "wakes", so that none of its timers runs. Call when it loses its id. */
-int queue_timers_stop(const struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue);
+/* Moves the record that a queue or a batch has in "wakes". At the time 0 it has none. `stored` is
+ * the database key of a queue, and empty for a batch. */
+int queue_timers_move_wake(struct cacheq *cacheq, MDB_txn *txn, uint64_t id, uint64_t from_ms,
+                           uint64_t to_ms, const MDB_val *stored);
 
 /* The item of a QUEUE_TIMER_ITEM is counted as delayed. */
 int queue_timers_put(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,

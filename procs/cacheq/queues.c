@@ -19,7 +19,8 @@ int queues_put(struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope, s
     MDB_val stored = {queue_record(bytes, queue), bytes};
 
     CHECK(queue->head <= queue->tail);
-    int error = queue_timers_wake(cacheq, txn, queue, &where);
+    int error =
+        queue_timers_move_wake(cacheq, txn, queue->id, queue->wake_ms, queue->next_ms, &where);
     return error != 0 ? error : map_put(txn, cacheq->queues, &where, &stored, 0);
 }
 
@@ -66,14 +67,16 @@ int queues_load(struct cacheq *cacheq, const struct map *map, MDB_txn *txn)
     return error != 0 ? error : queues_load_newest(cacheq, txn);
 }
 
-/* Returns an id that no other queue has. It is the entry's index, unless that is taken because one
- * entry created several queues. Only then is the id stored in "meta". */
-static int queues_new_id(struct cacheq *cacheq, const struct apply_context *context, uint64_t *id)
+/* The id is the entry's index, unless that is taken because one entry created several queues. Only
+ * then is the id stored in "meta". */
+int queues_new_id(struct cacheq *cacheq, const struct apply_context *context,
+                  const struct scope *scope, uint64_t *id)
 {
     bool is_first = context->index > cacheq->last_queue;
 
     *id = cacheq->last_queue = is_first ? context->index : cacheq->last_queue + 1;
-    return is_first ? 0 : map_meta_put(cacheq->map, context->txn, queues_meta_last, *id);
+    int error = is_first ? 0 : map_meta_put(cacheq->map, context->txn, queues_meta_last, *id);
+    return error != 0 ? error : usage_add_queue(context, *id, scope);
 }
 
 uint64_t queues_cost(size_t key_len, const struct queue_view *queue)
@@ -96,26 +99,37 @@ int queues_create(struct cacheq *cacheq, const struct apply_context *context,
     *queue = (struct queue_view){.scope = *scope,
                                  .has_key_index = context->level >= QUEUE_INSIGHT_LEVEL};
     cacheq->used_bytes += queues_cost(key_len, queue);
-    int error = queues_new_id(cacheq, context, &queue->id);
+    int error = queues_new_id(cacheq, context, scope, &queue->id);
     queue->line = queue->id;
-    return error != 0 ? error : usage_add_queue(context, queue->id, scope);
+    return error;
 }
 
-/* Adds the id of a queue to "deleted". QUEUE_SWEEP then removes all records with that id. */
-static int queues_abandon(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
-                          uint64_t line)
+int queues_prepare(struct cacheq *cacheq, const struct apply_context *context,
+                   const struct scope *scope, struct slice key)
 {
-    uint8_t id_bytes[sizeof(queue->id)], line_bytes[sizeof(line)];
-    MDB_val key = {sizeof(id_bytes), id_bytes};
-    MDB_val stored = {line != queue->id ? sizeof(line_bytes) : 0, line_bytes};
+    struct queue_view queue;
 
-    bytes_put_key_u64(id_bytes, queue->id);
+    int error = queue_get(context->txn, cacheq->queues, scope, key, &queue);
+    if (error != E_QUEUE_NOT_FOUND)
+        return error;
+    error = queues_create(cacheq, context, scope, key.len, &queue);
+    return error != 0 ? error : queues_put(cacheq, context->txn, scope, key, &queue);
+}
+
+int queues_abandon(struct cacheq *cacheq, MDB_txn *txn, uint64_t id, uint64_t wake_ms,
+                   uint64_t line)
+{
+    uint8_t id_bytes[sizeof(id)], line_bytes[sizeof(line)];
+    MDB_val key = {sizeof(id_bytes), id_bytes};
+    MDB_val stored = {line != id ? sizeof(line_bytes) : 0, line_bytes};
+
+    bytes_put_key_u64(id_bytes, id);
     bytes_put_u64(line_bytes, line);
     int error = map_put(txn, cacheq->deleted, &key, &stored, 0);
     if (error != 0)
         return error;
     cacheq->deleted_count++;
-    return queue_timers_stop(cacheq, txn, queue);
+    return queue_timers_move_wake(cacheq, txn, id, wake_ms, 0, NULL);
 }
 
 int queues_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key)
@@ -127,7 +141,7 @@ int queues_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key)
     if (error == 0)
         error = queue_view_of(&stored, &queue);
     if (error == 0)
-        error = queues_abandon(cacheq, txn, &queue, queue.line);
+        error = queues_abandon(cacheq, txn, queue.id, queue.wake_ms, queue.line);
     if (error == 0)
         error = cacheq_give_back(cacheq, queues_cost(where.mv_size - SCOPE_BYTES, &queue));
     return error != 0 ? error : map_delete(txn, cacheq->queues, &where);
@@ -137,11 +151,12 @@ int queues_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key)
 int queues_empty(struct cacheq *cacheq, const struct apply_context *context,
                  const struct scope *scope, struct queue_view *queue)
 {
-    int error = queues_abandon(cacheq, context->txn, queue, QUEUES_NO_LINE);
+    int error = queues_abandon(cacheq, context->txn, queue->id, queue->wake_ms, QUEUES_NO_LINE);
     if (error == 0)
-        error = queues_new_id(cacheq, context, &queue->id);
+        error = queues_new_id(cacheq, context, scope, &queue->id);
+    queue->wake_ms = queue->next_ms = 0;
     queue->head = queue->tail;
     queue->leased = queue->delayed = queue->blocked = queue->successors = 0;
     queue->suspects = queue->passed = queue->recheck_ms = queue->expiries = 0;
-    return error != 0 ? error : usage_add_queue(context, queue->id, scope);
+    return error;
 }

@@ -16,9 +16,20 @@ int queues_put(struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope, s
 int queues_save(struct cacheq *cacheq, const struct apply_context *context,
                 const struct command *command, const struct queue_view *queue);
 
+/* Takes an id that no other queue or batch has, and notes its scope for the quota. */
+int queues_new_id(struct cacheq *cacheq, const struct apply_context *context,
+                  const struct scope *scope, uint64_t *id);
+/* Ends the timers of an id, and adds it to "deleted". QUEUE_SWEEP then removes all records with that
+ * id, and the waiters in this line. */
+int queues_abandon(struct cacheq *cacheq, MDB_txn *txn, uint64_t id, uint64_t wake_ms,
+                   uint64_t line);
+
 /* Gives a new queue its id, and counts its bytes. The caller stores it. */
 int queues_create(struct cacheq *cacheq, const struct apply_context *context,
                   const struct scope *scope, size_t key_len, struct queue_view *queue);
+/* Creates and stores a queue for dead letters or final jobs, if it is missing. */
+int queues_prepare(struct cacheq *cacheq, const struct apply_context *context,
+                   const struct scope *scope, struct slice key);
 /* Deletes the queue with this database key. Its items and waiters are removed in steps. */
 int queues_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key);
 /* Gives a queue another id, and with it no items. The old ones are removed in steps. The caller

@@ -51,6 +51,19 @@ int ready_expire_for_pop(struct cacheq *cacheq, const struct apply_context *cont
 int ready_save(struct cacheq *cacheq, const struct apply_context *context,
                const struct command *command, struct queue_view *queue);
 
+struct ready_step {
+    unsigned parts; /* timers and waiters left to handle */
+    uint64_t bytes; /* of the items so far; the last one may exceed the budget */
+};
+
+static inline bool ready_step_is_over(const struct ready_step *step)
+{
+    return step->parts == 0 || step->bytes >= WAKE_STEP_BYTES;
+}
+
+/* Does what is due in a queue until the step is over. */
+int ready_run(struct cacheq *cacheq, const struct apply_context *context, const struct scope *scope,
+              struct queue_view *queue, struct ready_step *step);
 /* Runs some of the queue's timers that are due. Call before a push, a pop or a read. */
 int ready_catch_up(struct cacheq *cacheq, const struct apply_context *context,
                    const struct scope *scope, struct queue_view *queue);

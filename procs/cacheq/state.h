@@ -10,8 +10,10 @@
  *
  *   records    small_scopes.c, evictable.c, entries.c; expiries.c, origins.c, items.c, order.c,
  *              queue_timers.c, queues.c, repeats.c, holds.c, leased.c, acked.c
- *   movement   eviction.c, admission.c, retrial.c, handout.c, waiters.c, ready.c
- *   commands   cache.c; jobs.c, queue_commands.c, pops.c, leases.c, groups.c, sweep.c; cacheq.c
+ *   movement   eviction.c, admission.c, batches.c, departures.c, retrial.c, handout.c, waiters.c,
+ *              ready.c
+ *   commands   cache.c; jobs.c, queue_commands.c, pops.c, leases.c, groups.c, sweep.c,
+ *              batch_commands.c, wake.c; cacheq.c
  *
  * A function that takes a struct queue_view changes it in memory. The command stores it at its end.
  */
@@ -30,6 +32,7 @@
 
 #define CACHE_ENTRY_BYTES 128       /* size of an entry in addition to its key and value */
 #define QUEUE_BYTES 128             /* size of a queue in addition to its key */
+#define BATCH_BYTES 256             /* size of a batch in addition to its names */
 #define QUEUE_ITEM_BYTES 64         /* size of an item in addition to its bytes */
 #define CACHE_WRITE_EXPIRES 4       /* expired entries that each write removes */
 #define CACHE_FULL_EXPIRES 4096     /* base budget of expirations for a write above the limit */
@@ -94,7 +97,7 @@ struct cacheq {
     const struct map *map;
     MDB_dbi cache, deadlines, queues, items, deleted;
     MDB_dbi leased, timers, wakes, acked, taken, jobs, unique, blocked, order_keys, suspects, holds;
-    MDB_dbi expiry_times, origins;
+    MDB_dbi expiry_times, origins, batches, parts, failures;
     MDB_dbi evictable, evictable_ranks, acked_order;
     struct deleted_scopes deleted_scopes;
     struct eras eras;
@@ -139,8 +142,8 @@ struct cacheq_command {
     cacheq_apply_fn *apply;
 };
 extern const struct cacheq_command cache_commands[], queues_commands[], pops_commands[],
-    leases_commands[], jobs_commands[], sweep_commands[], waiters_commands[], ready_commands[],
-    groups_commands[];
+    leases_commands[], jobs_commands[], sweep_commands[], waiters_commands[], wake_commands[],
+    groups_commands[], batches_commands[];
 
 static inline struct buf *cacheq_empty_item(struct cacheq *cacheq)
 {

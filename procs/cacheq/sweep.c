@@ -1,20 +1,23 @@
 /* sweep.c - deletes and purges queues. Either makes all items vanish at once, because no queue has
- * their id any more. QUEUE_SWEEP removes the records in steps.
+ * their id any more. QUEUE_SWEEP removes the records in steps, also those of a deleted batch.
  *
  * From SWEEP_TURNS_LEVEL on, scopes take turns, and a step continues with the next queue. A queue
  * that its own command could not remove gets a key in "deleted" that begins with its *owner*: the
  * first bytes of its scope, with the highest bit set. Plain ids, from an earlier level or of
  * deleted scopes, sort before these, and have one turn together. */
+#include "procs/cacheq/sweep.h"
+
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/version.h"
 #include "procs/cacheq/acked.h"
+#include "procs/cacheq/batches.h"
+#include "procs/cacheq/departures.h"
 #include "procs/cacheq/groups.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/leased.h"
 #include "procs/cacheq/origins.h"
 #include "procs/cacheq/queues.h"
-#include "procs/cacheq/state.h"
 #include "procs/cacheq/waiters.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
@@ -101,9 +104,17 @@ static int sweep_end(struct cacheq *cacheq, const struct apply_context *context,
 
 /* ---- the records of a queue ---- */
 
+static int sweep_forget_item(struct cacheq *cacheq, const struct apply_context *context,
+                             uint64_t queue_id, struct queue_item *item)
+{
+    int error = departures_report_purged(cacheq, context, item);
+
+    return error != 0 ? error : items_leave(cacheq, context->txn, queue_id, item);
+}
+
 /* Updates the counts and indexes of a record that is about to be removed from this database. */
-static int sweep_forget(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, const MDB_val *key,
-                        const MDB_val *stored)
+static int sweep_forget(struct cacheq *cacheq, const struct apply_context *context,
+                        MDB_dbi database, const MDB_val *key, const MDB_val *stored)
 {
     const uint64_t queue_id = bytes_get_key_u64(key->mv_data);
     struct leased_item leased;
@@ -113,15 +124,17 @@ static int sweep_forget(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, c
 
     if (database == cacheq->items) {
         error = queue_item_read(key, stored, &item);
-        return error != 0 ? error : items_leave(cacheq, txn, queue_id, &item);
+        return error != 0 ? error : sweep_forget_item(cacheq, context, queue_id, &item);
     }
     if (database == cacheq->leased) {
         error = leased_item_read(key, stored, &leased);
-        return error != 0 ? error : leased_forget(cacheq, txn, queue_id, &leased);
+        if (error == 0)
+            error = departures_report_purged(cacheq, context, &leased.item);
+        return error != 0 ? error : leased_forget(cacheq, context->txn, queue_id, &leased);
     }
     if (database == cacheq->blocked) {
         error = blocked_item_read(key, stored, &item, &(uint64_t){0});
-        return error != 0 ? error : items_leave(cacheq, txn, queue_id, &item);
+        return error != 0 ? error : sweep_forget_item(cacheq, context, queue_id, &item);
     }
     if (database == cacheq->order_keys || database == cacheq->suspects)
         return 0;
@@ -129,23 +142,25 @@ static int sweep_forget(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, c
         return cacheq_give_back(cacheq, QUEUE_JOB_BYTES);
     if (database == cacheq->origins)
         return cacheq_give_back(cacheq, origins_cost(stored));
+    if (database == cacheq->parts || database == cacheq->failures)
+        return cacheq_give_back(cacheq, batches_record_cost(stored));
     if (database == cacheq->acked)
-        return acked_leave(cacheq, txn, key, stored);
+        return acked_leave(cacheq, context->txn, key, stored);
     error = queue_timer_read(key, stored, &timer);
     if (error != 0 || timer.kind != QUEUE_TIMER_ITEM)
         return error;
-    return items_leave(cacheq, txn, queue_id, &timer.item);
+    return sweep_forget_item(cacheq, context, queue_id, &timer.item);
 }
 
 /* Returns E_NOT_FOUND if the database has nothing of the queue. */
-static int sweep_one(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, uint64_t queue_id,
-                     struct sweep_work *work)
+static int sweep_one(struct cacheq *cacheq, const struct apply_context *context, MDB_dbi database,
+                     uint64_t queue_id, struct sweep_work *work)
 {
     uint8_t key_bytes[QUEUE_PART_BYTES];
     MDB_val key = queue_part_key(key_bytes, queue_id, 0), stored;
     MDB_cursor *cursor;
 
-    int error = map_error_unless_done("cursor", mdb_cursor_open(txn, database, &cursor));
+    int error = map_error_unless_done("cursor", mdb_cursor_open(context->txn, database, &cursor));
     if (error != 0)
         return error;
     int found = mdb_cursor_get(cursor, &key, &stored, MDB_SET_RANGE);
@@ -156,7 +171,7 @@ static int sweep_one(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, uint
     if (error == 0 && work != NULL) {
         work->removed++;
         work->bytes += stored.mv_size;
-        error = sweep_forget(cacheq, txn, database, &key, &stored);
+        error = sweep_forget(cacheq, context, database, &key, &stored);
         error = error != 0 ? error : map_delete_at(cursor);
     }
     mdb_cursor_close(cursor);
@@ -165,16 +180,17 @@ static int sweep_one(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, uint
 
 /* Removes the next record with this id, or only finds it if work is NULL. Returns E_NOT_FOUND if
  * none is left. */
-static int sweep_next(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
+static int sweep_next(struct cacheq *cacheq, const struct apply_context *context, uint64_t queue_id,
                       struct sweep_work *work)
 {
     const MDB_dbi databases[] = {cacheq->items,    cacheq->leased,       cacheq->timers,
                                  cacheq->acked,    cacheq->blocked,      cacheq->order_keys,
-                                 cacheq->suspects, cacheq->expiry_times, cacheq->origins};
+                                 cacheq->suspects, cacheq->expiry_times, cacheq->origins,
+                                 cacheq->parts,    cacheq->failures};
     int error = E_NOT_FOUND;
 
     for (size_t i = 0; i < sizeof(databases) / sizeof(databases[0]) && error == E_NOT_FOUND; i++)
-        error = sweep_one(cacheq, txn, databases[i], queue_id, work);
+        error = sweep_one(cacheq, context, databases[i], queue_id, work);
     return error;
 }
 
@@ -185,16 +201,14 @@ static int sweep_part(struct cacheq *cacheq, const struct apply_context *context
 {
     int error = waiters_reject(cacheq, context, queue->line, SWEEP_STEP_PARTS, &work->removed);
     while (error == 0 && !sweep_is_over(work))
-        error = sweep_next(cacheq, context->txn, queue->id, work);
+        error = sweep_next(cacheq, context, queue->id, work);
     return error;
 }
 
 /* ---- commands ---- */
 
-/* Sweeps the first part of a queue at once. A transaction leaves even that to QUEUE_SWEEP, because
- * it may have a thousand calls. But it does remove an empty queue, which counts for no limit. */
-static int sweep_first_part(struct cacheq *cacheq, const struct apply_context *context,
-                            const struct scope *scope, uint64_t id, uint64_t line)
+int sweep_begin(struct cacheq *cacheq, const struct apply_context *context,
+                const struct scope *scope, uint64_t id, uint64_t line)
 {
     const struct sweep_queue queue = {SWEEP_NO_OWNER, id, line};
     const bool has_turns = context->level >= SWEEP_TURNS_LEVEL;
@@ -206,7 +220,7 @@ static int sweep_first_part(struct cacheq *cacheq, const struct apply_context *c
     } else if (has_turns) {
         error = waiting_first(&cacheq->waiting, context->txn, line, &waiter);
         if (error == E_NOT_FOUND)
-            error = sweep_next(cacheq, context->txn, id, NULL);
+            error = sweep_next(cacheq, context, id, NULL);
     }
     if (error == E_NOT_FOUND)
         return sweep_end(cacheq, context, &queue);
@@ -237,8 +251,7 @@ static int sweep_delete(struct cacheq *cacheq, const struct apply_context *conte
         return 0;
     if (error == 0)
         error = queues_mark_deleted(cacheq, context->txn, &key);
-    return error != 0 ? error
-                      : sweep_first_part(cacheq, context, &command->scope, queue.id, queue.line);
+    return error != 0 ? error : sweep_begin(cacheq, context, &command->scope, queue.id, queue.line);
 }
 
 static int sweep_purge(struct cacheq *cacheq, const struct apply_context *context,
@@ -257,7 +270,7 @@ static int sweep_purge(struct cacheq *cacheq, const struct apply_context *contex
     if (error == 0)
         error = queues_save(cacheq, context, command, &queue);
     return error != 0 ? error
-                      : sweep_first_part(cacheq, context, &command->scope, old_id, QUEUES_NO_LINE);
+                      : sweep_begin(cacheq, context, &command->scope, old_id, QUEUES_NO_LINE);
 }
 
 /* Finds the first queue of the next owner, and stores that owner. E_NOT_FOUND: there is none. */

@@ -1,9 +1,9 @@
 /* cacheq.c - how fast the cacheq worker applies the log, without links around it, and what memory
- * the map takes: entries set, pushes and pops, many entries that expire at once, a long queue, and
- * pops behind suspects.
+ * the map takes: entries set, pushes and pops, many entries that expire at once, a long queue, pops
+ * behind suspects, and a batch of jobs.
  *
  * Arguments: folder (made, and removed at the end; on tmpfs to mean anything), cache entries, items
- * of the long queue.
+ * of the long queue. With 0 entries it runs only the batch, which then has that many parts.
  */
 #include <inttypes.h>
 #include <stdint.h>
@@ -339,12 +339,78 @@ static void run_suspects(uint64_t suspects)
         apply(&(struct command){.operation = COMMAND_QUEUE_SWEEP});
 }
 
+/* ---- a batch of jobs ---- */
+
+static void apply_to_batch(enum command_operation operation)
+{
+    apply(&(struct command){operation, scope, .batch = slice_text("import:7"),
+                            .then = slice_text("reports"), .seal_ms = LIMIT_QUEUE_DELAY_MS,
+                            .limit_bytes = UINT64_MAX});
+}
+
+static void push_jobs(const char *batch, uint64_t count)
+{
+    static const char item[VALUE_BYTES] = "item";
+
+    for (uint64_t i = 0; i < count; i++) {
+        apply(&(struct command){batch[0] != '\0' ? COMMAND_QUEUE_PUSH_OPTIONS : COMMAND_QUEUE_PUSH,
+                                scope, .key = slice_text("rows"), .batch = slice_text(batch),
+                                .value = slice_of(item, sizeof(item)), .limit_bytes = UINT64_MAX});
+        if ((i + 1) % BATCH == 0)
+            commit();
+    }
+    commit();
+}
+
+/* Returns the seconds for all pushes, and then all pops with their acks. */
+static double run_backlog(const char *batch, uint64_t count)
+{
+    const uint64_t start_ns = clock_thread_ns();
+
+    push_jobs(batch, count);
+    for (uint64_t i = 0; i < count; i++) {
+        take("rows", 60000, "");
+        ack("rows");
+        if ((i + 1) % BATCH == 0)
+            commit();
+    }
+    commit();
+    const double seconds = seconds_since(start_ns);
+    for (stamp_ms += QUEUE_ACKED_MS; cacheq.wake_ms <= stamp_ms; commit())
+        apply(&(struct command){.operation = COMMAND_QUEUE_WAKE});
+    return seconds;
+}
+
+/* Plain jobs and parts alternate, because the speed of a machine varies. */
+static void run_batch(uint64_t parts)
+{
+    const unsigned runs = 3;
+    double plain = 0, counted = 0;
+
+    queue(COMMAND_QUEUE_NEW, "rows");
+    apply_to_batch(COMMAND_BATCH_NEW);
+    for (unsigned i = 0; i < runs; i++) {
+        plain += run_backlog("", parts);
+        counted += run_backlog("import:7", parts);
+    }
+    printf("%" PRIu64 " jobs: %.2f us each, as parts %.2f us, which is %.2f times as much\n", parts,
+           plain * 1e6 / runs / (double)parts, counted * 1e6 / runs / (double)parts,
+           counted / plain);
+    push_jobs("import:7", parts);
+    apply_to_batch(COMMAND_BATCH_CANCEL);
+    run_wakes("cancelled parts", parts);
+}
+
 static void run_all(uint64_t entries, uint64_t items)
 {
     static const unsigned batches[] = {1, 16, 128, 1024};
 
     apply(&(struct command){.operation = COMMAND_SESSION_OPEN});
     apply(&(struct command){.operation = COMMAND_LEVEL_RAISE, .level = INSI_LEVEL});
+    if (entries == 0) {
+        run_batch(items);
+        return;
+    }
     run_fill(entries, true);
     print_memory("cache entries with one time to live");
     run_expiry(entries);
@@ -369,6 +435,7 @@ static void run_all(uint64_t entries, uint64_t items)
     run_suspects(100001);
     run_ends(entries);
     run_long_queue(items);
+    run_batch(entries / 5);
 }
 
 int main(int argc, char **argv)

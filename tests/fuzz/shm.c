@@ -1,8 +1,9 @@
-/* shm.c - the records of items and queues. */
+/* shm.c - the records of items, queues and batches. */
 #include <stdlib.h>
 
 #include "base/bytes.h"
 #include "shm/map/map_private.h"
+#include "shm/queue_batches.h"
 #include "shm/queue_items.h"
 #include "shm/queue_records.h"
 #include "shm/volatile.h"
@@ -91,6 +92,43 @@ static void give_queues(void (*add)(struct slice seed))
     }
 }
 
+/* Each record of a batch has only one form. */
+static void try_batch(struct slice input)
+{
+    const MDB_val stored = {input.len, (void *)input.data};
+    uint8_t *record = mem_alloc(input.len + 1), key_bytes[BATCH_PART_KEY_BYTES];
+    const MDB_val key = batch_part_key(key_bytes, 1, &(struct job_id){2, 3, 4, 5});
+    struct batch_failure failure;
+    struct batch_view batch;
+    struct batch_part part;
+    if (batch_view_of(&(struct scope){0}, slice_text("name"), &stored, &batch) == 0) {
+        uint8_t whole[BATCH_RECORD_BYTES];
+        CHECK(slice_equal(input, slice_of(whole, batch_record(whole, &batch))));
+    }
+    if (batch_part_read(&key, &stored, &part) == 0) {
+        batch_part_write(record, &part);
+        CHECK(slice_equal(input, slice_of(record, BATCH_PART_HEAD_BYTES + part.queue.len)));
+    }
+    if (batch_failure_read(&stored, &failure) == 0) {
+        batch_failure_write(record, &failure);
+        CHECK(slice_equal(input, slice_of(record, batch_failure_len(&failure))));
+    }
+    free(record);
+}
+
+/* The failure also reads as a part. */
+static void give_batches(void (*add)(struct slice seed))
+{
+    const struct batch_view batch = {
+        .id = 1, .open = 2, .prefix_len = 3, .then_len = LIMIT_KEY_BYTES};
+    const struct batch_failure failure = {
+        DEPARTURE_DEAD, {1, 300, 70000, 4}, slice_text("why"), slice_text("value"), 5};
+    uint8_t record[BATCH_RECORD_BYTES];
+    add(slice_of(record, batch_record(record, &batch)));
+    batch_failure_write(record, &failure);
+    add(slice_of(record, batch_failure_len(&failure)));
+}
+
 static struct slice found;
 
 /* Replaces LMDB's function, because the decoders of "origins" and "unique" fetch their records. */
@@ -135,5 +173,6 @@ static void give_origins_and_uniques(void (*add)(struct slice seed))
 const struct fuzz_target fuzz_targets[] = {
     {"item", try_item, give_items},
     {"queue", try_queue, give_queues},
+    {"batch", try_batch, give_batches},
     {"origin-unique", try_origin_and_unique, give_origins_and_uniques},
     {NULL, NULL, NULL}};

@@ -46,7 +46,9 @@ def fields(path, name):
         return {"key": name, "exists": False}
     if path == "/delete/prefix":
         return {"prefix": name}
-    if path in ("/queue/purge", "/queue/delete"):
+    if path == "/queue/batch/new":
+        return {"key": name, "then": name}
+    if path in ("/queue/purge", "/queue/delete", "/queue/batch/cancel", "/queue/batch/delete"):
         return {"key": name}
     names = {"key": name, "topic": name, "keys": ["in/a", name]}
     names["items"] = [{"key": key, "value": "1"} for key in names["keys"]]
@@ -169,7 +171,7 @@ def test_a_token_that_has_ended_gets_401_everywhere(shared, tenant, end):
 
 def test_every_list_shows_only_the_prefix(tenant, narrowed):
     def timeless(answer):
-        return re.sub(rb'"(ttl|oldest)":[\d.]+', b"", answer.body)
+        return re.sub(rb'"(ttl|oldest|ended_ago)":[\d.]+', b"", answer.body)
 
     client = narrowed(prefix="in/")
     for name in ("a", "in", "in/a", "in/b", "in0", "z"):

@@ -52,6 +52,13 @@ void call_locks_acquired(struct request *request, const struct inflight_outcome 
 void call_locks_refused(struct request *request, const struct inflight_outcome *outcome);
 void call_locks_renewed(struct request *request, const struct inflight_outcome *outcome);
 
+/* batches.c */
+void call_batches_write(struct request *request);
+void call_batches_refused(struct request *request, const struct inflight_outcome *outcome);
+int call_batches_get(struct request *request, struct map *map, MDB_txn *txn);
+int call_batches_list(struct request *request, struct map *map, MDB_txn *txn);
+int call_batches_failures(struct request *request, struct map *map, MDB_txn *txn);
+
 /* queues.c */
 int call_queues_length(struct request *request, struct map *map, MDB_txn *txn);
 void call_queues_measured(struct request *request, const struct inflight_outcome *outcome);

@@ -5,6 +5,7 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/version.h"
+#include "procs/gateway/api/batches.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
 #include "procs/gateway/api/queues.h"
@@ -12,6 +13,7 @@
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
+#include "shm/queue_batches.h"
 #include "shm/queue_keyed.h"
 
 #define JOBS_NEXT_PARTS 3 /* "next" is the state, and the two numbers of a queue_place */
@@ -147,8 +149,10 @@ static bool jobs_list_one(const struct queue_job *job, void *arg)
     const struct queue_item *item = &job->item;
     const struct slice error = queue_item_error(item);
     const bool shows_value = list->page.with_values && item->data.len <= list->max_bytes;
-    struct slice from;
-    const int failure = queue_find_origin(list->map, list->txn, list->queue, item, &from);
+    struct slice from, batch;
+    int failure = queue_find_origin(list->map, list->txn, list->queue, item, &from);
+    if (failure == 0)
+        failure = batch_find_name(list->map, list->txn, item->batch, &batch);
     if (failure != 0)
         list->page.error = failure;
     if (failure != 0 || !page_admit(&list->page, shows_value ? queue_item_payload_len(item) : 0))
@@ -168,6 +172,7 @@ static bool jobs_list_one(const struct queue_job *job, void *arg)
         json_put_string(out, "unique", item->unique);
     if (item->order_key.len > 0)
         json_put_string(out, "order_key", item->order_key);
+    batches_put_name(list->request, out, batch);
     if (item->pushed_ms != 0)
         jobs_put_span(out, "age", item->pushed_ms, list->now_ms);
     if (job->state == QUEUE_BLOCKED ? job->until_ms > list->now_ms : job->state != QUEUE_READY)

@@ -251,6 +251,7 @@ static const struct metrics_items {
     {PROC_CACHEQ, MAP_ITEMS, "queue_items"},
     {PROC_CACHEQ, MAP_BLOCKED, "blocked_items"},
     {PROC_CACHEQ, MAP_WAITERS, "waiting_pops"},
+    {PROC_CACHEQ, MAP_BATCHES, "batches"},
     {PROC_EVENTS, MAP_RING, "events"},
     /* clang-format on */
 };

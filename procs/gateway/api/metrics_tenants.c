@@ -1,7 +1,8 @@
-/* metrics_tenants.c - walks the scopes and the queues in the maps. */
+/* metrics_tenants.c - walks the scopes, the queues and the batches in the maps. */
 #include "procs/gateway/api/metrics_tenants.h"
 
 #include <stdio.h>
+#include <sys/param.h>
 
 #include "base/check.h"
 #include "base/error.h"
@@ -10,8 +11,9 @@
 #include "procs/gateway/api/queues.h"
 #include "shm/apikeys.h"
 #include "shm/metrics.h"
+#include "shm/queue_batches.h"
 
-#define METRICS_RECORDS_READ 20000 /* the API keys, scopes or queues that one walk reads */
+#define METRICS_RECORDS_READ 20000 /* the records that one walk reads */
 #define METRICS_NAMES (2 * METRICS_SCOPES)
 #define METRICS_QUEUES_READ_OF_SCOPE 2000
 #define METRICS_OLD_MS 60000 /* a job that has waited this long makes its queue urgent */
@@ -387,6 +389,76 @@ static void metrics_print_queues(struct buf *out, const struct request_shared *s
     }
 }
 
+/* ---- batches ---- */
+
+struct metrics_batches {
+    const struct request_shared *shared;
+    struct buf *out, ages; /* the lines of the two families */
+    struct metrics_queue_count read;
+    unsigned ended;          /* of the current scope */
+    uint64_t first_ended_ms; /* the earliest end among them */
+};
+
+static bool metrics_count_batch(const struct batch_view *batch, void *arg)
+{
+    struct metrics_batches *walk = arg;
+    if (batch->ended_ms != 0) {
+        walk->ended++;
+        walk->first_ended_ms = MIN(walk->first_ended_ms, batch->ended_ms);
+    }
+    walk->read.all++;
+    return ++walk->read.of_scope < METRICS_QUEUES_READ_OF_SCOPE;
+}
+
+static int metrics_print_scope_batches(struct metrics_batches *walk, struct map *map, MDB_txn *txn,
+                                       const struct scope *scope)
+{
+    char hex[2 * SCOPE_BYTES + 1], labels[METRICS_LABELS_BYTES];
+    const char *name = metrics_scope_name(hex, scope->id, &walk->shared->auth);
+    const uint64_t now_ms = board_cluster_time_ms(walk->shared->board);
+    const struct slice none = slice_of("", 0);
+    walk->read.of_scope = walk->ended = 0;
+    walk->first_ended_ms = now_ms;
+    int error = batch_scan(map, txn, scope, none, none, metrics_count_batch, walk);
+    snprintf(labels, sizeof(labels), "scope=\"%s\",state=\"running\"", name);
+    metrics_text_line(walk->out, "batches", labels, walk->read.of_scope - walk->ended);
+    snprintf(labels, sizeof(labels), "scope=\"%s\",state=\"ended\"", name);
+    metrics_text_line(walk->out, "batches", labels, walk->ended);
+    CHECK(buf_printf(&walk->ages, "insi_batch_oldest_ended_seconds{scope=\"%s\"} %.15g\n", name,
+                     (double)(now_ms - walk->first_ended_ms) / 1000) == 0);
+    return error;
+}
+
+static int metrics_scan_batches(struct map *map, MDB_txn *txn, void *arg)
+{
+    struct metrics_batches *walk = arg;
+    const MDB_dbi batches = map_database(map, MAP_BATCHES);
+    struct scope scope;
+    int error = key_next_scope(txn, batches, NULL, &scope);
+    for (unsigned scopes = 0;
+         error == 0 && scopes < METRICS_QUEUES && walk->read.all < METRICS_RECORDS_READ; scopes++) {
+        error = metrics_print_scope_batches(walk, map, txn, &scope);
+        if (error == 0)
+            error = key_next_scope(txn, batches, &scope, &scope);
+    }
+    return error == E_NOT_FOUND ? 0 : error;
+}
+
+static void metrics_print_batches(struct buf *out, const struct request_shared *shared)
+{
+    struct metrics_batches walk = {.shared = shared, .out = out};
+    buf_init(&walk.ages, out->max);
+    metrics_text_family(out, "batches", "gauge",
+                        "Batches of a scope that are running or have ended.");
+    if (board_has_cluster_time(shared->board))
+        (void)read_now(request_reads(shared, PROC_CACHEQ), READ_STALE, 0, metrics_scan_batches,
+                       &walk);
+    metrics_text_family(out, "batch_oldest_ended_seconds", "gauge",
+                        "The longest time for which a batch has ended without being deleted.");
+    CHECK(buf_append(out, walk.ages.data, walk.ages.len) == 0);
+    buf_fini(&walk.ages);
+}
+
 void metrics_tenants_print(struct buf *out, const struct request_shared *shared)
 {
     metrics_print_scopes(out, metrics_page(), &shared->auth);
@@ -395,4 +467,5 @@ void metrics_tenants_print(struct buf *out, const struct request_shared *shared)
     metrics_print_quotas(out, shared, false);
     metrics_print_quotas(out, shared, true);
     metrics_print_queues(out, shared);
+    metrics_print_batches(out, shared);
 }

@@ -154,6 +154,8 @@ components:
       maxLength: 480
       description: A queue hands out the jobs with one order key one at a time, oldest first.
       x-since: 0.7.0
+    BatchName: &BatchName
+      {<<: *Key, description: The batch that the job is a part of., x-since: 1.0.0}
     Position: &Position
       {type: string, pattern: '^[0-9]+(-[0-9]+)?$', description: The index or position of an event.}
     ApiKeyId: &ApiKeyId {type: string, pattern: '^key_[0-9a-fA-F]{24}$', x-since: 0.3.0}
@@ -1334,6 +1336,7 @@ paths:
               allOf: [*Item, *LockCondition]
               properties: {delay: *Delay, priority: {<<: *Priority, default: 0}, unique: *Unique,
                            follow_up: *FollowUp, order_key: *OrderKey, headers: *JobHeaders,
+                           batch: *BatchName,
                            expiry_delay: {type: number, minimum: 0, maximum: 34560000,
                                           description: Seconds before `expire_after` counts.,
                                           x-since: 0.10.0}}
@@ -1357,7 +1360,11 @@ paths:
                       existed: {type: boolean, description: That job had the name already.,
                                 x-since: 0.5.0}
         '404': *NoQueue
-        '409': *LockLost
+        '409':
+          description: The lock is lost, or the batch takes no parts.
+          content: {application/json: {schema: {title: PushError, allOf: [*Error], properties: {
+            error_type: {enum: [LOCK_LOST, CONFLICT]},
+            reason: {enum: [missing, ended, cancelled]}}}}}
   /queue/pop:
     post:
       <<: *write
@@ -1403,7 +1410,7 @@ paths:
                                 {value: *Value, encoding: *Encoding, index: *Index, id: *LeaseId,
                                  job: *Job, attempt: {<<: *Count, x-since: 0.2.0},
                                  lease: {<<: *Seconds, x-since: 0.2.0}, priority: *Priority,
-                                 order_key: *OrderKey, headers: *JobHeaders,
+                                 order_key: *OrderKey, headers: *JobHeaders, batch: *BatchName,
                                  suspect: &suspect {type: boolean, x-since: 0.8.0,
                                                     description: It may have killed a consumer.}}
                 properties: &popped
@@ -1624,6 +1631,7 @@ paths:
                         unique: *Unique
                         order_key: *OrderKey
                         headers: *JobHeaders
+                        batch: *BatchName
                         age: {<<: *Seconds, description: Since the push.}
                         due: {<<: *Seconds, description: Until the lease or delay ends.}
                         expiry_delay: {<<: *Seconds, description: Until `expire_after` counts.,
@@ -1720,6 +1728,135 @@ paths:
                         topics: *topics
                         discarded: {<<: *Count, x-since: 0.9.0,
                                     description: Jobs that expired while it had no `dead`.}
+  /queue/batch/new:
+    post:
+      <<: *write
+      operationId: createJobBatch
+      x-since: 1.0.0
+      tags: [queues]
+      summary: Begin a batch, which counts jobs and then pushes a final one
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {key: 'import:7', then: reports}
+            schema: &BatchCreate
+              title: JobBatchCreateRequest
+              allOf: [*Keyed]
+              required: [then]
+              properties:
+                then: &then {<<: *Key, description: The queue that gets the final job.}
+                seal_after: {<<: *Duration, maximum: 2592000, default: 3600,
+                             description: Without a seal in this time the batch is abandoned.}
+                follow_up: *FollowUp
+      responses: {<<: *write_results, '409': *Exists}
+  /queue/batch/seal:
+    post:
+      <<: *write
+      operationId: sealJobBatch
+      x-since: 1.0.0
+      tags: [queues]
+      summary: Let a batch end as soon as it has no open part
+      requestBody: *key_body
+      responses: {<<: *write_results, '404': *NotFound}
+  /queue/batch/cancel:
+    post:
+      <<: *write
+      operationId: cancelJobBatch
+      x-since: 1.0.0
+      tags: [queues]
+      summary: Remove the open parts of a batch, and end it
+      requestBody: *key_body
+      responses: {<<: *write_results, '404': *NotFound}
+  /queue/batch/delete:
+    post:
+      <<: *write
+      operationId: deleteJobBatch
+      x-since: 1.0.0
+      tags: [queues]
+      summary: Delete a batch with its failures, if it exists
+      requestBody: *key_body
+      responses: *write_results
+  /queue/batch/get:
+    get:
+      <<: *read
+      operationId: getJobBatch
+      x-since: 1.0.0
+      tags: [queues]
+      summary: Show the progress of a batch
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema: &JobBatch
+                title: JobBatch
+                type: object
+                required: [key, state, ended, open, succeeded, failed]
+                properties:
+                  key: *Key
+                  then: *then
+                  state: {type: string, enum: [filling, sealed, abandoned, cancelled]}
+                  ended: {type: boolean, description: Its final job was pushed.}
+                  open: *Count
+                  succeeded: *Count
+                  failed: *Count
+                  ended_ago: {<<: *Seconds, description: Since it has ended.}
+        '404': *NotFound
+  /queue/batch/list:
+    get:
+      <<: *list
+      operationId: listJobBatches
+      x-since: 1.0.0
+      tags: [queues]
+      summary: List batches with their progress
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: JobBatchPage
+                allOf: [*Page]
+                properties: {data: {type: array, items: *JobBatch}}
+  /queue/batch/failures:
+    get:
+      <<: *read
+      operationId: listJobBatchFailures
+      x-since: 1.0.0
+      tags: [queues]
+      summary: List the first 10,000 parts of a batch that have failed
+      parameters:
+        - *KeyInQuery
+        - {name: after, in: query, description: The last `next`., schema: {type: string}}
+        - *PageLimit
+        - *Consistency
+        - *Prefer
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: FailedPartPage
+                allOf: [*Page]
+                properties:
+                  data:
+                    type: array
+                    items:
+                      title: FailedPart
+                      type: object
+                      required: [job, value, bytes, error]
+                      properties:
+                        job: *Job
+                        value: {<<: *Value, description: Only the beginning of a long one.}
+                        encoding: *Encoding
+                        bytes: {<<: *Count, description: The size of the whole value.}
+                        error: {type: string, description: Why the part has failed.}
+        '404': *NotFound
 
   # ---- events and watching ---------------------------------------------------------------------
   /events:
@@ -1968,6 +2105,14 @@ paths:
    properties: {call: {const: /queue/remove}}},
   {<<: *call, title: PurgeCall, allOf: [*Keyed], x-since: 0.4.0,
    properties: {call: {const: /queue/purge}}},
+  {<<: *call, title: JobBatchNewCall, allOf: [*BatchCreate], x-since: 1.0.0,
+   properties: {call: {const: /queue/batch/new}}},
+  {<<: *call, title: JobBatchSealCall, allOf: [*Keyed], x-since: 1.0.0,
+   properties: {call: {const: /queue/batch/seal}}},
+  {<<: *call, title: JobBatchCancelCall, allOf: [*Keyed], x-since: 1.0.0,
+   properties: {call: {const: /queue/batch/cancel}}},
+  {<<: *call, title: JobBatchDeleteCall, allOf: [*Keyed], x-since: 1.0.0,
+   properties: {call: {const: /queue/batch/delete}}},
   {<<: *call, title: PublishCall, allOf: [*Publish], properties: {call: {const: /events}}},
   {<<: *call, title: CheckCall, additionalProperties: false,
    description: 'Has `lock` and `fence`, or `key` and at least one condition.',
@@ -2011,7 +2156,7 @@ paths:
                             removed: *Count
                         - {type: 'null'}
         '404':
-          description: A call needs a cache entry, a queue or an item that does not exist.
+          description: A call needs a cache entry, a queue, an item or a batch that does not exist.
           content: {application/json: {schema: {title: MissingError, allOf: [*Error], properties: {
             error_type: {enum: [NOT_FOUND, QUEUE_NOT_FOUND, QUEUE_EMPTY]},
             reason: {enum: [key, paused, max_leased, blocked, expiring, rate_limit]}}}}}
@@ -2019,7 +2164,7 @@ paths:
           description: A check or a call was refused.
           content: {application/json: {schema: {title: RefusedError, allOf: [*Error], properties: {
             error_type: {enum: [CONFLICT, NOT_A_NUMBER, OVERFLOW, LOCK_LOST, LEASE_LOST]},
-            reason: {enum: [exists, missing, differs, below_zero, held, no_dead]}}}}}
+            reason: {enum: [exists, missing, differs, below_zero, held, no_dead, ended, cancelled]}}}}}
 
   /pipeline:
     post:

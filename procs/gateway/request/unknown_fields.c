@@ -186,10 +186,15 @@ static bool unknown_fields_check_name(struct request *request, const char *what,
 
 /* ---- selections ---- */
 
-static const char *const unknown_fields_selections[] = {
-    "from",     "to",     "after",    "limit",     "offset", "count", "key",
-    "keys",     "prefix", "job",      "jobs",      "id",     "ids",   "state",
-    "priority", "unique", "orderkey", "olderthan", "dryrun", "of",    NULL};
+/* The names that select some keys or items. Only jobs have a batch. */
+static const char *const *unknown_fields_selections(const struct request *call)
+{
+    static const char *const names[] = {
+        "batch",  "from",     "to",        "after",  "limit", "offset", "count", "key",
+        "keys",   "prefix",   "job",       "jobs",   "id",    "ids",    "state", "priority",
+        "unique", "orderkey", "olderthan", "dryrun", "of",    NULL};
+    return call->route->rate_class == RATE_QUEUES ? names : names + 1;
+}
 
 /* If the call takes all keys or items, returns what to advise a client that selects some. */
 static const char *unknown_fields_selection_advice(const struct request *request)
@@ -202,6 +207,9 @@ static const char *unknown_fields_selection_advice(const struct request *request
     case COMMAND_QUEUE_DELETE:
     case COMMAND_QUEUE_PURGE:
         return "'; it deletes all items of the queue, unlike /queue/remove";
+    case COMMAND_BATCH_CANCEL:
+    case COMMAND_BATCH_DELETE:
+        return "'; it concerns the whole batch that 'key' names";
     case COMMAND_QUEUE_MOVE:
         return json_find(request_object(request), "jobs") == NULL
                    ? "'; list the items to move in the field 'jobs'"
@@ -229,9 +237,9 @@ static bool unknown_fields_is_spelt_as(struct slice name, const char *const *wor
 static bool unknown_fields_selects_all(struct slice name, struct slice value)
 {
     if (value.len == 0)
-        return !unknown_fields_is_spelt_as(name, UNKNOWN_FIELDS_LIST("key", "keys", "job", "jobs",
-                                                                     "id", "ids", "unique",
-                                                                     "orderkey", "dryrun"));
+        return !unknown_fields_is_spelt_as(
+            name, UNKNOWN_FIELDS_LIST("key", "keys", "job", "jobs", "id", "ids", "unique",
+                                      "orderkey", "batch", "dryrun"));
     return unknown_fields_is_spelt_as(name, UNKNOWN_FIELDS_LIST("dryrun", "offset")) &&
            unknown_fields_is_spelt_as(value, UNKNOWN_FIELDS_LIST("0", "false"));
 }
@@ -305,7 +313,7 @@ static bool unknown_fields_check_selecting_query(struct request *call, const cha
     struct unknown_fields_query query;
     unknown_fields_query_begin(&query, call->http);
     while (unknown_fields_query_next(&query)) {
-        if (!unknown_fields_is_spelt_as(query.name, unknown_fields_selections) ||
+        if (!unknown_fields_is_spelt_as(query.name, unknown_fields_selections(call)) ||
             (query.has_value && !unknown_fields_parameter_selects(call, query.name, query.value)))
             continue;
         request_refuse_about(call, REPLY_BAD_REQUEST, "this call takes no parameter '", query.name,
@@ -410,7 +418,7 @@ bool unknown_fields_check_body(struct request *request, const struct json_value 
 {
     return route_has(request->route, ROUTE_OWN_FIELDS) ||
            (unknown_fields_check_each(request, object, unknown_fields_check_field) &&
-            unknown_fields_check_selection(request, request, unknown_fields_selections));
+            unknown_fields_check_selection(request, request, unknown_fields_selections(request)));
 }
 
 bool unknown_fields_check_item(struct request *request, const struct json_value *item)

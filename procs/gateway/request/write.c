@@ -403,7 +403,7 @@ void write_show_outcome(struct request *request, const struct inflight_outcome *
     else if (request->route->refused != NULL &&
              (outcome->error == E_CONFLICT || outcome->error == E_KEY_MISSING ||
               outcome->error == E_QUEUE_EMPTY || outcome->error == E_QUEUE_NOT_FOUND ||
-              outcome->error == E_NO_ORIGIN))
+              outcome->error == E_NO_ORIGIN || outcome->error == E_OUTSIDE_PREFIX))
         request->route->refused(request, outcome);
     else
         request_refuse_outcome(request, outcome->error);

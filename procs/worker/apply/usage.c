@@ -40,6 +40,9 @@ static const struct usage_source {
     {MAP_BLOCKED, MAP_VOLATILE, QUOTA_QUEUES, .has_index = true, .is_by_queue = true,
      .is_added = true},
     {MAP_ORIGINS, MAP_VOLATILE, QUOTA_QUEUES, .is_by_queue = true, .is_added = true},
+    {MAP_BATCHES, MAP_VOLATILE, QUOTA_QUEUES, .has_index = true, .is_added = true},
+    {MAP_PARTS, MAP_VOLATILE, QUOTA_QUEUES, .is_by_queue = true, .is_added = true},
+    {MAP_FAILURES, MAP_VOLATILE, QUOTA_QUEUES, .is_by_queue = true, .is_added = true},
 };
 #define USAGE_SOURCES (sizeof(usage_sources) / sizeof(usage_sources[0]))
 

@@ -94,25 +94,28 @@ def described(shared_cluster):
 def fill(tenant, path):
     """Creates one of everything, named k. Returns the values of fields that refer to it."""
     owner = tenant.owner
-    items = [{"call": "/queue/push", "key": "k", "value": "job"}] * 3
+    items = [{"call": "/queue/push", "key": "k", "value": "job", "batch": "k"}] * 3
     calls = [
         {"call": "/lock/acquire", "key": "k", "ttl": 600},
         {"call": "/set", "key": "k", "value": "1"},
         {"call": "/cache/set", "key": "k", "value": "1"},
         {"call": "/atomic/add", "key": "k", "delta": 1},
         {"call": "/queue/new", "key": "k", "max_attempts": 5, "dead": "dead"},
+        {"call": "/queue/batch/new", "key": "k", "then": "dead"},
         *items,
         {"call": "/queue/pop", "key": "k", "lease": 600},
     ]
     done = expect(owner.post("/transaction", {"do": calls}), 200).json
     expect(owner.blob("PUT", "k", b"content"), 200)
     known = {
-        "key": "new" if path.endswith(("nx", "/atomic/new", "/acquire")) else "k",
+        "key": "new" if path.endswith(("nx", "/atomic/new", "/batch/new", "/acquire")) else "k",
         "keys": ["k", "none"],
         "prefix": "k",
         "old_value": "1",
         "index": done["index"],
         "lock": "k",
+        "batch": "k",
+        "then": "dead",
         "fence": done["results"][0]["fence"],
         "id": done["results"][-1]["id"],
         "job": done["results"][-1]["job"],

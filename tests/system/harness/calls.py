@@ -40,6 +40,10 @@ OTHERS = {
     "/queue/move": {"key": "k", "to": "d", "jobs": [NO_JOB]},
     "/queue/remove": {"key": "k", "jobs": [NO_JOB]},
     "/queue/purge": {"key": "k"},
+    "/queue/batch/new": {"key": "k", "then": "d", "seal_after": 600},
+    "/queue/batch/seal": {"key": "k"},
+    "/queue/batch/cancel": {"key": "k"},
+    "/queue/batch/delete": {"key": "k"},
 }
 # For each kind of keys: the prefix of its paths, and a call that creates a key.
 KINDS = {

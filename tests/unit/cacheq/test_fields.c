@@ -29,6 +29,7 @@ enum {
     CHANGES_expirations = POP | NEW_QUEUE,
     CHANGES_origin = NEW_QUEUE,
     CHANGES_headers = 0,
+    CHANGES_batch = NEW_QUEUE,
 };
 
 static struct queue_item expected;

@@ -111,6 +111,10 @@ static const struct {
     {COMMAND_QUEUE_MOVE, 3, "967d" SCOPE "c4016bc402746fc4051110120715c402702f"},
     {COMMAND_QUEUE_REMOVE, 3, "947e" SCOPE "c4016bc4051110120715"},
     {COMMAND_QUEUE_COMPLETE, 9, "94cca7" SCOPE "c4016bc4051110120715"},
+    {COMMAND_BATCH_NEW, 10, "97ccb4" SCOPE "c40162c4047468656e1e049401c402702f02c3"},
+    {COMMAND_BATCH_SEAL, 10, "94ccb5" SCOPE "c40162c402702f"},
+    {COMMAND_BATCH_CANCEL, 10, "94ccb6" SCOPE "c40162c402702f"},
+    {COMMAND_BATCH_DELETE, 10, "94ccb7" SCOPE "c40162c402702f"},
     {COMMAND_QUEUE_PUSH_JOB, 4, "98cca0" SCOPE "c4016bc4017608fdc4017504"},
     {COMMAND_QUEUE_NACK_DEAD, 4,
      "96cca1" SCOPE "c4016bc414616e20696420776974682032302062797465732ec40377687904"},
@@ -154,9 +158,10 @@ static const struct {
      "6e6c696e65c4067075626c6963"},
 };
 
-/* No two operands are equal, except flags. */
+/* No two operands are equal, except flags. A push has only the options of its own level. */
 static struct command sample(enum command_operation operation)
 {
+    const bool is_push = operation == COMMAND_QUEUE_PUSH_OPTIONS;
     return (struct command){
         .operation = operation,
         .key = slice_text("k"),
@@ -197,7 +202,10 @@ static struct command sample(enum command_operation operation)
         .blob_bytes = 21,
         .lifetime_ms = 22,
         .target = slice_text("target"),
-        .prefix = slice_text("p/"),
+        .prefix = slice_text(is_push ? "" : "p/"),
+        .batch = slice_text(is_push ? "" : "b"),
+        .then = slice_text("then"),
+        .seal_ms = 30,
         .is_forced = true,
         .overwrite = true,
         .uncounted = true,
@@ -306,6 +314,16 @@ Test(command_bytes, headers_follow_the_other_options_of_a_push)
     command.operation = COMMAND_GROUP_PUSH_OPTIONS;
     encode(&bytes, &command);
     expect_hex(buf_slice(&bytes), "96ccaf" SCOPE "c4016bc400009202c4027b7d", "to groups");
+    buf_fini(&bytes);
+}
+
+Test(command_bytes, a_batch_and_a_prefix_follow_the_expiry_delay_of_a_push)
+{
+    struct command command = {COMMAND_QUEUE_PUSH_OPTIONS, .key = slice_text("k"),
+                              .batch = slice_text("b"), .prefix = slice_text("p")};
+    struct buf bytes;
+    encode(&bytes, &command);
+    expect_hex(buf_slice(&bytes), "96cca4" SCOPE "c4016bc400009408c4016209c40170", "a part");
     buf_fini(&bytes);
 }
 

@@ -1,0 +1,50 @@
+/* batches.h - a batch counts jobs of any queues, its *parts*, and keeps the first ones that have
+ * failed. shm/queue_batches.h has the records, and batch_commands.h ends a batch.
+ *
+ * A part is *open* while it has a record in "parts". It is counted when that record is removed, and
+ * so only once: a cancel and the sweep of a purged queue may both come across it.
+ */
+#ifndef INSI_PROCS_CACHEQ_BATCHES_H
+#define INSI_PROCS_CACHEQ_BATCHES_H
+
+#include "procs/cacheq/admission.h"
+#include "shm/queue_batches.h"
+
+/* What the records add to used_bytes and to queue_bytes. */
+struct admission_write batches_cost(size_t name_len, size_t then_len);
+struct admission_write batches_part_cost(size_t queue_len);
+uint64_t batches_record_cost(const MDB_val *stored); /* of a part or a failure, for used_bytes */
+
+/* Gives a batch that is filled in otherwise its id, counts its bytes, and stores it. */
+int batches_create(struct cacheq *cacheq, const struct apply_context *context,
+                   struct batch_view *batch);
+/* Writes the batch's record, and makes it due when it has something to do. */
+int batches_put(struct cacheq *cacheq, const struct apply_context *context,
+                struct batch_view *batch);
+/* Deletes the batch. Its parts and failures are removed in steps, as the items of a queue are. */
+int batches_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const struct batch_view *batch);
+
+void batches_refuse(struct worker_result *result, int error, enum batch_refusal refusal);
+/* Reads the batch that the command names. If there is none, the result becomes `missing`. It
+ * becomes E_OUTSIDE_PREFIX if the final job would leave the command's prefix. */
+int batches_open(const struct cacheq *cacheq, const struct apply_context *context,
+                 const struct command *command, int missing, struct batch_view *out,
+                 struct worker_result *result);
+/* That check of the prefix, for a batch that is new. */
+int batches_check_then(const struct cacheq *cacheq, const struct apply_context *context,
+                       const struct command *command, struct slice then,
+                       struct worker_result *result);
+/* Like batches_open, and also refuses a push that the batch does not take. */
+int batches_open_for_push(const struct cacheq *cacheq, const struct apply_context *context,
+                          const struct command *push, struct batch_view *out,
+                          struct worker_result *result);
+
+/* Opens a part, and stores the batch. Call before its job can reach a waiter. */
+int batches_add_part(struct cacheq *cacheq, const struct apply_context *context,
+                     struct batch_view *batch, const struct batch_part *part);
+/* Counts the item for its batch, if it is still an open part. No limit can refuse that. The item
+ * may be borrowed from the map. Only departures.c calls this. */
+int batches_close_part(struct cacheq *cacheq, const struct apply_context *context,
+                       const struct queue_item *item, enum departure departure);
+
+#endif

@@ -1,0 +1,251 @@
+/* batches.c - batches, which count jobs of any queues and then push a final one.
+ *
+ * Only the worker knows a batch's `then` when it applies a write, so each command has the token's
+ * prefix. */
+#include "procs/gateway/api/batches.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/param.h>
+
+#include "base/check.h"
+#include "base/error.h"
+#include "base/utf8.h"
+#include "base/version.h"
+#include "procs/gateway/api/handlers.h"
+#include "procs/gateway/api/page.h"
+#include "procs/gateway/api/queues.h"
+#include "procs/gateway/json/write.h"
+#include "procs/gateway/request/answer.h"
+#include "procs/gateway/request/params.h"
+#include "procs/gateway/request/unknown_fields.h"
+#include "shm/queue_batches.h"
+
+/* ---- refusals ---- */
+
+static void batches_refuse(struct request *request, enum batch_refusal refusal)
+{
+    static const struct {
+        enum reply_error error;
+        const char *message;
+    } refusals[] = {
+        [BATCH_REFUSAL_ENDED] = {REPLY_CONFLICT_ENDED,
+                                 "the batch has ended, and takes no more parts"},
+        [BATCH_REFUSAL_CANCELLED] = {REPLY_CONFLICT_CANCELLED,
+                                     "the batch was cancelled, and takes no more parts"},
+        [BATCH_REFUSAL_THEN] = {REPLY_FORBIDDEN, "the batch's 'then', or a 'dead' queue after it, "
+                                                 "is outside the prefix of this API key"},
+        [BATCH_REFUSAL_QUEUE] = {REPLY_FORBIDDEN, "the queue 'key' is outside the prefix of the "
+                                                  "API key that has begun the batch"},
+        [BATCH_REFUSAL_PARTS] = {REPLY_FORBIDDEN,
+                                 "the batch may have parts outside the prefix of this API key, "
+                                 "because a key with a wider one has begun it"}};
+    CHECK(refusal < sizeof(refusals) / sizeof(refusals[0]));
+    request_refuse(request, refusals[refusal].error, refusals[refusal].message);
+}
+
+void call_batches_refused(struct request *request, const struct inflight_outcome *outcome)
+{
+    if (outcome->error == E_KEY_MISSING)
+        request_refuse(request, REPLY_CONFLICT_MISSING,
+                       "the batch does not exist; begin it with /queue/batch/new");
+    else if (outcome->detail.len > 0)
+        batches_refuse(request, *(const uint8_t *)outcome->detail.data);
+    else
+        request_refuse_outcome(request, outcome->error);
+}
+
+/* ---- writes ---- */
+
+void call_batches_write(struct request *request)
+{
+    struct command command;
+    if (!write_take(request, &command))
+        return;
+    command.prefix = auth_prefix(&request->who);
+    write_propose(request, &command);
+}
+
+/* Earlier releases ignored the field, so only a strict request is refused for one that is no name,
+ * or comes too early. */
+bool batches_take_part(struct request *request, struct command *push)
+{
+    const struct json_value *batch = params_find_added(request, request_object(request), "batch");
+    struct slice name;
+    if (batch == NULL)
+        return true;
+    if (!json_text(batch, &name) || name.len == 0 || name.len > LIMIT_KEY_BYTES ||
+        memchr(name.data, '\0', name.len) != NULL)
+        return unknown_fields_tolerate(
+            request, "'batch' must be the name of a batch: 1 to 480 bytes without NUL");
+    if (!unknown_fields_need_level(request, BATCHES_LEVEL))
+        return unknown_fields_tolerate_upgrade(request, "'batch' needs 1.0.0 on all nodes");
+    if (push->unique.len > 0) {
+        request_refuse(request, REPLY_BAD_REQUEST,
+                       "a push with 'batch' cannot have 'unique': each part is a new job");
+        return false;
+    }
+    push->batch = name;
+    push->prefix = auth_prefix(&request->who);
+    return params_check_reach(request, "batch", name);
+}
+
+/* ---- batches ---- */
+
+static void batches_put_within(const struct request *request, struct buf *out, const char *member,
+                               struct slice name)
+{
+    if (name.len > 0 && slice_begins_with(name, auth_prefix(&request->who)))
+        json_put_string(out, member, name);
+}
+
+void batches_put_name(const struct request *request, struct buf *out, struct slice name)
+{
+    batches_put_within(request, out, "batch", name);
+}
+
+/* Reads the batch that the query names. With *found false, there is a refusal or an error. */
+static int batches_find(struct request *request, struct map *map, MDB_txn *txn,
+                        struct batch_view *batch, bool *found)
+{
+    struct slice name;
+    *found = false;
+    if (!params_query_key(request, "key", &name) || !request_check_level(request, BATCHES_LEVEL))
+        return 0;
+    int error = batch_get(map, txn, &request->who.scope, name, batch);
+    *found = error == 0;
+    if (error != E_NOT_FOUND)
+        return error;
+    request_refuse_about(request, REPLY_NOT_FOUND_KEY, "batch '", name, "' does not exist");
+    return 0;
+}
+
+struct batches_shown {
+    const struct request *request;
+    const struct batch_view *batch;
+};
+
+/* Implements page_members_fn. */
+static void batches_put_members(struct buf *out, const void *item)
+{
+    static const char *const states[] = {[BATCH_FILLING] = "filling",
+                                         [BATCH_ABANDONED] = "abandoned",
+                                         [BATCH_SEALED] = "sealed",
+                                         [BATCH_CANCELLED] = "cancelled"};
+    const struct batches_shown *shown = item;
+    const struct batch_view *batch = shown->batch;
+    const uint64_t now_ms = board_cluster_time_ms(shown->request->shared->board);
+    batches_put_within(shown->request, out, "then", batch_then(batch));
+    json_put_text(out, "state", states[batch->state]);
+    json_put_bool(out, "ended", batch->ended_ms != 0);
+    json_put_uint(out, "open", batch->open);
+    json_put_uint(out, "succeeded", batch->succeeded);
+    json_put_uint(out, "failed", batch->failed);
+    if (batch->ended_ms != 0)
+        json_put_seconds(out, "ended_ago", now_ms - MIN(now_ms, batch->ended_ms));
+}
+
+int call_batches_get(struct request *request, struct map *map, MDB_txn *txn)
+{
+    struct batch_view batch;
+    bool found;
+    int error = batches_find(request, map, txn, &batch, &found);
+    if (!found)
+        return error;
+    struct buf *out = response_begin(request);
+    json_begin(out);
+    json_put_string(out, "key", batch_name(&batch));
+    batches_put_members(out, &(struct batches_shown){request, &batch});
+    json_end(out);
+    response_ok(request);
+    return 0;
+}
+
+struct batches_list {
+    struct page page;
+    const struct request *request;
+};
+
+static bool batches_list_one(const struct batch_view *batch, void *arg)
+{
+    struct batches_list *list = arg;
+    return page_add(&list->page, batch_name(batch), 0, batches_put_members,
+                    &(struct batches_shown){list->request, batch});
+}
+
+int call_batches_list(struct request *request, struct map *map, MDB_txn *txn)
+{
+    struct batches_list list = {.request = request};
+    if (!request_check_level(request, BATCHES_LEVEL) || !page_begin(&list.page, request))
+        return 0;
+    int error = batch_scan(map, txn, &request->who.scope, list.page.range.prefix,
+                           list.page.range.after, batches_list_one, &list);
+    return page_end(&list.page, request, error);
+}
+
+/* ---- failures ---- */
+
+/* A text that was cut within a character stays a text, without that character. */
+static struct slice batches_kept_value(const struct batch_failure *failure)
+{
+    const struct slice value = failure->value;
+    if (value.len == failure->bytes || value.len == 0 || utf8_is_valid(value))
+        return value;
+    const struct slice text = slice_of(value.data, utf8_boundary(value, value.len - 1));
+    return utf8_is_valid(text) ? text : value;
+}
+
+static void batches_put_failure(struct buf *out, const struct batch_failure *failure)
+{
+    static const char *const departures[] = {
+        [DEPARTURE_DEAD] = "dead",       [DEPARTURE_EXPIRED] = "expired",
+        [DEPARTURE_REMOVED] = "removed", [DEPARTURE_MOVED] = "moved",
+        [DEPARTURE_PURGED] = "purged",   [DEPARTURE_CANCELLED] = "cancelled"};
+    const struct slice error[] = {slice_text(departures[failure->departure]), slice_text(": "),
+                                  failure->error};
+    json_open_object(out, NULL);
+    queues_put_job(out, &failure->job);
+    json_put_value(out, "value", batches_kept_value(failure));
+    json_put_uint(out, "bytes", failure->bytes);
+    json_put_joined(out, "error", error, failure->error.len > 0 ? 3 : 1);
+    json_close_object(out);
+}
+
+/* "next" is the number of failures before the next page. */
+static bool batches_take_after(struct request *request, uint64_t *out)
+{
+    struct slice text;
+    *out = 0;
+    if (!query_find(&request->query, "after", &text) || text.len == 0 ||
+        params_parse_number(text, out))
+        return true;
+    request_refuse(request, REPLY_BAD_REQUEST, "'after' must be the 'next' of a page of failures");
+    return false;
+}
+
+int call_batches_failures(struct request *request, struct map *map, MDB_txn *txn)
+{
+    char next[sizeof("18446744073709551615")];
+    struct batch_failure failure;
+    struct batch_view batch;
+    struct page page;
+    uint64_t number;
+    bool found;
+    if (!page_begin_unkeyed(&page, request) || !batches_take_after(request, &number))
+        return 0;
+    int error = batches_find(request, map, txn, &batch, &found);
+    if (!found)
+        return error;
+    if (!batch_is_within(&batch, auth_prefix(&request->who))) {
+        batches_refuse(request, BATCH_REFUSAL_PARTS);
+        return 0;
+    }
+    while ((error = batch_find_failure(map, txn, batch.id, number, &failure)) == 0 &&
+           page_admit(&page, failure.value.len + failure.error.len)) {
+        batches_put_failure(page.out, &failure);
+        number++;
+    }
+    snprintf(next, sizeof(next), "%" PRIu64, number);
+    page_note_last(&page, slice_text(next));
+    return page_end(&page, request, error == E_NOT_FOUND ? 0 : error);
+}

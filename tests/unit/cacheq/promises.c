@@ -1,0 +1,449 @@
+#include "promises.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/bytes.h"
+#include "ipc/transaction.h"
+
+#define EXPECT(condition)                                                                          \
+    do {                                                                                           \
+        if (!(condition))                                                                          \
+            cr_assert_fail("seed %u, index %u: %s", model.seed, (unsigned)last_index, #condition); \
+    } while (0)
+
+const char *const promises_queues[] = {"a", "b", "c, whose name is too long for its dead letters"};
+const char *const promises_batches[] = {"a", "second", "third"};
+struct promises_tally promises_met;
+
+struct model_queue {
+    uint64_t limit, per_ms, pause_end_ms;
+    unsigned count;
+    struct {
+        uint64_t time_ms, slack_ms; /* how much too long it may count */
+    } deliveries[2 * PROMISES_JOBS];
+};
+
+struct model_batch {
+    bool exists, is_sealed, is_cancelled, has_ended;
+    uint64_t seal_ms;
+    unsigned open, succeeded, failed;
+};
+
+struct model_job {
+    struct model_batch *batch; /* NULL: it is no part */
+    bool is_open;
+    unsigned queue;
+    struct job_id id;
+    size_t bytes;
+    unsigned reasons; /* a bit for each departure that its failure may name */
+};
+
+static struct {
+    unsigned seed, job_count;
+    struct model_queue queues[PROMISES_QUEUES];
+    struct model_batch batches[PROMISES_BATCHES];
+    struct model_job jobs[PROMISES_JOBS];
+    struct model_pop {
+        unsigned queue;
+        bool is_plain;
+    } pops[2 * PROMISES_JOBS]; /* by sequence */
+    struct model_lease {
+        struct lease_id id;
+        struct model_job *job;
+    } leases[2 * PROMISES_JOBS];
+    unsigned lease_count;
+} model;
+
+void promises_begin(unsigned seed)
+{
+    memset(&model, 0, sizeof(model));
+    model.seed = seed;
+}
+
+static unsigned place_of(const char *const *names, struct slice name)
+{
+    unsigned place = 0;
+    while (!slice_equal(name, slice_text(names[place])))
+        place++;
+    return place;
+}
+
+/* A value begins with the number of its job. */
+struct slice promises_new_value(size_t padding)
+{
+    static char value[2048];
+    const int len = snprintf(value, sizeof(value), "%04u%*s", model.job_count, (int)padding, "");
+    return slice_of(value, (size_t)len);
+}
+
+static struct model_job *job_of(struct slice value)
+{
+    char digits[5] = "";
+    EXPECT(value.len >= 4);
+    return &model.jobs[strtoul(memcpy(digits, value.data, 4), NULL, 10)];
+}
+
+/* ---- rate limits ---- */
+
+static uint64_t count_recent(const struct model_queue *queue, bool with_slack)
+{
+    uint64_t count = 0;
+    for (unsigned i = 0; i < queue->count; i++) {
+        const uint64_t slack_ms = with_slack ? queue->deliveries[i].slack_ms : 0;
+        count += queue->deliveries[i].time_ms + queue->per_ms + slack_ms > now_ms;
+    }
+    return count;
+}
+
+static bool may_hold_back(const struct model_queue *queue)
+{
+    return queue->pause_end_ms > now_ms ||
+           (queue->limit != 0 && count_recent(queue, true) >= queue->limit);
+}
+
+static void note_delivery(struct model_queue *queue)
+{
+    EXPECT(queue->pause_end_ms <= now_ms);
+    if (queue->limit == 0)
+        return;
+    EXPECT(count_recent(queue, false) < queue->limit);
+    queue->deliveries[queue->count].time_ms = now_ms;
+    queue->deliveries[queue->count++].slack_ms = queue->per_ms / 15;
+}
+
+/* A new window need not see what had left the old one, but it may. */
+static void note_settings(struct model_queue *queue, const struct command *command)
+{
+    if (command->pause == COMMAND_RESUME)
+        queue->pause_end_ms = 0;
+    if (command->pause_ms != 0 && now_ms + command->pause_ms > queue->pause_end_ms)
+        queue->pause_end_ms = now_ms + command->pause_ms;
+    if (command->rate_limit == QUEUE_RATE_ANY)
+        queue->limit = queue->count = 0;
+    if (command->rate_ms == 0)
+        return;
+    for (unsigned i = 0; i < queue->count && command->rate_ms != queue->per_ms; i++) {
+        queue->deliveries[i].slack_ms += command->rate_ms / 15;
+        if (queue->deliveries[i].time_ms + queue->per_ms > now_ms)
+            continue;
+        queue->deliveries[i].slack_ms += queue->deliveries[i].time_ms;
+        queue->deliveries[i].time_ms = 0;
+    }
+    queue->limit = command->rate_limit;
+    queue->per_ms = command->rate_ms;
+}
+
+/* ---- parts ---- */
+
+static void close_part(struct model_job *job, unsigned reasons)
+{
+    if (!job->is_open)
+        return;
+    job->is_open = false;
+    job->reasons = reasons;
+    job->batch->open--;
+    ++*(reasons == 0 ? &job->batch->succeeded : &job->batch->failed);
+    promises_met.departures[DEPARTURE_COMPLETED] += reasons == 0;
+}
+
+static void note_item(unsigned queue, const struct popped *item, bool shows_batch)
+{
+    struct model_job *job = job_of(item->value);
+    const bool is_part = job->is_open && job->queue == queue;
+    note_delivery(&model.queues[queue]);
+    EXPECT(!shows_batch ||
+           slice_equal(item->batch,
+                       slice_text(is_part ? promises_batches[job->batch - model.batches] : "")));
+    if (item->lease_ms == 0 && is_part)
+        close_part(job, 0);
+    if (item->lease_ms == 0)
+        return;
+    model.leases[model.lease_count++] = (struct model_lease){item->id, job};
+}
+
+static void note_items(struct model_pop pop, struct slice detail)
+{
+    struct popped item = {.value = detail};
+    if (pop.is_plain)
+        note_item(pop.queue, &item, false);
+    while (!pop.is_plain && popped_next(&detail, &item))
+        note_item(pop.queue, &item, true);
+}
+
+static void note_push(const struct command *push, struct slice detail)
+{
+    struct model_job *job = &model.jobs[model.job_count++];
+    *job =
+        (struct model_job){.queue = place_of(promises_queues, push->key), .bytes = push->value.len};
+    (void)pushed_split(detail, &job->id);
+    if (push->batch.len == 0)
+        return;
+    job->batch = &model.batches[place_of(promises_batches, push->batch)];
+    EXPECT(job->batch->exists && !job->batch->is_cancelled && !job->batch->has_ended);
+    job->is_open = true;
+    job->batch->open++;
+}
+
+/* The workload acks one lease at a time. The detail has the id if it was lost. */
+static void note_ack(const struct command *ack, struct slice detail)
+{
+    const struct lease_id id = lease_id_get(ack->leases.data);
+    for (unsigned i = 0; i < model.lease_count; i++) {
+        struct model_job *job = model.leases[i].job;
+        if (is_same_lease(model.leases[i].id, id) && id.queue == job->id.queue &&
+            detail.len == sizeof(uint64_t) && bytes_get_u64(detail.data) == last_index)
+            close_part(job, 0);
+    }
+}
+
+/* Closes the parts of the command's queue that it names, or all of them. */
+static void note_removal(const struct command *command, bool takes_all, unsigned reasons)
+{
+    const unsigned queue = place_of(promises_queues, command->key);
+    struct slice ids = command->jobs;
+    struct job_id id = {0};
+    (void)job_id_next(&ids, &id);
+    for (struct model_job *job = model.jobs; job < model.jobs + model.job_count; job++) {
+        if (job->queue == queue && (takes_all || job_id_equal(&job->id, &id)))
+            close_part(job, reasons);
+    }
+}
+
+static void note_batch(const struct command *command)
+{
+    struct model_batch *batch = &model.batches[place_of(promises_batches, command->batch)];
+    if (command->operation == COMMAND_BATCH_NEW) {
+        EXPECT(!batch->exists);
+        *batch = (struct model_batch){.exists = true, .seal_ms = now_ms + command->seal_ms};
+    }
+    batch->is_sealed |= command->operation == COMMAND_BATCH_SEAL && !batch->has_ended;
+    batch->is_cancelled |= command->operation == COMMAND_BATCH_CANCEL && !batch->has_ended;
+    if (command->operation != COMMAND_BATCH_DELETE)
+        return;
+    batch->exists = false;
+    for (struct model_job *job = model.jobs; job < model.jobs + model.job_count; job++) {
+        if (job->batch == batch)
+            *job = (struct model_job){0};
+    }
+}
+
+static void note_call(const struct command *call, struct slice detail)
+{
+    switch (call->operation) {
+    case COMMAND_QUEUE_NEW_OPTIONS:
+        note_settings(&model.queues[place_of(promises_queues, call->key)], call);
+        break;
+    case COMMAND_QUEUE_PUSH_OPTIONS:
+        note_push(call, detail);
+        break;
+    case COMMAND_QUEUE_POP:
+    case COMMAND_QUEUE_TAKE_OPTIONS:
+        note_items(model.pops[last_sequence(SESSION_A)], detail);
+        break;
+    case COMMAND_QUEUE_ACK:
+        note_ack(call, detail);
+        break;
+    case COMMAND_QUEUE_COMPLETE:
+        note_removal(call, false, 0);
+        break;
+    case COMMAND_QUEUE_REMOVE:
+        note_removal(call, false, 1u << DEPARTURE_REMOVED);
+        break;
+    case COMMAND_QUEUE_DELETE:
+        memset(&model.queues[place_of(promises_queues, call->key)], 0, sizeof(struct model_queue));
+        note_removal(call, true, 1u << DEPARTURE_PURGED);
+        break;
+    case COMMAND_QUEUE_PURGE:
+        note_removal(call, true, 1u << DEPARTURE_PURGED);
+        break;
+    case COMMAND_BATCH_NEW:
+    case COMMAND_BATCH_SEAL:
+    case COMMAND_BATCH_CANCEL:
+    case COMMAND_BATCH_DELETE:
+        note_batch(call);
+        break;
+    default:
+        break;
+    }
+}
+
+static void judge_refusal(const struct command *call, int error)
+{
+    const bool is_full = error == E_STORAGE_FULL || error == E_QUOTA_EXCEEDED;
+    promises_met.full += is_full && call->batch.len > 0;
+    if (error == E_QUEUE_EMPTY && last_detail[0] == QUEUE_LACK_RATE_LIMIT) {
+        EXPECT(may_hold_back(&model.queues[place_of(promises_queues, call->key)]));
+        promises_met.held_back++;
+    }
+    if (call->batch.len == 0)
+        return;
+    const struct model_batch *batch = &model.batches[place_of(promises_batches, call->batch)];
+    if (call->operation == COMMAND_BATCH_NEW)
+        EXPECT(batch->exists ? error == E_CONFLICT : is_full);
+    else if (call->operation != COMMAND_QUEUE_PUSH_OPTIONS)
+        EXPECT(!batch->exists && error == E_NOT_FOUND && call->operation != COMMAND_BATCH_DELETE);
+    else if (error != E_QUEUE_NOT_FOUND && !batch->exists)
+        EXPECT(error == E_KEY_MISSING);
+    else if (error != E_QUEUE_NOT_FOUND)
+        EXPECT(batch->is_cancelled || batch->has_ended ? error == E_CONFLICT : is_full);
+}
+
+/* A part has failed if it is no longer in its queue, and no client has completed it. */
+static void find_departures(const struct command *call, MDB_txn *txn)
+{
+    for (struct model_job *job = model.jobs; job < model.jobs + model.job_count; job++) {
+        const struct slice key = slice_text(promises_queues[job->queue]);
+        struct queue_view queue;
+        if (!job->is_open)
+            continue;
+        EXPECT(queue_get(txn, cacheq.queues, &scope, key, &queue) == 0);
+        if (queue_find_job(applier.map, txn, &queue, &job->id, &(struct queue_job){0}) == 0)
+            continue;
+        const bool is_moved = call->operation == COMMAND_QUEUE_MOVE && slice_equal(call->key, key);
+        const bool is_cancelled = call->operation == COMMAND_QUEUE_WAKE && job->batch->is_cancelled;
+        const unsigned reasons = (unsigned)(queue.expire_ms != 0) << DEPARTURE_EXPIRED |
+                                 (unsigned)(queue.dead_len > 0) << DEPARTURE_DEAD |
+                                 (unsigned)is_moved << DEPARTURE_MOVED |
+                                 (unsigned)is_cancelled << DEPARTURE_CANCELLED;
+        EXPECT(reasons != 0);
+        close_part(job, reasons);
+    }
+}
+
+/* ---- batches ---- */
+
+static bool is_filling(const struct model_batch *batch)
+{
+    return !batch->is_sealed && !batch->is_cancelled && batch->seal_ms > now_ms;
+}
+
+/* Each failed part is listed once, with a reason that fits. */
+static void judge_failures(const struct model_batch *batch, uint64_t id, MDB_txn *txn)
+{
+    struct batch_failure failure;
+    unsigned count = 0;
+    for (; batch_find_failure(applier.map, txn, id, count, &failure) == 0; count++) {
+        struct model_job *job = job_of(failure.value);
+        const size_t most = failure.departure >= DEPARTURE_PURGED ? 64 : 1024;
+        EXPECT(job->batch == batch && job_id_equal(&job->id, &failure.job));
+        EXPECT(job->reasons & 1u << failure.departure);
+        EXPECT(failure.bytes == job->bytes);
+        EXPECT(failure.value.len == (job->bytes < most ? job->bytes : most));
+        job->reasons = 0;
+        promises_met.departures[failure.departure]++;
+    }
+    EXPECT(count == batch->failed);
+}
+
+/* Purged parts may count as open until they are swept. */
+static void judge_counts(const struct model_batch *batch, const struct batch_view *shown)
+{
+    EXPECT(shown->succeeded == batch->succeeded);
+    EXPECT(shown->open + shown->failed == batch->open + batch->failed);
+    EXPECT(shown->failed == batch->failed ||
+           (shown->failed < batch->failed && cacheq.deleted_count > 0));
+    EXPECT((shown->ended_ms != 0) == batch->has_ended);
+    EXPECT((shown->state == BATCH_CANCELLED) == batch->is_cancelled);
+    EXPECT((shown->state == BATCH_SEALED) == (batch->is_sealed && !batch->is_cancelled));
+    EXPECT(shown->state != BATCH_ABANDONED || batch->seal_ms <= now_ms);
+}
+
+/* Implements queue_job_fn, for the jobs in PROMISES_THEN. */
+static bool note_final_job(const struct queue_job *job, void *count)
+{
+    struct model_batch *batch = &model.batches[place_of(promises_batches, job->item.data)];
+    EXPECT(batch->exists && !batch->has_ended && !is_filling(batch) && batch->open == 0);
+    batch->has_ended = true;
+    ++*(unsigned *)count;
+    return true;
+}
+
+static void judge_batches(const struct command *call)
+{
+    const struct model_batch before[] = {model.batches[0], model.batches[1], model.batches[2]};
+    MDB_txn *txn = begin_reading(NULL, NULL);
+    struct queue_view then;
+    struct batch_view shown;
+    unsigned final_jobs = 0;
+    find_departures(call, txn);
+    if (queue_get(txn, cacheq.queues, &scope, slice_text(PROMISES_THEN), &then) == 0)
+        EXPECT(queue_scan_by_arrival(applier.map, txn, &then, 0, note_final_job, &final_jobs) == 0);
+    for (unsigned i = 0; i < PROMISES_BATCHES; i++) {
+        const struct model_batch *batch = &model.batches[i];
+        const int error =
+            batch_get(applier.map, txn, &scope, slice_text(promises_batches[i]), &shown);
+        EXPECT(error == (batch->exists ? 0 : E_NOT_FOUND));
+        if (batch->exists)
+            judge_counts(batch, &shown);
+        if (batch->has_ended == before[i].has_ended)
+            continue;
+        EXPECT(shown.open == 0);
+        judge_failures(batch, shown.id, txn);
+        promises_met.ends[shown.state]++;
+    }
+    end_reading();
+    if (final_jobs > 0) /* so the next batch has to create it again */
+        EXPECT(queue_delete(PROMISES_THEN) == 0);
+}
+
+/* ---- entries ---- */
+
+static void note_deferred(const struct command *call)
+{
+    for (unsigned i = 0; i < applier.effects.deferred_count; i++) {
+        struct session_result result;
+        uint64_t session, sequence;
+        applier_deferred(&applier, i, &session, &sequence, &result);
+        if (result.error != 0)
+            continue;
+        note_items(model.pops[sequence], result.detail);
+        promises_met.woken += call->operation == COMMAND_QUEUE_WAKE &&
+                              model.queues[model.pops[sequence].queue].limit != 0;
+    }
+}
+
+void promises_apply(const struct command *calls, unsigned count)
+{
+    const bool is_plain = calls->operation == COMMAND_QUEUE_POP;
+    const bool is_pop = is_plain || calls->operation == COMMAND_QUEUE_TAKE_OPTIONS;
+    if (is_pop)
+        model.pops[last_sequence(SESSION_A) + 1] =
+            (struct model_pop){place_of(promises_queues, calls->key), is_plain};
+    const int error = count > 1 ? apply_together(calls, count)
+                      : is_pop || calls->operation == COMMAND_QUEUE_WAIT_RENEW
+                          ? apply_as(SESSION_A, calls)
+                          : apply(calls);
+    struct slice details = buf_slice(count > 1 ? &applier.part.detail : &applier.result.detail),
+                 detail = details;
+    for (unsigned i = 0; i < count && error == 0; i++) {
+        EXPECT(count == 1 || transaction_next(&details, &detail));
+        note_call(&calls[i], detail);
+    }
+    if (error != 0 && count == 1)
+        judge_refusal(calls, error);
+    note_deferred(calls);
+    judge_batches(calls);
+}
+
+void promises_settle(void)
+{
+    while (cacheq.wake_ms <= now_ms || cacheq.deleted_count > 0) {
+        const bool wakes = cacheq.wake_ms <= now_ms;
+        promises_apply(
+            &(struct command){.operation = wakes ? COMMAND_QUEUE_WAKE : COMMAND_QUEUE_SWEEP}, 1);
+    }
+    for (const struct model_batch *batch = model.batches; batch < model.batches + PROMISES_BATCHES;
+         batch++)
+        EXPECT(!batch->exists || batch->has_ended || is_filling(batch) ||
+               (batch->open > 0 && !batch->is_cancelled));
+    MDB_txn *txn = begin_reading(NULL, NULL);
+    for (unsigned i = 0; i < PROMISES_QUEUES; i++) {
+        struct queue_view queue;
+        if (queue_get(txn, cacheq.queues, &scope, slice_text(promises_queues[i]), &queue) == 0 &&
+            queue.waiters > 0 && queue_can_pop(&queue) && queue_can_lease(&queue) &&
+            !queue_has_only_suspects(&queue))
+            EXPECT(may_hold_back(&model.queues[i]));
+    }
+    end_reading();
+}

@@ -1,0 +1,33 @@
+/* promises.h - judges what the manual promises about rate limits and batches. It knows what clients
+ * have sent and received, and which jobs a list of each queue shows. It shares no code with the
+ * rules that it judges. A broken promise fails the test. */
+#ifndef INSI_TESTS_UNIT_CACHEQ_PROMISES_H
+#define INSI_TESTS_UNIT_CACHEQ_PROMISES_H
+
+#include "shm/queue_batches.h"
+#include "steering.h"
+
+#define PROMISES_QUEUES 3
+#define PROMISES_BATCHES 3
+#define PROMISES_JOBS 4000 /* pushes of one workload; it has no more entries either */
+#define PROMISES_THEN "final"
+
+extern const char *const promises_queues[PROMISES_QUEUES],
+    *const promises_batches[PROMISES_BATCHES];
+
+struct promises_tally { /* what the workloads have met */
+    unsigned departures[DEPARTURE_CANCELLED + 1], ends[BATCH_CANCELLED + 1];
+    unsigned held_back, woken, full;
+};
+extern struct promises_tally promises_met;
+
+void promises_begin(unsigned seed);
+/* The value for the next push, which lasts until the next call. */
+struct slice promises_new_value(size_t padding);
+/* Applies one command, or several as a transaction, and judges the outcome. A transaction has no pop
+ * and no move, and at most one push. A command names at most one lease or job. */
+void promises_apply(const struct command *calls, unsigned count);
+/* Does all that is due, and checks that nothing else waits for the server. */
+void promises_settle(void);
+
+#endif

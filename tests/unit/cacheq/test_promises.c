@@ -1,0 +1,262 @@
+/* Rate limits and batches on random workloads, beside all other features of queues. promises.h is
+ * the judge. */
+#include "base/rng.h"
+#include "base/version.h"
+#include "promises.h"
+#include "tests/unit/lib/rounds.h"
+
+#define STEPS 1200
+#define FULL_BYTES 8000
+
+TestSuite(promises, .init = caching_init, .fini = caching_fini, .timeout = 600);
+
+enum trouble { FULL_CACHE = 1, FULL_QUOTA = 2, RESTARTS = 4, DELETED_TENANT = 8 };
+
+static struct rng rng;
+static uint64_t limit_bytes;
+
+static bool chance(unsigned one_in)
+{
+    return rng_below(&rng, one_in) == 0;
+}
+
+static const char *some_queue(void)
+{
+    return promises_queues[rng_below(&rng, PROMISES_QUEUES)];
+}
+
+static struct command some_call(enum command_operation operation)
+{
+    struct command command = command_for(operation, some_queue());
+    command.limit_bytes = limit_bytes;
+    return command;
+}
+
+static struct command batch_call(enum command_operation operation, const char *name)
+{
+    return (struct command){operation,
+                            scope,
+                            .batch = slice_text(name),
+                            .then = slice_text(PROMISES_THEN),
+                            .seal_ms = rng_between(&rng, 500, 8000),
+                            .limit_bytes = limit_bytes};
+}
+
+static const char *some_batch(void)
+{
+    return promises_batches[rng_below(&rng, PROMISES_BATCHES)];
+}
+
+/* ---- the calls ---- */
+
+static struct command make_settings(void)
+{
+    struct command command = some_call(COMMAND_QUEUE_NEW_OPTIONS);
+    if (chance(3)) {
+        command.rate_limit = chance(5) ? QUEUE_RATE_ANY : rng_between(&rng, 1, chance(3) ? 30 : 4);
+        command.rate_ms = command.rate_limit == QUEUE_RATE_ANY ? 0 : rng_between(&rng, 1, 2000);
+    }
+    command.pause_ms = chance(6) ? rng_between(&rng, 1, 800) : 0;
+    command.pause = chance(12) ? COMMAND_PAUSE : chance(2) ? COMMAND_RESUME : COMMAND_PAUSE_KEPT;
+    command.max_leased = chance(6) ? 2 : QUEUE_LEASED_ANY;
+    command.max_length = chance(8) ? 5 : QUEUE_LENGTH_ANY;
+    command.expire_ms = chance(4) ? 1000 : QUEUE_EXPIRE_NEVER;
+    command.dead = slice_text(some_queue());
+    command.max_attempts = rng_below(&rng, 4);
+    command.no_dead = slice_equal(command.dead, command.key);
+    if (command.no_dead)
+        command.dead.len = command.max_attempts = 0;
+    return command;
+}
+
+static struct command make_push(const char *batch)
+{
+    struct command command = some_call(COMMAND_QUEUE_PUSH_OPTIONS);
+    command.value = promises_new_value(rng_below(&rng, chance(10) ? 1500 : 100));
+    command.batch = slice_text(batch);
+    command.unique = slice_of("uu", batch[0] == '\0' ? rng_below(&rng, 3) : 0);
+    command.order_key = slice_of("kk", chance(2) ? rng_below(&rng, 3) : 0);
+    command.headers = slice_text(chance(5) ? "{\"a\":\"b\"}" : "");
+    command.delay_ms = chance(5) ? rng_below(&rng, 600) : 0;
+    command.expiry_delay_ms = chance(10) ? 500 : 0;
+    command.priority = chance(3) ? (int64_t)rng_below(&rng, 3) - 1 : 0;
+    return command;
+}
+
+static struct command make_pop(void)
+{
+    struct command command = some_call(chance(6) ? COMMAND_QUEUE_POP : COMMAND_QUEUE_TAKE_OPTIONS);
+    command.wait_ms = chance(2) ? rng_below(&rng, 3000) : 0;
+    command.lease_ms = chance(4) ? 0 : rng_between(&rng, 20, 900);
+    command.count = rng_between(&rng, 1, 3);
+    command.consumer = slice_of("cc", rng_below(&rng, 3));
+    return command;
+}
+
+struct sample {
+    uint64_t seen;
+    struct queue_item item;
+};
+
+static bool sample_item(const struct queue_job *job, void *arg)
+{
+    struct sample *sample = arg;
+    if (rng_below(&rng, ++sample->seen) == 0)
+        sample->item = job->item;
+    return true;
+}
+
+/* Names a job of the queue: mostly a leased one, or one whose lease has ended. */
+static struct command make_call_on_job(enum command_operation operation, bool needs_lease)
+{
+    static uint8_t lease[LEASE_ID_BYTES], job[JOB_ID_BYTES];
+    const enum queue_state state =
+        needs_lease && !chance(4) ? QUEUE_LEASED : (enum queue_state)rng_below(&rng, 4);
+    struct command command = some_call(operation);
+    struct sample sample = {.item.job.queue = 1};
+    struct queue_view queue = {0};
+    MDB_txn *txn = begin_reading(NULL, NULL);
+    (void)queue_get(txn, cacheq.queues, &scope, command.key, &queue);
+    (void)queue_scan_items(applier.map, txn, &queue, state, &(struct queue_place){0}, sample_item,
+                           &sample, &(bool){false});
+    end_reading();
+    /* A client knows only the ids that pops have returned, and those have a hand. */
+    lease_id_put(lease, &(struct lease_id){sample.item.attempts > 0 ? queue.id : 0,
+                                           sample.item.number, sample.item.hand});
+    command.leases = slice_of(lease, sizeof(lease));
+    command.jobs = slice_of(job, job_id_put(job, &sample.item.job));
+    command.to = slice_text(chance(4) ? "" : some_queue());
+    command.error = slice_text(chance(2) ? "it has failed" : "");
+    command.delay_ms = chance(3) ? 200 : 0;
+    command.lease_ms = 500;
+    if (operation == COMMAND_QUEUE_MOVE && chance(5))
+        command.jobs.len = 0;
+    return command;
+}
+
+static struct command make_rare_call(void)
+{
+    static const enum command_operation on_jobs[] = {
+        COMMAND_QUEUE_NACK_DEAD, COMMAND_QUEUE_NACK_REFUND, COMMAND_QUEUE_EXTEND,
+        COMMAND_QUEUE_MOVE,      COMMAND_QUEUE_REMOVE,      COMMAND_QUEUE_COMPLETE};
+    static const enum command_operation on_batches[] = {
+        COMMAND_BATCH_NEW,  COMMAND_BATCH_NEW,    COMMAND_BATCH_NEW,    COMMAND_BATCH_NEW,
+        COMMAND_BATCH_SEAL, COMMAND_BATCH_CANCEL, COMMAND_BATCH_DELETE, COMMAND_BATCH_DELETE};
+    const uint64_t place = rng_below(&rng, sizeof(on_jobs) / sizeof(on_jobs[0]));
+    if (chance(25))
+        return some_call(chance(3) ? COMMAND_QUEUE_DELETE : COMMAND_QUEUE_PURGE);
+    if (chance(4))
+        return batch_call(on_batches[rng_below(&rng, sizeof(on_batches) / sizeof(on_batches[0]))],
+                          some_batch());
+    return chance(4) ? make_settings() : make_call_on_job(on_jobs[place], place < 3);
+}
+
+/* Returns the number of calls. */
+static unsigned make_entry(struct command calls[3])
+{
+    const uint64_t kind = rng_below(&rng, 100);
+    const char *batch = some_batch();
+    if (kind < 2) { /* a part that is passed on */
+        calls[0] = make_call_on_job(COMMAND_QUEUE_ACK, true);
+        calls[1] = make_push(batch);
+        return 2;
+    }
+    if (kind < 4) { /* a purge in a transaction sweeps nothing at once */
+        calls[0] = some_call(chance(3) ? COMMAND_QUEUE_PURGE : COMMAND_QUEUE_LENGTH);
+        calls[1] = batch_call(chance(3) ? COMMAND_BATCH_CANCEL : COMMAND_BATCH_NEW, batch);
+        return 2;
+    }
+    if (kind < 5) {
+        calls[0] = batch_call(COMMAND_BATCH_NEW, batch);
+        calls[1] = make_push(batch);
+        calls[2] = batch_call(COMMAND_BATCH_SEAL, batch);
+        return 3;
+    }
+    calls[0] = kind < 35   ? make_push(chance(4) ? "" : batch)
+               : kind < 52 ? make_pop()
+               : kind < 59 ? make_call_on_job(COMMAND_QUEUE_ACK, true)
+               : kind < 63 ? make_call_on_job(COMMAND_QUEUE_NACK_ERROR, true)
+               : kind < 66 ? (struct command){.operation = COMMAND_QUEUE_WAIT_RENEW}
+               : kind < 70 ? (struct command){.operation = COMMAND_QUEUE_WAKE}
+                           : make_rare_call();
+    return 1;
+}
+
+/* ---- workloads ---- */
+
+/* The first step removes only cache entries, so batches end in a scope that was deleted. */
+static void delete_tenant(void)
+{
+    set_quota(QUOTA_NONE);
+    for (unsigned i = 0; i < SCOPE_PURGE_KEYS; i++)
+        cr_assert_eq(set((char[]){(char)('a' + i / 16), (char)('a' + i % 16), 0}, "v", 60000), 0);
+    for (uint64_t step = 0; step < 3; step++) {
+        cr_assert_eq(purge_scope(&scope, step), 0);
+        elapse(10000);
+    }
+}
+
+static void delete_all(void)
+{
+    for (unsigned i = 0; i < PROMISES_BATCHES; i++) {
+        const struct command cancel = batch_call(COMMAND_BATCH_CANCEL, promises_batches[i]);
+        const struct command delete = batch_call(COMMAND_BATCH_DELETE, promises_batches[i]);
+        promises_apply(&cancel, 1);
+        promises_settle();
+        promises_apply(&delete, 1);
+    }
+    for (unsigned i = 0; i < PROMISES_QUEUES; i++)
+        cr_assert_eq(queue_delete(promises_queues[i]), 0);
+    cr_assert_eq(queue_delete(PROMISES_THEN), 0);
+}
+
+/* Returns a hash of all results. */
+static uint64_t run(unsigned seed, unsigned troubles)
+{
+    caching_fini();
+    caching_init();
+    raise_to(INSI_LEVEL);
+    rng_init(&rng, seed);
+    promises_begin(seed);
+    limit_bytes = troubles & FULL_CACHE ? FULL_BYTES : LIMIT_NONE;
+    set_quota(troubles & FULL_QUOTA ? FULL_BYTES : QUOTA_NONE);
+    for (unsigned step = 0; step < STEPS; step++) {
+        struct command calls[3];
+        now_ms += rng_below(&rng, chance(100) ? 2000 : 30);
+        const unsigned count = make_entry(calls);
+        promises_apply(calls, count);
+        if (chance(5))
+            promises_settle();
+        if (troubles & RESTARTS && step % 97 == 0) {
+            caching_commit();
+            step % 2 == 0 ? caching_restart() : caching_move();
+        }
+    }
+    troubles &DELETED_TENANT ? delete_tenant() : delete_all();
+    sweep_all();
+    now_ms += 60000; /* the session's waiters have left */
+    (void)expire();
+    expect_nothing_left();
+    cr_assert_eq(count(cacheq.batches) + count(cacheq.parts) + count(cacheq.failures), 0);
+    cr_assert_eq(count(cacheq.wakes) + count(map_database(applier.map, MAP_OWNERS)), 0);
+    cr_assert_eq(cacheq.used_bytes + quota_used(), 0, "seed %u", seed);
+    return applier.state_hash;
+}
+
+Test(promises, no_window_has_too_many_jobs_and_each_batch_ends_once_with_exact_counts)
+{
+    for (unsigned seed = 1; seed <= rounds(12, 600); seed++)
+        (void)run(seed, seed % 3 | (seed % 4 == 0 ? DELETED_TENANT : 0));
+    for (enum departure departure = 0; departure <= DEPARTURE_CANCELLED; departure++)
+        cr_assert_gt(promises_met.departures[departure], 5, "departure %d", departure);
+    for (enum batch_state state = BATCH_ABANDONED; state <= BATCH_CANCELLED; state++)
+        cr_assert_gt(promises_met.ends[state], 5, "state %d", state);
+    cr_assert(promises_met.held_back > 20 && promises_met.woken > 20 && promises_met.full > 20,
+              "%u %u %u", promises_met.held_back, promises_met.woken, promises_met.full);
+}
+
+Test(promises, a_replica_that_restarts_agrees)
+{
+    for (unsigned seed = 1; seed <= rounds(2, 20); seed++)
+        cr_assert_eq(run(seed, FULL_QUOTA), run(seed, FULL_QUOTA | RESTARTS), "seed %u", seed);
+}
