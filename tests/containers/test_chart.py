@@ -102,6 +102,15 @@ def test_the_archiver_has_its_own_claim_and_takes_sidecars():
     assert manifests.one("PersistentVolumeClaim")["metadata"]["name"] == "insi-archive"
 
 
+def test_the_archiver_can_be_enabled_with_the_values_of_a_release_without_it():
+    """`helm upgrade --reuse-values` ignores the new chart's defaults, as nulls do."""
+    defaults = yaml.safe_load(Path(CHART, "values.yaml").read_text())["archive"]
+    reused = Manifests(archive=dict.fromkeys(defaults) | {"enabled": True})
+    fresh = Manifests(archive={"enabled": True, "resources": None})
+    for kind in "Deployment", "PersistentVolumeClaim":
+        assert reused.one(kind) == fresh.one(kind)
+
+
 def test_confine_is_written_only_when_it_is_on():
     assert "confine" not in str(Manifests().all("ConfigMap"))
     assert "\\nconfine: true\\n" in str(Manifests(confine=True).all("ConfigMap"))

@@ -24,6 +24,12 @@
 {{ default (printf "%s-backups" (include "insi.fullname" .)) (.Values.backup).existingClaim }}
 {{- end }}
 
+{{/* The section archive. `helm upgrade --reuse-values` from 0.9.0 lacks its defaults. */}}
+{{- define "insi.archive" -}}
+{{- $defaults := dict "directory" "first" "keep" "168h" "size" "50Gi" "accessMode" "ReadWriteMany" }}
+{{- merge (dict) (.Values.archive | default dict) $defaults | toYaml }}
+{{- end }}
+
 {{- define "insi.archiveClaimName" -}}
 {{ default (printf "%s-archive" (include "insi.fullname" .)) (.Values.archive).existingClaim }}
 {{- end }}

@@ -1,5 +1,6 @@
 {{- if (.Values.archive).enabled }}
-{{- $directory := printf "archive/%s" .Values.archive.directory }}
+{{- $archive := include "insi.archive" . | fromYaml }}
+{{- $directory := printf "archive/%s" $archive.directory }}
 {{- if eq $directory ((.Values.restore).file | default "") }}
 {{- fail "archive.directory: a restored cluster needs a new directory, not that of restore.file" }}
 {{- end }}
@@ -33,7 +34,7 @@ spec:
       containers:
         - name: archive
           command: [insic]
-          args: [--config, /etc/insi/cluster.yaml, --root, archive, /{{ $directory }}, --follow, --keep, {{ quote .Values.archive.keep }}]
+          args: [--config, /etc/insi/cluster.yaml, --root, archive, /{{ $directory }}, --follow, --keep, {{ quote $archive.keep }}]
           resources:
             {{- toYaml .Values.archive.resources | nindent 12 }}
           {{- include "insi.containerSettings" . | nindent 10 }}

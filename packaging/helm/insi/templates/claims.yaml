@@ -1,6 +1,6 @@
 {{/* The claims of backups and of the archive, unless the operator has provided them. */}}
-{{- range $part := list "backup" "archive" }}
-{{- $values := get $.Values $part | default dict }}
+{{- $parts := dict "backup" (.Values.backup | default dict) "archive" (include "insi.archive" . | fromYaml) }}
+{{- range $part, $values := $parts }}
 {{- $restores := eq (include "insi.restoredPart" $) $part }}
 {{- if and (or $values.enabled $restores) (not $values.existingClaim) }}
 {{- $_ := required (printf "%s must not be null: restore.file needs its claim" $part) $values.size }}
