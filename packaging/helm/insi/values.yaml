@@ -110,7 +110,8 @@ archive:
 
 restore:
   # A file on the volume for backups, or archive/NAME for a directory on that of the archive. A new
-  # cluster begins with its data. Nothing is restored while any node has data, so the value may stay.
+  # cluster begins with its data. Nothing is restored while any node has data. Clear both values
+  # after the restore, or a later loss of all volumes restores the same old data.
   file: ""
   # Restores an archive only up to this time or index, in quotes. Empty: up to its end.
   before: ""
