@@ -22,6 +22,7 @@ install: all
 	    $(IN)/share/man/man8 $(IN)/$(BASH_COMPLETION) $(IN)/$(ZSH_COMPLETION) \
 	    $(DOC)/monitoring
 	install -m 0755 $(BIN) $(IN)/bin
+	install -m 0755 packaging/offsite.sh $(IN)/bin/insi-offsite
 	install -m 0755 $(WORKERS) $(IN)/libexec/insi
 	install -m 0755 packaging/setup.sh $(IN)/libexec/insi/setup
 	install -m 0644 README.md CHANGELOG.md CONTRIBUTING.md RELEASES cluster.yaml.example $(DOC)
@@ -47,7 +48,8 @@ service: install
 ## make uninstall     stop the service, and remove what was installed; configuration and data stay
 uninstall:
 	$(if $(DESTDIR),,packaging/service.sh remove $(PREFIX))
-	rm -f $(addprefix $(IN)/,bin/insid bin/insic $(BASH_COMPLETION)/insid) $(TEXT_FILES)
+	rm -f $(addprefix $(IN)/,bin/insid bin/insic bin/insi-offsite $(BASH_COMPLETION)/insid) \
+	    $(TEXT_FILES)
 	rm -rf $(IN)/libexec/insi $(DOC)
 
 deps-deb:

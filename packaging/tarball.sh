@@ -21,7 +21,7 @@ lib=$root/lib/insi
 
 # Only the services and the manual pages name the prefix.
 "$make" --no-print-directory install-tarball DESTDIR="$work" PREFIX=/opt/insi >/dev/null
-set -- "$root"/bin/* "$root"/libexec/insi/insi-*
+set -- "$root"/bin/insid "$root"/bin/insic "$root"/libexec/insi/insi-*
 libraries=$(packaging/deps.sh libraries "$@")
 echo "$libraries" | xargs cp --dereference -t "$lib"
 for program; do

@@ -1,0 +1,174 @@
+#!/bin/sh
+# insi-offsite: copies archives to an rclone remote, and fetches what a restore needs
+# (docs/operations/archive.md). base/backup/archive/archive.h describes the names of the files.
+set -eu
+umask 077
+export LC_ALL=C
+[ ! -e /etc/insi/rclone.conf ] || export RCLONE_CONFIG="${RCLONE_CONFIG:-/etc/insi/rclone.conf}"
+# Most files are tiny. The credentials need no right to create a bucket.
+export RCLONE_TRANSFERS="${RCLONE_TRANSFERS:-16}" RCLONE_S3_NO_CHECK_BUCKET=true
+
+usage() {
+    echo 'usage: insi-offsite push DIR REMOTE'
+    echo '       insi-offsite fetch REMOTE DIR [--before INDEX|TIME]'
+}
+
+fail() {
+    echo "insi-offsite: $1" >&2
+    exit 1
+}
+
+lines() {
+    printf '%s\n' "$1"
+}
+
+# copy NAMES FROM TO [FLAG...]
+copy() {
+    copied=$1
+    shift
+    lines "$copied" | rclone copy --files-from-raw - "$@"
+}
+
+# Prints nothing if the file is missing. Given its path, rclone would list the directory.
+read_id() {
+    lines cluster | rclone cat --files-from-raw - --no-traverse "$1"
+}
+
+# ---- push ----
+
+# A file in the archive lists what this remote has, so that no clock decides what is new.
+push_archive() {
+    folder=$1 remote=$2
+    sent=$folder/.sent-$(lines "$remote" | cksum | cut -d ' ' -f 1)
+    exec 9>>"$sent"
+    flock -n 9 || fail "an earlier push of $folder is still running"
+
+    id=$(read_id "$remote")
+    if [ -z "$id" ]; then
+        : >"$sent"
+        copy cluster "$folder" "$remote" --immutable --checksum --no-traverse
+    elif [ "$id" != "$(cat "$folder/cluster")" ]; then
+        fail "$remote belongs to another cluster; give $folder a new name"
+    fi
+
+    all=$(cd "$folder" && find . -name '[0-9]*.backup' -o -name '[0-9]*.log')
+    all=$(lines "$all" | cut -c 3- | sort)
+    new=$(lines "$all" | awk 'FILENAME != "-" { sent[$0]; next } !($0 in sent)' "$sent" -)
+    case $new in
+    '') ;;
+    *.backup*) # Daily, compare all files: the remote may have lost some.
+        copy "$all" "$folder" "$remote" --immutable --size-only
+        lines "$all" >"$sent"
+        ;;
+    *)
+        copy "$new" "$folder" "$remote" --immutable --checksum --no-traverse
+        lines "$new" >>"$sent"
+        ;;
+    esac
+}
+
+# An archive that fails must not hold up the others. After `||`, the shell would ignore `set -e`.
+push() {
+    status=0
+    for path in "$1"/*/cluster; do
+        [ -e "$path" ] || fail "no directory in $1 has an archive that $(id -un) can read"
+        path=${path%/cluster}
+        set +e
+        (
+            set -e
+            push_archive "$path" "$2/${path##*/}"
+        )
+        status=$((status | ($? != 0)))
+    done
+    exit $status
+}
+
+# ---- fetch ----
+
+# Prints the remote if it is an archive, or else its only directory. Of several, all but one have
+# usually ended, and would restore old data.
+find_archive() {
+    top=$(rclone lsf "$1")
+    if lines "$top" | grep -qx -e cluster -e '.*\.backup'; then
+        lines "$1"
+        return
+    fi
+    found=$(lines "$top" | sed -n 's|/$||p')
+    [ -n "$found" ] || fail "$1 has no archive"
+    if [ "$(lines "$found" | wc -l)" -gt 1 ]; then
+        lines "$found" | while read -r name; do
+            day=$(rclone lsf --dirs-only "$1/$name" | sort | tail -n 1)
+            lines "$1/$name ends on ${day%/}" >&2
+        done
+        fail "$1 has several archives; name one of them, usually the newest"
+    fi
+    lines "$1/$found"
+}
+
+# Prints those of $names that a restore before $index or $date_ms needs. It chooses the backup as
+# procs/raft/history/rescue_archive.c does, and fails if there is none. It adds the file with the
+# last entry, so that a restore of any later point meets a gap. It also adds log files that overlap
+# or precede a gap, because they may prove that the nodes have returned to old disks.
+choose() {
+    {
+        lines "$names" | grep -Ex '[0-9]{20}-[0-9]+\.backup' | sort
+        lines "$names" | grep -Ex '[0-9-]{10}/[0-9]{20}-[0-9]{20}\.log' | sort -t / -k 2
+    } | awk -F '[/.]' -v point="$index" -v date="$date_ms" -v now="$(date +%s)000" '
+        function take(name) { if (name && !taken[name]++) print name }
+        { split($(NF - 1), numbers, "-"); first = numbers[1] + 0; second = numbers[2] + 0 }
+        $NF == "backup" {
+            if (date ? second < date && second >= latest : !point || first < point) {
+                base = $0; from = first; to = point; later = 0
+            } else if (date && second >= date && ++later == 2) {
+                to = first + 2 # The previous download may have begun before the date.
+            }
+            if (second > latest && second <= now) latest = second
+            newest = $0; newest_index = first
+        }
+        $NF == "log" && base {
+            if (second >= from && (!to || first < to)) take($0)
+            if (first != end + 1) take(last)
+            if (first <= end) take($0)
+            if (second > end) { end = second; last = $0 }
+        }
+        END { if (!base) exit 1; take(base); take(last); if (newest_index > end) take(newest) }'
+}
+
+# insid refuses a directory without the file `cluster`, so that goes first, and comes back last.
+fetch() {
+    folder=$2 index=0 date_ms=0
+    [ ! -e "$folder/.lock" ] || fail "$folder belongs to an archiver; fetch into another directory"
+    rm -f "$folder/cluster"
+    case ${3-0} in
+    '') fail "--before needs an index or a time" ;;
+    *[!0-9]*) date_ms=$(date -d "$3" +%s%3N) ;;
+    *) index=${3-0} ;;
+    esac
+
+    remote=$(find_archive "$1")
+    names=$(rclone lsf --recursive --files-only "$remote")
+    needed=$(choose) || fail "$remote has no backup${3+ before $3}"
+    echo "Fetching $(lines "$needed" | wc -l) files of $remote"
+    copy "$needed" "$remote" "$folder" --stats 10s --stats-one-line --stats-log-level NOTICE
+    # rclone skips a file that has expired meanwhile.
+    lines "$needed" | (cd "$folder" && xargs ls >/dev/null) || fail "repeat the fetch"
+
+    id=$(read_id "$remote")
+    if [ -z "$id" ]; then # It is the first file to expire, but each log file has the id too.
+        log=$(lines "$needed" | grep '\.log$' | tail -n 1)
+        [ -n "$log" ] || fail "$remote/cluster is missing"
+        id=$(od -An -tx1 -j12 -N16 "$folder/$log" | tr -d ' ')
+    fi
+    lines "$id" >"$folder/cluster"
+}
+
+case $#:${1-}:${4-} in
+3:push:) push "${2%/}" "${3%/}" ;;
+3:fetch:) fetch "${2%/}" "$3" ;;
+5:fetch:--before) fetch "${2%/}" "$3" "$5" ;;
+1:--help:) usage ;;
+*)
+    usage >&2
+    exit 2
+    ;;
+esac
