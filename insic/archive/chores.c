@@ -38,6 +38,9 @@ static void chores_start(struct archive_chores *chores, uint64_t date_ms)
     archive_chores_cancel(chores);
     chores->is_pruning = chores->wants_prune;
     chores->wants_prune = false;
+    /* That may take hours, and no alert knows an archive before its first backup. */
+    if (!chores->is_pruning && !archive_store_is_whole(chores->store))
+        print_note("Waiting for a backup; until it is saved, new writes cannot be restored");
     if (!chores->is_pruning)
         client_disconnect(chores->client);
     const pid_t child = fork();

@@ -99,6 +99,7 @@ HARMS = {
     "missing": (Path.unlink, "is missing"),
     "flipped": (archives.flip, "is damaged"),
     "cut": (lambda path: os.truncate(path, path.stat().st_size - 1), "is damaged"),
+    "huge": (lambda path: os.truncate(path, 1 << 40), "is damaged"),
     "empty": (lambda path: os.truncate(path, 0), "is damaged"),
     "without entries": (lambda path: archives.forge(path, lambda _: None), "is damaged"),
     "foreign": (lambda path: archives.forge(path, cluster=bytes(16)), "another cluster"),

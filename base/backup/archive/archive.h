@@ -16,6 +16,7 @@
 #include "base/path.h"
 
 #define ARCHIVE_ID_FILE "cluster"
+#define ARCHIVE_LOG_BYTES (16u << 20) /* a log file ends with the excerpt that reaches this */
 #define ARCHIVE_PATH_BYTES (PATH_BYTES + 64)
 #define ARCHIVE_FAULT_BYTES (ARCHIVE_PATH_BYTES + 128)
 #define ARCHIVE_CONFLICT_BYTES ((size_t)2 * ARCHIVE_FAULT_BYTES)

@@ -13,6 +13,7 @@
 #include "base/error.h"
 
 #define READ_STEP_BYTES (256u << 10)
+#define READ_LOG_BYTES_MAX (ARCHIVE_LOG_BYTES + ARCHIVE_EXCERPT_BYTES_MAX + SHA256_BYTES)
 #define READ_MANIFEST_BYTES 128 /* a manifest of any release names its cluster within these */
 
 static int read_open(const struct archive *archive, const struct archive_file *file, int *out_fd)
@@ -70,7 +71,7 @@ static int read_log(struct log_reader *reader, int fd)
     struct stat info;
     if (fstat(fd, &info) != 0)
         return E_IO;
-    if (info.st_size < ARCHIVE_HEAD_BYTES + SHA256_BYTES)
+    if (info.st_size < ARCHIVE_HEAD_BYTES + SHA256_BYTES || info.st_size > READ_LOG_BYTES_MAX)
         return E_CORRUPT;
     const uint64_t end = (uint64_t)info.st_size - SHA256_BYTES;
     int fault = 0, error = read_exactly(fd, stored, sizeof(stored), end);

@@ -16,6 +16,8 @@
 #include "base/log.h"
 #include "ipc/entry.h"
 
+#define SOURCE_DAY_MS (24ull * 3600 * 1000)
+
 __attribute__((format(printf, 3, 4))) static int
 source_refuse(struct rescue_archive *source, const char *reason, const char *format, ...)
 {
@@ -82,6 +84,7 @@ static int source_choose_backup(struct rescue_archive *source, const struct resc
                               : !archive_backup_is_older(&source->backups, i - 1, point->wall_ms))
             continue;
         const int error = source_open_backup(source, file);
+        source->backup = *file;
         if (error == 0)
             return 0;
         archive_fault(source->fault, &source->archive, file, error);
@@ -92,6 +95,61 @@ static int source_choose_backup(struct rescue_archive *source, const struct resc
     clock_format_rfc3339(files[0].date_ms + 1, date);
     return source_refuse(source, RESCUE_TOO_OLD, "the earliest point is index %" PRIu64 ", or %s",
                          files[0].last + 1, date);
+}
+
+/* ---- a return to old disks ---- */
+
+/* The entries of a log file that the backup must contain. */
+struct source_past {
+    uint64_t last_index;
+    uint64_t stamp_ms, date_ms; /* of the newest */
+};
+
+static int source_note_past(void *arg, const struct archive_head *head,
+                            const struct archive_entry *entry)
+{
+    struct source_past *past = arg;
+    if (entry->index <= past->last_index) {
+        past->stamp_ms = MAX(past->stamp_ms, entry->stamp_ms);
+        past->date_ms = archive_entry_date_ms(head, entry, past->date_ms);
+    }
+    return 0;
+}
+
+/* If the nodes and the archiver have gone back together, a copy has a backup of abandoned writes,
+ * and newer writes with lower indexes. Their dates alone could come from a wrong clock, so the
+ * proof is cluster time. A VM that returns with its memory turns that back too, and then only a
+ * conflict proves it. */
+static int source_check_past(struct rescue_archive *source, const struct rescue_point *point)
+{
+    char text[ARCHIVE_CONFLICT_BYTES], backup[ARCHIVE_PATH_BYTES], date[CLOCK_RFC3339_BYTES];
+    const uint64_t made_ms = source->backup.date_ms;
+    bool has_compared = false;
+    for (unsigned i = 0; i < source->logs.count; i++) {
+        const struct archive_file *file = &source->logs.files[i];
+        struct source_past past = {.last_index = source->base.index};
+        if (file->first > past.last_index || file->date_ms + SOURCE_DAY_MS <= made_ms ||
+            archive_read_log(&source->archive, file, source_note_past, &past) != 0 ||
+            past.date_ms <= made_ms)
+            continue;
+        if (past.stamp_ms <= source->base.stamp_ms) {
+            if (has_compared)
+                continue;
+            has_compared = true;
+            if (archive_find_conflict(text, &source->archive, &source->logs, 0) == UINT64_MAX)
+                continue;
+        }
+        if (point->index == 0 && point->wall_ms < past.date_ms)
+            return 0; /* the operator asks for a time before the return */
+        clock_format_rfc3339(past.date_ms, date);
+        return source_refuse(source, RESCUE_DAMAGED,
+                             "%s contradicts %s, as after a return to old disks: its writes of %s "
+                             "are newer, but have lower indexes. Keep either the files from before "
+                             "that return, or those from after it",
+                             archive_path(text, &source->archive, file),
+                             archive_path(backup, &source->archive, &source->backup), date);
+    }
+    return 0;
 }
 
 /* ---- the log files ---- */
@@ -201,7 +259,8 @@ int rescue_archive_find(struct rescue_archive *source, const char *point)
         MAX(source_last_index(&source->backups), source_last_index(&source->logs));
     struct source_cursor cursor = {.point.index = last_index + 1};
     CHECK(!point || rescue_point_parse(&cursor.point, point) == 0);
-    if (source_choose_backup(source, &cursor.point) != 0)
+    if (source_choose_backup(source, &cursor.point) != 0 ||
+        source_check_past(source, &cursor.point) != 0)
         return E_DENIED;
     cursor.next_index = source->base.index + 1;
     const uint64_t conflict_index =

@@ -23,7 +23,8 @@ struct rescue_archive { /* zeroed before first use */
 
     char fault[ARCHIVE_FAULT_BYTES]; /* of the last bad file; "": none */
     struct archive_list backups, logs;
-    unsigned needed_logs; /* they are moved to the front of the list */
+    struct archive_file backup; /* the file of `base` */
+    unsigned needed_logs;       /* they are moved to the front of the list */
 };
 
 /* Reads only the cluster's id. E_DENIED. rescue_archive_close has to follow in any case. */

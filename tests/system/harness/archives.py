@@ -64,6 +64,12 @@ def numbers(path):
     return tuple(map(int, path.stem.split("-")))
 
 
+def _content(path):
+    """A damaged file may be huge."""
+    with path.open("rb") as file:
+        return path.stat().st_size, file.read(64 << 20)
+
+
 def _run(command, **options):
     return subprocess.run(
         command, capture_output=True, text=True, timeout=120, check=False, **options
@@ -142,7 +148,7 @@ class Archive:
         return max((numbers(path)[1] for path in self.logs()), default=0)
 
     def contents(self):
-        return {path: path.read_bytes() for path in self.folder.rglob("*") if path.is_file()}
+        return {path: _content(path) for path in self.folder.rglob("*") if path.is_file()}
 
     def verify(self, status=0):
         """Returns the first and last --before of each range, and the errors."""
